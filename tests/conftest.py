@@ -28,10 +28,10 @@ hypothesis.settings.load_profile("beside others")
 async def no_task_is_left() -> AsyncIterator[None]:
     """Fails a test whose event loop reported a fault or still has tasks at the end.
 
-    Without it a leaked task and an exception that nobody retrieved pass, also with filterwarnings=error.
+    Without it a leaked task and an exception that nobody retrieved pass, also with filterwarnings=error. To see where a
+    task was created, enable asyncio's debug mode with PYTHONASYNCIODEBUG=1.
     """
     loop = asyncio.get_running_loop()
-    loop.set_debug(True)
     faults: list[str] = []
     loop.set_exception_handler(lambda _, context: faults.append(f"{context['message']}: {context.get('exception')!r}"))
     yield
