@@ -83,5 +83,5 @@ def _node(node: DeviceNode) -> dict[str, str]:
 
 
 def _mount(mount: Mount) -> dict[str, Any]:
-    doc: dict[str, Any] = {"hostPath": mount.source, "containerPath": mount.destination, "options": list(mount.options)}
-    return doc if mount.type == "bind" else doc | {"type": mount.type}
+    # In a user namespace, crun crashes on a bind mount without a type.
+    return {"hostPath": mount.source, "containerPath": mount.destination, "options": list(mount.options), "type": mount.type}

@@ -27,8 +27,9 @@ SCRATCH_FILES: Final = {
 }
 SCRATCH_DIRS: Final = tuple(SCRATCH_FILES)
 
-# runc fails with "no such device" if `bind` is missing here.
-READ_ONLY_BIND: Final = ("ro", "nosuid", "nodev", "bind")
+# runc fails with "no such device" if `bind` is missing here. Without `rprivate`, crun propagates the mounts below this one to
+# the host and to other pods.
+READ_ONLY_BIND: Final = ("ro", "nosuid", "nodev", "bind", "rprivate")
 # Mode 0777 without the sticky bit: with it, the kernel setting fs.protected_regular keeps a second uid from opening the library's
 # files. The library needs at most 17 files, the largest of 320 KiB. With tmpcopyup, runc and crun copy into the tmpfs what is at
 # its place already.

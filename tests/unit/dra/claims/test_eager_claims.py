@@ -142,7 +142,8 @@ def test_without_client_mode_nothing_registers_and_the_hosts_processes_are_shown
     assert {
         "hostPath": "/proc",
         "containerPath": "/etc/vgpu-manager/.host_proc",
-        "options": ["ro", "nosuid", "nodev", "bind"],
+        "options": ["ro", "nosuid", "nodev", "bind", "rprivate"],
+        "type": "bind",
     } in (edits["mounts"])
     assert "MANAGER_CLIENT_REGISTER_UUID=" in edits["env"]
 

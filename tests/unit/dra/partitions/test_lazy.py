@@ -42,7 +42,7 @@ def test_adjustment_mounts_the_containers_own_limits_and_socket_and_fresh_scratc
             "/etc/vgpu-manager/claims/3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10/0b9c2a3e-54f1-4c86-9b57-2f1d2b8f4c11_train/config"
         ),
         type="bind",
-        options=("ro", "nosuid", "nodev", "bind"),
+        options=("ro", "nosuid", "nodev", "bind", "rprivate"),
     )
     assert registry == Mount(
         destination="/etc/vgpu-manager/registry",
@@ -50,7 +50,7 @@ def test_adjustment_mounts_the_containers_own_limits_and_socket_and_fresh_scratc
             "/etc/vgpu-manager/claims/3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10/0b9c2a3e-54f1-4c86-9b57-2f1d2b8f4c11_train/registry"
         ),
         type="bind",
-        options=("ro", "nosuid", "nodev", "bind"),
+        options=("ro", "nosuid", "nodev", "bind", "rprivate"),
     )
     assert (client.destination, client.source) == (
         "/etc/vgpu-manager/registry/device-client",

@@ -36,7 +36,8 @@ def test_driver_libraries_come_without_the_legacy_hook_and_leave_ld_library_path
         {
             "hostPath": "/usr/lib64/libcuda.so.550.90.07",
             "containerPath": "/usr/lib64/libcuda.so.1",
-            "options": ["ro", "nosuid", "nodev", "bind"],
+            "options": ["ro", "nosuid", "nodev", "bind", "rprivate"],
+            "type": "bind",
         }
     ]
 
