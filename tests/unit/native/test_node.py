@@ -12,14 +12,13 @@ def _names(directory: Path) -> list[str]:
     return sorted(entry.name for entry in directory.iterdir())
 
 
-def test_node_has_a_device_node_for_each_minor_that_can_be_opened(tmp_path: Path, native: Path) -> None:
+def test_node_has_a_device_node_for_each_minor(tmp_path: Path, native: Path) -> None:
     node = build_node(tmp_path / "node", fixture="a100x4", native=native)
 
     assert _names(node.dev_root) == [
         *("nvidia-caps", "nvidia-uvm", "nvidia-uvm-tools", "nvidia0", "nvidia1", "nvidia2", "nvidia3", "nvidiactl"),
     ]
-    for device in node.dev_root.rglob("*"):
-        assert device.is_dir() or device.read_bytes() == b""
+    assert "\n385 nvidia-caps\n386 nvidia-uvm\n" in (node.proc_root / "devices").read_text()
 
 
 def test_node_has_the_driver_libraries_under_the_name_of_their_version(node: Node) -> None:

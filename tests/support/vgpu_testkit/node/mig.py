@@ -15,8 +15,36 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-# The character device of /dev/null: a device node that every process may open, so that "holds a GPU open" can be had anywhere.
-NULL_DEVICE = os.makedev(1, 3)
+NVIDIA_MAJOR, DRM_MAJOR = 195, 226
+# The kernel allocates these dynamically, from 254 down to 234 and then from 511 down to 384. No real driver gets that far.
+UVM_MAJOR, CAPS_MAJOR, IMEX_MAJOR = 386, 385, 384
+
+_NUMBERS_BY_NAME = {
+    "nvidiactl": (NVIDIA_MAJOR, 255),
+    "nvidia-modeset": (NVIDIA_MAJOR, 254),
+    "nvidia-uvm": (UVM_MAJOR, 0),
+    "nvidia-uvm-tools": (UVM_MAJOR, 1),
+}
+_MAJOR_BY_STEM = {
+    "nvidia": NVIDIA_MAJOR,
+    "nvidia-cap": CAPS_MAJOR,
+    "channel": IMEX_MAJOR,
+    "card": DRM_MAJOR,
+    "renderD": DRM_MAJOR,
+}
+_PROC_DEVICES = f"""Character devices:
+  1 mem
+{NVIDIA_MAJOR} nvidia
+{NVIDIA_MAJOR} nvidia-modeset
+{NVIDIA_MAJOR} nvidiactl
+{DRM_MAJOR} drm
+{IMEX_MAJOR} nvidia-caps-imex-channels
+{CAPS_MAJOR} nvidia-caps
+{UVM_MAJOR} nvidia-uvm
+
+Block devices:
+259 blkext
+"""
 
 _CONFIG, _MONITOR = 1, 2
 _INSTANCES, _COMPUTE_INSTANCES = 15, 8  # of one GPU, and of one GPU instance, that the table of minors has room for
@@ -32,20 +60,30 @@ def device(gpu_uuid: str, *, profile_id: int, start: int) -> dict[str, Any]:
     return {"uuid": uuid, "profile_id": profile_id, "start": start, "gpu_instance": instance, "compute_instance": 0}
 
 
+def device_numbers(name: str) -> tuple[int, int]:
+    """The major and minor number of the driver's device node with this file name."""
+    stem = name.rstrip("0123456789")
+    return _NUMBERS_BY_NAME.get(name) or (_MAJOR_BY_STEM[stem], int(name.removeprefix(stem)))
+
+
 def make_device_node(path: Path) -> None:
-    """A character device that can be opened, or an empty file where the process may make none."""
+    """A character device with the numbers that belong to its name, or an empty file where the process may make none.
+
+    Without a kernel driver, opening it fails with ENXIO if the device cgroup allows it, and with EPERM if not.
+    """
     try:
-        os.mknod(path, stat.S_IFCHR, NULL_DEVICE)
+        os.mknod(path, stat.S_IFCHR, os.makedev(*device_numbers(path.name)))
     except PermissionError:
         path.touch()
     path.chmod(0o666)
 
 
 def make_driver_capabilities(proc_root: Path, dev_root: Path) -> None:
-    """The capabilities of the driver as a whole, which are there without any MIG device."""
+    """The capabilities of the driver as a whole, which are there without any MIG device, and its major numbers."""
     (dev_root / "nvidia-caps").mkdir()
     for name, minor in (("config", _CONFIG), ("monitor", _MONITOR)):
         _make_capability(_capabilities(proc_root) / "mig" / name, dev_root, minor=minor)
+    (proc_root / "devices").write_text(_PROC_DEVICES)
 
 
 def make_capabilities(proc_root: Path, dev_root: Path, *, minor: int, devices: Sequence[dict[str, Any]]) -> None:
