@@ -1,10 +1,11 @@
-/* Stands in for libvgpu-control.so: is preloaded into everything in a container, maps the limits file and limits nothing.
+/* Stands in for libvgpu-control.so: is preloaded into everything in a container, maps the limits file and registers the
+ * process at its first CUDA call. memory.c enforces the memory limit.
  *
  * With VGPU_CONTROL_SAY in the environment it tells on stderr, in one line, what it would enforce. With VGPU_CONTROL_REGISTER=1
- * it registers as the real library does: in client mode only, by fork and exec of device-client, and the process ends when that
+ * it registers when it is loaded: in client mode only, by fork and exec of device-client, and the process ends when that
  * fails. Source: vgpu-manager library/src/loader.c, register.c.
  */
-#include "limits_file.h"
+#include "control.h"
 
 #include <errno.h>
 #include <stdarg.h>
@@ -104,6 +105,25 @@ static void stop(const char *what, const char *why)
 {
     say_failure(what, why, "stops the process");
     _exit(1);
+}
+
+void control_fatal(const char *what, const char *why)
+{
+    fprintf(stderr, "vgpu-control: %s: %s\n", what, why);
+    _exit(1);
+}
+
+const struct vgpu_config *control_limits(void)
+{
+    static const struct vgpu_config *config;
+    static pid_t registered; /* a forked child registers again */
+    const char *why = NULL;
+    if (config == NULL && (config = limits_map(limits_path, &why)) == NULL)
+        control_fatal("vgpu.config is missing or has a header mismatch", why);
+    if (registered != getpid() && (config->compatibility_mode & VGPU_MODE_CLIENT) == VGPU_MODE_CLIENT && run_client(config) != 0)
+        control_fatal(client_path, "registration failed");
+    registered = getpid();
+    return config;
 }
 
 __attribute__((constructor)) static void load(void)
