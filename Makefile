@@ -11,7 +11,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PLOT := build/plot
 SYFT := build/syft
 
-.PHONY: help venv native demo test browser test-browser test-containerd containerd test-cluster kill-table update-table packages playground cluster images plugin release image-archives test-images lint type format proto proto-check kustomize render prometheus test-prometheus published benchmark lock clean
+.PHONY: help venv native demo test browser test-browser nvidia test-nvidia test-vm docs test-containerd containerd test-cluster kill-table update-table packages playground cluster images plugin release image-archives test-images lint type format proto proto-check kustomize render prometheus test-prometheus published benchmark lock clean
 
 help:  ## what each target does
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 18
@@ -32,7 +32,7 @@ demo: $(READY) native  ## the main job on a mock 8×H100 node (DEMO_RUNTIME=cont
 	PYTHONPATH=tests/support:playground $(BIN)/python -m vgpu_demo
 
 test: $(READY) native  ## all tests that need neither root nor containerd
-	$(BIN)/python -m pytest -n 2 -m "not containerd and not cluster and not images and not prometheus and not render and not published and not browser"
+	$(BIN)/python -m pytest -n 2 -m "not containerd and not cluster and not images and not prometheus and not render and not published and not browser and not nvidia and not vm"
 
 browser:  ## Chromium with its driver, for the next target (root, Debian 12)
 	bash -euc '. tests/support/packages.sh; require_debian; install_packages chromium chromium-driver fonts-dejavu-core'
@@ -40,16 +40,22 @@ browser:  ## Chromium with its driver, for the next target (root, Debian 12)
 test-browser: $(READY)  ## the tests of the page of `kubectl vgpu ui` in a real browser (after `make browser`)
 	$(BIN)/python -m pytest -m browser tests/browser
 
+nvidia:  ## NVIDIA's container toolkit, nvml.h and driver files into a cache folder outside the tree (root, Debian 12, Go)
+	bash tests/nvidia/install.sh
+
+test-nvidia: $(READY) native  ## the tests against NVIDIA's real files (root, after `make nvidia`)
+	$(BIN)/python -m pytest -m nvidia tests/nvidia
+
 containerd:  ## containerd 1.7 and 2.x into a cache folder outside the tree (root, Debian 12)
 	bash tests/containerd/install.sh
 
-test-containerd: $(READY) native  ## the tests on real containerd, both versions (root, after `make containerd`)
+test-containerd: $(READY) native  ## the tests on real containerd, both versions (root, after `make containerd nvidia`)
 	$(BIN)/python -m pytest -n 2 --dist loadgroup -m containerd tests/containerd
 
 cluster:  ## a Kubernetes release with etcd and CNI plugins into a cache folder, from source (K8S=1.37|1.36; needs Go)
 	bash tests/cluster/build.sh
 
-test-cluster: $(READY) native image-archives  ## the tests on a real cluster (root, after `make containerd cluster`; K8S chooses the release)
+test-cluster: $(READY) native image-archives  ## the tests on a real cluster (root, after `make containerd nvidia cluster`; K8S chooses the release)
 	$(BIN)/python -m pytest -n 2 --dist loadfile --no-loadscope-reorder -m cluster tests/cluster
 
 kill-table: $(READY)  ## kill -9 of each process, ten rounds of 30 pods each, as a table (root; KILLED=kubelet for one)

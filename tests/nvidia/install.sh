@@ -1,0 +1,50 @@
+#!/bin/bash
+# Puts NVIDIA's real parts into a cache folder: the container toolkit and nvml.h from their Go modules, and the user-space files
+# of two driver branches from Debian's non-free packages. The packages are unpacked, not installed. NVIDIA's license applies to
+# the driver files: never commit them. vgpu_testkit/nvidia/parts.py reads the folder.
+set -euo pipefail
+. "$(dirname "$0")/../support/packages.sh"
+
+toolkit=github.com/NVIDIA/nvidia-container-toolkit toolkit_version=v1.20.2
+go_nvml=github.com/NVIDIA/go-nvml@v0.13.5-0
+packages=(
+  firmware-nvidia-gsp libcuda1 libcudadebugger1 libegl-nvidia0 libgles-nvidia1 libgles-nvidia2 libglx-nvidia0 libnvcuvid1
+  libnvidia-{allocator1,api1,cfg1,egl-gbm1,egl-wayland1,eglcore,encode1,fbc1,glcore,glvkspirv,ml1,ngx1,nvvm4,opticalflow1}
+  libnvidia-{pkcs11-openssl3,ptxjitcompiler1,rtcore} libnvoptix1 xserver-xorg-video-nvidia
+  nvidia-{cuda-mps,driver-bin,egl-common,opencl-common,opencl-icd,persistenced,smi,vdpau-driver,vulkan-common,vulkan-icd}
+)
+
+unpack_driver() { # BRANCH SUITE MORE_PACKAGES...
+  local branch=$1 suite=$2 work=$cache/.driver-$1.new
+  shift 2
+  [ ! -d "$cache/driver-$branch" ] || return 0
+  rm -rf "$work"
+  COMPONENTS="main contrib non-free non-free-firmware" unpack_packages "$suite" "$work" "${packages[@]}" "$@"
+  [ -n "$(find "$work" -name "libcuda.so.$branch.*")" ] || fail "$suite no longer has driver $branch; update this script"
+  mv "$work" "$cache/driver-$branch"
+}
+
+build_toolkit() {
+  local wanted="$toolkit_version $go_nvml"
+  [ "$(cat "$cache/BUILT" 2>/dev/null)" != "$wanted" ] || return 0
+  command -v go >/dev/null || fail "go is not on PATH; it builds NVIDIA's container toolkit"
+  cd "$cache"
+  # NVML's symbols are resolved when the programs load the library.
+  local linker=-Wl,--export-dynamic,--unresolved-symbols=ignore-in-object-files,-z,lazy
+  quietly "cannot build the toolkit" env GOBIN="$cache/toolkit" go install -trimpath \
+    -ldflags "-s -w -extldflags=$linker -X $toolkit/internal/info.version=${toolkit_version#v}" \
+    "$toolkit"/cmd/nvidia-{ctk,cdi-hook,container-runtime}@$toolkit_version
+  install -D -m 0644 "$(go mod download -json $go_nvml | jq -r .Dir)/pkg/nvml/nvml.h" include/nvml.h
+  echo "$wanted" >BUILT
+}
+
+require_debian
+cache=$(cache_folder vgpu-nvidia)
+exec 9>"$cache/.lock"
+flock 9
+
+install_packages jq libx11-6 libxext6  # the GLX and Vulkan driver links against the last two
+unpack_driver 550 trixie libnvidia-gpucomp
+unpack_driver 535 bookworm
+build_toolkit
+echo "NVIDIA Container Toolkit $toolkit_version, nvml.h, drivers 535 and 550 in $cache"

@@ -1,0 +1,1 @@
+"""NVIDIA's real parts in tests: driver files, container toolkit and headers."""
