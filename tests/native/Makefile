@@ -1,4 +1,4 @@
-# Native parts of the tests: the NVML mock, the driver's other libraries as empty ones, stand-ins for nvidia-smi and for the
+# Native parts of the tests: mocks of NVML and libcuda, the driver's other libraries as empty ones, stand-ins for nvidia-smi and for the
 # programs of CUDA's Multi-Process Service, and what stands in for the enforcement library inside a container.
 #
 # `make -C tests/native` builds everything into build/native at the repository root. OUT= names another directory, MANAGER_DIR=
@@ -13,11 +13,13 @@ SHARED = -shared -fPIC -fvisibility=hidden -pthread
 
 NVML = $(addprefix nvml/,gate.c source.c state.c state_mig.c fields.c system.c identity.c mig.c readings.c events.c health.c \
 	compute_mode.c topology.c) json/json.c
+NVML += cuda/container.c cuda/ledger.c
+CUDA = $(addprefix cuda/,driver.c container.c ledger.c) $(addprefix nvml/,source.c state.c state_mig.c fields.c) json/json.c
 CLIENT = $(addprefix device_client/,main.c arguments.c call.c status.c http2.c hpack.c static_table.c huffman.c wire.c)
 READER = vgpu/read_limits.c vgpu/limits_file.c json/json_text.c
 SMI = $(addprefix smi/,main.c view.c table.c query.c) $(addprefix nvml/,state.c state_mig.c fields.c) json/json.c vgpu/limits_file.c
 MPS = $(addprefix mps/,control.c daemon.c settings.c)
-CONTROL = vgpu/control.c vgpu/limits_file.c
+CONTROL = $(addprefix vgpu/,control.c limits_file.c memory.c processes.c)
 HEADERS = $(wildcard */*.h) Makefile
 
 # Built under another name and renamed: a process that has the old file mapped keeps it, and two builds at once do no harm.
@@ -29,9 +31,12 @@ all: $(addprefix $(OUT)/,libnvidia-ml.so.1 libcuda.so.1 libnvidia-ptxjitcompiler
 	read-limits nvidia-smi nvidia-cuda-mps-control nvidia-cuda-mps-server flood libvgpu-control.so ld.so.preload libcrash_point.so)
 
 $(OUT)/libnvidia-ml.so.1: $(NVML) $(HEADERS) | $(OUT)
-	$(BUILD) $(SHARED) -Wl,-soname,libnvidia-ml.so.1 $(NVML) && $(PUBLISH)
+	$(BUILD) $(SHARED) -Wl,-Bsymbolic,-soname,libnvidia-ml.so.1 $(NVML) && $(PUBLISH)
 
-$(OUT)/libcuda.so.1 $(OUT)/libnvidia-ptxjitcompiler.so.1: driver/empty.c Makefile | $(OUT)
+$(OUT)/libcuda.so.1: $(CUDA) $(HEADERS) | $(OUT)
+	$(BUILD) $(SHARED) -Wl,-soname,libcuda.so.1 $(CUDA) && $(PUBLISH)
+
+$(OUT)/libnvidia-ptxjitcompiler.so.1: driver/empty.c Makefile | $(OUT)
 	$(BUILD) $(SHARED) -Wl,-soname,$(notdir $@) driver/empty.c && $(PUBLISH)
 
 $(OUT)/open-libraries: driver/open_libraries.c Makefile | $(OUT)

@@ -1,6 +1,8 @@
 /* What a GPU is doing: memory, load, processes, errors. */
 #include "gate.h"
 
+#include "../cuda/ledger.h"
+
 #include <string.h>
 #include <time.h>
 
@@ -8,6 +10,8 @@
 static nvmlReturn_t gate_either(const char *function, nvmlDevice_t device, const void *result, struct gpu *gpu, struct mig_device *mig)
 {
     nvmlReturn_t status = gate_mig(function, &(struct selector){.by = BY_EITHER_HANDLE, .handle = device}, gpu, mig);
+    if (status == NVML_SUCCESS)
+        ledger_add_to(gpu);
     return status == NVML_SUCCESS && result == NULL ? NVML_ERROR_INVALID_ARGUMENT : status;
 }
 
@@ -37,6 +41,8 @@ EXPORT nvmlReturn_t nvmlDeviceGetMemoryInfo(nvmlDevice_t device, nvmlMemory_t *m
     nvmlReturn_t status = gate_either(__func__, device, memory, &gpu, &mig);
     if (status != NVML_SUCCESS)
         return status;
+    if (!gpu.has_memory)
+        return NVML_ERROR_NOT_SUPPORTED;
     /* This version of the call knows no reserve and counts it as used. */
     nvmlMemory_v2_t known = memory_of(&gpu, &mig);
     *memory = (nvmlMemory_t){.total = known.total, .free = known.free, .used = known.used + known.reserved};
@@ -52,6 +58,8 @@ EXPORT nvmlReturn_t nvmlDeviceGetMemoryInfo_v2(nvmlDevice_t device, nvmlMemory_v
         return status;
     if (memory->version != NVML_MEMORY_V2)
         return NVML_ERROR_ARGUMENT_VERSION_MISMATCH;
+    if (!gpu.has_memory)
+        return NVML_ERROR_NOT_SUPPORTED;
     *memory = memory_of(&gpu, &mig);
     memory->version = NVML_MEMORY_V2;
     return NVML_SUCCESS;
@@ -140,6 +148,27 @@ EXPORT nvmlReturn_t nvmlDeviceGetGraphicsRunningProcesses_v3(nvmlDevice_t device
     if (status == NVML_SUCCESS)
         *count = 0;
     return status;
+}
+
+/* The enforcement library calls the first version of both lists, whose entries have no MIG instance. */
+struct process_v1 {
+    unsigned pid;
+    unsigned long long used_gpu_memory;
+};
+
+EXPORT nvmlReturn_t nvmlDeviceGetComputeRunningProcesses(nvmlDevice_t device, unsigned *count, struct process_v1 *processes)
+{
+    nvmlProcessInfo_t found[MAX_PROCESSES];
+    nvmlReturn_t status = nvmlDeviceGetComputeRunningProcesses_v3(device, count, processes == NULL ? NULL : found);
+    for (unsigned i = 0; status == NVML_SUCCESS && i < *count; i++)
+        processes[i] = (struct process_v1){found[i].pid, found[i].used_gpu_memory};
+    return status;
+}
+
+EXPORT nvmlReturn_t nvmlDeviceGetGraphicsRunningProcesses(nvmlDevice_t device, unsigned *count, struct process_v1 *processes)
+{
+    (void)processes;
+    return nvmlDeviceGetGraphicsRunningProcesses_v3(device, count, NULL);
 }
 
 EXPORT nvmlReturn_t nvmlDeviceGetEccMode(nvmlDevice_t device, unsigned *current, unsigned *pending)
