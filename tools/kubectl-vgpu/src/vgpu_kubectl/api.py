@@ -1,7 +1,8 @@
-"""Reads the API server with the user's own rights: several things at once, and long lists in pages."""
+"""Calls the API server with the user's own rights: several things at once, and long lists in pages."""
 
 from __future__ import annotations
 
+import json
 import socket
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -23,6 +24,8 @@ _Answer = TypeVar("_Answer")
 _DRA = "/apis/resource.k8s.io"
 _OF_DRA = ("deviceclasses", "resourceclaims", "resourceclaimtemplates", "resourceslices")
 _OF_THE_CLUSTER = ("deviceclasses", "namespaces", "nodes", "resourceslices")
+_ROOTS = {"jobs": "/apis/batch/v1"}
+_HEADERS = {"Accept-Encoding": "gzip", "Content-Type": "application/json"}
 _PAGE = 500
 _LONG_PAGE = 2000  # for those of which little is kept. The way to the API server may be long, and pages come one after the other
 _MOST_BYTES = _PAGE * (3 << 19)  # etcd takes objects of 1.5 MiB
@@ -114,6 +117,14 @@ class Api:
         """An object of the user's namespace."""
         return self.get(f"{self._path(resource, self.namespace)}/{name}")
 
+    def create_mine(self, resource: str, document: Object) -> Object:
+        """Creates an object in the user's namespace, and returns it as stored. The path implies its apiVersion."""
+        return parse_object(self._read_page(self._path(resource, self.namespace), "POST", document).text)
+
+    def delete_mine(self, resource: str, name: str) -> None:
+        """Starts to delete an object of the user's namespace. It remains visible until its pods are gone."""
+        self._read_page(f"{self._path(resource, self.namespace)}/{name}", "DELETE", {"propagationPolicy": "Foreground"})
+
     def list_all(self, resource: str, *, namespace: str = "", **selectors: str) -> Iterator[Object]:
         """The objects of a namespace, or of all.
 
@@ -195,21 +206,23 @@ class Api:
             page = self._threads.submit(read_page, token) if token else None
             yield found
 
-    def _read_page(self, path: str) -> Page:
-        status, page = self._request(path, _PATIENCE_S, _MOST_BYTES)
+    def _read_page(self, path: str, method: str = "GET", sent: Object | None = None) -> Page:
+        status, page = self._request(path, _PATIENCE_S, _MOST_BYTES, method, sent)
         for _ in range(_MOST_RETRIES):
             if status != _OVERLOADED:
                 break
             time.sleep(_REST_S)  # what an API server asks for when it has too many requests
-            status, page = self._request(path, _PATIENCE_S, _MOST_BYTES)
-        if status != 200:
+            status, page = self._request(path, _PATIENCE_S, _MOST_BYTES, method, sent)
+        if status not in (200, 201, 202):
             raise _refusal(status, page.text)
         return page
 
-    def _request(self, path: str, timeout_s: float, most_bytes: int) -> tuple[int, Page]:
+    def _request(
+        self, path: str, timeout_s: float, most_bytes: int, method: str = "GET", sent: Object | None = None
+    ) -> tuple[int, Page]:
         connection = UnixConnection(self._socket_path, timeout_s)
         try:
-            connection.request("GET", path, headers={"Accept-Encoding": "gzip"})
+            connection.request(method, path, json.dumps(sent) if sent else None, _HEADERS)
             answer = connection.getresponse()
             body = answer.read(most_bytes + 1)
             if answer.length and len(body) <= most_bytes:
@@ -223,7 +236,7 @@ class Api:
             connection.close()
 
     def _path(self, resource: str, namespace: str) -> str:
-        root = f"{_DRA}/{self._dra.result()}" if resource in _OF_DRA else "/api/v1"
+        root = f"{_DRA}/{self._dra.result()}" if resource in _OF_DRA else _ROOTS.get(resource, "/api/v1")
         return f"{root}/namespaces/{namespace}/{resource}" if namespace else f"{root}/{resource}"
 
     def _dra_version(self) -> str:

@@ -67,8 +67,8 @@ def _is_on_node(argv: list[str]) -> bool:
 
 
 def _answer(options: argparse.Namespace, asked: Api | Source) -> int:
-    """Runs the command, which is the function of its name in the module of its name. Its users wait, so no other is imported."""
-    run = getattr(import_module(f"vgpu_kubectl.commands.{options.command}"), options.command)
+    """Runs the command, which is the function of its name in `options.module`. Its users wait, so no other is imported."""
+    run = getattr(import_module(options.module), options.command)
     console = Printer()
     if options.watch:
         watch(lambda: run(options, asked), console)

@@ -26,12 +26,14 @@ _FORBIDDEN = (
     f"you may not ask the monitors; that takes the rights to list pods and to get pods/proxy in the namespace {NAMESPACE}"
 )
 _LATE = "the monitor did not answer in time"
+WITHOUT_MONITOR = (_ABSENT, _FORBIDDEN)
+"""The reasons of `read_use` that are no fault of a monitor."""
 
 
 def read_uses(api: Api, nodes: Iterable[str]) -> tuple[list[NodeUse], list[str]]:
     """What is used on these nodes, and sentences about what is not known. It takes about a second at most."""
     asked = list(dict.fromkeys(nodes))
-    found = api.at_once(partial(_read_use, api), asked, within_s=_TOGETHER_S)
+    found = api.at_once(partial(read_use, api), asked, within_s=_TOGETHER_S)
     answers = {node: found.get(node, _LATE) for node in asked}
     uses = [answer for answer in answers.values() if isinstance(answer, NodeUse)]
     nodes_by_fault: defaultdict[str, list[str]] = defaultdict(list)
@@ -70,14 +72,14 @@ def read_faults(api: Api, pods: Iterable[Object]) -> dict[str, str]:
     return {name: fault for name, fault in said.items() if fault is not None}
 
 
-def _read_use(api: Api, node: str) -> NodeUse | str:
+def read_use(api: Api, node: str, *, timeout_s: float = _TOGETHER_S) -> NodeUse | str:
     """What is used on a node, or why that is not known."""
     try:
         monitors = pods_on(api, node, _MONITORS)
         if not monitors:
             return _ABSENT
         path = f"{PODS}/{monitors[-1]['metadata']['name']}:{_MONITOR_PORT}/proxy{usage.PATH}"
-        use = usage.decode_usage(api.read(path, timeout_s=_TOGETHER_S))
+        use = usage.decode_usage(api.read(path, timeout_s=timeout_s))
     except Forbidden:
         return _FORBIDDEN
     except ApiFailed as failure:

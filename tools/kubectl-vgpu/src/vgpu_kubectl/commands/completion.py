@@ -20,7 +20,7 @@ from vgpu_kubectl.errors import ApiFailed
 _NO_FILES = ":4"
 _MOST = 500
 _OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]*")
-_OF_PODS, _OF_NODES = ("why", "describe"), ("who", "doctor", "bundle")
+_OF_PODS, _OF_NODES = ("why", "describe"), ("who", "doctor", "bundle", "selftest")
 
 
 def known_options() -> dict[str, list[str]]:

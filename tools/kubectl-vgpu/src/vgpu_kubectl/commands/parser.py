@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import argparse
 
+from vgpu_kubectl.selftest.policy import arguments
+from vgpu_kubectl.services import NAMESPACE
+
 OF_A_NODE_TOO = ("top", "who", "describe")
 """The commands that `vgpuctl` has too."""
 
@@ -30,6 +33,7 @@ def cluster_parser() -> argparse.ArgumentParser:
     health = commands.add("doctor", "what is wrong with the stack and its nodes, and what to do", "doctor node-a")
     health.add_argument("node", nargs="?", default="", help="only this node, and all that its services say")
     _add_output(health)
+    _add_selftest(commands, cluster)
     meaning = "waits until the stack can be installed on a node without delaying its pods"
     calm = commands.add("quiet", meaning, "quiet node-a", cluster)
     calm.add_argument("node", help="the node's name")
@@ -85,7 +89,7 @@ class _Commands:
         epilog = f"example: {self._parser.prog} {example}"
         parents = [others or self._shared]
         added = self._added.add_parser(name, parents=parents, help=meaning, description=meaning, epilog=epilog)
-        added.set_defaults(namespace=None, output=None, watch=False)
+        added.set_defaults(namespace=None, output=None, watch=False, module=f"vgpu_kubectl.commands.{name}")
         return added
 
 
@@ -104,6 +108,18 @@ def _add_top(commands: _Commands) -> None:
 def _add_who(commands: _Commands) -> None:
     added = commands.add("who", "the pods that have a part of a GPU", "who node-a/3")
     added.add_argument("gpu", metavar="GPU-OR-NODE", help="a node, a GPU as NODE/NUMBER, or the beginning of its UUID")
+    _add_output(added)
+
+
+def _add_selftest(commands: _Commands, cluster: argparse.ArgumentParser) -> None:
+    meaning = "runs a pod with a small share, and checks that CUDA works and its memory limit is enforced"
+    added = commands.add("selftest", meaning, "selftest node-a", cluster)
+    added.set_defaults(module="vgpu_kubectl.selftest.command")
+    add = added.add_argument
+    add("node", nargs="?", type=arguments.parse_node, help="the node to test; otherwise the scheduler chooses one")
+    add("-n", "--namespace", type=arguments.parse_namespace, default=NAMESPACE, help="where the pod runs (default: %(default)s)")
+    add("--memory", type=arguments.parse_memory_bytes, default="2Gi", help="the size of the share (default: %(default)s)")
+    add("--timeout", type=arguments.parse_timeout_s, default="60s", help="how long to wait for the pod (default: %(default)s)")
     _add_output(added)
 
 

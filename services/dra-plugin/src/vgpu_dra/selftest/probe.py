@@ -1,0 +1,47 @@
+"""Which allocations the self-test tries. It only reports the results; `kubectl vgpu selftest` evaluates them."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import signal
+import sys
+
+from vgpu_dra.selftest.worker import CudaWorker
+from vgpu_state.files.selftest_log import PROBE_MODULE, Step, StepResult, encode_result
+
+# Small, because each of the two CUDA contexts also takes several hundred MiB of the share.
+_FIRST_BYTES, _SECOND_BYTES = 256 << 20, 64 << 20
+_PAGE_BYTES = 2 << 20
+
+
+def main() -> None:
+    """Runs the steps, then holds the memory for the monitor's reading until SIGTERM."""
+    parser = argparse.ArgumentParser(prog=f"python -m {PROBE_MODULE}", description="The probe of `kubectl vgpu selftest`.")
+    parser.add_argument("limit_bytes", type=int, help="the memory of this container's share")
+    limit_bytes = parser.parse_args().limit_bytes
+    # PID 1 ignores a signal without a handler. A normal exit would wait for a worker that hangs in the driver.
+    signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
+    first, second = CudaWorker(), CudaWorker()
+    _run_steps(first, second, limit_bytes)
+    _report(StepResult(step=Step.END))
+    while True:
+        signal.pause()
+
+
+def _run_steps(first: CudaWorker, second: CudaWorker, limit_bytes: int) -> None:
+    start = _report(first.run(Step.START))
+    if start.error or _report(first.run(Step.BELOW, _FIRST_BYTES)).error:
+        return
+    # Below the limit by itself, so a library that does not count the earlier allocation allows it.
+    _report(first.run(Step.ABOVE, limit_bytes - _FIRST_BYTES + _PAGE_BYTES))
+    if _report(second.run(Step.SECOND_START)).error or _report(second.run(Step.SECOND_BELOW, _SECOND_BYTES)).error:
+        return
+    # Fits beside one context, whatever its size, so a library that gives each process its own limit allows it.
+    _report(second.run(Step.SECOND_ABOVE, min(start.free_bytes, limit_bytes) - _FIRST_BYTES))
+
+
+def _report(result: StepResult) -> StepResult:
+    sys.stdout.write(encode_result(result))
+    sys.stdout.flush()
+    return result

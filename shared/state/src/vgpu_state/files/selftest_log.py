@@ -1,0 +1,70 @@
+"""What the self-test probe writes to its log and `kubectl vgpu selftest` reads: one line for each step."""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from enum import StrEnum
+
+from vgpu_state import jsonshape
+
+PROBE_MODULE = "vgpu_dra.selftest"
+PREFIX = "vgpu-selftest/1 "
+OUT_OF_MEMORY = "CUDA_ERROR_OUT_OF_MEMORY"
+
+
+class Step(StrEnum):
+    """The steps in their order. END is always the last one, also if a failure has skipped others."""
+
+    START = "start"
+    BELOW = "below"
+    ABOVE = "above"
+    SECOND_START = "second-start"
+    SECOND_BELOW = "second-below"
+    SECOND_ABOVE = "second-above"
+    END = "end"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StepResult:
+    """`error` is empty after a success. `total_bytes` and `free_bytes` are cuMemGetInfo's after the step, `device_bytes` is
+    cuDeviceTotalMem's.
+    """
+
+    step: Step
+    error: str = ""
+    gpu: str = ""
+    requested_bytes: int = 0
+    device_bytes: int = 0
+    total_bytes: int = 0
+    free_bytes: int = 0
+
+
+def encode_result(result: StepResult) -> str:
+    return f"{PREFIX}{json.dumps(asdict(result))}\n"
+
+
+def decode_results(log: str) -> dict[Step, StepResult]:
+    """The results in a log. Other output, incomplete lines and the additional steps of a newer probe are ignored."""
+    results = {}
+    for line in log.splitlines():
+        with suppress(ValueError, RecursionError, jsonshape.ShapeError):
+            result = _decode_result(line.partition(PREFIX)[2])
+            results[result.step] = result
+    return results
+
+
+def _decode_result(text: str) -> StepResult:
+    doc = json.loads(text)
+    if not isinstance(doc, dict):
+        raise jsonshape.ShapeError("expected an object")
+    return StepResult(
+        step=Step(jsonshape.text(doc, "step")),
+        error=jsonshape.text(doc, "error"),
+        gpu=jsonshape.text(doc, "gpu"),
+        requested_bytes=jsonshape.whole(doc, "requested_bytes"),
+        device_bytes=jsonshape.whole(doc, "device_bytes"),
+        total_bytes=jsonshape.whole(doc, "total_bytes"),
+        free_bytes=jsonshape.whole(doc, "free_bytes"),
+    )

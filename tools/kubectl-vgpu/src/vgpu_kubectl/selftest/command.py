@@ -1,0 +1,45 @@
+"""`kubectl vgpu selftest`: runs a pod with a small share, and checks that CUDA works and the memory limit is enforced."""
+
+from __future__ import annotations
+
+import argparse
+import signal
+import sys
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict
+
+from vgpu_kubectl.api import Api
+from vgpu_kubectl.commands.answer import Answer
+from vgpu_kubectl.selftest.job import ProbeJob
+from vgpu_kubectl.selftest.policy.check import Check, mib, with_skipped
+from vgpu_kubectl.selftest.run import Run
+from vgpu_kubectl.terminal.printing import tell
+
+
+def selftest(options: argparse.Namespace, api: Api) -> Answer:
+    """One line for each check. `is_good` is False if one has failed."""
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
+            signal.signal(number, signal.default_int_handler)
+    if sys.stderr.isatty():
+        tell(f"Testing a {mib(options.memory)} share in namespace {api.namespace}...")
+    job = ProbeJob(api)
+    run = Run(api, job, node=options.node, limit_bytes=options.memory, timeout_s=options.timeout)
+    try:
+        checks = list(run.checks())
+    except BaseException:
+        if (cleanup := job.delete()).remedy:
+            tell(f"cleanup failed: {cleanup.message}; {cleanup.remedy}")
+        raise
+    checks = with_skipped([*checks, job.delete()])
+    has_passed = all(check.result != "fail" for check in checks)
+    document = {"node": run.node, "passed": has_passed, "checks": [asdict(check) for check in checks]}
+    return Answer(document=document, shown=list(_lines(checks)), is_good=has_passed)
+
+
+def _lines(checks: Sequence[Check]) -> Iterator[str]:
+    width = max(len(check.name) for check in checks)
+    for check in checks:
+        yield f"{check.result.upper()}  {check.name:{width}}  {' '.join(check.message.split())}"
+    for remedy in dict.fromkeys(check.remedy for check in checks if check.remedy):
+        yield f"→ {remedy}"

@@ -1,0 +1,78 @@
+"""Creates, reads and deletes the objects of one self-test."""
+
+from __future__ import annotations
+
+import secrets
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+
+from vgpu_kubectl.api import Api
+from vgpu_kubectl.cluster import Object
+from vgpu_kubectl.errors import ApiFailed, Forbidden, NotFound
+from vgpu_kubectl.selftest.policy import manifests
+from vgpu_kubectl.selftest.policy.check import Check, failed, passed
+from vgpu_kubectl.why.told import latest_warnings
+
+_POLL_S = 0.5
+_DELETION_S = 30
+
+
+def poll(duration_s: float) -> Iterator[float]:
+    """The elapsed seconds: at once, and then at intervals for this long."""
+    began = time.monotonic()
+    yield 0.0
+    while time.monotonic() - began < duration_s:
+        time.sleep(_POLL_S)
+        yield time.monotonic() - began
+
+
+class ProbeJob:
+    """A Job and its claim. The name is chosen here, so that they can be deleted even if the response to the creation is lost."""
+
+    def __init__(self, api: Api) -> None:
+        self.name = f"vgpu-selftest-{secrets.token_hex(4)}"
+        self._api = api
+        self._may_exist = False
+
+    def create(self, pod: Object, *, limit_bytes: int, lifetime_s: int) -> None:
+        self._may_exist = True
+        try:
+            job = self._api.create_mine("jobs", manifests.plan_job(self.name, pod, lifetime_s=lifetime_s))
+        except (Forbidden, NotFound):
+            self._may_exist = False
+            raise
+        self._api.create_mine("resourceclaims", manifests.plan_claim(job, limit_bytes))
+
+    def read_pod(self) -> Object | None:
+        selector = f"batch.kubernetes.io/job-name={self.name}"
+        return next(self._api.list_all("pods", namespace=self._api.namespace, labelSelector=selector), None)
+
+    def read_log(self, pod: Object) -> str:
+        path = f"/api/v1/namespaces/{self._api.namespace}/pods/{pod['metadata']['name']}/log?container={manifests.CONTAINER}"
+        return self._api.read(path).decode(errors="replace")
+
+    def read_warnings(self) -> list[str]:
+        """Why the Job has no pod."""
+        return latest_warnings(self._api.list_mine("events", fieldSelector=f"involvedObject.name={self.name}"))
+
+    def delete(self) -> Check:
+        """Returns when the Job, its pod and its claim are gone, or with the reason why they are not."""
+        if not self._may_exist:
+            return passed("cleanup", "nothing was created")
+        job = f"job/{self.name} -n {self._api.namespace}"
+        try:
+            with suppress(NotFound):
+                self._api.delete_mine("jobs", self.name)
+            if any(not self._exists("jobs") and not self._exists("resourceclaims") for _ in poll(_DELETION_S)):
+                return passed("cleanup", "the Job, its pod and its claim are deleted")
+        except ApiFailed as failure:
+            return failed("cleanup", str(failure), f"wait until the Job expires, or run `kubectl delete {job}`")
+        return failed("cleanup", f"{job} is still terminating after {_DELETION_S} s", "check the node's kubelet and dra-plugin")
+
+    def _exists(self, resource: str) -> bool:
+        try:
+            self._api.get_mine(resource, self.name)
+        except NotFound:
+            return False
+        return True

@@ -1,0 +1,1 @@
+"""What the self-test creates, and what its observations mean. No I/O."""

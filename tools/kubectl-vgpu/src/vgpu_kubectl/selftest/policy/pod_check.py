@@ -1,0 +1,47 @@
+"""What the status of the self-test's pod means, and what to do if the probe does not run."""
+
+from __future__ import annotations
+
+from vgpu_kubectl.cluster import Object
+from vgpu_kubectl.selftest.policy.check import Check, failed
+from vgpu_kubectl.selftest.policy.cuda_checks import with_last_output
+from vgpu_kubectl.selftest.policy.manifests import CONTAINER
+from vgpu_state.files.selftest_log import PROBE_MODULE
+
+DOCTOR = "run `kubectl vgpu doctor`, and see docs/operate/troubleshooting.md"
+REJECTED = "change the quota or admission policy, or choose another namespace with --namespace"
+
+
+def has_started(pod: Object) -> bool:
+    """Whether the probe's container has a log."""
+    return bool(_state(pod).keys() & {"running", "terminated"})
+
+
+def has_ended(pod: Object) -> bool:
+    return "terminated" in _state(pod) or pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
+
+
+def remedy_if_blocked(pod: Object) -> str:
+    """What to do about an obstacle that Kubernetes reports. Empty if the pod may only be slow."""
+    if any(one.get("reason") == "Unschedulable" for one in pod.get("status", {}).get("conditions") or ()):
+        return "name a node with room for a share (`kubectl vgpu top`), or lower --memory; `kubectl vgpu doctor` lists faults"
+    reason = _state(pod).get("waiting", {}).get("reason", "")
+    if "Image" in reason:
+        return "check that the node can pull the dra-plugin image, and that its pull secrets exist in the pod's namespace"
+    return DOCTOR if reason.endswith("Error") else ""
+
+
+def judge_ended(pod: Object, log: str) -> Check:
+    """The failure of a pod that has ended. A working probe runs until it is deleted."""
+    if f"No module named {PROBE_MODULE}" in log:
+        image = next(one["image"] for one in pod["spec"]["containers"] if one["name"] == CONTAINER)
+        remedy = "upgrade vgpu-manager to the version of this plugin: docs/operate/upgrade.md"
+        return failed("pod", f"the image {image} is too old to have the self-test", remedy)
+    end = _state(pod).get("terminated") or pod["status"]
+    details = ", ".join(f"{key} {end[key]}" for key in ("reason", "exitCode", "message") if key in end)
+    return failed("pod", with_last_output(f"the pod terminated early ({details})", log), DOCTOR)
+
+
+def _state(pod: Object) -> Object:
+    statuses = pod.get("status", {}).get("containerStatuses") or ()
+    return next((one.get("state") or {} for one in statuses if one["name"] == CONTAINER), {})
