@@ -12,7 +12,7 @@ from vgpu_state import driver
 
 DEVICE_CLASSES = ("gpu-manager", "mig-manager", "vgpu-manager")
 POLICIES = ("vgpu-manager-events", "vgpu-manager-requests", "vgpu-manager-slices")
-_OLDEST, _BEST = (1, 34, 0), (1, 36, 2)  # docs/compatibility.md
+_OLDEST, _BEST = (1, 34, 0), (1, 36, 2)  # docs/reference/compatibility.md
 _INSTALL = "apply the manifests of the release again"
 _SOON = timedelta(minutes=5)
 
@@ -26,7 +26,7 @@ def check_release(version: str) -> Finding:
     if found >= _OLDEST:
         return note(
             f"Kubernetes is {version}, which can do less than 1.36.2",
-            "docs/compatibility.md says what works; upgrade it if you can",
+            "docs/reference/compatibility.md says what works; upgrade it if you can",
         )
     return wrong(f"Kubernetes is {version}; shares of GPUs need 1.34 or newer", "upgrade it, or install only device-plugin")
 

@@ -12,10 +12,10 @@ LABEL = "manager.nvidia.com/vgpu"
 _GIVING = ("dra-plugin", "device-plugin")  # without one of them, a node offers no GPUs
 _MONITOR = "monitor"
 _TAINT_ADVICE = {
-    "limits-not-kept": 'install what the node lacks: OPERATIONS.md, "The enforcement library"',
-    "other-gpu-stack": "remove the other GPU stack from the node, or give it other GPUs: docs/beside-others.md",
+    "limits-not-kept": "install what the node lacks: docs/operate/enforcement-library.md",
+    "other-gpu-stack": "remove the other GPU stack from the node, or give it other GPUs: docs/migrate/coexistence.md",
 }
-_ILL = 'reset or replace the GPU: OPERATIONS.md, "Health of the GPUs"'
+_ILL = "reset or replace the GPU: docs/operate/gpu-health.md"
 
 
 def services_by_node(pods: Iterable[Object]) -> dict[str, set[str]]:
@@ -55,7 +55,7 @@ def check_readiness(faults: Mapping[tuple[str, str], str]) -> Iterator[Finding]:
     for (node, service), fault in sorted(faults.items()):
         nodes[service, fault].append(node)
     for (service, fault), where in nodes.items():
-        advice = 'do what the sentence says; OPERATIONS.md, "When something is wrong", has more'
+        advice = "do what the sentence says; docs/operate/troubleshooting.md has more"
         yield wrong(f"{service} on {named(where)} is not ready: {fault}", advice)
 
 

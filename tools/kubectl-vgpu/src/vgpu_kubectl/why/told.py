@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from vgpu_kubectl.cluster import Object
 
 _MOST = 3
-# What does not say by itself what to do. OPERATIONS.md, "When something is wrong", has more about each.
+# What does not say by itself what to do. docs/operate/troubleshooting.md has more about each.
 _MEANINGS = {
     "created-without-nri": "nri-plugin was away when the container was created; kubelet tries again",
     "unresolvable CDI devices": "the container runtime does not read CDI files; turn CDI on in its configuration",
