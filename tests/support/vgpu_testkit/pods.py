@@ -36,7 +36,8 @@ class PodSpec:
     """What is asked for in a pod.
 
     An empty runtime handler is the runtime's default. A privileged pod is one that may have privileged containers. With
-    `has_host_pids` its containers see all processes of the node.
+    `has_host_pids` its containers see all processes of the node. Without `has_host_users` it has a user namespace, and needs
+    a network plugin. `cgroup_parent` replaces the path that kubelet's cgroupfs driver would choose.
     """
 
     name: str = "pod"
@@ -45,6 +46,8 @@ class PodSpec:
     runtime_handler: str = ""
     privileged: bool = False
     has_host_pids: bool = False
+    has_host_users: bool = True
+    cgroup_parent: str = ""
     annotations: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -94,6 +97,7 @@ class ContainerSpec:
     drop_capabilities: tuple[str, ...] = ()
     no_new_privileges: bool = False
     seccomp: Seccomp = Seccomp.UNCONFINED
+    apparmor_unconfined: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

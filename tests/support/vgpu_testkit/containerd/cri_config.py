@@ -52,7 +52,7 @@ def pod_config(folders: KubeletFolders, pod: PodSpec) -> wire.PodSandboxConfig:
         labels=_pod_labels(pod),
         annotations=dict(pod.annotations),
         linux=wire.LinuxPodSandboxConfig(
-            cgroup_parent=pod_cgroups.parent_of(pod.uid),
+            cgroup_parent=pod.cgroup_parent or pod_cgroups.parent_of(pod.uid),
             security_context=wire.LinuxSandboxSecurityContext(namespace_options=_namespaces(pod), privileged=pod.privileged),
         ),
     )
@@ -109,11 +109,16 @@ def _mount(mount: Mount) -> wire.Mount:
 
 def _namespaces(pod: PodSpec) -> wire.NamespaceOption:
     # The host's network, so that no network plugin is needed.
-    return wire.NamespaceOption(
+    options = wire.NamespaceOption(
         network=wire.NamespaceMode.from_string("NODE"),
         pid=wire.NamespaceMode.from_string("NODE" if pod.has_host_pids else "CONTAINER"),
         ipc=wire.NamespaceMode.from_string("POD"),
     )
+    if not pod.has_host_users:
+        own, ids = wire.NamespaceMode.from_string("POD"), [wire.IdMapping(host_id=1 << 20, container_id=0, length=1 << 16)]
+        options.network = own  # Kubernetes allows a user namespace only with a network namespace
+        options.userns_options = wire.UserNamespace(mode=own, uids=ids, gids=ids)
+    return options
 
 
 def _log_name(spec: ContainerSpec) -> str:
@@ -144,4 +149,6 @@ def _security_context(pod: PodSpec, spec: ContainerSpec) -> wire.LinuxContainerS
         context.run_as_user = wire.Int64Value(value=spec.run_as_user)
     if spec.run_as_group is not None:
         context.run_as_group = wire.Int64Value(value=spec.run_as_group)
+    if spec.apparmor_unconfined:
+        context.apparmor = wire.SecurityProfile(profile_type=wire.SecurityProfileProfileType.from_string("Unconfined"))
     return context

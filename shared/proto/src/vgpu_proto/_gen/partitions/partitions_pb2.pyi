@@ -102,16 +102,28 @@ class EnsurePartitionResponse(_message.Message):
     def __init__(self, mounts: _Optional[_Iterable[_Union[Mount, _Mapping]]] = ..., env: _Optional[_Iterable[_Union[EnvVar, _Mapping]]] = ..., claim_uid: _Optional[str] = ..., partition: _Optional[str] = ...) -> None: ...
 
 class RecordStartRequest(_message.Message):
-    __slots__ = ("runtime_id", "pid", "session", "container")
+    __slots__ = ("runtime_id", "pid", "session", "container", "final_spec")
     RUNTIME_ID_FIELD_NUMBER: _ClassVar[int]
     PID_FIELD_NUMBER: _ClassVar[int]
     SESSION_FIELD_NUMBER: _ClassVar[int]
     CONTAINER_FIELD_NUMBER: _ClassVar[int]
+    FINAL_SPEC_FIELD_NUMBER: _ClassVar[int]
     runtime_id: str
     pid: int
     session: int
     container: Container
-    def __init__(self, runtime_id: _Optional[str] = ..., pid: _Optional[int] = ..., session: _Optional[int] = ..., container: _Optional[_Union[Container, _Mapping]] = ...) -> None: ...
+    final_spec: FinalSpec
+    def __init__(self, runtime_id: _Optional[str] = ..., pid: _Optional[int] = ..., session: _Optional[int] = ..., container: _Optional[_Union[Container, _Mapping]] = ..., final_spec: _Optional[_Union[FinalSpec, _Mapping]] = ...) -> None: ...
+
+class FinalSpec(_message.Message):
+    __slots__ = ("grants", "devices", "env")
+    GRANTS_FIELD_NUMBER: _ClassVar[int]
+    DEVICES_FIELD_NUMBER: _ClassVar[int]
+    ENV_FIELD_NUMBER: _ClassVar[int]
+    grants: _containers.RepeatedCompositeFieldContainer[Grant]
+    devices: _containers.RepeatedCompositeFieldContainer[Device]
+    env: _containers.RepeatedCompositeFieldContainer[EnvVar]
+    def __init__(self, grants: _Optional[_Iterable[_Union[Grant, _Mapping]]] = ..., devices: _Optional[_Iterable[_Union[Device, _Mapping]]] = ..., env: _Optional[_Iterable[_Union[EnvVar, _Mapping]]] = ...) -> None: ...
 
 class RecordStartResponse(_message.Message):
     __slots__ = ()

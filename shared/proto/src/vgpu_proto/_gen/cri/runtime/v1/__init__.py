@@ -86,11 +86,26 @@ class KeyValue(betterproto.Message):
 
 
 @dataclass(eq=False, repr=False)
+class IdMapping(betterproto.Message):
+    host_id: int = betterproto.uint32_field(1)
+    container_id: int = betterproto.uint32_field(2)
+    length: int = betterproto.uint32_field(3)
+
+
+@dataclass(eq=False, repr=False)
+class UserNamespace(betterproto.Message):
+    mode: "NamespaceMode" = betterproto.enum_field(1)
+    uids: List["IdMapping"] = betterproto.message_field(2)
+    gids: List["IdMapping"] = betterproto.message_field(3)
+
+
+@dataclass(eq=False, repr=False)
 class NamespaceOption(betterproto.Message):
     network: "NamespaceMode" = betterproto.enum_field(1)
     pid: "NamespaceMode" = betterproto.enum_field(2)
     ipc: "NamespaceMode" = betterproto.enum_field(3)
     target_id: str = betterproto.string_field(4)
+    userns_options: "UserNamespace" = betterproto.message_field(5)
 
 
 @dataclass(eq=False, repr=False)
@@ -231,6 +246,7 @@ class LinuxContainerSecurityContext(betterproto.Message):
     no_new_privs: bool = betterproto.bool_field(11)
     run_as_group: "Int64Value" = betterproto.message_field(12)
     seccomp: "SecurityProfile" = betterproto.message_field(15)
+    apparmor: "SecurityProfile" = betterproto.message_field(16)
 
 
 @dataclass(eq=False, repr=False)
