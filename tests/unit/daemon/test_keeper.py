@@ -14,6 +14,8 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_testkit.host import denied_signals
+
 _SERVICE = """
     import asyncio, os, sys
     from vgpu_daemon import run
@@ -29,13 +31,13 @@ _SERVICE = """
 """
 
 
-@pytest.fixture
-def keeper(tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
+@pytest.fixture(params=[(sys.executable,), denied_signals.PYTHON], ids=["signals allowed", "signals denied"])
+def keeper(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
     """The keeper of a service that says its PID and options."""
     (tmp_path / "kept").mkdir()
     (tmp_path / "kept/app.py").write_text(textwrap.dedent(_SERVICE))
     environment = {**os.environ, "PYTHONPATH": str(tmp_path)}
-    command = [sys.executable, "-m", "vgpu_daemon.keeper", "kept", "--fast"]
+    command = [*request.param, "-m", "vgpu_daemon.keeper", "kept", "--fast"]
     with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True, start_new_session=True) as process:
         yield process
         process.kill()
@@ -86,3 +88,13 @@ def test_service_hears_ctrl_c_in_a_terminal_once(keeper: subprocess.Popen[str]) 
     _line(keeper)
     os.killpg(keeper.pid, signal.SIGINT)
     assert (_line(keeper), keeper.wait(timeout=30)) == ("stopped", 3)
+
+
+def test_service_without_a_signal_handler_is_stopped_where_signals_are_denied(tmp_path: Path) -> None:
+    (tmp_path / "kept").mkdir()
+    (tmp_path / "kept/app.py").write_text("def main():\n    print('starting', flush=True)\n    input()\n")
+    command = [*denied_signals.PYTHON, "-m", "vgpu_daemon.keeper", "kept"]
+    with subprocess.Popen(command, cwd=tmp_path, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as keeper:
+        _line(keeper)
+        keeper.terminate()
+        assert keeper.wait(timeout=30) == 143

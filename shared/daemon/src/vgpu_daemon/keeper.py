@@ -6,10 +6,14 @@ service. The images start each service by it.
 
 A service that ends by itself ends the keeper too. The reason may be that a directory was replaced on the host, and only a new
 container has the new one.
+
+Under crun and AppArmor 4, the processes of a container may not send signals, not even to themselves. The keeper then writes the
+signal's number to a pipe, and a thread of the service acts on it.
 """
 
 from __future__ import annotations
 
+import _thread
 import ctypes
 import gc
 import importlib
@@ -17,6 +21,7 @@ import os
 import signal
 import socket
 import sys
+import threading
 import time
 from collections import deque
 from collections.abc import Callable, Mapping
@@ -85,31 +90,49 @@ def main() -> NoReturn:
     signal.pthread_sigmask(signal.SIG_BLOCK, _AWAITED)
     kills_s: deque[float] = deque(maxlen=_MOST_KILLS)
     while True:
-        code = _await_end(_start(service))
+        reader, writer = os.pipe()
+        code = _await_end(_start(service, reader=reader, writer=writer), writer=writer)
+        os.close(reader)  # only now: without a reader, a write would fail when the service has just exited
+        os.close(writer)
         kills_s.append(time.monotonic())
         if code >= 0 or (len(kills_s) == _MOST_KILLS and kills_s[-1] - kills_s[0] < _WITHIN_S):
             run.leave(code if code >= 0 else 128 - code)  # as a shell says it
         _log.warning("killed, and started again", reason=signal.Signals(-code).name)
 
 
-def _start(service: Callable[[], NoReturn]) -> int:
+def _start(service: Callable[[], NoReturn], *, reader: int, writer: int) -> int:
     """Starts the service in a process of its own, which ends with this one. Returns its PID."""
     child = os.fork()
     if child == 0:
         os.setpgid(0, 0)  # a terminal's Ctrl-C would reach it twice, and the second one ends it at once
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+        os.close(writer)
+        threading.Thread(target=_follow_keeper, args=(reader,), name="keeper", daemon=True).start()
         signal.pthread_sigmask(signal.SIG_UNBLOCK, _AWAITED)
         service()
     return child
 
 
-def _await_end(child: int) -> int:
+def _follow_keeper(reader: int) -> NoReturn:
+    """Acts as if the service had received each signal that the pipe names, and SIGKILL when the keeper is gone."""
+    while received := os.read(reader, 1):
+        number = signal.Signals(received[0])
+        if signal.getsignal(number) == signal.SIG_DFL:
+            os._exit(128 + number)
+        _thread.interrupt_main(number)  # runs Python's handler and wakes the event loop, without a real signal
+    os._exit(128 + signal.SIGKILL)
+
+
+def _await_end(child: int, *, writer: int) -> int:
     """The exit code of the service, or minus the number of the signal that killed it. Hands on the signals to stop."""
     is_stopped = False
     while True:
         number = signal.sigwait(_AWAITED)
         if number != signal.SIGCHLD:
-            os.kill(child, number)
+            try:
+                os.kill(child, number)
+            except PermissionError:
+                os.write(writer, bytes([number]))
             is_stopped = True
             continue
         ended, status = os.waitpid(child, os.WNOHANG)
