@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import shutil
 import struct
@@ -10,9 +11,11 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_daemon import run
 from vgpu_daemon.kernel.procfs import Procfs
 from vgpu_gpus.use import GpuNow, ProcessUse
 from vgpu_monitor.policy.facts import GpuFacts
+from vgpu_monitor.sources.source import threaded
 from vgpu_monitor.sources.virtual_memory import VirtualMemoryLedgers
 from vgpu_state.ids import RuntimeId
 from vgpu_state.usage import GpuUse
@@ -150,3 +153,30 @@ def test_only_memory_of_the_node_is_touched(place: Path, mounts: str, known: dic
         assert shown(place) == known
 
         assert is_opened() == bool(known)
+
+
+async def test_denied_container_is_reported_and_the_others_are_still_read(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    proc_root, real_open = place.parents[4], os.open
+
+    def open_under_apparmor(path: Path | str, flags: int, *, dir_fd: int | None = None) -> int:
+        if path == proc_root / "41/root":
+            raise PermissionError
+        return real_open(path, flags, dir_fd=dir_fd)
+
+    processes = tuple(ProcessUse(pid=pid, memory_bytes=0, compute_percent=0) for pid in (41, 42))
+    gpu = GpuNow(use=GpuUse(index=0, number=0, uuid="", model="", memory_bytes=0), processes=processes)
+    facts = GpuFacts(gpus=(gpu,), container_by_pid={41: TRAIN, 42: OTHER})
+    ledgers = VirtualMemoryLedgers(proc_root, Procfs(proc_root=proc_root, cgroup_root=proc_root))
+    source, has_read = threaded("memory", lambda: ledgers.look(facts), tells="memory", gaps=ledgers.gaps), asyncio.Event()
+
+    with monkeypatch.context() as patched:
+        patched.setattr(os, "open", open_under_apparmor)
+        async with run.beside({"source": source.serve(every_s=1e9, on_change=has_read.set)}):
+            await has_read.wait()
+
+    assert source.value == {(OTHER, 0): 1234}
+    assert source.fault == (
+        "memory is not known: permission denied for container aaaaaaaaaaaa; give the monitor the capability SYS_PTRACE and the "
+        "AppArmor profile Unconfined, as components/monitor-virtual-memory does"
+    )
+    assert (len(ledgers.look(facts)), ledgers.gaps()) == (2, "")

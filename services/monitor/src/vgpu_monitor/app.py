@@ -84,6 +84,7 @@ class App:
                 "virtual_memory",
                 lambda: ledgers.look(self._known_gpus) if settings.reads_virtual_memory else {},
                 tells="the use of memory beside the GPUs",
+                gaps=ledgers.gaps,
             ),
         )
 

@@ -22,13 +22,15 @@ _NOT_READ = "it has not been read yet"
 class Source(Generic[_T]):
     """What one source tells. `value` is None while it is not known, and `fault` says then why.
 
-    `name` is for metrics, and `tells` for people: what is not known without this source.
+    `name` is for metrics, and `tells` for people: what is not known without this source. `gaps` returns why the last value is
+    incomplete, or "". Such a value is used, and `fault` reports the reason.
     """
 
-    def __init__(self, name: str, read: Callable[[], Awaitable[_T]], *, tells: str) -> None:
+    def __init__(self, name: str, read: Callable[[], Awaitable[_T]], *, tells: str, gaps: Callable[[], str] = str) -> None:
         self.name = name
         self._read = read
         self._tells = tells
+        self._gaps = gaps
         self._fault = Fault()
         self._fault.begins(_NOT_READ)
         self.value: _T | None = None
@@ -64,7 +66,7 @@ class Source(Generic[_T]):
 
     def _take(self, reading: asyncio.Future[_T]) -> None:
         try:
-            self._note(reading.result(), "")
+            self._note(reading.result(), self._gaps())
         except (VgpuError, OSError) as exc:
             self._note(None, str(exc))
 
@@ -76,7 +78,7 @@ class Source(Generic[_T]):
             _log.warning("source not read", source=self.name, reason=reason)
 
 
-def threaded(name: str, look: Callable[[], _T], *, tells: str) -> Source[_T]:
+def threaded(name: str, look: Callable[[], _T], *, tells: str, gaps: Callable[[], str] = str) -> Source[_T]:
     """A source whose `look` may block for ever. The thread is its own, and nobody waits for its end."""
     executor = ThreadPoolExecutor(1, thread_name_prefix=name)
-    return Source(name, lambda: asyncio.wrap_future(executor.submit(look)), tells=tells)
+    return Source(name, lambda: asyncio.wrap_future(executor.submit(look)), tells=tells, gaps=gaps)

@@ -29,29 +29,51 @@ _LONGEST_TABLE_BYTES: Final = 1 << 20  # the mounts of a container are mostly a 
 _DIRECTORY = os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC
 
 
+class _AccessDenied(Exception):
+    """Raised when the kernel keeps the monitor out of a container. The node's operator can change that."""
+
+
 class VirtualMemoryLedgers:
     """The ledgers of all containers, seen through `proc_root`, which `procfs` reads too."""
 
     def __init__(self, proc_root: Path, procfs: Procfs) -> None:
         self._proc_root = proc_root
         self._procfs = procfs
+        self._denied: list[RuntimeId] = []
 
     def look(self, gpus: GpuFacts) -> VirtualMemory:
         """What each container uses beside the GPUs that it uses. One with an unknown ledger is left out."""
         found: dict[tuple[RuntimeId, int], int] = {}
+        denied: list[RuntimeId] = []
         for container, (pid, indexes) in _users(gpus).items():
             try:
                 found |= {(container, index): used for index, used in self._read(pid, indexes).items()}
+            except _AccessDenied:
+                denied.append(container)
             except (OSError, LedgerUnusable):
                 continue
+        self._denied = denied
         return found
+
+    def gaps(self) -> str:
+        """Which containers the last `look` was not allowed to read, with the remedy. "" if there were none."""
+        if not self._denied:
+            return ""
+        others = f" and {len(self._denied) - 1} more" if len(self._denied) > 1 else ""
+        return (
+            f"permission denied for container {min(self._denied)[:12]}{others}; give the monitor the capability SYS_PTRACE and "
+            "the AppArmor profile Unconfined, as components/monitor-virtual-memory does"
+        )
 
     def _read(self, pid: int, indexes: Collection[int]) -> Mapping[int, int]:
         table = self._procfs.mountinfo(pid, at_most_bytes=_LONGEST_TABLE_BYTES)
         if len(table) == _LONGEST_TABLE_BYTES or not _is_in_memory(mountinfo.parse_mountinfo(table.decode(errors="replace"))):
             raise LedgerUnusable(f"{_FOLDER} is not the tmpfs that a container with a share has there")
         with ExitStack() as opened:
-            place = _open(self._proc_root / str(pid) / "root", _DIRECTORY, opened)
+            try:
+                place = _open(self._proc_root / str(pid) / "root", _DIRECTORY, opened)
+            except PermissionError as exc:  # only here: the permissions further down are the tenant's choice
+                raise _AccessDenied from exc
             for name in _FOLDER.split("/")[1:]:
                 place = _open(name, _DIRECTORY | os.O_NOFOLLOW, opened, place)
             file = open_regular(_FILE, place=place)
