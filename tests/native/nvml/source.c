@@ -5,6 +5,8 @@
  */
 #include "source.h"
 
+#include "../cuda/container.h"
+
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -36,6 +38,8 @@ __attribute__((constructor)) static void choose_path(void)
         snprintf(directory, sizeof directory, "%.*s/", (int)(slash - library.dli_fname), library.dli_fname);
     if (realpath(directory, absolute) != NULL && strlen(absolute) < sizeof path - 32)
         sprintf(path, "%s/libnvidia-ml.mock.json", absolute);
+    if (access(path, F_OK) != 0 && container_has_mounted_library())
+        strcpy(path, CONTAINER_STATE);
 }
 
 /* "libnvidia-ml.so.550.90.07" is of that version, "libnvidia-ml.so.1" of none; nor is one whose state is somewhere else. */
@@ -87,7 +91,8 @@ static bool parse_file(int fd, size_t size)
 {
     char why[256] = "cannot be read";
     char *text = read_text(fd, size);
-    bool good = text != NULL && state_parse(text, size, &current, why, sizeof why);
+    bool is_in_container = strcmp(path, CONTAINER_STATE) == 0;
+    bool good = text != NULL && (is_in_container ? container_state_parse : state_parse)(text, size, &current, why, sizeof why);
     free(text);
     if (!good)
         fprintf(stderr, "nvml mock: %s: %s\n", path, why);
