@@ -27,6 +27,7 @@ struct nvml_event_set {
     struct nvml_event_set *next;
     struct registration *registrations;
     uint64_t last_id;
+    bool is_undefined; /* after a registration failed with UNKNOWN; nvml.h says to free such a set */
     bool freed; /* never given back to malloc, so a waiter on a freed set reads a set */
 };
 
@@ -115,10 +116,21 @@ static nvmlReturn_t add_registration(const struct state *state, void *context)
     return NVML_SUCCESS;
 }
 
+static nvmlReturn_t spoil_set(const struct state *state, void *context)
+{
+    (void)state;
+    nvmlEventSet_t set = context;
+    if (is_live(set))
+        set->is_undefined = true;
+    return NVML_SUCCESS;
+}
+
 EXPORT nvmlReturn_t nvmlDeviceRegisterEvents(nvmlDevice_t device, unsigned long long types, nvmlEventSet_t set)
 {
     struct gpu gpu;
     nvmlReturn_t status = gate_device(__func__, device, set, &gpu);
+    if (status == NVML_ERROR_UNKNOWN)
+        gate_locked("", spoil_set, set);
     if (status != NVML_SUCCESS)
         return status;
     if (types == 0)
@@ -161,6 +173,8 @@ static nvmlReturn_t take_event(const struct state *state, void *context)
     call->hangs = false;
     if (!is_live(call->set))
         return NVML_ERROR_INVALID_ARGUMENT;
+    if (call->set->is_undefined)
+        return NVML_ERROR_UNKNOWN;
     const struct event *event = next_event(state, call->set);
     if (event != NULL) {
         call->set->last_id = event->id;

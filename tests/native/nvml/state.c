@@ -64,7 +64,7 @@ static bool read_gpu(const struct json *node, const struct state *state, struct 
         {"uuid", TEXT, true, AT(uuid), 0},
         {"name", TEXT, true, AT(name), 0},
         {"minor", UINT, true, AT(minor), 0},
-        {"memory_mib", UINT, true, AT(memory_mib), 0},
+        {"memory_mib", NULLABLE, true, AT(memory_mib), AT(has_memory)},
         {"pci_bus_id", BUS_ID, true, AT(bus), 0},
         {"compute_capability", PAIR, true, AT(cc_major), 0},
         {"architecture", UINT, true, AT(architecture), 0},

@@ -58,6 +58,7 @@ struct gpu {
     char name[TEXT_SIZE];
     char serial[TEXT_SIZE]; /* empty: not supported */
     uint64_t minor;
+    bool has_memory; /* false: unified memory, as in GB10 */
     uint64_t memory_mib, used_mib, reserved_mib;
     struct bus_address bus;
     uint64_t pci_device_id, pci_subsystem_id;

@@ -65,6 +65,18 @@ EXPORT nvmlReturn_t nvmlDeviceGetCount_v2(unsigned *count)
     return NVML_SUCCESS;
 }
 
+/* No GPU of the mock is excluded by an option of the kernel module. */
+EXPORT nvmlReturn_t nvmlGetExcludedDeviceCount(unsigned *count)
+{
+    nvmlReturn_t status = gate_system(__func__);
+    if (status != NVML_SUCCESS)
+        return status;
+    if (count == NULL)
+        return NVML_ERROR_INVALID_ARGUMENT;
+    *count = 0;
+    return NVML_SUCCESS;
+}
+
 /* The one call that needs no init and meets no fault, as in the real library. */
 EXPORT const char *nvmlErrorString(nvmlReturn_t result)
 {
