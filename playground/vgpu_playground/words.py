@@ -10,8 +10,9 @@ FIRST_COMMANDS = (
     ("kubectl get pods", "the examples. Each pod has GPUs, or a part of one"),
     ("kubectl exec notebook -- nvidia-smi", "a container sees its own part as the whole GPU"),
     ("kubectl vgpu top", "who has which GPU, and how much is free"),
+    ("kubectl vgpu selftest", "checks through CUDA that the memory limit of a share is enforced"),
     ("kubectl get resourceslices", "what the nodes offer: one line for each GPU, and one for their sizes"),
-    ("kubectl get pods -n vgpu-manager", "the product itself: two pods on each node, and the webhook"),
+    ("kubectl get pods -n vgpu-manager", "the product itself: three pods on each node, and the webhook"),
 )
 
 

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
 import pytest
+
+from vgpu_testkit.cluster.vgpu.services import wait_until
 
 _ROOT = Path(__file__).parents[2]
 _ENVIRONMENT = _ROOT / "build/playground/env"
@@ -33,10 +38,28 @@ def playground(native: Path) -> Iterator[tuple[subprocess.Popen[str], str]]:
             process.send_signal(signal.SIGINT)
 
 
-def _type(command: str) -> str:
+def _type(command: str, *, expected: int = 0) -> str:
     done = subprocess.run(["bash", "-c", f"source {_ENVIRONMENT} && {command}"], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
+    assert done.returncode == expected, done.stdout + done.stderr
     return done.stdout
+
+
+def _folder() -> Path:
+    return Path(re.findall(r"KUBECONFIG=(\S+)", _ENVIRONMENT.read_text())[0]).parent
+
+
+def _selftest_objects(where: str = "-A") -> str:
+    return _type(f"kubectl get jobs,pods,resourceclaims {where} -l app.kubernetes.io/name=vgpu-selftest -o name")
+
+
+def _interrupt_selftest(namespace: str, number: signal.Signals, options: str = "") -> int:
+    """Signals a self-test once it has its objects; Ctrl-C goes to the whole process group. Returns the exit code."""
+    _type(f"kubectl create namespace {namespace} && kubectl label namespace {namespace} manager.nvidia.com/webhook=off")
+    command = f"source {_ENVIRONMENT} && exec kubectl vgpu selftest -n {namespace} --memory 900Gi {options}"
+    with subprocess.Popen(["bash", "-c", command], start_new_session=True) as process:
+        wait_until(lambda: len(_selftest_objects(f"-n {namespace}").split()) == 3, "the self-test has its objects")
+        (os.killpg if number == signal.SIGINT else os.kill)(process.pid, number)
+    return process.returncode
 
 
 @pytest.mark.timeout(300)
@@ -46,7 +69,7 @@ def test_each_command_that_the_playground_names_works(playground: tuple[subproce
 
     printed = {command: _type(command) for command in re.findall(r"^  (kubectl .*?) +#", words, re.M)}
 
-    assert len(printed) == 5
+    assert len(printed) == 6
     pods = [line.split()[:3] for line in printed["kubectl get pods"].splitlines()[1:]]
     assert [(name, ready, status) for name, ready, status in pods] == [
         ("cache", "1/1", "Running"),
@@ -60,12 +83,63 @@ def test_each_command_that_the_playground_names_works(playground: tuple[subproce
     assert "0MiB /   8192MiB" in printed["kubectl exec notebook -- nvidia-smi"]
     assert printed["kubectl get pods -n vgpu-manager"].count("4/4") == 2
     assert "default/notebook" in printed["kubectl vgpu top"]
+    assert re.sub("node-[ab]", "NODE", printed["kubectl vgpu selftest"]).splitlines() == [
+        "PASS  pod             runs on NODE with a 2048 MiB share",
+        "PASS  cuda            created a context on NVIDIA H100 80GB HBM3",
+        "PASS  memory-shown    CUDA reports 2048 MiB total, 1748 MiB free",
+        "PASS  below-limit     allocated 256 MiB",
+        "PASS  above-limit     with 256 MiB allocated, another 1794 MiB was rejected",
+        "PASS  second-process  with 320 MiB in two processes, another 1492 MiB was rejected",
+        "PASS  monitor         reports 920 MiB of 2048 MiB in 2 processes",
+        "PASS  cleanup         the Job, its pod and its claim are deleted",
+    ]
+    assert _selftest_objects() == ""
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.usefixtures("playground")
+def test_selftest_leaves_nothing_when_it_is_killed_interrupted_or_blocked() -> None:
+    """The other cases run while the Job of the killed client expires."""
+    assert _interrupt_selftest("killed", signal.SIGKILL, "--timeout 10s") == -9
+    _type("kubectl create namespace full && kubectl create quota no-pods -n full --hard=pods=0")
+    with ThreadPoolExecutor() as threads:
+        no_room = threads.submit(_type, "kubectl vgpu selftest node-a --memory 900Gi", expected=1)
+        no_quota = threads.submit(_type, "kubectl vgpu selftest -n full", expected=1)
+        assert _interrupt_selftest("interrupted", signal.SIGINT) == 130
+        assert _selftest_objects("-n interrupted") == ""
+
+    assert "900 GiB" in no_room.result()
+    assert "lower --memory" in no_room.result()
+    assert "quota: no-pods" in no_quota.result()
+    assert _selftest_objects("-n vgpu-manager") + _selftest_objects("-n full") == ""
+    wait_until(lambda: _selftest_objects() == "", "the Job of the killed client has expired", timeout_s=120)
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.usefixtures("playground")
+def test_selftest_fails_with_a_library_that_enforces_nothing(native: Path) -> None:
+    """The node is also tainted and cordoned, and the namespace is restricted: the pod must run anyway."""
+    library = _folder() / "gpus-node-b/etc/vgpu-manager/libvgpu-control.so"
+    Path(shutil.copy(native / "libvgpu-unenforced.so", library.parent)).rename(library)
+    _type("kubectl taint node node-b team=ml:NoSchedule && kubectl cordon node-b")
+    _type("kubectl create namespace strict && kubectl label namespace strict pod-security.kubernetes.io/enforce=restricted")
+
+    report = json.loads(_type("kubectl vgpu selftest node-b -n strict -o json", expected=1))
+
+    assert (report["node"], report["passed"]) == ("node-b", False)
+    remedy = "the memory limit is not enforced; install a working enforcement library: docs/operate/enforcement-library.md"
+    assert [(one["name"], one["result"], one["remedy"]) for one in report["checks"] if one["result"] != "pass"] == [
+        ("memory-shown", "fail", remedy),
+        ("above-limit", "fail", remedy),
+        ("second-process", "fail", remedy),
+    ]
+    assert _selftest_objects() == ""
 
 
 @pytest.mark.timeout(120)
 def test_ctrl_c_leaves_nothing_even_if_it_is_pressed_again_and_again(playground: tuple[subprocess.Popen[str], str]) -> None:
     process, _ = playground
-    folder = Path(re.findall(r"KUBECONFIG=(\S+)", _ENVIRONMENT.read_text())[0]).parent
+    folder = _folder()
     assert folder.is_dir()
 
     while process.poll() is None:

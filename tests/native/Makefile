@@ -63,6 +63,11 @@ $(OUT)/flood: flood.c Makefile | $(OUT)
 $(OUT)/libvgpu-control.so: $(CONTROL) $(HEADERS) | $(OUT)
 	$(BUILD) $(SHARED) $(CONTROL) && $(PUBLISH)
 
+# Passes dra-plugin's validation, and enforces nothing in a pod.
+all: $(OUT)/libvgpu-unenforced.so
+$(OUT)/libvgpu-unenforced.so: $(CONTROL) $(HEADERS) | $(OUT)
+	$(BUILD) $(SHARED) -DENFORCE_ONLY_IN_PROBE $(CONTROL) && $(PUBLISH)
+
 $(OUT)/libcrash_point.so: crash_point.c Makefile | $(OUT)
 	$(BUILD) $(SHARED) crash_point.c -ldl && $(PUBLISH)
 

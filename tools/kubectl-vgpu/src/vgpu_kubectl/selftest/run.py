@@ -67,8 +67,7 @@ class Run:
 
     def _read_installed(self) -> Object:
         """The spec of a vgpu-manager pod. Unlike the DaemonSet's template, it names the image that the node has now."""
-        on_node = {"fieldSelector": f"spec.nodeName={self.node}"} if self.node else {}
-        pods = self._api.list_all("pods", namespace=services.NAMESPACE, labelSelector=_NODE_PODS, **on_node)
+        pods = self._api.list_all("pods", namespace=services.NAMESPACE, labelSelector=_NODE_PODS, **self._on_node())
         best = max(pods, key=lambda pod: (services.is_ready(pod), pod["metadata"]["creationTimestamp"]), default=None)
         if best is None:
             remedy = f"install vgpu-manager, and label the GPU node {LABEL}=true: docs/operate/install.md"
@@ -90,9 +89,7 @@ class Run:
             if Step.END in decode_results(log) or elapsed_s - unblocked_s > _BLOCKED_S:
                 break
         if pod is None or not pod_check.has_started(pod):
-            raise _NotRunning(
-                failed("pod", self._explain(pod), remedy or f"retry with a longer --timeout, or {pod_check.DOCTOR}")
-            )
+            raise _NotRunning(self._explain(pod, remedy or pod_check.SLOW))
         return pod, log
 
     def _read_log(self, pod: Object) -> str:
@@ -101,17 +98,24 @@ class Run:
             raise _NotRunning(pod_check.judge_ended(pod, log))
         return log
 
-    def _explain(self, pod: Object | None) -> str:
+    def _explain(self, pod: Object | None, remedy: str) -> Check:
         if pod is None:
-            return "; ".join(["the Job has no pod", *self._job.read_warnings()])
+            return failed("pod", "; ".join(["the Job has no pod", *self._job.read_warnings()]), remedy)
+        if unavailable := pod_check.judge_shares(self._read_slices()):
+            return unavailable
         reasons = why(argparse.Namespace(pod=pod["metadata"]["name"]), self._api).document["reasons"]
-        return f"did not start: {'; '.join(reasons)}"
+        return failed("pod", f"did not start: {'; '.join(reasons)}", remedy)
+
+    def _read_slices(self) -> Iterator[Object]:
+        return self._api.list_everywhere("resourceslices", **self._on_node())
+
+    def _on_node(self) -> dict[str, str]:
+        return {"fieldSelector": f"spec.nodeName={self.node}"} if self.node else {}
 
     def _wait_for_monitor(self, pod: Object, log: str) -> Check:
         """Retries until the reading is right, because the monitor polls the GPU at intervals."""
         node, uid = pod["spec"]["nodeName"], pod["metadata"]["uid"]
-        slices = self._api.list_everywhere("resourceslices", fieldSelector=f"spec.nodeName={node}")
-        least_bytes = monitor_check.least_usage_bytes(decode_results(log), slices, self._limit_bytes)
+        least_bytes = monitor_check.least_usage_bytes(decode_results(log), self._read_slices(), self._limit_bytes)
         for _ in poll(self._timeout_s / 2):
             usage = services.read_use(self._api, node, timeout_s=_MONITOR_TIMEOUT_S)
             if not isinstance(usage, str):

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from vgpu_kubectl.cluster import Object
+from collections.abc import Iterable
+
+from vgpu_kubectl.cluster import Object, read_cluster
+from vgpu_kubectl.doctor.node_checks import check_gpus
 from vgpu_kubectl.selftest.policy.check import Check, failed
 from vgpu_kubectl.selftest.policy.cuda_checks import with_last_output
 from vgpu_kubectl.selftest.policy.manifests import CONTAINER
 from vgpu_state.files.selftest_log import PROBE_MODULE
 
 DOCTOR = "run `kubectl vgpu doctor`, and see docs/operate/troubleshooting.md"
+SLOW = f"retry with a longer --timeout, or {DOCTOR}"
 REJECTED = "change the quota or admission policy, or choose another namespace with --namespace"
 
 
@@ -29,6 +33,18 @@ def remedy_if_blocked(pod: Object) -> str:
     if "Image" in reason:
         return "check that the node can pull the dra-plugin image, and that its pull secrets exist in the pod's namespace"
     return DOCTOR if reason.endswith("Error") else ""
+
+
+def judge_shares(slices: Iterable[Object]) -> Check | None:
+    """The failure if these ResourceSlices have GPUs, and none of them accepts a share of any size."""
+    gpus = read_cluster(slices, ()).gpus
+    shareable = [gpu for gpu in gpus if gpu.memory_bytes and not gpu.mig_devices]
+    if not gpus or any(not gpu.taints for gpu in shareable):
+        return None
+    if not shareable:
+        return failed("pod", "no GPU supports shares: all are in MIG mode or have unified memory", "test a node with other GPUs")
+    finding = next(check_gpus(shareable, ()))
+    return failed("pod", finding.said, f"{finding.advice}; `kubectl vgpu doctor` shows the cause")
 
 
 def judge_ended(pod: Object, log: str) -> Check:

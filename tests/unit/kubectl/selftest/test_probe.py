@@ -1,0 +1,160 @@
+"""The real probe over the mock libcuda and the stand-in enforcement library, and the checks that its log leads to."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from vgpu_kubectl.selftest.policy.check import Check
+from vgpu_kubectl.selftest.policy.cuda_checks import judge_log
+from vgpu_state.files.vgpu_config import Limits, Slot, encode_limits
+from vgpu_testkit.node.folders import FIXTURES, Node, build_node
+
+_LIMIT = 2 << 30
+_OWN_PIDS = 100
+
+
+@pytest.fixture(scope="module")
+def library(tmp_path_factory: pytest.TempPathFactory) -> str:
+    """The stand-in, with a limit of 2 GiB on the T4."""
+    folder = tmp_path_factory.mktemp("manager")
+    built = f"{folder}/libvgpu-control.so"
+    subprocess.run(
+        ["make", "-sC", Path(__file__).parents[3] / "native", f"OUT={folder}", f"MANAGER_DIR={folder}", built], check=True
+    )
+    uuid = json.loads((FIXTURES / "t4x1.json").read_text())["gpus"][0]["uuid"]
+    slot = Slot(uuid=uuid, memory_bytes=_LIMIT, real_memory_bytes=_LIMIT, cores_percent=1, ceiling_percent=1)
+    limits = Limits(
+        pod_uid="uid",
+        pod_name="selftest",
+        pod_namespace="default",
+        container_name="probe",
+        driver_version="550.90.07",
+        cuda_version=(12, 4),
+        compatibility_mode=_OWN_PIDS,
+        slots={0: slot},
+    )
+    (folder / "config").mkdir()
+    (folder / "config/vgpu.config").write_bytes(encode_limits(limits))
+    return built
+
+
+@pytest.fixture
+def t4(tmp_path: Path, native: Path) -> Node:
+    node = build_node(tmp_path / "node", fixture="t4x1", native=native)
+    node.update_nvml(lambda state: state["gpus"][0].update(memory_mib=15360, reserved_mib=360, used_mib=0))
+    return node
+
+
+@contextmanager
+def _probe(node: Node, *, until: str = "end", **environment: str) -> Iterator[dict[str, Check]]:
+    """The checks by name, while the probe still runs."""
+    command = [sys.executable, "-m", "vgpu_dra.selftest", str(_LIMIT)]
+    env = {**os.environ, "LD_LIBRARY_PATH": str(node.nvml_library.parent), **environment}
+    with subprocess.Popen(
+        command, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, process_group=0
+    ) as probe:
+        assert probe.stdout
+        try:
+            log = ""
+            while f'"step": "{until}"' not in log and (line := probe.stdout.readline()):
+                log += line
+            yield {check.name: check for check in judge_log(log, _LIMIT)}
+            probe.terminate()
+            assert os.waitid(os.P_PID, probe.pid, os.WEXITED | os.WNOWAIT).si_status == 0  # type: ignore[union-attr]
+        finally:
+            os.killpg(probe.pid, signal.SIGKILL)
+
+
+def _failures(checks: dict[str, Check]) -> dict[str, str]:
+    return {name: check.message for name, check in checks.items() if check.result == "fail"}
+
+
+@pytest.mark.parametrize(("context_mib", "rejected_mib"), [(100, 1692), (300, 1492), (864, 928)])
+def test_all_checks_pass_whatever_a_context_takes(t4: Node, library: str, context_mib: int, rejected_mib: int) -> None:
+    with _probe(t4, LD_PRELOAD=library, VGPU_MOCK_CONTEXT_MIB=str(context_mib)) as checks:
+        assert _failures(checks) == {}
+        assert checks["second-process"].message == f"with 320 MiB in two processes, another {rejected_mib} MiB was rejected"
+
+
+@pytest.mark.parametrize(("context_mib", "name"), [(866, "second-process"), (1900, "below-limit")])
+def test_contexts_that_fill_the_share_call_for_a_larger_one(t4: Node, library: str, context_mib: int, name: str) -> None:
+    with _probe(t4, LD_PRELOAD=library, VGPU_MOCK_CONTEXT_MIB=str(context_mib)) as checks:
+        assert list(_failures(checks)) == [name]
+        assert "larger --memory" in checks[name].remedy
+
+
+def test_three_checks_fail_without_enforcement(t4: Node) -> None:
+    with _probe(t4) as checks:
+        assert _failures(checks) == {
+            "memory-shown": "cuMemGetInfo reports 15000 MiB, expected 2048 MiB",
+            "above-limit": "with 256 MiB allocated, another 1794 MiB was allowed, which exceeds the limit",
+            "second-process": "with 320 MiB in two processes, another 1792 MiB was allowed, which exceeds the limit",
+        }
+
+
+def test_memory_above_the_limit_is_freed_at_once(t4: Node) -> None:
+    """The first probe keeps 920 MiB, and the context of the second takes 300 MiB."""
+    t4.update_nvml(lambda state: state["gpus"][0].update(used_mib=12000))
+
+    with _probe(t4) as first, _probe(t4) as second:
+        assert list(_failures(first)) == ["memory-shown", "above-limit", "second-process"]
+        assert second["second-process"].message == "with 320 MiB in two processes, another 1524 MiB was rejected"
+
+
+def test_a_library_that_shows_the_limit_but_counts_nothing_fails(t4: Node, library: str) -> None:
+    t4.fail("nvmlDeviceGetComputeRunningProcesses_v3", 3)
+
+    with _probe(t4, LD_PRELOAD=library) as checks:
+        assert list(_failures(checks)) == ["above-limit", "second-process"]
+        assert "does not count all memory" in checks["above-limit"].remedy
+
+
+@pytest.mark.parametrize(
+    ("function", "code", "name", "remedy"),
+    [
+        ("cuInit", 100, "CUDA_ERROR_NO_DEVICE", "cannot open its GPU"),
+        ("cuInit", 802, "CUDA_ERROR_SYSTEM_NOT_READY", "nvidia-fabricmanager"),
+        ("cuInit", 803, "CUDA_ERROR_SYSTEM_DRIVER_MISMATCH", "reload the driver"),
+        ("cuInit", 999, "CUDA_ERROR_UNKNOWN", "/dev/nvidia-uvm"),
+        ("cuDevicePrimaryCtxRetain", 46, "CUDA_ERROR_DEVICE_UNAVAILABLE", "--compute-mode=DEFAULT"),
+        ("cuMemGetInfo_v2", 77, "an unknown error", "kernel log"),
+    ],
+)
+def test_a_cuda_error_is_named_with_its_remedy(t4: Node, function: str, code: int, name: str, remedy: str) -> None:
+    t4.fail(function, code)
+
+    with _probe(t4) as checks:
+        assert _failures(checks) == {"cuda": f"{function} returned {name} ({code})"}
+        assert remedy in checks["cuda"].remedy
+
+
+@pytest.mark.parametrize(("file", "reason"), [("ld.so.preload", "too short"), ("libnvidia-ml.so.1", "undefined symbol: cuInit")])
+def test_an_unusable_libcuda_points_to_the_driver_root(t4: Node, native: Path, file: str, reason: str) -> None:
+    t4.nvml_library.with_name("libcuda.so.1").write_bytes((native / file).read_bytes())
+
+    with _probe(t4) as checks:
+        assert reason in _failures(checks)["cuda"]
+        assert "driver root" in checks["cuda"].remedy
+
+
+def test_a_library_that_stops_the_process_is_quoted(t4: Node, library: str) -> None:
+    t4.fail("nvmlInitWithFlags", 9)
+
+    with _probe(t4, LD_PRELOAD=library, VGPU_CONTROL_SAY="1") as checks:
+        assert _failures(checks)["cuda"].startswith("the CUDA process exited with code 1; last output: vgpu-control:")
+
+
+def test_a_call_that_hangs_fails_its_own_check(t4: Node, library: str) -> None:
+    t4.hang("cuMemAlloc_v2")
+
+    with _probe(t4, until="start", LD_PRELOAD=library) as checks:
+        assert _failures(checks) == {"below-limit": "the probe stopped responding"}
