@@ -1,0 +1,150 @@
+"""Carries out the plans of `policy` through the API server. It reports by Events, because kubelet shows no output of a hook."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import secrets
+import sys
+from contextlib import aclosing, suppress
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+from typing import NoReturn
+
+from vgpu_daemon import options, run
+from vgpu_dra.driver_upgrade import policy
+from vgpu_dra.driver_upgrade.policy import Object
+from vgpu_dra.events import documents
+from vgpu_dra.events.api import ApiEvents
+from vgpu_dra.events.documents import Occurrence, Reason, Severity, Subject
+from vgpu_kube.connection import KubeApi, connect
+from vgpu_kube.errors import ApiAway, ApiConflict, ApiNotFound, ApiRefused
+from vgpu_state import ids
+from vgpu_state.durable import storage
+from vgpu_state.errors import NotReady
+from vgpu_state.ids import NodeName
+
+PROG = "vgpu-driver-upgrade"
+
+_STATE_FILE = Path("/run/nvidia/nvidia-driver.state")
+_TIMEOUT_S = 240.0  # within the grace period in components/gpu-operator
+_POLL_S = 2.0
+
+
+def main() -> NoReturn:
+    async def until_done(_: asyncio.Event) -> None:
+        given = options.parse(PROG, (options.NODE_NAME,), sys.argv[1:], os.environ)
+        api = KubeApi(partial(connect, user_agent=documents.COMPONENT))
+        try:
+            await Departure(api, ids.parse_node_name(given[options.NODE_NAME.name]), state_file=_STATE_FILE).wait()
+        finally:
+            await api.close()
+
+    run.run(until_done, prog=PROG)
+
+
+class Departure:
+    """The departure of one node's tenants. The driver container writes the digest of its configuration to `state_file`."""
+
+    def __init__(self, api: KubeApi, node: NodeName, *, state_file: Path) -> None:
+        self._api = api
+        self._node = node
+        self._state_file = state_file
+        self._is_tenant: dict[str, bool] = {}  # by pod uid; the allocations of a scheduled pod do not change
+        self._reported: set[Occurrence] = set()
+
+    async def wait(self, *, timeout_s: float = _TIMEOUT_S, poll_s: float = _POLL_S) -> None:
+        """Returns when no tenant needs dra-plugin in order to leave.
+
+        Raises:
+            NotReady: some still do after `timeout_s`. k8s-driver-manager then fails, restarts our pods, and retries.
+            ApiAway: the node cannot be read. There is no retry, which would delay every other kind of termination.
+            ApiRefused: a permission is missing.
+        """
+        if not policy.is_paused(await self._read_node()):
+            return
+        reason = "the API server does not respond"
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                while reason := await self._poll():  # noqa: ASYNC110 - the state is in the API server
+                    await asyncio.sleep(poll_s)
+                return
+        await self._report_obstacle(f"gave up after {timeout_s:g} s: {reason}")
+        raise NotReady(reason)
+
+    async def _poll(self) -> str:
+        """Evicts what can be evicted. Returns why dra-plugin must stay, or nothing."""
+        try:
+            plan = await self._plan()
+        except ApiAway as exc:
+            return str(exc)
+        for obstacle in plan.obstacles:
+            await self._report_obstacle(obstacle)
+        for pod in plan.evictions:
+            await self._evict(pod)
+        return f"these pods have not terminated: {', '.join(map(policy.name_of, plan.awaited))}" if plan.awaited else ""
+
+    async def _plan(self) -> policy.Plan:
+        node = await self._read_node()
+        if not policy.is_paused(node):
+            return policy.Plan(awaited=())
+        async with aclosing(self._api.pages("/api/v1/pods", query={"fieldSelector": f"spec.nodeName={self._node}"})) as pages:
+            pods = [pod async for page in pages for pod in page["items"]]
+        tenants = [pod for pod in pods if policy.claim_names(pod) and await self._has_our_claim(pod)]
+        return policy.plan_departure(node, pods=pods, tenants=tenants, loaded_digest=await asyncio.to_thread(self._read_digest))
+
+    async def _read_node(self) -> Object:
+        return await self._api.request("GET", f"/api/v1/nodes/{self._node}")
+
+    async def _has_our_claim(self, pod: Object) -> bool:
+        uid, claims = pod["metadata"]["uid"], f"/apis/resource.k8s.io/v1/namespaces/{pod['metadata']['namespace']}/resourceclaims"
+        if uid not in self._is_tenant:
+            found = []
+            for name in policy.claim_names(pod):
+                with suppress(ApiNotFound):
+                    found.append(await self._api.request("GET", f"{claims}/{name}"))
+            self._is_tenant[uid] = any(map(policy.is_ours, found))
+        return self._is_tenant[uid]
+
+    def _read_digest(self) -> str:
+        with storage("read", self._state_file), suppress(FileNotFoundError):
+            return self._state_file.read_text(errors="replace").strip()
+        return ""
+
+    async def _evict(self, pod: Object) -> None:
+        namespace, name, uid = (pod["metadata"][key] for key in ("namespace", "name", "uid"))
+        eviction = {
+            "apiVersion": "policy/v1",
+            "kind": "Eviction",
+            "metadata": {"namespace": namespace, "name": name},
+            "deleteOptions": {"preconditions": {"uid": uid}},
+        }
+        try:
+            await self._api.request("POST", f"/api/v1/namespaces/{namespace}/pods/{name}/eviction", body=eviction)
+        except (ApiNotFound, ApiConflict):  # the pod is gone, and another one may have its name
+            return
+        except (ApiAway, ApiRefused) as exc:  # a PodDisruptionBudget responds with 429
+            await self._report_obstacle(f"pod {policy.name_of(pod)} cannot be evicted yet: {exc}")
+            return
+        subject = Subject(api_version="v1", kind="Pod", namespace=namespace, name=name, uid=uid)
+        note = f"evicted because the GPU Operator replaces the driver of node {self._node}"
+        await self._report(
+            Occurrence(subject=subject, reason=Reason.DRIVER_UPGRADE_EVICTION, severity=Severity.NORMAL, note=note)
+        )
+
+    async def _report_obstacle(self, note: str) -> None:
+        subject = documents.node_subject(self._node)
+        await self._report(
+            Occurrence(subject=subject, reason=Reason.DRIVER_UPGRADE_BLOCKED, severity=Severity.WARNING, note=note)
+        )
+
+    async def _report(self, occurrence: Occurrence) -> None:
+        if occurrence in self._reported:
+            return
+        now = datetime.now(UTC).isoformat(timespec="seconds")
+        name = documents.event_name(occurrence.subject, secrets.token_hex(8))
+        event = documents.create(occurrence, documents.Tally(count=1, first=now, last=now), name=name, reporter=self._node)
+        with suppress(ApiAway, ApiRefused):  # a lost Event must not stop the upgrade
+            await ApiEvents(self._api).write(event)
+            self._reported.add(occurrence)

@@ -1,0 +1,107 @@
+"""Decides which tenants must leave a node before dra-plugin does. A tenant is a pod with a claim of this driver. Pure.
+
+k8s-driver-manager, the init container of the GPU Operator's driver pod, pauses a node label and waits for the DaemonSet pods that
+select it. Then it unloads the driver, unless the loaded one already has the desired configuration. It never evicts our tenants.
+Source: NVIDIA/k8s-driver-manager v0.12.0, cmd/driver-manager/main.go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from vgpu_state import driver
+
+Object = Mapping[str, Any]  # Any: JSON from the API server
+
+_CLIENT_LABEL = "nvidia.com/gpu.deploy.client"
+_TRUE = ("1", "t", "true")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """`obstacles` say why nothing is evicted, and what to do. dra-plugin may exit when `awaited` is empty."""
+
+    awaited: tuple[Object, ...]
+    evictions: tuple[Object, ...] = ()
+    obstacles: tuple[str, ...] = ()
+
+
+def is_paused(node: Object) -> bool:
+    """Whether the operator is stopping the GPU clients of the node."""
+    return "paused-for-" in node["metadata"].get("labels", {}).get(_CLIENT_LABEL, "")
+
+
+def claim_names(pod: Object) -> list[str]:
+    """The claims that kubelet may still have to unprepare. It does so before a pod gets its final phase."""
+    status = pod.get("status", {})
+    if status.get("phase") in ("Succeeded", "Failed"):
+        return []
+    generated = (*status.get("resourceClaimStatuses", ()), status.get("extendedResourceClaimStatus", {}))
+    return [name for one in (*pod["spec"].get("resourceClaims", ()), *generated) if (name := one.get("resourceClaimName"))]
+
+
+def is_ours(claim: Object) -> bool:
+    results = claim.get("status", {}).get("allocation", {}).get("devices", {}).get("results", ())
+    return any(result["driver"] == driver.NAME for result in results)
+
+
+def name_of(pod: Object) -> str:
+    return f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
+
+
+def plan_departure(node: Object, *, pods: Iterable[Object], tenants: Sequence[Object], loaded_digest: str) -> Plan:
+    """The plan for a paused node with these pods. `loaded_digest` identifies the configuration of the loaded driver."""
+    settings = _manager_settings(pods)
+    if settings is None or not _unloads_driver(settings, loaded_digest):
+        return Plan(awaited=tuple(pod for pod in tenants if _is_leaving(pod)))
+    staying = tuple(pod for pod in tenants if not _is_leaving(pod))
+    obstacles = [f"pod {name_of(pod)} {reason}" for pod in staying if (reason := _protection(pod, settings))]
+    if staying and not node["spec"].get("unschedulable"):
+        obstacles.append(f"evicted pods could return to this node: run `kubectl cordon {node['metadata']['name']}`")
+    # As in `kubectl drain`, no pod is evicted for an upgrade that another pod would block.
+    return Plan(awaited=tuple(tenants), evictions=() if obstacles else staying, obstacles=tuple(obstacles))
+
+
+def _manager_settings(pods: Iterable[Object]) -> dict[str, str] | None:
+    """The environment of a k8s-driver-manager that has not finished. Any user can choose the name, but not the privileges."""
+    for pod in pods:
+        if _controller_kind(pod) != "DaemonSet" or pod.get("status", {}).get("phase") != "Pending":
+            continue
+        for container in pod["spec"].get("initContainers", ()):
+            if container["name"] == "k8s-driver-manager" and container.get("securityContext", {}).get("privileged"):
+                return {one["name"]: one.get("value", "") for one in container.get("env", ())}
+    return None
+
+
+def _unloads_driver(settings: Mapping[str, str], loaded_digest: str) -> bool:
+    desired = settings.get("DRIVER_CONFIG_DIGEST", "")
+    return _is_set(settings, "FORCE_REINSTALL") or not desired or desired != loaded_digest
+
+
+def _is_leaving(pod: Object) -> bool:
+    is_client = _controller_kind(pod) == "DaemonSet" and _CLIENT_LABEL in pod["spec"].get("nodeSelector", {})
+    return is_client or "deletionTimestamp" in pod["metadata"]
+
+
+def _protection(pod: Object, settings: Mapping[str, str]) -> str | None:
+    """Why k8s-driver-manager would not evict such a pod if it had `nvidia.com/gpu`, and the remedy."""
+    kind, remedy = _controller_kind(pod), "delete it, or set {}=true in the operator's driver.manager.env"
+    if kind == "DaemonSet":
+        return f"belongs to a DaemonSet: add {_CLIENT_LABEL}=true to its nodeSelector"
+    if not _is_set(settings, "ENABLE_GPU_POD_EVICTION", default="true"):
+        return f"uses a GPU, and eviction is disabled: {remedy.format('ENABLE_GPU_POD_EVICTION')}"
+    if kind is None and not _is_set(settings, "DRAIN_USE_FORCE"):
+        return f"has no controller: {remedy.format('DRAIN_USE_FORCE')}"
+    if any("emptyDir" in one for one in pod["spec"].get("volumes", ())) and not _is_set(settings, "DRAIN_DELETE_EMPTYDIR_DATA"):
+        return f"has an emptyDir volume: {remedy.format('DRAIN_DELETE_EMPTYDIR_DATA')}"
+    return None
+
+
+def _controller_kind(pod: Object) -> str | None:
+    return next((owner["kind"] for owner in pod["metadata"].get("ownerReferences", ()) if owner.get("controller")), None)
+
+
+def _is_set(settings: Mapping[str, str], name: str, *, default: str = "false") -> bool:
+    return settings.get(name, default).lower() in _TRUE

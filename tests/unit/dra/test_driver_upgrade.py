@@ -1,0 +1,168 @@
+"""The preStop hook evicts our tenants only for a driver upgrade. tests/cluster/test_gpu_operator.py runs it under kubelet."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+from aiohttp import test_utils, web
+
+from vgpu_dra.driver_upgrade import policy
+from vgpu_dra.driver_upgrade.hook import Departure
+from vgpu_kube.connection import KubeApi, connect
+from vgpu_state.errors import NotReady
+from vgpu_state.ids import NodeName
+
+Object = dict[str, Any]
+LABEL = "nvidia.com/gpu.deploy.client"
+
+
+def _node(label: str = "paused-for-driver-upgrade", *, is_cordoned: bool = True) -> Object:
+    return {"metadata": {"name": "a", "labels": {LABEL: label}}, "spec": {"unschedulable": is_cordoned}}
+
+
+def _pod(name: str = "p", *, owner: str = "ReplicaSet", phase: str = "Running", **spec: Any) -> Object:
+    owners = [{"kind": owner, "controller": True}] if owner else []
+    metadata = {"namespace": "n", "name": name, "uid": f"uid-{name}", "ownerReferences": owners}
+    return {"metadata": metadata, "spec": spec, "status": {"phase": phase}}
+
+
+def _driver(*, phase: str = "Pending", is_privileged: bool = True, **env: str) -> Object:
+    variables = [{"name": name, "value": value} for name, value in ({"DRIVER_CONFIG_DIGEST": "new"} | env).items()]
+    manager = {"name": "k8s-driver-manager", "env": variables, "securityContext": {"privileged": is_privileged}}
+    return _pod("driver", owner="DaemonSet", phase=phase, initContainers=[manager])
+
+
+def _plan(driver: Object, *tenants: Object, is_cordoned: bool = True) -> policy.Plan:
+    return policy.plan_departure(_node(is_cordoned=is_cordoned), pods=[driver], tenants=tenants, loaded_digest="old")
+
+
+@pytest.mark.parametrize(
+    ("driver", "count"),
+    [
+        (_driver(), 1),
+        (_driver(DRIVER_CONFIG_DIGEST=""), 1),
+        (_driver(DRIVER_CONFIG_DIGEST="old", FORCE_REINSTALL="true"), 1),
+        (_driver(DRIVER_CONFIG_DIGEST="old"), 0),
+        (_driver(phase="Running"), 0),
+        (_driver(is_privileged=False), 0),
+    ],
+)
+def test_tenants_are_evicted_only_if_the_driver_will_be_unloaded(driver: Object, count: int) -> None:
+    plan = _plan(driver, _pod())
+
+    assert (len(plan.evictions), len(plan.awaited)) == (count, count)
+
+
+@pytest.mark.parametrize("digest", ["old", "new"])
+def test_tenants_that_leave_by_themselves_are_awaited(digest: str) -> None:
+    client, terminating = _pod(owner="DaemonSet", nodeSelector={LABEL: "true"}), _pod(owner="")
+    terminating["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+
+    assert _plan(_driver(DRIVER_CONFIG_DIGEST=digest), client, terminating) == policy.Plan(awaited=(client, terminating))
+
+
+@pytest.mark.parametrize(
+    ("tenant", "setting"),
+    [
+        (_pod(owner=""), "DRAIN_USE_FORCE"),
+        (_pod(volumes=[{"emptyDir": {}}]), "DRAIN_DELETE_EMPTYDIR_DATA"),
+        (_pod(), "ENABLE_GPU_POD_EVICTION"),
+    ],
+)
+def test_a_protected_tenant_stops_all_evictions_until_the_setting_allows_them(tenant: Object, setting: str) -> None:
+    blocked, allowed = (_plan(_driver(**{setting: value}), tenant, _pod("q")) for value in ("false", "true"))
+
+    assert (len(blocked.evictions), len(allowed.evictions)) == (0, 2)
+    assert f"set {setting}=true" in blocked.obstacles[0]
+
+
+def test_pods_that_would_come_back_are_not_evicted() -> None:
+    plan = _plan(_driver(), _pod(owner="DaemonSet"), is_cordoned=False)
+
+    assert plan.evictions == ()
+    assert plan.obstacles == (
+        "pod n/p belongs to a DaemonSet: add nvidia.com/gpu.deploy.client=true to its nodeSelector",
+        "evicted pods could return to this node: run `kubectl cordon a`",
+    )
+
+
+@pytest.mark.parametrize(("phase", "names"), [("Pending", ["named", "generated", "extended"]), ("Succeeded", [])])
+def test_every_kind_of_claim_counts_until_the_pod_has_finished(phase: str, names: list[str]) -> None:
+    pod = _pod(phase=phase, resourceClaims=[{"resourceClaimName": "named"}, {"resourceClaimTemplateName": "t"}])
+    pod["status"]["resourceClaimStatuses"] = [{"resourceClaimName": "generated"}]
+    pod["status"]["extendedResourceClaimStatus"] = {"resourceClaimName": "extended"}
+
+    assert policy.claim_names(pod) == names
+
+
+@dataclass
+class Server:
+    """An API server on which a claim is named after its driver. `outages` lists of pods fail first."""
+
+    node: Object = field(default_factory=_node)
+    outages: int = 0
+    events: list[str] = field(default_factory=list)
+    tenants: dict[str, str] = field(default_factory=lambda: {"ours": "manager.nvidia.com", "other": "nic.example.com"})
+
+    async def respond(self, request: web.Request) -> web.Response:
+        match request.path.split("/"):
+            case [*_, "nodes", "a"]:
+                return web.json_response(self.node)
+            case [*_, "pods"]:
+                self.outages -= 1
+                pods = [_pod(name, resourceClaims=[{"resourceClaimName": claim}]) for name, claim in self.tenants.items()]
+                return web.json_response({"metadata": {}, "items": [_driver(), *pods]}, status=503 if self.outages >= 0 else 200)
+            case [*_, "resourceclaims", name]:
+                return web.json_response({"status": {"allocation": {"devices": {"results": [{"driver": name}]}}}})
+            case [*_, name, "eviction"]:
+                del self.tenants[name]
+            case [*_, "events"]:
+                self.events.append((await request.json())["reason"])
+        return web.json_response({}, status=201)
+
+    async def run_hook(self, folder: Path, *, timeout_s: float = 60) -> None:
+        async with test_utils.RawTestServer(self.respond) as server:
+            config = {
+                "current-context": "c",
+                "contexts": [{"name": "c", "context": {"cluster": "c"}}],
+                "clusters": [{"name": "c", "cluster": {"server": f"http://127.0.0.1:{server.port}"}}],
+                "users": [],
+            }
+            (folder / "config").write_text(json.dumps(config))
+            api = KubeApi(partial(connect, folder / "config", user_agent="test"))
+            try:
+                await Departure(api, NodeName("a"), state_file=folder / "state").wait(timeout_s=timeout_s, poll_s=0.01)
+            finally:
+                await api.close()
+
+
+async def test_only_our_tenants_are_evicted_also_after_an_outage(tmp_path: Path) -> None:
+    server = Server(outages=2)
+
+    await server.run_hook(tmp_path)
+
+    assert (list(server.tenants), server.events) == (["other"], ["VgpuEvictedForDriverUpgrade"])
+
+
+@pytest.mark.parametrize(("label", "loaded"), [("true", "old\n"), ("false", "old\n"), ("paused-for-driver-upgrade", "new\n")])
+async def test_our_own_update_and_a_restart_of_the_driver_pod_evict_nothing(tmp_path: Path, label: str, loaded: str) -> None:
+    server = Server(node=_node(label))
+    (tmp_path / "state").write_text(loaded)
+
+    await server.run_hook(tmp_path)
+
+    assert (list(server.tenants), server.events) == (["ours", "other"], [])
+
+
+async def test_the_hook_gives_up_with_an_event(tmp_path: Path) -> None:
+    server = Server(node=_node(is_cordoned=False))
+
+    with pytest.raises(NotReady):
+        await server.run_hook(tmp_path, timeout_s=0)
+
+    assert (list(server.tenants), server.events) == (["ours", "other"], ["VgpuDriverUpgradeBlocked"])
