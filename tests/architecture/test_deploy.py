@@ -43,6 +43,8 @@ HOST_PATHS = {
     "/var/run/cdi": "DirectoryOrCreate",
     "/var/run/nri": "Directory",
     "/usr": "Directory",
+    "/etc/OpenCL": "DirectoryOrCreate",
+    "/etc/vulkan": "DirectoryOrCreate",
     "/dev": "Directory",
     "/sys/fs/cgroup": "Directory",
 }
@@ -92,7 +94,7 @@ def _understood(service: str) -> set[str]:
 @pytest.mark.parametrize("path", KUSTOMIZATIONS, ids=lambda p: str(p.parent.relative_to(KUSTOMIZE)))
 def test_a_kustomization_names_every_file_beside_it_and_nothing_else(path: Path) -> None:
     document = _documents(path)[0]
-    named = [*document.get("resources", []), *(p["path"] for p in document.get("patches", []))]
+    named = [*document.get("resources", []), *(p["path"] for p in document.get("patches", []) if "path" in p)]
     named += [name for generator in document.get("configMapGenerator", []) for name in generator["files"]]
     files = {n for n in named if n.endswith((".json", ".yaml"))}
 
@@ -104,13 +106,22 @@ def test_there_is_one_kustomization_for_each_thing_that_can_be_chosen() -> None:
     assert [str(p.parent.relative_to(KUSTOMIZE)) for p in KUSTOMIZATIONS] == [
         "base",
         "components/cgroup-mode",
+        "components/compute-only-shares",
+        "components/default-nvidia-runtime",
         "components/device-plugin",
+        "components/driver-root",
         "components/eager-claims",
         "components/extended-resource",
         "components/gds",
+        "components/gke-cos",
         "components/gpu-labels",
+        "components/gpu-operator",
         "components/grafana",
+        "components/k0s",
+        "components/kubelet-dir",
         "components/library-set",
+        "components/manager-dir",
+        "components/microk8s",
         "components/monitor",
         "components/monitor-virtual-memory",
         "components/mps",
@@ -122,6 +133,7 @@ def test_there_is_one_kustomization_for_each_thing_that_can_be_chosen() -> None:
         "components/reserved-nvidia-runtime",
         "components/resources",
         "components/shared-loads",
+        "components/talos",
         "components/webhook",
         "components/without-nri",
         "components/without-nvidia-runtime",
@@ -129,6 +141,7 @@ def test_there_is_one_kustomization_for_each_thing_that_can_be_chosen() -> None:
         "namespace",
         "overlays/device-plugin-only",
         "overlays/production",
+        "quota-name",
     ]
 
 
@@ -162,6 +175,7 @@ def test_only_components_make_a_container_privileged_and_say_so_for_one_each() -
             *KUSTOMIZE.rglob("daemonset.yaml"),
             KUSTOMIZE / "components/mps/mps.yaml",
             KUSTOMIZE / "components/without-nvidia-runtime/monitor.yaml",
+            KUSTOMIZE / "components/without-nvidia-runtime/device-plugin.yaml",
         )
         for name, container in _containers(_pod(path)).items()
         if container.get("securityContext", {}).get("privileged")
@@ -170,6 +184,7 @@ def test_only_components_make_a_container_privileged_and_say_so_for_one_each() -
     assert privileged == {
         ("components/without-nvidia-runtime", "dra-plugin"),
         ("components/without-nvidia-runtime", "monitor"),
+        ("components/without-nvidia-runtime", "device-plugin"),
         ("components/privileged-device-plugin", "device-plugin"),
         ("components/mps", "mps"),
     }
@@ -360,7 +375,7 @@ def test_policy_for_requests_has_the_least_share_of_dra_plugin_and_stops_nobody_
 def test_admission_policy_guards_the_places_and_directories_that_dra_plugin_guards() -> None:
     policy = _documents(KUSTOMIZE / "components/without-nri/admission.yaml")[0]["spec"]
     lists = {v["name"]: v["expression"] for v in policy["variables"] if v["expression"].startswith("['")}
-    places, private = (ast.literal_eval(lists[name]) for name in ("places", "private"))
+    places, private = (ast.literal_eval(lists[name].replace("' + '", "")) for name in ("places", "private"))
 
     assert [ours for ours in container_rules.OUR_DESTINATIONS if not f"{ours}/".startswith(tuple(places))] == []
     assert set(private) == {f"{path}/" for path in parse_config([], {}).rules.private_paths} | {

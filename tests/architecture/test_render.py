@@ -374,4 +374,5 @@ def test_the_monitor_may_look_into_containers_only_where_the_user_wants_it(overl
 
     (monitor,) = _pod(objects, "DaemonSet vgpu-monitor")["containers"]
     assert monitor["securityContext"]["capabilities"] == {"drop": ["ALL"], "add": ["SYS_PTRACE"]}
+    assert monitor["securityContext"]["appArmorProfile"] == {"type": "Unconfined"}
     assert {"name": "VGPU_VIRTUAL_MEMORY", "value": "true"} in monitor["env"]

@@ -58,8 +58,7 @@ spec:
             # first, as after a crash.
             - name: VGPU_POD_UID
               valueFrom: {fieldRef: {fieldPath: metadata.uid}}
-            # If the NVIDIA driver is not in the host's /usr, change VGPU_HOST_DRIVER_ROOT to the root directory above its `usr`,
-            # and the path of the volume driver-usr to that `usr`.
+            # If the NVIDIA driver is not in the host's /usr, use components/gpu-operator or components/driver-root.
             - {name: VGPU_DRIVER_ROOT, value: /driver-root}
             - {name: VGPU_HOST_DRIVER_ROOT, value: /}
             # components/without-nri, cgroup-mode and shared-loads each change one of these. If your overlay sets VGPU_FEATURE_GATES
@@ -117,6 +116,9 @@ spec:
             - {name: dev, mountPath: /dev, readOnly: true, recursiveReadOnly: IfPossible}
             - {name: cgroup, mountPath: /sys/fs/cgroup, readOnly: true, recursiveReadOnly: IfPossible}
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
+            # The driver's ICD files. The rest of /etc contains the node's secrets.
+            - {name: driver-opencl, mountPath: /driver-root/etc/OpenCL, readOnly: true}
+            - {name: driver-vulkan, mountPath: /driver-root/etc/vulkan, readOnly: true}
         - name: nri-plugin
           image: vgpu-nri-plugin:0.1.0
           imagePullPolicy: IfNotPresent
@@ -254,6 +256,7 @@ spec:
         # Only this driver's directory, so that dra-plugin cannot reach the sockets of other drivers.
         - name: kubelet-plugin
           hostPath: {path: /var/lib/kubelet/plugins/manager.nvidia.com, type: DirectoryOrCreate}
+        # If the pod waits for these two volumes, kubelet has another root directory: use components/kubelet-dir.
         - name: kubelet-registration
           hostPath: {path: /var/lib/kubelet/plugins_registry, type: Directory}
         - name: kubelet-pod-resources
@@ -282,3 +285,7 @@ spec:
                   items: [{key: ca.crt, path: ca.crt}]
               - downwardAPI:
                   items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]
+        - name: driver-opencl
+          hostPath: {path: /etc/OpenCL, type: DirectoryOrCreate}
+        - name: driver-vulkan
+          hostPath: {path: /etc/vulkan, type: DirectoryOrCreate}

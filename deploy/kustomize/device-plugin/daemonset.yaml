@@ -92,6 +92,9 @@ spec:
             - {name: run, mountPath: /run/vgpu-manager/device-plugin}
             - {name: driver-usr, mountPath: /driver-root/usr, readOnly: true, mountPropagation: HostToContainer}
             - {name: dev, mountPath: /dev, readOnly: true, recursiveReadOnly: IfPossible}
+            # The driver's ICD files. The rest of /etc contains the node's secrets.
+            - {name: driver-opencl, mountPath: /driver-root/etc/OpenCL, readOnly: true}
+            - {name: driver-vulkan, mountPath: /driver-root/etc/vulkan, readOnly: true}
       volumes:
         - name: config
           configMap: {name: vgpu-device-plugin}
@@ -108,3 +111,7 @@ spec:
           hostPath: {path: /usr, type: Directory}
         - name: dev
           hostPath: {path: /dev, type: Directory}
+        - name: driver-opencl
+          hostPath: {path: /etc/OpenCL, type: DirectoryOrCreate}
+        - name: driver-vulkan
+          hostPath: {path: /etc/vulkan, type: DirectoryOrCreate}

@@ -1,7 +1,7 @@
 # Gives all GPUs to pods that ask for `nvidia.com/gpu`, the classic way. dra-plugin then offers none, and serves the claims that there
 # are until they end. To split the GPUs of a node, set VGPU_DEVICE_PLUGIN_GPUS of both services to the numbers of those for device-plugin.
 #
-# docs/device-plugin.md says how to move from NVIDIA's device plugin and back. Do not use components/extended-resource with it.
+# docs/use/device-plugin.md says how to move from NVIDIA's device plugin and back. Do not use components/extended-resource with it.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

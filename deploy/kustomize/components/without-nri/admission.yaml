@@ -20,12 +20,12 @@ spec:
     # is a directory above it.
     - name: places
       expression: "['/etc/vgpu-manager/', '/etc/ld.so.preload/', '/tmp/.vgpu_lock/', '/tmp/.vmem_node/', '/tmp/.sm_node/']"
-    # The node's files that no container may see, and /proc, which leads to all of them. If your nodes have other directories
-    # (--host-manager-dir, --run-dir, --cdi-dir, --kubelet-dir), change them here too.
+    # The node's files that no container may see, and /proc, which leads to all of them. If you set --run-dir or --cdi-dir,
+    # change them here too. components/manager-dir and components/kubelet-dir replace the strings before a `+`, by position.
     - name: private
       expression: >-
-        ['/etc/vgpu-manager/', '/run/vgpu-manager/', '/var/run/vgpu-manager/', '/run/cdi/', '/var/run/cdi/',
-        '/var/lib/kubelet/plugins/', '/var/lib/kubelet/plugins_registry/', '/proc/']
+        ['/etc/vgpu-manager' + '/', '/var/lib/kubelet' + '/plugins/', '/var/lib/kubelet' + '/plugins_registry/',
+        '/run/vgpu-manager/', '/var/run/vgpu-manager/', '/run/cdi/', '/var/run/cdi/', '/proc/']
     - name: containers
       expression: >-
         dyn(object.spec.containers) + dyn(object.spec.?initContainers.orValue([])) +

@@ -1,8 +1,13 @@
-# For nodes without NVIDIA's container runtime. Makes the containers dra-plugin and monitor privileged, because nothing else lets a pod
-# use /dev/nvidia* there.
+# For nodes without NVIDIA's container runtime. Makes the containers dra-plugin, monitor and device-plugin privileged, because
+# nothing else lets a pod use /dev/nvidia* there. List it after the components that add pods.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
   - path: daemonset.yaml
+    target: {kind: DaemonSet, name: vgpu-manager}
   - path: monitor.yaml
-    target: {kind: DaemonSet, name: vgpu-monitor}  # it need not be there
+    target: {kind: DaemonSet, name: vgpu-monitor}
+  - path: device-plugin.yaml
+    target: {kind: DaemonSet, name: vgpu-device-plugin}
+  - path: mps.yaml
+    target: {kind: DaemonSet, name: vgpu-mps}

@@ -1,0 +1,24 @@
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: vgpu-device-plugin
+  namespace: vgpu-manager
+spec:
+  template:
+    spec:
+      containers:
+        - name: device-plugin
+          env:
+            - {name: NVIDIA_DRIVER_ROOT, value: driverRoot}
+            - {name: NVIDIA_DEV_ROOT, value: /}
+          volumeMounts:
+            - {mountPath: /driver-root/usr, $patch: delete}
+            - {mountPath: /driver-root/etc/OpenCL, $patch: delete}
+            - {mountPath: /driver-root/etc/vulkan, $patch: delete}
+            - {name: driver-root, mountPath: /driver-root, readOnly: true, mountPropagation: HostToContainer}
+      volumes:
+        - {name: driver-usr, $patch: delete}
+        - {name: driver-opencl, $patch: delete}
+        - {name: driver-vulkan, $patch: delete}
+        - name: driver-root
+          hostPath: {path: driverRoot, type: DirectoryOrCreate}

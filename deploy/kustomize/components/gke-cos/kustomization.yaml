@@ -1,0 +1,10 @@
+# For GKE's Container-Optimized OS: the driver has its own directory, /etc does not survive a reboot, and there is no runtime
+# class `nvidia`. See docs/operate/distributions.md. List it after the components that add pods or volumes.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+resources:
+  - paths.yaml
+components:
+  - ../driver-root
+  - ../manager-dir
+  - ../without-nvidia-runtime

@@ -1,0 +1,42 @@
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: vgpu-manager
+  namespace: vgpu-manager
+spec:
+  template:
+    spec:
+      nodeSelector:
+        nvidia.com/gpu.deploy.client: "true"
+      # The preStop hook takes up to 260 s, and dra-plugin 12 s more. k8s-driver-manager waits 300 s for this pod.
+      terminationGracePeriodSeconds: 285
+      containers:
+        - name: dra-plugin
+          env:
+            - {name: VGPU_DRIVER_ROOT, value: /run/nvidia/driver}
+            - {name: VGPU_HOST_DRIVER_ROOT, value: /run/nvidia/driver}
+            - {name: VGPU_DEV_ROOT, value: /run/nvidia/driver/dev}
+            - {name: VGPU_HOST_DEV_ROOT, value: /run/nvidia/driver/dev}
+            - {name: VGPU_TOOLKIT_DIR, value: /usr/local/nvidia/toolkit}
+          # A pod with a claim cannot terminate without dra-plugin. Before a driver upgrade the hook evicts these pods and
+          # waits for them. Unless the operator has paused its clients, it returns at once.
+          lifecycle:
+            preStop:
+              exec:
+                command: [python, -m, vgpu_dra.driver_upgrade]
+          volumeMounts:
+            - {mountPath: /driver-root/usr, $patch: delete}
+            - {mountPath: /driver-root/etc/OpenCL, $patch: delete}
+            - {mountPath: /driver-root/etc/vulkan, $patch: delete}
+            - {mountPath: /dev, $patch: delete}
+            - {name: operator-run, mountPath: /run/nvidia, readOnly: true, mountPropagation: HostToContainer}
+            - {name: operator-toolkit, mountPath: /usr/local/nvidia, readOnly: true}
+      volumes:
+        - {name: driver-usr, $patch: delete}
+        - {name: driver-opencl, $patch: delete}
+        - {name: driver-vulkan, $patch: delete}
+        - {name: dev, $patch: delete}
+        - name: operator-run
+          hostPath: {path: /run/nvidia, type: DirectoryOrCreate}
+        - name: operator-toolkit
+          hostPath: {path: /usr/local/nvidia, type: DirectoryOrCreate}

@@ -1,0 +1,16 @@
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: vgpu-manager
+  namespace: vgpu-manager
+spec:
+  template:
+    spec:
+      containers:
+        - name: dra-plugin
+          volumeMounts:
+            - {mountPath: /driver-root/etc/OpenCL, $patch: delete}
+            - {mountPath: /driver-root/etc/vulkan, $patch: delete}
+      volumes:
+        - {name: driver-opencl, $patch: delete}
+        - {name: driver-vulkan, $patch: delete}

@@ -1,0 +1,13 @@
+# For Talos Linux, where no directory can be created in /etc. See docs/operate/distributions.md. List it after the components that
+# add pods or volumes.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+resources:
+  - paths.yaml
+components:
+  - ../manager-dir
+patches:
+  - path: daemonset.yaml
+    target: {kind: DaemonSet, name: vgpu-manager}
+  - path: device-plugin.yaml
+    target: {kind: DaemonSet, name: vgpu-device-plugin}

@@ -1,0 +1,187 @@
+"""The components for the GPU Operator and for distributions reach all our pods, and copies of released overlays still render."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import subprocess
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from vgpu_dra.config import parse_config
+
+pytestmark = pytest.mark.render
+
+ROOT = Path(__file__).parents[2]
+EVERY_POD = ("library-set", "device-plugin", "mps", "shared-loads", "without-nri")
+GPU_CLIENTS = ("vgpu-manager", "vgpu-monitor", "vgpu-device-plugin", "vgpu-mps")
+
+Object = dict[str, Any]
+
+
+@pytest.fixture
+def overlay(tmp_path: Path) -> Path:
+    """The folder of a user's overlay, with our manifests in `vgpu`."""
+    shutil.copytree(ROOT / "deploy/kustomize", tmp_path / "vgpu")
+    return tmp_path
+
+
+def _render(overlay: Path, components: Iterable[str], *, on: str = "overlays/production", **fields: Any) -> list[Object]:
+    document = {"resources": [f"vgpu/{on}"], "components": [f"vgpu/components/{name}" for name in components], **fields}
+    (overlay / "kustomization.yaml").write_text(json.dumps(document))
+    outcome = subprocess.run([ROOT / "deploy/render.sh", overlay], capture_output=True, text=True, check=False)
+    assert outcome.returncode == 0, outcome.stderr
+    assert "$patch" not in outcome.stdout
+    assert "vgpu-node-paths" not in outcome.stdout
+    objects = list(yaml.safe_load_all(outcome.stdout))
+    for pod in _pods(objects).values():
+        containers = (*pod.get("initContainers", ()), *pod["containers"])
+        assert {m["name"] for c in containers for m in c.get("volumeMounts", ())} == {v["name"] for v in pod["volumes"]}
+    return objects
+
+
+def _pods(objects: list[Object]) -> dict[str, Object]:
+    return {one["metadata"]["name"]: one["spec"]["template"]["spec"] for one in objects if one["kind"] == "DaemonSet"}
+
+
+def _env(pod: Object) -> dict[str, str]:
+    return {one["name"]: one["value"] for one in pod["containers"][0]["env"] if "$(" not in one.get("value", "$(")}
+
+
+def _mounts(pod: Object, word: str = "") -> dict[str, str]:
+    """The host paths with this word, and where the first container has each."""
+    host = {one["name"]: one["hostPath"]["path"] for one in pod["volumes"] if "hostPath" in one}
+    mounts = pod["containers"][0]["volumeMounts"]
+    return {host[m["name"]]: m["mountPath"] for m in mounts if m["name"] in host and word in host[m["name"]]}
+
+
+def _host_paths(objects: list[Object]) -> set[str]:
+    return {one["hostPath"]["path"] for pod in _pods(objects).values() for one in pod["volumes"] if "hostPath" in one}
+
+
+def _guarded(objects: list[Object]) -> list[str]:
+    (expression,) = [
+        v["expression"] for one in objects for v in one.get("spec", {}).get("variables", ()) if v["name"] == "private"
+    ]
+    return re.findall("'([^']+)'", expression.replace("' + '", ""))
+
+
+def _privileged(pods: dict[str, Object]) -> set[str]:
+    return {c["name"] for pod in pods.values() for c in pod["containers"] if c["securityContext"].get("privileged")}
+
+
+def test_gpu_operator_gives_every_gpu_client_the_driver_container_and_the_upgrade_label(overlay: Path) -> None:
+    objects = _render(overlay, [*EVERY_POD, "gpu-operator"])
+
+    pods = _pods(objects)
+    follows = {"name": "operator-run", "mountPath": "/run/nvidia", "readOnly": True, "mountPropagation": "HostToContainer"}
+    for pod in (pods[name] for name in GPU_CLIENTS):
+        assert pod["nodeSelector"] == {"manager.nvidia.com/vgpu": "true", "nvidia.com/gpu.deploy.client": "true"}
+        assert follows in pod["containers"][0]["volumeMounts"]
+        assert {value for name, value in _env(pod).items() if name.endswith("DRIVER_ROOT")} == {"/run/nvidia/driver"}
+    assert _host_paths(objects) & {"/dev", "/usr", "/etc/OpenCL", "/etc/vulkan"} == set()
+    assert _privileged(pods) == {"mps"}
+
+
+@pytest.mark.parametrize(
+    ("components", "privileged"),
+    [
+        (["gpu-operator", "without-nvidia-runtime"], {"dra-plugin", "monitor", "device-plugin", "mps"}),
+        (["gke-cos"], {"dra-plugin", "monitor", "device-plugin", "mps"}),
+        (["default-nvidia-runtime"], {"mps"}),
+    ],
+)
+def test_no_pod_names_a_runtime_class_that_the_cluster_lacks(overlay: Path, components: list[str], privileged: set[str]) -> None:
+    pods = _pods(_render(overlay, [*EVERY_POD, *components]))
+
+    assert [name for name, pod in pods.items() if "runtimeClassName" in pod] == []
+    assert _privileged(pods) == privileged
+
+
+@pytest.mark.parametrize("component", ["gpu-operator", "k0s", "talos", "gke-cos", "default-nvidia-runtime"])
+@pytest.mark.parametrize(("on", "pod"), [("base", "vgpu-manager"), ("overlays/device-plugin-only", "vgpu-device-plugin")])
+def test_a_component_needs_no_optional_pod(overlay: Path, component: str, on: str, pod: str) -> None:
+    assert list(_pods(_render(overlay, [component], on=on))) == [pod]
+
+
+@pytest.mark.parametrize(
+    ("component", "root"), [("k0s", "/var/lib/k0s/kubelet"), ("microk8s", "/var/snap/microk8s/common/var/lib/kubelet")]
+)
+def test_kubelets_directory_has_the_same_path_on_the_host_and_in_our_pods(overlay: Path, component: str, root: str) -> None:
+    objects = _render(overlay, [*EVERY_POD, "gpu-operator", component])
+
+    pods = _pods(objects)
+    needed = [f"{root}/{name}" for name in ("plugins/manager.nvidia.com", "plugins_registry", "pod-resources")]
+    config = parse_config(["--node-name=a", "--pod-uid=11111111-8f0a-4f57-9d0e-6a6d1b2c7e10"], _env(pods["vgpu-manager"]))
+    assert str(config.kubelet_dir) == _env(pods["vgpu-monitor"])["VGPU_KUBELET_DIR"] == root
+    assert _mounts(pods["vgpu-manager"], "kubelet") == {path: path for path in needed}
+    assert _mounts(pods["vgpu-monitor"], "kubelet") == {needed[2]: needed[2]}
+    assert list(_mounts(pods["vgpu-device-plugin"], "kubelet")) == ["/var/lib/kubelet/device-plugins"]
+    assert _guarded(objects)[:3] == ["/etc/vgpu-manager/", f"{root}/plugins/", f"{root}/plugins_registry/"]
+
+
+@pytest.mark.parametrize(
+    ("component", "root"), [("talos", "/var/lib/vgpu-manager"), ("gke-cos", "/home/kubernetes/bin/vgpu-manager")]
+)
+def test_nothing_is_created_in_the_etc_of_an_immutable_node(overlay: Path, component: str, root: str) -> None:
+    objects = _render(overlay, [*EVERY_POD, component])
+
+    assert {path for path in _host_paths(objects) if path.startswith(("/etc", root))} == {root, f"{root}/skeleton/watcher"}
+    assert _env(_pods(objects)["vgpu-manager"])["VGPU_HOST_MANAGER_DIR"] == root
+    assert _guarded(objects)[0] == f"{root}/"
+
+
+def test_gke_has_the_driver_in_its_own_directory_and_the_device_nodes_in_dev(overlay: Path) -> None:
+    pods, root = _pods(_render(overlay, [*EVERY_POD, "gke-cos"])), "/home/kubernetes/bin/nvidia"
+
+    assert [_mounts(pods[name], root) for name in GPU_CLIENTS] == [{root: "/driver-root"}] * 4
+    assert _env(pods["vgpu-manager"])["VGPU_HOST_DRIVER_ROOT"] == root
+    assert _env(pods["vgpu-device-plugin"]).items() >= {"NVIDIA_DRIVER_ROOT": root, "NVIDIA_DEV_ROOT": "/"}.items()
+
+
+def test_the_documented_overlay_sets_directories_of_the_users_own(overlay: Path) -> None:
+    page = (ROOT / "docs/operate/distributions.md").read_text().partition("## Other directories")[2]
+    example = yaml.safe_load(page.partition("```yaml\n")[2].partition("```")[0])
+
+    objects = _render(overlay, [Path(one).name for one in example.pop("components")], **example)
+
+    assert _host_paths(objects) >= {"/data/kubelet/plugins_registry", "/opt/nvidia", "/var/lib/vgpu-manager"}
+
+
+def test_shares_can_be_kept_to_compute(overlay: Path) -> None:
+    pod = _pods(_render(overlay, ["compute-only-shares"]))["vgpu-manager"]
+
+    assert _env(pod)["VGPU_SHARE_DRIVER_CAPABILITIES"] == "compute,utility"
+
+
+def _quotas(objects: list[Object]) -> dict[str, str]:
+    return {one["metadata"]["name"]: one["spec"]["hard"]["pods"] for one in objects if one["kind"] == "ResourceQuota"}
+
+
+@pytest.mark.parametrize(
+    ("copy", "components", "quotas"),
+    [
+        ("with-quota", [], {"vgpu-manager-critical-pods": "5000", "vgpu-manager-system-pods": "30000"}),
+        ("with-quota", ["webhook"], {"vgpu-manager-overlay-pods": "5000", "vgpu-manager-critical-pods": "30000"}),
+        ("without-quota", [], {"vgpu-manager-critical-pods": "30000"}),
+    ],
+)
+def test_a_copy_of_a_released_production_overlay_renders(
+    overlay: Path, copy: str, components: list[str], quotas: dict[str, str]
+) -> None:
+    shutil.copytree(Path(__file__).with_name("released_overlays") / copy, overlay / "vgpu/overlays/mine")
+
+    assert _quotas(_render(overlay, components, on="overlays/mine")) == quotas
+
+
+@pytest.mark.parametrize("on", ["base", "overlays/production", "overlays/device-plugin-only"])
+def test_a_patch_finds_the_quota_by_its_released_name(overlay: Path, on: str) -> None:
+    metadata = {"name": "vgpu-manager-critical-pods", "namespace": "vgpu-manager"}
+    patch = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": metadata, "spec": {"hard": {"pods": "7"}}}
+
+    assert list(_quotas(_render(overlay, [], on=on, patches=[{"patch": json.dumps(patch)}])).values()) == ["7"]
