@@ -79,3 +79,15 @@ def test_a_uuid_in_capitals_is_recognized() -> None:
         "request gpu: its selector wants `uuid` to be `GPU-00000003-1111-2222-3333-444444444444`, which no GPU has; did you mean "
         "`gpu-00000003-1111-2222-3333-444444444444`?"
     ]
+
+
+def test_a_gpu_with_unified_memory_serves_a_whole_request_without_memory() -> None:
+    spark = slice_of("spark", gpu(0))
+    spark["spec"]["devices"] = [gpu(0)[1] | {"capacity": {"memory": {"value": "0"}}}]
+    sized = {"capacity": {"requests": {"memory": "8Gi"}}}
+
+    assert _explained(spark, kind=Kind.WHOLE) == []
+    assert _explained(spark, *_TWO, **sized) == []
+    assert _explained(spark, kind=Kind.WHOLE, **sized) == [
+        "request gpu asks for memory, and no GPU reports a memory size, as with unified memory (spark, GPU 0); remove `memory`"
+    ]

@@ -65,6 +65,9 @@ class Gpu:
 
     `is_mig`: the GPU is in MIG mode. Nothing can run on the whole GPU then, only on its `mig_devices`. `has_mig_mode`: it can be.
     `fabric`: the cluster's UUID and the clique of GPUs that the GPU is joined to by NVLink over several nodes. None without that.
+
+    `name` is empty if NVML does not report it. `memory_bytes` is the total, and 0 if NVML reports no size, as for unified memory
+    (GB10). `reserved_bytes` is the part that the driver and firmware reserve, None if it is unknown.
     """
 
     index: int
@@ -77,6 +80,12 @@ class Gpu:
     mig_devices: tuple[MigDevice, ...] = ()
     has_mig_mode: bool = False
     fabric: tuple[str, int] | None = None
+    reserved_bytes: int | None = None
+
+    @property
+    def allocatable_bytes(self) -> int:
+        """The memory that programs can allocate, which is what shares add up to."""
+        return max(self.memory_bytes - (self.reserved_bytes or 0), 0)
 
     @property
     def vgpu_device(self) -> DeviceName:
@@ -119,12 +128,12 @@ class Inventory:
 
     `unreadable` has a sentence for each GPU that NVML counts but cannot describe, and for each MIG device that is left out.
     `lost` names those of `gpus` that cannot be reached now: their values are the ones that were read last. `process_view` is what
-    the driver tells a container about its processes.
+    the driver tells a container about its processes. `cuda_version` is None if NVML does not report it.
     """
 
     gpus: tuple[Gpu, ...]
     driver_version: str
-    cuda_version: tuple[int, int]
+    cuda_version: tuple[int, int] | None
     unreadable: tuple[str, ...] = ()
     lost: frozenset[GpuUuid] = frozenset()
     process_view: ProcessView = ProcessView.OWN_PIDS
@@ -133,12 +142,14 @@ class Inventory:
         """This inventory and, as lost, the GPUs of `known` that are missing here.
 
         A missing GPU whose minor another GPU has now is dropped. The index does not matter: when NVML stops counting a GPU, the
-        ones behind it move up.
+        ones behind it move up. A GPU whose reserve is unknown keeps the last one, so a failed call never raises its capacity.
         """
+        reserves = {gpu.uuid: gpu.reserved_bytes for gpu in known.gpus}
+        found = [replace(g, reserved_bytes=reserves.get(g.uuid)) if g.reserved_bytes is None else g for g in self.gpus]
         missing = [g for g in known.gpus if not any(g.uuid == other.uuid or g.minor == other.minor for other in self.gpus)]
         return replace(
             self,
-            gpus=tuple(sorted((*missing, *self.gpus), key=lambda gpu: gpu.index)),  # of two with one index the lost one is first
+            gpus=tuple(sorted((*missing, *found), key=lambda gpu: gpu.index)),  # of two with one index the lost one is first
             lost=frozenset(gpu.uuid for gpu in missing),
         )
 

@@ -21,7 +21,7 @@ class GpuUse:
     """One GPU. `index` is NVML's, `number` is the N of /dev/nvidiaN. `faults` are sentences, and empty for a healthy GPU.
 
     What is given is what claims and pods have of it, also while nothing of them runs. `memory_used_bytes` is all that is in use,
-    also by processes that are in no container.
+    also by processes that are in no container. `memory_bytes` is the total, and 0 if NVML reports none, as for unified memory.
     """
 
     index: int

@@ -65,6 +65,7 @@ def plan_labels(inventory: Inventory, resources: Sequence[Resource], settings: S
         return {}
     labels = {
         **_versions(inventory),
+        **_cuda_versions(inventory),
         **_abilities(inventory, settings),
         **_machine(inventory, host),
         **_whole_gpus(inventory, resources),
@@ -83,17 +84,24 @@ def is_ours(label: str) -> bool:
 def _versions(inventory: Inventory) -> dict[str, object]:
     driver = inventory.driver_version
     major, minor, revision = (*driver.split("."), "", "")[:3]
-    cuda_major, cuda_minor = inventory.cuda_version
     return {
         "cuda.driver.major": major,
         "cuda.driver.minor": minor,
         "cuda.driver.rev": revision,
-        "cuda.runtime.major": cuda_major,
-        "cuda.runtime.minor": cuda_minor,
         "cuda.driver-version.major": major,
         "cuda.driver-version.minor": minor,
         "cuda.driver-version.revision": revision,
         "cuda.driver-version.full": driver,
+    }
+
+
+def _cuda_versions(inventory: Inventory) -> dict[str, object]:
+    if inventory.cuda_version is None:
+        return {}
+    cuda_major, cuda_minor = inventory.cuda_version
+    return {
+        "cuda.runtime.major": cuda_major,
+        "cuda.runtime.minor": cuda_minor,
         "cuda.runtime-version.major": cuda_major,
         "cuda.runtime-version.minor": cuda_minor,
         "cuda.runtime-version.full": f"{cuda_major}.{cuda_minor}",
@@ -104,7 +112,7 @@ def _abilities(inventory: Inventory, settings: Settings) -> dict[str, object]:
     has_mps = settings.sharing is not None and settings.sharing.kind is SharingKind.MPS
     return {
         "mig.capable": _word(any(gpu.has_mig_mode or gpu.is_mig for gpu in inventory.gpus)),
-        "mps.capable": _word(has_mps and not any(gpu.is_mig for gpu in inventory.gpus)),
+        "mps.capable": _word(has_mps and not any(gpu.is_mig or not gpu.memory_bytes for gpu in inventory.gpus)),
     }
 
 
@@ -128,11 +136,11 @@ def _machine(inventory: Inventory, host: Host) -> dict[str, object]:
 def _whole_gpus(inventory: Inventory, resources: Sequence[Resource]) -> dict[str, object]:
     """The labels of one model: the first GPU's, where possible of one without MIG. NVIDIA's choice among several is random."""
     whole = [gpu for gpu in inventory.gpus if not gpu.is_mig]
-    shown = (whole or inventory.gpus)[0]
+    shown = min(whole or inventory.gpus, key=lambda gpu: not gpu.name)  # the first whose name is known
     resource = next((r for r in resources if whole and any(device.mig is None for device in r.devices)), None)
     return {
-        **_resource("gpu", shown.name, sum(gpu.name == shown.name for gpu in inventory.gpus), resource),
-        "gpu.memory": shown.memory_bytes // _MIB,
+        **_resource("gpu", shown.name, sum(gpu.name in (shown.name, "") for gpu in inventory.gpus), resource),
+        **({"gpu.memory": shown.memory_bytes // _MIB} if shown.memory_bytes else {}),
         **_architecture(shown),
     }
 
@@ -153,7 +161,7 @@ def _mig_devices(inventory: Inventory, resources: Sequence[Resource], strategy: 
         device = next((device for device in resource.devices if device.mig is not None), None)
         if device is not None and device.mig is not None:
             name = resource.name.removeprefix(f"{RESOURCE_DOMAIN}/").removesuffix(SHARED_SUFFIX)
-            model = f"{device.gpu.name}-MIG-{device.mig.profile.replace('+', '.')}"
+            model = f"{device.gpu.name}-MIG-{device.mig.profile.replace('+', '.')}" if device.gpu.name else ""
             labels |= {**_resource(name, model, len(resource.devices), resource), **_parts(name, device.mig)}
     if strategy is MigStrategy.SINGLE and partitioned is not None and not labels:
         # The MIG devices do not fit the strategy, so none is offered.
@@ -166,7 +174,7 @@ def _resource(name: str, model: str, count: int, resource: Resource | None) -> d
     kind = None if resource is None else resource.shared_by
     keeps_name = resource is not None and not resource.name.endswith(SHARED_SUFFIX)
     return {
-        f"{name}.product": _clean(f"{model}-SHARED" if kind is not None and keeps_name else model),
+        **({f"{name}.product": _clean(f"{model}-SHARED" if kind is not None and keeps_name else model)} if model else {}),
         f"{name}.count": count,
         f"{name}.replicas": 0 if resource is None else resource.replicas,
         f"{name}.sharing-strategy": "none" if kind is None else kind.value,

@@ -33,7 +33,7 @@ def plan_daemons(resources: Iterable[Resource]) -> dict[str, DaemonPlan]:
     return {
         resource.name: DaemonPlan(
             gpus=tuple(device.gpu.uuid for device in resource.devices),
-            memory_mib=tuple(device.gpu.memory_bytes // resource.replicas // _MIB for device in resource.devices),
+            memory_mib=tuple(device.gpu.allocatable_bytes // resource.replicas // _MIB for device in resource.devices),
             thread_percent=100 // resource.replicas,
         )
         for resource in resources

@@ -14,6 +14,11 @@ def why_not_shared(resource: Resource) -> str | None:
     """Why the Multi-Process Service cannot share this resource, and what to do. None if it can."""
     if any(device.mig is not None for device in resource.devices):
         return "it has MIG devices, which MPS cannot share; share it by sharing.timeSlicing, or set migStrategy to none"
+    if unsized := [device for device in resource.devices if not device.gpu.memory_bytes]:
+        return (
+            f"NVML reports no memory size for GPU {unsized[0].index}, as for unified memory, so MPS cannot limit its clients; "
+            "share it by sharing.timeSlicing"
+        )
     old = [device for device in resource.devices if not _is_volta(device)]
     if old and len(old) < len(resource.devices):
         return (
@@ -27,5 +32,8 @@ def why_not_shared(resource: Resource) -> str | None:
 
 
 def _is_volta(device: Device) -> bool:
-    """Whether the GPU is of the generation Volta or newer. One that does not tell its capability counts as older."""
-    return (device.gpu.traits.compute_capability or (0, 0)) >= _VOLTA
+    """Whether the GPU is of the generation Volta or newer. One whose generation is unknown counts as older."""
+    traits = device.gpu.traits
+    if traits.compute_capability is None:
+        return traits.architecture not in (None, "Kepler", "Maxwell", "Pascal")
+    return traits.compute_capability >= _VOLTA

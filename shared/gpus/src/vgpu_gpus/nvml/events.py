@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ctypes
 import threading
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Protocol
@@ -72,20 +73,27 @@ class EventListener:
         """Makes the thread ask NVML for events again, because the GPUs have changed."""
         self._is_stale.set()
 
+    def listen_once(self) -> bool:
+        """Waits for one event on the calling thread. Returns False if NVML is not open or the wait failed."""
+        self._ear.beat()
+        try:
+            with self._library.borrowed() as session:
+                self._wait_once(session)
+        except NotReady:
+            return False  # no NVML session is open; the next look opens one
+        except pynvml.NVMLError as exc:
+            self._is_stale.set()
+            self._tell_failure(f"NVML answered a wait for events: {exc}")
+            return False
+        self._fault.end()
+        return True
+
     def _run(self) -> None:
         pause = threading.Event()
         while True:
-            self._ear.beat()
             try:
-                with self._library.borrowed() as session:
-                    self._wait_once(session)
-                self._fault.end()
-                continue
-            except NotReady:
-                pass  # no NVML session is open; the next look opens one
-            except pynvml.NVMLError as exc:
-                self._is_stale.set()
-                self._tell_failure(f"NVML answered a wait for events: {exc}")
+                if self.listen_once():
+                    continue
             except Exception:  # noqa: BLE001 - the root of a thread: without it nobody would hear of any GPU again
                 self._is_stale.set()
                 _log.exception("waiting for events failed")
@@ -115,36 +123,47 @@ class EventListener:
         if before is not None and before.session == session:  # the event set of an earlier session ended with the session
             with suppress(pynvml.NVMLError):
                 pynvml.nvmlEventSetFree(before.events)
-        events = pynvml.nvmlEventSetCreate()
+        handles = _handles()
         try:
-            return self._ask_all(session, events)
+            registration = self._ask_all(session, handles)
         except pynvml.NVMLError:
-            with suppress(pynvml.NVMLError):
-                pynvml.nvmlEventSetFree(events)
+            self._ear.listening(frozenset(), frozenset(handles))
             raise
+        monitored = frozenset(registration.uuid_of.values())
+        self._ear.listening(monitored, frozenset(handles) - monitored)
+        return registration
 
-    def _ask_all(self, session: int, events: Any) -> _Registration:
+    def _ask_all(self, session: int, handles: Mapping[GpuUuid, Any]) -> _Registration:
+        """A new event set with the GPUs that can be registered."""
+        self._library.check_open(session)
+        events = pynvml.nvmlEventSetCreate()
         uuid_of: dict[int | None, GpuUuid] = {}
-        unmonitored: set[GpuUuid] = set()
-        for index in range(pynvml.nvmlDeviceGetCount()):
-            try:
-                handle = pynvml.nvmlDeviceGetHandleByIndex(index)
-                uuid = ids.parse_gpu_uuid(text(pynvml.nvmlDeviceGetUUID(handle)))
-            except (pynvml.NVMLError, MalformedInput):
-                continue  # a lost GPU: the reader reports it
+        for uuid, handle in handles.items():
             types = _types_of(handle)
             self._library.check_open(session)  # after a call that hung, the library that made `events` may be gone
-            if types and _ask(handle, types, events):
-                uuid_of[_address(handle)] = uuid
-            else:
-                unmonitored.add(uuid)
-        self._ear.listening(frozenset(uuid_of.values()), frozenset(unmonitored))
+            try:
+                if types and _ask(handle, types, events):
+                    uuid_of[_address(handle)] = uuid
+            except pynvml.NVMLError_Unknown:
+                self._library.check_open(session)
+                with suppress(pynvml.NVMLError):
+                    pynvml.nvmlEventSetFree(events)
+                return self._ask_all(session, {other: handles[other] for other in handles if other != uuid})
         return _Registration(session=session, events=events, uuid_of=uuid_of)
 
     def _tell_failure(self, reason: str) -> None:
         if self._fault.begins(reason):
             _log.warning("events are asked for anew", reason=reason)
         self._ear.failed(reason)
+
+
+def _handles() -> dict[GpuUuid, Any]:
+    found = {}
+    for index in range(pynvml.nvmlDeviceGetCount()):
+        with suppress(pynvml.NVMLError, MalformedInput):  # a lost GPU: the reader reports it
+            handle = pynvml.nvmlDeviceGetHandleByIndex(index)
+            found[ids.parse_gpu_uuid(text(pynvml.nvmlDeviceGetUUID(handle)))] = handle
+    return found
 
 
 def _types_of(handle: Any) -> int:
@@ -157,9 +176,15 @@ def _types_of(handle: Any) -> int:
 
 
 def _ask(handle: Any, types: int, events: Any) -> bool:
-    """Registers the GPU for events. Returns whether `events` receives them from now on."""
+    """Registers the GPU for events. Returns whether `events` receives them from now on.
+
+    Raises:
+        NVMLError_Unknown: the event set is in an undefined state and must be freed. Source: nvml.h, nvmlDeviceRegisterEvents.
+    """
     try:
         pynvml.nvmlDeviceRegisterEvents(handle, types, events)
+    except pynvml.NVMLError_Unknown:
+        raise
     except pynvml.NVMLError:
         return False
     return True

@@ -8,7 +8,7 @@ from typing import Any
 
 import pynvml
 
-from vgpu_gpus.nvml.library import said
+from vgpu_gpus.nvml.library import known
 
 
 def read_fabric(handle: Any) -> tuple[str, int] | None:  # Any: pynvml's opaque pointer
@@ -20,7 +20,7 @@ def read_fabric(handle: Any) -> tuple[str, int] | None:  # Any: pynvml's opaque 
         NVMLError: the GPU is not well.
     """
     info = pynvml.c_nvmlGpuFabricInfo_t()
-    said(lambda: pynvml.nvmlDeviceGetGpuFabricInfo(handle, byref(info)))  # without an answer the state stays 0
+    known(lambda: pynvml.nvmlDeviceGetGpuFabricInfo(handle, byref(info)))  # without an answer the state stays 0
     cluster = uuid.UUID(bytes=bytes(info.clusterUuid))
     is_joined = info.state == pynvml.NVML_GPU_FABRIC_STATE_COMPLETED and info.status == pynvml.NVML_SUCCESS
     return (str(cluster), info.cliqueId) if is_joined and cluster.int else None

@@ -1,20 +1,45 @@
-"""Reads from NVML what changes on one GPU: its health, and the processes that use it."""
+"""Reads from NVML what changes on one GPU: its health, its memory, and the processes that use it."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any, TypeVar
+from dataclasses import dataclass
+from typing import Any
 
 import pynvml
 
-from vgpu_gpus.nvml.library import ends_session
+from vgpu_gpus.nvml.library import is_unavailable, known
 from vgpu_gpus.readings import Reading
 
-_T = TypeVar("_T")
-
-# Errors that mean that the GPU is not well. Any other, such as a missing permission, must not make a working GPU count as lost.
-_NOT_WELL = frozenset({pynvml.NVML_ERROR_GPU_IS_LOST, pynvml.NVML_ERROR_RESET_REQUIRED, pynvml.NVML_ERROR_CORRUPTED_INFOROM})
 _RECOVERY = pynvml.NVML_FI_DEV_GET_GPU_RECOVERY_ACTION
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Memory:
+    """`total_bytes` is 0 if NVML reports no size. `used_bytes` includes the reserve only where `reserved_bytes` is None."""
+
+    total_bytes: int = 0
+    reserved_bytes: int | None = None
+    used_bytes: int | None = None
+
+
+def read_memory(handle: Any) -> Memory:  # Any: pynvml's opaque pointer
+    """The GPU's memory. NVML reports none for unified memory, nor to an unprivileged caller for a GPU in MIG mode.
+
+    This is also the liveness check, because NVML cannot serve it from a cache. Source: nvml.h, nvmlDeviceGetMemoryInfo.
+
+    Raises:
+        NVMLError: the GPU or the driver is unhealthy.
+    """
+    memory = known(lambda: pynvml.nvmlDeviceGetMemoryInfo(handle, pynvml.nvmlMemory_v2))
+    if memory is not None:
+        return Memory(total_bytes=memory.total, reserved_bytes=memory.reserved, used_bytes=memory.used)
+    try:
+        memory = pynvml.nvmlDeviceGetMemoryInfo(handle)
+    except pynvml.NVMLError as exc:
+        if is_unavailable(exc):
+            return Memory()
+        raise
+    return Memory(total_bytes=memory.total, used_bytes=memory.used)
 
 
 def read(handle: Any) -> Reading:  # Any: pynvml's opaque pointer
@@ -40,8 +65,9 @@ def read_users(handle: Any) -> set[int]:  # Any: pynvml's opaque pointer
     Raises:
         NVMLError: the GPU or the driver is not well.
     """
-    compute = known(lambda: pynvml.nvmlDeviceGetComputeRunningProcesses(handle))
-    graphics = known(lambda: pynvml.nvmlDeviceGetGraphicsRunningProcesses(handle))
+    # The wrappers without _v3 turn FUNCTION_NOT_FOUND into an exception that is not an NVMLError.
+    compute = known(lambda: pynvml.nvmlDeviceGetComputeRunningProcesses_v3(handle))
+    graphics = known(lambda: pynvml.nvmlDeviceGetGraphicsRunningProcesses_v3(handle))
     return {process.pid for process in (*(compute or ()), *(graphics or ()))}
 
 
@@ -59,13 +85,3 @@ def _needs_reset(handle: Any) -> bool:
     _, _, _, has_failed = known(lambda: pynvml.nvmlDeviceGetRemappedRows(handle)) or (0, 0, 0, 0)
     pages = known(lambda: pynvml.nvmlDeviceGetRetiredPagesPendingStatus(handle))  # older GPUs
     return bool(has_failed or pages)
-
-
-def known(ask: Callable[[], _T]) -> _T | None:
-    """The answer. None where NVML has none, although the GPU and the driver are well."""
-    try:
-        return ask()
-    except pynvml.NVMLError as exc:
-        if exc.value in _NOT_WELL or ends_session(exc):
-            raise
-        return None

@@ -36,11 +36,42 @@ _ENDED = frozenset(
     }
 )
 _NOT_SAID = frozenset({pynvml.NVML_ERROR_NOT_SUPPORTED, pynvml.NVML_ERROR_FUNCTION_NOT_FOUND, pynvml.NVML_ERROR_NO_DATA})
+_UNAVAILABLE = _NOT_SAID | {pynvml.NVML_ERROR_NO_PERMISSION, pynvml.NVML_ERROR_DEPRECATED}
+# UNKNOWN is absent: a single query may fail with it on a working GPU. A broken GPU also fails the required calls.
+_LOST = (_ENDED - {pynvml.NVML_ERROR_UNKNOWN}) | {
+    pynvml.NVML_ERROR_GPU_IS_LOST,
+    pynvml.NVML_ERROR_RESET_REQUIRED,
+    pynvml.NVML_ERROR_CORRUPTED_INFOROM,
+}
 
 
 def ends_session(error: pynvml.NVMLError) -> bool:
     """Whether the session is of no more use: only a new one can succeed."""
     return error.value in _ENDED
+
+
+def is_lost(error: pynvml.NVMLError) -> bool:
+    """Whether the error reports that the GPU or the driver is unusable, whichever call returned it."""
+    return error.value in _LOST
+
+
+def is_unavailable(error: pynvml.NVMLError) -> bool:
+    """Whether a working GPU returns this error permanently, because of its model, its driver or our privileges."""
+    return error.value in _UNAVAILABLE
+
+
+def known(ask: Callable[[], _T]) -> _T | None:
+    """An optional fact. None if it cannot be read.
+
+    Raises:
+        NVMLError: the GPU or the driver is lost.
+    """
+    try:
+        return ask()
+    except pynvml.NVMLError as exc:
+        if is_lost(exc):
+            raise
+        return None
 
 
 def said(ask: Callable[[], _T]) -> _T | None:
@@ -64,6 +95,8 @@ class NvmlLibrary:
     def __init__(self, driver_root: Path) -> None:
         self._driver_root = driver_root
         self._path: Path | None = None
+        self._file: tuple[int, int] | None = None  # of the open session
+        self._abandoned: dict[int, ctypes.CDLL] = {}  # by session
         self._is_open = False
         self._session = 0
         self._borrowers: Counter[int] = Counter()  # by session
@@ -75,14 +108,18 @@ class NvmlLibrary:
         return self._path
 
     def open(self) -> None:
-        """Opens a session. Does nothing when one is open.
+        """Opens a session. Does nothing when one is open, unless the library's file was removed or replaced since.
+
+        That happens when a driver container restarts or a driver is upgraded. The session is closed then, because its open
+        device nodes keep the kernel modules from being unloaded.
 
         Raises:
             NotReady: there is no library, or it cannot be loaded.
             NVMLError: the library finds no driver, or one of another version.
         """
-        if self._is_open:
+        if self._is_open and self._file is not None and _identity(self._path) == self._file:
             return
+        self.close()
         self._load()
         pynvml.nvmlInit()
         with self._changed:
@@ -90,12 +127,14 @@ class NvmlLibrary:
             self._is_open = True
 
     def close(self) -> None:
-        """Closes the session when its borrowers' calls have returned. If one hangs, the session is left open and given up."""
+        """Closes the session when its borrowers' calls have returned. If one hangs, it closes the session when it returns."""
         with self._changed:
             if not self._is_open:
                 return
             self._is_open = False
             is_free = self._changed.wait_for(lambda: not self._borrowers[self._session], timeout=_RETURN_S)
+            if not is_free:
+                self._abandoned[self._session] = pynvml.nvmlLib
         if not is_free:
             _log.warning("NVML session left behind", reason="a call in it has not returned", library=str(self._path))
             return
@@ -122,6 +161,10 @@ class NvmlLibrary:
             with self._changed:
                 self._borrowers[session] -= 1
                 self._changed.notify_all()
+                abandoned = None if self._borrowers[session] else self._abandoned.pop(session, None)
+            if abandoned is not None:
+                # pynvml may have another library by now. NVML counts its initializations, so a newer session stays open.
+                abandoned.nvmlShutdown()
 
     def check_open(self, session: int) -> None:
         """Returns when the session is still open, so that its objects may be used.
@@ -138,6 +181,7 @@ class NvmlLibrary:
         if link is None:
             raise NotReady(f"no libnvidia-ml.so.1 under {self._driver_root} (--driver-root): is the NVIDIA driver installed?")
         path = link.resolve()
+        self._file = _identity(path)
         if path == self._path:
             return
         try:
@@ -149,3 +193,12 @@ class NvmlLibrary:
         if self._path is not None:
             _log.info("NVML library replaced", library=str(path), before=str(self._path))
         self._path = path
+
+
+def _identity(path: Path | None) -> tuple[int, int] | None:
+    """The device and inode of a file. None if it is gone."""
+    try:
+        status = None if path is None else path.stat()
+    except OSError:
+        return None
+    return None if status is None else (status.st_dev, status.st_ino)

@@ -53,8 +53,8 @@ def _read(gpu: Any, index: int, since_us: int) -> GpuLoad:  # Any: pynvml's opaq
     return GpuLoad(
         index=index,
         loads=_loads(gpu, since_us),
-        compute=_processes(pynvml.nvmlDeviceGetComputeRunningProcesses, gpu),
-        graphics=_processes(pynvml.nvmlDeviceGetGraphicsRunningProcesses, gpu),
+        compute=_processes(pynvml.nvmlDeviceGetComputeRunningProcesses_v3, gpu),
+        graphics=_processes(pynvml.nvmlDeviceGetGraphicsRunningProcesses_v3, gpu),
     )
 
 

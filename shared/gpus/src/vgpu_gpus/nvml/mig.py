@@ -11,7 +11,7 @@ from typing import Any
 import pynvml
 
 from vgpu_gpus.inventory import MigDevice
-from vgpu_gpus.nvml.library import said, text
+from vgpu_gpus.nvml.library import is_lost, is_unavailable, said, text
 from vgpu_state import ids
 from vgpu_state.errors import MalformedInput
 
@@ -57,6 +57,28 @@ def read_mig_devices(handle: Any, *, gpu_memory_bytes: int, instances: Path) -> 
     Raises:
         NVMLError: the GPU is lost, or its profiles cannot be read.
     """
+    if not gpu_memory_bytes:  # profile names are computed from it
+        return (), (f"MIG devices: NVML does not report the GPU's memory; {_ADVICE}",)
+    try:
+        return _read_all(handle, gpu_memory_bytes=gpu_memory_bytes, instances=instances)
+    except pynvml.NVMLError as exc:
+        if is_unavailable(exc):
+            return (), (f"MIG devices: {exc}; {_ADVICE}",)
+        raise
+
+
+def profile_name(*, compute_slices: int, slices: int, memory_mib: int, gpu_memory_bytes: int, kind: int | None) -> str:
+    """The profile's name in NVIDIA's tools, such as "1g.10gb" or "1c.3g.40gb". `kind` is NVML's number of the profile.
+
+    Source: go-nvlib, pkg/nvlib/device/mig_profile.go, NewMigProfile.
+    """
+    eighths = math.ceil(memory_mib * _MIB * _MEMORY_EIGHTHS / gpu_memory_bytes)
+    gigabytes = math.floor(eighths / _MEMORY_EIGHTHS * math.ceil(gpu_memory_bytes / _GIB) + 0.5)
+    compute = "" if compute_slices == slices else f"{compute_slices}c."
+    return f"{compute}{slices}g.{gigabytes}gb{_SUFFIXES.get(kind, '')}"
+
+
+def _read_all(handle: Any, *, gpu_memory_bytes: int, instances: Path) -> tuple[tuple[MigDevice, ...], tuple[str, ...]]:
     kinds = _profiles_by_id(handle)
     found: list[MigDevice] = []
     left_out: list[str] = []
@@ -65,7 +87,7 @@ def read_mig_devices(handle: Any, *, gpu_memory_bytes: int, instances: Path) -> 
             device = pynvml.nvmlDeviceGetMigDeviceHandleByIndex(handle, index)
             found.append(_read(handle, device, index=index, kinds=kinds, gpu_memory_bytes=gpu_memory_bytes))
         except pynvml.NVMLError as exc:
-            if exc.value == pynvml.NVML_ERROR_GPU_IS_LOST:
+            if is_lost(exc):
                 raise
             if exc.value != pynvml.NVML_ERROR_NOT_FOUND:  # no device at this index
                 left_out.append(f"MIG device {index}: {exc}")
@@ -83,17 +105,6 @@ def read_mig_devices(handle: Any, *, gpu_memory_bytes: int, instances: Path) -> 
     ]
     alone = [mig for mig in found if sharers[mig.gpu_instance] == 1]
     return tuple(sorted(alone, key=lambda mig: mig.start)), tuple(left_out)
-
-
-def profile_name(*, compute_slices: int, slices: int, memory_mib: int, gpu_memory_bytes: int, kind: int | None) -> str:
-    """The profile's name in NVIDIA's tools, such as "1g.10gb" or "1c.3g.40gb". `kind` is NVML's number of the profile.
-
-    Source: go-nvlib, pkg/nvlib/device/mig_profile.go, NewMigProfile.
-    """
-    eighths = math.ceil(memory_mib * _MIB * _MEMORY_EIGHTHS / gpu_memory_bytes)
-    gigabytes = math.floor(eighths / _MEMORY_EIGHTHS * math.ceil(gpu_memory_bytes / _GIB) + 0.5)
-    compute = "" if compute_slices == slices else f"{compute_slices}c."
-    return f"{compute}{slices}g.{gigabytes}gb{_SUFFIXES.get(kind, '')}"
 
 
 def _count(instances: Path) -> int:

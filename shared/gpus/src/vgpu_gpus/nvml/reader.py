@@ -9,7 +9,7 @@ import pynvml
 
 from vgpu_gpus.inventory import Gpu, Inventory, Traits
 from vgpu_gpus.nvml import fabric, health, mig, pci
-from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, said, text
+from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, known, text
 from vgpu_gpus.nvml.search import Search
 from vgpu_gpus.process_view import read_view
 from vgpu_gpus.readings import Look, Reading
@@ -46,6 +46,7 @@ _ARCHITECTURES = {
     pynvml.NVML_DEVICE_ARCH_ADA: "Ada Lovelace",
     pynvml.NVML_DEVICE_ARCH_HOPPER: "Hopper",
     pynvml.NVML_DEVICE_ARCH_BLACKWELL: "Blackwell",
+    pynvml.NVML_DEVICE_ARCH_RUBIN: "Rubin",
 }
 
 # How many looks there are between two searches for GPUs that are missing.
@@ -92,7 +93,8 @@ class NvmlReader:
             self._search.begin(self._library.path)
 
     def _look(self) -> Look:
-        cuda = pynvml.nvmlSystemGetCudaDriverVersion_v2()
+        # Not _v2: it fails unless libcuda is on the loader's path, which it is not in our containers. Source: nvml.h.
+        cuda = known(pynvml.nvmlSystemGetCudaDriverVersion)
         gpus: list[Gpu] = []
         readings: dict[ids.GpuUuid, Reading] = {}
         unreadable: list[str] = []
@@ -117,7 +119,7 @@ class NvmlReader:
                 gpus=tuple(gpus),
                 unreadable=tuple(unreadable),
                 driver_version=text(pynvml.nvmlSystemGetDriverVersion()),
-                cuda_version=(cuda // 1000, cuda % 1000 // 10),
+                cuda_version=(cuda // 1000, cuda % 1000 // 10) if cuda else None,
                 process_view=read_view(self._sys_root),
             ),
             readings=readings,
@@ -130,7 +132,7 @@ class NvmlReader:
         """Why there may be more GPUs than NVML counts. Empty if it counts as many as the kernel driver has."""
         driven = pci.driven_gpus(sys_root=self._sys_root)
         # Who excludes a GPU by an option of the kernel module does not miss it.
-        missing = len(driven) - count - (said(pynvml.nvmlGetExcludedDeviceCount) or 0)
+        missing = len(driven) - count - (known(pynvml.nvmlGetExcludedDeviceCount) or 0)
         if missing > 0:
             return f"NVML finds {count} GPUs, and the kernel driver has {len(driven)}; `dmesg` of the node may say what is wrong"
         return (
@@ -139,19 +141,20 @@ class NvmlReader:
 
     def _read_gpu(self, handle: Any, index: int) -> tuple[Gpu, tuple[str, ...]]:  # Any: pynvml's opaque pointer
         """The GPU, and a sentence for each of its MIG devices that is left out."""
-        memory_bytes = pynvml.nvmlDeviceGetMemoryInfo(handle).total
+        memory = health.read_memory(handle)
         minor = pynvml.nvmlDeviceGetMinorNumber(handle)
         is_mig = mig.is_partitioned(handle)
         instances = self._proc_root / f"driver/nvidia/capabilities/gpu{minor}/mig"
         mig_devices, left_out = (
-            mig.read_mig_devices(handle, gpu_memory_bytes=memory_bytes, instances=instances) if is_mig else ((), ())
+            mig.read_mig_devices(handle, gpu_memory_bytes=memory.total_bytes, instances=instances) if is_mig else ((), ())
         )
         gpu = Gpu(
             index=index,
             minor=minor,
             uuid=ids.parse_gpu_uuid(text(pynvml.nvmlDeviceGetUUID(handle))),
-            name=text(pynvml.nvmlDeviceGetName(handle)),
-            memory_bytes=memory_bytes,
+            name=text(known(lambda: pynvml.nvmlDeviceGetName(handle)) or ""),
+            memory_bytes=memory.total_bytes,
+            reserved_bytes=memory.reserved_bytes,
             traits=_read_traits(handle, sys_root=self._sys_root),
             is_mig=bool(is_mig),
             mig_devices=mig_devices,
@@ -162,12 +165,12 @@ class NvmlReader:
 
 
 def _read_traits(handle: Any, *, sys_root: Path) -> Traits:  # Any: pynvml's opaque pointer
-    info = said(lambda: pynvml.nvmlDeviceGetPciInfo(handle))
+    info = known(lambda: pynvml.nvmlDeviceGetPciInfo(handle))
     bus_id = None if info is None else pci.bus_id(text(info.busId))
     return Traits(
-        brand=_BRANDS.get(said(lambda: pynvml.nvmlDeviceGetBrand(handle))),
-        architecture=_ARCHITECTURES.get(said(lambda: pynvml.nvmlDeviceGetArchitecture(handle))),
-        compute_capability=said(lambda: pynvml.nvmlDeviceGetCudaComputeCapability(handle)),
+        brand=_BRANDS.get(known(lambda: pynvml.nvmlDeviceGetBrand(handle))),
+        architecture=_ARCHITECTURES.get(known(lambda: pynvml.nvmlDeviceGetArchitecture(handle))),
+        compute_capability=known(lambda: pynvml.nvmlDeviceGetCudaComputeCapability(handle)),
         pci_bus_id=bus_id,
         pcie_root=None if bus_id is None else pci.root_complex(bus_id, sys_root=sys_root),
         # Not NVML's NumaNodeId: that is the NUMA node that a coherent GPU's own memory forms.

@@ -53,6 +53,7 @@ def _reachable() -> list[str]:
         try:
             handle = pynvml.nvmlDeviceGetHandleByIndex(index)
             health.read(handle)  # the UUID of a lost GPU may still be known
+            health.read_memory(handle)
             found.append(text(pynvml.nvmlDeviceGetUUID(handle)))
         except pynvml.NVMLError:
             continue

@@ -9,9 +9,8 @@ from typing import Any
 
 import pynvml
 
-from vgpu_gpus.nvml import mig
-from vgpu_gpus.nvml.health import known
-from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, text
+from vgpu_gpus.nvml import health, mig
+from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, known, text
 from vgpu_gpus.use import GpuNow, MigNow, ProcessUse
 from vgpu_state.errors import NotReady
 from vgpu_state.usage import GpuUse
@@ -68,14 +67,12 @@ def _look(since_us: int) -> tuple[tuple[GpuNow, ...], list[str]]:
         try:
             found.append(_read(pynvml.nvmlDeviceGetHandleByIndex(index), index, since_us))
         except pynvml.NVMLError as exc:
-            if ends_session(exc):
-                raise
             failures.append(f"GPU at NVML index {index}: {exc}")
     return tuple(found), failures
 
 
 def _read(gpu: Any, index: int, since_us: int) -> GpuNow:  # Any: pynvml's opaque pointer
-    memory = pynvml.nvmlDeviceGetMemoryInfo(gpu)
+    memory = health.read_memory(gpu)
     load = known(lambda: pynvml.nvmlDeviceGetUtilizationRates(gpu))
     milliwatts = known(lambda: pynvml.nvmlDeviceGetPowerUsage(gpu))
     return GpuNow(
@@ -83,19 +80,21 @@ def _read(gpu: Any, index: int, since_us: int) -> GpuNow:  # Any: pynvml's opaqu
             index=index,
             number=pynvml.nvmlDeviceGetMinorNumber(gpu),
             uuid=text(pynvml.nvmlDeviceGetUUID(gpu)),
-            model=text(pynvml.nvmlDeviceGetName(gpu)),
-            memory_bytes=memory.total,
-            memory_used_bytes=_without_reserve(gpu, memory.used),
+            model=text(known(lambda: pynvml.nvmlDeviceGetName(gpu)) or ""),
+            memory_bytes=memory.total_bytes,
+            memory_used_bytes=memory.used_bytes,
             compute_used_percent=None if load is None else load.gpu,
             temperature_celsius=known(lambda: pynvml.nvmlDeviceGetTemperature(gpu, pynvml.NVML_TEMPERATURE_GPU)),
             power_watts=None if milliwatts is None else round(milliwatts / 1000),
         ),
         processes=_processes(gpu, since_us),
-        migs=_read_migs(gpu) if mig.is_partitioned(gpu) else (),
+        migs=known(lambda: _read_migs(gpu)) or (),
     )
 
 
 def _read_migs(gpu: Any) -> tuple[MigNow, ...]:
+    if not mig.is_partitioned(gpu):
+        return ()
     slices = pynvml.nvmlDeviceGetMaxMigDeviceCount(gpu)  # a GPU can have as many devices as it has slices of compute
     found = (known(partial(_read_mig, gpu, index, slices)) for index in range(slices))
     return tuple(device for device in found if device is not None)
@@ -112,20 +111,14 @@ def _read_mig(gpu: Any, index: int, slices: int) -> MigNow:
     )
 
 
-def _without_reserve(gpu: Any, used_bytes: int) -> int:
-    """The memory that nvidia-smi shows as used: without what the driver keeps for itself. Older drivers do not tell it apart."""
-    memory = known(lambda: pynvml.nvmlDeviceGetMemoryInfo(gpu, pynvml.nvmlMemory_v2))
-    return used_bytes if memory is None else int(memory.used)
-
-
 def _processes(gpu: Any, since_us: int) -> tuple[ProcessUse, ...] | None:
-    compute = known(lambda: pynvml.nvmlDeviceGetComputeRunningProcesses(gpu))
-    graphics = known(lambda: pynvml.nvmlDeviceGetGraphicsRunningProcesses(gpu))
-    if compute is None and graphics is None:
+    compute = known(lambda: pynvml.nvmlDeviceGetComputeRunningProcesses_v3(gpu))
+    graphics = known(lambda: pynvml.nvmlDeviceGetGraphicsRunningProcesses_v3(gpu))
+    if compute is None:  # the graphics processes alone would show busy containers as idle
         return None
     loads = _loads(gpu, since_us)
     # A process that does both is in both lists, each time with all of its memory.
-    memory_by_pid = {process.pid: process.usedGpuMemory for process in (*(graphics or ()), *(compute or ()))}
+    memory_by_pid = {process.pid: process.usedGpuMemory for process in (*(graphics or ()), *compute)}
     return tuple(
         ProcessUse(pid=pid, memory_bytes=memory, compute_percent=None if loads is None else loads.get(pid, 0))
         for pid, memory in memory_by_pid.items()

@@ -31,7 +31,9 @@ class Most:
 def explain_never(asked: Asked, most: Most) -> Iterator[str]:
     """A sentence for each number that is too large for any GPU or node."""
     who = f"request {asked.request}"
-    if (asked.memory_bytes or 0) > most.memory_bytes:
+    if asked.memory_bytes and not most.memory_bytes:
+        yield f"{who} asks for memory, and no GPU reports a memory size, as with unified memory ({most.place}); remove `memory`"
+    elif (asked.memory_bytes or 0) > most.memory_bytes:
         yield (
             f"{who} asks for {shown_gib(asked.memory_bytes or 0)} of one GPU, and the largest has {shown_gib(most.memory_bytes)} "
             f"({most.place}); ask for less"

@@ -3,6 +3,9 @@
 The scheduler checks the same. This is the last guard, in case it was wrong. A GPU is used in one way at a time: in shares, whole,
 or as MIG devices. A whole GPU or a MIG device belongs to one claim. The shares of a GPU together must not exceed what it offers.
 
+Memory is checked against the GPU's total, although the published capacity excludes the driver's reserve. An allocation outlives
+the capacity under which it was made: earlier releases published the total, and the reserve changes with the driver's version.
+
 Admin access is exempt: it does not occupy the GPU, and is not refused because others use it.
 """
 

@@ -9,7 +9,7 @@ from typing import Any, assert_never
 
 from vgpu_dra.rules import DEFAULT_POLICIES, Ratios
 from vgpu_dra.tree import cdi_file
-from vgpu_gpus.inventory import CHOOSE_AGAIN, Device, Inventory, MigDevice
+from vgpu_gpus.inventory import CHOOSE_AGAIN, Device, Gpu, Inventory, MigDevice
 from vgpu_kube import device_config, share_size
 from vgpu_kube.allocation import AllocatedResult, Allocation
 from vgpu_kube.compute_policy import POLICY_ANNOTATION
@@ -131,14 +131,11 @@ def _prepared(result: AllocatedResult, *, allocation: Allocation, node: NodeNow,
                 raise PreconditionFailed(
                     f"{where}: {result.device} is a share of a GPU, and this node gives away no shares any more; {CHOOSE_AGAIN}"
                 )
-            if not device.gpu.has_slot:
-                raise PreconditionFailed(
-                    f"{where}: GPU {device.gpu.index} of this node cannot be shared, only 0 to 15 can; {CHOOSE_AGAIN}"
-                )
+            _check_shareable(device.gpu, where=where)
             _check_asked(result, where=where)
             return PreparedVgpu(
                 **common,
-                consumed=_consumed(result, where=where, memory_bytes=device.gpu.memory_bytes, ratios=node.ratios),
+                consumed=_consumed(result, where=where, gpu=device.gpu, ratios=node.ratios),
                 grant=Grant(key=_key(result, allocation), nonce=mint()),
             )
         case Device(kind=DeviceKind.GPU):
@@ -205,6 +202,15 @@ def _key(result: AllocatedResult, allocation: Allocation) -> GrantKey:
     )
 
 
+def _check_shareable(gpu: Gpu, *, where: str) -> None:
+    if not gpu.has_slot:
+        raise PreconditionFailed(f"{where}: GPU {gpu.index} of this node cannot be shared, only 0 to 15 can; {CHOOSE_AGAIN}")
+    if not gpu.memory_bytes:
+        raise PreconditionFailed(
+            f"{where}: GPU {gpu.uuid} cannot be shared: NVML reports no memory size, as for unified memory; {CHOOSE_AGAIN}"
+        )
+
+
 def _check_asked(result: AllocatedResult, *, where: str) -> None:
     """The scheduler gives the least share to a claim that asks for 8192 bytes. Nobody means that, so the claim is refused."""
     if result.asked_cores is not None:
@@ -213,10 +219,11 @@ def _check_asked(result: AllocatedResult, *, where: str) -> None:
         share_size.check_memory(result.asked_memory, who=where)
 
 
-def _consumed(result: AllocatedResult, *, where: str, memory_bytes: int, ratios: Ratios) -> Consumed:
-    most_cores, most_memory = ratios.share_cores_percent, ratios.memory_bytes(memory_bytes)
+def _consumed(result: AllocatedResult, *, where: str, gpu: Gpu, ratios: Ratios) -> Consumed:
+    # The bound is the total, not the published capacity: a claim may have been allocated before an upgrade lowered that.
+    most_cores, most_memory = ratios.share_cores_percent, ratios.memory_bytes(gpu.memory_bytes)
     cores = most_cores if result.cores_percent is None else result.cores_percent
-    memory = most_memory if result.memory_bytes is None else result.memory_bytes
+    memory = ratios.memory_bytes(gpu.allocatable_bytes) if result.memory_bytes is None else result.memory_bytes
     share_size.check_cores(Decimal(cores), who=where)
     share_size.check_memory(Decimal(memory), who=where)
     if cores > most_cores:

@@ -14,6 +14,8 @@ from vgpu_state.files.vgpu_config import Limits, Slot
 from vgpu_state.ids import GpuUuid
 
 _STRICTEST_FIRST = (ComputePolicy.FIXED, ComputePolicy.BALANCE, ComputePolicy.NONE)
+# The enforcement library's own default; it never reads the field. Source: vgpu-manager, library/src/loader.c.
+_UNKNOWN_CUDA = (0, 0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,7 +56,7 @@ def container_limits(granted: Sequence[Granted], *, holder: Holder, inventory: I
         container_name=holder.container,
         register_uuid=holder.register_uuid,
         driver_version=inventory.driver_version,
-        cuda_version=inventory.cuda_version,
+        cuda_version=inventory.cuda_version or _UNKNOWN_CUDA,
         compatibility_mode=granted[0].record.compatibility.number(sees_own_pids=inventory.has_own_pids),
         slots={of_gpu[0].gpu.index: _slot(of_gpu, ratios=ratios) for of_gpu in shares.values()},
     )
@@ -76,8 +78,11 @@ def _shared_gpu(share: PreparedVgpu, *, who: str, inventory: Inventory) -> Gpu:
 
 def _slot(shares: Sequence[_Share], *, ratios: Ratios) -> Slot:
     gpu, policy = shares[0].gpu, strictest(s.policy for s in shares)
-    # Capped here, because the enforcement library does not do it.
-    memory = min(sum(s.consumed.memory_bytes for s in shares), ratios.memory_bytes(gpu.memory_bytes))
+    memory = sum(s.consumed.memory_bytes for s in shares)
+    if gpu.memory_bytes:  # an unknown size must not turn the limit into 0
+        # Capped here, because the enforcement library does not do it. The cap includes the driver's reserve, so that a claim
+        # keeps the limit that it was allocated under a larger capacity.
+        memory = min(memory, ratios.memory_bytes(gpu.memory_bytes))
     percent = min(sum(s.consumed.cores_percent for s in shares), WHOLE_CORES_PERCENT)
     cores = WHOLE_CORES_PERCENT if policy is ComputePolicy.NONE else percent
     is_elastic = policy is ComputePolicy.BALANCE and cores > 0

@@ -1,7 +1,8 @@
 """A device of a GPU as the API describes it: name, attributes, capacities. Pure.
 
-All of them are the same as upstream's, except for `worksWithoutNri` and the least share. Upstream also gives away 0 percent of
-the compute, which the enforcement library takes as "no limit", and 1 MiB of memory, in which no program can run.
+All of them are the same as upstream's, except for `worksWithoutNri`, the least share, and the memory of shares, which excludes
+the driver's reserve. Upstream also gives away 0 percent of the compute, which the enforcement library takes as "no limit", and
+1 MiB of memory, in which no program can run.
 
 Source: vgpu-manager pkg/kubeletplugin/{vgpu,deviceinfo}.go.
 """
@@ -28,7 +29,7 @@ def vgpu(gpu: Gpu, inventory: Inventory, *, ratios: Ratios, needs_nri: bool = Tr
 
     Only a node that prepares shares without NRI says so. What works with NRI only may fail there.
     """
-    memory = _mebibytes(ratios.memory_bytes(gpu.memory_bytes))
+    memory = _mebibytes(ratios.memory_bytes(gpu.allocatable_bytes))
     cores = str(ratios.share_cores_percent)  # even where more than 100 % of a GPU is given away in total
     return {
         "name": str(gpu.vgpu_device),
@@ -48,11 +49,15 @@ def vgpu(gpu: Gpu, inventory: Inventory, *, ratios: Ratios, needs_nri: bool = Tr
 
 
 def whole(gpu: Gpu, inventory: Inventory) -> Document:
-    """The GPU as a device for one claim alone."""
+    """The GPU as a device for one claim alone.
+
+    Unified memory is published as 0. Without the capacity, a selector on memory would fail to evaluate, and the scheduler would
+    then abort the allocation on all nodes.
+    """
     return {
         "name": str(gpu.whole_device),
         "attributes": {"type": {"string": "gpu"}, **_attributes(gpu, inventory)},
-        "capacity": {"memory": {"value": _mebibytes(gpu.memory_bytes)}},
+        "capacity": {"memory": {"value": _mebibytes(gpu.memory_bytes) if gpu.memory_bytes else "0"}},
     }
 
 

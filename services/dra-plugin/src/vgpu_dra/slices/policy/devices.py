@@ -99,7 +99,7 @@ def _devices(gpu: Gpu, inventory: Inventory, *, rules: OfferRules, features: Fea
             yield {**device, **_price(gpu, range(mig.start, mig.start + mig.size), features)}
         return
     price = _price(gpu, range(_MEMORY_SLICES), features)
-    for kind in _kinds(rules, features):
+    for kind in _kinds(gpu, rules, features):
         if kind is DeviceKind.GPU:
             yield {**device_documents.whole(gpu, inventory), **price}
         else:
@@ -117,19 +117,22 @@ def _unseen_uses(gpu: Gpu, used: Collection[DeviceName], offered: Collection[Doc
     return sorted(name for name in used if gpu.is_name_of_device(name) and name not in names)
 
 
-def _kinds(rules: OfferRules, features: Features) -> tuple[DeviceKind, ...]:
+def _kinds(gpu: Gpu, rules: OfferRules, features: Features) -> tuple[DeviceKind, ...]:
     """Shares and the whole GPU, where counters stop the scheduler from using both. Else the kind that the operator chose."""
     if not rules.has_shares:
         return (DeviceKind.GPU,)
-    return (DeviceKind.VGPU, DeviceKind.GPU) if features.has_counters else (rules.kind_without_counters,)
+    # A GPU without a memory size has no shares that could conflict with the whole GPU.
+    return (DeviceKind.VGPU, DeviceKind.GPU) if features.has_counters or not gpu.memory_bytes else (rules.kind_without_counters,)
 
 
 def _reason_not_to_share(gpu: Gpu, rules: OfferRules) -> str | None:
+    if not gpu.memory_bytes:
+        return f"shares of GPU {gpu.uuid}: NVML reports no memory size, as for unified memory; use the device class gpu-manager"
     if not gpu.has_slot:
         return (
             f"shares of GPU {gpu.uuid}: it has index {gpu.index}; the limits file has slots 0 to {container_abi.MAX_DEVICES - 1}"
         )
-    shared_bytes = rules.ratios.memory_bytes(gpu.memory_bytes)
+    shared_bytes = rules.ratios.memory_bytes(gpu.allocatable_bytes)
     if shared_bytes < LEAST_MEMORY_BYTES:
         return (
             f"shares of GPU {gpu.uuid}: all of them together would have {shown_bytes(shared_bytes)}, and one has at least "

@@ -1,0 +1,80 @@
+"""Compares the table of NVML errors and the mock with NVIDIA's nvml.h, with real libraries, and with the calls in our source."""
+
+from __future__ import annotations
+
+import inspect
+import re
+import subprocess
+from pathlib import Path
+
+import pynvml
+import pytest
+
+from vgpu_testkit.nvidia import parts
+from vgpu_testkit.nvidia.nvml_errors import CALLS
+
+pytestmark = pytest.mark.nvidia
+
+ROOT = Path(__file__).parents[2]
+# The header documents a deprecated function only at its successor.
+DOCUMENTED_AT = {"nvmlDeviceGetTemperature": "nvmlDeviceGetTemperatureV"}
+# The wrapper calls this one for version=2, and we pass version=1.
+NOT_CALLED = {"nvmlDeviceGetGpuInstanceProfileInfoV"}
+
+
+def documented_errors() -> dict[str, set[str]]:
+    """By function, the errors in the comments between the previous declaration and its own."""
+    pieces = re.split(r"nvmlReturn_t DECLDIR (\w+)\s*\(", parts.nvml_header().read_text())
+    found: dict[str, set[str]] = {}
+    for before, function in zip(pieces[::2], pieces[1::2], strict=False):
+        found.setdefault(function, set(re.findall(r"NVML_ERROR_(\w+)", "".join(before.rpartition("@return")[1:]))))
+    return found
+
+
+def symbols_of(wrapper: str) -> set[str]:
+    """The C functions that a name of nvidia-ml-py calls, also through other wrappers."""
+    function = getattr(pynvml, wrapper, None)
+    if not inspect.isfunction(function):
+        return set()
+    source = inspect.getsource(function)
+    others = set(re.findall(r"\b(nvml[A-Z]\w+)\(", source)) - {wrapper}
+    return set(re.findall(r'_nvmlGetFunctionPointer\("(\w+)"', source)).union(*map(symbols_of, others))
+
+
+def test_the_table_has_a_row_for_each_call_in_our_source() -> None:
+    sources = [file.read_text() for top in ("services", "shared", "tools") for file in (ROOT / top).glob("*/src/**/*.py")]
+    wrappers = {name for source in sources if "pynvml" in source for name in re.findall(r"\bnvml[A-Z]\w+", source)}
+
+    assert {symbol for wrapper in wrappers for symbol in symbols_of(wrapper)} - NOT_CALLED == set(CALLS)
+
+
+def test_the_table_has_an_outcome_for_each_documented_error() -> None:
+    header = documented_errors()
+    documented = {function: header[DOCUMENTED_AT.get(function, function)] for function in CALLS}
+
+    assert documented["nvmlInitWithFlags"] == {"DRIVER_NOT_LOADED", "NO_PERMISSION", "UNKNOWN"}
+    assert [function for function, errors in documented.items() if not errors] == []
+    assert [(function, error) for function, row in CALLS.items() for error in documented[function] - set(row.outcomes)] == []
+
+
+@pytest.mark.parametrize("branch", ["535", "550"])
+def test_the_real_library_exports_each_call(branch: str) -> None:
+    library = next(file for file in parts.driver_dir(branch).rglob(f"libnvidia-ml.so.{branch}.*") if not file.is_symlink())
+
+    exported = subprocess.check_output(["nm", "--dynamic", "--defined-only", library], text=True).split()
+
+    assert set(CALLS) - set(exported) == set()
+
+
+def test_the_mock_has_the_struct_sizes_and_constants_of_the_header() -> None:
+    mock = (ROOT / "tests/native/nvml/abi.h").read_text()
+    sizes = re.findall(r"_Static_assert\((sizeof\(\w+\)) == (\d+)", mock)
+    constants = re.findall(r"\b(NVML_\w+)(?: =)? (\d+)u?\b", mock)
+    checks = "".join(f'_Static_assert({name} == {value}, "{name}");\n' for name, value in sizes + constants)
+
+    command = ["gcc", "-fsyntax-only", "-include", str(parts.nvml_header()), "-x", "c", "-"]
+    compiled = subprocess.run(command, input=checks, text=True, capture_output=True, check=False)
+
+    assert ("sizeof(nvmlPciInfo_t)", "68") in sizes
+    assert ("NVML_ERROR_UNKNOWN", "999") in constants
+    assert (compiled.returncode, compiled.stderr) == (0, "")
