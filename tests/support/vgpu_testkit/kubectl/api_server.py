@@ -21,7 +21,7 @@ Object = dict[str, Any]
 _VERSIONS = {"resource.k8s.io": "v1"}
 _SELECTABLE = {
     "pods": ("spec.nodeName", "status.phase"),
-    "events": ("involvedObject.name", "involvedObject.kind", "type", "reportingComponent"),
+    "events": ("involvedObject.name", "involvedObject.kind", "reason", "type", "reportingComponent"),
     "resourceslices": ("spec.nodeName", "spec.driver"),
 }
 _GZIP_FROM = 128 * 1024

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object, read_cluster
 from vgpu_kubectl.commands.answer import Answer
-from vgpu_kubectl.doctor import cluster_checks, node_checks
+from vgpu_kubectl.doctor import cluster_checks, node_checks, volume_checks
 from vgpu_kubectl.doctor.finding import Finding, Verdict, note
 from vgpu_kubectl.errors import Forbidden
 from vgpu_kubectl.services import NAMESPACE, is_ready, is_there, read_faults
@@ -59,6 +59,9 @@ def _examine_pods(api: Api, only: str, on_node: dict[str, str]) -> Iterator[Find
     yield from node_checks.check_readiness(_faults(api, pods))
     serving = [node for node, names in services.items() if "dra-plugin" in names]
     yield from node_checks.check_gpus(read_cluster(slices, ()).gpus, serving)
+    if not all(map(is_ready, pods)):
+        events = api.list_all("events", namespace=NAMESPACE, fieldSelector="reason=FailedMount")
+        yield from volume_checks.check_volumes(pods, events)
 
 
 def _examine_events(api: Api, only: str) -> Iterator[Finding]:

@@ -38,7 +38,8 @@ def check_services(services: Mapping[str, Collection[str]], labelled: Collection
     if bare:
         yield wrong(
             f"these nodes have the label {LABEL}, and no pod of ours: {named(bare)}",
-            "`kubectl describe daemonset -n vgpu-manager` says why",
+            "`kubectl describe daemonset -n vgpu-manager` says why; with components/gpu-operator the node also needs the "
+            "label nvidia.com/gpu.deploy.client=true",
         )
     else:
         yield good(f"each node with the label {LABEL} has our pod ({len(labelled)})")

@@ -1,0 +1,36 @@
+"""`kubectl vgpu doctor` names the setting to change when our pod waits for a host directory."""
+
+from __future__ import annotations
+
+import pytest
+
+from vgpu_kubectl.doctor.finding import Finding
+from vgpu_kubectl.doctor.volume_checks import check_volumes
+
+
+def _findings(volume: str, *, phase: str = "Pending") -> list[Finding]:
+    pods = [{"metadata": {"name": node}, "spec": {"nodeName": node}, "status": {"phase": phase}} for node in ("a", "b")]
+    message = f'MountVolume.SetUp failed for volume "{volume}" : hostPath type check failed: /x is not a directory'
+    return list(check_volumes(pods, [{"involvedObject": {"name": name}, "message": message} for name in ("a", "a", "gone")]))
+
+
+@pytest.mark.parametrize(
+    ("volume", "component"),
+    [
+        ("kubelet-registration", "kubelet-dir"),
+        ("kubelet-pod-resources", "kubelet-dir"),
+        ("manager", "manager-dir"),
+        ("driver-vulkan", "talos"),
+        ("nri", "without-nri"),
+    ],
+)
+def test_a_missing_directory_leads_to_its_component(volume: str, component: str) -> None:
+    (finding,) = _findings(volume)
+
+    assert finding.said == f"our pods on a wait for the volume {volume}: hostPath type check failed: /x is not a directory"
+    assert f"components/{component}" in finding.advice
+
+
+def test_events_of_a_started_pod_and_of_other_volumes_are_ignored() -> None:
+    assert _findings("nri", phase="Running") == []
+    assert _findings("api-access") == []
