@@ -2,7 +2,7 @@
 
     python benchmarks/hostile_pod.py [containerd-1.7|containerd-2] [rounds]
 
-Run it as root, after `make containerd`. It prints a table for README: medians with the attack, divided by medians without it.
+Run it as root, after `make containerd`. It prints a Markdown table: medians with the attack, divided by medians without it.
 Lives with and without the attack take turns. The attacker also uses up CPU time that the neighbour needs, so the last row is a
 pod that only calculates.
 """

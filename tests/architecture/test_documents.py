@@ -1,9 +1,14 @@
-"""What the documents name is there, and what a reader looks up is in them."""
+"""The manual agrees with the code: references are complete, links resolve, and its commands are tested."""
 
 from __future__ import annotations
 
+import ast
 import importlib.util
+import os
 import re
+import runpy
+import subprocess
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -11,67 +16,205 @@ import yaml
 
 from vgpu_daemon import options
 from vgpu_daemon.options import Option
+from vgpu_device.settings.command_line import describe_flags
 from vgpu_dra.events.documents import Reason
+from vgpu_dra.feature_gates import FeatureGates
 from vgpu_gpus.health import taints
 from vgpu_kubectl.commands.completion import known_options
 from vgpu_monitor.metrics import make_registry
 from vgpu_state.usage import NodeUse
+from vgpu_testkit import manual
 
 ROOT = Path(__file__).parents[2]
-OPERATIONS = (ROOT / "OPERATIONS.md").read_text()
-ARCHITECTURE = (ROOT / "ARCHITECTURE.md").read_text()
-DOCUMENTS = {str(path.relative_to(ROOT)): path.read_text() for path in sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/*.md")])}
+KUSTOMIZE = ROOT / "deploy/kustomize"
+DOCUMENTS = {str(path.relative_to(ROOT)): path.read_text() for path in sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")])}
 
-# Histograms and gauges are shown under the name that the code gives them; a counter's ends in `_total`.
-_METRIC = re.compile(r'(Counter|Gauge|Histogram|\.gauge)\(\s*"(vgpu_[a-z_]+)"')
+# Messages of Kubernetes, containerd and NVIDIA's tools.
+_FOREIGN_MESSAGES = {
+    "cannot allocate all claims",
+    "DRA driver manager.nvidia.com is not registered",
+    "failed to synchronize plugin with split messages",
+    "FailedPrepareDynamicResources",
+    "Insufficient nvidia.com/gpu",
+    "Insufficient Permissions",
+    "UnexpectedAdmissionError",
+    "Unknown Error",
+    "unresolvable CDI devices",
+}
 
 
-def metrics_of_the_code() -> set[str]:
-    sources = [path.read_text() for path in (*ROOT.glob("services/*/src/**/*.py"), *ROOT.glob("shared/*/src/**/*.py"))]
-    found = {match.groups() for source in sources for match in _METRIC.finditer(source)}
+@cache
+def _syntax() -> list[ast.AST]:
+    """The calls, strings and expression statements of the services."""
+    paths = [*ROOT.glob("services/*/src/**/*.py"), *ROOT.glob("shared/*/src/**/*.py")]
+    nodes = (node for path in paths if "_gen" not in path.parts for node in ast.walk(ast.parse(path.read_text())))
+    return [node for node in nodes if isinstance(node, ast.Call | ast.Constant | ast.JoinedStr | ast.Expr)]
+
+
+@cache
+def _metrics() -> dict[str, tuple[str, set[str]]]:
+    """The type and labels of each metric, by its exported name."""
     nothing = NodeUse(node="", gpus=(), containers=())
-    monitors = make_registry(lambda: nothing, lambda: {"health": True}).collect()
-    return {f"{name}_total" if kind.lower() == "counter" else name for kind, name in found | {(m.type, m.name) for m in monitors}}
+    found = {m.name: (m.type, set(m._labelnames)) for m in make_registry(lambda: nothing, lambda: {"health": True}).collect()}
+    for node in _syntax():
+        match node:
+            case ast.Call(func=ast.Name(id=kind) | ast.Attribute(attr=kind), args=[ast.Constant(value=str(name)), *rest]):
+                if kind.lower() in {"counter", "gauge", "histogram"}:
+                    lists = [ast.literal_eval(one) for one in rest if isinstance(one, ast.List | ast.Tuple)]
+                    found[name] = kind.lower(), set(*lists)
+    return {f"{name}_total" if kind == "counter" else name: (kind, labels) for name, (kind, labels) in found.items()}
 
 
-def test_operations_lists_every_metric_and_no_other() -> None:
-    table = OPERATIONS.partition("## Metrics")[2]
+def _rows(page: str) -> list[list[str]]:
+    return [[cell.strip() for cell in line.split("|")[1:-1]] for line in DOCUMENTS[page].splitlines() if line.startswith("| ")]
 
-    assert len(metrics_of_the_code()) > 25
-    assert set(re.findall(r"`(vgpu_[a-z_]+)`", table)) == metrics_of_the_code()
+
+def _quoted(text: str) -> set[str]:
+    return set(re.findall(r"`([^`]+)`", text))
+
+
+def _keys(page: str) -> set[str]:
+    """The code spans in the first column of the page's tables."""
+    return {key for row in _rows(page) for key in _quoted(row[0])}
+
+
+def _prose(page: str) -> str:
+    return re.sub(r"```.*?```", "", DOCUMENTS[page], flags=re.S)
+
+
+def _links(page: str) -> set[str]:
+    """The targets of the page's links, from the repository root."""
+    links = re.findall(r"\]\(([^):]+)\)", _prose(page))
+    return {page + link if link.startswith("#") else os.path.normpath(Path(page).parent / link) for link in links}
+
+
+def _resolves(target: str) -> bool:
+    path, _, anchor = target.partition("#")
+    if not anchor:
+        return (ROOT / path).exists()
+    headings = re.findall(r"^#+ (.*)", _prose(path), re.M) if path in DOCUMENTS else []
+    return anchor in {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def test_flag_reference_is_up_to_date() -> None:
+    generated = runpy.run_path(str(ROOT / "docs/generate.py"))["flags_page"]()
+
+    assert DOCUMENTS["docs/reference/flags.md"] == generated, "run `make docs`"
+    assert [flag for flag, _, services, *_ in _rows("docs/reference/flags.md") if not services] == []
+
+
+def test_metric_reference_has_every_metric_with_its_type_and_labels() -> None:
+    gpu = {"node", "gpu", "uuid", "model"}
+    short = {"*GPU*": gpu, "*Container*": gpu | {"namespace", "pod", "container", "claim", "device"}}
+    rows = [row for row in _rows("docs/reference/metrics.md") if row[0] != "Metric"]
+
+    assert len(rows) > 25
+    assert {name.strip("`"): (kind, short.get(labels, _quoted(labels))) for name, kind, labels, _ in rows} == _metrics()
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)
 def test_no_document_names_a_metric_that_is_not_there(name: str) -> None:
-    named = set(re.findall(r"`(vgpu_(?:device_plugin|dra|nri|registr|pid)[a-z_]*_[a-z_]+)`", DOCUMENTS[name]))
+    prefixes = "device_plugin|dra|nri|registr|pid|gpu|container|webhook|monitor"
+    named = set(re.findall(rf"`(vgpu_(?:{prefixes})[a-z_]*_[a-z_]+)`", DOCUMENTS[name]))
 
-    assert named - metrics_of_the_code() == set()
-
-
-def test_operations_lists_the_reason_of_every_event() -> None:
-    assert set(re.findall(r"`(Vgpu[A-Za-z]+)`", OPERATIONS)) == {str(reason) for reason in Reason}
+    assert named - _metrics().keys() == set()
 
 
-def test_operations_has_a_paragraph_for_each_alert_and_the_alert_names_it() -> None:
-    (group,) = yaml.safe_load((ROOT / "deploy/kustomize/components/prometheus/alerts.yaml").read_text())["spec"]["groups"]
-    runbooks = {rule["alert"]: rule["annotations"]["runbook"] for rule in group["rules"] if "alert" in rule}
-
-    assert list(runbooks) == re.findall(r"^#### (Vgpu\w+)$", OPERATIONS, re.M)
-    assert runbooks == {alert: f"OPERATIONS.md#{alert.lower()}" for alert in runbooks}
+def test_event_reference_has_every_reason() -> None:
+    assert _keys("docs/reference/events.md") == {str(reason) for reason in Reason}
 
 
-def test_operations_lists_every_taint() -> None:
-    assert set(re.findall(r"^\| `(manager\.nvidia\.com/[a-z-]+)`", OPERATIONS, re.M)) == set(taints.KEYS)
+def test_component_reference_has_every_component_and_overlay() -> None:
+    files = [*KUSTOMIZE.glob("components/*/kustomization.yaml"), *KUSTOMIZE.glob("overlays/*/kustomization.yaml")]
+
+    assert _keys("docs/reference/components.md") == {str(file.parent.relative_to(KUSTOMIZE)) for file in files}
 
 
-@pytest.mark.parametrize("name", sorted(set(DOCUMENTS) - {"CONTRIBUTING.md", "STYLE.md"}))
+def test_feature_gate_reference_has_every_gate_with_its_default() -> None:
+    listed = {gate: default == "true" for gate, default, *_ in _rows("docs/reference/feature-gates.md") if gate != "Gate"}
+
+    assert listed == FeatureGates().states()
+
+
+def test_kubectl_page_has_every_command() -> None:
+    assert {key.split()[2] for key in _keys("docs/use/kubectl-vgpu.md")} == set(known_options())
+
+
+def test_each_alert_links_to_a_runbook_with_its_severity() -> None:
+    (group,) = yaml.safe_load((KUSTOMIZE / "components/prometheus/alerts.yaml").read_text())["spec"]["groups"]
+    alerts = [(r["alert"], r["labels"]["severity"], r["annotations"]["runbook"]) for r in group["rules"] if "alert" in r]
+    page = "docs/operate/alerts.md"
+    runbooks = re.findall(r"^## (\w+)\n\n(\w+)", DOCUMENTS[page], re.M)
+
+    assert alerts == [(name, severity.lower(), f"{page}#{name.lower()}") for name, severity in runbooks]
+
+
+def test_health_page_has_every_taint() -> None:
+    assert {key for key in _keys("docs/operate/gpu-health.md") if key.startswith("manager.nvidia.com/")} == set(taints.KEYS)
+
+
+def test_every_platform_has_one_of_the_three_statuses() -> None:
+    statuses = {row[1] for row in _rows("docs/reference/compatibility.md") if len(row) == 3 and row[0] != "Platform"}
+
+    assert statuses == {"Tested", "Read in sources only", "Not supported"}
+
+
+def test_troubleshooting_quotes_messages_as_the_code_has_them() -> None:
+    """An ellipsis stands for a value in an f-string. Docstrings and comments do not count."""
+    docstrings = {node.value for node in _syntax() if isinstance(node, ast.Expr)}
+    strings = [node for node in _syntax() if isinstance(node, ast.Constant | ast.JoinedStr) and node not in docstrings]
+    parts = [node.values if isinstance(node, ast.JoinedStr) else [node] for node in strings]
+    messages = ["".join(str(part.value) if isinstance(part, ast.Constant) else "…" for part in one) for one in parts]
+    names = [name for file in KUSTOMIZE.glob("**/*.yaml") for name in re.findall(r"name: (\S+)", file.read_text())]
+    known = "\n".join([*messages, *names])
+    quoted = _keys("docs/operate/troubleshooting.md")
+
+    assert quoted > _FOREIGN_MESSAGES
+    assert {message for message in quoted - _FOREIGN_MESSAGES if message not in known} == set()
+
+
+@pytest.mark.parametrize("name", DOCUMENTS)
+def test_every_link_and_anchor_resolves(name: str) -> None:
+    assert {link for link in _links(name) if not _resolves(link)} == set()
+
+
+def test_pages_named_in_source_manifests_and_alerts_exist() -> None:
+    pattern = r"(^|[^/A-Za-z_])(docs/[a-z/-]+|[A-Z]+)\.md(#[a-z0-9-]+)?"
+    found = subprocess.run(["git", "grep", "-IoE", pattern], cwd=ROOT, check=True, capture_output=True, text=True).stdout
+    named = set(re.findall(r"^(.*?):[^A-Za-z]?(.*)$", found, re.M))
+    foreign = {"PROTOCOL.md"}  # of ttrpc
+
+    assert len(named) > 50
+    assert {(file, page) for file, page in named if page not in foreign and not _resolves(page)} == set()
+
+
+def test_every_page_is_within_two_clicks_of_the_readme() -> None:
+    reached = {"README.md"}
+    for _ in range(2):
+        reached |= {link.partition("#")[0] for page in reached & DOCUMENTS.keys() for link in _links(page)}
+
+    assert DOCUMENTS.keys() - reached == set()
+
+
+def test_every_documented_command_runs_on_the_cluster_or_has_a_reason_not_to() -> None:
+    documented = {command for page in DOCUMENTS for step in manual.steps_of(page) for command in step.commands}
+    run = {command for page in manual.PAGES for step in manual.steps_of(page) for command in step.commands}
+
+    assert documented == run | manual.NOT_RUN.keys()
+
+
+@pytest.mark.parametrize("name", DOCUMENTS)
 def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
     known = {f"--{option.name}" for option in vars(options).values() if isinstance(option, Option)}
     known |= {option for of_command in known_options().values() for option in of_command}
     # Of any program, kube-apiserver, nvidia-ctk, kubectl and docker.
     foreign = {"--help", "--field-selector", "--runtime-config", "--create-all"}
     foreign |= {"--ignore-daemonsets", "--delete-emptydir-data", "--overwrite", "--build-arg", "--unix-socket", "--validate"}
-    if name == "docs/from-vgpu-manager.md":
+    if name == "docs/operate/distributions.md":
+        foreign |= {"--root-dir", "--data-dir", "--kubelet-root-dir"}
+    if name == "docs/reference/flags.md":
+        known |= set(re.findall(r"--[a-z-]+", describe_flags()))
+    if name == "docs/migrate/from-vgpu-manager.md":
         foreign |= {"--cdi-root", "--nvidia-driver-root", "--container-driver-root", "--http-endpoint"}
 
     # What a reader types is tried by tests/cluster/test_typed_commands.py.
@@ -80,7 +223,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
 
 
 def test_every_home_of_a_rule_is_a_module() -> None:
-    table = ARCHITECTURE.partition("## Where each rule lives")[2].partition("\n## ")[0]
+    table = DOCUMENTS["docs/dev/code-map.md"].partition("## Where each rule lives")[2].partition("\n## ")[0]
     homes = {one for named in re.findall(r"`(vgpu_[a-z_.{},]+)`", table) for one in _spelled_out(named)}
 
     assert len(homes) > 10
@@ -95,11 +238,9 @@ def _spelled_out(name: str) -> list[str]:
 
 @pytest.mark.parametrize("name", DOCUMENTS)
 def test_every_file_that_a_document_names_is_there(name: str) -> None:
-    links = set(re.findall(r"\]\(([^)#:]+)[)#]", DOCUMENTS[name]))
     paths = set(re.findall(r"`((?:deploy|examples|benchmarks|components|overlays|tests)/[\w./-]+)`", DOCUMENTS[name]))
 
-    assert {link for link in links if not (ROOT / name).parent.joinpath(link).exists()} == set()
-    assert {path for path in paths if not any((place / path).exists() for place in (ROOT, ROOT / "deploy/kustomize"))} == set()
+    assert {path for path in paths if not any((place / path).exists() for place in (ROOT, KUSTOMIZE))} == set()
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)

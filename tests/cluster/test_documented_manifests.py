@@ -1,4 +1,4 @@
-"""The manifests in README and docs, those of other stacks too: pods have the limits that they name."""
+"""The manifests in the manual, those of other stacks too: pods have the limits that they name."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from vgpu_testkit.containerd.vgpu_node import Slice
 from vgpu_testkit.node.manifests import GIB
 
 _ROOT = Path(__file__).parents[2]
-_DOCS = _ROOT / "docs"
+_DOCS = _ROOT / "docs/migrate"
 _OLD_NAMES = _ROOT / "deploy/kustomize/components/old-names"
 
 
@@ -64,9 +64,10 @@ def test_the_pod_of_another_stack_has_the_same_limits_as_it_is_and_with_a_claim(
     assert [list(namespace.slices_now(name).values()) for name in names] == [[expected], [expected]]
 
 
-def test_the_pod_of_readme_sees_a_gpu_with_8_gib(namespace: Namespace, tmp_path: Path) -> None:
-    manifest = tmp_path / "readme.yaml"
-    manifest.write_text("---\n".join(re.findall(r"^```yaml\n(.*?)^```", (_ROOT / "README.md").read_text(), re.M | re.S)))
+def test_the_pod_of_the_quickstart_sees_a_gpu_with_8_gib(namespace: Namespace, tmp_path: Path) -> None:
+    manifest = tmp_path / "first.yaml"
+    page = (_ROOT / "docs/quickstart.md").read_text()
+    manifest.write_text("---\n".join(re.findall(r"^```yaml\n(.*?)^```", page, re.M | re.S)))
 
     namespace.apply(manifest)
 

@@ -17,11 +17,11 @@ from vgpu_testkit.cluster.vgpu.services import wait_until
 from vgpu_testkit.containerd.vgpu_node import Slice
 from vgpu_testkit.node.manifests import GIB
 
-_OPERATIONS = Path(__file__).parents[2] / "OPERATIONS.md"
+_PAGE = Path(__file__).parents[2] / "docs/operate/gpu-health.md"
 
 
 class Rules:
-    """The rules in OPERATIONS.md, for a GPU of the test's node."""
+    """The rules in docs/operate/gpu-health.md, for a GPU of the test's node."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._api = cluster.api
@@ -43,7 +43,7 @@ class Rules:
 
 
 def _documented() -> list[dict[str, Any]]:
-    section = _OPERATIONS.read_text().partition("\n## Draining a GPU\n")[2]
+    section = _PAGE.read_text().partition("\n## Drain a GPU\n")[2]
     return list(yaml.safe_load_all(section.partition("```yaml\n")[2].partition("```")[0]))
 
 

@@ -1,4 +1,4 @@
-"""`kubectl delete -k` removes the product from the cluster, and leaves on a node only what OPERATIONS.md says."""
+"""`kubectl delete -k` removes the product, and leaves on a node only what docs/operate/uninstall.md lists."""
 
 from __future__ import annotations
 

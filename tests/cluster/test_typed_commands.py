@@ -1,7 +1,7 @@
-"""Each command that README and OPERATIONS tell a reader to type works, and prints what they show.
+"""Each command that the manual tells a reader to type works, and prints what it shows.
 
 Commands are in blocks marked `sh`. A block marked `text` after one shows some lines of the output. The blocks run one after the
-other, as a reader types them. Commands that cannot run here are listed with the reason.
+other, as a reader types them. Commands that cannot run here are listed in `vgpu_testkit.manual`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,6 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from itertools import product
 from pathlib import Path
 
@@ -20,22 +19,10 @@ import pytest
 
 from vgpu_testkit.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.vgpu import deployment
+from vgpu_testkit.manual import NOT_RUN, PAGES, REGISTRY, steps_of
 
 _ROOT = Path(__file__).parents[2]
-_DOCUMENTS = ("README.md", "OPERATIONS.md")
-_REGISTRY = "registry.example.com/"
 
-_IMAGES = "tests/images makes a release, and there is no registry here"
-# By the command, why it does not run.
-_NOT_RUN = {
-    "make playground": "test_playground.py runs it",
-    f"make release IMAGE_PREFIX={_REGISTRY}": _IMAGES,
-    f"make release IMAGE_PREFIX={_REGISTRY} IMAGE_TAG=0.1.0": _IMAGES,
-    "for service in device-plugin dra-plugin monitor nri-plugin registry webhook; "
-    f"do docker push {_REGISTRY}vgpu-$service:0.1.0; done": _IMAGES,
-    "make docker-build-base docker-build-dra docker-push-dra REGISTRY=registry.example.com TAG=2026-08-21": "another project's",
-    'for c in $(crictl ps -q); do echo "$(crictl inspect $c | wc -c) $c"; done | sort -n | tail': "crictl is not installed here",
-}
 # What a reader puts in place of these words. The container is a new one: the log of the services begins with their last update.
 _PLACEHOLDERS = {
     "CONTAINER_ID": "kubectl replace --force -f examples/one-slice.yaml >&2; "
@@ -43,26 +30,6 @@ _PLACEHOLDERS = {
     "kubectl get pod notebook -o jsonpath='{.status.containerStatuses[0].containerID}' | cut -d/ -f3",
     "POD_UID": "kubectl get pod notebook -o jsonpath='{.metadata.uid}'",
 }
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Step:
-    """The commands of a block, and the lines that are shown of their output."""
-
-    commands: tuple[str, ...]
-    shown: tuple[str, ...]
-
-
-def steps_of(document: str) -> list[Step]:
-    blocks = re.findall(r"^ *```(\w*)\n(.*?)^ *```", (_ROOT / document).read_text(), re.M | re.S)
-    return [
-        Step(
-            commands=tuple(line.strip() for line in text.replace("\\\n", " ").splitlines()),
-            shown=tuple(output.splitlines()) if following == "text" else (),
-        )
-        for (language, text), (following, output) in zip(blocks, [*blocks[1:], ("", "")], strict=True)
-        if language == "sh"
-    ]
 
 
 def pattern(line: str) -> str:
@@ -88,7 +55,7 @@ def reader(cluster: Cluster, native: Path, tmp_path: Path) -> Iterator[Callable[
     (tmp_path / "registry/device-client").symlink_to(native / "device-client")
     names = [f"vgpu-{service}" for service in ("dra-plugin", "monitor", "nri-plugin", "registry", "webhook")]
     for folder, tag in {"release": "0.1.0", "my-overlay": "0.1.1"}.items():
-        images = [{"name": name, "newName": f"{_REGISTRY}{name}", "newTag": tag} for name in names]
+        images = [{"name": name, "newName": f"{REGISTRY}{name}", "newTag": tag} for name in names]
         deployment.overlay(tmp_path / folder, images=images)
     (tmp_path / "dist").mkdir()
     installed = deployment.kubectl(cluster, "kustomize", str(tmp_path / "release"))
@@ -111,7 +78,7 @@ def reader(cluster: Cluster, native: Path, tmp_path: Path) -> Iterator[Callable[
 
     with deployment.gpu_node(cluster, native):
         for name, tag in product(names, ("0.1.0", "0.1.1")):
-            cluster.containerd.tag_image(f"docker.io/library/{name}:0.1.0", f"{_REGISTRY}{name}:{tag}")
+            cluster.containerd.tag_image(f"docker.io/library/{name}:0.1.0", f"{REGISTRY}{name}:{tag}")
         type_commands("kubectl delete --ignore-not-found -f dist")  # what other tests have installed
         type_commands("kubectl create namespace team-a")
         yield type_commands
@@ -123,15 +90,9 @@ def reader(cluster: Cluster, native: Path, tmp_path: Path) -> Iterator[Callable[
 
 @pytest.mark.timeout(400)
 def test_commands_of_the_documents_work_and_print_what_is_shown(reader: Callable[[str], str]) -> None:
-    for step in [step for document in _DOCUMENTS for step in steps_of(document)]:
-        commands = [command for command in step.commands if command not in _NOT_RUN]
+    for step in [step for document in PAGES for step in steps_of(document)]:
+        commands = [command for command in step.commands if command not in NOT_RUN]
         output = reader("\n".join(commands))
 
         missing = [line for line in step.shown if commands and re.search(pattern(line), output) is None]
         assert missing == [], f"{step.commands} printed\n{output}"
-
-
-def test_only_commands_that_a_document_has_are_excused() -> None:
-    typed = {command for document in _DOCUMENTS for step in steps_of(document) for command in step.commands}
-
-    assert _NOT_RUN.keys() - typed == set()

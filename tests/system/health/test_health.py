@@ -115,7 +115,7 @@ async def test_what_needs_a_reset_stays_where_the_driver_cannot_say_that_there_w
     await polling.until(_more_than(bench, looks + 10))
     assert (await gpu(bench, GPU2))["taints"] == ["manager.nvidia.com/xid=109:NoSchedule"]
 
-    # OPERATIONS.md says so to whoever has reset the GPU.
+    # docs/operate/gpu-health.md says so to whoever has reset the GPU.
     bench.dra.stop()
     file = bench.node.manager_dir / "health.json"
     stored = json.loads(file.read_bytes())

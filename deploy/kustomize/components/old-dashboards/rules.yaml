@@ -1,5 +1,5 @@
-# The metrics that the dashboards of HAMi and vgpu-manager ask for, made of those of our monitor. docs/from-hami.md and
-# docs/from-vgpu-manager.md say what they cannot show.
+# The metrics that the dashboards of HAMi and vgpu-manager ask for, made of those of our monitor. docs/migrate/from-hami.md and
+# docs/migrate/from-vgpu-manager.md say what they cannot show.
 #
 # Each group first has all our metrics once more, with the labels of the other stack too. `of` says which metric it was. Each of the
 # further rules takes one of them. If you need only one group, delete the other.

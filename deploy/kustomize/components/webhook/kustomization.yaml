@@ -1,5 +1,4 @@
-# The webhook, which says at `kubectl apply` what a node could only say later, and turns old resource names into claims: OPERATIONS.md,
-# "The webhook".
+# The admission webhook, which rejects invalid claims and pods when they are created: docs/operate/webhook.md.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
@@ -8,3 +7,5 @@ resources:
   - deployment.yaml
   - rbac.yaml
   - service.yaml
+components:
+  - ../../quota-name

@@ -1,4 +1,4 @@
-"""A hostile pod with a share, and a neighbour that starts containers beside it. For tests and docs/security.md."""
+"""A hostile pod with a share, and a neighbour that starts containers beside it. For tests and benchmarks."""
 
 from __future__ import annotations
 

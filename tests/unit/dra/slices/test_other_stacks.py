@@ -184,7 +184,7 @@ def test_the_fault_names_each_stack_and_says_what_to_do() -> None:
     assert other_stacks.fault(stacks) == (
         "new claims get no GPU that another GPU stack offers too: a device plugin offers nvidia.com/gpu on this node, and the "
         "DRA driver gpu.nvidia.com offers the same GPUs; remove that stack from this node, or give it other GPUs "
-        "(see docs/beside-others.md)"
+        "(see docs/migrate/coexistence.md)"
     )
 
 

@@ -21,7 +21,7 @@ _NAME_MAX = 253
 
 
 class Reason(StrEnum):
-    """The `reason` field of an Event. OPERATIONS.md says what each means."""
+    """The `reason` field of an Event. docs/reference/events.md says what each means."""
 
     PREPARE_REFUSED = "VgpuPrepareRefused"
     POLICY_UNKNOWN = "VgpuComputePolicyUnknown"
@@ -36,6 +36,8 @@ class Reason(StrEnum):
     NRI_AWAY = "VgpuNriSessionAway"
     OTHER_STACK = "VgpuOtherGpuStack"
     LIMITS_NOT_KEPT = "VgpuLimitsNotKept"
+    DRIVER_UPGRADE_EVICTION = "VgpuEvictedForDriverUpgrade"
+    DRIVER_UPGRADE_BLOCKED = "VgpuDriverUpgradeBlocked"
 
 
 class Severity(StrEnum):

@@ -33,7 +33,7 @@ _NOT_OURS = {
     Owner.OTHER: "this node does not offer it",
     Owner.DEVICE_PLUGIN: "on this node pods get it as nvidia.com/gpu",
 }
-_ADVICE = "remove that stack from this node, or give it other GPUs (see docs/beside-others.md)"
+_ADVICE = "remove that stack from this node, or give it other GPUs (see docs/migrate/coexistence.md)"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

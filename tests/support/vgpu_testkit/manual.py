@@ -1,0 +1,58 @@
+"""The shell commands in the manual, in the order in which the cluster test runs them."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from itertools import pairwise
+from pathlib import Path
+
+_ROOT = Path(__file__).parents[3]
+REGISTRY = "registry.example.com/"
+# Each page finds the cluster as the previous one left it.
+PAGES = (
+    "docs/operate/install.md",
+    "docs/operate/enforcement-library.md",
+    "docs/operate/upgrade.md",
+    "docs/operate/webhook.md",
+    "docs/operate/budgets.md",
+    "docs/operate/gpu-health.md",
+    "docs/operate/debugging.md",
+    "docs/operate/troubleshooting.md",
+    "docs/operate/monitoring.md",
+    "docs/operate/uninstall.md",
+)
+
+_IMAGES = "tests/images makes a release, and there is no registry here"
+# By the command, why it does not run.
+NOT_RUN = {
+    "make demo": ".ci/run runs it",
+    "make test": ".ci/run runs it",
+    "make playground": "test_playground.py runs it",
+    f"make release IMAGE_PREFIX={REGISTRY}": _IMAGES,
+    f"make release IMAGE_PREFIX={REGISTRY} IMAGE_TAG=0.1.0": _IMAGES,
+    "for service in device-plugin dra-plugin monitor nri-plugin registry webhook; "
+    f"do docker push {REGISTRY}vgpu-$service:0.1.0; done": _IMAGES,
+    "make docker-build-base docker-build-dra docker-push-dra REGISTRY=registry.example.com TAG=2026-08-21": "another project's",
+    'for c in $(crictl ps -q); do echo "$(crictl inspect $c | wc -c) $c"; done | sort -n | tail': "crictl is not installed here",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Step:
+    """The commands of a block, and the lines that are shown of their output."""
+
+    commands: tuple[str, ...]
+    shown: tuple[str, ...]
+
+
+def steps_of(document: str) -> list[Step]:
+    blocks = re.findall(r"^ *```(\w*)\n(.*?)^ *```", (_ROOT / document).read_text(), re.M | re.S)
+    return [
+        Step(
+            commands=tuple(line.strip() for line in text.replace("\\\n", " ").splitlines()),
+            shown=tuple(output.splitlines()) if following == "text" else (),
+        )
+        for (language, text), (following, output) in pairwise([*blocks, ("", "")])
+        if language == "sh"
+    ]
