@@ -41,10 +41,11 @@ async def test_shares_are_offered_while_the_library_is_there(
 
     await server.until(lambda: tainted(server) == [f"vgpu-{minor}" for minor in range(8)], timeout_s=30)
 
-    status, reason = await readiness(idle_bench)
-    assert status == 503
+    assert (await readiness(idle_bench))[1].startswith("kubelet has not registered this driver yet")  # as without a fault
+    assert "\nvgpu_dra_shares_unavailable 1.0\n" in (await read_page(idle_bench.dra.debug_socket, "/metrics"))[1]
+    reason = (await idle_bench.dra.debug("state"))["limits_fault"]
     assert reason.startswith(f"no shares of GPUs are offered: {library} is missing")
     assert "install the library of vgpu-manager, built after 2026-07-29" in reason
     os.rename(away, library)
     await server.until(lambda: tainted(server) == [], timeout_s=30)
-    assert await readiness(idle_bench) == (503, "kubelet has not registered this driver yet")  # as it says without a fault
+    assert "\nvgpu_dra_shares_unavailable 0.0\n" in (await read_page(idle_bench.dra.debug_socket, "/metrics"))[1]

@@ -160,6 +160,7 @@ class App:
         async with endpoint.serve(tcp=self._settings.http_listen, unix=self._settings.debug_socket) as debug_socket:
             # Before the writer lock is taken: a predecessor serves until then, and NVML may take seconds for its first answer.
             await self._gpus.refresh(patience_s=FIRST_INVENTORY_S)
+            await self._limits.look()  # probes the library now, so that the takeover finds the verdict cached
             memory.keep_what_lives()  # here too, since the second time takes much less: then kubelet waits
             await self._become_writer(stop)
             if stop.is_set():
@@ -255,7 +256,8 @@ class App:
             return None  # ready: a rolling update ends the predecessor, which holds the lock, only when this pod is ready
         if self._phase != "serving":
             return self._phase
-        of_gpus = self._gpus.fault or self._state.node.why_cuda_fails() or self._limits.fault
+        # Not the fault of the limits: it affects only shares, and an unready pod would block the rollout.
+        of_gpus = self._gpus.fault or self._state.node.why_cuda_fails()
         of_slices = None if self._control_plane is None else self._control_plane.fault
         return of_gpus or of_slices or self._kubelet.registration.refusal or self._session_watch.fault
 
@@ -266,12 +268,18 @@ class App:
         dev_root, health, gpus = self._settings.paths.dev_root, self._health, self._gpus
         self._metrics.watch_gpus(dev_root, quiet_s=lambda: health.quiet_s, unreadable=lambda: len(gpus.unreadable))
         self._metrics.watch_taints(health.taints)
+        self._metrics.gauge(
+            "vgpu_dra_shares_unavailable",
+            "1 if the node cannot enforce limits, for example without a valid enforcement library",
+            lambda: self._limits.fault is not None,
+        )
 
     def _debug(self) -> dict[str, Callable[[], Any]]:
         return {
             "state": lambda: {
                 "phase": self._phase,
                 "gpu_fault": self._gpus.fault,
+                "limits_fault": self._limits.fault,
                 "unreadable_gpus": self._gpus.unreadable,
                 "lost_gpus": self._gpus.lost,
                 "owners": self._gpus.owners_of_gpus(self._settings.offer.owners),

@@ -31,6 +31,7 @@ from vgpu_state.ids import RuntimeId
 from vgpu_state.layout import Layout
 from vgpu_state.reader import ClaimsReader
 from vgpu_testkit.dra.values import BOOT_ID, CDI_MOUNTS, CLAIM, HOST, INVENTORY, MIG, MIG_INVENTORY, RULES, SERVER, TRAINER
+from vgpu_testkit.node import stand_in
 
 FileState = tuple[int, int, bytes]
 
@@ -86,7 +87,7 @@ class DraTree:
         self.tree = ClaimsTree(self.agent, self.cdi_dir)
         self.tree.make_skeleton()
         self.tree.note_boot(BOOT_ID)
-        Path(self.agent.library).write_bytes(elf(b"cmpl $FCGV"))  # as in the real one, the magic number of the limits file
+        Path(self.agent.library).write_bytes(stand_in.library())
         Path(self.agent.preload_list).write_text(f"{container_abi.LIBRARY}\n")
         Path(self.agent.device_client).touch(mode=0o755)
         self.reader = ClaimsReader(self.agent)

@@ -157,7 +157,7 @@ def test_prepare_without_the_library_set_says_which_file_is_missing(node: DraTre
     assert str(refusal.value) == (
         f"{node.agent.root}/{missing} is missing: the enforcement library is not installed on this node; "
         "install the library of vgpu-manager, built after 2026-07-29: add components/library-set to your overlay, or see "
-        '"The enforcement library" in OPERATIONS.md'
+        "docs/operate/enforcement-library.md"
     )
     assert node.files() == []
 

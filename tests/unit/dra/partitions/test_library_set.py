@@ -8,11 +8,13 @@ from pathlib import Path
 import pytest
 
 from vgpu_state.errors import PreconditionFailed
+from vgpu_state.files.library import judge_library
 from vgpu_testkit.dra.tree import DraTree, elf
+from vgpu_testkit.node import stand_in
 
 NEEDED = (
     "install the library of vgpu-manager, built after 2026-07-29: add components/library-set to your overlay, or see "
-    '"The enforcement library" in OPERATIONS.md'
+    "docs/operate/enforcement-library.md"
 )
 # mov w3, #0x4346; ldr; movk w3, #0x5647, lsl #16
 ARM = struct.pack("<III", 0x528868C3, 0xB9400001, 0x72AAC8E3)
@@ -38,12 +40,16 @@ def install(node: DraTree, content: bytes) -> None:
 
 
 @pytest.mark.parametrize(("machine", "code"), [("x86_64", X86), ("aarch64", ARM), ("riscv64", b"")])
-def test_library_that_reads_our_limits_is_accepted(
-    node: DraTree, machine: str, code: bytes, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("platform.machine", lambda: machine)
-    install(node, elf(code, machine="x86_64" if machine == "riscv64" else machine))
+def test_magic_number_of_the_limits_file_is_recognized(machine: str, code: bytes) -> None:
+    assert judge_library(elf(code, machine="x86_64" if machine == "riscv64" else machine), machine=machine) is None
 
+
+def test_library_with_our_magic_number_and_another_layout_is_rejected_until_it_is_replaced(node: DraTree) -> None:
+    install(node, stand_in.edited(*stand_in.OTHER_LAYOUT))
+
+    assert "header mismatch" in refused(node)
+
+    install(node, stand_in.library())
     node.node.check_library_set()
 
 
@@ -60,9 +66,8 @@ def test_library_that_reads_our_limits_is_accepted(
 def test_library_without_which_a_container_would_have_the_whole_gpu_is_refused(
     node: DraTree, content: bytes, words: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("platform.machine", lambda: "x86_64")
-    install(node, elf(X86, machine="x86_64"))
     node.node.check_library_set()
+    monkeypatch.setattr("platform.machine", lambda: "x86_64")
 
     install(node, content)
 

@@ -36,7 +36,7 @@ async def test_library_that_comes_and_goes_is_noticed_without_a_restart(node: Dr
     fault = (
         f"no shares of GPUs are offered: {library} is missing: the enforcement library is not installed on this node; "
         "install the library of vgpu-manager, built after 2026-07-29: add components/library-set to your overlay, or see "
-        '"The enforcement library" in OPERATIONS.md'
+        "docs/operate/enforcement-library.md"
     )
     assert changes == [fault, None, fault]
 

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-import os
-import platform
-from functools import lru_cache
+import time
 from pathlib import Path
 
-from vgpu_state import container_abi
+from vgpu_dra.library.probe import probe_library
+from vgpu_dra.library.verdicts import Verdicts
 from vgpu_state.errors import PreconditionFailed, StorageFailed
-from vgpu_state.files.library import judge_library
+from vgpu_state.files.library import judge_preload_list
 from vgpu_state.layout import Layout
 
 # The version does not tell: vgpu-manager had the same one before and after that day.
 _INSTALL = (
     "install the library of vgpu-manager, built after 2026-07-29: add components/library-set to your overlay, or see "
-    '"The enforcement library" in OPERATIONS.md'
+    "docs/operate/enforcement-library.md"
 )
+_VERDICTS = Verdicts(probe_library, clock=time.monotonic)
 
 
 def check(agent: Layout) -> None:
@@ -27,18 +27,17 @@ def check(agent: Layout) -> None:
         StorageFailed: a file cannot be read.
     """
     library, preload_list = Path(agent.library), Path(agent.preload_list)
-    status = _checked(library, for_others=0o004)
-    _checked(preload_list, for_others=0o004)
-    _checked(Path(agent.device_client), for_others=0o001)
-    if container_abi.LIBRARY not in _read(preload_list).decode(errors="replace").replace(":", " ").split():
-        raise PreconditionFailed(f"{preload_list} does not name {container_abi.LIBRARY}, so no program would load it; {_INSTALL}")
-    fault = _judged(library, status.st_ino, status.st_mtime_ns, status.st_size)
-    if fault is not None:
+    _check_access(library, for_others=0o004)
+    _check_access(preload_list, for_others=0o004)
+    _check_access(Path(agent.device_client), for_others=0o001)
+    if fault := judge_preload_list(_read(preload_list)):
+        raise PreconditionFailed(f"{preload_list} {fault}; {_INSTALL}")
+    if fault := _VERDICTS.fault_of(library):
         raise PreconditionFailed(f"{library} {fault}; {_INSTALL}")
 
 
-def _checked(path: Path, *, for_others: int) -> os.stat_result:
-    """The status of a file that exists, and that other users than root may use."""
+def _check_access(path: Path, *, for_others: int) -> None:
+    """Returns if the file exists, and other users than root may use it."""
     try:
         status = path.stat()
     except FileNotFoundError as exc:
@@ -47,12 +46,6 @@ def _checked(path: Path, *, for_others: int) -> os.stat_result:
         raise StorageFailed(action="read", path=str(path), error=exc) from exc
     if not status.st_mode & for_others:
         raise PreconditionFailed(f"{path} is closed to programs that do not run as root; run on this node: chmod 0755 {path}")
-    return status
-
-
-@lru_cache(maxsize=1)  # the file has several megabytes, and every Prepare asks
-def _judged(library: Path, _inode: int, _written_ns: int, _bytes: int) -> str | None:
-    return judge_library(_read(library), machine=platform.machine())
 
 
 def _read(path: Path) -> bytes:

@@ -13,6 +13,8 @@ from vgpu_state.errors import NotReady, VgpuError
 
 _log = structlog.get_logger()
 
+_REPAIR_POLL_S = 1.0  # on a new node, the installer finishes about when dra-plugin starts
+
 
 class LimitsWatch:
     """`check` raises when the node cannot keep limits. It may read files. `on_change` is called on the event loop."""
@@ -29,9 +31,9 @@ class LimitsWatch:
         return f"no shares of GPUs are offered: {self._fault.reason}" if self._fault.reason else None
 
     async def serve(self, *, every_s: float) -> None:
-        """Looks every `every_s` seconds, until cancelled."""
+        """Looks every `every_s` seconds, and more often during a fault, until cancelled."""
         while True:
-            await asyncio.sleep(every_s)
+            await asyncio.sleep(min(every_s, _REPAIR_POLL_S) if self._fault.reason else every_s)
             await self.look()
 
     async def look(self) -> None:

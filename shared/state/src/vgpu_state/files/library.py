@@ -6,8 +6,10 @@ environment. In both cases the container has the whole GPU, and nothing says so.
 
 from __future__ import annotations
 
+import re
 import struct
 
+from vgpu_state import container_abi
 from vgpu_state.files import vgpu_config
 
 # Source: elf(5), Elf64_Ehdr. Of its fields are unpacked: magic, class, byte order | machine | offset, size and number of the
@@ -18,7 +20,23 @@ _MACHINES = {"x86_64": 62, "aarch64": 183}
 
 
 def judge_library(library: bytes, *, machine: str) -> str | None:
-    """What is wrong with the library on a machine of this kind, as `uname -m` says it. None when it keeps our limits."""
+    """What is wrong with the library on a machine of this kind, as `uname -m` says it. None if its bytes show no defect."""
+    if fault := judge_elf(library, machine=machine):
+        return fault
+    if machine in _MACHINES and not vgpu_config.is_named_in(library):
+        return "is older than the limits file that we write, and would ignore it"
+    return None
+
+
+def judge_preload_list(content: bytes) -> str | None:
+    """What is wrong with an ld.so.preload. None if it makes the loader load the library."""
+    if container_abi.LIBRARY not in re.split(r"[ \t\n:]", re.sub("#.*", "", content.decode(errors="replace"))):
+        return f"does not name {container_abi.LIBRARY}, so no program would load it"
+    return None
+
+
+def judge_elf(library: bytes, *, machine: str) -> str | None:
+    """Why a machine of this kind cannot load the library or program. None if it is complete and built for the machine."""
     if len(library) < _HEAD.size:
         return "is damaged"
     magic, width, order, built_for, sections, section_bytes, count = _HEAD.unpack_from(library)
@@ -26,6 +44,4 @@ def judge_library(library: bytes, *, machine: str) -> str | None:
         return "is damaged"
     if built_for != _MACHINES.get(machine, built_for):
         return f"is not for this machine ({machine})"
-    if machine in _MACHINES and not vgpu_config.is_named_in(library):
-        return "is older than the limits file that we write, and would ignore it"
     return None

@@ -1,0 +1,1 @@
+"""Validates and installs the enforcement library."""

@@ -1,0 +1,99 @@
+"""Proves an enforcement library by its behaviour: in a child process, it must enforce a memory limit that we wrote."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import platform
+import re
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from vgpu_state.container_abi import CONTROL_ENV, CompatibilityMode
+from vgpu_state.files.library import judge_elf, judge_library
+from vgpu_state.files.vgpu_config import Limits, Slot, encode_limits
+
+TIMEOUT_S = 10.0
+
+_CHILD = Path(__file__).with_name("probe_child.py")
+_UUID = "GPU-01234567-89ab-cdef-0123-456789abcdef"
+_LIMIT_BYTES = 5000 << 20  # needs more than 32 bits
+_OUT_OF_MEMORY = 2
+_LIMITS = Limits(
+    pod_uid="",
+    pod_name="",
+    pod_namespace="",
+    container_name="",
+    driver_version="",
+    cuda_version=(12, 4),
+    compatibility_mode=CompatibilityMode.CGROUP_V2,  # needs no registry
+    # Not slot 0, which a library with another slot size would still read correctly.
+    slots={5: Slot(uuid=_UUID, memory_bytes=_LIMIT_BYTES, real_memory_bytes=_LIMIT_BYTES, cores_percent=0, ceiling_percent=0)},
+)
+
+
+def probe_library(library: bytes, *, timeout_s: float = TIMEOUT_S) -> str | None:
+    """What is wrong with the library, worded to follow its path. None if it enforces our limit."""
+    if fault := judge_elf(library, machine=platform.machine()):
+        return fault
+    try:
+        outcome = _run_child(library, timeout_s)
+    except OSError as exc:
+        return f"could not be tested: {exc}"
+    if outcome.returncode == -signal.SIGALRM:
+        return f"did not finish its test within {timeout_s:g}s"
+    if fault := _judge_outcome(outcome):
+        # Where the file's bytes explain the failure, they name the cause instead of a symptom.
+        return judge_library(library, machine=platform.machine()) or fault
+    return None
+
+
+def _run_child(library: bytes, timeout_s: float) -> subprocess.CompletedProcess[str]:
+    # Only what the interpreter may need is inherited: other variables could configure the library.
+    env = dict(CONTROL_ENV, LD_LIBRARY_PATH=os.environ.get("LD_LIBRARY_PATH", ""))
+    with _read_only_file(library) as library_fd, _read_only_file(encode_limits(_LIMITS)) as limits_fd:
+        arguments = (_CHILD, timeout_s, library_fd, limits_fd, _UUID, _LIMIT_BYTES // 2, _LIMIT_BYTES + (1 << 20))
+        return subprocess.run(
+            [sys.executable, "-ISB", *map(str, arguments)],
+            env=env,
+            pass_fds=(library_fd, limits_fd),
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            check=False,
+        )
+
+
+@contextmanager
+def _read_only_file(content: bytes) -> Iterator[int]:
+    with open(os.memfd_create("probe", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING), "wb") as file:
+        file.write(content)
+        file.flush()
+        fcntl.fcntl(file, fcntl.F_ADD_SEALS, fcntl.F_SEAL_WRITE | fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW)
+        yield file.fileno()
+
+
+def _judge_outcome(outcome: subprocess.CompletedProcess[str]) -> str | None:
+    report = re.search(r"^(\d+) (-?\d+) (-?\d+)$", outcome.stdout, re.MULTILINE)
+    if outcome.returncode != 0 or report is None:
+        how = signal.strsignal(-outcome.returncode) if outcome.returncode < 0 else f"exit status {outcome.returncode}"
+        return f"terminates a CUDA program ({how}){_first_error(outcome.stderr)}"
+    total, below, above = map(int, report.groups())
+    if total != _LIMIT_BYTES:
+        return f"reports {total >> 20} MiB under a memory limit of {_LIMIT_BYTES >> 20} MiB"
+    if below != 0:
+        return f"denies an allocation below the memory limit (CUDA error {below})"
+    if above != _OUT_OF_MEMORY:
+        return "does not deny an allocation above the memory limit"
+    return None
+
+
+def _first_error(log: str) -> str:
+    """The library's first error, without its prefix of PID and source line. Else the last line of the log."""
+    lines = re.findall(r"^\[vGPU (?:ERROR|FATAL)[^]]*\]: (.*)", log, re.MULTILINE) or log.strip().splitlines()[-1:]
+    return f": {lines[0][:200]!r}" if lines else ""

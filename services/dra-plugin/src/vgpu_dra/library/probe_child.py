@@ -1,0 +1,166 @@
+"""Runs an enforcement library over a stub driver, and prints what a CUDA program would see. `probe` starts it as a script.
+
+    probe_child.py TIMEOUT_S LIBRARY_FD LIMITS_FD GPU_UUID BYTES...
+
+It prints the GPU's total memory, then the result of allocating each BYTES. The pod has no compiler, no privileges and no writable
+/tmp. So the stubs are Python callbacks, and all files are in memory. It imports little, because dra-plugin's start waits for it.
+
+Source of the calls and paths: vgpu-manager, library/src/loader.c and cuda_hook.c.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import resource
+import signal
+import struct
+import sys
+from collections.abc import Callable
+
+Functions = dict[str, Callable[..., int]]
+
+_GPU_BYTES = 80 << 30
+_DRIVER_FILES = (b"libcuda.so", b"libnvidia-ml.so")
+_PATH_CALLS = ("open", "open64", "__open_2", "__open64_2", "fopen", "fopen64", "access", "mkdir", "stat", "stat64")
+# One signature serves all calls: on Linux, amd64 and arm64 pass the first integers and pointers in registers, variadic or not.
+_Call = ctypes.CFUNCTYPE(ctypes.c_size_t, ctypes.c_size_t, ctypes.c_size_t, ctypes.c_size_t, use_errno=True)
+_callbacks: list[object] = []  # ctypes frees a callback that nothing refers to
+
+
+def main(timeout_s: str, library_fd: str, limits_fd: str, uuid: str, *sizes: str) -> None:
+    """Prints one line of numbers, unless the library exits, crashes or hangs."""
+    # The deadline is set here, because AppArmor may deny the parent's signals.
+    signal.signal(signal.SIGALRM, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGALRM])
+    signal.setitimer(signal.ITIMER_REAL, float(timeout_s))
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    head = os.pread(int(library_fd), 64, 0)
+    path = _path_of(int(library_fd))
+    driver = _load(_stub_driver(uuid), head=head, needed=b"libc.so.6")
+    library = _load(_container_view(path, _path_of(int(limits_fd)), driver._handle), head=head, needed=path)
+    lookup = ctypes.CFUNCTYPE(ctypes.c_void_p, ctypes.c_void_p, ctypes.c_char_p)(("dlsym", library))
+
+    def call(name: bytes, first: int, second: int) -> int:
+        """Finds the function as the CUDA runtime does: by dlsym, which the library must intercept."""
+        return ctypes.c_int(_Call(lookup(driver._handle, name))(first, second, 0)).value
+
+    unused, total = ctypes.c_size_t(), ctypes.c_size_t()
+    if error := call(b"cuInit", 0, 0) or call(b"cuMemGetInfo_v2", ctypes.addressof(unused), ctypes.addressof(total)):
+        sys.exit(f"CUDA error {error}")
+    results = [call(b"cuMemAlloc_v2", ctypes.addressof(unused), int(size)) for size in sizes]
+    os.write(1, f"\n{total.value} {' '.join(map(str, results))}\n".encode())
+    os._exit(0)  # the library's threads must not call into an interpreter that is shutting down
+
+
+def _stub_driver(uuid: str) -> Functions:
+    """CUDA and NVML for one idle GPU. Each function also has the versioned names that a library may prefer."""
+    zero, one, handle, memory = struct.pack("i", 0), struct.pack("i", 1), struct.pack("P", 1), struct.pack("Q", _GPU_BYTES)
+    functions = {
+        "cuInit": _returning(),
+        "cuDriverGetVersion": _returning(struct.pack("i", 12040)),
+        "cuDeviceGetCount": _returning(one),
+        "cuDeviceGet": _returning(zero),
+        "cuDeviceGetAttribute": _returning(one),
+        "cuDeviceGetUuid": _returning(bytes.fromhex(uuid.removeprefix("GPU").replace("-", ""))),
+        "cuDeviceTotalMem": _returning(memory),
+        "cuCtxGetDevice": _returning(zero),
+        "cuMemGetInfo": _returning(memory, memory),
+        "cuMemAlloc": _returning(handle),
+        "nvmlInit": _returning(),
+        "nvmlInitWithFlags": _returning(),
+        "nvmlDeviceGetCount": _returning(one),
+        "nvmlDeviceGetHandleByIndex": _returning(b"", handle),
+        "nvmlDeviceGetHandleByUUID": _returning(b"", handle),
+        "nvmlDeviceGetIndex": _returning(b"", zero),
+        "nvmlDeviceGetUUID": _returning(b"", uuid.encode() + b"\0"),
+        "nvmlDeviceGetComputeRunningProcesses": _returning(b"", zero),
+        "nvmlDeviceGetGraphicsRunningProcesses": _returning(b"", zero),
+    }
+    return {name + version: function for name, function in functions.items() for version in ("", "_v2", "_v3")}
+
+
+def _returning(*outputs: bytes) -> Callable[..., int]:
+    """A driver call that succeeds, and stores each output where the argument at its position points. b"" marks an input."""
+
+    def call(*pointers: int) -> int:
+        for pointer, output in zip(pointers, outputs, strict=False):
+            if output and pointer:
+                ctypes.memmove(pointer, output, len(output))
+        return 0
+
+    return call
+
+
+def _container_view(library: bytes, limits: bytes, driver: int) -> Functions:
+    """Replacements for libc's calls, which show the library a container's files and the stub driver instead of the node's."""
+    libc = ctypes.CDLL(None)
+    files = {b"/etc/vgpu-manager/driver/libvgpu-control.so": library, b"/etc/vgpu-manager/config/vgpu.config": limits}
+
+    def translate(path: bytes) -> bytes:
+        if path.startswith(b"/tmp/") and path not in files:  # locks and ledgers
+            files[path] = _path_of(os.memfd_create("scratch"))
+        # The empty path does not exist. With hostPID, the library would read settings from the environment of the node's init.
+        return files.get(path, b"" if path.startswith((b"/etc/vgpu-manager", b"/proc/1/")) else path)
+
+    def redirected(name: str) -> Callable[..., int]:
+        real = _Call((name, libc))
+
+        def call(pointer: int, *others: int) -> int:
+            path = ctypes.create_string_buffer(translate(ctypes.string_at(pointer)) if pointer else b"")
+            if name == "dlopen" and os.path.basename(path.value).startswith(_DRIVER_FILES):
+                return driver
+            return int(real(ctypes.addressof(path), *others))
+
+        return call
+
+    return {name: redirected(name) for name in (*_PATH_CALLS, "dlopen") if hasattr(libc, name)}
+
+
+def _load(functions: Functions, *, head: bytes, needed: bytes) -> ctypes.CDLL:
+    """Loads a shared object that exports `functions`. With RTLD_DEEPBIND, `needed` binds to them instead of libc's."""
+    callbacks = {name: _Call(function) for name, function in functions.items()}
+    _callbacks.append(callbacks)
+    addresses = {name: ctypes.cast(callback, ctypes.c_void_p).value or 0 for name, callback in callbacks.items()}
+    fd = os.memfd_create("stub")
+    os.write(fd, encode_shared_object(addresses, head=head, needed=needed))
+    try:
+        return ctypes.CDLL(_path_of(fd).decode(), os.RTLD_DEEPBIND | os.RTLD_NODELETE)
+    except OSError as exc:
+        sys.exit(str(exc).replace(needed.decode(), "the library"))
+
+
+def encode_shared_object(addresses: dict[str, int], *, head: bytes, needed: bytes) -> bytes:
+    """An ELF file for the same machine as the ELF header `head`. It has no code, only symbols with absolute addresses.
+
+    Source: elf(5). glibc does not relocate absolute symbols since 2.28.
+    """
+    global_function, absolute, read_write = 0x12, 0xFFF1, 6
+    strings, symbols = b"\0" + needed + b"\0", bytes(24)
+    for name, address in addresses.items():
+        symbols += struct.pack("<IBxHQ8x", len(strings), global_function, absolute, address)
+        strings += name.encode() + b"\0"
+    count = len(addresses)
+    # One bucket, whose chain leads from the last symbol to the first.
+    hashes = struct.pack(f"<{count + 4}I", 1, count + 1, count, 0, *range(count))
+    dynamic_at = 64 + 3 * 56
+    symbols_at = dynamic_at + 7 * 16
+    hashes_at = symbols_at + len(symbols)
+    strings_at = hashes_at + len(hashes)
+    # DT_NEEDED, DT_HASH, DT_STRTAB, DT_SYMTAB, DT_STRSZ, DT_SYMENT, DT_NULL
+    dynamic = struct.pack("<14Q", 1, 1, 4, hashes_at, 5, strings_at, 6, symbols_at, 10, len(strings), 11, 24, 0, 0)
+    # PT_LOAD, PT_DYNAMIC, PT_GNU_STACK
+    segments = b"".join(
+        struct.pack("<II6Q", kind, read_write, at, at, at, size, size, resource.getpagesize())
+        for kind, at, size in ((1, 0, strings_at + len(strings)), (2, dynamic_at, len(dynamic)), (0x6474E551, 0, 0))
+    )
+    header = struct.pack("<24s3Q4s3H6x", head[:24], 0, 64, 0, head[48:52], 64, 56, 3)
+    return header + segments + dynamic + symbols + hashes + strings
+
+
+def _path_of(fd: int) -> bytes:
+    return b"/proc/self/fd/%d" % fd
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

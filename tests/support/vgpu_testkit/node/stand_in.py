@@ -1,0 +1,33 @@
+"""The stand-in for the enforcement library (tests/native/vgpu), as it is or with a defect."""
+
+from __future__ import annotations
+
+import subprocess
+import tempfile
+from functools import cache
+from pathlib import Path
+
+_NATIVE = Path(__file__).parents[3] / "native"
+
+OTHER_LAYOUT = ("VGPU_CONFIG_LAYOUT = 1", "VGPU_CONFIG_LAYOUT = 2")
+
+
+@cache
+def library() -> bytes:
+    """The stand-in, up to date."""
+    target = "../../build/native/libvgpu-control.so"
+    subprocess.run(["make", "--silent", "-C", _NATIVE, target], check=True)
+    return (_NATIVE / target).read_bytes()
+
+
+@cache
+def edited(old: str, new: str) -> bytes:
+    """The stand-in, built with one piece of its source replaced."""
+    sources = {path.name: path.read_text() for path in (_NATIVE / "vgpu").iterdir() if path.name != "read_limits.c"}
+    assert sum(text.count(old) for text in sources.values()) == 1
+    with tempfile.TemporaryDirectory() as folder:
+        for name, text in sources.items():
+            Path(folder, name).write_text(text.replace(old, new))
+        options = ("-std=c11", "-shared", "-fPIC", "-fvisibility=hidden", "-D_GNU_SOURCE", '-DMANAGER_DIR="/etc/vgpu-manager"')
+        subprocess.run(["gcc", *options, *(name for name in sources if name.endswith(".c"))], cwd=folder, check=True)
+        return Path(folder, "a.out").read_bytes()
