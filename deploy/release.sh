@@ -10,13 +10,45 @@
 #   manifests.tar.gz          an overlay to change, and what it is made from, for `kubectl apply -k`
 #   kubectl-vgpu              `kubectl vgpu`, for the PATH of its users
 #   SHA256SUMS
+#
+# The manifests pin the enforcement library's image by digest, because all of upstream's tags move. From the environment:
+#
+#   LIBRARY_IMAGE    another image than the one in components/library-set
+#   LIBRARY_DIGEST   its digest, sha256:...; no registry is contacted then
 set -euo pipefail
 folder=$1 prefix=$2 tag=$3 plugin=$(realpath "$4")
 here=$(cd "$(dirname "$0")" && pwd)
+default_library=ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest
 
 fail() {
   echo "release.sh: $*" >&2
   exit 1
+}
+
+resolve_digest() { # IMAGE
+  local name=${1##*/} repository=$1 known
+  timeout 60 docker buildx imagetools inspect --format '{{json .Manifest.Digest}}' "$1" | tr -d '"' && return
+  [[ $name != *:* ]] || repository=${1%:*}
+  for known in $(docker image inspect --format '{{range .RepoDigests}}{{println .}}{{end}}' "$1" 2>/dev/null); do
+    [ "${known%@*}" = "${repository#docker.io/}" ] || continue
+    echo "release.sh: the registry did not resolve $1: using the digest of the local copy" >&2
+    echo "${known#*@}"
+    return
+  done
+  return 1
+}
+
+pinned_library() {
+  local image=${LIBRARY_IMAGE:-$default_library} digest=${LIBRARY_DIGEST:-}
+  if [[ $image == *@* ]]; then
+    [[ -z $digest || $digest == "${image#*@}" ]] || fail "LIBRARY_IMAGE and LIBRARY_DIGEST have different digests: set only one"
+    digest=${image#*@} image=${image%%@*}
+  fi
+  [[ $image =~ ^[a-z0-9][A-Za-z0-9._:/-]*$ ]] || fail "LIBRARY_IMAGE ${image@Q} is not a valid image name: use REGISTRY/NAME:TAG"
+  [ -n "$digest" ] || digest=$(resolve_digest "$image") ||
+    fail "cannot resolve the digest of $image: pass LIBRARY_DIGEST=sha256:..., or LIBRARY_IMAGE with a copy in a reachable registry"
+  [[ $digest =~ ^sha256:[0-9a-f]{64}$ ]] || fail "${digest@Q} is not a valid digest: set LIBRARY_DIGEST to sha256: and 64 hex digits"
+  echo "$image@$digest"
 }
 
 pack_image() { # SERVICE
@@ -43,9 +75,13 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 [ -z "$(ls -A "$folder" 2>/dev/null)" ] || [ -f "$folder/SHA256SUMS" ] ||
   fail "$folder has files that are no release: choose an empty folder"
+library=$(pinned_library)
+echo "enforcement library: $library"
 rm -rf "$folder"
 mkdir -p "$folder" "$work/manifests"
 cp -r "$here/kustomize" "$work/manifests/vgpu"
+# In the component, so that a user's own overlay gets the digest too.
+sed -i "s|$default_library|$library|" "$work/manifests/vgpu/components/library-set/kustomization.yaml"
 
 for service in device-plugin dra-plugin monitor nri-plugin registry webhook; do pack_image "$service"; done
 for overlay in "$here"/kustomize/overlays/*/; do

@@ -1,18 +1,20 @@
-"""A node whose enforcement library goes and comes back, while our pod on the node runs."""
+"""A node whose enforcement library is missing, as is its image, until the installer can run."""
 
 from __future__ import annotations
 
-import os
+import json
 
 import pytest
 
+from vgpu_testkit.cluster.vgpu import deployment
 from vgpu_testkit.cluster.vgpu.pod_daemons import PODS
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
 
 _ASKED = claim_spec(request("gpu", memory="1Gi", cores="10"))
 _WHOLE = {"devices": {"requests": [{"name": "gpu", "exactly": {"deviceClassName": "gpu-manager"}}]}}
-_RECOVERY_S = 180.0  # the scheduler tries a pod again when the slices change; kubelet asks for readiness every 5 s
+_INSTALLER = ("daemonset/vgpu-library", "-n", deployment.NAMESPACE)
+_RECOVERY_S = 180.0  # the scheduler tries a pod again when the slices change
 
 
 def _is_ready(vgpu: VgpuCluster) -> bool:
@@ -26,16 +28,21 @@ def _kept_away(vgpu: VgpuCluster) -> set[str]:
     return {device["name"].partition("-")[0] for device in tainted}
 
 
+def _set_library_image(vgpu: VgpuCluster, image: str, *, pull_policy: str) -> None:
+    spec = {"initContainers": [{"name": "library-set", "image": image, "imagePullPolicy": pull_policy}]}
+    deployment.kubectl(vgpu.cluster, "patch", *_INSTALLER, "-p", json.dumps({"spec": {"template": {"spec": spec}}}))
+
+
 @pytest.mark.timeout(480)
 def test_a_node_without_the_library_gives_away_whole_gpus_only_until_it_is_installed(namespace: Namespace) -> None:
     vgpu = namespace.vgpu
     user = namespace.run(pod(namespace.template(_ASKED)))
     (shared,) = namespace.claim_of(user)["status"]["allocation"]["devices"]["results"]
     library = vgpu.stack.node.manager_dir / "libvgpu-control.so"
-    os.rename(library, f"{library}.away")
+    _set_library_image(vgpu, "missing:1", pull_policy="Never")
+    library.unlink()
     try:
         wait_until(lambda: _kept_away(vgpu) == {"vgpu"}, "the shares are tainted, and nothing else is")
-        wait_until(lambda: not _is_ready(vgpu), "our pod is not ready")
         wait_until(lambda: any("VgpuLimitsNotKept" in line for line in vgpu.cluster.api.events("default")), "the node is told")
         waiting = namespace.create(pod(namespace.template(_ASKED)))
         namespace.wait_event(waiting, "cannot allocate all claims")
@@ -43,8 +50,13 @@ def test_a_node_without_the_library_gives_away_whole_gpus_only_until_it_is_insta
         (alone,) = namespace.claim_of(whole)["status"]["allocation"]["devices"]["results"]
         assert alone["device"] != shared["device"].removeprefix("v")  # the scheduler still knows of the share that runs
         assert namespace.pod(user)["status"]["phase"] == "Running"
+        (ours,) = vgpu.cluster.api.get(PODS)["items"]
+        ready = f"/api/v1/namespaces/vgpu-manager/pods/{ours['metadata']['name']}:9401/proxy/readyz"
+        deployment.kubectl(vgpu.cluster, "get", "--raw", ready)  # fails unless the status is 200
+        assert _is_ready(vgpu)
     finally:
-        os.rename(f"{library}.away", library)
+        _set_library_image(vgpu, "ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest", pull_policy="IfNotPresent")
+        deployment.kubectl(vgpu.cluster, "rollout", "status", *_INSTALLER, "--timeout=120s")
 
     wait_until(lambda: _kept_away(vgpu) == set(), "the shares are offered again")
     vgpu.cluster.api.wait_for(
@@ -52,4 +64,3 @@ def test_a_node_without_the_library_gives_away_whole_gpus_only_until_it_is_insta
         lambda found: bool(found["status"].get("phase") == "Running"),
         timeout_s=_RECOVERY_S,
     )
-    wait_until(lambda: _is_ready(vgpu), "our pod is ready again")

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+import asyncio
+import sys
 from pathlib import Path
 
 import pytest
@@ -26,20 +27,22 @@ def services(services: Stack, containerd_process: Containerd) -> Stack:
 
 
 async def _install(node: VgpuNode, native: Path, archive: Path, *, build: int) -> None:
-    """Runs the container of components/library-set on an image that is laid out like vgpu-manager's.
+    """Runs the container `library-set` on an image that is laid out like vgpu-manager's, then the installer as a process.
 
     That image has its shell in /busybox and no /bin/sh. Each build of it has other files under the same names.
     """
-    names = {"libvgpu-control.so": "libvgpu-control.so.v1.0.0", "device-client": "registry/device-client"}
+    names = {"libvgpu-control.so": "driver/libvgpu-control.so.v1.0.0", "device-client": "registry/device-client"}
     files = ("libvgpu-control.so", "ld.so.preload", "device-client")
     installed = {f"/installed/{names.get(f, f)}": (native / f).read_bytes() + b"\n" * build for f in files}
     spec = deployed.library_set(node.stack.node.root)
-    image.write_image(archive, name=f"docker.io/{spec.image}", files=installed, commands="busybox")
+    image.write_image(archive, name=f"docker.io/library/{spec.image}", files=installed, commands="busybox")
     node.containerd.import_image(archive)
     pod = await node.run_pod(f"installer-{build}")
     assert await _outcome(node, pod, spec) == (0, "")
-    # It does not see the claims, which only dra-plugin may write.
-    assert await _outcome(node, pod, replace(spec, name="look", command=("ls", "/etc/vgpu-manager/claims"))) == (0, "")
+    (staged,) = spec.mounts
+    command = (sys.executable, "-m", "vgpu_dra.library.install", staged.source, node.stack.node.manager_dir)
+    installer = await asyncio.create_subprocess_exec(*command)
+    assert await installer.wait() == 0
 
 
 async def _outcome(node: VgpuNode, pod: Pod, spec: ContainerSpec) -> tuple[int, str]:

@@ -12,14 +12,15 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 SERVICES = ("device-plugin", "dra-plugin", "monitor", "nri-plugin", "registry", "webhook")
-LIBRARY = "coldzerofear/vgpu-manager-dra:v1.0.0"
+DIGEST = "sha256:" + "ab" * 32
+LIBRARY = f"ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest@{DIGEST}"
 IMAGES = [f"registry.example.com/gpu/vgpu-{service}:1.2.3" for service in SERVICES]
 
 
 @pytest.fixture(scope="module")
 def release(docker: Callable[..., str], tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("release") / "dist"
-    names = ("IMAGE_PREFIX=registry.example.com/gpu/", "IMAGE_TAG=1.2.3")
+    names = ("IMAGE_PREFIX=registry.example.com/gpu/", "IMAGE_TAG=1.2.3", f"LIBRARY_DIGEST={DIGEST}")
     subprocess.run(["make", "release", f"DIST={folder}", "BUILD_OPTIONS=--network host", *names], cwd=ROOT, check=True)
     return folder
 
@@ -70,5 +71,5 @@ def test_the_overlay_of_the_release_works_wherever_it_is_unpacked(release: Path,
 
     shown = subprocess.run([ROOT / "deploy/render.sh", tmp_path], capture_output=True, text=True, check=True).stdout
 
-    assert set(re.findall(r" image: (\S+)", shown)) >= set(IMAGES)
+    assert set(re.findall(r" image: (\S+)", shown)) >= {*IMAGES, LIBRARY}
     assert "kind: NetworkPolicy" in shown

@@ -1,3 +1,5 @@
+# This init container installs nothing. Overlays patch it, and without it their patches would fail, or add a container that has no
+# image. It uses dra-plugin's image, so that the pod never waits for the library's.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -8,32 +10,14 @@ spec:
     spec:
       initContainers:
         - name: library-set
-          image: coldzerofear/vgpu-manager-dra:v1.0.0
+          image: vgpu-dra-plugin:0.1.0
           imagePullPolicy: IfNotPresent
           env:
             - {name: NVIDIA_VISIBLE_DEVICES, value: void}
-          # Files are replaced by a rename, so that a running container keeps those that it was created with. The library comes last:
-          # a new node prepares no claim before all three files are there. `sh` has no path, because it is in /busybox in this image.
           command:
             - sh
             - -euc
-            - |
-              put() {
-                cmp -s "$1" "$2" && return
-                cp "$1" "$2.new"
-                chmod 0755 "$2.new"
-                mv -f "$2.new" "$2"
-              }
-              cd /etc/vgpu-manager
-              mkdir -p -m 0711 registry
-              put /installed/registry/device-client registry/device-client
-              put /installed/ld.so.preload ld.so.preload
-              # An older library contains another magic number, ignores our limits, and gives the whole GPU to each new container.
-              if [ "$(uname -m)" = x86_64 ] && ! grep -q FCGV /installed/libvgpu-control.so.*; then
-                echo "the library in this image does not read our limits: take an image built after 2026-07-29" >&2
-                exit 1
-              fi
-              put /installed/libvgpu-control.so.* libvgpu-control.so
+            - echo "the DaemonSet vgpu-library installs the enforcement library; see docs/operate/enforcement-library.md"
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false

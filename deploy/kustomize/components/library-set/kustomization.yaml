@@ -1,13 +1,39 @@
-# Installs the enforcement library on each node before the three containers start. The library is libvgpu-control.so of vgpu-manager
-# (github.com/coldzerofear/vgpu-manager). The component copies it from that project's image, as the image is. To take the image from
-# your own registry, or to pin it, name it in your overlay:
+# Installs the enforcement library, libvgpu-control.so of vgpu-manager (github.com/coldzerofear/vgpu-manager), on each node. The
+# DaemonSet vgpu-library takes it from that project's image and validates it first. A missing image or a rejected library does not
+# affect the vgpu-manager pod. To use your own registry, or to pin a build:
 #
 #   components: [../../components/library-set]
-#   images: [{name: coldzerofear/vgpu-manager-dra, newName: ..., digest: sha256:...}]
+#   images: [{name: ghcr.io/coldzerofear/vgpu-manager-dra-driver, newName: ..., digest: sha256:...}]
 #
-# The image must have been built after 2026-07-29. OPERATIONS.md says under "The enforcement library" how to build and update it, and
-# how to install the files without this component.
+# See docs/operate/enforcement-library.md.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+resources:
+  - installer.yaml
+  - image-aliases.yaml
+configurations:
+  - image-references.yaml
 patches:
   - path: daemonset.yaml
+  # Each alias is renamed from one name of the image to the next: see image-aliases.yaml. `make release` pins the last one.
+  - target: {kind: APIService, version: alias1}
+    patch: '[{"op": "replace", "path": "/metadata/name", "value": "coldzerofear/vgpu-manager-dra:v1.0.0"}]'
+  - target: {kind: APIService, version: alias2}
+    patch: '[{"op": "replace", "path": "/metadata/name", "value": "ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest"}]'
+replacements:
+  - source: {kind: DaemonSet, name: vgpu-manager, fieldPath: spec.template.spec.nodeSelector}
+    targets:
+      - select: {kind: DaemonSet, name: vgpu-library}
+        fieldPaths: [spec.template.spec.nodeSelector]
+  - source: {kind: DaemonSet, name: vgpu-manager, fieldPath: "spec.template.spec.volumes.[name=manager].hostPath"}
+    targets:
+      - select: {kind: DaemonSet, name: vgpu-library}
+        fieldPaths: ["spec.template.spec.volumes.[name=manager].hostPath"]
+  - source: {kind: DaemonSet, name: vgpu-manager, fieldPath: "spec.template.spec.containers.[name=dra-plugin].image"}
+    targets:
+      - select: {kind: DaemonSet, name: vgpu-library}
+        fieldPaths:
+          - spec.template.spec.initContainers.[name=install].image
+          - spec.template.spec.containers.[name=idle].image
+      - select: {kind: DaemonSet, name: vgpu-manager}
+        fieldPaths: ["spec.template.spec.initContainers.[name=library-set].image"]

@@ -33,9 +33,9 @@ PLAYGROUND = _REPOSITORY / "playground"
 """What `make playground` installs: base, the settings of production, and a library."""
 _IMAGES = _REPOSITORY / "build/images/images.tar"
 # The image that components/library-set names, with our stand-in for the library where that image has the real one.
-_LIBRARY_IMAGE = "docker.io/coldzerofear/vgpu-manager-dra:v1.0.0"
+_LIBRARY_IMAGE = "ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest"
 _LIBRARY = {
-    "/installed/libvgpu-control.so.v1.0.0": "libvgpu-control.so",
+    "/installed/driver/libvgpu-control.so.v1.0.0": "libvgpu-control.so",
     "/installed/ld.so.preload": "ld.so.preload",
     "/installed/registry/device-client": "device-client",
 }
@@ -90,8 +90,10 @@ def import_images(machine: Machine, native: Path) -> None:
 
 def install(cluster: Cluster, kustomization: Path) -> None:
     """Applies a kustomization that contains the DaemonSet, and returns when its pods are Ready on all nodes with the label."""
-    kubectl(cluster, "apply", "-k", str(kustomization))
+    applied = kubectl(cluster, "apply", "-k", str(kustomization))
     wait_rolled_out(cluster)
+    if "daemonset.apps/vgpu-library " in applied:
+        kubectl(cluster, "rollout", "status", "daemonset/vgpu-library", "-n", NAMESPACE, "--timeout=120s")
 
 
 def remove_webhook(cluster: Cluster) -> None:

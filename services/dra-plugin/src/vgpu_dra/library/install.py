@@ -1,0 +1,95 @@
+"""Installs the enforcement library's three files on a node. It replaces none unless all are valid."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import platform
+import sys
+from collections.abc import Callable
+from pathlib import Path, PurePosixPath
+
+from vgpu_dra.library.probe import probe_library
+from vgpu_state import durable
+from vgpu_state.errors import PreconditionFailed, StorageFailed
+from vgpu_state.files.library import judge_elf, judge_preload_list
+from vgpu_state.layout import Layout
+
+_MODE = 0o755
+
+
+def main() -> None:
+    """The command of the container `install` in components/library-set."""
+    parser = argparse.ArgumentParser(prog="python -m vgpu_dra.library.install", description=__doc__)
+    parser.add_argument("source", type=PurePosixPath, help="a copy of /installed from vgpu-manager's image")
+    parser.add_argument("manager_dir", type=PurePosixPath, help="the node's /etc/vgpu-manager")
+    arguments = parser.parse_args()
+    source, node = Layout(arguments.source), Layout(arguments.manager_dir)
+    os.umask(0o022)
+    try:
+        library = _find_library(source, os.environ.get("VGPU_LIBRARY_VERSION", ""))
+        # The library is last: a new node prepares no share until it exists.
+        files = {
+            Path(node.device_client): _validated(Path(source.device_client), _judge_client),
+            Path(node.preload_list): _validated(Path(source.preload_list), judge_preload_list),
+            Path(node.library): _validated(library, probe_library),
+        }
+        durable.make_directory(Path(node.registry), mode=0o711)
+        changed = {path: content for path, content in files.items() if not path.is_file() or _read(path) != content}
+        _replace_all(changed)
+        for path in files:
+            durable.set_mode(path, _MODE)
+            sys.stdout.write(f"{'installed' if path in changed else 'unchanged'} {path}\n")
+    except PreconditionFailed as exc:
+        sys.exit(f"library rejected: {exc}. No file was replaced. Use another image: see docs/operate/enforcement-library.md")
+    except StorageFailed as exc:
+        sys.exit(f"library not installed: {exc}")
+
+
+def _find_library(source: Layout, version: str) -> Path:
+    """Upstream's images have it in driver/, older ones at the top. Its name may end in a version."""
+    name = source.library.name
+    for folder in (Path(source.root / "driver"), Path(source.root)):
+        found = {path.name: path for path in sorted(folder.glob(f"{name}*"))}
+        if chosen := found.get(f"{name}.{version}") or found.get(name):
+            return chosen
+        if len(found) > 1:
+            raise PreconditionFailed(f"{folder} has several libraries ({', '.join(found)}); VGPU_LIBRARY_VERSION selects none")
+        if found:
+            return found.popitem()[1]
+    raise PreconditionFailed(f"{name} is in neither {source.root}/driver nor {source.root}")
+
+
+def _validated(path: Path, judge: Callable[[bytes], str | None]) -> bytes:
+    if not path.is_file():
+        raise PreconditionFailed(f"{path} is missing")
+    content = _read(path)
+    if fault := judge(content):
+        raise PreconditionFailed(f"{path} {fault}")
+    return content
+
+
+def _judge_client(program: bytes) -> str | None:
+    return None if program.startswith(b"#!") else judge_elf(program, machine=platform.machine())
+
+
+def _read(path: Path) -> bytes:
+    with durable.storage("read", path):
+        return path.read_bytes()
+
+
+def _replace_all(files: dict[Path, bytes]) -> None:
+    """Writes all files before it renames one, so that a full disk leaves the old set. Running containers keep the old files."""
+    staged = {path: Path(f"{path}.new") for path in files}
+    try:
+        for path, new in staged.items():
+            durable.replace_file(new, files[path], mode=_MODE, temporary=Path(f"{path}.partial"))
+        for path, new in staged.items():
+            durable.rename(new, path)
+    finally:
+        for new in staged.values():
+            durable.remove_file(new)
+
+
+if __name__ == "__main__":
+    main()
