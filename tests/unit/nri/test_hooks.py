@@ -271,7 +271,19 @@ async def test_start_is_recorded_with_its_pid(attached: PluginConnection, dra: F
     answer = await attached.call("StartContainer", messages.start(pid=4711))
 
     assert answer == Response()
-    assert dra.asked("RecordStart") == [partitions.RecordStartRequest(runtime_id=ID, pid=4711)]
+    assert [(asked.runtime_id, asked.pid) for asked in dra.asked("RecordStart")] == [(ID, 4711)]
+
+
+async def test_start_sends_the_final_devices_and_only_the_variables_of_the_limits(
+    attached: PluginConnection, dra: FakePartitions
+) -> None:
+    env = (messages.GRANT, "NVIDIA_VISIBLE_DEVICES=all", "PASSWORD=secret", "NVIDIA_VISIBLE_DEVICES=void")
+
+    await attached.call("StartContainer", messages.start(env=env))
+
+    (asked,) = dra.asked("RecordStart")
+    assert [(entry.name, entry.value) for entry in asked.final_spec.env] == [("NVIDIA_VISIBLE_DEVICES", "void")]
+    assert [device.path for device in asked.final_spec.container.devices] == ["/dev/nvidia0"]
 
 
 async def test_start_told_by_state_change_is_recorded_too(attached: PluginConnection, dra: FakePartitions) -> None:
@@ -282,7 +294,7 @@ async def test_start_told_by_state_change_is_recorded_too(attached: PluginConnec
     assert (asked.runtime_id, asked.pid) == (ID, 4711)
 
 
-async def test_start_of_a_container_that_was_created_through_us_is_told_by_its_id_alone(
+async def test_start_of_a_container_that_was_created_through_us_does_not_ask_for_a_partition(
     attached: PluginConnection, dra: FakePartitions
 ) -> None:
     await attached.call("CreateContainer", messages.create())

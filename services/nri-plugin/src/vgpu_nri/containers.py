@@ -74,10 +74,14 @@ class VgpuContainer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Subject:
-    """The container that a call of the runtime is about. `vgpu` is None when the env has no grant, or the runtime left it out."""
+    """The container that a call of the runtime is about. `vgpu` is None when the env has no grant, or the runtime left it out.
+
+    `limit_env` has the variables on which its limits depend.
+    """
 
     runtime_id: str
     vgpu: VgpuContainer | None
+    limit_env: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

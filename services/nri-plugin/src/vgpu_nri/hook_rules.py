@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from vgpu_nri.containers import ContainerState, DeviceRule, VgpuContainer
-from vgpu_state import grants
+from vgpu_state import container_abi, grants
 from vgpu_state.errors import MalformedInput, PreconditionFailed
 from vgpu_state.ids import ClaimUid
 
@@ -15,6 +15,8 @@ LONGEST_HOOK_S = 1.5
 _SHARE = 0.75
 MAX_ENV = 1 << 16  # variables of a container with a share: about as many as Linux passes to a program
 
+_LIMIT_ENV = tuple(f"{name}=" for name in (*dict(container_abi.CONTROL_ENV), "NVIDIA_VISIBLE_DEVICES"))
+_MAX_ENTRY = 256
 _LIVE = frozenset({ContainerState.CREATED, ContainerState.RUNNING, ContainerState.PAUSED})
 
 
@@ -36,6 +38,12 @@ def is_late(taken_s: float, *, timeout_ns: int) -> bool:
 def allows_all_devices(rules: Iterable[DeviceRule]) -> bool:
     """Whether a rule allows every device, as for a privileged container. A rule for all devices of one type does not count."""
     return any(rule.is_allowed and rule.type in ("", "a") and rule.major is None and rule.minor is None for rule in rules)
+
+
+def limit_env(env: Iterable[str]) -> tuple[tuple[str, str], ...]:
+    """The variables on which a share's limits depend. Of two entries with one name the last counts, as in runc and crun."""
+    entries = (entry[:_MAX_ENTRY].partition("=") for entry in env if entry.startswith(_LIMIT_ENV))
+    return tuple({name: value for name, _, value in entries}.items())
 
 
 def too_much_env(count: int, *, who: str) -> PreconditionFailed:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
+from dataclasses import replace
 from typing import TypeVar
 
 from google.protobuf.message import DecodeError, Message
@@ -46,13 +47,18 @@ class PartitionsClient:
             partition=answer.partition,
         )
 
-    async def record_start(self, container: VgpuContainer, *, unplaced_in: int | None, deadline_s: float) -> None:
+    async def record_start(
+        self, container: VgpuContainer, *, unplaced_in: int | None, deadline_s: float, env: Iterable[tuple[str, str]] = ()
+    ) -> None:
         """Tells dra-plugin that the container starts. An error means that it must not start.
 
         `unplaced_in` is the session id if this process knows no partition of the container, else None. dra-plugin then gets the
-        whole description of the container, to decide whether it may start.
+        whole description of the container, to decide whether it may start. `env` is `Subject.limit_env`.
         """
         request = partitions.RecordStartRequest(runtime_id=container.runtime_id, pid=container.pid)
+        request.final_spec.container.CopyFrom(_encode(replace(container, mounts=())))
+        for name, value in env:
+            request.final_spec.env.add(name=name, value=value)
         if unplaced_in is not None:
             request.session = unplaced_in
             request.container.CopyFrom(_encode(container))

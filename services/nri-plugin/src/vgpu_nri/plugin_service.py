@@ -205,7 +205,7 @@ class PluginService:
         hook_rules.claims_of(container)
         held = self._ledger.live.get(container.runtime_id)
         unplaced_in = None if held is not None and held.partition else self._session.id
-        await self._partitions.record_start(container, unplaced_in=unplaced_in, deadline_s=deadline_s)
+        await self._partitions.record_start(container, unplaced_in=unplaced_in, deadline_s=deadline_s, env=subject.limit_env)
         self._ledger.hold(container, session_id=self._session.id)
         return _Done(hook="start", payload=wire.EMPTY, runtime_id=container.runtime_id)
 

@@ -181,7 +181,8 @@ def _subject(container: nri.Container, pod: nri.PodSandbox) -> Subject:
     if not (entries := _grants(container)):
         return Subject(runtime_id=container.id, vgpu=None)
     mountinfo.check_count(len(container.mounts), who=who)  # before they are converted
-    return Subject(runtime_id=container.id, vgpu=_container(container, pod, entries, container.mounts))
+    vgpu = _container(container, pod, entries, container.mounts)
+    return Subject(runtime_id=container.id, vgpu=vgpu, limit_env=hook_rules.limit_env(container.env))
 
 
 def _ended(container: nri.Container, pod: nri.PodSandbox) -> Subject:

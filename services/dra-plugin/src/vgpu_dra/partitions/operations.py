@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from vgpu_dra.partitions.holders import PartitionHolders
 from vgpu_dra.partitions.node import Node
-from vgpu_dra.partitions.policy import assigners, create_check, holding, pid_list
+from vgpu_dra.partitions.policy import assigners, create_check, holding, pid_list, start_check
 from vgpu_dra.partitions.policy.assigner import Granted
 from vgpu_dra.partitions.policy.create_check import ContainerFacts
 from vgpu_dra.partitions.values import Assigned
@@ -82,13 +82,14 @@ class Partitions:
                 is_new=isinstance(plan, holding.Make),
             )
 
-    def record_start(self, runtime_id: RuntimeId, pid: int) -> Binding:
+    def record_start(self, runtime_id: RuntimeId, pid: int, final_spec: start_check.FinalSpec | None = None) -> Binding:
         """Records that the container has started: its cgroup and its first PIDs. Returns the binding.
 
         Raises:
             PermissionRefused: the container has no partition, or the process is not in the container.
             Superseded: the container was stopped or replaced.
-            PreconditionFailed: the container does not see the vGPU files at their places, or could change its mounts.
+            PreconditionFailed: the container does not see the vGPU files at their places, or could change its mounts. Or
+                another NRI plugin has changed what its limits depend on, as `final_spec` shows.
         """
         with self._ledger.claims_held(self._bound(runtime_id).claims):
             held = self._bound(runtime_id)
@@ -98,6 +99,8 @@ class Partitions:
             cgroup = self._holders.cgroup_of(binding, pid)
             assigner = assigners.assigner_of(granted[0].record)
             placement = assigner.at_create(binding.pod, binding.container, granted, host=self._node.rules.host)
+            if final_spec is not None:
+                start_check.check_final_spec(final_spec, granted, rules=self._node.rules, inventory=self._node.inventory())
             self._holders.check_capabilities(pid, who=binding)
             self._holders.check_mounts(granted, pid, adjustment=placement.adjustment, who=binding)
             for uid, reference in self._holders.each(held)[1:]:

@@ -92,7 +92,7 @@ class PartitionsService:
             started = wire.replayed(request.container)
             if self._state.pod_of(started.runtime_id) is None and started.facts is not None:
                 self._synchronization.adopt(started.facts, wire.session(request.session))
-        return self._state.record_start(ids.parse_runtime_id(request.runtime_id), request.pid)
+        return self._state.record_start(ids.parse_runtime_id(request.runtime_id), request.pid, wire.final_spec(request))
 
     async def release(self, request: partitions.ReleasePartitionRequest) -> partitions.ReleasePartitionResponse:
         stages = {

@@ -7,6 +7,7 @@ from typing import Any
 
 from vgpu_daemon.grpc import fields
 from vgpu_dra.partitions.policy.create_check import ContainerFacts, ShownDevice
+from vgpu_dra.partitions.policy.start_check import FinalSpec
 from vgpu_dra.partitions.values import Assigned, Comparison, Registrant, Replayed
 from vgpu_proto import partitions, registrations
 from vgpu_state import grants, ids
@@ -38,6 +39,18 @@ def container_facts(message: partitions.Container) -> ContainerFacts:
         devices=tuple(ShownDevice(path=d.path, major=d.major, minor=d.minor) for d in message.devices),
         allows_all_devices=message.allows_all_devices,
     )
+
+
+def final_spec(request: partitions.RecordStartRequest) -> FinalSpec | None:
+    """The container that is about to start. None from an older nri-plugin.
+
+    Raises:
+        MalformedInput: naming the field.
+    """
+    if not request.HasField("final_spec"):
+        return None
+    message = request.final_spec
+    return FinalSpec(facts=container_facts(message.container), env={entry.name: entry.value for entry in message.env})
 
 
 def pod_ref(message: partitions.Pod) -> PodRef:

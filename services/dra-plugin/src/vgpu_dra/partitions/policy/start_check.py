@@ -3,6 +3,8 @@
 `create_check` has compared the mounts by their paths when the container was created. Only the mount table shows what a path has
 led to: through a symlink in the image or in a shared /tmp, or through /proc/self/root or a bind mount of the host. It names a
 directory by its file system and its place there, so that no other path can disguise it.
+
+Other NRI plugins can edit the container after `create_check`. So its devices, grants and environment are checked here too.
 """
 
 from __future__ import annotations
@@ -11,15 +13,21 @@ import posixpath
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from vgpu_dra.partitions.policy import create_check
+from vgpu_dra.partitions.policy.assigner import Granted
+from vgpu_dra.rules import NodeRules
+from vgpu_gpus.inventory import Inventory
 from vgpu_kube.pods.container_rules import OUR_DESTINATIONS, is_below, overlap
 from vgpu_state import container_abi, mountinfo
 from vgpu_state.container_abi import Mount
-from vgpu_state.errors import PreconditionFailed
+from vgpu_state.errors import PermissionRefused, PreconditionFailed
+from vgpu_state.ids import shown
 from vgpu_state.mountinfo import MountEntry, visible_mounts
 
 _MAX_TABLE_MIB = 4  # 2 KiB for each of the mounts that a container may have
 _INSTALLED = (container_abi.LIBRARY, container_abi.PRELOAD_LIST, container_abi.DEVICE_CLIENT)
 READ_BYTES = (_MAX_TABLE_MIB << 20) + 1  # how much of a mount table to read: enough to see that it is too large
+_OTHER_PLUGIN = "Another NRI plugin has edited this container: exclude the pod from it (docs/operate/nri-plugins.md)"
 
 Content = tuple[str, str]  # the device number of a file system, and a path in it
 
@@ -40,6 +48,30 @@ class Expected:
     is_installed: bool = False
     is_writable: bool = False
     is_covered: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FinalSpec:
+    """A container after the edits of all NRI plugins, without its mounts. `env` has the variables on which its limits depend."""
+
+    facts: create_check.ContainerFacts
+    env: Mapping[str, str]
+
+
+def check_final_spec(spec: FinalSpec, granted: Sequence[Granted], *, rules: NodeRules, inventory: Inventory) -> None:
+    """Returns when the container has no other grants and GPUs than `granted`, and the environment of the CDI file.
+
+    Raises:
+        PreconditionFailed: it does not. The message names the container and the difference.
+    """
+    for result in (result for one in granted for result in one.results):
+        inventory.gpu_of(result, who=spec.facts)  # no plugin is to blame for a GPU that is gone
+    try:
+        _check_grants(spec.facts, granted)
+        create_check.check_container(spec.facts, granted, rules=rules, inventory=inventory)
+        _check_env(spec)
+    except (PermissionRefused, PreconditionFailed) as exc:
+        raise PreconditionFailed(f"{exc}. {_OTHER_PLUGIN}") from exc
 
 
 def expect(sources: Mapping[Mount, str], *, own_mounts: Sequence[MountEntry]) -> tuple[Expected, ...]:
@@ -108,6 +140,23 @@ def check_mount_table(
                 f"{who}: {_shown(entry)} reaches the node's vGPU, CDI or kubelet plug-in files, which no container may see; "
                 "remove the volume"
             )
+
+
+def _check_grants(facts: create_check.ContainerFacts, granted: Sequence[Granted]) -> None:
+    held = {result.grant.key for one in granted for result in one.results}
+    for grant in facts.grants:
+        if grant.key not in held:
+            raise PreconditionFailed(f"{facts} has a grant of claim {grant.claim_uid} that it did not have when it was created")
+
+
+def _check_env(spec: FinalSpec) -> None:
+    expected = {"NVIDIA_VISIBLE_DEVICES": "void"}  # with another value, NVIDIA's container runtime adds GPUs
+    # During an upgrade, the CDI file may be one of the first release, which set none of these.
+    if any(name in spec.env for name, _ in container_abi.CONTROL_ENV):
+        expected.update(container_abi.CONTROL_ENV)
+    for name, value in expected.items():
+        if (found := spec.env.get(name, "")) != value:
+            raise PreconditionFailed(f"{spec.facts}: {name} is {shown(found)}, but its limits need {value!r}")
 
 
 def _check_expected(seen: MountEntry | None, item: Expected, *, who: str) -> None:

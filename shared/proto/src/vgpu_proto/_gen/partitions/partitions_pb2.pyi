@@ -116,14 +116,12 @@ class RecordStartRequest(_message.Message):
     def __init__(self, runtime_id: _Optional[str] = ..., pid: _Optional[int] = ..., session: _Optional[int] = ..., container: _Optional[_Union[Container, _Mapping]] = ..., final_spec: _Optional[_Union[FinalSpec, _Mapping]] = ...) -> None: ...
 
 class FinalSpec(_message.Message):
-    __slots__ = ("grants", "devices", "env")
-    GRANTS_FIELD_NUMBER: _ClassVar[int]
-    DEVICES_FIELD_NUMBER: _ClassVar[int]
+    __slots__ = ("container", "env")
+    CONTAINER_FIELD_NUMBER: _ClassVar[int]
     ENV_FIELD_NUMBER: _ClassVar[int]
-    grants: _containers.RepeatedCompositeFieldContainer[Grant]
-    devices: _containers.RepeatedCompositeFieldContainer[Device]
+    container: Container
     env: _containers.RepeatedCompositeFieldContainer[EnvVar]
-    def __init__(self, grants: _Optional[_Iterable[_Union[Grant, _Mapping]]] = ..., devices: _Optional[_Iterable[_Union[Device, _Mapping]]] = ..., env: _Optional[_Iterable[_Union[EnvVar, _Mapping]]] = ...) -> None: ...
+    def __init__(self, container: _Optional[_Union[Container, _Mapping]] = ..., env: _Optional[_Iterable[_Union[EnvVar, _Mapping]]] = ...) -> None: ...
 
 class RecordStartResponse(_message.Message):
     __slots__ = ()

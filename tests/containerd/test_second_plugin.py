@@ -1,0 +1,156 @@
+"""A second NRI plugin edits a container with a share, before or after ours. It starts with its limits, or not at all.
+
+The GPU Operator's plugin has index 10 and adds CDI devices. Source: nvidia-container-toolkit 1.20, cmd/nvidia-ctk-installer.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+
+import pytest
+from grpclib.exceptions import GRPCError
+
+from vgpu_proto import nri
+from vgpu_testkit.containerd.recording_plugin import RecordingPlugin
+from vgpu_testkit.containerd.refusals import HALF, assert_correct_container_works
+from vgpu_testkit.containerd.vgpu_node import VgpuNode
+from vgpu_testkit.host.device_access import DENIED, open_error
+from vgpu_testkit.node.manifests import Manifest, Share
+from vgpu_testkit.nri.framing import Request, Response
+from vgpu_testkit.pods import ContainerSpec, Pod
+
+LIMITED = "started with its limits"
+CONFIG = "/etc/vgpu-manager/config"
+OTHER_GPU = "also sees /dev/nvidia3, for which it has no grant"
+NOT_OUR_MOUNT = "does not show what we mounted there"
+EXPECTED = {
+    "unrelated": LIMITED,
+    "same-mount": f"both tried to set mount {CONFIG}",
+    "replaced-mount": f"{CONFIG} {NOT_OUR_MOUNT}",
+    "removed-preload": f"/etc/ld.so.preload {NOT_OUR_MOUNT}",
+    "private-mount": "the node's vGPU, CDI or kubelet plug-in files",
+    "same-variable": "both tried to set env VGPU_CONTAINER_NAME",
+    "changed-control": "CUDA_SM_CONTROLLER is 'auto', but its limits need ''. Another NRI plugin has edited this container",
+    "visible-devices": "NVIDIA_VISIBLE_DEVICES is 'all', but its limits need 'void'",
+    "emptied-grant": "claim uid is ''",
+    "device": OTHER_GPU,
+    "cdi-gpu": OTHER_GPU,
+    "cdi-share": "that it did not have when it was created",
+    # containerd ignores these edits.
+    "removed-control": LIMITED,
+    "removed-grant": LIMITED,
+    "device-rule": LIMITED,
+}
+BEFORE_OURS = {
+    "same-mount": "would hide or replace the vGPU mount",
+    "replaced-mount": "would hide or replace the vGPU mount",
+    "removed-grant": "created-without-nri",
+}
+IGNORED_BY_1_7 = {"removed-preload": LIMITED, "cdi-gpu": LIMITED, "cdi-share": LIMITED}
+
+
+class SecondPlugin:
+    """Responds to CreateContainer with the edits for the container's name."""
+
+    def __init__(self, edits: Mapping[str, nri.ContainerAdjustment]) -> None:
+        self._edits = edits
+        self.position = "before"
+
+    def respond(self, request: Request) -> Response:
+        if request.method == "Configure":
+            return Response(payload=nri.ConfigureResponse(events=1 << (nri.CREATE_CONTAINER - 1)).SerializeToString())
+        if request.method != "CreateContainer":
+            return Response()
+        container = nri.CreateContainerRequest.FromString(request.payload).container
+        if f"VGPU_CONTAINER_NAME={container.name}" in container.env:
+            self.position = "after"
+        return Response(payload=nri.CreateContainerResponse(adjust=self._edits.get(container.name)).SerializeToString())
+
+
+# In NRI, a minus before a name or a path removes the entry.
+def env(*names: str, value: str = "") -> nri.ContainerAdjustment:
+    return nri.ContainerAdjustment(env=[nri.KeyValue(key=name, value=value) for name in names])
+
+
+def mounts(*places: str, source: Path) -> nri.ContainerAdjustment:
+    return nri.ContainerAdjustment(
+        mounts=[nri.Mount(destination=place, source=str(source), type="bind", options=["bind", "ro"]) for place in places]
+    )
+
+
+def cdi(*names: str) -> nri.ContainerAdjustment:
+    return nri.ContainerAdjustment(CDI_devices=[nri.CDIDevice(name=name) for name in names])
+
+
+async def make_edits(node: VgpuNode, claim: Manifest, empty: Path) -> dict[str, nri.ContainerAdjustment]:
+    gpu = {"path": "/dev/nvidia3", "type": "c", "major": 195, "minor": 3}
+    devices = [{"name": "3", "containerEdits": {"deviceNodes": [gpu]}}]
+    spec = {"cdiVersion": "0.5.0", "kind": "management.nvidia.com/gpu", "devices": devices}
+    (node.containerd.cdi_dir / "management.json").write_text(json.dumps(spec))
+    neighbour = await node.prepare(Share(request="gpu", device="vgpu-5"), name="neighbour")
+    (grant,) = node.grant_env(claim, "gpu")
+    return {
+        "unrelated": nri.ContainerAdjustment(env=env("COLOR", value="red").env, mounts=mounts("/data", source=empty).mounts),
+        "same-mount": mounts(CONFIG, source=empty),
+        "replaced-mount": mounts(f"-{CONFIG}", CONFIG, source=empty),
+        "removed-preload": mounts("-/etc/ld.so.preload", source=empty),
+        "private-mount": mounts("/data", source=node.stack.node.manager_dir),
+        "same-variable": env("VGPU_CONTAINER_NAME", value="other"),
+        "changed-control": env("CUDA_SM_CONTROLLER", value="auto"),
+        "removed-control": env("-CUDA_SM_SHARED_BUCKET"),
+        "visible-devices": env("NVIDIA_VISIBLE_DEVICES", value="all"),
+        "emptied-grant": env(grant),
+        "removed-grant": env(f"-{grant}"),
+        "device": nri.ContainerAdjustment(linux={"devices": [gpu]}),
+        "device-rule": nri.ContainerAdjustment(
+            linux={"resources": {"devices": [{"allow": True, "type": "c", "major": {"value": 195}, "access": "rwm"}]}}
+        ),
+        "cdi-gpu": cdi("management.nvidia.com/gpu=3"),
+        "cdi-share": cdi(*node.spec(neighbour).cdi_devices),
+    }
+
+
+async def outcome(node: VgpuNode, pod: Pod, spec: ContainerSpec) -> str:
+    """LIMITED, the runtime's error, or what a container has that started without its limits."""
+    try:
+        container = await node.cri.run_container(pod, spec)
+        seen = await node.cri.sh(
+            container,
+            "mknod /dev/other c 195 3; echo $(cat /etc/ld.so.preload) $(env | grep -c ^VGPU_GRANT_) "
+            "$NVIDIA_VISIBLE_DEVICES $CUDA_SM_SHARED_BUCKET $CUDA_SM_CONTROLLER",
+        )
+        found = (seen, await node.slices(container), await open_error(node.cri, container, "/dev/other"))
+    except GRPCError as error:
+        return str(error.message)
+    finally:
+        for entry in await node.cri.list():
+            await node.cri.remove(entry.id)
+    limited = ("/etc/vgpu-manager/driver/libvgpu-control.so 1 void TRUE\n", HALF, DENIED)
+    return LIMITED if found == limited else f"started with {found}"
+
+
+@pytest.mark.parametrize("position", ["before", "after"])
+async def test_container_starts_with_its_limits_or_not_at_all(
+    node: VgpuNode, claim: Manifest, position: str, tmp_path: Path
+) -> None:
+    edits = await make_edits(node, claim, tmp_path)
+    plugin, index = SecondPlugin(edits), {"before": "00", "after": "10"}[position]
+    expected = EXPECTED | (BEFORE_OURS if position == "before" else {})
+    expected |= IGNORED_BY_1_7 if node.containerd.version_text.startswith("containerd 1.7") else {}
+    pod = await node.run_pod()
+
+    async with RecordingPlugin(node.containerd.nri_socket, answer=plugin.respond, name="second", index=index):
+        await node.restart(node.stack.nri)  # our index is 00 too, and of two equal ones the earlier connection is called first
+        found = {name: await outcome(node, pod, node.spec(claim, name=name)) for name in edits}
+        await assert_correct_container_works(node, claim, pod)
+
+    assert plugin.position == position
+    assert {name: text for name, text in found.items() if expected[name] not in text} == {}
+
+
+async def test_variables_of_the_pod_are_overridden_and_not_taken_for_a_plugins(node: VgpuNode, claim: Manifest) -> None:
+    spec = node.spec(claim, env={"NVIDIA_VISIBLE_DEVICES": "all", "CUDA_SM_CONTROLLER": "auto", "CUDA_SM_SHARED_BUCKET": ""})
+
+    assert await outcome(node, await node.run_pod(), spec) == LIMITED
