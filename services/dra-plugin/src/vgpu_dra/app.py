@@ -92,7 +92,6 @@ class App:
             state.synchronization, confirmation, self._calls, self._lease, after_removal=empty_trash
         )
         self._registrations = RegistrationsService(state.partitions, state.eager_bindings, self._gpus.users, self._calls)
-
         self._session_watch = SessionWatch(
             lambda: self._lease.renewed_at_s,
             self._recorder,
@@ -256,8 +255,7 @@ class App:
             return None  # ready: a rolling update ends the predecessor, which holds the lock, only when this pod is ready
         if self._phase != "serving":
             return self._phase
-        # Not the fault of the limits: it affects only shares, and an unready pod would block the rollout.
-        of_gpus = self._gpus.fault or self._state.node.why_cuda_fails()
+        of_gpus = self._gpus.fault or self._state.node.why_cuda_fails()  # not _limits.fault: it must not block a rollout
         of_slices = None if self._control_plane is None else self._control_plane.fault
         return of_gpus or of_slices or self._kubelet.registration.refusal or self._session_watch.fault
 
@@ -268,11 +266,7 @@ class App:
         dev_root, health, gpus = self._settings.paths.dev_root, self._health, self._gpus
         self._metrics.watch_gpus(dev_root, quiet_s=lambda: health.quiet_s, unreadable=lambda: len(gpus.unreadable))
         self._metrics.watch_taints(health.taints)
-        self._metrics.gauge(
-            "vgpu_dra_shares_unavailable",
-            "1 if the node cannot enforce limits, for example without a valid enforcement library",
-            lambda: self._limits.fault is not None,
-        )
+        self._metrics.watch_limits(lambda: self._limits.fault)
 
     def _debug(self) -> dict[str, Callable[[], Any]]:
         return {

@@ -114,6 +114,14 @@ class Metrics:
             lambda: len(unlinked_nodes(dev_root)),
         )
 
+    def watch_limits(self, fault: Callable[[], str | None]) -> None:
+        """Adds a gauge for a fault that affects only shares, which the pod's readiness does not show."""
+        self.gauge(
+            "vgpu_dra_shares_unavailable",
+            "1 if the node cannot enforce limits, for example without a valid enforcement library",
+            lambda: fault() is not None,
+        )
+
     def watch_taints(self, of_devices: Callable[[], Taints]) -> None:
         """Adds a gauge that counts the ill GPUs and MIG devices at each scrape."""
         tainted = Gauge(
