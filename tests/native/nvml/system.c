@@ -1,6 +1,8 @@
 /* Calls about the driver as a whole. */
 #include "gate.h"
 
+#include <dlfcn.h>
+
 struct versions {
     char driver[TEXT_SIZE], nvml[TEXT_SIZE];
     int cuda;
@@ -48,8 +50,13 @@ EXPORT nvmlReturn_t nvmlSystemGetCudaDriverVersion(int *version)
     return cuda_version(__func__, version);
 }
 
+/* nvml.h: this version needs libcuda, whereas the first one falls back to a known number. */
 EXPORT nvmlReturn_t nvmlSystemGetCudaDriverVersion_v2(int *version)
 {
+    void *cuda = dlopen("libcuda.so.1", RTLD_LAZY);
+    if (cuda == NULL)
+        return NVML_ERROR_LIBRARY_NOT_FOUND;
+    dlclose(cuda);
     return cuda_version(__func__, version);
 }
 

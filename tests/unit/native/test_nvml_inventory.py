@@ -24,7 +24,7 @@ INVENTORY = """
         assert n.nvmlDeviceGetIndex(h) == index
         gpus.append([n.nvmlDeviceGetUUID(h), n.nvmlDeviceGetName(h), n.nvmlDeviceGetMinorNumber(h), v2.total >> 20,
                      n.nvmlDeviceGetPciInfo(h).busId, n.nvmlDeviceGetCudaComputeCapability(h), n.nvmlDeviceGetArchitecture(h)])
-    tell([n.nvmlSystemGetDriverVersion(), n.nvmlSystemGetNVMLVersion(), n.nvmlSystemGetCudaDriverVersion_v2()])
+    tell([n.nvmlSystemGetDriverVersion(), n.nvmlSystemGetNVMLVersion(), n.nvmlSystemGetCudaDriverVersion()])
     tell(gpus)
 """
 
@@ -40,6 +40,20 @@ def test_inventory_is_eight_h100_when_the_fixture_is_h100x8(start: Start, node: 
         *(7, 81559, "00000000:DF:00.0", [9, 0], 9),
     ]
     assert len(gpus) == 8
+
+
+def test_cuda_version_v2_fails_until_the_loader_finds_libcuda(start: Start, node: Node) -> None:
+    program = start(
+        node,
+        """
+        n.nvmlInit()
+        tell(code(n.nvmlSystemGetCudaDriverVersion_v2))
+        ctypes.CDLL(sys.argv[1].replace("libnvidia-ml", "libcuda"))
+        tell(n.nvmlSystemGetCudaDriverVersion_v2())
+        """,
+    )
+
+    assert [program.hear(), program.hear()] == [12, 12040]
 
 
 def test_minors_differ_from_indexes_when_the_fixture_is_a100x4(start: Start, tmp_path: Path, native: Path) -> None:
