@@ -40,10 +40,10 @@ def test_registration_takes_the_first_of_three_names_that_fits_107_bytes() -> No
 
 def test_service_socket_that_does_not_fit_is_refused_with_the_option() -> None:
     with pytest.raises(BadUsage) as refusal:
-        parse_config(["--claims-from=/c", f"--kubelet-dir=/{'k' * 40}", f"--pod-uid={POD}"], {})
+        parse_config(["--claims-from=/c", f"--kubelet-dir=/{'k' * 43}", f"--pod-uid={POD}"], {})
 
     assert str(refusal.value) == (
-        f"socket path /{'k' * 40}/plugins/manager.nvidia.com/dra-{POD}.sock has 114 bytes; "
+        f"socket path /{'k' * 43}/plugins/manager.nvidia.com/{POD} has 108 bytes; "
         "a unix socket allows at most 107; choose a shorter --kubelet-dir"
     )
 
@@ -88,3 +88,18 @@ def test_pair_that_a_predecessor_has_left_open_keeps_its_names() -> None:
         service=Path(service), registration=Path(registration)
     )
     assert paths.left_open([service]) is None
+
+
+def test_sockets_fit_below_the_kubelet_directory_of_microk8s() -> None:
+    paths = KubeletPaths.below(Path("/var/snap/microk8s/common/var/lib/kubelet"), pod_uid=POD)
+
+    assert (paths.service.name, paths.registration.name) == (POD, "manager.nvidia.com-973hY3L1zmM-reg.sock")
+
+
+def test_a_predecessor_with_short_names_is_found(short_dir: Path) -> None:
+    kubelet_dir = Path(f"{short_dir}/".ljust(41, "k"))
+    before = KubeletPaths.below(kubelet_dir, pod_uid=POD)
+    before.service.parent.mkdir(parents=True)
+    before.service.touch()
+
+    assert before in KubeletPaths.below(kubelet_dir, pod_uid=None).predecessors()

@@ -37,7 +37,7 @@ class KubeletPaths:
         plugin, registry = kubelet_dir / "plugins" / driver.NAME, kubelet_dir / "plugins_registry"
         candidates = [registry / name for name in _registration_names(pod_uid)]
         paths = cls(
-            service=plugin / _service_name(pod_uid),
+            service=_service_path(plugin, pod_uid),
             registration=next((path for path in candidates if sockets.fits(path)), candidates[-1]),
         )
         for path in (paths.service, paths.registration):
@@ -57,10 +57,11 @@ class KubeletPaths:
         """
         names = (
             *_uids(self.service.parent, before="dra-", after=".sock"),
+            *_uids(self.service.parent, before="", after=""),
             *_uids(self.registration.parent, before=f"{driver.NAME}-", after="-reg.sock"),
         )
         for pod_uid in dict.fromkeys((None, *names)):
-            service = self.service.with_name(_service_name(pod_uid))
+            service = _service_path(self.service.parent, pod_uid)
             if service != self.service:
                 for name in _registration_names(pod_uid):
                     yield KubeletPaths(service=service, registration=self.registration.with_name(name))
@@ -72,8 +73,12 @@ def _uids(folder: Path, *, before: str, after: str) -> Iterator[PodUid]:
             yield ids.parse_pod_uid(path.name.removeprefix(before).removesuffix(after))
 
 
-def _service_name(pod_uid: PodUid | None) -> str:
-    return "dra.sock" if pod_uid is None else f"dra-{pod_uid}.sock"
+def _service_path(folder: Path, pod_uid: PodUid | None) -> Path:
+    """Below a long kubelet directory, such as that of MicroK8s, only the bare uid fits."""
+    if pod_uid is None:
+        return folder / "dra.sock"
+    usual = folder / f"dra-{pod_uid}.sock"
+    return usual if sockets.fits(usual) else folder / pod_uid
 
 
 def _registration_names(pod_uid: PodUid | None) -> tuple[str, ...]:

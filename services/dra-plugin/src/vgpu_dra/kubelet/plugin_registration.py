@@ -21,7 +21,10 @@ class RegistrationService(pluginregistration.RegistrationBase):
         self._clock = clock
         self.on_registered: Callable[[], object] = lambda: None
         self.registered_at_s: float | None = None
-        self.refusal: str = "kubelet has not registered this driver yet"
+        self.refusal: str = (
+            "kubelet has not registered this driver yet; if this persists, set --kubelet-dir to kubelet's --root-dir with "
+            "components/kubelet-dir (docs/operate/distributions.md)"
+        )
 
     def take_over(self, endpoint: str) -> None:
         """Notes that kubelet has registered a predecessor, whose endpoint this process serves from now on."""
