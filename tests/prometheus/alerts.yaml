@@ -17,8 +17,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, node: a, container: dra-plugin}
             exp_annotations:
-              summary: dra-plugin on node a is not ready. New pods with a GPU do not work there.
-              runbook: OPERATIONS.md#vgpuservicenotready
+              summary: >-
+                dra-plugin on node a is not ready. New GPU pods cannot run there.
+              runbook: docs/operate/alerts.md#vgpuservicenotready
       - {alertname: VgpuServiceNotReady, eval_time: 35m}
 
   - name: a process that does not answer is not ready either
@@ -32,8 +33,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, node: a, container: registry}
             exp_annotations:
-              summary: registry on node a is not ready. New pods with a GPU do not work there.
-              runbook: OPERATIONS.md#vgpuservicenotready
+              summary: >-
+                registry on node a is not ready. New GPU pods cannot run there.
+              runbook: docs/operate/alerts.md#vgpuservicenotready
 
   - interval: 1m
     input_series:
@@ -50,13 +52,13 @@ tests:
           - exp_labels: {severity: critical, node: a}
             exp_annotations:
               summary: >-
-                nri-plugin has no session with the container runtime of node a, so containers with a share of a GPU do not start there.
-              runbook: OPERATIONS.md#vgpunrisessionaway
+                nri-plugin is disconnected from the container runtime on node a. Containers with a GPU share cannot start.
+              runbook: docs/operate/alerts.md#vgpunrisessionaway
           - exp_labels: {severity: critical, node: b}
             exp_annotations:
               summary: >-
-                nri-plugin has no session with the container runtime of node b, so containers with a share of a GPU do not start there.
-              runbook: OPERATIONS.md#vgpunrisessionaway
+                nri-plugin is disconnected from the container runtime on node b. Containers with a GPU share cannot start.
+              runbook: docs/operate/alerts.md#vgpunrisessionaway
 
   - interval: 1m
     input_series:
@@ -70,12 +72,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, node: a, kind: unbound}
             exp_annotations:
-              summary: "Containers on node a run without their limits, or with others than they should: 3 (unbound)."
-              runbook: OPERATIONS.md#vgpulimitsmissing
+              summary: >-
+                Containers on node a run with missing or outdated GPU limits: 3 (unbound).
+              runbook: docs/operate/alerts.md#vgpulimitsmissing
           - exp_labels: {severity: warning, node: b, kind: drifted}
             exp_annotations:
-              summary: "Containers on node b run without their limits, or with others than they should: 3 (drifted)."
-              runbook: OPERATIONS.md#vgpulimitsmissing
+              summary: >-
+                Containers on node b run with missing or outdated GPU limits: 3 (drifted).
+              runbook: docs/operate/alerts.md#vgpulimitsmissing
 
   - interval: 1m
     input_series:
@@ -89,24 +93,27 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, node: a}
             exp_annotations:
-              summary: "Two containers hold the same share of a GPU on node a. Such shares: 1."
-              runbook: OPERATIONS.md#vgpusharegiventwice
+              summary: >-
+                GPU shares held by two containers on node a: 1.
+              runbook: docs/operate/alerts.md#vgpusharegiventwice
       - {alertname: VgpuClaimQuarantined, eval_time: 10m}
       - alertname: VgpuClaimQuarantined
         eval_time: 18m
         exp_alerts:
           - exp_labels: {severity: warning, node: a}
             exp_annotations:
-              summary: "Claims on node a have records that cannot be used: 2."
-              runbook: OPERATIONS.md#vgpuclaimquarantined
+              summary: >-
+                Quarantined claims on node a: 2. Their records are corrupt or from a newer version.
+              runbook: docs/operate/alerts.md#vgpuclaimquarantined
       - {alertname: VgpuSettingsWrong, eval_time: 10m}
       - alertname: VgpuSettingsWrong
         eval_time: 18m
         exp_alerts:
           - exp_labels: {severity: warning, node: a}
             exp_annotations:
-              summary: The configuration file of device-plugin on node a is wrong, and the one before is in force.
-              runbook: OPERATIONS.md#vgpusettingswrong
+              summary: >-
+                The device-plugin configuration on node a is invalid. The last valid one, if any, stays in effect.
+              runbook: docs/operate/alerts.md#vgpusettingswrong
 
   - interval: 1m
     input_series:
@@ -119,12 +126,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, node: a}
             exp_annotations:
-              summary: NVML on node a has not answered for 4m 30s, so errors of its GPUs are not noticed.
-              runbook: OPERATIONS.md#vgpunvmlhangs
+              summary: >-
+                NVML on node a has not responded for 4m 30s. GPU errors go undetected.
+              runbook: docs/operate/alerts.md#vgpunvmlhangs
           - exp_labels: {severity: warning, node: b}
             exp_annotations:
-              summary: NVML on node b has not answered for 4m 30s, so errors of its GPUs are not noticed.
-              runbook: OPERATIONS.md#vgpunvmlhangs
+              summary: >-
+                NVML on node b has not responded for 4m 30s. GPU errors go undetected.
+              runbook: docs/operate/alerts.md#vgpunvmlhangs
 
   - interval: 1m
     input_series:
@@ -140,12 +149,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, node: a}
             exp_annotations:
-              summary: "GPUs or MIG devices of node a are ill and get no new pods: 1."
-              runbook: OPERATIONS.md#vgpugpuunhealthy
+              summary: >-
+                Unhealthy GPUs or MIG devices on node a: 1. They accept no new pods.
+              runbook: docs/operate/alerts.md#vgpugpuunhealthy
           - exp_labels: {severity: warning, node: b}
             exp_annotations:
-              summary: "GPUs or MIG devices of node b are ill and get no new pods: 2."
-              runbook: OPERATIONS.md#vgpugpuunhealthy
+              summary: >-
+                Unhealthy GPUs or MIG devices on node b: 2. They accept no new pods.
+              runbook: docs/operate/alerts.md#vgpugpuunhealthy
 
   - interval: 1m
     input_series:
@@ -164,8 +175,8 @@ tests:
           - exp_labels: {severity: warning, node: b, reason: ensure_refused}
             exp_annotations:
               summary: >-
-                dra-plugin on node b has kept pods from starting for half an hour, 40 times in the last ten minutes (ensure_refused).
-              runbook: OPERATIONS.md#vgpupodsrefused
+                dra-plugin on node b has been rejecting pods for 30 minutes, 40 times in the last 10 minutes (ensure_refused).
+              runbook: docs/operate/alerts.md#vgpupodsrefused
       - {alertname: VgpuRegistrationsRefused, eval_time: 10m}
       - alertname: VgpuRegistrationsRefused
         eval_time: 60m
@@ -173,8 +184,8 @@ tests:
           - exp_labels: {severity: warning, node: b, verdict: denied}
             exp_annotations:
               summary: >-
-                registry on node b has refused processes in containers for a quarter of an hour, 10 in the last ten minutes (denied).
-              runbook: OPERATIONS.md#vgpuregistrationsrefused
+                registry on node b has been rejecting process registrations for 15 minutes, 10 in the last 10 minutes (denied).
+              runbook: docs/operate/alerts.md#vgpuregistrationsrefused
 
   - interval: 1m
     input_series:
@@ -186,8 +197,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, node: a}
             exp_annotations:
-              summary: Another GPU stack offers GPUs of node a too. New claims do not get these GPUs.
-              runbook: OPERATIONS.md#vgpuothergpustack
+              summary: >-
+                Another GPU stack advertises GPUs of node a. They are unavailable to new claims.
+              runbook: docs/operate/alerts.md#vgpuothergpustack
 
   - interval: 1m
     input_series:
@@ -201,12 +213,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, node: a, source: nvml}
             exp_annotations:
-              summary: What the GPUs of node a are used for is not known, or only in part, because nvml does not answer.
-              runbook: OPERATIONS.md#vgpuusenotknown
+              summary: >-
+                GPU usage metrics of node a are incomplete because nvml is unavailable.
+              runbook: docs/operate/alerts.md#vgpuusenotknown
           - exp_labels: {severity: warning, node: b, source: monitor}
             exp_annotations:
-              summary: What the GPUs of node b are used for is not known, or only in part, because monitor does not answer.
-              runbook: OPERATIONS.md#vgpuusenotknown
+              summary: >-
+                GPU usage metrics of node b are incomplete because monitor is unavailable.
+              runbook: docs/operate/alerts.md#vgpuusenotknown
 
   - interval: 1m
     input_series:
@@ -226,24 +240,28 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: The webhook does not answer, so claims and pods are created without a check.
-              runbook: OPERATIONS.md#vgpuwebhookaway
+              summary: >-
+                The admission webhook is unavailable. Validation is skipped; claims under a GPU budget and pods with legacy
+                resource names are rejected.
+              runbook: docs/operate/alerts.md#vgpuwebhookaway
       - {alertname: VgpuWebhookFails, eval_time: 15m}
       - alertname: VgpuWebhookFails
         eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: warning, subject: pods}
             exp_annotations:
-              summary: "A rule of the webhook fails: 10 times in the last ten minutes (pods)."
-              runbook: OPERATIONS.md#vgpuwebhookfails
+              summary: >-
+                An admission webhook rule failed 10 times in the last 10 minutes (pods).
+              runbook: docs/operate/alerts.md#vgpuwebhookfails
       - {alertname: VgpuWebhookCertificateEnds, eval_time: 20m}
       - alertname: VgpuWebhookCertificateEnds
         eval_time: 40m
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: The webhook's certificate ends in 6d 0h 0m 0s, and nobody has renewed it.
-              runbook: OPERATIONS.md#vgpuwebhookcertificateends
+              summary: >-
+                The admission webhook's certificate expires in 6d 0h 0m 0s.
+              runbook: docs/operate/alerts.md#vgpuwebhookcertificateends
 
   - interval: 1m
     input_series:
@@ -256,8 +274,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, node: a, namespace: n, pod: full, container: c, gpu: "0"}
             exp_annotations:
-              summary: Container c of pod n/full has had 99 % of its GPU memory in use for half an hour.
-              runbook: OPERATIONS.md#vgpumemoryfull
+              summary: >-
+                Container c of pod n/full has used 99 % of its GPU memory for 30 minutes.
+              runbook: docs/operate/alerts.md#vgpumemoryfull
 
   - name: a share, and a whole GPU, that nobody needs
     interval: 10m
@@ -274,9 +293,33 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, node: a, namespace: n, pod: share, container: c, gpu: "0"}
             exp_annotations:
-              summary: Container c of pod n/share has used at most 5 % of its GPU memory for a day.
-              runbook: OPERATIONS.md#vgpumemoryunused
+              summary: >-
+                Container c of pod n/share has used at most 5 % of its GPU memory for a day.
+              runbook: docs/operate/alerts.md#vgpumemoryunused
           - exp_labels: {severity: info, node: a, namespace: n, pod: whole, container: c, gpu: "1"}
             exp_annotations:
-              summary: Container c of pod n/whole has used at most 2 % of its GPU memory for a day.
-              runbook: OPERATIONS.md#vgpumemoryunused
+              summary: >-
+                Container c of pod n/whole has used at most 2 % of its GPU memory for a day.
+              runbook: docs/operate/alerts.md#vgpumemoryunused
+
+  - interval: 1m
+    input_series:
+      - {series: 'vgpu_dra_shares_unavailable{node="a"}', values: "0x10 1x30"}
+      - {series: 'vgpu_dra_shares_unavailable{node="b"}', values: "1x3 0x37"}
+    alert_rule_test:
+      - {alertname: VgpuLimitsNotKept, eval_time: 15m}
+      - alertname: VgpuLimitsNotKept
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning, node: a}
+            exp_annotations:
+              summary: Node a cannot enforce GPU limits, so its shares are unavailable.
+              runbook: docs/operate/alerts.md#vgpulimitsnotkept
+
+  # A GPU with unified memory reports a size of 0.
+  - interval: 1m
+    input_series:
+      - {series: 'vgpu_gpu_memory_bytes{node="a", uuid="u"}', values: "0x60"}
+      - {series: 'vgpu_container_memory_used_bytes{node="a", uuid="u", namespace="n", pod="p", container="c"}', values: "100x60"}
+    alert_rule_test:
+      - {alertname: VgpuMemoryFull, eval_time: 50m}

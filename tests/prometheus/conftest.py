@@ -41,7 +41,7 @@ _OF_CONTAINERS = "vgpu_container_memory_used_bytes"
 
 @pytest.fixture(scope="session")
 def plain_rules() -> dict[str, str]:
-    """The rules of each component as Prometheus reads them, made as OPERATIONS tells people without the Prometheus Operator."""
+    """The rules of each component as Prometheus reads them, made as the manual tells people without the Prometheus Operator."""
     files = [path for path in KUSTOMIZE.glob("components/*/*.yaml") if "kind: PrometheusRule" in path.read_text()]
     return {path.parent.name: subprocess.check_output(["sed", "1,/^spec:/d", path], text=True) for path in files}
 

@@ -52,7 +52,7 @@ def test_every_metric_and_label_of_a_dashboard_is_there(scraped: Scraped, name: 
 def test_every_panel_shows_something_but_those_that_list_what_is_wrong(scraped: Scraped, name: str) -> None:
     empty = {title for title, target in _targets(name) if not _answer(scraped, target)}
 
-    assert empty - {"Alerts that fire now", "Processes that are not ready"} == set()
+    assert empty - {"Firing alerts", "Unready services"} == set()
 
 
 @EVERY

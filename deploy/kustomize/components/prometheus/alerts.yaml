@@ -1,4 +1,4 @@
-# The alerts. OPERATIONS.md has a paragraph for each, under its name.
+# The alerts. docs/operate/alerts.md has a runbook for each.
 #
 # `critical`: new pods with a GPU hang on the node, and the scheduler goes on sending them there. `warning`: somebody should look into
 # it on the next working day. `info`: a hint for the owner of a pod.
@@ -20,7 +20,7 @@ spec:
           expr: >-
             sum by (job, node, namespace, pod, container, gpu) (
               vgpu_container_memory_limit_bytes
-              or 0 * vgpu_container_memory_used_bytes + on (node, uuid) group_left () max by (node, uuid) (vgpu_gpu_memory_bytes)
+              or 0 * vgpu_container_memory_used_bytes + on (node, uuid) group_left () max by (node, uuid) (vgpu_gpu_memory_bytes > 0)
             )
         # A process that does not answer has no sample of vgpu_ready. During an update, one of two instances is enough.
         - alert: VgpuServiceNotReady
@@ -33,8 +33,8 @@ spec:
           labels: {severity: critical}
           annotations:
             summary: >-
-              {{ $labels.container }} on node {{ $labels.node }} is not ready. New pods with a GPU do not work there.
-            runbook: OPERATIONS.md#vgpuservicenotready
+              {{ $labels.container }} on node {{ $labels.node }} is not ready. New GPU pods cannot run there.
+            runbook: docs/operate/alerts.md#vgpuservicenotready
         - alert: VgpuNriSessionAway
           expr: >-
             max by (node) (vgpu_nri_session_up or 0 * up{job="vgpu-manager", container=~"nri-plugin.*"}) == 0
@@ -42,9 +42,9 @@ spec:
           labels: {severity: critical}
           annotations:
             summary: >-
-              nri-plugin has no session with the container runtime of node {{ $labels.node }}, so containers with a share of a
-              GPU do not start there.
-            runbook: OPERATIONS.md#vgpunrisessionaway
+              nri-plugin is disconnected from the container runtime on node {{ $labels.node }}. Containers with a GPU share cannot
+              start.
+            runbook: docs/operate/alerts.md#vgpunrisessionaway
         # A series that is younger than an hour may have begun with the faults.
         - alert: VgpuLimitsMissing
           expr: >-
@@ -55,26 +55,32 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: >-
-              Containers on node {{ $labels.node }} run without their limits, or with others than they should:
-              {{ $value | printf "%.0f" }} ({{ $labels.kind }}).
-            runbook: OPERATIONS.md#vgpulimitsmissing
+              Containers on node {{ $labels.node }} run with missing or outdated GPU limits: {{ $value | printf "%.0f" }}
+              ({{ $labels.kind }}).
+            runbook: docs/operate/alerts.md#vgpulimitsmissing
+        - alert: VgpuLimitsNotKept
+          expr: max by (node) (vgpu_dra_shares_unavailable) > 0
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: Node {{ $labels.node }} cannot enforce GPU limits, so its shares are unavailable.
+            runbook: docs/operate/alerts.md#vgpulimitsnotkept
         - alert: VgpuShareGivenTwice
           expr: max by (node) (vgpu_dra_partition_conflicts) > 0
           for: 1m
           labels: {severity: warning}
           annotations:
             summary: >-
-              Two containers hold the same share of a GPU on node {{ $labels.node }}. Such shares: {{ $value }}.
-            runbook: OPERATIONS.md#vgpusharegiventwice
+              GPU shares held by two containers on node {{ $labels.node }}: {{ $value }}.
+            runbook: docs/operate/alerts.md#vgpusharegiventwice
         - alert: VgpuNvmlHangs
           expr: max by (node) (vgpu_dra_health_quiet_seconds or vgpu_device_plugin_gpu_health_quiet_seconds) > 15
           for: 2m
           labels: {severity: warning}
           annotations:
             summary: >-
-              NVML on node {{ $labels.node }} has not answered for {{ $value | humanizeDuration }}, so errors of its GPUs are not
-              noticed.
-            runbook: OPERATIONS.md#vgpunvmlhangs
+              NVML on node {{ $labels.node }} has not responded for {{ $value | humanizeDuration }}. GPU errors go undetected.
+            runbook: docs/operate/alerts.md#vgpunvmlhangs
         - alert: VgpuGpuUnhealthy
           expr: >-
             max by (node) (vgpu_dra_tainted_gpus{effect="NoSchedule"} or vgpu_device_plugin_devices{health="Unhealthy"}) > 0
@@ -82,34 +88,34 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: >-
-              GPUs or MIG devices of node {{ $labels.node }} are ill and get no new pods: {{ $value }}.
-            runbook: OPERATIONS.md#vgpugpuunhealthy
+              Unhealthy GPUs or MIG devices on node {{ $labels.node }}: {{ $value }}. They accept no new pods.
+            runbook: docs/operate/alerts.md#vgpugpuunhealthy
         - alert: VgpuPodsRefused
           expr: sum by (node, reason) (increase(vgpu_dra_events_total{reason=~"(prepare|ensure|record_start)_refused"}[10m])) > 0
           for: 30m
           labels: {severity: warning}
           annotations:
             summary: >-
-              dra-plugin on node {{ $labels.node }} has kept pods from starting for half an hour, {{ $value | printf "%.0f" }}
-              times in the last ten minutes ({{ $labels.reason }}).
-            runbook: OPERATIONS.md#vgpupodsrefused
+              dra-plugin on node {{ $labels.node }} has been rejecting pods for 30 minutes, {{ $value | printf "%.0f" }} times in
+              the last 10 minutes ({{ $labels.reason }}).
+            runbook: docs/operate/alerts.md#vgpupodsrefused
         - alert: VgpuRegistrationsRefused
           expr: sum by (node, verdict) (increase(vgpu_registrations_total{verdict!~"ok|gone"}[10m])) > 0
           for: 15m
           labels: {severity: warning}
           annotations:
             summary: >-
-              registry on node {{ $labels.node }} has refused processes in containers for a quarter of an hour,
-              {{ $value | printf "%.0f" }} in the last ten minutes ({{ $labels.verdict }}).
-            runbook: OPERATIONS.md#vgpuregistrationsrefused
+              registry on node {{ $labels.node }} has been rejecting process registrations for 15 minutes,
+              {{ $value | printf "%.0f" }} in the last 10 minutes ({{ $labels.verdict }}).
+            runbook: docs/operate/alerts.md#vgpuregistrationsrefused
         - alert: VgpuClaimQuarantined
           expr: max by (node) (vgpu_dra_quarantined_claims) > 0
           for: 5m
           labels: {severity: warning}
           annotations:
             summary: >-
-              Claims on node {{ $labels.node }} have records that cannot be used: {{ $value }}.
-            runbook: OPERATIONS.md#vgpuclaimquarantined
+              Quarantined claims on node {{ $labels.node }}: {{ $value }}. Their records are corrupt or from a newer version.
+            runbook: docs/operate/alerts.md#vgpuclaimquarantined
         # After another stack has been removed from a node, kubelet names its GPUs for some minutes more.
         - alert: VgpuOtherGpuStack
           expr: sum by (node) (vgpu_dra_other_gpu_stacks) > 0
@@ -117,16 +123,16 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: >-
-              Another GPU stack offers GPUs of node {{ $labels.node }} too. New claims do not get these GPUs.
-            runbook: OPERATIONS.md#vgpuothergpustack
+              Another GPU stack advertises GPUs of node {{ $labels.node }}. They are unavailable to new claims.
+            runbook: docs/operate/alerts.md#vgpuothergpustack
         - alert: VgpuSettingsWrong
           expr: max by (node) (vgpu_device_plugin_settings_fault) > 0
           for: 5m
           labels: {severity: warning}
           annotations:
             summary: >-
-              The configuration file of device-plugin on node {{ $labels.node }} is wrong, and the one before is in force.
-            runbook: OPERATIONS.md#vgpusettingswrong
+              The device-plugin configuration on node {{ $labels.node }} is invalid. The last valid one, if any, stays in effect.
+            runbook: docs/operate/alerts.md#vgpusettingswrong
         - alert: VgpuUseNotKnown
           expr: >-
             min by (node, source) (vgpu_monitor_source_up) == 0
@@ -135,40 +141,42 @@ spec:
           labels: {severity: warning}
           annotations:
             summary: >-
-              What the GPUs of node {{ $labels.node }} are used for is not known, or only in part, because {{ $labels.source }}
-              does not answer.
-            runbook: OPERATIONS.md#vgpuusenotknown
+              GPU usage metrics of node {{ $labels.node }} are incomplete because {{ $labels.source }} is unavailable.
+            runbook: docs/operate/alerts.md#vgpuusenotknown
         - alert: VgpuWebhookAway
           expr: max(vgpu_ready{container="webhook"} or 0 * up{job="vgpu-manager", container="webhook"}) == 0
           for: 5m
           labels: {severity: warning}
           annotations:
-            summary: The webhook does not answer, so claims and pods are created without a check.
-            runbook: OPERATIONS.md#vgpuwebhookaway
+            summary: >-
+              The admission webhook is unavailable. Validation is skipped; claims under a GPU budget and pods with legacy resource
+              names are rejected.
+            runbook: docs/operate/alerts.md#vgpuwebhookaway
         - alert: VgpuWebhookFails
           expr: sum by (subject) (increase(vgpu_webhook_reviews_total{answer="failed"}[10m])) > 0
           for: 10m
           labels: {severity: warning}
           annotations:
             summary: >-
-              A rule of the webhook fails: {{ $value | printf "%.0f" }} times in the last ten minutes ({{ $labels.subject }}).
-            runbook: OPERATIONS.md#vgpuwebhookfails
+              An admission webhook rule failed {{ $value | printf "%.0f" }} times in the last 10 minutes ({{ $labels.subject }}).
+            runbook: docs/operate/alerts.md#vgpuwebhookfails
         - alert: VgpuWebhookCertificateEnds
           expr: min(vgpu_webhook_certificate_end_seconds) - time() < 7 * 86400
           for: 10m
           labels: {severity: warning}
           annotations:
-            summary: The webhook's certificate ends in {{ $value | humanizeDuration }}, and nobody has renewed it.
-            runbook: OPERATIONS.md#vgpuwebhookcertificateends
+            summary: >-
+              The admission webhook's certificate expires in {{ $value | humanizeDuration }}.
+            runbook: docs/operate/alerts.md#vgpuwebhookcertificateends
         - alert: VgpuMemoryFull
           expr: 100 * container:vgpu_memory_used:bytes / container:vgpu_memory_given:bytes >= 98
           for: 30m
           labels: {severity: info}
           annotations:
             summary: >-
-              Container {{ $labels.container }} of pod {{ $labels.namespace }}/{{ $labels.pod }} has had {{ $value | printf "%.0f" }} %
-              of its GPU memory in use for half an hour.
-            runbook: OPERATIONS.md#vgpumemoryfull
+              Container {{ $labels.container }} of pod {{ $labels.namespace }}/{{ $labels.pod }} has used
+              {{ $value | printf "%.0f" }} % of its GPU memory for 30 minutes.
+            runbook: docs/operate/alerts.md#vgpumemoryfull
         # An hour is looked at, because one scrape that fails would begin the day anew.
         - alert: VgpuMemoryUnused
           expr: 100 * max_over_time(container:vgpu_memory_used:bytes[1h]) / max_over_time(container:vgpu_memory_given:bytes[1h]) < 10
@@ -178,4 +186,4 @@ spec:
             summary: >-
               Container {{ $labels.container }} of pod {{ $labels.namespace }}/{{ $labels.pod }} has used at most
               {{ $value | printf "%.0f" }} % of its GPU memory for a day.
-            runbook: OPERATIONS.md#vgpumemoryunused
+            runbook: docs/operate/alerts.md#vgpumemoryunused
