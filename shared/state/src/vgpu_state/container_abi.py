@@ -54,7 +54,13 @@ CONTROL_ENV: Final = (
             "USAGE_THRESHOLD",
             "AUTO_DEBOUNCE_CYCLES",
             "AUTO_EXTERNAL_UTIL_THRESHOLD",
+            "DELTA_INCREMENT_DIVISOR",
         )
+    ),
+    # These make the library read its limits from another file, or apply them to other GPUs.
+    *(
+        (name, "")
+        for name in ("VGPU_CONFIG_SESSION_PATH", "VGPU_CONFIG_SESSION_BASE", "VGPU_REMOTE_MODE", "MANAGER_VISIBLE_DEVICES")
     ),
 )
 
