@@ -80,6 +80,7 @@ class App:
             MpsDaemons(settings.mps_dir, ControlProgram(paths.driver_root)),
             cdi_dir=settings.cdi_dir,
             proc_root=settings.proc_root,
+            toolkit=settings.toolkit,
         )
         self._offers = OfferWatch(view, maker, on_listing=self._list, on_change=self._write_labels_soon)
         self._sockets = ResourceSockets(settings.kubelet_sockets, self._answers)

@@ -14,6 +14,7 @@ from vgpu_device.settings.command_line import describe_flags, parse_command_line
 from vgpu_device.settings.parse import Parsed, parse_settings
 from vgpu_device.settings.values import Settings
 from vgpu_gpus import xids
+from vgpu_gpus.driver.toolkit import DEFAULT_TOOLKIT, ToolkitSettings, parse_toolkit_dir
 from vgpu_gpus.owners import Owners, parse_owners
 from vgpu_state import ids
 from vgpu_state.errors import MalformedInput
@@ -26,6 +27,7 @@ _OPTIONS = (
     options.RUN_DIR,
     options.KUBELET_DIR,
     options.CDI_DIR,
+    options.TOOLKIT_DIR,
     options.PROC_ROOT,
     options.NODE_NAME,
     options.GPUS,
@@ -61,6 +63,7 @@ class Config:
     xid_rules: xids.XidRules
     labels: str
     http_listen: str
+    toolkit: ToolkitSettings = DEFAULT_TOOLKIT
 
     @property
     def own_dir(self) -> Path:
@@ -102,6 +105,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
             xid_rules=xids.parse_rules(environ, ignored=given["additional-xids-to-ignore"]),
             labels=_labels(given),
             http_listen=given["http-listen"],
+            toolkit=parse_toolkit_dir(given["toolkit-dir"]),
         )
     except MalformedInput as exc:
         raise BadUsage(str(exc)) from exc

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from vgpu_device.answers.container import ContainerAnswer, plan_answer
+from vgpu_device.answers.container import ContainerAnswer, plan_answer, why_unusable
 from vgpu_device.answers.host_files import HostFiles
 from vgpu_device.kubelet.device_list import ListedDevice
 from vgpu_device.preference.preferred import Question, prefer
@@ -30,15 +30,23 @@ class Offer:
     scores: PairScores = field(default_factory=PairScores)
     withheld: Mapping[str, str] = field(default_factory=dict)
 
+    def missing_files(self) -> dict[GpuUuid | MigUuid, str]:
+        """The devices that cannot be allocated because the node lacks a file, each with the reason."""
+        devices = (device for resource in self.plan.resources for device in resource.devices)
+        return {one.uuid: why for one in devices if (why := why_unusable(one, settings=self.settings, files=self.files))}
+
     def listing(self, *, unusable: Collection[GpuUuid | MigUuid]) -> dict[str, tuple[ListedDevice, ...]]:
         """The devices of each resource, as kubelet is told of them. `unusable` ones are ill or lost, or claims have them.
 
         `nvidia.com/gpu` is always there. If it were left out when the last GPU moves to dra-plugin, the Node would still show the
         GPUs for five minutes, and dra-plugin would wait.
         """
+        incomplete = self.missing_files()
 
         def is_healthy(resource: Resource, device: Device) -> bool:
-            return resource.name not in self.withheld and device.gpu.uuid not in unusable and device.uuid not in unusable
+            if resource.name in self.withheld or device.uuid in incomplete:
+                return False
+            return device.gpu.uuid not in unusable and device.uuid not in unusable
 
         return {GPU: ()} | {
             resource.name: tuple(

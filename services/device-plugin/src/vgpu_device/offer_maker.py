@@ -13,6 +13,7 @@ from vgpu_device.mps.daemons import MpsDaemons
 from vgpu_device.offer import Offer
 from vgpu_device.resources.plan import plan_resources
 from vgpu_device.settings.values import Settings, SharingKind
+from vgpu_gpus.driver.toolkit import DEFAULT_TOOLKIT, ToolkitSettings
 from vgpu_gpus.inventory import Gpu, Inventory
 from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_gpus.nvml.topology import read_scores
@@ -48,12 +49,22 @@ class _ScoreReader:
 class OfferMaker:
     """Its methods block, for a few milliseconds if all is well: call them on a thread, one at a time."""
 
-    def __init__(self, owners: Owners, nvml: NvmlLibrary, daemons: MpsDaemons, *, cdi_dir: Path, proc_root: Path) -> None:
+    def __init__(  # noqa: PLR0913 - the released arguments cannot be merged
+        self,
+        owners: Owners,
+        nvml: NvmlLibrary,
+        daemons: MpsDaemons,
+        *,
+        cdi_dir: Path,
+        proc_root: Path,
+        toolkit: ToolkitSettings = DEFAULT_TOOLKIT,
+    ) -> None:
         self._owners = owners
         self._scores = _ScoreReader(nvml)
         self._daemons = daemons
         self._cdi_dir = cdi_dir
         self._proc_root = proc_root
+        self._toolkit = toolkit
 
     def make(self, inventory: Inventory, settings: Settings) -> Offer:
         """The offer. Its CDI devices exist, and the daemons are planned that it needs.
@@ -63,7 +74,7 @@ class OfferMaker:
         """
         ours = frozenset(gpu.uuid for gpu in inventory.gpus if self._owners.owner_of(gpu) is Owner.DEVICE_PLUGIN)
         plan = plan_resources(inventory, settings, ours=ours)
-        files = find_host_files(inventory, settings, node_paths(settings, proc_root=self._proc_root))
+        files = find_host_files(inventory, settings, node_paths(settings, proc_root=self._proc_root, toolkit=self._toolkit))
         if any(one.is_cdi for one in settings.list_strategies):
             ensure_cdi_files(self._cdi_dir, encode_files(inventory, files))
         self._daemons.ensure(plan.resources)

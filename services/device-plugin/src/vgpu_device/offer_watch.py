@@ -71,7 +71,10 @@ class OfferWatch:
     @property
     def faults(self) -> tuple[str, ...]:
         """What the settings ask for and the node cannot offer, a sentence each. The rest is offered."""
-        return () if self.current is None else (*self.current.plan.faults, *self.current.withheld.values())
+        offer = self.current
+        if offer is None:
+            return ()
+        return (*offer.plan.faults, *offer.withheld.values(), *dict.fromkeys(offer.missing_files().values()))
 
     def renew_soon(self) -> None:
         """The GPUs or the settings have changed. Call it on the event loop."""
@@ -90,7 +93,8 @@ class OfferWatch:
         """Looks once a second, and at once after `renew_soon`, until cancelled."""
         looks = 0
         while True:
-            if self._is_due.is_set() or looks % _LOOKS_PER_OFFER == 0:
+            awaits_files = self.current is not None and self.current.missing_files()
+            if awaits_files or self._is_due.is_set() or looks % _LOOKS_PER_OFFER == 0:
                 self._is_due.clear()
                 await self._renew()
             elif self.current is not None:

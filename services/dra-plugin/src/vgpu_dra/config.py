@@ -20,6 +20,8 @@ from vgpu_dra.rules import (
     parse_ratio,
 )
 from vgpu_gpus import xids
+from vgpu_gpus.driver.catalog import parse_share_capabilities
+from vgpu_gpus.driver.toolkit import parse_toolkit_dir
 from vgpu_gpus.driver_files import NodePaths
 from vgpu_gpus.owners import parse_owners
 from vgpu_kube.kubelet.pod_resources import SOCKET
@@ -40,6 +42,9 @@ _OPTIONS = (
     options.DRIVER_ROOT,
     options.HOST_DRIVER_ROOT,
     options.DEV_ROOT,
+    options.HOST_DEV_ROOT,
+    options.TOOLKIT_DIR,
+    options.SHARE_DRIVER_CAPABILITIES,
     options.PROC_ROOT,
     options.CGROUP_ROOT,
     options.CLAIMS_FROM,
@@ -137,6 +142,8 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
     run_dir = options.absolute_path(given, options.RUN_DIR)
     try:
         policies = parse_compute_policies(given["compute-policies"])
+        capabilities = parse_share_capabilities(given["share-driver-capabilities"])
+        toolkit = parse_toolkit_dir(given["toolkit-dir"])
         xid_rules = xids.parse_rules(environ, ignored=given["additional-xids-to-ignore"])
     except MalformedInput as exc:
         raise BadUsage(str(exc)) from exc
@@ -157,12 +164,15 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
             has_shares=offer.has_shares,
             shares_loads=gates.is_on(Gate.SHARED_SM_WATCHER),
             compute_policies=policies,
+            share_capabilities=capabilities,
         ),
         offer=offer,
         paths=NodePaths(
             driver_root=driver_root,
             host_driver_root=options.absolute_path(given, options.HOST_DRIVER_ROOT) if given["host-driver-root"] else driver_root,
             dev_root=options.absolute_path(given, options.DEV_ROOT),
+            host_dev_root=options.absolute_path(given, options.HOST_DEV_ROOT) if given["host-dev-root"] else None,
+            toolkit=toolkit,
             proc_root=options.absolute_path(given, options.PROC_ROOT),
         ),
         run_dir=run_dir,

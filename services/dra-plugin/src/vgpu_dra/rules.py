@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from vgpu_gpus.driver.catalog import CUDA_ONLY, Capabilities
 from vgpu_gpus.owners import Owners
 from vgpu_kube.pods.container_rules import ContainerRules
 from vgpu_state.claims import ComputePolicy, DeviceKind
@@ -67,6 +68,7 @@ class NodeRules(ContainerRules):
     shares_loads: bool = False
     compute_policies: tuple[ComputePolicy, ...] = DEFAULT_POLICIES
     compatibility: CompatibilityMode = CompatibilityMode.CLIENT
+    share_capabilities: Capabilities = CUDA_ONLY
 
 
 def parse_ratio(text: str) -> int:

@@ -44,7 +44,20 @@ CDI_DIR = Option("cdi-dir", "/var/run/cdi", "directory where the container runti
 NRI_SOCKET = Option("nri-socket", "/var/run/nri/nri.sock", "NRI socket of the container runtime")
 DRIVER_ROOT = Option("driver-root", "/", "root directory of the NVIDIA driver's files, as this process sees it")
 HOST_DRIVER_ROOT = Option("host-driver-root", "", "--driver-root as the container runtime sees it; empty: the same path")
-DEV_ROOT = Option("dev-root", "/dev", "directory of the GPUs' device nodes; it needs the same path here and on the host")
+DEV_ROOT = Option("dev-root", "/dev", "directory of the GPUs' device nodes, as this process sees it")
+HOST_DEV_ROOT = Option("host-dev-root", "", "--dev-root as the container runtime sees it; empty: the same path")
+TOOLKIT_DIR = Option(
+    "toolkit-dir",
+    "",
+    "directory of the NVIDIA Container Toolkit's nvidia-cdi-hook, with the same path here and on the host; empty: search below "
+    "the driver root; `none`: run no hooks",
+)
+SHARE_DRIVER_CAPABILITIES = Option(
+    "share-driver-capabilities",
+    "compute,utility,video,graphics,opencl",
+    "parts of the driver that containers with a share get: `all`, or a comma-separated list of `compute`, `utility`, `video`, "
+    "`graphics`, `opencl`, `display`; the limits cover only CUDA",
+)
 PROC_ROOT = Option("proc-root", "/proc", "the host's /proc, as this process sees it")
 CGROUP_ROOT = Option("cgroup-root", "/sys/fs/cgroup", "the host's /sys/fs/cgroup, as this process sees it")
 MPS_DIR = Option("mps-dir", "/mps", "directory of CUDA's Multi-Process Service; device-plugin and the clients need the same path")

@@ -1,7 +1,7 @@
 """Finds the NVIDIA driver's files on this node: libraries under the driver root, device nodes under the dev root.
 
 The kernel driver chooses which device node opens a MIG instance. That is read from its files below /proc, never computed.
-NVIDIA's container toolkit is not needed: each library is mounted where loaders look by themselves, under every name that it is
+NVIDIA's container toolkit is optional: each library is mounted where loaders look by themselves, under every name that it is
 opened by.
 Source: nvidia-container-toolkit, pkg/nvcdi.
 """
@@ -9,44 +9,27 @@ Source: nvidia-container-toolkit, pkg/nvcdi.
 from __future__ import annotations
 
 import os
+import platform
 import re
 import stat
-from dataclasses import dataclass
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 
+from vgpu_gpus.driver.catalog import WHOLE_DRIVER, Capabilities, DriverCapability
+from vgpu_gpus.driver.mounts import find_mounts
+from vgpu_gpus.driver.root import LIBRARY_SEARCH, LOADER_CACHE, NVML, DriverRoot
+from vgpu_gpus.driver.toolkit import DEFAULT_TOOLKIT, ToolkitSettings, find_toolkit
 from vgpu_gpus.edits import LIBRARY_DIRS, DeviceNode, NodeFiles
 from vgpu_gpus.inventory import Gpu, Inventory, MigDevice
-from vgpu_state.container_abi import Mount
 
-_SEARCH = (
-    "usr/lib64",
-    "usr/lib/x86_64-linux-gnu",
-    "usr/lib/aarch64-linux-gnu",
-    "lib64",
-    "lib/x86_64-linux-gnu",
-    "lib/aarch64-linux-gnu",
-)
-_NVML = "libnvidia-ml.so.1"
-# The libraries for compute: the name of the file → the names by which programs, the enforcement library and the driver open it.
-# "{}" is the driver's version.
-_LIBRARIES: dict[str, tuple[str, ...]] = {
-    "libcuda.so.{}": ("libcuda.so.{}", "libcuda.so.1", "libcuda.so"),
-    "libcudadebugger.so.{}": ("libcudadebugger.so.1",),
-    "libnvidia-allocator.so.{}": ("libnvidia-allocator.so.1",),
-    "libnvidia-cfg.so.{}": ("libnvidia-cfg.so.1",),
-    "libnvidia-gpucomp.so.{}": ("libnvidia-gpucomp.so.{}",),
-    "libnvidia-ml.so.{}": ("libnvidia-ml.so.{}", _NVML),
-    "libnvidia-nvvm.so.{}": ("libnvidia-nvvm.so.4",),
-    "libnvidia-nvvm70.so.4": ("libnvidia-nvvm70.so.4",),  # compiles for programs of CUDA 11 and older
-    "libnvidia-opencl.so.{}": ("libnvidia-opencl.so.1",),
-    "libnvidia-ptxjitcompiler.so.{}": ("libnvidia-ptxjitcompiler.so.1",),
-}
-_SMI = "usr/bin/nvidia-smi"
 _NEEDED_NODES = ("nvidiactl", "nvidia-uvm")
 _CONTROL = (*_NEEDED_NODES, "nvidia-uvm-tools")  # the last one is for profilers
 _NEEDED_LIBRARIES = ("libcuda.so", "libnvidia-ml.so")
 _CAPABILITIES = "driver/nvidia/capabilities"
 _CAPABILITY_MINOR = re.compile(r"^DeviceFileMinor:\s*(\d{1,7})\s*$", re.MULTILINE | re.ASCII)
+_CAPABILITY_MAJOR = re.compile(r"^ *(\d{1,4}) nvidia-caps$", re.MULTILINE | re.ASCII)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,6 +45,8 @@ class NodePaths:
     dev_root: Path
     proc_root: Path
     host_dev_root: Path | None = None
+    sys_root: Path = Path("/sys")
+    toolkit: ToolkitSettings = DEFAULT_TOOLKIT
 
     def device_node(self, name: str) -> DeviceNode:
         """The node of this name below the dev root, whether it exists or not."""
@@ -70,12 +55,28 @@ class NodePaths:
 
 def find_nvml(driver_root: Path) -> Path | None:
     """The path of NVML, the driver's management library. None when there is no driver under `driver_root`."""
-    directory = _directory_of(_NVML, driver_root)
-    return None if directory is None else driver_root / directory / _NVML
+    found = DriverRoot(driver_root).find_library(NVML)
+    return None if found is None else driver_root / found
 
 
-def find_node_files(inventory: Inventory, paths: NodePaths) -> NodeFiles:
-    """The device nodes and libraries that exist now. A GPU or a MIG device without its device nodes is left out."""
+def why_no_driver(driver_root: Path) -> str:
+    """Where `find_nvml` searched, and which setting to change."""
+    searched = ", ".join(name for name in LIBRARY_SEARCH if "-linux-gnu" not in name or platform.machine() in name)
+    return (
+        f"no {NVML} under {driver_root} (--driver-root): install the NVIDIA driver, or set the driver root as in "
+        f"docs/operate/driver.md (components/gpu-operator or driver-root); searched {searched} and the paths in {LOADER_CACHE}"
+    )
+
+
+def find_node_files(
+    inventory: Inventory, paths: NodePaths, capabilities: Capabilities = WHOLE_DRIVER, *, cached_dirs: Sequence[str] = ()
+) -> NodeFiles:
+    """The device nodes, files and hooks that exist now. A GPU or a MIG device without its device nodes is left out.
+
+    `cached_dirs` are directories in the container that the loader's cache lists before the driver's.
+    """
+    version = inventory.driver_version
+    toolkit = find_toolkit(paths.toolkit, driver_root=paths.driver_root, host_driver_root=paths.host_driver_root)
     dev_root = paths.dev_root
     return NodeFiles(
         control_nodes=tuple(paths.device_node(name) for name in _CONTROL if os.path.exists(os.path.join(dev_root, name))),
@@ -87,23 +88,33 @@ def find_node_files(inventory: Inventory, paths: NodePaths) -> NodeFiles:
         caps_by_mig={
             mig.uuid: nodes for gpu in inventory.gpus for mig in gpu.mig_devices if (nodes := _capability_nodes(gpu, mig, paths))
         },
-        libraries=tuple(_libraries(inventory.driver_version, paths.driver_root, paths.host_driver_root)),
+        graphics_by_gpu={gpu.uuid: nodes for gpu in inventory.gpus if (nodes := _graphics_nodes(gpu, paths, capabilities))},
+        libraries=find_mounts(DriverRoot(paths.driver_root), version, capabilities, host_root=paths.host_driver_root),
+        hooks=() if toolkit is None else toolkit.hooks(version, (*cached_dirs, LIBRARY_DIRS[0])),
     )
 
 
 def why_cuda_fails(version: str, paths: NodePaths) -> str | None:
     """Why no program for CUDA can start on this node, and what to do. None if it has all files that each of them needs."""
-    if missing := [f"{paths.dev_root}/{name}" for name in _NEEDED_NODES if not (paths.dev_root / name).exists()]:
-        return (
-            f"{' and '.join(missing)} must exist, or CUDA does not start in any container; run `nvidia-modprobe -u -c=0` on the "
-            "node as root"
-        )
-    if all(_directory_of(f"{name}.{version}", paths.driver_root) for name in _NEEDED_LIBRARIES):
+    if why := why_nodes_missing(paths):
+        return why
+    root = DriverRoot(paths.driver_root)
+    if all(root.find_library(f"{name}.{version}") for name in _NEEDED_LIBRARIES):
         return None
     return (
         f"the driver's libraries of version {version} are not under {paths.driver_root} (--driver-root); NVML still reports "
         f"{version}: was the driver upgraded without a restart?"
     )
+
+
+def why_nodes_missing(paths: NodePaths) -> str | None:
+    """Which of the device nodes that every CUDA program opens are missing, and what to do. None if all exist."""
+    if missing := [f"{paths.dev_root}/{name}" for name in _NEEDED_NODES if not (paths.dev_root / name).exists()]:
+        return (
+            f"{' and '.join(missing)} must exist, or CUDA does not start in any container; run `nvidia-modprobe -u -c=0` on the "
+            "node as root"
+        )
+    return None
 
 
 def unlinked_nodes(dev_root: Path) -> tuple[str, ...]:
@@ -112,6 +123,8 @@ def unlinked_nodes(dev_root: Path) -> tuple[str, ...]:
     systemd's `daemon-reload` takes such a device from running containers, if runc was older than 1.1.7 when it started them.
     Source: github.com/opencontainers/runc, issue 3708.
     """
+    if (dev_root.parent / "usr").is_dir() and dev_root != Path("/dev") and not (dev_root / "char").is_dir():
+        return ()  # the /dev of a driver container: the links are in the host's /dev, which this process does not see
     nodes = [*dev_root.glob("nvidia*"), *dev_root.glob("nvidia-caps/*")]
     return tuple(sorted(str(node.relative_to(dev_root)) for node in nodes if _lacks_link(node, dev_root)))
 
@@ -125,42 +138,46 @@ def _lacks_link(node: Path, dev_root: Path) -> bool:
     return stat.S_ISCHR(status.st_mode) and not (dev_root / "char" / number).exists()
 
 
-def _directory_of(file: str, driver_root: Path) -> str | None:
-    """The directory below `driver_root` that has a library."""
-    return next((directory for directory in _SEARCH if os.path.exists(os.path.join(driver_root, directory, file))), None)
-
-
-def _libraries(version: str, driver_root: Path, host_root: Path) -> list[Mount]:
-    mounts: list[Mount] = []
-    for pattern, names in _LIBRARIES.items():
-        file = pattern.format(version)
-        if directory := _directory_of(file, driver_root):
-            source = str(host_root / directory / file)
-            places = [f"{place}/{name.format(version)}" for place in LIBRARY_DIRS for name in names]
-            mounts += [Mount(destination=place, source=source) for place in places]
-    if mounts and (driver_root / _SMI).exists():
-        mounts.append(Mount(destination=f"/{_SMI}", source=str(host_root / _SMI)))
-    return mounts
+def _graphics_nodes(gpu: Gpu, paths: NodePaths, capabilities: Capabilities) -> tuple[DeviceNode, ...]:
+    """The GPU's own DRM nodes, and the node for mode setting. Only sysfs knows which DRM nodes belong to which GPU."""
+    names = []
+    if gpu.traits.pci_bus_id is not None:
+        with suppress(OSError):  # the kernel module nvidia-drm is optional
+            names = [f"dri/{name}" for name in os.listdir(f"{paths.sys_root}/bus/pci/devices/{gpu.traits.pci_bus_id}/drm")]
+    return tuple(
+        paths.device_node(name)
+        for name in (*sorted(names), "nvidia-modeset")
+        if (DriverCapability.GRAPHICS if name.startswith("dri/render") else DriverCapability.DISPLAY) in capabilities
+        and os.path.exists(f"{paths.dev_root}/{name}")
+    )
 
 
 def _capability_nodes(gpu: Gpu, mig: MigDevice, paths: NodePaths) -> tuple[DeviceNode, ...]:
     """The device nodes of the GPU instance and of the compute instance. Empty where one of the two is missing."""
     instance = f"gpu{gpu.minor}/mig/gi{mig.gpu_instance}"
-    minors = [
-        _capability_minor(paths.proc_root / _CAPABILITIES / f"{instance}{ci}/access") for ci in ("", f"/ci{mig.compute_instance}")
-    ]
-    names = [f"nvidia-caps/nvidia-cap{minor}" for minor in minors if minor is not None]
-    found = tuple(paths.device_node(name) for name in names if (paths.dev_root / name).exists())
-    return found if len(found) == len(minors) else ()
+    files = [paths.proc_root / _CAPABILITIES / f"{instance}{ci}/access" for ci in ("", f"/ci{mig.compute_instance}")]
+    found = tuple(node for file in files if (node := _capability_node(file, paths)))
+    return found if len(found) == len(files) else ()
 
 
-def _capability_minor(path: Path) -> int | None:
-    """The minor number of the device node that a capability file names.
+def _capability_node(file: Path, paths: NodePaths) -> DeviceNode | None:
+    """The device node that a capability file names. A MIG device that was created in a container has none on the host.
 
     Source: the NVIDIA kernel driver; the file has the line "DeviceFileMinor: 12" and two on the node's mode.
     """
+    minor = _read_number(file, _CAPABILITY_MINOR)
+    if minor is None:
+        return None
+    name = f"nvidia-caps/nvidia-cap{minor}"
+    if (paths.dev_root / name).exists():
+        return paths.device_node(name)
+    major = _read_number(paths.proc_root / "devices", _CAPABILITY_MAJOR)
+    return None if major is None else replace(paths.device_node(name), numbers=(major, minor))
+
+
+def _read_number(path: Path, pattern: re.Pattern[str]) -> int | None:
     try:
-        match = _CAPABILITY_MINOR.search(path.read_text(errors="replace"))
+        match = pattern.search(path.read_text(errors="replace"))
     except OSError:
         return None
     return int(match.group(1)) if match else None

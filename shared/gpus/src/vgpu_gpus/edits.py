@@ -1,4 +1,4 @@
-"""What a container is given through CDI: device nodes, mounts, environment. As values, and as CDI's document.
+"""What a container is given through CDI: device nodes, mounts, environment, hooks. As values, and as CDI's document.
 
 Others write the CDI files. Source: CDI specification, containerEdits.
 """
@@ -23,18 +23,32 @@ LIBRARY_DIRS = ("/usr/lib64", f"/usr/lib/{platform.machine()}-linux-gnu", "/usr/
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeviceNode:
-    """A device node: its path in the container and on the host."""
+    """A device node: its path in the container and on the host.
+
+    `numbers` (major, minor) is set only for a character device that has no node on the host.
+    """
 
     path: str
     host_path: str
+    numbers: tuple[int, int] | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CdiHook:
+    """A program of the host that the runtime runs after it has mounted the container's files. `args` starts with argv[0]."""
+
+    path: str
+    args: tuple[str, ...]
+    env: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Edits:
-    """Mounts and environment variables to add to a container. `env` holds pairs of name and value."""
+    """Mounts, environment variables and hooks to add to a container. `env` holds pairs of name and value."""
 
     mounts: tuple[Mount, ...] = ()
     env: tuple[tuple[str, str], ...] = ()
+    hooks: tuple[CdiHook, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,13 +56,16 @@ class NodeFiles:
     """The driver's files on this node that containers need.
 
     `control_nodes` are the device nodes that every GPU needs. `caps_by_mig` has the two nodes that open a MIG device: of its GPU
-    instance and of its compute instance. `libraries` are the mounts of the driver's libraries.
+    instance and of its compute instance. `graphics_by_gpu` has the nodes for rendering and display. `libraries` are the mounts
+    of the driver's libraries and other files.
     """
 
     control_nodes: tuple[DeviceNode, ...] = ()
     node_by_gpu: dict[GpuUuid, DeviceNode] = field(default_factory=dict)
     caps_by_mig: dict[MigUuid, tuple[DeviceNode, ...]] = field(default_factory=dict)
+    graphics_by_gpu: dict[GpuUuid, tuple[DeviceNode, ...]] = field(default_factory=dict)
     libraries: tuple[Mount, ...] = ()
+    hooks: tuple[CdiHook, ...] = ()
 
     def nodes_of(self, gpu: GpuUuid, mig: MigUuid | None = None) -> tuple[DeviceNode, ...]:
         """The device nodes that open a whole GPU, or a MIG device of it.
@@ -56,29 +73,37 @@ class NodeFiles:
         Raises:
             KeyError: one of the nodes does not exist.
         """
-        return (self.node_by_gpu[gpu], *(() if mig is None else self.caps_by_mig[mig]))
+        return (self.node_by_gpu[gpu], *(self.graphics_by_gpu.get(gpu, ()) if mig is None else self.caps_by_mig[mig]))
 
     def driver_edits(self) -> Edits:
         """The driver's libraries, and what makes programs find them. Without libraries those of the image are left alone."""
         if not self.libraries:
             return Edits()
         # `void` keeps the legacy NVIDIA hook, where one is installed, from adding every GPU. Triton, PyTorch's compiler, asks no
-        # loader: it looks for the driver in the image's ld.so.cache, where it is not, unless it is told the directory.
+        # loader: it looks for the driver in ld.so.cache, which only a hook updates, unless it is told the directory.
         env = (("NVIDIA_VISIBLE_DEVICES", "void"), ("TRITON_LIBCUDA_PATH", LIBRARY_DIRS[0]))
-        return Edits(mounts=self.libraries, env=env)
+        return Edits(mounts=self.libraries, env=env, hooks=self.hooks)
 
 
 def encode_edits(edits: Iterable[Edits], *, nodes: Iterable[DeviceNode]) -> dict[str, Any]:
     """The `containerEdits` of a CDI file for all of these together."""
     together = tuple(edits)
+    hooks = [_hook(hook) for one in together for hook in one.hooks]
     return {
         "env": [f"{name}={value}" for one in together for name, value in one.env],
         "deviceNodes": [_node(node) for node in nodes],
         "mounts": [_mount(mount) for one in together for mount in one.mounts],
+        **({"hooks": hooks} if hooks else {}),
     }
 
 
-def _node(node: DeviceNode) -> dict[str, str]:
+def _hook(hook: CdiHook) -> dict[str, Any]:
+    return {"hookName": "createContainer", "path": hook.path, "args": list(hook.args), "env": list(hook.env)}
+
+
+def _node(node: DeviceNode) -> dict[str, Any]:
+    if node.numbers is not None:
+        return {"path": node.path, "type": "c", "major": node.numbers[0], "minor": node.numbers[1]}
     return {"path": node.path} if node.path == node.host_path else {"path": node.path, "hostPath": node.host_path}
 
 

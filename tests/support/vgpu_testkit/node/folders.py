@@ -125,7 +125,7 @@ class Node:
 def build_node(root: Path, *, fixture: str = "h100x8", native: Path) -> Node:
     """A node with the GPUs of a fixture (`h100x8`, `a100x4`, `t4x1`) under `root`; `native` is what tests/native builds.
 
-    Device nodes are openable character devices where the process may make some, else empty files.
+    Device nodes are character devices where the process may make some, else empty files.
     """
     state = json.loads((FIXTURES / f"{fixture}.json").read_text())
     driver_root = root / "driver"

@@ -195,7 +195,7 @@ def test_mps_is_refused_with_mixed_mig_devices_and_without_a_directory() -> None
 def test_what_has_no_meaning_here_is_accepted_with_a_warning() -> None:
     parsed = parse_settings(
         ["--cdi-feature-flags=x", "--nvidia-ctk-path", "/opt/nvidia-ctk"],
-        {"KUBELET_SOCKET": "/k.sock", "CDI_DISABLE_HOOKS": "all"},
+        {"KUBELET_SOCKET": "/k.sock"},
         "flags:\n  deviceDiscoveryStrategy: tegra",
     )
 
@@ -203,9 +203,8 @@ def test_what_has_no_meaning_here_is_accepted_with_a_warning() -> None:
         settings=Settings(),
         warnings=(
             "line 2, flags.deviceDiscoveryStrategy: has no effect; GPUs are always found through NVML",
-            "--nvidia-cdi-hook-path: has no effect; containers need no hooks here",
+            "--nvidia-cdi-hook-path: has no effect; set VGPU_TOOLKIT_DIR to the directory of nvidia-cdi-hook",
             "--cdi-feature-flags: has no effect; the CDI file is not made by NVIDIA's library",
-            "CDI_DISABLE_HOOKS: has no effect; containers need no hooks here",
             "KUBELET_SOCKET: has no effect; set VGPU_KUBELET_DIR to kubelet's root directory",
         ),
     )

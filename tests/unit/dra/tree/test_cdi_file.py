@@ -8,7 +8,7 @@ from typing import Any
 
 from vgpu_dra.partitions.policy import share_edits
 from vgpu_dra.tree import cdi_file
-from vgpu_gpus.edits import DeviceNode, NodeFiles
+from vgpu_gpus.edits import CdiHook, DeviceNode, NodeFiles
 from vgpu_state.container_abi import Mount
 from vgpu_state.ids import DeviceName, RequestName, ShareId
 from vgpu_testkit.dra.values import CLAIM_UID, RECORD, RULES, SLICE, WHOLE, gpu_uuid
@@ -23,8 +23,8 @@ EDITS = {r.grant.key: share_edits.device_edits(RECORD, r, rules=RULES) for r in 
 def device(*, libraries: tuple[Mount, ...] = ()) -> dict[str, Any]:
     files = NodeFiles(node_by_gpu={gpu_uuid(5): NODE, gpu_uuid(1): NODE}, control_nodes=(), libraries=libraries)
     spec = cdi_file.encode_spec(RECORD, files=files, edits=EDITS)
-    edits: dict[str, Any] = json.loads(spec)["devices"][0]["containerEdits"]
-    return edits
+    common = json.loads(spec).get("containerEdits", {})
+    return {key: [*own, *common.get(key, [])] for key, own in json.loads(spec)["devices"][0]["containerEdits"].items()}
 
 
 def test_driver_libraries_come_without_the_legacy_hook_and_leave_ld_library_path_alone() -> None:
@@ -53,12 +53,29 @@ def test_node_elsewhere_on_the_host_has_its_host_path() -> None:
     assert device()["deviceNodes"] == [{"path": "/dev/nvidia5", "hostPath": "/run/nvidia/driver/dev/nvidia5"}]
 
 
-def test_everything_is_an_edit_of_a_device() -> None:
-    """Edits of the file itself would reach containers that were given no device of it."""
-    files = NodeFiles(node_by_gpu={gpu_uuid(5): NODE, gpu_uuid(1): NODE}, libraries=(LIBRARY,))
-    spec = cdi_file.encode_spec(RECORD, files=files, edits=EDITS)
+def test_hooks_run_once_for_a_container_with_several_devices() -> None:
+    hook = CdiHook(path="/usr/bin/hook", args=("hook", "update"), env=("A=b",))
+    files = NodeFiles(node_by_gpu={gpu_uuid(5): NODE, gpu_uuid(1): NODE}, libraries=(LIBRARY,), hooks=(hook,))
 
-    assert sorted(json.loads(spec)) == ["cdiVersion", "devices", "kind"]
+    spec = json.loads(cdi_file.encode_spec(RECORD, files=files, edits=EDITS))
+
+    assert spec["containerEdits"]["hooks"] == [
+        {"hookName": "createContainer", "path": "/usr/bin/hook", "args": ["hook", "update"], "env": ["A=b"]}
+    ]
+    assert spec["containerEdits"]["deviceNodes"] == []
+    assert ["hooks" in one["containerEdits"] for one in spec["devices"]] == [False, False]
+
+
+def test_share_does_not_get_the_files_of_a_whole_gpu_in_the_same_claim() -> None:
+    for_shares = NodeFiles(node_by_gpu={gpu_uuid(5): NODE, gpu_uuid(2): NODE}, libraries=(LIBRARY,))
+    files = replace(for_shares, libraries=(LIBRARY, Mount(destination="/usr/bin/mps", source="/usr/bin/mps")))
+    record = replace(RECORD, results=(RECORD.results[0], WHOLE))
+
+    spec = json.loads(cdi_file.encode_spec(record, files=files, edits=EDITS, share_files=for_shares))
+
+    share, whole = ([m["containerPath"] for m in one["containerEdits"]["mounts"]] for one in spec["devices"])
+    assert "containerEdits" not in spec
+    assert (share[4:], whole) == (["/usr/lib64/libcuda.so.1"], ["/usr/lib64/libcuda.so.1", "/usr/bin/mps"])
 
 
 def test_whole_gpu_and_mig_device_are_nodes_and_libraries_and_nothing_else() -> None:
@@ -78,9 +95,10 @@ def test_whole_gpu_and_mig_device_are_nodes_and_libraries_and_nothing_else() -> 
         {"path": "/dev/nvidia-caps/nvidia-cap4"},
         {"path": "/dev/nvidiactl"},
     ]
-    for edits in (whole, mig):
-        assert edits["env"] == ["NVIDIA_VISIBLE_DEVICES=void", "TRITON_LIBCUDA_PATH=/usr/lib64"]
-        assert [m["containerPath"] for m in edits["mounts"]] == ["/usr/lib64/libcuda.so.1"]
+    assert [(edits["env"], edits["mounts"]) for edits in (whole, mig)] == [([], []), ([], [])]
+    common = json.loads(spec)["containerEdits"]
+    assert common["env"] == ["NVIDIA_VISIBLE_DEVICES=void", "TRITON_LIBCUDA_PATH=/usr/lib64"]
+    assert [m["containerPath"] for m in common["mounts"]] == ["/usr/lib64/libcuda.so.1"]
 
 
 def test_file_is_accepted_by_the_runtimes_rules() -> None:

@@ -66,6 +66,18 @@ def plan_answer(resource: Resource, ids: Sequence[str], *, settings: Settings, f
     return _together(parts)
 
 
+def why_unusable(device: Device, *, settings: Settings, files: HostFiles) -> str | None:
+    """Which file the node lacks for a container with this device, and what to do. None if it lacks none.
+
+    kubelet does not retry a failed Allocate, so such a device must be advertised as unhealthy.
+    """
+    try:
+        _check_files([device], settings, files)
+    except PreconditionFailed as exc:
+        return str(exc)
+    return files.why_nodes_missing
+
+
 def _chosen(resource: Resource, ids: Sequence[str]) -> tuple[Device, ...]:
     """The devices that kubelet's ids stand for, each once, in the order of the resource."""
     if not ids:
@@ -90,7 +102,7 @@ def _check_files(devices: Iterable[Device], settings: Settings, files: HostFiles
     if uses_cdi and files.why_cuda_fails is not None:
         raise PreconditionFailed(files.why_cuda_fails)
     if uses_cdi or _passes_nodes(settings):
-        _check_nodes(devices, files)
+        _check_nodes(devices, settings, files)
     missing = [channel for channel in settings.imex_channels if channel not in files.imex_channels]
     if missing and settings.requires_imex:
         raise PreconditionFailed(
@@ -104,9 +116,11 @@ def _passes_nodes(settings: Settings) -> bool:
     return settings.passes_device_nodes and not all(one.is_cdi for one in settings.list_strategies)
 
 
-def _check_nodes(devices: Iterable[Device], files: HostFiles) -> None:
+def _check_nodes(devices: Iterable[Device], settings: Settings, files: HostFiles) -> None:
     for device in devices:
-        if files.nodes_of(device):
+        nodes = files.nodes_of(device)
+        # Only CDI can create a node that the host lacks.
+        if nodes and not (_passes_nodes(settings) and any(node.numbers for node in nodes)):
             continue
         minor = device.gpu.minor
         if device.gpu.uuid not in files.driver.node_by_gpu:

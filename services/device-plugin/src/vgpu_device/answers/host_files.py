@@ -24,11 +24,12 @@ class HostFiles:
     """The files that exist now. `extras` and `imex_channels` have only what the settings ask for.
 
     `display_nodes` are control nodes that only programs with a display or graphics need. `why_cuda_fails` says why no program for
-    CUDA can start with these files.
+    CUDA can start with these files, and `why_nodes_missing` the same if a control node is the reason.
     """
 
     driver: NodeFiles
     why_cuda_fails: str | None = None
+    why_nodes_missing: str | None = None
     display_nodes: tuple[DeviceNode, ...] = ()
     extras: Mapping[Extra, ExtraFiles] = field(default_factory=dict)
     imex_channels: Mapping[int, DeviceNode] = field(default_factory=dict)

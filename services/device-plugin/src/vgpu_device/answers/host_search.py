@@ -8,7 +8,8 @@ from pathlib import Path
 
 from vgpu_device.answers.host_files import ExtraFiles, HostFiles
 from vgpu_device.settings.values import Extra, Settings
-from vgpu_gpus.driver_files import NodePaths, find_node_files, why_cuda_fails
+from vgpu_gpus.driver.toolkit import DEFAULT_TOOLKIT, ToolkitSettings
+from vgpu_gpus.driver_files import NodePaths, find_node_files, why_cuda_fails, why_nodes_missing
 from vgpu_gpus.edits import DeviceNode
 from vgpu_gpus.inventory import Inventory
 from vgpu_state.container_abi import Mount
@@ -24,7 +25,9 @@ _EXTRA_NODES = {
 _EXTRA_MOUNTS = {Extra.GDS: ("run/udev", "etc/cufile.json")}
 
 
-def node_paths(settings: Settings, *, proc_root: Path = Path("/proc"), own_root: Path = Path("/")) -> NodePaths:
+def node_paths(
+    settings: Settings, *, proc_root: Path = Path("/proc"), own_root: Path = Path("/"), toolkit: ToolkitSettings = DEFAULT_TOOLKIT
+) -> NodePaths:
     """Where this process finds the driver. The host's driver root is mounted into our container, or is our own root.
 
     `own_root` is the root directory of this process.
@@ -38,6 +41,7 @@ def node_paths(settings: Settings, *, proc_root: Path = Path("/proc"), own_root:
         dev_root=dev_root if dev_root.is_dir() else own_root / "dev",
         proc_root=proc_root,
         host_dev_root=Path(settings.dev_root / "dev"),
+        toolkit=replace(toolkit, disabled_hooks=toolkit.disabled_hooks | settings.disabled_hooks),
     )
 
 
@@ -55,6 +59,7 @@ def find_host_files(inventory: Inventory, settings: Settings, paths: NodePaths, 
     return HostFiles(
         driver=find_node_files(inventory, paths),
         why_cuda_fails=why_cuda_fails(inventory.driver_version, paths),
+        why_nodes_missing=why_nodes_missing(paths),
         display_nodes=_nodes(paths, (_DISPLAY_NODE,)),
         extras=extras,
         imex_channels={number: nodes[0] for number, nodes in channels.items() if nodes},

@@ -13,21 +13,23 @@ from __future__ import annotations
 
 import fcntl
 import os
+import re
 import shutil
 import struct
 import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from vgpu_daemon.kernel.child_process import run_with_timeout
 from vgpu_daemon.kernel.tenant_files import open_regular
 from vgpu_device.mps.paths import ENV_PIPES
+from vgpu_gpus.driver.root import PROGRAM_SEARCH, DriverRoot
 from vgpu_gpus.driver_files import find_nvml
 from vgpu_state.errors import NotReady
 from vgpu_state.ids import GpuUuid
 
 _NAME = "nvidia-cuda-mps-control"
-_PROGRAMS = ("usr/bin", "usr/sbin", "usr/local/bin", "bin")
-_LIBRARIES = ("libcuda.so*", "libnvidia-*.so*")
+_LIBRARIES = re.compile(r"lib(cuda|nvidia-.*)\.so.*")
 _START_S = 30.0
 _FLOCK = "hhqqi4x"  # struct flock on 64-bit Linux: type, whence, start, length, pid
 
@@ -73,7 +75,7 @@ class ControlProgram:
 
     @property
     def _path(self) -> str:
-        return os.pathsep.join(str(self._driver_root / directory) for directory in _PROGRAMS)
+        return os.pathsep.join(str(self._driver_root / directory) for directory in PROGRAM_SEARCH)
 
     def _find(self) -> str:
         program = shutil.which(_NAME, path=self._path)
@@ -88,9 +90,7 @@ class ControlProgram:
         """The lines that the program prints."""
         words = "".join(f"{line}\n" for line in commands)
         try:
-            done = subprocess.run(
-                command, env=env, cwd="/", input=words, capture_output=True, text=True, timeout=within_s, check=False
-            )
+            done = run_with_timeout(command, env=env, timeout_s=within_s, stdin=words)
         except subprocess.TimeoutExpired as exc:
             raise NotReady(f"{_NAME} has not answered within {within_s:g} s") from exc
         except OSError as exc:
@@ -101,15 +101,16 @@ class ControlProgram:
         return done.stdout.splitlines()
 
     def _link_libraries(self, directory: Path) -> None:
-        nvml = find_nvml(self._driver_root)
-        if nvml is None:
+        if find_nvml(self._driver_root) is None:
             raise NotReady(
                 f"no libraries of an NVIDIA driver under {self._driver_root} (--driver-root): is the driver installed?"
             )
         directory.mkdir(exist_ok=True)
-        found = {library.name: library for pattern in _LIBRARIES for library in nvml.parent.glob(pattern)}
+        root = DriverRoot(self._driver_root)
+        names = {name for _, name in root.entries(root.library_dirs(), _LIBRARIES)}
+        found = {name: self._driver_root / path for name in names if (path := root.find_library(name))}
         for link in directory.iterdir():
-            if link.name not in found:
+            if not link.is_symlink() or link.readlink() != found.get(link.name):
                 link.unlink()
         for name, library in found.items():
             if not (directory / name).is_symlink():

@@ -148,6 +148,12 @@ IMEX_REQUIRED = Flag(
     meaning="whether a missing IMEX channel is an error",
     is_switch=True,
 )
+CDI_DISABLE_HOOKS = Flag(
+    names=("cdi-disable-hooks",),
+    variables=("CDI_DISABLE_HOOKS",),
+    meaning="hooks of the NVIDIA Container Toolkit that containers do not get, such as `enable-cuda-compat`, or `all`",
+    is_list=True,
+)
 _WITHOUT_MEANING = (
     Flag(
         names=("device-discovery-strategy",),
@@ -161,10 +167,9 @@ _WITHOUT_MEANING = (
         variables=("NVIDIA_CDI_HOOK_PATH", "NVIDIA_CTK_PATH"),
         key="flags.plugin.nvidiaCTKPath",
         default="/usr/bin/nvidia-ctk",
-        instead="containers need no hooks here",
+        instead="set VGPU_TOOLKIT_DIR to the directory of nvidia-cdi-hook",
     ),
     Flag(names=("cdi-feature-flags",), variables=("CDI_FEATURE_FLAGS",), instead="the CDI file is not made by NVIDIA's library"),
-    Flag(names=("cdi-disable-hooks",), variables=("CDI_DISABLE_HOOKS",), instead="containers need no hooks here"),
     Flag(
         names=("kubelet-socket",),
         variables=("KUBELET_SOCKET",),
@@ -190,5 +195,6 @@ FLAGS = (
     MPS_ROOT,
     IMEX_CHANNELS,
     IMEX_REQUIRED,
+    CDI_DISABLE_HOOKS,
     *_WITHOUT_MEANING,
 )

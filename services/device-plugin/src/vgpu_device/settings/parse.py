@@ -102,6 +102,7 @@ def _settings(sources: _Sources, sharing: Sharing | None) -> Settings:
         mps_root=sources.of(flags.MPS_ROOT).path(),
         imex_channels=_channels(sources.of(flags.IMEX_CHANNELS)),
         requires_imex=sources.of(flags.IMEX_REQUIRED).switch(),
+        disabled_hooks=frozenset(sources.of(flags.CDI_DISABLE_HOOKS).words()),
     )
 
 

@@ -101,3 +101,4 @@ class Settings:
     mps_root: PurePosixPath | None = None
     imex_channels: tuple[int, ...] = ()
     requires_imex: bool = False
+    disabled_hooks: frozenset[str] = frozenset()

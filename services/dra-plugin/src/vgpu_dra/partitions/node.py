@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
+from vgpu_dra.library import cuda_forwarder
 from vgpu_dra.partitions import library_set
 from vgpu_dra.partitions.policy import share_edits
 from vgpu_dra.rules import NodeRules
@@ -47,14 +48,17 @@ class Node:
         Raises:
             CudaMissing: a device node or a library that every program for CUDA needs is missing.
             PreconditionFailed: a GPU or MIG device of the claim is gone or has no device node.
+            StorageFailed: the libcuda forwarder for shares cannot be written.
         """
-        files = find_node_files(inventory, self._paths)
+        share_files = self._share_files(inventory) if record.vgpus else None
+        has_only_shares = len(record.vgpus) == len(record.results)
+        files = share_files if share_files and has_only_shares else find_node_files(inventory, self._paths)
         for result in record.results:
             self._check_nodes(result, files, inventory, who=f"claim {record.claim}")
         if why := why_cuda_fails(inventory.driver_version, self._paths):
             raise CudaMissing(f"claim {record.claim}: {why}")
         edits = {r.grant.key: share_edits.device_edits(record, r, rules=self.rules) for r in record.vgpus}
-        return cdi_file.encode_spec(record, files=files, edits=edits)
+        return cdi_file.encode_spec(record, files=files, edits=edits, share_files=share_files)
 
     def why_cuda_fails(self) -> str | None:
         """Why no program for CUDA can start on this node, and what to do. None if it can.
@@ -90,6 +94,13 @@ class Node:
             PreconditionFailed, StorageFailed: as `library_set.check`.
         """
         library_set.check(self._agent)
+
+    def _share_files(self, inventory: Inventory) -> NodeFiles:
+        capabilities = self.rules.share_capabilities
+        files = find_node_files(inventory, self._paths, capabilities, cached_dirs=[cuda_forwarder.CONTAINER_DIR])
+        if files.hooks:
+            cuda_forwarder.ensure_forwarder(self._agent, inventory.driver_version)
+        return files
 
     def _check_nodes(self, result: PreparedResult, files: NodeFiles, inventory: Inventory, *, who: str) -> None:
         gpu = inventory.gpu_of(result, who=who)

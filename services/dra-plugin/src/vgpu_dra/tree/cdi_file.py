@@ -1,18 +1,17 @@
 """Builds the CDI file of a claim, which the runtime reads. Pure: `files` writes it.
 
-All edits belong to single devices of the file, so that a container gets only the devices that it was given, not all of its claim.
-A share of a GPU also has edits from `partitions.policy.share_edits`. A whole GPU or MIG device has only device nodes and
-libraries.
+Device nodes belong to single devices of the file, so that a container gets only the devices that it was given, not all of its
+claim. So do the edits of a share, from `partitions.policy.share_edits`. The driver's files and hooks are edits of the file where
+all devices need the same: the runtime then applies them once to a container that has any of the devices.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from typing import Any
 
 from vgpu_gpus.claim_file import VENDOR
-from vgpu_gpus.edits import CDI_VERSION, Edits, NodeFiles, encode_edits
+from vgpu_gpus.edits import CDI_VERSION, DeviceNode, Edits, NodeFiles, encode_edits
 from vgpu_state.claims import ClaimRecord, PreparedMig, PreparedResult, PreparedVgpu
 from vgpu_state.ids import ClaimUid, DeviceName, GrantKey, RequestName, ShareId
 
@@ -30,20 +29,33 @@ def device_id(name: str) -> str:
     return f"{KIND}={name}"
 
 
-def encode_spec(record: ClaimRecord, *, files: NodeFiles, edits: Mapping[GrantKey, Edits]) -> bytes:
-    """The content of the CDI file. `edits` has the additional edits of each share. Equal arguments give equal bytes."""
+def encode_spec(
+    record: ClaimRecord, *, files: NodeFiles, edits: Mapping[GrantKey, Edits], share_files: NodeFiles | None = None
+) -> bytes:
+    """The content of the CDI file. Equal arguments give equal bytes.
+
+    Shares get `share_files` instead of `files`, if given. `edits` has the additional edits of each share.
+    """
+    given = [(result, (share_files or files) if isinstance(result, PreparedVgpu) else files) for result in record.results]
+    drivers = {found.driver_edits() for _, found in given}
+    common = drivers - {Edits()} if len(drivers) == 1 else set()
     devices = [
-        {"name": result.cdi_device, "containerEdits": _edits(result, files=files, own=_own_edits(result, edits))}
-        for result in record.results
+        {
+            "name": result.cdi_device,
+            "containerEdits": encode_edits(
+                (_own_edits(result, edits), Edits() if common else found.driver_edits()), nodes=_nodes(result, found)
+            ),
+        }
+        for result, found in given
     ]
-    return json.dumps({"cdiVersion": CDI_VERSION, "kind": KIND, "devices": devices}, indent=2).encode()
+    of_file = {"containerEdits": encode_edits(common, nodes=())} if common else {}
+    return json.dumps({"cdiVersion": CDI_VERSION, "kind": KIND, "devices": devices, **of_file}, indent=2).encode()
 
 
 def _own_edits(result: PreparedResult, edits: Mapping[GrantKey, Edits]) -> Edits:
     return edits[result.grant.key] if isinstance(result, PreparedVgpu) else Edits()
 
 
-def _edits(result: PreparedResult, *, files: NodeFiles, own: Edits) -> dict[str, Any]:
+def _nodes(result: PreparedResult, files: NodeFiles) -> tuple[DeviceNode, ...]:
     mig = result.mig_uuid if isinstance(result, PreparedMig) else None
-    nodes = (*files.nodes_of(result.gpu_uuid, mig), *files.control_nodes)
-    return encode_edits((own, files.driver_edits()), nodes=nodes)
+    return (*files.nodes_of(result.gpu_uuid, mig), *files.control_nodes)

@@ -1,0 +1,68 @@
+"""Finds the driver's libraries, programs, ICD files and firmware, and the paths at which a container gets them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from vgpu_gpus.driver import catalog
+from vgpu_gpus.driver.catalog import Capabilities
+from vgpu_gpus.driver.root import CONFIG_SEARCH, DriverRoot
+from vgpu_gpus.edits import LIBRARY_DIRS
+from vgpu_state.container_abi import Mount
+
+
+def find_mounts(root: DriverRoot, version: str, capabilities: Capabilities, *, host_root: Path) -> tuple[Mount, ...]:
+    """The mounts for these capabilities. Empty if the node has no library of this driver version."""
+    libraries = [
+        (f"{directory}/{name}", source)
+        for file, (source, names) in _libraries(root, version).items()
+        if catalog.capability_of(file) in capabilities
+        for directory in LIBRARY_DIRS
+        for name in names
+    ]
+    if not libraries:
+        return ()
+    files = (*libraries, *_programs(root, capabilities), *_config_files(root, capabilities), *_firmware(root, version))
+    prefix = str(host_root).rstrip("/")
+    return tuple(Mount(destination=destination, source=f"{prefix}/{source}") for destination, source in files)
+
+
+def _libraries(root: DriverRoot, version: str) -> dict[str, tuple[str, tuple[str, ...]]]:
+    """The path below the root and the names of each library, by file name."""
+    pattern = catalog.library_pattern(version)
+    directories = [f"{directory}/{below}" for directory in root.library_dirs() for below in ("", "vdpau")]
+    entries = list(root.entries(directories, re.compile(rf"{pattern.pattern}|lib(cuda|nv|.*_nvidia).*\.so(\.\d+)?")))
+    sources: dict[str, str] = {}
+    links: dict[str | None, list[str]] = {}
+    for directory, name in entries:
+        if not pattern.fullmatch(name):
+            links.setdefault(root.resolve(f"{directory}/{name}"), []).append(name)
+        elif name not in sources and (source := root.library(f"{directory}/{name}")):
+            sources[name] = source
+    return {file: (source, catalog.names_of(file, links.get(source, []))) for file, source in sorted(sources.items())}
+
+
+def _programs(root: DriverRoot, capabilities: Capabilities) -> Iterator[tuple[str, str]]:
+    for name, capability in catalog.PROGRAMS.items():
+        if capability in capabilities and (source := root.find(name, root.program_dirs())):
+            yield f"/usr/bin/{name}", source
+
+
+def _config_files(root: DriverRoot, capabilities: Capabilities) -> Iterator[tuple[str, str]]:
+    for directory, name, capability in catalog.CONFIG_FILES:
+        if capability not in capabilities:
+            continue
+        source = root.find(name, CONFIG_SEARCH)
+        if source is None and name == catalog.OPTIX_DATA:  # Debian keeps it beside the libraries
+            source = root.find(Path(name).name, root.library_dirs())
+        if source:
+            yield f"{directory}/{name}", source
+
+
+def _firmware(root: DriverRoot, version: str) -> Iterator[tuple[str, str]]:
+    if found := root.find(f"nvidia/{version}", root.firmware_dirs()):
+        for directory, name in root.entries([found], catalog.FIRMWARE):
+            if source := root.resolve(f"{directory}/{name}"):
+                yield f"/lib/firmware/nvidia/{version}/{name}", source

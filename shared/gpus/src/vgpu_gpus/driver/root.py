@@ -1,0 +1,115 @@
+"""Looks up files below a driver root, in every layout that the NVIDIA Container Toolkit finds.
+
+Source: nvidia-container-toolkit, pkg/lookup.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import platform
+import posixpath
+import re
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+NVML = "libnvidia-ml.so.1"
+_MULTIARCH = [f"{prefix}lib/{machine}-linux-gnu" for prefix in ("usr/", "") for machine in ("x86_64", "aarch64")]
+LIBRARY_SEARCH = (
+    "usr/lib64",
+    *_MULTIARCH,
+    "lib64",
+    *(f"{directory}/nvidia/current" for directory in _MULTIARCH),  # Debian
+    # The toolkit finds the next ones through ld.so.cache, which a pod that mounts only the host's /usr cannot read.
+    "usr/lib",
+    "lib",
+    "usr/local/glibc/usr/lib",
+    "usr/local/lib",
+    "usr/lib/nvidia/tesla",
+    ".",
+)
+PROGRAM_SEARCH = ("usr/bin", "usr/sbin", "usr/local/bin", "usr/local/sbin", "bin", "sbin", "usr/lib/nvidia/current")
+CONFIG_SEARCH = ("etc", "usr/local/share", "usr/share", ".")
+LOADER_CACHE = "etc/ld.so.cache"
+# Both formats of the cache end in a table of NUL-terminated paths.
+_CACHED_DIRECTORY = re.compile(rb"\0/([^\0]+)/lib(?:cuda|nvidia-)[^/\0]*(?=\0)")
+_DEBIAN_FLAVOR = re.compile(r"tesla(-\d+)?")
+_ELF_32_BIT = b"\x7fELF\x01"
+_MAX_LINKS = 40  # the kernel's limit
+
+
+class DriverRoot:
+    """One search below `path`. All other paths are relative to it. Results are cached, so use a new object for each search."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = str(path)
+        self._resolved: dict[str, str | None] = {"": ""}
+
+    def resolve(self, path: str, links_left: int = _MAX_LINKS) -> str | None:
+        """The path without symbolic links, or None if it does not exist. Absolute links start at the driver root."""
+        path = path.strip("/")
+        if path not in self._resolved:
+            directory, name = posixpath.split(path)
+            parent = self.resolve(directory, links_left)
+            self._resolved[path] = None if parent is None else self._resolve_entry(parent, name, links_left)
+        return self._resolved[path]
+
+    def find(self, name: str, directories: Iterable[str]) -> str | None:
+        """The resolved path of `name` in the first directory that has it."""
+        return next((found for directory in directories if (found := self.resolve(f"{directory}/{name}"))), None)
+
+    def find_library(self, name: str) -> str | None:
+        """The resolved path of a 64-bit library."""
+        return next((found for directory in self.library_dirs() if (found := self.library(f"{directory}/{name}"))), None)
+
+    def library(self, path: str) -> str | None:
+        """The resolved path, unless it is a 32-bit library: Red Hat has those in /usr/lib, under the same names."""
+        found = self.resolve(path)
+        return found if found and self._read(found, len(_ELF_32_BIT)) != _ELF_32_BIT else None
+
+    def library_dirs(self) -> Iterator[str]:
+        """The directories to search for libraries, in order."""
+        yield from LIBRARY_SEARCH
+        yield from self._debian_flavors(_MULTIARCH)
+        if cache := self.resolve(LOADER_CACHE):
+            yield from dict.fromkeys(map(os.fsdecode, _CACHED_DIRECTORY.findall(self._read(cache))))
+
+    def program_dirs(self) -> Iterator[str]:
+        """The directories to search for programs, in order."""
+        yield from PROGRAM_SEARCH
+        yield from self._debian_flavors(["usr/lib"])
+
+    def firmware_dirs(self) -> list[str]:
+        """The directories in which the kernel looks for firmware, in order."""
+        below = (f"updates/{platform.release()}", "updates", platform.release(), "")
+        return [*(f"{prefix}lib/firmware/{name}" for name in below for prefix in ("", "usr/")), "firmware"]
+
+    def entries(self, directories: Iterable[str], pattern: re.Pattern[str]) -> Iterator[tuple[str, str]]:
+        """Directory and name of each entry whose name matches. A directory that has several paths is listed once."""
+        for directory in dict.fromkeys(found for path in directories if (found := self.resolve(path)) is not None):
+            try:
+                names = os.listdir(f"{self._path}/{directory}")
+            except OSError:  # unreadable, or unmounted since it was resolved
+                continue
+            yield from ((directory, name) for name in sorted(filter(pattern.fullmatch, names)))
+
+    def _debian_flavors(self, parents: Iterable[str]) -> Iterator[str]:
+        found = self.entries((f"{parent}/nvidia" for parent in parents), _DEBIAN_FLAVOR)
+        return (f"{directory}/{name}" for directory, name in found)
+
+    def _resolve_entry(self, parent: str, name: str, links_left: int) -> str | None:
+        if name in (".", ".."):
+            return parent if name == "." else posixpath.dirname(parent)
+        path = posixpath.join(parent, name)
+        try:
+            target = os.readlink(f"{self._path}/{path}")
+        except OSError as exc:
+            return path if exc.errno == errno.EINVAL else None  # EINVAL: it exists and is not a link
+        return self.resolve(posixpath.join(parent, target), links_left - 1) if links_left else None
+
+    def _read(self, path: str, size: int = -1) -> bytes:
+        try:
+            with open(f"{self._path}/{path}", "rb", buffering=0) as file:
+                return file.read(size)
+        except OSError:  # the container runtime may be able to read a file that we cannot
+            return b""

@@ -1,0 +1,107 @@
+"""Finds the NVIDIA Container Toolkit's nvidia-cdi-hook, and builds the CDI hooks that call it.
+
+Source: nvidia-container-toolkit, internal/discover/hooks.go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from pathlib import Path
+
+from vgpu_gpus.driver.root import PROGRAM_SEARCH, DriverRoot
+from vgpu_gpus.edits import CdiHook
+from vgpu_state.errors import MalformedInput
+from vgpu_state.ids import shown
+
+ALL_HOOKS = "all"
+_PROGRAM = "nvidia-cdi-hook"
+_SEARCH = ("usr/local/nvidia/toolkit", *PROGRAM_SEARCH)
+_CUDA_COMPAT = "enable-cuda-compat"
+_LDCACHE = "update-ldcache"
+_DEVICE_NODES = "disable-device-node-modification"
+_PROFILE = "update-application-profile"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ToolkitSettings:
+    """`directory` has the same path here and on the host. Without it, the toolkit is searched below the driver root."""
+
+    directory: Path | None = None
+    disabled_hooks: frozenset[str] = frozenset()
+
+
+DEFAULT_TOOLKIT = ToolkitSettings()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Toolkit:
+    """The path of nvidia-cdi-hook on the host, and the hooks that it supports and that are enabled."""
+
+    program: Path
+    hook_names: frozenset[str]
+
+    def hooks(self, driver_version: str, library_dirs: Sequence[str]) -> tuple[CdiHook, ...]:
+        """The hooks of one container, in the order in which they must run."""
+        arguments = {
+            _CUDA_COMPAT: [f"--host-driver-version={driver_version}"],
+            _LDCACHE: [word for directory in library_dirs for word in ("--folder", directory)],
+            _DEVICE_NODES: [],
+            _PROFILE: [],
+        }
+        return tuple(
+            # A hook without an environment of its own inherits the container's, LD_PRELOAD included (CVE-2025-23266).
+            CdiHook(path=str(self.program), args=(_PROGRAM, name, *args), env=("NVIDIA_CTK_DEBUG=false",))
+            for name, args in arguments.items()
+            if name in self.hook_names
+        )
+
+
+def parse_toolkit_dir(text: str) -> ToolkitSettings:
+    """The settings for a value of --toolkit-dir.
+
+    Raises:
+        MalformedInput: it is not empty, `none` or an absolute path.
+    """
+    if text == "none":
+        return ToolkitSettings(disabled_hooks=frozenset({ALL_HOOKS}))
+    if text and not text.startswith("/"):
+        raise MalformedInput(f"--toolkit-dir is {shown(text)}; expected an absolute path, none, or an empty value")
+    return ToolkitSettings(directory=Path(text) if text else None)
+
+
+def find_toolkit(settings: ToolkitSettings, *, driver_root: Path, host_driver_root: Path) -> Toolkit | None:
+    """The installed toolkit. None if it is missing, disabled, or older than 1.17.8.
+
+    Hooks run as root on the files of a tenant's image, and older ones can be made to write to the host (CVE-2025-23267).
+    """
+    if ALL_HOOKS in settings.disabled_hooks:
+        return None
+    root = DriverRoot(driver_root)
+    found = (path for directory in _SEARCH if (path := root.resolve(f"{directory}/{_PROGRAM}")))
+    candidates = [(driver_root / path, host_driver_root / path) for path in found]
+    if settings.directory is not None:
+        candidates = [(settings.directory / _PROGRAM, settings.directory / _PROGRAM)]
+    for program, host_program in candidates:
+        if _DEVICE_NODES in (supported := _supported_hooks(program)):  # added in 1.17.8
+            return Toolkit(program=host_program, hook_names=supported - settings.disabled_hooks)
+    return None
+
+
+def _supported_hooks(program: Path) -> frozenset[str]:
+    # Some versions of the GPU Operator install a shell script that runs <name>.real.
+    wrapped = program.with_suffix(".real")
+    try:
+        binary = wrapped if wrapped.exists() and program.exists() else program
+        status = binary.stat()
+        return _hook_names_in(binary, (status.st_ino, status.st_size, status.st_mtime_ns))
+    except OSError:
+        return frozenset()
+
+
+@lru_cache(maxsize=4)
+def _hook_names_in(binary: Path, _identity: tuple[int, int, int]) -> frozenset[str]:
+    """Reads the program instead of running it: it is linked against the host's libc, which our image may not match."""
+    content = binary.read_bytes()
+    return frozenset(name for name in (_CUDA_COMPAT, _LDCACHE, _DEVICE_NODES, _PROFILE) if name.encode() in content)
