@@ -11,7 +11,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PLOT := build/plot
 SYFT := build/syft
 
-.PHONY: help venv native demo test browser test-browser nvidia test-nvidia test-vm docs test-containerd containerd test-cluster kill-table update-table packages playground cluster images plugin release image-archives test-images lint type format proto proto-check kustomize render prometheus test-prometheus published benchmark lock clean
+.PHONY: help venv native demo test browser test-browser nvidia test-nvidia vm test-vm docs test-containerd containerd test-cluster kill-table update-table pod-start packages playground cluster images plugin release image-archives test-images lint type format proto proto-check kustomize render prometheus test-prometheus published benchmark lock clean
 
 help:  ## what each target does
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 18
@@ -52,6 +52,12 @@ containerd:  ## containerd 1.7 and 2.x into a cache folder outside the tree (roo
 test-containerd: $(READY) native  ## the tests on real containerd, both versions (root, after `make containerd nvidia`)
 	$(BIN)/python -m pytest -n 2 --dist loadgroup -m containerd tests/containerd
 
+vm:  ## a Debian 13 guest with systemd, AppArmor, runc and crun into a cache folder (root, Debian 12)
+	bash tests/vm/install.sh
+
+test-vm: $(READY) native containerd vm  ## a share on cgroup v2 with systemd and AppArmor, under runc and crun, in QEMU (root)
+	bash tests/vm/run.sh
+
 cluster:  ## a Kubernetes release with etcd and CNI plugins into a cache folder, from source (K8S=1.37|1.36; needs Go)
 	bash tests/cluster/build.sh
 
@@ -63,6 +69,9 @@ kill-table: $(READY)  ## kill -9 of each process, ten rounds of 30 pods each, as
 
 update-table: $(READY) native image-archives  ## how long pods take to start during updates and kills, as a table (root; TABLE="--containerd 2 --pods 20")
 	PYTHONPATH=tests/support $(BIN)/python benchmarks/update_table.py $(TABLE)
+
+pod-start: $(READY) native nvidia image-archives  ## how long a pod with a share takes to start, beside an earlier commit (root; TABLE="--claims 50")
+	PYTHONPATH=tests/support $(BIN)/python benchmarks/pod_start.py $(TABLE)
 
 packages:  ## the Debian packages that a fresh Debian 12 lacks for the other targets (root)
 	bash -euc '. tests/support/packages.sh; require_debian; \
@@ -112,11 +121,14 @@ lint: $(READY)  ## ruff, formatting, import contracts
 	$(BIN)/lint-imports
 
 type: $(READY)  ## mypy --strict
-	$(BIN)/mypy $(PACKAGES:%=%/src) tests/support playground benchmarks
+	$(BIN)/mypy $(PACKAGES:%=%/src) tests/support playground benchmarks docs/generate.py
 
 format: $(READY)
 	$(BIN)/ruff check --fix-only --quiet .
 	$(BIN)/ruff format --quiet .
+
+docs: $(READY)  ## regenerates docs/reference/flags.md
+	page=$$($(BIN)/python docs/generate.py) && printf '%s\n' "$$page" > docs/reference/flags.md
 
 proto: $(READY)  ## the generated messages, from shared/proto/protos
 	$(BIN)/python shared/proto/generate.py

@@ -11,27 +11,24 @@ from __future__ import annotations
 import argparse
 import asyncio
 import os
-import shutil
 import signal
 import statistics
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from on_cluster import running_cluster
+
 from vgpu_testkit.cluster.api import Object
 from vgpu_testkit.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.pods import PODS, script_pod
-from vgpu_testkit.cluster.programs import DEFAULT_RELEASE
 from vgpu_testkit.cluster.vgpu import deployment, pod_daemons
 from vgpu_testkit.cluster.vgpu.deployment import kubectl
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
-from vgpu_testkit.containerd.daemon import find_containerds
 
 _NATIVE = Path(__file__).parents[1] / "build/native"
 _DAEMON_SET = ("daemonset/vgpu-manager", "-n", deployment.NAMESPACE)
@@ -182,18 +179,6 @@ def _rows(cluster: Cluster, *, pods: int, only: str) -> Iterator[Row]:
         namespace.clear()
 
 
-@contextmanager
-def _cluster(version: str) -> Iterator[Cluster]:
-    root = Path(tempfile.mkdtemp(prefix="vk"))  # a short path, for kubelet's sockets
-    cluster = Cluster(root, containerd=find_containerds()[version], release=os.environ.get("K8S") or DEFAULT_RELEASE)
-    try:
-        cluster.start()
-        yield cluster
-    finally:
-        cluster.stop()
-        shutil.rmtree(root)
-
-
 def main() -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # the cluster is stopped then too
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
@@ -202,7 +187,7 @@ def main() -> None:
     parser.add_argument("--only", default="", help="only the disturbances with these words in their name, and `nothing`")
     chosen = parser.parse_args()
     for version in chosen.containerd or ("1.7", "2"):
-        with _cluster(version) as cluster:
+        with running_cluster(version) as cluster:
             print(f"\n{cluster.containerd.version_text}, Kubernetes {cluster.version}, {chosen.pods} pods a row\n")
             print("| what happens | pods | median | 90 % | slowest | refused |\n|---|---|---|---|---|---|", flush=True)
             for row in _rows(cluster, pods=chosen.pods, only=chosen.only):

@@ -1,0 +1,27 @@
+"""A test cluster for one benchmark."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_testkit.cluster.programs import DEFAULT_RELEASE
+from vgpu_testkit.containerd.daemon import find_containerds
+
+
+@contextmanager
+def running_cluster(version: str) -> Iterator[Cluster]:
+    """A cluster on this version of containerd, which is removed at the end."""
+    root = Path(tempfile.mkdtemp(prefix="vk"))  # a short path, for kubelet's sockets
+    cluster = Cluster(root, containerd=find_containerds()[version], release=os.environ.get("K8S") or DEFAULT_RELEASE)
+    try:
+        cluster.start()
+        yield cluster
+    finally:
+        cluster.stop()
+        shutil.rmtree(root)
