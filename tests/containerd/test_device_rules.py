@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from vgpu_testkit.host.device_access import ALLOWED, DENIED, open_error
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
+from vgpu_testkit.host.device_access import ALLOWED, DENIED, open_error
 from vgpu_testkit.node.manifests import Manifest, Share
 
 

@@ -278,10 +278,13 @@ async def test_start_sends_the_final_devices_and_only_the_variables_of_the_limit
     attached: PluginConnection, dra: FakePartitions
 ) -> None:
     env = (messages.GRANT, "NVIDIA_VISIBLE_DEVICES=all", "PASSWORD=secret", "NVIDIA_VISIBLE_DEVICES=void")
+    start = messages.start(env=env)
+    start.container.linux.resources.devices.add(allow=True, type="c", major={"value": 195})
 
-    await attached.call("StartContainer", messages.start(env=env))
+    await attached.call("StartContainer", start)
 
     (asked,) = dra.asked("RecordStart")
+    assert asked.final_spec.allowed == [partitions.Device(major=195, minor=-1)]
     assert [(entry.name, entry.value) for entry in asked.final_spec.env] == [("NVIDIA_VISIBLE_DEVICES", "void")]
     assert [device.path for device in asked.final_spec.container.devices] == ["/dev/nvidia0"]
 

@@ -55,10 +55,8 @@ class PartitionsClient:
         `unplaced_in` is the session id if this process knows no partition of the container, else None. dra-plugin then gets the
         whole description of the container, to decide whether it may start. `env` is `Subject.limit_env`.
         """
-        request = partitions.RecordStartRequest(runtime_id=container.runtime_id, pid=container.pid)
-        request.final_spec.container.CopyFrom(_encode(replace(container, mounts=())))
-        for name, value in env:
-            request.final_spec.env.add(name=name, value=value)
+        final_spec = _final_spec(container, env)
+        request = partitions.RecordStartRequest(runtime_id=container.runtime_id, pid=container.pid, final_spec=final_spec)
         if unplaced_in is not None:
             request.session = unplaced_in
             request.container.CopyFrom(_encode(container))
@@ -122,6 +120,16 @@ def _parts(containers: Iterable[partitions.Container], session_id: int) -> Itera
         request.containers.append(container)
         size_bytes += container.ByteSize()
     yield request
+
+
+def _final_spec(container: VgpuContainer, env: Iterable[tuple[str, str]]) -> partitions.FinalSpec:
+    message = partitions.FinalSpec(container=_encode(replace(container, mounts=())))
+    for name, value in env:
+        message.env.add(name=name, value=value)
+    for rule in container.device_rules:
+        if rule.is_allowed and rule.type != "b" and rule.major is not None:
+            message.allowed.add(major=rule.major, minor=-1 if rule.minor is None else rule.minor)
+    return message
 
 
 def _encode(container: VgpuContainer) -> partitions.Container:

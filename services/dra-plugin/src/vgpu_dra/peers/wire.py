@@ -50,7 +50,11 @@ def final_spec(request: partitions.RecordStartRequest) -> FinalSpec | None:
     if not request.HasField("final_spec"):
         return None
     message = request.final_spec
-    return FinalSpec(facts=container_facts(message.container), env={entry.name: entry.value for entry in message.env})
+    return FinalSpec(
+        facts=container_facts(message.container),
+        env={entry.name: entry.value for entry in message.env},
+        allowed=tuple((rule.major, rule.minor) for rule in message.allowed),
+    )
 
 
 def pod_ref(message: partitions.Pod) -> PodRef:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from vgpu_dra.partitions.policy import create_check
 from vgpu_dra.partitions.policy.assigner import Granted
@@ -52,10 +52,15 @@ class Expected:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FinalSpec:
-    """A container after the edits of all NRI plugins, without its mounts. `env` has the variables on which its limits depend."""
+    """A container after the edits of all NRI plugins, without its mounts.
+
+    `env` has the variables on which its limits depend. `allowed` has the major and minor of its device cgroup rules, where the
+    minor -1 means all.
+    """
 
     facts: create_check.ContainerFacts
     env: Mapping[str, str]
+    allowed: tuple[tuple[int, int], ...] = ()
 
 
 def check_final_spec(spec: FinalSpec, granted: Sequence[Granted], *, rules: NodeRules, inventory: Inventory) -> None:
@@ -68,7 +73,7 @@ def check_final_spec(spec: FinalSpec, granted: Sequence[Granted], *, rules: Node
         inventory.gpu_of(result, who=spec.facts)  # no plugin is to blame for a GPU that is gone
     try:
         _check_grants(spec.facts, granted)
-        create_check.check_container(spec.facts, granted, rules=rules, inventory=inventory)
+        create_check.check_container(_with_allowed_devices(spec, inventory), granted, rules=rules, inventory=inventory)
         _check_env(spec)
     except (PermissionRefused, PreconditionFailed) as exc:
         raise PreconditionFailed(f"{exc}. {_OTHER_PLUGIN}") from exc
@@ -147,6 +152,16 @@ def _check_grants(facts: create_check.ContainerFacts, granted: Sequence[Granted]
     for grant in facts.grants:
         if grant.key not in held:
             raise PreconditionFailed(f"{facts} has a grant of claim {grant.claim_uid} that it did not have when it was created")
+
+
+def _with_allowed_devices(spec: FinalSpec, inventory: Inventory) -> create_check.ContainerFacts:
+    """A device rule counts as a device node, because the container can make the node itself."""
+    allowed = (
+        create_check.ShownDevice(path="", major=major, minor=one)
+        for major, minor in spec.allowed
+        for one in ([minor] if minor >= 0 else [gpu.minor for gpu in inventory.gpus])
+    )
+    return replace(spec.facts, devices=(*spec.facts.devices, *allowed))
 
 
 def _check_env(spec: FinalSpec) -> None:

@@ -116,12 +116,14 @@ class RecordStartRequest(_message.Message):
     def __init__(self, runtime_id: _Optional[str] = ..., pid: _Optional[int] = ..., session: _Optional[int] = ..., container: _Optional[_Union[Container, _Mapping]] = ..., final_spec: _Optional[_Union[FinalSpec, _Mapping]] = ...) -> None: ...
 
 class FinalSpec(_message.Message):
-    __slots__ = ("container", "env")
+    __slots__ = ("container", "env", "allowed")
     CONTAINER_FIELD_NUMBER: _ClassVar[int]
     ENV_FIELD_NUMBER: _ClassVar[int]
+    ALLOWED_FIELD_NUMBER: _ClassVar[int]
     container: Container
     env: _containers.RepeatedCompositeFieldContainer[EnvVar]
-    def __init__(self, container: _Optional[_Union[Container, _Mapping]] = ..., env: _Optional[_Iterable[_Union[EnvVar, _Mapping]]] = ...) -> None: ...
+    allowed: _containers.RepeatedCompositeFieldContainer[Device]
+    def __init__(self, container: _Optional[_Union[Container, _Mapping]] = ..., env: _Optional[_Iterable[_Union[EnvVar, _Mapping]]] = ..., allowed: _Optional[_Iterable[_Union[Device, _Mapping]]] = ...) -> None: ...
 
 class RecordStartResponse(_message.Message):
     __slots__ = ()

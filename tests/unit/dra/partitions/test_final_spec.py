@@ -1,0 +1,41 @@
+"""Edits of another NRI plugin that the containerd releases of tests/containerd ignore, and CDI files of earlier releases."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from vgpu_dra.partitions.policy.assigner import Granted
+from vgpu_dra.partitions.policy.start_check import FinalSpec, check_final_spec
+from vgpu_state.errors import PreconditionFailed
+from vgpu_testkit.dra.values import FACTS, INVENTORY, RECORD, RULES, TRAINER
+
+VOID = {"NVIDIA_VISIBLE_DEVICES": "void"}
+SPEC = FinalSpec(facts=replace(FACTS, mounts=()), env={**VOID, "CUDA_SM_SHARED_BUCKET": "TRUE"})
+
+
+def rejection(spec: FinalSpec) -> str:
+    try:
+        check_final_spec(spec, [Granted(record=RECORD, results=(TRAINER,))], rules=RULES, inventory=INVENTORY)
+    except PreconditionFailed as exc:
+        return str(exc)
+    return ""
+
+
+@pytest.mark.parametrize("spec", [SPEC, replace(SPEC, env=VOID), replace(SPEC, allowed=((195, 5), (195, 255), (136, -1)))])
+def test_container_with_an_earlier_cdi_file_or_harmless_rules_starts(spec: FinalSpec) -> None:
+    assert rejection(spec) == ""
+
+
+@pytest.mark.parametrize(
+    ("spec", "reason"),
+    [
+        (replace(SPEC, allowed=((195, 3),)), "also sees /dev/nvidia3, for which it has no grant"),
+        (replace(SPEC, allowed=((195, -1),)), "also sees /dev/nvidia0, for which it has no grant"),
+        (replace(SPEC, env={}), "NVIDIA_VISIBLE_DEVICES is '', but its limits need 'void'"),
+        (replace(SPEC, env={**VOID, "CUDA_SM_CONTROLLER": ""}), "CUDA_SM_SHARED_BUCKET is '', but its limits need 'TRUE'"),
+    ],
+)
+def test_added_device_rule_or_removed_variable_is_rejected(spec: FinalSpec, reason: str) -> None:
+    assert reason in rejection(spec)
