@@ -140,6 +140,25 @@ def test_a_daemon_that_hangs_is_killed_after_three_questions(mps: MpsNode) -> No
     assert (mps.pid(), mps.has_marker()) == (None, False)
 
 
+def test_a_daemon_that_cannot_be_killed_gets_no_new_pods(mps: MpsNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    def deny(*_: int) -> None:
+        raise PermissionError
+
+    mps.daemon().ensure(plan(0))
+    daemon = replace(mps, program=ControlProgram(mps.node.driver_root, answer_s=0.1)).daemon()
+    pid = mps.pid()
+    assert pid
+    os.kill(pid, signal.SIGSTOP)
+    daemon.end_if_silent()
+    daemon.end_if_silent()
+
+    with monkeypatch.context() as patched:
+        patched.setattr(os, "kill", deny)
+        daemon.end_if_silent()
+
+    assert (mps.pid(), mps.has_marker()) == (pid, False)
+
+
 def test_a_daemon_that_does_not_take_its_limits_does_not_count_as_ready(mps: MpsNode) -> None:
     mps.daemon().ensure(plan(0, replicas=4))
     pid = mps.pid()

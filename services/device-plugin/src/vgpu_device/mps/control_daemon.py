@@ -138,8 +138,14 @@ class ControlDaemon:
             pid = find_daemon(self._pipes)
             if not pid:
                 return
-            with suppress(ProcessLookupError):
+            try:
                 os.kill(pid, signal.SIGKILL)
+            except ProcessLookupError:
+                pass
+            except PermissionError:
+                reason = "signals are denied; run the MPS container privileged, or delete its pod"
+                _log.error("MPS daemon cannot be killed", resource=self._resource, pid=pid, reason=reason)
+                return
             time.sleep(_DEATH_LOOK_S)
 
     def _make_directories(self) -> None:
