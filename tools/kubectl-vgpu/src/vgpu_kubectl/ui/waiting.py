@@ -63,7 +63,7 @@ def _requests(pod: Object, unserved: Mapping[Name, Object], classes: Classes) ->
 
 def _explainer(cluster: Cluster, classes: Classes) -> Callable[[_Requests], Sequence[str]]:
     """Says what the GPUs lack for some requests. Thousands of pods may ask for the same, so each answer is kept."""
-    visible = [gpu for gpu in cluster.gpus if gpu.memory_bytes]
+    visible = [gpu for gpu in cluster.gpus if gpu.memory_bytes or gpu.uuid]
 
     @cache
     def explain(requests: _Requests) -> Sequence[str]:

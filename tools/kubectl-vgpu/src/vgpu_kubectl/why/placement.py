@@ -27,7 +27,7 @@ def fits(asked: Asked, gpu: Gpu) -> bool:
         return all(holder.has_admin_access for holder in gpu.holders)
     memory = gpu.memory_bytes if asked.memory_bytes is None else asked.memory_bytes
     cores = min(gpu.cores_percent, WHOLE_PERCENT) if asked.cores_percent is None else asked.cores_percent
-    return memory <= gpu.free_bytes and cores <= gpu.free_percent
+    return gpu.memory_bytes > 0 and memory <= gpu.free_bytes and cores <= gpu.free_percent
 
 
 def room(asked: Asked, gpus: Sequence[Gpu]) -> int:

@@ -74,7 +74,12 @@ def _explain(asked: Asked, gpus: Sequence[Gpu], classes: Classes) -> Iterator[st
         yield from _explain_mig(gpus, who)
     elif asked.kind is not Kind.OTHER:
         undivided = [gpu for gpu in gpus if not gpu.mig_devices]
-        if undivided:
+        if asked.kind is Kind.SHARE and undivided and all(gpu.uuid and not gpu.memory_bytes for gpu in undivided):
+            yield (
+                f"{who} asks for a share, and GPUs with unified memory ({undivided[0].model}) have none; use the device class "
+                "gpu-manager, or time-slicing"
+            )
+        elif undivided:
             yield from _never(asked, undivided) or _now(asked, undivided, who)
         else:
             yield f"{who} asks for {asked.words}, and no node offers any: `kubectl vgpu doctor` says why"

@@ -30,11 +30,11 @@ export function fillGpu(row, { gpu, lit }) {
   }));
   fillBar(memoryBar, gpu.parts.map((part, index) => ({
     ...pieces[index],
-    size: part.memory_mib,
+    size: part.memory_mib || 1, // unified memory has no size, and its holder fills the bar
     use: share(part.memory_used_mib, part.memory_mib),
     label: shortName(part),
-    amount: memory(part.memory_mib),
-  })), { whole: gpu.memory_mib, rest: isIll(gpu) ? ['closed'] : [memory(free(gpu, 'memory_mib')), 'free'] });
+    amount: part.memory_mib ? memory(part.memory_mib) : '',
+  })), { whole: gpu.memory_mib, rest: isIll(gpu) ? ['closed'] : freeMemory(gpu) });
   fillBar(computeBar, gpu.parts.map((part, index) => ({
     ...pieces[index],
     size: part.compute_percent,
@@ -55,6 +55,10 @@ export function fillCounted(row, { counted }) {
     key: name, size: number, look: looks[index], label: name.split('/').pop(), amount: String(number),
     title: name, facts: [['Has', count(number, 'GPU')]],
   })), { whole: counted.count, rest: [`${counted.free} of ${counted.count}`, 'free'] });
+}
+
+function freeMemory(gpu) {
+  return gpu.memory_mib ? [memory(free(gpu, 'memory_mib')), 'free'] : ['free'];
 }
 
 function free(gpu, field) {

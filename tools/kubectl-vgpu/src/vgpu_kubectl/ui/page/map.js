@@ -30,7 +30,7 @@ function makeTile({ node }) {
 
 function fillTile(tile, { node: { gpus, counted } }) {
   const [, givenAway, ill] = tile.children;
-  const heights = gpus.map((gpu) => (100 * given(gpu)) / gpu.memory_mib);
+  const heights = gpus.map((gpu) => (gpu.memory_mib ? (100 * given(gpu)) / gpu.memory_mib : given(gpu, 'compute_percent')));
   for (let at = 0; at < (counted?.count ?? 0); at++) heights.push(at < counted.count - counted.free ? 100 : 0);
   mark(tile, 'viewBox', `0 0 ${heights.length * 4 - 1} 20`);
   mark(tile, 'preserveAspectRatio', 'none');

@@ -5,7 +5,8 @@ const FILTERS = { free: hasRoom, ill: isIll };
 
 /** Whether a share of the GPU can still be given away. */
 export function hasRoom(gpu) {
-  return !isIll(gpu) && given(gpu) < gpu.memory_mib && given(gpu, 'compute_percent') < gpu.compute_percent;
+  const hasMemory = gpu.memory_mib ? given(gpu) < gpu.memory_mib : Boolean(gpu.uuid); // unified memory has no size
+  return !isIll(gpu) && hasMemory && given(gpu, 'compute_percent') < gpu.compute_percent;
 }
 
 /** Whether the GPU gets no new pods. */
