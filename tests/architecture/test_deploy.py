@@ -96,6 +96,7 @@ def test_a_kustomization_names_every_file_beside_it_and_nothing_else(path: Path)
     document = _documents(path)[0]
     named = [*document.get("resources", []), *(p["path"] for p in document.get("patches", []) if "path" in p)]
     named += [name for generator in document.get("configMapGenerator", []) for name in generator["files"]]
+    named += document.get("configurations", [])
     files = {n for n in named if n.endswith((".json", ".yaml"))}
 
     assert files == {p.name for p in path.parent.iterdir()} - {"kustomization.yaml"}
@@ -438,80 +439,3 @@ def test_the_api_server_asks_the_webhook_by_its_service_and_never_about_the_syst
             {"key": "manager.nvidia.com/webhook", "operator": "NotIn", "values": ["off"]},
         ]
         assert entry["timeoutSeconds"] == 5
-
-
-# What vgpu-manager's image has in /installed, and whether a container needs it.
-UPSTREAM_FILES = {
-    "libvgpu-control.so.v1.0.0": True,
-    "ld.so.preload": True,
-    "registry/device-client": True,
-    "tools/mem_occupy_tool": False,
-    "tools/mem_managed_tool": False,
-    "tools/mem_view_tool": False,
-}
-
-
-class TestLibrarySet:
-    """The component's script, run on directories of the test's own. `tests/containerd/test_library_set.py` runs its container."""
-
-    def install(self, tmp_path: Path) -> subprocess.CompletedProcess[str]:
-        shell = _containers(_pod(KUSTOMIZE / "components/library-set/daemonset.yaml"))["library-set"]["command"]
-        script = shell[2].replace("/installed/", f"{tmp_path}/image/").replace(MANAGER, f"{tmp_path}/manager")
-        return subprocess.run([*shell[:2], script], capture_output=True, text=True, check=False)
-
-    def installed(self, tmp_path: Path) -> dict[str, Path]:
-        root = tmp_path / "manager"
-        return {str(path.relative_to(root)): path for path in sorted(root.rglob("*")) if path.is_file()}
-
-    @pytest.fixture
-    def image(self, tmp_path: Path) -> Path:
-        for name in UPSTREAM_FILES:
-            path = tmp_path / "image" / name
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(f"FCGV {name}\n")
-        (tmp_path / "manager").mkdir()
-        return tmp_path / "image"
-
-    def test_it_installs_the_three_files_that_prepare_asks_for(self, image: Path, tmp_path: Path) -> None:
-        assert self.install(tmp_path).returncode == 0
-
-        assert {name: path.read_text() for name, path in self.installed(tmp_path).items()} == {
-            "ld.so.preload": "FCGV ld.so.preload\n",
-            "libvgpu-control.so": "FCGV libvgpu-control.so.v1.0.0\n",
-            "registry/device-client": "FCGV registry/device-client\n",
-        }
-        assert {path.stat().st_mode & 0o777 for path in self.installed(tmp_path).values()} == {0o755}
-        assert (tmp_path / "manager/registry").stat().st_mode & 0o777 == 0o711
-
-    def test_it_leaves_a_file_that_is_there_already_to_those_who_have_it_mounted(self, image: Path, tmp_path: Path) -> None:
-        self.install(tmp_path)
-        before = {name: path.stat().st_ino for name, path in self.installed(tmp_path).items()}
-        (image / "libvgpu-control.so.v1.0.0").rename(image / "libvgpu-control.so.v1.0.1")
-        (image / "ld.so.preload").write_text("another\n")
-
-        self.install(tmp_path)
-
-        assert [name for name, path in self.installed(tmp_path).items() if path.stat().st_ino != before[name]] == [
-            "ld.so.preload"
-        ]
-
-    def test_it_keeps_the_library_of_before_when_that_of_the_image_does_not_read_our_limits(
-        self, image: Path, tmp_path: Path
-    ) -> None:
-        self.install(tmp_path)
-        (image / "libvgpu-control.so.v1.0.0").write_text("built before 2026-07-29\n")
-
-        outcome = self.install(tmp_path)
-
-        assert outcome.returncode == 1
-        assert "take an image built after 2026-07-29" in outcome.stderr
-        assert self.installed(tmp_path)["libvgpu-control.so"].read_text() == "FCGV libvgpu-control.so.v1.0.0\n"
-
-    @pytest.mark.parametrize("missing", UPSTREAM_FILES)
-    def test_it_fails_and_names_the_file_that_the_image_lacks(self, image: Path, tmp_path: Path, missing: str) -> None:
-        (image / missing).unlink()
-
-        outcome = self.install(tmp_path)
-
-        assert (outcome.returncode != 0) is UPSTREAM_FILES[missing]
-        assert (f"{image}/{missing.removesuffix('v1.0.0')}" in outcome.stderr) is UPSTREAM_FILES[missing]

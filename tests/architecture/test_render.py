@@ -37,7 +37,7 @@ def render(directory: Path) -> Objects:
 
 def _key(document: dict[str, Any]) -> str:
     kind, name = document["kind"], document["metadata"]["name"]
-    return f"{kind} {name}" if kind in _NAMED or name in ("vgpu-monitor", "vgpu-webhook") else kind
+    return f"{kind} {name}" if kind in _NAMED or name in ("vgpu-library", "vgpu-monitor", "vgpu-webhook") else kind
 
 
 def _pod(objects: Objects, key: str = "DaemonSet") -> dict[str, Any]:
@@ -150,7 +150,7 @@ def test_a_release_has_a_manifest_of_each_overlay(tmp_path: Path) -> None:
     for name, script in programs.items():
         (tmp_path / name).write_text(f"#!/bin/bash\n{script}\n")
         (tmp_path / name).chmod(0o755)
-    environment = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    environment = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}", "LIBRARY_DIGEST": "sha256:" + "ab" * 32}
 
     command = [KUSTOMIZE.parent / "release.sh", tmp_path / "dist", "example.com/", "7", tmp_path / "syft"]
     outcome = subprocess.run(["bash", *command], env=environment, capture_output=True, text=True, check=False)
@@ -161,7 +161,7 @@ def test_a_release_has_a_manifest_of_each_overlay(tmp_path: Path) -> None:
         "install-device-plugin-only.yaml": {"example.com/vgpu-device-plugin:7"},
         "install-production.yaml": {
             *(f"example.com/vgpu-{service}:7" for service in ("dra-plugin", "monitor", "nri-plugin", "registry", "webhook")),
-            "coldzerofear/vgpu-manager-dra:v1.0.0",
+            "ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest@sha256:" + "ab" * 32,
         },
     }
 
@@ -257,21 +257,6 @@ def test_production_adds_priority_tolerations_and_resources_and_changes_no_bound
         container = _container(production, service)
         assert set(container.pop("resources")["limits"]) == {"memory"}
         assert container == _container(base, service)
-
-
-@pytest.mark.parametrize(
-    ("images", "image"),
-    [
-        ([], "coldzerofear/vgpu-manager-dra:v1.0.0"),
-        ([{"name": "coldzerofear/vgpu-manager-dra", "newName": "example/library", "newTag": "7"}], "example/library:7"),
-    ],
-)
-def test_the_library_set_is_installed_first_from_upstreams_image_or_the_users(
-    overlay: Path, images: list[dict[str, str]], image: str
-) -> None:
-    objects = render(_write(overlay, components=["../../components/library-set"], images=images))
-
-    assert [c["image"] for c in _pod(objects)["initContainers"]] == [image]
 
 
 _WITHOUT_NRI, _CGROUP_MODE = "../../components/without-nri", "../../components/cgroup-mode"

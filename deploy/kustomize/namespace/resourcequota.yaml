@@ -6,7 +6,7 @@ metadata:
   namespace: vgpu-manager
 spec:
   hard:
-    # Not a real limit: 5000 nodes with three of our pods each, and twice as many during an update.
+    # Not a real limit: 5000 nodes with four of our pods each, and more during an update.
     pods: "30000"
   scopeSelector:
     matchExpressions:

@@ -29,12 +29,11 @@ def containers(node_root: Path) -> dict[str, ContainerSpec]:
 
 
 def library_set(node_root: Path) -> ContainerSpec:
-    """The container that installs the enforcement library, with its command and image."""
-    base, component = _pod("base"), _pod("components/library-set")
-    (one,) = component["initContainers"]
-    asked = {mount["name"] for mount in one["volumeMounts"]}
-    volumes = {v["name"]: _source(v, node_root) for v in (*base["volumes"], *component["volumes"]) if v["name"] in asked}
-    return replace(_container(one, base["securityContext"], volumes), image=one["image"], command=tuple(one["command"]))
+    """The container that copies the enforcement library out of its image, with its command and image."""
+    pod = yaml.safe_load((_KUSTOMIZE / "components/library-set/installer.yaml").read_text())["spec"]["template"]["spec"]
+    one = pod["initContainers"][0]
+    volumes = {volume["name"]: _source(volume, node_root) for volume in pod["volumes"]}
+    return replace(_container(one, pod["securityContext"], volumes), image=one["image"], command=tuple(one["command"]))
 
 
 def _pod(directory: str) -> dict[str, Any]:
