@@ -58,7 +58,7 @@ def _cri_of_1(places: Places, cni: Cni | None) -> str:
   sandbox_image = "{image.BASE_IMAGE}"
 {_cri(places)}
 {_network(_CRI_OF_1, cni)}
-{_handlers(f"{_CRI_OF_1}.containerd")}"""
+{_handlers(f"{_CRI_OF_1}.containerd", places)}"""
 
 
 def _cri_of_2(places: Places, cni: Cni | None) -> str:
@@ -69,7 +69,7 @@ def _cri_of_2(places: Places, cni: Cni | None) -> str:
 [{_CRI_OF_2}]
 {_cri(places)}
 {_network(_CRI_OF_2, cni)}
-{_handlers(f"{_CRI_OF_2}.containerd")}"""
+{_handlers(f"{_CRI_OF_2}.containerd", places)}"""
 
 
 def _places(places: Places) -> str:
@@ -101,13 +101,14 @@ def _network(table: str, cni: Cni | None) -> str:
 """
 
 
-def _handlers(table: str) -> str:
+def _handlers(table: str, places: Places) -> str:
+    """A program `<handler>-runtime` in the folder of this containerd replaces runc for that handler."""
     runc = shutil.which("runc", path="/usr/sbin:/usr/bin:/usr/local/sbin:/usr/local/bin")
     handlers = "".join(
         f"""[{table}.runtimes.{name}]
   runtime_type = "io.containerd.runc.v2"
 [{table}.runtimes.{name}.options]
-  BinaryName = "{runc}"
+  BinaryName = "{shutil.which(places.root / f"{name}-runtime") or runc}"
   SystemdCgroup = false
 """
         for name in RUNTIME_HANDLERS

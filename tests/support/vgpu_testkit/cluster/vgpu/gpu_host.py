@@ -40,33 +40,51 @@ def simulated_node(cluster: Cluster, native: Path) -> Iterator[Node]:
 @contextmanager
 def furnished(machine: Machine, node: Node) -> Iterator[None]:
     """In the block, the machine has the GPUs, the driver and the manager directory of `node`."""
-    _add_common_devices(node.dev_root)
     # The driver's libraries cover a directory in which the host has one file, the loader of all its programs.
     shutil.copy(_LOADER, node.nvml_library.parent / _LOADER.name)
     tools = node.driver_root / "usr/bin"
+    with without_driver(machine, node, dev=node.dev_root):
+        run_on(machine, "mount", "--rbind", str(node.nvml_library.parent), str(_LOADER.parent))
+        run_on(machine, "mount", "-t", "overlay", "vgpu-tools", "-o", f"lowerdir={tools}:/usr/bin", "/usr/bin")
+        try:
+            yield
+        finally:
+            for place in ("/usr/bin", str(_LOADER.parent)):
+                run_on(machine, "umount", "--recursive", "--lazy", place)
+
+
+@contextmanager
+def without_driver(machine: Machine, node: Node, *, dev: Path) -> Iterator[None]:
+    """In the block, the machine has all of `node` except the driver's files, and the folder `dev` as its /dev."""
+    _add_common_devices(dev)
     places = {
         node.manager_dir: "/etc/vgpu-manager",
         node.run_dir: "/run/vgpu-manager",
         machine.cdi_dir: "/run/cdi",
         machine.containerd.nri_socket.parent: "/run/nri",
-        node.nvml_library.parent: str(_LOADER.parent),
-        node.dev_root: "/dev",
+        dev: "/dev",
         node.proc_root / "driver": "/proc/driver",
         # A host's first process has the host's mounts.
         Path("/proc", machine.namespace.first_process): "/proc/1",
     }
     made = [place for place in places.values() if place.startswith(("/etc/", "/run/"))]
-    _run(machine, "mkdir", "-p", *made)
+    run_on(machine, "mkdir", "-p", *made)
     for name in ("pts", "shm"):
-        _run(machine, "mount", "--rbind", f"/dev/{name}", str(node.dev_root / name))
+        run_on(machine, "mount", "--rbind", f"/dev/{name}", str(dev / name))
     for source, place in places.items():
-        _run(machine, "mount", "--rbind", str(source), place)
-    _run(machine, "mount", "-t", "overlay", "vgpu-tools", "-o", f"lowerdir={tools}:/usr/bin", "/usr/bin")
+        run_on(machine, "mount", "--rbind", str(source), place)
     try:
         yield
     finally:
-        for place in ("/usr/bin", *reversed(places.values())):
-            _run(machine, "umount", "--recursive", "--lazy", place)
+        for place in reversed(places.values()):
+            run_on(machine, "umount", "--recursive", "--lazy", place)
+
+
+def run_on(machine: Machine, *command: str) -> str:
+    """The output of a command that succeeds in the machine's namespaces."""
+    done = subprocess.run([*machine.command_prefix, *command], check=False, capture_output=True, text=True)
+    assert done.returncode == 0, f"{' '.join(command)}: {done.stderr}"
+    return done.stdout
 
 
 def _add_common_devices(dev_root: Path) -> None:
@@ -79,7 +97,3 @@ def _add_common_devices(dev_root: Path) -> None:
     (dev_root / "ptmx").symlink_to("pts/ptmx")
     for name, target in {"fd": "fd", "stdin": "fd/0", "stdout": "fd/1", "stderr": "fd/2"}.items():
         (dev_root / name).symlink_to(f"/proc/self/{target}")
-
-
-def _run(machine: Machine, *command: str) -> None:
-    subprocess.run([*machine.command_prefix, *command], check=True, capture_output=True, text=True)

@@ -1,0 +1,171 @@
+"""The product, installed by its manifests, on a node laid out by NVIDIA's GPU Operator and under NVIDIA's container runtime."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from vgpu_testkit.cluster.api import Object
+from vgpu_testkit.cluster.kubernetes import Cluster, is_ready
+from vgpu_testkit.cluster.pods import run_pod
+from vgpu_testkit.cluster.vgpu import deployment
+from vgpu_testkit.cluster.vgpu.deployment import NAMESPACE, kubectl, kubectl_vgpu
+from vgpu_testkit.cluster.vgpu.device_plugin import GPU, DeviceCluster, gpu_pod
+from vgpu_testkit.cluster.vgpu.pod_daemons import pod_stack
+from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
+from vgpu_testkit.containerd import vgpu_node
+from vgpu_testkit.containerd.vgpu_node import Slice
+from vgpu_testkit.node.manifests import GIB
+from vgpu_testkit.nvidia.gpu_operator import CLIENT_LABEL, GpuOperator, gpu_operator
+
+pytestmark = pytest.mark.timeout(400)
+
+CLIENTS = ["vgpu-device-plugin", "vgpu-manager", "vgpu-monitor", "vgpu-mps"]
+EIGHT_GIB = [Slice(memory_bytes=8 * GIB, cores_percent=30)]
+
+_BUDGETS = "/apis/policy/v1/namespaces/default/poddisruptionbudgets"
+_MPS = {
+    "version": "v1",
+    "flags": {"plugin": {"deviceListStrategy": "cdi-cri"}},
+    "sharing": {"mps": {"resources": [{"name": GPU, "replicas": 4}]}},
+}
+
+
+def _overlay(folder: Path, *components: str) -> Path:
+    """All our pods. device-plugin shares GPU 7 by MPS, and dra-plugin has the others."""
+    path = deployment.overlay(folder, components=("device-plugin", "mps", "gpu-operator", *components)) / "kustomization.yaml"
+    env = [{"name": "VGPU_DEVICE_PLUGIN_GPUS", "value": "7"}, {"name": "VGPU_GPU_POLL", "value": "1"}]
+    patches = [_patch("v1", "ConfigMap", "vgpu-device-plugin", data={"config.yaml": json.dumps(_MPS)})]
+    for name, container in (("vgpu-manager", "dra-plugin"), ("vgpu-device-plugin", "device-plugin")):
+        template = {"spec": {"containers": [{"name": container, "env": env}]}}
+        patches.append(_patch("apps/v1", "DaemonSet", name, spec={"template": template}))
+    path.write_text(json.dumps(json.loads(path.read_text()) | {"patches": patches}))
+    return folder
+
+
+def _patch(version: str, kind: str, name: str, **fields: Object) -> Object:
+    return {
+        "patch": json.dumps({"apiVersion": version, "kind": kind, "metadata": {"name": name, "namespace": NAMESPACE}, **fields})
+    }
+
+
+@pytest.fixture(scope="module")
+def operator(running_cluster: Cluster, native: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[GpuOperator]:
+    cluster = running_cluster
+    deployment.import_images(cluster.machine, native)
+    with gpu_operator(cluster, native) as found:
+        vgpu_node.import_demo_image(cluster.containerd, native, found.node.root / "image.tar")
+        kubectl(cluster, "label", "--overwrite", "node", cluster.node_name, deployment.LABEL)
+        try:
+            deployment.install(cluster, _overlay(tmp_path_factory.mktemp("operator") / "overlay"))
+            yield found
+        finally:
+            deployment.uninstall(cluster)
+            kubectl(cluster, "label", "node", cluster.node_name, deployment.LABEL.replace("=true", "-"))
+            # dra-plugin of the next module would avoid GPUs that a device plugin seems to advertise.
+            node = f"/api/v1/nodes/{cluster.node_name}"
+            wait_until(lambda: cluster.api.get(node)["status"]["capacity"].get(GPU, "0") == "0", "the Node has no GPUs")
+
+
+@pytest.fixture
+def namespace(operator: GpuOperator, cluster: Cluster) -> Iterator[Namespace]:
+    found = Namespace(vgpu=VgpuCluster(cluster=cluster, stack=pod_stack(cluster, operator.node)))
+    _wait_ready(cluster)
+    yield found
+    cluster.api.delete(f"{_BUDGETS}/keep")
+    found.clear()
+
+
+def _clients(cluster: Cluster) -> list[Object]:
+    pods = cluster.api.get(f"/api/v1/namespaces/{NAMESPACE}/pods")["items"]
+    return [one for one in pods if CLIENT_LABEL in one["spec"].get("nodeSelector", {})]
+
+
+def _containers(cluster: Cluster) -> set[str]:
+    return {status["containerID"] for one in _clients(cluster) for status in one["status"]["containerStatuses"]}
+
+
+def _wait_ready(cluster: Cluster) -> None:
+    wait_until(lambda: [is_ready(one) for one in _clients(cluster)] == [True] * 4, "our four pods are Ready", timeout_s=120)
+
+
+def _run_share(namespace: Namespace) -> str:
+    document = pod(namespace.template(claim_spec(request("gpu", memory="8Gi", cores="30"))))
+    document["spec"]["terminationGracePeriodSeconds"] = 1  # with 0 the API server would not wait for kubelet
+    return namespace.run(document)
+
+
+def _mps_client_log(operator: GpuOperator) -> str:
+    DeviceCluster(cluster=operator.cluster, node=operator.node).wait_allocatable(4)
+    return run_pod(operator.cluster, gpu_pod('ls /dev/nvidia[0-9]* "$CUDA_MPS_PIPE_DIRECTORY/control"', limits={GPU: 1}))
+
+
+def _selftest_results(cluster: Cluster) -> set[str]:
+    return {check["result"] for check in json.loads(kubectl_vgpu(cluster, "selftest", cluster.node_name, "-o", "json"))["checks"]}
+
+
+def test_a_pod_gets_8_gib_and_selftest_passes(operator: GpuOperator, namespace: Namespace, cluster: Cluster) -> None:
+    assert "nvidia" not in operator.run("ls", "/dev", "/usr/lib64")
+    for daemon in CLIENTS:  # only NVIDIA's runtime can have added it
+        assert "195, 255" in kubectl(cluster, "exec", "-n", NAMESPACE, f"daemonset/{daemon}", "--", "ls", "-l", "/dev/nvidiactl")
+
+    name = _run_share(namespace)
+
+    assert list(namespace.slices(name).values()) == EIGHT_GIB
+    assert "libcuda.so.1" in namespace.inside(name, "grep", "-ao", "libcuda.so.1", "/etc/ld.so.cache")
+    assert "/dev/nvidia7" in _mps_client_log(operator)
+    assert _selftest_results(cluster) == {"pass"}
+
+
+def test_no_container_restarts_with_the_driver_container(operator: GpuOperator, namespace: Namespace, cluster: Cluster) -> None:
+    before, containers = _run_share(namespace), _containers(cluster)
+
+    operator.stop_driver()
+    wait_until(lambda: all(one.get("taints") for one in namespace.vgpu.devices()), "dra-plugin misses the driver")
+    operator.start_driver("first")
+    operator.install_toolkit()
+
+    assert list(namespace.slices(_run_share(namespace)).values()) == EIGHT_GIB
+    assert list(namespace.slices_now(before).values()) == EIGHT_GIB
+    assert "/dev/nvidia7" in _mps_client_log(operator)
+    assert _containers(cluster) == containers
+
+
+def test_tenants_leave_first_for_an_upgrade_and_the_new_driver_serves_without_the_runtime_class(
+    operator: GpuOperator, namespace: Namespace, cluster: Cluster, native: Path, tmp_path: Path
+) -> None:
+    """One test, because each half needs all our pods recreated."""
+    tenant = _run_share(namespace)
+    claim = namespace.partition(tenant).parent
+    cluster.api.create(_BUDGETS, {"metadata": {"name": "keep"}, "spec": {"minAvailable": 1, "selector": {}}})
+    assert operator.clients() == CLIENTS
+
+    with operator.clients_paused("second"):
+        blocked = f"pod default/{tenant} cannot be evicted yet"
+        wait_until(lambda: any(blocked in line for line in cluster.api.events("default")), "the disruption budget is reported")
+        wait_until(lambda: operator.clients() == ["vgpu-manager"], "only dra-plugin's pod waits for the tenant")
+        assert claim.exists()
+        cluster.api.delete(f"{_BUDGETS}/keep")
+        wait_until(lambda: not operator.clients(), "k8s-driver-manager may unload the driver")
+        assert (namespace.pods(), claim.exists()) == ({}, False)
+        operator.stop_driver()
+        kubectl(cluster, "apply", "-k", str(_overlay(tmp_path / "overlay", "without-nvidia-runtime")))
+        kubectl(cluster, "delete", "runtimeclass/nvidia")
+    wait_until(
+        lambda: [one["status"]["phase"] for one in _clients(cluster)] == ["Running"] * 4, "our pods start without a driver"
+    )
+    operator.node.unload_driver()
+    operator.node.load_driver("580.65.06", native=native)
+    operator.start_driver("second")
+    operator.install_toolkit()
+    _wait_ready(cluster)
+
+    after = _run_share(namespace)
+    assert list(namespace.slices(after).values()) == EIGHT_GIB
+    assert "libcuda.so.580.65.06" in namespace.inside(after, "cat", "/proc/self/mountinfo")
+    assert "/dev/nvidia7" in _mps_client_log(operator)
+    assert _selftest_results(cluster) == {"pass"}
