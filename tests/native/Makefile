@@ -27,7 +27,7 @@ BUILD = $(CC) $(CFLAGS) -o $@.$$$$
 PUBLISH = mv $@.$$$$ $@
 
 .PHONY: all
-all: $(addprefix $(OUT)/,libnvidia-ml.so.1 libcuda.so.1 libnvidia-ptxjitcompiler.so.1 open-libraries device-client \
+all: $(addprefix $(OUT)/,libnvidia-ml.so.1 libcuda.so.1 libnvidia-ptxjitcompiler.so.1 open-libraries cuda-version device-client \
 	read-limits nvidia-smi nvidia-cuda-mps-control nvidia-cuda-mps-server flood libvgpu-control.so ld.so.preload libcrash_point.so)
 
 $(OUT)/libnvidia-ml.so.1: $(NVML) $(HEADERS) | $(OUT)
@@ -41,6 +41,9 @@ $(OUT)/libnvidia-ptxjitcompiler.so.1: driver/empty.c Makefile | $(OUT)
 
 $(OUT)/open-libraries: driver/open_libraries.c Makefile | $(OUT)
 	$(BUILD) driver/open_libraries.c -ldl && $(PUBLISH)
+
+$(OUT)/cuda-version: driver/cuda_version.c Makefile | $(OUT)
+	$(BUILD) driver/cuda_version.c -ldl && $(PUBLISH)
 
 $(OUT)/device-client: $(CLIENT) $(HEADERS) | $(OUT)
 	$(BUILD) -static $(CLIENT) && $(PUBLISH)
