@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from vgpu_kubectl.selftest.policy import manifests, monitor_check, pod_check
-from vgpu_state.files.selftest_log import Step, StepResult, decode_results, encode_result
+from vgpu_state.files.selftest_log import ProbeStep, StepResult, decode_results, encode_result
 from vgpu_state.usage import ContainerUse, NodeUse, PartUse
 from vgpu_testkit.kubectl.documents import Object, share_device, slice_of
 
@@ -72,8 +72,8 @@ def test_gpus_without_shares_are_reported(name: str, gib: int) -> None:
 
 @pytest.mark.parametrize(("total_mib", "ratio", "least_bytes"), [(2048, 100, 888 << 20), (81559, 100, 320 << 20), (2048, 400, 1)])
 def test_the_monitor_must_report_what_cuda_counts(total_mib: int, ratio: int, least_bytes: int) -> None:
-    first = StepResult(step=Step.BELOW, requested_bytes=256 << 20)
-    second = StepResult(step=Step.SECOND_BELOW, requested_bytes=64 << 20, total_bytes=total_mib << 20, free_bytes=1128 << 20)
+    first = StepResult(step=ProbeStep.BELOW, requested_bytes=256 << 20)
+    second = StepResult(step=ProbeStep.SECOND_BELOW, requested_bytes=64 << 20, total_bytes=total_mib << 20, free_bytes=1128 << 20)
     slices = [slice_of("node-a", {"attributes": {"memoryRatio": {"int": ratio}}})]
 
     assert monitor_check.least_usage_bytes({first.step: first, second.step: second}, slices, _LIMIT) == least_bytes
@@ -100,7 +100,7 @@ def test_a_reading_passes_only_if_all_of_it_is_right(uid: str, changes: dict[str
 
 
 def test_results_are_found_among_other_output() -> None:
-    end = StepResult(step=Step.END)
+    end = StepResult(step=ProbeStep.END)
     log = f'noise\nvgpu-selftest/1 []\nvgpu-selftest/1 {{"step": "new"}}\nno newline{encode_result(end)}vgpu-selftest/1 {{"st'
 
-    assert decode_results(log) == {Step.END: end}
+    assert decode_results(log) == {ProbeStep.END: end}

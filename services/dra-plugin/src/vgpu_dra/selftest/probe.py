@@ -8,7 +8,7 @@ import signal
 import sys
 
 from vgpu_dra.selftest.worker import CudaWorker
-from vgpu_state.files.selftest_log import PROBE_MODULE, Step, StepResult, encode_result
+from vgpu_state.files.selftest_log import PROBE_MODULE, ProbeStep, StepResult, encode_result
 
 # Small, because each of the two CUDA contexts also takes several hundred MiB of the share.
 _FIRST_BYTES, _SECOND_BYTES = 256 << 20, 64 << 20
@@ -24,21 +24,21 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
     first, second = CudaWorker(), CudaWorker()
     _run_steps(first, second, limit_bytes)
-    _report(StepResult(step=Step.END))
+    _report(StepResult(step=ProbeStep.END))
     while True:
         signal.pause()
 
 
 def _run_steps(first: CudaWorker, second: CudaWorker, limit_bytes: int) -> None:
-    start = _report(first.run(Step.START))
-    if start.error or _report(first.run(Step.BELOW, _FIRST_BYTES)).error:
+    start = _report(first.run(ProbeStep.START))
+    if start.error or _report(first.run(ProbeStep.BELOW, _FIRST_BYTES)).error:
         return
     # Below the limit by itself, so a library that does not count the earlier allocation allows it.
-    _report(first.run(Step.ABOVE, limit_bytes - _FIRST_BYTES + _PAGE_BYTES))
-    if _report(second.run(Step.SECOND_START)).error or _report(second.run(Step.SECOND_BELOW, _SECOND_BYTES)).error:
+    _report(first.run(ProbeStep.ABOVE, limit_bytes - _FIRST_BYTES + _PAGE_BYTES))
+    if _report(second.run(ProbeStep.SECOND_START)).error or _report(second.run(ProbeStep.SECOND_BELOW, _SECOND_BYTES)).error:
         return
     # Fits beside one context, whatever its size, so a library that gives each process its own limit allows it.
-    _report(second.run(Step.SECOND_ABOVE, min(start.free_bytes, limit_bytes) - _FIRST_BYTES))
+    _report(second.run(ProbeStep.SECOND_ABOVE, min(start.free_bytes, limit_bytes) - _FIRST_BYTES))
 
 
 def _report(result: StepResult) -> StepResult:

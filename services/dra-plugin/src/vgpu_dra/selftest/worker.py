@@ -9,7 +9,7 @@ from functools import cache
 from multiprocessing.connection import Connection
 
 from vgpu_dra.selftest.cuda import CudaContext, CudaFailed
-from vgpu_state.files.selftest_log import Step, StepResult
+from vgpu_state.files.selftest_log import ProbeStep, StepResult
 
 _PR_SET_DUMPABLE = 4
 
@@ -24,7 +24,7 @@ class CudaWorker:
         self._process.start()
         theirs.close()
 
-    def run(self, step: Step, requested_bytes: int = 0) -> StepResult:
+    def run(self, step: ProbeStep, requested_bytes: int = 0) -> StepResult:
         """The result of allocating so many bytes, if any. The first step creates the context."""
         try:
             self._pipe.send((step, requested_bytes))
@@ -52,7 +52,7 @@ def _serve(pipe: Connection, parents_end: Connection) -> None:
                 pipe.send(StepResult(step=step, requested_bytes=requested_bytes, error=str(failure)))
 
 
-def _measure(context: CudaContext, step: Step, requested_bytes: int) -> StepResult:
+def _measure(context: CudaContext, step: ProbeStep, requested_bytes: int) -> StepResult:
     error = _allocate(context, step, requested_bytes) if requested_bytes else ""
     free_bytes, total_bytes = context.free_and_total_bytes()
     return StepResult(
@@ -66,11 +66,11 @@ def _measure(context: CudaContext, step: Step, requested_bytes: int) -> StepResu
     )
 
 
-def _allocate(context: CudaContext, step: Step, size_bytes: int) -> str:
+def _allocate(context: CudaContext, step: ProbeStep, size_bytes: int) -> str:
     try:
         address = context.allocate(size_bytes)
     except CudaFailed as failure:
         return str(failure)
-    if step in (Step.ABOVE, Step.SECOND_ABOVE):
+    if step in (ProbeStep.ABOVE, ProbeStep.SECOND_ABOVE):
         context.free(address)  # memory above the limit belongs to other pods
     return ""

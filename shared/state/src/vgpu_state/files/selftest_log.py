@@ -14,7 +14,7 @@ PREFIX = "vgpu-selftest/1 "
 OUT_OF_MEMORY = "CUDA_ERROR_OUT_OF_MEMORY"
 
 
-class Step(StrEnum):
+class ProbeStep(StrEnum):
     """The steps in their order. END is always the last one, also if a failure has skipped others."""
 
     START = "start"
@@ -32,7 +32,7 @@ class StepResult:
     cuDeviceTotalMem's.
     """
 
-    step: Step
+    step: ProbeStep
     error: str = ""
     gpu: str = ""
     requested_bytes: int = 0
@@ -45,7 +45,7 @@ def encode_result(result: StepResult) -> str:
     return f"{PREFIX}{json.dumps(asdict(result))}\n"
 
 
-def decode_results(log: str) -> dict[Step, StepResult]:
+def decode_results(log: str) -> dict[ProbeStep, StepResult]:
     """The results in a log. Other output, incomplete lines and the additional steps of a newer probe are ignored."""
     results = {}
     for line in log.splitlines():
@@ -60,7 +60,7 @@ def _decode_result(text: str) -> StepResult:
     if not isinstance(doc, dict):
         raise jsonshape.ShapeError("expected an object")
     return StepResult(
-        step=Step(jsonshape.text(doc, "step")),
+        step=ProbeStep(jsonshape.text(doc, "step")),
         error=jsonshape.text(doc, "error"),
         gpu=jsonshape.text(doc, "gpu"),
         requested_bytes=jsonshape.whole(doc, "requested_bytes"),

@@ -14,7 +14,7 @@ from vgpu_kubectl.errors import ApiFailed, Forbidden, NotFound
 from vgpu_kubectl.selftest.job import ProbeJob, poll
 from vgpu_kubectl.selftest.policy import cuda_checks, manifests, monitor_check, pod_check
 from vgpu_kubectl.selftest.policy.check import Check, failed, mib, passed, skipped
-from vgpu_state.files.selftest_log import Step, decode_results
+from vgpu_state.files.selftest_log import ProbeStep, decode_results
 
 _NODE_PODS = "app.kubernetes.io/name=vgpu-manager,app.kubernetes.io/component=node"
 _BLOCKED_S = 15  # longer than the scheduler's backoff: the pod can be unschedulable only because it is older than its claim
@@ -42,7 +42,7 @@ class Run:
             pod, log = self._wait_for_probe()
             yield passed("pod", f"runs on {self.node} with a {mib(self._limit_bytes)} share")
             yield from cuda_checks.judge_log(log, self._limit_bytes)
-            if Step.SECOND_ABOVE in decode_results(log):
+            if ProbeStep.SECOND_ABOVE in decode_results(log):
                 yield self._wait_for_monitor(pod, log)
         except _NotRunning as failure:
             yield failure.check
@@ -86,7 +86,7 @@ class Run:
                 remedy, log = pod_check.remedy_if_blocked(pod), self._read_log(pod)
             if not remedy:
                 unblocked_s = elapsed_s
-            if Step.END in decode_results(log) or elapsed_s - unblocked_s > _BLOCKED_S:
+            if ProbeStep.END in decode_results(log) or elapsed_s - unblocked_s > _BLOCKED_S:
                 break
         if pod is None or not pod_check.has_started(pod):
             raise _NotRunning(self._explain(pod, remedy or pod_check.SLOW))

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from vgpu_kubectl.selftest.policy.check import Check, failed, mib, passed
-from vgpu_state.files.selftest_log import OUT_OF_MEMORY, PREFIX, Step, StepResult, decode_results
+from vgpu_state.files.selftest_log import OUT_OF_MEMORY, PREFIX, ProbeStep, StepResult, decode_results
 
 _LIBRARY_PAGE = "docs/operate/enforcement-library.md"
 _NOT_ENFORCED = f"the memory limit is not enforced; install a working enforcement library: {_LIBRARY_PAGE}"
@@ -32,7 +32,7 @@ _MAX_LOG_CHARACTERS = 400
 def judge_log(log: str, limit_bytes: int) -> Iterator[Check]:
     """The checks, up to the first failure that prevents the others."""
     results = _all_results(log)
-    start, below = results[Step.START], results[Step.BELOW]
+    start, below = results[ProbeStep.START], results[ProbeStep.BELOW]
     if start.error:
         yield _error("cuda", start)
         return
@@ -44,7 +44,7 @@ def judge_log(log: str, limit_bytes: int) -> Iterator[Check]:
         return
     yield passed("below-limit", f"allocated {mib(below.requested_bytes)}")
     remedy = shown.remedy or _NOT_COUNTED
-    yield _rejection("above-limit", results[Step.ABOVE], f"with {mib(below.requested_bytes)} allocated", remedy)
+    yield _rejection("above-limit", results[ProbeStep.ABOVE], f"with {mib(below.requested_bytes)} allocated", remedy)
     yield _second_process(results, remedy)
 
 
@@ -54,9 +54,9 @@ def with_last_output(message: str, log: str) -> str:
     return f"{message}; last output: {lines[-1][:_MAX_LOG_CHARACTERS]}" if lines else message
 
 
-def _all_results(log: str) -> dict[Step, StepResult]:
+def _all_results(log: str) -> dict[ProbeStep, StepResult]:
     """A missing result is an error. An error that CUDA has not returned is explained by the log, if at all."""
-    results = {step: StepResult(step=step, error=_NO_RESULT) for step in Step} | decode_results(log)
+    results = {step: StepResult(step=step, error=_NO_RESULT) for step in ProbeStep} | decode_results(log)
     return {
         step: replace(one, error=with_last_output(one.error, log)) if one.error and not one.error.startswith("cu") else one
         for step, one in results.items()
@@ -85,9 +85,9 @@ def _rejection(name: str, result: StepResult, situation: str, remedy: str) -> Ch
     return _error(name, result)
 
 
-def _second_process(results: Mapping[Step, StepResult], remedy: str) -> Check:
-    for step in (Step.SECOND_START, Step.SECOND_BELOW):
+def _second_process(results: Mapping[ProbeStep, StepResult], remedy: str) -> Check:
+    for step in (ProbeStep.SECOND_START, ProbeStep.SECOND_BELOW):
         if results[step].error:
             return _error("second-process", results[step])
-    held_bytes = results[Step.BELOW].requested_bytes + results[Step.SECOND_BELOW].requested_bytes
-    return _rejection("second-process", results[Step.SECOND_ABOVE], f"with {mib(held_bytes)} in two processes", remedy)
+    held_bytes = results[ProbeStep.BELOW].requested_bytes + results[ProbeStep.SECOND_BELOW].requested_bytes
+    return _rejection("second-process", results[ProbeStep.SECOND_ABOVE], f"with {mib(held_bytes)} in two processes", remedy)

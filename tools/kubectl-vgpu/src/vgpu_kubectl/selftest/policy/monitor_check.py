@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.selftest.policy.check import Check, failed, mib, passed
-from vgpu_state.files.selftest_log import Step, StepResult
+from vgpu_state.files.selftest_log import ProbeStep, StepResult
 from vgpu_state.usage import NodeUse
 
 REMEDY = "check the log of the node's vgpu-monitor pod, and that the API server can reach it: docs/operate/monitoring.md"
@@ -14,15 +14,15 @@ _TOLERANCE_BYTES = 32 << 20
 _PROCESSES = 2
 
 
-def least_usage_bytes(results: Mapping[Step, StepResult], slices: Iterable[Object], limit_bytes: int) -> int:
+def least_usage_bytes(results: Mapping[ProbeStep, StepResult], slices: Iterable[Object], limit_bytes: int) -> int:
     """The lowest correct reading. `slices` are the ResourceSlices of the node."""
     attributes = (device.get("attributes") or {} for one in slices for device in one["spec"].get("devices") or ())
     if any(one.get("memoryRatio", {}).get("int", 100) > 100 for one in attributes):
         return 1  # with oversubscription the allocations can be in host memory, which NVML does not count
-    last = results[Step.SECOND_BELOW]
+    last = results[ProbeStep.SECOND_BELOW]
     # Without enforcement CUDA reports the usage of the whole GPU.
     counted_bytes = limit_bytes - last.free_bytes if last.total_bytes == limit_bytes else 0
-    return max(results[Step.BELOW].requested_bytes + last.requested_bytes, counted_bytes - _TOLERANCE_BYTES)
+    return max(results[ProbeStep.BELOW].requested_bytes + last.requested_bytes, counted_bytes - _TOLERANCE_BYTES)
 
 
 def judge_usage(usage: NodeUse, pod_uid: str, *, least_bytes: int, limit_bytes: int) -> Check:
