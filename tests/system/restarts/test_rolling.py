@@ -63,7 +63,7 @@ async def test_no_claim_is_lost_and_kubelet_always_finds_the_driver_while_pods_s
     await bench.ensure(_LASTING, _CONTAINER)
     left = [path.name for folder in ("plugins/*/*", "plugins_registry/*") for path in bench.node.kubelet_dir.glob(folder)]
     assert sorted(left) == [f"dra-{_pod_uid(0)}.sock", "manager.nvidia.com-d_eIT1rWCPo-reg.sock", "next.sock"]
-    assert [path.name for path in bench.node.run_dir.glob("debug/*")] == ["dra.sock"]
+    assert sorted(path.name for path in bench.node.run_dir.glob("debug/*")) == ["dra.sock", "registry.sock"]
 
 
 async def test_a_running_container_registers_all_the_time_while_the_three_succeed_each_other(native: Path) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 import structlog
@@ -87,8 +88,19 @@ def let_registry_in(directory: Path) -> None:
     try:
         directory.mkdir(parents=True, exist_ok=True)
         directory.chmod(0o770)  # kubelet may have made it
+        _link_old_debug_socket(directory)
     except OSError as exc:
         raise StartFailed(f"cannot make {directory}: {exc.strerror} (--run-dir)") from exc
+
+
+def _link_old_debug_socket(directory: Path) -> None:
+    """Keeps debug/registry.sock working. registry cannot write to that directory."""
+    link = directory.with_name("debug") / "registry.sock"
+    link.parent.mkdir(mode=0o700, exist_ok=True)
+    if not link.is_symlink():
+        link.unlink(missing_ok=True)
+        with suppress(FileExistsError):  # another instance started at the same time
+            link.symlink_to(f"../{directory.name}/{link.name}")
 
 
 def make_plugin_directory(kubelet: KubeletPaths) -> None:

@@ -167,6 +167,10 @@ LARGER_GPUS_MAY_COME = Option(
     "`true` or `false`: warn of a claim that no GPU of the cluster can serve, instead of refusing it; for a cluster whose "
     "autoscaler brings GPUs that no node has yet",
 )
+HOST_ROOT = Option("host-root", "", "deprecated and ignored: the host's mounts are read below --proc-root")
+LIBRARY_VERSION = Option(
+    "library-version", "", "deprecated and ignored: the enforcement library is always libvgpu-control.so in --manager-dir"
+)
 HTTP_LISTEN = Option("http-listen", "", "HOST:PORT for /livez, /readyz and /metrics; empty: only on the debug socket")
 
 
