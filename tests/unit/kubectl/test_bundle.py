@@ -136,3 +136,17 @@ def _read(archive: tarfile.TarFile, member: tarfile.TarInfo) -> str:
     file = archive.extractfile(member)
     assert file is not None
     return file.read().decode()
+
+
+def test_the_archive_has_the_logs_of_init_containers(terminal: Terminal, tmp_path: Path) -> None:
+    pod = terminal.objects["pods"][-1]
+    pod["spec"]["initContainers"] = [{"name": "install"}]
+    pod["status"]["initContainerStatuses"] = [{"name": "install", "restartCount": 1}]
+    terminal.answers["/api/v1/namespaces/vgpu-manager/pods/monitor/log"] = "library rejected"
+
+    terminal.type("bundle", f"--file={tmp_path}/case.tar.gz")
+
+    assert {name: text for name, text in _contents(tmp_path / "case.tar.gz").items() if "/install/" in name} == {
+        "services/node-a/monitor/install/log.txt": "library rejected",
+        "services/node-a/monitor/install/log-before-restart.txt": "library rejected",
+    }

@@ -59,8 +59,10 @@ def _services(api: Api, node: str) -> Iterator[File]:
 def _sources(pod: Object) -> Iterator[tuple[str, str]]:
     """The files about one pod of ours, with the paths from which they come."""
     name, node = pod["metadata"]["name"], pod["spec"].get("nodeName", "no-node")
-    restarts = {one["name"]: one.get("restartCount", 0) for one in (pod.get("status") or {}).get("containerStatuses") or ()}
-    for container in pod["spec"]["containers"]:
+    status = pod.get("status") or {}
+    statuses = [*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())]
+    restarts = {one["name"]: one.get("restartCount", 0) for one in statuses}
+    for container in [*(pod["spec"].get("initContainers") or ()), *pod["spec"]["containers"]]:
         place = f"{node}/{name}/{container['name']}"
         log = f"{PODS}/{name}/log?{urlencode({'container': container['name'], **_LOG})}"
         yield f"{place}/log.txt", log
