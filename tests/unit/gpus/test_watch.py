@@ -243,7 +243,8 @@ def test_driver_root_without_a_driver_is_said(tmp_path: Path) -> None:
     with pytest.raises(NotReady) as refusal:
         NvmlReader(NvmlLibrary(tmp_path)).look()
 
-    assert str(refusal.value) == (f"no libnvidia-ml.so.1 under {tmp_path} (--driver-root): is the NVIDIA driver installed?")
+    assert str(refusal.value).startswith(f"no libnvidia-ml.so.1 under {tmp_path} (--driver-root): install the NVIDIA driver")
+    assert "usr/lib64" in str(refusal.value)
 
 
 def test_library_that_cannot_be_loaded_is_said(tmp_path: Path) -> None:

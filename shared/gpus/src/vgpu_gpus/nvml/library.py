@@ -18,7 +18,7 @@ from typing import TypeVar
 import pynvml
 import structlog
 
-from vgpu_gpus.driver_files import find_nvml
+from vgpu_gpus.driver_files import find_nvml, why_no_driver
 from vgpu_state.errors import NotReady
 
 _log = structlog.get_logger()
@@ -179,7 +179,7 @@ class NvmlLibrary:
     def _load(self) -> None:
         link = find_nvml(self._driver_root)
         if link is None:
-            raise NotReady(f"no libnvidia-ml.so.1 under {self._driver_root} (--driver-root): is the NVIDIA driver installed?")
+            raise NotReady(why_no_driver(self._driver_root))
         path = link.resolve()
         self._file = _identity(path)
         if path == self._path:
