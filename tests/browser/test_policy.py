@@ -10,6 +10,7 @@ LAYOUTS = {
     "more was given away than there is": ("bars.layOut([60, 60], 80)", {"widths": [50, 50], "free": 0}),
     "a small part can be seen": ("bars.layOut([0, 40], 80)", {"widths": [1.5, 50], "free": 48.5}),
     "the user may not see the GPU": ("bars.layOut([5], 0)", {"widths": [100], "free": 0}),
+    "a free GPU with unified memory": ("search.hasRoom({uuid: 'gpu-0', memory_mib: 0, compute_percent: 100, parts: []})", True),
     "used": ("bars.share(10, 40)", 25),
     "more is used than given": ("bars.share(50, 40)", 100),
     "nobody knows what is used": ("bars.share(undefined, 40)", None),
