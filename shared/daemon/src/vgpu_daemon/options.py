@@ -28,24 +28,22 @@ class Option:
 
 
 MANAGER_DIR = Option(
-    "manager-dir", "/etc/vgpu-manager", "directory of the claims' state and the enforcement library, as this process sees it"
+    "manager-dir", "/etc/vgpu-manager", "directory of the claim state and the enforcement library, as seen by this process"
 )
-HOST_MANAGER_DIR = Option("host-manager-dir", "/etc/vgpu-manager", "--manager-dir as the container runtime sees it")
-RUN_DIR = Option(
-    "run-dir", "/run/vgpu-manager", "directory of the sockets between the vGPU processes, and of their debug sockets"
+HOST_MANAGER_DIR = Option(
+    "host-manager-dir", "/etc/vgpu-manager", "--manager-dir as seen by the container runtime; must not contain symlinks"
 )
-KUBELET_DIR = Option("kubelet-dir", "/var/lib/kubelet", "kubelet's root directory; it needs the same path here and on the host")
+RUN_DIR = Option("run-dir", "/run/vgpu-manager", "directory of the services' internal sockets and debug sockets")
+KUBELET_DIR = Option("kubelet-dir", "/var/lib/kubelet", "kubelet's root directory; must be mounted at its host path")
 CONTAINER_LOGS = Option(
-    "container-logs",
-    "/var/log/containers",
-    "directory in which kubelet has a link to the log of each container, with its names",
+    "container-logs", "/var/log/containers", "directory of kubelet's container log symlinks, used to resolve container names"
 )
-CDI_DIR = Option("cdi-dir", "/var/run/cdi", "directory where the container runtime looks for CDI files")
+CDI_DIR = Option("cdi-dir", "/var/run/cdi", "directory from which the container runtime reads CDI specs")
 NRI_SOCKET = Option("nri-socket", "/var/run/nri/nri.sock", "NRI socket of the container runtime")
-DRIVER_ROOT = Option("driver-root", "/", "root directory of the NVIDIA driver's files, as this process sees it")
-HOST_DRIVER_ROOT = Option("host-driver-root", "", "--driver-root as the container runtime sees it; empty: the same path")
-DEV_ROOT = Option("dev-root", "/dev", "directory of the GPUs' device nodes, as this process sees it")
-HOST_DEV_ROOT = Option("host-dev-root", "", "--dev-root as the container runtime sees it; empty: the same path")
+DRIVER_ROOT = Option("driver-root", "/", "root directory of the NVIDIA driver, as seen by this process")
+HOST_DRIVER_ROOT = Option("host-driver-root", "", "--driver-root as seen by the container runtime; empty: the same path")
+DEV_ROOT = Option("dev-root", "/dev", "directory of the GPU device nodes, as seen by this process")
+HOST_DEV_ROOT = Option("host-dev-root", "", "--dev-root as seen by the container runtime; empty: the same path")
 TOOLKIT_DIR = Option(
     "toolkit-dir",
     "",
@@ -58,114 +56,110 @@ SHARE_DRIVER_CAPABILITIES = Option(
     "parts of the driver that containers with a share get: `all`, or a comma-separated list of `compute`, `utility`, `video`, "
     "`graphics`, `opencl`, `display`; the limits cover only CUDA",
 )
-PROC_ROOT = Option("proc-root", "/proc", "the host's /proc, as this process sees it")
-CGROUP_ROOT = Option("cgroup-root", "/sys/fs/cgroup", "the host's /sys/fs/cgroup, as this process sees it")
+PROC_ROOT = Option("proc-root", "/proc", "mount point of the host's /proc")
+CGROUP_ROOT = Option("cgroup-root", "/sys/fs/cgroup", "mount point of the host's /sys/fs/cgroup")
 MPS_DIR = Option("mps-dir", "/mps", "directory of CUDA's Multi-Process Service; device-plugin and the clients need the same path")
 CLAIMS_FROM = Option(
     "claims-from",
     "api",
-    "where ResourceClaims are read: `api` for the API server, or a directory of manifests whose status has the allocation",
+    "source of ResourceClaims: `api` for the API server, or a directory of manifests that include status.allocation",
 )
 RUNTIME_HANDLERS = Option(
     "runtime-handlers",
     ",nvidia*",
-    "handlers of the container runtime (see RuntimeClass) that a vGPU container may use: patterns, separated by commas; "
-    "an empty pattern means the default handler",
+    "comma-separated glob patterns of the RuntimeClass handlers allowed for containers with a share; an empty pattern matches "
+    "the default handler",
 )
 ALLOW_PRIVILEGED = Option(
-    "allow-privileged", "false", "`true` or `false`: whether containers that are privileged or have CAP_SYS_ADMIN may use a vGPU"
+    "allow-privileged", "false", "`true` or `false`: allow shares in containers that are privileged or have CAP_SYS_ADMIN"
 )
 COMPUTE_POLICIES = Option(
     "compute-policies",
     "fixed,balance",
-    "compute policies that claims may choose, separated by commas: `fixed`, `balance`, `none` (no compute limit)",
+    "comma-separated compute policies that claims may select: `fixed`, `balance`, `none` (no compute limit)",
 )
 NODE_NAME = Option("node-name", "", "name of this node's Node object; empty: the host name")
 POD_UID = Option(
     "pod-uid",
     "",
-    "uid of the pod of this process; it becomes part of the socket names for kubelet, so that two pods can run during an update; "
-    "empty: names without a uid",
+    "UID of this pod, added to the kubelet socket names so that two pods can run during a rolling update; empty: no UID in the "
+    "names",
 )
 GPUS = Option(
     "gpus",
     "all",
-    "GPUs that this node offers: `all`, or minor numbers (the N of /dev/nvidiaN) and UUIDs, separated by commas; "
-    "another GPU stack may then offer the others",
+    "GPUs to manage: `all`, or comma-separated minor numbers (the N of /dev/nvidiaN) and UUIDs; another GPU stack may use the "
+    "rest",
 )
 DEVICE_PLUGIN_GPUS = Option(
     "device-plugin-gpus",
     "none",
-    "those of --gpus that pods get as `nvidia.com/gpu` from device-plugin: `none`, `all`, or minor numbers and UUIDs, separated "
-    "by commas; dra-plugin offers the others; both services need the same value",
+    "subset of --gpus that device-plugin advertises as `nvidia.com/gpu`: `none`, `all`, or comma-separated minor numbers and "
+    "UUIDs; dra-plugin publishes the rest; set the same value for both services",
 )
-GPU_POLL = Option("gpu-poll", "10", "seconds between two checks of the GPUs; three checks without an error remove a taint")
-USAGE_POLL = Option("usage-poll", "5", "seconds between two looks at what the GPUs are used for")
+GPU_POLL = Option("gpu-poll", "10", "interval of GPU health checks, in seconds")
+USAGE_POLL = Option("usage-poll", "5", "interval of GPU usage polls, in seconds")
 VIRTUAL_MEMORY = Option(
     "virtual-memory",
     "false",
-    "`true` or `false`: read inside the containers how much memory they use that is not on the GPU; this needs the capability "
-    "SYS_PTRACE",
+    "`true` or `false`: report each container's oversubscribed memory outside the GPU; requires CAP_SYS_PTRACE",
 )
 SHARED_LOADS = Option(
     "shared-loads",
     "",
-    "directory in which the enforcement library finds who computes on the GPUs (feature gate SharedSMUtilizationWatcher); "
-    "empty: it asks the driver itself",
+    "directory in which to publish per-process GPU utilization for the enforcement library (feature gate "
+    "SharedSMUtilizationWatcher); empty: each process queries the driver",
 )
 ADDITIONAL_XIDS_TO_IGNORE = Option(
     "additional-xids-to-ignore",
     "",
-    "XID error codes that do not taint a GPU, separated by commas; 13,31,43,45,68,109 never do",
+    "comma-separated XIDs that do not make a GPU unhealthy, in addition to those for which NVIDIA's XID catalog requires no "
+    "action or only an application restart",
 )
 DEVICE_CORES_RATIO = Option(
-    "device-cores-ratio", "100", "percent of a GPU's compute that all its claims may get together; above 100: oversubscribed"
+    "device-cores-ratio", "100", "allocatable compute, in percent of a GPU; values above 100 oversubscribe it"
 )
 DEVICE_MEMORY_RATIO = Option(
-    "device-memory-ratio", "100", "percent of a GPU's memory that all its claims may get together; above 100: oversubscribed"
+    "device-memory-ratio", "100", "allocatable memory, in percent of a GPU's unreserved memory; values above 100 oversubscribe it"
 )
 DEVICE_KIND_WITHOUT_COUNTERS = Option(
     "device-kind-without-counters",
     "vgpu",
-    "how GPUs are offered before Kubernetes 1.36.2, or without shared counters (feature gate DRAPartitionableDevices): "
-    "`vgpu` as shares, `gpu` as whole GPUs",
+    "how to publish GPUs before Kubernetes 1.36.2, or without shared counters (feature gate DRAPartitionableDevices): `vgpu` "
+    "for shares, `gpu` for whole GPUs",
 )
 FEATURE_GATES = Option(
-    "feature-gates",
-    "",
-    "features to turn on or off, such as `NRISupport=false,DevicePluginClientMode=false`; others keep their default",
+    "feature-gates", "", "feature gates to enable or disable, such as `NRISupport=false,DevicePluginClientMode=false`"
 )
 REQUIRE_NRI = Option(
     "require-nri",
     "false",
-    "`true` or `false`: while nri-plugin is away, refuse new claims with shares instead of preparing them without NRI",
+    "`true` or `false`: while nri-plugin is unavailable, reject new claims with shares instead of preparing them without NRI",
 )
 LABELS = Option(
     "labels",
     "off",
-    "where the node's labels about its GPUs are written: `off`, `node` for the API server, or the path of a file that "
-    "node-feature-discovery reads",
+    "where to write GPU node labels: `off`, `node` for the Node object, or the path of a node-feature-discovery file",
 )
-WEBHOOK_LISTEN = Option("webhook-listen", ":9443", "HOST:PORT on which the API server asks the webhook, over HTTPS")
+WEBHOOK_LISTEN = Option("webhook-listen", ":9443", "HOST:PORT of the HTTPS server for admission requests")
 CERTIFICATE_DIR = Option(
     "certificate-dir",
     "",
-    "directory with the webhook's certificate `tls.crt`, its key `tls.key`, and `ca.crt` if the webhook is to have the API "
-    "server trust it; empty: the webhook makes its own certificate",
+    "directory with the serving certificate `tls.crt`, its key `tls.key`, and optionally `ca.crt` to publish as caBundle; "
+    "empty: generate a certificate",
 )
-WEBHOOK_NAMESPACE = Option(
-    "webhook-namespace", "vgpu-manager", "namespace of the webhook's Service, and of the Secret with its own certificate"
-)
+WEBHOOK_NAMESPACE = Option("webhook-namespace", "vgpu-manager", "namespace of the webhook's Service and certificate Secret")
 OLD_MEMORY_UNIT = Option(
     "old-memory-unit",
     "1",
-    "MiB that 1 means in `nvidia.com/vgpu-memory` and `nvidia.com/gpumem`, as deviceMemoryFactor or memoryFactor said",
+    "unit of the legacy resources `nvidia.com/vgpu-memory` and `nvidia.com/gpumem`, in MiB; replaces deviceMemoryFactor and "
+    "memoryFactor",
 )
 LARGER_GPUS_MAY_COME = Option(
     "larger-gpus-may-come",
     "false",
-    "`true` or `false`: warn of a claim that no GPU of the cluster can serve, instead of refusing it; for a cluster whose "
-    "autoscaler brings GPUs that no node has yet",
+    "`true` or `false`: warn about a claim that no existing GPU can satisfy instead of rejecting it; for clusters whose "
+    "autoscaler can add other GPU types",
 )
 HOST_ROOT = Option("host-root", "", "deprecated and ignored: the host's mounts are read below --proc-root")
 LIBRARY_VERSION = Option(
