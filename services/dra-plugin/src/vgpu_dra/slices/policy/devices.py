@@ -79,7 +79,7 @@ def offer(
             for device in devices
         ]
         if not features.has_taints:
-            tainted, reasons = _without_tainted(gpu, of_gpu, tainted)
+            tainted, reasons = _without_tainted(gpu, of_gpu, tainted, used)
             withheld += reasons
         gpus.append(tuple(_tainted(device, found, features) for device, found in tainted))
     return Offer(
@@ -182,7 +182,7 @@ def _taints_of(device: Document, of_health: tuple[Taint, ...], *, keeps_limits: 
 
 
 def _without_tainted(
-    gpu: Gpu, of_gpu: tuple[Taint, ...], devices: list[tuple[Document, tuple[Taint, ...]]]
+    gpu: Gpu, of_gpu: tuple[Taint, ...], devices: list[tuple[Document, tuple[Taint, ...]]], used: Collection[DeviceName]
 ) -> tuple[list[tuple[Document, tuple[Taint, ...]]], list[str]]:
     """The devices that a cluster may see which does not store taints, and a sentence for what it may not see.
 
@@ -193,6 +193,9 @@ def _without_tainted(
         ill = [f"MIG device {name}: {_tainted_by(reason)}" for name, reason in reasons.items() if reason]
         return [(device, found) for device, found in devices if not reasons[device["name"]]], ill
     if reason := _reasons_to_withhold(of_gpu, *(found for _, found in devices)):
+        whole = [(device, found) for device, found in devices if not keeping_away(found)]
+        if whole and not _unseen_uses(gpu, used, [device for device, _ in whole]):
+            return whole, [f"the share device of GPU {gpu.uuid}: {_tainted_by(reason)}"]
         return [], [f"GPU {gpu.uuid}: {_tainted_by(reason)}"]
     return devices, []
 
