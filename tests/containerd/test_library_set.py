@@ -39,8 +39,8 @@ async def _install(node: VgpuNode, native: Path, archive: Path, *, build: int) -
     node.containerd.import_image(archive)
     pod = await node.run_pod(f"installer-{build}")
     assert await _outcome(node, pod, spec) == (0, "")
-    (staged,) = spec.mounts
-    command = (sys.executable, "-m", "vgpu_dra.library.install", staged.source, node.stack.node.manager_dir)
+    staged = node.stack.node.root / "empty/staged"
+    command = (sys.executable, "-m", "vgpu_dra.library.install", staged, node.stack.node.manager_dir)
     installer = await asyncio.create_subprocess_exec(*command)
     assert await installer.wait() == 0
 

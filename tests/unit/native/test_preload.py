@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import struct
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 from grpclib.server import Server
 
 from vgpu_proto.registry import ContainerDeviceRequest, ContainerDeviceResponse, VDeviceRegistryBase
+from vgpu_testkit.node.folders import Node
 
 CLIENT_MODE = 236
 CGROUP_MODE = 102
@@ -125,3 +128,29 @@ async def test_library_registers_what_the_limits_file_says(manager_dir: Path) ->
 
     assert outcome == (0, "ran\n", "")
     assert requests == [ContainerDeviceRequest(pod_uid="uid-1", container_name="main")]
+
+
+_NVML_MEMORY = """
+import ctypes
+nvml, gpu, memory = ctypes.CDLL("libnvidia-ml.so.1"), ctypes.c_void_p(), (ctypes.c_uint64 * 3)()
+nvml.nvmlInit_v2(), nvml.nvmlDeviceGetHandleByIndex_v2(0, ctypes.byref(gpu)), nvml.nvmlDeviceGetMemoryInfo(gpu, memory)
+print(*(value >> 20 for value in memory))
+"""
+
+
+def test_nvml_shows_the_limit_and_the_usage_of_registered_processes(manager_dir: Path, node: Node, native: Path) -> None:
+    node.update_nvml(lambda state: state["gpus"][0].update(processes=[{"pid": 7, "used_mib": 1000}, {"pid": 8, "used_mib": 24}]))
+    uuid = json.loads(node.nvml_state.read_text())["gpus"][0]["uuid"]
+    write_limits(manager_dir, mode=200)
+    limits, client = manager_dir / "config/vgpu.config", manager_dir / "registry/device-client"
+    limits.write_bytes(limits.read_bytes().replace(b"GPU-hard".ljust(40, b"\0"), uuid.encode()))
+    client.unlink()
+    client.write_text(f"#!/bin/sh\necho 7 >{manager_dir}/config/pids.config\n")
+    client.chmod(0o755)
+    env = {"LD_PRELOAD": str(manager_dir / "driver/libvgpu-control.so"), "LD_LIBRARY_PATH": str(node.nvml_library.parent)}
+
+    try:
+        assert subprocess.check_output([sys.executable, "-c", _NVML_MEMORY], env=env, text=True) == "8192 7192 1000\n"
+    finally:
+        client.unlink()
+        client.symlink_to(native / "device-client")
