@@ -167,7 +167,7 @@ class Bench:
             prepared = _logged(node.services.dra, "prepare", key="claim_uid")
             unprepared = _logged(node.services.dra, "unprepare", key="claim_uid")
             ensured = _logged(node.services.dra, "ensure", key="container_id")
-            hooked = _logged(node.services.nri, "hook answered", key="container_id", hook="create")
+            hooked = _logged(node.services.nri, "hook handled", key="container_id", hook="create")
             lived = self._lived[where]
             self.measured.add("Prepare, in dra-plugin", where, [prepared[w.claim.uid] for w in lived])
             self.measured.add("Unprepare, in dra-plugin", where, [unprepared[w.claim.uid] for w in lived])

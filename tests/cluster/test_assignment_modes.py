@@ -150,7 +150,7 @@ def test_second_pod_on_a_claim_that_was_prepared_for_another_is_refused_by_nri_o
 
         (whose,) = {one["pod_uid"] for one in namespace.seen(started, lines=1)}
         assert whose == namespace.pod(first)["metadata"]["uid"]
-        assert f"desc = the call says pod {whose}, but process " in namespace.story(started)[-1]
+        assert f"desc = the request specifies pod {whose}, but process " in namespace.story(started)[-1]
         assert list(namespace.slices_now(first).values()) == _OF_ONE
 
 

@@ -90,7 +90,7 @@ def test_a_shared_gpu_is_one_replica_for_each_container(devices: DeviceCluster) 
         failed = api.wait_for(f"{PODS}/{name}", lambda found: found["status"].get("phase") == "Failed")
 
         assert failed["status"]["reason"] == "UnexpectedAdmissionError"
-        assert "asks for 2 of nvidia.com/gpu and may have 1" in failed["status"]["message"]
+        assert "requests 2 of nvidia.com/gpu, but the maximum is 1" in failed["status"]["message"]
         api.delete(f"{PODS}/{name}")
     finally:
         devices.configure(flags={"plugin": {"deviceListStrategy": "cdi-cri"}})

@@ -59,7 +59,7 @@ async def test_uuid_that_was_copied_into_another_pod_registers_nobody(node: Vgpu
     assert [result.exit_code for result in (refused, forged)] == [1, 1]
     assert node.binding(theirs) is None
     assert "that was made for main of pod research/owner" in await _last_refusal(node, back=1)
-    assert f"the call says pod {owner.uid}, but process" in await _last_refusal(node)
+    assert f"the request specifies pod {owner.uid}, but process" in await _last_refusal(node)
     assert (await node.load_library(container)).exit_code == 0  # by its own
     rightful = await node.cri.run_container(await node.run(owner), node.spec(theirs, **LIBRARY_SPEC))
     assert (await node.load_library(rightful)).exit_code == 0

@@ -79,7 +79,7 @@ async def test_registration_for_another_pod_is_refused(node: VgpuNode, claim: Ma
     refused = await node.register(liar, pod_uid=victim.spec.uid)
 
     assert refused.exit_code == 1
-    assert f"the call says pod {victim.spec.uid}, but process " in refused.stderr
+    assert f"the request specifies pod {victim.spec.uid}, but process " in refused.stderr
     assert f" is in pod {pod.spec.uid}" in refused.stderr
     assert node.recorded_pids(victims_claim, victim) == before
 

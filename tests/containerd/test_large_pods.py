@@ -25,7 +25,7 @@ async def test_pod_that_keeps_nri_plugin_away_is_named(node: VgpuNode) -> None:
 
     await until(names_the_pod, "dra-plugin names the pod", timeout_s=60)
     _, text = await node.stack.nri.answer("/readyz")
-    assert "the runtime closed the connection before it had sent its list of containers; its log says why" in text
+    assert "the runtime closed the connection before it had sent its list of containers; see the runtime's log" in text
 
     await node.cri.remove_pod(pod)
     await node.restart(node.stack.nri)

@@ -111,10 +111,10 @@ async def test_nvml_hung_before_the_start_leaves_get_info_and_unprepare(bench: D
     await bench.until_phase("serving")
 
     assert await within_a_second(get_info(bench)) == DRIVER
-    assert "NVML has not answered" in (await bench.dra.debug("state"))["gpu_fault"]
+    assert "NVML has not responded" in (await bench.dra.debug("state"))["gpu_fault"]
     assert bench.kubelet is not None
     await bench.kubelet.until(lambda: bool(bench.kubelet and bench.kubelet.connected_endpoints(DRIVER)))
-    with pytest.raises(KubeletRefusal, match="the GPUs of this node are not known: NVML has not answered"):
+    with pytest.raises(KubeletRefusal, match="the GPUs of this node are not known: NVML has not responded"):
         await within_a_second(bench.prepare(HELD))
     await within_a_second(bench.unprepare(FREE))
     assert not bench.cdi_file(FREE).exists()

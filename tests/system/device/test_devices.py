@@ -87,7 +87,7 @@ async def test_gpus_are_offered_when_the_driver_is_loaded_late(bench: DeviceBenc
     bench.node.unload_driver()
     bench.plugin.start()
     await bench.plugin.ready(path="/debug/state", timeout_s=20)
-    assert (await bench.plugin.debug("state"))["gpu_fault"] == "NVML answered: Driver Not Loaded"
+    assert (await bench.plugin.debug("state"))["gpu_fault"] == "NVML error: Driver Not Loaded"
 
     bench.node.load_driver("550.90.07", native=native)
 
@@ -111,7 +111,7 @@ async def test_a_container_may_have_one_replica_if_the_settings_say_so(bench: De
     await start(bench, kubelet, devices=32)
 
     await kubelet.allocate(GPU, 1)
-    with pytest.raises(AdmissionFailed, match=r"asks for 2 of nvidia\.com/gpu and may have 1"):
+    with pytest.raises(AdmissionFailed, match=r"requests 2 of nvidia\.com/gpu, but the maximum is 1"):
         await kubelet.allocate(GPU, 2)
 
 
@@ -169,7 +169,7 @@ async def test_garbage_ends_its_call_and_nothing_else(bench: DeviceBench, kubele
     unknown = api.AllocateRequest(container_requests=[api.ContainerAllocateRequest(devices_ids=["GPU-0", "x" * 5000])])
     nothing = api.AllocateRequest(container_requests=[api.ContainerAllocateRequest()])
 
-    for request, words in ((unknown, "has no device"), (nothing, "names no device")):
+    for request, words in ((unknown, "no longer has device"), (nothing, "lists no device")):
         with pytest.raises(Exception, match=words):
             await call(socket, "/v1beta1.DevicePlugin/Allocate", request, api.AllocateResponse)
     for size in (-1, 0, 9, 2**31 - 1):

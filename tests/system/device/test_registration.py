@@ -52,7 +52,7 @@ async def test_a_plugin_is_ready_only_when_kubelet_has_its_gpus(bench: DeviceBen
 
 async def test_a_plugin_that_starts_first_registers_when_kubelet_comes(bench: DeviceBench) -> None:
     bench.plugin.start()
-    await polling.until(lambda: _says(bench, "kubelet is away"))
+    await polling.until(lambda: _says(bench, "kubelet is unavailable"))
 
     async with DeviceManager(bench.node.kubelet_dir).running() as kubelet:
         await kubelet.has_healthy(GPU, 8)
@@ -92,7 +92,7 @@ async def test_kubelets_directory_may_be_removed_and_made_again(bench: DeviceBen
 async def test_a_refused_registration_is_repeated(bench: DeviceBench, kubelet: DeviceManager) -> None:
     kubelet.refuses_with = "too busy"
     bench.plugin.start()
-    await polling.until(lambda: _says(bench, "kubelet refuses nvidia.com/gpu: too busy"))
+    await polling.until(lambda: _says(bench, "kubelet rejected nvidia.com/gpu: too busy"))
 
     kubelet.refuses_with = ""
 

@@ -129,7 +129,7 @@ async def test_a_wait_that_hangs_in_the_old_session_keeps_nobody_from_the_new_on
         return not any(LOST in taints for taints in (await tainted(bench)).values())
 
     await polling.until(is_reached)
-    assert any(entry["event"] == "NVML session left behind" for entry in bench.dra.entries())
+    assert any(entry["event"] == "NVML session abandoned" for entry in bench.dra.entries())
     bench.node.heal()
     bench.node.inject_event(EVERY_GPU[2], 8, 79)
     await until_tainted(bench, EVERY_GPU[2])

@@ -45,7 +45,7 @@ async def test_every_device_of_a_gpu_shares_its_health(kubelet: Kubelet, idle_be
 
     health = kubelet.health(DRIVER)
     assert {device for (_, device), word in health.items() if word == "UNHEALTHY"} == {"vgpu-2", "gpu-2"}
-    assert message(kubelet, "vgpu-2") == "XID 79 was reported, which asks for a reboot or repair"
+    assert message(kubelet, "vgpu-2") == "XID 79 was reported, which requires a reboot or repair"
     idle_bench.node.heal()
     await until_said(kubelet, "vgpu-2", "HEALTHY")
     assert message(kubelet, "vgpu-2") == ""
@@ -57,7 +57,7 @@ async def test_what_an_application_causes_is_told_and_no_illness(kubelet: Kubele
 
     await kubelet.until(lambda: message(kubelet, "vgpu-2") != "")
 
-    assert message(kubelet, "vgpu-2") == "XID 31 was reported, which does not count"
+    assert message(kubelet, "vgpu-2") == "XID 31 was reported, which is not critical"
     assert kubelet.health(DRIVER)["node-a", "vgpu-2"] == "HEALTHY"
 
 
@@ -66,7 +66,7 @@ async def test_hung_nvml_makes_every_device_unknown_and_its_end_well_again(kubel
 
     await until_said(kubelet, "vgpu-2", "UNKNOWN")
 
-    assert message(kubelet, "vgpu-2") == "NVML does not answer"
+    assert message(kubelet, "vgpu-2") == "NVML is not responding"
     HALF.write(idle_bench.claims)
     assert len(await idle_bench.prepare(HALF)) == 1
     idle_bench.node.heal()

@@ -49,7 +49,7 @@ async def test_claims_of_the_other_gpus_are_prepared_and_their_containers_start(
 
 
 async def test_claim_of_the_lost_gpu_is_refused_by_its_name(bench: DraBench, lost_uuid: str) -> None:
-    with pytest.raises(GRPCError, match=f"GPU {lost_uuid} of request gpu is not on this node any more"):
+    with pytest.raises(GRPCError, match=f"GPU {lost_uuid} of request gpu is no longer on this node"):
         await bench.ensure(LOST, Container())
 
     with pytest.raises(KubeletRefusal, match="device vgpu-2 is not on this node, which has vgpu-0, vgpu-1, vgpu-3"):

@@ -125,7 +125,7 @@ async def test_claims_are_shown_while_the_driver_hangs(bench: DraBench, monitor:
     await monitor.ready()
 
     usage = await until_shown(monitor, lambda usage: usage.containers != ())
-    assert usage.unknown == ("the use of the GPUs is not known: no answer for more than 5 s",)
+    assert usage.unknown == ("GPU usage is unknown: no response for more than 5 s",)
     (part,) = usage.containers[0].parts
     assert (part.memory_limit_bytes, part.memory_used_bytes) == (8 * GIB, None)
     assert (await monitor.metrics())['vgpu_monitor_source_up{source="nvml"}'] == 0
@@ -143,7 +143,7 @@ async def test_an_ill_gpu_is_ill_here_as_it_is_for_the_scheduler(bench: DraBench
     bench.node.inject_event(GPU5, XID, 79)
 
     usage = await until_shown(monitor, lambda usage: any(gpu.faults for gpu in usage.gpus))
-    assert [gpu.faults for gpu in usage.gpus if gpu.faults] == [("XID 79 was reported, which asks for a reboot or repair",)]
+    assert [gpu.faults for gpu in usage.gpus if gpu.faults] == [("XID 79 was reported, which requires a reboot or repair",)]
     assert usage.gpus[5].faults
 
 

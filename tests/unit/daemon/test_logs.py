@@ -8,7 +8,7 @@ from structlog.typing import EventDict
 
 from vgpu_daemon.logs import LineShare, Recent
 
-NOTE = "further lines about this container are left out for up to a minute"
+NOTE = "further lines about this container are suppressed for up to a minute"
 
 
 class Log:

@@ -46,7 +46,7 @@ def test_a_claim_that_cannot_be_read_is_told_once(tmp_path: Path, capsys: pytest
     for _ in range(3):
         assert claimed.look() == frozenset()
 
-    assert capsys.readouterr().out.count("claim not read") == 1
+    assert capsys.readouterr().out.count("failed to read claim") == 1
 
 
 def test_a_claim_that_cannot_be_read_has_the_gpus_of_its_cdi_file(tmp_path: Path) -> None:

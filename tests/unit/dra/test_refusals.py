@@ -88,7 +88,7 @@ from vgpu_testkit.dra.values import (
 )
 
 OTHER = replace(CLAIM, name="other", uid=ClaimUid("11111111-2222-4333-8444-555555555555"))
-AGAIN = "delete the claim's pods, so that the scheduler chooses again"
+AGAIN = "delete the claim's pods to have them rescheduled"
 COPIED = "remove the VGPU_GRANT_ entry from the container's environment"
 ONE_HOLDER = "only one live container may hold a vGPU request; give each container a request of its own"
 
@@ -422,7 +422,7 @@ CONTAINERS: Mapping[str, tuple[Refuse, str]] = {
     ),
     "a GPU that is gone": (
         creating(FACTS, inventory=replace(INVENTORY, gpus=())),
-        f"GPU {gpu_uuid(5)} of request trainer is not on this node any more; {AGAIN}",
+        f"GPU {gpu_uuid(5)} of request trainer is no longer on this node; {AGAIN}",
     ),
     "a read-only /tmp": (
         mounting("/tmp", option="ro"),

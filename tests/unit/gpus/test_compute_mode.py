@@ -53,7 +53,7 @@ def test_a_missing_right_is_named(node: Node) -> None:
     node.fail("nvmlDeviceSetComputeMode", NO_PERMISSION)
 
     assert act(node, "ensure_exclusive", GPU0) == [
-        f"cannot set the compute mode of GPU {GPU0}: NVML answered: Insufficient Permissions; that needs root with CAP_SYS_ADMIN",
+        f"cannot set the compute mode of GPU {GPU0}: NVML error: Insufficient Permissions; that needs root with CAP_SYS_ADMIN",
         False,
         [0, 0],
     ]
@@ -65,7 +65,7 @@ def test_a_gpu_that_is_gone_does_not_keep_the_others_from_their_usual_mode(node:
 
     assert act(node, "ensure_default", gone, GPU0) == [None, False, [0, 3]]
     assert act(node, "ensure_exclusive", gone) == [
-        f"cannot set the compute mode of GPU {gone}: NVML answered: Not Found",
+        f"cannot set the compute mode of GPU {gone}: NVML error: Not Found",
         False,
         [0, 3],
     ]

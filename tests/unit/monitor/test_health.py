@@ -25,7 +25,7 @@ def save(file: Path, *, xid: int, at_s: int, boot_id: str = BOOT) -> None:
 def test_the_file_that_was_written_last_counts(tmp_path: Path) -> None:
     files = (tmp_path / "dra.json", tmp_path / "device.json")
     health = SavedHealth(files, proc_root=FakeHost(tmp_path / "host").proc_root)
-    with pytest.raises(NotReady, match=r"there is neither .*dra\.json nor .*device\.json"):
+    with pytest.raises(NotReady, match=r"found neither .*dra\.json nor .*device\.json"):
         health.load()
 
     save(files[1], xid=79, at_s=1000)

@@ -24,7 +24,7 @@ async def outcomes(read: Callable[[], int], count: int) -> list[tuple[int | None
         if len(found) == count:
             done.set()
 
-    assert one.fault == "the number is not known: it has not been read yet"
+    assert one.fault == "the number is unknown: it has not been read yet"
     assert not one.has_been_asked
     serving = asyncio.create_task(one.serve(every_s=0.001, on_change=note))
     await done.wait()
@@ -45,8 +45,8 @@ async def test_a_fault_ends_with_the_next_answer() -> None:
 
     assert await outcomes(read, 4) == [
         (1, None),
-        (None, "the number is not known: there is no driver"),
-        (None, "the number is not known: [Errno 5] I/O error"),
+        (None, "the number is unknown: there is no driver"),
+        (None, "the number is unknown: [Errno 5] I/O error"),
         (2, None),
     ]
 
@@ -64,4 +64,4 @@ async def test_a_source_that_hangs_is_not_known_until_it_answers(monkeypatch: py
 
     threading.Timer(0.1, hangs.set).start()
 
-    assert await outcomes(read, 3) == [(1, None), (None, "the number is not known: no answer for more than 0.01 s"), (2, None)]
+    assert await outcomes(read, 3) == [(1, None), (None, "the number is unknown: no response for more than 0.01 s"), (2, None)]

@@ -107,7 +107,9 @@ async def test_container_that_lost_its_grant_is_not_started(ledger: Ledger) -> N
 
     answer = await _answer(service, "StartContainer", messages.start(env=()))
 
-    assert answer == Response(code=3, message=f"RecordStart: the env of container {messages.ID} no longer shows a grant")
+    assert answer == Response(
+        code=3, message=f"RecordStart: the environment of container {messages.ID} no longer contains a grant"
+    )
 
 
 async def test_synchronize_that_was_answered_in_time_is_told_as_such(ledger: Ledger) -> None:

@@ -40,7 +40,7 @@ def test_run_directory_that_cannot_be_made_is_one_sentence_and_exit_1(tmp_path: 
     ended = _run(f"--run-dir={tmp_path}/file/run")
 
     assert ended.returncode == 1
-    assert ended.stderr == f"vgpu-nri-plugin: cannot make {tmp_path}/file/run: Not a directory (--run-dir)\n"
+    assert ended.stderr == f"vgpu-nri-plugin: cannot create {tmp_path}/file/run: Not a directory (--run-dir)\n"
 
 
 def test_lock_that_cannot_be_opened_is_one_sentence_and_exit_1(tmp_path: Path) -> None:

@@ -137,7 +137,7 @@ async def test_an_unknown_uuid_alone_is_refused_at_once(node: RegistryNode, dra:
 
     assert await _refusal(channel, UUID_ALONE) == (
         Status.PERMISSION_DENIED,
-        "dra-plugin refuses the register_uuid: no claim of this node has a partition with it",
+        "dra-plugin rejected the register_uuid: no claim of this node has a partition with it",
     )
     assert len(dra.binds) == 1
 
@@ -153,8 +153,8 @@ async def test_an_unknown_uuid_with_names_waits_for_a_binding(node: RegistryNode
         node.bind(CONTAINER)
 
     assert held["reason"] == (
-        f"no partition is bound to container {CONTAINER.runtime_id}; "
-        "dra-plugin refuses the register_uuid: no claim of this node has a partition with it"
+        f"no partition is bound to container {CONTAINER.runtime_id}; dra-plugin rejected the register_uuid: no claim of this "
+        "node has a partition with it"
     )
     assert node.recorded(CONTAINER) == (ME,)
 
@@ -197,13 +197,13 @@ async def test_a_uuid_copied_to_another_pod_binds_nothing(node: RegistryNode, dr
     as_itself = await _refusal(channel, UUID_AND_NAMES, container=attacker, timeout_s=1.0)
 
     other_pod = (
-        "dra-plugin refuses the register_uuid: it is of a claim of pod 00000001-1111-4111-8111-111111111111, "
-        "not of pod 00000002-1111-4111-8111-111111111111"
+        "dra-plugin rejected the register_uuid: it is of a claim of pod 00000001-1111-4111-8111-111111111111, not of pod "
+        "00000002-1111-4111-8111-111111111111"
     )
     assert alone == (Status.PERMISSION_DENIED, other_pod)
     assert as_the_victim == (
         Status.PERMISSION_DENIED,
-        f"the call says pod 00000001-1111-4111-8111-111111111111, but process {ME} is in pod {attacker.pod_uid}",
+        f"the request specifies pod 00000001-1111-4111-8111-111111111111, but process {ME} is in pod {attacker.pod_uid}",
     )
     assert as_itself == (Status.UNAVAILABLE, f"no partition is bound to container {attacker.runtime_id}; {other_pod}")
     assert dra.requests == []
@@ -230,7 +230,7 @@ async def test_a_call_is_held_until_dra_plugin_is_back(node: RegistryNode, chann
 
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(register(channel, CONTAINER, said=UUID_ALONE))
-        await node.until_held(1, reason="dra-plugin is away")
+        await node.until_held(1, reason="dra-plugin is unavailable")
         async with dra.serving():
             await node.until_none_held()
 
@@ -246,7 +246,7 @@ async def test_a_call_is_held_while_dra_plugin_says_not_now_or_is_older(node: Re
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(register(channel, CONTAINER, said=UUID_ALONE))
         async with dra_plugin.served(node, _Older()):
-            await node.until_held(1, reason="this version of dra-plugin does not know register UUIDs")
+            await node.until_held(1, reason="this version of dra-plugin does not support register UUIDs")
         async with dra.serving():
             await node.until_held(1, reason="waiting for the writer lock")
             dra.refusal = GRPCError(Status.ABORTED, "the container was released")
@@ -317,7 +317,7 @@ async def test_a_refusal_is_that_of_who_asked_the_same(
         dra.refusal = None
 
     assert liar.result()[0] is misnamed.result()[0] is Status.PERMISSION_DENIED
-    assert misnamed.result()[1] == "dra-plugin refuses the register_uuid: its partition is not for container sidecar"
+    assert misnamed.result()[1] == "dra-plugin rejected the register_uuid: its partition is not for container sidecar"
     assert node.recorded(CONTAINER) == tuple(sorted([ME, other_pid]))
 
 
@@ -340,7 +340,7 @@ async def test_a_caller_whose_pid_is_another_process_by_now_takes_nobody_with_it
         node.populate(CONTAINER.cgroup, [ME])
         dra.refusal = None
 
-    assert ended.result() == (Status.PERMISSION_DENIED, f"the process that called, {other_pid}, has ended")
+    assert ended.result() == (Status.PERMISSION_DENIED, f"the calling process {other_pid} has exited")
     assert node.recorded(CONTAINER) == (ME,)
 
 

@@ -71,7 +71,7 @@ async def test_a_client_waits_for_a_dra_plugin_that_is_away(node: RegistryNode, 
 
     async with started():
         client = await clients.call(CONTAINER, register_uuid=UUID, has_names=False)
-        await node.until_held(1, reason="dra-plugin is away")
+        await node.until_held(1, reason="dra-plugin is unavailable")
         async with dra.serving():
             assert await client.wait() == 0
 
@@ -86,7 +86,7 @@ async def test_sigterm_lets_a_call_finish_that_waits_for_dra_plugin(
 
     async with started() as process:
         client = await clients.call(CONTAINER, register_uuid=UUID, has_names=False)
-        await node.until_held(1, reason="dra-plugin is away")
+        await node.until_held(1, reason="dra-plugin is unavailable")
         process.send_signal(signal.SIGTERM)
         async with dra.serving(), asyncio.timeout(10):
             assert await client.wait() == 0

@@ -61,7 +61,7 @@ async def test_a_container_has_at_most_1024_calls_held_and_another_is_not_touche
         for call in held:
             call.cancel()
 
-    assert str(caught.value) == f"container {CONTAINER.runtime_id} has 1024 calls waiting; registry holds no more"
+    assert str(caught.value) == f"container {CONTAINER.runtime_id} has 1024 calls waiting, which is the limit"
 
 
 async def test_a_process_has_at_most_1024_calls_looked_at(node: RegistryNode, parts: Parts) -> None:
@@ -73,7 +73,7 @@ async def test_a_process_has_at_most_1024_calls_looked_at(node: RegistryNode, pa
         with pytest.raises(QueueFull) as caught:
             await parts.processes.look(ME)
 
-    assert str(caught.value) == f"process {ME} has 1024 calls waiting; registry holds no more"
+    assert str(caught.value) == f"process {ME} has 1024 calls waiting, which is the limit"
     assert {look.result() for look in looks} == {CALLER}
 
 

@@ -31,7 +31,7 @@ SAID = Words(pod_uid=POD, container=ContainerName("main"))
 SEEN = Seen(pids=(40, 42), caller_ticks=7000)
 TAKING_TURNS = Holding(partition=REF, binding=replace(BINDING, container=ContainerName("")))
 UUID = RegisterUuid("55555555-5555-4555-8555-555555555555")
-REFUSED = "dra-plugin refuses the register_uuid: it is of another pod"
+REFUSED = "dra-plugin rejected the register_uuid: it is of another pod"
 PLACE = ContainerCgroup(pod_uid=POD, container_id=ID, path=f"/kubepods/pod{POD}/{ID}")
 
 
@@ -48,15 +48,15 @@ PLACE = ContainerCgroup(pod_uid=POD, container_id=ID, path=f"/kubepods/pod{POD}/
         ),
         (
             Look(pid=42, ticks_before=None, place=None, ticks_after=None),
-            Denied(reason="process 42 is not in /proc: it has ended, or --proc-root is not the host's /proc"),
+            Denied(reason="process 42 is not in /proc: it has exited, or --proc-root is not the host's /proc"),
         ),
         (
             Look(pid=42, ticks_before=7000, place=PLACE, ticks_after=9000),
-            Denied(reason="process 42 ended while registry looked at it; another process may have its PID now"),
+            Denied(reason="process 42 exited while registry was inspecting it; its PID may have been reused"),
         ),
         (
             Look(pid=42, ticks_before=7000, place=None, ticks_after=None),
-            Denied(reason="process 42 ended while registry looked at it; another process may have its PID now"),
+            Denied(reason="process 42 exited while registry was inspecting it; its PID may have been reused"),
         ),
         (
             Look(pid=42, ticks_before=7000, place=None, ticks_after=7000),
@@ -92,8 +92,10 @@ def test_judge_caller_believes_the_kernel_and_one_process_only(look: Look, expec
             HOLDING,
             SEEN,
             Denied(
-                reason="the call says pod 22222222-2222-4222-8222-222222222222, "
-                "but process 42 is in pod 11111111-1111-4111-8111-111111111111"
+                reason=(
+                    "the request specifies pod 22222222-2222-4222-8222-222222222222, but process 42 is in pod "
+                    "11111111-1111-4111-8111-111111111111"
+                )
             ),
         ),
         (
@@ -109,7 +111,7 @@ def test_judge_caller_believes_the_kernel_and_one_process_only(look: Look, expec
             replace(SAID, container=ContainerName("sidecar")),
             HOLDING,
             SEEN,
-            Denied(reason="the call says container sidecar, but process 42 is in container main"),
+            Denied(reason="the request specifies container sidecar, but process 42 is in container main"),
         ),
         (Words(register_uuid=UUID), HOLDING, SEEN, Accept(partition=REF, pids=(40, 42))),
         (Words(pod_uid=POD, register_uuid=UUID), HOLDING, SEEN, Accept(partition=REF, pids=(40, 42))),
@@ -128,8 +130,8 @@ def test_judge_caller_believes_the_kernel_and_one_process_only(look: Look, expec
             SEEN,
             NotYet(reason="the start of container main is not recorded yet"),
         ),
-        (SAID, HOLDING, replace(SEEN, caller_ticks=7001), Denied(reason="the process that called, 42, has ended")),
-        (SAID, HOLDING, replace(SEEN, caller_ticks=None), Denied(reason="the process that called, 42, has ended")),
+        (SAID, HOLDING, replace(SEEN, caller_ticks=7001), Denied(reason="the calling process 42 has exited")),
+        (SAID, HOLDING, replace(SEEN, caller_ticks=None), Denied(reason="the calling process 42 has exited")),
         (SAID, HOLDING, replace(SEEN, pids=()), NotYet(reason="the cgroup of container main has no process")),
         (SAID, HOLDING, replace(SEEN, pids=(40,)), NotYet(reason="process 42 is not in the cgroup of container main")),
     ],

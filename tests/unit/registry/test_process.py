@@ -193,7 +193,7 @@ async def test_a_field_of_another_wire_type_is_an_invalid_argument(node: Registr
 
     assert (caught.value.status, caught.value.message) == (
         Status.INVALID_ARGUMENT,
-        "pod_uid is of type int; expected text",
+        "pod_uid is of type int; expected a string",
     )
 
 
@@ -210,7 +210,7 @@ def test_a_start_without_a_directory_is_one_sentence_and_exit_1(node: RegistryNo
     )
 
     assert ended.returncode == 1
-    assert ended.stderr == f"vgpu-registry: {missing} is missing, or is no directory ({option})\n"
+    assert ended.stderr == f"vgpu-registry: {missing} is missing or is not a directory ({option})\n"
     assert not missing.exists()
 
 
@@ -226,7 +226,7 @@ def test_a_run_directory_that_cannot_be_made_is_one_sentence_and_exit_1(node: Re
     )
 
     assert ended.returncode == 1
-    assert ended.stderr == f"vgpu-registry: cannot make directory {node.root}/file/registry: Not a directory (--run-dir)\n"
+    assert ended.stderr == f"vgpu-registry: cannot create directory {node.root}/file/registry: Not a directory (--run-dir)\n"
 
 
 @asynccontextmanager

@@ -28,7 +28,7 @@ CONTAINER = node_container(1)
         (
             GRPCError(Status.PERMISSION_DENIED, "claim is not prepared"),
             Status.PERMISSION_DENIED,
-            "dra-plugin refuses the PID list: claim is not prepared",
+            "dra-plugin rejected the PID list: claim is not prepared",
         ),
         (
             GRPCError(Status.INVALID_ARGUMENT, "field pids"),
@@ -63,20 +63,20 @@ async def test_a_refusal_of_dra_plugin_that_cannot_change_ends_the_call(
     [
         (
             {"pod_uid": "99999999-1111-4111-8111-111111111111"},
-            f"the call says pod 99999999-1111-4111-8111-111111111111, but process {ME} is in pod {CONTAINER.pod_uid}",
+            f"the request specifies pod 99999999-1111-4111-8111-111111111111, but process {ME} is in pod {CONTAINER.pod_uid}",
         ),
-        ({"container_name": "sidecar"}, f"the call says container sidecar, but process {ME} is in container main"),
+        ({"container_name": "sidecar"}, f"the request specifies container sidecar, but process {ME} is in container main"),
         (
             {
                 "pod_uid": "99999999-1111-4111-8111-111111111111",
                 "container_name": "",
                 "register_uuid": "55555555-5555-4555-8555-555555555555",
             },
-            f"the call says pod 99999999-1111-4111-8111-111111111111, but process {ME} is in pod {CONTAINER.pod_uid}",
+            f"the request specifies pod 99999999-1111-4111-8111-111111111111, but process {ME} is in pod {CONTAINER.pod_uid}",
         ),
         (
             {"pod_uid": "", "container_name": "sidecar", "register_uuid": "55555555-5555-4555-8555-555555555555"},
-            f"the call says container sidecar, but process {ME} is in container main",
+            f"the request specifies container sidecar, but process {ME} is in container main",
         ),
     ],
     ids=["another pod", "another container", "another pod by uuid", "another container by uuid"],  # without the PID
@@ -156,7 +156,7 @@ async def test_a_pid_that_now_belongs_to_another_process_is_refused(node: Regist
         node.process(ME, CONTAINER.cgroup, ticks=2000)
         node.bind(CONTAINER)
 
-    assert call.result() == (Status.PERMISSION_DENIED, f"the process that called, {ME}, has ended")
+    assert call.result() == (Status.PERMISSION_DENIED, f"the calling process {ME} has exited")
 
 
 @pytest.mark.usefixtures("registry")

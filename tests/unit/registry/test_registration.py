@@ -83,7 +83,7 @@ async def test_call_is_held_until_dra_plugin_is_back(node: RegistryNode, channel
 
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(register(channel, CONTAINER))
-        await node.until_held(1, reason="dra-plugin is away")
+        await node.until_held(1, reason="dra-plugin is unavailable")
         async with DraStandIn(node).serving():
             await node.until_none_held()
 

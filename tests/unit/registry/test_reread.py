@@ -136,7 +136,9 @@ async def test_of_more_than_a_thousand_dra_plugin_chooses_which_are_listed(
     assert node.recorded(ONE) == (7, 1200)
     assert metrics.registry.get_sample_value("vgpu_pid_lists_cut_total") == 2.0
     assert (_count(metrics, "changed"), _count(metrics, "same")) == (1.0, 1.0)
-    assert [(line["event"], line["processes"]) for line in logged if line["log_level"] == "warning"] == [("PID list cut", 10100)]
+    assert [(line["event"], line["processes"]) for line in logged if line["log_level"] == "warning"] == [
+        ("PID list truncated", 10100)
+    ]
 
 
 async def test_an_older_dra_plugin_that_refuses_a_long_list_stops_no_other(

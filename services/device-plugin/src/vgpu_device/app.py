@@ -135,7 +135,7 @@ class App:
         try:
             self._config.own_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
         except OSError as exc:
-            raise StartFailed(f"cannot make {self._config.own_dir}: {exc.strerror} (--run-dir)") from exc
+            raise StartFailed(f"cannot create {self._config.own_dir}: {exc.strerror} (--run-dir)") from exc
 
     def _answers(self, resource: str) -> ResourceAnswers:
         return ResourceAnswers(self._offers.current, resource, claimed=self._claimed.look)

@@ -53,7 +53,7 @@ class ClaimedGpus:
             self._fault.end()
         except VgpuError as exc:
             if self._fault.begins(str(exc)):
-                _log.warning("claims not read", reason=str(exc))
+                _log.warning("failed to read claims", reason=str(exc))
         return self._assumed.union(*self._recorded.values())
 
     def _gpus_in_record(self, uid: ClaimUid) -> frozenset[GpuUuid] | None:
@@ -62,7 +62,7 @@ class ClaimedGpus:
             record = self._reader.record(uid)
         except VgpuError as exc:
             if self._faults.begins(uid, str(exc)):
-                _log.warning("claim not read", claim_uid=uid, reason=str(exc))
+                _log.warning("failed to read claim", claim_uid=uid, reason=str(exc))
             return None
         return None if record is None else frozenset(result.gpu_uuid for result in record.results if result.occupies)
 

@@ -16,27 +16,29 @@ class Metrics:
         self.registry = CollectorRegistry()
         self.devices = Gauge(
             "vgpu_device_plugin_devices",
-            "Devices that kubelet is told of, by resource and health",
+            "Devices advertised to kubelet, by resource and health",
             ["resource", "health"],
             registry=self.registry,
         )
         self._settings_fault = Gauge(
             "vgpu_device_plugin_settings_fault",
-            "1 while the configuration file is wrong, and the settings before it are in force, if there were any",
+            "1 while the configuration file is invalid; the last valid settings, if any, stay in effect",
             registry=self.registry,
         )
         self.health_events = Counter(
             "vgpu_device_plugin_health_events", "Errors that GPUs reported, by kind", ["kind"], registry=self.registry
         )
-        self.gpu_looks = Counter("vgpu_device_plugin_gpu_looks", "Looks at the GPUs that NVML answered", registry=self.registry)
+        self.gpu_looks = Counter(
+            "vgpu_device_plugin_gpu_looks", "GPU health checks to which NVML responded", registry=self.registry
+        )
         self.health_file_failures = Counter(
             "vgpu_device_plugin_health_file_failures",
-            "Failed reads and writes of the file with the health of the GPUs",
+            "Failed reads and writes of the GPU health file",
             registry=self.registry,
         )
         self._quiet = Gauge(
             "vgpu_device_plugin_gpu_health_quiet_seconds",
-            "Seconds since there was last proof that a GPU error would be noticed; 0 while all works",
+            "Seconds since GPU error monitoring was last known to work; 0 while it works",
             registry=self.registry,
         )
 

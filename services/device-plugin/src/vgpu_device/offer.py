@@ -77,7 +77,8 @@ class ResourceAnswers:
         for gpu in (resource.device_of[one].gpu for one in device_ids):
             if gpu.uuid in claimed:
                 raise PreconditionFailed(
-                    f"GPU {gpu.uuid} still belongs to a ResourceClaim; delete this pod, and it gets another GPU"
+                    f"GPU {gpu.uuid} is still allocated to a ResourceClaim; delete this pod so that its replacement gets "
+                    "another GPU"
                 )
         return answer
 
@@ -95,7 +96,5 @@ class ResourceAnswers:
         resources = () if offer is None else offer.plan.resources
         resource = next((one for one in resources if one.name == self._name), None)
         if offer is None or resource is None:
-            raise NotReady(
-                f"{self._name} is not offered on this node any more; delete the pod, so that the scheduler chooses again"
-            )
+            raise NotReady(f"{self._name} is no longer advertised on this node; delete the pod to have it rescheduled")
         return offer, resource

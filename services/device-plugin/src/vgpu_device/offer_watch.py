@@ -58,7 +58,7 @@ class OfferWatch:
         self._workers = Workers()
         self._is_due = asyncio.Event()
         self._fault = Fault()
-        self._fault.begins("the GPUs have not been offered yet")  # an update ends the pod before when this one is ready
+        self._fault.begins("the GPUs have not been advertised yet")  # an update ends the pod before when this one is ready
         self._told: tuple[str, ...] = ()
         self._listed: tuple[Offer, frozenset[GpuUuid | MigUuid]] | None = None
         self.current: Offer | None = None
@@ -112,14 +112,14 @@ class OfferWatch:
             before, self.current = self.current, await self._workers.run(lambda: self._maker.make(inventory, settings))
         except VgpuError as exc:
             if self._fault.begins(str(exc)):
-                _log.warning("offer not renewed", reason=str(exc))
+                _log.warning("failed to update advertised devices", reason=str(exc))
             return
         self._fault.end()
         if self.current != before:
             self._on_change()
         for fault in self.faults:
             if fault not in self._told:
-                _log.error("not offered as the settings ask", reason=fault)
+                _log.error("devices not advertised as configured", reason=fault)
         self._told = self.faults
 
     async def _judged(self, offer: Offer) -> Offer:

@@ -14,27 +14,30 @@ _GPU_LABELS = ("node", "gpu", "uuid", "model")
 _CONTAINER_LABELS = ("node", "namespace", "pod", "container", "claim", "device", "gpu", "uuid", "model")
 
 _GPU: Mapping[str, tuple[str, Callable[[GpuUse], int | None]]] = {
-    "vgpu_gpu_memory_bytes": ("Memory of the GPU", lambda gpu: gpu.memory_bytes),
-    "vgpu_gpu_memory_given_bytes": ("Memory that claims and pods have been given", lambda gpu: gpu.memory_given_bytes),
-    "vgpu_gpu_memory_used_bytes": ("Memory in use, by whatever process", lambda gpu: gpu.memory_used_bytes),
-    "vgpu_gpu_compute_given_percent": ("Compute that claims and pods have been given", lambda gpu: gpu.compute_given_percent),
-    "vgpu_gpu_compute_used_percent": ("Time in which the GPU computed", lambda gpu: gpu.compute_used_percent),
-    "vgpu_gpu_temperature_celsius": ("Temperature of the GPU", lambda gpu: gpu.temperature_celsius),
-    "vgpu_gpu_power_watts": ("Power that the GPU draws", lambda gpu: gpu.power_watts),
+    "vgpu_gpu_memory_bytes": ("Total GPU memory", lambda gpu: gpu.memory_bytes),
+    "vgpu_gpu_memory_given_bytes": ("GPU memory allocated to claims and pods", lambda gpu: gpu.memory_given_bytes),
+    "vgpu_gpu_memory_used_bytes": ("GPU memory used by all processes", lambda gpu: gpu.memory_used_bytes),
+    "vgpu_gpu_compute_given_percent": ("GPU compute allocated to claims and pods", lambda gpu: gpu.compute_given_percent),
+    "vgpu_gpu_compute_used_percent": (
+        "GPU utilization: the percentage of time in which a kernel was running",
+        lambda gpu: gpu.compute_used_percent,
+    ),
+    "vgpu_gpu_temperature_celsius": ("GPU temperature", lambda gpu: gpu.temperature_celsius),
+    "vgpu_gpu_power_watts": ("GPU power draw", lambda gpu: gpu.power_watts),
 }
 _CONTAINER: Mapping[str, tuple[str, Callable[[PartUse], int | None]]] = {
-    "vgpu_container_memory_limit_bytes": ("Memory that the container may use", lambda part: part.memory_limit_bytes),
-    "vgpu_container_memory_used_bytes": ("Memory that the container uses on the GPU", lambda part: part.memory_used_bytes),
+    "vgpu_container_memory_limit_bytes": ("GPU memory limit of the container", lambda part: part.memory_limit_bytes),
+    "vgpu_container_memory_used_bytes": ("GPU memory usage of the container", lambda part: part.memory_used_bytes),
     "vgpu_container_virtual_memory_used_bytes": (
-        "Memory that the container uses beside the GPU",
+        "Virtual memory usage of the container: memory allocated outside the GPU",
         lambda part: part.virtual_memory_used_bytes,
     ),
     "vgpu_container_compute_limit_percent": (
-        "Part of the GPU's compute that the container may use",
+        "Compute limit of the container, as a percentage of the GPU",
         lambda part: part.compute_limit_percent,
     ),
     "vgpu_container_compute_used_percent": (
-        "Part of the GPU's compute that the container uses",
+        "GPU utilization of the container, as a percentage of the GPU",
         lambda part: part.compute_used_percent,
     ),
     "vgpu_container_processes": ("Processes of the container that use the GPU", lambda part: part.processes),
@@ -62,7 +65,7 @@ class _UsageCollector(Collector):
         if sources["health"]:
             yield _healthy(usage)
         yield from _of_containers(usage)
-        up = GaugeMetricFamily("vgpu_monitor_source_up", "1 for each source that tells what it should", labels=["source"])
+        up = GaugeMetricFamily("vgpu_monitor_source_up", "1 if the data source is working, otherwise 0", labels=["source"])
         for name, is_up in sources.items():
             up.add_metric([name], is_up)
         yield up
@@ -75,14 +78,18 @@ def _of_gpus(usage: NodeUse) -> Iterator[GaugeMetricFamily]:
             if (value := read(gpu)) is not None:
                 family.add_metric(_gpu_labels(usage, gpu), value)
         yield family
-    users = GaugeMetricFamily("vgpu_gpu_containers", "Running containers that have a part of the GPU", labels=_GPU_LABELS)
+    users = GaugeMetricFamily(
+        "vgpu_gpu_containers", "Running containers to which the GPU or a part of it is allocated", labels=_GPU_LABELS
+    )
     for gpu in usage.gpus:
         users.add_metric(_gpu_labels(usage, gpu), sum(_has_part(container, gpu) for container in usage.containers))
     yield users
 
 
 def _healthy(usage: NodeUse) -> GaugeMetricFamily:
-    family = GaugeMetricFamily("vgpu_gpu_healthy", "0 while new work is kept away from the GPU", labels=_GPU_LABELS)
+    family = GaugeMetricFamily(
+        "vgpu_gpu_healthy", "1 if the GPU is healthy, 0 if it has a NoSchedule health taint", labels=_GPU_LABELS
+    )
     for gpu in usage.gpus:
         family.add_metric(_gpu_labels(usage, gpu), not gpu.faults)
     return family

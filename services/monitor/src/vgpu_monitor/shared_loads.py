@@ -60,7 +60,7 @@ class SharedLoads:
                 self._write_on()
             except (VgpuError, OSError) as exc:
                 if self._fault.begins(str(exc)):
-                    _log.warning("load of the GPUs not shared", reason=str(exc))
+                    _log.warning("failed to share GPU utilization", reason=str(exc))
 
     def _write_on(self) -> None:
         file = open_file(self._folder)

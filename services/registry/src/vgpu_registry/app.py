@@ -142,7 +142,7 @@ def check_start(config: Config) -> None:
     needed = ((config.layout.root, MANAGER_DIR), (config.proc_root, PROC_ROOT), (config.cgroup_root, CGROUP_ROOT))
     for path, option in needed:
         if not os.path.isdir(path):
-            raise StartFailed(f"{path} is missing, or is no directory (--{option.name})")
+            raise StartFailed(f"{path} is missing or is not a directory (--{option.name})")
 
 
 async def _wait_for_directory(path: Path) -> None:
@@ -159,11 +159,11 @@ async def _wait_for_directory(path: Path) -> None:
         except PermissionError:
             pass  # dra-plugin has not made it yet
         except OSError as exc:
-            raise StartFailed(f"cannot make directory {path}: {exc.strerror} (--run-dir)") from exc
+            raise StartFailed(f"cannot create directory {path}: {exc.strerror} (--run-dir)") from exc
         await asyncio.sleep(_LOOK_S)
     raise StartFailed(
-        f"user {os.geteuid()} cannot write in {path}; dra-plugin makes this directory at its start, for its group: is dra-plugin "
-        "running, and is registry in group 0?"
+        f"user {os.geteuid()} cannot write to {path}; dra-plugin creates this directory at startup, for its group: is "
+        "dra-plugin running, and is registry in group 0?"
     )
 
 

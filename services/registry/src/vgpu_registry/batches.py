@@ -40,7 +40,7 @@ class Call:
     peer_pid: int
     since_s: float
     op_id: str
-    reason: str = "not judged yet"
+    reason: str = "not validated yet"
     attempts: int = 0
     container: ContainerName | None = None
     caller: Caller | None = None
@@ -131,7 +131,7 @@ class Batches:
             raise NotReady("registry is starting")
         lane = self._lanes.get(caller.container_id)
         if lane is not None and len(lane.members) >= MAX_WAITING:
-            raise QueueFull(f"container {caller.container_id} has {MAX_WAITING} calls waiting; registry holds no more")
+            raise QueueFull(f"container {caller.container_id} has {MAX_WAITING} calls waiting, which is the limit")
         answer: asyncio.Future[Accept | Denied] = asyncio.get_running_loop().create_future()
         member = _Member(call=call, caller=caller, said=said, answer=answer)
         if lane is None:
@@ -254,7 +254,7 @@ class Batches:
         except (NotReady, Superseded) as exc:
             refusal = NotYet(reason=str(exc))
         except PermissionRefused as exc:
-            refusal = Denied(reason=f"dra-plugin refuses the PID list: {exc}")
+            refusal = Denied(reason=f"dra-plugin rejected the PID list: {exc}")
         except VgpuError as exc:
             for member, _ in accepted:
                 member.fail(PeerFailed(f"dra-plugin cannot record the PID list of {accept.partition}: {exc}"))

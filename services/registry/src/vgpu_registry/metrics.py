@@ -18,12 +18,12 @@ class Metrics:
         )
         self.duration_s = Histogram(
             "vgpu_registration_duration_seconds",
-            "Time from a registration call to its answer",
+            "Latency of registration calls",
             ["verdict"],
             buckets=_BUCKETS_S,
             registry=self.registry,
         )
-        self.held = Gauge("vgpu_registrations_held", "Registration calls that wait for their answer", registry=self.registry)
+        self.held = Gauge("vgpu_registrations_held", "Registration calls waiting for a response", registry=self.registry)
         self.rereads = Counter(
             "vgpu_pid_rereads", "Checks of a running container's PID list, by outcome", ["outcome"], registry=self.registry
         )
@@ -31,5 +31,5 @@ class Metrics:
             "vgpu_pid_lists_cut", "Checks that found more processes than the enforcement library reads", registry=self.registry
         )
         self.indexed = Gauge(
-            "vgpu_registry_indexed_containers", "Containers whose partition registry knows", registry=self.registry
+            "vgpu_registry_indexed_containers", "Containers whose partition is known to registry", registry=self.registry
         )

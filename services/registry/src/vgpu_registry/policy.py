@@ -132,9 +132,9 @@ def judge_caller(look: Look) -> Caller | NotYet | Denied:
     if pid == 0:
         return Denied(reason="registry cannot see the caller's process: its pod needs the host's PID namespace (hostPID: true)")
     if look.ticks_before is None:
-        return Denied(reason=f"process {pid} is not in /proc: it has ended, or --proc-root is not the host's /proc")
+        return Denied(reason=f"process {pid} is not in /proc: it has exited, or --proc-root is not the host's /proc")
     if look.ticks_after != look.ticks_before:
-        return Denied(reason=f"process {pid} ended while registry looked at it; another process may have its PID now")
+        return Denied(reason=f"process {pid} exited while registry was inspecting it; its PID may have been reused")
     if look.place is None:
         return Denied(reason=f"process {pid} is not in a container of a pod")
     if isinstance(look.place, AmbiguousCgroup):
@@ -147,7 +147,7 @@ def judge_caller(look: Look) -> Caller | NotYet | Denied:
 def judge_words(said: Words, *, caller: Caller) -> Denied | None:
     """The refusal if the caller names another pod than the kernel. None otherwise."""
     if said.pod_uid not in (None, caller.pod_uid):
-        return Denied(reason=f"the call says pod {said.pod_uid}, but process {caller.pid} is in pod {caller.pod_uid}")
+        return Denied(reason=f"the request specifies pod {said.pod_uid}, but process {caller.pid} is in pod {caller.pod_uid}")
     return None
 
 
@@ -160,7 +160,7 @@ def judge_unbound(said: Words, *, caller: Caller, uuid_refusal: str | None) -> N
     reason = f"no partition is bound to container {caller.container_id}"
     if uuid_refusal is None:
         return NotYet(reason=reason)
-    refusal = f"dra-plugin refuses the register_uuid: {uuid_refusal}"
+    refusal = f"dra-plugin rejected the register_uuid: {uuid_refusal}"
     return NotYet(reason=f"{reason}; {refusal}") if said.has_names else Denied(reason=refusal)
 
 
@@ -175,7 +175,7 @@ def judge_holding(said: Words, *, caller: Caller, holding: Holding) -> NotYet | 
             f"but process {caller.pid} is in pod {caller.pod_uid}"
         )
     if binding.container and said.container not in (None, binding.container):
-        return Denied(reason=f"the call says container {said.container}, but process {caller.pid} is in container {name}")
+        return Denied(reason=f"the request specifies container {said.container}, but process {caller.pid} is in container {name}")
     if binding.state is HolderState.STOPPED:
         return NotYet(reason=f"container {name} is stopped")
     if not binding.is_started:
@@ -203,7 +203,7 @@ def judge_process(caller: Caller, *, now_ticks: int | None) -> Denied | None:
     """The refusal if the calling process has ended. None while its PID still belongs to it."""
     if now_ticks == caller.started_ticks:
         return None
-    return Denied(reason=f"the process that called, {caller.pid}, has ended")
+    return Denied(reason=f"the calling process {caller.pid} has exited")
 
 
 def _called(binding: Binding) -> str:

@@ -40,7 +40,7 @@ class RegistrationSockets:
                 await self._take_over()
             except OSError as exc:
                 if self._away.begins(str(exc)):
-                    _log.info("dra-plugin hands over no sockets", reason=exc.strerror or str(exc), socket=self._path)
+                    _log.info("cannot receive sockets from dra-plugin", reason=exc.strerror or str(exc), socket=self._path)
             await asyncio.sleep(REDIAL_PAUSE_S)
 
     def leave(self) -> None:

@@ -50,5 +50,5 @@ class RegistrationsClient:
         try:
             answer = await self._dra.call(_BIND_PARTITION, request, BindPartitionResponse, deadline_s=_DEADLINE_S)
         except MethodUnknown as exc:
-            raise NotReady("this version of dra-plugin does not know register UUIDs") from exc
+            raise NotReady("this version of dra-plugin does not support register UUIDs") from exc
         return wire.parse_bound(answer)

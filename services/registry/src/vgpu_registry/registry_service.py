@@ -72,7 +72,7 @@ class RegistryService:
         try:
             verdict = await self._answer(call, stream)
         except asyncio.CancelledError:
-            verdict, call.reason = "gone", f"the caller went away; it had to wait because: {call.reason}"
+            verdict, call.reason = "gone", f"the caller disconnected while waiting: {call.reason}"
             raise
         except MalformedInput as exc:
             verdict, call.reason = "invalid", str(exc)

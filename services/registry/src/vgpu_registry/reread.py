@@ -70,7 +70,7 @@ class Reread:
                 self._note_stall(str(refusal))
                 return
         if self._stall.end():
-            _log.info("PID lists are kept up again")
+            _log.info("PID list updates resumed")
 
     async def _look(self, holding: Holding) -> NotReady | None:
         """Checks one container. Returns the error if dra-plugin was not ready; None after any other outcome."""
@@ -125,12 +125,12 @@ class Reread:
         self._metrics.lists_cut.inc()
         if self._cut.begins(holding.partition, "too many processes"):
             _log.warning(
-                "PID list cut", **_facts(holding), processes=processes, reason="only processes that use a GPU are listed"
+                "PID list truncated", **_facts(holding), processes=processes, reason="only processes that use a GPU are listed"
             )
 
     def _note_stall(self, reason: str) -> None:
         if self._stall.begins(reason):
-            _log.warning("PID lists are not kept up", reason=reason)
+            _log.warning("PID list updates stalled", reason=reason)
 
 
 def _facts(holding: Holding) -> dict[str, str]:

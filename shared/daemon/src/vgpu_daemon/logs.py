@@ -44,7 +44,7 @@ class LineShare:
         if self._written[who] > _LINES:
             raise structlog.DropEvent
         if self._written[who] == _LINES:
-            event["note"] = "further lines about this container are left out for up to a minute"
+            event["note"] = "further lines about this container are suppressed for up to a minute"
         return event
 
 

@@ -88,7 +88,7 @@ class Errand:
         try:
             self._work()
         except Exception:  # noqa: BLE001 - the root of a thread: nobody else would see the error
-            _log.exception("errand failed", errand=self._name)
+            _log.exception("background task failed", errand=self._name)
 
 
 def _call_soon(loop: asyncio.AbstractEventLoop, act: Callable[[], object]) -> None:

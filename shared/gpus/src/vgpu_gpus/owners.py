@@ -71,6 +71,7 @@ def _parse_selection(text: str, words: Mapping[str, GpuSelection], *, option: st
         names = [word if word.isascii() and word.isdigit() else ids.parse_gpu_uuid(word) for word in text.split(",")]
     except MalformedInput as exc:
         raise MalformedInput(
-            f"{option} is {ids.shown(text)}; expected {' or '.join(words)}, or minor numbers and UUIDs of GPUs, with commas"
+            f"{option} is {ids.shown(text)}; expected {' or '.join(words)}, or a comma-separated list of GPU minor numbers and "
+            "UUIDs"
         ) from exc
     return GpuSelection(names=frozenset(str(int(name)) if name.isdigit() else name for name in names))

@@ -64,7 +64,7 @@ async def test_answer_of_the_peer_is_returned(serving: Serving, peer: PeerSocket
 
 async def test_peer_that_is_away_is_not_ready_at_once(peer: PeerSocket, socket_path: Path) -> None:
     async with asyncio.timeout(2):
-        assert await refusal(peer, deadline_s=60) == f"dra-plugin is away: No such file or directory ({socket_path})"
+        assert await refusal(peer, deadline_s=60) == f"dra-plugin is unavailable: No such file or directory ({socket_path})"
 
 
 async def test_socket_that_nobody_serves_is_not_ready_at_once(peer: PeerSocket, socket_path: Path) -> None:
@@ -72,7 +72,7 @@ async def test_socket_that_nobody_serves_is_not_ready_at_once(peer: PeerSocket, 
         dead.bind(str(socket_path))
 
     async with asyncio.timeout(2):
-        assert await refusal(peer, deadline_s=60) == f"dra-plugin is away: Connection refused ({socket_path})"
+        assert await refusal(peer, deadline_s=60) == f"dra-plugin is unavailable: Connection refused ({socket_path})"
 
 
 async def test_failed_dial_is_not_repeated_within_a_fifth_of_a_second_and_its_reason_is_told(
@@ -82,7 +82,7 @@ async def test_failed_dial_is_not_repeated_within_a_fifth_of_a_second_and_its_re
 
     async with serving():
         clock.now_s += 0.19
-        assert await refusal(peer) == reason == f"dra-plugin is away: No such file or directory ({socket_path})"
+        assert await refusal(peer) == reason == f"dra-plugin is unavailable: No such file or directory ({socket_path})"
         clock.now_s += 0.02
         assert (await ask(peer)).changed is True
 
@@ -94,7 +94,7 @@ async def test_hung_peer_is_not_ready_at_the_deadline(serving: Serving, peer: Pe
 
     async with serving(hang):
         async with asyncio.timeout(5):
-            assert await refusal(peer, deadline_s=0.05) == f"dra-plugin did not answer within 0.05 s ({socket_path})"
+            assert await refusal(peer, deadline_s=0.05) == f"dra-plugin did not respond within 0.05 s ({socket_path})"
 
 
 async def test_peer_that_never_reads_is_not_ready_at_the_deadline(peer: PeerSocket, socket_path: Path) -> None:
@@ -103,7 +103,7 @@ async def test_peer_that_never_reads_is_not_ready_at_the_deadline(peer: PeerSock
         stopped.listen(8)
 
         async with asyncio.timeout(5):
-            assert await refusal(peer, deadline_s=0.05) == f"dra-plugin did not answer within 0.05 s ({socket_path})"
+            assert await refusal(peer, deadline_s=0.05) == f"dra-plugin did not respond within 0.05 s ({socket_path})"
 
 
 async def test_deadline_of_one_call_does_not_pause_the_next(serving: Serving, peer: PeerSocket) -> None:
@@ -157,7 +157,7 @@ async def test_connection_that_breaks_while_it_is_made_is_not_ready(peer: PeerSo
 
         loop.call_soon(drop_when_dialled)
 
-        assert await refusal(peer) == f"dra-plugin broke the connection while it was made ({socket_path})"
+        assert await refusal(peer) == f"dra-plugin dropped the connection during setup ({socket_path})"
 
 
 async def test_call_whose_connection_breaks_is_answered_by_the_next_process(
@@ -193,7 +193,7 @@ async def test_connection_that_breaks_within_a_call_is_not_ready(serving: Servin
 
     async with serving(drop) as server:
         servers.append(server)
-        assert await refusal(peer) == f"dra-plugin broke the connection: Connection lost ({socket_path})"
+        assert await refusal(peer) == f"dra-plugin dropped the connection: Connection lost ({socket_path})"
 
 
 @pytest.mark.parametrize("known", ["0123abcd", ""])

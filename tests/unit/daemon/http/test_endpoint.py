@@ -235,7 +235,7 @@ async def test_debug_socket_whose_path_is_too_long_is_a_sentence(process: Proces
 async def test_directory_that_cannot_be_made_is_a_sentence(process: Process, short_dir: Path) -> None:
     (short_dir / "debug").touch()
 
-    with pytest.raises(StartFailed, match=r"^cannot make .*/debug: File exists \(--run-dir\)$"):
+    with pytest.raises(StartFailed, match=r"^cannot create .*/debug: File exists \(--run-dir\)$"):
         async with process.endpoint.serve(tcp="", unix=short_dir / "debug/d.sock"):
             pass
 

@@ -95,4 +95,4 @@ async def test_a_page_with_a_bug_is_answered_and_logged(path: Path) -> None:
         answer = await exchange(path, b"GET /bug HTTP/1.0\r\n\r\n")
 
     assert answer.startswith(b"HTTP/1.1 500 Internal Server Error\r\n")
-    assert [(line["event"], line["path"]) for line in logs] == [("page failed", "/bug")]
+    assert [(line["event"], line["path"]) for line in logs] == [("http handler failed", "/bug")]

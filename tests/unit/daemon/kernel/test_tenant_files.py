@@ -28,7 +28,7 @@ def test_anything_else_is_refused_and_not_opened(tmp_path: Path, make: Callable[
     make(tmp_path / "file")
 
     with watch_opens(tmp_path / "file") as is_opened:
-        with pytest.raises(OSError, match="no regular file"):
+        with pytest.raises(OSError, match="not a regular file"):
             open_regular(tmp_path / "file")
 
         assert not is_opened()

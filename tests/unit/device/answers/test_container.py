@@ -185,20 +185,20 @@ def test_a_client_of_mps_gets_the_way_to_the_daemon_of_its_resource() -> None:
 @pytest.mark.parametrize(
     ("resource", "ids", "kind", "reason"),
     [
-        (GPUS, [], MalformedInput, "the call names no device of nvidia.com/gpu; expected at least one"),
+        (GPUS, [], MalformedInput, "the request lists no device of nvidia.com/gpu; expected at least one"),
         (
             GPUS,
             [gpu_uuid(0), f"{gpu_uuid(0)}::0", "\x1b"],
             PreconditionFailed,
-            f"nvidia.com/gpu has no device '{gpu_uuid(0)}::0', '\\x1b' any more: the GPUs or their settings have changed since "
-            "kubelet chose; delete the pod, and the next one gets other devices",
+            f"nvidia.com/gpu no longer has device '{gpu_uuid(0)}::0', '\\x1b': the GPUs or their settings changed after kubelet "
+            "selected it; delete the pod so that its replacement gets other devices",
         ),
         (
             replace(SHARED, fails_above_one=True),
             [f"{gpu_uuid(0)}::0", f"{gpu_uuid(1)}::0"],
             MalformedInput,
-            "the container asks for 2 of nvidia.com/gpu and may have 1: each is a share of a GPU, and two of them are no larger "
-            "share; ask for 1, or set failRequestsGreaterThanOne to false",
+            "the container requests 2 of nvidia.com/gpu, but the maximum is 1: each is a replica of a shared GPU, and more "
+            "replicas do not give a larger share; request 1, or set failRequestsGreaterThanOne to false",
         ),
     ],
 )

@@ -137,7 +137,7 @@ async def test_labels_that_cannot_be_written_are_a_fault_until_they_can(path: Pa
     with capture_logs() as logs:
         running = Running(FeaturesFile(path))
         await running.until(lambda: running.writer.fault is not None)
-        assert running.writer.fault == f"the node's labels are not written: cannot write {path}: EISDIR (Is a directory)"
+        assert running.writer.fault == f"cannot write the node labels: cannot write {path}: EISDIR (Is a directory)"
 
         os.rmdir(path)
         running.writer.write_soon()
@@ -145,7 +145,7 @@ async def test_labels_that_cannot_be_written_are_a_fault_until_they_can(path: Pa
         await running.until(lambda: running.writer.fault is None)
         await running.stop()
 
-    assert [entry["event"] for entry in logs] == ["node labels not written", "node labels written"]
+    assert [entry["event"] for entry in logs] == ["failed to write node labels", "node labels written"]
 
 
 async def test_an_api_server_that_refuses_is_asked_again(api: KubeApi, server: ApiServer) -> None:
@@ -153,7 +153,7 @@ async def test_an_api_server_that_refuses_is_asked_again(api: KubeApi, server: A
     running = Running(NodeLabels(api, NodeName("node-a")))
     await running.until(lambda: running.writer.fault is not None)
     assert running.writer.fault == (
-        "the node's labels are not written: the API server refused PATCH /api/v1/nodes/node-a: 403 an error that the test wanted"
+        "cannot write the node labels: the API server refused PATCH /api/v1/nodes/node-a: 403 an error that the test wanted"
     )
 
     await running.until(lambda: "nvidia.com/gpu.count" in server.nodes.labels)

@@ -14,7 +14,7 @@ from vgpu_device.mps.supervisor import Supervisor
 from vgpu_device.settings.values import GPU
 from vgpu_testkit.device.mps import MpsNode, device, shared
 
-NOT_YET = "the MPS daemon of nvidia.com/gpu does not serve yet; the log of the container `mps` says why"
+NOT_YET = "the MPS daemon of nvidia.com/gpu is not ready yet; see the log of the `mps` container"
 
 
 @pytest.fixture
@@ -38,12 +38,13 @@ def test_a_resource_is_ready_while_its_daemon_answers(mps: MpsNode, daemons: Mps
     assert pid
     os.kill(pid, signal.SIGSTOP)
     assert daemons.fault(GPU) == (
-        "the MPS daemon of nvidia.com/gpu does not answer: nvidia-cuda-mps-control has not answered within 1 s"
+        "the MPS daemon of nvidia.com/gpu is not responding: nvidia-cuda-mps-control timed out after 1 s"
     )
 
     mps.kill()
     assert daemons.fault(GPU) == (
-        "the MPS daemon of nvidia.com/gpu does not answer: nvidia-cuda-mps-control failed: Cannot find MPS control daemon process"
+        "the MPS daemon of nvidia.com/gpu is not responding: nvidia-cuda-mps-control failed: Cannot find MPS control daemon "
+        "process"
     )
 
 

@@ -29,16 +29,15 @@ def test_a_gpu_serves_as_many_clients_as_its_generation_can(resource: Resource) 
     [
         (
             shared(device(0), replicas=49),
-            "it has 49 replicas, but MPS serves only 48 clients on a GPU; set replicas to 48",
+            "it has 49 replicas, but MPS supports only 48 clients per GPU; set replicas to 48",
         ),
         (
             shared(device(0, capability=PASCAL), replicas=17),
-            "it has 17 replicas, but MPS serves only 16 clients on a GPU; set replicas to 16",
+            "it has 17 replicas, but MPS supports only 16 clients per GPU; set replicas to 16",
         ),
         (
             shared(device(0), device(1, capability=PASCAL)),
-            "it has GPUs from before Volta (H100) beside newer ones, and MPS would hide the older ones; share "
-            "them by sharing.timeSlicing",
+            "it mixes pre-Volta GPUs (H100) with newer ones, and MPS would hide the older ones; use sharing.timeSlicing",
         ),
     ],
 )

@@ -55,8 +55,8 @@ def test_strategy_none_offers_a_split_gpu_whole_and_warns() -> None:
 
     assert indexes(found) == {"nvidia.com/gpu": ["0", "1"]}
     assert found.faults == (
-        "GPU 0 is in MIG mode and is offered whole, because migStrategy is none: programs may find nothing to run on; set "
-        "migStrategy to single or mixed, or turn the GPU's MIG mode off",
+        "GPU 0 is in MIG mode but is advertised as a whole GPU, because migStrategy is none: applications may find no usable "
+        "device; set migStrategy to single or mixed, or disable MIG mode on the GPU",
     )
 
 
@@ -72,8 +72,8 @@ def test_strategy_single_offers_nothing_where_only_some_gpus_are_split() -> None
     assert found == Plan(
         resources=(),
         faults=(
-            "no nvidia.com/gpu is offered: migStrategy is single, and MIG mode is on for GPU 0 and off for GPU 1, 2; make it the "
-            "same for all, or set migStrategy to mixed",
+            "no nvidia.com/gpu is advertised: migStrategy is single, and MIG mode is on for GPU 0 and off for GPU 1, 2; make "
+            "it the same for all, or set migStrategy to mixed",
         ),
     )
 
@@ -84,8 +84,8 @@ def test_strategy_single_offers_nothing_where_mig_devices_differ() -> None:
     assert found == Plan(
         resources=(),
         faults=(
-            "no nvidia.com/gpu is offered: migStrategy is single, and the MIG devices are of several types (2 × 1g.10gb, 1 × "
-            "3g.40gb); make them alike, or set migStrategy to mixed",
+            "no nvidia.com/gpu is advertised: migStrategy is single, but the MIG devices have different profiles (2 × 1g.10gb, "
+            "1 × 3g.40gb); use one profile, or set migStrategy to mixed",
         ),
     )
 
@@ -103,8 +103,8 @@ def test_a_gpu_that_nobody_partitioned_does_not_keep_the_others_away(strategy: M
 
     assert list(indexes(found).values()) == [["1:0"]]
     assert found.faults == (
-        "GPU 0 is not offered: it is in MIG mode and has no MIG device; make some with `nvidia-smi mig -cgi`, or turn "
-        "its MIG mode off",
+        "GPU 0 is not advertised: it is in MIG mode and has no MIG device; create some with `nvidia-smi mig -cgi`, or disable "
+        "MIG mode",
     )
 
 
@@ -126,8 +126,8 @@ def test_strategy_mixed_leaves_out_a_part_of_a_gpu_instance() -> None:
 
     assert indexes(found) == {"nvidia.com/mig-3g.40gb": ["0:1"]}
     assert found.faults == (
-        "MIG device 0:0 is not offered: its profile 1c.3g.40gb is a part of a GPU instance, for which migStrategy mixed has no "
-        "resource; make a compute instance of the full size",
+        "MIG device 0:0 is not advertised: its profile 1c.3g.40gb covers only part of a GPU instance, for which migStrategy "
+        "mixed has no resource; create a full-size compute instance",
     )
 
 
@@ -159,6 +159,6 @@ def test_mps_shares_whole_gpus_only() -> None:
 
     assert [(one.name, one.shared_by, one.replicas) for one in found.resources] == [("nvidia.com/gpu", SharingKind.MPS, 4)]
     assert found.faults == (
-        "no nvidia.com/mig-1g.10gb is offered: it has MIG devices, which MPS cannot share; share it by sharing.timeSlicing, or "
-        "set migStrategy to none",
+        "no nvidia.com/mig-1g.10gb is advertised: it has MIG devices, which MPS cannot share; use sharing.timeSlicing, or set "
+        "migStrategy to none",
     )

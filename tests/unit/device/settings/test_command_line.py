@@ -33,6 +33,6 @@ def test_help_names_each_flag_of_nvidias_with_variable_key_and_default(capsys: p
 
     shown = capsys.readouterr().out
     assert "  --run-dir RUN_DIR" in shown
-    assert "\n  --mig-strategy\n        how MIG devices are offered: `none`, " in shown
+    assert "\n  --mig-strategy\n        how MIG devices are advertised: `none`, " in shown
     assert "[MIG_STRATEGY; flags.migStrategy; default none]" in shown
     assert all(f"--{flag.names[0]}" in shown for flag in FLAGS)

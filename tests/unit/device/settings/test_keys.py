@@ -14,35 +14,35 @@ from vgpu_state.errors import MalformedInput
     [
         (
             "flags:\n  migStratgy: x",
-            "line 2, flags.migStratgy: no such key, so it has no effect; did you mean flags.migStrategy?",
+            "line 2, flags.migStratgy: unknown key, ignored; did you mean flags.migStrategy?",
         ),
         (
             "flags:\n  passDeviceSpecs: true",
-            "line 2, flags.passDeviceSpecs: no such key, so it has no effect; did you mean flags.plugin.passDeviceSpecs?",
+            "line 2, flags.passDeviceSpecs: unknown key, ignored; did you mean flags.plugin.passDeviceSpecs?",
         ),
-        ("migStrategy: x", "line 1, migStrategy: no such key, so it has no effect; did you mean flags.migStrategy?"),
+        ("migStrategy: x", "line 1, migStrategy: unknown key, ignored; did you mean flags.migStrategy?"),
         (
             "sharing:\n  timeSlicing:\n    resources:\n    - name: gpu\n      replica: 4",
-            "line 5, sharing.timeSlicing.resources[0].replica: no such key, so it has no effect; "
-            "did you mean sharing.timeSlicing.resources[].replicas?",
+            "line 5, sharing.timeSlicing.resources[0].replica: unknown key, ignored; did you mean "
+            "sharing.timeSlicing.resources[].replicas?",
         ),
         (
             "sharing: {time-slicing: 1}",
-            "line 1, sharing.time-slicing: no such key, so it has no effect; did you mean sharing.timeSlicing?",
+            "line 1, sharing.time-slicing: unknown key, ignored; did you mean sharing.timeSlicing?",
         ),
-        ("colour: blue", "line 1, colour: no such key, so it has no effect"),
+        ("colour: blue", "line 1, colour: unknown key, ignored"),
         (
             "resources: {gpus: [{pattern: '*', name: gpu}]}",
             "line 1, resources: has no effect; NVIDIA's plugin ignores it too, and resources keep their names",
         ),
         (
             "flags:\n  gfd: {oneshot: true}",
-            "line 2, flags.gfd: has no effect; it is for GPU Feature Discovery; "
-            "VGPU_LABELS says where this plugin writes the node's labels",
+            "line 2, flags.gfd: has no effect; it is for GPU Feature Discovery; VGPU_LABELS sets where this plugin writes the "
+            "node labels",
         ),
         (
             "flags:\n  gdsEnabled: true\n  GDSenabled: false",
-            "line 3, flags.GDSenabled: the key is there twice; the last one counts",
+            "line 3, flags.GDSenabled: duplicate key; the last one is used",
         ),
     ],
 )

@@ -148,28 +148,28 @@ def test_the_words_of_other_options_do_not_matter() -> None:
 @pytest.mark.parametrize(
     ("document", "message"),
     [
-        ("version: v2", "line 1, version: 'v2' is no version of the file; write v1"),
-        ("version: 1", "line 1, version: '1' is no version of the file; write v1"),
-        ("- version: v1", "line 1: expected keys with values, such as `version: v1`"),
-        ("flags:\n  migStrategy: singel", "line 2, flags.migStrategy: found 'singel'; write none, single or mixed"),
+        ("version: v2", "line 1, version: 'v2' is not a supported version; use v1"),
+        ("version: 1", "line 1, version: '1' is not a supported version; use v1"),
+        ("- version: v1", "line 1: expected a mapping, such as `version: v1`"),
+        ("flags:\n  migStrategy: singel", "line 2, flags.migStrategy: found 'singel'; expected none, single or mixed"),
         ("flags:\n  migStrategy: [none]", "line 2, flags.migStrategy: expected a single value"),
-        ("flags:\n\n  gdsEnabled: maybe", "line 3, flags.gdsEnabled: found 'maybe'; write true or false"),
-        ("flags:\n  nvidiaDriverRoot: run", "line 2, flags.nvidiaDriverRoot: found 'run'; write a path from /"),
+        ("flags:\n\n  gdsEnabled: maybe", "line 3, flags.gdsEnabled: found 'maybe'; expected true or false"),
+        ("flags:\n  nvidiaDriverRoot: run", "line 2, flags.nvidiaDriverRoot: found 'run'; expected an absolute path"),
         (
             "flags:\n  plugin:\n    deviceListStrategy: [envvar, cdi]",
-            "line 3, flags.plugin.deviceListStrategy: found 'envvar, cdi'; "
-            "write envvar, volume-mounts, cdi-annotations or cdi-cri",
+            "line 3, flags.plugin.deviceListStrategy: found 'envvar, cdi'; expected envvar, volume-mounts, cdi-annotations or "
+            "cdi-cri",
         ),
         (
             "flags:\n  plugin:\n    deviceListStrategy: []",
-            "line 3, flags.plugin.deviceListStrategy: found ''; write envvar, volume-mounts, cdi-annotations or cdi-cri",
+            "line 3, flags.plugin.deviceListStrategy: found ''; expected envvar, volume-mounts, cdi-annotations or cdi-cri",
         ),
         (
             "imex:\n  channelIDs: [0, 1]",
-            "line 2, imex.channelIDs: found 0, 1; write 0, the only channel that containers can get, or []",
+            "line 2, imex.channelIDs: found 0, 1; expected 0, the only channel available to containers, or []",
         ),
-        ("flags:\n  plugin: {", "line 2: this is no YAML: did not find expected node content"),
-        ("flags:\n\tmigStrategy: none", "line 2: this is no YAML: found character that cannot start any token"),
+        ("flags:\n  plugin: {", "line 2: invalid YAML: did not find expected node content"),
+        ("flags:\n\tmigStrategy: none", "line 2: invalid YAML: found character that cannot start any token"),
     ],
 )
 def test_a_wrong_value_in_the_file_is_refused_with_line_and_key(document: str, message: str) -> None:
@@ -177,9 +177,9 @@ def test_a_wrong_value_in_the_file_is_refused_with_line_and_key(document: str, m
 
 
 def test_a_wrong_value_elsewhere_is_refused_with_the_name_of_the_flag_or_the_variable() -> None:
-    assert refusal(argv=("--mig-strategy=all",)) == "--mig-strategy: found 'all'; write none, single or mixed"
-    assert refusal(DEVICE_ID_STRATEGY="minor") == "DEVICE_ID_STRATEGY: found 'minor'; write uuid or index"
-    assert refusal(argv=("--mps-root",)) == "--mps-root has no value; write --mps-root=VALUE"
+    assert refusal(argv=("--mig-strategy=all",)) == "--mig-strategy: found 'all'; expected none, single or mixed"
+    assert refusal(DEVICE_ID_STRATEGY="minor") == "DEVICE_ID_STRATEGY: found 'minor'; expected uuid or index"
+    assert refusal(argv=("--mps-root",)) == "--mps-root has no value; use --mps-root=VALUE"
 
 
 MPS = "sharing: {mps: {resources: [{name: gpu, replicas: 4}]}}\n"
@@ -187,9 +187,9 @@ MPS = "sharing: {mps: {resources: [{name: gpu, replicas: 4}]}}\n"
 
 def test_mps_is_refused_with_mixed_mig_devices_and_without_a_directory() -> None:
     assert refusal(MPS, argv=("--mps-root=/m",), MIG_STRATEGY="mixed") == (
-        "MIG_STRATEGY: mixed does not go together with sharing.mps; write none, or share by sharing.timeSlicing"
+        "MIG_STRATEGY: mixed is incompatible with sharing.mps; set it to none, or use sharing.timeSlicing"
     )
-    assert refusal(MPS) == "--mps-root: sharing.mps needs a directory on the host; write flags.mpsRoot: /run/nvidia/mps"
+    assert refusal(MPS) == "--mps-root: sharing.mps needs a directory on the host; set flags.mpsRoot: /run/nvidia/mps"
 
 
 def test_what_has_no_meaning_here_is_accepted_with_a_warning() -> None:
@@ -202,9 +202,9 @@ def test_what_has_no_meaning_here_is_accepted_with_a_warning() -> None:
     assert parsed == Parsed(
         settings=Settings(),
         warnings=(
-            "line 2, flags.deviceDiscoveryStrategy: has no effect; GPUs are always found through NVML",
+            "line 2, flags.deviceDiscoveryStrategy: has no effect; GPUs are always discovered through NVML",
             "--nvidia-cdi-hook-path: has no effect; set VGPU_TOOLKIT_DIR to the directory of nvidia-cdi-hook",
-            "--cdi-feature-flags: has no effect; the CDI file is not made by NVIDIA's library",
+            "--cdi-feature-flags: has no effect; the CDI spec is not generated by NVIDIA's library",
             "KUBELET_SOCKET: has no effect; set VGPU_KUBELET_DIR to kubelet's root directory",
         ),
     )

@@ -104,7 +104,7 @@ def test_a_file_with_other_bytes_and_the_same_settings_changes_nothing(tmp_path:
     kept.look_twice()
 
     assert kept.changes == 1
-    assert kept.file.warnings == ("line 2, flags.colour: no such key, so it has no effect",)
+    assert kept.file.warnings == ("line 2, flags.colour: unknown key, ignored",)
 
 
 def test_a_bad_file_leaves_the_last_good_one_in_force_and_is_logged_once(tmp_path: Path) -> None:
@@ -115,7 +115,7 @@ def test_a_bad_file_leaves_the_last_good_one_in_force_and_is_logged_once(tmp_pat
         kept.look_twice()
         kept.file.load()
         assert kept.file.fault == (
-            f"configuration file {path}: line 2, flags.migStrategy: found 'all'; write none, single or mixed"
+            f"configuration file {path}: line 2, flags.migStrategy: found 'all'; expected none, single or mixed"
         )
         assert (kept.strategy, kept.changes) == (MigStrategy.MIXED, 1)
 
@@ -124,9 +124,9 @@ def test_a_bad_file_leaves_the_last_good_one_in_force_and_is_logged_once(tmp_pat
         assert (kept.file.fault, kept.changes) == (None, 1)
 
     assert [entry["event"] for entry in logs] == [
-        "configuration file taken up",
-        "configuration file not taken up",
-        "configuration file taken up",
+        "configuration file loaded",
+        "failed to load configuration file",
+        "configuration file loaded",
     ]
 
 
@@ -138,9 +138,7 @@ def test_a_warning_is_logged_once(tmp_path: Path) -> None:
         path.write_text("colour: blue\nflags: {migStrategy: mixed}\n")
         kept.look_twice()
 
-    assert [entry["reason"] for entry in logs if entry["log_level"] == "warning"] == [
-        "line 1, colour: no such key, so it has no effect"
-    ]
+    assert [entry["reason"] for entry in logs if entry["log_level"] == "warning"] == ["line 1, colour: unknown key, ignored"]
 
 
 def test_a_file_that_is_missing_at_first_is_waited_for_and_one_that_goes_stays_in_force(tmp_path: Path) -> None:
@@ -191,9 +189,9 @@ def test_no_file_means_the_defaults() -> None:
 @pytest.mark.parametrize(
     ("content", "reason"),
     [
-        (b"version: v1\n\xff", "line 2: this is no UTF-8"),
-        (b"#" * ((1 << 20) + 1), "it has more than 1048576 bytes"),
-        (b"a: \x00", "the file is no YAML: unacceptable character"),
+        (b"version: v1\n\xff", "line 2: invalid UTF-8"),
+        (b"#" * ((1 << 20) + 1), "it is larger than 1048576 bytes"),
+        (b"a: \x00", "invalid YAML: unacceptable character"),
     ],
     ids=["bytes", "long", "NUL"],
 )

@@ -55,7 +55,7 @@ def test_of_two_entries_for_a_resource_the_last_one_counts_and_the_other_is_name
 
     assert sharing(document) == Sharing(kind=SharingKind.TIME_SLICING, replicas={"nvidia.com/gpu": 3})
     assert warnings(document) == (
-        "line 1, sharing.timeSlicing.resources[0]: has no effect, because nvidia.com/gpu is there again; the last entry counts",
+        "line 1, sharing.timeSlicing.resources[0]: has no effect, because nvidia.com/gpu is listed again; the last entry is used",
     )
 
 
@@ -79,50 +79,56 @@ sharing:
 """
 
     assert warnings(document) == (
-        "line 10, sharing.timeSlicing.resources[1].rename: has no effect, in NVIDIA's plugin too; "
-        "the resource is called nvidia.com/mig-1g.5gb.shared",
-        "line 11, sharing.timeSlicing.resources[1].devices: has no effect, in NVIDIA's plugin too; "
-        "all devices of the resource are shared",
-        "line 14, sharing.timeSlicing.resources[2].devices: has no effect, in NVIDIA's plugin too; "
-        "all devices of the resource are shared",
+        "line 10, sharing.timeSlicing.resources[1].rename: has no effect, as in NVIDIA's plugin; the resource is called "
+        "nvidia.com/mig-1g.5gb.shared",
+        "line 11, sharing.timeSlicing.resources[1].devices: has no effect, as in NVIDIA's plugin; all devices of the resource "
+        "are shared",
+        "line 14, sharing.timeSlicing.resources[2].devices: has no effect, as in NVIDIA's plugin; all devices of the resource "
+        "are shared",
     )
 
 
 @pytest.mark.parametrize(
     ("section", "message"),
     [
-        ("{}", ": names no resource; add `resources:` with a list of names and replicas, or remove the section"),
-        ("{resources: []}", ": names no resource; add `resources:` with a list of names and replicas, or remove the section"),
+        ("{}", ": lists no resources; add `resources:` with a list of names and replicas, or remove the section"),
+        ("{resources: []}", ": lists no resources; add `resources:` with a list of names and replicas, or remove the section"),
         ("{resources: gpu}", ".resources: expected a list"),
-        ("{resources: [{replicas: 2}]}", ".resources[0]: has no name; write `name: nvidia.com/gpu`"),
-        ("{resources: [{name: gpu}]}", ".resources[0]: has no replicas; write `replicas:` and a number from 2"),
+        ("{resources: [{replicas: 2}]}", ".resources[0]: has no name; add `name: nvidia.com/gpu`"),
+        ("{resources: [{name: gpu}]}", ".resources[0]: has no replicas; set `replicas:` to at least 2"),
         (
             "{resources: [{name: gpu, replicas: 1}]}",
-            ".resources[0].replicas: '1' is no number of replicas; write a number from 2",
+            ".resources[0].replicas: '1' is not a valid replica count; expected an integer of at least 2",
         ),
         (
             "{resources: [{name: gpu, replicas: 2.5}]}",
-            ".resources[0].replicas: '2.5' is no number of replicas; write a number from 2",
+            ".resources[0].replicas: '2.5' is not a valid replica count; expected an integer of at least 2",
         ),
         (
             "{resources: [{name: GPU, replicas: 2}]}",
-            ".resources[0].name: 'GPU' is no resource name; write one such as nvidia.com/gpu, in lower case",
+            ".resources[0].name: 'GPU' is not a valid resource name; use a lowercase name such as nvidia.com/gpu",
         ),
         (
             "{resources: [{name: amd.com/gpu, replicas: 2}]}",
-            ".resources[0].name: 'amd.com/gpu' is no resource name; write one such as nvidia.com/gpu, in lower case",
+            ".resources[0].name: 'amd.com/gpu' is not a valid resource name; use a lowercase name such as nvidia.com/gpu",
         ),
         (
             f"{{resources: [{{name: {'g' * 53}, replicas: 2}}]}}",
-            f".resources[0].name: the name nvidia.com/{'g' * 53} is too long; write one of at most 63 characters",
+            f".resources[0].name: the name nvidia.com/{'g' * 53} is too long; use at most 63 characters",
         ),
-        ("{resources: [{name: gpu, replicas: 2, devices: some}]}", ".resources[0].devices: 'some' names no devices; write all"),
-        ("{resources: [{name: gpu, replicas: 2, devices: 0}]}", ".resources[0].devices: '0' names no devices; write all"),
+        (
+            "{resources: [{name: gpu, replicas: 2, devices: some}]}",
+            ".resources[0].devices: 'some' is not a valid device selection; use all",
+        ),
+        (
+            "{resources: [{name: gpu, replicas: 2, devices: 0}]}",
+            ".resources[0].devices: '0' is not a valid device selection; use all",
+        ),
         (
             "{resources: [{name: gpu, replicas: 2, devices: [gpu0]}]}",
-            ".resources[0].devices[0]: 'gpu0' is no device; write an index such as 0 or \"0:1\", or a UUID",
+            ".resources[0].devices[0]: 'gpu0' is not a valid device; use an index such as 0 or \"0:1\", or a UUID",
         ),
-        ("{renameByDefault: 2, resources: [{name: gpu, replicas: 2}]}", ".renameByDefault: found '2'; write true or false"),
+        ("{renameByDefault: 2, resources: [{name: gpu, replicas: 2}]}", ".renameByDefault: found '2'; expected true or false"),
     ],
 )
 def test_a_malformed_section_is_refused_with_line_and_key(section: str, message: str) -> None:

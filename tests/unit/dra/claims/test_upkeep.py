@@ -73,7 +73,7 @@ def test_errand_that_fails_says_so_and_can_be_asked_again() -> None:
         errand.ask()
         assert done.acquire(timeout=20)
 
-    assert lines[0] == {"event": "errand failed", "errand": "test", "exc_info": True, "log_level": "error"}
+    assert lines[0] == {"event": "background task failed", "errand": "test", "exc_info": True, "log_level": "error"}
 
 
 def test_trash_that_cannot_be_emptied_is_logged_once(node: DraTree) -> None:

@@ -66,7 +66,7 @@ async def test_container_that_kubelet_contradicts_is_refused_and_counted() -> No
 
 
 async def test_silence_of_kubelet_is_accepted_and_counted_by_its_reason() -> None:
-    bench = Bench(Silence(word=Word.TIMEOUT, detail="kubelet did not answer within 0.2 s"))
+    bench = Bench(Silence(word=Word.TIMEOUT, detail="kubelet did not respond within 0.2 s"))
 
     assert await bench.confirm() is Word.TIMEOUT
     assert bench.count("timeout") == 1

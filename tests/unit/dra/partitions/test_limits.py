@@ -158,7 +158,7 @@ def test_mode_fits_the_pids_that_the_driver_shows_now(mode: CompatibilityMode, v
 
 
 def test_gpu_that_is_gone_is_refused() -> None:
-    with pytest.raises(PreconditionFailed, match="000000000005 of request trainer is not on this node any more"):
+    with pytest.raises(PreconditionFailed, match="000000000005 of request trainer is no longer on this node"):
         limits(TRAINER, inventory=replace(INVENTORY, gpus=(h100(0),)))
 
 

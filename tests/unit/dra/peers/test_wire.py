@@ -178,11 +178,11 @@ def test_field_of_another_wire_type_really_comes_through_the_decoder() -> None:
 @pytest.mark.parametrize(
     ("fields", "words"),
     [
-        ({"claim_uid": 5}, "claim_uid is of type int; expected text"),
-        ({"claim_uid": None}, "claim_uid is of type NoneType; expected text"),
-        ({"claim_uid": b"x"}, "claim_uid is of type bytes; expected text"),
-        ({"partition": []}, "partition is of type list; expected text"),
-        ({"runtime_id": 5}, "runtime_id is of type int; expected text"),
+        ({"claim_uid": 5}, "claim_uid is of type int; expected a string"),
+        ({"claim_uid": None}, "claim_uid is of type NoneType; expected a string"),
+        ({"claim_uid": b"x"}, "claim_uid is of type bytes; expected a string"),
+        ({"partition": []}, "partition is of type list; expected a string"),
+        ({"runtime_id": 5}, "runtime_id is of type int; expected a string"),
         ({"claim_uid": "x"}, "claim uid is 'x'; expected a lower-case UUID"),
         ({"partition": ".trash"}, "partition is '.trash'; expected <pod uid>_<container name>, or cg- and 12 hex digits"),
         ({"runtime_id": "x"}, "runtime container id is 'x'; expected 64 lower-case hex digits"),

@@ -196,7 +196,7 @@ def test_what_needs_a_reset_stays_where_the_driver_cannot_say_that_there_was_one
     node = after(xid(109), *[look()] * 1000)
 
     assert marks(node) == ["xid=109:NoSchedule"]
-    assert node.gpus[A].message == "XID 109 was reported, which asks for a reset of the GPU"
+    assert node.gpus[A].message == "XID 109 was reported, which requires a reset of the GPU"
 
 
 def test_what_needs_a_reset_goes_when_the_driver_asks_for_none() -> None:

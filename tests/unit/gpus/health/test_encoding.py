@@ -30,7 +30,7 @@ A, B = h100(0).uuid, h100(1).uuid
     ],
 )
 def test_a_file_that_is_not_ours_is_refused(raw: bytes) -> None:
-    with pytest.raises(HealthUnusable, match=r"^the stored health of the GPUs cannot be used: "):
+    with pytest.raises(HealthUnusable, match=r"^the saved GPU health state is unusable: "):
         encoding.decode_health(raw)
 
 

@@ -296,7 +296,7 @@ async def test_proof_of_life_is_the_older_of_looks_and_beats(serving: Silence, m
 
     clock.now += 17
     assert (monitor.quiet_s, monitor.is_alive) == (31, False)
-    assert monitor.state_of(GPU2) == State(condition=Condition.UNKNOWN, message="NVML has not answered for more than 30 s")
+    assert monitor.state_of(GPU2) == State(condition=Condition.UNKNOWN, message="NVML has not responded for more than 30 s")
     assert serving.asked == 0
 
 
@@ -317,7 +317,7 @@ async def test_a_mig_device_has_its_own_errors_and_those_of_its_gpu(monitor: Hea
     while monitor.state_of(GPU2).condition is Condition.HEALTHY:
         await monitor.changed.wait()
 
-    reset = "XID 79 was reported, which asks for a reboot or repair"
+    reset = "XID 79 was reported, which requires a reboot or repair"
     assert monitor.state_of(MIG.uuid) == State(condition=Condition.UNHEALTHY, message=f"{reset}; XID 74 was reported")
     assert (counts["xid_critical"], counts["xid_needs_reset"]) == (1, 1)
 

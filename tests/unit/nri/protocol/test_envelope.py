@@ -109,14 +109,14 @@ def test_unknown_fields_of_every_size_are_passed_over() -> None:
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
-        (b"\x0a", "does not end at offset 1"),
+        (b"\x0a", "unterminated varint at offset 1"),
         (b"\x0a\x05S", "ends within field 1: 5 bytes announced, 1 left"),
         (b"\x08\x01", "Request.service is not length-delimited"),
         (b"\x22\x01S", "Request.timeout_nano is not a number"),
         (b"\x0a\x01\xff", "Request.service is not UTF-8"),
         (b"\x1b", "wire type 3 in field 3"),
         (b"\x02\x00", "field number 0"),
-        (b"\x20" + b"\xff" * 10 + b"\x01", "does not end at offset 1"),
+        (b"\x20" + b"\xff" * 10 + b"\x01", "unterminated varint at offset 1"),
         (b"\x19" + b"8" * 7, "ends within field 3: 8 bytes announced, 7 left"),
         (b"\x2a\x02\x08\x01", "KeyValue.key is not length-delimited"),
     ],

@@ -92,7 +92,7 @@ def test_call_on_an_even_or_old_stream_must_be_answered_with_an_error(stream_id:
 def test_stream_used_again_before_its_answer_is_a_violation() -> None:
     server = ServerConnection()
 
-    with pytest.raises(ProtocolViolation, match="stream 1 is used again"):
+    with pytest.raises(ProtocolViolation, match="stream 1 was reused"):
         server.receive_data(_call(1) + _call(1))
 
 
@@ -137,7 +137,7 @@ def test_answer_above_4_mib_becomes_an_error() -> None:
 
     (frame,) = frames.FrameReader().receive_data(sent)
     answer = envelope.decode_response(frame.body)
-    assert answer == Response(code=8, message="the answer has 4194309 bytes; at most 4194304 can be sent")
+    assert answer == Response(code=8, message="the response has 4194309 bytes; at most 4194304 can be sent")
 
 
 def test_call_above_4_mib_is_refused_before_it_is_sent() -> None:
@@ -146,7 +146,7 @@ def test_call_above_4_mib_is_refused_before_it_is_sent() -> None:
 
 
 def test_answer_on_a_stream_without_a_call_is_an_error_of_ours() -> None:
-    with pytest.raises(ValueError, match="no call waits on stream 1"):
+    with pytest.raises(ValueError, match="no call is pending on stream 1"):
         ServerConnection().send_response(1, Response())
 
 

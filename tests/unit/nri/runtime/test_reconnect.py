@@ -87,8 +87,8 @@ async def test_runtime_that_ends_the_connection_before_its_list_is_told_apart(
     await bench.until_page(
         config,
         "/readyz",
-        "the runtime closed the connection before it had sent its list of containers; its log says why, and /readyz of "
-        "dra-plugin names the pod if one is too large for the list",
+        "the runtime closed the connection before it had sent its list of containers; see the runtime's log; if a pod is too "
+        "large for the container list, dra-plugin's /readyz names it",
     )
 
 
@@ -96,7 +96,7 @@ async def test_runtime_that_crashes_whenever_it_lists_its_containers_is_left_alo
     """containerd 2 does, for some pods. With a plug-in that comes back at once, the node would have no runtime any more."""
     eager = replace(timing.link, brisk_retry_s=0.01, crash_pause_s=60.0)
     async with bench.running(config, app.Timing(link=eager, pace=timing.pace)):
-        for seen in ("the runtime cannot be reached", "does not connect to the runtime for now: the runtime crashed 2 times"):
+        for seen in ("the runtime cannot be reached", "has paused reconnecting to the runtime: the runtime crashed 2 times"):
             async with runtime_end.listening(Path(config.nri_socket)) as runtime:
                 await (await runtime.accept()).accept_registration()
             await bench.until_page(config, "/readyz", seen)
@@ -137,7 +137,7 @@ async def test_runtime_that_waits_for_ending_containers_is_not_asked_again(
         if is_registered:
             await connection.accept_registration()
 
-        await bench.until_page(config, "/readyz", "the runtime tells nri-plugin of its containers only when those have ended")
+        await bench.until_page(config, "/readyz", "waiting for NRI synchronization: the runtime starts no containers")
         await asyncio.sleep(0.2)
         assert not connection.closed.is_set()
         assert await bench.page(config, "/livez") == "ok\n"

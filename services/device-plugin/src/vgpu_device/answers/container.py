@@ -81,16 +81,16 @@ def why_unusable(device: Device, *, settings: Settings, files: HostFiles) -> str
 def _chosen(resource: Resource, ids: Sequence[str]) -> tuple[Device, ...]:
     """The devices that kubelet's ids stand for, each once, in the order of the resource."""
     if not ids:
-        raise MalformedInput(f"the call names no device of {resource.name}; expected at least one")
+        raise MalformedInput(f"the request lists no device of {resource.name}; expected at least one")
     if unknown := [shown(one) for one in ids if one not in resource.device_of]:
         raise PreconditionFailed(
-            f"{resource.name} has no device {', '.join(unknown[:_MOST_TOLD])} any more: the GPUs or their settings have changed "
-            "since kubelet chose; delete the pod, and the next one gets other devices"
+            f"{resource.name} no longer has device {', '.join(unknown[:_MOST_TOLD])}: the GPUs or their settings changed after "
+            "kubelet selected it; delete the pod so that its replacement gets other devices"
         )
     if resource.fails_above_one and len(ids) > 1:
         raise MalformedInput(
-            f"the container asks for {len(ids)} of {resource.name} and may have 1: each is a share of a GPU, and two of them are "
-            "no larger share; ask for 1, or set failRequestsGreaterThanOne to false"
+            f"the container requests {len(ids)} of {resource.name}, but the maximum is 1: each is a replica of a shared GPU, "
+            "and more replicas do not give a larger share; request 1, or set failRequestsGreaterThanOne to false"
         )
     chosen = {resource.device_of[one].uuid for one in ids}
     return tuple(device for device in resource.devices if device.uuid in chosen)

@@ -68,9 +68,9 @@ class PluginService:
         try:
             found = [answers.allocate(device_ids) for device_ids in containers]
         except VgpuError as exc:
-            _log.warning("container refused", resource=self._resource, device=containers, reason=str(exc))
+            _log.warning("container rejected", resource=self._resource, device=containers, reason=str(exc))
             raise
-        _log.info("container gets devices", resource=self._resource, device=containers)
+        _log.info("devices allocated", resource=self._resource, device=containers)
         return api.AllocateResponse(container_responses=[_response(answer) for answer in found])
 
     async def _prefer(self, request: api.PreferredAllocationRequest) -> api.PreferredAllocationResponse:
@@ -99,7 +99,7 @@ class PluginService:
 
 def _few(requests: Sequence[_T]) -> Sequence[_T]:
     if len(requests) > _MAX_CONTAINERS:
-        raise MalformedInput(f"the call has {len(requests)} containers; at most {_MAX_CONTAINERS} are answered")
+        raise MalformedInput(f"the request has {len(requests)} containers; at most {_MAX_CONTAINERS} are allowed")
     return requests
 
 

@@ -29,11 +29,11 @@ async def register(resource: str, *, socket: Path, kubelet: Path) -> None:
     try:
         await run_apart(call(request, timeout=_DEADLINE_S), timeout_s=_DEADLINE_S)
     except GRPCError as exc:
-        raise NotReady(f"kubelet refuses {resource}: {exc.message or exc.status.name}") from exc
+        raise NotReady(f"kubelet rejected {resource}: {exc.message or exc.status.name}") from exc
     except TimeoutError as exc:
         raise NotReady(f"kubelet has not registered {resource} within {_DEADLINE_S:g} s") from exc
     except (OSError, StreamTerminatedError) as exc:
         reason = exc.strerror if isinstance(exc, OSError) and exc.strerror else str(exc)
-        raise NotReady(f"kubelet is away: {reason} ({kubelet})") from exc
+        raise NotReady(f"kubelet is unavailable: {reason} ({kubelet})") from exc
     finally:
         channel.close()

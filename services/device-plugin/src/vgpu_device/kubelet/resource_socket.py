@@ -48,7 +48,7 @@ class _Served:
             self._identity = sockets.identity(path)
         except OSError as exc:  # kubelet has started in between
             listener.close()
-            raise NotReady(f"{path} was removed when it had just been made") from exc
+            raise NotReady(f"{path} was removed right after it was created") from exc
         self._server = GrpcServer([service], name=path.name, limits=_LIMITS)
         self._server.listen(listener)
 
@@ -109,17 +109,17 @@ class ResourceSocket:
             return
         # Not at every look: a kubelet that follows the devices lives, and each question costs it a connection.
         if sockets.is_dead(self._kubelet):
-            raise NotReady(f"kubelet is away: nobody listens on {self._kubelet}")
+            raise NotReady(f"kubelet is unavailable: nothing is listening on {self._kubelet}")
         await self._register()
         self._registered_with = kubelet
         if not await is_set_within(self.devices.followed, _STREAM_S):
-            raise NotReady(f"kubelet has registered it, and has not asked for its devices within {_STREAM_S:g} s")
+            raise NotReady(f"kubelet has registered it, but has not called ListAndWatch within {_STREAM_S:g} s")
 
     def _kubelet_identity(self) -> tuple[int, int]:
         try:
             return sockets.identity(self._kubelet)
         except OSError as exc:
-            raise NotReady(f"kubelet is away: {exc.strerror} ({self._kubelet})") from exc
+            raise NotReady(f"kubelet is unavailable: {exc.strerror} ({self._kubelet})") from exc
 
     async def _register(self) -> None:
         served = _Served(self._service, self._new_path())

@@ -106,7 +106,7 @@ class ResourceSockets:
         for path in found - {socket.path for socket in self._offered.values()}:
             with suppress(OSError):
                 if sockets.remove_dead(path):
-                    _log.info("removed the socket of a dead predecessor", socket=str(path))
+                    _log.info("removed stale socket of a previous instance", socket=str(path))
         self._siblings = found
         if gone:
             for socket in self._offered.values():

@@ -53,7 +53,7 @@ async def serve(root: Path, driver_root: Path, stop: asyncio.Event) -> None:
 
 def _check_root(root: Path) -> None:
     if not root.is_dir():
-        raise run.StartFailed(f"{root} is missing, or is no directory (--{options.MPS_DIR.name})")
+        raise run.StartFailed(f"{root} is missing or is not a directory (--{options.MPS_DIR.name})")
 
 
 def _stand_by(root: Path) -> None:

@@ -92,7 +92,7 @@ class ControlProgram:
         try:
             done = run_with_timeout(command, env=env, timeout_s=within_s, stdin=words)
         except subprocess.TimeoutExpired as exc:
-            raise NotReady(f"{_NAME} has not answered within {within_s:g} s") from exc
+            raise NotReady(f"{_NAME} timed out after {within_s:g} s") from exc
         except OSError as exc:
             raise NotReady(f"cannot run {command[0]}: {exc.strerror}") from exc
         if done.returncode != 0:

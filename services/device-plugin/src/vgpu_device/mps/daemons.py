@@ -46,9 +46,9 @@ class MpsDaemons:
         Blocks for some 10 ms, and for 5 s if the daemon hangs.
         """
         if not paths.marker(self._root, resource).exists() or read_record(self._root, resource) != self._plans.get(resource):
-            return f"the MPS daemon of {resource} does not serve yet; the log of the container `mps` says why"
+            return f"the MPS daemon of {resource} is not ready yet; see the log of the `mps` container"
         try:
             self._program.ask(paths.pipes(self._root, resource), QUESTION)
         except NotReady as exc:
-            return f"the MPS daemon of {resource} does not answer: {exc}"
+            return f"the MPS daemon of {resource} is not responding: {exc}"
         return None

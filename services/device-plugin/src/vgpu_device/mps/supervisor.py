@@ -72,7 +72,7 @@ class Supervisor:
             try:
                 await workers.run(self.look)
             except Exception:  # noqa: BLE001 - the end of this process would be the end of all clients
-                _log.exception("look at the MPS daemons failed")
+                _log.exception("MPS daemon check failed")
             await is_set_within(stop, LOOK_S)
         await workers.run(self.end)
 
@@ -92,9 +92,9 @@ class Supervisor:
         for resource in sorted(recorded_resources(self._root)):
             try:
                 self._daemon(resource).end(clients_have_s=_CLIENTS_HAVE_S)
-                _log.info("MPS daemon ended", resource=resource)
+                _log.info("MPS daemon stopped", resource=resource)
             except VgpuError as exc:
-                _log.warning("MPS daemon not ended", resource=resource, reason=str(exc))
+                _log.warning("MPS daemon not stopped", resource=resource, reason=str(exc))
 
     def _keep(self, resource: str, plan: DaemonPlan) -> None:
         daemon = self._daemon(resource)
@@ -110,7 +110,7 @@ class Supervisor:
             if common := set(plan.gpus) & set(self._daemon(other).gpus):
                 raise PreconditionFailed(f"GPU {min(common)} of {resource} still belongs to the MPS daemon of {other}")
         self._daemon(resource).ensure(plan)
-        _log.info("MPS daemon serves", resource=resource)
+        _log.info("MPS daemon ready", resource=resource)
 
     def _attempt(self, resource: str, act: Callable[[], None]) -> None:
         pace = self._paces[resource]
@@ -122,7 +122,7 @@ class Supervisor:
             self._faults.end(resource)
         except VgpuError as exc:
             if self._faults.begins(resource, str(exc)):
-                _log.warning("MPS daemon does not serve", resource=resource, reason=str(exc))
+                _log.warning("MPS daemon not ready", resource=resource, reason=str(exc))
 
     def _daemon(self, resource: str) -> ControlDaemon:
         if resource not in self._daemons:
@@ -138,5 +138,5 @@ class Supervisor:
                 return decode_plans(path.read_bytes()) if path.exists() else None
         except VgpuError as exc:
             if self._faults.begins("", str(exc)):
-                _log.warning("plans of the MPS daemons ignored", reason=str(exc))
+                _log.warning("MPS daemon plans ignored", reason=str(exc))
             return None

@@ -58,5 +58,5 @@ def describe_flags() -> str:
 def _next(words: Iterator[str], *, after: str) -> str:
     word = next(words, None)
     if word is None:
-        raise MalformedInput(f"--{after} has no value; write --{after}=VALUE")
+        raise MalformedInput(f"--{after} has no value; use --{after}=VALUE")
     return word

@@ -43,7 +43,7 @@ class Value:
         if _is_null(self.node):
             return ()
         if not isinstance(self.node, yaml.MappingNode):
-            raise self.refusal("expected keys with values, such as `version: v1`")
+            raise self.refusal("expected a mapping, such as `version: v1`")
         return tuple(self._below(key, value) for key, value in self.node.value)
 
     def field(self, name: str) -> Value | None:
@@ -88,7 +88,7 @@ class Value:
     def _below(self, key: yaml.Node, value: yaml.Node) -> Value:
         line = key.start_mark.line + 1
         if not isinstance(key, yaml.ScalarNode):
-            raise MalformedInput(f"line {line}: a key is no text")
+            raise MalformedInput(f"line {line}: a key is not a string")
         return Value(key=f"{self.key}.{key.value}" if self.key else key.value, line=line, node=value)
 
 
@@ -107,9 +107,9 @@ def parse_document(text: str) -> Value:
     except yaml.MarkedYAMLError as exc:
         lines = len(text.splitlines())
         line = min(exc.problem_mark.line + 1, lines) if exc.problem_mark else lines  # a missing end is found after the last line
-        raise MalformedInput(f"line {line}: this is no YAML: {exc.problem}") from exc
+        raise MalformedInput(f"line {line}: invalid YAML: {exc.problem}") from exc
     except yaml.YAMLError as exc:  # a character that YAML does not allow
-        raise MalformedInput(f"the file is no YAML: {exc}") from exc
+        raise MalformedInput(f"invalid YAML: {exc}") from exc
     return Value(key="", line=1, node=node or yaml.ScalarNode(_NULL, ""))
 
 

@@ -58,7 +58,7 @@ class Given:
         """A path, None for an empty one."""
         text = self.text()
         if text and not text.startswith("/"):
-            raise self._refusal("a path from /")
+            raise self._refusal("an absolute path")
         return PurePosixPath(text) if text else None
 
     def choice(self, kind: type[_E]) -> _E:
@@ -77,7 +77,7 @@ class Given:
         return kind(word)
 
     def _refusal(self, expected: str) -> MalformedInput:
-        return MalformedInput(f"{self.where}: found {shown(', '.join(self.texts))}; write {expected}")
+        return MalformedInput(f"{self.where}: found {shown(', '.join(self.texts))}; expected {expected}")
 
 
 def _one_of(kind: type[StrEnum]) -> str:

@@ -16,7 +16,7 @@ from vgpu_device.settings.document import Value
 from vgpu_device.settings.flags import FLAGS
 
 # Keys that are known and have no effect, with the reason.
-_FOR_GFD = "it is for GPU Feature Discovery; VGPU_LABELS says where this plugin writes the node's labels"
+_FOR_GFD = "it is for GPU Feature Discovery; VGPU_LABELS sets where this plugin writes the node labels"
 _WITHOUT_EFFECT = {
     "flags.gfd": _FOR_GFD,
     "flags.useNodeFeatureAPI": _FOR_GFD,
@@ -54,10 +54,10 @@ def _judge_below(value: Value) -> Iterator[str]:
     for field in value.fields():
         key = _KEYS.get(_form(field.key))
         if key is None:
-            yield f"{field.where}: no such key, so it has no effect{_meant(field)}"
+            yield f"{field.where}: unknown key, ignored{_meant(field)}"
             continue
         if field.name.lower() in seen:
-            yield f"{field.where}: the key is there twice; the last one counts"
+            yield f"{field.where}: duplicate key; the last one is used"
         seen.add(field.name.lower())
         if key in _WITHOUT_EFFECT:
             yield f"{field.where}: has no effect; {_WITHOUT_EFFECT[key]}"

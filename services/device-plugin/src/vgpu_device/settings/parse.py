@@ -109,13 +109,15 @@ def _settings(sources: _Sources, sharing: Sharing | None) -> Settings:
 def _check_version(file: Value) -> None:
     version = file.field("version")
     if version is not None and version.text() not in ("", _VERSION):
-        raise version.refusal(f"{shown(version.text())} is no version of the file; write {_VERSION}")
+        raise version.refusal(f"{shown(version.text())} is not a supported version; use {_VERSION}")
 
 
 def _channels(given: Given) -> tuple[int, ...]:
     words = given.words()
     if words not in ((), ("0",)):
-        raise MalformedInput(f"{given.where}: found {', '.join(words)}; write 0, the only channel that containers can get, or []")
+        raise MalformedInput(
+            f"{given.where}: found {', '.join(words)}; expected 0, the only channel available to containers, or []"
+        )
     return tuple(int(word) for word in words)
 
 
@@ -124,10 +126,10 @@ def _check_mps(settings: Settings, sources: _Sources) -> None:
         return
     if settings.mig_strategy is MigStrategy.MIXED:
         where = sources.of(flags.MIG_STRATEGY).where
-        raise MalformedInput(f"{where}: mixed does not go together with sharing.mps; write none, or share by sharing.timeSlicing")
+        raise MalformedInput(f"{where}: mixed is incompatible with sharing.mps; set it to none, or use sharing.timeSlicing")
     if settings.mps_root is None:
         where = sources.of(flags.MPS_ROOT).where
-        raise MalformedInput(f"{where}: sharing.mps needs a directory on the host; write flags.mpsRoot: /run/nvidia/mps")
+        raise MalformedInput(f"{where}: sharing.mps needs a directory on the host; set flags.mpsRoot: /run/nvidia/mps")
 
 
 def _without_effect(sources: _Sources) -> list[str]:

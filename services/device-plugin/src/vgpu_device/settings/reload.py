@@ -58,17 +58,17 @@ class SettingsFile:
         except (MalformedInput, OSError) as exc:
             reason = f"cannot be read: {exc.strerror}" if isinstance(exc, OSError) else str(exc)
             if self._fault.begins(reason):
-                _log.error("configuration file not taken up", reason=self.fault)
+                _log.error("failed to load configuration file", reason=self.fault)
             return
         is_mended = self._fault.end()
         for warning in parsed.warnings:
             if warning not in self.warnings:
-                _log.warning("setting without effect", reason=warning)
+                _log.warning("setting has no effect", reason=warning)
         self.warnings = parsed.warnings
         has_changed = parsed.settings != self.settings
         self.settings = parsed.settings
         if has_changed or is_mended:
-            _log.info("configuration file taken up")
+            _log.info("configuration file loaded")
         if has_changed:
             self._on_change()
 
@@ -97,9 +97,9 @@ class SettingsFile:
         with self._path.open("rb") as file:
             raw = file.read(_MAX_BYTES + 1)
         if len(raw) > _MAX_BYTES:
-            raise MalformedInput(f"it has more than {_MAX_BYTES} bytes")
+            raise MalformedInput(f"it is larger than {_MAX_BYTES} bytes")
         try:
             return raw.decode("utf-8-sig")
         except UnicodeDecodeError as exc:
             line = raw[: exc.start].count(b"\n") + 1
-            raise MalformedInput(f"line {line}: this is no UTF-8") from exc
+            raise MalformedInput(f"line {line}: invalid UTF-8") from exc

@@ -49,7 +49,7 @@ def _resources(section: Value) -> tuple[Value, ...]:
     resources = section.field("resources")
     listed = () if resources is None else resources.items()
     if not listed:
-        raise section.refusal("names no resource; add `resources:` with a list of names and replicas, or remove the section")
+        raise section.refusal("lists no resources; add `resources:` with a list of names and replicas, or remove the section")
     return listed
 
 
@@ -61,7 +61,7 @@ def _renames(section: Value) -> bool:
 def _name(resource: Value) -> str:
     name = resource.field("name")
     if name is None:
-        raise resource.refusal(f"has no name; write `name: {RESOURCE_DOMAIN}/gpu`")
+        raise resource.refusal(f"has no name; add `name: {RESOURCE_DOMAIN}/gpu`")
     return _resource_name(name)
 
 
@@ -70,19 +70,21 @@ def _resource_name(value: Value) -> str:
     local = value.text().removeprefix(f"{RESOURCE_DOMAIN}/")
     name = f"{RESOURCE_DOMAIN}/{local}"
     if len(name) > _LONGEST_NAME:
-        raise value.refusal(f"the name {name} is too long; write one of at most {_LONGEST_NAME} characters")
+        raise value.refusal(f"the name {name} is too long; use at most {_LONGEST_NAME} characters")
     if _NAME_FORM.match(local) is None:
-        raise value.refusal(f"{shown(value.text())} is no resource name; write one such as {RESOURCE_DOMAIN}/gpu, in lower case")
+        raise value.refusal(
+            f"{shown(value.text())} is not a valid resource name; use a lowercase name such as {RESOURCE_DOMAIN}/gpu"
+        )
     return name
 
 
 def _replicas(resource: Value) -> int:
     replicas = resource.field("replicas")
     if replicas is None:
-        raise resource.refusal(f"has no replicas; write `replicas:` and a number from {_FEWEST_REPLICAS}")
+        raise resource.refusal(f"has no replicas; set `replicas:` to at least {_FEWEST_REPLICAS}")
     text = replicas.text()
     if _NUMBER_FORM.match(text) is None or int(text) < _FEWEST_REPLICAS:
-        raise replicas.refusal(f"{shown(text)} is no number of replicas; write a number from {_FEWEST_REPLICAS}")
+        raise replicas.refusal(f"{shown(text)} is not a valid replica count; expected an integer of at least {_FEWEST_REPLICAS}")
     return int(text)
 
 
@@ -92,13 +94,13 @@ def _judge_section(section: Value) -> list[str]:
     names = [_name(resource) for resource in _resources(section)]
     for number, resource in enumerate(_resources(section)):
         if names[number] in names[number + 1 :]:
-            warnings.append(f"{resource.where}: has no effect, because {names[number]} is there again; the last entry counts")
+            warnings.append(f"{resource.where}: has no effect, because {names[number]} is listed again; the last entry is used")
         rename, devices = resource.field("rename"), resource.field("devices")
         effect = names[number] + (SHARED_SUFFIX if _renames(section) else "")
         if rename is not None and _resource_name(rename) != effect:
-            warnings.append(f"{rename.where}: has no effect, in NVIDIA's plugin too; the resource is called {effect}")
+            warnings.append(f"{rename.where}: has no effect, as in NVIDIA's plugin; the resource is called {effect}")
         if devices is not None and not _is_all(devices):
-            warnings.append(f"{devices.where}: has no effect, in NVIDIA's plugin too; all devices of the resource are shared")
+            warnings.append(f"{devices.where}: has no effect, as in NVIDIA's plugin; all devices of the resource are shared")
     return warnings
 
 
@@ -106,10 +108,10 @@ def _is_all(devices: Value) -> bool:
     if devices.is_list:
         for device in devices.items():
             if _DEVICE_FORM.match(device.text()) is None:
-                raise device.refusal(f'{shown(device.text())} is no device; write an index such as 0 or "0:1", or a UUID')
+                raise device.refusal(f'{shown(device.text())} is not a valid device; use an index such as 0 or "0:1", or a UUID')
         return False
     text = devices.text()
     is_count = _NUMBER_FORM.match(text) is not None and int(text) > 0
     if text != "all" and not is_count:
-        raise devices.refusal(f"{shown(text)} names no devices; write all")
+        raise devices.refusal(f"{shown(text)} is not a valid device selection; use all")
     return not is_count

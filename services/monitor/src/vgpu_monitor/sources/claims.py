@@ -47,7 +47,7 @@ class ClaimsTree:
                 facts = claim.look()
             except VgpuError as exc:
                 if self._unusable.begins(uid, str(exc)):
-                    _log.warning("claim not read", claim_uid=uid, reason=str(exc))
+                    _log.warning("failed to read claim", claim_uid=uid, reason=str(exc))
                 continue
             self._unusable.end(uid)
             if facts is not None:

@@ -29,5 +29,5 @@ class SavedHealth:
         """
         written = {file.stat().st_mtime_ns: file for file in self._files if file.exists()}
         if not written:
-            raise NotReady(f"there is neither {' nor '.join(map(str, self._files))}")
+            raise NotReady(f"found neither {' nor '.join(map(str, self._files))}")
         return diagnosis.begin(HealthFile(written[max(written)]).load(), boot_id=procfs.boot_id(self._proc_root))

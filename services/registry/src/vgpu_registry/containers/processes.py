@@ -45,7 +45,7 @@ class Processes:
         """
         gate = self._gates.setdefault(pid, _Gate())
         if gate.calls >= MAX_WAITING:
-            raise QueueFull(f"process {pid} has {gate.calls} calls waiting; registry holds no more")
+            raise QueueFull(f"process {pid} has {gate.calls} calls waiting, which is the limit")
         gate.calls += 1
         try:
             async with gate.door:

@@ -30,7 +30,7 @@ async def run_apart(call: Coroutine[Any, Any, _T], *, timeout_s: float | None = 
             task.cancel()
             await asyncio.wait((task,), timeout=_END_S)
     if not done:
-        raise TimeoutError(f"the call did not end within {timeout_s} s")
+        raise TimeoutError(f"the call timed out after {timeout_s} s")
     return task.result()
 
 

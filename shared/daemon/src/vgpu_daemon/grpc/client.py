@@ -114,16 +114,16 @@ class PeerSocket:
         except GRPCError as exc:
             raise status.from_grpc(exc) from exc
         except TimeoutError as exc:
-            raise NotReady(f"{self._peer} did not answer within {deadline_s:g} s ({self._path})") from exc
+            raise NotReady(f"{self._peer} did not respond within {deadline_s:g} s ({self._path})") from exc
         except OSError as exc:
             self._refused_until = self._clock() + self._redial_pause_s
-            self._refusal = f"{self._peer} is away: {exc.strerror or exc} ({self._path})"
+            self._refusal = f"{self._peer} is unavailable: {exc.strerror or exc} ({self._path})"
             raise NotReady(self._refusal) from exc
         except StreamTerminatedError as exc:
-            raise _ConnectionBroke(f"{self._peer} broke the connection: {exc} ({self._path})") from exc
+            raise _ConnectionBroke(f"{self._peer} dropped the connection: {exc} ({self._path})") from exc
         except AttributeError as exc:
             # grpclib uses a connection although it was lost before its first bytes, and fails on its missing transport.
             if exc.name != "_transport":
                 raise
-            raise _ConnectionBroke(f"{self._peer} broke the connection while it was made ({self._path})") from exc
+            raise _ConnectionBroke(f"{self._peer} dropped the connection during setup ({self._path})") from exc
         return answer

@@ -68,7 +68,7 @@ class Connection(H2Protocol):
         pid, uid, gid = struct.unpack("3i", sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
         self.peer = context.Peer(pid=pid, uid=uid, gid=gid)
         if self._limits.allowed_uids is not None and uid not in self._limits.allowed_uids:
-            _log.warning("connection refused", socket=self.door.name, peer_pid=pid, uid=uid, reason="uid not allowed")
+            _log.warning("connection rejected", socket=self.door.name, peer_pid=pid, uid=uid, reason="uid not allowed")
             self._is_refused = True
             cast(asyncio.Transport, transport).abort()
             return
@@ -89,7 +89,7 @@ class Connection(H2Protocol):
         if self._is_closed:
             return
         if self._spending is not None and not self._spending.allows(data):
-            _log.debug("connection dropped, it sent too much", socket=self.door.name)
+            _log.debug("connection dropped: too much data", socket=self.door.name)
             self._is_closed = True
             # Not close(), which waits until the client has read what was sent to it.
             cast(Any, self.connection)._transport.abort()
@@ -121,7 +121,7 @@ class Connection(H2Protocol):
         try:
             super().data_received(data)
         except Exception:  # noqa: BLE001 - the bytes may be hostile: they end this connection only
-            _log.debug("connection dropped for its bytes", socket=self.door.name)
+            _log.debug("connection dropped: protocol error", socket=self.door.name)
             self.close("malformed frames")
 
     def close(self, reason: str) -> None:

@@ -80,7 +80,7 @@ class Door:
         except (BlockingIOError, InterruptedError, ConnectionAbortedError):
             return
         except OSError as exc:
-            _log.warning("no connection can be accepted", socket=self.name, error=exc.strerror, again_in_s=_RETRY_S)
+            _log.warning("cannot accept connections", socket=self.name, error=exc.strerror, again_in_s=_RETRY_S)
             self._stop_listening()
             self._loop.call_later(_RETRY_S, self.look_again)
             return

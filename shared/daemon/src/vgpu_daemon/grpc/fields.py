@@ -15,5 +15,5 @@ def text(value: object, field: str) -> str:
         MalformedInput: the value is not a string.
     """
     if not isinstance(value, str):
-        raise MalformedInput(f"{field} is of type {type(value).__name__}; expected text")
+        raise MalformedInput(f"{field} is of type {type(value).__name__}; expected a string")
     return value

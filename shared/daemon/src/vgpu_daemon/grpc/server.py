@@ -193,7 +193,7 @@ def _whole_request(stream: Stream[Any, Any], receive_s: float) -> Callable[[], A
         except TimeoutError as exc:
             raise GRPCError(Status.INVALID_ARGUMENT, f"the request was not complete within {receive_s:g} s") from exc
         except (AssertionError, NotImplementedError) as exc:  # what grpclib raises for broken gRPC frames
-            raise GRPCError(Status.INVALID_ARGUMENT, "the request message is cut off or compressed") from exc
+            raise GRPCError(Status.INVALID_ARGUMENT, "the request message is truncated or compressed") from exc
         if message is None:
             raise GRPCError(Status.INVALID_ARGUMENT, "the call carries no request message")
         return message

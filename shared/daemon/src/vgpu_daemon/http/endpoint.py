@@ -85,7 +85,9 @@ class Endpoint:
         self._live: State = lambda: host.fault() or live()
         self._ready: State = lambda: host.fault() or ready()
         self._metrics = metrics
-        Gauge("vgpu_ready", "1 while /readyz answers ok, else 0", registry=metrics).set_function(lambda: self._ready() is None)
+        Gauge("vgpu_ready", "1 while /readyz returns ok, otherwise 0", registry=metrics).set_function(
+            lambda: self._ready() is None
+        )
         self._debug = debug
 
     @asynccontextmanager
@@ -103,7 +105,7 @@ class Endpoint:
         try:
             unix.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         except OSError as exc:
-            raise StartFailed(f"cannot make {unix.parent}: {exc.strerror} (--run-dir)") from exc
+            raise StartFailed(f"cannot create {unix.parent}: {exc.strerror} (--run-dir)") from exc
         pages = self._pages() | {path: _document(show) for path, show in (documents or {}).items()}
         debug = {f"/debug/{name}": _json(show) for name, show in self._debug.items()}
         async with AsyncExitStack() as running:
@@ -167,7 +169,7 @@ async def _listen_tcp(server: HttpServer, address: str, running: AsyncExitStack)
             raise StartFailed(f"cannot listen on {address}: {exc.strerror}") from exc
     else:
         return
-    _log.warning("http address is taken, waiting for it", socket=address)
+    _log.warning("http address in use, waiting for it", socket=address)
     # Not a task group: it would wrap the errors of everything that runs while the endpoint serves.
     waiting = asyncio.create_task(_listen_once_free(server, host.strip("[]"), int(port)), name="http address")
     running.push_async_callback(_end, waiting)

@@ -78,7 +78,7 @@ class HttpServer:
         try:
             return page()
         except Exception:  # noqa: BLE001 - the root of a request: a page with a bug must not leave its client without an answer
-            _log.exception("page failed", path=path)
+            _log.exception("http handler failed", path=path)
             return Answer(status=HTTPStatus.INTERNAL_SERVER_ERROR, body=b"500: Internal Server Error")
 
 

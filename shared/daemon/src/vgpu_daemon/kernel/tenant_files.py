@@ -22,7 +22,7 @@ def open_regular(path: Path | str, *, place: int | None = None) -> int:
     try:
         status, same = os.fstat(found), f"/proc/self/fd/{found}"
         if not stat.S_ISREG(status.st_mode):
-            raise OSError(errno.EINVAL, "no regular file", str(path))
+            raise OSError(errno.EINVAL, "not a regular file", str(path))
         if not os.path.samestat(os.stat(same), status):
             raise OSError(errno.EINVAL, "/proc/self is not this process", str(path))
         return os.open(same, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
