@@ -173,12 +173,12 @@ def test_a_node_that_keeps_no_limits_gives_away_whole_gpus_and_mig_devices_only(
 @pytest.mark.parametrize(
     ("features", "kind", "expected"),
     [
-        (replace(ALL, has_taints=False), DeviceKind.VGPU, [[], ["gpu-1-mig-19-0-1"]]),
+        (replace(ALL, has_taints=False), DeviceKind.VGPU, [["gpu-0"], ["gpu-1-mig-19-0-1"]]),
         (replace(WITHOUT_COUNTERS, has_taints=False), DeviceKind.VGPU, [[], ["gpu-1-mig-19-0-1"]]),
         (replace(WITHOUT_COUNTERS, has_taints=False), DeviceKind.GPU, [["gpu-0"], ["gpu-1-mig-19-0-1"]]),
     ],
 )
-def test_without_taints_the_gpus_whose_shares_keep_no_limits_are_withdrawn(
+def test_without_taints_the_shares_that_keep_no_limits_are_withdrawn(
     features: Features, kind: DeviceKind, expected: list[list[str]]
 ) -> None:
     gpus = replace(INVENTORY, gpus=(h100(0), partitioned(1, mig(19, 0, 1))))
@@ -187,6 +187,14 @@ def test_without_taints_the_gpus_whose_shares_keep_no_limits_are_withdrawn(
     found = devices.offer(gpus, rules=rules, features=features, taints={})
 
     assert names(found) == expected
+
+
+def test_without_taints_and_limits_a_gpu_with_a_running_share_is_withdrawn() -> None:
+    gpus, features = replace(INVENTORY, gpus=(h100(0), h100(1))), replace(ALL, has_taints=False)
+
+    found = devices.offer(gpus, rules=OfferRules(keeps_limits=False), features=features, taints={}, used=[DeviceName("vgpu-0")])
+
+    assert names(found) == [[], ["gpu-1"]]
 
 
 def test_a_taint_is_on_every_device_of_its_gpu_and_on_no_other() -> None:
