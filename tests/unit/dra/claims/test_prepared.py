@@ -364,7 +364,7 @@ def test_cdi_file_of_a_lost_gpu_is_refused_by_its_name(node: DraTree) -> None:
     with pytest.raises(PreconditionFailed) as refusal:
         node.claims.restore_spec(CLAIM_UID)
 
-    assert str(refusal.value) == f"{WHO}: GPU {h100(5).uuid} of request trainer is not on this node any more; {CHOOSE_AGAIN}"
+    assert str(refusal.value) == f"{WHO}: GPU {h100(5).uuid} of request trainer is no longer on this node; {CHOOSE_AGAIN}"
     assert node.snapshot() == before
 
 

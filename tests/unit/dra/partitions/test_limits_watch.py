@@ -58,6 +58,6 @@ async def test_driver_that_hides_the_memory_of_processes_is_a_fault(node: DraTre
     await watch.look()
 
     assert watch.fault == (
-        "no shares of GPUs are offered: the open kernel modules of GPU driver 550.90.07 do not tell a container how much memory "
-        "it uses, so no memory limit would hold; install driver 565.57.01 or newer, or the closed kernel modules"
+        "no shares of GPUs are offered: the open kernel modules of GPU driver 550.90.07 do not report memory usage inside a "
+        "container, so memory limits cannot be enforced; install driver 565.57.01 or newer, or the proprietary kernel modules"
     )
