@@ -110,8 +110,8 @@ def test_mps_clients_add_up_to_allocatable_memory() -> None:
 
 def test_mps_is_rejected_for_unified_memory() -> None:
     reason = (
-        "no nvidia.com/gpu is offered: NVML reports no memory size for GPU 5, as for unified memory, so MPS cannot limit its "
-        "clients; share it by sharing.timeSlicing"
+        "no nvidia.com/gpu is advertised: NVML reports no memory size for GPU 5, as for unified memory, so MPS cannot limit "
+        "its clients; share it by sharing.timeSlicing"
     )
 
     assert plan(node(memory_bytes=0), MPS) == Plan(resources=(), faults=(reason,))

@@ -115,7 +115,8 @@ def test_a_gpu_instance_with_two_compute_instances_is_left_out(node: Node) -> No
 
     assert names(devices) == ["19-4-1"]
     assert unreadable == [
-        "GPU at NVML index 0: MIG devices of GPU instance 1: it has 2 compute instances; a GPU instance with one is offered"
+        "GPU at NVML index 0: MIG devices of GPU instance 1: it has 2 compute instances; only GPU instances with exactly one "
+        "are supported"
     ]
 
 

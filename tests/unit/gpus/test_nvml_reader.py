@@ -149,7 +149,7 @@ def test_a_lost_gpu_is_not_one_without_traits(node: Node) -> None:
 
     program = Program(node, READ)
 
-    assert "NotReady: NVML answered: GPU at NVML index 0: GPU is lost; GPU at NVML index 1" in program.complaint()
+    assert "NotReady: NVML error: GPU at NVML index 0: GPU is lost; GPU at NVML index 1" in program.complaint()
 
 
 def test_a_lost_gpu_leaves_the_others_at_their_own_indexes(node: Node) -> None:
@@ -198,7 +198,7 @@ def test_a_gpu_that_appears_late_is_found_in_a_new_session(node: Node, watching:
     late: list[Any] = []
     node.update_nvml(lambda state: late.append(state["gpus"].pop()))
     program = watching()
-    missing = "NVML finds 7 GPUs, and the kernel driver has 8; `dmesg` of the node may say what is wrong"
+    missing = "NVML finds 7 GPUs, but the kernel driver has 8; check `dmesg` on the node"
     assert program.hear() == [7, 1, missing]
 
     node.update_nvml(lambda state: state["gpus"].append(late[0]))
@@ -240,7 +240,7 @@ def test_no_gpu_at_all_is_not_ready_and_each_look_asks_anew(node: Node, watching
     program = watching()
     reason = program.hear()[2]
     assert reason.startswith(
-        ("NVML finds no GPU, and the kernel driver has none", "NVML finds 0 GPUs, and the kernel driver has 1")[driven]
+        ("NVML finds no GPU, and the kernel driver has none", "NVML finds 0 GPUs, but the kernel driver has 1")[driven]
     )
 
     node.update_nvml(lambda state: state.update(gpus=gpus))
@@ -255,7 +255,7 @@ def test_the_only_gpu_that_was_lost_is_found_again(node: Node, watching: Callabl
     program.hear()
     node.lose_gpu(GPU1)
     program.go_on()
-    assert program.hear() == [0, 1, "NVML answered: GPU at NVML index 0: GPU is lost"]
+    assert program.hear() == [0, 1, "NVML error: GPU at NVML index 0: GPU is lost"]
 
     node.heal()
     program.go_on()

@@ -138,4 +138,4 @@ def test_a_missing_driver_is_said(node: Node, look: Program) -> None:
     look.hear()
     node.fail("nvmlDeviceGetCount_v2", 9)
 
-    assert again(look)[0] == "NVML answered: Driver Not Loaded"
+    assert again(look)[0] == "NVML error: Driver Not Loaded"

@@ -120,7 +120,7 @@ async def test_hung_nvml_leaves_the_last_inventory_and_says_so(gpus: Gpus, drive
     await gpus.refresh(patience_s=0.05)
 
     assert gpus.inventory() == INVENTORY
-    assert gpus.fault == "NVML has not answered for more than 0.05 s"
+    assert gpus.fault == "NVML has not responded for more than 0.05 s"
     assert witness.saw == ["8 answered", "unanswered"]
 
 
@@ -129,7 +129,7 @@ async def test_hung_nvml_is_not_called_a_second_time_and_heals(gpus: Gpus, drive
     await gpus.refresh(patience_s=0.05)
     await gpus.refresh(patience_s=0.05)
     assert driver.calls == 1
-    assert unknown(gpus) == "the GPUs of this node are not known: NVML has not answered for more than 0.05 s"
+    assert unknown(gpus) == "the GPUs of this node are not known: NVML has not responded for more than 0.05 s"
 
     driver.hangs.set()
     await gpus.refresh(patience_s=5)
@@ -158,16 +158,16 @@ async def test_a_look_that_was_given_up_before_it_began_is_made_anew(
 
 async def test_gpus_are_kept_as_lost_while_there_is_no_driver(gpus: Gpus, driver: Driver, witness: Witness) -> None:
     await gpus.refresh(patience_s=5)
-    driver.says = NotReady("NVML answered: Driver Not Loaded")
+    driver.says = NotReady("NVML error: Driver Not Loaded")
 
     await gpus.refresh(patience_s=5)
-    assert (gpus.inventory().gpus, gpus.fault) == (INVENTORY.gpus, "NVML answered: Driver Not Loaded")
+    assert (gpus.inventory().gpus, gpus.fault) == (INVENTORY.gpus, "NVML error: Driver Not Loaded")
     assert gpus.inventory().lost == {gpu.uuid for gpu in INVENTORY.gpus}
 
     driver.says = replace(INVENTORY, driver_version="570.00")
     await gpus.refresh(patience_s=5)
     assert (gpus.inventory(), gpus.fault) == (driver.says, None)
-    assert witness.saw == ["8 answered", "NVML answered: Driver Not Loaded", "8 answered"]
+    assert witness.saw == ["8 answered", "NVML error: Driver Not Loaded", "8 answered"]
 
 
 async def test_driver_root_that_cannot_be_read_is_said_and_ends_nothing(gpus: Gpus, driver: Driver) -> None:
@@ -195,7 +195,7 @@ async def test_lost_gpu_stays_and_is_no_fault_of_the_others(gpus: Gpus, driver: 
 async def test_gpus_that_nvml_does_not_count_are_a_fault_while_the_others_serve(
     driver: Driver, witness: Witness, gpus: Gpus
 ) -> None:
-    driver.shortfall = "NVML finds 8 GPUs, and the kernel driver has 9"
+    driver.shortfall = "NVML finds 8 GPUs, but the kernel driver has 9"
     await gpus.refresh(patience_s=5)
     assert (gpus.fault, gpus.inventory(), witness.saw) == (driver.shortfall, INVENTORY, ["8 answered"])
 

@@ -14,7 +14,7 @@ from vgpu_state.ids import DeviceName, GpuUuid, MigUuid
 _SHARE_PREFIX = "vgpu-"
 WHOLE_CORES_PERCENT = 100
 # What the author of a pod can do where only another device helps. Kubernetes takes the device from a claim that no pod uses.
-CHOOSE_AGAIN = "delete the claim's pods, so that the scheduler chooses again"
+CHOOSE_AGAIN = "delete the claim's pods to have them rescheduled"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -193,7 +193,7 @@ class Inventory:
         gpu = self.by_uuid(result.gpu_uuid)
         if gpu is None:
             raise PreconditionFailed(
-                f"{who}: GPU {result.gpu_uuid} of request {result.request} is not on this node any more; {CHOOSE_AGAIN}"
+                f"{who}: GPU {result.gpu_uuid} of request {result.request} is no longer on this node; {CHOOSE_AGAIN}"
             )
         return gpu
 
@@ -210,8 +210,8 @@ class Inventory:
         """
         if self.process_view is ProcessView.NO_MEMORY:
             raise PreconditionFailed(
-                f"the open kernel modules of GPU driver {self.driver_version} do not tell a container how much memory it uses, "
-                "so no memory limit would hold; install driver 565.57.01 or newer, or the closed kernel modules"
+                f"the open kernel modules of GPU driver {self.driver_version} do not report memory usage inside a container, so "
+                "memory limits cannot be enforced; install driver 565.57.01 or newer, or the proprietary kernel modules"
             )
 
     def check_reachable(self, results: Iterable[PreparedResult], *, who: object) -> None:

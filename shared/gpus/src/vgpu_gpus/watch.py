@@ -106,7 +106,7 @@ class Gpus:
             if not waiting.done():
                 waiting.cancel()
         if not done:
-            self._note(f"NVML has not answered for more than {patience_s:g} s")
+            self._note(f"NVML has not responded for more than {patience_s:g} s")
             self._watcher.unanswered()
             return
         self._pending = None

@@ -25,7 +25,7 @@ class NodeLabels:
             metadata = node.inner("metadata")
             present = metadata.inner("labels").doc if metadata.has("labels") else {}
         except MalformedInput as exc:
-            raise ApiAway(f"the answer about the node cannot be read: {exc}") from exc
+            raise ApiAway(f"cannot parse the Node in the API server's response: {exc}") from exc
         changes: dict[str, str | None] = {name: None for name in present if is_ours(name) and name not in labels}
         changes |= {name: value for name, value in labels.items() if present.get(name) != value}
         if changes:

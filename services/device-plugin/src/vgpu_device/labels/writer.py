@@ -93,7 +93,7 @@ class LabelWriter:
     @property
     def fault(self) -> str | None:
         """Why the labels are not written, for a person to repair. None while they are."""
-        return f"the node's labels are not written: {self._fault.reason}" if self._fault.reason else None
+        return f"cannot write the node labels: {self._fault.reason}" if self._fault.reason else None
 
     def write_soon(self) -> None:
         """To be called on the event loop when the GPUs or the settings have changed."""
@@ -123,7 +123,7 @@ class LabelWriter:
             return False
         except VgpuError as exc:
             if self._fault.begins(str(exc)):
-                _log.warning("node labels not written", reason=str(exc))
+                _log.warning("failed to write node labels", reason=str(exc))
             return False
         self._fault.end()
         return True

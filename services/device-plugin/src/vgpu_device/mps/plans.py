@@ -60,7 +60,7 @@ def decode_plans(raw: bytes) -> dict[str, DaemonPlan]:
     try:
         document = json.loads(raw)
     except ValueError as exc:
-        raise jsonshape.ShapeError(f"no JSON: {exc}") from exc
+        raise jsonshape.ShapeError(f"invalid JSON: {exc}") from exc
     if not isinstance(document, dict):
         raise jsonshape.ShapeError("expected an object")
     return {name: _decode(jsonshape.mapping(document, name)) for name in document}
@@ -70,5 +70,5 @@ def _decode(plan: Mapping[str, Any]) -> DaemonPlan:
     memory = plan.get("memory_mib")
     gpus = tuple(parse_gpu_uuid(uuid) for uuid in jsonshape.texts(plan, "gpus"))
     if not isinstance(memory, list) or len(memory) != len(gpus) or not all(isinstance(mib, int) for mib in memory):
-        raise jsonshape.FieldError("memory_mib", "is no list with a whole number for each GPU")
+        raise jsonshape.FieldError("memory_mib", "is not a list with one integer per GPU")
     return DaemonPlan(gpus=gpus, memory_mib=tuple(memory), thread_percent=jsonshape.whole(plan, "thread_percent"))

@@ -13,7 +13,7 @@ _MAX_CLIENTS_BEFORE_VOLTA = 16
 def why_not_shared(resource: Resource) -> str | None:
     """Why the Multi-Process Service cannot share this resource, and what to do. None if it can."""
     if any(device.mig is not None for device in resource.devices):
-        return "it has MIG devices, which MPS cannot share; share it by sharing.timeSlicing, or set migStrategy to none"
+        return "it has MIG devices, which MPS cannot share; use sharing.timeSlicing, or set migStrategy to none"
     if unsized := [device for device in resource.devices if not device.gpu.memory_bytes]:
         return (
             f"NVML reports no memory size for GPU {unsized[0].index}, as for unified memory, so MPS cannot limit its clients; "
@@ -22,12 +22,12 @@ def why_not_shared(resource: Resource) -> str | None:
     old = [device for device in resource.devices if not _is_volta(device)]
     if old and len(old) < len(resource.devices):
         return (
-            f"it has GPUs from before Volta ({old[0].gpu.name}) beside newer ones, and MPS would hide the older ones; share "
-            "them by sharing.timeSlicing"
+            f"it mixes pre-Volta GPUs ({old[0].gpu.name}) with newer ones, and MPS would hide the older ones; use "
+            "sharing.timeSlicing"
         )
     most = _MAX_CLIENTS_BEFORE_VOLTA if old else _MAX_CLIENTS
     if resource.replicas > most:
-        return f"it has {resource.replicas} replicas, but MPS serves only {most} clients on a GPU; set replicas to {most}"
+        return f"it has {resource.replicas} replicas, but MPS supports only {most} clients per GPU; set replicas to {most}"
     return None
 
 

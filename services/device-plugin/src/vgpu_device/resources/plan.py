@@ -33,7 +33,7 @@ def plan_resources(inventory: Inventory, settings: Settings, *, ours: Container[
     gpus = [gpu for gpu in inventory.gpus if gpu.uuid in ours]
     strategy = settings.mig_strategy
     if strategy is MigStrategy.SINGLE and (why := _why_unlike(gpus)):
-        return Plan(resources=(), faults=(f"no {GPU} is offered: {why}",))
+        return Plan(resources=(), faults=(f"no {GPU} is advertised: {why}",))
     devices: defaultdict[str, list[Device]] = defaultdict(list)
     faults = [why for gpu in gpus if (why := _why_unusable(gpu, strategy))]
     for device in (device for gpu in gpus for device in _used_as(gpu, strategy)):
@@ -46,7 +46,7 @@ def plan_resources(inventory: Inventory, settings: Settings, *, ours: Container[
         resource = _resource(name, devices[name], settings.sharing)
         # A pod would get a whole GPU for a share of it.
         if resource.shared_by is SharingKind.MPS and (why := mps_limits.why_not_shared(resource)):
-            faults.append(f"no {resource.name} is offered: {why}")
+            faults.append(f"no {resource.name} is advertised: {why}")
         else:
             resources.append(resource)
     return Plan(resources=tuple(resources), faults=tuple(faults))
@@ -86,7 +86,8 @@ def _why_unlike(gpus: Sequence[Gpu]) -> str | None:
         return None
     found = ", ".join(f"{count} × {profile}" for profile, count in sorted(Counter(mig.profile for mig in migs).items()))
     return (
-        f"migStrategy is single, and the MIG devices are of several types ({found}); make them alike, or set migStrategy to mixed"
+        f"migStrategy is single, but the MIG devices have different profiles ({found}); use one profile, or set migStrategy to "
+        "mixed"
     )
 
 
@@ -102,14 +103,14 @@ def _why_unusable(gpu: Gpu, strategy: MigStrategy) -> str | None:
         return None
     if strategy is MigStrategy.NONE:
         return (
-            f"GPU {gpu.index} is in MIG mode and is offered whole, because migStrategy is none: programs may find nothing to run "
-            "on; set migStrategy to single or mixed, or turn the GPU's MIG mode off"
+            f"GPU {gpu.index} is in MIG mode but is advertised as a whole GPU, because migStrategy is none: applications may "
+            "find no usable device; set migStrategy to single or mixed, or disable MIG mode on the GPU"
         )
     if gpu.mig_devices:
         return None
     return (
-        f"GPU {gpu.index} is not offered: it is in MIG mode and has no MIG device; make some with `nvidia-smi mig -cgi`, or turn "
-        "its MIG mode off"
+        f"GPU {gpu.index} is not advertised: it is in MIG mode and has no MIG device; create some with `nvidia-smi mig -cgi`, "
+        "or disable MIG mode"
     )
 
 
@@ -117,8 +118,8 @@ def _why_nameless(device: Device) -> str | None:
     if device.mig is None or not _PART_OF_INSTANCE.match(device.mig.profile):
         return None
     return (
-        f"MIG device {device.index} is not offered: its profile {device.mig.profile} is a part of a GPU instance, for which "
-        "migStrategy mixed has no resource; make a compute instance of the full size"
+        f"MIG device {device.index} is not advertised: its profile {device.mig.profile} covers only part of a GPU instance, for "
+        "which migStrategy mixed has no resource; create a full-size compute instance"
     )
 
 

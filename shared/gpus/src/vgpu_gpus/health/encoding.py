@@ -48,7 +48,7 @@ def decode_health(raw: bytes) -> NodeHealth:
     try:
         doc = json.loads(raw)
         if not isinstance(doc, dict):
-            raise jsonshape.ShapeError("the document is no object")
+            raise jsonshape.ShapeError("the document is not an object")
         if (schema := jsonshape.whole(doc, "schema")) != SCHEMA:
             raise jsonshape.ShapeError(f"its schema is {schema}, this version reads {SCHEMA}")
         gpus = jsonshape.mapping(doc, "gpus")
@@ -60,7 +60,7 @@ def decode_health(raw: bytes) -> NodeHealth:
             migs={ids.parse_mig_uuid(uuid): _decode_device(jsonshape.mapping(migs, uuid)) for uuid in migs},
         )
     except (ValueError, RecursionError, VgpuError) as exc:
-        raise HealthUnusable(f"the stored health of the GPUs cannot be used: {exc}") from exc
+        raise HealthUnusable(f"the saved GPU health state is unusable: {exc}") from exc
 
 
 def _encode_device(device: DeviceHealth) -> dict[str, Any]:

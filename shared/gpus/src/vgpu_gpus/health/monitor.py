@@ -33,7 +33,7 @@ _SAVE_S = 0.5
 DEAF_S = 15.0
 # kubelet takes a device for unknown after the same time without a report.
 UNKNOWN_S = 30.0
-_WEDGED = f"NVML has not answered for more than {UNKNOWN_S:g} s"
+_WEDGED = f"NVML has not responded for more than {UNKNOWN_S:g} s"
 
 
 class HealthCounters(Protocol):
@@ -84,7 +84,7 @@ class HealthMonitor:
             stored = await workers.run(self._file.load)
         except VgpuError as exc:
             self._counters.file_failed()
-            _log.error("saved health of the GPUs cannot be used", reason=str(exc))
+            _log.error("saved GPU health state is unusable", reason=str(exc))
         self._saved = b"" if stored is None else encoding.encode_health(stored)
         self._node = self._told = diagnosis.begin(stored, boot_id=boot_id)
         if self._last_look is not None:
@@ -235,9 +235,9 @@ class HealthMonitor:
         except (VgpuError, TimeoutError) as exc:
             # The next look at the GPUs has it saved again.
             self._counters.file_failed()
-            reason = str(exc) or f"the disk has not answered for {_SAVE_S:g} s"
+            reason = str(exc) or f"the disk has not responded for {_SAVE_S:g} s"
             if self._unsaved.begins(reason):
-                _log.error("health of the GPUs not saved", reason=reason)
+                _log.error("failed to save GPU health state", reason=reason)
 
     def _tell(self, on_change: Callable[[NodeHealth, NodeHealth], None]) -> None:
         before, self._told = self._told, self._node
@@ -245,7 +245,7 @@ class HealthMonitor:
             return
         for uuid, device in self._told.devices.items():
             if device.state != before.devices.get(uuid, DeviceHealth()).state:
-                _log.warning("health of a device changed", device=uuid, condition=device.condition.value, reason=device.message)
+                _log.warning("device health changed", device=uuid, condition=device.condition.value, reason=device.message)
         on_change(before, self._told)
         self.changed.set()
         self.changed = asyncio.Event()

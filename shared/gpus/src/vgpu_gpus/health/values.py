@@ -105,15 +105,15 @@ class DeviceHealth:
     def message(self) -> str:
         """One sentence for a person. Empty when the device is well."""
         remedy = REMEDIES.get(self.critical_xid or 0)
-        asks = f", which asks for a {remedy.value}" if self.needs_reset and remedy else ""
+        asks = f", which requires a {remedy.value}" if self.needs_reset and remedy else ""
         found = [
-            (self.is_silent, "NVML does not answer"),
-            (self.is_lost and not self.is_silent, "the GPU is lost: NVML does not find it, or it does not answer"),
+            (self.is_silent, "NVML is not responding"),
+            (self.is_lost and not self.is_silent, "the GPU is lost: NVML cannot find it, or it is not responding"),
             (self.critical_xid is not None, f"XID {self.critical_xid} was reported{asks}"),
             (self.has_ecc_error, "an uncorrectable memory error was reported"),
-            (self.recovery_action != NO_RECOVERY, f"the driver asks for recovery: {_action(self.recovery_action)}"),
-            (self.benign_xid is not None, f"XID {self.benign_xid} was reported, which does not count"),
-            (self.is_unmonitored, "the GPU reports no events, so errors are not noticed"),
+            (self.recovery_action != NO_RECOVERY, f"the driver requests recovery: {_action(self.recovery_action)}"),
+            (self.benign_xid is not None, f"XID {self.benign_xid} was reported, which is not critical"),
+            (self.is_unmonitored, "the GPU reports no events, so errors are not detected"),
         ]
         return "; ".join(sentence for holds, sentence in found if holds)
 

@@ -45,7 +45,7 @@ def _for_each(gpus: Sequence[GpuUuid], library: NvmlLibrary, act: Callable[[GpuU
         try:
             library.open()
         except pynvml.NVMLError as exc:
-            raise NotReady(f"NVML answered: {exc}") from exc
+            raise NotReady(f"NVML error: {exc}") from exc
         for gpu in gpus:
             act(gpu)
 
@@ -65,4 +65,4 @@ def _set(gpu: GpuUuid, mode: int) -> None:
             pynvml.nvmlDeviceSetComputeMode(handle, mode)
     except pynvml.NVMLError as exc:
         advice = "; that needs root with CAP_SYS_ADMIN" if exc.value == pynvml.NVML_ERROR_NO_PERMISSION else ""
-        raise NotReady(f"cannot set the compute mode of GPU {gpu}: NVML answered: {exc}{advice}") from exc
+        raise NotReady(f"cannot set the compute mode of GPU {gpu}: NVML error: {exc}{advice}") from exc

@@ -83,7 +83,7 @@ class EventListener:
             return False  # no NVML session is open; the next look opens one
         except pynvml.NVMLError as exc:
             self._is_stale.set()
-            self._tell_failure(f"NVML answered a wait for events: {exc}")
+            self._tell_failure(f"NVML error while waiting for events: {exc}")
             return False
         self._fault.end()
         return True
@@ -110,7 +110,7 @@ class EventListener:
             return
         gpu, kind = registration.uuid_of.get(_address(found.device)), _KINDS.get(found.eventType)
         if gpu is None or kind is None:
-            _log.info("event of another GPU or kind", event_type=found.eventType)
+            _log.info("event ignored: unknown GPU or event type", event_type=found.eventType)
             return
         if kind is EventKind.XID:
             instance = None if found.gpuInstanceId == _NO_INSTANCE else int(found.gpuInstanceId)
@@ -153,7 +153,7 @@ class EventListener:
 
     def _tell_failure(self, reason: str) -> None:
         if self._fault.begins(reason):
-            _log.warning("events are asked for anew", reason=reason)
+            _log.warning("retrying event registration", reason=reason)
         self._ear.failed(reason)
 
 

@@ -136,7 +136,7 @@ class NvmlLibrary:
             if not is_free:
                 self._abandoned[self._session] = pynvml.nvmlLib
         if not is_free:
-            _log.warning("NVML session left behind", reason="a call in it has not returned", library=str(self._path))
+            _log.warning("NVML session abandoned", reason="a call in it has not returned", library=str(self._path))
             return
         try:
             pynvml.nvmlShutdown()
@@ -152,7 +152,7 @@ class NvmlLibrary:
         """
         with self._changed:
             if not self._is_open:
-                raise NotReady("NVML is not open")
+                raise NotReady("NVML is not initialized")
             session = self._session
             self._borrowers[session] += 1
         try:
@@ -174,7 +174,7 @@ class NvmlLibrary:
         """
         with self._changed:
             if not self._is_open or session != self._session:
-                raise NotReady("the NVML session is over")
+                raise NotReady("the NVML session is closed")
 
     def _load(self) -> None:
         link = find_nvml(self._driver_root)

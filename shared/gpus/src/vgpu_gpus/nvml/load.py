@@ -39,7 +39,7 @@ def read_loads(library: NvmlLibrary, since_us: int) -> Iterator[GpuLoad]:
         try:
             count = pynvml.nvmlDeviceGetCount()
         except pynvml.NVMLError as exc:
-            raise NotReady(f"NVML answered: {exc}") from exc
+            raise NotReady(f"NVML error: {exc}") from exc
         for index in range(count):
             try:
                 gpu = pynvml.nvmlDeviceGetHandleByIndex(index)

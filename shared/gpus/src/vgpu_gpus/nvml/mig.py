@@ -99,7 +99,8 @@ def _read_all(handle: Any, *, gpu_memory_bytes: int, instances: Path) -> tuple[t
     # A device is named by the place of its GPU instance, as upstream does: two devices in one instance would have the same name.
     sharers = Counter(mig.gpu_instance for mig in found)
     left_out += [
-        f"MIG devices of GPU instance {instance}: it has {count} compute instances; a GPU instance with one is offered"
+        f"MIG devices of GPU instance {instance}: it has {count} compute instances; only GPU instances with exactly one are "
+        "supported"
         for instance, count in sorted(sharers.items())
         if count > 1
     ]

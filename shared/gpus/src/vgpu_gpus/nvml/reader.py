@@ -82,7 +82,7 @@ class NvmlReader:
         except pynvml.NVMLError as exc:
             if ends_session(exc):
                 self._library.close()
-            raise NotReady(f"NVML answered: {exc}") from exc
+            raise NotReady(f"NVML error: {exc}") from exc
         return found
 
     def _search_if_missing(self, found: Look) -> None:
@@ -113,7 +113,7 @@ class NvmlReader:
         shortfall = self._shortfall(count)
         if not gpus:
             self._library.close()  # nobody loses events by it, and a new session may find more
-            raise NotReady(f"NVML answered: {'; '.join(unreadable)}" if unreadable else shortfall)
+            raise NotReady(f"NVML error: {'; '.join(unreadable)}" if unreadable else shortfall)
         return Look(
             inventory=Inventory(
                 gpus=tuple(gpus),
@@ -134,7 +134,7 @@ class NvmlReader:
         # Who excludes a GPU by an option of the kernel module does not miss it.
         missing = len(driven) - count - (known(pynvml.nvmlGetExcludedDeviceCount) or 0)
         if missing > 0:
-            return f"NVML finds {count} GPUs, and the kernel driver has {len(driven)}; `dmesg` of the node may say what is wrong"
+            return f"NVML finds {count} GPUs, but the kernel driver has {len(driven)}; check `dmesg` on the node"
         return (
             "" if count else "NVML finds no GPU, and the kernel driver has none; `lspci -d 10de:` shows which GPUs the node has"
         )

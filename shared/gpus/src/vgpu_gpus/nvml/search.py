@@ -35,7 +35,7 @@ class Search:
             try:
                 self._process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
             except OSError as exc:
-                _log.warning("missing GPUs not searched for", reason=str(exc))
+                _log.warning("failed to search for missing GPUs", reason=str(exc))
 
     def has_found(self) -> bool:
         """Whether the search has ended since the last question, and has reached more GPUs."""

@@ -48,14 +48,14 @@ class UseReader:
         except pynvml.NVMLError as exc:
             if ends_session(exc):
                 self._library.close()
-            raise NotReady(f"NVML answered: {exc}") from exc
+            raise NotReady(f"NVML error: {exc}") from exc
         self._most_gpus = max(self._most_gpus, len(found))
         is_complete = not failures and len(found) == self._most_gpus
         self._incomplete_looks = 0 if is_complete else self._incomplete_looks + 1
         if self._incomplete_looks % _LOOKS_PER_SESSION == 1 or not found:
             self._library.close()
         if not found:
-            raise NotReady(f"NVML answered: {'; '.join(failures) or 'there is no GPU'}")
+            raise NotReady(f"NVML error: {'; '.join(failures) or 'there is no GPU'}")
         return found
 
 
