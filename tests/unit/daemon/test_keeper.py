@@ -54,7 +54,7 @@ def test_killed_service_is_started_again_with_its_options_and_the_log_says_so(ke
     said = json.loads(_line(keeper))
     second = _line(keeper).split()
 
-    assert (said["service"], said["event"], said["reason"]) == ("kept", "killed, and started again", "SIGKILL")
+    assert (said["service"], said["event"], said["reason"]) == ("kept", "service killed, restarting", "SIGKILL")
     assert second[0] != first
     assert (option, second[1]) == ("--fast", "--fast")
 
@@ -77,7 +77,7 @@ def test_service_ends_with_its_keeper(keeper: subprocess.Popen[str]) -> None:
 def test_service_that_is_killed_three_times_in_ten_minutes_is_left_to_kubelet(keeper: subprocess.Popen[str]) -> None:
     for _ in range(2):
         os.kill(int(_line(keeper).split()[0]), signal.SIGKILL)
-        assert "killed, and started again" in _line(keeper)
+        assert "service killed, restarting" in _line(keeper)
     os.kill(int(_line(keeper).split()[0]), signal.SIGKILL)
 
     assert keeper.wait(timeout=30) == 137

@@ -176,7 +176,7 @@ async def test_denied_container_is_reported_and_the_others_are_still_read(place:
 
     assert source.value == {(OTHER, 0): 1234}
     assert source.fault == (
-        "memory is not known: permission denied for container aaaaaaaaaaaa; give the monitor the capability SYS_PTRACE and the "
+        "memory is unknown: permission denied for container aaaaaaaaaaaa; give the monitor the capability SYS_PTRACE and the "
         "AppArmor profile Unconfined, as components/monitor-virtual-memory does"
     )
     assert (len(ledgers.look(facts)), ledgers.gaps()) == (2, "")

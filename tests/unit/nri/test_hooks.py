@@ -111,7 +111,7 @@ async def test_away_dra_plugin_is_an_error_reply_at_once(without_dra: PluginConn
     assert time.monotonic() - begun < 0.5
     assert answer.code == 14
     assert answer.payload == b""
-    assert answer.message.startswith(f"EnsurePartition {_WHO}: dra-plugin is away")
+    assert answer.message.startswith(f"EnsurePartition {_WHO}: dra-plugin is unavailable")
     assert str(config.partitions_socket) in answer.message
 
 
@@ -123,7 +123,7 @@ async def test_hung_dra_plugin_is_an_error_reply_before_the_timeout(attached: Pl
 
     assert 0.75 <= time.monotonic() - begun < 1.0
     assert answer.code == 14
-    assert answer.message.startswith(f"EnsurePartition {_WHO}: dra-plugin did not answer within 0.75 s")
+    assert answer.message.startswith(f"EnsurePartition {_WHO}: dra-plugin did not respond within 0.75 s")
 
 
 @pytest.mark.parametrize(
@@ -464,4 +464,4 @@ async def test_answer_of_dra_plugin_that_cannot_be_read_refuses_the_container(
 
     answer = await attached.call("CreateContainer", messages.create())
 
-    assert answer == Response(code=13, message=f"EnsurePartition {_WHO}: dra-plugin's answer to EnsurePartition cannot be read")
+    assert answer == Response(code=13, message=f"EnsurePartition {_WHO}: cannot decode dra-plugin's response to EnsurePartition")

@@ -75,15 +75,15 @@ class App:
         health = SavedHealth(settings.health_files, proc_root=settings.proc_root)
         ledgers = VirtualMemoryLedgers(settings.proc_root, procfs)
         return Sources(
-            gpus=threaded("nvml", gpus.look, tells="the use of the GPUs"),
-            claims=threaded("claims", ClaimsTree(settings.agent).look, tells="who has which share of a GPU"),
-            health=threaded("health", health.load, tells="the health of the GPUs"),
-            listed=Source("pod_resources", self._ask_kubelet, tells="who has a whole GPU or a MIG device"),
+            gpus=threaded("nvml", gpus.look, tells="GPU usage"),
+            claims=threaded("claims", ClaimsTree(settings.agent).look, tells="the allocation of GPU shares"),
+            health=threaded("health", health.load, tells="GPU health"),
+            listed=Source("pod_resources", self._ask_kubelet, tells="the allocation of whole GPUs and MIG devices"),
             names=threaded("containers", ContainerNames(settings.container_logs).look, tells="the name of each container"),
             virtual_memory=threaded(
                 "virtual_memory",
                 lambda: ledgers.look(self._known_gpus) if settings.reads_virtual_memory else {},
-                tells="the use of memory beside the GPUs",
+                tells="virtual memory usage",
                 gaps=ledgers.gaps,
             ),
         )

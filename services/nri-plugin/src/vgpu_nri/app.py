@@ -128,7 +128,7 @@ def _make_private_dirs(config: Config) -> None:
         for private in (config.debug_socket.parent, config.containers):
             private.mkdir(exist_ok=True, mode=0o700)
     except OSError as exc:
-        raise run.StartFailed(f"cannot make {config.run_dir}: {exc.strerror} (--run-dir)") from exc
+        raise run.StartFailed(f"cannot create {config.run_dir}: {exc.strerror} (--run-dir)") from exc
 
 
 def _show_partitions(ledger: Ledger) -> list[dict[str, Any]]:

@@ -16,12 +16,12 @@ class Phase(Enum):
     UNREACHABLE = "the runtime cannot be reached"
     CONNECTED = "connected, not synchronized yet"
     HELD_UP = (
-        "the runtime tells nri-plugin of its containers only when those have ended that are being stopped, and starts none until "
-        "then; kubectl get pods -A -o wide shows them as Terminating"
+        "waiting for NRI synchronization: the runtime starts no containers until Terminating pods have exited; list them with "
+        "kubectl get pods -A -o wide"
     )
     SYNCHRONIZED = "synchronized"
     CLOSED = "the session ended"
-    PAUSED = "nri-plugin does not connect to the runtime for now"
+    PAUSED = "nri-plugin has paused reconnecting to the runtime"
 
 
 class Health:

@@ -92,7 +92,7 @@ class Lease:
             except PeerFailed:
                 continue  # the log of dra-plugin says why; this release is repeated after the next renewal
             except VgpuError as exc:
-                _log.warning("release refused", container_id=runtime_id, stage=stage.value, reason=str(exc))
+                _log.warning("release rejected", container_id=runtime_id, stage=stage.value, reason=str(exc))
             else:
                 _log.info("release delivered late", container_id=runtime_id, stage=stage.value, op_id=context.op_id.get())
             self._ledger.delivered(runtime_id, stage)

@@ -96,7 +96,7 @@ class PartitionsClient:
         try:
             return await self._peer.call(f"{_SERVICE}/{method}", request, kind, deadline_s=deadline_s)
         except DecodeError as exc:
-            raise PeerFailed(f"dra-plugin's answer to {method} cannot be read") from exc
+            raise PeerFailed(f"cannot decode dra-plugin's response to {method}") from exc
 
 
 def warm_up() -> None:

@@ -201,7 +201,7 @@ class PluginService:
         if container is None:
             # The container had a grant when it was created, and its env is final now. Without a grant it must not use its
             # partition.
-            raise MalformedInput(f"the env of container {subject.runtime_id} no longer shows a grant")
+            raise MalformedInput(f"the environment of container {subject.runtime_id} no longer contains a grant")
         hook_rules.claims_of(container)
         held = self._ledger.live.get(container.runtime_id)
         unplaced_in = None if held is not None and held.partition else self._session.id

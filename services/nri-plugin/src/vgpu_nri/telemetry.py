@@ -50,36 +50,34 @@ class Telemetry:
         self._calls: deque[tuple[float, HookCall]] = deque(maxlen=_KEPT_CALLS)
         self._hooks = Histogram(
             "vgpu_nri_hook_seconds",
-            "Time from a call of the runtime to its answer",
+            "Latency of NRI calls from the runtime",
             ("hook", "outcome"),
             buckets=_BUCKETS_S,
             registry=self.registry,
         )
         self.session_up = Gauge("vgpu_nri_session_up", "1 while synchronized with the runtime", registry=self.registry)
-        self.reconnects = Counter(
-            "vgpu_nri_reconnects", "Attempts to connect to the runtime after the first", registry=self.registry
-        )
+        self.reconnects = Counter("vgpu_nri_reconnects", "Attempts to reconnect to the runtime", registry=self.registry)
         self.closes = Counter(
             "vgpu_nri_closes",
-            "Sessions with the runtime, and attempts to get one, that ended",
+            "Closed NRI sessions and failed connection attempts",
             ("reason",),
             registry=self.registry,
         )
         self._containers = Gauge(
             "vgpu_nri_synchronize_containers",
-            "vGPU containers at the last Synchronize: reported by the runtime, and those of them that do not lack a binding",
+            "vGPU containers at the last Synchronize: all that the runtime reported, and those that are not missing a binding",
             ("kind",),
             registry=self.registry,
         )
         self._faults = Counter(
             "vgpu_nri_synchronize_faults",
-            "vGPU containers that Synchronize found to run without a binding, or with limits that differ from their grants",
+            "vGPU containers that Synchronize found running without a binding, or with limits that differ from their grants",
             ("kind",),
             registry=self.registry,
         )
         self.undelivered = Gauge(
             "vgpu_nri_undelivered_releases",
-            "Stopped or removed containers that dra-plugin has not been told of yet",
+            "Stopped or removed containers not yet reported to dra-plugin",
             registry=self.registry,
         )
 
@@ -88,13 +86,13 @@ class Telemetry:
         self._hooks.labels(call.hook, call.outcome).observe(call.duration_ms / 1e3)
         self._calls.append((time.time(), call))
         if call.outcome == NOT_OURS:
-            _log.debug("foreign container passed", hook=call.hook, container_id=call.container_id)
+            _log.debug("non-vGPU container ignored", hook=call.hook, container_id=call.container_id)
             return
         said = {key: value for key, value in asdict(call).items() if value != ""}
         if call.outcome == OK:
-            _log.info("hook answered", **said)
+            _log.info("hook handled", **said)
         else:
-            _log.warning("hook answered", **said)
+            _log.warning("hook handled", **said)
 
     def synchronized(self, *, reported: int, unbound: int, drifted: int) -> None:
         self._containers.labels("reported").set(reported)

@@ -97,7 +97,7 @@ def main() -> NoReturn:
         kills_s.append(time.monotonic())
         if code >= 0 or (len(kills_s) == _MOST_KILLS and kills_s[-1] - kills_s[0] < _WITHIN_S):
             run.leave(code if code >= 0 else 128 - code)  # as a shell says it
-        _log.warning("killed, and started again", reason=signal.Signals(-code).name)
+        _log.warning("service killed, restarting", reason=signal.Signals(-code).name)
 
 
 def _start(service: Callable[[], NoReturn], *, reader: int, writer: int) -> int:

@@ -165,7 +165,7 @@ def test_a_daemon_that_does_not_take_its_limits_does_not_count_as_ready(mps: Mps
     assert pid
     os.kill(pid, signal.SIGSTOP)
 
-    with pytest.raises(NotReady, match=r"has not answered within 0.1 s$"):
+    with pytest.raises(NotReady, match=r"timed out after 0.1 s$"):
         replace(mps, program=ControlProgram(mps.node.driver_root, answer_s=0.1)).daemon().ensure(plan(0, replicas=10))
 
     assert not mps.has_marker()

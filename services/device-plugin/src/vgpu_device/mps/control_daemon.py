@@ -91,8 +91,8 @@ class ControlDaemon:
         remove_file(self._marker)
         if find_daemon(self._pipes) is not None and (clients := self._count_clients()):
             raise PreconditionFailed(
-                f"{clients} processes still use the MPS daemon of {self._resource} as it was configured before; it ends after "
-                "them, so delete their pods if you cannot wait"
+                f"{clients} processes still use the MPS daemon of {self._resource} with its previous configuration; it stops "
+                "when they exit, so delete their pods if you cannot wait"
             )
         self.end(clients_have_s=1)
 
@@ -107,7 +107,7 @@ class ControlDaemon:
             try:
                 self._program.ask(self._pipes, f"quit -t {clients_have_s}", later_s=clients_have_s)
             except NotReady as exc:
-                _log.warning("MPS daemon does not quit", resource=self._resource, reason=str(exc))
+                _log.warning("MPS daemon failed to quit", resource=self._resource, reason=str(exc))
             self._kill()
         compute_mode.ensure_default(self._library, self.gpus)
         remove_file(self._record)
@@ -120,7 +120,7 @@ class ControlDaemon:
             self._silent_looks = 0
         except NotReady as exc:
             self._silent_looks += 1
-            _log.warning("MPS daemon does not answer", resource=self._resource, reason=str(exc), attempt=self._silent_looks)
+            _log.warning("MPS daemon not responding", resource=self._resource, reason=str(exc), attempt=self._silent_looks)
         if self._silent_looks >= _SILENT_LOOKS:
             self._silent_looks = 0
             remove_file(self._marker)
@@ -149,7 +149,7 @@ class ControlDaemon:
             time.sleep(_DEATH_LOOK_S)
 
     def _make_directories(self) -> None:
-        with storage("make directories below", self._root):
+        with storage("create directories under", self._root):
             for directory in (self._pipes, self._logs):
                 directory.mkdir(mode=0o755, parents=True, exist_ok=True)
             if _SELINUX.is_dir():
@@ -165,7 +165,7 @@ class ControlDaemon:
         commands += [f"set_default_active_thread_percentage {plan.thread_percent}", QUESTION]
         answers = self._program.ask(self._pipes, *commands)
         if answers[-1:] != [f"{plan.thread_percent}.0"]:
-            raise NotReady(f"the MPS daemon of {self._resource} does not take its limits; it answered: {'; '.join(answers)}")
+            raise NotReady(f"the MPS daemon of {self._resource} rejected its limits: {'; '.join(answers)}")
 
     def _count_clients(self) -> int:
         return sum(len(self._numbers(f"get_client_list {server}")) for server in self._numbers("get_server_list"))

@@ -43,7 +43,7 @@ class Source(Generic[_T]):
     @property
     def fault(self) -> str | None:
         """A sentence for people. None while the source tells what it should."""
-        return f"{self._tells} is not known: {self._fault.reason}" if self._fault.reason else None
+        return f"{self._tells} is unknown: {self._fault.reason}" if self._fault.reason else None
 
     async def serve(self, *, every_s: float, on_change: Callable[[], None]) -> None:
         """Reads until cancelled. Calls `on_change` after each read, and when one takes too long.
@@ -55,7 +55,7 @@ class Source(Generic[_T]):
             try:
                 await asyncio.wait((reading,), timeout=PATIENCE_S)
                 if not reading.done():
-                    self._note(None, f"no answer for more than {PATIENCE_S:g} s")
+                    self._note(None, f"no response for more than {PATIENCE_S:g} s")
                     on_change()
                     await asyncio.wait((reading,))
             finally:
@@ -75,7 +75,7 @@ class Source(Generic[_T]):
         if not reason:
             self._fault.end()
         elif self._fault.begins(reason):
-            _log.warning("source not read", source=self.name, reason=reason)
+            _log.warning("failed to read source", source=self.name, reason=reason)
 
 
 def threaded(name: str, look: Callable[[], _T], *, tells: str, gaps: Callable[[], str] = str) -> Source[_T]:

@@ -68,7 +68,7 @@ class VirtualMemoryLedgers:
     def _read(self, pid: int, indexes: Collection[int]) -> Mapping[int, int]:
         table = self._procfs.mountinfo(pid, at_most_bytes=_LONGEST_TABLE_BYTES)
         if len(table) == _LONGEST_TABLE_BYTES or not _is_in_memory(mountinfo.parse_mountinfo(table.decode(errors="replace"))):
-            raise LedgerUnusable(f"{_FOLDER} is not the tmpfs that a container with a share has there")
+            raise LedgerUnusable(f"{_FOLDER} is not the tmpfs expected in a container with a share")
         with ExitStack() as opened:
             try:
                 place = _open(self._proc_root / str(pid) / "root", _DIRECTORY, opened)
@@ -79,7 +79,7 @@ class VirtualMemoryLedgers:
             file = open_regular(_FILE, place=place)
             opened.callback(os.close, file)
             if os.fstat(file).st_size != vmem_node.FILE_BYTES:
-                raise LedgerUnusable(f"no file of {vmem_node.FILE_BYTES} bytes")
+                raise LedgerUnusable(f"not a file of {vmem_node.FILE_BYTES} bytes")
             return vmem_node.used_bytes_by_gpu(lambda size, at: os.pread(file, size, at), indexes)
 
 

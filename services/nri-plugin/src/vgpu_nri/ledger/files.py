@@ -56,7 +56,7 @@ class ContainerFiles:
             try:
                 containers, _ = wire.decode_synchronize(path.read_bytes())
             except (OSError, MalformedInput) as exc:
-                _log.warning("kept container not read", container_id=path.name, reason=str(exc))
+                _log.warning("failed to read container record", container_id=path.name, reason=str(exc))
                 continue
             yield from containers
 
@@ -83,7 +83,7 @@ class ContainerFiles:
                 file.write(content)
             staged.rename(self._folder / f"{runtime_id}{ending}")
         except OSError as exc:
-            _log.warning("container not kept", container_id=runtime_id, reason=str(exc))
+            _log.warning("failed to save container record", container_id=runtime_id, reason=str(exc))
         self._delete(runtime_id, but=ending)
 
     def _delete(self, runtime_id: str, *, but: str) -> None:

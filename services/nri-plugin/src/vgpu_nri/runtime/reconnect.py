@@ -26,7 +26,7 @@ from vgpu_state.errors import VgpuError
 _log = structlog.get_logger()
 
 _MOST_CRASHES = 2
-_LOOK_THERE = "its log says why, and /readyz of dra-plugin names the pod if one is too large for the list"
+_LOOK_THERE = "see the runtime's log; if a pod is too large for the container list, dra-plugin's /readyz names it"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -106,9 +106,9 @@ class RuntimeLink:
 
     async def _spare_the_runtime(self) -> None:
         pause_s = self._timing.crash_pause_s
-        reason = f"the runtime crashed {self._crashes} times while it told nri-plugin of its containers; {_LOOK_THERE}"
+        reason = f"the runtime crashed {self._crashes} times during NRI synchronization; {_LOOK_THERE}"
         self._health.paused(reason)
-        _log.error("runtime crashes", socket=self._socket_path, reason=reason, next_try_s=pause_s)
+        _log.error("runtime keeps crashing", socket=self._socket_path, reason=reason, next_try_s=pause_s)
         await asyncio.sleep(pause_s)
         self._crashes -= 1  # so that one more crash is enough for the next pause
 
@@ -157,7 +157,7 @@ class RuntimeLink:
         synchronized = asyncio.Event()
         notices = Notices(
             synchronized=synchronized.set,
-            late=partial(self._end_soon, CloseReason.NOT_SYNCHRONIZED, "nri-plugin answered Synchronize too late"),
+            late=partial(self._end_soon, CloseReason.NOT_SYNCHRONIZED, "nri-plugin responded to Synchronize too late"),
             shutdown=partial(self._end_soon, CloseReason.SHUTDOWN, "the runtime called Shutdown"),
         )
         service = PluginService(session, surroundings=self._surroundings, notices=notices)
@@ -252,7 +252,7 @@ class RuntimeLink:
                 return
             self._successors.offer(session, connection)
         self._health.held_up()
-        _log.warning("runtime waits for containers that end", socket=self._socket_path, reason=Phase.HELD_UP.value)
+        _log.warning("runtime is waiting for terminating containers", socket=self._socket_path, reason=Phase.HELD_UP.value)
 
     def _note_torn(self, session: Session, connection: socket.socket, is_torn: bool) -> None:
         if is_torn:

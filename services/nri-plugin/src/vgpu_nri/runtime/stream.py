@@ -94,7 +94,7 @@ class Stream:
             except BlockingIOError:
                 return
             except OSError as exc:
-                self._end(f"the connection broke: {exc.strerror}")
+                self._end(f"connection lost: {exc.strerror}")
                 return
             fresh = waiting[self._unsettled :]
             if fresh:
@@ -115,7 +115,7 @@ class Stream:
             return
         except OSError as exc:
             self._unsent.clear()
-            self._end(f"the connection broke: {exc.strerror}")
+            self._end(f"connection lost: {exc.strerror}")
             return
         self._loop.remove_writer(self._socket)
         if self._is_closing:

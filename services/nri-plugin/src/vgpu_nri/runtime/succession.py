@@ -96,7 +96,7 @@ class Heir:
             (connection,) = connections
             self._inheritance = Inheritance(_decode(message), connection)
         except (ValueError, TypeError) as exc:
-            _log.warning("connection of another version not taken", reason=str(exc))
+            _log.warning("cannot take over connection from another version", reason=str(exc))
             for one in connections:
                 one.close()
 

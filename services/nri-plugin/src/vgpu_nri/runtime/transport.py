@@ -193,7 +193,7 @@ class Trunk:
         if isinstance(event, ResponseReceived):
             answer.set_result(event.response)
         else:
-            answer.set_exception(NotReady(f"the runtime's answer cannot be read: {event.reason}"))
+            answer.set_exception(NotReady(f"cannot decode the runtime's response: {event.reason}"))
 
     def _write(self, conn_id: int, message: bytes) -> None:
         self._stream.write(mux.encode_message(conn_id, message))

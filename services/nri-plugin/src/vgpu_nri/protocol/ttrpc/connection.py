@@ -55,17 +55,17 @@ class ServerConnection:
             ValueError: no call waits on this stream.
         """
         if stream_id not in self._unanswered:
-            raise ValueError(f"no call waits on stream {stream_id}")
+            raise ValueError(f"no call is pending on stream {stream_id}")
         self._unanswered.discard(stream_id)
         body = envelope.encode_response(response)
         if len(body) > frames.MAX_SENT_BYTES:
-            reason = f"the answer has {len(body)} bytes; at most {frames.MAX_SENT_BYTES} can be sent"
+            reason = f"the response has {len(body)} bytes; at most {frames.MAX_SENT_BYTES} can be sent"
             body = envelope.encode_response(Response(code=RESOURCE_EXHAUSTED, message=reason))
         return frames.encode(frames.Frame(stream_id, frames.RESPONSE, body))
 
     def _open(self, frame: frames.Frame) -> ServerEvent:
         if frame.stream_id in self._unanswered:
-            raise ProtocolViolation(f"stream {frame.stream_id} is used again before its call was answered")
+            raise ProtocolViolation(f"stream {frame.stream_id} was reused while its call was pending")
         self._unanswered.add(frame.stream_id)
         if frame.stream_id % 2 == 0 or frame.stream_id <= self._last_stream_id:
             expected = f"odd and above {self._last_stream_id}"

@@ -146,7 +146,7 @@ def _read_varint(data: bytes, position: int, message: str) -> tuple[int, int]:
         value |= (byte & 0x7F) << (7 * index)
         if byte < 0x80:
             return value & 0xFFFF_FFFF_FFFF_FFFF, position + index + 1
-    raise ProtocolViolation(f"{message} has a number that does not end at offset {position}")
+    raise ProtocolViolation(f"{message} has an unterminated varint at offset {position}")
 
 
 def _as_bytes(value: _Value, field: str) -> bytes:
