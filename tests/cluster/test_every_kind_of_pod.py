@@ -58,7 +58,7 @@ _ENFORCED: dict[str, dict[tuple[str, int], tuple[int, int]]] = {
 # By pod, what `why` says among other things. NODE stands for the node's name.
 _REASONS = {
     "ended": "it does not wait: it has ended (Succeeded)",
-    "too-large": "request gpu asks for 200.0 GiB of one GPU, and the largest has 79.6 GiB (NODE, GPU 0); ask for less",
+    "too-large": "request gpu needs 200.0 GiB of one GPU, but the largest has 79.6 GiB (NODE, GPU 0); request less",
     "too-many": "asks for 8 times 60.0 GiB and 40 % of the compute of a GPU on one node, and at most 4 are free there",
     "no-room": "the freest GPU has 67.6 GiB and 50 % left (NODE, GPU 0); it would fit on NODE, GPU 0, without default/share",
     "no-mig": "request gpu asks for a MIG device, and all 2 are taken",

@@ -36,7 +36,7 @@ def test_each_question_has_its_answer_in_one_command(namespace: Namespace, tmp_p
     assert (len(gpus), mine["memory_bytes"] >> 20) == (8, 81559)
     assert [(one["pods"], one["memory_bytes"] >> 20, one["cores_percent"]) for one in mine["holders"]] == [([user], 8192, 30)]
     assert f"{mine['node']} {mine['number']} default/{user}" in kubectl_vgpu(cluster, "who", f"{mine['node']}/{mine['number']}")
-    assert "asks for 200.0 GiB of one GPU, and the largest has 79.6 GiB" in kubectl_vgpu(cluster, "why", too_large)
+    assert "needs 200.0 GiB of one GPU, but the largest has 79.6 GiB" in kubectl_vgpu(cluster, "why", too_large)
     assert "on one node, and at most 7 are free there" in kubectl_vgpu(cluster, "why", too_many)
     assert "asked 8.0 GiB 30 % request gpu of the claim given 8.0 GiB 30 %" in kubectl_vgpu(cluster, "describe", user)
     assert "ok all our services are ready" in kubectl_vgpu(cluster, "doctor")

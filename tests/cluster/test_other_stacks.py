@@ -41,7 +41,7 @@ def test_a_device_plugin_keeps_new_claims_away_until_it_goes(namespace: Namespac
     try:
         refused = namespace.create(pod(namespace.template(_asked())))
 
-        namespace.wait_event(refused, "is not given to new claims: a device plugin offers nvidia.com/gpu on this node")
+        namespace.wait_event(refused, "is unavailable to new claims: a device plugin advertises nvidia.com/gpu on this node")
         wait_until(lambda: len(_tainted(vgpu)) == 16, "all devices are tainted")
         assert set(_tainted(vgpu).values()) == {"nvidia.com_gpu"}
         kept_away = namespace.create(pod(namespace.template(_asked())))

@@ -21,11 +21,11 @@ _SMALL = {"memory": "8192"}
 _COMPUTE = "it is the percentage of the compute of a GPU, a whole number from 1 to 100"
 # By memory and cores: what the API server answers.
 _MISTAKES = {
-    ("8192", "30"): "memory is 8192, and a share of a GPU has at least 256Mi; did you mean 8192Mi?",
-    ("8000", "30"): "memory is 8k, and a share of a GPU has at least 256Mi; did you mean 8000Mi?",
-    ("8", "30"): "memory is 8, and a share of a GPU has at least 256Mi; did you mean 8Gi?",
-    ("8192m", "30"): "a share of a GPU has at least 256Mi of memory; write the amount with a unit, such as 8Gi",
-    ("100Mi", "30"): "memory is 100Mi, and a share of a GPU has at least 256Mi",
+    ("8192", "30"): "memory is 8192, but the minimum for a GPU share is 256Mi; did you mean 8192Mi?",
+    ("8000", "30"): "memory is 8k, but the minimum for a GPU share is 256Mi; did you mean 8000Mi?",
+    ("8", "30"): "memory is 8, but the minimum for a GPU share is 256Mi; did you mean 8Gi?",
+    ("8192m", "30"): "the minimum for a GPU share is 256Mi of memory; write the amount with a unit, such as 8Gi",
+    ("100Mi", "30"): "memory is 100Mi, but the minimum for a GPU share is 256Mi",
     ("8Gi", "0.3"): f"cores is 0.3; {_COMPUTE}",
     ("8Gi", "0"): f"cores is 0; {_COMPUTE}",
     ("8Gi", "300"): f"cores is 300; {_COMPUTE}",
@@ -67,7 +67,7 @@ def test_request_that_nobody_means_is_refused_when_it_is_applied(namespace: Name
     assert [_refusal(namespace, request("gpu", memory=memory, cores=cores)) for memory, cores in _MISTAKES] == list(
         _MISTAKES.values()
     )
-    assert _refusal(namespace, wishes) == "memory is 4096, and a share of a GPU has at least 256Mi; did you mean 4096Mi?"
+    assert _refusal(namespace, wishes) == "memory is 4096, but the minimum for a GPU share is 256Mi; did you mean 4096Mi?"
     assert _refusal(namespace, _share(mem="8Gi")) == "a share of a GPU has no capacity mem; it has cores and memory"
     assert _refusal(namespace, _share("gpu-manager", memory="40Gi", cores="30")) == (
         "a whole GPU has no capacity cores; for a part of a GPU use the device class vgpu-manager"
@@ -81,7 +81,7 @@ def test_request_that_the_scheduler_has_rounded_up_is_refused_on_the_node(namesp
     """The policy for requests does not know the classes of a cluster's own."""
     name = namespace.create(pod(namespace.template(claim_spec(_share(own_class, **_SMALL)))))
 
-    namespace.wait_event(name, "memory is 8192 bytes, and a share of a GPU has at least 256Mi; did you mean 8192Mi?")
+    namespace.wait_event(name, "memory is 8192 bytes, but the minimum for a GPU share is 256Mi; did you mean 8192Mi?")
     (result,) = namespace.claim_of(name)["status"]["allocation"]["devices"]["results"]
     assert result["consumedCapacity"] == {"cores": "100", "memory": "256Mi"}
 

@@ -84,7 +84,7 @@ def test_second_pod_on_a_request_that_is_held_is_refused_and_told_why(namespace:
     second = namespace.create(pod(used, restart="Always"))
 
     namespace.wait_event(
-        second, f"which container main of pod default/{first} holds; only one live container may hold a vGPU request"
+        second, f"which container main of pod default/{first} holds; only one container at a time may hold a vGPU request"
     )
 
 

@@ -73,7 +73,7 @@ def _answer(cluster: Cluster, collection: str, spec: Object) -> list[str]:
     return []
 
 
-_LARGEST = "the largest has 79.6 GiB (large, GPU 0); ask for less"
+_LARGEST = "the largest has 79.6 GiB (large, GPU 0); request less"
 
 
 @pytest.mark.parametrize(
@@ -82,13 +82,13 @@ _LARGEST = "the largest has 79.6 GiB (large, GPU 0); ask for less"
         pytest.param(
             _request(memory="79Gi"),
             _request(memory="100Gi"),
-            f"request gpu asks for 100.0 GiB of one GPU, and {_LARGEST}",
+            f"request gpu needs 100.0 GiB of one GPU, but {_LARGEST}",
             id="more memory than any GPU has",
         ),
         pytest.param(
             _request(cores="100"),
             _request(cores="300"),
-            "request gpu asks for 300 cores; they are percent of one GPU, and 100 is the most",
+            "request gpu needs 300 cores; cores are a percentage of one GPU, and the maximum is 100",
             id="more than all of the compute",
         ),
         pytest.param(
@@ -100,45 +100,45 @@ _LARGEST = "the largest has 79.6 GiB (large, GPU 0); ask for less"
         pytest.param(
             _request(memory="8Gi"),
             _request(memory="8192"),
-            "request gpu: memory is 8192 bytes, and a share of a GPU has at least 256Mi; did you mean 8192Mi?",
+            "request gpu: memory is 8192 bytes, but the minimum for a GPU share is 256Mi; did you mean 8192Mi?",
             id="a forgotten unit",
         ),
         pytest.param(
             _request(memory="8Gi"),
             _request(mem="8Gi"),
-            "request gpu asks for `mem`, which a GPU does not have; it has `cores` and `memory`; did you mean `memory`?",
+            "request gpu specifies `mem`, which a GPU does not have; it has `cores` and `memory`; did you mean `memory`?",
             id="a misspelt capacity",
         ),
         pytest.param(
             _request("gpu-manager", count=2),
             _request("gpu-manager", count=3),
-            "request gpu asks for 3 GPUs of one node, and no node has more than 2",
+            "request gpu needs 3 GPUs on one node, but no node has more than 2",
             id="more whole GPUs than a node has",
         ),
         pytest.param(
             _request("vgpu-manager", f"{_OURS}.productName == '{L4}'"),
             _request("vgpu-manager", f"{_OURS}.productName == 'L4'"),
-            f"request gpu: its selector wants `productName` to be `L4`; the GPUs have `{H100}`, `{L4}`",
+            f"request gpu: its selector requires `productName` to be `L4`; the GPUs have `{H100}`, `{L4}`",
             id="a model that nobody has",
         ),
         pytest.param(
             _request("vgpu-manager", f"{_OURS}.uuid == 'gpu-00000001-1111-2222-3333-444444444444'"),
             _request("vgpu-manager", f"{_OURS}.uuid == 'gpu-7'"),
-            "request gpu: its selector wants `uuid` to be `gpu-7`; the GPUs have `gpu-00000000-1111-2222-3333-444444444444`, "
+            "request gpu: its selector requires `uuid` to be `gpu-7`; the GPUs have `gpu-00000000-1111-2222-3333-444444444444`, "
             "`gpu-00000001-1111-2222-3333-444444444444`",
             id="a GPU that nobody has",
         ),
         pytest.param(
             _request("vgpu-manager", f"{_OURS}.productName == '{L4}'", memory="20Gi"),
             _request("vgpu-manager", f"{_OURS}.productName == '{L4}'", memory="40Gi"),
-            "request gpu asks for 40.0 GiB of one GPU, and the largest has 22.5 GiB (small, GPU 0, of those that match its "
-            "selectors); ask for less",
+            "request gpu needs 40.0 GiB of one GPU, but the largest has 22.5 GiB (small, GPU 0, of those that match its "
+            "selectors); request less",
             id="more memory than the chosen model has",
         ),
         pytest.param(
             _request("vgpu-manager", f"{_MEMORY}.compareTo(quantity('70Gi')) >= 0"),
             _request("vgpu-manager", f"{_MEMORY}.compareTo(quantity('90Gi')) >= 0"),
-            "request gpu: its selector wants a GPU with 90.0 GiB, and the largest has 79.6 GiB",
+            "request gpu: its selector requires a GPU with 90.0 GiB, but the largest has 79.6 GiB",
             id="a larger GPU than any",
         ),
         pytest.param(
@@ -160,7 +160,7 @@ def test_all_faults_of_a_configuration_are_told_at_once_with_their_paths(cluster
     place = "devices.config[0].opaque.parameters.sharing.mpsConfig"
     known = "defaultActiveThreadPercentage, defaultPerDevicePinnedMemoryLimit, defaultPinnedDeviceMemoryLimit"
     faults = [
-        f"{place}.'memory' is not known; expected {known}",
+        f"{place}.'memory' is unknown; expected {known}",
         f"{place}.defaultActiveThreadPercentage is '300'; expected 0 to 100",
     ]
 
@@ -171,8 +171,8 @@ def test_all_faults_of_a_configuration_are_told_at_once_with_their_paths(cluster
 
 def test_a_way_of_sharing_that_the_driver_lacks_is_refused(cluster: Cluster) -> None:
     assert _said(cluster, _configured(sharing={"strategy": "TimeSlicing"})) == [
-        "spec.devices.config[0].opaque.parameters.sharing.strategy is TimeSlicing, which this driver does not have; remove the "
-        "configuration"
+        "spec.devices.config[0].opaque.parameters.sharing.strategy is TimeSlicing, which this driver does not support; remove "
+        "the configuration"
     ]
 
 
@@ -186,8 +186,8 @@ def test_one_alternative_that_a_gpu_can_serve_is_enough(cluster: Cluster) -> Non
 
     assert _said(cluster, claim("200Gi", "40Gi")) == []
     assert _said(cluster, claim("200Gi", "100Gi")) == [
-        f"request gpu/w0 asks for 200.0 GiB of one GPU, and {_LARGEST}",
-        f"request gpu/w1 asks for 100.0 GiB of one GPU, and {_LARGEST}",
+        f"request gpu/w0 needs 200.0 GiB of one GPU, but {_LARGEST}",
+        f"request gpu/w1 needs 100.0 GiB of one GPU, but {_LARGEST}",
     ]
 
 

@@ -21,10 +21,10 @@ from vgpu_testkit.cluster.vgpu.webhook import webhook
 
 _RUNTIME_CLASSES = "/apis/node.k8s.io/v1/runtimeclasses"
 _NAMESPACE = "/api/v1/namespaces/default"
-_ONE_HOLDER = "only one live container may hold a vGPU request; give each container a request of its own"
+_ONE_HOLDER = "only one container at a time may hold a vGPU request; use a separate request for each container"
 _UNLIMITED = (
-    "the enforcement library stops a process that sees a GPU without limits; move the whole GPU, MIG device or host path that "
-    "adds this device to another container"
+    "the enforcement library terminates a process that sees a GPU without limits; move the whole GPU, MIG device or host path "
+    "that adds this device to another container"
 )
 _SIDECAR = {"restartPolicy": "Always"}
 
@@ -91,15 +91,18 @@ def _answer(cluster: Cluster, pod: Object) -> str:
 _REFUSED = {
     "P3": (
         _pod(_box("x", "two/a"), _box("y", "two/a")),
-        "claim two of template two: containers x and y of pod default/train can run at once and share request a; " + _ONE_HOLDER,
+        "claim two of template two: containers x and y of pod default/train can run concurrently and share request a; "
+        + _ONE_HOLDER,
     ),
     "P4": (
         _pod(_box("x"), init=(_box("s", "two/a", **_SIDECAR), _box("t", "two/a", **_SIDECAR))),
-        "claim two of template two: containers s and t of pod default/train can run at once and share request a; " + _ONE_HOLDER,
+        "claim two of template two: containers s and t of pod default/train can run concurrently and share request a; "
+        + _ONE_HOLDER,
     ),
     "P5": (
         _pod(_box("x", "two/a"), init=(_box("s", "two/a", **_SIDECAR),)),
-        "claim two of template two: containers x and s of pod default/train can run at once and share request a; " + _ONE_HOLDER,
+        "claim two of template two: containers x and s of pod default/train can run concurrently and share request a; "
+        + _ONE_HOLDER,
     ),
     "P9": (
         _pod(_box("x", "two/c")),
@@ -116,17 +119,17 @@ _REFUSED = {
     ),
     "all privileges": (
         _pod(_box("x", "two/a", securityContext={"privileged": True})),
-        "container x of pod default/train is privileged (writable /sys, every device allowed): it could undo its limits and "
-        "change the library of all others; make it unprivileged, or ask for a whole GPU",
+        "container x of pod default/train is privileged (writable /sys, every device allowed): it could bypass its limits and "
+        "modify the enforcement library of other containers; make it unprivileged, or request a whole GPU",
     ),
     "the privilege to mount": (
         _pod(_box("x", "two/a", securityContext={"capabilities": {"add": ["SYS_ADMIN"]}})),
-        "container x of pod default/train has the capability SYS_ADMIN, with which it could undo its limits and change the "
-        "library of all others; remove it from securityContext.capabilities, or ask for a whole GPU",
+        "container x of pod default/train has the capability SYS_ADMIN, with which it could bypass its limits and modify the "
+        "enforcement library of other containers; remove it from securityContext.capabilities, or request a whole GPU",
     ),
     "a sandbox": (
         _pod(_box("x", "two/a"), runtimeClassName="sandbox"),
-        "pod default/train runs under runtime handler 'kata-qemu', where its limits may not hold; choose another "
+        "pod default/train runs under runtime handler 'kata-qemu', where its limits may not be enforced; choose another "
         "runtimeClassName; these handlers are allowed: the default one, nvidia*",
     ),
     "a volume over the limits": (
@@ -142,8 +145,8 @@ _REFUSED = {
             _box("x", "two/a", volumeMounts=[{"name": "v", "mountPath": "/cdi"}]),
             volumes=[{"name": "v", "hostPath": {"path": "/run/cdi"}}],
         ),
-        "container x of pod default/train mounts host path '/run/cdi', which reaches /var/run/cdi: no container may see the "
-        "node's vGPU, CDI or kubelet plug-in files; remove the volume",
+        "container x of pod default/train mounts host path '/run/cdi', which exposes /var/run/cdi: no container may access the "
+        "node's vGPU, CDI or kubelet plugin files; remove the volume",
     ),
 }
 _ACCEPTED = {
@@ -223,9 +226,10 @@ def test_what_needs_nri_is_refused_while_a_node_works_without(cluster: Cluster) 
             f"node {cluster.node_name} works without NRI"
         )
         assert _answer(cluster, joined) == (
-            "claim two of template two: containers x and y of pod default/train can run at once, and other containers join their "
-            "requests into one partition, over requests a, b; without NRI its partitions are made at Prepare, once for all that "
-            f"share a request; let no other container use requests of both; node {cluster.node_name} works without NRI"
+            "claim two of template two: containers x and y of pod default/train can run concurrently, but other containers join "
+            "their requests into one partition, covering requests a, b; without NRI its partitions are created at Prepare, one "
+            "for all containers that share a request; do not use requests of both in another container; node "
+            f"{cluster.node_name} works without NRI"
         )
         assert _answer(cluster, _pod(_box("x", "two/a", "picky"))) == ""
     wait_until(lambda: _answer(cluster, two_claims) == "", "the webhook knows that the node is gone")
@@ -268,7 +272,7 @@ def _sharing(name: str, request: str) -> Object:
 def test_a_pod_whose_request_another_pod_holds_waits_and_is_told_why(cluster: Cluster) -> None:
     """P8, C4. Both pods come before the claim is allocated, so that neither is refused when it is created."""
     with _stored(cluster, _sharing("one", "a"), _sharing("other", "a")), _gpus(cluster):
-        wanted = "wants request a of claim default/shared, which container main of pod default/"
+        wanted = "needs request a of claim default/shared, which container main of pod default/"
         told = _told(cluster, wanted)
         waiting = told["involvedObject"]["name"]
         holder = {"one": "other", "other": "one"}[waiting]

@@ -39,13 +39,14 @@ def _warnings(cluster: Cluster, folder: Path, asked: Object) -> list[str]:
 
 def test_a_claim_that_waits_for_a_larger_gpu_gets_a_warning(cluster: Cluster, tmp_path: Path) -> None:
     assert _warnings(cluster, tmp_path, request("gpu", memory="100Gi", cores="30")) == [
-        "Warning: request gpu asks for 100.0 GiB of one GPU, and the largest has 79.6 GiB (large, GPU 0); ask for less"
+        "Warning: request gpu needs 100.0 GiB of one GPU, but the largest has 79.6 GiB (large, GPU 0); request less"
     ]
 
 
 def test_a_claim_that_waits_for_its_device_class_gets_a_warning(cluster: Cluster, tmp_path: Path) -> None:
     assert _warnings(cluster, tmp_path, {"name": "gpu", "exactly": {"deviceClassName": "vgpu"}}) == [
-        "Warning: request gpu names the device class vgpu, which does not exist; there are gpu-manager, mig-manager, vgpu-manager"
+        "Warning: request gpu names the device class vgpu, which does not exist; available classes: gpu-manager, mig-manager, "
+        "vgpu-manager"
     ]
 
 

@@ -107,8 +107,10 @@ def test_what_needs_nri_is_refused_and_the_pod_is_told_why(namespace: Namespace)
 
     pods = " and ".join(sorted(f"default/{name}" for name in (first, second)))
     for name in (first, second):
-        namespace.wait_event(name, f"pods {pods} use vGPU requests of it; without NRI its partitions are made at Prepare")
-    namespace.wait_event(at_once, f"containers serve and train of pod default/{at_once} can run at once and share request gpu")
+        namespace.wait_event(name, f"pods {pods} use its vGPU requests; without NRI its partitions are created at Prepare")
+    namespace.wait_event(
+        at_once, f"containers serve and train of pod default/{at_once} can run concurrently and share request gpu"
+    )
     namespace.wait_event(two, f"cannot be prepared without NRI: container main of pod default/{two} uses claim default/{two}-")
     assert [one["status"]["phase"] for one in namespace.pods().values()] == ["Pending"] * 4
 

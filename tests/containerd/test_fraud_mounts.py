@@ -67,7 +67,7 @@ async def test_volume_that_reaches_the_nodes_own_files_through_a_link_is_refused
 
     reason = await refused(node, pod, spec, status=Status.FAILED_PRECONDITION)
 
-    assert "no container may see the node's vGPU, CDI or kubelet plug-in files" in reason
+    assert "no container may access the node's vGPU, CDI or kubelet plugin files" in reason
     await assert_correct_container_works(node, claim, pod)
 
 
@@ -92,7 +92,7 @@ async def test_volume_that_reaches_the_nodes_own_files_by_another_path_does_not_
     with _bound(manager, bound) if way == "bind mount" else nullcontext():
         reason = await start_refused(node, pod, spec)
 
-    assert "mounted at /mnt reaches the node's vGPU, CDI or kubelet plug-in files, which no container may see" in reason
+    assert "mounted at /mnt exposes the node's vGPU, CDI or kubelet plugin files, which no container may access" in reason
     assert list(marker.iterdir()) == []
     await assert_correct_container_works(node, claim, pod)
 
@@ -111,7 +111,7 @@ async def test_volume_through_a_link_of_the_image_does_not_start(node: VgpuNode,
 
     reason = await start_refused(node, pod, spec)
 
-    assert f"{_CONFIG} does not show what we mounted there" in reason
+    assert f"{_CONFIG} is not the expected vGPU mount" in reason
     assert list(marker.iterdir()) == []
     await assert_correct_container_works(node, claim, pod)
 
@@ -126,7 +126,7 @@ async def test_image_that_has_a_link_in_our_place_does_not_start(node: VgpuNode,
 
     reason = await start_refused(node, pod, node.spec(claim, image=name))
 
-    assert "/etc/vgpu-manager does not show what we mounted there" in reason
+    assert "/etc/vgpu-manager is not the expected vGPU mount" in reason
     await assert_correct_container_works(node, claim, pod)
 
 
@@ -154,7 +154,7 @@ async def test_link_left_in_a_shared_tmp_does_not_lead_our_scratch_elsewhere(
 
     reason = await start_refused(node, pod, node.spec(claim, mounts=(Mount("/tmp", shared),)))
 
-    assert re.search(r"does not show what we mounted there|something else is mounted at /etc", reason)
+    assert re.search(r"is not the expected vGPU mount|unexpected mount at /etc", reason)
     await assert_correct_container_works(node, claim, pod)
 
 

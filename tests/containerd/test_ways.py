@@ -163,7 +163,7 @@ async def test_unprepare_waits_for_the_pod_and_leaves_nothing(node: VgpuNode, wa
         await node.unprepare(claim)
 
     who = "container main" if way.has_nri else "a container"
-    assert f"claim {claim.uid}: {who} of pod research/pod still runs" in refusal.value.reason
+    assert f"claim {claim.uid}: {who} of pod research/pod is still running" in refusal.value.reason
     assert await node.slices(container) == _HALF
     await node.cri.stop_pod(sandbox)
     await node.unprepare(claim)

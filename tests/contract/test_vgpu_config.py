@@ -147,8 +147,8 @@ def test_decoded_file_has_the_slots_in_use() -> None:
     [
         (golden("one-share")[:-1], "limits file has 8191 bytes; expected 8192"),
         (golden("one-share") + b"\0", "limits file has 8193 bytes; expected 8192"),
-        (b"VGCF" + golden("one-share")[4:], "another header than magic VGCF, version 1, 2560 bytes, 16 slots"),
-        (golden("one-share")[:4] + b"\2" + golden("one-share")[5:], "another header than magic VGCF, version 1"),
+        (b"VGCF" + golden("one-share")[4:], "an invalid header; expected magic VGCF, version 1, 2560 bytes, 16 slots"),
+        (golden("one-share")[:4] + b"\2" + golden("one-share")[5:], "an invalid header; expected magic VGCF, version 1"),
     ],
 )
 def test_file_of_another_layout_is_refused(content: bytes, words: str) -> None:

@@ -137,12 +137,12 @@ async def test_gpu_that_another_claim_uses_is_refused_after_a_while_naming_it(be
             claim("share-of-a-whole", 11, Share(request="r", device="vgpu-2")),
             ("vgpu-2", "is in use as a whole", "research/solver"),
         ),
-        (claim("whole-of-a-shared", 12, whole("r", "gpu-5")), ("gpu-5", "is in use in shares", "research/half")),
+        (claim("whole-of-a-shared", 12, whole("r", "gpu-5")), ("gpu-5", "is in use as shares", "research/half")),
         (claim("whole-twice", 13, whole("r", "gpu-2")), ("gpu-2", "is in use as a whole", "research/solver")),
         (claim("mig-twice", 14, whole("r", MIG_DEVICE)), (MIG_DEVICE, "is in use as MIG devices", "research/tester")),
         (
             claim("too-much", 15, Share(request="r", device="vgpu-5", cores="51")),
-            ("offers 100 cores in all, and 101 would be used", "research/half"),
+            ("has a capacity of 100 cores, but 101 would be used", "research/half"),
         ),
         (claim("too-large", 16, Share(request="r", device="vgpu-5", cores="1", memory="72Gi")), ("memory", "research/half")),
     )

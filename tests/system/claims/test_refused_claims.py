@@ -70,7 +70,7 @@ def asked(**capacity: str) -> Change:
 PARAMETERS = "status.allocation.devices.config[0].opaque.parameters"
 OTHER_UID = "99999999-8f0a-4f57-9d0e-6a6d1b2c7e10"
 REFUSED: tuple[tuple[str, Change, tuple[str, ...]], ...] = (
-    ("replaced", metadata(uid=OTHER_UID), ("research/half", f"now has uid {OTHER_UID}", f"asks for {UID}", "replaced")),
+    ("replaced", metadata(uid=OTHER_UID), ("research/half", f"now has uid {OTHER_UID}", f"kubelet requested {UID}", "replaced")),
     (
         "upper-case uid",
         metadata(uid=UID.upper()),
@@ -81,13 +81,13 @@ REFUSED: tuple[tuple[str, Change, tuple[str, ...]], ...] = (
     ("status is text", status("allocated"), (f"claim {WHO} status is of type str", "object")),
     ("no devices", status({"allocation": {}}), (WHO, "no allocation result of driver manager.nvidia.com")),
     ("devices is a list", status({"allocation": {"devices": []}}), (WHO, "status.allocation.devices", "list", "object")),
-    ("results of another type", status({"allocation": {"devices": {"results": [1]}}}), (UID, "results", "no object")),
+    ("results of another type", status({"allocation": {"devices": {"results": [1]}}}), (UID, "results", "not an object")),
     ("another driver", result(driver="gpu.nvidia.com"), (WHO, "no allocation result of driver manager.nvidia.com")),
     ("too many results", results(33), (WHO, "33 allocation results", "at most 32")),
     ("one share twice", results(2), (WHO, "same request, device and shareID twice")),
-    ("adminAccess", result(adminAccess=True), (WHO, "vgpu-5 is asked for with adminAccess", "only whole GPUs")),
+    ("adminAccess", result(adminAccess=True), (WHO, "vgpu-5 is requested with adminAccess", "only whole GPUs")),
     ("being deleted", metadata(deletionTimestamp="2026-11-30T02:00:00Z"), (WHO, "is being deleted")),
-    ("unknown configuration", config(sharring={}), (WHO, f"{PARAMETERS}.'sharring' is not known", "expected apiVersion")),
+    ("unknown configuration", config(sharring={}), (WHO, f"{PARAMETERS}.'sharring' is unknown", "expected apiVersion")),
     (
         "time slicing",
         config(sharing={"strategy": "TimeSlicing"}),
@@ -104,8 +104,16 @@ REFUSED: tuple[tuple[str, Change, tuple[str, ...]], ...] = (
     ("unknown device", result(device="vgpu-8"), (WHO, "request gpu", "vgpu-8 is not on this node", "vgpu-0, vgpu-1")),
     ("whole GPU that is not there", result(device="gpu-8"), (WHO, "gpu-8 is not on this node", "gpu-0, gpu-1")),
     ("cores 101", result(consumedCapacity={"cores": "101"}), (WHO, "request gpu", "cores is 101", "at most 100 percent")),
-    ("cores nothing", result(consumedCapacity={"cores": "0"}), (WHO, "request gpu", "cores is 0,", "at least 1 percent")),
-    ("cores nothing in thousandths", result(consumedCapacity={"cores": "0m"}), (WHO, "cores is 0,", "at least 1 percent")),
+    (
+        "cores nothing",
+        result(consumedCapacity={"cores": "0"}),
+        (WHO, "request gpu", "cores is 0,", "the minimum for a GPU share is 1 percent"),
+    ),
+    (
+        "cores nothing in thousandths",
+        result(consumedCapacity={"cores": "0m"}),
+        (WHO, "cores is 0,", "the minimum for a GPU share is 1 percent"),
+    ),
     (
         "no compute limit",
         metadata(annotations={"example.com/vgpu-compute-policy": "none"}),
@@ -154,7 +162,7 @@ async def test_call_whose_claims_are_none_is_malformed(shared_bench: DraBench, m
         await shared_bench.call_dra(method, WrongClaims(claims=5), dra_v1.NodePrepareResourcesResponse)
 
     assert refusal.value.status is Status.INVALID_ARGUMENT
-    assert refusal.value.message == "claims is no list of claims with a uid"
+    assert refusal.value.message == "claims is not a list of claims with a uid"
 
 
 @pytest.mark.parametrize(
@@ -207,7 +215,7 @@ async def test_claim_that_is_prepared_with_other_devices_is_refused_and_kept(sha
 
     assert "research/moved" in answer.error
     assert "is prepared with r=node-a/vgpu-1 (GPU " in answer.error
-    assert "but its allocation now means r=node-a/vgpu-2 (GPU " in answer.error
+    assert "but its allocation now resolves to r=node-a/vgpu-2 (GPU " in answer.error
     assert "unprepared first" in answer.error
     assert trees.stamps(*shared_bench.roots) == stamps
 
@@ -272,4 +280,4 @@ async def test_manifest_that_is_no_yaml_is_named(shared_bench: DraBench) -> None
     answer = (await shared_bench.answers(Claim(namespace="research", name="absent", uid=UID)))[UID]
     (shared_bench.claims / "broken.yaml").unlink()
 
-    assert f"{shared_bench.claims}/broken.yaml is no YAML" in answer.error
+    assert f"{shared_bench.claims}/broken.yaml is not valid YAML" in answer.error

@@ -54,7 +54,7 @@ async def test_claim_that_kubelet_forgot_is_unprepared_and_told_to_the_node(benc
     await server.until(lambda: bool(server.events.of("Node")))
     (event,) = server.events.of("Node")
     assert (event["reason"], event["type"]) == ("VgpuVanishedClaimRemoved", "Normal")
-    assert f"claim research/vanished ({VANISHED.uid}) does not exist in the API server any more" in event["message"]
+    assert f"claim research/vanished ({VANISHED.uid}) no longer exists in the API server" in event["message"]
     assert await known(bench) == {KEPT.uid}
     assert (bench.cdi_file(VANISHED).exists(), bench.cdi_file(KEPT).exists()) == (False, True)
     assert (bench.claim_dir(VANISHED).exists(), bench.claim_dir(KEPT).exists()) == (False, True)
@@ -79,8 +79,8 @@ async def test_claim_of_a_container_that_runs_is_left_and_said_so(bench: DraBenc
 
     await restarted(bench, server)
 
-    (line,) = await lines(bench, "vanished claim left")
-    assert (line["claim_uid"], line["reason"]) == (VANISHED.uid, "a container of it still runs")
+    (line,) = await lines(bench, "orphaned claim not removed")
+    assert (line["claim_uid"], line["reason"]) == (VANISHED.uid, "one of its containers is still running")
     assert await known(bench) == {VANISHED.uid, KEPT.uid}
 
 
@@ -92,9 +92,9 @@ async def test_quarantined_claim_that_vanished_is_told_apart_by_its_name(bench: 
 
     await restarted(bench, server)
 
-    (line,) = await lines(bench, "vanished claim left")
+    (line,) = await lines(bench, "orphaned claim not removed")
     assert line["claim"] == "research/vanished"
-    assert line["reason"] == "it is quarantined: its containers cannot be known; kubelet's Unprepare removes it"
+    assert line["reason"] == "the claim is quarantined, so its containers are unknown; kubelet's Unprepare removes it"
     assert bench.claim_dir(VANISHED).is_dir()
 
 
@@ -105,7 +105,7 @@ async def test_api_server_that_does_not_answer_costs_no_claim(bench: DraBench, s
 
     await restarted(bench, server)
 
-    (line,) = await lines(bench, "vanished claims are not looked for")
+    (line,) = await lines(bench, "cannot check for orphaned claims")
     assert line["reason"]
     assert await known(bench) == {VANISHED.uid, KEPT.uid}
 
@@ -115,6 +115,6 @@ async def test_api_server_that_knows_no_claims_at_all_costs_none(bench: DraBench
 
     await restarted(bench, server)
 
-    (line,) = await lines(bench, "vanished claims are not looked for")
+    (line,) = await lines(bench, "cannot check for orphaned claims")
     assert "does not serve ResourceClaims" in line["reason"]
     assert await known(bench) == {VANISHED.uid, KEPT.uid}

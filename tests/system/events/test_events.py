@@ -43,7 +43,7 @@ async def test_refused_container_is_told_to_its_pod_without_the_secret(bench: Dr
     await server.until(lambda: bool(server.events.of("Pod")))
     (event,) = server.events.of("Pod")
     assert told(event) == ("research", "two-workers-0", POD_UID, "VgpuPartitionRefused")
-    assert "was not given its device /dev/nvidia5: the grant belongs to another container" in event["message"]
+    assert "does not have its device /dev/nvidia5: the grant belongs to another container" in event["message"]
     assert nonce not in json.dumps(event)
 
 
@@ -59,7 +59,7 @@ async def test_refused_start_is_told_to_the_pod(bench: DraBench, server: ApiServ
     await server.until(lambda: bool(server.events.of("Pod")))
     (event,) = server.events.of("Pod")
     assert told(event) == ("research", "two-workers-0", POD_UID, "VgpuStartRefused")
-    assert "does not show what we mounted there" in event["message"]
+    assert "is not the expected vGPU mount" in event["message"]
 
 
 async def test_refused_prepare_is_told_to_the_claim_and_its_pods(bench: DraBench, server: ApiServer) -> None:
@@ -91,7 +91,7 @@ async def test_claim_of_a_corrupt_record_is_told_to_node_and_claim(bench: DraBen
     (of_claim,), (of_node,) = server.events.of("ResourceClaim"), server.events.of("Node")
     assert told(of_claim) == ("research", "half", CLAIM.uid, "VgpuClaimQuarantined")
     assert told(of_node) == ("", "node-a", "node-a", "VgpuClaimQuarantined")
-    assert "its checksum does not fit its content; delete its pods to unprepare it" in of_node["message"]
+    assert "checksum mismatch; delete its pods to unprepare it" in of_node["message"]
 
 
 async def test_record_that_names_no_claim_is_told_to_the_node_alone(bench: DraBench, server: ApiServer) -> None:

@@ -54,7 +54,7 @@ async def test_copied_grant_is_refused_on_kubelets_word_and_its_holder_is_not(be
         await bench.calls.ensure(stolen(bench))
 
     assert refusal.value.status is Status.PERMISSION_DENIED
-    assert "container main of pod research/thief shows a grant of request gpu of claim research/held" in str(refusal.value)
+    assert "container main of pod research/thief presents a grant of request gpu of claim research/held" in str(refusal.value)
     assert "kubelet does not list device node-a/vgpu-5" in str(refusal.value)
     assert (await bench.ensure(HELD, HOLDER.again())).partition == HOLDER.partition
     assert (await outcome(bench, "refused"), await outcome(bench, "confirmed")) == (1, 1)

@@ -40,7 +40,7 @@ async def test_without_shares_prepared_claims_go_on_and_new_ones_are_refused(ben
     with pytest.raises(KubeletRefusal) as refusal:
         await bench.prepare(NEW)
 
-    assert "request gpu: vgpu-6 is a share of a GPU, and this node gives away no shares any more" in str(refusal.value)
+    assert "request gpu: vgpu-6 is a share of a GPU, but this node no longer publishes shares" in str(refusal.value)
     assert await bench.prepare(OLD) == before
     assert [device.device_name for device in await bench.prepare(WHOLE)] == ["gpu-2"]
     await bench.unprepare(OLD)
@@ -64,7 +64,7 @@ async def test_without_health_checks_nothing_taints_a_gpu_and_kubelet_is_told_th
     await kubelet.until(lambda: kubelet.health(DRIVER).get(("node-a", "vgpu-2")) == "UNKNOWN", timeout_s=30)
     assert set(kubelet.health(DRIVER).values()) == {"UNKNOWN"}
     assert kubelet.health_reports(DRIVER)["node-a", "vgpu-2"].message == (
-        "health is not checked: the feature gate NVMLDeviceHealthCheck is off"
+        "health is not checked: the feature gate NVMLDeviceHealthCheck is disabled"
     )
     assert (await bench.dra.debug("health"))["gpus"] == {}
     metrics = await bench.dra.metrics()

@@ -96,10 +96,10 @@ def cdi_directory_is_a_file(bench: DraBench) -> dict[str, str]:
 @pytest.mark.parametrize(
     ("spoil", "words"),
     [
-        (no_kubelet_directory, ("cannot make", "/kubelet/plugins/manager.nvidia.com", "No such file", "--kubelet-dir")),
+        (no_kubelet_directory, ("cannot create", "/kubelet/plugins/manager.nvidia.com", "No such file", "--kubelet-dir")),
         (no_plugins_registry, ("manager.nvidia.com-reg.sock", "No such file")),
         (manager_directory_below_a_file, ("/file/m", "Not a directory", "--manager-dir")),
-        (manager_directory_refuses, ("cannot lay out the manager directory", "/proc/claims", "ENOENT")),
+        (manager_directory_refuses, ("cannot initialize the manager directory", "/proc/claims", "ENOENT")),
         (no_manager_directory, ("cannot find", "/absent", "No such file", "--manager-dir")),
         (another_host_view, ("--manager-dir", "is not the host's", "--host-manager-dir")),
         (relative_path, ("--cdi-dir is 'var/run/cdi'", "expected an absolute path")),
@@ -107,7 +107,7 @@ def cdi_directory_is_a_file(bench: DraBench) -> dict[str, str]:
         (privileged_maybe, ("--allow-privileged is 'maybe'", "expected true or false")),
         (long_run_directory, ("socket path", "allows at most 107", "choose a shorter --run-dir")),
         (long_kubelet_directory, ("socket path", "allows at most 107", "choose a shorter --kubelet-dir")),
-        (no_proc, ("cannot read the boot id below", "/no-proc", "--proc-root")),
+        (no_proc, ("cannot read the boot id under", "/no-proc", "--proc-root")),
         (run_directory_below_a_file, ("/file/run", "Not a directory", "--run-dir")),
         (listen_without_a_port, ("--http-listen is 'localhost'", "expected HOST:PORT")),
         (listen_beyond_the_ports, ("--http-listen is '127.0.0.1:99999'", "expected HOST:PORT")),

@@ -41,8 +41,8 @@ async def test_nri_plugin_that_does_not_say_whom_a_start_is_about_cannot_start_w
 
     assert refusal.value.status is Status.PERMISSION_DENIED
     assert refusal.value.message == (
-        f"container {WARM.runtime_id[:12]} has no partition: it was created while nri-plugin was away, or has been released; "
-        "a new container is needed"
+        f"container {WARM.runtime_id[:12]} has no partition: it was created while nri-plugin was unavailable, or has been "
+        "released; a new container is needed"
     )
     assert trees.stamps(*eager_bench.roots) == before
 

@@ -15,8 +15,8 @@ from vgpu_testkit.node.manifests import Manifest
 EARLIER = half_a_gpu("earlier")
 LATER = half_a_gpu("later", uid="4a1d2f7e-8f0a-4f57-9d0e-6a6d1b2c7e10")
 GPU5 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000005"
-PLUGIN = "a device plugin offers nvidia.com/gpu on this node"
-NVIDIA = "the DRA driver gpu.nvidia.com offers the same GPUs"
+PLUGIN = "a device plugin advertises nvidia.com/gpu on this node"
+NVIDIA = "the DRA driver gpu.nvidia.com publishes the same GPUs"
 
 
 def slice_of(driver: str, uuid: str) -> dict[str, Any]:
@@ -62,7 +62,7 @@ async def test_a_new_claim_notices_a_device_plugin_that_came_a_moment_ago(idle_b
     assert await refusal(idle_bench, EARLIER) == ""
     server.nodes.capacity["nvidia.com/gpu"] = "8"
 
-    assert f"000000000005 is not given to new claims: {PLUGIN}" in await refusal(idle_bench, LATER)
+    assert f"000000000005 is unavailable to new claims: {PLUGIN}" in await refusal(idle_bench, LATER)
 
     await server.until(lambda: len(tainted(server)) == 16, timeout_s=30)
     assert set(tainted(server).values()) == {"nvidia.com_gpu:NoSchedule"}
@@ -79,7 +79,7 @@ async def test_the_gpus_of_device_plugin_are_offered_to_no_claim(idle_bench: Dra
     idle_bench.dra.environment["VGPU_DEVICE_PLUGIN_GPUS"] = "5"
     await start(idle_bench, server)
 
-    assert "on this node pods get it as nvidia.com/gpu" in await refusal(idle_bench, EARLIER)
+    assert "this node advertises it as nvidia.com/gpu" in await refusal(idle_bench, EARLIER)
 
     owners = (await idle_bench.dra.debug("state"))["owners"]
     assert [uuid for uuid, owner in owners.items() if owner == "device-plugin"] == [GPU5]
@@ -92,11 +92,11 @@ async def test_a_gpu_stays_with_its_pod_also_while_kubelet_has_no_time_to_tell(b
     bench.kubelet.pod_resources.note(KubeletPod(namespace="a", name="a", containers={"train": ()}, plugin_devices=devices))
     server.nodes.capacity["nvidia.com/gpu"] = "0"
     await start(bench, server)
-    assert "a pod still has it as nvidia.com/gpu" in await refusal(bench, EARLIER)
+    assert "a pod still uses it as nvidia.com/gpu" in await refusal(bench, EARLIER)
 
     bench.kubelet.pod_resources.fails_with = Status.RESOURCE_EXHAUSTED
 
-    assert "a pod still has it as nvidia.com/gpu" in await refusal(bench, EARLIER)
+    assert "a pod still uses it as nvidia.com/gpu" in await refusal(bench, EARLIER)
 
 
 async def test_another_dra_driver_has_its_gpus_to_itself_until_it_leaves(idle_bench: DraBench, server: ApiServer) -> None:
@@ -106,7 +106,7 @@ async def test_another_dra_driver_has_its_gpus_to_itself_until_it_leaves(idle_be
     server.put(slice_of("gpu.nvidia.com", GPU5))
 
     await server.until(lambda: tainted(server) == dict.fromkeys(("vgpu-5", "gpu-5"), "gpu.nvidia.com:NoSchedule"), timeout_s=30)
-    assert f"000000000005 is not given to new claims: {NVIDIA}" in await refusal(idle_bench, LATER)
+    assert f"000000000005 is unavailable to new claims: {NVIDIA}" in await refusal(idle_bench, LATER)
     assert await refusal(idle_bench, EARLIER) == ""
 
     server.change("node-a-gpu.nvidia.com-x7k2p", lambda document: document["spec"].pop("devices"))

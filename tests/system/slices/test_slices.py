@@ -68,7 +68,7 @@ async def test_a_node_that_may_not_publish_is_not_ready_and_says_why(bench: DraB
             return False  # it does not listen yet
 
     await polling.until(is_refused)
-    with pytest.raises(DaemonFailed, match=r"ResourceSlices are not published: the API server refused POST .*: 403"):
+    with pytest.raises(DaemonFailed, match=r"ResourceSlices are not published: the API server rejected POST .*: 403"):
         await bench.dra.ready(timeout_s=0.5)
 
     server.heal()

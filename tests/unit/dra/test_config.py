@@ -91,10 +91,10 @@ def test_operators_say_how_often_gpus_are_looked_at_and_which_xids_count() -> No
 @pytest.mark.parametrize(
     ("argument", "words"),
     [
-        ("--device-cores-ratio=0", "--device-cores-ratio is '0'; expected a whole number of percent from 1 to 1000"),
-        ("--device-memory-ratio=1001", "--device-memory-ratio is '1001'; expected a whole number of percent from 1 to 1000"),
-        ("--device-memory-ratio=1.5", "--device-memory-ratio is '1.5'; expected a whole number of percent from 1 to 1000"),
-        ("--device-memory-ratio=", "--device-memory-ratio is ''; expected a whole number of percent from 1 to 1000"),
+        ("--device-cores-ratio=0", "--device-cores-ratio is '0'; expected an integer percentage from 1 to 1000"),
+        ("--device-memory-ratio=1001", "--device-memory-ratio is '1001'; expected an integer percentage from 1 to 1000"),
+        ("--device-memory-ratio=1.5", "--device-memory-ratio is '1.5'; expected an integer percentage from 1 to 1000"),
+        ("--device-memory-ratio=", "--device-memory-ratio is ''; expected an integer percentage from 1 to 1000"),
         ("--device-kind-without-counters=mig", "--device-kind-without-counters is 'mig'; expected vgpu or gpu"),
         ("--gpu-poll=0", "--gpu-poll is '0'; expected 0.01 to 600 seconds"),
         ("--gpu-poll=often", "--gpu-poll is 'often'; expected 0.01 to 600 seconds"),
@@ -108,11 +108,11 @@ def test_operators_say_how_often_gpus_are_looked_at_and_which_xids_count() -> No
         ("--require-nri=1", "--require-nri is '1'; expected true or false"),
         (
             "--compute-policies=balance",
-            "--compute-policies is 'balance'; expected fixed, and beside it balance or none if you allow them, with commas",
+            "--compute-policies is 'balance'; expected fixed, and optionally balance or none, separated by commas",
         ),
         (
             "--compute-policies=fixed, none",
-            "--compute-policies is 'fixed, none'; expected fixed, and beside it balance or none if you allow them, with commas",
+            "--compute-policies is 'fixed, none'; expected fixed, and optionally balance or none, separated by commas",
         ),
         (
             "--runtime-handlers=runc, nvidia",
@@ -130,7 +130,7 @@ def test_value_of_another_form_is_one_sentence(argument: str, words: str) -> Non
 def test_a_node_without_nri_cannot_require_it() -> None:
     assert not parse_config([], {}).requires_nri
     assert parse_config(["--require-nri=true"], {}).requires_nri
-    with pytest.raises(BadUsage, match="--require-nri is true, and the feature gate NRISupport is off"):
+    with pytest.raises(BadUsage, match="--require-nri is true, but the feature gate NRISupport is disabled"):
         parse_config(["--require-nri=true", "--feature-gates=NRISupport=false"], {})
 
 

@@ -65,11 +65,11 @@ def test_gates_are_read_as_kubernetes_reads_them_and_the_last_entry_of_a_name_co
         ),
         (
             "VGPUSupport=false,NRISupport=false",
-            "DevicePluginClientMode needs VGPUSupport, which is off: turn both on or both off",
+            "DevicePluginClientMode requires VGPUSupport, which is disabled: enable both or disable both",
         ),
         (
             "VGPUSupport=false,NRISupport=false,DevicePluginClientMode=false,SharedSMUtilizationWatcher=true",
-            "SharedSMUtilizationWatcher needs VGPUSupport, which is off: turn both on or both off",
+            "SharedSMUtilizationWatcher requires VGPUSupport, which is disabled: enable both or disable both",
         ),
     ],
 )
@@ -104,8 +104,8 @@ def test_no_gate_that_is_not_built_is_offered_as_a_cure() -> None:
         parse_feature_gates("VGPUSupport=false,DeviceMetadata=true,DynamicMIG=true")
 
     assert str(refusal.value).split("; ")[2:] == [
-        "NRISupport needs VGPUSupport, which is off: turn both on or both off",
-        "DevicePluginClientMode needs VGPUSupport, which is off: turn both on or both off",
+        "NRISupport requires VGPUSupport, which is disabled: enable both or disable both",
+        "DevicePluginClientMode requires VGPUSupport, which is disabled: enable both or disable both",
     ]
 
 

@@ -116,7 +116,7 @@ def test_unknown_compute_policy_is_fixed_and_remarked(value: Any) -> None:
 
     assert allocation.policy is ComputePolicy.FIXED
     assert allocation.remarks == (
-        f"annotation a.com/vgpu-compute-policy is '{value}'; expected one of fixed, balance, none: taken as fixed",
+        f"annotation a.com/vgpu-compute-policy is '{value}'; expected one of fixed, balance, none: defaulting to fixed",
     )
 
 
@@ -156,7 +156,7 @@ def test_configuration_of_ours_comes_with_the_allocation() -> None:
         (
             claim(RESULT, uid="11111111-2222-4333-8444-555555555555"),
             PreconditionFailed,
-            "claim research/two-workers now has uid 11111111-2222-4333-8444-555555555555, kubelet asks for "
+            "claim research/two-workers now has uid 11111111-2222-4333-8444-555555555555, but kubelet requested "
             "3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10: it was replaced; delete the pod",
         ),
         ({**claim(RESULT), "status": None}, PreconditionFailed, NOT_ALLOCATED),
@@ -183,7 +183,7 @@ def test_configuration_of_ours_comes_with_the_allocation() -> None:
         (
             {**claim(RESULT), "status": {"allocation": {"devices": {"results": [1]}}}},
             MalformedInput,
-            f"{WHO} status.allocation.devices.results holds something that is no object",
+            f"{WHO} status.allocation.devices.results contains an item that is not an object",
         ),
         (
             claim({**RESULT, "device": "../5"}),
@@ -215,7 +215,7 @@ def test_configuration_of_ours_comes_with_the_allocation() -> None:
         (
             configured(5),
             MalformedInput,
-            f"{WHO} status.allocation.devices.config holds something that is no object",
+            f"{WHO} status.allocation.devices.config contains an item that is not an object",
         ),
         (
             claim(RESULT, annotations=[]),
@@ -257,7 +257,7 @@ def test_claim_is_reserved_for_all_pods_that_its_status_lists() -> None:
     ("doc", "words"),
     [
         ({"metadata": {}}, "ResourceClaim metadata.namespace is missing"),
-        (reserved(1), "ResourceClaim status.reservedFor holds something that is no object"),
+        (reserved(1), "ResourceClaim status.reservedFor contains an item that is not an object"),
         (
             reserved({"resource": "nodes"}, {"resource": "pods", "name": "a", "uid": "x"}),
             "ResourceClaim status.reservedFor[1].uid: pod uid is 'x'; expected a lower-case UUID (static pods have none)",

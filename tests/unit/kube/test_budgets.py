@@ -118,7 +118,7 @@ def test_the_budget_is_in_labels_of_the_namespace(labels: dict[str, str] | None,
     ("labels", "words"),
     [
         ({MEMORY: "much"}, f"label {MEMORY} is 'much'; expected a quantity such as 8Gi or 30"),
-        ({MEMORY: "200"}, f"label {MEMORY}: memory is 200 bytes, and a share of a GPU has at least 256Mi; did you mean 200Gi?"),
+        ({MEMORY: "200"}, f"label {MEMORY}: memory is 200 bytes, but the minimum for a GPU share is 256Mi; did you mean 200Gi?"),
         ({CORES: "4-GPUs"}, f"label {CORES} is '4-GPUs'; expected a quantity such as 8Gi or 30"),
     ],
 )

@@ -106,13 +106,13 @@ async def test_a_status_is_an_error_by_its_reaction_and_says_what_the_server_sai
 @pytest.mark.parametrize("text", ["", "<html>", "[]", "null", "1", '"ok"', '{"a":', "[" * 9000])
 async def test_an_answer_that_is_no_object_came_from_something_else(text: str) -> None:
     async with answering(always(200, text)) as api:
-        with pytest.raises(ApiAway, match="came from something else than an API server"):
+        with pytest.raises(ApiAway, match="did not come from an API server"):
             await api.request("GET", "/x")
 
 
 async def test_a_number_beyond_all_reason_is_an_answer_that_cannot_be_read() -> None:
     async with answering(always(200, '{"a": ' + "9" * 5000 + "}")) as api:
-        with pytest.raises(ApiAway, match=r"^the answer to GET /x cannot be read: .*4300 digits"):
+        with pytest.raises(ApiAway, match=r"^cannot parse the response to GET /x: .*4300 digits"):
             await api.request("GET", "/x")
 
 
@@ -151,7 +151,7 @@ async def test_objects_come_in_lists_that_are_the_shorter_the_longer_the_objects
 
 async def test_an_object_that_is_longer_than_any_other_is_an_answer_that_cannot_be_read() -> None:
     async with answering(always(200, "x" * 11_000_000)) as api, aclosing(api.pages("/x")) as pages:
-        with pytest.raises(ApiAway, match="the answer to GET /x has more than 10485760 bytes"):
+        with pytest.raises(ApiAway, match="the response to GET /x exceeds 10485760 bytes"):
             await anext(pages)
 
 
@@ -170,7 +170,7 @@ async def test_an_error_page_is_shown_in_part() -> None:
     async with answering(always(403, "<html>" + "x" * 1000)) as api:
         with pytest.raises(ApiRefused) as caught:
             await api.request("GET", "/x")
-    assert str(caught.value) == "the API server refused GET /x: 403 <html>" + "x" * 194
+    assert str(caught.value) == "the API server rejected GET /x: 403 <html>" + "x" * 194
 
 
 async def test_preparing_leaves_the_fault_to_the_first_request_and_is_tried_again() -> None:
@@ -192,9 +192,9 @@ async def test_no_server_is_one_that_is_away() -> None:
     async with answering(always(200, "{}")) as api:
         pass
 
-    with pytest.raises(ApiAway, match="API server is away"):
+    with pytest.raises(ApiAway, match="API server unreachable"):
         await api.request("GET", "/x")
-    with pytest.raises(ApiAway, match="the watch broke off"):
+    with pytest.raises(ApiAway, match="watch interrupted"):
         await watched(api)
     await api.close()
 
@@ -244,7 +244,7 @@ async def test_a_claims_name_leads_nowhere_else() -> None:
         return web.json_response({"kind": "Status", "message": "not found"}, status=404)
 
     async with answering(answer) as api:
-        with pytest.raises(PreconditionFailed, match=r"ResourceClaim a/b/\.\./c does not exist"):
+        with pytest.raises(PreconditionFailed, match=r"ResourceClaim a/b/\.\./c no longer exists"):
             await ApiClaims(api).fetch(ClaimRef(namespace="a/b", name="../c", uid=CLAIM_UID))
 
     assert asked == ["/apis/resource.k8s.io/v1/namespaces/a%2Fb/resourceclaims/..%2Fc"]

@@ -115,18 +115,18 @@ def test_configuration_is_taken_as_its_kind(parameters: Any, kind: ConfigKind, s
             f"{PARAMETERS}.kind is 'ComputeDomainChannelConfig'; expected one of",
         ),
         (row({**gpu(), "kind": 5}), f"{PARAMETERS}.kind is of type int; expected one of"),
-        (row(gpu(sharring={})), f"{PARAMETERS}.'sharring' is not known; expected apiVersion, kind, sharing"),
-        (row(gpu(iommu={})), f"{PARAMETERS}.'iommu' is not known"),
+        (row(gpu(sharring={})), f"{PARAMETERS}.'sharring' is unknown; expected apiVersion, kind, sharing"),
+        (row(gpu(iommu={})), f"{PARAMETERS}.'iommu' is unknown"),
         (row(gpu(sharing="MPS")), f"{PARAMETERS}.sharing is of type str; expected an object"),
         (row(gpu(sharing={})), f"{PARAMETERS}.sharing.strategy is missing; expected one of TimeSlicing, MPS"),
         (row(gpu(sharing={"strategy": "mps"})), f"{PARAMETERS}.sharing.strategy is 'mps'; expected one of TimeSlicing, MPS"),
         (
             row(gpu(sharing={"strategy": "MPS", "timeSlicingConfig": {}})),
-            f"{PARAMETERS}.sharing.timeSlicingConfig does not go with strategy MPS",
+            f"{PARAMETERS}.sharing.timeSlicingConfig is incompatible with strategy MPS",
         ),
         (
             row(gpu(sharing={"strategy": "TimeSlicing", "mpsConfig": {}})),
-            f"{PARAMETERS}.sharing.mpsConfig does not go with strategy TimeSlicing",
+            f"{PARAMETERS}.sharing.mpsConfig is incompatible with strategy TimeSlicing",
         ),
         (
             row(gpu(sharing={"strategy": "TimeSlicing", "timeSlicingConfig": {"interval": "1ms"}})),
@@ -134,7 +134,7 @@ def test_configuration_is_taken_as_its_kind(parameters: Any, kind: ConfigKind, s
         ),
         (
             row(mig(sharing={"strategy": "TimeSlicing", "timeSlicingConfig": {}})),
-            f"{PARAMETERS}.sharing.'timeSlicingConfig' is not known; expected mpsConfig, strategy",
+            f"{PARAMETERS}.sharing.'timeSlicingConfig' is unknown; expected mpsConfig, strategy",
         ),
         (
             row(mps(defaultActiveThreadPercentage=101)),
@@ -158,13 +158,14 @@ def test_configuration_is_taken_as_its_kind(parameters: Any, kind: ConfigKind, s
         ),
         (
             row(mps(defaultPerDevicePinnedMemoryLimit={"one": "8Gi"})),
-            f"{PARAMETERS}.sharing.mpsConfig.defaultPerDevicePinnedMemoryLimit.'one' is no GPU; expected an index or a GPU UUID",
+            f"{PARAMETERS}.sharing.mpsConfig.defaultPerDevicePinnedMemoryLimit.'one' is not a valid GPU; expected an index or a "
+            "GPU UUID",
         ),
         (
             row(mps(defaultPerDevicePinnedMemoryLimit={"1": "1"})),
             f"{PARAMETERS}.sharing.mpsConfig.defaultPerDevicePinnedMemoryLimit.1 is '1'; expected at least 1Mi",
         ),
-        (row(mps(extra=1)), f"{PARAMETERS}.sharing.mpsConfig.'extra' is not known"),
+        (row(mps(extra=1)), f"{PARAMETERS}.sharing.mpsConfig.'extra' is unknown"),
         (row(mps(**{"a\nb" * 100: 1})), f"{PARAMETERS}.sharing.mpsConfig.'a\\nba\\nb"),
         (
             row(mps(defaultActiveThreadPercentage="9" * 1000)),
@@ -214,7 +215,7 @@ def test_all_that_is_wrong_is_found_with_its_path() -> None:
         "[2].opaque.parameters.sharing.mpsConfig",
         "[3].opaque.parameters.sharing",
     ]
-    assert findings[1].sentence.startswith(f"{findings[1].path} is not known; expected ")
+    assert findings[1].sentence.startswith(f"{findings[1].path} is unknown; expected ")
 
 
 def test_entry_of_a_claims_spec_is_the_claims_own() -> None:
@@ -281,7 +282,7 @@ def test_configuration_that_names_a_request_of_another_type_is_refused(kind: Dev
         with pytest.raises(MalformedInput) as refusal:
             effective(entry, kind=kind)
         assert str(refusal.value) == (
-            f"status.allocation.devices.config[0]: a {parameters['kind']} cannot be that of request r, whose device is of type "
+            f"status.allocation.devices.config[0]: a {parameters['kind']} does not apply to request r, whose device is of type "
             f"{kind}; remove the configuration"
         )
 
@@ -294,7 +295,7 @@ def test_way_of_sharing_that_is_not_built_is_refused(strategy: str) -> None:
         device_config.check_supported(config)
 
     assert str(refusal.value) == (
-        f"{PARAMETERS}.sharing.strategy is {strategy}, which this driver does not have; remove the configuration"
+        f"{PARAMETERS}.sharing.strategy is {strategy}, which this driver does not support; remove the configuration"
     )
 
 

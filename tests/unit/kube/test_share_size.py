@@ -12,16 +12,16 @@ from vgpu_state.errors import MalformedInput
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ("8192", "memory is 8192 bytes, and a share of a GPU has at least 256Mi; did you mean 8192Mi?"),
-        ("8k", "memory is 8000 bytes, and a share of a GPU has at least 256Mi; did you mean 8000Mi?"),  # "8000", as it is stored
-        ("8192m", "memory is 8.192 bytes, and a share of a GPU has at least 256Mi; did you mean 8192Mi?"),
-        ("256", "memory is 256 bytes, and a share of a GPU has at least 256Mi; did you mean 256Mi?"),
-        ("80", "memory is 80 bytes, and a share of a GPU has at least 256Mi; did you mean 80Gi?"),
-        ("0", "memory is 0 bytes, and a share of a GPU has at least 256Mi"),
-        ("0.3", "memory is 0.3 bytes, and a share of a GPU has at least 256Mi"),
-        ("8M", "memory is 8000000 bytes, and a share of a GPU has at least 256Mi"),
-        ("100Mi", "memory is 100Mi, and a share of a GPU has at least 256Mi"),
-        ("-8Gi", "memory is -8192Mi, and a share of a GPU has at least 256Mi"),
+        ("8192", "memory is 8192 bytes, but the minimum for a GPU share is 256Mi; did you mean 8192Mi?"),
+        ("8k", "memory is 8000 bytes, but the minimum for a GPU share is 256Mi; did you mean 8000Mi?"),  # "8000", as it is stored
+        ("8192m", "memory is 8.192 bytes, but the minimum for a GPU share is 256Mi; did you mean 8192Mi?"),
+        ("256", "memory is 256 bytes, but the minimum for a GPU share is 256Mi; did you mean 256Mi?"),
+        ("80", "memory is 80 bytes, but the minimum for a GPU share is 256Mi; did you mean 80Gi?"),
+        ("0", "memory is 0 bytes, but the minimum for a GPU share is 256Mi"),
+        ("0.3", "memory is 0.3 bytes, but the minimum for a GPU share is 256Mi"),
+        ("8M", "memory is 8000000 bytes, but the minimum for a GPU share is 256Mi"),
+        ("100Mi", "memory is 100Mi, but the minimum for a GPU share is 256Mi"),
+        ("-8Gi", "memory is -8192Mi, but the minimum for a GPU share is 256Mi"),
     ],
 )
 def test_memory_that_holds_no_cuda_program_is_refused_with_what_was_probably_meant(text: str, words: str) -> None:
@@ -34,10 +34,10 @@ def test_memory_that_holds_no_cuda_program_is_refused_with_what_was_probably_mea
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ("300m", "cores is 0.3, and a share of a GPU has at least 1 percent of its compute; did you mean 30?"),
-        ("0.25", "cores is 0.25, and a share of a GPU has at least 1 percent of its compute; did you mean 25?"),
-        ("1m", "cores is 0.001, and a share of a GPU has at least 1 percent of its compute"),
-        ("0", "cores is 0, and a share of a GPU has at least 1 percent of its compute"),
+        ("300m", "cores is 0.3, but the minimum for a GPU share is 1 percent; did you mean 30?"),
+        ("0.25", "cores is 0.25, but the minimum for a GPU share is 1 percent; did you mean 25?"),
+        ("1m", "cores is 0.001, but the minimum for a GPU share is 1 percent"),
+        ("0", "cores is 0, but the minimum for a GPU share is 1 percent"),
     ],
 )
 def test_less_than_a_percent_of_compute_is_refused_with_what_was_probably_meant(text: str, words: str) -> None:

@@ -73,7 +73,7 @@ def test_link_in_the_place_of_the_temporary_is_not_followed(tmp_path: Path) -> N
     [
         (lambda p: durable.replace_file(p, b"", mode=0o600), "cannot write {}: ENOENT (No such file or directory)"),
         (lambda p: durable.write_new_file(p, b"", mode=0o600), "cannot write {}: ENOENT (No such file or directory)"),
-        (lambda p: durable.make_directory(p, mode=0o700), "cannot make directory {}: ENOENT (No such file or directory)"),
+        (lambda p: durable.make_directory(p, mode=0o700), "cannot create directory {}: ENOENT (No such file or directory)"),
         (lambda p: durable.rename(p, p.with_name("x")), "cannot rename {}: ENOENT (No such file or directory)"),
     ],
 )
@@ -99,7 +99,7 @@ def test_directory_that_is_there_stays_as_it_is(tmp_path: Path) -> None:
 def test_file_in_the_place_of_a_directory_is_refused(tmp_path: Path) -> None:
     (tmp_path / "d").touch()
 
-    with pytest.raises(StorageFailed, match=r"cannot make directory .*/d: EEXIST"):
+    with pytest.raises(StorageFailed, match=r"cannot create directory .*/d: EEXIST"):
         durable.make_directory(tmp_path / "d", mode=0o711)
 
 

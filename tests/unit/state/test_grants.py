@@ -104,7 +104,7 @@ def test_more_grants_than_a_container_can_have_are_refused() -> None:
     with pytest.raises(MalformedInput) as refusal:
         grants.check_count(129)
 
-    assert str(refusal.value) == "more than 128 grants (VGPU_GRANT_…) are shown; a container has at most 128"
+    assert str(refusal.value) == "more than 128 grants (VGPU_GRANT_…) are presented; the limit per container is 128"
 
 
 def test_long_entry_is_cut_and_stays_malformed() -> None:

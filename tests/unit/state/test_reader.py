@@ -117,7 +117,7 @@ def test_record_that_is_a_link_is_refused(layout: Layout, partition: Path) -> No
 def test_fifo_is_refused_without_waiting_for_a_writer(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "fifo")
 
-    with pytest.raises(StorageFailed, match=r"cannot read .*/fifo: EINVAL \(no regular file of at most 10 bytes\)"):
+    with pytest.raises(StorageFailed, match=r"cannot read .*/fifo: EINVAL \(not a regular file of at most 10 bytes\)"):
         read_file(PurePosixPath(tmp_path / "fifo"), limit=10)
 
 
@@ -131,7 +131,7 @@ def test_file_of_the_limit_is_read_and_a_larger_one_refused(tmp_path: Path) -> N
     path.write_bytes(b"0123456789")
 
     assert read_file(PurePosixPath(path), limit=10) == b"0123456789"
-    with pytest.raises(StorageFailed, match="no regular file of at most 9 bytes"):
+    with pytest.raises(StorageFailed, match="not a regular file of at most 9 bytes"):
         read_file(PurePosixPath(path), limit=9)
 
 

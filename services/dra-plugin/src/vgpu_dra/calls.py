@@ -49,7 +49,7 @@ class Calls:
         except VgpuError as exc:
             outcome = type(exc).__name__
             refusal = {**about, "outcome": outcome, "reason": str(exc), "duration_ms": _ms_since(started)}
-            _log.warning(f"{operation} refused", **refusal)
+            _log.warning(f"{operation} rejected", **refusal)
             self.metrics.events.labels(f"{operation}_refused").inc()
             self._recent.add({"operation": operation, **refusal})
             raise

@@ -199,7 +199,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
     )
     if config.requires_nri and not gates.is_on(Gate.NRI_SUPPORT):
         raise BadUsage(
-            "--require-nri is true, and the feature gate NRISupport is off: turn the gate on, or set the option to false"
+            "--require-nri is true, but the feature gate NRISupport is disabled: enable the gate, or set the option to false"
         )
     for path in (config.partitions_socket, config.registrations_socket):
         sockets.check_path(path, option=options.RUN_DIR.name)

@@ -108,7 +108,7 @@ def _not_implemented(given: Mapping[Gate, bool]) -> Iterator[str]:
 def _missing(on: frozenset[Gate]) -> Iterator[str]:
     for gate, needed in _NEEDS:
         if gate in on and needed not in on:
-            yield f"{gate} needs {needed}, which is off: turn both on or both off"
+            yield f"{gate} requires {needed}, which is disabled: enable both or disable both"
 
 
 def _word(is_on: bool) -> str:

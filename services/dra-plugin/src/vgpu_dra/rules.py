@@ -78,7 +78,7 @@ def parse_ratio(text: str) -> int:
         MalformedInput: it is not a whole number from 1 to 1000. More is most likely a mistyped zero.
     """
     if not text.isascii() or not text.isdigit() or len(text) > 4 or not 1 <= int(text) <= _MAX_RATIO_PERCENT:
-        raise MalformedInput(f"{shown(text)}; expected a whole number of percent from 1 to {_MAX_RATIO_PERCENT}")
+        raise MalformedInput(f"{shown(text)}; expected an integer percentage from 1 to {_MAX_RATIO_PERCENT}")
     return int(text)
 
 
@@ -91,6 +91,6 @@ def parse_compute_policies(text: str) -> tuple[ComputePolicy, ...]:
     words = text.split(",")
     if ComputePolicy.FIXED not in words or not set(words) <= set(ComputePolicy):
         raise MalformedInput(
-            f"--compute-policies is {shown(text)}; expected fixed, and beside it balance or none if you allow them, with commas"
+            f"--compute-policies is {shown(text)}; expected fixed, and optionally balance or none, separated by commas"
         )
     return tuple(policy for policy in ComputePolicy if policy in words)

@@ -41,7 +41,7 @@ def boot_id(proc_root: Path) -> str:
     try:
         return procfs.boot_id(proc_root)
     except OSError as exc:
-        raise StartFailed(f"cannot read the boot id below {proc_root}: {exc.strerror} (--proc-root)") from exc
+        raise StartFailed(f"cannot read the boot id under {proc_root}: {exc.strerror} (--proc-root)") from exc
 
 
 def compare_views(agent: Layout, host: Layout, kernel: Procfs) -> None:
@@ -53,7 +53,9 @@ def compare_views(agent: Layout, host: Layout, kernel: Procfs) -> None:
         StartFailed: they differ. The container runtime would mount files from another directory than dra-plugin writes to.
     """
     if not (host_mounts := kernel.mounts(1)):
-        _log.info("views of the manager directory are not compared", reason="process 1 has no mount table below --proc-root")
+        _log.info(
+            "skipping the host path check of the manager directory", reason="process 1 has no mount table under --proc-root"
+        )
         return
     try:
         path = Path(agent.root).resolve(strict=True)
@@ -63,7 +65,7 @@ def compare_views(agent: Layout, host: Layout, kernel: Procfs) -> None:
     if [*ours.values()] != [*theirs.values()]:
         raise StartFailed(
             f"--manager-dir {agent.root} is not the host's {host.root}: the runtime would mount another directory; mount that "
-            "one here, or correct --host-manager-dir, which must be a path without links"
+            "one here, or correct --host-manager-dir, which must be a path without symlinks"
         )
 
 
@@ -76,7 +78,7 @@ def make_tree(tree: ClaimsTree) -> None:
     try:
         tree.make_skeleton()
     except StorageFailed as exc:
-        raise StartFailed(f"cannot lay out the manager directory: {exc}") from exc
+        raise StartFailed(f"cannot initialize the manager directory: {exc}") from exc
 
 
 def let_registry_in(directory: Path) -> None:
@@ -90,7 +92,7 @@ def let_registry_in(directory: Path) -> None:
         directory.chmod(0o770)  # kubelet may have made it
         _link_old_debug_socket(directory)
     except OSError as exc:
-        raise StartFailed(f"cannot make {directory}: {exc.strerror} (--run-dir)") from exc
+        raise StartFailed(f"cannot create {directory}: {exc.strerror} (--run-dir)") from exc
 
 
 def _link_old_debug_socket(directory: Path) -> None:
@@ -113,7 +115,7 @@ def make_plugin_directory(kubelet: KubeletPaths) -> None:
     try:
         directory.mkdir(mode=0o750, exist_ok=True)
     except OSError as exc:
-        raise StartFailed(f"cannot make {directory}: {exc.strerror} (--kubelet-dir)") from exc
+        raise StartFailed(f"cannot create {directory}: {exc.strerror} (--kubelet-dir)") from exc
 
 
 def warn_of_what_containers_see(*, is_client_mode: bool) -> None:
@@ -121,8 +123,8 @@ def warn_of_what_containers_see(*, is_client_mode: bool) -> None:
     if not is_client_mode:
         _log.warning(
             "new vGPU containers see the host's processes",
-            reason="client mode is off (feature gate DevicePluginClientMode): root in one of them reaches the files and the "
-            "environment of others through /proc; for pods that trust each other only",
+            reason="client mode is disabled (feature gate DevicePluginClientMode): root in a vGPU container can access the files "
+            "and environment of other containers through /proc; use only for pods that trust each other",
         )
 
 
@@ -130,9 +132,9 @@ def warn_of_unlinked_nodes(dev_root: Path) -> None:
     """Logs which device nodes running containers may lose. No more is needed: newer versions of runc do not need the links."""
     if missing := unlinked_nodes(dev_root):
         _log.warning(
-            "device nodes have no link in /dev/char",
+            "device nodes have no symlink in /dev/char",
             device=missing,
-            reason="with runc 1.1.3 to 1.1.6, `systemctl daemon-reload` takes these devices from running containers: update "
+            reason="with runc 1.1.3 to 1.1.6, `systemctl daemon-reload` revokes these devices from running containers: upgrade "
             "runc, or run `nvidia-ctk system create-dev-char-symlinks --create-all` on the node",
         )
 

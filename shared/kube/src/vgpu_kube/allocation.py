@@ -72,8 +72,8 @@ def parse_allocation(doc: Mapping[str, Any], *, expected_uid: ClaimUid) -> Alloc
     claim = ClaimRef(namespace=metadata.text("namespace"), name=metadata.text("name"), uid=uid)
     if claim.uid != expected_uid:
         raise PreconditionFailed(
-            f"claim {claim.namespace}/{claim.name} now has uid {claim.uid}, kubelet asks for {expected_uid}: it was replaced; "
-            "delete the pod"
+            f"claim {claim.namespace}/{claim.name} now has uid {claim.uid}, but kubelet requested {expected_uid}: it was "
+            "replaced; delete the pod"
         )
     root = JsonObject(doc=doc, name=f"claim {claim}")
     status = root.inner("status")

@@ -20,7 +20,7 @@ def read_policy(metadata: JsonObject) -> tuple[ComputePolicy, tuple[str, ...]]:
     known = [policy for policy in ComputePolicy if policy.value in said.values()]
     unknown = sorted(key for key, value in said.items() if value not in list(ComputePolicy))
     remarks = tuple(
-        f"annotation {key} is {ids.shown(str(said[key]))}; expected one of {', '.join(ComputePolicy)}: taken as "
+        f"annotation {key} is {ids.shown(str(said[key]))}; expected one of {', '.join(ComputePolicy)}: defaulting to "
         f"{ComputePolicy.FIXED}"
         for key in unknown[:_MAX_REMARKS]
     )

@@ -56,7 +56,7 @@ async def connect(
         try:
             await config.load_kube_config(kubeconfig and str(kubeconfig), client_configuration=configuration)
         except config.ConfigException as exc:
-            raise ApiAway(f"no way to the API server: {exc} (in a cluster, or with KUBECONFIG)") from exc
+            raise ApiAway(f"cannot configure the API server connection: {exc} (run in a cluster, or set KUBECONFIG)") from exc
     configuration.proxy = configuration.proxy or _proxy(configuration.host or "")
     api = client.ApiClient(configuration)
     api.user_agent = user_agent
@@ -112,7 +112,7 @@ class KubeApi:
                 async with response:
                     text = await _text(response.content, what=what)
         except (OSError, TimeoutError, aiohttp.ClientError) as exc:
-            raise ApiAway(f"API server is away: {exc or type(exc).__name__}") from exc
+            raise ApiAway(f"API server unreachable: {exc or type(exc).__name__}") from exc
         _check(response.status, text, what=what)
         return _decoded(text, what=what)
 
@@ -161,7 +161,7 @@ class KubeApi:
                         _check(int(status.get("code") or 500), json.dumps(status), what=what)
                     yield event
         except (OSError, TimeoutError, aiohttp.ClientError) as exc:
-            raise ApiAway(f"the watch broke off: {exc or type(exc).__name__}") from exc
+            raise ApiAway(f"watch interrupted: {exc or type(exc).__name__}") from exc
 
     async def close(self) -> None:
         if self._client is not None:
@@ -201,7 +201,7 @@ def _check(status: int, text: str, *, what: str) -> None:
         return
     message = _message(text)
     if status >= 500 or status == _OVERLOADED:
-        raise ApiAway(f"API server cannot answer {what}: {status} {message}")
+        raise ApiAway(f"API server failed to serve {what}: {status} {message}")
     raise _REACTIONS.get(status, ApiRefused)(what, status=status, reason=message)
 
 
@@ -219,7 +219,7 @@ async def _text(content: aiohttp.StreamReader, *, what: str) -> str:
     async for chunk in content.iter_any():
         found += chunk
         if len(found) > _MOST_BYTES:
-            raise ApiTooLong(f"the answer to {what} has more than {_MOST_BYTES} bytes")
+            raise ApiTooLong(f"the response to {what} exceeds {_MOST_BYTES} bytes")
     return found.decode(errors="replace")
 
 
@@ -227,11 +227,11 @@ def _decoded(text: str, *, what: str) -> Document:
     try:
         document = _parsed(text)
     except json.JSONDecodeError as exc:
-        raise ApiAway(f"the answer to {what} is no JSON: it came from something else than an API server") from exc
+        raise ApiAway(f"the response to {what} is not valid JSON: it did not come from an API server") from exc
     except ValueError as exc:  # a number of thousands of digits, which an API server does not store
-        raise ApiAway(f"the answer to {what} cannot be read: {exc}") from exc
+        raise ApiAway(f"cannot parse the response to {what}: {exc}") from exc
     if not isinstance(document, dict):
-        raise ApiAway(f"the answer to {what} is no object: it came from something else than an API server")
+        raise ApiAway(f"the response to {what} is not a JSON object: it did not come from an API server")
     decoded: Document = document
     return decoded
 

@@ -94,8 +94,8 @@ def effective_config(configs: Sequence[DeviceConfig], *, request: RequestName, k
         fits = kind in _DEVICES_BY_KIND[config.kind]
         if is_named and not fits:
             raise MalformedInput(
-                f"{config.where}: a {config.kind} cannot be that of request {request}, whose device is of type {kind}; "
-                "remove the configuration"
+                f"{config.where}: a {config.kind} does not apply to request {request}, whose device is of type {kind}; remove "
+                "the configuration"
             )
         if fits and (is_named or not config.requests):
             found = config
@@ -110,7 +110,7 @@ def check_supported(config: DeviceConfig) -> None:
     """
     if config.sharing is not None:
         raise PreconditionFailed(
-            f"{config.where}.opaque.parameters.sharing.strategy is {config.sharing.value}, which this driver does not have; "
+            f"{config.where}.opaque.parameters.sharing.strategy is {config.sharing.value}, which this driver does not support; "
             "remove the configuration"
         )
 
@@ -151,7 +151,7 @@ def _sharing(sharing: JsonObject, kind: ConfigKind, findings: Findings) -> Shari
     strategy = Sharing(sharing.word("strategy", list(Sharing)))
     for way, field in ways.items():
         if way is not strategy and sharing.has(field):
-            findings.add(sharing.refusal(field, f"does not go with strategy {strategy}"))
+            findings.add(sharing.refusal(field, f"is incompatible with strategy {strategy}"))
     if strategy is Sharing.MPS:
         _check_mps(sharing.inner("mpsConfig"), findings)
     elif strategy in ways:
@@ -173,7 +173,7 @@ def _check_mps(mps: JsonObject, findings: Findings) -> None:
         if _GPU_KEY.match(key):
             findings.attempt(_check_pinned, by_gpu, key)
         else:
-            findings.add(by_gpu.refusal(ids.shown(key), "is no GPU; expected an index or a GPU UUID"))
+            findings.add(by_gpu.refusal(ids.shown(key), "is not a valid GPU; expected an index or a GPU UUID"))
 
 
 def _check_pinned(limits: JsonObject, field: str) -> None:

@@ -129,7 +129,7 @@ class JsonObject:
         """A refusal for each of the first `MOST_FINDINGS` fields that are not among the known ones."""
         expected = ", ".join(sorted(known))
         unknown = sorted(set(self.doc) - set(known))[:MOST_FINDINGS]
-        return [self.refusal(ids.shown(field), f"is not known; expected {expected}") for field in unknown]
+        return [self.refusal(ids.shown(field), f"is unknown; expected {expected}") for field in unknown]
 
     def refusal(self, field: str, words: str) -> MalformedDocument:
         """The refusal of a field, to be raised. `words` say what is wrong with it and what is allowed."""

@@ -20,7 +20,7 @@ class ApiRefused(VgpuError):
     """
 
     def __init__(self, request: str, *, status: int, reason: str) -> None:
-        super().__init__(f"the API server refused {request}: {status} {reason}")
+        super().__init__(f"the API server rejected {request}: {status} {reason}")
         self.status = status
         self.reason = reason
 

@@ -29,6 +29,6 @@ async def read(api: KubeApi, path: str, *, what: str, if_forbidden: str = "") ->
     except ApiRefused as exc:
         refusal = NotReady if exc.status in _NOT_KNOWN else PreconditionFailed
         advice = f"; {if_forbidden}" if if_forbidden and exc.status == _FORBIDDEN else ""
-        raise refusal(f"API server refused {what}: {exc.status} {exc.reason}{advice}") from exc
+        raise refusal(f"API server rejected {what}: {exc.status} {exc.reason}{advice}") from exc
     except ApiAway as exc:
         raise NotReady(str(exc)) from exc

@@ -25,8 +25,8 @@ def check_memory(asked: Decimal, *, who: str) -> None:
     """
     if asked < LEAST_MEMORY_BYTES:
         raise MalformedInput(
-            f"{who}: memory is {shown_bytes(asked)}, and a share of a GPU has at least {shown_bytes(LEAST_MEMORY_BYTES)}"
-            f"{_did_you_mean(_with_unit(asked))}"
+            f"{who}: memory is {shown_bytes(asked)}, but the minimum for a GPU share is "
+            f"{shown_bytes(LEAST_MEMORY_BYTES)}{_did_you_mean(_with_unit(asked))}"
         )
 
 
@@ -39,8 +39,8 @@ def check_cores(asked: Decimal, *, who: str) -> None:
     if asked < 1:  # the enforcement library takes 0 as "no limit"
         percent = round(asked * 100)
         raise MalformedInput(
-            f"{who}: cores is {asked.normalize():f}, and a share of a GPU has at least 1 percent of its compute"
-            f"{_did_you_mean(str(percent) if percent > 0 else '')}"
+            f"{who}: cores is {asked.normalize():f}, but the minimum for a GPU share is 1 "
+            f"percent{_did_you_mean(str(percent) if percent > 0 else '')}"
         )
 
 

@@ -48,7 +48,7 @@ def write_new_file(path: Path, content: bytes, *, mode: int) -> None:
 
 def make_directory(path: Path, *, mode: int) -> None:
     """Makes the directory with this mode, if the umask is 022. An existing directory stays as it is."""
-    with storage("make directory", path):
+    with storage("create directory", path):
         try:
             os.mkdir(path, mode)
         except FileExistsError:

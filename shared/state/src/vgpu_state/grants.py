@@ -60,7 +60,9 @@ def check_count(count: int) -> None:
         MalformedInput: there are more than MAX_GRANTS.
     """
     if count > MAX_GRANTS:
-        raise MalformedInput(f"more than {MAX_GRANTS} grants ({ENV_PREFIX}…) are shown; a container has at most {MAX_GRANTS}")
+        raise MalformedInput(
+            f"more than {MAX_GRANTS} grants ({ENV_PREFIX}…) are presented; the limit per container is {MAX_GRANTS}"
+        )
 
 
 def parse_grant(key: str, value: str) -> ShownGrant:

@@ -53,14 +53,14 @@ def mapping(doc: Mapping[str, Any], field: str) -> Mapping[str, Any]:
 def texts(doc: Mapping[str, Any], field: str) -> list[str]:
     items = _typed(doc, field, list, "a list")
     if not all(isinstance(item, str) for item in items):
-        raise FieldError(field, "holds something that is no string")
+        raise FieldError(field, "contains an item that is not a string")
     return list(items)
 
 
 def mappings(doc: Mapping[str, Any], field: str) -> list[Mapping[str, Any]]:
     items = _typed(doc, field, list, "a list")
     if not all(isinstance(item, dict) for item in items):
-        raise FieldError(field, "holds something that is no object")
+        raise FieldError(field, "contains an item that is not an object")
     return list(items)
 
 

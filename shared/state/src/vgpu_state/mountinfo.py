@@ -46,7 +46,7 @@ def check_count(count: int, *, who: object) -> None:
     """
     if count > MAX_MOUNTS:
         raise PreconditionFailed(
-            f"{who} has {count} mounts; a container with a share of a GPU may have {MAX_MOUNTS}; use fewer volumes"
+            f"{who} has {count} mounts; the limit for a container with a GPU share is {MAX_MOUNTS}; use fewer volumes"
         )
 
 

@@ -149,7 +149,7 @@ def read_file(path: PurePosixPath, *, limit: int) -> bytes | None:
     try:
         status = os.fstat(fd)
         if not stat.S_ISREG(status.st_mode) or status.st_size > limit:
-            raise OSError(errno.EINVAL, f"no regular file of at most {limit} bytes")
+            raise OSError(errno.EINVAL, f"not a regular file of at most {limit} bytes")
         with os.fdopen(os.dup(fd), "rb") as file:
             return file.read(limit + 1)
     except OSError as exc:

@@ -25,7 +25,7 @@ class EagerSteps(Steps):
     async def create_stranger(self, place: Place) -> None:
         """Creates a container for which Prepare has made no partition. NRI reports it, so it is refused."""
         before = self._stage.stamps()
-        with pytest.raises(PluginRefused, match="whose partition was made without NRI for") as refusal:
+        with pytest.raises(PluginRefused, match="whose partition was created without NRI for") as refusal:
             await self._node.runtime.create(place.pod, self._spec(place))
         assert refusal.value.code is Code.FAILED_PRECONDITION
         self._tally["create refused, no partition"] += 1
@@ -35,7 +35,9 @@ class EagerSteps(Steps):
         """Prepares a claim without NRI for containers that want the same request, or are in several pods: refused."""
         before = self._stage.stamps()
         claims.reserve(claim, places, self._node.claims)
-        with pytest.raises(KubeletWasRefused, match=r"without NRI its partitions are made at Prepare|can run at once and share"):
+        with pytest.raises(
+            KubeletWasRefused, match=r"without NRI its partitions are created at Prepare|can run concurrently and share"
+        ):
             await self._node.prepare(claim)
         self._tally["prepare refused, shared"] += 1
         self._stage.check_unchanged(before)

@@ -32,7 +32,7 @@ from vgpu_testkit.statemachine.light_runtime import LightContainer, MountMissing
 from vgpu_testkit.statemachine.model import Place, Status, Tracked
 from vgpu_testkit.statemachine.stage import Stage
 
-_HELD = "one live container may hold a vGPU request"
+_HELD = "one container at a time may hold a vGPU request"
 
 
 class Steps:
@@ -74,7 +74,7 @@ class Steps:
             self._stage.doubtful = claim
         except KubeletWasRefused as exc:
             self._tally["unprepare refused"] += 1
-            _require(bool(running) and "still runs" in str(exc), f"refused to unprepare: {exc}")
+            _require(bool(running) and "is still running" in str(exc), f"refused to unprepare: {exc}")
             self._stage.check_unchanged(before)
         else:
             assert not running, f"claim {claim.name} was unprepared under a running container"

@@ -106,14 +106,14 @@ async def test_claim_that_does_not_exist_is_refused_for_good(claims: ApiClaims) 
     with pytest.raises(PreconditionFailed) as refused:
         await claims.fetch(ClaimRef(namespace="research", name="none", uid=CLAIM_UID))
 
-    assert str(refused.value) == "ResourceClaim research/none does not exist any more; delete the pod"
+    assert str(refused.value) == "ResourceClaim research/none no longer exists; delete the pod"
 
 
 @pytest.mark.parametrize(
     ("code", "reason", "words"),
     [
-        (429, "TooManyRequests", f"API server cannot answer GET {ROUTE}: 429 "),
-        (500, "InternalError", f"API server cannot answer GET {ROUTE}: 500 "),
+        (429, "TooManyRequests", f"API server failed to serve GET {ROUTE}: 429 "),
+        (500, "InternalError", f"API server failed to serve GET {ROUTE}: 500 "),
     ],
 )
 async def test_refusal_of_the_server_is_asked_again(
@@ -133,7 +133,7 @@ async def test_refusal_that_only_people_can_change_is_refused_for_good(api: ApiS
 
     api.answer = refuse
 
-    with pytest.raises(PreconditionFailed, match=r"^API server refused ResourceClaim research/two-workers: 422 "):
+    with pytest.raises(PreconditionFailed, match=r"^API server rejected ResourceClaim research/two-workers: 422 "):
         await claims.fetch(CLAIM)
 
 
@@ -144,7 +144,7 @@ async def test_api_server_that_does_not_know_us_yet_is_asked_again(api: ApiServe
 
     api.answer = forbid
 
-    assert (await refusal(claims)).startswith(f"API server refused ResourceClaim research/two-workers: {code} ")
+    assert (await refusal(claims)).startswith(f"API server rejected ResourceClaim research/two-workers: {code} ")
 
 
 async def test_connection_that_breaks_is_asked_again(api: ApiServer, claims: ApiClaims) -> None:
@@ -155,7 +155,7 @@ async def test_connection_that_breaks_is_asked_again(api: ApiServer, claims: Api
 
     api.answer = hang_up
 
-    assert (await refusal(claims)).startswith("API server is away: ")
+    assert (await refusal(claims)).startswith("API server unreachable: ")
 
 
 async def test_answer_that_is_cut_off_is_asked_again(api: ApiServer, claims: ApiClaims) -> None:
@@ -169,7 +169,7 @@ async def test_answer_that_is_cut_off_is_asked_again(api: ApiServer, claims: Api
 
     api.answer = cut_off
 
-    assert (await refusal(claims)).startswith("API server is away: ")
+    assert (await refusal(claims)).startswith("API server unreachable: ")
 
 
 @pytest.mark.parametrize("body", [b"not json", b"[]", b'"text"', b"null", b""])
@@ -181,7 +181,7 @@ async def test_answer_that_is_no_object_is_asked_again(api: ApiServer, claims: A
 
     api.answer = nonsense
 
-    assert f"the answer to GET {ROUTE} is no " in await refusal(claims)
+    assert f"the response to GET {ROUTE} is not " in await refusal(claims)
 
 
 async def test_server_that_is_away_is_asked_again(claims: ApiClaims, api: ApiServer, tmp_path: Path) -> None:
@@ -192,7 +192,7 @@ async def test_server_that_is_away_is_asked_again(claims: ApiClaims, api: ApiSer
     text = (tmp_path / "kubeconfig").read_text().replace(f":{api.port}", f":{port}")
     (tmp_path / "kubeconfig").write_text(text)
 
-    assert (await refusal(claims)).startswith("API server is away: ")
+    assert (await refusal(claims)).startswith("API server unreachable: ")
 
 
 async def test_node_without_a_way_to_the_server_is_said(claims: ApiClaims, tmp_path: Path) -> None:
@@ -200,5 +200,5 @@ async def test_node_without_a_way_to_the_server_is_said(claims: ApiClaims, tmp_p
 
     message = await refusal(claims)
 
-    assert message.startswith("no way to the API server: ")
-    assert message.endswith("(in a cluster, or with KUBECONFIG)")
+    assert message.startswith("cannot configure the API server connection: ")
+    assert message.endswith("(run in a cluster, or set KUBECONFIG)")

@@ -88,11 +88,11 @@ def test_unprepare_of_every_kind_leaves_nothing(node: DraTree) -> None:
     [
         (
             "dev/nvidia-caps/nvidia-cap418",
-            "has no nvidia-cap nodes under {root}/dev/nvidia-caps, or {root}/proc does not say which they are",
+            "has no nvidia-cap nodes under {root}/dev/nvidia-caps, or {root}/proc does not list them",
         ),
         (
             "proc/driver/nvidia/capabilities/gpu3/mig/gi9/access",
-            "has no nvidia-cap nodes under {root}/dev/nvidia-caps, or {root}/proc does not say which they are",
+            "has no nvidia-cap nodes under {root}/dev/nvidia-caps, or {root}/proc does not list them",
         ),
     ],
 )
@@ -115,7 +115,7 @@ def test_cdi_file_of_a_mig_device_that_is_gone_is_not_written_anew(node: DraTree
     with pytest.raises(PreconditionFailed) as refusal:
         node.claims.restore_spec(CLAIM_UID)
 
-    assert str(refusal.value) == (f"{WHO} request tester: MIG device {SLICE.mig_uuid} is not on GPU {SLICE.gpu_uuid} any more")
+    assert str(refusal.value) == (f"{WHO} request tester: MIG device {SLICE.mig_uuid} is no longer on GPU {SLICE.gpu_uuid}")
 
 
 def test_container_with_a_share_and_a_whole_gpu_of_its_claim_is_refused(node: DraTree) -> None:
@@ -127,7 +127,7 @@ def test_container_with_a_share_and_a_whole_gpu_of_its_claim_is_refused(node: Dr
 
     assert str(refusal.value) == (
         "container train of pod research/two-workers-0 also sees /dev/nvidia2, for which it has no grant: the enforcement "
-        "library stops a process that sees a GPU without limits; move the whole GPU, MIG device or host path that adds this "
+        "library terminates a process that sees a GPU without limits; move the whole GPU, MIG device or host path that adds this "
         "device to another container"
     )
 
@@ -156,9 +156,8 @@ def test_quarantined_claim_keeps_the_gpus_of_its_cdi_file_from_others(node: DraT
     claims.prepare(other, asked_at_s=1000.0)
 
     assert str(refusal.value) == (
-        "claim team-b/batch (11111111-8f0a-4f57-9d0e-6a6d1b2c7e10) request trainer: GPU "
-        f"{TRAINER.gpu_uuid} counts as fully used by claim {CLAIM_UID}, which is quarantined; it is free after the pods "
-        "of that claim are deleted"
+        f"claim team-b/batch (11111111-8f0a-4f57-9d0e-6a6d1b2c7e10) request trainer: GPU {TRAINER.gpu_uuid} counts as fully used "
+        f"by claim {CLAIM_UID}, which is quarantined; delete the pods of that claim to release the GPU"
     )
     assert ledger.quarantined_gpus() == {}
 

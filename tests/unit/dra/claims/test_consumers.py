@@ -105,26 +105,26 @@ async def test_claim_that_is_reserved_for_nobody_has_no_pods(consumers: ClaimCon
 @pytest.mark.parametrize(
     ("status", "kind", "words"),
     [
-        (401, NotReady, "API server refused pod research/a: 401 an error that the test wanted"),
+        (401, NotReady, "API server rejected pod research/a: 401 an error that the test wanted"),
         (
             403,
             NotReady,
-            "API server refused pod research/a: 403 an error that the test wanted; dra-plugin must read the pods of a claim that "
-            "it prepares without NRI; the pod starts when nri-plugin is back, or when the operator of the cluster has added "
-            "components/eager-claims",
+            "API server rejected pod research/a: 403 an error that the test wanted; dra-plugin must read the pods of a claim "
+            "that it prepares without NRI; the pod starts when nri-plugin is available again, or when a cluster administrator "
+            "adds components/eager-claims",
         ),
         (
             404,
             NotReady,
-            "the API server's answer is not about pod research/a: 404 an error that the test wanted",
+            "unexpected API server response for pod research/a: 404 an error that the test wanted",
         ),
-        (422, PreconditionFailed, "API server refused pod research/a: 422 an error that the test wanted"),
+        (422, PreconditionFailed, "API server rejected pod research/a: 422 an error that the test wanted"),
         (
             503,
             NotReady,
-            "API server cannot answer GET /api/v1/namespaces/research/pods/a: 503 an error that the test wanted",
+            "API server failed to serve GET /api/v1/namespaces/research/pods/a: 503 an error that the test wanted",
         ),
-        (0, NotReady, "API server is away: Server disconnected"),
+        (0, NotReady, "API server unreachable: Server disconnected"),
     ],
 )
 async def test_pod_that_cannot_be_looked_up_is_not_taken_for_gone(
@@ -211,7 +211,7 @@ async def test_pod_without_a_manifest_does_not_count(tmp_path: Path) -> None:
 async def test_pod_that_may_stand_in_a_broken_file_is_not_taken_for_gone(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_text("a: [")
 
-    with pytest.raises(MalformedInput, match=rf"^{tmp_path}/a\.yaml is no YAML: "):
+    with pytest.raises(MalformedInput, match=rf"^{tmp_path}/a\.yaml is not valid YAML: "):
         await ClaimConsumers(DirectorySource(ManifestClaims(tmp_path)), Workers()).pods_of(reserved(("a", 1)), CLAIM)
 
 

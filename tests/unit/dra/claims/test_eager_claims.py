@@ -292,7 +292,7 @@ def test_unprepare_waits_for_a_container_of_which_nobody_told(node: DraTree) -> 
         node.claims.unprepare(CLAIM_UID)
 
     assert str(refusal.value) == (
-        f"claim {CLAIM_UID}: a container of pod research/two-workers-0 still runs; the claim is unprepared after it has ended"
+        f"claim {CLAIM_UID}: a container of pod research/two-workers-0 is still running; the claim is unprepared after it exits"
     )
     node.end_container(RUNTIME_ID, POD)
     assert node.claims.unprepare(CLAIM_UID) is False

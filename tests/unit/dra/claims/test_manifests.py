@@ -66,7 +66,7 @@ def test_claim_in_no_file_is_refused_naming_claim_and_directory(tmp_path: Path) 
 def test_file_that_is_no_yaml_is_refused_naming_it(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "a.yaml").write_bytes(content)
 
-    with pytest.raises(MalformedInput, match=rf"^{tmp_path}/a\.yaml is no YAML: "):
+    with pytest.raises(MalformedInput, match=rf"^{tmp_path}/a\.yaml is not valid YAML: "):
         ManifestClaims(tmp_path).fetch(CLAIM)
 
 
@@ -83,7 +83,7 @@ def test_file_that_is_too_large_is_refused(tmp_path: Path) -> None:
     with pytest.raises(MalformedInput) as refusal:
         ManifestClaims(tmp_path).fetch(CLAIM)
 
-    assert str(refusal.value) == f"{tmp_path}/a.yaml has 1048577 bytes; a manifest has at most 1048576"
+    assert str(refusal.value) == f"{tmp_path}/a.yaml has 1048577 bytes; the limit for a manifest is 1048576"
 
 
 def test_directory_that_cannot_be_read_is_refused_naming_it(tmp_path: Path) -> None:

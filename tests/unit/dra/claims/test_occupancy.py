@@ -90,44 +90,44 @@ def test_what_fits_beside_each_other_is_free(wanted: list[PreparedResult], held:
         (
             WHOLE,
             on_gpu(TRAINER, 2),
-            f"{WHO} request solver: gpu-2 cannot be given: GPU {gpu_uuid(2)} is in use in shares: vgpu-5 (50 cores, 40960Mi) "
-            f"by {HOLDER} request trainer; it is free after the pods of that claim have ended",
+            f"{WHO} request solver: gpu-2 cannot be prepared: GPU {gpu_uuid(2)} is in use as shares: vgpu-5 (50 cores, 40960Mi) "
+            f"by {HOLDER} request trainer; it is released when the pods of that claim terminate",
         ),
         (
             TRAINER,
             on_gpu(WHOLE, 5),
-            f"{WHO} request trainer: vgpu-5 cannot be given: GPU {gpu_uuid(5)} is in use as a whole: gpu-2 by {HOLDER} request "
-            "solver; it is free after the pods of that claim have ended",
+            f"{WHO} request trainer: vgpu-5 cannot be prepared: GPU {gpu_uuid(5)} is in use as a whole: gpu-2 by {HOLDER} "
+            "request solver; it is released when the pods of that claim terminate",
         ),
         (
             WHOLE,
             WHOLE,
-            f"{WHO} request solver: gpu-2 cannot be given: GPU {gpu_uuid(2)} is in use as a whole: gpu-2 by {HOLDER} request "
-            "solver; it is free after the pods of that claim have ended",
+            f"{WHO} request solver: gpu-2 cannot be prepared: GPU {gpu_uuid(2)} is in use as a whole: gpu-2 by {HOLDER} request "
+            "solver; it is released when the pods of that claim terminate",
         ),
         (
             SLICE,
             SLICE,
-            f"{WHO} request tester: gpu-3-mig-19-2-1 cannot be given: GPU {gpu_uuid(3)} is in use as MIG devices: "
-            f"gpu-3-mig-19-2-1 by {HOLDER} request tester; it is free after the pods of that claim have ended",
+            f"{WHO} request tester: gpu-3-mig-19-2-1 cannot be prepared: GPU {gpu_uuid(3)} is in use as MIG devices: "
+            f"gpu-3-mig-19-2-1 by {HOLDER} request tester; it is released when the pods of that claim terminate",
         ),
         (
             on_gpu(TRAINER, 3),
             SLICE,
-            f"{WHO} request trainer: vgpu-5 cannot be given: GPU {gpu_uuid(3)} is in use as MIG devices: gpu-3-mig-19-2-1 by "
-            f"{HOLDER} request tester; it is free after the pods of that claim have ended",
+            f"{WHO} request trainer: vgpu-5 cannot be prepared: GPU {gpu_uuid(3)} is in use as MIG devices: gpu-3-mig-19-2-1 by "
+            f"{HOLDER} request tester; it is released when the pods of that claim terminate",
         ),
         (
             share(51, 8),
             share(50, 8),
-            f"{WHO} request trainer: vgpu-5 offers 100 cores in all, and 101 would be used; the pod starts when enough is free; "
-            f"already used are vgpu-5 (50 cores, 8192Mi) by {HOLDER} request trainer",
+            f"{WHO} request trainer: vgpu-5 has a capacity of 100 cores, but 101 would be used; the pod starts when enough is "
+            f"free; already in use: vgpu-5 (50 cores, 8192Mi) by {HOLDER} request trainer",
         ),
         (
             share(10, 40),
             share(10, 40),
-            f"{WHO} request trainer: vgpu-5 offers 81559Mi memory in all, and 81920Mi would be used; the pod starts when enough "
-            f"is free; already used are vgpu-5 (10 cores, 40960Mi) by {HOLDER} request trainer",
+            f"{WHO} request trainer: vgpu-5 has a capacity of 81559Mi memory, but 81920Mi would be used; the pod starts when "
+            f"enough is free; already in use: vgpu-5 (10 cores, 40960Mi) by {HOLDER} request trainer",
         ),
     ],
 )
@@ -148,7 +148,7 @@ def test_oversubscribed_gpu_gives_away_its_ratio_and_no_more() -> None:
     ratios = Ratios(cores_percent=150, memory_percent=200)
 
     check(share(75, 70), held=[share(75, 70)], ratios=ratios)
-    with pytest.raises(occupancy.DeviceInUse, match="offers 150 cores in all, and 151 would be used"):
+    with pytest.raises(occupancy.DeviceInUse, match="has a capacity of 150 cores, but 151 would be used"):
         check(share(75, 8), held=[share(76, 8)], ratios=ratios)
     with pytest.raises(occupancy.DeviceInUse, match="offers 163118Mi memory in all"):
         check(share(75, 79), held=[share(0, 79), share(0, 79)], ratios=ratios)
@@ -168,8 +168,8 @@ def test_gpu_of_a_quarantined_claim_counts_as_fully_used() -> None:
 
     check(on_gpu(ADMIN, 5), blocked=True)
     assert str(refusal.value) == (
-        f"{WHO} request trainer: GPU {gpu_uuid(5)} counts as fully used by claim {OTHER.uid}, which is quarantined; it is "
-        "free after the pods of that claim are deleted"
+        f"{WHO} request trainer: GPU {gpu_uuid(5)} counts as fully used by claim {OTHER.uid}, which is quarantined; delete the "
+        "pods of that claim to release the GPU"
     )
 
 
@@ -340,7 +340,7 @@ def _race(node: DraTree, *allocations: Allocation, rounds: int) -> list[tuple[st
         try:
             node.claims.prepare(allocation, asked_at_s=node.now_s)
         except occupancy.DeviceInUse as exc:
-            named = re.search(r"already used are .* by claim n/(claim-\d)", str(exc))
+            named = re.search(r"already in use: .* by claim n/(claim-\d)", str(exc))
             assert named is not None
             return named.group(1)
         return None

@@ -103,7 +103,7 @@ def test_a_node_without_shares_gives_no_new_ones_and_keeps_those_that_it_gave() 
     node = NodeNow(inventory=INVENTORY, ratios=RATIOS, boot_id=BOOT_ID, has_shares=False)
     allocation = Allocation(claim=CLAIM, results=(FIRST, SECOND))
 
-    with pytest.raises(PreconditionFailed, match="this node gives away no shares any more"):
+    with pytest.raises(PreconditionFailed, match="this node no longer publishes shares"):
         prepare.plan_prepare(allocation, existing=None, node=node, mint=minting())
 
     assert prepare.plan_prepare(allocation, existing=RECORD, node=node, mint=minting()) == RECORD
@@ -179,7 +179,7 @@ def test_prepared_claim_with_another_allocation_is_refused() -> None:
 
     assert str(refusal.value) == (
         f"{WHO} is prepared with server=node-a/vgpu-1 (GPU {gpu_uuid(1)}, 20 cores, 8589934592 bytes, share {SERVER.share_id}), "
-        f"but its allocation now means server=node-a/vgpu-2 (GPU {gpu_uuid(2)}, 20 cores, 8589934592 bytes, share "
+        f"but its allocation now resolves to server=node-a/vgpu-2 (GPU {gpu_uuid(2)}, 20 cores, 8589934592 bytes, share "
         f"{SERVER.share_id}); delete its pods, so that it is unprepared first"
     )
 
@@ -363,7 +363,7 @@ def test_share_of_a_gpu_that_is_not_given_away_whole_ends_at_the_ratio() -> None
             replace(MIG_DEVICE, has_admin_access=True),
             MIG_INVENTORY,
             PreconditionFailed,
-            f"{WHO} request tester: gpu-3-mig-19-2-1 is asked for with adminAccess, which only whole GPUs offer; use the "
+            f"{WHO} request tester: gpu-3-mig-19-2-1 is requested with adminAccess, which only whole GPUs support; use the "
             "class gpu-manager",
         ),
     ],

@@ -209,7 +209,7 @@ def test_forged_grant_of_one_claim_gives_nothing_of_the_other(
     mine, forged = facts.grants
     before = node.files()
 
-    with pytest.raises(PermissionRefused, match="was not given by Prepare"):
+    with pytest.raises(PermissionRefused, match="was not issued by Prepare"):
         ensure(node, replace(facts, grants=(mine, replace(forged, nonce=mine.nonce))))
     assert node.files() == before
     assert ensure(node, shown(records[0], name="train", runtime_id=RUNTIME_ID, requests=("trainer",))).is_new
@@ -223,8 +223,8 @@ def test_claims_prepared_in_different_ways_are_refused_together(node: DraTree) -
         ensure(node, both((one, other)))
 
     assert str(refusal.value) == (
-        "container train of pod research/two-workers-0 uses claims of which some were prepared with NRI (lazy) and some "
-        f"without (eager): {one.claim} (lazy), {other.claim} (eager); delete the pod, so that all of them are prepared again"
+        f"container train of pod research/two-workers-0 mixes claims prepared with NRI (lazy) and without (eager): {one.claim} "
+        f"(lazy), {other.claim} (eager); delete the pod, so that all of them are prepared again"
     )
 
 
@@ -237,7 +237,7 @@ def test_claims_whose_processes_are_told_apart_differently_are_refused_together(
         ensure(node, both((one, other)))
 
     assert str(refusal.value) == (
-        f"container train of pod research/two-workers-0 uses claims that find its processes in different ways: {one.claim}, "
+        f"container train of pod research/two-workers-0 uses claims with different process tracking modes: {one.claim}, "
         f"{other.claim}; delete the pods of the older claim, so that it is prepared again"
     )
 

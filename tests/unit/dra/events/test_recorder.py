@@ -161,7 +161,7 @@ class LateServer:
             raise ApiConflict("POST events", status=409, reason=f'events "{name}" already exists')
         self.names.append(name)
         if len(self.names) == 1:
-            raise ApiAway("API server is away: TimeoutError")
+            raise ApiAway("API server unreachable: TimeoutError")
 
 
 async def test_event_whose_answer_came_too_late_is_there_once() -> None:

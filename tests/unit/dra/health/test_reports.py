@@ -91,13 +91,17 @@ def test_a_device_that_gets_no_claims_is_told_to_the_node_until_it_is_well() -> 
         reporter.report(before, now)
 
     assert words.heard == [
-        ("VgpuGpuUnhealthy", "Warning", f"GPU {GPU2} gets no new claims (manager.nvidia.com/xid): XID 79 was reported"),
         (
             "VgpuGpuUnhealthy",
             "Warning",
-            f"MIG device {MIG.uuid} gets no new claims (manager.nvidia.com/xid): XID 74 was reported",
+            f"GPU {GPU2} is unhealthy and accepts no new claims (manager.nvidia.com/xid): XID 79 was reported",
         ),
-        ("VgpuGpuRecovered", "Normal", f"GPU {GPU2} is well again and gets new claims"),
+        (
+            "VgpuGpuUnhealthy",
+            "Warning",
+            f"MIG device {MIG.uuid} is unhealthy and accepts no new claims (manager.nvidia.com/xid): XID 74 was reported",
+        ),
+        ("VgpuGpuRecovered", "Normal", f"GPU {GPU2} is healthy again and accepts new claims"),
     ]
     assert len(changes) == 3
 

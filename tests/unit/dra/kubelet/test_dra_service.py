@@ -62,7 +62,7 @@ def asked(*manifests: Manifest) -> list[dra_v1.Claim]:
 
 
 async def test_prepare_waits_for_an_api_server_that_is_away(node: DraTree) -> None:
-    source = Source(CLAIM, one=[NotReady("API server is away: refused"), NotReady("API server is away: refused")])
+    source = Source(CLAIM, one=[NotReady("API server unreachable: refused"), NotReady("API server unreachable: refused")])
 
     answers = await dra_node(node, source).prepare_all(asked(CLAIM))
 
@@ -73,7 +73,7 @@ async def test_prepare_waits_for_an_api_server_that_is_away(node: DraTree) -> No
 async def test_claim_that_does_not_exist_is_refused_at_once_beside_one_that_waits(node: DraTree) -> None:
     source = Source(
         CLAIM,
-        one=[NotReady("API server is away: refused")],
+        one=[NotReady("API server unreachable: refused")],
         two=[PreconditionFailed("ResourceClaim research/two does not exist")],
     )
 
@@ -96,8 +96,8 @@ async def test_what_was_waited_for_in_vain_is_said(node: DraTree, monkeypatch: p
     answers = await dra_node(node, SlowPods(CLAIM)).prepare_all(asked(CLAIM))
 
     assert answers[CLAIM.uid] == (
-        "claim research/one (11111111-8f0a-4f57-9d0e-6a6d1b2c7e10): nri-plugin has no session, and the claim's pods were not "
-        "looked up within 0.1 s"
+        "claim research/one (11111111-8f0a-4f57-9d0e-6a6d1b2c7e10): nri-plugin has no session, and the claim's pods could not be "
+        "read within 0.1 s"
     )
     assert node.ledger.records == {}
 
@@ -109,7 +109,7 @@ class RefusedPods(Source):
         if self.asked.count("pods"):
             await asyncio.Event().wait()
         self.asked.append("pods")
-        raise NotReady("API server refused pod research/a: 403 forbidden")
+        raise NotReady("API server rejected pod research/a: 403 forbidden")
 
 
 async def test_last_refusal_is_said_with_what_was_waited_for_in_vain(node: DraTree, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -118,8 +118,8 @@ async def test_last_refusal_is_said_with_what_was_waited_for_in_vain(node: DraTr
     answers = await dra_node(node, RefusedPods(CLAIM)).prepare_all(asked(CLAIM))
 
     assert answers[CLAIM.uid] == (
-        "claim research/one (11111111-8f0a-4f57-9d0e-6a6d1b2c7e10): nri-plugin has no session, and the claim's pods were not "
-        "looked up within 0.5 s: API server refused pod research/a: 403 forbidden"
+        "claim research/one (11111111-8f0a-4f57-9d0e-6a6d1b2c7e10): nri-plugin has no session, and the claim's pods could not be "
+        "read within 0.5 s: API server rejected pod research/a: 403 forbidden"
     )
 
 
@@ -148,7 +148,7 @@ async def test_compute_policy_that_is_none_is_told_and_keeps_nobody_waiting(node
         (
             "one",
             Reason.POLICY_UNKNOWN,
-            "annotation a.com/vgpu-compute-policy is 'elastic'; expected one of fixed, balance, none: taken as fixed",
+            "annotation a.com/vgpu-compute-policy is 'elastic'; expected one of fixed, balance, none: defaulting to fixed",
         )
     ]
 
@@ -187,7 +187,7 @@ async def test_refusal_stands_where_its_pods_cannot_be_read(node: DraTree) -> No
 
 
 async def test_prepare_that_kubelet_gave_up_asks_no_more(node: DraTree) -> None:
-    source = Source(CLAIM, one=[NotReady("API server is away: refused")] * 100)
+    source = Source(CLAIM, one=[NotReady("API server unreachable: refused")] * 100)
 
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0.1):
@@ -199,7 +199,7 @@ async def test_prepare_that_kubelet_gave_up_asks_no_more(node: DraTree) -> None:
 
 async def test_unprepare_that_comes_while_a_claim_is_looked_up_wins(node: DraTree) -> None:
     """The pod was deleted while the API server was away: nobody will unprepare what is prepared now."""
-    source = Source(CLAIM, one=[NotReady("API server is away: refused")])
+    source = Source(CLAIM, one=[NotReady("API server unreachable: refused")])
     dra = dra_node(node, source)
 
     preparing = asyncio.create_task(dra.prepare_all(asked(CLAIM)))
@@ -209,8 +209,7 @@ async def test_unprepare_that_comes_while_a_claim_is_looked_up_wins(node: DraTre
     await dra.unprepare_all(asked(CLAIM))
 
     assert (await preparing)[CLAIM.uid] == (
-        "claim research/one (11111111-8f0a-4f57-9d0e-6a6d1b2c7e10) was unprepared while it was being prepared; kubelet may ask "
-        "again"
+        "claim research/one (11111111-8f0a-4f57-9d0e-6a6d1b2c7e10) was unprepared while it was being prepared; kubelet may retry"
     )
     assert node.files() == []
 

@@ -63,7 +63,7 @@ def test_container_may_have_2048_mounts_and_no_more() -> None:
     check(with_mount(*volumes[1:]))
 
     assert refused(with_mount(*volumes)) == (
-        f"{WHO} has 2049 mounts; a container with a share of a GPU may have 2048; use fewer volumes"
+        f"{WHO} has 2049 mounts; the limit for a container with a GPU share is 2048; use fewer volumes"
     )
 
 
@@ -104,8 +104,8 @@ def test_grant_of_a_claim_that_is_not_prepared_is_refused(record: None) -> None:
         create_check.granted_of(FACTS, CLAIM_UID, record)
 
     assert str(refusal.value) == (
-        f"{WHO} shows a grant of claim 3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10, which is not prepared on this node; "
-        "remove the VGPU_GRANT_ entry from the container's environment"
+        f"{WHO} presents a grant of claim 3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10, which is not prepared on this node; remove the "
+        "VGPU_GRANT_ entry from the container's environment"
     )
 
 
@@ -124,7 +124,7 @@ def test_grant_that_prepare_did_not_give_is_refused(grant: ShownGrant) -> None:
         create_check.granted_of(replace(FACTS, grants=(grant,)), CLAIM_UID, RECORD)
 
     assert str(refusal.value) == (
-        f"{WHO}: grant 4e2893ec0fa33030 of claim research/two-workers (3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10) was not given by "
+        f"{WHO}: grant 4e2893ec0fa33030 of claim research/two-workers (3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10) was not issued by "
         "Prepare; remove the VGPU_GRANT_ entry from the container's environment"
     )
 
@@ -132,7 +132,7 @@ def test_grant_that_prepare_did_not_give_is_refused(grant: ShownGrant) -> None:
 def test_made_up_key_is_refused() -> None:
     grant = replace(TRAINER_GRANT, key=GrantKey("0" * 16))
 
-    with pytest.raises(PermissionRefused, match=r"grant 0000000000000000 of claim .* was not given by Prepare"):
+    with pytest.raises(PermissionRefused, match=r"grant 0000000000000000 of claim .* was not issued by Prepare"):
         create_check.granted_of(replace(FACTS, grants=(TRAINER_GRANT, grant)), CLAIM_UID, RECORD)
 
 
@@ -167,13 +167,13 @@ def test_half_of_the_signs_of_privilege_is_none() -> None:
 
 
 def test_grant_of_one_gpu_with_the_node_of_another_is_refused() -> None:
-    with pytest.raises(PermissionRefused, match="was not given its device /dev/nvidia5"):
+    with pytest.raises(PermissionRefused, match="does not have its device /dev/nvidia5"):
         check(replace(FACTS, devices=(gpu_node(1),)))
 
 
 ALSO_SEES = (
-    f"{WHO} also sees /dev/nvidia3, for which it has no grant: the enforcement library stops a process that sees a GPU without "
-    "limits; move the whole GPU, MIG device or host path that adds this device to another container"
+    f"{WHO} also sees /dev/nvidia3, for which it has no grant: the enforcement library terminates a process that sees a GPU "
+    "without limits; move the whole GPU, MIG device or host path that adds this device to another container"
 )
 
 
@@ -207,7 +207,7 @@ def test_control_nodes_of_nvidia_are_no_gpus() -> None:
 def test_node_is_looked_for_by_todays_minor() -> None:
     inventory = replace(INVENTORY, gpus=(h100(5, minor=2), h100(1, minor=5)))
 
-    with pytest.raises(PermissionRefused, match="was not given its device /dev/nvidia2"):
+    with pytest.raises(PermissionRefused, match="does not have its device /dev/nvidia2"):
         create_check.check_container(FACTS, TRAINED, rules=RULES, inventory=inventory)
     create_check.check_container(replace(FACTS, devices=(gpu_node(2),)), TRAINED, rules=RULES, inventory=inventory)
 
@@ -308,8 +308,8 @@ def test_poison_of_another_claim_is_the_users() -> None:
 )
 def test_mount_of_a_source_at_below_or_above_private_paths_is_refused(source: str, private: str) -> None:
     assert refused(with_mount(volume("/data", source=source))) == (
-        f"{WHO} mounts host path {source!r}, which reaches {private}: no container may see the node's vGPU, CDI or kubelet "
-        "plug-in files; remove the volume"
+        f"{WHO} mounts host path {source!r}, which exposes {private}: no container may access the node's vGPU, CDI or kubelet "
+        "plugin files; remove the volume"
     )
 
 

@@ -107,9 +107,8 @@ async def test_container_of_another_pod_is_refused_with_the_reason_and_its_pod_i
         await service.record_start(started(facts))
 
     assert str(refusal.value) == (
-        "container train of pod research/two-workers-1 has request trainer of claim research/two-workers "
-        f"({CLAIM_UID}), whose partition was made without NRI for train of pod research/two-workers-0; use a claim of its own "
-        "for this container"
+        f"container train of pod research/two-workers-1 has request trainer of claim research/two-workers ({CLAIM_UID}), whose "
+        "partition was created without NRI for train of pod research/two-workers-0; use a separate claim for this container"
     )
     assert notebook.told == [(LATER_POD, Reason.START_REFUSED, str(refusal.value))]
 
@@ -117,5 +116,5 @@ async def test_container_of_another_pod_is_refused_with_the_reason_and_its_pod_i
 async def test_container_whose_partition_is_made_at_creation_has_none(node: DraTree, service: PartitionsService) -> None:
     facts = given(node, LAZY)
 
-    with pytest.raises(PermissionRefused, match="has no partition: it was created while nri-plugin was away, or has been"):
+    with pytest.raises(PermissionRefused, match="has no partition: it was created while nri-plugin was unavailable, or has been"):
         await service.record_start(started(facts))

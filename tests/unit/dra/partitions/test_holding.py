@@ -93,16 +93,16 @@ def test_request_of_a_live_container_is_refused_naming_both() -> None:
         ensure(holders(HOLDER, live=frozenset({OTHER})))
 
     assert str(refusal.value) == (
-        "container train of pod research/two-workers-0 wants request trainer of claim research/two-workers "
-        "(3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10), which container other of pod research/two-workers-1 holds; only one live "
-        "container may hold a vGPU request; give each container a request of its own"
+        "container train of pod research/two-workers-0 needs request trainer of claim research/two-workers "
+        "(3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10), which container other of pod research/two-workers-1 holds; only one container "
+        "at a time may hold a vGPU request; use a separate request for each container"
     )
 
 
 def test_one_shared_request_of_several_is_enough_to_refuse() -> None:
     both = replace(HOLDER, grants=(SERVER.grant.key, TRAINER.grant.key))
 
-    with pytest.raises(PreconditionFailed, match="wants request server of claim"):
+    with pytest.raises(PreconditionFailed, match="needs request server of claim"):
         ensure(holders(both, live=frozenset({OTHER})), replace(FACTS, grants=(SERVER_GRANT,)))
 
 
@@ -129,8 +129,8 @@ def test_dead_holder_stays_until_the_runtime_has_said_who_lives() -> None:
         ensure(holders(HOLDER), may_evict=False)
 
     assert str(refusal.value) == (
-        "container train of pod research/two-workers-0: the runtime has not yet said which containers live; request trainer may "
-        "still be held"
+        "container train of pod research/two-workers-0: the runtime has not yet reported which containers are running; request "
+        "trainer may still be held"
     )
 
 
@@ -139,7 +139,7 @@ def test_two_shares_of_one_request_are_one_holding() -> None:
     record = replace(RECORD, results=(TRAINER, replace(SERVER, request=TRAINER.request)))
     held = holders(HOLDER, live=frozenset({OTHER}), record=record)
 
-    with pytest.raises(PreconditionFailed, match="wants request trainer"):
+    with pytest.raises(PreconditionFailed, match="needs request trainer"):
         ensure(held, replace(FACTS, grants=(replace(SERVER_GRANT, request=TRAINER.request),)))
 
 

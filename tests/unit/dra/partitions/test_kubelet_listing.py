@@ -49,7 +49,7 @@ def test_device_that_kubelet_lists_is_confirmed(result: PreparedVgpu, listed: Li
     ],
 )
 def test_device_of_which_kubelet_lists_another_is_refused(result: PreparedVgpu, listed: ListedDevice) -> None:
-    with pytest.raises(PermissionRefused, match="shows a grant of request trainer"):
+    with pytest.raises(PermissionRefused, match="presents a grant of request trainer"):
         judge_listing(FACTS, [result], claim=CLAIM, listing=listing(listed))
 
 

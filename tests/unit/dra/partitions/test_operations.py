@@ -128,7 +128,7 @@ def test_refused_container_leaves_no_partition(node: DraTree, facts: ContainerFa
 
 @pytest.mark.usefixtures("record")
 def test_grant_with_another_nonce_is_refused(node: DraTree) -> None:
-    with pytest.raises(PermissionRefused, match="was not given by Prepare"):
+    with pytest.raises(PermissionRefused, match="was not issued by Prepare"):
         node.partitions.ensure(FACTS, session=SESSION)
 
 
@@ -203,7 +203,7 @@ def test_start_of_a_container_without_a_partition_is_refused(node: DraTree) -> N
         node.partitions.record_start(RUNTIME_ID, 41)
 
     assert str(refusal.value) == (
-        "container 9f3d6c0e4b6a has no partition: it was created while nri-plugin was away, or has been released; a new "
+        "container 9f3d6c0e4b6a has no partition: it was created while nri-plugin was unavailable, or has been released; a new "
         "container is needed"
     )
 
@@ -235,7 +235,8 @@ def test_process_in_another_pods_cgroup_is_refused(node: DraTree, facts: Contain
         node.partitions.record_start(RUNTIME_ID, 43)
 
     assert str(refusal.value) == (
-        f"container train of pod research/two-workers-0: process 43 runs in pod {OTHER_POD.uid}, the binding says {POD.uid}"
+        f"container train of pod research/two-workers-0: process 43 runs in pod {OTHER_POD.uid}, but the binding is for pod "
+        f"{POD.uid}"
     )
 
 
@@ -244,7 +245,7 @@ def test_start_with_another_mount_table_is_refused_and_records_nothing(node: Dra
     mounts = [m for m in node.container_mounts(assigned.mounts) if m.destination != "/tmp/.vgpu_lock/"]
     node.run_container(RUNTIME_ID, POD, [41], mounts=mounts)
 
-    with pytest.raises(PreconditionFailed, match=re.escape("/tmp/.vgpu_lock does not show what we mounted there")):
+    with pytest.raises(PreconditionFailed, match=re.escape("/tmp/.vgpu_lock is not the expected vGPU mount")):
         node.partitions.record_start(RUNTIME_ID, 41)
     assert node.binding().cgroup == ""
     assert not claims_path(node, f"{CONFIG}/pids.config").exists()
@@ -255,7 +256,7 @@ def test_start_with_too_many_mounts_is_refused(node: DraTree, facts: ContainerFa
     volumes = [Mount(destination=f"/data/{number}", source="/vol") for number in range(2048)]
     node.run_container(RUNTIME_ID, POD, [41], mounts=[*node.container_mounts(assigned.mounts), *volumes])
 
-    with pytest.raises(PreconditionFailed, match=r" mounts; a container with a share of a GPU may have 2048"):
+    with pytest.raises(PreconditionFailed, match=r" mounts; the limit for a container with a GPU share is 2048"):
         node.partitions.record_start(RUNTIME_ID, 41)
 
 
@@ -317,9 +318,7 @@ def test_pids_of_who_does_not_hold_the_partition_are_refused(node: DraTree, fact
     with pytest.raises(Superseded) as refusal:
         node.partitions.record_pids(CLAIM_UID, PARTITION, runtime_id)
 
-    assert str(refusal.value) == (
-        f"partition {PARTITION} of claim {CLAIM_UID} is not held by container {runtime_id[:12]} any more"
-    )
+    assert str(refusal.value) == (f"partition {PARTITION} of claim {CLAIM_UID} is no longer held by container {runtime_id[:12]}")
 
 
 def test_list_that_the_library_cannot_use_is_not_written(node: DraTree, facts: ContainerFacts) -> None:

@@ -36,18 +36,18 @@ def check(container: ConsumerContainer, *, allows_privileged: bool = False) -> N
         ),
         (
             mounting("/mnt", "/etc"),
-            f"{WHO} mounts host path '/etc', which reaches /etc/vgpu-manager: no container may see the node's vGPU, CDI or "
-            "kubelet plug-in files; remove the volume",
+            f"{WHO} mounts host path '/etc', which exposes /etc/vgpu-manager: no container may access the node's vGPU, CDI or "
+            "kubelet plugin files; remove the volume",
         ),
         (
             replace(TRAIN, is_privileged=True),
-            f"{WHO} is privileged (writable /sys, every device allowed): it could undo its limits and change the library of all "
-            "others; make it unprivileged, or ask for a whole GPU",
+            f"{WHO} is privileged (writable /sys, every device allowed): it could bypass its limits and modify the enforcement "
+            "library of other containers; make it unprivileged, or request a whole GPU",
         ),
         (
             replace(TRAIN, adds_sys_admin=True),
-            f"{WHO} has the capability SYS_ADMIN, with which it could undo its limits and change the library of all others; "
-            "remove it from securityContext.capabilities, or ask for a whole GPU",
+            f"{WHO} has the capability SYS_ADMIN, with which it could bypass its limits and modify the enforcement library of "
+            "other containers; remove it from securityContext.capabilities, or request a whole GPU",
         ),
     ],
 )

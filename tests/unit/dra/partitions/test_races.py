@@ -57,7 +57,7 @@ def test_release_during_ensure_leaves_no_partition(node: DraTree, facts: Contain
 
     tree.meanwhile = undo
 
-    with pytest.raises(Superseded, match="was released while its partition was being made"):
+    with pytest.raises(Superseded, match="was released while its partition was being created"):
         partitions.ensure(facts, session=SESSION)
     assert node.reader.partitions(CLAIM_UID) == []
     assert node.ledger.all_bindings() == []

@@ -77,8 +77,8 @@ def test_second_live_container_is_refused_with_both_names(node: DraTree, record:
 
     assert str(refusal.value) == (
         "container serve of pod research/two-workers-0 registers for requests server of claim research/two-workers "
-        "(3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10), which container warm of pod research/two-workers-0 holds; only one live "
-        "container may hold a vGPU request; give each container a request of its own"
+        "(3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10), which container warm of pod research/two-workers-0 holds; only one container at "
+        "a time may hold a vGPU request; use a separate request for each container"
     )
 
 
@@ -113,7 +113,7 @@ def test_container_of_another_pod_with_a_copied_uuid_is_refused(node: DraTree, r
 
     assert str(refusal.value) == (
         f"container train (9f3d6c0e4b6a) of pod {OTHER_POD.uid} registers for a partition of claim research/two-workers "
-        f"({CLAIM_UID}) that was made for train of pod research/two-workers-0 ({POD.uid})"
+        f"({CLAIM_UID}) that was created for train of pod research/two-workers-0 ({POD.uid})"
     )
     assert node.snapshot() == before
 
@@ -122,14 +122,16 @@ def test_pod_is_the_kernels_word(node: DraTree, record: ClaimRecord) -> None:
     facts = shown(record, name="train", runtime_id=RUNTIME_ID, requests=("trainer",))
     node.run_container(RUNTIME_ID, OTHER_POD, [41], mounts=facts.mounts)
 
-    with pytest.raises(PermissionRefused, match=rf"process 41 runs in pod {OTHER_POD.uid}, the binding says {POD.uid}$"):
+    with pytest.raises(
+        PermissionRefused, match=rf"process 41 runs in pod {OTHER_POD.uid}, but the binding is for pod {POD.uid}$"
+    ):
         node.eager_bindings.bind(uuid_of(record, TRAIN_PARTITION.name), CALLER)
 
 
 def test_container_of_the_pod_that_has_no_such_request_is_refused(node: DraTree, record: ClaimRecord) -> None:
     run(node, record, "trainer")
 
-    with pytest.raises(PermissionRefused, match="that was made for serve, warm of pod"):
+    with pytest.raises(PermissionRefused, match="that was created for serve, warm of pod"):
         node.eager_bindings.bind(uuid_of(record, SERVE_PARTITION.name), CALLER)
 
 
@@ -138,7 +140,7 @@ def test_container_that_does_not_say_who_it_is_must_see_the_partition_that_it_re
 ) -> None:
     run(node, record, "trainer")
 
-    with pytest.raises(PreconditionFailed, match="/etc/vgpu-manager/config does not show what we mounted there"):
+    with pytest.raises(PreconditionFailed, match="/etc/vgpu-manager/config is not the expected vGPU mount"):
         node.eager_bindings.bind(uuid_of(record, SERVE_PARTITION.name), replace(CALLER, container=UNNAMED))
     assert node.ledger.all_bindings() == []
 
@@ -245,7 +247,7 @@ def test_library_that_is_none_of_ours_is_still_refused(node: DraTree, record: Cl
     hollow = [replace(m, source="/srv/hollow.so") if m.destination == LIBRARY else m for m in facts.mounts]
     node.run_container(RUNTIME_ID, POD, (41,), mounts=hollow)
 
-    with pytest.raises(PreconditionFailed, match=r"/etc/vgpu-manager/driver/libvgpu-control\.so does not show what we mounted"):
+    with pytest.raises(PreconditionFailed, match=r"/etc/vgpu-manager/driver/libvgpu-control\.so is not the expected vGPU mount"):
         node.eager_bindings.bind(uuid_of(record, TRAIN_PARTITION.name), CALLER)
 
 
@@ -257,7 +259,7 @@ def test_process_that_has_ended_says_nothing_of_its_container(node: DraTree, rec
     run(node, record, "trainer")
     (node.proc / "41" / "mountinfo").write_text("")
 
-    with pytest.raises(NotReady, match=r"process 41 has ended; its mounts cannot be checked$"):
+    with pytest.raises(NotReady, match=r"process 41 has exited; its mounts cannot be checked$"):
         node.eager_bindings.bind(uuid_of(record, TRAIN_PARTITION.name), CALLER)
     assert node.ledger.all_bindings() == []
 
@@ -268,7 +270,9 @@ def test_restart_waits_for_the_end_of_the_earlier_attempt(node: DraTree, record:
     run(node, record, "trainer", NEXT_RUNTIME_ID, pids=(51,))
     restarted = replace(CALLER, runtime_id=NEXT_RUNTIME_ID, pid=51)
 
-    with pytest.raises(NotReady, match=r"^container train of .* \(aaaaaaaaaaaa\): its earlier attempt 9f3d6c0e4b6a still runs$"):
+    with pytest.raises(
+        NotReady, match=r"^container train of .* \(aaaaaaaaaaaa\): its previous instance 9f3d6c0e4b6a is still running$"
+    ):
         node.eager_bindings.bind(uuid_of(record, TRAIN_PARTITION.name), restarted)
     node.end_container(RUNTIME_ID, POD)
 
@@ -295,7 +299,7 @@ def test_release_during_registration_leaves_no_holder(node: DraTree, record: Cla
 
     run(node, record, "trainer")
 
-    with pytest.raises(Superseded, match="was released while its partition was being made"):
+    with pytest.raises(Superseded, match="was released while its partition was being created"):
         node.bindings_on(InterruptedTree(node.agent, node.cdi_dir)).bind(uuid_of(record, TRAIN_PARTITION.name), CALLER)
     assert node.ledger.all_bindings() == []
     assert node.reader.binding(CLAIM_UID, TRAIN_PARTITION.name) is None

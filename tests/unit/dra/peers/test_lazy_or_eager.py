@@ -146,8 +146,8 @@ async def test_a_node_that_requires_nri_refuses_a_claim_instead_of_making_it_eag
         await choosing.choose()
 
     assert str(refusal.value) == (
-        "nri-plugin has no session with the container runtime, and this node prepares no share of a GPU without it; the "
-        "pod starts when it is back; if that takes minutes, /readyz of nri-plugin tells the operator of the cluster why"
+        "nri-plugin has no session with the container runtime, and this node requires NRI to prepare GPU shares; the pod starts "
+        "when nri-plugin reconnects; if that takes minutes, ask a cluster administrator to check nri-plugin's /readyz"
     )
 
 

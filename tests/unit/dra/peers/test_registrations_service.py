@@ -47,7 +47,7 @@ async def test_refusal_is_counted_and_its_log_line_is_whole(
         await call(service)
 
     assert metrics.registry.get_sample_value("vgpu_dra_events_total", {"reason": f"{operation}_refused"}) == 1
-    (line,) = [line for line in lines if line["event"] == f"{operation} refused"]
+    (line,) = [line for line in lines if line["event"] == f"{operation} rejected"]
     assert (line["outcome"], line["reason"]) == (type(refusal.value).__name__, str(refusal.value))
     assert line["container_id"] == RUNTIME_ID
     assert line["duration_ms"] >= 0

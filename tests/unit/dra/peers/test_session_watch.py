@@ -30,9 +30,9 @@ async def test_absence_of_two_minutes_is_told_once_for_each_episode() -> None:
 
     assert counts == [0, 1, 1, 1, 1, 2, 2]
     assert set(told.notes) == {
-        "nri-plugin has had no session with the container runtime for 120 s: containers of claims that were prepared with it do "
-        "not start until it is back, new claims are prepared without it; look at /readyz of nri-plugin and at NRI in the "
-        "runtime's configuration"
+        "nri-plugin has had no session with the container runtime for 120 s: containers of claims that were prepared with NRI "
+        "cannot start until nri-plugin reconnects; new claims are prepared without NRI; check nri-plugin's /readyz and the "
+        "runtime's NRI configuration"
     }
     assert watch.fault is None
 
@@ -49,10 +49,12 @@ async def test_pod_that_keeps_nri_plugin_away_is_named_until_it_is_back() -> Non
         faults.append(watch.fault)
 
     fault = (
-        "the container runtime cannot tell nri-plugin about pod research/a (1), research/b (2), research/c (3) and 1 more, whose "
-        "containers have megabytes of environment, arguments or mounts; nri-plugin gets no session before the pod is deleted"
+        "NRI synchronization is blocked by pod research/a (1), research/b (2), research/c (3) and 1 more, whose containers have "
+        "megabytes of environment, arguments or mounts; nri-plugin cannot connect to the container runtime until the pod is "
+        "deleted"
     )
     assert faults == [None, fault, fault, None]
     assert told.notes == [
-        f"{fault}: containers of claims that were prepared with it do not start until it is back, new claims are refused"
+        f"{fault}: containers of claims that were prepared with NRI cannot start until nri-plugin reconnects; new claims are "
+        "rejected"
     ]

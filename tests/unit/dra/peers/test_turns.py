@@ -122,7 +122,7 @@ async def test_claims_of_one_pod_leave_threads_for_others(node: DraTree, service
         )
         await asyncio.sleep(0.05)
         async with asyncio.timeout(5):
-            with pytest.raises(Superseded, match="is not held by"):
+            with pytest.raises(Superseded, match="is no longer held by"):
                 await services.registry.record_pids(OTHERS)
         assert not waiting.done()
 
@@ -144,7 +144,7 @@ async def test_calls_about_a_busy_claim_leave_threads_for_others(
         waiting = [asyncio.ensure_future(call(services, node)) for _ in range(8)]
         await asyncio.sleep(0.05)
         async with asyncio.timeout(5):
-            with pytest.raises(Superseded, match="is not held by"):
+            with pytest.raises(Superseded, match="is no longer held by"):
                 await services.registry.record_pids(OTHERS)
         assert not any(task.done() for task in waiting)
 

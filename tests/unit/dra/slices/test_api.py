@@ -74,7 +74,7 @@ async def test_an_answer_without_a_release_is_no_api_servers(answer: dict[str, A
     server.answer = answer
 
     async with asked(server) as api:
-        with pytest.raises(ApiAway, match="it came from something else than an API server"):
+        with pytest.raises(ApiAway, match="it did not come from an API server"):
             await api.version()
 
 

@@ -163,7 +163,7 @@ async def test_a_refusal_is_a_fault_until_it_is_mended(server: ApiServer, verb: 
         await server.until(lambda: bench.fault is not None)
         assert bench.sample("vgpu_dra_slice_failures_total", reason="refused") == 4
         assert bench.fault is not None
-        assert bench.fault.startswith("ResourceSlices are not published: the API server refused ")
+        assert bench.fault.startswith("ResourceSlices are not published: the API server rejected ")
         assert bench.fault.endswith(f": {status} an error that the test wanted")
 
         server.heal()

@@ -285,7 +285,7 @@ def test_two_directories_are_refused(tmp_path: Path, mounted: str) -> None:
 
     assert str(refusal.value) == (
         f"--manager-dir {tmp_path}/agent is not the host's /data/vgpu: the runtime would mount another directory; mount that one "
-        "here, or correct --host-manager-dir, which must be a path without links"
+        "here, or correct --host-manager-dir, which must be a path without symlinks"
     )
 
 

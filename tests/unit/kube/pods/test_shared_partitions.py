@@ -148,7 +148,7 @@ def test_sidecar_shares_with_the_init_container_before_it() -> None:
 
 def test_containers_that_run_at_once_are_refused_one_request() -> None:
     assert refused(consumer("train", "a"), consumer("serve", None)) == (
-        f"{WHO}: containers serve and train of pod research/two-workers-0 can run at once and share request a; {ONE_HOLDER}"
+        f"{WHO}: containers serve and train of pod research/two-workers-0 can run concurrently and share request a; {ONE_HOLDER}"
     )
 
 
@@ -157,14 +157,14 @@ def test_shared_requests_are_named_up_to_a_limit() -> None:
 
     message = refused(consumer("x", None), consumer("y", None), requests=requests)
 
-    assert "can run at once and share requests r0, r1, r2, r3, r4 and 4 more; " in message
+    assert "can run concurrently and share requests r0, r1, r2, r3, r4 and 4 more; " in message
 
 
 def test_containers_that_another_joins_into_one_partition_are_refused_without_nri() -> None:
     assert refused(init("warm", 0, None), consumer("train", "a"), consumer("serve", "b")) == (
-        f"{WHO}: containers serve and train of pod research/two-workers-0 can run at once, and other containers join their "
-        "requests into one partition, over requests a, b; without NRI its partitions are made at Prepare, once for all that "
-        "share a request; let no other container use requests of both"
+        f"{WHO}: containers serve and train of pod research/two-workers-0 can run concurrently, but other containers join their "
+        "requests into one partition, covering requests a, b; without NRI its partitions are created at Prepare, one for all "
+        "containers that share a request; do not use requests of both in another container"
     )
 
 
@@ -175,10 +175,10 @@ def test_every_pair_of_containers_that_cannot_share_is_named() -> None:
 
     assert isinstance(refused, Refused)
     assert [reason.removeprefix(f"{WHO}: containers ").split(";")[0] for reason in refused.reasons] == [
-        "x and y of pod research/two-workers-0 can run at once and share request a",
-        "y and z of pod research/two-workers-0 can run at once and share request b",
-        "x and z of pod research/two-workers-0 can run at once, and other containers join their requests into one partition, "
-        "over requests a, b",
+        "x and y of pod research/two-workers-0 can run concurrently and share request a",
+        "y and z of pod research/two-workers-0 can run concurrently and share request b",
+        "x and z of pod research/two-workers-0 can run concurrently, but other containers join their requests into one "
+        "partition, covering requests a, b",
     ]
 
 
@@ -192,8 +192,8 @@ def test_claim_of_several_pods_is_refused_naming_two_of_them() -> None:
 
     assert refusal(first, second) == refusal(second, first)
     assert refusal(first, second) == (
-        f"{WHO}: pods research/another and research/two-workers-0 use vGPU requests of it; without NRI its partitions are made "
-        "at Prepare, for one pod; give each pod a claim of its own (resourceClaimTemplateName)"
+        f"{WHO}: pods research/another and research/two-workers-0 use its vGPU requests; without NRI its partitions are created "
+        "at Prepare, for one pod; use a separate claim for each pod (resourceClaimTemplateName)"
     )
     assert "pods research/another and research/two-workers-0 and 1 more use " in refusal(third, first, second)
 
@@ -216,7 +216,7 @@ def test_pod_that_uses_only_what_is_no_vgpu_needs_no_partition() -> None:
 @pytest.mark.parametrize("pods", [[], [ConsumerPod(pod=POD, containers=())]])
 def test_claim_that_no_container_refers_to_is_refused(pods: list[ConsumerPod]) -> None:
     assert refusal(*pods) == (
-        f"{WHO}: no container of the pods in its status.reservedFor refers to it; without NRI its partitions are made at "
+        f"{WHO}: no container of the pods in its status.reservedFor refers to it; without NRI its partitions are created at "
         "Prepare, for those containers; name the claim in resources.claims of a container"
     )
 

@@ -26,11 +26,11 @@ def test_thousand_pids_are_the_most() -> None:
 @pytest.mark.parametrize(
     ("found", "words"),
     [
-        ([], "a PID list is empty; the library would stop the container's process"),
+        ([], "a PID list is empty; the library would terminate the container's process"),
         (range(1, 1002), "a PID list has 1001 entries; the library reads at most 1000"),
-        ([0, 5], "a PID list holds a number that is no PID"),
-        ([-1], "a PID list holds a number that is no PID"),
-        ([1 << 31], "a PID list holds a number that is no PID"),
+        ([0, 5], "a PID list contains an invalid PID"),
+        ([-1], "a PID list contains an invalid PID"),
+        ([1 << 31], "a PID list contains an invalid PID"),
     ],
 )
 def test_list_that_the_library_cannot_use_is_refused(found: list[int], words: str) -> None:

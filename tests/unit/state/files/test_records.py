@@ -233,13 +233,13 @@ def _without(field: str) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("doc", "words"),
     [
-        ([], "claim record is corrupt: the document is no object"),
+        ([], "claim record is corrupt: the document is not an object"),
         (_without("min_reader"), "claim record is corrupt: field min_reader is missing"),
         (_without("sha256"), "claim record is corrupt: field sha256 is missing"),
         (_without("payload"), "claim record is corrupt: field payload is missing"),
         ({**_without("payload"), "payload": []}, "claim record is corrupt: field payload is of type list; expected an object"),
-        ({**_without("payload"), "payload": {}}, "claim record is corrupt: its checksum does not fit its content"),
-        ({**_without("sha256"), "sha256": "0" * 64}, "claim record is corrupt: its checksum does not fit its content"),
+        ({**_without("payload"), "payload": {}}, "claim record is corrupt: checksum mismatch"),
+        ({**_without("sha256"), "sha256": "0" * 64}, "claim record is corrupt: checksum mismatch"),
     ],
 )
 def test_record_of_another_shape_is_refused_naming_the_field(doc: object, words: str) -> None:
@@ -264,7 +264,7 @@ def test_record_with_a_uid_that_is_none_is_refused_although_its_checksum_fits() 
         ("session", True, "binding.json: field session is True; expected a whole number"),
         ("container", "a/b", "binding.json: container name is 'a/b'; expected a DNS label of at most 63 characters"),
         ("state", "lost", "binding.json: 'lost' is not a valid HolderState"),
-        ("grants", [1], "binding.json: field grants holds something that is no string"),
+        ("grants", [1], "binding.json: field grants contains an item that is not a string"),
         ("pod", None, "binding.json: field pod is of type NoneType; expected an object"),
     ],
 )

@@ -290,8 +290,8 @@ async def test_a_malformed_budget_refuses_claims_and_says_why() -> None:
     world.api.budget = "100"
 
     assert (await world.ask(10, 0)).refusals == (
-        "the GPU budget of namespace team-a cannot be used: label manager.nvidia.com/gpu-memory-budget: memory is 100 bytes, and "
-        "a share of a GPU has at least 256Mi; did you mean 100Gi?",
+        "the GPU budget of namespace team-a cannot be used: label manager.nvidia.com/gpu-memory-budget: memory is 100 bytes, "
+        "but the minimum for a GPU share is 256Mi; did you mean 100Gi?",
     )
 
 

@@ -349,8 +349,8 @@ def test_nvidia_com_gpu_is_hamis_where_an_annotation_of_hami_says_so() -> None:
         ),
         (
             box(gpu=1, gpumem=8),
-            "spec.containers[0].resources.limits.nvidia.com/gpumem is 8, in units of 1 MiB: memory is 8Mi, and a share of a GPU "
-            "has at least 256Mi",
+            "spec.containers[0].resources.limits.nvidia.com/gpumem is 8, in units of 1 MiB: memory is 8Mi, but the minimum for "
+            "a GPU share is 256Mi",
         ),
         (
             box(gpu=1, gpumem_percentage=50),

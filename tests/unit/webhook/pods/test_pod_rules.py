@@ -28,7 +28,7 @@ CLASSES = {
 RULES = ContainerRules(private_paths=("/etc/vgpu-manager",), runtime_handlers=("", "nvidia*"), allows_privileged=False)
 NODES = Place(rules=RULES)
 WITHOUT_NRI = Place(rules=RULES, node_without_nri="gpu-7")
-ONE_HOLDER = "only one live container may hold a vGPU request; give each container a request of its own"
+ONE_HOLDER = "only one container at a time may hold a vGPU request; use a separate request for each container"
 SHARE, WHOLE, MIG = "vgpu-manager", "gpu-manager", "mig-manager"
 # Two shares, of which each container names one; a share beside other devices; and a share or a whole GPU, whichever is free.
 CLAIMS = {
@@ -81,7 +81,7 @@ def faults(document: dict[str, Any], place: Place = NODES, **claims: dict[str, A
 
 
 def at_once(one: str, other: str, requests: str) -> str:
-    return f"claim two: containers {one} and {other} of pod lab/train can run at once and share {requests}; {ONE_HOLDER}"
+    return f"claim two: containers {one} and {other} of pod lab/train can run concurrently and share {requests}; {ONE_HOLDER}"
 
 
 SIDECAR = {"restartPolicy": "Always"}
@@ -110,7 +110,7 @@ SIDECAR = {"restartPolicy": "Always"}
             pod(box("x", "mixed/part", "mixed/all")),
             [
                 "container x of pod lab/train also sees the whole GPU of request all of claim mixed: the enforcement library "
-                "stops a process that sees a GPU without limits; move the whole GPU, MIG device or host path that adds this "
+                "terminates a process that sees a GPU without limits; move the whole GPU, MIG device or host path that adds this "
                 "device to another container"
             ],
             id="a share and a whole GPU",
@@ -119,7 +119,7 @@ SIDECAR = {"restartPolicy": "Always"}
             pod(box("x", "two/a", "mixed/slice")),
             [
                 "container x of pod lab/train also sees the MIG device of request slice of claim mixed: the enforcement library "
-                "stops a process that sees a GPU without limits; move the whole GPU, MIG device or host path that adds this "
+                "terminates a process that sees a GPU without limits; move the whole GPU, MIG device or host path that adds this "
                 "device to another container"
             ],
             id="a share and a MIG device",
@@ -158,9 +158,9 @@ def test_what_works_on_every_node_is_accepted(document: dict[str, Any]) -> None:
         ),
         pytest.param(
             pod(box("x", "two/a"), box("y", "two/b"), init=(box("i", "two"),)),
-            "claim two: containers x and y of pod lab/train can run at once, and other containers join their requests into one "
-            "partition, over requests a, b; without NRI its partitions are made at Prepare, once for all that share a request; "
-            "let no other container use requests of both; node gpu-7 works without NRI",
+            "claim two: containers x and y of pod lab/train can run concurrently, but other containers join their requests into "
+            "one partition, covering requests a, b; without NRI its partitions are created at Prepare, one for all containers "
+            "that share a request; do not use requests of both in another container; node gpu-7 works without NRI",
             id="P7",
         ),
     ],
@@ -213,14 +213,14 @@ def test_every_privilege_and_mount_that_undoes_the_limits_is_named() -> None:
     found = faults(pod(box("x", "two/a", securityContext=security, volumeMounts=mounts), volumes=volumes))
 
     assert found == [
-        "container x of pod lab/train is privileged (writable /sys, every device allowed): it could undo its limits and change "
-        "the library of all others; make it unprivileged, or ask for a whole GPU",
-        "container x of pod lab/train has the capability SYS_ADMIN, with which it could undo its limits and change the library "
-        "of all others; remove it from securityContext.capabilities, or ask for a whole GPU",
+        "container x of pod lab/train is privileged (writable /sys, every device allowed): it could bypass its limits and "
+        "modify the enforcement library of other containers; make it unprivileged, or request a whole GPU",
+        "container x of pod lab/train has the capability SYS_ADMIN, with which it could bypass its limits and modify the "
+        "enforcement library of other containers; remove it from securityContext.capabilities, or request a whole GPU",
         "container x of pod lab/train has a mount at '/etc/vgpu-manager', which would hide or replace the vGPU mount at "
         "/etc/vgpu-manager; choose another mountPath",
-        "container x of pod lab/train mounts host path '/etc', which reaches /etc/vgpu-manager: no container may see the node's "
-        "vGPU, CDI or kubelet plug-in files; remove the volume",
+        "container x of pod lab/train mounts host path '/etc', which exposes /etc/vgpu-manager: no container may access the "
+        "node's vGPU, CDI or kubelet plugin files; remove the volume",
     ]
 
 
@@ -235,8 +235,8 @@ def test_a_sandbox_is_refused_for_a_share_only() -> None:
 
     assert faults(pod(box("x", "mixed/all")), sandboxed) == []
     assert faults(pod(box("x", "two/a")), sandboxed) == [
-        "pod lab/train runs under runtime handler 'kata-qemu', where its limits may not hold; choose another runtimeClassName; "
-        "these handlers are allowed: the default one, nvidia*"
+        "pod lab/train runs under runtime handler 'kata-qemu', where its limits may not be enforced; choose another "
+        "runtimeClassName; these handlers are allowed: the default one, nvidia*"
     ]
 
 
@@ -253,7 +253,7 @@ def beside(document: dict[str, Any], *others: dict[str, Any], place: Place = NOD
 def test_a_request_that_another_pod_holds_is_refused() -> None:
     """P8, C4"""
     assert beside(pod(box("x", "two/a")), pod(box("y", "two/a"), name="other")) == [
-        f"container x of pod lab/train wants request a of claim two, which container y of pod lab/other holds; {ONE_HOLDER}"
+        f"container x of pod lab/train needs request a of claim two, which container y of pod lab/other holds; {ONE_HOLDER}"
     ]
     assert beside(pod(box("x", "two/a")), pod(box("y", "more"), init=(box("i", "two/a"),), name="other")) == []
 
@@ -263,8 +263,8 @@ def test_pods_with_a_request_each_need_nri() -> None:
 
     assert beside(*pods) == []
     assert beside(*pods, place=WITHOUT_NRI) == [
-        "claim two: pods lab/train and lab/other use vGPU requests of it; without NRI its partitions are made at Prepare, for "
-        "one pod; give each pod a claim of its own (resourceClaimTemplateName); node gpu-7 works without NRI"
+        "claim two: pods lab/train and lab/other use its vGPU requests; without NRI its partitions are created at Prepare, for "
+        "one pod; use a separate claim for each pod (resourceClaimTemplateName); node gpu-7 works without NRI"
     ]
 
 

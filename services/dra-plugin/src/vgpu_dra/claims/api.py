@@ -15,8 +15,8 @@ from vgpu_state.errors import MalformedInput, NotReady, PreconditionFailed
 
 # deploy/kustomize/base does not let dra-plugin read pods.
 _PODS_FORBIDDEN = (
-    "dra-plugin must read the pods of a claim that it prepares without NRI; the pod starts when nri-plugin is back, or when the "
-    "operator of the cluster has added components/eager-claims"
+    "dra-plugin must read the pods of a claim that it prepares without NRI; the pod starts when nri-plugin is available again, "
+    "or when a cluster administrator adds components/eager-claims"
 )
 
 
@@ -36,9 +36,7 @@ class ApiClaims:
         try:
             return await read(self._api, _path(claim), what=f"ResourceClaim {claim.namespace}/{claim.name}")
         except ApiNotFound as exc:
-            raise PreconditionFailed(
-                f"ResourceClaim {claim.namespace}/{claim.name} does not exist any more; delete the pod"
-            ) from exc
+            raise PreconditionFailed(f"ResourceClaim {claim.namespace}/{claim.name} no longer exists; delete the pod") from exc
 
     async def has_vanished(self, claim: ClaimRef) -> bool:
         """Whether the claim is gone: the API server has no claim of that name, or one with another uid.
@@ -57,7 +55,7 @@ class ApiClaims:
         try:
             uid = JsonObject(doc=found).inner("metadata").text("uid")
         except MalformedInput as exc:
-            raise ApiAway(f"the answer is no ResourceClaim: {exc}; it came from something else than an API server") from exc
+            raise ApiAway(f"the response is not a valid ResourceClaim: {exc}; it did not come from an API server") from exc
         return uid != claim.uid
 
 
@@ -81,7 +79,7 @@ class ApiPods:
             # Only this exact message counts: a pod that is wrongly taken for gone would get no partition.
             if exc.reason == f'pods "{pod.name}" not found':
                 return None
-            raise NotReady(f"the API server's answer is not about pod {pod}: {exc.status} {exc.reason}") from exc
+            raise NotReady(f"unexpected API server response for pod {pod}: {exc.status} {exc.reason}") from exc
 
 
 def _path(claim: ClaimRef) -> str:

@@ -75,7 +75,7 @@ class ManifestClaims:
         known = self._read.get(name)
         if known is None or known[0] != version:
             if status.st_size > _MAX_BYTES:
-                raise MalformedInput(f"{path} has {status.st_size} bytes; a manifest has at most {_MAX_BYTES}")
+                raise MalformedInput(f"{path} has {status.st_size} bytes; the limit for a manifest is {_MAX_BYTES}")
             known = self._read[name] = (version, _parse(path))
         return known[1]
 
@@ -98,7 +98,7 @@ def _parse(path: Path) -> _Documents:
     try:
         documents = list(yaml.load_all(path.read_text(), Loader=yaml.CSafeLoader))
     except (yaml.YAMLError, UnicodeDecodeError) as exc:
-        raise MalformedInput(f"{path} is no YAML: {exc}") from exc
+        raise MalformedInput(f"{path} is not valid YAML: {exc}") from exc
     for doc in documents:
         if isinstance(doc, dict) and doc.get("kind") in _KINDS and isinstance(doc.get("metadata"), dict):
             metadata = doc["metadata"]

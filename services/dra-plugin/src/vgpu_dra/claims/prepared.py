@@ -89,7 +89,7 @@ class PreparedClaims:
         uid = allocation.claim.uid
         with self._ledger.claim(uid):
             if self._was_unprepared_since(uid, asked_at_s):
-                raise Superseded(f"claim {allocation.claim} was unprepared while it was being prepared; kubelet may ask again")
+                raise Superseded(f"claim {allocation.claim} was unprepared while it was being prepared; kubelet may retry")
             self._ledger.check_usable(uid, who=f"claim {allocation.claim}")
             now = self._node_now()
             inventory, rules = now.inventory, self._node.rules
@@ -275,7 +275,7 @@ class PreparedClaims:
             self._prepared_at.pop(uid, None)
         except VgpuError as exc:
             # The record still says STARTED. Either kubelet's next try completes it, or the next start of this process undoes it.
-            _log.warning("half a claim could not be undone", claim_uid=uid, error=str(exc))
+            _log.warning("cannot roll back partially prepared claim", claim_uid=uid, error=str(exc))
 
     def _was_unprepared_since(self, uid: ClaimUid, asked_at_s: float) -> bool:
         with self._tombstones:
@@ -295,6 +295,6 @@ class PreparedClaims:
         now = self._clock()
         since = self._busy_since.setdefault(uid, now)
         if now - since < BUSY_PATIENCE_S:
-            raise NotReady(f"claim {uid}: {who} still runs; the claim is unprepared after it has ended")
-        _log.warning("claim unprepared under a running container", claim_uid=uid, waited_s=round(now - since), reason=who)
+            raise NotReady(f"claim {uid}: {who} is still running; the claim is unprepared after it exits")
+        _log.warning("claim unprepared while a container is running", claim_uid=uid, waited_s=round(now - since), reason=who)
         return True

@@ -60,7 +60,7 @@ class Housekeeping:
         except StorageFailed as exc:  # the trash directory itself cannot be read
             faults = {"": str(exc)}
         for name, reason in self._kept.replace(faults).items():
-            _log.error("trash not emptied", entry=name, reason=reason)
+            _log.error("cannot empty trash directory", entry=name, reason=reason)
 
     def _restore(self) -> None:
         faults: dict[ClaimUid, str] = {}
@@ -71,4 +71,4 @@ class Housekeeping:
             except VgpuError as exc:
                 faults[uid] = str(exc)
         for uid, reason in self._unrestored.replace(faults).items():
-            _log.error("claim files not restored", claim_uid=uid, reason=reason)
+            _log.error("cannot restore claim files", claim_uid=uid, reason=reason)

@@ -84,7 +84,7 @@ class VanishedClaims:
                 await self._look_at(claim, pace)
             except (ApiAway, ApiRefused) as exc:
                 if self._fault.begins(str(exc)):
-                    _log.warning("vanished claims are not looked for", reason=str(exc))
+                    _log.warning("cannot check for orphaned claims", reason=str(exc))
                 return
         self._fault.end()
 
@@ -95,11 +95,11 @@ class VanishedClaims:
             return
         if claim.uid in self._ledger.quarantined:
             # A container may still have the claim's directory mounted. The files that would name it cannot be read.
-            self._tell_once(claim, "it is quarantined: its containers cannot be known; kubelet's Unprepare removes it")
+            self._tell_once(claim, "the claim is quarantined, so its containers are unknown; kubelet's Unprepare removes it")
             return
         since = self._seen_vanished.setdefault(claim.uid, asked_at)
         if not self._shows_its_containers(claim.uid) and asked_at - since < pace.settle_s:
-            self._tell_once(claim, "it is removed at a later look: nothing tells whether a container of it still runs")
+            self._tell_once(claim, "removal deferred: cannot determine whether one of its containers is still running")
             return
         try:
             removal = await self._workers.run(
@@ -109,9 +109,9 @@ class VanishedClaims:
             self._tell_once(claim, str(exc))
             return
         if removal is Removal.STILL_RUNS:
-            self._tell_once(claim, "a container of it still runs")
+            self._tell_once(claim, "one of its containers is still running")
         if removal is Removal.REMOVED:
-            _log.warning("vanished claim unprepared", claim_uid=claim.uid, claim=f"{claim.namespace}/{claim.name}")
+            _log.warning("orphaned claim unprepared", claim_uid=claim.uid, claim=f"{claim.namespace}/{claim.name}")
             self._on_removed(claim)
 
     def _shows_its_containers(self, uid: ClaimUid) -> bool:
@@ -121,11 +121,11 @@ class VanishedClaims:
 
     def _tell_once(self, claim: ClaimRef, why: str) -> None:
         if self._left.begins(claim.uid, why):
-            _log.warning("vanished claim left", claim_uid=claim.uid, claim=f"{claim.namespace}/{claim.name}", reason=why)
+            _log.warning("orphaned claim not removed", claim_uid=claim.uid, claim=f"{claim.namespace}/{claim.name}", reason=why)
 
 
 def tell_removed(claim: ClaimRef, recorder: Recorder, metrics: Metrics) -> None:
     """Counts the removed claim, and writes an Event about the node. The claim itself cannot have one any more."""
     metrics.events.labels("vanished_claim_removed").inc()
-    note = f"claim {claim} does not exist in the API server any more and was unprepared, although kubelet had not asked for it"
+    note = f"claim {claim} no longer exists in the API server and was unprepared without a request from kubelet"
     recorder.node(Reason.VANISHED_CLAIM_REMOVED, note, Severity.NORMAL)

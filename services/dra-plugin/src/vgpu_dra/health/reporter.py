@@ -46,9 +46,9 @@ class HealthReporter:
         old, new = taints.keeping_away(before.taints), taints.keeping_away(now.taints)
         if new and new != old:
             keys = ", ".join(taint.key for taint in new)
-            self._recorder.node(Reason.GPU_UNHEALTHY, f"{name} gets no new claims ({keys}): {now.message}")
+            self._recorder.node(Reason.GPU_UNHEALTHY, f"{name} is unhealthy and accepts no new claims ({keys}): {now.message}")
         if old and not new:
-            self._recorder.node(Reason.GPU_RECOVERED, f"{name} is well again and gets new claims", Severity.NORMAL)
+            self._recorder.node(Reason.GPU_RECOVERED, f"{name} is healthy again and accepts new claims", Severity.NORMAL)
 
 
 def _name(uuid: str) -> str:

@@ -17,7 +17,7 @@ from vgpu_gpus.nvml.events import Ear, EventListener
 from vgpu_gpus.readings import Look
 from vgpu_state.ids import GpuUuid, MigUuid
 
-_REASON = "health is not checked: the feature gate NVMLDeviceHealthCheck is off"
+_REASON = "health is not checked: the feature gate NVMLDeviceHealthCheck is disabled"
 
 
 class UncheckedHealth:

@@ -71,19 +71,19 @@ class DraNode:
 
     async def _prepare(self, ref: ClaimRef, queues: Collection[str]) -> ClaimRecord:
         asked_at, found_by = self._claims.now_s(), asyncio.get_running_loop().time() + FETCH_S
-        doc = await self._ask(lambda: self._lookup.fetch(ref), f"claim {ref}: the claim source did not answer", by_s=found_by)
+        doc = await self._ask(lambda: self._lookup.fetch(ref), f"claim {ref}: the claim source did not respond", by_s=found_by)
         try:
             # On a thread: a claim has room for so many configurations that this takes a third of a second.
             allocation = await self._calls.workers.run(lambda: parse_allocation(doc, expected_uid=ref.uid), queues=queues)
             for remark in allocation.remarks:
                 _log.warning(
-                    "claim not understood in full", claim_uid=ref.uid, claim=f"{ref.namespace}/{ref.name}", reason=remark
+                    "invalid claim annotation ignored", claim_uid=ref.uid, claim=f"{ref.namespace}/{ref.name}", reason=remark
                 )
                 self._calls.recorder.claim(ref, Reason.POLICY_UNKNOWN, remark)
             assignment = THROUGH_NRI
             if not self._claims.keeps_record(allocation):
                 await self._lookup.check_gpus(allocation)
-                late = f"claim {ref}: nri-plugin has no session, and the claim's pods were not looked up"
+                late = f"claim {ref}: nri-plugin has no session, and the claim's pods could not be read"
                 assignment = await self._ask(lambda: self._lookup.assignment(doc, allocation), late, by_s=found_by)
             return await retries.held(
                 lambda: self._calls.workers.run(
@@ -131,7 +131,7 @@ class DraNode:
     async def _unprepare(self, ref: ClaimRef, queues: Collection[str]) -> str:
         if await self._calls.workers.run(lambda: self._claims.unprepare(ref.uid), queues=queues):
             self._calls.metrics.events.labels("unprepare_forced").inc()
-            note = f"claim {ref} was unprepared while a container of it still ran, after it had been waited for"
+            note = f"claim {ref} was unprepared after a timeout, while one of its containers was still running"
             self._calls.recorder.claim(ref, Reason.UNPREPARED_IN_USE, note)
         self._after_removal()
         return ""

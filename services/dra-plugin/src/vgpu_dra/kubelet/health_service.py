@@ -105,7 +105,7 @@ class HealthService:
     async def _watch(self, stream: Stream[Any, Any]) -> None:
         await stream.recv_message()
         if not self._reports.open.enter(""):
-            raise GRPCError(Status.RESOURCE_EXHAUSTED, f"{MAX_STREAMS} health streams are open already")
+            raise GRPCError(Status.RESOURCE_EXHAUSTED, f"{MAX_STREAMS} health streams are already open")
         try:
             async with aclosing(self._reports.all()) as reports:
                 async for report in reports:

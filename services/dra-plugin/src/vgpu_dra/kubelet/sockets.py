@@ -152,9 +152,9 @@ class KubeletSockets:
             for path in (pair.registration, pair.service):
                 try:
                     if sockets.remove_dead(path):
-                        _log.info("removed the socket of a dead predecessor", socket=str(path))
+                        _log.info("removed stale socket of a previous instance", socket=str(path))
                 except OSError as exc:
-                    _log.warning("cannot remove the socket of a dead predecessor", socket=str(path), reason=exc.strerror)
+                    _log.warning("cannot remove stale socket of a previous instance", socket=str(path), reason=exc.strerror)
 
     async def _replace(self, served: _Served, services: Collection[object], drain_s: float) -> _Served:
         """Makes the socket again. The one before is left to nobody."""

@@ -100,7 +100,7 @@ class PartitionHolders:
         runtime_id = plan.binding.runtime_id
         for uid, name, binding in plan.evicted:
             self.write(uid, name, binding)
-            _log.warning("dead holder evicted", claim_uid=uid, partition=name, container_id=binding.runtime_id)
+            _log.warning("partition of exited container released", claim_uid=uid, partition=name, container_id=binding.runtime_id)
         with self._undone_on_failure(placement.name, plan):
             for uid, reference in plan.references.items():
                 self._files.make_partition(uid, placement.name, limits=None, binding=reference)
@@ -123,7 +123,7 @@ class PartitionHolders:
         if self._ledger.was_released(runtime_id, now_s=self._clock()):
             for uid in uids:
                 self.release(uid, name)
-            raise Superseded(f"container {runtime_id[:12]} was released while its partition was being made")
+            raise Superseded(f"container {runtime_id[:12]} was released while its partition was being created")
 
     def release(self, uid: ClaimUid, name: PartitionName) -> None:
         """Removes the partition's holder. The directory of a lazy partition goes too, that of an eager one stays."""
@@ -154,7 +154,9 @@ class PartitionHolders:
         if not isinstance(place, cgroup.ContainerCgroup) or place.container_id != binding.runtime_id:
             raise PermissionRefused(f"{binding}: process {pid} is not in the container's cgroup but in {place!r}")
         if place.pod_uid != binding.pod.uid:
-            raise PermissionRefused(f"{binding}: process {pid} runs in pod {place.pod_uid}, the binding says {binding.pod.uid}")
+            raise PermissionRefused(
+                f"{binding}: process {pid} runs in pod {place.pod_uid}, but the binding is for pod {binding.pod.uid}"
+            )
         return place.path
 
     def check_mounts(self, granted: Sequence[Granted], pid: int, *, adjustment: Edits, who: Binding) -> None:
@@ -168,7 +170,7 @@ class PartitionHolders:
         """
         found = start_check.parse_mount_table(self._procfs.mountinfo(pid, at_most_bytes=start_check.READ_BYTES), who=str(who))
         if not found:  # even a container without mounts has a root
-            raise NotReady(f"{who}: process {pid} has ended; its mounts cannot be checked")
+            raise NotReady(f"{who}: process {pid} has exited; its mounts cannot be checked")
         own = self._procfs.mounts("self")
         mounts = share_edits.container_mounts(granted, adjustment, rules=self._node.rules)
         expected = start_check.expect({m: self._node.agent_path(m.source) for m in mounts}, own_mounts=own)

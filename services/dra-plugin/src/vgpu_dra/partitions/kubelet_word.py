@@ -41,7 +41,7 @@ class Confirmation:
         told = await self._kubelet.get(facts.pod, facts.name)
         if isinstance(told, Silence):
             about = {"claim_uid": uids[0], "container_id": facts.runtime_id}
-            _log.info("kubelet has not confirmed", **about, status=told.word, reason=told.detail)
+            _log.info("grant not confirmed by kubelet", **about, status=told.word, reason=told.detail)
             return self._counted(told.word)
         try:
             words = {kubelet_listing.judge_listing(facts, g.results, claim=g.record.claim, listing=told) for g in granted}

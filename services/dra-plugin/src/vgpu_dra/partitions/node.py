@@ -113,11 +113,11 @@ class Node:
         if not isinstance(result, PreparedMig):
             return
         if not any(mig.uuid == result.mig_uuid for mig in gpu.mig_devices):
-            raise PreconditionFailed(f"{where}: MIG device {result.mig_uuid} is not on GPU {gpu.uuid} any more")
+            raise PreconditionFailed(f"{where}: MIG device {result.mig_uuid} is no longer on GPU {gpu.uuid}")
         if result.mig_uuid not in files.caps_by_mig:
             raise PreconditionFailed(
                 f"{where}: MIG device {result.mig_uuid} has no nvidia-cap nodes under {self._paths.dev_root}/nvidia-caps, or "
-                f"{self._paths.proc_root} does not say which they are"
+                f"{self._paths.proc_root} does not list them"
             )
 
     def private_paths(self) -> tuple[str, ...]:

@@ -52,14 +52,14 @@ class PodResourcesClient:
 
     async def get(self, pod: PodRef, container: ContainerName) -> Listing | Silence:
         if self._clock() < self._paused_until:
-            return Silence(word=Word.PAUSED, detail=f"kubelet did not answer less than {PAUSE_S:g} s ago")
+            return Silence(word=Word.PAUSED, detail=f"a request to kubelet timed out less than {PAUSE_S:g} s ago")
         request = podresources.GetPodResourcesRequest(pod_name=pod.name, pod_namespace=pod.namespace)
         try:
             answer = await self._peer.call(_ROUTE, request, podresources.GetPodResourcesResponse, deadline_s=self._answer_s)
         except VgpuError as exc:
             silence = Silence(word=_word(exc.__cause__), detail=str(exc))
         except DecodeError:
-            silence = Silence(word=Word.ERROR, detail="kubelet's answer cannot be read")
+            silence = Silence(word=Word.ERROR, detail="cannot parse kubelet's response")
         else:
             return _listing(answer, container)
         if silence.word is Word.TIMEOUT:

@@ -91,14 +91,14 @@ class EagerBindings:
             for partition in record.eager_partitions:
                 if partition.register_uuid == register_uuid:
                     return record, partition
-        raise PermissionRefused(f"claim {uid} is not prepared on this node any more")
+        raise PermissionRefused(f"claim {uid} is no longer prepared on this node")
 
     def _check_candidate(self, record: ClaimRecord, partition: EagerPartition, who: Registrant) -> None:
         if not eager.is_candidate(record, partition, who.pod_uid, who.container):
             said = f"container {who.container} " if who.container else "a container "
             raise PermissionRefused(
                 f"{said}({who.runtime_id[:12]}) of pod {who.pod_uid} registers for a partition of claim {record.claim} that was "
-                f"made for {eager.candidates(record, partition)} ({eager.assignment_of(record).pod.uid})"
+                f"created for {eager.candidates(record, partition)} ({eager.assignment_of(record).pod.uid})"
             )
 
     def _check_ended(self, holder: Binding, newcomer: Binding, *, what: str) -> None:
@@ -106,7 +106,7 @@ class EagerBindings:
             # Nothing says which attempt is the newer one. So the one that has no process gives way.
             if self._holders.still_runs(holder):
                 raise NotReady(
-                    f"{newcomer} ({newcomer.runtime_id[:12]}): its earlier attempt {holder.runtime_id[:12]} still runs"
+                    f"{newcomer} ({newcomer.runtime_id[:12]}): its previous instance {holder.runtime_id[:12]} is still running"
                 )
         elif self._holders.is_live(holder):
             raise PreconditionFailed(f"{newcomer} registers for {what}, which {holder} holds; {ONE_HOLDER}")

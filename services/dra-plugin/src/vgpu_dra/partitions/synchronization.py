@@ -101,7 +101,7 @@ class Synchronization:
         about = {"container_id": container.runtime_id, "pod_uid": facts.pod.uid}
         tell = _log.error if container.pid else _log.info  # without a binding it cannot start
         if (other := self._running_attempt(facts)) is not None:
-            tell("container not bound", **about, reason=f"another attempt of it runs: {other[:12]}")
+            tell("container not bound", **about, reason=f"another instance of it is running: {other[:12]}")
             return False
         try:
             self.adopt(facts, session)

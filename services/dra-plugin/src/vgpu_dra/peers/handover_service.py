@@ -57,7 +57,7 @@ class HandoverService:
                     try:
                         connection, _ = await loop.sock_accept(listener)
                     except OSError as exc:
-                        _log.warning("no connection can be accepted", socket=str(path), error=exc.strerror)
+                        _log.warning("cannot accept connections", socket=str(path), error=exc.strerror)
                         await asyncio.sleep(_LAST_WORDS_S)
                         continue
                     latest.append(sessions.create_task(self._hand_over(connection)))
@@ -85,7 +85,7 @@ class HandoverService:
                     changed.clear()
                     await self._send_changes(connection, sent)
             except OSError as exc:
-                _log.info("receiver of the sockets has gone", reason=exc.strerror)
+                _log.info("socket handover peer disconnected", reason=exc.strerror)
             finally:
                 self._end(connection, changed)
                 self._sessions.discard(changed)

@@ -50,8 +50,9 @@ class ModeChooser:
         # For as long as one call of kubelet allows: after a refusal it asks again only a minute later or more.
         if not await self._lease.wait_alive(FIRST_SESSION_S):
             raise PreconditionFailed(
-                "nri-plugin has no session with the container runtime, and this node prepares no share of a GPU without it; the "
-                "pod starts when it is back; if that takes minutes, /readyz of nri-plugin tells the operator of the cluster why"
+                "nri-plugin has no session with the container runtime, and this node requires NRI to prepare GPU shares; the pod "
+                "starts when nri-plugin reconnects; if that takes minutes, ask a cluster administrator to check nri-plugin's "
+                "/readyz"
             )
 
 

@@ -28,7 +28,7 @@ class NriLease:
         if not is_synchronized:
             return
         if session != self._session:
-            _log.info("nri session lives", session=session)
+            _log.info("nri session active", session=session)
         self._session = session
         self._renewed_at_s = self._clock()
         self._renewed.set()

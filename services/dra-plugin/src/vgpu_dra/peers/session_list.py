@@ -22,7 +22,7 @@ class SessionList:
         if not request.sent_before:
             self._session, self._containers = request.session, []
         if (self._session, len(self._containers)) != (request.session, request.sent_before):
-            raise NotReady(f"the first {request.sent_before} containers of the list are not known; send the whole list again")
+            raise NotReady(f"the first {request.sent_before} containers of the list are unknown; send the whole list again")
         self._containers.extend(request.containers)
         if request.more:
             return None

@@ -41,7 +41,7 @@ class SessionWatch:
         self._renewed_at = renewed_at
         self._recorder = recorder
         self._find_large_pods = find_large_pods
-        self._new_claims = "refused" if is_nri_required else "prepared without it"
+        self._new_claims = "rejected" if is_nri_required else "prepared without NRI"
         self._clock = clock
         self._began_at = clock()
         self._told_of: tuple[float, str] | None = None
@@ -63,27 +63,27 @@ class SessionWatch:
             return
         why = self.fault or f"nri-plugin has had no session with the container runtime for {AWAY_S:g} s"
         note = (
-            f"{why}: containers of claims that were prepared with it do not start until it is back, new claims are "
+            f"{why}: containers of claims that were prepared with NRI cannot start until nri-plugin reconnects; new claims are "
             f"{self._new_claims}"
         )
         if self._told_of == (renewed, note):
             return
         self._told_of = renewed, note
-        _log.error("nri session away", reason=note)
-        hint = "" if pods else "; look at /readyz of nri-plugin and at NRI in the runtime's configuration"
+        _log.error("nri session unavailable", reason=note)
+        hint = "" if pods else "; check nri-plugin's /readyz and the runtime's NRI configuration"
         self._recorder.node(Reason.NRI_AWAY, f"{note}{hint}")
 
     async def _search(self) -> Sequence[str]:
         try:
             return await asyncio.to_thread(self._find_large_pods)
         except Exception:  # noqa: BLE001 - a look at the processes of all tenants must not end this one
-            _log.exception("cannot look for the pods that keep nri-plugin away")
+            _log.exception("cannot search for pods that block NRI synchronization")
             return ()
 
 
 def _blame(pods: Sequence[str]) -> str:
     more = f" and {len(pods) - _MOST_NAMED} more" if len(pods) > _MOST_NAMED else ""
     return (
-        f"the container runtime cannot tell nri-plugin about pod {', '.join(pods[:_MOST_NAMED])}{more}, whose containers have "
-        "megabytes of environment, arguments or mounts; nri-plugin gets no session before the pod is deleted"
+        f"NRI synchronization is blocked by pod {', '.join(pods[:_MOST_NAMED])}{more}, whose containers have megabytes of "
+        "environment, arguments or mounts; nri-plugin cannot connect to the container runtime until the pod is deleted"
     )

@@ -36,7 +36,7 @@ def _serve(path: Path, service: object, left_open: LeftOpen, *, mode: int, messa
         path.parent.mkdir(parents=True, exist_ok=True)
         path.parent.chmod(0o755)  # an earlier version made it for root alone
     except OSError as exc:
-        raise StartFailed(f"cannot make {path.parent}: {exc.strerror} (--run-dir)") from exc
+        raise StartFailed(f"cannot create {path.parent}: {exc.strerror} (--run-dir)") from exc
     server = GrpcServer([service], name=path.parent.name, limits=PeerLimits(allowed_uids=None, max_message_bytes=message_bytes))
     server.listen(left_open.publish(path, mode=mode), name=path.parent.name)
     return server

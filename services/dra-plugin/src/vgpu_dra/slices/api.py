@@ -106,7 +106,7 @@ def _version(document: JsonObject) -> Release:
 def _number(text: str) -> int:
     match = _NUMBER_FORM.match(text)
     if match is None:
-        raise MalformedInput(f"{ids.shown(text)} is no number")
+        raise MalformedInput(f"{ids.shown(text)} is not a number")
     return int(match[1])
 
 
@@ -114,4 +114,4 @@ def _parsed(document: Document, parse: Callable[[JsonObject], _T]) -> _T:
     try:
         return parse(JsonObject(doc=document))
     except MalformedInput as exc:
-        raise ApiAway(f"an answer about slices cannot be read: {exc}; it came from something else than an API server") from exc
+        raise ApiAway(f"cannot parse a ResourceSlice response: {exc}; it did not come from an API server") from exc

@@ -110,7 +110,7 @@ class NodeOffer:
         if self.fault is None:
             self._told.end()
         elif self._told.begins(self.fault):
-            _log.error("another GPU stack offers this node's GPUs", reason=self.fault)
+            _log.error("another GPU stack advertises this node's GPUs", reason=self.fault)
 
     def check(self, allocation: Allocation) -> None:
         """Returns if a new claim may have its GPUs.

@@ -116,7 +116,7 @@ class SlicePublisher:
             except NotReady:
                 await self._pause(self._pace.poll_s)  # the GPUs are not known yet; `offer_changed` ends the pause
             except (ApiConflict, ApiExpired, _CountersDropped) as exc:
-                _log.info("ResourceSlices are looked at anew", reason=str(exc))
+                _log.info("resyncing ResourceSlices", reason=str(exc))
                 await self._pause(next(away))
             except ApiAway as exc:
                 self._note_failure("away", exc)
@@ -185,10 +185,10 @@ class SlicePublisher:
         self._accepted[key] = pool.content(answer.spec)
         self._metrics.slice_failures.labels("dropped").inc()
         _log.error(
-            "the API server stored other ResourceSlice fields than were written",
+            "the API server did not store the ResourceSlice fields as written",
             fields=list(dropped[:_SHOWN_FIELDS]),
             count=len(dropped),
-            reason="a feature gate is probably off: shares of a device need DRAConsumableCapacity",
+            reason="a feature gate is probably disabled: shares of a device need DRAConsumableCapacity",
         )
 
     def _until_next_look(self, *, wrote: bool) -> float:

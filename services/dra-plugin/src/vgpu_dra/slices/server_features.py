@@ -67,7 +67,7 @@ def _tell(release: Release, found: Features) -> None:
     _log.info("API server", version=version, counters=found.has_counters, taints=found.has_taints)
     if not features.has_safe_counters(release):
         _log.warning(
-            "each GPU is offered in one form only",
-            reason=f"a scheduler of Kubernetes {version} would give whole GPUs away while shares of them are in use; update "
+            "each GPU is published as one device type only",
+            reason=f"the scheduler of Kubernetes {version} would allocate whole GPUs while shares of them are in use; upgrade "
             "Kubernetes to 1.36.2 or newer",
         )

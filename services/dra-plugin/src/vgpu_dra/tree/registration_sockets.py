@@ -31,7 +31,7 @@ def make(directory: Path) -> Listener:
     Raises:
         StorageFailed: the disk refused.
     """
-    with durable.storage("make a socket in", directory):
+    with durable.storage("create a socket in", directory):
         fd = os.open(directory, _DIRECTORY)
         try:
             # By the descriptor, since the name of a socket must not be longer than 107 bytes.

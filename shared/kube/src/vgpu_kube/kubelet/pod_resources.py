@@ -29,7 +29,7 @@ async def list_containers(kubelet: PeerSocket, *, deadline_s: float) -> tuple[Co
     try:
         answer = await kubelet.call(_LIST, request, answer_type, deadline_s=deadline_s)
     except DecodeError as exc:
-        raise NotReady("kubelet's answer cannot be read") from exc
+        raise NotReady("cannot parse kubelet's response") from exc
     return tuple(
         ContainerDevices(
             namespace=pod.namespace,

@@ -72,16 +72,16 @@ def check_handler(who: object, handler: str, rules: ContainerRules) -> None:
     if not any(fnmatch.fnmatchcase(handler, pattern) for pattern in rules.runtime_handlers):
         allowed = ", ".join(pattern or "the default one" for pattern in rules.runtime_handlers)
         raise PreconditionFailed(
-            f"{who} runs under runtime handler {handler!r}, where its limits may not hold; choose another runtimeClassName; "
-            f"these handlers are allowed: {allowed}"
+            f"{who} runs under runtime handler {handler!r}, where its limits may not be enforced; choose another "
+            f"runtimeClassName; these handlers are allowed: {allowed}"
         )
 
 
 def gpu_without_limits(who: object, gpu: str) -> str:
     """Why a container with a share cannot see this GPU, of which it has no share."""
     return (
-        f"{who} also sees {gpu}: the enforcement library stops a process that sees a GPU without limits; move the whole GPU, MIG "
-        "device or host path that adds this device to another container"
+        f"{who} also sees {gpu}: the enforcement library terminates a process that sees a GPU without limits; move the whole "
+        "GPU, MIG device or host path that adds this device to another container"
     )
 
 
@@ -93,8 +93,8 @@ def check_privileged(who: object, rules: ContainerRules) -> None:
     """
     if not rules.allows_privileged:
         raise PreconditionFailed(
-            f"{who} is privileged (writable /sys, every device allowed): it could undo its limits and change the library of "
-            "all others; make it unprivileged, or ask for a whole GPU"
+            f"{who} is privileged (writable /sys, every device allowed): it could bypass its limits and modify the enforcement "
+            "library of other containers; make it unprivileged, or request a whole GPU"
         )
 
 
@@ -106,8 +106,8 @@ def check_capabilities(who: object, capabilities: int, rules: ContainerRules) ->
     """
     if capabilities >> CAP_SYS_ADMIN & 1 and not rules.allows_privileged:
         raise PreconditionFailed(
-            f"{who} has the capability SYS_ADMIN, with which it could undo its limits and change the library of all others; "
-            "remove it from securityContext.capabilities, or ask for a whole GPU"
+            f"{who} has the capability SYS_ADMIN, with which it could bypass its limits and modify the enforcement library of "
+            "other containers; remove it from securityContext.capabilities, or request a whole GPU"
         )
 
 
@@ -151,8 +151,8 @@ def _check_source(who: object, mount: Mount, private: Collection[tuple[str, str]
     for spelling, path in private:
         if any(overlap(source, spelling) for source in sources):
             raise PreconditionFailed(
-                f"{who} mounts host path {mount.source!r}, which reaches {path}: no container may see the node's vGPU, "
-                "CDI or kubelet plug-in files; remove the volume"
+                f"{who} mounts host path {mount.source!r}, which exposes {path}: no container may access the node's vGPU, CDI or "
+                "kubelet plugin files; remove the volume"
             )
 
 

@@ -23,9 +23,9 @@ from vgpu_state.claims import ClaimRef, ContainerKind, PodRef
 from vgpu_state.ids import PartitionName, PodUid, RequestName
 
 _MOST_NAMED = 5  # requests named in a message, because an Event has 1024 characters
-_WHY = "without NRI its partitions are made at Prepare"
+_WHY = "without NRI its partitions are created at Prepare"
 # Why two containers cannot use one request at once.
-ONE_HOLDER = "only one live container may hold a vGPU request; give each container a request of its own"
+ONE_HOLDER = "only one container at a time may hold a vGPU request; use a separate request for each container"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,8 +100,8 @@ def users_at_once(user: ConsumerPod, requests: Collection[RequestName], *, claim
     for a, b in _at_once(user.containers, requests):
         if shared := _edges(a, requests) & _edges(b, requests):
             yield (
-                f"claim {claim}: containers {a.name} and {b.name} of pod {user.pod} can run at once and share {_named(shared)}; "
-                f"{ONE_HOLDER}"
+                f"claim {claim}: containers {a.name} and {b.name} of pod {user.pod} can run concurrently and share "
+                f"{_named(shared)}; {ONE_HOLDER}"
             )
 
 
@@ -120,7 +120,7 @@ def held_requests(user: ConsumerPod, other: ConsumerPod, requests: Collection[Re
 
 def held_by_another(who: object, request: RequestName, *, claim: object, holder: object) -> str:
     """Why a container cannot have a request that a container of another pod holds."""
-    return f"{who} wants request {request} of claim {claim}, which {holder} holds; {ONE_HOLDER}"
+    return f"{who} needs request {request} of claim {claim}, which {holder} holds; {ONE_HOLDER}"
 
 
 def joined_users(user: ConsumerPod, requests: Collection[RequestName], *, claim: object) -> Iterator[str]:
@@ -129,9 +129,9 @@ def joined_users(user: ConsumerPod, requests: Collection[RequestName], *, claim:
         for a, b in _at_once(component.containers, requests):
             if not _edges(a, requests) & _edges(b, requests):
                 yield (
-                    f"claim {claim}: containers {a.name} and {b.name} of pod {user.pod} can run at once, and other containers "
-                    f"join their requests into one partition, over {_named(component.requests)}; {_WHY}, once for all that share "
-                    "a request; let no other container use requests of both"
+                    f"claim {claim}: containers {a.name} and {b.name} of pod {user.pod} can run concurrently, but other "
+                    f"containers join their requests into one partition, covering {_named(component.requests)}; {_WHY}, one for "
+                    "all containers that share a request; do not use requests of both in another container"
                 )
 
 
@@ -139,8 +139,8 @@ def several_pods(claim: object, pods: Sequence[PodRef]) -> str:
     """Why a claim cannot be prepared for these pods, which use different requests of it. This works only with NRI."""
     more = f" and {len(pods) - 2} more" if len(pods) > 2 else ""
     return (
-        f"claim {claim}: pods {pods[0]} and {pods[1]}{more} use vGPU requests of it; {_WHY}, for one pod; give each pod a claim "
-        "of its own (resourceClaimTemplateName)"
+        f"claim {claim}: pods {pods[0]} and {pods[1]}{more} use its vGPU requests; {_WHY}, for one pod; use a separate claim for "
+        "each pod (resourceClaimTemplateName)"
     )
 
 

@@ -46,16 +46,16 @@ def explain_selector(expression: str, attributes: Attributes, *, largest_bytes: 
         domain, name, wanted = match[1], match[2] or match[3], match[4] if match[4] is not None else match[5]
         values = attributes.get(name if domain == driver.NAME else f"{domain}/{name}")
         if values is not None and wanted not in values:
-            yield f"its selector wants `{name}` to be `{wanted}`{_instead(wanted, values)}"
+            yield f"its selector requires `{name}` to be `{wanted}`{_instead(wanted, values)}"
         elif values is None and domain == driver.NAME:
             meant = get_close_matches(name, attributes, n=1, cutoff=0.5)
             yield f"its selector names the attribute `{name}`, which no GPU has{_did_you_mean(meant)}"
         elif values is None:
-            yield f"its selector looks at attributes of `{domain}`; those of our GPUs are in `{driver.NAME}`"
+            yield f"its selector uses attributes of `{domain}`; this driver's attributes are in `{driver.NAME}`"
     for match in _AT_LEAST.finditer(expression):
         wanted_bytes = _bytes(match[1] or match[2])
         if wanted_bytes > largest_bytes:
-            yield f"its selector wants a GPU with {shown_gib(wanted_bytes)}, and the largest has {shown_gib(largest_bytes)}"
+            yield f"its selector requires a GPU with {shown_gib(wanted_bytes)}, but the largest has {shown_gib(largest_bytes)}"
 
 
 def shown_value(value: object) -> str:

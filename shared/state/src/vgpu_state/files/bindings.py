@@ -55,7 +55,7 @@ def decode_binding(raw: bytes) -> Binding:
 
 def _decode(doc: Any) -> Binding:  # Any: whatever JSON held
     if not isinstance(doc, dict):
-        raise jsonshape.ShapeError("the document is no object")
+        raise jsonshape.ShapeError("the document is not an object")
     if jsonshape.whole(doc, "schema") > READER:
         raise jsonshape.ShapeError(f"schema {doc['schema']} is newer than {READER}")
     pod = jsonshape.mapping(doc, "pod")

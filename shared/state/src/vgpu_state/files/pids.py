@@ -23,11 +23,11 @@ def encode_pids(pids: Collection[int]) -> bytes:
     """
     unique = sorted(set(pids))
     if not unique:
-        raise MalformedInput("a PID list is empty; the library would stop the container's process")
+        raise MalformedInput("a PID list is empty; the library would terminate the container's process")
     if len(unique) > MAX_PIDS:
         raise MalformedInput(f"a PID list has {len(unique)} entries; the library reads at most {MAX_PIDS}")
     if unique[0] <= 0 or unique[-1] > 0x7FFFFFFF:
-        raise MalformedInput("a PID list holds a number that is no PID")
+        raise MalformedInput("a PID list contains an invalid PID")
     return b"".join(b"%d\n" % pid for pid in unique)
 
 

@@ -99,13 +99,13 @@ def decode_claim_ref(raw: bytes) -> ClaimRef | None:
 def _decode(raw: bytes) -> ClaimRecord:
     envelope = json.loads(raw)
     if not isinstance(envelope, dict):
-        raise jsonshape.ShapeError("the document is no object")
+        raise jsonshape.ShapeError("the document is not an object")
     min_reader = jsonshape.whole(envelope, "min_reader")
     if min_reader > READER:
         raise RecordUnusable(f"claim record needs a reader of version {min_reader}, this one is {READER}: upgrade again")
     payload = jsonshape.mapping(envelope, "payload")
     if jsonshape.text(envelope, "sha256") != _checksum(payload):
-        raise RecordUnusable("claim record is corrupt: its checksum does not fit its content")
+        raise RecordUnusable("claim record is corrupt: checksum mismatch")
     return ClaimRecord(
         claim=_claim_ref(payload),
         boot_id=jsonshape.text(payload, "boot_id"),

@@ -107,7 +107,7 @@ def decode_limits(raw: bytes) -> Limits:
         raise LimitsUnusable(f"limits file has {len(raw)} bytes; expected {FILE_BYTES}")
     magic, version, region, count, major, minor, driver, *rest = _HEAD.unpack_from(raw)
     if (magic, version, region, count) != (_MAGIC, _VERSION, _REGION_BYTES, container_abi.MAX_DEVICES):
-        raise LimitsUnusable("limits file has another header than magic VGCF, version 1, 2560 bytes, 16 slots")
+        raise LimitsUnusable("limits file has an invalid header; expected magic VGCF, version 1, 2560 bytes, 16 slots")
     pod_uid, pod_name, namespace, container, register_uuid, mode, _, _ = rest
     return Limits(
         pod_uid=_untext(pod_uid),

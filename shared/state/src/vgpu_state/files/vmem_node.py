@@ -40,10 +40,10 @@ def used_bytes_by_gpu(read: Read, indexes: Collection[int]) -> dict[int, int]:
     """
     try:
         if _HEADER.unpack(read(_HEADER.size, 0)) != _KNOWN:
-            raise LedgerUnusable("memory ledger has another header than magic VMND, version 1, 262400 bytes, 16 GPUs")
+            raise LedgerUnusable("memory ledger has an invalid header; expected magic VMND, version 1, 262400 bytes, 16 GPUs")
         return {index: _used_bytes(read, _LEDGERS_AT + index * _LEDGER_BYTES) for index in indexes if index < _KNOWN[3]}
     except struct.error as exc:
-        raise LedgerUnusable(f"memory ledger is cut: {exc}") from exc
+        raise LedgerUnusable(f"memory ledger is truncated: {exc}") from exc
 
 
 def _used_bytes(read: Read, ledger_at: int) -> int:

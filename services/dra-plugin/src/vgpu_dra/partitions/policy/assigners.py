@@ -34,13 +34,13 @@ def assigner_among(pod: PodRef, container: ContainerName, granted: Sequence[Gran
     if len({g.record.mode for g in granted}) > 1:
         claims = ", ".join(f"{g.record.claim} ({g.record.mode})" for g in granted)
         raise PreconditionFailed(
-            f"container {container} of pod {pod} uses claims of which some were prepared with NRI (lazy) and some without "
-            f"(eager): {claims}; delete the pod, so that all of them are prepared again"
+            f"container {container} of pod {pod} mixes claims prepared with NRI (lazy) and without (eager): {claims}; delete the "
+            "pod, so that all of them are prepared again"
         )
     if len({g.record.compatibility for g in granted}) > 1:
         claims = ", ".join(str(g.record.claim) for g in granted)
         raise PreconditionFailed(
-            f"container {container} of pod {pod} uses claims that find its processes in different ways: {claims}; delete the "
-            "pods of the older claim, so that it is prepared again"
+            f"container {container} of pod {pod} uses claims with different process tracking modes: {claims}; delete the pods of "
+            "the older claim, so that it is prepared again"
         )
     return assigner_of(granted[0].record)

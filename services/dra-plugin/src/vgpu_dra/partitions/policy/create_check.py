@@ -69,7 +69,7 @@ def granted_of(facts: ContainerFacts, uid: ClaimUid, record: ClaimRecord | None)
         PermissionRefused: the claim is not prepared on this node, or Prepare did not make one of the grants.
     """
     if record is None or record.state is not ClaimState.PREPARED:
-        raise PermissionRefused(f"{facts} shows a grant of claim {uid}, which is not prepared on this node; {COPIED}")
+        raise PermissionRefused(f"{facts} presents a grant of claim {uid}, which is not prepared on this node; {COPIED}")
     by_key = record.vgpu_by_key()
     shown = [g for g in facts.grants if g.claim_uid == uid]
     for grant in shown:
@@ -79,7 +79,7 @@ def granted_of(facts: ContainerFacts, uid: ClaimUid, record: ClaimRecord | None)
             or result.request != grant.request
             or not hmac.compare_digest(result.grant.nonce.encode(), grant.nonce.encode())
         ):
-            raise PermissionRefused(f"{facts}: grant {grant.key} of claim {record.claim} was not given by Prepare; {COPIED}")
+            raise PermissionRefused(f"{facts}: grant {grant.key} of claim {record.claim} was not issued by Prepare; {COPIED}")
     keys = {g.key for g in shown}
     return Granted(record=record, results=tuple(r for r in record.vgpus if r.grant.key in keys))
 
@@ -108,8 +108,8 @@ def _check_devices(facts: ContainerFacts, results: Collection[PreparedVgpu], inv
     for minor, result in granted.items():
         if minor not in found:
             raise PermissionRefused(
-                f"{facts} shows a grant of request {result.request} and was not given its device /dev/nvidia{minor}: the grant "
-                f"belongs to another container; {COPIED}"
+                f"{facts} presents a grant of request {result.request} but does not have its device /dev/nvidia{minor}: the "
+                f"grant belongs to another container; {COPIED}"
             )
     if foreign := sorted(found - set(granted)):
         gpu = f"/dev/nvidia{foreign[0]}, for which it has no grant"

@@ -42,7 +42,7 @@ class Eager:
     def at_prepare(self, record: ClaimRecord, assignment: Assignment, *, mint: Callable[[], RegisterUuid]) -> ClaimRecord:
         """The record with a partition for each group of containers that are joined by common requests."""
         if assignment.reason is None:
-            raise ValueError("a claim is eager for a reason only")
+            raise ValueError("an eager claim requires a reason")
         requests = {ids.main_request(r.request) for r in record.vgpus}
         plan = shared_partitions.plan_partitions(record.claim, requests, assignment.pods)
         if isinstance(plan, Refused):
@@ -83,8 +83,8 @@ class Eager:
         is_one = all(assignment_of(record).partition_of(r.request) is partition for r in results)
         if partition is None or not is_one or not is_candidate(record, partition, pod.uid, container):
             raise PreconditionFailed(
-                f"{who} has request {results[0].request} of claim {record.claim}, whose partition was made without NRI for "
-                f"{candidates(record, partition)}; use a claim of its own for this container"
+                f"{who} has request {results[0].request} of claim {record.claim}, whose partition was created without NRI for "
+                f"{candidates(record, partition)}; use a separate claim for this container"
             )
         return Placement(claim_uid=record.claim.uid, name=partition.name, adjustment=Edits())
 
@@ -156,5 +156,5 @@ def _partition(pod: PodRef, component: Component, register_uuid: RegisterUuid | 
 def assignment_of(record: ClaimRecord) -> EagerAssignment:
     """The partitions of an eager claim, and their pod. Only for eager claims."""
     if record.eager is None:
-        raise ValueError(f"the partitions of claim {record.claim} were not made at Prepare")
+        raise ValueError(f"the partitions of claim {record.claim} were not created at Prepare")
     return record.eager

@@ -129,7 +129,9 @@ def _dead_holders(facts: ContainerFacts, claim: Holders, *, own: PartitionName, 
             of_claim = claim.granted.record.claim
             raise PreconditionFailed(held_by_another(facts, request, claim=of_claim, holder=binding))
         if not may_evict:
-            raise NotReady(f"{facts}: the runtime has not yet said which containers live; request {request} may still be held")
+            raise NotReady(
+                f"{facts}: the runtime has not yet reported which containers are running; request {request} may still be held"
+            )
         dead.append(name)
     return dead
 

@@ -64,7 +64,7 @@ def judge_listing(facts: ContainerFacts, results: Iterable[PreparedVgpu], *, cla
     for result in results:
         if not any(_is_listed(result, claim, device) for device in listed):
             raise PermissionRefused(
-                f"{facts} shows a grant of request {result.request} of claim {claim}, and kubelet does not list device "
+                f"{facts} presents a grant of request {result.request} of claim {claim}, but kubelet does not list device "
                 f"{result.pool}/{result.device}{_share(result)} of that claim for it: the grant belongs to another container; "
                 f"{COPIED}"
             )
