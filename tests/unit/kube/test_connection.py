@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing, asynccontextmanager
@@ -197,6 +198,19 @@ async def test_no_server_is_one_that_is_away() -> None:
     with pytest.raises(ApiAway, match="watch interrupted"):
         await watched(api)
     await api.close()
+
+
+async def test_timeout_is_named_in_the_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def hang(_: web.Request) -> web.StreamResponse:
+        return await asyncio.Future[web.StreamResponse]()
+
+    monkeypatch.setattr(connection, "_REQUEST_S", 0.05)
+
+    async with answering(hang) as api:
+        with pytest.raises(ApiAway, match=r"^API server unreachable: GET /version timed out after 0\.05s$"):
+            await api.request("GET", "/version")
+        with pytest.raises(ApiAway, match=r"^watch interrupted: /x timed out$"):
+            await anext(api.watch("/x", query={}, timeout_s=0))
 
 
 async def test_events_are_whole_whatever_the_pieces_they_come_in() -> None:

@@ -111,8 +111,10 @@ class KubeApi:
                 response = await self._send(method, path, query=query, body=body)
                 async with response:
                     text = await _text(response.content, what=what)
-        except (OSError, TimeoutError, aiohttp.ClientError) as exc:
-            raise ApiAway(f"API server unreachable: {exc or type(exc).__name__}") from exc
+        except TimeoutError as exc:
+            raise ApiAway(f"API server unreachable: {what} timed out after {_REQUEST_S:g}s") from exc
+        except (OSError, aiohttp.ClientError) as exc:
+            raise ApiAway(f"API server unreachable: {str(exc) or type(exc).__name__}") from exc
         _check(response.status, text, what=what)
         return _decoded(text, what=what)
 
@@ -160,8 +162,10 @@ class KubeApi:
                         status = event.get("object") or {}
                         _check(int(status.get("code") or 500), json.dumps(status), what=what)
                     yield event
-        except (OSError, TimeoutError, aiohttp.ClientError) as exc:
-            raise ApiAway(f"watch interrupted: {exc or type(exc).__name__}") from exc
+        except TimeoutError as exc:
+            raise ApiAway(f"watch interrupted: {path} timed out") from exc
+        except (OSError, aiohttp.ClientError) as exc:
+            raise ApiAway(f"watch interrupted: {str(exc) or type(exc).__name__}") from exc
 
     async def close(self) -> None:
         if self._client is not None:
