@@ -108,11 +108,34 @@ def test_selftest_leaves_nothing_when_it_is_killed_interrupted_or_blocked() -> N
         assert _interrupt_selftest("interrupted", signal.SIGINT) == 130
         assert _selftest_objects("-n interrupted") == ""
 
-    assert "900 GiB" in no_room.result()
+    assert "900.0 GiB" in no_room.result()
     assert "lower --memory" in no_room.result()
     assert "quota: no-pods" in no_quota.result()
     assert _selftest_objects("-n vgpu-manager") + _selftest_objects("-n full") == ""
     wait_until(lambda: _selftest_objects() == "", "the Job of the killed client has expired", timeout_s=120)
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.usefixtures("playground")
+def test_selftest_needs_only_the_documented_permissions(tmp_path: Path) -> None:
+    def allow(role: str, rule: str) -> None:
+        _type(f"kubectl -n vgpu-manager create role {role} {rule}")
+        _type(f"kubectl -n vgpu-manager create rolebinding {role} --role {role} --user tester")
+
+    config = json.loads(_type("kubectl config view --flatten -o json"))
+    config["users"][0]["user"]["as"] = "tester"
+    (tmp_path / "config").write_text(json.dumps(config))
+    command = f"kubectl vgpu selftest node-a --kubeconfig {tmp_path}/config"
+    allow("pods", "--verb=get,list --resource=pods,pods/log")
+    allow("jobs", "--verb=create,get,delete --resource=jobs")
+
+    denied = _type(command, expected=1)
+    allow("claims", "--verb=create,get --resource=resourceclaims")
+    allowed = _type(command)
+
+    assert 'cannot create resource "resourceclaims"' in denied
+    assert "PASS  cleanup" in denied
+    assert [line.split()[:2] for line in allowed.splitlines() if not line.startswith("PASS")] == [["SKIP", "monitor"]]
 
 
 @pytest.mark.timeout(300)

@@ -33,16 +33,11 @@ class ProbeJob:
     def __init__(self, api: Api) -> None:
         self.name = f"vgpu-selftest-{secrets.token_hex(4)}"
         self._api = api
-        self._may_exist = False
+        self._may_exist: list[str] = []
 
     def create(self, pod: Object, *, limit_bytes: int, lifetime_s: int) -> None:
-        self._may_exist = True
-        try:
-            job = self._api.create_mine("jobs", manifests.plan_job(self.name, pod, lifetime_s=lifetime_s))
-        except (Forbidden, NotFound):
-            self._may_exist = False
-            raise
-        self._api.create_mine("resourceclaims", manifests.plan_claim(job, limit_bytes))
+        job = self._create("jobs", manifests.plan_job(self.name, pod, lifetime_s=lifetime_s))
+        self._create("resourceclaims", manifests.plan_claim(job, limit_bytes))
 
     def read_pod(self) -> Object | None:
         selector = f"batch.kubernetes.io/job-name={self.name}"
@@ -64,11 +59,19 @@ class ProbeJob:
         try:
             with suppress(NotFound):
                 self._api.delete_mine("jobs", self.name)
-            if any(not self._exists("jobs") and not self._exists("resourceclaims") for _ in poll(_DELETION_S)):
+            if any(not any(map(self._exists, self._may_exist)) for _ in poll(_DELETION_S)):
                 return passed("cleanup", "the Job, its pod and its claim are deleted")
         except ApiFailed as failure:
             return failed("cleanup", str(failure), f"wait until the Job expires, or run `kubectl delete {job}`")
         return failed("cleanup", f"{job} is still terminating after {_DELETION_S} s", "check the node's kubelet and dra-plugin")
+
+    def _create(self, resource: str, document: Object) -> Object:
+        self._may_exist.append(resource)
+        try:
+            return self._api.create_mine(resource, document)
+        except (Forbidden, NotFound):
+            self._may_exist.remove(resource)
+            raise
 
     def _exists(self, resource: str) -> bool:
         try:

@@ -13,7 +13,7 @@ from vgpu_state.files.selftest_log import PROBE_MODULE
 
 DOCTOR = "run `kubectl vgpu doctor`, and see docs/operate/troubleshooting.md"
 SLOW = f"retry with a longer --timeout, or {DOCTOR}"
-REJECTED = "change the quota or admission policy, or choose another namespace with --namespace"
+REJECTED = "choose a --namespace or --memory that is allowed, or change the quota or admission policy"
 
 
 def has_started(pod: Object) -> bool:
