@@ -44,7 +44,7 @@ async def test_shares_are_offered_while_the_library_is_there(
     assert (await readiness(idle_bench))[1].startswith("kubelet has not registered this driver yet")  # as without a fault
     assert "\nvgpu_dra_shares_unavailable 1.0\n" in (await read_page(idle_bench.dra.debug_socket, "/metrics"))[1]
     reason = (await idle_bench.dra.debug("state"))["limits_fault"]
-    assert reason.startswith(f"no shares of GPUs are offered: {library} is missing")
+    assert reason.startswith(f"GPU shares are unavailable: {library} is missing")
     assert "install the library of vgpu-manager, built after 2026-07-29" in reason
     os.rename(away, library)
     await server.until(lambda: tainted(server) == [], timeout_s=30)

@@ -25,7 +25,7 @@ class Metrics:
         self.registry = CollectorRegistry()
         self.operations = Histogram(
             "vgpu_dra_operation_seconds",
-            "Duration of each call, by outcome: ok, fault, or the kind of refusal",
+            "Duration of each call, by outcome: ok, fault (internal error or cancellation), or the error type",
             ("operation", "outcome"),
             buckets=_SECONDS,
             registry=self.registry,
@@ -42,19 +42,19 @@ class Metrics:
         )
         self.events = Counter(
             "vgpu_dra_events",
-            "Incidents that concern users: claim_quarantined, unprepare_forced, vanished_claim_removed, <operation>_refused",
+            "Incidents that affect users: claim_quarantined, unprepare_forced, vanished_claim_removed, <operation>_refused",
             ("reason",),
             registry=self.registry,
         )
         self.confirmations = Counter(
             "vgpu_dra_kubelet_confirmations",
-            "Containers about which kubelet was asked: confirmed, refused, or the reason why the grant alone decided",
+            "Grant checks against kubelet: confirmed, refused, or the reason why only the grant was validated",
             ("outcome",),
             registry=self.registry,
         )
         self.kubernetes_events = Counter(
             "vgpu_dra_kubernetes_events",
-            "Kubernetes Events: written, or dropped as full (too many at once), late (API server away too long) or refused",
+            "Kubernetes Events: written, or dropped as full (too many at once), late (API server unreachable) or refused",
             ("outcome",),
             registry=self.registry,
         )
@@ -63,13 +63,11 @@ class Metrics:
         )
         self.slice_failures = Counter(
             "vgpu_dra_slice_failures",
-            "Failed publications of ResourceSlices: API server away, refused, or dropped (it did not store all fields)",
+            "Failed ResourceSlice updates: away (API server unreachable), refused, or dropped (fields not stored)",
             ("reason",),
             registry=self.registry,
         )
-        self.gpu_looks = Counter(
-            "vgpu_dra_gpu_looks", "Times that NVML was asked for the state of the GPUs and answered", registry=self.registry
-        )
+        self.gpu_looks = Counter("vgpu_dra_gpu_looks", "Completed NVML health checks of the GPUs", registry=self.registry)
         self.health_events = Counter(
             "vgpu_dra_health_events",
             "GPU errors that NVML reported, by kind",
@@ -78,7 +76,7 @@ class Metrics:
         )
         self.health_file_failures = Counter(
             "vgpu_dra_health_file_failures",
-            "Times that the file with the health of the GPUs could not be read or written",
+            "Failed reads and writes of the GPU health file",
             registry=self.registry,
         )
         self.published_devices = Gauge(
@@ -86,13 +84,13 @@ class Metrics:
         )
         self.other_stacks = Gauge(
             "vgpu_dra_other_gpu_stacks",
-            "1 for each resource or DRA driver by which another GPU stack offers GPUs of this node too",
+            "1 for each resource or DRA driver through which another GPU stack also advertises this node's GPUs",
             ("name",),
             registry=self.registry,
         )
 
         self.feature_gates = Gauge(
-            "vgpu_dra_feature_gate", "1 where the feature gate is on, 0 where it is off", ("gate",), registry=self.registry
+            "vgpu_dra_feature_gate", "1 if the feature gate is enabled, 0 if it is disabled", ("gate",), registry=self.registry
         )
 
     def show_gates(self, states: Mapping[str, bool]) -> None:
@@ -106,11 +104,11 @@ class Metrics:
 
     def watch_gpus(self, dev_root: Path, *, quiet_s: Callable[[], float], unreadable: Callable[[], int]) -> None:
         """Adds gauges that show at each scrape how well the GPUs can be seen, and whether containers may lose them."""
-        self.gauge("vgpu_dra_health_quiet_seconds", "Seconds without proof that a GPU error would be noticed", quiet_s)
+        self.gauge("vgpu_dra_health_quiet_seconds", "Seconds since GPU health monitoring was last confirmed to work", quiet_s)
         self.gauge("vgpu_dra_unreadable_gpus", "GPUs and MIG devices that cannot be read", unreadable)
         self.gauge(
             "vgpu_dra_unlinked_device_nodes",
-            "Device nodes of the driver that have no link in /dev/char",
+            "Driver device nodes without a symlink in /dev/char",
             lambda: len(unlinked_nodes(dev_root)),
         )
 
@@ -138,14 +136,14 @@ class Metrics:
         self.gauge("vgpu_dra_prepared_claims", "Prepared claims", lambda: len(ledger.records))
         eager = Gauge(
             "vgpu_dra_eager_claims",
-            "Claims whose partitions were made at Prepare, without NRI, by the reason",
+            "Claims whose partitions were created at Prepare, without NRI, by reason",
             ("reason",),
             registry=self.registry,
         )
         for reason in EagerReason:
             eager.labels(reason).set_function(partial(_eager_claims, ledger, reason))
         self.gauge("vgpu_dra_quarantined_claims", "Claims whose record on disk cannot be used", lambda: len(ledger.quarantined))
-        self.gauge("vgpu_dra_bindings", "Partitions that a container holds", lambda: len(ledger.all_bindings()))
+        self.gauge("vgpu_dra_bindings", "Partitions bound to a container", lambda: len(ledger.all_bindings()))
         self.gauge(
             "vgpu_dra_partition_conflicts", "Grants that two containers hold at once; anything but 0 is a bug", ledger.conflicts
         )

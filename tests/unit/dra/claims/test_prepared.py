@@ -196,7 +196,7 @@ def test_prepare_asked_before_an_unprepare_loses(node: DraTree) -> None:
     with pytest.raises(Superseded) as refusal:
         prepare(node, asked_at_s=1004.0)
 
-    assert str(refusal.value) == f"{WHO} was unprepared while it was being prepared; kubelet may ask again"
+    assert str(refusal.value) == f"{WHO} was unprepared while it was being prepared; kubelet may retry"
     assert node.files() == []
     assert prepare(node, asked_at_s=1006.0).state is ClaimState.PREPARED
 
@@ -244,8 +244,8 @@ def test_unprepare_waits_a_minute_for_a_running_container(node: DraTree) -> None
         with pytest.raises(NotReady) as refusal:
             node.claims.unprepare(CLAIM_UID)
         assert str(refusal.value) == (
-            f"claim {CLAIM_UID}: container train of pod research/two-workers-0 still runs; the claim is unprepared after it has "
-            "ended"
+            f"claim {CLAIM_UID}: container train of pod research/two-workers-0 is still running; the claim is unprepared after "
+            "it exits"
         )
     assert node.files() == before
 
@@ -417,9 +417,9 @@ def test_a_claim_whose_gpu_was_replaced_while_nothing_ran_is_prepared_anew_witho
 
     assert str(refusal.value) == (
         f"{WHO} is prepared with trainer=node-a/vgpu-5 (GPU {h100(5).uuid}, 50 cores, 42949672960 bytes, share "
-        "8a2d4a8e-0c1b-4a55-8f5e-0f5b7b1e2c01), but its allocation now means trainer=node-a/vgpu-5 "
-        f"(GPU {h100(9).uuid}, 50 cores, 42949672960 bytes, share 8a2d4a8e-0c1b-4a55-8f5e-0f5b7b1e2c01); delete its pods, so "
-        "that it is unprepared first"
+        f"8a2d4a8e-0c1b-4a55-8f5e-0f5b7b1e2c01), but its allocation now resolves to trainer=node-a/vgpu-5 (GPU {h100(9).uuid}, "
+        "50 cores, 42949672960 bytes, share 8a2d4a8e-0c1b-4a55-8f5e-0f5b7b1e2c01); delete its pods, so that it is unprepared "
+        "first"
     )
     assert node.claims.keeps_record(ALLOCATION)  # so nobody looks up whether the claim is lazy or eager now
     node.end_container(RUNTIME_ID, POD)

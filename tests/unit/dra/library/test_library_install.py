@@ -86,13 +86,13 @@ def test_update_replaces_only_changed_files_and_does_not_write_to_one_in_use(tmp
     ("file", "content", "message"),
     [
         (LIBRARY, None, "libvgpu-control.so is in neither /staged/driver nor /staged"),
-        (LIBRARY, b"", "/staged/driver/libvgpu-control.so.v1.0.0 is damaged"),
+        (LIBRARY, b"", "/staged/driver/libvgpu-control.so.v1.0.0 is corrupt"),
         (LIBRARY, stand_in.OTHER_LAYOUT, "header mismatch"),
         ("driver/libvgpu-control.so.v2", b"", "/staged/driver has several libraries"),
         ("ld.so.preload", None, "/staged/ld.so.preload is missing"),
-        ("ld.so.preload", b"# " + PRELOAD, "/staged/ld.so.preload does not name"),
+        ("ld.so.preload", b"# " + PRELOAD, "/staged/ld.so.preload does not list"),
         ("registry/device-client", None, "/staged/registry/device-client is missing"),
-        ("registry/device-client", b"", "/staged/registry/device-client is damaged"),
+        ("registry/device-client", b"", "/staged/registry/device-client is corrupt"),
     ],
 )
 def test_rejected_set_replaces_no_file(tmp_path: Path, file: str, content: bytes | tuple[str, str] | None, message: str) -> None:

@@ -84,5 +84,5 @@ def test_acceptance_is_cached_by_content_and_rejection_for_30_seconds(tmp_path: 
             path.write_bytes(writes[now_s])
         faults.append(verdicts.fault_of(path))
 
-    assert faults == [None, None, None, "is damaged", "is damaged", "is damaged", None]
+    assert faults == [None, None, None, "is corrupt", "is corrupt", "is corrupt", None]
     assert probed_at_s == [0, 300, 330]

@@ -56,11 +56,11 @@ def test_library_with_our_magic_number_and_another_layout_is_rejected_until_it_i
 @pytest.mark.parametrize(
     ("content", "words"),
     [
-        (b"", "is damaged"),
-        (elf(X86, machine="x86_64")[:-1], "is damaged"),  # a copy that was broken off: its end is missing
-        (b"#!/bin/sh\n" + bytes(100), "is damaged"),
-        (elf(ARM, machine="aarch64"), "is not for this machine (x86_64)"),
-        (elf(b"last year's", machine="x86_64"), "is older than the limits file that we write, and would ignore it"),
+        (b"", "is corrupt"),
+        (elf(X86, machine="x86_64")[:-1], "is corrupt"),  # a copy that was broken off: its end is missing
+        (b"#!/bin/sh\n" + bytes(100), "is corrupt"),
+        (elf(ARM, machine="aarch64"), "is not built for this architecture (x86_64)"),
+        (elf(b"last year's", machine="x86_64"), "is too old for this driver's limits file format, and would ignore the limits"),
     ],
 )
 def test_library_without_which_a_container_would_have_the_whole_gpu_is_refused(
@@ -78,14 +78,14 @@ def test_old_library_for_arm_is_refused(node: DraTree, monkeypatch: pytest.Monke
     monkeypatch.setattr("platform.machine", lambda: "aarch64")
     install(node, elf(ARM[:8], machine="aarch64"))  # another number with the same lower half
 
-    assert "is older than the limits file that we write" in refused(node)
+    assert "is too old for this driver's limits file format" in refused(node)
 
 
 def test_preload_list_that_names_another_library_is_refused(node: DraTree) -> None:
     Path(node.agent.preload_list).write_text("/usr/lib/libjemalloc.so\n")
 
     assert refused(node) == (
-        f"{node.agent.preload_list} does not name /etc/vgpu-manager/driver/libvgpu-control.so, so no program would load it; "
+        f"{node.agent.preload_list} does not list /etc/vgpu-manager/driver/libvgpu-control.so, so no program would load it; "
         f"{NEEDED}"
     )
 
@@ -96,4 +96,4 @@ def test_file_that_only_root_may_use_is_refused(node: DraTree, file: str) -> Non
     path = Path(node.agent.root) / file
     path.chmod(0o700)
 
-    assert refused(node) == f"{path} is closed to programs that do not run as root; run on this node: chmod 0755 {path}"
+    assert refused(node) == f"{path} is not accessible to non-root users; run on this node: chmod 0755 {path}"

@@ -34,8 +34,8 @@ async def test_library_that_comes_and_goes_is_noticed_without_a_restart(node: Dr
     await watch.look()
 
     fault = (
-        f"no shares of GPUs are offered: {library} is missing: the enforcement library is not installed on this node; "
-        "install the library of vgpu-manager, built after 2026-07-29: add components/library-set to your overlay, or see "
+        f"GPU shares are unavailable: {library} is missing: the enforcement library is not installed on this node; install the "
+        "library of vgpu-manager, built after 2026-07-29: add components/library-set to your overlay, or see "
         "docs/operate/enforcement-library.md"
     )
     assert changes == [fault, None, fault]
@@ -58,6 +58,6 @@ async def test_driver_that_hides_the_memory_of_processes_is_a_fault(node: DraTre
     await watch.look()
 
     assert watch.fault == (
-        "no shares of GPUs are offered: the open kernel modules of GPU driver 550.90.07 do not report memory usage inside a "
+        "GPU shares are unavailable: the open kernel modules of GPU driver 550.90.07 do not report memory usage inside a "
         "container, so memory limits cannot be enforced; install driver 565.57.01 or newer, or the proprietary kernel modules"
     )

@@ -133,7 +133,8 @@ def test_a_gpu_that_is_in_use_in_a_form_that_is_not_offered_any_more_is_not_offe
 
 def test_a_gpu_that_is_withheld_because_of_its_use_is_told() -> None:
     assert offer(h100(0), features=WITHOUT_COUNTERS, used=["gpu-0"]).withheld == (
-        f"GPU {gpu_uuid(0)}: claims use it as gpu-0, which is not offered any more; it is offered again when they have ended",
+        f"GPU {gpu_uuid(0)}: claims use it as gpu-0, which is no longer published; the GPU is published again when they are "
+        "released",
     )
 
 
@@ -151,7 +152,7 @@ def test_shares_that_prepare_or_the_api_would_refuse_are_withheld_with_a_reason(
     assert names(found) == [["vgpu-15", "gpu-15"], ["gpu-16"], ["gpu-3"]]
     assert found.withheld == (
         "shares of GPU GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000016: it has index 16; the limits file has slots 0 to 15",
-        "shares of GPU GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000003: all of them together would have 253Mi, and one has at least "
+        "shares of GPU GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000003: their total capacity would be 253Mi, but the minimum share is "
         "256Mi; raise --device-memory-ratio",
     )
 

@@ -45,7 +45,7 @@ def _check_access(path: Path, *, for_others: int) -> None:
     except OSError as exc:
         raise StorageFailed(action="read", path=str(path), error=exc) from exc
     if not status.st_mode & for_others:
-        raise PreconditionFailed(f"{path} is closed to programs that do not run as root; run on this node: chmod 0755 {path}")
+        raise PreconditionFailed(f"{path} is not accessible to non-root users; run on this node: chmod 0755 {path}")
 
 
 def _read(path: Path) -> bytes:

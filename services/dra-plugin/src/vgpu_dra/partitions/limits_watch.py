@@ -28,7 +28,7 @@ class LimitsWatch:
     @property
     def fault(self) -> str | None:
         """Why this node offers no shares of GPUs, for a person to repair. None while it does."""
-        return f"no shares of GPUs are offered: {self._fault.reason}" if self._fault.reason else None
+        return f"GPU shares are unavailable: {self._fault.reason}" if self._fault.reason else None
 
     async def serve(self, *, every_s: float) -> None:
         """Looks every `every_s` seconds, and more often during a fault, until cancelled."""
@@ -44,9 +44,9 @@ class LimitsWatch:
             return  # the GPUs have not been read yet; then nothing is offered
         except VgpuError as exc:
             if self._fault.begins(str(exc)):
-                _log.error("shares of GPUs not offered", reason=str(exc))
+                _log.error("GPU shares unavailable", reason=str(exc))
                 self._on_change()
             return
         if self._fault.end():
-            _log.info("shares of GPUs offered again")
+            _log.info("GPU shares available again")
             self._on_change()

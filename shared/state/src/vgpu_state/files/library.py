@@ -24,24 +24,24 @@ def judge_library(library: bytes, *, machine: str) -> str | None:
     if fault := judge_elf(library, machine=machine):
         return fault
     if machine in _MACHINES and not vgpu_config.is_named_in(library):
-        return "is older than the limits file that we write, and would ignore it"
+        return "is too old for this driver's limits file format, and would ignore the limits"
     return None
 
 
 def judge_preload_list(content: bytes) -> str | None:
     """What is wrong with an ld.so.preload. None if it makes the loader load the library."""
     if container_abi.LIBRARY not in re.split(r"[ \t\n:]", re.sub("#.*", "", content.decode(errors="replace"))):
-        return f"does not name {container_abi.LIBRARY}, so no program would load it"
+        return f"does not list {container_abi.LIBRARY}, so no program would load it"
     return None
 
 
 def judge_elf(library: bytes, *, machine: str) -> str | None:
     """Why a machine of this kind cannot load the library or program. None if it is complete and built for the machine."""
     if len(library) < _HEAD.size:
-        return "is damaged"
+        return "is corrupt"
     magic, width, order, built_for, sections, section_bytes, count = _HEAD.unpack_from(library)
     if (magic, width, order) != (_MAGIC, _64_BIT, _LITTLE_ENDIAN) or len(library) < sections + section_bytes * count:
-        return "is damaged"
+        return "is corrupt"
     if built_for != _MACHINES.get(machine, built_for):
-        return f"is not for this machine ({machine})"
+        return f"is not built for this architecture ({machine})"
     return None
