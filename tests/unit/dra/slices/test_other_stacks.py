@@ -164,7 +164,7 @@ def test_a_gpu_that_a_pod_still_has_from_a_device_plugin_is_not_ours_yet() -> No
     stacks = other_stacks.find_stacks(NodeFacts(node=ALONE, plugin_devices=devices), inventory=INVENTORY, owners=EVERY)
 
     assert [(stack.name, stack.gpus) for stack in stacks] == [("nvidia.com/gpu", {gpu_uuid(2), gpu_uuid(4)})]
-    assert stacks[0].sentence == "a pod still has it as nvidia.com/gpu"
+    assert stacks[0].sentence == "a pod still uses it as nvidia.com/gpu"
 
 
 def test_gpus_of_another_stack_get_a_taint_beside_those_of_their_health() -> None:
@@ -182,9 +182,9 @@ def test_the_fault_names_each_stack_and_says_what_to_do() -> None:
 
     assert other_stacks.fault(()) is None
     assert other_stacks.fault(stacks) == (
-        "new claims get no GPU that another GPU stack offers too: a device plugin offers nvidia.com/gpu on this node, and the "
-        "DRA driver gpu.nvidia.com offers the same GPUs; remove that stack from this node, or give it other GPUs "
-        "(see docs/migrate/coexistence.md)"
+        "GPUs that another GPU stack also advertises are unavailable to new claims: a device plugin advertises nvidia.com/gpu on "
+        "this node, and the DRA driver gpu.nvidia.com publishes the same GPUs; remove that stack from this node, or assign it "
+        "other GPUs (see docs/migrate/coexistence.md)"
     )
 
 
@@ -207,13 +207,13 @@ def check(device: str, *, owners: Owners = EVERY, has_admin_access: bool = False
 @pytest.mark.parametrize("device", ["vgpu-2", "gpu-2"])
 def test_a_new_claim_is_refused_a_gpu_of_another_stack(device: str) -> None:
     with pytest.raises(
-        PreconditionFailed, match=r"000000000002 is not given to new claims: the DRA driver gpu\.nvidia\.com offers"
+        PreconditionFailed, match=r"000000000002 is unavailable to new claims: the DRA driver gpu\.nvidia\.com publishes"
     ):
         check(device)
 
 
 def test_a_new_claim_is_refused_a_gpu_that_the_operator_left_to_another_stack() -> None:
-    with pytest.raises(PreconditionFailed, match=r"000000000005 is not given to new claims: this node does not offer it"):
+    with pytest.raises(PreconditionFailed, match=r"000000000005 is unavailable to new claims: this node does not publish it"):
         check("vgpu-5", owners=Owners(ours=GpuSelection(names=frozenset({"0"}))))
 
 

@@ -30,10 +30,10 @@ TAINT = f"{driver.NAME}/other-gpu-stack"
 # Not all of nvidia.com: NVIDIA's network operator has its resources there too.
 _RESOURCES = ("nvidia.com/gpu", "nvidia.com/mig-", "nvidia.com/vgpu", "volcano.sh/vgpu-", "aliyun.com/gpu-")
 _NOT_OURS = {
-    Owner.OTHER: "this node does not offer it",
-    Owner.DEVICE_PLUGIN: "on this node pods get it as nvidia.com/gpu",
+    Owner.OTHER: "this node does not publish it",
+    Owner.DEVICE_PLUGIN: "this node advertises it as nvidia.com/gpu",
 }
-_ADVICE = "remove that stack from this node, or give it other GPUs (see docs/migrate/coexistence.md)"
+_ADVICE = "remove that stack from this node, or assign it other GPUs (see docs/migrate/coexistence.md)"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -94,15 +94,15 @@ def find_stacks(facts: NodeFacts, *, inventory: Inventory, owners: Owners) -> tu
     gpus = [gpu for gpu in inventory.gpus if owners.owner_of(gpu) is Owner.DRA_PLUGIN]
     everything = frozenset(gpu.uuid for gpu in gpus)
     found = [
-        OtherStack(name=name, sentence=f"a device plugin offers {name} on this node", gpus=everything)
+        OtherStack(name=name, sentence=f"a device plugin advertises {name} on this node", gpus=everything)
         for name in (() if owners.expects_device_plugin else facts.node.gpu_resources)
     ]
     for name, devices in sorted(facts.plugin_devices.items()):
         had = frozenset(gpu.uuid for gpu in gpus if not _uuids(gpu).isdisjoint(device.partition("::")[0] for device in devices))
-        found.append(OtherStack(name=name, sentence=f"a pod still has it as {name}", gpus=had))
+        found.append(OtherStack(name=name, sentence=f"a pod still uses it as {name}", gpus=had))
     for name, texts in sorted(_texts_by_driver(facts.of_others).items()):
         same = frozenset(gpu.uuid for gpu in gpus if not texts.isdisjoint((gpu.uuid.lower(), gpu.traits.pci_bus_id)))
-        found.append(OtherStack(name=name, sentence=f"the DRA driver {name} offers the same GPUs", gpus=same))
+        found.append(OtherStack(name=name, sentence=f"the DRA driver {name} publishes the same GPUs", gpus=same))
     if facts.namesake is not None:
         sentence = f"another DRA driver with the name {driver.NAME} serves kubelet at {facts.namesake}"
         found.append(OtherStack(name=driver.NAME, sentence=sentence, gpus=everything))
@@ -114,7 +114,7 @@ def fault(stacks: Sequence[OtherStack]) -> str | None:
     if not stacks:
         return None
     sentences = ", and ".join(stack.sentence for stack in stacks)
-    return f"new claims get no GPU that another GPU stack offers too: {sentences}; {_ADVICE}"
+    return f"GPUs that another GPU stack also advertises are unavailable to new claims: {sentences}; {_ADVICE}"
 
 
 def with_taints(of_health: Taints, stacks: Iterable[OtherStack]) -> Taints:
@@ -141,7 +141,7 @@ def check_claim(allocation: Allocation, stacks: Iterable[OtherStack], *, invento
         why = _NOT_OURS.get(owners.owner_of(gpu)) or refused.get(gpu.uuid)
         if why:
             raise PreconditionFailed(
-                f"claim {allocation.claim} request {result.request}: GPU {gpu.uuid} is not given to new claims: {why}; "
+                f"claim {allocation.claim} request {result.request}: GPU {gpu.uuid} is unavailable to new claims: {why}; "
                 f"{CHOOSE_AGAIN}"
             )
 
