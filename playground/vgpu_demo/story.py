@@ -138,7 +138,7 @@ class Story:
         else:
             reason = "it was created"
         await self.stage.runtime.remove_pod(thief)
-        self.report.check_that("the copied grant is refused", "was not given its device" in reason, seen=reason)
+        self.report.check_that("the copied grant is refused", "does not have its device" in reason, seen=reason)
         self.report.fact("refused: " + reason.rpartition("desc = ")[2])
 
     async def arrive_without_nri(self, pod: DemoPod) -> None:

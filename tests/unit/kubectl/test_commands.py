@@ -100,7 +100,7 @@ def test_describe_of_a_pod_that_has_ended_misses_no_claim(terminal: Terminal) ->
 
 def test_why_explains_the_schedulers_words(terminal: Terminal) -> None:
     assert terminal.type("why", "trainer").stdout.splitlines() == [
-        "* request gpu asks for 200.0 GiB of one GPU, and the largest has 80.0 GiB (node-a, GPU 3); ask for less",
+        "* request gpu needs 200.0 GiB of one GPU, but the largest has 80.0 GiB (node-a, GPU 3); request less",
         "* Kubernetes says: FailedScheduling: 0/1 nodes are available: cannot allocate all claims.",
     ]
 

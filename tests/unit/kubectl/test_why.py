@@ -48,17 +48,17 @@ def why(cluster: Cluster = BUSY, **asked: Any) -> list[str]:
     [
         pytest.param(
             {"memory": "200Gi", "cores": "10"},
-            "request gpu asks for 200.0 GiB of one GPU, and the largest has 80.0 GiB (node-a, GPU 0); ask for less",
+            "request gpu needs 200.0 GiB of one GPU, but the largest has 80.0 GiB (node-a, GPU 0); request less",
             id="more than any GPU has",
         ),
         pytest.param(
             {"memory": "1Gi", "cores": "300"},
-            "request gpu asks for 300 cores; they are percent of one GPU, and 100 is the most",
+            "request gpu needs 300 cores; cores are a percentage of one GPU, and the maximum is 100",
             id="cores of several GPUs",
         ),
         pytest.param(
             {"mem": "8Gi"},
-            "request gpu asks for `mem`, which a GPU does not have; it has `cores` and `memory`; did you mean `memory`?",
+            "request gpu specifies `mem`, which a GPU does not have; it has `cores` and `memory`; did you mean `memory`?",
             id="a misspelt capacity",
         ),
         pytest.param(
@@ -146,7 +146,7 @@ def test_parts_on_different_gpus_need_as_many_gpus() -> None:
 
     assert "each request could be served alone" in explain_requests(parse_requests(two), TWO_FREE.gpus)[0]
     assert explain_requests(parse_requests(_claim({"memory": "1Gi", "count": 3}, distinct=True)), TWO_FREE.gpus) == [
-        "request r0 asks for 3 GPUs of one node, and no node has more than 2"
+        "request r0 needs 3 GPUs on one node, but no node has more than 2"
     ]
 
 
@@ -160,7 +160,7 @@ def test_one_alternative_that_fits_is_enough() -> None:
     large, small = alternative("large", "200Gi"), alternative("small", "8Gi")
 
     assert explain_requests(parse_requests(claim_of(large, small)), TWO_FREE.gpus) == []
-    assert explain_requests(parse_requests(claim_of(large)), TWO_FREE.gpus)[0].startswith("request gpu/large asks for 200.0 GiB")
+    assert explain_requests(parse_requests(claim_of(large)), TWO_FREE.gpus)[0].startswith("request gpu/large needs 200.0 GiB")
 
 
 def test_an_unknown_device_class_is_named_with_those_that_exist() -> None:
@@ -172,7 +172,7 @@ def test_an_unknown_device_class_is_named_with_those_that_exist() -> None:
     )
 
     assert explain_requests(parse_requests(waiting_claim(device_class="vgpu"), classes), (), classes) == [
-        "request gpu names the device class vgpu, which does not exist; there are other, shares"
+        "request gpu names the device class vgpu, which does not exist; available classes: other, shares"
     ]
     assert "no node offers any" in explain_requests(parse_requests(waiting_claim(device_class="shares"), classes), (), classes)[0]
     assert explain_requests(parse_requests(waiting_claim(device_class="other"), classes), (), classes) == []
@@ -186,7 +186,7 @@ def test_an_unknown_device_class_is_named_with_those_that_exist() -> None:
     [
         (
             f"{_OURS}.productName == 'A100'",
-            ["its selector wants `productName` to be `A100`; the GPUs have `NVIDIA H100 80GB HBM3`"],
+            ["its selector requires `productName` to be `A100`; the GPUs have `NVIDIA H100 80GB HBM3`"],
         ),
         (
             f"{_OURS}.product == 'A100'",
@@ -194,11 +194,11 @@ def test_an_unknown_device_class_is_named_with_those_that_exist() -> None:
         ),
         (
             "device.attributes['gpu.nvidia.com'].productName == 'A100'",
-            ["its selector looks at attributes of `gpu.nvidia.com`; those of our GPUs are in `manager.nvidia.com`"],
+            ["its selector uses attributes of `gpu.nvidia.com`; this driver's attributes are in `manager.nvidia.com`"],
         ),
         (
             "device.capacity['manager.nvidia.com'].memory.compareTo(quantity('81Gi')) >= 0",
-            ["its selector wants a GPU with 81.0 GiB, and the largest has 80.0 GiB"],
+            ["its selector requires a GPU with 81.0 GiB, but the largest has 80.0 GiB"],
         ),
         (f"{_OURS}.productName == 'NVIDIA H100 80GB HBM3'", []),
         (f"{_OURS}.productName == 'A100' || true", []),

@@ -81,7 +81,7 @@ def test_the_page_says_what_waits_and_why(terminal: Terminal) -> None:
         {
             "pod": "default/trainer",
             "reasons": [
-                "request gpu asks for 200.0 GiB of one GPU, and the largest has 80.0 GiB (node-a, GPU 3); ask for less",
+                "request gpu needs 200.0 GiB of one GPU, but the largest has 80.0 GiB (node-a, GPU 3); request less",
                 "Kubernetes says: FailedScheduling: 0/1 nodes are available: cannot allocate all claims.",
             ],
         }
