@@ -150,7 +150,7 @@ def test_oversubscribed_gpu_gives_away_its_ratio_and_no_more() -> None:
     check(share(75, 70), held=[share(75, 70)], ratios=ratios)
     with pytest.raises(occupancy.DeviceInUse, match="has a capacity of 150 cores, but 151 would be used"):
         check(share(75, 8), held=[share(76, 8)], ratios=ratios)
-    with pytest.raises(occupancy.DeviceInUse, match="offers 163118Mi memory in all"):
+    with pytest.raises(occupancy.DeviceInUse, match="has a capacity of 163118Mi memory"):
         check(share(75, 79), held=[share(0, 79), share(0, 79)], ratios=ratios)
 
 

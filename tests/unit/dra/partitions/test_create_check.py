@@ -333,10 +333,10 @@ def test_mount_of_another_source_is_allowed(mount: Mount) -> None:
 def test_every_kind_of_bind_mount_is_looked_at(kind: str) -> None:
     mount = Mount(destination="/data", source="/etc/vgpu-manager", type=kind, options=("rw",))
 
-    assert "reaches /etc/vgpu-manager" in refused(with_mount(mount))
+    assert "exposes /etc/vgpu-manager" in refused(with_mount(mount))
 
 
 def test_bind_by_option_is_looked_at_whatever_the_type() -> None:
     mount = Mount(destination="/data", source="/etc/vgpu-manager", type="ext4", options=("rbind",))
 
-    assert "reaches /etc/vgpu-manager" in refused(with_mount(mount))
+    assert "exposes /etc/vgpu-manager" in refused(with_mount(mount))
