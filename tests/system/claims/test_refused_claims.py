@@ -125,7 +125,11 @@ REFUSED: tuple[tuple[str, Change, tuple[str, ...]], ...] = (
         (WHO, "request gpu: memory is 8192 bytes", "did you mean 8192Mi?"),
     ),
     ("cores negative", result(consumedCapacity={"cores": "-1"}), (RESULT, "consumedCapacity.cores is '-1'", "0 to 2^63-1")),
-    ("memory nothing", result(consumedCapacity={"memory": "0"}), (WHO, "memory is 0 bytes", "at least 256Mi")),
+    (
+        "memory nothing",
+        result(consumedCapacity={"memory": "0"}),
+        (WHO, "memory is 0 bytes", "the minimum for a GPU share is 256Mi"),
+    ),
     ("memory beyond", result(consumedCapacity={"memory": "80Gi"}), (WHO, "memory is 81920Mi", "at most 81559Mi")),
     ("memory in words", result(consumedCapacity={"memory": "much"}), (RESULT, "consumedCapacity.memory is 'much'", "8Gi")),
     ("capacity no object", result(consumedCapacity=[1]), (RESULT, "consumedCapacity", "list", "object")),
