@@ -35,7 +35,7 @@ async def test_second_live_container_of_a_partition_is_refused_when_it_registers
     refused = await node.load_library(second)
 
     assert (refused.exit_code, refused.stderr.splitlines()[-1]) == (1, _STOPPED)
-    holder = f"a container ({first[:12]}) of pod research/pod holds; only one live container may hold a vGPU request"
+    holder = f"a container ({first[:12]}) of pod research/pod holds; only one container at a time may hold a vGPU request"
     assert holder in await _last_refusal(node)
     assert (await node.cri.status(first)).state is ContainerState.RUNNING
     assert (await node.load_library(first)).exit_code == 0
@@ -58,7 +58,7 @@ async def test_uuid_that_was_copied_into_another_pod_registers_nobody(node: Vgpu
 
     assert [result.exit_code for result in (refused, forged)] == [1, 1]
     assert node.binding(theirs) is None
-    assert "that was made for main of pod research/owner" in await _last_refusal(node, back=1)
+    assert "that was created for main of pod research/owner" in await _last_refusal(node, back=1)
     assert f"the request specifies pod {owner.uid}, but process" in await _last_refusal(node)
     assert (await node.load_library(container)).exit_code == 0  # by its own
     rightful = await node.cri.run_container(await node.run(owner), node.spec(theirs, **LIBRARY_SPEC))

@@ -33,7 +33,7 @@ async def test_privileged_container_is_refused(node: VgpuNode, claim: Manifest) 
     reason = await refused(node, pod, node.spec(claim, privileged=True), status=Status.FAILED_PRECONDITION)
 
     assert "container main of pod research/pod is privileged" in reason
-    assert "make it unprivileged, or ask for a whole GPU" in reason
+    assert "make it unprivileged, or request a whole GPU" in reason
     await assert_correct_container_works(node, claim, pod)
 
 
@@ -44,8 +44,8 @@ async def test_container_that_may_change_its_mounts_does_not_start(node: VgpuNod
     reason = await start_refused(node, pod, node.spec(claim, add_capabilities=(capability,)))
 
     assert (
-        "container main of pod research/pod has the capability SYS_ADMIN, with which it could undo its limits and change the "
-        "library of all others; remove it from securityContext.capabilities, or ask for a whole GPU"
+        "container main of pod research/pod has the capability SYS_ADMIN, with which it could bypass its limits and modify the "
+        "enforcement library of other containers; remove it from securityContext.capabilities, or request a whole GPU"
     ) in reason
     await assert_correct_container_works(node, claim, pod)
 

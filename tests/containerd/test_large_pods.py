@@ -21,7 +21,7 @@ async def test_pod_that_keeps_nri_plugin_away_is_named(node: VgpuNode) -> None:
 
     async def names_the_pod() -> bool:
         status, text = await node.stack.dra.answer("/readyz")
-        return status == 503 and f"cannot tell nri-plugin about pod {pod.spec.uid}, whose containers have megabytes" in text
+        return status == 503 and f"NRI synchronization is blocked by pod {pod.spec.uid}, whose containers have megabytes" in text
 
     await until(names_the_pod, "dra-plugin names the pod", timeout_s=60)
     _, text = await node.stack.nri.answer("/readyz")

@@ -88,13 +88,13 @@ async def test_api_server_that_is_away_or_has_no_such_claim_refuses_that_claim(b
     async with _api_server({FREE.name: FREE}, holds="") as (address, _):
         bench.dra.environment |= cluster_environment(tmp_path, address, node=NODE)
         await bench.start()
-        with pytest.raises(KubeletRefusal, match="ResourceClaim research/zz-held does not exist"):
+        with pytest.raises(KubeletRefusal, match="ResourceClaim research/zz-held no longer exists"):
             await bench.prepare(HELD)
-        with pytest.raises(KubeletRefusal, match="API server is away"):
+        with pytest.raises(KubeletRefusal, match="API server unreachable"):
             await bench.prepare(half_a_gpu("broken"))
         await bench.prepare(FREE)
 
-    with pytest.raises(KubeletRefusal, match="API server is away"):
+    with pytest.raises(KubeletRefusal, match="API server unreachable"):
         await bench.prepare(HELD)
     await bench.unprepare(FREE)
 
@@ -143,7 +143,7 @@ async def test_unprepare_waits_for_a_running_container_and_other_claims_do_not(b
     await bench.record_start(CONTAINER)
 
     with pytest.raises(
-        KubeletRefusal, match=r"container train of pod research/two-workers-0 still runs; the claim is unprepared after"
+        KubeletRefusal, match=r"container train of pod research/two-workers-0 is still running; the claim is unprepared after"
     ):
         await within_a_second(bench.unprepare(HELD))
 

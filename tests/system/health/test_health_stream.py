@@ -87,7 +87,7 @@ async def test_many_streams_leave_room_for_prepare(kubelet: Kubelet, idle_bench:
         reading = [group.create_task(anext(stream)) for stream in streams[:15]]
     assert all(len(task.result()) == 16 for task in reading)
 
-    with pytest.raises(KubeletRefusal, match="16 health streams are open already"):
+    with pytest.raises(KubeletRefusal, match="16 health streams are already open"):
         await anext(streams[15])
     HALF.write(idle_bench.claims)
     assert len(await idle_bench.prepare(HALF)) == 1

@@ -90,7 +90,7 @@ from vgpu_testkit.dra.values import (
 OTHER = replace(CLAIM, name="other", uid=ClaimUid("11111111-2222-4333-8444-555555555555"))
 AGAIN = "delete the claim's pods to have them rescheduled"
 COPIED = "remove the VGPU_GRANT_ entry from the container's environment"
-ONE_HOLDER = "only one live container may hold a vGPU request; give each container a request of its own"
+ONE_HOLDER = "only one container at a time may hold a vGPU request; use a separate request for each container"
 
 EVERY = Owners()
 
@@ -232,11 +232,11 @@ IN_LAST_PLACE = replace(INVENTORY, gpus=(replace(h100(5), index=16),))
 CLAIMS: Mapping[str, tuple[Refuse, str]] = {
     "memory without a unit": (
         preparing(replace(SHARE, memory_bytes=256 << 20, asked_memory=Decimal(8192))),
-        "request trainer: memory is 8192 bytes, and a share of a GPU has at least 256Mi; did you mean 8192Mi?",
+        "request trainer: memory is 8192 bytes, but the minimum for a GPU share is 256Mi; did you mean 8192Mi?",
     ),
     "a fraction of the compute": (
         preparing(replace(SHARE, cores_percent=1, asked_cores=Decimal("0.3"))),
-        "request trainer: cores is 0.3, and a share of a GPU has at least 1 percent of its compute; did you mean 30?",
+        "request trainer: cores is 0.3, but the minimum for a GPU share is 1 percent; did you mean 30?",
     ),
     "more compute than there is": (
         preparing(replace(SHARE, cores_percent=101)),
@@ -248,7 +248,7 @@ CLAIMS: Mapping[str, tuple[Refuse, str]] = {
     ),
     "a claim that goes away": (
         preparing(SHARE, is_being_deleted=True),
-        "is being deleted and is not prepared for more pods; use a new claim",
+        "is being deleted and cannot be prepared for more pods; use a new claim",
     ),
     "one result twice": (
         preparing(SHARE, SHARE),
@@ -257,13 +257,13 @@ CLAIMS: Mapping[str, tuple[Refuse, str]] = {
     "other devices than before": (
         preparing(SHARE, existing=replace(RECORD, results=(SERVER,))),
         f"is prepared with server=node-a/vgpu-1 (GPU {gpu_uuid(1)}, 20 cores, 8589934592 bytes, share "
-        "51c7b0de-9a39-4d0c-a3b4-5d4f9d3a7702), but its allocation now means "
-        f"trainer=node-a/vgpu-5 (GPU {gpu_uuid(5)}, 50 cores, 42949672960 bytes, share 8a2d4a8e-0c1b-4a55-8f5e-0f5b7b1e2c01); "
-        "delete its pods, so that it is unprepared first",
+        f"51c7b0de-9a39-4d0c-a3b4-5d4f9d3a7702), but its allocation now resolves to trainer=node-a/vgpu-5 (GPU {gpu_uuid(5)}, "
+        "50 cores, 42949672960 bytes, share 8a2d4a8e-0c1b-4a55-8f5e-0f5b7b1e2c01); delete its pods, so that it is unprepared "
+        "first",
     ),
     "a node without shares": (
         preparing(SHARE, has_shares=False),
-        f"request trainer: vgpu-5 is a share of a GPU, and this node gives away no shares any more; {AGAIN}",
+        f"request trainer: vgpu-5 is a share of a GPU, but this node no longer publishes shares; {AGAIN}",
     ),
     "a GPU without a slot": (
         preparing(SHARE, inventory=IN_LAST_PLACE),
@@ -275,7 +275,7 @@ CLAIMS: Mapping[str, tuple[Refuse, str]] = {
     ),
     "a look at a share": (
         preparing(replace(SHARE, has_admin_access=True)),
-        "request trainer: vgpu-5 is asked for with adminAccess, which only whole GPUs offer; use the class gpu-manager",
+        "request trainer: vgpu-5 is requested with adminAccess, which only whole GPUs support; use the class gpu-manager",
     ),
     "a GPU that was cut up": (
         preparing(SHARE, inventory=IN_MIG_MODE),
@@ -283,16 +283,17 @@ CLAIMS: Mapping[str, tuple[Refuse, str]] = {
     ),
     "no limit of compute": (
         preparing(SHARE, policy=ComputePolicy.NONE),
-        "has the compute policy none, and this node allows only fixed, balance; change the claim's annotation "
+        "has the compute policy none, but this node allows only fixed, balance; change the claim's annotation "
         "…/vgpu-compute-policy",
     ),
     "time slicing": (
         preparing(GPU, configs=configured(**TIME_SLICING)),
-        f"{CONFIG}.opaque.parameters.sharing.strategy is TimeSlicing, which this driver does not have; remove the configuration",
+        f"{CONFIG}.opaque.parameters.sharing.strategy is TimeSlicing, which this driver does not support; remove the "
+        "configuration",
     ),
     "a configuration of another device": (
         preparing(GPU, configs=configured(kind="MigDeviceConfig")),
-        f"{CONFIG}: a MigDeviceConfig cannot be that of request solver, whose device is of type gpu; remove the configuration",
+        f"{CONFIG}: a MigDeviceConfig does not apply to request solver, whose device is of type gpu; remove the configuration",
     ),
     "a configuration by somebody who only looks": (
         preparing(replace(GPU, has_admin_access=True), configs=configured(kind="GpuConfig")),
@@ -316,34 +317,34 @@ CLAIMS: Mapping[str, tuple[Refuse, str]] = {
     ),
     "a GPU of a damaged claim": (
         beside(TRAINER, TRAINER, is_quarantined=True),
-        f"request trainer: GPU {gpu_uuid(5)} counts as fully used by claim {OTHER.uid}, which is quarantined; it is free after "
-        "the pods of that claim are deleted",
+        f"request trainer: GPU {gpu_uuid(5)} counts as fully used by claim {OTHER.uid}, which is quarantined; delete the pods "
+        "of that claim to release the GPU",
     ),
     "a GPU that is used in another way": (
         beside(TRAINER, replace(WHOLE, gpu_uuid=gpu_uuid(5))),
-        f"request trainer: vgpu-5 cannot be given: GPU {gpu_uuid(5)} is in use as a whole: gpu-2 by claim {OTHER} request "
-        "solver; it is free after the pods of that claim have ended",
+        f"request trainer: vgpu-5 cannot be prepared: GPU {gpu_uuid(5)} is in use as a whole: gpu-2 by claim {OTHER} request "
+        "solver; it is released when the pods of that claim terminate",
     ),
     "a GPU with too little left": (
         beside(share(10, 40), share(10, 40)),
-        "request trainer: vgpu-5 offers 81559Mi memory in all, and 81920Mi would be used; the pod starts when enough is free; "
-        f"already used are vgpu-5 (10 cores, 40960Mi) by claim {OTHER} request trainer",
+        "request trainer: vgpu-5 has a capacity of 81559Mi memory, but 81920Mi would be used; the pod starts when enough is "
+        f"free; already in use: vgpu-5 (10 cores, 40960Mi) by claim {OTHER} request trainer",
     ),
     "a GPU of another stack": (
-        among_stacks(OtherStack(name="x", sentence="a device plugin offers x on this node", gpus=frozenset({gpu_uuid(5)}))),
-        f"request trainer: GPU {gpu_uuid(5)} is not given to new claims: a device plugin offers x on this node; {AGAIN}",
+        among_stacks(OtherStack(name="x", sentence="a device plugin advertises x on this node", gpus=frozenset({gpu_uuid(5)}))),
+        f"request trainer: GPU {gpu_uuid(5)} is unavailable to new claims: a device plugin advertises x on this node; {AGAIN}",
     ),
     "a GPU that was left to others": (
         among_stacks(owners=Owners(ours=GpuSelection(names=frozenset({"0"})))),
-        f"request trainer: GPU {gpu_uuid(5)} is not given to new claims: this node does not offer it; {AGAIN}",
+        f"request trainer: GPU {gpu_uuid(5)} is unavailable to new claims: this node does not publish it; {AGAIN}",
     ),
     "a GPU of device-plugin": (
         among_stacks(owners=Owners(device_plugins=GpuSelection(names=frozenset({"5"})))),
-        f"request trainer: GPU {gpu_uuid(5)} is not given to new claims: on this node pods get it as nvidia.com/gpu; {AGAIN}",
+        f"request trainer: GPU {gpu_uuid(5)} is unavailable to new claims: this node advertises it as nvidia.com/gpu; {AGAIN}",
     ),
     "two containers on one request, without NRI": (
         without_nri(pod(consumer("train", "trainer"), consumer("serve", None))),
-        f"containers serve and train of pod {POD} can run at once and share request trainer; {ONE_HOLDER}",
+        f"containers serve and train of pod {POD} can run concurrently and share request trainer; {ONE_HOLDER}",
     ),
     "two containers that a third one joins, without NRI": (
         without_nri(
@@ -353,19 +354,19 @@ CLAIMS: Mapping[str, tuple[Refuse, str]] = {
                 consumer("all", None, kind=ContainerKind.INIT),
             )
         ),
-        f"containers serve and train of pod {POD} can run at once, and other containers join their requests into one partition, "
-        "over requests server, trainer; without NRI its partitions are made at Prepare, once for all that share a request; let "
-        "no other container use requests of both",
+        f"containers serve and train of pod {POD} can run concurrently, but other containers join their requests into one "
+        "partition, covering requests server, trainer; without NRI its partitions are created at Prepare, one for all "
+        "containers that share a request; do not use requests of both in another container",
     ),
     "two pods, without NRI": (
         without_nri(pod(consumer("train", "trainer")), ConsumerPod(pod=OTHER_POD, containers=(consumer("serve", "server"),))),
-        f"pods {POD} and {OTHER_POD} use vGPU requests of it; without NRI its partitions are made at Prepare, for one pod; give "
-        "each pod a claim of its own (resourceClaimTemplateName)",
+        f"pods {POD} and {OTHER_POD} use its vGPU requests; without NRI its partitions are created at Prepare, for one pod; use "
+        "a separate claim for each pod (resourceClaimTemplateName)",
     ),
     "no container that uses the claim, without NRI": (
         without_nri(),
-        "no container of the pods in its status.reservedFor refers to it; without NRI its partitions are made at Prepare, for "
-        "those containers; name the claim in resources.claims of a container",
+        "no container of the pods in its status.reservedFor refers to it; without NRI its partitions are created at Prepare, "
+        "for those containers; name the claim in resources.claims of a container",
     ),
     "two claims in a container, without NRI": (
         beside_another_claim,
@@ -378,27 +379,27 @@ CLAIMS: Mapping[str, tuple[Refuse, str]] = {
 CONTAINERS: Mapping[str, tuple[Refuse, str]] = {
     "a grant of a claim that is not here": (
         lambda: create_check.granted_of(FACTS, CLAIM_UID, None),
-        f"shows a grant of claim {CLAIM_UID}, which is not prepared on this node; {COPIED}",
+        f"presents a grant of claim {CLAIM_UID}, which is not prepared on this node; {COPIED}",
     ),
     "an invented grant": (
         lambda: create_check.granted_of(
             replace(FACTS, grants=(replace(FACTS.grants[0], nonce=Nonce("0" * 32)),)), CLAIM_UID, RECORD
         ),
-        f"grant 4e2893ec0fa33030 of claim {CLAIM} was not given by Prepare; {COPIED}",
+        f"grant 4e2893ec0fa33030 of claim {CLAIM} was not issued by Prepare; {COPIED}",
     ),
     "a grant of another container": (
         creating(replace(FACTS, devices=())),
-        "shows a grant of request trainer and was not given its device /dev/nvidia5: the grant belongs to another container; "
+        "presents a grant of request trainer but does not have its device /dev/nvidia5: the grant belongs to another container; "
         f"{COPIED}",
     ),
     "a grant that kubelet contradicts": (
         lambda: kubelet_listing.judge_listing(FACTS, [TRAINER], claim=CLAIM, listing=Listing(containers={"train": frozenset()})),
-        f"shows a grant of request trainer of claim {CLAIM}, and kubelet does not list device node-a/vgpu-5 (share "
+        f"presents a grant of request trainer of claim {CLAIM}, but kubelet does not list device node-a/vgpu-5 (share "
         f"8a2d4a8e-0c1b-4a55-8f5e-0f5b7b1e2c01) of that claim for it: the grant belongs to another container; {COPIED}",
     ),
     "a sandbox of another kind": (
         creating(replace(FACTS, runtime_handler="kata-qemu")),
-        "runs under runtime handler 'kata-qemu', where its limits may not hold; choose another runtimeClassName; these "
+        "runs under runtime handler 'kata-qemu', where its limits may not be enforced; choose another runtimeClassName; these "
         "handlers are allowed: the default one, nvidia*",
     ),
     "all privileges": (
@@ -407,18 +408,18 @@ CONTAINERS: Mapping[str, tuple[Refuse, str]] = {
                 FACTS, mounts=(Mount(destination="/sys", source="sysfs", type="sysfs", options=("rw",)),), allows_all_devices=True
             )
         ),
-        "is privileged (writable /sys, every device allowed): it could undo its limits and change the library of all others; "
-        "make it unprivileged, or ask for a whole GPU",
+        "is privileged (writable /sys, every device allowed): it could bypass its limits and modify the enforcement library of "
+        "other containers; make it unprivileged, or request a whole GPU",
     ),
     "the privilege to mount": (
         lambda: container_rules.check_capabilities(FACTS, 1 << 21, RULES),
-        "has the capability SYS_ADMIN, with which it could undo its limits and change the library of all others; remove it from "
-        "securityContext.capabilities, or ask for a whole GPU",
+        "has the capability SYS_ADMIN, with which it could bypass its limits and modify the enforcement library of other "
+        "containers; remove it from securityContext.capabilities, or request a whole GPU",
     ),
     "another GPU": (
         creating(replace(FACTS, devices=(*FACTS.devices, gpu_node(3)))),
-        "also sees /dev/nvidia3, for which it has no grant: the enforcement library stops a process that sees a GPU without "
-        "limits; move the whole GPU, MIG device or host path that adds this device to another container",
+        "also sees /dev/nvidia3, for which it has no grant: the enforcement library terminates a process that sees a GPU "
+        "without limits; move the whole GPU, MIG device or host path that adds this device to another container",
     ),
     "a GPU that is gone": (
         creating(FACTS, inventory=replace(INVENTORY, gpus=())),
@@ -434,16 +435,16 @@ CONTAINERS: Mapping[str, tuple[Refuse, str]] = {
     ),
     "the node's own files": (
         mounting("/mnt", source="/etc"),
-        "mounts host path '/etc', which reaches /etc/vgpu-manager: no container may see the node's vGPU, CDI or kubelet plug-in "
-        "files; remove the volume",
+        "mounts host path '/etc', which exposes /etc/vgpu-manager: no container may access the node's vGPU, CDI or kubelet "
+        "plugin files; remove the volume",
     ),
     "two containers on one request, with NRI": (
         holding_back(OTHER_HOLDER),
-        f"wants request trainer of claim {CLAIM}, which container other of pod {OTHER_POD} holds; {ONE_HOLDER}",
+        f"needs request trainer of claim {CLAIM}, which container other of pod {OTHER_POD} holds; {ONE_HOLDER}",
     ),
     "a request that may still be held": (
         holding_back(OTHER_HOLDER, is_live=False, may_evict=False),
-        "the runtime has not yet said which containers live; request trainer may still be held",
+        "the runtime has not yet reported which containers are running; request trainer may still be held",
     ),
     "a container that was stopped": (
         holding_back(replace(BINDING, state=HolderState.STOPPED)),
@@ -456,13 +457,13 @@ CONTAINERS: Mapping[str, tuple[Refuse, str]] = {
     ),
     "a partition for others": (
         made_without_nri(Granted(record=EAGER_RECORD, results=(SERVER,))),
-        f"has request server of claim {CLAIM}, whose partition was made without NRI for serve, warm of pod {POD}; use a claim "
-        "of its own for this container",
+        f"has request server of claim {CLAIM}, whose partition was created without NRI for serve, warm of pod {POD}; use a "
+        "separate claim for this container",
     ),
     "claims of before and after NRI": (
         lambda: assigners.assigner_among(POD, FACTS.name, [EAGER, Granted(record=RECORD, results=())]),
-        f"uses claims of which some were prepared with NRI (lazy) and some without (eager): {CLAIM} (eager), {CLAIM} (lazy); "
-        "delete the pod, so that all of them are prepared again",
+        f"mixes claims prepared with NRI (lazy) and without (eager): {CLAIM} (eager), {CLAIM} (lazy); delete the pod, so that "
+        "all of them are prepared again",
     ),
     "claims of before and after client mode": (
         lambda: assigners.assigner_among(
@@ -473,37 +474,37 @@ CONTAINERS: Mapping[str, tuple[Refuse, str]] = {
                 for mode in (CompatibilityMode.CLIENT, CompatibilityMode.CGROUP_V2)
             ],
         ),
-        f"uses claims that find its processes in different ways: {CLAIM}, {CLAIM}; delete the pods of the older "
-        "claim, so that it is prepared again",
+        f"uses claims with different process tracking modes: {CLAIM}, {CLAIM}; delete the pods of the older claim, so that it "
+        "is prepared again",
     ),
     "limits that are hidden": (
         seeing("8:2 /evil /etc/vgpu-manager/config ro"),
-        "/etc/vgpu-manager/config does not show what we mounted there but ext4 8:2 /evil mounted at /etc/vgpu-manager/config: a "
-        "link in the image or in a shared /tmp, or a volume mounted through one, leads elsewhere; remove the link",
+        "/etc/vgpu-manager/config is not the expected vGPU mount, found ext4 8:2 /evil mounted at /etc/vgpu-manager/config: a "
+        "symlink in the image or in a shared /tmp, or a volume mounted through one, redirects it; remove the symlink",
     ),
     "limits that can be written": (
         seeing(LIMITS.replace(" ro", " rw")),
-        "a volume makes our files at /etc/vgpu-manager/config writable; remove the volume",
+        "a volume makes the vGPU files at /etc/vgpu-manager/config writable; remove the volume",
     ),
     "a volume among our files": (
         seeing(LIMITS, "8:2 /evil /etc/vgpu-manager/x rw"),
-        "something else is mounted at /etc/vgpu-manager/x: ext4 8:2 /evil mounted at /etc/vgpu-manager/x; remove the volume",
+        "unexpected mount at /etc/vgpu-manager/x: ext4 8:2 /evil mounted at /etc/vgpu-manager/x; remove the volume",
     ),
     "the node's own files by a detour": (
         seeing(LIMITS, "8:1 /etc /mnt rw"),
-        "ext4 8:1 /etc mounted at /mnt reaches the node's vGPU, CDI or kubelet plug-in files, which no container may see; remove "
-        "the volume",
+        "ext4 8:1 /etc mounted at /mnt exposes the node's vGPU, CDI or kubelet plugin files, which no container may access; "
+        "remove the volume",
     ),
     "a huge table of mounts": (
         lambda: start_check.parse_mount_table(b" " * start_check.READ_BYTES, who=str(FACTS)),
-        "has a mount table of more than 4 MiB, which is the most that dra-plugin reads; use fewer volumes or shorter paths",
+        "has a mount table of more than 4 MiB, which exceeds dra-plugin's limit; use fewer volumes or shorter paths",
     ),
 }
 
 OTHERS: Mapping[str, tuple[Refuse, str]] = {
     "a claim that was made anew": (
         reading({}, uid=OTHER.uid),
-        f"claim research/two-workers now has uid {OTHER.uid}, kubelet asks for {CLAIM_UID}: it was replaced; delete the pod",
+        f"claim research/two-workers now has uid {OTHER.uid}, but kubelet requested {CLAIM_UID}: it was replaced; delete the pod",
     ),
     "a share of a GPU that was cut up since": (
         limited(IN_MIG_MODE),
@@ -511,7 +512,7 @@ OTHERS: Mapping[str, tuple[Refuse, str]] = {
     ),
     "a share of a GPU that lost its slot": (
         limited(IN_LAST_PLACE),
-        f"claim {CLAIM} request trainer: GPU 16 of this node cannot be shared any more, only 0 to 15 can; {AGAIN}",
+        f"claim {CLAIM} request trainer: GPU 16 of this node can no longer be shared, only 0 to 15 can; {AGAIN}",
     ),
     "a holder without a partition": (
         lambda: assigners.EAGER.limits(

@@ -153,7 +153,7 @@ async def test_an_api_server_that_refuses_is_asked_again(api: KubeApi, server: A
     running = Running(NodeLabels(api, NodeName("node-a")))
     await running.until(lambda: running.writer.fault is not None)
     assert running.writer.fault == (
-        "cannot write the node labels: the API server refused PATCH /api/v1/nodes/node-a: 403 an error that the test wanted"
+        "cannot write the node labels: the API server rejected PATCH /api/v1/nodes/node-a: 403 an error that the test wanted"
     )
 
     await running.until(lambda: "nvidia.com/gpu.count" in server.nodes.labels)

@@ -86,7 +86,7 @@ def test_trash_that_cannot_be_emptied_is_logged_once(node: DraTree) -> None:
             assert trash.passes.acquire(timeout=20)
 
     said = {"entry": "old.00112233", "reason": "cannot remove /trash/old: EIO (I/O error)", "log_level": "error"}
-    assert [line for line in lines if line["event"] != "trash not emptied"] == []
+    assert [line for line in lines if line["event"] != "cannot empty trash directory"] == []
     assert [{k: v for k, v in line.items() if k != "event"} for line in lines] == [said]
 
 
@@ -115,5 +115,5 @@ async def test_cdi_file_that_cannot_be_restored_is_logged_once(node: DraTree, fa
         for _ in range(faults):
             keeper._restore()
 
-    assert [line["event"] for line in lines] == ["claim files not restored"]
+    assert [line["event"] for line in lines] == ["cannot restore claim files"]
     assert node.snapshot() == before

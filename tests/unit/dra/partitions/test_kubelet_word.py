@@ -93,7 +93,7 @@ async def test_made_up_grant_costs_kubelet_nothing() -> None:
     bench = Bench(AGREES)
     forged = replace(FACTS.grants[0], nonce=Nonce("0" * 32))
 
-    with pytest.raises(PermissionRefused, match="was not given by Prepare"):
+    with pytest.raises(PermissionRefused, match="was not issued by Prepare"):
         await bench.confirm(replace(FACTS, grants=(forged,)))
     assert bench.kubelet.asked == []
 

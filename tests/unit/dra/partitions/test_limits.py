@@ -172,5 +172,5 @@ def test_gpu_whose_index_has_no_slot_now_is_refused() -> None:
     """The index may change at a reboot; a GPU without a slot would be seen without limits."""
     moved = replace(h100(5), index=16)
 
-    with pytest.raises(PreconditionFailed, match="GPU 16 of this node cannot be shared any more"):
+    with pytest.raises(PreconditionFailed, match="GPU 16 of this node can no longer be shared"):
         limits(TRAINER, inventory=replace(INVENTORY, gpus=(moved,)))

@@ -73,7 +73,7 @@ def _grant(value: str) -> Callable[[partitions.Container], None]:
 @pytest.mark.parametrize(
     ("change", "words"),
     [
-        (_without_grants, "container 'train' shows no grant (VGPU_GRANT_…)"),
+        (_without_grants, "container 'train' presents no grant (VGPU_GRANT_…)"),
         (_set(runtime_id="../x"), "runtime container id is '../x'; expected 64 lower-case hex digits"),
         (_set(runtime_id=""), "runtime container id is ''; expected 64 lower-case hex digits"),
         (_set(name="a/b"), "container name is 'a/b'; expected a DNS label of at most 63 characters"),
@@ -89,7 +89,7 @@ def _grant(value: str) -> Callable[[partitions.Container], None]:
             _pod(name="n" * 254),
             f"pod name is '{'n' * 80}…'; expected 1 to 253 printable characters without a slash",
         ),
-        (_twice, "the same grant is shown twice"),
+        (_twice, "the same grant is presented twice"),
         (_grant("x"), "env VGPU_GRANT_4e2893ec0fa33030: claim uid is 'x'; expected a lower-case UUID"),
     ],
 )
@@ -204,5 +204,5 @@ def test_claims_of_a_call_are_messages_with_a_uid() -> None:
 
 @pytest.mark.parametrize("asked", [5, None, [5], [dra_v1.Claim().parse(b"\x10\x05")]])
 def test_claims_of_another_wire_type_are_refused(asked: object) -> None:
-    with pytest.raises(MalformedInput, match="claims is no list of claims with a uid"):
+    with pytest.raises(MalformedInput, match="claims is not a list of claims with a uid"):
         wire.claim_messages(asked)
