@@ -54,9 +54,9 @@ spec:
         'a share of a GPU has no capacity ' + variables.misspelt[0][0][0] + '; it has cores and memory'
     - expression: variables.memory.size() == 0
       # For an amount that is no whole number, such as 8192m, the expression fails, and the message counts.
-      message: a share of a GPU has at least 256Mi of memory; write the amount with a unit, such as 8Gi
+      message: the minimum for a GPU share is 256Mi of memory; write the amount with a unit, such as 8Gi
       messageExpression: >-
-        'memory is ' + variables.memory[0][0] + ', and a share of a GPU has at least 256Mi' +
+        'memory is ' + variables.memory[0][0] + ', but the minimum for a GPU share is 256Mi' +
         [quantity(variables.memory[0][0]).asInteger()].map(n, n > 0 && n < 256 ? '; did you mean ' + string(n) + 'Gi?' :
         n >= 256 && n <= 1048576 ? '; did you mean ' + string(n) + 'Mi?' : '')[0]
     - expression: variables.cores.size() == 0

@@ -51,6 +51,6 @@ class RegistrationService(pluginregistration.RegistrationBase):
             self.on_registered()
         else:
             self.registered_at_s = None
-            self.refusal = f"kubelet refused the registration: {registration_status.error}"
-            _log.error("kubelet refused the registration", socket=self._endpoint, reason=registration_status.error)
+            self.refusal = f"kubelet rejected the registration: {registration_status.error}"
+            _log.error("kubelet rejected the registration", socket=self._endpoint, reason=registration_status.error)
         return pluginregistration.RegistrationStatusResponse()
