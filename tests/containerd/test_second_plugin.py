@@ -24,13 +24,13 @@ from vgpu_testkit.pods import ContainerSpec, Pod
 LIMITED = "started with its limits"
 CONFIG = "/etc/vgpu-manager/config"
 OTHER_GPU = "also sees /dev/nvidia3, for which it has no grant"
-NOT_OUR_MOUNT = "does not show what we mounted there"
+NOT_OUR_MOUNT = "is not the expected vGPU mount"
 EXPECTED = {
     "unrelated": LIMITED,
     "same-mount": f"both tried to set mount {CONFIG}",
     "replaced-mount": f"{CONFIG} {NOT_OUR_MOUNT}",
     "removed-preload": f"/etc/ld.so.preload {NOT_OUR_MOUNT}",
-    "private-mount": "the node's vGPU, CDI or kubelet plug-in files",
+    "private-mount": "the node's vGPU, CDI or kubelet plugin files",
     "same-variable": "both tried to set env VGPU_CONTAINER_NAME",
     "changed-control": "CUDA_SM_CONTROLLER is 'auto', but its limits need ''. Another NRI plugin has edited this container",
     "visible-devices": "NVIDIA_VISIBLE_DEVICES is 'all', but its limits need 'void'",

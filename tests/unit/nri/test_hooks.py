@@ -177,8 +177,8 @@ async def test_container_with_too_many_mounts_is_refused_without_a_call(attached
 
     assert (answer.code, answer.message) == (
         9,
-        "CreateContainer: container team-a/train-0/train has 50001 mounts; a container with a share of a GPU may have 2048; use "
-        "fewer volumes",
+        "CreateContainer: container team-a/train-0/train has 50001 mounts; the limit for a container with a GPU share is 2048; "
+        "use fewer volumes",
     )
     assert dra.asked("EnsurePartition") == []
 

@@ -124,7 +124,7 @@ class Partitions:
         with self._ledger.claim(uid):
             binding = self._ledger.bindings(uid).get(name)
             if binding is None or binding.runtime_id != runtime_id or binding.state is HolderState.STOPPED or binding.home:
-                raise Superseded(f"partition {name} of claim {uid} is not held by container {runtime_id[:12]} any more")
+                raise Superseded(f"partition {name} of claim {uid} is no longer held by container {runtime_id[:12]}")
             found, has_own_pids = self._holders.processes_of(binding), self._node.has_own_pids
             listed = pid_list.plan_list(found, gpu_users=gpu_users, has_own_pids=has_own_pids)
             return bool(listed) and self._files.write_pids(uid, name, pids.encode_pids(self._holders.pids_of(listed)))
@@ -176,7 +176,7 @@ class Partitions:
         held = self._ledger.find(runtime_id)
         if held is None:
             raise PermissionRefused(
-                f"container {runtime_id[:12]} has no partition: it was created while nri-plugin was away, or has been released; "
-                "a new container is needed"
+                f"container {runtime_id[:12]} has no partition: it was created while nri-plugin was unavailable, or has been "
+                "released; a new container is needed"
             )
         return held

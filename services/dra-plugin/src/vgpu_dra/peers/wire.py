@@ -26,7 +26,7 @@ def container_facts(message: partitions.Container) -> ContainerFacts:
         MalformedInput: naming the field.
     """
     if not message.grants:
-        raise MalformedInput(f"container {ids.shown(message.name)} shows no grant ({grants.ENV_PREFIX}…)")
+        raise MalformedInput(f"container {ids.shown(message.name)} presents no grant ({grants.ENV_PREFIX}…)")
     return ContainerFacts(
         runtime_id=ids.parse_runtime_id(message.runtime_id),
         name=ids.parse_container_name(message.name),
@@ -128,7 +128,7 @@ def registrant(message: registrations.BindPartitionRequest) -> tuple[RegisterUui
     """
     pid, container = message.pid, fields.text(message.container_name, "container_name")
     if type(pid) is not int or pid <= 0:
-        raise MalformedInput("pid is no positive number")
+        raise MalformedInput("pid is not a positive number")
     who = Registrant(
         runtime_id=ids.parse_runtime_id(fields.text(message.runtime_id, "runtime_id")),
         pod_uid=ids.parse_pod_uid(fields.text(message.pod_uid, "pod_uid")),
@@ -145,7 +145,7 @@ def claim_messages(asked: object) -> list[Any]:
         MalformedInput: the field was filled by another wire type.
     """
     if not isinstance(asked, list) or not all(isinstance(getattr(m, "uid", None), str) for m in asked):
-        raise MalformedInput("claims is no list of claims with a uid")
+        raise MalformedInput("claims is not a list of claims with a uid")
     return asked
 
 
@@ -154,7 +154,7 @@ def _grants(entries: Iterable[partitions.Grant]) -> tuple[grants.ShownGrant, ...
     grants.check_count(len(shown_entries))
     shown = tuple(grants.parse_grant(e.key, e.value) for e in shown_entries)
     if len({g.key for g in shown}) < len(shown):
-        raise MalformedInput("the same grant is shown twice")
+        raise MalformedInput("the same grant is presented twice")
     return shown
 
 

@@ -115,8 +115,8 @@ def parse_mount_table(raw: bytes, *, who: str) -> tuple[MountEntry, ...]:
     mountinfo.check_count(raw.count(b"\n"), who=who)
     if len(raw) >= READ_BYTES:
         raise PreconditionFailed(
-            f"{who} has a mount table of more than {_MAX_TABLE_MIB} MiB, which is the most that dra-plugin reads; "
-            "use fewer volumes or shorter paths"
+            f"{who} has a mount table of more than {_MAX_TABLE_MIB} MiB, which exceeds dra-plugin's limit; use fewer volumes or "
+            "shorter paths"
         )
     return mountinfo.parse_mountinfo(raw.decode(errors="replace"))
 
@@ -137,12 +137,10 @@ def check_mount_table(
     others = [entry for entry in entries if not any(_fits(entry, item) for item in expected)]
     for entry in others:
         if _is_in_ours(entry.mount_point) and visible.get(entry.mount_point) == entry:
-            raise PreconditionFailed(
-                f"{who}: something else is mounted at {entry.mount_point}: {_shown(entry)}; remove the volume"
-            )
+            raise PreconditionFailed(f"{who}: unexpected mount at {entry.mount_point}: {_shown(entry)}; remove the volume")
         if _reaches(entry, private):
             raise PreconditionFailed(
-                f"{who}: {_shown(entry)} reaches the node's vGPU, CDI or kubelet plug-in files, which no container may see; "
+                f"{who}: {_shown(entry)} exposes the node's vGPU, CDI or kubelet plugin files, which no container may access; "
                 "remove the volume"
             )
 
@@ -177,11 +175,11 @@ def _check_env(spec: FinalSpec) -> None:
 def _check_expected(seen: MountEntry | None, item: Expected, *, who: str) -> None:
     if seen is None or not _fits(seen, item):
         raise PreconditionFailed(
-            f"{who}: {item.destination} does not show what we mounted there but {_shown(seen)}: a link in the image or in a "
-            "shared /tmp, or a volume mounted through one, leads elsewhere; remove the link"
+            f"{who}: {item.destination} is not the expected vGPU mount, found {_shown(seen)}: a symlink in the image or in a "
+            "shared /tmp, or a volume mounted through one, redirects it; remove the symlink"
         )
     if not (seen.is_read_only or item.is_writable):
-        raise PreconditionFailed(f"{who}: a volume makes our files at {item.destination} writable; remove the volume")
+        raise PreconditionFailed(f"{who}: a volume makes the vGPU files at {item.destination} writable; remove the volume")
 
 
 def _reaches(entry: MountEntry, private: Collection[Content]) -> bool:
