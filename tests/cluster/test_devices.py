@@ -221,6 +221,41 @@ def test_a_gpu_goes_to_shares_or_to_one_claim_whole_and_is_free_for_either_after
     namespace.wait_running(share)
 
 
+def test_a_share_keeps_running_and_its_gpu_stays_full_when_the_capacity_shrinks(namespace: Namespace) -> None:
+    """GPU 3 gets a reserve, as at an upgrade from a release that published the total. GPU 4 gets unified memory."""
+    vgpu = namespace.vgpu
+
+    def publish(*, reserved_mib: int, memory_mib: int | None, expected: list[str | None]) -> None:
+        def change(state: dict[str, Any]) -> None:
+            state["gpus"][3]["reserved_mib"] = reserved_mib
+            state["gpus"][4]["memory_mib"] = memory_mib
+
+        def is_published() -> bool:
+            memory = {device["name"]: device["capacity"]["memory"]["value"] for device in vgpu.devices()}
+            return [memory.get(name) for name in ("vgpu-3", "vgpu-4", "gpu-4")] == expected
+
+        vgpu.stack.node.update_nvml(change)
+        wait_until(is_published, f"the capacities are {expected}")
+
+    def create(asked: Object) -> str:
+        return namespace.create(pod(namespace.template(claim_spec(asked)), Box(script=SLEEP)))
+
+    old = namespace.run(pod(namespace.template(claim_spec(only(request("gpu", memory="81200Mi", cores="10"), "minor == 3")))))
+    try:
+        publish(reserved_mib=559, memory_mib=None, expected=["81000Mi", None, "0"])
+
+        small = only(request("gpu", memory="300Mi", cores="10"), "minor == 3")  # fits into the total
+        *waiting, unified = (create(asked) for asked in (small, _whole(3), _whole(4)))
+
+        namespace.wait_running(unified)
+        for name in waiting:
+            namespace.wait_event(name, "cannot allocate all claims")
+            assert not _is_allocated(namespace, name)
+        assert namespace.slices_now(old)[3].memory_bytes == 81200 << 20
+    finally:
+        publish(reserved_mib=0, memory_mib=81559, expected=["81559Mi"] * 3)
+
+
 def test_a_gpu_that_is_partitioned_is_given_away_by_its_mig_devices(namespace: Namespace) -> None:
     vgpu = namespace.vgpu
     node = vgpu.stack.node
