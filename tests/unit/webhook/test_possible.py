@@ -39,7 +39,7 @@ def test_nobody_is_refused_before_the_first_gpu_is_known() -> None:
 
 def test_shares_of_different_gpus_need_as_many_gpus() -> None:
     assert _explained(*_TWO, count=2) == []
-    assert _explained(*_TWO, count=3) == ["request gpu asks for 3 GPUs of one node, and no node has more than 2"]
+    assert _explained(*_TWO, count=3) == ["request gpu needs 3 GPUs on one node, but no node has more than 2"]
 
 
 def test_no_node_has_room_for_all_shares_of_a_request() -> None:
@@ -76,8 +76,8 @@ def test_a_uuid_in_capitals_is_recognized() -> None:
     many = [slice_of(f"node-{node}", gpu(node)) for node in range(9)]
 
     assert _explained(*many, selectors=(f"{_OURS}.uuid == 'GPU-00000003-1111-2222-3333-444444444444'",)) == [
-        "request gpu: its selector wants `uuid` to be `GPU-00000003-1111-2222-3333-444444444444`, which no GPU has; did you mean "
-        "`gpu-00000003-1111-2222-3333-444444444444`?"
+        "request gpu: its selector requires `uuid` to be `GPU-00000003-1111-2222-3333-444444444444`, which no GPU has; did you "
+        "mean `gpu-00000003-1111-2222-3333-444444444444`?"
     ]
 
 
@@ -89,5 +89,5 @@ def test_a_gpu_with_unified_memory_serves_a_whole_request_without_memory() -> No
     assert _explained(spark, kind=Kind.WHOLE) == []
     assert _explained(spark, *_TWO, **sized) == []
     assert _explained(spark, kind=Kind.WHOLE, **sized) == [
-        "request gpu asks for memory, and no GPU reports a memory size, as with unified memory (spark, GPU 0); remove `memory`"
+        "request gpu specifies memory, but no GPU reports a memory size, as with unified memory (spark, GPU 0); remove `memory`"
     ]

@@ -32,30 +32,30 @@ def explain_never(asked: Asked, most: Most) -> Iterator[str]:
     """A sentence for each number that is too large for any GPU or node."""
     who = f"request {asked.request}"
     if asked.memory_bytes and not most.memory_bytes:
-        yield f"{who} asks for memory, and no GPU reports a memory size, as with unified memory ({most.place}); remove `memory`"
+        yield f"{who} specifies memory, but no GPU reports a memory size, as with unified memory ({most.place}); remove `memory`"
     elif (asked.memory_bytes or 0) > most.memory_bytes:
         yield (
-            f"{who} asks for {shown_gib(asked.memory_bytes or 0)} of one GPU, and the largest has {shown_gib(most.memory_bytes)} "
-            f"({most.place}); ask for less"
+            f"{who} needs {shown_gib(asked.memory_bytes or 0)} of one GPU, but the largest has {shown_gib(most.memory_bytes)} "
+            f"({most.place}); request less"
         )
     yield from explain_cores(asked, most.cores_percent)
     if asked.count > most.gpus_of_a_node and (asked.is_distinct or asked.kind is Kind.WHOLE):
-        yield f"{who} asks for {asked.count} GPUs of one node, and no node has more than {most.gpus_of_a_node}"
+        yield f"{who} needs {asked.count} GPUs on one node, but no node has more than {most.gpus_of_a_node}"
 
 
 def explain_cores(asked: Asked, most_percent: int = WHOLE_PERCENT) -> Iterator[str]:
     """A sentence if the request asks for more than all of the compute."""
     if (asked.cores_percent or 0) > most_percent:
         yield (
-            f"request {asked.request} asks for {asked.cores_percent} cores; they are percent of one GPU, and {most_percent} is "
-            "the most"
+            f"request {asked.request} needs {asked.cores_percent} cores; cores are a percentage of one GPU, and the maximum is "
+            f"{most_percent}"
         )
 
 
 def explain_class(asked: Asked, known: Collection[str]) -> Iterator[str]:
     """A sentence if the cluster does not have the request's device class."""
     if asked.device_class not in known:
-        others = f"; there are {', '.join(sorted(known))}" if known else ""
+        others = f"; available classes: {', '.join(sorted(known))}" if known else ""
         yield f"request {asked.request} names the device class {asked.device_class}, which does not exist{others}"
 
 
@@ -64,4 +64,4 @@ def explain_capacities(asked: Asked) -> Iterator[str]:
     for name in asked.unknown if asked.kind is Kind.SHARE else ():
         meant = get_close_matches(name, CAPACITIES, n=1, cutoff=0.5)
         hint = f"; did you mean `{meant[0]}`?" if meant else ""
-        yield f"request {asked.request} asks for `{name}`, which a GPU does not have; it has `cores` and `memory`{hint}"
+        yield f"request {asked.request} specifies `{name}`, which a GPU does not have; it has `cores` and `memory`{hint}"

@@ -21,7 +21,7 @@ from vgpu_state.errors import PreconditionFailed
 from vgpu_state.ids import ClaimUid, DeviceName, GpuUuid
 
 _MOST_NAMED = 5  # holders in a message; an Event has 1024 characters
-_WAYS = {DeviceKind.VGPU: "in shares", DeviceKind.GPU: "as a whole", DeviceKind.MIG: "as MIG devices"}
+_WAYS = {DeviceKind.VGPU: "as shares", DeviceKind.GPU: "as a whole", DeviceKind.MIG: "as MIG devices"}
 
 
 class DeviceInUse(PreconditionFailed):
@@ -77,7 +77,7 @@ def _check_blocked(asked: _Held, blocked: Mapping[GpuUuid, ClaimUid]) -> None:
     if (uid := blocked.get(asked.result.gpu_uuid)) is not None:
         raise PreconditionFailed(
             f"claim {asked.claim} request {asked.result.request}: GPU {asked.result.gpu_uuid} counts as fully used by claim "
-            f"{uid}, which is quarantined; it is free after the pods of that claim are deleted"
+            f"{uid}, which is quarantined; delete the pods of that claim to release the GPU"
         )
 
 
@@ -85,9 +85,9 @@ def _check_way(asked: _Held, beside: Collection[_Held]) -> None:
     for other in beside:
         if _excludes(asked.result, other.result):
             raise DeviceInUse(
-                f"claim {asked.claim} request {asked.result.request}: {asked.result.device} cannot be given: GPU "
-                f"{asked.result.gpu_uuid} is in use {_WAYS[other.result.kind]}: {other}; it is free after the pods of "
-                "that claim have ended"
+                f"claim {asked.claim} request {asked.result.request}: {asked.result.device} cannot be prepared: GPU "
+                f"{asked.result.gpu_uuid} is in use {_WAYS[other.result.kind]}: {other}; it is released when the pods of that "
+                "claim terminate"
             )
 
 
@@ -110,8 +110,8 @@ def _check_sum(asked: _Held, beside: Collection[_Held], *, node: NodeNow) -> Non
     ):
         if total > most:
             raise DeviceInUse(
-                f"claim {asked.claim} request {asked.result.request}: {asked.result.device} offers {shown(most)} {name} in "
-                f"all, and {shown(total)} would be used; the pod starts when enough is free; already used are {_named(beside)}"
+                f"claim {asked.claim} request {asked.result.request}: {asked.result.device} has a capacity of {shown(most)} "
+                f"{name}, but {shown(total)} would be used; the pod starts when enough is free; already in use: {_named(beside)}"
             )
 
 

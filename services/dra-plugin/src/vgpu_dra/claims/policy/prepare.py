@@ -68,7 +68,9 @@ def plan_prepare(
     is_stale = existing is not None and existing.is_stale
     if allocation.is_being_deleted and not is_stale:
         # A prepared claim was returned above: after a restart of a node or pod sandbox kubelet prepares it again for its pods.
-        raise PreconditionFailed(f"claim {allocation.claim} is being deleted and is not prepared for more pods; use a new claim")
+        raise PreconditionFailed(
+            f"claim {allocation.claim} is being deleted and cannot be prepared for more pods; use a new claim"
+        )
     results = tuple(_prepared(r, allocation=allocation, node=node, mint=mint) for r in allocation.results)
     if len({_key(r, allocation) for r in allocation.results}) < len(results):
         raise MalformedInput(
@@ -77,8 +79,8 @@ def plan_prepare(
     if existing is not None and existing.state is ClaimState.PREPARED and not is_stale:
         then, now = _only_in_one(existing.results, results)
         raise PreconditionFailed(
-            f"claim {allocation.claim} is prepared with {then}, but its allocation now means {now}; delete its pods, so that it "
-            "is unprepared first"
+            f"claim {allocation.claim} is prepared with {then}, but its allocation now resolves to {now}; delete its pods, so "
+            "that it is unprepared first"
         )
     _check_configs(allocation, results)
     has_shares = any(isinstance(r, PreparedVgpu) for r in results)
@@ -129,7 +131,7 @@ def _prepared(result: AllocatedResult, *, allocation: Allocation, node: NodeNow,
         case Device(kind=DeviceKind.VGPU):
             if not node.has_shares:
                 raise PreconditionFailed(
-                    f"{where}: {result.device} is a share of a GPU, and this node gives away no shares any more; {CHOOSE_AGAIN}"
+                    f"{where}: {result.device} is a share of a GPU, but this node no longer publishes shares; {CHOOSE_AGAIN}"
                 )
             _check_shareable(device.gpu, where=where)
             _check_asked(result, where=where)
@@ -155,7 +157,7 @@ def _device(result: AllocatedResult, *, where: str, inventory: Inventory) -> Dev
         raise PreconditionFailed(f"{where}: device {result.device} is not on this node, which has {known}; {CHOOSE_AGAIN}")
     if result.has_admin_access and device.kind is not DeviceKind.GPU:
         raise PreconditionFailed(
-            f"{where}: {result.device} is asked for with adminAccess, which only whole GPUs offer; use the class gpu-manager"
+            f"{where}: {result.device} is requested with adminAccess, which only whole GPUs support; use the class gpu-manager"
         )
     if device.gpu.is_mig and device.kind is not DeviceKind.MIG and not result.has_admin_access:
         raise PreconditionFailed(
@@ -171,7 +173,7 @@ def _where(result: AllocatedResult, allocation: Allocation) -> str:
 def _check_policy(allocation: Allocation, node: NodeNow) -> None:
     if allocation.policy not in node.compute_policies:
         raise PreconditionFailed(
-            f"claim {allocation.claim} has the compute policy {allocation.policy}, and this node allows only "
+            f"claim {allocation.claim} has the compute policy {allocation.policy}, but this node allows only "
             f"{', '.join(node.compute_policies)}; change the claim's annotation …{POLICY_ANNOTATION}"
         )
 

@@ -70,7 +70,7 @@ def _shared_gpu(share: PreparedVgpu, *, who: str, inventory: Inventory) -> Gpu:
         )
     if not gpu.has_slot:
         raise PreconditionFailed(
-            f"{who} request {share.request}: GPU {gpu.index} of this node cannot be shared any more, only 0 to 15 can; "
+            f"{who} request {share.request}: GPU {gpu.index} of this node can no longer be shared, only 0 to 15 can; "
             f"{CHOOSE_AGAIN}"
         )
     return gpu

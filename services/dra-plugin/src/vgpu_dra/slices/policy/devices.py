@@ -68,8 +68,8 @@ def offer(
         devices = tuple(device for device in found if not isinstance(device, str))
         if unseen := _unseen_uses(gpu, used, devices):
             withheld.append(
-                f"GPU {gpu.uuid}: claims use it as {', '.join(unseen)}, which is not offered any more; it is offered again when "
-                "they have ended"
+                f"GPU {gpu.uuid}: claims use it as {', '.join(unseen)}, which is no longer published; the GPU is published again "
+                "when they are released"
             )
             devices = ()
         of_gpu = taints.get(gpu.uuid, ())
@@ -135,7 +135,7 @@ def _reason_not_to_share(gpu: Gpu, rules: OfferRules) -> str | None:
     shared_bytes = rules.ratios.memory_bytes(gpu.allocatable_bytes)
     if shared_bytes < LEAST_MEMORY_BYTES:
         return (
-            f"shares of GPU {gpu.uuid}: all of them together would have {shown_bytes(shared_bytes)}, and one has at least "
+            f"shares of GPU {gpu.uuid}: their total capacity would be {shown_bytes(shared_bytes)}, but the minimum share is "
             f"{shown_bytes(LEAST_MEMORY_BYTES)}; raise --device-memory-ratio"
         )
     return None
