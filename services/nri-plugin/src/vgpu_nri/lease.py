@@ -84,7 +84,7 @@ class Lease:
         return is_known
 
     async def _redeliver(self) -> None:
-        for runtime_id, stage in list(self._ledger.undelivered.items()):
+        for runtime_id, stage in self._ledger.releases_to_retry():
             try:
                 await self._partitions.release(runtime_id, stage, deadline_s=_RELEASE_S)
             except NotReady:

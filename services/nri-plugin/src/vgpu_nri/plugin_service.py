@@ -226,7 +226,8 @@ class PluginService:
         self._ledger.keep_release(runtime_id, stage)
         outcome, reason = telemetry.OK, ""
         try:
-            await self._partitions.release(runtime_id, stage, deadline_s=deadline_s)
+            with self._ledger.sending(runtime_id):
+                await self._partitions.release(runtime_id, stage, deadline_s=deadline_s)
         except (NotReady, status.PeerFailed) as exc:
             outcome, reason = telemetry.UNDELIVERED, str(exc)
         except VgpuError as exc:

@@ -103,3 +103,13 @@ def test_file_that_cannot_be_read_is_left_out(files: ContainerFiles, tmp_path: P
 
 def test_full_disk_fails_no_container(tmp_path: Path) -> None:
     Ledger(ContainerFiles(tmp_path / "missing")).hold(_container(), session_id=7)
+
+
+def test_release_is_not_retried_during_its_first_attempt(files: ContainerFiles) -> None:
+    ledger = Ledger(files)
+    ledger.keep_release(ID, Stage.STOPPED)
+
+    with ledger.sending(ID):
+        assert ledger.releases_to_retry() == []
+
+    assert ledger.releases_to_retry() == [(ID, Stage.STOPPED)]

@@ -7,7 +7,8 @@ Who holds a partition is decided by dra-plugin's bindings, not here.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import Any
@@ -37,6 +38,7 @@ class Ledger:
         self._live: dict[str, Holding] = {}
         self._leaving: dict[str, None] = {}
         self._undelivered: dict[str, Stage] = {}
+        self._sending: set[str] = set()
 
     @property
     def live(self) -> Mapping[str, Holding]:
@@ -95,6 +97,19 @@ class Ledger:
         if self._undelivered.get(runtime_id) is not Stage.REMOVED:
             self._undelivered[runtime_id] = stage
             self._forget(_bound(self._undelivered))
+
+    @contextmanager
+    def sending(self, runtime_id: str) -> Iterator[None]:
+        """In the block, the first attempt to deliver the container's release is in progress."""
+        self._sending.add(runtime_id)
+        try:
+            yield
+        finally:
+            self._sending.discard(runtime_id)
+
+    def releases_to_retry(self) -> list[tuple[str, Stage]]:
+        """The undelivered releases whose first attempt is over."""
+        return [(runtime_id, stage) for runtime_id, stage in self._undelivered.items() if runtime_id not in self._sending]
 
     def delivered(self, runtime_id: str, stage: Stage) -> None:
         """dra-plugin has received this stage. If REMOVED is waiting and STOPPED was received, REMOVED goes on waiting."""
