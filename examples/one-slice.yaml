@@ -1,4 +1,4 @@
-# A pod with a share of a GPU: 8 GiB of memory and 30 % of the compute. Kubernetes makes the claim from the template, and deletes
+# A pod with a share of a GPU: 8 GiB of memory and 30 % of the compute. Kubernetes creates the claim from the template, and deletes
 # it with the pod.
 apiVersion: resource.k8s.io/v1
 kind: ResourceClaimTemplate

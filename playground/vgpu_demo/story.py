@@ -72,7 +72,7 @@ class Story:
 
     async def inspect(self) -> None:
         self.report.chapter("a program in each container reads the limits from the mounted file")
-        self.report.show(f"  {'container':<20} {'claim':<14} {'the claim says':<38} {'the container has':<38} PIDs")
+        self.report.show(f"  {'container':<20} {'claim':<14} {'the claim requests':<38} {'the container has':<38} PIDs")
         for one in self.running:
             await self._register(one)
             found = await self._read_limits(one)
@@ -99,9 +99,9 @@ class Story:
             await self.kubelet.prepare(DRIVER, [spare])
             await self.kubelet.unprepare(DRIVER, [spare])
             self.report.fact("meanwhile, dra-plugin still prepares and unprepares another claim")
-            await self._until(lambda v=victim, b=before: self.supervisor.restarts[v] > b, f"{victim} is started again")
+            await self._until(lambda v=victim, b=before: self.supervisor.restarts[v] > b, f"{victim} is restarted")
             await daemon.ready()
-            self.report.fact(f"{victim} is started again, and no other process is restarted")
+            self.report.fact(f"{victim} is restarted; the other processes keep running")
             await self.connected()
             state = await self.stack.dra.debug("partitions")
             bound = {row["container_id"] for row in state if row["state"] == "created"}
@@ -125,7 +125,7 @@ class Story:
         self.report.fact(f"{old[:12]} → {one.id[:12]}: the new container has the same limits, and its processes are registered")
 
     async def refuse_fraud(self) -> None:
-        self.report.chapter("a container shows a secret (a grant) that it copied from a container of another pod")
+        self.report.chapter("a container presents a secret (a grant) that it copied from a container of another pod")
         victim = self.running[0]
         env = (await self.stage.runtime.exec(victim.id, "/bin/env")).stdout.splitlines()
         stolen = dict(e.split("=", 1) for e in env if e.startswith("VGPU_GRANT_"))
@@ -138,8 +138,8 @@ class Story:
         else:
             reason = "it was created"
         await self.stage.runtime.remove_pod(thief)
-        self.report.check_that("the copied grant is refused", "does not have its device" in reason, seen=reason)
-        self.report.fact("refused: " + reason.rpartition("desc = ")[2])
+        self.report.check_that("the copied grant is rejected", "does not have its device" in reason, seen=reason)
+        self.report.fact("rejected: " + reason.rpartition("desc = ")[2])
 
     async def arrive_without_nri(self, pod: DemoPod) -> None:
         nri = self.stack.nri
@@ -151,7 +151,9 @@ class Story:
         await self.kubelet.prepare(DRIVER, [_claim(pod)])
         claim = (await self.stack.dra.debug("claims"))[str(pod.claim.claim.uid)]
         self.report.check("the claim's mode", expected=("eager", "nri_lost"), seen=(claim["mode"], claim.get("eager_reason")))
-        self.report.fact("dra-plugin waits 5 s for it, then makes the limits itself while it prepares the claim (an eager claim)")
+        self.report.fact(
+            "dra-plugin waits 5 s for it, then writes the limits itself while it prepares the claim (an eager claim)"
+        )
         sandbox = await self.stage.runtime.run_pod(PodSpec(name=pod.name, namespace=pod.namespace, uid=pod.uid))
         (container,) = pod.containers
         one = Running(pod=pod, container=container, sandbox=sandbox, id=await self._start(pod, container, sandbox, attempt=0))
@@ -163,7 +165,7 @@ class Story:
         self.report.fact(f"{pod.name}/{container.name} starts with its limits: {_shown(container.slices)}")
         restarts = self.supervisor.restarts[nri.name]
         self.supervisor.let_return(nri)
-        await self._until(lambda: self.supervisor.restarts[nri.name] > restarts, "nri-plugin is started again")
+        await self._until(lambda: self.supervisor.restarts[nri.name] > restarts, "nri-plugin is restarted")
         await nri.ready()
         await self.connected()
         bound = {row["container_id"] for row in await self.stack.dra.debug("partitions") if row["state"] == "created"}

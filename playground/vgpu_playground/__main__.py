@@ -44,7 +44,7 @@ class Playground:
         self._say("starting Kubernetes")
         self.cluster.start()
         machines = [self.cluster.machine, *(self.cluster.add_node(name) for name in self._names[1:])]
-        self._say("giving each node eight simulated GPUs, and the images")
+        self._say("setting up eight simulated GPUs and the images on each node")
         for name, machine in zip(self._names, machines, strict=True):
             self._furnish(name, machine)
         self._say("installing the vGPU node stack: kubectl apply -k playground")
@@ -68,7 +68,7 @@ def _end(*_: object) -> None:
     """Ends the playground. A second Ctrl-C is ignored, because it would leave a part behind."""
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)
-    print("\nending the playground", flush=True)
+    print("\nstopping the playground", flush=True)
     raise KeyboardInterrupt
 
 
@@ -99,7 +99,7 @@ def main() -> int:
         return 1
     finally:
         shutil.rmtree(root, ignore_errors=True)
-    print("Nothing of the playground is left.")
+    print("The playground has been removed.")
     return 0
 
 

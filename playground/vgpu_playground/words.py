@@ -7,11 +7,11 @@ from pathlib import Path
 
 # What to type, and what it shows.
 FIRST_COMMANDS = (
-    ("kubectl get pods", "the examples. Each pod has GPUs, or a part of one"),
-    ("kubectl exec notebook -- nvidia-smi", "a container sees its own part as the whole GPU"),
-    ("kubectl vgpu top", "who has which GPU, and how much is free"),
+    ("kubectl get pods", "the examples. Each pod has GPUs, or a share of one"),
+    ("kubectl exec notebook -- nvidia-smi", "a container sees its own share as the whole GPU"),
+    ("kubectl vgpu top", "GPU allocation and usage"),
     ("kubectl vgpu selftest", "checks through CUDA that the memory limit of a share is enforced"),
-    ("kubectl get resourceslices", "what the nodes offer: one line for each GPU, and one for their sizes"),
+    ("kubectl get resourceslices", "what the nodes publish: one line for each GPU, and one for their sizes"),
     ("kubectl get pods -n vgpu-manager", "the product itself: three pods on each node, and the webhook"),
 )
 
@@ -36,5 +36,5 @@ Open a second terminal in this folder and type:
 
 {lines}
 
-Ctrl-C in this terminal ends the playground. Nothing of it stays on this machine.
+Ctrl-C in this terminal stops the playground. Nothing of it stays on this machine.
 """

@@ -54,7 +54,7 @@ def test_each_pod_has_its_part_of_the_bar(page: Page) -> None:
     assert page.texts(".node p") == [
         "60 GiB free · 2 × H100 80GB HBM3",
         "nothing free · 1 × H100 80GB HBM3",
-        "GPU 0 gets no new pods: xid 79",
+        "GPU 0 is unschedulable: xid 79",
     ]
 
 
@@ -208,12 +208,12 @@ def test_the_page_says_what_is_missing(page: Page) -> None:
     page.open()
     assert page.texts("#empty") == ["No node offers GPUs."]
 
-    page.change(cluster(), problem="the API server does not know you; log in again")
+    page.change(cluster(), problem="authentication to the API server failed; log in again")
     assert page.wait(lambda: page.texts(".node h2")) == ["node-a", "node-b"]
-    assert page.texts("#connection") == ["the API server does not know you; log in again"]
+    assert page.texts("#connection") == ["authentication to the API server failed; log in again"]
 
     page.search("nobody")
-    assert page.texts("#empty") == ["No GPU is like this. Search for less."]
+    assert page.texts("#empty") == ["No GPUs match. Try a broader search."]
 
 
 def test_the_page_says_that_the_program_has_ended(page: Page) -> None:
@@ -221,6 +221,6 @@ def test_the_page_says_that_the_program_has_ended(page: Page) -> None:
     page.open()
     page.stop()
 
-    page.wait(lambda: page.texts("#connection") == ["kubectl vgpu ui has ended: start it again."])
+    page.wait(lambda: page.texts("#connection") == ["kubectl vgpu ui has exited: restart it."])
     assert page.texts(".node h2") == ["node-a", "node-b"]
     page.browser.get_log("browser")  # it says that nobody answers

@@ -57,14 +57,16 @@ _ENFORCED: dict[str, dict[tuple[str, int], tuple[int, int]]] = {
 }
 # By pod, what `why` says among other things. NODE stands for the node's name.
 _REASONS = {
-    "ended": "it does not wait: it has ended (Succeeded)",
+    "ended": "it is not pending: it has terminated (Succeeded)",
     "too-large": "request gpu needs 200.0 GiB of one GPU, but the largest has 79.6 GiB (NODE, GPU 0); request less",
-    "too-many": "asks for 8 times 60.0 GiB and 40 % of the compute of a GPU on one node, and at most 4 are free there",
-    "no-room": "the freest GPU has 67.6 GiB and 50 % left (NODE, GPU 0); it would fit on NODE, GPU 0, without default/share",
-    "no-mig": "request gpu asks for a MIG device, and all 2 are taken",
-    "no-classic": "and the most that a node has free is 0 of 1, on NODE; the others belong to default/classic",
+    "too-many": "needs 8 times 60.0 GiB and 40 % of the compute of a GPU on one node, but at most 4 are free there",
+    "no-room": (
+        "the least allocated GPU has 67.6 GiB and 50 % left (NODE, GPU 0); it would fit on NODE, GPU 0, without default/share"
+    ),
+    "no-mig": "request gpu needs a MIG device, but all 2 are allocated",
+    "no-classic": "but the most that a node has free is 0 of 1, on NODE; the others belong to default/classic",
     "no-template": "its ResourceClaimTemplate forgotten does not exist in the namespace default; create it",
-    "elsewhere": "it may run on no node with GPUs (NODE: it lacks the label zone=b of the pod's nodeSelector)",
+    "elsewhere": "it cannot be scheduled to any GPU node (NODE: it lacks the label zone=b of the pod's nodeSelector)",
 }
 
 
@@ -117,7 +119,7 @@ def test_describe_shows_what_each_container_is_held_to(everyone: Namespace) -> N
         }
 
     assert found == _ENFORCED
-    assert kubectl_vgpu(everyone.vgpu.cluster, "describe", "ended").endswith("It has no part of a GPU.")
+    assert kubectl_vgpu(everyone.vgpu.cluster, "describe", "ended").endswith("No GPU is allocated to it.")
 
 
 def test_who_names_the_pods_of_a_node_and_of_a_gpu(everyone: Namespace) -> None:

@@ -37,9 +37,9 @@ def test_each_question_has_its_answer_in_one_command(namespace: Namespace, tmp_p
     assert [(one["pods"], one["memory_bytes"] >> 20, one["cores_percent"]) for one in mine["holders"]] == [([user], 8192, 30)]
     assert f"{mine['node']} {mine['number']} default/{user}" in kubectl_vgpu(cluster, "who", f"{mine['node']}/{mine['number']}")
     assert "needs 200.0 GiB of one GPU, but the largest has 79.6 GiB" in kubectl_vgpu(cluster, "why", too_large)
-    assert "on one node, and at most 7 are free there" in kubectl_vgpu(cluster, "why", too_many)
-    assert "asked 8.0 GiB 30 % request gpu of the claim given 8.0 GiB 30 %" in kubectl_vgpu(cluster, "describe", user)
-    assert "ok all our services are ready" in kubectl_vgpu(cluster, "doctor")
+    assert "on one node, but at most 7 are free there" in kubectl_vgpu(cluster, "why", too_many)
+    assert "requested 8.0 GiB 30 % request gpu of the claim allocated 8.0 GiB 30 %" in kubectl_vgpu(cluster, "describe", user)
+    assert "ok all vgpu-manager services are ready" in kubectl_vgpu(cluster, "doctor")
     assert "dra-plugin/metrics.txt" in kubectl_vgpu(cluster, "bundle", f"--file={tmp_path}/case.tar.gz")
     with tarfile.open(tmp_path / "case.tar.gz") as archive:
         texts = [file.read() for one in archive.getmembers() if (file := archive.extractfile(one))]
@@ -112,8 +112,8 @@ def test_a_user_of_one_namespace_sees_only_that_and_still_gets_answers(
     assert [command for command, text in seen.items() if others in text] == []
     assert "4.0 ?" in seen["top"]
     assert "20 % team/mine" in seen["top"]
-    assert "You may not see all nodes, pods, resourceclaims, resourceslices" in seen["top"]
-    assert "given 4.0 GiB 20 %" in seen["describe mine"]
-    assert "our pods were not checked, because you may not see them" in seen["doctor"]
-    assert "it does not wait: it runs on" in seen["why mine"]
+    assert "You lack permission to list all nodes, pods, resourceclaims, resourceslices" in seen["top"]
+    assert "allocated 4.0 GiB 20 %" in seen["describe mine"]
+    assert "vgpu-manager pods were not checked, because you lack permission to list them" in seen["doctor"]
+    assert "it is not pending: it is running on" in seen["why mine"]
     kubectl_vgpu(cluster, "why", others, config=member, expected=1)

@@ -53,7 +53,7 @@ def _create_all(cluster: Cluster, claims: list[Object]) -> list[str]:
         try:
             return str(cluster.api.create(_CLAIMS, claim)["metadata"]["name"])
         except ApiError as error:
-            if "may have 100 GiB of GPU memory" in str(error):
+            if "is limited to 100 GiB of GPU memory" in str(error):
                 return ""
             raise
 
@@ -78,8 +78,8 @@ def test_a_refusal_says_who_has_the_budget_and_so_does_kubectl_vgpu_top(team: Cl
         team.api.create(_CLAIMS, _claim("more", "40Gi"))
 
     assert str(refusal.value).endswith(
-        "namespace team-a may have 100 GiB of GPU memory; its claims have 80 GiB (train 60 GiB, notebook 20 GiB), and this one "
-        "asks for 40 GiB; delete one, or ask for at most 20 GiB"
+        "namespace team-a is limited to 100 GiB of GPU memory; its claims have 80 GiB (train 60 GiB, notebook 20 GiB), and "
+        "this one requests 40 GiB; delete one, or request at most 20 GiB"
     )
     assert "team-a ▒▒▒▒▒· 80.0 GiB 100.0 GiB ▒····· 20 % 400 %" in kubectl_vgpu(team, "top")
     team.api.create(_CLAIMS, _claim("more", "20Gi"))
@@ -90,7 +90,7 @@ def test_compute_has_a_budget_of_its_own(team: Cluster) -> None:
     team.api.create(_CLAIMS, _claim("half", "1Gi", cores="50"))
 
     with pytest.raises(
-        ApiError, match=r"may have 50 % of GPU compute; its claims have 50 % .half 50 %., and this one asks for 1 %"
+        ApiError, match=r"is limited to 50 % of GPU compute; its claims have 50 % .half 50 %., and this one requests 1 %"
     ):
         team.api.create(_CLAIMS, _claim("more", "1Gi", cores="1"))
 
@@ -107,7 +107,7 @@ def test_a_dry_run_leaves_nothing_behind(team: Cluster) -> None:
 def test_a_template_whose_claims_never_fit_is_refused(team: Cluster) -> None:
     spec = claim_spec(request("gpu", memory="60Gi", cores="10", count=2))
 
-    with pytest.raises(ApiError, match="this claim alone asks for 120 GiB; ask for at most 100 GiB"):
+    with pytest.raises(ApiError, match="this claim alone requests 120 GiB; request at most 100 GiB"):
         team.api.create(_TEMPLATES, {"metadata": {"name": "large"}, "spec": {"spec": spec}})
 
 
@@ -127,7 +127,10 @@ def test_a_pod_waits_for_the_budget_and_goes_on(team: Cluster) -> None:
 
 
 def _says_why(event: Object, pod: str) -> bool:
-    return event["involvedObject"]["name"] == pod and "may have 100 GiB of GPU memory; its claims have 60 GiB" in event["message"]
+    return (
+        event["involvedObject"]["name"] == pod
+        and "is limited to 100 GiB of GPU memory; its claims have 60 GiB" in event["message"]
+    )
 
 
 @pytest.mark.parametrize(

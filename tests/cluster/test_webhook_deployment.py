@@ -236,7 +236,7 @@ def test_budget_of_a_namespace_holds_with_the_rights_that_the_webhook_has(instal
     spec = claim_spec(request("gpu", memory="8Gi", cores="30"))
     installed.api.create(claims, {"metadata": {"name": "first"}, "spec": spec})
 
-    with pytest.raises(ApiError, match="namespace frugal may have 12 GiB of GPU memory; its claims have 8 GiB"):
+    with pytest.raises(ApiError, match="namespace frugal is limited to 12 GiB of GPU memory; its claims have 8 GiB"):
         installed.api.create(claims, {"metadata": {"name": "second"}, "spec": spec})
 
     installed.api.delete(f"{claims}/first")

@@ -68,7 +68,7 @@ def test_refusals_have_the_servers_words(cluster: Any) -> None:
             api.get_mine("pods", "nobody")
         with pytest.raises(ApiFailed, match="etcdserver: request timed out"):
             api.get("/api/v1/nodes/a")
-        with pytest.raises(ApiFailed, match="no Kubernetes API server"):
+        with pytest.raises(ApiFailed, match="not from a Kubernetes API server"):
             api.get("/version")
 
 

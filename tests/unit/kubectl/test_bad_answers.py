@@ -26,13 +26,13 @@ def _called_gzip(body: bytes) -> dict[str, str]:
 @pytest.mark.parametrize(
     ("answer", "reason"),
     [
-        (_called_gzip(b"plain text"), "the answer is damaged: it is not the gzip that it should be"),
-        (_called_gzip(gzip.compress(encode_usage(USE))[:-20]), "the answer is damaged: its end is missing"),
-        (_called_gzip(gzip.compress(bytes(9 * _MIB))), "the answer has more than 8 MiB"),
-        ("x" * (8 * _MIB + 1), "the answer has more than 8 MiB"),
+        (_called_gzip(b"plain text"), "the response is corrupt: invalid gzip data"),
+        (_called_gzip(gzip.compress(encode_usage(USE))[:-20]), "the response is corrupt: it is truncated"),
+        (_called_gzip(gzip.compress(bytes(9 * _MIB))), "the response is larger than 8 MiB"),
+        ("x" * (8 * _MIB + 1), "the response is larger than 8 MiB"),
         (_DEEP, "not JSON: maximum recursion depth exceeded"),
-        ({"status": 410, "text": '{"metadata": [1], "message": {}}'}, "the API server answers with status 410"),
-        (encode_usage(replace(USE, node="node-b")).decode(), "the monitor tells about another node"),
+        ({"status": 410, "text": '{"metadata": [1], "message": {}}'}, "the API server returned status 410"),
+        (encode_usage(replace(USE, node="node-b")).decode(), "the monitor reports a different node"),
     ],
 )
 def test_top_says_what_is_wrong_with_the_answer_of_a_monitor(terminal: Terminal, answer: Any, reason: str) -> None:
@@ -41,7 +41,7 @@ def test_top_says_what_is_wrong_with_the_answer_of_a_monitor(terminal: Terminal,
     shown = terminal.type("top")
 
     assert (shown.returncode, shown.stderr) == (0, "")
-    assert shown.stdout.splitlines()[-1].startswith("What is used on node-a is not known: ")
+    assert shown.stdout.splitlines()[-1].startswith("GPU usage on node-a is unknown: ")
     assert reason in shown.stdout.splitlines()[-1]
 
 
@@ -53,7 +53,7 @@ def test_doctor_goes_on_after_nonsense_from_readyz(terminal: Terminal) -> None:
     shown = terminal.type("doctor")
 
     assert (shown.returncode, shown.stderr) == (1, "")
-    assert "a on node-a is not ready: the answer is damaged" in shown.stdout
+    assert "a on node-a is not ready: the response is corrupt" in shown.stdout
     assert "b on node-a is not ready:" in shown.stdout
 
 

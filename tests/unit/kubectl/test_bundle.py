@@ -123,7 +123,7 @@ def test_no_file_is_replaced(terminal: Terminal, tmp_path: Path) -> None:
 
     shown = terminal.type("bundle", f"--file={tmp_path}/case.tar.gz")
 
-    assert shown.stderr == f"kubectl vgpu: cannot write {tmp_path}/case.tar.gz: File exists; name another file with --file\n"
+    assert shown.stderr == f"kubectl vgpu: cannot write {tmp_path}/case.tar.gz: File exists; choose another file with --file\n"
     assert (tmp_path / "case.tar.gz").read_text() == "mine"
 
 

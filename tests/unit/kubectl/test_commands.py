@@ -54,7 +54,7 @@ def test_who_says_which_nodes_there_are_if_the_name_is_wrong(terminal: Terminal)
 
     assert (shown.returncode, shown.stderr) == (
         1,
-        "kubectl vgpu: there is no GPU or node node-b, as far as you may see; nodes with GPUs: node-a\n",
+        "kubectl vgpu: no GPU or node node-b is visible to you; nodes with GPUs: node-a\n",
     )
 
 
@@ -67,17 +67,17 @@ def test_describe_says_who_says_what(terminal: Terminal) -> None:
 
     assert lines[2] == "Container main: GPU 3 of node-a, as vgpu-3 by claim small"
     assert [" ".join(line.split()) for line in lines[4:]] == [
-        "asked 7.0 GiB all request gpu of the claim",
-        "given 8.0 GiB 30 % the scheduler, in the claim's status",
-        "enforced 8.0 GiB 30 % the container's limits file, read by the monitor of the node",
-        "used 2.0 GiB 11 % the GPU driver, asked by the monitor of the node",
+        "requested 7.0 GiB all request gpu of the claim",
+        "allocated 8.0 GiB 30 % the scheduler, in the claim's status",
+        "enforced 8.0 GiB 30 % the container's limits file, via the node's monitor",
+        "used 2.0 GiB 11 % the GPU driver, via the node's monitor",
     ]
 
 
 @pytest.mark.parametrize(
     ("device", "limit", "words"),
     [
-        ("gpu-3", None, "no limit no limit nobody, because the container has the whole GPU"),
+        ("gpu-3", None, "no limit no limit not enforced: the container has the whole GPU"),
         ("gpu-3-mig-19-0-1", 9 << 30, "9.0 GiB no limit the size of the MIG device"),
         ("MIG-0003", 9 << 30, "9.0 GiB no limit the size of the MIG device"),
     ],
@@ -95,13 +95,13 @@ def test_describe_of_a_pod_that_has_ended_misses_no_claim(terminal: Terminal) ->
     terminal.objects["resourceclaims"] = []
     terminal.answers[MONITOR] = encode_usage(replace(USE, containers=())).decode()
 
-    assert terminal.type("describe", "notebook").stdout == "Pod default/notebook on node-a\nIt has no part of a GPU.\n"
+    assert terminal.type("describe", "notebook").stdout == "Pod default/notebook on node-a\nNo GPU is allocated to it.\n"
 
 
 def test_why_explains_the_schedulers_words(terminal: Terminal) -> None:
     assert terminal.type("why", "trainer").stdout.splitlines() == [
         "* request gpu needs 200.0 GiB of one GPU, but the largest has 80.0 GiB (node-a, GPU 3); request less",
-        "* Kubernetes says: FailedScheduling: 0/1 nodes are available: cannot allocate all claims.",
+        "* Kubernetes reports: FailedScheduling: 0/1 nodes are available: cannot allocate all claims.",
     ]
 
 
@@ -118,23 +118,23 @@ def test_a_user_of_one_namespace_gets_what_they_may_see(terminal: Terminal) -> N
 
     assert _cells(lines[1]) == ["node-a", "3", "?", "?", "8.0", "?", "▒▒····", "?", "30", "%", "default/notebook"]
     assert lines[3:] == [
-        "What is used on node-a is not known: you may not ask the monitors; that takes the rights to list pods and to get "
-        "pods/proxy in the namespace vgpu-manager.",
-        "You may not see all nodes, pods, resourceclaims, resourceslices, so some uses may be missing here.",
+        "GPU usage on node-a is unknown: querying the monitors requires permission to list pods and to get pods/proxy in the "
+        "namespace vgpu-manager.",
+        "You lack permission to list all nodes, pods, resourceclaims, resourceslices, so some allocations may be missing.",
     ]
 
 
 @pytest.mark.parametrize(
     ("answer", "reason"),
     [
-        ("nonsense", "the monitor has another version: not JSON: Expecting value: line 1 column 1 (char 0)"),
+        ("nonsense", "the monitor has an incompatible version: not JSON: Expecting value: line 1 column 1 (char 0)"),
         (encode_usage(replace(USE, unknown=("NVML does not answer",))).decode(), "NVML does not answer"),
     ],
 )
 def test_what_the_monitor_does_not_know_is_said(terminal: Terminal, answer: str, reason: str) -> None:
     terminal.answers[MONITOR] = answer
 
-    assert terminal.type("top").stdout.splitlines()[-1] == f"What is used on node-a is not known: {reason}."
+    assert terminal.type("top").stdout.splitlines()[-1] == f"GPU usage on node-a is unknown: {reason}."
 
 
 def test_without_a_monitor_top_says_what_to_install(terminal: Terminal) -> None:
@@ -170,7 +170,7 @@ def test_top_shows_the_budgets_of_namespaces_with_claims_that_wait(terminal: Ter
     ]
 
     assert [_cells(line) for line in terminal.type("top").stdout.splitlines()[-3:]] == [
-        ["NAMESPACE", "MEMORY", "GIVEN", "BUDGET", "COMPUTE", "GIVEN", "BUDGET"],
+        ["NAMESPACE", "MEMORY", "ALLOC", "BUDGET", "COMPUTE", "ALLOC", "BUDGET"],
         ["default", "▒▒▒···", "208.0", "GiB", "400.0", "GiB", "▒·····", "40", "%", "400", "%"],
         ["idle", "0.0", "GiB", "-", "······", "0", "%", "50", "%"],
     ]
@@ -244,7 +244,7 @@ def test_a_large_cluster_is_shown_by_model_and_by_its_fullest_nodes(terminal: Te
         "▒▒▒···",
         "?",
     ]
-    assert "Of 600 nodes, these 30 have given away the most. Only they were asked what is used." in lines[35]
+    assert "Of 600 nodes, these 30 are the most allocated. Usage was queried only on them." in lines[35]
 
 
 def test_a_document_of_another_form_ends_in_a_sentence(terminal: Terminal) -> None:
@@ -253,5 +253,5 @@ def test_a_document_of_another_form_ends_in_a_sentence(terminal: Terminal) -> No
     shown = terminal.type("top")
 
     assert shown.returncode == 1
-    assert shown.stderr.startswith("kubectl vgpu: it cannot go on, because it met something unexpected (AttributeError: ")
+    assert shown.stderr.startswith("kubectl vgpu: unexpected error (AttributeError: ")
     assert len(shown.stderr.splitlines()) == 1

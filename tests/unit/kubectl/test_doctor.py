@@ -53,9 +53,7 @@ def test_a_service_that_does_not_answer_is_not_taken_for_ready(healthy: Terminal
     healthy.objects["pods"][0] = our_pod("dra-plugin", node="node-a", port=9401, is_ready=False)
     healthy.answers[program.proxied("dra-plugin", 9401, "readyz")] = "ok"
 
-    assert _findings(healthy, expected=1) == [
-        "wrong: the pod dra-plugin on node-a is not ready: it does not say why; look at its log"
-    ]
+    assert _findings(healthy, expected=1) == ["wrong: the pod dra-plugin on node-a is not ready: no reason reported; see its log"]
 
 
 def test_what_is_missing_or_left_over_is_found(healthy: Terminal) -> None:
@@ -71,15 +69,15 @@ def test_what_is_missing_or_left_over_is_found(healthy: Terminal) -> None:
     healthy.objects["resourceslices"] = [slice_of("node-a", share_device(3, taints=taints))]
 
     assert _findings(healthy, expected=1) == [
-        "note: Kubernetes is v1.35.1, which can do less than 1.36.2",
-        "note: what is used is not known on node-b",
-        "wrong: the device classes vgpu-manager are missing, so claims cannot name them",
-        "wrong: the admission policies vgpu-manager-events, vgpu-manager-requests, vgpu-manager-slices are missing, so nodes are "
-        "less well kept apart",
+        "note: Kubernetes is v1.35.1; some features require 1.36.2",
+        "note: GPU usage is unknown on node-b",
+        "wrong: the device classes vgpu-manager are missing, so claims cannot reference them",
+        "wrong: the admission policies vgpu-manager-events, vgpu-manager-requests, vgpu-manager-slices are missing, which "
+        "weakens node isolation",
         "wrong: these claims were deleted, and still hold a GPU: default/gone",
         "wrong: these claims hold a GPU, and no pod uses them: default/unused",
-        "wrong: these nodes have the label manager.nvidia.com/vgpu, and no pod of ours: node-b",
-        "wrong: these GPUs get no new pods (other-gpu-stack nvidia.com_gpu): node-a/3",
+        "wrong: these nodes have the label manager.nvidia.com/vgpu, but no vgpu-manager pod: node-b",
+        "wrong: these GPUs are unschedulable (other-gpu-stack nvidia.com_gpu): node-a/3",
     ]
 
 
@@ -89,6 +87,6 @@ def test_a_user_of_one_namespace_learns_what_was_not_checked(healthy: Terminal) 
     found = _findings(healthy, expected=0, hidden=["nodes", "pods", "resourceslices", "events"])
 
     assert found == [
-        "note: device classes were not checked, because you may not see them",
-        "note: our pods were not checked, because you may not see them",
+        "note: device classes were not checked, because you lack permission to list them",
+        "note: vgpu-manager pods were not checked, because you lack permission to list them",
     ]

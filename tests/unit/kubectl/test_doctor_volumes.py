@@ -27,7 +27,10 @@ def _findings(volume: str, *, phase: str = "Pending") -> list[Finding]:
 def test_a_missing_directory_leads_to_its_component(volume: str, component: str) -> None:
     (finding,) = _findings(volume)
 
-    assert finding.said == f"our pods on a wait for the volume {volume}: hostPath type check failed: /x is not a directory"
+    assert (
+        finding.said
+        == f"the vgpu-manager pods on a wait for the volume {volume}: hostPath type check failed: /x is not a directory"
+    )
     assert f"components/{component}" in finding.advice
 
 

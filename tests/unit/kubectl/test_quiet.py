@@ -29,7 +29,7 @@ def test_a_node_is_quiet_if_only_pods_of_others_end_or_those_whose_containers_ha
 
     shown = nodes.type("quiet", "node-a")
 
-    assert (shown.returncode, shown.stdout, shown.stderr) == (0, "No pod of node-a is ending.\n", "")
+    assert (shown.returncode, shown.stdout, shown.stderr) == (0, "No pod on node-a is terminating.\n", "")
 
 
 def test_it_waits_for_a_container_that_is_being_stopped_and_names_its_pod(nodes: Terminal) -> None:
@@ -37,7 +37,7 @@ def test_it_waits_for_a_container_that_is_being_stopped_and_names_its_pod(nodes:
 
     with nodes.start("quiet", "node-a") as process:
         assert process.stderr
-        assert process.stderr.readline() == "waiting for default/slow, which ends by 2026-12-22T22:10:00Z at the latest\n"
+        assert process.stderr.readline() == "waiting for default/slow, which terminates by 2026-12-22T22:10:00Z at the latest\n"
         process.send_signal(signal.SIGINT)
         output, errors = process.communicate()
 

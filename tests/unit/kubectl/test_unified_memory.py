@@ -16,7 +16,7 @@ GB10 = {
     "capacity": {"memory": {"value": "0"}},
 }
 NO_SHARES = (
-    "request gpu asks for a share, and GPUs with unified memory (NVIDIA GB10) have none; use the device class gpu-manager, or "
+    "request gpu needs a share, and GPUs with unified memory (NVIDIA GB10) have none; use the device class gpu-manager, or "
     "time-slicing"
 )
 

@@ -31,7 +31,7 @@ def test_top_shows_who_has_something_of_the_gpus(terminal: Terminal, node: list[
         [*("node-a", "5", "?", "?", "40.0", "?", "▒▒▒···", "?", "50", "%"), "research/two-workers-0"],
         [*("node-a", "1", "?", "?", "8.0", "?", "▒·····", "?", "20", "%"), "research/two-workers", "(claim)"],
     ]
-    assert "This is from the records of the claims" in lines[-1]
+    assert "Based on the claim records" in lines[-1]
     assert "No such file or directory" in lines[-1]
 
 
@@ -39,7 +39,7 @@ def test_who_and_describe_know_the_pods_share(terminal: Terminal, node: list[str
     shown = terminal.type("describe", "two-workers-0", *node, program="vgpuctl").stdout
 
     assert "Container train: GPU 5 of node-a, as vgpu-5 by claim two-workers\n" in shown
-    assert "given     40.0 GiB  50 %" in shown
+    assert "allocated  40.0 GiB  50 %" in shown
     assert "research/two-workers-0" in terminal.type("who", "node-a/5", *node, program="vgpuctl").stdout
 
 

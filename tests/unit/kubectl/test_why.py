@@ -63,19 +63,19 @@ def why(cluster: Cluster = BUSY, **asked: Any) -> list[str]:
         ),
         pytest.param(
             {"memory": "70Gi", "cores": "10"},
-            "request gpu asks for 70.0 GiB and 10 % of the compute of a GPU; the freest GPU has 60.0 GiB and 40 % left "
+            "request gpu needs 70.0 GiB and 10 % of the compute of a GPU; the least allocated GPU has 60.0 GiB and 40 % left "
             "(node-a, GPU 1); it would fit on node-a, GPU 0, without default/big",
             id="too little is free",
         ),
         pytest.param(
             {"memory": "1Gi"},
-            "request gpu asks for 1.0 GiB and all of the compute of a GPU; the freest GPU has 60.0 GiB and 40 % left "
+            "request gpu needs 1.0 GiB and all of the compute of a GPU; the least allocated GPU has 60.0 GiB and 40 % left "
             "(node-a, GPU 1); it would fit on node-a, GPU 1, without default/one, default/two",
             id="no compute was asked for, so all of it",
         ),
         pytest.param(
             {"memory": "25Gi", "cores": "1", "count": 4},
-            "request gpu asks for 4 times 25.0 GiB and 1 % of the compute of a GPU on one node, and at most 3 are free there",
+            "request gpu needs 4 times 25.0 GiB and 1 % of the compute of a GPU on one node, but at most 3 are free there",
             id="several GPUs",
         ),
     ],
@@ -92,21 +92,21 @@ def test_ill_gpus_are_named_and_those_with_a_remark_are_not() -> None:
     cluster = read_cluster([slice_of("node-a", share_device(0, taints=(XID,)), share_device(1, gib=10, taints=(INFORMS,)))], [])
 
     assert why(cluster, memory="20Gi", cores="10") == [
-        "request gpu asks for 20.0 GiB and 10 % of the compute of a GPU; the freest GPU has 10.0 GiB and 100 % left "
+        "request gpu needs 20.0 GiB and 10 % of the compute of a GPU; the least allocated GPU has 10.0 GiB and 100 % left "
         "(node-a, GPU 1)",
-        "these GPUs get no new pods: node-a, GPU 0 (xid 79)",
+        "these GPUs are unschedulable: node-a, GPU 0 (xid 79)",
     ]
 
 
 def test_a_cluster_without_gpus_is_said_to_have_none() -> None:
     assert why(Cluster(gpus=()), memory="8Gi", cores="10") == [
-        "request gpu asks for 8.0 GiB and 10 % of the compute of a GPU, and no node offers any: `kubectl vgpu doctor` says why"
+        "request gpu needs 8.0 GiB and 10 % of the compute of a GPU, but no node publishes any: run `kubectl vgpu doctor`"
     ]
 
 
 def test_a_whole_gpu_needs_one_that_nobody_has_a_part_of() -> None:
     assert why(device_class="gpu-manager") == [
-        "request gpu asks for a whole GPU; the freest GPU has 60.0 GiB and 40 % left (node-a, GPU 1); it would fit on "
+        "request gpu needs a whole GPU; the least allocated GPU has 60.0 GiB and 40 % left (node-a, GPU 1); it would fit on "
         "node-a, GPU 1, without default/one, default/two"
     ]
 
@@ -135,8 +135,8 @@ def test_requests_that_fit_alone_but_not_together_are_told_as_one() -> None:
     asked = parse_requests(_claim({"memory": "60Gi", "count": 2}, {"memory": "30Gi"}))
 
     assert explain_requests(asked, TWO_FREE.gpus) == [
-        "each request could be served alone, but no node has room for all of them at once (r0: 2 times 60.0 GiB and 10 % of the "
-        "compute of a GPU; r1: 30.0 GiB and 10 % of the compute of a GPU); ask for less, or give them to several pods"
+        "each request fits alone, but no node has room for all of them at once (r0: 2 times 60.0 GiB and 10 % of the compute "
+        "of a GPU; r1: 30.0 GiB and 10 % of the compute of a GPU); request less, or split them across pods"
     ]
     assert explain_requests(parse_requests(_claim({"memory": "60Gi", "count": 2}, {"memory": "20Gi"})), TWO_FREE.gpus) == []
 
@@ -144,7 +144,7 @@ def test_requests_that_fit_alone_but_not_together_are_told_as_one() -> None:
 def test_parts_on_different_gpus_need_as_many_gpus() -> None:
     two = _claim({"memory": "1Gi", "count": 2}, {"memory": "1Gi"}, distinct=True)
 
-    assert "each request could be served alone" in explain_requests(parse_requests(two), TWO_FREE.gpus)[0]
+    assert "each request fits alone" in explain_requests(parse_requests(two), TWO_FREE.gpus)[0]
     assert explain_requests(parse_requests(_claim({"memory": "1Gi", "count": 3}, distinct=True)), TWO_FREE.gpus) == [
         "request r0 needs 3 GPUs on one node, but no node has more than 2"
     ]
@@ -174,7 +174,9 @@ def test_an_unknown_device_class_is_named_with_those_that_exist() -> None:
     assert explain_requests(parse_requests(waiting_claim(device_class="vgpu"), classes), (), classes) == [
         "request gpu names the device class vgpu, which does not exist; available classes: other, shares"
     ]
-    assert "no node offers any" in explain_requests(parse_requests(waiting_claim(device_class="shares"), classes), (), classes)[0]
+    assert (
+        "no node publishes any" in explain_requests(parse_requests(waiting_claim(device_class="shares"), classes), (), classes)[0]
+    )
     assert explain_requests(parse_requests(waiting_claim(device_class="other"), classes), (), classes) == []
     assert explain_words(parse_requests(waiting_claim(device_class="vgpu-manger"))) == [
         "request gpu names the device class vgpu-manger; the usual ones are gpu-manager, mig-manager, vgpu-manager"
@@ -244,10 +246,10 @@ def test_containers_that_wait_or_fail_are_told_with_what_it_means() -> None:
     troubles = list(container_troubles({"status": {"containerStatuses": statuses}}))
 
     assert troubles == [
-        "container main waits: CreateContainerError: stat created-without-nri: no such file or directory",
-        "container main ended with 1; if it did so at its first CUDA call, its log or registry's log says why",
+        "container main is waiting: CreateContainerError: stat created-without-nri: no such file or directory",
+        "container main exited with code 1; if that was at its first CUDA call, see its log or registry's log",
     ]
-    assert meanings(troubles) == ["nri-plugin was away when the container was created; kubelet tries again"]
+    assert meanings(troubles) == ["nri-plugin was unavailable when the container was created; kubelet will retry"]
 
 
 def test_pods_that_ask_the_classic_way_wait_for_a_node_with_enough() -> None:
@@ -255,7 +257,7 @@ def test_pods_that_ask_the_classic_way_wait_for_a_node_with_enough() -> None:
     cluster = read_cluster([], [], [classic_node("node-a", 8), classic_node("node-b", 4)], pods)
 
     assert explain_classic(classic_pod("waits", 4), cluster) == (
-        "it asks for 4 nvidia.com/gpu, and the most that a node has free is 3 of 4, on node-b; the others belong to default/b"
+        "it requests 4 nvidia.com/gpu, but the most that a node has free is 3 of 4, on node-b; the others belong to default/b"
     )
     assert explain_classic(classic_pod("waits", 3), cluster) is None
     assert explain_classic(classic_pod("waits", 0), Cluster(gpus=())) is None

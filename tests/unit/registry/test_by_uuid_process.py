@@ -61,7 +61,7 @@ async def test_a_second_live_container_and_an_unknown_uuid_end_the_client(
 
     assert (second.returncode, third.returncode) == (1, 1)
     assert b"is held by container main of pod team-a/train-0, which still runs" in held
-    assert b"dra-plugin refuses the register_uuid: no claim of this node has a partition with it" in unknown
+    assert b"dra-plugin rejected the register_uuid: no claim of this node has a partition with it" in unknown
     assert node.recorded(CONTAINER) == (first.pid,)
 
 

@@ -61,7 +61,7 @@ def decode_review(text: bytes) -> Review:
     try:
         document = json.loads(text)
     except (ValueError, RecursionError) as exc:
-        raise MalformedDocument(f"the body of the request is no JSON: {exc}", path="") from exc
+        raise MalformedDocument(f"the request body is not valid JSON: {exc}", path="") from exc
     request = JsonObject(doc={"body": document}).inner("body").inner("request")
     resource, subresource = request.inner("resource").text("resource"), request.text_or_none("subResource")
     return Review(

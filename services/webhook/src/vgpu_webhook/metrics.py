@@ -14,23 +14,28 @@ class Metrics:
     def __init__(self) -> None:
         self.registry = CollectorRegistry()
         self.reviews = Counter(
-            "vgpu_webhook_reviews", "Objects that the API server asked about", ["subject", "answer"], registry=self.registry
+            "vgpu_webhook_reviews",
+            "Admission reviews received from the API server",
+            ["subject", "answer"],
+            registry=self.registry,
         )
         self.duration_s = Histogram(
             "vgpu_webhook_review_seconds",
-            "Time from the API server's question to the answer",
+            "Latency of admission reviews",
             ["subject"],
             buckets=_BUCKETS_S,
             registry=self.registry,
         )
         self.is_up_to_date = Gauge(
-            "vgpu_webhook_cluster_up_to_date", "1 while the webhook knows the cluster as it is, else 0", registry=self.registry
+            "vgpu_webhook_cluster_up_to_date",
+            "1 while the webhook's cache of the cluster is in sync, otherwise 0",
+            registry=self.registry,
         )
         self.certificate_end = Gauge(
             "vgpu_webhook_certificate_end_seconds",
-            "When the certificate ends, in seconds since 1970",
+            "Expiry time of the certificate, in seconds since the Unix epoch",
             registry=self.registry,
         )
         self.certificate_fault = Gauge(
-            "vgpu_webhook_certificate_fault", "1 while no new certificate can be had, else 0", registry=self.registry
+            "vgpu_webhook_certificate_fault", "1 while certificate renewal is failing, otherwise 0", registry=self.registry
         )

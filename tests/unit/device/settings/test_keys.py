@@ -55,5 +55,5 @@ def test_every_key_without_effect_is_named() -> None:
 
 
 def test_a_value_where_keys_belong_is_refused() -> None:
-    with pytest.raises(MalformedInput, match=r"^line 1, imex: expected keys"):
+    with pytest.raises(MalformedInput, match=r"^line 1, imex: expected a mapping"):
         judge_keys(parse_document("imex: 0"))

@@ -82,7 +82,7 @@ def test_the_page_says_what_waits_and_why(terminal: Terminal) -> None:
             "pod": "default/trainer",
             "reasons": [
                 "request gpu needs 200.0 GiB of one GPU, but the largest has 80.0 GiB (node-a, GPU 3); request less",
-                "Kubernetes says: FailedScheduling: 0/1 nodes are available: cannot allocate all claims.",
+                "Kubernetes reports: FailedScheduling: 0/1 nodes are available: cannot allocate all claims.",
             ],
         }
     ]
@@ -108,7 +108,7 @@ def test_a_user_without_rights_learns_which_one_is_missing(terminal: Terminal) -
 
     assert (shown["nodes"], shown["empty"]) == (
         [],
-        "You may not see the GPUs of this cluster. Ask its administrator for the right to list resourceslices.",
+        "You cannot view the GPUs of this cluster. Ask its administrator for permission to list resourceslices.",
     )
 
 
@@ -142,7 +142,7 @@ def test_a_number_that_is_no_port_is_refused(terminal: Terminal) -> None:
 
     assert (refused.returncode, refused.stderr.splitlines()[-1]) == (
         2,
-        "kubectl vgpu ui: error: argument --port: 99999 is no port; a port is a number up to 65535",
+        "kubectl vgpu ui: error: argument --port: 99999 is not a valid port; expected a number up to 65535",
     )
 
 
@@ -154,5 +154,5 @@ def test_a_port_that_is_taken_is_named(terminal: Terminal) -> None:
 
     assert (other.returncode, other.stderr) == (
         1,
-        f"kubectl vgpu: port {port} cannot be used (Address already in use); choose another one, or leave --port out\n",
+        f"kubectl vgpu: port {port} is unavailable (Address already in use); choose another one, or omit --port\n",
     )

@@ -54,7 +54,7 @@ def test_a_pod_waits_for_a_claim_or_for_a_resource() -> None:
 
     assert {pod: reasons[0].partition(",")[0] for pod, reasons in found.items()} == {
         "default/claims": "request gpu needs 200.0 GiB of one GPU",
-        "default/classic": "it asks for 8 nvidia.com/gpu",
+        "default/classic": "it requests 8 nvidia.com/gpu",
     }
 
 
@@ -67,5 +67,5 @@ def test_a_pod_that_has_its_gpu_is_shown_only_if_something_keeps_it_from_startin
 
     assert shown(starting) == {}
     assert shown(starting, events=(warning("starting", "no such image"),)) == {
-        "default/starting": ["Kubernetes says: Failed: no such image"]
+        "default/starting": ["Kubernetes reports: Failed: no such image"]
     }

@@ -83,8 +83,8 @@ async def test_before_the_first_gpu_only_a_share_that_says_all_has_a_size(wish: 
         known.largest(Asked(request="gpu", device_class="own", **wish))
 
     assert str(refusal.value) == (
-        "request gpu may take any amount, because no GPU is known yet that it can get; wait for one, or ask for a share with "
-        "`memory` and `cores`"
+        "request gpu has no upper bound, because no matching GPU is known yet; wait for one, or request a share with `memory` "
+        "and `cores`"
     )
 
 

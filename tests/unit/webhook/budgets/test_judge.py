@@ -257,8 +257,8 @@ async def test_who_tries_again_is_not_refused_because_of_the_first_attempt() -> 
     assert not (await world.ask(60, 0, name="train")).refusals
     assert not (await world.ask(60, 1, name="train")).refusals
     assert (await world.ask(60, 1, name="other")).refusals == (
-        "namespace team-a may have 100 GiB of GPU memory; its claims have 60 GiB (train 60 GiB), and this one asks for 60 GiB; "
-        "delete one, or ask for at most 40 GiB",
+        "namespace team-a is limited to 100 GiB of GPU memory; its claims have 60 GiB (train 60 GiB), and this one requests 60 "
+        "GiB; delete one, or request at most 40 GiB",
     )
 
 
@@ -281,7 +281,7 @@ async def test_a_template_is_refused_only_if_none_of_its_claims_can_ever_fit() -
 
     assert (await world.ask_template(100)).refusals == ()
     assert (await world.ask_template(101)).refusals == (
-        "namespace team-a may have 100 GiB of GPU memory, and this claim alone asks for 101 GiB; ask for at most 100 GiB",
+        "namespace team-a is limited to 100 GiB of GPU memory, and this claim alone requests 101 GiB; request at most 100 GiB",
     )
 
 
@@ -290,15 +290,15 @@ async def test_a_malformed_budget_refuses_claims_and_says_why() -> None:
     world.api.budget = "100"
 
     assert (await world.ask(10, 0)).refusals == (
-        "the GPU budget of namespace team-a cannot be used: label manager.nvidia.com/gpu-memory-budget: memory is 100 bytes, "
-        "but the minimum for a GPU share is 256Mi; did you mean 100Gi?",
+        "the GPU budget of namespace team-a cannot be evaluated: label manager.nvidia.com/gpu-memory-budget: memory is 100 "
+        "bytes, but the minimum for a GPU share is 256Mi; did you mean 100Gi?",
     )
 
 
 async def test_nobody_gets_room_while_the_size_of_a_claim_is_not_known() -> None:
     """Templates are let through: their claims are judged when they are created."""
     world = World(is_brisk=True)
-    words = "the GPU budget of namespace team-a cannot be used: claim whole: no GPU is known yet"
+    words = "the GPU budget of namespace team-a cannot be evaluated: claim whole: no GPU is known yet"
     assert (await world.ask(UNKNOWN, 0, name="whole")).refusals == (words,)
     assert (await world.ask_template(UNKNOWN)).refusals == ()
 

@@ -24,28 +24,31 @@ TAKEN = {"b": _amount(40, 10), "a": _amount(80, 10), "d": _amount(10, 10), "c": 
             _amount(40, 10),
             GpuBudget(namespace="team-a", memory_bytes=200 * GIB),
             [
-                "namespace team-a may have 200 GiB of GPU memory; its claims have 179.9 GiB (a 80 GiB, b 40 GiB, c 40 GiB, "
-                "2 more), and this one asks for 40 GiB; delete one, or ask for at most 20 GiB"
+                "namespace team-a is limited to 200 GiB of GPU memory; its claims have 179.9 GiB (a 80 GiB, b 40 GiB, c 40 "
+                "GiB, 2 more), and this one requests 40 GiB; delete one, or request at most 20 GiB"
             ],
         ),
         (
             _amount(300, 10),
             GpuBudget(namespace="team-a", memory_bytes=200 * GIB),
-            ["namespace team-a may have 200 GiB of GPU memory, and this claim alone asks for 300 GiB; ask for at most 20 GiB"],
+            [
+                "namespace team-a is limited to 200 GiB of GPU memory, and this claim alone requests 300 GiB; request at most "
+                "20 GiB"
+            ],
         ),
         (
             _amount(1, 10),
             GpuBudget(namespace="team-a", memory_bytes=0),
-            ["namespace team-a may have 0 GiB of GPU memory, and this claim alone asks for 1 GiB"],
+            ["namespace team-a is limited to 0 GiB of GPU memory, and this claim alone requests 1 GiB"],
         ),
         (
             _amount(40, 30),
             GpuBudget(namespace="team-a", memory_bytes=180 * GIB, cores_percent=60),
             [
-                "namespace team-a may have 180 GiB of GPU memory; its claims have 179.9 GiB (a 80 GiB, b 40 GiB, c 40 GiB, "
-                "2 more), and this one asks for 40 GiB; delete one",
-                "namespace team-a may have 60 % of GPU compute; its claims have 50 % (a 10 %, b 10 %, c 10 %, 2 more), and this "
-                "one asks for 30 %; delete one, or ask for at most 10 %",
+                "namespace team-a is limited to 180 GiB of GPU memory; its claims have 179.9 GiB (a 80 GiB, b 40 GiB, c 40 "
+                "GiB, 2 more), and this one requests 40 GiB; delete one",
+                "namespace team-a is limited to 60 % of GPU compute; its claims have 50 % (a 10 %, b 10 %, c 10 %, 2 more), "
+                "and this one requests 30 %; delete one, or request at most 10 %",
             ],
         ),
         (_amount(20, 30), GpuBudget(namespace="team-a", memory_bytes=200 * GIB), []),

@@ -72,5 +72,7 @@ def test_parts_that_cannot_be_used_are_refused_with_the_file_and_the_reason() ->
     for part, file in {"certificate": "tls.crt", "key": "tls.key", "authority": "ca.crt"}.items():
         with pytest.raises(BadCertificate, match=f"^{file} cannot be read: "):
             _parsed(made, **{part: b"no certificate"})
-    with pytest.raises(BadCertificate, match="good from 2026-12-23 02:00 to 2027-12-23 03:00 UTC, which is not now"):
+    with pytest.raises(
+        BadCertificate, match="has expired or is not yet valid: it is valid from 2026-12-23 02:00 to 2027-12-23 03:00 UTC"
+    ):
         _parsed(made, _NOW + timedelta(days=365))

@@ -151,7 +151,7 @@ def test_compute_is_limited_as_the_other_stack_limits_it(document: Any, expected
 def test_a_pod_without_a_compute_limit_is_told_that_there_is_one_when_others_need_the_gpu() -> None:
     found = changes(pod(box(vgpu_number=1, vgpu_cores=10), annotations={"nvidia.com/vgpu-compute-policy": "none"}))
 
-    assert found.remarks == ("the compute policy none becomes balance: the container may use the compute that others leave",)
+    assert found.remarks == ("the compute policy none becomes balance: the container may use idle compute",)
 
 
 def test_several_gpus_of_a_container_are_different_ones() -> None:
@@ -240,9 +240,9 @@ def test_what_has_no_counterpart_is_named() -> None:
     found = changes(pod(box(gpu=1, gpumem=3000, priority=0), annotations=annotations))
 
     assert found.remarks == (
-        "annotation hami.io/gpu-scheduler-policy has no counterpart: the scheduler takes the first GPUs that fit",
-        "annotation nvidia.com/device-topology-mode: GPUs of one PCIe root are preferred; nothing tells the scheduler of NVLink",
-        "container main: nvidia.com/priority has no counterpart, and is left out",
+        "annotation hami.io/gpu-scheduler-policy has no equivalent: the scheduler takes the first GPUs that fit",
+        "annotation nvidia.com/device-topology-mode: GPUs of one PCIe root are preferred; the scheduler is not aware of NVLink",
+        "container main: nvidia.com/priority has no equivalent and is dropped",
     )
 
 
@@ -354,8 +354,8 @@ def test_nvidia_com_gpu_is_hamis_where_an_annotation_of_hami_says_so() -> None:
         ),
         (
             box(gpu=1, gpumem_percentage=50),
-            "container main: no GPU that this cluster shares has enough for such a percentage of its memory; write the amount in "
-            "MiB, as nvidia.com/gpumem",
+            "container main: no GPU that this cluster shares has enough for such a percentage of its memory; specify the "
+            "amount in MiB, as nvidia.com/gpumem",
         ),
     ],
 )

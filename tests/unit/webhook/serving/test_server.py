@@ -49,7 +49,7 @@ async def test_answer_has_what_the_judge_says(server: Served) -> None:
 
 @pytest.mark.parametrize("subject", ["failed", "hanging"])
 async def test_api_server_hears_of_a_rule_that_fails_and_follows_its_failure_policy(server: Served, subject: str) -> None:
-    assert await server.ask(f"/{subject}") == (500, "a rule of the vGPU webhook has failed, and its log says why")
+    assert await server.ask(f"/{subject}") == (500, "an admission rule of the vGPU webhook failed; see the webhook's log")
     asked = {"subject": subject, "answer": "failed"}
     assert server.metrics.registry.get_sample_value("vgpu_webhook_reviews_total", asked) == 1
 

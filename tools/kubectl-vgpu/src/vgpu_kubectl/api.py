@@ -229,9 +229,9 @@ class Api:
                 raise IncompleteRead(body, answer.length)
             return answer.status, Page(body, answer.headers["Content-Encoding"] == "gzip", most_bytes)
         except TimeoutError as exc:
-            raise ApiFailed(f"the API server did not answer within {timeout_s:g} s") from exc
+            raise ApiFailed(f"the API server did not respond within {timeout_s:g} s") from exc
         except (OSError, HTTPException) as exc:
-            raise ApiFailed("the connection to the API server ended; try again") from exc
+            raise ApiFailed("the connection to the API server was closed; try again") from exc
         finally:
             connection.close()
 
@@ -264,10 +264,10 @@ def _refusal(status: int, body: bytes) -> ApiFailed:
     except ApiFailed:
         said = {"message": f"cannot reach the API server: {body.decode(errors='replace').strip()}"}
     told, metadata = said.get("message"), said.get("metadata")
-    message = told if told and isinstance(told, str) else f"the API server answers with status {status}"
+    message = told if told and isinstance(told, str) else f"the API server returned status {status}"
     match status:
         case 401:
-            return ApiFailed(f"the API server does not know you ({message}); log in again")
+            return ApiFailed(f"authentication to the API server failed ({message}); log in again")
         case 403:
             return Forbidden(message)
         case 404:

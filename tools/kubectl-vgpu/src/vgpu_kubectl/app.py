@@ -41,7 +41,7 @@ def main() -> NoReturn:
     except Exception as error:  # noqa: BLE001 - a document of another version may have any form
         where = traceback.extract_tb(error.__traceback__)[-1]
         place = f"{Path(where.filename).name}, line {where.lineno}"
-        code = _complain(f"it cannot go on, because it met something unexpected ({type(error).__name__}: {error}; {place})")
+        code = _complain(f"unexpected error ({type(error).__name__}: {error}; {place})")
     sys.exit(code)
 
 

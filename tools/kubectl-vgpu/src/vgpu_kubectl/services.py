@@ -22,10 +22,8 @@ _MONITOR_PORT = 9405
 _TOGETHER_S = 1.0
 _MOST_NAMED = 5
 _ABSENT = "no monitor runs there; add components/monitor to the installation"
-_FORBIDDEN = (
-    f"you may not ask the monitors; that takes the rights to list pods and to get pods/proxy in the namespace {NAMESPACE}"
-)
-_LATE = "the monitor did not answer in time"
+_FORBIDDEN = f"querying the monitors requires permission to list pods and to get pods/proxy in the namespace {NAMESPACE}"
+_LATE = "the request to the monitor timed out"
 WITHOUT_MONITOR = (_ABSENT, _FORBIDDEN)
 """The reasons of `read_use` that are no fault of a monitor."""
 
@@ -83,16 +81,16 @@ def read_use(api: Api, node: str, *, timeout_s: float = _TOGETHER_S) -> NodeUse 
     except Forbidden:
         return _FORBIDDEN
     except ApiFailed as failure:
-        return f"the monitor does not answer: {failure}"
+        return f"the monitor is not responding: {failure}"
     except ShapeError as fault:
-        return f"the monitor has another version: {fault}"
-    return use if use.node == node else "the monitor tells about another node"
+        return f"the monitor has an incompatible version: {fault}"
+    return use if use.node == node else "the monitor reports a different node"
 
 
 def _sentence(fault: str, nodes: Sequence[str], asked: int) -> str:
     more = f" and {len(nodes) - _MOST_NAMED} more nodes" if len(nodes) > _MOST_NAMED else ""
     where = "" if len(nodes) == asked and asked > 1 else f" on {', '.join(nodes[:_MOST_NAMED])}{more}"
-    return f"What is used{where} is not known: {fault}."
+    return f"GPU usage{where} is unknown: {fault}."
 
 
 def _probes(pod: Object) -> Iterator[tuple[str, str]]:

@@ -16,15 +16,15 @@ from vgpu_kubectl.why.budgets import BudgetUse
 
 _BAR = 6  # so that a table fits into 80 columns
 _USED, _GIVEN, _FREE = "█", "▒", "·"
-_AMOUNTS = ("MEMORY", "USED", "GIVEN", "OF", "COMPUTE", "USED", "GIVEN")
-_NUMBERS = ("USED", "GIVEN", "OF", "BUDGET", "GPUS", "LARGEST FREE PART")
-_MAY_WRAP = ("PODS", "POD", "CLAIM", "FROM", "FOUND")
+_AMOUNTS = ("MEMORY", "USED", "ALLOC", "TOTAL", "COMPUTE", "USED", "ALLOC")
+_NUMBERS = ("USED", "ALLOC", "TOTAL", "BUDGET", "GPUS", "LARGEST FREE SHARE")
+_MAY_WRAP = ("PODS", "POD", "CLAIM", "SOURCE", "FINDING")
 _MOST_PODS = 4
 _ROOM_FOR_MODELS = 110
 _MOST_ROWS = 200
 _NO_LIMIT = "-"
 
-LEGEND = f"{_USED} used  {_GIVEN} given away, but not used  {_FREE} free"
+LEGEND = f"{_USED} used  {_GIVEN} allocated but unused  {_FREE} free"
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +56,7 @@ def node_table(nodes: Sequence[Group]) -> Table:
 
 def model_table(models: Sequence[Group]) -> Table:
     """The same of all GPUs of a model. What is used is left out, because only some nodes were asked."""
-    table = new_table("MODEL", "GPUS", "MEMORY", "GIVEN", "COMPUTE", "GIVEN", "LARGEST FREE PART")
+    table = new_table("MODEL", "GPUS", "MEMORY", "ALLOC", "COMPUTE", "ALLOC", "LARGEST FREE SHARE")
     for model in models:
         given, whole, percent = model.given_bytes, model.memory_bytes, model.given_percent  # each is a sum over all GPUs
         memory = _bar(0, given, whole), _part(given, whole)
@@ -67,7 +67,7 @@ def model_table(models: Sequence[Group]) -> Table:
 
 def classic_table(nodes: Sequence[ClassicNode]) -> Table:
     """The GPUs that pods get as `nvidia.com/gpu`, by node."""
-    table = new_table("NODE", "nvidia.com/gpu GIVEN", "PODS")
+    table = new_table("NODE", "nvidia.com/gpu ALLOCATED", "PODS")
     for node in nodes:
         taken = sum(node.pods.values())
         count = str(node.count) if node.count else UNKNOWN
@@ -77,7 +77,7 @@ def classic_table(nodes: Sequence[ClassicNode]) -> Table:
 
 def budget_table(uses: Sequence[BudgetUse]) -> Table:
     """What namespaces have of their budgets. A resource without a limit has only what is given."""
-    table = new_table("NAMESPACE", "MEMORY", "GIVEN", "BUDGET", "COMPUTE", "GIVEN", "BUDGET")
+    table = new_table("NAMESPACE", "MEMORY", "ALLOC", "BUDGET", "COMPUTE", "ALLOC", "BUDGET")
     for use in uses:
         budget, taken = use.budget, use.taken
         memory = _bar(0, taken.memory_bytes, budget.memory_bytes or 0), shown_gib(taken.memory_bytes)
@@ -92,7 +92,7 @@ def budget_table(uses: Sequence[BudgetUse]) -> Table:
 
 def holder_table(gpus: Sequence[Gpu]) -> Table:
     """Who has something of these GPUs: who uses the most comes first."""
-    table = new_table("NODE", "GPU", "POD", "MEMORY", "USED", "GIVEN", "COMPUTE", "USED", "GIVEN", "CLAIM")
+    table = new_table("NODE", "GPU", "POD", "MEMORY", "USED", "ALLOC", "COMPUTE", "USED", "ALLOC", "CLAIM")
     for gpu in gpus:
         for holder in _by_use(gpu.holders):
             memory = (
@@ -165,7 +165,7 @@ def _part(amount: int, whole: int) -> str:
 
 def _pods_of(gpu: Gpu) -> str:
     names = _few([name for holder in _by_use(gpu.holders) for name in holder.names])
-    return f"{names} no new pods: {', '.join(gpu.taints)}".strip() if gpu.taints else names
+    return f"{names} unschedulable: {', '.join(gpu.taints)}".strip() if gpu.taints else names
 
 
 def _by_use(holders: Iterable[Holder]) -> list[Holder]:

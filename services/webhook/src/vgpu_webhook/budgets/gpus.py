@@ -40,8 +40,8 @@ class KnownGpus:
                 return found
         if not _says_all(asked):
             raise NotReady(
-                f"request {asked.request} may take any amount, because no GPU is known yet that it can get; wait for one, or ask "
-                "for a share with `memory` and `cores`"
+                f"request {asked.request} has no upper bound, because no matching GPU is known yet; wait for one, or request a "
+                "share with `memory` and `cores`"
             )
         return Amount(), 0
 

@@ -68,7 +68,7 @@ class BudgetJudge:
                 return Answer(refusals=await self._judge_template(review))
             return Answer(refusals=await self._judge_claim(review))
         except (ApiAway, ApiRefused, MalformedInput, NotReady) as exc:
-            return Answer(refusals=(f"the GPU budget of namespace {review.namespace} cannot be used: {exc}",))
+            return Answer(refusals=(f"the GPU budget of namespace {review.namespace} cannot be evaluated: {exc}",))
 
     async def _judge_template(self, review: Review) -> tuple[str, ...]:
         """Sentences if no claim of the template can ever fit."""

@@ -53,7 +53,7 @@ class SharedCertificate:
             return stored
         made = make_pair(f"{NAME}.{self._namespace}.svc", now)
         await self._api.request("PUT", self._path, body={**secret, "data": _data(made)})
-        _log.info("made a new certificate")
+        _log.info("certificate generated")
         return made
 
 

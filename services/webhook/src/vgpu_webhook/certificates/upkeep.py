@@ -47,7 +47,7 @@ class Certificates:
         """Why the API server cannot trust this webhook. A certificate that could not be replaced is no fault until it ends."""
         if self._shown is None:
             return self._fault.reason or "there is no certificate yet"
-        return None if datetime.now(UTC) < self._shown.ends_at else f"the certificate has ended: {self._fault.reason}"
+        return None if datetime.now(UTC) < self._shown.ends_at else f"the certificate has expired: {self._fault.reason}"
 
     def look_again(self) -> None:
         """Something has changed that matters here."""
@@ -68,7 +68,7 @@ class Certificates:
                 pass  # somebody else was first, and what has changed is on its way here
             except (BadCertificate, ApiAway, ApiRefused) as exc:
                 if self._fault.begins(str(exc)):
-                    _log.error("no new certificate", reason=str(exc))
+                    _log.error("certificate renewal failed", reason=str(exc))
             self._metrics.certificate_fault.set(bool(self._fault.reason or self._entries.refusal))
             await is_set_within(self._changed, _LOOK_S)
 

@@ -51,7 +51,7 @@ def _explain_count(asked: Asked, nodes: _Nodes) -> Iterator[str]:
     room = max(sum(_shares(asked, device) for device in devices) for _, devices in nodes)
     if asked.kind is Kind.SHARE and asked.count > room:
         wish = f"{asked.count} times {asked.words} on one node"
-        yield f"request {asked.request} asks for {wish}, and no node has room for more than {room}"
+        yield f"request {asked.request} needs {wish}, but no node has room for more than {room}"
 
 
 def _shares(asked: Asked, device: Device) -> int:

@@ -63,7 +63,7 @@ class Entries:
         if self._has_settled:
             return None
         unread = (one.fault for one in self._configurations.values() if one.fault is not None)
-        return self._fault.reason or next(unread, "the API server has not been told yet where to ask")
+        return self._fault.reason or next(unread, "the webhook configurations have not been updated yet")
 
     def background(self) -> Mapping[str, Coroutine[Any, Any, None]]:
         """What keeps the entries right. Runs until cancelled."""
@@ -110,7 +110,7 @@ class Entries:
                 self._has_settled = True
             except (ApiAway, ApiRefused) as exc:
                 if self._fault.begins(str(exc)):
-                    _log.error("the API server is not told where to ask", reason=str(exc))
+                    _log.error("failed to update webhook configurations", reason=str(exc))
             await is_set_within(change, _LOOK_S)
 
     async def _settle(self) -> None:
@@ -131,7 +131,7 @@ class Entries:
         """Replaces the configuration. Returns what the API server has now, which may be what another replica has written."""
         try:
             current = await self._api.request("PUT", f"{collection}/{CONFIGURATION}", body=wanted)
-            _log.info("told the API server whom to trust and where to ask", resource=collection)
+            _log.info("CA bundle and paths of webhook configurations updated", resource=collection)
         except ApiConflict:  # the watch is late, or even silent, if the API server at its end has died
             found = (await self._api.request("GET", collection, query=_OURS))["items"]
             if not found:

@@ -36,9 +36,9 @@ class OldNames:
         except MalformedInput as exc:
             return Answer(refusals=(str(exc),))
         except ApiRefused as exc:
-            return Answer(refusals=(f"the pod cannot have a claim for its GPUs: {exc.reason}",))
+            return Answer(refusals=(f"cannot create a claim for the pod's GPUs: {exc.reason}",))
         except ApiAway as exc:
-            return Answer(refusals=(f"the pod cannot have a claim for its GPUs yet, try again: {exc}",))
+            return Answer(refusals=(f"cannot create a claim for the pod's GPUs yet, try again: {exc}",))
         return Answer(patch=changes.patch, warnings=changes.remarks)
 
     async def serve(self) -> None:

@@ -135,17 +135,17 @@ class AdmissionServer:
                 await self._known.wait()
                 return await judge(review)
         except TimeoutError:
-            _log.error("a rule has no answer", resource=review.resource, namespace=review.namespace)
+            _log.error("admission rule timed out", resource=review.resource, namespace=review.namespace)
         except Exception:  # noqa: BLE001 - the root of a request: the API server must hear of it
-            _log.exception("a rule failed", resource=review.resource, namespace=review.namespace)
+            _log.exception("admission rule failed", resource=review.resource, namespace=review.namespace)
         return None
 
     def _response(self, subject: str, review: Review, answer: Answer | None) -> web.Response:
         if answer is None:
             self._metrics.reviews.labels(subject, "failed").inc()
-            return web.Response(status=500, text="a rule of the vGPU webhook has failed, and its log says why")
+            return web.Response(status=500, text="an admission rule of the vGPU webhook failed; see the webhook's log")
         if answer.refusals:
-            _log.info("refused", resource=review.resource, namespace=review.namespace, reason="; ".join(answer.refusals))
+            _log.info("denied", resource=review.resource, namespace=review.namespace, reason="; ".join(answer.refusals))
         self._metrics.reviews.labels(subject, "refused" if answer.refusals else "allowed").inc()
         return web.Response(body=encode_answer(review.uid, answer), content_type="application/json")
 

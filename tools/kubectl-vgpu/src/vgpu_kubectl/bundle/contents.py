@@ -40,7 +40,7 @@ def collect(api: Api, node: str) -> Iterator[File]:
     except Forbidden as refusal:
         yield "services/missing.txt", str(refusal).encode()
     if api.hidden:
-        yield "missing.txt", f"The user may not see all {', '.join(sorted(api.hidden))}.".encode()
+        yield "missing.txt", f"The user lacks permission to list all {', '.join(sorted(api.hidden))}.".encode()
 
 
 def _services(api: Api, node: str) -> Iterator[File]:

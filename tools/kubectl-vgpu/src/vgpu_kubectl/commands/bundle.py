@@ -21,8 +21,8 @@ from vgpu_kubectl.errors import ApiFailed
 from vgpu_kubectl.tables import new_table
 
 _WHAT = (
-    "No Secrets, environment variables, commands, annotations and parameters of other drivers are in it. Logs, labels and names "
-    "of pods, nodes and images are: look at it before you give it away."
+    "It contains no Secrets, environment variables, commands, annotations or parameters of other drivers. It does contain "
+    "logs, labels and the names of pods, nodes and images: review it before you share it."
 )
 
 
@@ -42,11 +42,11 @@ def bundle(options: argparse.Namespace, api: Api) -> Answer:
                 _add(archive, (f"{path.name.removesuffix('.tar.gz')}/{name}", content))
                 sizes[name] = len(content)
     except OSError as fault:
-        raise ApiFailed(f"cannot write {path}: {fault.strerror}; name another file with --file") from fault
+        raise ApiFailed(f"cannot write {path}: {fault.strerror}; choose another file with --file") from fault
     table = new_table("BYTES", "FILE")
     for name, size in sizes.items():
         table.add_row(str(size), name)
-    return Answer(document={"file": str(path), "contents": sizes}, shown=[table, "", f"{path} is written. {_WHAT}"])
+    return Answer(document={"file": str(path), "contents": sizes}, shown=[table, "", f"Wrote {path}. {_WHAT}"])
 
 
 @contextmanager

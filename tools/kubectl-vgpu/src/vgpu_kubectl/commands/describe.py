@@ -25,7 +25,7 @@ def describe(options: argparse.Namespace, source: Source) -> Answer:
     for part in found.parts:
         shown += ["", _title(part), _table(part)]
     if not found.parts:
-        shown.append("It has no part of a GPU.")
+        shown.append("No GPU is allocated to it.")
     document = {"pod": found.pod, "node": found.node, "parts": [asdict(part) for part in found.parts], "notes": found.notes}
     return Answer(document=document, shown=[*shown, *(["", *found.notes] if found.notes else [])])
 
@@ -38,7 +38,7 @@ def _title(part: Part) -> str:
 
 
 def _table(part: Part) -> RenderableType:
-    table = new_table("", "MEMORY", "COMPUTE", "FROM")
+    table = new_table("", "MEMORY", "COMPUTE", "SOURCE")
     for row in _rows(part):
         table.add_row(*row)
     return table
@@ -46,25 +46,25 @@ def _table(part: Part) -> RenderableType:
 
 def _rows(part: Part) -> Iterator[_Row]:
     if part.asked is not None:
-        yield "asked", *_limits(part.asked, "all"), f"request {', '.join(part.requests)} of the claim"
+        yield "requested", *_limits(part.asked, "all"), f"request {', '.join(part.requests)} of the claim"
     if part.given is not None:
-        yield "given", *_limits(part.given, "all"), "the scheduler, in the claim's status"
+        yield "allocated", *_limits(part.given, "all"), "the scheduler, in the claim's status"
     if part.use is None:
-        yield "enforced", UNKNOWN, UNKNOWN, "the monitor of the node, which does not tell"
-        yield "used", UNKNOWN, UNKNOWN, "the monitor of the node, which does not tell"
+        yield "enforced", UNKNOWN, UNKNOWN, "no data from the node's monitor"
+        yield "used", UNKNOWN, UNKNOWN, "no data from the node's monitor"
         return
     enforced = Amount(memory_bytes=part.use.memory_limit_bytes, cores_percent=part.use.compute_limit_percent)
     yield "enforced", *_limits(enforced, "no limit"), _enforced_by(part.device)
     used = shown_gib(part.use.memory_used_bytes), shown_percent(part.use.compute_used_percent)
-    yield "used", *used, "the GPU driver, asked by the monitor of the node"
+    yield "used", *used, "the GPU driver, via the node's monitor"
     if part.use.virtual_memory_used_bytes:
         yield "", shown_gib(part.use.virtual_memory_used_bytes), "", "of this in the node's main memory, not on the GPU"
 
 
 def _enforced_by(device: str) -> str:
     if device.startswith("vgpu-"):
-        return "the container's limits file, read by the monitor of the node"
-    return "the size of the MIG device" if "mig-" in device.lower() else "nobody, because the container has the whole GPU"
+        return "the container's limits file, via the node's monitor"
+    return "the size of the MIG device" if "mig-" in device.lower() else "not enforced: the container has the whole GPU"
 
 
 def _limits(amount: Amount, missing: str) -> tuple[str, str]:

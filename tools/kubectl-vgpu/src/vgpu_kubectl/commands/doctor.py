@@ -27,7 +27,7 @@ def doctor(options: argparse.Namespace, api: Api) -> Answer:
         findings = [*examine_cluster(api), *findings]
     order = list(Verdict)
     findings.sort(key=lambda finding: order.index(finding.verdict))
-    table = new_table("", "FOUND")
+    table = new_table("", "FINDING")
     for finding in findings:
         table.add_row(finding.verdict, finding.said)
         if finding.advice:
@@ -47,7 +47,7 @@ def examine_cluster(api: Api) -> Iterator[Finding]:
 def examine_nodes(api: Api, only: str = "") -> Iterator[Finding]:
     """What is wrong on the nodes, or on one of them."""
     on_node = {"fieldSelector": f"spec.nodeName={only}"} if only else {}
-    yield from _if_allowed("our pods", lambda: _examine_pods(api, only, on_node))
+    yield from _if_allowed("vgpu-manager pods", lambda: _examine_pods(api, only, on_node))
     yield from _if_allowed("Events of nodes", lambda: _examine_events(api, only))
 
 
@@ -86,7 +86,7 @@ def _faults(api: Api, pods: Iterable[Object]) -> dict[tuple[str, str], str]:
     for name, pod in unready.items():
         node = pod["spec"].get("nodeName", "no node")
         mine = {place.partition("/")[2]: fault for place, fault in said.items() if place.partition("/")[0] == name}
-        troubles = "; ".join(container_troubles(pod)) or "it does not say why; look at its log"
+        troubles = "; ".join(container_troubles(pod)) or "no reason reported; see its log"
         found |= {(node, service): fault for service, fault in (mine or {f"the pod {name}": troubles}).items()}
     return found
 
@@ -96,7 +96,9 @@ def _if_allowed(what: str, check: Callable[[], Iterable[Finding]]) -> Iterator[F
     try:
         yield from check()
     except Forbidden:
-        yield note(f"{what} were not checked, because you may not see them", "ask an administrator to run this command")
+        yield note(
+            f"{what} were not checked, because you lack permission to list them", "ask an administrator to run this command"
+        )
 
 
 def _names(documents: Iterable[Object]) -> set[str]:

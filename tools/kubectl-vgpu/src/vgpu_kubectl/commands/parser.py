@@ -11,39 +11,41 @@ OF_A_NODE_TOO = ("top", "who", "describe")
 """The commands that `vgpuctl` has too."""
 
 _LAST_PORT = 65535
-_MEANING = "Says who uses which GPU, how much is free, why a pod waits, and what is wrong. It sees what you may see."
-_NODE_MEANING = "Says who uses which GPU of this node. It asks our processes, or reads their files if they are down."
+_MEANING = "Shows GPU allocation and usage, explains pending pods, and diagnoses problems. It uses your permissions."
+_NODE_MEANING = (
+    "Shows GPU allocation and usage on this node. It queries the vGPU services, or reads their files if they are down."
+)
 
 
 def cluster_parser() -> argparse.ArgumentParser:
     """`kubectl vgpu`."""
     cluster = argparse.ArgumentParser(add_help=False)
-    cluster.add_argument("--context", help="as of kubectl")
-    cluster.add_argument("--kubeconfig", help="as of kubectl")
+    cluster.add_argument("--context", help="same as for kubectl")
+    cluster.add_argument("--kubeconfig", help="same as for kubectl")
     shared = argparse.ArgumentParser(add_help=False, parents=[cluster])
-    shared.add_argument("-n", "--namespace", help="as of kubectl")
+    shared.add_argument("-n", "--namespace", help="same as for kubectl")
     parser = argparse.ArgumentParser(prog="kubectl vgpu", description=_MEANING)
     commands = _Commands(parser, shared)
     _add_top(commands)
     _add_who(commands)
-    reason = commands.add("why", "why a pod waits for a GPU or does not start, and what to change", "why trainer-0")
+    reason = commands.add("why", "why a pod is pending or fails to start, and what to change", "why trainer-0")
     reason.add_argument("pod", help="the pod's name")
     _add_output(reason)
     _add_describe(commands)
-    health = commands.add("doctor", "what is wrong with the stack and its nodes, and what to do", "doctor node-a")
-    health.add_argument("node", nargs="?", default="", help="only this node, and all that its services say")
+    health = commands.add("doctor", "checks the installation and its nodes, and suggests fixes", "doctor node-a")
+    health.add_argument("node", nargs="?", default="", help="check only this node, and show all that its services report")
     _add_output(health)
     _add_selftest(commands, cluster)
     meaning = "waits until the stack can be installed on a node without delaying its pods"
     calm = commands.add("quiet", meaning, "quiet node-a", cluster)
     calm.add_argument("node", help="the node's name")
-    archive = commands.add("bundle", "one archive for a support case, without secrets", "bundle")
+    archive = commands.add("bundle", "writes a support archive, without secrets", "bundle")
     archive.add_argument("node", nargs="?", default="", help="only the services of this node")
-    archive.add_argument("-f", "--file", help="its name; otherwise it has the time")
+    archive.add_argument("-f", "--file", help="archive name (default: a name with a timestamp)")
     _add_output(archive)
-    page = commands.add("ui", "a page in your browser that shows who uses what, live, until Ctrl-C", "ui")
+    page = commands.add("ui", "serves a live web page of GPU allocation and usage, until Ctrl-C", "ui")
     page.add_argument("--no-browser", action="store_true", help="only print the address")
-    page.add_argument("--port", type=parse_port, default=0, help="of 127.0.0.1; otherwise a free one")
+    page.add_argument("--port", type=parse_port, default=0, help="port on 127.0.0.1 (default: a free port)")
     return parser
 
 
@@ -51,8 +53,8 @@ def node_parser() -> argparse.ArgumentParser:
     """`vgpuctl`."""
     parser = argparse.ArgumentParser(prog="vgpuctl", description=_NODE_MEANING)
     shared = argparse.ArgumentParser(add_help=False)
-    shared.add_argument("--manager-dir", default="/etc/vgpu-manager", help="as of dra-plugin")
-    shared.add_argument("--run-dir", default="/run/vgpu-manager", help="as of dra-plugin")
+    shared.add_argument("--manager-dir", default="/etc/vgpu-manager", help="same as for dra-plugin")
+    shared.add_argument("--run-dir", default="/run/vgpu-manager", help="same as for dra-plugin")
     commands = _Commands(parser, shared)
     _add_top(commands)
     _add_who(commands)
@@ -67,7 +69,7 @@ def parse_port(text: str) -> int:
         ArgumentTypeError: it is none.
     """
     if not text.isdecimal() or int(text) > _LAST_PORT:
-        raise argparse.ArgumentTypeError(f"{text} is no port; a port is a number up to {_LAST_PORT}")
+        raise argparse.ArgumentTypeError(f"{text} is not a valid port; expected a number up to {_LAST_PORT}")
     return int(text)
 
 
@@ -94,20 +96,20 @@ class _Commands:
 
 
 def _add_output(options: argparse._ActionsContainer) -> None:
-    options.add_argument("-o", "--output", choices=("json", "yaml"), help="for scripts, instead of text")
+    options.add_argument("-o", "--output", choices=("json", "yaml"), help="machine-readable output format")
 
 
 def _add_top(commands: _Commands) -> None:
-    added = commands.add("top", "all GPUs: how much is used and given away, and to whom; the fullest first", "top --watch")
-    added.add_argument("--all", action="store_true", help="every GPU, also in a large cluster")
+    added = commands.add("top", "usage, allocation and pods of each GPU, most allocated first", "top --watch")
+    added.add_argument("--all", action="store_true", help="show every GPU, even in a large cluster")
     form = added.add_mutually_exclusive_group()
     _add_output(form)
-    form.add_argument("-w", "--watch", action="store_true", help="again and again, until Ctrl-C")
+    form.add_argument("-w", "--watch", action="store_true", help="refresh until Ctrl-C")
 
 
 def _add_who(commands: _Commands) -> None:
-    added = commands.add("who", "the pods that have a part of a GPU", "who node-a/3")
-    added.add_argument("gpu", metavar="GPU-OR-NODE", help="a node, a GPU as NODE/NUMBER, or the beginning of its UUID")
+    added = commands.add("who", "the pods on a GPU or node, and their usage", "who node-a/3")
+    added.add_argument("gpu", metavar="GPU-OR-NODE", help="a node, a GPU as NODE/NUMBER, or a GPU UUID prefix")
     _add_output(added)
 
 
@@ -124,7 +126,7 @@ def _add_selftest(commands: _Commands, cluster: argparse.ArgumentParser) -> None
 
 
 def _add_describe(commands: _Commands) -> None:
-    meaning = "what each container of a pod asked for, was given, is held to, and uses"
+    meaning = "request, allocation, limits and usage of each container of a pod"
     added = commands.add("describe", meaning, "describe trainer-0")
     added.add_argument("pod", help="the pod's name")
     _add_output(added)

@@ -24,10 +24,10 @@ def quiet(options: argparse.Namespace, api: Api) -> Answer:
     while ending := _ending(api, options.node):
         if ending != told:
             for pod, latest in ending.items():
-                tell(f"waiting for {pod}, which ends by {latest} at the latest")
+                tell(f"waiting for {pod}, which terminates by {latest} at the latest")
             told = ending
         time.sleep(_LOOK_S)
-    return Answer(document={"node": options.node}, shown=[f"No pod of {options.node} is ending."])
+    return Answer(document={"node": options.node}, shown=[f"No pod on {options.node} is terminating."])
 
 
 def _ending(api: Api, node: str) -> dict[str, str]:

@@ -66,7 +66,9 @@ class ApiSource:
     def add_use(self, cluster: Cluster, nodes: Iterable[str]) -> tuple[Cluster, list[str]]:
         uses, notes = read_uses(self._api, nodes)
         if self._api.hidden:
-            notes.append(f"You may not see all {', '.join(sorted(self._api.hidden))}, so some uses may be missing here.")
+            notes.append(
+                f"You lack permission to list all {', '.join(sorted(self._api.hidden))}, so some allocations may be missing."
+            )
         return with_use(cluster, uses), notes
 
     def budgets_of(self, cluster: Cluster) -> tuple[BudgetUse, ...]:

@@ -32,7 +32,7 @@ def top(options: argparse.Namespace, source: Source) -> Answer:
     if cluster.classic:
         shown.append(tables.classic_table(cluster.classic))
     if not shown:
-        shown.append("No node offers GPUs, as far as you may see.")
+        shown.append("No node has GPUs that are visible to you.")
     document = {**dataclasses.asdict(cluster), "budgets": [dataclasses.asdict(one) for one in budgets], "notes": notes}
     return Answer(document=document, shown=[*shown, *of_budgets, *notes])
 
@@ -51,8 +51,8 @@ def _top_nodes(cluster: Cluster, source: Source, of_budgets: Sequence[Renderable
             "",
             tables.node_table(sorted(summary.by_node(asked.gpus), key=summary.fullness, reverse=True)),
             tables.LEGEND,
-            f"Of {len(nodes)} nodes, these {len(fullest)} have given away the most. Only they were asked what is used. "
-            f"`kubectl vgpu top --all` shows every GPU, and `kubectl vgpu who {names[0]}` the pods of a node.",
+            f"Of {len(nodes)} nodes, these {len(fullest)} are the most allocated. Usage was queried only on them. `kubectl vgpu "
+            f"top --all` shows every GPU, and `kubectl vgpu who {names[0]}` the pods of a node.",
             *([tables.classic_table(cluster.classic[:_MOST_NODES])] if cluster.classic else []),
             *of_budgets,
             *notes,

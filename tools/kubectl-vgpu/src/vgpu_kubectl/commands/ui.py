@@ -24,9 +24,9 @@ def ui(options: argparse.Namespace, api: Api) -> NoReturn:
     try:
         server = PageServer(Latest(Reading(api).read), port=options.port)
     except OSError as exc:
-        raise ApiFailed(f"port {options.port} cannot be used ({exc.strerror}); choose another one, or leave --port out") from exc
+        raise ApiFailed(f"port {options.port} is unavailable ({exc.strerror}); choose another one, or omit --port") from exc
     with server:
-        sys.stdout.write(f"{server.address}\nThis page is only for you. It ends with Ctrl-C.\n")
+        sys.stdout.write(f"{server.address}\nDo not share this URL. Press Ctrl-C to stop.\n")
         sys.stdout.flush()
         if not options.no_browser and _has_display():
             webbrowser.open(server.address)

@@ -31,14 +31,12 @@ def who(options: argparse.Namespace, source: Source) -> Answer:
     classic = [node for node in found.classic if node.node == named]
     if not gpus and not classic:
         known = sorted({gpu.node for gpu in everything.gpus} | {node.node for node in everything.classic})
-        raise NotFound(
-            f"there is no GPU or node {named}, as far as you may see; nodes with GPUs: {', '.join(known[:_MOST_NAMED]) or 'none'}"
-        )
+        raise NotFound(f"no GPU or node {named} is visible to you; nodes with GPUs: {', '.join(known[:_MOST_NAMED]) or 'none'}")
     shown: list[RenderableType] = []
     if any(gpu.holders for gpu in gpus):
         shown.append(tables.holder_table(gpus))
     elif gpus:
-        shown.append(f"Nobody has anything of {named}.")
+        shown.append(f"Nothing is allocated on {named}.")
     if classic:
         shown.append(tables.classic_table(classic))
     document = {"gpus": [dataclasses.asdict(gpu) for gpu in gpus], "classic": [dataclasses.asdict(node) for node in classic]}

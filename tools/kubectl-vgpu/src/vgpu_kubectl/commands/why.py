@@ -30,7 +30,7 @@ def why(options: argparse.Namespace, api: Api) -> Answer:
     node, phase = pod["spec"].get("nodeName"), (pod.get("status") or {}).get("phase")
     events = list(_events_of(name, api))
     if phase in ("Succeeded", "Failed"):
-        reasons = [f"it does not wait: it has ended ({phase})"]
+        reasons = [f"it is not pending: it has terminated ({phase})"]
     elif node:
         reasons = _not_started(pod, events, api)
     else:
@@ -42,12 +42,12 @@ def _not_started(pod: Object, events: Sequence[Object], api: Api) -> list[str]:
     """Why a pod that has a node does not run there."""
     troubles = list(container_troubles(pod))
     if pod["status"].get("phase") == "Running" and not troubles:
-        return [f"it does not wait: it runs on {pod['spec']['nodeName']}"]
+        return [f"it is not pending: it is running on {pod['spec']['nodeName']}"]
     of_claims = [event for claim in claim_names(pod).values() if claim for event in _events_of(claim, api)]
-    told = [f"Kubernetes says: {warning}" for warning in latest_warnings([*events, *of_claims])]
+    told = [f"Kubernetes reports: {warning}" for warning in latest_warnings([*events, *of_claims])]
     faults = list(_service_faults(api, pod["spec"]["nodeName"])) if claim_names(pod) else []
     found = [*troubles, *told, *meanings([*troubles, *told]), *faults]
-    return found or [f"it has the node {pod['spec']['nodeName']}, and nothing is known to be in its way; it may start any moment"]
+    return found or [f"it is scheduled to {pod['spec']['nodeName']}, and nothing is known to block it; it may start any moment"]
 
 
 def _not_scheduled(pod: Object, events: Sequence[Object], api: Api) -> list[str]:
@@ -55,12 +55,12 @@ def _not_scheduled(pod: Object, events: Sequence[Object], api: Api) -> list[str]
     gates = [one["name"] for one in pod["spec"].get("schedulingGates") or ()]
     claims, missing = _read_claims(pod, api)
     found = [
-        *(f"it has the scheduling gate {name}, which another program must remove first" for name in gates),
+        *(f"it has the scheduling gate {name}, which its controller must remove first" for name in gates),
         *missing,
         *_by_cluster(pod, claims, api),
-        *(f"Kubernetes says: {warning}" for warning in latest_warnings(events)),
+        *(f"Kubernetes reports: {warning}" for warning in latest_warnings(events)),
     ]
-    return found or ["nothing is known to be in its way; it may start any moment"]
+    return found or ["nothing is known to block it; it may start any moment"]
 
 
 def _by_cluster(pod: Object, claims: Sequence[Object], api: Api) -> list[str]:
@@ -77,7 +77,7 @@ def _by_cluster(pod: Object, claims: Sequence[Object], api: Api) -> list[str]:
         classic = explain_classic(pod, cluster)
         return [classic] if classic else []
     if "resourceslices" in api.hidden:
-        unseen = "what is free is not known, because you may not see the ResourceSlices of the cluster"
+        unseen = "free capacity is unknown, because you lack permission to list ResourceSlices"
         return [*explain_words(requests, classes), unseen]
     if places := {node for claim in claims for node in _allocated_on(claim)}:
         obstacles |= {gpu.node: f"its claims are on {', '.join(places)}" for gpu in cluster.gpus if {gpu.node} != places}
@@ -90,10 +90,10 @@ def _by_gpus(requests: Sequence[Sequence[Asked]], cluster: Cluster, classes: Cla
     closed = sorted({gpu.node for gpu in cluster.gpus if gpu.node in obstacles})
     named = "; ".join(f"{node}: {obstacles[node]}" for node in closed[:_MOST_NAMED])
     if closed and not open_to_pod:
-        return [f"it may run on no node with GPUs ({named})"]
+        return [f"it cannot be scheduled to any GPU node ({named})"]
     found = explain_requests(requests, open_to_pod, classes)
     if found and closed and not explain_requests(requests, cluster.gpus, classes):
-        found.append(f"other nodes have room, but it may not run there ({named})")
+        found.append(f"other nodes have room, but it cannot be scheduled there ({named})")
     return found
 
 

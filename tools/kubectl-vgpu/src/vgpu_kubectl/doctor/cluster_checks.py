@@ -25,8 +25,8 @@ def check_release(version: str) -> Finding:
         return good(f"Kubernetes is {version}")
     if found >= _OLDEST:
         return note(
-            f"Kubernetes is {version}, which can do less than 1.36.2",
-            "docs/reference/compatibility.md says what works; upgrade it if you can",
+            f"Kubernetes is {version}; some features require 1.36.2",
+            "see docs/reference/compatibility.md, and upgrade if you can",
         )
     return wrong(f"Kubernetes is {version}; shares of GPUs need 1.34 or newer", "upgrade it, or install only device-plugin")
 
@@ -34,15 +34,15 @@ def check_release(version: str) -> Finding:
 def check_classes(found: Collection[str]) -> Finding:
     missing = [name for name in DEVICE_CLASSES if name not in found]
     if missing:
-        return wrong(f"the device classes {named(missing)} are missing, so claims cannot name them", _INSTALL)
-    return good(f"the device classes {named(list(DEVICE_CLASSES))} are there")
+        return wrong(f"the device classes {named(missing)} are missing, so claims cannot reference them", _INSTALL)
+    return good(f"the device classes {named(list(DEVICE_CLASSES))} are installed")
 
 
 def check_policies(found: Collection[str]) -> Finding:
     missing = [name for name in POLICIES if name not in found]
     if missing:
-        return wrong(f"the admission policies {named(missing)} are missing, so nodes are less well kept apart", _INSTALL)
-    return good("the admission policies are there")
+        return wrong(f"the admission policies {named(missing)} are missing, which weakens node isolation", _INSTALL)
+    return good("the admission policies are installed")
 
 
 def check_claims(claims: Iterable[Object], *, now: datetime) -> Iterator[Finding]:
@@ -61,13 +61,13 @@ def check_claims(claims: Iterable[Object], *, now: datetime) -> Iterator[Finding
     if stuck:
         yield wrong(
             f"these claims were deleted, and still hold a GPU: {named(stuck)}",
-            "`kubectl describe resourceclaim` names their pods, which must end first; if one hangs in Terminating, is our pod on "
-            "its node ready?",
+            "`kubectl describe resourceclaim` lists their pods, which must terminate first; if one is stuck in Terminating, "
+            "check that the vgpu-manager pod on its node is ready",
         )
     if unused:
-        yield wrong(f"these claims hold a GPU, and no pod uses them: {named(unused)}", "delete them, or the GPU stays taken")
+        yield wrong(f"these claims hold a GPU, and no pod uses them: {named(unused)}", "delete them, or the GPU stays allocated")
     if not stuck and not unused:
-        yield good("no claim holds a GPU without need")
+        yield good("no unused claim holds a GPU")
 
 
 def _is_old(moment: str | None, now: datetime) -> bool:

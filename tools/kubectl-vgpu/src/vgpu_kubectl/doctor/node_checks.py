@@ -37,26 +37,26 @@ def check_services(services: Mapping[str, Collection[str]], labelled: Collection
     bare = [node for node in sorted(labelled) if not any(one in services.get(node, ()) for one in _GIVING)]
     if bare:
         yield wrong(
-            f"these nodes have the label {LABEL}, and no pod of ours: {named(bare)}",
-            "`kubectl describe daemonset -n vgpu-manager` says why; with components/gpu-operator the node also needs the "
-            "label nvidia.com/gpu.deploy.client=true",
+            f"these nodes have the label {LABEL}, but no vgpu-manager pod: {named(bare)}",
+            "see `kubectl describe daemonset -n vgpu-manager`; with components/gpu-operator the node also needs the label "
+            "nvidia.com/gpu.deploy.client=true",
         )
     else:
-        yield good(f"each node with the label {LABEL} has our pod ({len(labelled)})")
+        yield good(f"each node with the label {LABEL} has a vgpu-manager pod ({len(labelled)})")
     unwatched = [node for node in sorted(labelled) if _MONITOR not in services.get(node, ())]
     if unwatched:
-        yield note(f"what is used is not known on {named(unwatched)}", "add components/monitor to the installation")
+        yield note(f"GPU usage is unknown on {named(unwatched)}", "add components/monitor to the installation")
 
 
 def check_readiness(faults: Mapping[tuple[str, str], str]) -> Iterator[Finding]:
     """What the services that are not ready say, by node and service. The same fault of many nodes is told once."""
     if not faults:
-        yield good("all our services are ready")
+        yield good("all vgpu-manager services are ready")
     nodes: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
     for (node, service), fault in sorted(faults.items()):
         nodes[service, fault].append(node)
     for (service, fault), where in nodes.items():
-        advice = "do what the sentence says; docs/operate/troubleshooting.md has more"
+        advice = "follow the message, or look it up in docs/operate/troubleshooting.md"
         yield wrong(f"{service} on {named(where)} is not ready: {fault}", advice)
 
 
@@ -64,20 +64,20 @@ def check_gpus(gpus: Collection[Gpu], serving: Iterable[str]) -> Iterator[Findin
     """Whether the nodes where dra-plugin runs have published GPUs, and which of these get no new pods."""
     silent = sorted(set(serving) - {gpu.node for gpu in gpus})
     if silent:
-        advice = "look at the log of dra-plugin there; `kubectl get resourceslices` shows what is published"
-        yield wrong(f"dra-plugin offers no GPU on {named(silent)}", advice)
+        advice = "check the dra-plugin log on that node; `kubectl get resourceslices` shows what is published"
+        yield wrong(f"dra-plugin publishes no GPU on {named(silent)}", advice)
     tainted: defaultdict[str, list[str]] = defaultdict(list)
     for gpu in gpus:
         for taint in gpu.taints:
             tainted[taint].append(f"{gpu.node}/{gpu.number}")
     for taint, places in sorted(tainted.items()):
-        yield wrong(f"these GPUs get no new pods ({taint}): {named(places)}", _TAINT_ADVICE.get(taint.partition(" ")[0], _ILL))
+        yield wrong(f"these GPUs are unschedulable ({taint}): {named(places)}", _TAINT_ADVICE.get(taint.partition(" ")[0], _ILL))
     if gpus and not tainted:
-        yield good(f"all GPUs take new pods ({len(gpus)}), and no other GPU stack offers them")
+        yield good(f"all GPUs are schedulable ({len(gpus)}), and no other GPU stack advertises them")
 
 
 def tell_events(events: Iterable[Object]) -> Iterator[Finding]:
     """What dra-plugin has told lately about nodes. It may be over."""
     newest = {(event["involvedObject"]["name"], event["reason"]): event for event in events}
     for (node, reason), event in sorted(newest.items()):
-        yield note(f"an Event of {node} says {reason}: {event.get('message', '').strip()}")
+        yield note(f"node {node} has the Event {reason}: {event.get('message', '').strip()}")

@@ -33,4 +33,4 @@ def check_volumes(pods: Iterable[Object], events: Iterable[Object]) -> Iterator[
         if pod and failure and failure[1] in _ADVICE:
             nodes[failure[1], failure[2]].add(pod["spec"].get("nodeName", "no node"))
     for (volume, reason), where in sorted(nodes.items()):
-        yield wrong(f"our pods on {named(sorted(where))} wait for the volume {volume}: {reason}", _ADVICE[volume])
+        yield wrong(f"the vgpu-manager pods on {named(sorted(where))} wait for the volume {volume}: {reason}", _ADVICE[volume])

@@ -36,7 +36,7 @@ class NodeSource:
         if isinstance(use, NodeUse):
             self._notes = [*(f"{sentence}." for sentence in use.unknown), *faults]
             return with_holders(gpus_of(use), cluster_of(claims))
-        self._notes = [f"This is from the records of the claims, without GPUs that nobody has: {use}.", *faults]
+        self._notes = [f"Based on the claim records, so unallocated GPUs are not shown: {use}.", *faults]
         return cluster_of(claims)
 
     def add_use(self, cluster: Cluster, nodes: Iterable[str]) -> tuple[Cluster, list[str]]:
@@ -55,11 +55,13 @@ class NodeSource:
             names |= {f"{one.namespace}/{one.pod}" for one in use.containers}
         found = sorted(name for name in names if pod in (name, name.partition("/")[2]))
         if len(found) != 1:
-            raise NotFound(f"{pod} is {' or '.join(found)}; say which" if found else f"no pod {pod} has a share of a GPU here")
+            raise NotFound(
+                f"{pod} is ambiguous; specify {' or '.join(found)}" if found else f"no pod {pod} has a share of a GPU here"
+            )
         parts = tuple(parts_in(claims, pod=found[0]))
         if isinstance(use, NodeUse):
             return Description(pod=found[0], node=use.node, parts=tuple(with_use(parts, use, pod=found[0])), notes=tuple(faults))
-        return Description(pod=found[0], node=parts[0].node, parts=parts, notes=(f"What is used is not known: {use}.", *faults))
+        return Description(pod=found[0], node=parts[0].node, parts=parts, notes=(f"GPU usage is unknown: {use}.", *faults))
 
     def _ask_monitor(self) -> NodeUse | str:
         """What the monitor says, or why it does not."""
@@ -69,8 +71,8 @@ class NodeSource:
             answer = connection.getresponse()
             return usage.decode_usage(answer.read())
         except OSError as exc:
-            return f"the monitor does not answer at {self._socket} ({exc.strerror or 'it is too slow'})"
+            return f"the monitor is not responding at {self._socket} ({exc.strerror or 'timed out'})"
         except (HTTPException, ShapeError) as exc:
-            return f"the monitor at {self._socket} answers something else ({exc})"
+            return f"the monitor at {self._socket} returned an invalid response ({exc})"
         finally:
             connection.close()

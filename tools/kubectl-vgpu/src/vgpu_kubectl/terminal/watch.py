@@ -31,7 +31,7 @@ def watch(ask: Callable[[], Answer], console: Console) -> NoReturn:
                 shown = list(ask().shown)
                 fault = []
             except ApiFailed as failure:
-                fault = [f"{failure}. What follows may be old."]
+                fault = [f"{failure}. The data below may be stale."]
             if live is None:
                 console.print(*fault, *shown, sep="\n", soft_wrap=True)
             else:

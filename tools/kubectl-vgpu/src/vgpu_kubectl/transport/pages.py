@@ -45,7 +45,7 @@ class Page(NamedTuple):
         """
         text = self._begin(self.most_bytes + 1)
         if len(text) > self.most_bytes:
-            raise ApiFailed(f"the answer has more than {self.most_bytes // _MIB} MiB")
+            raise ApiFailed(f"the response is larger than {self.most_bytes // _MIB} MiB")
         return text
 
     @property
@@ -65,9 +65,9 @@ class Page(NamedTuple):
         try:
             text = stream.decompress(self.body, size_bytes)
         except zlib.error as exc:
-            raise ApiFailed("the answer is damaged: it is not the gzip that it should be") from exc
+            raise ApiFailed("the response is corrupt: invalid gzip data") from exc
         if len(text) < size_bytes and not stream.eof:
-            raise ApiFailed("the answer is damaged: its end is missing")
+            raise ApiFailed("the response is corrupt: it is truncated")
         return text
 
 

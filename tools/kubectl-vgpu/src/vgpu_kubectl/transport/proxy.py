@@ -48,7 +48,7 @@ def run_proxy(flags: Sequence[str], *, program: str = "kubectl") -> Iterator[str
         try:
             if not process.stdout.readline():  # "Starting to serve on …"
                 relay.join()
-                raise ApiFailed(errors[-1] if errors else f"`{program} proxy` does not start")
+                raise ApiFailed(errors[-1] if errors else f"`{program} proxy` failed to start")
             yield socket
         finally:
             process.stdin.close()

@@ -25,7 +25,7 @@ def parse_object(body: bytes) -> Object:
     except (ValueError, RecursionError):  # the latter if it is nested too deeply
         found = None
     if not isinstance(found, dict):
-        raise ApiFailed("what answers is no Kubernetes API server; does `kubectl get nodes` work?")
+        raise ApiFailed("the response is not from a Kubernetes API server; does `kubectl get nodes` work?")
     return found
 
 

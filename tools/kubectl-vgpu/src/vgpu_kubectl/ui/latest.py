@@ -54,7 +54,7 @@ class Latest:
         except ApiFailed as failure:
             return {**self._document, "problem": str(failure)}
         except Exception as error:  # noqa: BLE001 - a document of another version may have any form, and the page must stay
-            return {**self._document, "problem": f"something unexpected was in the answer ({type(error).__name__}: {error})"}
+            return {**self._document, "problem": f"unexpected data in the response ({type(error).__name__}: {error})"}
         return self._document
 
 

@@ -15,8 +15,8 @@ from vgpu_kubectl.why.requests import read_classes
 from vgpu_state.usage import NodeUse
 
 _FIRST_NODES = 32
-_NO_GPUS = "No node offers GPUs. `kubectl vgpu doctor` says what is missing."
-_NO_RIGHTS = "You may not see the GPUs of this cluster. Ask its administrator for the right to list resourceslices."
+_NO_GPUS = "No node publishes GPUs. Run `kubectl vgpu doctor` to see what is missing."
+_NO_RIGHTS = "You cannot view the GPUs of this cluster. Ask its administrator for permission to list resourceslices."
 
 
 class Reading:
@@ -43,7 +43,7 @@ class Reading:
         cluster, notes = self._with_use(cluster, near)
         hidden = sorted(api.hidden - {"deviceclasses"})
         if hidden:
-            notes.append(f"You may not see all {', '.join(hidden)}, so something may be missing here.")
+            notes.append(f"You lack permission to list all {', '.join(hidden)}, so this page may be incomplete.")
         empty = _NO_RIGHTS if "resourceslices" in hidden else _NO_GPUS
         return {"nodes": describe_cluster(cluster), "waiting": waiting, "notes": notes, "empty": empty}
 

@@ -47,7 +47,7 @@ def explain_waiting(
         name, requests = "/".join(_name(pod)), _requests(pod, unserved, classes)
         if requests or asked_classic(pod) or name in holding:
             classic = None if requests or pod["spec"].get("nodeName") else explain_classic(pod, cluster)
-            told = [*container_troubles(pod), *(f"Kubernetes says: {one}" for one in latest_warnings(warnings[_name(pod)]))]
+            told = [*container_troubles(pod), *(f"Kubernetes reports: {one}" for one in latest_warnings(warnings[_name(pod)]))]
             reasons = [*lacking(requests), *([classic] if classic else ()), *told, *meanings(told)]
             found += [{"pod": name, "reasons": reasons}] if reasons else []
     return found

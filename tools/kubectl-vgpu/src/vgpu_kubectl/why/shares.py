@@ -29,8 +29,8 @@ def explain_requests(requests: Sequence[Sequence[Asked]], gpus: Sequence[Gpu], c
         return found
     wishes = "; ".join(f"{request[0].request}: {_times(request[0])}{request[0].words}" for request in judged)
     return [
-        f"each request could be served alone, but no node has room for all of them at once ({wishes}); ask for less, or give "
-        "them to several pods"
+        f"each request fits alone, but no node has room for all of them at once ({wishes}); request less, or split them across "
+        "pods"
     ]
 
 
@@ -47,11 +47,11 @@ def explain_classic(pod: Object, cluster: Cluster) -> str | None:
     if not count or (most is not None and most.free >= count):
         return None
     if most is None:
-        return f"it asks for {count} {CLASSIC}, and no node has any: is device-plugin installed there, and the node labelled?"
+        return f"it requests {count} {CLASSIC}, but no node has any: is device-plugin installed there, and the node labelled?"
     users = ", ".join(sorted(most.pods)[:_MOST_NAMED])
     taken = f"; the others belong to {users}" if users else ""
     return (
-        f"it asks for {count} {CLASSIC}, and the most that a node has free is {most.free} of {most.count}, on {most.node}{taken}"
+        f"it requests {count} {CLASSIC}, but the most that a node has free is {most.free} of {most.count}, on {most.node}{taken}"
     )
 
 
@@ -76,13 +76,13 @@ def _explain(asked: Asked, gpus: Sequence[Gpu], classes: Classes) -> Iterator[st
         undivided = [gpu for gpu in gpus if not gpu.mig_devices]
         if asked.kind is Kind.SHARE and undivided and all(gpu.uuid and not gpu.memory_bytes for gpu in undivided):
             yield (
-                f"{who} asks for a share, and GPUs with unified memory ({undivided[0].model}) have none; use the device class "
+                f"{who} needs a share, and GPUs with unified memory ({undivided[0].model}) have none; use the device class "
                 "gpu-manager, or time-slicing"
             )
         elif undivided:
             yield from _never(asked, undivided) or _now(asked, undivided, who)
         else:
-            yield f"{who} asks for {asked.words}, and no node offers any: `kubectl vgpu doctor` says why"
+            yield f"{who} needs {asked.words}, but no node publishes any: run `kubectl vgpu doctor`"
 
 
 def _misspelt(asked: Asked, classes: Classes) -> Iterator[str]:
@@ -98,9 +98,9 @@ def _explain_mig(gpus: Sequence[Gpu], who: str) -> Iterator[str]:
     offered = sum(gpu.mig_devices for gpu in gpus)
     taken = sum(len(gpu.holders) for gpu in gpus if gpu.mig_devices)
     if not offered:
-        yield f"{who} asks for a MIG device, and no node offers any; make some with nvidia-smi or NVIDIA's MIG manager"
+        yield f"{who} needs a MIG device, but no node publishes any; create some with nvidia-smi or NVIDIA's MIG manager"
     elif taken >= offered:
-        yield f"{who} asks for a MIG device, and all {offered} are taken"
+        yield f"{who} needs a MIG device, but all {offered} are allocated"
 
 
 def _never(asked: Asked, gpus: Sequence[Gpu]) -> list[str]:
@@ -124,20 +124,22 @@ def _now(asked: Asked, gpus: Sequence[Gpu], who: str) -> list[str]:
         return []
     found = []
     if not usable:
-        found.append(f"{who} asks for {asked.words}, and no GPU takes new pods")
+        found.append(f"{who} needs {asked.words}, but no GPU is schedulable")
     elif not asked.count:
-        found.append(f"{who} asks for all GPUs of a node (allocationMode: All), and on each node somebody has a part of one")
+        found.append(
+            f"{who} needs all GPUs of a node (allocationMode: All), but every node has a GPU that is at least partly allocated"
+        )
     elif asked.count > 1:
         most = max(room(asked, of_node) for of_node in nodes.values())
-        found.append(f"{who} asks for {_times(asked)}{asked.words} on one node, and at most {most} are free there")
+        found.append(f"{who} needs {_times(asked)}{asked.words} on one node, but at most {most} are free there")
     else:
         freest = max(usable, key=lambda gpu: (gpu.free_bytes, gpu.free_percent))
         found.append(
-            f"{who} asks for {asked.words}; the freest GPU has {shown_gib(freest.free_bytes)} and {freest.free_percent} % left "
-            f"({freest.node}, GPU {freest.number}){_cheapest_way(asked, usable)}"
+            f"{who} needs {asked.words}; the least allocated GPU has {shown_gib(freest.free_bytes)} and {freest.free_percent} % "
+            f"left ({freest.node}, GPU {freest.number}){_cheapest_way(asked, usable)}"
         )
     if ill := [f"{gpu.node}, GPU {gpu.number} ({', '.join(gpu.taints)})" for gpu in gpus if gpu.taints]:
-        found.append(f"these GPUs get no new pods: {'; '.join(ill[:_MOST_NAMED])}")
+        found.append(f"these GPUs are unschedulable: {'; '.join(ill[:_MOST_NAMED])}")
     return found
 
 

@@ -9,10 +9,10 @@ from vgpu_kubectl.cluster import Object
 _MOST = 3
 # What does not say by itself what to do. docs/operate/troubleshooting.md has more about each.
 _MEANINGS = {
-    "created-without-nri": "nri-plugin was away when the container was created; kubelet tries again",
-    "unresolvable CDI devices": "the container runtime does not read CDI files; turn CDI on in its configuration",
-    "failed to find plugin manager.nvidia.com": "dra-plugin does not serve kubelet on this node",
-    "DRA driver manager.nvidia.com is not registered": "dra-plugin does not serve kubelet on this node",
+    "created-without-nri": "nri-plugin was unavailable when the container was created; kubelet will retry",
+    "unresolvable CDI devices": "the container runtime does not read CDI files; enable CDI in its configuration",
+    "failed to find plugin manager.nvidia.com": "dra-plugin is not registered with kubelet on this node",
+    "DRA driver manager.nvidia.com is not registered": "dra-plugin is not registered with kubelet on this node",
 }
 _NORMAL = ("ContainerCreating", "PodInitializing")
 
@@ -24,10 +24,10 @@ def container_troubles(pod: Object) -> Iterator[str]:
         waiting = (one.get("state") or {}).get("waiting") or {}
         ended = (one.get("lastState") or {}).get("terminated") or (one.get("state") or {}).get("terminated") or {}
         if waiting.get("reason") and waiting["reason"] not in _NORMAL:
-            yield f"container {one['name']} waits: {waiting['reason']}: {waiting.get('message', '')}".removesuffix(": ")
+            yield f"container {one['name']} is waiting: {waiting['reason']}: {waiting.get('message', '')}".removesuffix(": ")
         if ended.get("exitCode"):
-            hint = "; if it did so at its first CUDA call, its log or registry's log says why" if ended["exitCode"] == 1 else ""
-            yield f"container {one['name']} ended with {ended['exitCode']}{hint}"
+            hint = "; if that was at its first CUDA call, see its log or registry's log" if ended["exitCode"] == 1 else ""
+            yield f"container {one['name']} exited with code {ended['exitCode']}{hint}"
 
 
 def latest_warnings(events: Iterable[Object]) -> list[str]:

@@ -47,13 +47,13 @@ def _explain(resource: _Resource, asked: int, most: int | None, taken: Mapping[s
     used, shown = sum(taken.values()), resource.shown
     if most is None or used + asked <= most:
         return
-    advice = [f"ask for at most {shown(most - used)}"] if most - used >= resource.least else []
+    advice = [f"request at most {shown(most - used)}"] if most - used >= resource.least else []
     if asked > most:
-        story = f", and this claim alone asks for {shown(asked)}"
+        story = f", and this claim alone requests {shown(asked)}"
     else:
-        story = f"; its claims have {shown(used)} ({_largest(taken, shown)}), and this one asks for {shown(asked)}"
+        story = f"; its claims have {shown(used)} ({_largest(taken, shown)}), and this one requests {shown(asked)}"
         advice.insert(0, "delete one")
-    yield f"may have {shown(most)} of {resource.name}{story}{'; ' if advice else ''}{', or '.join(advice)}"
+    yield f"is limited to {shown(most)} of {resource.name}{story}{'; ' if advice else ''}{', or '.join(advice)}"
 
 
 def _largest(taken: Mapping[str, int], shown: Callable[[int], str]) -> str:

@@ -54,7 +54,8 @@ def parse_pair(*, certificate: bytes, key: bytes, authority: bytes, now: datetim
     begins_at, ends_at = shown.not_valid_before_utc, shown.not_valid_after_utc
     if not begins_at <= now < ends_at:
         raise BadCertificate(
-            f"the certificate in tls.crt is good from {begins_at:%F %R} to {ends_at:%F %R} UTC, which is not now"
+            f"the certificate in tls.crt has expired or is not yet valid: it is valid from {begins_at:%F %R} to {ends_at:%F %R} "
+            "UTC"
         )
     return Pair(certificate=certificate, key=key, authority=authority, ends_at=ends_at)
 

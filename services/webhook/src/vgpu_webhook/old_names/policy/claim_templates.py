@@ -92,7 +92,7 @@ def _wishes(ask: Ask, placement: Placement, gpu_memories: Collection[int]) -> li
         what = (
             "MIG device has a percentage" if placement.is_mig else "GPU that this cluster shares has enough for such a percentage"
         )
-        raise MalformedInput(f"no {what} of its memory; write the amount in MiB, as nvidia.com/gpumem")
+        raise MalformedInput(f"no {what} of its memory; specify the amount in MiB, as nvidia.com/gpumem")
     return wishes[-_MOST_WISHES:]
 
 

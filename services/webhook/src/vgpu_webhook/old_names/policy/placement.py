@@ -104,8 +104,8 @@ def _has_one_of(attribute: str, words: list[str]) -> str:
 def _remarks(said: Mapping[str, str], policy: ComputePolicy) -> Iterator[str]:
     for annotation in _WITHOUT_COUNTERPART:
         if annotation in said:
-            yield f"annotation {annotation} has no counterpart: the scheduler takes the first GPUs that fit"
+            yield f"annotation {annotation} has no equivalent: the scheduler takes the first GPUs that fit"
     if said.get(_TOPOLOGY) == "link-strict":
-        yield f"annotation {_TOPOLOGY}: GPUs of one PCIe root are preferred; nothing tells the scheduler of NVLink"
+        yield f"annotation {_TOPOLOGY}: GPUs of one PCIe root are preferred; the scheduler is not aware of NVLink"
     if policy is ComputePolicy.NONE:
-        yield "the compute policy none becomes balance: the container may use the compute that others leave"
+        yield "the compute policy none becomes balance: the container may use idle compute"

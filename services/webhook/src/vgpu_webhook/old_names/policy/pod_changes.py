@@ -150,4 +150,4 @@ def _remarks(asking: Sequence[tuple[JsonObject, Names]]) -> Iterator[str]:
     for container, names in asking:
         for name in names.others:
             if container.inner("resources").inner("limits").has(name):
-                yield f"container {container.text('name')}: {name} has no counterpart, and is left out"
+                yield f"container {container.text('name')}: {name} has no equivalent and is dropped"

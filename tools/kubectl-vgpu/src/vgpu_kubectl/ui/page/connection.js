@@ -1,8 +1,8 @@
 // Asks the program behind the page for the cluster, again and again.
 
 const PAUSE_MS = 2000;
-const ENDED = 'kubectl vgpu ui has ended: start it again.';
-const REFUSED = 'This page belongs to an earlier start. Open the address that kubectl vgpu ui has printed.';
+const ENDED = 'kubectl vgpu ui has exited: restart it.';
+const REFUSED = 'This page is from a previous run. Open the URL that kubectl vgpu ui printed.';
 
 /**
  * Calls `changed` with each new state of the cluster, and after each question `reached`, or `lost` with the reason as a sentence.

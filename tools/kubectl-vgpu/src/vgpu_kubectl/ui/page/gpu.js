@@ -34,7 +34,7 @@ export function fillGpu(row, { gpu, lit }) {
     use: share(part.memory_used_mib, part.memory_mib),
     label: shortName(part),
     amount: part.memory_mib ? memory(part.memory_mib) : '',
-  })), { whole: gpu.memory_mib, rest: isIll(gpu) ? ['closed'] : freeMemory(gpu) });
+  })), { whole: gpu.memory_mib, rest: isIll(gpu) ? ['unschedulable'] : freeMemory(gpu) });
   fillBar(computeBar, gpu.parts.map((part, index) => ({
     ...pieces[index],
     size: part.compute_percent,
@@ -53,7 +53,7 @@ export function fillCounted(row, { counted }) {
   const looks = tones(pods.map(([name]) => name));
   fillBar(row.lastElementChild, pods.map(([name, number], index) => ({
     key: name, size: number, look: looks[index], label: name.split('/').pop(), amount: String(number),
-    title: name, facts: [['Has', count(number, 'GPU')]],
+    title: name, facts: [['Allocated', count(number, 'GPU')]],
   })), { whole: counted.count, rest: [`${counted.free} of ${counted.count}`, 'free'] });
 }
 
@@ -76,7 +76,7 @@ function factsOfPart(part) {
     ['Compute', withUse(percent(part.compute_percent), part.compute_used_percent, percent)],
     ['Claim', part.claim],
     ['Device', part.device],
-    ['Access', part.admin ? 'for administration: it takes nothing from others' : ''],
+    ['Access', part.admin ? 'admin: consumes no capacity' : ''],
   ];
 }
 
@@ -84,10 +84,10 @@ function factsOfGpu(gpu) {
   const amount = gpu.memory_mib ? memoryOf(given(gpu), gpu.memory_mib) : memory(given(gpu));
   return [
     ['Model', gpu.model],
-    ['Memory', withUse(`${amount} given`, gpu.memory_used_mib, memory)],
-    ['Compute', withUse(`${percent(given(gpu, 'compute_percent'))} given`, gpu.compute_used_percent, percent)],
-    ['No new pods', (gpu.taints ?? []).join(', ')],
-    ['Divided', gpu.mig_devices ? count(gpu.mig_devices, 'MIG device') : ''],
+    ['Memory', withUse(`${amount} allocated`, gpu.memory_used_mib, memory)],
+    ['Compute', withUse(`${percent(given(gpu, 'compute_percent'))} allocated`, gpu.compute_used_percent, percent)],
+    ['Taints', (gpu.taints ?? []).join(', ')],
+    ['MIG', gpu.mig_devices ? count(gpu.mig_devices, 'MIG device') : ''],
     ['UUID', gpu.uuid],
   ];
 }

@@ -26,7 +26,7 @@ function draw() {
   at('legend').hidden = !found.length;
   drawNotes(at('notes'), cluster.notes);
   at('empty').hidden = found.length > 0;
-  write(at('empty'), cluster.nodes.length ? 'No GPU is like this. Search for less.' : cluster.empty);
+  write(at('empty'), cluster.nodes.length ? 'No GPUs match. Try a broader search.' : cluster.empty);
 }
 
 function drawNotes(list, notes) {

@@ -72,7 +72,7 @@ function summarise({ gpus }) {
 }
 
 function troubles({ gpus }) {
-  return gpus.filter(isIll).map(({ number, taints }) => `GPU ${number} gets no new pods: ${taints.join(', ')}`).join('; ');
+  return gpus.filter(isIll).map(({ number, taints }) => `GPU ${number} is unschedulable: ${taints.join(', ')}`).join('; ');
 }
 
 function follow(changes) {

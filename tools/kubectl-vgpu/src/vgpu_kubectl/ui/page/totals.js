@@ -18,8 +18,8 @@ export function drawTotals(list, nodes) {
   const memory = sums(gpus, 'memory_mib');
   const compute = sums(gpus, 'compute_percent');
   arrange(list, gpus.length ? [
-    { word: 'Memory given', text: memoryOf(memory.given, memory.whole), ...memory },
-    { word: 'Compute given', text: percent(compute.given, compute.whole), ...compute },
+    { word: 'Memory allocated', text: memoryOf(memory.given, memory.whole), ...memory },
+    { word: 'Compute allocated', text: percent(compute.given, compute.whole), ...compute },
   ] : [], { key: ({ word }) => word, make: makeTotal, fill: fillTotal });
 }
 

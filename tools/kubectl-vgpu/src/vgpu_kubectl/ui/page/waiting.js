@@ -8,7 +8,7 @@ let all = false;
 export function drawWaiting(box, waiting) {
   const [title, list, more] = box.children;
   box.hidden = !waiting.length;
-  write(title, `${count(waiting.length, 'pod')} ${waiting.length === 1 ? 'waits' : 'wait'}`);
+  write(title, `${count(waiting.length, 'pod')} ${waiting.length === 1 ? 'is waiting' : 'are waiting'}`);
   arrange(list, all ? waiting : waiting.slice(0, FIRST), {
     key: ({ pod }) => pod,
     make: ({ pod }) => element('li', {}, element('strong', {}, pod), element('ul')),
