@@ -79,6 +79,7 @@ from vgpu_testkit.dra.values import (
     RECORD,
     RULES,
     SERVER,
+    SERVER_GRANT,
     SESSION,
     TRAINER,
     WHOLE,
@@ -91,6 +92,7 @@ OTHER = replace(CLAIM, name="other", uid=ClaimUid("11111111-2222-4333-8444-55555
 AGAIN = "delete the claim's pods to have them rescheduled"
 COPIED = "remove the VGPU_GRANT_ entry from the container's environment"
 ONE_HOLDER = "only one container at a time may hold a vGPU request; use a separate request for each container"
+OTHER_PLUGIN = "Another NRI plugin has edited this container: exclude the pod from it (docs/operate/nri-plugins.md)"
 
 EVERY = Owners()
 
@@ -127,6 +129,11 @@ def preparing(
     node = NodeNow(inventory=inventory, ratios=Ratios(), boot_id=BOOT_ID, has_shares=has_shares)
     asked = Allocation(claim=CLAIM, results=results, **of_claim)
     return lambda: prepare.plan_prepare(asked, existing=existing, node=node, mint=lambda: Nonce(f"{next(numbers):032x}"))
+
+
+def starting(facts: ContainerFacts, **env: str) -> Refuse:
+    spec, held = start_check.FinalSpec(facts=replace(facts, mounts=()), env=env), [Granted(record=RECORD, results=(TRAINER,))]
+    return lambda: start_check.check_final_spec(spec, held, rules=RULES, inventory=INVENTORY)
 
 
 def reading(status: Mapping[str, Any], *, uid: ClaimUid = CLAIM_UID) -> Refuse:
@@ -268,6 +275,10 @@ CLAIMS: Mapping[str, tuple[Refuse, str]] = {
     "a GPU without a slot": (
         preparing(SHARE, inventory=IN_LAST_PLACE),
         f"request trainer: GPU 16 of this node cannot be shared, only 0 to 15 can; {AGAIN}",
+    ),
+    "a share of a GPU with unified memory": (
+        preparing(SHARE, inventory=replace(INVENTORY, gpus=(replace(h100(5), memory_bytes=0),))),
+        f"request trainer: GPU {gpu_uuid(5)} cannot be shared: NVML reports no memory size, as for unified memory; {AGAIN}",
     ),
     "a device that is gone": (
         preparing(SHARE, inventory=replace(INVENTORY, gpus=(h100(0),))),
@@ -494,6 +505,14 @@ CONTAINERS: Mapping[str, tuple[Refuse, str]] = {
         seeing(LIMITS, "8:1 /etc /mnt rw"),
         "ext4 8:1 /etc mounted at /mnt exposes the node's vGPU, CDI or kubelet plugin files, which no container may access; "
         "remove the volume",
+    ),
+    "a grant from another NRI plugin": (
+        starting(replace(FACTS, grants=(*FACTS.grants, SERVER_GRANT))),
+        f"has a grant of claim {CLAIM_UID} that it did not have when it was created. {OTHER_PLUGIN}",
+    ),
+    "a variable from another NRI plugin": (
+        starting(FACTS, NVIDIA_VISIBLE_DEVICES="all"),
+        f"NVIDIA_VISIBLE_DEVICES is 'all', but its limits need 'void'. {OTHER_PLUGIN}",
     ),
     "a huge table of mounts": (
         lambda: start_check.parse_mount_table(b" " * start_check.READ_BYTES, who=str(FACTS)),
