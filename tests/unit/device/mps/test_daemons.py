@@ -65,7 +65,8 @@ def test_the_same_resources_write_nothing(mps: MpsNode, daemons: MpsDaemons) -> 
 
     MpsDaemons(mps.root, mps.program).ensure([shared(device(0))])
 
-    assert paths.plans(mps.root).stat() == before
+    after = paths.plans(mps.root).stat()
+    assert (after.st_ino, after.st_mtime_ns, after.st_ctime_ns) == (before.st_ino, before.st_mtime_ns, before.st_ctime_ns)
 
 
 def test_a_node_that_shares_nothing_needs_no_mps_root(mps: MpsNode) -> None:
