@@ -56,7 +56,7 @@ def _interrupt_selftest(namespace: str, number: signal.Signals, options: str = "
     """Signals a self-test once it has its objects; Ctrl-C goes to the whole process group. Returns the exit code."""
     _type(f"kubectl create namespace {namespace} && kubectl label namespace {namespace} manager.nvidia.com/webhook=off")
     command = f"source {_ENVIRONMENT} && exec kubectl vgpu selftest -n {namespace} --memory 900Gi {options}"
-    with subprocess.Popen(["bash", "-c", command], start_new_session=True) as process:
+    with subprocess.Popen(["env", "--default-signal=INT", "bash", "-c", command], start_new_session=True) as process:
         wait_until(lambda: len(_selftest_objects(f"-n {namespace}").split()) == 3, "the self-test has its objects")
         (os.killpg if number == signal.SIGINT else os.kill)(process.pid, number)
     return process.returncode
