@@ -159,7 +159,7 @@ def test_every_platform_has_one_of_the_three_statuses() -> None:
     assert statuses == {"Tested", "Read in sources only", "Not supported"}
 
 
-def test_troubleshooting_quotes_messages_as_the_code_has_them() -> None:
+def test_troubleshooting_and_runbooks_quote_messages_as_the_code_has_them() -> None:
     """An ellipsis stands for a value in an f-string. Docstrings and comments do not count."""
     docstrings = {node.value for node in _syntax() if isinstance(node, ast.Expr)}
     strings = [node for node in _syntax() if isinstance(node, ast.Constant | ast.JoinedStr) and node not in docstrings]
@@ -167,7 +167,7 @@ def test_troubleshooting_quotes_messages_as_the_code_has_them() -> None:
     messages = ["".join(str(part.value) if isinstance(part, ast.Constant) else "…" for part in one) for one in parts]
     names = [name for file in KUSTOMIZE.glob("**/*.yaml") for name in re.findall(r"name: (\S+)", file.read_text())]
     known = "\n".join([*messages, *names])
-    quoted = _keys("docs/operate/troubleshooting.md")
+    quoted = _keys("docs/operate/troubleshooting.md") | set(re.findall(r'log for "(.*?)"', DOCUMENTS["docs/operate/alerts.md"]))
 
     assert quoted > _FOREIGN_MESSAGES
     assert {message for message in quoted - _FOREIGN_MESSAGES if message not in known} == set()
@@ -212,6 +212,8 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
     foreign |= {"--ignore-daemonsets", "--delete-emptydir-data", "--overwrite", "--build-arg", "--unix-socket", "--validate"}
     if name == "docs/operate/distributions.md":
         foreign |= {"--root-dir", "--data-dir", "--kubelet-root-dir"}
+    if name == "docs/dev/vm.md":
+        foreign |= {"--shell"}
     if name == "docs/reference/flags.md":
         known |= set(re.findall(r"--[a-z-]+", describe_flags()))
     if name == "docs/migrate/from-vgpu-manager.md":
