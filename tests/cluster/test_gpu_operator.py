@@ -64,8 +64,11 @@ def operator(running_cluster: Cluster, native: Path, tmp_path_factory: pytest.Te
             deployment.install(cluster, _overlay(tmp_path_factory.mktemp("operator") / "overlay"))
             yield found
         finally:
+            # With pods left in it, the deletion of a namespace is retried only after half of their grace period.
+            kubectl(cluster, "delete", "daemonsets", "--all", "-n", NAMESPACE, "--cascade=foreground", "--timeout=120s")
             deployment.uninstall(cluster)
             kubectl(cluster, "label", "node", cluster.node_name, deployment.LABEL.replace("=true", "-"))
+            cluster.api.delete("/api/v1/namespaces/default/events?fieldSelector=reportingComponent%3Dvgpu-dra-plugin")
             # dra-plugin of the next module would avoid GPUs that a device plugin seems to advertise.
             node = f"/api/v1/nodes/{cluster.node_name}"
             wait_until(lambda: cluster.api.get(node)["status"]["capacity"].get(GPU, "0") == "0", "the Node has no GPUs")
@@ -99,8 +102,13 @@ def _run_share(namespace: Namespace) -> str:
     return namespace.run(document)
 
 
+def _wait_replicas(operator: GpuOperator, count: int) -> None:
+    """The Node lags behind kubelet. Without a wait for 0, a stale count would schedule a pod that kubelet rejects."""
+    DeviceCluster(cluster=operator.cluster, node=operator.node).wait_allocatable(count)
+
+
 def _mps_client_log(operator: GpuOperator) -> str:
-    DeviceCluster(cluster=operator.cluster, node=operator.node).wait_allocatable(4)
+    _wait_replicas(operator, 4)
     return run_pod(operator.cluster, gpu_pod('ls /dev/nvidia[0-9]* "$CUDA_MPS_PIPE_DIRECTORY/control"', limits={GPU: 1}))
 
 
@@ -126,6 +134,7 @@ def test_no_container_restarts_with_the_driver_container(operator: GpuOperator, 
 
     operator.stop_driver()
     wait_until(lambda: all(one.get("taints") for one in namespace.vgpu.devices()), "dra-plugin misses the driver")
+    _wait_replicas(operator, 0)
     operator.start_driver("first")
     operator.install_toolkit()
 
@@ -158,6 +167,7 @@ def test_tenants_leave_first_for_an_upgrade_and_the_new_driver_serves_without_th
     wait_until(
         lambda: [one["status"]["phase"] for one in _clients(cluster)] == ["Running"] * 4, "our pods start without a driver"
     )
+    _wait_replicas(operator, 0)
     operator.node.unload_driver()
     operator.node.load_driver("580.65.06", native=native)
     operator.start_driver("second")
