@@ -11,7 +11,7 @@ spec:
     # NVIDIA's GPU operator also makes nvidia-cdi and nvidia-legacy.
     - expression: "!object.spec.?runtimeClassName.orValue('').startsWith('nvidia')"
       message: >-
-        the runtime class nvidia gives a pod all GPUs of its node; remove runtimeClassName, and ask for a GPU with a ResourceClaim
+        the runtime class nvidia gives a pod all GPUs of its node; remove runtimeClassName, and request a GPU with a ResourceClaim
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
