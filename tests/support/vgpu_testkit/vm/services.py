@@ -1,0 +1,109 @@
+"""Runs our services in the test VM: under the supervisor, in containers with the DaemonSet's mounts and security contexts.
+
+The containers mount this repository and its Python in place of our images.
+"""
+
+from __future__ import annotations
+
+import shutil
+import sys
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from vgpu_testkit.containerd import image, vgpu_node
+from vgpu_testkit.containerd.cri import Cri
+from vgpu_testkit.containerd.daemon import Containerd
+from vgpu_testkit.node.daemons import Daemon, DaemonFailed
+from vgpu_testkit.pods import ContainerSpec, Mount, Pod, PodSpec
+from vgpu_testkit.reach import deployed
+
+MANIFESTS = Path("/run/manifests")
+"""Where dra-plugin reads claims: there is no API server."""
+
+_REPOSITORY = Path(__file__).parents[4]
+_PYTHON_IMAGE = "localhost/vgpu/python:1"
+_MODULE_AND_SOCKET = {
+    "dra-plugin": ("vgpu_dra", "debug/dra.sock"),
+    "nri-plugin": ("vgpu_nri", "debug/nri.sock"),
+    "registry": ("vgpu_registry", "registry/registry.sock"),
+    "monitor": ("vgpu_monitor", "monitor/monitor.sock"),
+}
+_ENV = {"VGPU_DRIVER_ROOT": "/driver-root", "VGPU_HOST_DRIVER_ROOT": "/", "VGPU_CLAIMS_FROM": str(MANIFESTS)}
+
+
+@dataclass(kw_only=True)
+class Service(Daemon):
+    """A service in a container, which CRI starts and stops."""
+
+    container_id: str
+    supervisor: int
+
+    @property
+    def has_ended(self) -> bool:
+        return not Path(f"/proc/{self.supervisor}").exists()
+
+    def _check_runs(self) -> None:
+        if self.has_ended:
+            raise DaemonFailed(f"{self.name} exited:\n{self.log_tail()}")
+
+
+def import_images(containerd: Containerd, native: Path, archive: Path) -> None:
+    """The images of the sandbox, the services and the tenants."""
+    for name, links in {image.BASE_IMAGE: {}, _PYTHON_IMAGE: {"/lib": "usr/lib", "/lib64": "usr/lib64"}}.items():
+        image.write_image(archive, name=name, links=links)
+        containerd.import_image(archive)
+    vgpu_node.import_library_image(containerd, native, archive)
+
+
+async def run_pod(cri: Cri, name: str, **asked: Any) -> Pod:
+    """A pod in the slice that kubelet's systemd cgroup driver would choose. `asked` are fields of PodSpec."""
+    spec = PodSpec(name=name, namespace=vgpu_node.NAMESPACE, **asked)
+    parent = f"/kubepods.slice/kubepods-besteffort.slice/kubepods-besteffort-pod{spec.uid.replace('-', '_')}.slice"
+    return await cri.run_pod(replace(spec, cgroup_parent=parent))
+
+
+def daemonset_containers() -> dict[str, ContainerSpec]:
+    """The containers by name, and a monitor with the security context of components/monitor-virtual-memory."""
+    shutil.rmtree("/projected", ignore_errors=True)  # the volumes of the previous call
+    specs = deployed.containers(Path("/"))
+    patch = yaml.safe_load((_REPOSITORY / "deploy/kustomize/components/monitor-virtual-memory/daemonset.yaml").read_text())
+    (monitor,) = patch["spec"]["template"]["spec"]["containers"]
+    context = monitor["securityContext"]
+    specs["monitor"] = replace(
+        specs["dra-plugin"],
+        name="monitor",
+        env={entry["name"]: entry["value"] for entry in monitor["env"]},
+        mounts=(
+            *specs["dra-plugin"].mounts,
+            *(Mount(path, path) for path in ("/run/vgpu-manager/monitor", "/var/log/containers")),
+        ),
+        add_capabilities=tuple(context["capabilities"]["add"]),
+        apparmor_unconfined=context.get("appArmorProfile") == {"type": "Unconfined"},
+    )
+    return specs
+
+
+async def start(cri: Cri, pod: Pod, spec: ContainerSpec) -> Service:
+    """Starts one of `daemonset_containers`. It is not ready yet."""
+    module, socket = _MODULE_AND_SOCKET[spec.name]
+    shared = sorted({"/usr", sys.base_prefix, str(_REPOSITORY), str(MANIFESTS)})
+    spec = replace(
+        spec,
+        image=_PYTHON_IMAGE,
+        command=(sys.executable, "-m", "vgpu_daemon.keeper", module),
+        env={**_ENV, **spec.env},
+        mounts=(*spec.mounts, *(Mount(path, path, readonly=True) for path in shared)),
+    )
+    container = await cri.run_container(pod, spec)
+    return Service(
+        name=spec.name,
+        module=module,
+        arguments=[],
+        debug_socket=Path("/run/vgpu-manager", socket),
+        log=Path(f"/run/containerd/pod-logs/{pod.spec.namespace}_{pod.spec.name}_{pod.spec.uid}/{spec.name}/0.log"),
+        container_id=container,
+        supervisor=(await cri.status(container)).pid,
+    )

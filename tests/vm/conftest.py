@@ -1,0 +1,75 @@
+"""The guest of run.sh as a GPU node, first under crun and then under runc."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
+
+import pytest
+
+from vgpu_testkit.containerd import vgpu_node
+from vgpu_testkit.containerd.cri import Cri
+from vgpu_testkit.containerd.vgpu_node import VgpuNode
+from vgpu_testkit.kubelet.kubelet import Kubelet
+from vgpu_testkit.node.daemons import Stack
+from vgpu_testkit.node.folders import Node
+from vgpu_testkit.pods import ContainerSpec
+from vgpu_testkit.vm import guest, services
+from vgpu_testkit.vm.services import Service
+
+_NATIVE = Path(__file__).parents[2] / "build/native"  # built on the host
+
+
+@pytest.fixture(scope="session")
+def host() -> Node:
+    if "VGPU_IN_TEST_VM" not in os.environ:
+        pytest.fail("these tests overwrite system directories and run in a virtual machine only: run make test-vm")
+    return guest.install_node(_NATIVE)
+
+
+@pytest.fixture(scope="session")
+def specs(host: Node) -> dict[str, ContainerSpec]:
+    return services.daemonset_containers()
+
+
+@pytest.fixture(scope="session", params=["crun", "runc"])
+def containerd(request: pytest.FixtureRequest, host: Node) -> Iterator[guest.SystemdContainerd]:
+    async def wipe() -> None:
+        async with Cri(daemon.socket) as cri:
+            await cri.wipe()
+
+    guest.run("rm", "-rf", "/etc/vgpu-manager/claims", "/run/cdi", str(services.MANIFESTS))
+    daemon = guest.SystemdContainerd(request.param)
+    daemon.start()
+    try:
+        services.import_images(daemon, _NATIVE, Path("/run/image.tar"))
+        yield daemon
+        with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+            runner.run(wipe())
+    finally:
+        daemon.stop()
+
+
+@pytest.fixture(scope="session")
+def running() -> list[Service]:
+    """The services. Tests share them, because they start slowly under emulation."""
+    return []
+
+
+@pytest.fixture
+async def node(
+    host: Node, containerd: guest.SystemdContainerd, specs: dict[str, ContainerSpec], running: list[Service]
+) -> AsyncIterator[VgpuNode]:
+    """The node with its services ready. Pods and claims stay until the runtime changes, so each test uses a GPU of its own."""
+    async with Cri(containerd.socket) as cri, Kubelet(host.kubelet_dir) as kubelet:
+        if not running or any(service.has_ended for service in running):
+            await cri.wipe()
+            pod = await services.run_pod(cri, "vgpu-manager", has_host_pids=True)
+            running[:] = [await services.start(cri, pod, specs[name]) for name in ("dra-plugin", "nri-plugin", "registry")]
+        stack = Stack(node=host, dra=running[0], nri=running[1], registry=running[2])
+        opened = VgpuNode(stack=stack, containerd=containerd, kubelet=kubelet, cri=cri, manifests=services.MANIFESTS)
+        await opened.settle()
+        await kubelet.registered(vgpu_node.DRIVER)
+        yield opened

@@ -1,0 +1,94 @@
+#!/bin/bash
+# Boots the guest of install.sh and runs tests/vm in it. Arguments go to pytest; `--shell` opens a shell instead.
+#
+# The guest has no network device, sees this repository read-only, and keeps no change to its disk.
+set -euo pipefail
+. "$(dirname "$0")/../support/packages.sh"
+
+repository=$(realpath "$(dirname "$0")/../..")
+python=$repository/.venv/bin/python
+cache=$(cache_folder vgpu-vm)
+root=$cache/root
+containerd=$(cache_folder vgpu-containerd)/2/usr/bin
+# Emulation is slow. The guest's clock runs this many times slower, so the timeouts of the product and the tests stay as they are.
+slowdown=${VM_SLOWDOWN:-10}
+
+# The interpreter of the virtual environment with its standard library, wherever it is installed.
+python_files() {
+  "$python" -c 'import glob, os, sys, sysconfig
+programs = glob.glob(os.path.dirname(sys._base_executable) + "/python3*")
+libraries = glob.glob(sysconfig.get_config_var("LIBDIR") + "/libpython3*.so*")
+print(*programs, *libraries, sysconfig.get_path("stdlib"), sep="\n")'
+}
+
+make_disk() {
+  python_files | tar -cP --exclude={site-packages,test,'*.a','*.opt-?.pyc'} -T - | tar -x -C "$root" 2>/dev/null
+  cp "$containerd"/{containerd,containerd-shim-runc-v2,ctr} "$root/usr/local/bin"
+  # Compiling the other profiles takes minutes under emulation.
+  find "$root/etc/apparmor.d" -maxdepth 1 -type f ! -name runc ! -name crun -delete
+  mkdir -p "$root"/{job,repository}
+  cat >"$root/etc/systemd/system/job.service" <<'UNIT'
+[Unit]
+Wants=dbus.service
+After=dbus.service
+SuccessAction=poweroff-immediate
+FailureAction=poweroff-immediate
+[Service]
+ExecStart=sh -c 'modprobe -a 9p 9pnet_virtio overlay && mount -t 9p job /job && bash /job/script'
+StandardInput=tty
+UNIT
+  chroot "$root" mktirfs -o /boot/initrd -m no -M no --include-modules=virtio_pci,virtio_blk,crc32c_generic,ext4 \
+    "$(ls "$root/usr/lib/modules")"
+  rm -f "$cache/disk.img"
+  mkfs.ext4 -q -O ^has_journal -d "$root" "$cache/disk.img" 4G >/dev/null
+}
+
+write_script() {
+  local command=(pytest "$@")
+  [ "${1:-}" != --shell ] || command=(bash)
+  cat <<SCRIPT
+mkdir -p ${repository@Q}
+mount -t 9p -o ro,cache=loose,access=any,msize=512000 repository ${repository@Q}
+cd ${repository@Q}
+export VGPU_IN_TEST_VM=1 PYTEST_DISABLE_PLUGIN_AUTOLOAD=1
+pytest() { .venv/bin/python -m pytest -p pytest_asyncio.plugin -p pytest_timeout -p no:cacheprovider -v -m vm tests/vm "\$@"; }
+export -f pytest
+${command[*]@Q}
+echo \$? >/job/status
+SCRIPT
+}
+
+boot() {
+  local khz
+  khz=$(awk -v slowdown="$slowdown" '/^cpu MHz/ { printf "%.0f", $4 * 1000 * slowdown; exit }' /proc/cpuinfo)
+  local kernel=(root=/dev/vda rootfstype=ext4 rw console=ttyS0 quiet panic=-1 mitigations=off cryptomgr.notests nowatchdog
+    lsm=landlock,yama,apparmor no_timer_check tsc=reliable "tsc_early_khz=$khz" systemd.unit=job.service)
+  unshare --mount --net sh -euc '
+    mount --bind -o ro "$1" "$0/repository"; mount --bind "$2" "$0/job"; mount --bind "$3" "$0/mnt"; mount -t proc proc "$0/proc"
+    shift 3; exec chroot "$0" "$@"' "$root" "$repository" "$job" "$cache" \
+    env TMPDIR=/var/tmp timeout --foreground 1h \
+    qemu-system-x86_64 -accel tcg -cpu Nehalem -smp 1 -m 4096 -nodefaults -nic none -display none -serial stdio -no-reboot \
+    -kernel /vmlinuz -initrd /boot/initrd -append "${kernel[*]}" -drive file=/mnt/disk.img,format=raw,if=virtio,snapshot=on \
+    -virtfs local,path=/repository,mount_tag=repository,security_model=none,readonly=on,multidevs=remap \
+    -virtfs local,path=/job,mount_tag=job,security_model=none
+}
+
+require_debian
+[ -e "$cache/packages" ] && [ -x "$containerd/containerd" ] && [ -x "$python" ] || fail "parts are missing: run make test-vm"
+[[ $slowdown =~ ^[1-9][0-9]?$ ]] || fail "VM_SLOWDOWN is '$slowdown'; expected a whole number from 1 to 99"
+exec 9>"$cache/.lock"
+flock 9
+
+inputs=$(python_files; "$python" -VV; "$containerd/containerd" --version; declare -f make_disk)
+if [ "$(cat "$cache/disk.inputs" 2>/dev/null)" != "$inputs" ]; then
+  make_disk
+  echo "$inputs" >"$cache/disk.inputs"
+fi
+"$python" -m compileall -q "$repository"/{shared,services,tests/support}
+
+job=$(mktemp -d)
+trap 'rm -rf "$job"' EXIT
+write_script "$@" >"$job/script"
+boot
+[ -s "$job/status" ] || fail "the guest stopped before the tests finished; its console is above"
+exit "$(cat "$job/status")"
