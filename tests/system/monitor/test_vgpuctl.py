@@ -58,7 +58,7 @@ async def test_top_tells_who_has_a_gpu_whatever_is_down(bench: DraBench, monitor
         return [one["memory_used_bytes"] for one in (await top(bench.node))[5]["holders"]] == [3 * GIB]
 
     await polling.until(is_used)
-    assert "enforced  8.0 GiB  50 %" in await describe(bench.node, "two-workers-0")
+    assert "enforced   8.0 GiB  50 %" in await describe(bench.node, "two-workers-0")
     monitor.kill()
     bench.dra.kill()
 
