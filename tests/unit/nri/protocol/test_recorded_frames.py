@@ -67,7 +67,9 @@ class _RecordedPartitions(PartitionsClient):
             partition="",
         )
 
-    async def record_start(self, container: VgpuContainer, *, unplaced_in: int | None, deadline_s: float) -> None:
+    async def record_start(
+        self, container: VgpuContainer, *, unplaced_in: int | None, deadline_s: float, env: object = ()
+    ) -> None:
         self.asked.append(("record_start", "pid" if container.pid > 1 else "none"))
         assert self._start is not None
         if self._start.code:
