@@ -49,7 +49,9 @@ def main() -> int:
     except (Mismatch, DaemonFailed, ContainerdFailed, CallFailed, KubeletRefusal, GRPCError, TimeoutError) as exc:
         report.document["result"] = f"failed: {exc}"
         report.write(_REPOSITORY / "demo.json")
-        print(f"\ndemo failed: {str(exc) or type(exc).__name__}\nthe logs of the processes are in {root}/node/logs", file=sys.stderr)
+        print(
+            f"\ndemo failed: {str(exc) or type(exc).__name__}\nthe logs of the processes are in {root}/node/logs", file=sys.stderr
+        )
         return 1
     shutil.rmtree(root, ignore_errors=True)
     report.document["result"] = last

@@ -78,7 +78,7 @@ _REFUSED: dict[str, tuple[Object, str]] = {
     "kubelet's own file": (_pod(terminationMessagePath="/etc/vgpu-manager/config/vgpu.config"), "config/vgpu.config/, which"),
     "the node's limits": (
         _host("/etc/vgpu-manager/claims"),
-        "the host path /etc/vgpu-manager/claims/ reaches files of the node that no container with a claim may see; "
+        "the host path /etc/vgpu-manager/claims/ exposes node files that containers with a claim must not access; "
         "remove the volume",
     ),
     "the whole host": (_host("/"), "the host path / reaches"),

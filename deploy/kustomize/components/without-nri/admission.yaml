@@ -57,7 +57,7 @@ spec:
         path without .. that is not at, below or above ' + variables.places.join(', ')
     - expression: variables.reaching.size() == 0
       messageExpression: >-
-        'the host path ' + variables.reaching[0] + ' reaches files of the node that no container with a claim may see; remove the
+        'the host path ' + variables.reaching[0] + ' exposes node files that containers with a claim must not access; remove the
         volume'
 ---
 apiVersion: admissionregistration.k8s.io/v1
