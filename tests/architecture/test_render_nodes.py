@@ -86,6 +86,7 @@ def test_gpu_operator_gives_every_gpu_client_the_driver_container_and_the_upgrad
         assert {value for name, value in _env(pod).items() if name.endswith("DRIVER_ROOT")} == {"/run/nvidia/driver"}
     assert _host_paths(objects) & {"/dev", "/usr", "/etc/OpenCL", "/etc/vulkan"} == set()
     assert _privileged(pods) == {"mps"}
+    assert [one["name"] for one in pods["vgpu-manager"]["containers"] if "lifecycle" in one] == ["dra-plugin", "registry"]
 
 
 @pytest.mark.parametrize(

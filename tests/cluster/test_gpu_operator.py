@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import Iterator
 from pathlib import Path
@@ -112,6 +113,13 @@ def _mps_client_log(operator: GpuOperator) -> str:
     return run_pod(operator.cluster, gpu_pod('ls /dev/nvidia[0-9]* "$CUDA_MPS_PIPE_DIRECTORY/control"', limits={GPU: 1}))
 
 
+def _waiting_hooks(operator: GpuOperator) -> int:
+    """How many processes wait for a lock on one of dra-plugin's socket directories."""
+    inodes = [(operator.node.run_dir / name).stat().st_ino for name in ("partitions", "registrations")]
+    waiting = [line for line in Path("/proc/locks").read_text().splitlines() if "->" in line]
+    return sum(f":{inode} " in line for line in waiting for inode in inodes)
+
+
 def _selftest_results(cluster: Cluster) -> set[str]:
     return {check["result"] for check in json.loads(kubectl_vgpu(cluster, "selftest", cluster.node_name, "-o", "json"))["checks"]}
 
@@ -158,6 +166,8 @@ def test_tenants_leave_first_for_an_upgrade_and_the_new_driver_serves_without_th
         wait_until(lambda: any(blocked in line for line in cluster.api.events("default")), "the disruption budget is reported")
         wait_until(lambda: operator.clients() == ["vgpu-manager"], "only dra-plugin's pod waits for the tenant")
         assert claim.exists()
+        wait_until(lambda: _waiting_hooks(operator) == 3, "both nri-plugins and registry wait for dra-plugin's hook")
+        assert [asyncio.run(daemon.answer("/livez"))[0] for daemon in namespace.vgpu.stack.daemons] == [200, 200, 200]
         cluster.api.delete(f"{_BUDGETS}/keep")
         wait_until(lambda: not operator.clients(), "k8s-driver-manager may unload the driver")
         assert (namespace.pods(), claim.exists()) == ({}, False)

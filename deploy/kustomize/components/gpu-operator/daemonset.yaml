@@ -18,16 +18,10 @@ spec:
             - {name: VGPU_DEV_ROOT, value: /run/nvidia/driver/dev}
             - {name: VGPU_HOST_DEV_ROOT, value: /run/nvidia/driver/dev}
             - {name: VGPU_TOOLKIT_DIR, value: /usr/local/nvidia/toolkit}
-          # A pod with a claim cannot terminate without dra-plugin. Before a driver upgrade the hook evicts these pods and
-          # waits for them. Unless the operator has paused its clients, it returns at once.
-          lifecycle:
-            preStop:
-              exec:
-                command: [python, -m, vgpu_dra.driver_upgrade]
           volumeMounts:
             - {mountPath: /driver-root/usr, $patch: delete}
-            - {mountPath: /driver-root/etc/OpenCL, $patch: delete}
-            - {mountPath: /driver-root/etc/vulkan, $patch: delete}
+            - {mountPath: /host-icd/etc/OpenCL, $patch: delete}
+            - {mountPath: /host-icd/etc/vulkan, $patch: delete}
             - {mountPath: /dev, $patch: delete}
             - {name: operator-run, mountPath: /run/nvidia, readOnly: true, mountPropagation: HostToContainer}
             - {name: operator-toolkit, mountPath: /usr/local/nvidia, readOnly: true}

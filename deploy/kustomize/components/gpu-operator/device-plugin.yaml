@@ -17,8 +17,8 @@ spec:
             - {name: VGPU_TOOLKIT_DIR, value: /usr/local/nvidia/toolkit}
           volumeMounts:
             - {mountPath: /driver-root/usr, $patch: delete}
-            - {mountPath: /driver-root/etc/OpenCL, $patch: delete}
-            - {mountPath: /driver-root/etc/vulkan, $patch: delete}
+            - {mountPath: /host-icd/etc/OpenCL, $patch: delete}
+            - {mountPath: /host-icd/etc/vulkan, $patch: delete}
             - {mountPath: /dev, $patch: delete}
             - {name: operator-run, mountPath: /run/nvidia, readOnly: true, mountPropagation: HostToContainer}
             - {name: operator-toolkit, mountPath: /usr/local/nvidia, readOnly: true}

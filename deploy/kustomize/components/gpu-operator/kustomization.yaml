@@ -6,6 +6,8 @@
 # operator stops them by the node label nvidia.com/gpu.deploy.client before it unloads the driver.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+resources:
+  - pre-stop.yaml
 patches:
   - path: daemonset.yaml
     target: {kind: DaemonSet, name: vgpu-manager}
@@ -17,3 +19,10 @@ patches:
     target: {kind: DaemonSet, name: vgpu-mps}
   - path: clusterrole.yaml
     target: {kind: ClusterRole, name: vgpu-manager}
+# Not a patch, which would add containers again that other components have removed.
+replacements:
+  - source: {kind: ContainerLifecycle, fieldPath: lifecycle}
+    targets:
+      - select: {kind: DaemonSet, name: vgpu-manager}
+        fieldPaths: ["spec.template.spec.containers.*.lifecycle"]
+        options: {create: true}
