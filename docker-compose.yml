@@ -47,8 +47,8 @@ services:
       - {type: bind, source: /var/lib/kubelet/pod-resources, target: /var/lib/kubelet/pod-resources, read_only: true, bind: *created}
       - {type: bind, source: /var/run/cdi, target: /var/run/cdi, bind: *created}
       - {type: bind, source: /usr, target: /driver-root/usr, read_only: true, bind: {propagation: rslave}}
-      - {type: bind, source: /etc/OpenCL, target: /driver-root/etc/OpenCL, read_only: true, bind: *created}
-      - {type: bind, source: /etc/vulkan, target: /driver-root/etc/vulkan, read_only: true, bind: *created}
+      - {type: bind, source: /etc/OpenCL, target: /host-icd/etc/OpenCL, read_only: true, bind: *created}
+      - {type: bind, source: /etc/vulkan, target: /host-icd/etc/vulkan, read_only: true, bind: *created}
       - {type: bind, source: /dev, target: /dev, read_only: true}
       - {type: bind, source: /sys/fs/cgroup, target: /sys/fs/cgroup, read_only: true}
       - {type: bind, source: "${VGPU_CLAIMS_DIR:-/etc/vgpu-claims}", target: /etc/vgpu-claims, read_only: true, bind: *created}

@@ -117,8 +117,8 @@ spec:
             - {name: cgroup, mountPath: /sys/fs/cgroup, readOnly: true, recursiveReadOnly: IfPossible}
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
             # The driver's ICD files. The rest of /etc contains the node's secrets.
-            - {name: driver-opencl, mountPath: /driver-root/etc/OpenCL, readOnly: true}
-            - {name: driver-vulkan, mountPath: /driver-root/etc/vulkan, readOnly: true}
+            - {name: driver-opencl, mountPath: /host-icd/etc/OpenCL, readOnly: true}
+            - {name: driver-vulkan, mountPath: /host-icd/etc/vulkan, readOnly: true}
         - name: nri-plugin
           image: vgpu-nri-plugin:0.1.0
           imagePullPolicy: IfNotPresent

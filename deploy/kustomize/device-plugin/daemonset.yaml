@@ -93,8 +93,8 @@ spec:
             - {name: driver-usr, mountPath: /driver-root/usr, readOnly: true, mountPropagation: HostToContainer}
             - {name: dev, mountPath: /dev, readOnly: true, recursiveReadOnly: IfPossible}
             # The driver's ICD files. The rest of /etc contains the node's secrets.
-            - {name: driver-opencl, mountPath: /driver-root/etc/OpenCL, readOnly: true}
-            - {name: driver-vulkan, mountPath: /driver-root/etc/vulkan, readOnly: true}
+            - {name: driver-opencl, mountPath: /host-icd/etc/OpenCL, readOnly: true}
+            - {name: driver-vulkan, mountPath: /host-icd/etc/vulkan, readOnly: true}
       volumes:
         - name: config
           configMap: {name: vgpu-device-plugin}

@@ -33,7 +33,9 @@ async def test_devices_are_unhealthy_until_their_files_exist(bench, kubelet, str
 
 
 async def test_containers_get_the_toolkits_hooks_except_the_disabled_ones(bench, kubelet, tmp_path):
-    (tmp_path / "nvidia-cdi-hook").write_text("update-ldcache enable-cuda-compat disable-device-node-modification")
+    (tmp_path / "nvidia-cdi-hook").write_text(
+        "NVIDIA_CTK_DEBUG update-ldcache enable-cuda-compat disable-device-node-modification"
+    )
     bench.plugin.environment.update(VGPU_TOOLKIT_DIR=str(tmp_path), CDI_DISABLE_HOOKS="enable-cuda-compat")
     bench.plugin.start()
     await kubelet.has_healthy(GPU, 8)

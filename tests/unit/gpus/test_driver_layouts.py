@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from vgpu_gpus.driver.catalog import parse_share_capabilities
-from vgpu_gpus.driver.toolkit import ToolkitSettings, parse_toolkit_dir
+from vgpu_gpus.driver.toolkit import parse_toolkit_dir
 from vgpu_gpus.driver_files import NodePaths, find_node_files, find_nvml, unlinked_nodes, why_no_driver
 from vgpu_gpus.edits import encode_edits
 from vgpu_state.errors import MalformedInput
@@ -15,12 +15,12 @@ from vgpu_testkit.dra.values import INVENTORY, MIG, MIG_INVENTORY, gpu_uuid
 
 V = "550.90.07"
 HOOKS_1_17_7 = b"create-symlinks update-ldcache enable-cuda-compat"
-HOOKS_1_17_8 = HOOKS_1_17_7 + b" disable-device-node-modification"
+HOOKS_1_17_8 = HOOKS_1_17_7 + b" NVIDIA_CTK_DEBUG"
 
 
 @pytest.fixture
 def paths(tmp_path):
-    roots = {f"{name}_root": tmp_path / name for name in ("driver", "dev", "proc", "sys")}
+    roots = {f"{name}_root": tmp_path / name for name in ("driver", "dev", "proc", "sys", "icd")}
     return NodePaths(host_driver_root=Path("/host"), **roots)
 
 
@@ -118,6 +118,25 @@ def test_container_gets_only_the_drm_nodes_of_its_own_gpu(paths, capabilities, n
     files = find_node_files(replace(INVENTORY, gpus=gpus), paths, parse_share_capabilities(capabilities))
 
     assert [node.path.removeprefix("/dev/") for node in files.nodes_of(gpu_uuid(1))] == nodes
+    graphics = encode_edits((), nodes=files.nodes_of(gpu_uuid(1))[1:])["deviceNodes"]
+    assert [node["fileMode"] for node in graphics] == [0o666] * (len(nodes) - 1)
+
+
+@pytest.mark.parametrize(("host_root", "source"), [("/", "/etc/OpenCL/vendors/nvidia.icd"), ("/opt/driver", None)])
+def test_hosts_icd_files_are_used_only_with_the_hosts_driver(paths, host_root, source):
+    put(paths.driver_root, f"usr/lib64/libcuda.so.{V}")
+    put(paths.icd_root, "etc/OpenCL/vendors/nvidia.icd")
+
+    assert sources(replace(paths, host_driver_root=Path(host_root))).get("/etc/OpenCL/vendors/nvidia.icd") == source
+
+
+@pytest.mark.parametrize("brand", ["GeForce", "GeForceRTX", "TitanRTX"])
+def test_consumer_gpus_keep_the_hosts_libcuda(paths, brand):
+    put(paths.driver_root, "usr/bin/nvidia-cdi-hook", content=HOOKS_1_17_8)
+    gpu = INVENTORY.gpus[0]
+    inventory = replace(INVENTORY, gpus=(replace(gpu, traits=replace(gpu.traits, brand=brand)),))
+
+    assert [hook.args[1] for hook in find_node_files(inventory, paths).hooks] == ["update-ldcache"]
 
 
 def test_mig_device_without_nodes_on_the_host_is_described_by_its_numbers(paths):
@@ -144,16 +163,12 @@ def test_nodes_of_a_driver_container_are_not_reported_as_unlinked(paths):
 @pytest.mark.parametrize(
     ("program", "settings", "hooks"),
     [
-        (HOOKS_1_17_8, parse_toolkit_dir(""), ["enable-cuda-compat", "update-ldcache", "disable-device-node-modification"]),
+        (HOOKS_1_17_8, parse_toolkit_dir(""), ["enable-cuda-compat", "update-ldcache"]),
         (HOOKS_1_17_7, parse_toolkit_dir(""), []),
         (b"", parse_toolkit_dir(""), []),
         (HOOKS_1_17_8, parse_toolkit_dir("none"), []),
         (HOOKS_1_17_8, parse_toolkit_dir("/nonexistent"), []),
-        (
-            HOOKS_1_17_8,
-            ToolkitSettings(disabled_hooks=frozenset({"enable-cuda-compat"})),
-            ["update-ldcache", "disable-device-node-modification"],
-        ),
+        (HOOKS_1_17_8, parse_toolkit_dir("", disabled_hooks="chmod, enable-cuda-compat"), ["update-ldcache"]),
     ],
 )
 def test_only_safe_supported_and_enabled_hooks_run(paths, program, settings, hooks):

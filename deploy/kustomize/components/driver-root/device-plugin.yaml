@@ -13,8 +13,8 @@ spec:
             - {name: NVIDIA_DEV_ROOT, value: /}
           volumeMounts:
             - {mountPath: /driver-root/usr, $patch: delete}
-            - {mountPath: /driver-root/etc/OpenCL, $patch: delete}
-            - {mountPath: /driver-root/etc/vulkan, $patch: delete}
+            - {mountPath: /host-icd/etc/OpenCL, $patch: delete}
+            - {mountPath: /host-icd/etc/vulkan, $patch: delete}
             - {name: driver-root, mountPath: /driver-root, readOnly: true, mountPropagation: HostToContainer}
       volumes:
         - {name: driver-usr, $patch: delete}

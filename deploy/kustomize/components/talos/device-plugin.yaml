@@ -9,8 +9,8 @@ spec:
       containers:
         - name: device-plugin
           volumeMounts:
-            - {mountPath: /driver-root/etc/OpenCL, $patch: delete}
-            - {mountPath: /driver-root/etc/vulkan, $patch: delete}
+            - {mountPath: /host-icd/etc/OpenCL, $patch: delete}
+            - {mountPath: /host-icd/etc/vulkan, $patch: delete}
       volumes:
         - {name: driver-opencl, $patch: delete}
         - {name: driver-vulkan, $patch: delete}

@@ -150,7 +150,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
     try:
         policies = parse_compute_policies(given["compute-policies"])
         capabilities = parse_share_capabilities(given["share-driver-capabilities"])
-        toolkit = parse_toolkit_dir(given["toolkit-dir"])
+        toolkit = parse_toolkit_dir(given["toolkit-dir"], disabled_hooks=environ.get("CDI_DISABLE_HOOKS", ""))
         xid_rules = xids.parse_rules(environ, ignored=given["additional-xids-to-ignore"])
     except MalformedInput as exc:
         raise BadUsage(str(exc)) from exc

@@ -37,7 +37,8 @@ class NodePaths:
     """Where the driver, the device nodes and /proc are, as this process sees them. `dev_root` has `nvidiactl` in it.
 
     `host_driver_root` and `host_dev_root` are the same directories as the container runtime sees them: mounts and device nodes
-    need these paths. Without `host_dev_root` the runtime sees the device nodes where we do.
+    need these paths. Without `host_dev_root` the runtime sees the device nodes where we do. Below `icd_root` our pods mount the
+    host's etc/OpenCL and etc/vulkan, since their driver root has only the host's /usr.
     """
 
     driver_root: Path
@@ -45,6 +46,7 @@ class NodePaths:
     dev_root: Path
     proc_root: Path
     host_dev_root: Path | None = None
+    icd_root: Path = Path("/host-icd")
     sys_root: Path = Path("/sys")
     toolkit: ToolkitSettings = DEFAULT_TOOLKIT
 
@@ -75,7 +77,8 @@ def find_node_files(
 
     `cached_dirs` are directories in the container that the loader's cache lists before the driver's.
     """
-    version = inventory.driver_version
+    # The host's ICD files describe the host's driver, not one below another root.
+    icd_root = DriverRoot(paths.icd_root) if paths.host_driver_root == Path("/") else None
     toolkit = find_toolkit(paths.toolkit, driver_root=paths.driver_root, host_driver_root=paths.host_driver_root)
     dev_root = paths.dev_root
     return NodeFiles(
@@ -89,8 +92,14 @@ def find_node_files(
             mig.uuid: nodes for gpu in inventory.gpus for mig in gpu.mig_devices if (nodes := _capability_nodes(gpu, mig, paths))
         },
         graphics_by_gpu={gpu.uuid: nodes for gpu in inventory.gpus if (nodes := _graphics_nodes(gpu, paths, capabilities))},
-        libraries=find_mounts(DriverRoot(paths.driver_root), version, capabilities, host_root=paths.host_driver_root),
-        hooks=() if toolkit is None else toolkit.hooks(version, (*cached_dirs, LIBRARY_DIRS[0])),
+        libraries=find_mounts(
+            DriverRoot(paths.driver_root),
+            inventory.driver_version,
+            capabilities,
+            host_root=paths.host_driver_root,
+            icd_root=icd_root,
+        ),
+        hooks=() if toolkit is None else toolkit.hooks(inventory, (*cached_dirs, LIBRARY_DIRS[0])),
     )
 
 
@@ -145,7 +154,8 @@ def _graphics_nodes(gpu: Gpu, paths: NodePaths, capabilities: Capabilities) -> t
         with suppress(OSError):  # the kernel module nvidia-drm is optional
             names = [f"dri/{name}" for name in os.listdir(f"{paths.sys_root}/bus/pci/devices/{gpu.traits.pci_bus_id}/drm")]
     return tuple(
-        paths.device_node(name)
+        # On the host only the groups render and video may open DRM nodes. A container's user is in neither.
+        replace(paths.device_node(name), mode=0o666)
         for name in (*sorted(names), "nvidia-modeset")
         if (DriverCapability.GRAPHICS if name.startswith("dri/render") else DriverCapability.DISPLAY) in capabilities
         and os.path.exists(f"{paths.dev_root}/{name}")

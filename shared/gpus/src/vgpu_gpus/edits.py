@@ -25,12 +25,14 @@ LIBRARY_DIRS = ("/usr/lib64", f"/usr/lib/{platform.machine()}-linux-gnu", "/usr/
 class DeviceNode:
     """A device node: its path in the container and on the host.
 
-    `numbers` (major, minor) is set only for a character device that has no node on the host.
+    `numbers` (major, minor) is set only for a character device that has no node on the host. `mode` replaces the
+    host's permissions in the container.
     """
 
     path: str
     host_path: str
     numbers: tuple[int, int] | None = None
+    mode: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,7 +106,8 @@ def _hook(hook: CdiHook) -> dict[str, Any]:
 def _node(node: DeviceNode) -> dict[str, Any]:
     if node.numbers is not None:
         return {"path": node.path, "type": "c", "major": node.numbers[0], "minor": node.numbers[1]}
-    return {"path": node.path} if node.path == node.host_path else {"path": node.path, "hostPath": node.host_path}
+    doc = {"path": node.path} if node.path == node.host_path else {"path": node.path, "hostPath": node.host_path}
+    return doc if node.mode is None else {**doc, "fileMode": node.mode}
 
 
 def _mount(mount: Mount) -> dict[str, Any]:

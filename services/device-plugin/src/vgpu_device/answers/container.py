@@ -163,7 +163,8 @@ def _device_nodes(devices: Iterable[Device], files: HostFiles) -> tuple[DeviceNo
     Otherwise the container loses them when the kubelet or systemd sets its cgroup anew.
     """
     own = (node for device in devices for node in files.nodes_of(device))
-    return tuple(dict.fromkeys((*files.driver.control_nodes, *files.display_nodes, *own, *files.imex_channels.values())))
+    nodes = (*files.driver.control_nodes, *files.display_nodes, *own, *files.imex_channels.values())
+    return tuple({node.path: node for node in nodes}.values())
 
 
 def _as_mps_client(resource: str, root: PurePosixPath) -> ContainerAnswer:

@@ -13,8 +13,13 @@ from vgpu_gpus.edits import LIBRARY_DIRS
 from vgpu_state.container_abi import Mount
 
 
-def find_mounts(root: DriverRoot, version: str, capabilities: Capabilities, *, host_root: Path) -> tuple[Mount, ...]:
-    """The mounts for these capabilities. Empty if the node has no library of this driver version."""
+def find_mounts(
+    root: DriverRoot, version: str, capabilities: Capabilities, *, host_root: Path, icd_root: DriverRoot | None
+) -> tuple[Mount, ...]:
+    """The mounts for these capabilities. Empty if the node has no library of this driver version.
+
+    `icd_root` shows more of the same directory as `root`.
+    """
     libraries = [
         (f"{directory}/{name}", source)
         for file, (source, names) in _libraries(root, version).items()
@@ -24,7 +29,7 @@ def find_mounts(root: DriverRoot, version: str, capabilities: Capabilities, *, h
     ]
     if not libraries:
         return ()
-    files = (*libraries, *_programs(root, capabilities), *_config_files(root, capabilities), *_firmware(root, version))
+    files = (*libraries, *_programs(root, capabilities), *_config_files(root, icd_root, capabilities), *_firmware(root, version))
     prefix = str(host_root).rstrip("/")
     return tuple(Mount(destination=destination, source=f"{prefix}/{source}") for destination, source in files)
 
@@ -50,11 +55,11 @@ def _programs(root: DriverRoot, capabilities: Capabilities) -> Iterator[tuple[st
             yield f"/usr/bin/{name}", source
 
 
-def _config_files(root: DriverRoot, capabilities: Capabilities) -> Iterator[tuple[str, str]]:
+def _config_files(root: DriverRoot, icd_root: DriverRoot | None, capabilities: Capabilities) -> Iterator[tuple[str, str]]:
     for directory, name, capability in catalog.CONFIG_FILES:
         if capability not in capabilities:
             continue
-        source = root.find(name, CONFIG_SEARCH)
+        source = (icd_root.find(name, ["etc"]) if icd_root else None) or root.find(name, CONFIG_SEARCH)
         if source is None and name == catalog.OPTIX_DATA:  # Debian keeps it beside the libraries
             source = root.find(Path(name).name, root.library_dirs())
         if source:

@@ -10,10 +10,15 @@ from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
 
+import structlog
+
 from vgpu_gpus.driver.root import PROGRAM_SEARCH, DriverRoot
 from vgpu_gpus.edits import CdiHook
+from vgpu_gpus.inventory import Inventory
 from vgpu_state.errors import MalformedInput
 from vgpu_state.ids import shown
+
+_log = structlog.get_logger()
 
 ALL_HOOKS = "all"
 _PROGRAM = "nvidia-cdi-hook"
@@ -22,6 +27,10 @@ _CUDA_COMPAT = "enable-cuda-compat"
 _LDCACHE = "update-ldcache"
 _DEVICE_NODES = "disable-device-node-modification"
 _PROFILE = "update-application-profile"
+_DEBUG_VARIABLE = "NVIDIA_CTK_DEBUG"  # added in 1.17.8
+# On these brands a forward-compatibility libcuda fails with CUDA_ERROR_COMPAT_NOT_SUPPORTED_ON_DEVICE, where the host's may work.
+# NVIDIA's hook compares only versions.
+_CONSUMER_BRANDS = ("GeForce", "Titan")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,24 +51,26 @@ class Toolkit:
     program: Path
     hook_names: frozenset[str]
 
-    def hooks(self, driver_version: str, library_dirs: Sequence[str]) -> tuple[CdiHook, ...]:
+    def hooks(self, inventory: Inventory, library_dirs: Sequence[str]) -> tuple[CdiHook, ...]:
         """The hooks of one container, in the order in which they must run."""
         arguments = {
-            _CUDA_COMPAT: [f"--host-driver-version={driver_version}"],
+            _CUDA_COMPAT: [f"--host-driver-version={inventory.driver_version}"],
             _LDCACHE: [word for directory in library_dirs for word in ("--folder", directory)],
             _DEVICE_NODES: [],
             _PROFILE: [],
         }
+        if any((gpu.traits.brand or "").startswith(_CONSUMER_BRANDS) for gpu in inventory.gpus):
+            del arguments[_CUDA_COMPAT]
         return tuple(
             # A hook without an environment of its own inherits the container's, LD_PRELOAD included (CVE-2025-23266).
-            CdiHook(path=str(self.program), args=(_PROGRAM, name, *args), env=("NVIDIA_CTK_DEBUG=false",))
+            CdiHook(path=str(self.program), args=(_PROGRAM, name, *args), env=(f"{_DEBUG_VARIABLE}=false",))
             for name, args in arguments.items()
             if name in self.hook_names
         )
 
 
-def parse_toolkit_dir(text: str) -> ToolkitSettings:
-    """The settings for a value of --toolkit-dir.
+def parse_toolkit_dir(text: str, *, disabled_hooks: str = "") -> ToolkitSettings:
+    """The settings for a value of --toolkit-dir. `disabled_hooks` is a comma-separated list.
 
     Raises:
         MalformedInput: it is not empty, `none` or an absolute path.
@@ -68,7 +79,9 @@ def parse_toolkit_dir(text: str) -> ToolkitSettings:
         return ToolkitSettings(disabled_hooks=frozenset({ALL_HOOKS}))
     if text and not text.startswith("/"):
         raise MalformedInput(f"--toolkit-dir is {shown(text)}; expected an absolute path, none, or an empty value")
-    return ToolkitSettings(directory=Path(text) if text else None)
+    return ToolkitSettings(
+        directory=Path(text) if text else None, disabled_hooks=frozenset(disabled_hooks.replace(",", " ").split())
+    )
 
 
 def find_toolkit(settings: ToolkitSettings, *, driver_root: Path, host_driver_root: Path) -> Toolkit | None:
@@ -84,7 +97,7 @@ def find_toolkit(settings: ToolkitSettings, *, driver_root: Path, host_driver_ro
     if settings.directory is not None:
         candidates = [(settings.directory / _PROGRAM, settings.directory / _PROGRAM)]
     for program, host_program in candidates:
-        if _DEVICE_NODES in (supported := _supported_hooks(program)):  # added in 1.17.8
+        if supported := _supported_hooks(program):
             return Toolkit(program=host_program, hook_names=supported - settings.disabled_hooks)
     return None
 
@@ -104,4 +117,7 @@ def _supported_hooks(program: Path) -> frozenset[str]:
 def _hook_names_in(binary: Path, _identity: tuple[int, int, int]) -> frozenset[str]:
     """Reads the program instead of running it: it is linked against the host's libc, which our image may not match."""
     content = binary.read_bytes()
+    if _DEBUG_VARIABLE.encode() not in content:
+        _log.warning("toolkit hooks not used", reason=f"{binary} is older than 1.17.8; upgrade the NVIDIA Container Toolkit")
+        return frozenset()
     return frozenset(name for name in (_CUDA_COMPAT, _LDCACHE, _DEVICE_NODES, _PROFILE) if name.encode() in content)
