@@ -55,6 +55,7 @@ pytest() { .venv/bin/python -m pytest -p pytest_asyncio.plugin -p pytest_timeout
 export -f pytest
 ${command[*]@Q}
 echo \$? >/job/status
+sync
 SCRIPT
 }
 
