@@ -136,8 +136,8 @@ def _says_why(event: Object, pod: str) -> bool:
 @pytest.mark.parametrize(
     ("label", "value", "words"),
     [
-        (_MEMORY, "200", "is 200; write an amount of memory with its unit, such as 200Gi, or 0 for none"),
-        (_MEMORY, "much", "is much; write an amount of memory with its unit, such as 200Gi, or 0 for none"),
+        (_MEMORY, "200", "is 200; write an amount of memory with its unit, such as 200Gi, or 0 to allow none"),
+        (_MEMORY, "much", "is much; write an amount of memory with its unit, such as 200Gi, or 0 to allow none"),
         (_CORES, "4.5", "is 4.5; write a percentage, in which one GPU has 100, such as 400 for the compute of four GPUs"),
     ],
 )

@@ -26,7 +26,7 @@ spec:
         (isQuantity(variables.memory.value()) && !quantity(variables.memory.value()).isLessThan(quantity('256Mi')))
       messageExpression: >-
         'the label manager.nvidia.com/gpu-memory-budget is ' + variables.memory.value() +
-        '; write an amount of memory with its unit, such as 200Gi, or 0 for none'
+        '; write an amount of memory with its unit, such as 200Gi, or 0 to allow none'
     - expression: >-
         !variables.cores.hasValue() || variables.cores == variables.before[?'manager.nvidia.com/gpu-cores-budget'] ||
         variables.cores.value().matches('^[0-9]{1,9}$')
