@@ -99,10 +99,10 @@ class Partitions:
             cgroup = self._holders.cgroup_of(binding, pid)
             assigner = assigners.assigner_of(granted[0].record)
             placement = assigner.at_create(binding.pod, binding.container, granted, host=self._node.rules.host)
-            if final_spec is not None:
-                start_check.check_final_spec(final_spec, granted, rules=self._node.rules, inventory=self._node.inventory())
             self._holders.check_capabilities(pid, who=binding)
             self._holders.check_mounts(granted, pid, adjustment=placement.adjustment, who=binding)
+            if final_spec is not None:
+                start_check.check_final_spec(final_spec, granted, rules=self._node.rules, inventory=self._node.inventory())
             for uid, reference in self._holders.each(held)[1:]:
                 if reference.cgroup != cgroup:
                     self._holders.write(uid, held.name, replace(reference, cgroup=cgroup))
