@@ -1,6 +1,7 @@
 #include "container.h"
 
 #include <dlfcn.h>
+#include <sys/syscall.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -12,7 +13,8 @@ bool container_has_mounted_library(void)
 {
     Dl_info library;
     struct statx file;
-    return dladdr((void *)container_has_mounted_library, &library) != 0 && statx(AT_FDCWD, library.dli_fname, 0, 0, &file) == 0 &&
+    return dladdr((void *)container_has_mounted_library, &library) != 0 &&
+           syscall(SYS_statx, AT_FDCWD, library.dli_fname, 0, 0, &file) == 0 && /* musl has no statx() */
            (file.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
 }
 

@@ -22,7 +22,19 @@ struct context {
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static const struct state *node;
 static struct context contexts[MAX_GPUS];
-static _Thread_local CUcontext current;
+/* Not _Thread_local, which needs glibc's loader: a test opens this library with musl's. */
+static pthread_key_t current_key;
+
+__attribute__((constructor)) static void create_current_key(void)
+{
+    pthread_key_create(&current_key, NULL);
+}
+
+static CUcontext current(void)
+{
+    return pthread_getspecific(current_key);
+}
+
 static struct {
     CUcontext context;
     uint64_t mib;
@@ -58,7 +70,7 @@ static CUresult check_device(const char *function, CUdevice device, bool has_val
 static CUresult check_context(const char *function, bool has_valid_arguments)
 {
     REQUIRE(check_call(function, has_valid_arguments));
-    return current != NULL ? CUDA_SUCCESS : CUDA_ERROR_INVALID_CONTEXT;
+    return current() != NULL ? CUDA_SUCCESS : CUDA_ERROR_INVALID_CONTEXT;
 }
 
 static const struct gpu *gpu_of(CUcontext context)
@@ -212,21 +224,21 @@ EXPORT CUresult cuCtxSetCurrent(CUcontext context)
     REQUIRE(check_call(__func__, true));
     if (context != NULL && (context < contexts || context >= contexts + MAX_GPUS || context->held_mib == 0))
         return CUDA_ERROR_INVALID_CONTEXT;
-    current = context;
+    pthread_setspecific(current_key, context);
     return CUDA_SUCCESS;
 }
 
 EXPORT CUresult cuCtxGetCurrent(CUcontext *context)
 {
     REQUIRE(check_call(__func__, context != NULL));
-    *context = current;
+    *context = current();
     return CUDA_SUCCESS;
 }
 
 EXPORT CUresult cuCtxGetDevice(CUdevice *device)
 {
     REQUIRE(check_context(__func__, device != NULL));
-    *device = (CUdevice)(current - contexts);
+    *device = (CUdevice)(current() - contexts);
     return CUDA_SUCCESS;
 }
 
@@ -234,9 +246,9 @@ EXPORT CUresult cuMemGetInfo_v2(size_t *free_bytes, size_t *total_bytes)
 {
     REQUIRE(check_context(__func__, true));
     if (free_bytes != NULL)
-        *free_bytes = free_mib(current) << 20;
+        *free_bytes = free_mib(current()) << 20;
     if (total_bytes != NULL)
-        *total_bytes = total_mib(gpu_of(current)) << 20;
+        *total_bytes = total_mib(gpu_of(current())) << 20;
     return CUDA_SUCCESS;
 }
 
@@ -247,9 +259,9 @@ EXPORT CUresult cuMemAlloc_v2(CUdeviceptr *address, size_t bytes)
     pthread_mutex_lock(&lock);
     while (entry < MAX_ALLOCATIONS && allocations[entry].context != NULL)
         entry++;
-    CUresult status = entry < MAX_ALLOCATIONS ? resize(current, current->held_mib + mib) : CUDA_ERROR_OUT_OF_MEMORY;
+    CUresult status = entry < MAX_ALLOCATIONS ? resize(current(), current()->held_mib + mib) : CUDA_ERROR_OUT_OF_MEMORY;
     if (status == CUDA_SUCCESS) {
-        allocations[entry].context = current;
+        allocations[entry].context = current();
         allocations[entry].mib = mib;
         *address = entry << ADDRESS_SHIFT;
     }
