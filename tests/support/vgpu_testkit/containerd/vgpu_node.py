@@ -176,6 +176,11 @@ class VgpuNode:
         for daemon in daemons:
             daemon.start()
         await self.settle()
+        if self.stack.has_nri and self.stack.nri in daemons:
+            await until(self._has_counted, "nri-plugin has the response to its Synchronize")
+
+    async def _has_counted(self) -> bool:
+        return 'vgpu_nri_synchronize_containers{kind="reported"}' in await self.stack.nri.metrics()
 
 
 async def until(holds: Callable[[], Any], what: str, *, timeout_s: float = PATIENCE_S) -> None:
