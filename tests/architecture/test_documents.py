@@ -212,6 +212,8 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
     foreign |= {"--ignore-daemonsets", "--delete-emptydir-data", "--overwrite", "--build-arg", "--unix-socket", "--validate"}
     if name == "docs/operate/distributions.md":
         foreign |= {"--root-dir", "--data-dir", "--kubelet-root-dir"}
+    if name == "docs/reference/performance.md":
+        known |= set(re.findall(r"--[a-z]+", (ROOT / "benchmarks/pod_start.py").read_text()))
     if name == "docs/dev/vm.md":
         foreign |= {"--shell"}
     if name == "docs/reference/flags.md":
