@@ -319,6 +319,24 @@ async def test_a_probe_is_answered_although_others_at_its_address_ask_without_en
             assert await asyncio.wait_for(reader.readline(), 10) == b"HTTP/1.1 200 OK\r\n"
 
 
+async def test_a_waiting_probe_gets_its_response_when_its_connection_is_evicted(
+    process: Process, short_dir: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("_REST_S", "_LONGEST_PROBE_S"):
+        monkeypatch.setattr(server, name, 3600.0)
+    port = await free_port()
+
+    async with in_charge(process, short_dir / "d.sock", tcp=f"127.0.0.1:{port}"), AsyncExitStack() as ends:
+        reader, writer = await connect(port, address="127.0.0.1")
+        ends.callback(writer.close)
+        writer.write(REQUEST * 2)
+        await reader.readuntil(b"200 OK")  # now the second request waits
+        for _ in range(64):
+            ends.callback((await connect(port, address="127.0.0.1"))[1].close)
+
+        assert (await reader.read()).count(b"200 OK") == 1
+
+
 async def test_metrics_are_made_once_a_second_whoever_asks(process: Process, short_dir: Path) -> None:
     made = Gauge("vgpu_x_looks", "Looks", registry=process.metrics)
     made.set_function(iter(range(100)).__next__)

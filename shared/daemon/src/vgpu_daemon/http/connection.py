@@ -7,7 +7,7 @@ and loading aiohttp took a third of the time of their start.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Protocol, cast
@@ -51,6 +51,7 @@ class HttpConnection(asyncio.Protocol):
         self._silent_s = silent_s
         self._http = h11.Connection(h11.SERVER)
         self._next_step: asyncio.TimerHandle | None = None
+        self._waiting: h11.Request | None = None
         self._is_taken = True  # the client has read all that was sent
         self.address = ""
 
@@ -82,17 +83,26 @@ class HttpConnection(asyncio.Protocol):
         """Ends the connection at once, whatever is unsent."""
         self._transport.abort()
 
+    def evict(self, *, urgent_paths: Container[str]) -> None:
+        """Closes the connection at once. A waiting request for one of these paths gets its response first."""
+        if self._waiting is not None and self._waiting.target.decode() in urgent_paths:
+            self._answer(self._waiting)
+        self._drop_next_step()
+        self.abort()
+
     def _read(self) -> None:
         """Has the next request answered, if its head is here and the one before has its answer."""
         try:
             request = self._http.next_event()
             if isinstance(request, h11.Request):
                 self._http.next_event()  # the end of a request without a body
+                self._waiting = request
                 self._do_next(lambda: self._answer(request), in_s=self._host.take_turn(self, request.target.decode()))
         except h11.RemoteProtocolError:
             self._transport.close()
 
     def _answer(self, request: h11.Request) -> None:
+        self._waiting = None
         self._do_next(self.abort, in_s=self._silent_s)
         answer = self._host.answer(request.method.decode(), request.target.decode())
         headers = [("Content-Type", answer.content_type), ("Content-Length", str(len(answer.body))), *answer.headers]

@@ -20,8 +20,8 @@ _SILENT_S = 5.0  # kubelet sends its request at once; Prometheus connects again 
 _MAX_CONNECTIONS = 64
 _LONGEST_WAIT_S = 3.0
 _REST_S = 0.05  # between two answers to one address
-# kubelet's probes may come from the same address as a flood. Then only an answer that comes soon is not too late: while it waits,
-# newer connections may end its own.
+# kubelet's probes may come from the same address as a flood. So they hardly wait, and get their response even if newer
+# connections evict theirs.
 PROBES = ("/livez", "/readyz")
 _LONGEST_PROBE_S = 0.02
 
@@ -99,7 +99,7 @@ class PublicHttpServer(HttpServer):
             ((crowding, _),) = Counter(one.address for one in self._guests).most_common(1)
             oldest = next(one for one in self._guests if one.address == crowding)
             self.left(oldest)
-            oldest.abort()
+            oldest.evict(urgent_paths=PROBES)
 
     def take_turn(self, guest: HttpConnection, path: str) -> float:
         now_s = asyncio.get_running_loop().time()
