@@ -81,12 +81,12 @@ _REFUSED: dict[str, tuple[Object, str]] = {
         "the host path /etc/vgpu-manager/claims/ exposes node files that containers with a claim must not access; "
         "remove the volume",
     ),
-    "the whole host": (_host("/"), "the host path / reaches"),
-    "another name of the run directory": (_host("/var/run/"), "the host path /var/run/ reaches"),
-    "CDI files": (_host("//run/./cdi"), "the host path /run/cdi/ reaches"),
+    "the whole host": (_host("/"), "the host path / exposes"),
+    "another name of the run directory": (_host("/var/run/"), "the host path /var/run/ exposes"),
+    "CDI files": (_host("//run/./cdi"), "the host path /run/cdi/ exposes"),
     "a way through a process": (
         _host("/proc/self/root/etc/vgpu-manager"),
-        "the host path /proc/self/root/etc/vgpu-manager/ reaches",
+        "the host path /proc/self/root/etc/vgpu-manager/ exposes",
     ),
 }
 _ALLOWED: dict[str, Object] = {
