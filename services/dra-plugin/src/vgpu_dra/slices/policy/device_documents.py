@@ -1,7 +1,7 @@
 """A device of a GPU as the API describes it: name, attributes, capacities. Pure.
 
 All of them are the same as upstream's, except for `worksWithoutNri`, the least share, and the memory of shares, which excludes
-the driver's reserve. Upstream also gives away 0 percent of the compute, which the enforcement library takes as "no limit", and
+the driver's reserve. Upstream also allocates 0 percent of the compute, which the enforcement library takes as "no limit", and
 1 MiB of memory, in which no program can run.
 
 Source: vgpu-manager pkg/kubeletplugin/{vgpu,deviceinfo}.go.
