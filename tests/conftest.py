@@ -9,10 +9,13 @@ import signal
 import subprocess
 import tempfile
 from collections.abc import AsyncIterator, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import hypothesis
 import pytest
+
+from vgpu_testkit.virtual_time import VirtualTime
 
 REPOSITORY = Path(__file__).parents[1]
 
@@ -20,12 +23,25 @@ REPOSITORY = Path(__file__).parents[1]
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 # Other processes have the cores, too: how long an example takes says nothing about the code.
-hypothesis.settings.register_profile("beside others", deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow])
-hypothesis.settings.load_profile("beside others")
+hypothesis.settings.register_profile(
+    "repeatable", derandomize=True, deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow]
+)
+hypothesis.settings.load_profile("repeatable")
+
+
+def pytest_collection_finish() -> None:
+    """Modules and collected tests live until the end, so the garbage collector need not traverse them again."""
+    gc.freeze()
+
+
+@pytest.fixture
+def virtual_time() -> VirtualTime:
+    """Runs the test and its function-scoped fixtures on a virtual clock."""
+    return VirtualTime()
 
 
 @pytest.fixture(autouse=True)
-async def no_task_is_left() -> AsyncIterator[None]:
+async def no_task_is_left(request: pytest.FixtureRequest) -> AsyncIterator[None]:
     """Fails a test whose event loop reported a fault or still has tasks at the end.
 
     Without it a leaked task and an exception that nobody retrieved pass, also with filterwarnings=error. To see where a
@@ -34,7 +50,10 @@ async def no_task_is_left() -> AsyncIterator[None]:
     loop = asyncio.get_running_loop()
     faults: list[str] = []
     loop.set_exception_handler(lambda _, context: faults.append(f"{context['message']}: {context.get('exception')!r}"))
-    yield
+    with ExitStack() as stack:
+        if "virtual_time" in request.fixturenames:  # installed here, before any other fixture can start a timer
+            stack.enter_context(request.getfixturevalue("virtual_time").installed(loop))
+        yield
     left = [task.get_name() for task in asyncio.all_tasks() if task is not asyncio.current_task()]
     gc.collect(1)  # a task that failed unseen is reported when it is collected
     assert (left, faults) == ([], [])

@@ -1,0 +1,98 @@
+"""A virtual clock for the event loop of a test. Tests get it from the `virtual_time` fixture.
+
+The clock stands still while the loop has work: callbacks, ready sockets, or a thread pool job that it awaits. When there is
+none, the clock jumps to the next timer. Computation thus takes no time, and timers fire in the same order under any load.
+
+It cannot see other processes, or threads that the loop does not await. Wait for those inside `paused()`.
+
+The package looptime does not fit: it lets real time pass during thread pool jobs, which every service here uses.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import Any
+
+import pytest
+
+# The kernel may deliver a loopback TCP segment after `send` has returned, so a long jump waits briefly for I/O first.
+_LONG_JUMP_S, _DELIVERY_S = 1.0, 0.005
+
+
+class VirtualTime:
+    """While it is installed, it replaces the loop's clock and `time.monotonic`, from which grpclib computes deadlines."""
+
+    def __init__(self) -> None:
+        self._origin_s = float(int(time.monotonic()))
+        self._elapsed_s = 0.0
+        self._jobs: set[asyncio.Future[Any]] = set()
+        self._is_paused = self._are_threads_blocked = self._is_installed = False
+
+    @property
+    def now_s(self) -> float:
+        """Virtual seconds since the test began."""
+        return round(self._elapsed_s, 6)
+
+    def since(self, earlier_s: float) -> float:
+        """Virtual seconds since an earlier `now_s`, to the millisecond."""
+        return round(self._elapsed_s - earlier_s, 3)
+
+    async def advance(self, seconds: float) -> None:
+        """Returns when everything that is due in less than `seconds` has run."""
+        passed = asyncio.Event()
+        asyncio.get_running_loop().call_later(seconds, passed.set)
+        await passed.wait()
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """No timer expires within the context, however long it takes."""
+        self._is_paused = True
+        try:
+            yield
+        finally:
+            self._is_paused = False
+
+    @contextmanager
+    def threads_blocked(self) -> Iterator[None]:
+        """Within the context the clock does not wait for thread pool jobs. For jobs that the test itself blocks."""
+        self._are_threads_blocked = True
+        try:
+            yield
+        finally:
+            self._are_threads_blocked = False
+
+    @contextmanager
+    def installed(self, loop: asyncio.AbstractEventLoop) -> Iterator[None]:
+        selector = vars(loop)["_selector"]
+        read, wrap = partial(self._read, time.monotonic), partial(self._track, asyncio.wrap_future)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(self, "_is_installed", True)
+            patch.setattr(time, "monotonic", read)  # loop.time() calls it
+            patch.setattr(selector, "select", partial(self._select, selector.select))
+            patch.setattr(asyncio, "wrap_future", wrap)
+            patch.setattr(asyncio.futures, "wrap_future", wrap)  # run_in_executor() calls it
+            yield
+
+    def _read(self, real: Callable[[], float]) -> float:
+        # A module that is first imported during the test may keep this function.
+        return self._origin_s + self._elapsed_s if self._is_installed else real()
+
+    def _track(self, wrap: Callable[..., asyncio.Future[Any]], job: object, **options: object) -> asyncio.Future[Any]:
+        future = wrap(job, **options)
+        self._jobs.add(future)
+        future.add_done_callback(self._jobs.discard)
+        return future
+
+    def _select(self, select: Callable[[float | None], list[Any]], timeout_s: float | None) -> list[Any]:
+        if not timeout_s:
+            return select(timeout_s)
+        if self._is_paused or (self._jobs and not self._are_threads_blocked):
+            return select(None)
+        ready = select(_DELIVERY_S if timeout_s >= _LONG_JUMP_S else 0)
+        if not ready:
+            self._elapsed_s += timeout_s
+        return ready
