@@ -13,10 +13,12 @@ from typing import Any
 from vgpu_kube.compute_policy import read_policy
 from vgpu_kube.device_config import DeviceConfig, read_configs
 from vgpu_kube.documents import JsonObject
+from vgpu_kube.extension import parse_target
 from vgpu_state import driver, ids
 from vgpu_state.claims import ClaimRef, ComputePolicy, PodRef
 from vgpu_state.errors import MalformedInput, PreconditionFailed
 from vgpu_state.ids import ClaimUid, DeviceName, PodUid, PoolName, RequestName, ShareId
+from vgpu_state.objects.extensions import Target
 
 MAX_RESULTS = 32  # the API's own limit
 
@@ -48,7 +50,7 @@ class Allocation:
     """A claim and its allocated devices of this driver, in the claim's order.
 
     `configs` has the entry that overrides all others last. `remarks` are sentences for the claim's author about annotations that
-    were not understood.
+    were not understood. `target` is set if the claim is an extension.
     """
 
     claim: ClaimRef
@@ -57,6 +59,7 @@ class Allocation:
     policy: ComputePolicy = ComputePolicy.FIXED
     is_being_deleted: bool = False
     remarks: tuple[str, ...] = ()
+    target: Target | None = None
 
 
 def parse_allocation(doc: Mapping[str, Any], *, expected_uid: ClaimUid) -> Allocation:
@@ -90,6 +93,7 @@ def parse_allocation(doc: Mapping[str, Any], *, expected_uid: ClaimUid) -> Alloc
         policy=policy,
         is_being_deleted=metadata.has("deletionTimestamp"),
         remarks=remarks,
+        target=parse_target(devices.entries("config"), namespace=claim.namespace),
     )
 
 

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, StrEnum
 
+from vgpu_kube import extension
 from vgpu_kube.documents import Finding, Findings, JsonObject
 from vgpu_state import driver, ids
 from vgpu_state.claims import DeviceKind
@@ -73,9 +74,10 @@ def read_configs(entries: Iterable[JsonObject]) -> tuple[tuple[DeviceConfig, ...
     """The entries for this driver, and everything that is wrong with them. An entry overrides the ones before it.
 
     `entries` come from an allocation, or from the spec of a claim or a device class. Where there is a finding, the configurations
-    are incomplete and must not be used.
+    are incomplete and must not be used. An Extension is validated, but not returned: it configures no device.
     """
-    findings = Findings()
+    findings, entries = Findings(), list(entries)
+    findings.attempt(extension.parse_target, entries, namespace="")
     configs = [config for entry in entries if (config := findings.attempt(_config, entry, findings)) is not None]
     return tuple(sorted(configs, key=lambda config: config.source is ConfigSource.CLAIM)), findings.found
 
@@ -117,7 +119,7 @@ def check_supported(config: DeviceConfig) -> None:
 
 def _config(entry: JsonObject, findings: Findings) -> DeviceConfig | None:
     opaque = entry.inner("opaque")
-    if opaque.text("driver") != driver.NAME:
+    if opaque.text("driver") != driver.NAME or extension.is_extension(entry):
         return None
     # Only an allocation says who wrote an entry.
     source = findings.attempt(entry.word_or_none, "source", [source.value for source in ConfigSource])

@@ -16,7 +16,6 @@ from vgpu_state.ids import (
     MigUuid,
     Nonce,
     PartitionName,
-    PodUid,
     PoolName,
     RegisterUuid,
     RequestName,
@@ -24,6 +23,9 @@ from vgpu_state.ids import (
     ShareId,
     main_request,
 )
+from vgpu_state.objects.extensions import Extension
+from vgpu_state.objects.refs import ClaimRef as ClaimRef
+from vgpu_state.objects.refs import PodRef as PodRef
 
 
 class ClaimState(StrEnum):
@@ -83,18 +85,6 @@ class HolderState(StrEnum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ClaimRef:
-    """Names a ResourceClaim. The uid identifies it; namespace and name are for messages and for the API server."""
-
-    namespace: str
-    name: str
-    uid: ClaimUid
-
-    def __str__(self) -> str:
-        return f"{self.namespace}/{self.name} ({self.uid})"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class Consumed:
     """One share of a device: percent of its compute and bytes of its memory.
 
@@ -103,6 +93,10 @@ class Consumed:
 
     cores_percent: int
     memory_bytes: int
+
+
+_NO_GPU = GpuUuid("")
+_NOTHING = Consumed(cores_percent=0, memory_bytes=0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -146,6 +140,19 @@ class PreparedVgpu(_Prepared):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class PreparedHotplug(PreparedVgpu):
+    """An empty share, of no GPU. Its grant gives a container a partition, to which any of `gpus` can be attached later."""
+
+    gpu_uuid: GpuUuid = _NO_GPU
+    consumed: Consumed = _NOTHING
+    gpus: tuple[GpuUuid, ...]
+
+    @property
+    def occupies(self) -> bool:
+        return False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class PreparedGpu(_Prepared):
     """A whole GPU, without limits. With admin access the container may use it beside other claims, for example to monitor it."""
 
@@ -168,18 +175,6 @@ class PreparedMig(_Prepared):
 
 
 PreparedResult = PreparedVgpu | PreparedGpu | PreparedMig
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PodRef:
-    """Names a pod. The uid identifies it; namespace and name are for messages and for the limits file."""
-
-    uid: PodUid
-    namespace: str
-    name: str
-
-    def __str__(self) -> str:
-        return f"{self.namespace}/{self.name}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -227,7 +222,7 @@ class ClaimRecord:
     """A claim on this node, as it is stored in claim.json.
 
     `results` have the order of the allocation. `eager` is None for a lazy claim. `is_stale`: the node has rebooted, and kubelet
-    has not prepared the claim again yet. So nothing of it runs.
+    has not prepared the claim again yet. So nothing of it runs. A claim with an `extension` has exactly one result, a share.
     """
 
     claim: ClaimRef
@@ -237,6 +232,7 @@ class ClaimRecord:
     compatibility: CompatibilityMode = CompatibilityMode.CLIENT
     eager: EagerAssignment | None = None
     is_stale: bool = False
+    extension: Extension | None = None
     results: tuple[PreparedResult, ...]
 
     @property
@@ -257,6 +253,11 @@ class ClaimRecord:
     def vgpus(self) -> tuple[PreparedVgpu, ...]:
         """The results that are shares, in their order."""
         return tuple(r for r in self.results if isinstance(r, PreparedVgpu))
+
+    @property
+    def is_hotplug(self) -> bool:
+        """Whether the claim is for the hotplug device. It then has no other device."""
+        return any(isinstance(r, PreparedHotplug) for r in self.results)
 
     def vgpu_by_key(self) -> dict[GrantKey, PreparedVgpu]:
         return {r.grant.key: r for r in self.vgpus}

@@ -7,3 +7,8 @@ from typing import Final
 NAME: Final = "manager.nvidia.com"
 # An attribute of shares: their node also prepares them without NRI, where less is possible.
 WORKS_WITHOUT_NRI: Final = "worksWithoutNri"
+# An attribute of shares: their node accepts extensions.
+RESIZABLE: Final = "resizable"
+# The name and the type of the device by which a container opts in to attached GPUs, and its DeviceClass.
+HOTPLUG_DEVICE: Final = "hotplug"
+HOTPLUG_CLASS: Final = "vgpu-hotplug"

@@ -36,6 +36,7 @@ _UUID_FORM = re.compile(rf"{_UUID}\Z")
 _LABEL_FORM = re.compile(rf"{_LABEL}\Z")
 _REQUEST_FORM = re.compile(rf"{_LABEL}(?:/{_LABEL})?\Z")
 _NODE_FORM = re.compile(rf"{_SUBDOMAIN}\Z")
+_POD_FORM = re.compile(r"[a-z0-9](?:[-.a-z0-9]*[a-z0-9])?\Z")  # Kubernetes does not limit the labels of a pod name
 _POOL_FORM = re.compile(rf"{_SUBDOMAIN}(?:/{_SUBDOMAIN})*\Z")
 _RUNTIME_ID_FORM = re.compile(r"[0-9a-f]{64}\Z")
 _GPU_FORM = re.compile(rf"GPU-{_UUID}\Z")
@@ -64,6 +65,10 @@ def parse_claim_uid(text: str) -> ClaimUid:
 
 def parse_pod_uid(text: str) -> PodUid:
     return PodUid(_match(_UUID_FORM, text, field="pod uid", allowed="a lower-case UUID (static pods have none)"))
+
+
+def parse_pod_name(text: str) -> str:
+    return _match(_POD_FORM, text, field="pod name", allowed="a DNS subdomain in lower case")
 
 
 def parse_container_name(text: str) -> ContainerName:

@@ -7,6 +7,7 @@ that it does not know. So a record is written in the oldest form that can hold i
 1. shares of GPUs with the compute policy `fixed`
 2. also whole GPUs, MIG devices and the other policies
 3. also eager claims, and containers whose processes do not register
+4. also extensions, and claims for the hotplug device
 """
 
 from __future__ import annotations
@@ -33,17 +34,21 @@ from vgpu_state.claims import (
     Grant,
     PodRef,
     PreparedGpu,
+    PreparedHotplug,
     PreparedMig,
     PreparedResult,
     PreparedVgpu,
 )
 from vgpu_state.container_abi import CompatibilityMode
 from vgpu_state.errors import VgpuError
+from vgpu_state.objects.extensions import Extension, ExtensionState, Target
 
-READER = 3
+READER = 4
 _SHARES_ONLY = 1
 _EVERY_KIND = 2
 _EVERY_ASSIGNMENT = 3
+_RESIZING = 4
+_HOTPLUG = "hotplug"
 MAX_BYTES = 1 << 20  # far more than a record needs: a claim has at most 32 results of some 600 bytes
 
 
@@ -66,6 +71,8 @@ def encode_record(record: ClaimRecord) -> bytes:
         payload["compatibility_mode"] = record.compatibility.value
     if record.eager is not None:
         payload["eager"] = _encode_eager(record.eager)
+    if record.extension is not None:
+        payload["extension"] = _encode_extension(record.extension)
     if record.is_stale:
         payload["stale"] = True  # an older version does not need it, so the form stays
     form = _form(record)
@@ -113,6 +120,7 @@ def _decode(raw: bytes) -> ClaimRecord:
         policy=ComputePolicy(jsonshape.text(payload, "compute_policy")) if "compute_policy" in payload else ComputePolicy.FIXED,
         compatibility=_decode_compatibility(payload),
         eager=_decode_eager(payload),
+        extension=_decode_extension(payload) if "extension" in payload else None,
         is_stale="stale" in payload and jsonshape.flag(payload, "stale"),
         results=tuple(_decode_result(r) for r in jsonshape.mappings(payload, "results")),
     )
@@ -128,6 +136,8 @@ def _claim_ref(payload: Mapping[str, Any]) -> ClaimRef:
 
 
 def _form(record: ClaimRecord) -> int:
+    if record.extension is not None or record.is_hotplug:
+        return _RESIZING
     if record.eager is not None or record.compatibility is not CompatibilityMode.CLIENT:
         return _EVERY_ASSIGNMENT
     is_shares_only = record.policy is ComputePolicy.FIXED and len(record.vgpus) == len(record.results)
@@ -140,10 +150,36 @@ def _decode_compatibility(payload: Mapping[str, Any]) -> CompatibilityMode:
     return CompatibilityMode(jsonshape.whole(payload, "compatibility_mode"))
 
 
+def _encode_pod(pod: PodRef) -> dict[str, Any]:
+    return {"uid": pod.uid, "namespace": pod.namespace, "name": pod.name}
+
+
+def _decode_pod(pod: Mapping[str, Any]) -> PodRef:
+    uid = ids.parse_pod_uid(jsonshape.text(pod, "uid"))
+    return PodRef(uid=uid, namespace=jsonshape.text(pod, "namespace"), name=jsonshape.text(pod, "name"))
+
+
+def _encode_extension(extension: Extension) -> dict[str, Any]:
+    target = extension.target
+    return {"pod": _encode_pod(target.pod), "container": target.container, "home": extension.home, "state": extension.state.value}
+
+
+def _decode_extension(payload: Mapping[str, Any]) -> Extension:
+    if ["kind" in result for result in jsonshape.mappings(payload, "results")] != [False]:
+        raise jsonshape.ShapeError("an extension must have exactly one share")
+    doc = jsonshape.mapping(payload, "extension")
+    container = ids.parse_container_name(jsonshape.text(doc, "container"))
+    return Extension(
+        target=Target(pod=_decode_pod(jsonshape.mapping(doc, "pod")), container=container),
+        home=ids.parse_claim_uid(jsonshape.text(doc, "home")),
+        state=ExtensionState(jsonshape.text(doc, "state")),
+    )
+
+
 def _encode_eager(eager: EagerAssignment) -> dict[str, Any]:
     return {
         "reason": eager.reason.value,
-        "pod": {"uid": eager.pod.uid, "namespace": eager.pod.namespace, "name": eager.pod.name},
+        "pod": _encode_pod(eager.pod),
         "partitions": [
             {
                 "name": partition.name,
@@ -160,14 +196,9 @@ def _decode_eager(payload: Mapping[str, Any]) -> EagerAssignment | None:
     if AssignmentMode(jsonshape.text(payload, "mode")) is AssignmentMode.LAZY:
         return None
     doc = jsonshape.mapping(payload, "eager")
-    pod = jsonshape.mapping(doc, "pod")
     return EagerAssignment(
         reason=EagerReason(jsonshape.text(doc, "reason")),
-        pod=PodRef(
-            uid=ids.parse_pod_uid(jsonshape.text(pod, "uid")),
-            namespace=jsonshape.text(pod, "namespace"),
-            name=jsonshape.text(pod, "name"),
-        ),
+        pod=_decode_pod(jsonshape.mapping(doc, "pod")),
         partitions=tuple(_decode_partition(p) for p in jsonshape.mappings(doc, "partitions")),
     )
 
@@ -197,6 +228,8 @@ def _encode_result(result: PreparedResult) -> dict[str, Any]:
         "cdi_device": result.cdi_device,
     }
     match result:
+        case PreparedHotplug(gpus=gpus, grant=grant):
+            return doc | {"kind": _HOTPLUG, "gpus": list(gpus), "grant": {"key": grant.key, "nonce": grant.nonce}}
         case PreparedVgpu(consumed=consumed, grant=grant):
             return doc | {
                 "consumed": {"cores": consumed.cores_percent, "memory_bytes": consumed.memory_bytes},
@@ -216,9 +249,13 @@ def _decode_result(doc: Mapping[str, Any]) -> PreparedResult:
         "pool": ids.parse_pool_name(jsonshape.text(doc, "pool")),
         "device": ids.parse_device_name(jsonshape.text(doc, "device")),
         "share_id": ids.parse_share_id(jsonshape.text(doc, "share_id")),
-        "gpu_uuid": ids.parse_gpu_uuid(jsonshape.text(doc, "gpu_uuid")),
         "cdi_device": jsonshape.text(doc, "cdi_device"),
     }
+    if doc.get("kind") == _HOTPLUG:
+        return PreparedHotplug(
+            **common, gpus=tuple(map(ids.parse_gpu_uuid, jsonshape.texts(doc, "gpus"))), grant=_decode_grant(doc)
+        )
+    common["gpu_uuid"] = ids.parse_gpu_uuid(jsonshape.text(doc, "gpu_uuid"))
     # The first form has no field `kind`, because all its results are shares.
     match DeviceKind(jsonshape.text(doc, "kind")) if "kind" in doc else DeviceKind.VGPU:
         case DeviceKind.VGPU:

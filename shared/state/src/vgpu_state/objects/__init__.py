@@ -1,0 +1,1 @@
+"""Values that refer to Kubernetes objects."""
