@@ -45,6 +45,10 @@ $(OUT)/open-libraries: driver/open_libraries.c Makefile | $(OUT)
 $(OUT)/cuda-version: driver/cuda_version.c Makefile | $(OUT)
 	$(BUILD) driver/cuda_version.c -ldl && $(PUBLISH)
 
+all: $(OUT)/cuda-shell
+$(OUT)/cuda-shell: driver/cuda_shell.c $(HEADERS) | $(OUT)
+	$(BUILD) driver/cuda_shell.c -ldl && $(PUBLISH)
+
 $(OUT)/device-client: $(CLIENT) $(HEADERS) | $(OUT)
 	$(BUILD) -static $(CLIENT) && $(PUBLISH)
 

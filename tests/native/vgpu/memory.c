@@ -55,15 +55,29 @@ static void *driver_function(const char *stem, const char *name)
     return function;
 }
 
+/* If the sequence counter stays odd, the real library warns and uses the slot as it is. */
+static struct vgpu_slot read_slot(unsigned index)
+{
+    struct vgpu_slot slot;
+    if (!limits_slot(control_limits(), index, &slot))
+        fprintf(stderr, "vgpu-control: warning: the seqlock of slot %u is still held\n", index);
+#ifdef ENFORCE_ONLY_IN_PROBE /* a defect that only a test in a pod can find: dra-plugin's probe has no pod */
+    slot.memory_limit = control_limits()->pod_uid[0] == '\0';
+#endif
+    return slot;
+}
+
+/* A process looks up each GPU's slot once. After that it uses whatever the slot holds, so a zeroed slot is no limit. */
 static bool find_slot(const char *uuid, struct vgpu_slot *slot)
 {
-    for (unsigned i = 0; i < VGPU_SLOTS; i++)
-        if (limits_slot(control_limits(), i, slot) && slot->activate && strcmp(slot->uuid, uuid) == 0) {
-#ifdef ENFORCE_ONLY_IN_PROBE /* a defect that only a test in a pod can find: dra-plugin's probe has no pod */
-            slot->memory_limit = control_limits()->pod_uid[0] == '\0';
-#endif
+    static char known[VGPU_SLOTS][sizeof slot->uuid];
+    for (unsigned i = 0; i < VGPU_SLOTS; i++) {
+        *slot = read_slot(i);
+        if (slot->activate && known[i][0] == '\0' && strcmp(slot->uuid, uuid) == 0)
+            memcpy(known[i], slot->uuid, sizeof known[i]);
+        if (strcmp(known[i], uuid) == 0)
             return true;
-        }
+    }
     return false;
 }
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -27,3 +28,19 @@ def start() -> Iterator[Callable[[Node, str], Program]]:
 @pytest.fixture
 def node(tmp_path: Path, native: Path) -> Node:
     return build_node(tmp_path / "node", native=native)
+
+
+@pytest.fixture(scope="session")
+def manager_dir(tmp_path_factory: pytest.TempPathFactory, native: Path) -> Path:
+    """A folder with the content of a container's /etc/vgpu-manager, and a library that is built to read it there."""
+    directory = tmp_path_factory.mktemp("manager")
+    source = Path(__file__).parents[2] / "native"
+    library = directory / "driver/libvgpu-control.so"
+    subprocess.run(
+        ["make", "-s", "-C", source, f"OUT={library.parent}", f"MANAGER_DIR={directory}", str(library)],
+        check=True,
+    )
+    (directory / "registry").mkdir()
+    (directory / "registry/device-client").symlink_to(native / "device-client")
+    (directory / "config").mkdir()
+    return directory

@@ -10,7 +10,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
 from grpclib.server import Server
 
 from vgpu_proto.registry import ContainerDeviceRequest, ContainerDeviceResponse, VDeviceRegistryBase
@@ -18,22 +17,6 @@ from vgpu_testkit.node.folders import Node
 
 CLIENT_MODE = 236
 CGROUP_MODE = 102
-
-
-@pytest.fixture(scope="module")
-def manager_dir(tmp_path_factory: pytest.TempPathFactory, native: Path) -> Path:
-    """A folder with the content of a container's /etc/vgpu-manager, and a library that is built to read it there."""
-    directory = tmp_path_factory.mktemp("manager")
-    source = Path(__file__).parents[2] / "native"
-    library = directory / "driver/libvgpu-control.so"
-    subprocess.run(
-        ["make", "-s", "-C", source, f"OUT={library.parent}", f"MANAGER_DIR={directory}", str(library)],
-        check=True,
-    )
-    (directory / "registry").mkdir()
-    (directory / "registry/device-client").symlink_to(native / "device-client")
-    (directory / "config").mkdir()
-    return directory
 
 
 def write_limits(manager_dir: Path, *, mode: int) -> None:
