@@ -13,25 +13,15 @@ COPY services/requirements.lock services/
 RUN pip install --target packages/common --requirement services/requirements.lock
 COPY services/dra-plugin/requirements.lock services/dra-plugin/
 COPY services/webhook/requirements.lock services/webhook/
-# The services use only the connection of kubernetes-asyncio, with plain documents. Its classes for every kind of object would be
-# most of the image, and half of the memory of the process, because the library imports all of them.
-RUN for service in dra-plugin webhook; do \
-      pip install --target packages/$service --requirement services/$service/requirements.lock \
-       && cd packages/$service/kubernetes_asyncio \
-       && rm -r client/api client/models/* \
-       && echo >client/models/__init__.py \
-       && echo >__init__.py \
-       && printf 'from .%s import %s\n' api_client ApiClient configuration Configuration >client/__init__.py \
-       && cd /build || exit 1; \
-    done
-# Selectors of devices have no use for these extensions of CEL, which take 26 MB.
-RUN cd packages/webhook/cel_expr_python/ext && rm ext_encoders.* ext_lists.* ext_math.* ext_proto.*
+RUN pip install --target packages/dra-plugin --requirement services/dra-plugin/requirements.lock \
+ && pip install --target packages/webhook --requirement services/webhook/requirements.lock
+# unchecked-hash: Python uses the byte code without comparing file times, which COPY may change.
+RUN python -m compileall -q --invalidation-mode unchecked-hash packages
 COPY shared shared
 COPY services services
-# unchecked-hash: Python uses the byte code without comparing file times, which COPY may change.
 # chmod: the services may not read a file that only its owner may read, as files are after a clone with a strict umask.
 RUN chmod -R a+rX shared services \
- && python -m compileall -q --invalidation-mode unchecked-hash packages shared services
+ && python -m compileall -q --invalidation-mode unchecked-hash shared services
 
 FROM ${BASE_IMAGE} AS service
 # MALLOC_ARENA_MAX: without it, glibc gives many threads a heap of their own.

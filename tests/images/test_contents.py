@@ -38,6 +38,29 @@ def test_an_image_has_its_service_with_everything_that_it_imports_and_no_sibling
     assert shown == f"{packages}\n"
 
 
+# Prints each file that pip installed and that is missing or differs from its wheel, then the number of distributions.
+MODIFIED = """
+import base64, csv, hashlib, pathlib
+root = pathlib.Path("/opt/vgpu")
+records = list(root.glob("*.dist-info/RECORD"))
+for name, digest, _ in (row for record in records for row in csv.reader(record.read_text().splitlines())):
+    path = root / name.removeprefix("../../")
+    found = path.exists() and base64.urlsafe_b64encode(hashlib.sha256(path.read_bytes()).digest()).decode().rstrip("=")
+    if digest and digest != f"sha256={found}":
+        print(name)
+print(len(records))
+"""
+
+
+@pytest.mark.parametrize("service", ["device-plugin", "dra-plugin", "monitor", "nri-plugin", "registry", "webhook"])
+def test_an_image_has_its_dependencies_unmodified(service: str, docker: Callable[..., str]) -> None:
+    shown = docker("run", "--rm", "--network", "none", "--entrypoint", "python", f"vgpu-{service}:0.1.0", "-c", MODIFIED)
+
+    *modified, distributions = shown.splitlines()
+    assert modified == []
+    assert distributions != "0"
+
+
 def test_a_process_is_closed_to_others_of_its_user_from_the_start(docker: Callable[..., str]) -> None:
     """Without capabilities, as in the DaemonSet: with CAP_DAC_OVERRIDE a user may read every file."""
     is_dumpable = "import ctypes; print(ctypes.CDLL(None).prctl(3) == 1)"

@@ -2,8 +2,7 @@
 
 The import of kubernetes-asyncio takes almost a second and 50 MiB. It is done at the first request or by `prepare`, on a thread:
 the event loop must stay free for kubelet, which waits one second for GetInfo. The typed calls of kubernetes-asyncio are not
-used, since they drop fields that only a newer API server has. So the image has kubernetes-asyncio without them, which takes
-less of both.
+used, since they drop fields that only a newer API server has.
 """
 
 from __future__ import annotations
