@@ -7,6 +7,7 @@ resources:
   - rbac.yaml
   - admission.yaml
   - requests.yaml
+  - extensions.yaml
   - deviceclasses.yaml
   - daemonset.yaml
 labels:
