@@ -115,6 +115,7 @@ def test_there_is_one_kustomization_for_each_thing_that_can_be_chosen() -> None:
         "components/extended-resource",
         "components/gds",
         "components/gke-cos",
+        "components/gpu-hotplug",
         "components/gpu-labels",
         "components/gpu-operator",
         "components/grafana",

@@ -27,6 +27,7 @@ def test_without_the_option_upstreams_gates_are_at_their_defaults_but_nri_and_cl
         "ConsumableShares": False,
         "IMEXDaemonsWithDNSNames": True,
         "ContextualLogging": True,
+        "GPUHotplug": False,
     }
 
 
@@ -116,3 +117,8 @@ def test_gates_come_from_the_environment_too_and_say_whether_shares_are_given() 
     assert config.gates.on == FeatureGates().on - {Gate.VGPU_SUPPORT, Gate.NRI_SUPPORT, Gate.CLIENT_MODE}
     assert (config.offer.has_shares, config.rules.has_shares) == (False, False)
     assert (parse_config([], {}).offer.has_shares, parse_config([], {}).rules.has_shares) == (True, True)
+
+
+def test_hotplug_requires_nri() -> None:
+    with pytest.raises(MalformedInput, match="GPUHotplug requires NRISupport"):
+        parse_feature_gates("GPUHotplug=true,NRISupport=false")

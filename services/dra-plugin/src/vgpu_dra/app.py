@@ -21,11 +21,9 @@ from vgpu_daemon.run import StartFailed
 from vgpu_daemon.workers import Workers
 from vgpu_dra import config, debug, node_state, startup
 from vgpu_dra.calls import Calls
-from vgpu_dra.claims import vanished as vanished_claims
 from vgpu_dra.claims.consumers import ClaimConsumers, PodSource
 from vgpu_dra.claims.lookup import ClaimLookup, ClaimSource
 from vgpu_dra.claims.manifests import DirectorySource, ManifestClaims
-from vgpu_dra.claims.vanished import VanishedClaims
 from vgpu_dra.control_plane import ControlPlane
 from vgpu_dra.events.recorder import NoRecorder, Recorder
 from vgpu_dra.feature_gates import Gate
@@ -53,8 +51,8 @@ from vgpu_gpus.health.monitor import HealthMonitor
 from vgpu_gpus.nvml.events import EventListener
 from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_gpus.nvml.reader import NvmlReader
+from vgpu_gpus.nvml.use import ProcessQuery
 from vgpu_gpus.watch import Gpus
-from vgpu_state.claims import ClaimRef
 from vgpu_state.errors import StorageFailed
 from vgpu_state.reader import ClaimsReader
 
@@ -77,7 +75,9 @@ class App:
         self._health = self._health_check()
         reader = NvmlReader(self._nvml, proc_root=settings.proc_root)
         self._gpus = Gpus(reader.look, on_change=self._gpus_changed, watcher=self._health)
-        self._state = state = node_state.configured(settings, boot_id=self._boot_id, inventory=self._gpus.inventory)
+        self._state = state = node_state.configured(
+            settings, boot_id=self._boot_id, inventory=self._gpus.inventory, gpu_processes=ProcessQuery(self._nvml).processes
+        )
         self._limits = LimitsWatch(state.node.check_limits, self._workers, on_change=self._offer_changed)
         self._pod_resources = PeerSocket(str(settings.pod_resources_socket), peer="kubelet", clock=boottime.boottime_s)
         kubelet = PodResourcesClient(self._pod_resources, clock=boottime.boottime_s)
@@ -229,17 +229,9 @@ class App:
         if self._settings.gates.is_on(Gate.NRI_SUPPORT):  # else nobody misses nri-plugin
             work["session watch"] = self._session_watch.serve()
         if self._control_plane is not None:
-            state = self._state
-            vanished = VanishedClaims(
-                self._control_plane.claims, state.claims, state.ledger, self._workers, on_removed=self._vanished_claim_removed
-            )
-            work["vanished claims"] = vanished.serve()
+            work |= self._state.collectors(self._control_plane.claims, self._calls)
             work["control plane"] = self._control_plane.serve()
         return work
-
-    def _vanished_claim_removed(self, claim: ClaimRef) -> None:
-        vanished_claims.tell_removed(claim, self._recorder, self._metrics)
-        self._state.housekeeping.empty_trash_soon()
 
     def _gpus_changed(self) -> None:
         self._state.housekeeping.restore_specs_soon()

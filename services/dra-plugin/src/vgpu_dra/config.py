@@ -172,6 +172,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
             shares_loads=gates.is_on(Gate.SHARED_SM_WATCHER),
             compute_policies=policies,
             share_capabilities=capabilities,
+            hotplug=offer.owners if offer.has_hotplug else None,
         ),
         offer=offer,
         paths=NodePaths(
@@ -242,6 +243,8 @@ def _offer(given: Mapping[str, str], gates: FeatureGates) -> OfferRules:
         kind_without_counters=DeviceKind(kind),
         has_shares=gates.is_on(Gate.VGPU_SUPPORT),
         needs_nri=options.flag(given, options.REQUIRE_NRI),
+        is_resizable=gates.is_on(Gate.NRI_SUPPORT),
+        has_hotplug=gates.is_on(Gate.HOTPLUG),
     )
 
 

@@ -38,7 +38,10 @@ def _claim(record: ClaimRecord, ledger: Ledger) -> dict[str, Any]:
         "mode": record.mode.value,
         **_eager(record),
         "devices": [f"{r.request}={r.device}" for r in record.results],
-        "unused_grants": [r.request for r in record.vgpus if r.grant.key not in held],
+        "unused_grants": [r.request for r in record.vgpus if r.grant.key not in held and record.extension is None],
+        **(
+            {"extends": str(record.extension.target), "extension_state": record.extension.state.value} if record.extension else {}
+        ),
     }
 
 

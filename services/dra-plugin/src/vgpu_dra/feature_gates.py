@@ -17,7 +17,7 @@ from vgpu_state.ids import shown
 
 
 class Gate(StrEnum):
-    """Every feature gate of upstream, also those that this version does not implement."""
+    """Every feature gate of upstream, also those that this version does not implement, and our own GPUHotplug."""
 
     VGPU_SUPPORT = "VGPUSupport"
     NRI_SUPPORT = "NRISupport"
@@ -34,11 +34,15 @@ class Gate(StrEnum):
     CONSUMABLE_SHARES = "ConsumableShares"
     IMEX_DNS_NAMES = "IMEXDaemonsWithDNSNames"
     CONTEXTUAL_LOGGING = "ContextualLogging"
+    HOTPLUG = "GPUHotplug"
 
 
-_IMPLEMENTED = (Gate.VGPU_SUPPORT, Gate.NRI_SUPPORT, Gate.CLIENT_MODE, Gate.HEALTH_CHECK, Gate.SHARED_SM_WATCHER)
-_ON_BY_DEFAULT = frozenset({*_IMPLEMENTED, Gate.IMEX_DNS_NAMES, Gate.CONTEXTUAL_LOGGING}) - {Gate.SHARED_SM_WATCHER}
-_NEEDS = tuple((gate, Gate.VGPU_SUPPORT) for gate in (Gate.NRI_SUPPORT, Gate.CLIENT_MODE, Gate.SHARED_SM_WATCHER))
+_IMPLEMENTED = (Gate.VGPU_SUPPORT, Gate.NRI_SUPPORT, Gate.CLIENT_MODE, Gate.HEALTH_CHECK, Gate.SHARED_SM_WATCHER, Gate.HOTPLUG)
+_ON_BY_DEFAULT = frozenset({*_IMPLEMENTED, Gate.IMEX_DNS_NAMES, Gate.CONTEXTUAL_LOGGING}) - {Gate.SHARED_SM_WATCHER, Gate.HOTPLUG}
+_NEEDS = (
+    *((gate, Gate.VGPU_SUPPORT) for gate in (Gate.NRI_SUPPORT, Gate.CLIENT_MODE, Gate.SHARED_SM_WATCHER)),
+    (Gate.HOTPLUG, Gate.NRI_SUPPORT),
+)
 # Source: Go's strconv.ParseBool.
 _WORDS = {
     **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),

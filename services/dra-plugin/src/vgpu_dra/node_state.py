@@ -2,24 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from dataclasses import replace
+from typing import Any
 
 from vgpu_daemon.kernel import boottime
 from vgpu_daemon.kernel.procfs import Procfs, has_only_cgroup_v2
+from vgpu_dra.calls import Calls
+from vgpu_dra.claims.api import ApiClaims
+from vgpu_dra.claims.orphans import OrphanedExtensions
 from vgpu_dra.claims.policy import occupancy
 from vgpu_dra.claims.prepared import PreparedClaims
 from vgpu_dra.claims.upkeep import Housekeeping
+from vgpu_dra.claims.vanished import VanishedClaims, tell_removed
 from vgpu_dra.config import Config
 from vgpu_dra.feature_gates import compatibility_mode
 from vgpu_dra.partitions.holders import PartitionHolders
-from vgpu_dra.partitions.node import Node
+from vgpu_dra.partitions.node import GpuProcesses, Node, without_nvml
 from vgpu_dra.partitions.operations import Partitions
 from vgpu_dra.partitions.registration import EagerBindings
 from vgpu_dra.partitions.synchronization import Synchronization
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_gpus.inventory import Inventory
+from vgpu_state.claims import ClaimRef
 from vgpu_state.ids import DeviceName
 
 
@@ -38,17 +44,37 @@ class NodeState:
         self.claims = PreparedClaims(ledger=ledger, files=tree, node=node, holders=holders, clock=clock)
         self.housekeeping = Housekeeping(trash=tree, ledger=ledger, claims=self.claims, is_inhabited=holders.is_inhabited)
 
+    def collectors(self, api: ApiClaims, calls: Calls) -> dict[str, Coroutine[Any, Any, None]]:
+        """The background tasks that release what the API server no longer has, by name."""
+
+        def on_removed(claim: ClaimRef) -> None:
+            tell_removed(claim, calls.recorder, calls.metrics)
+            self.housekeeping.empty_trash_soon()
+
+        vanished = VanishedClaims(api, self.claims, self.ledger, calls.workers, on_removed=on_removed, recorder=calls.recorder)
+        orphaned = OrphanedExtensions(api, self.claims.extensions, self.ledger, calls.workers)
+        return {"vanished claims": vanished.serve(), "orphaned extensions": orphaned.serve()}
+
     def devices_in_use(self) -> frozenset[DeviceName]:
         """The devices that claims occupy, by the names under which they were offered."""
         return occupancy.devices_in_use(list(self.ledger.records.values()))
 
 
-def configured(settings: Config, *, boot_id: str, inventory: Callable[[], Inventory]) -> NodeState:
+def configured(
+    settings: Config, *, boot_id: str, inventory: Callable[[], Inventory], gpu_processes: GpuProcesses = without_nvml
+) -> NodeState:
     """The state of the node that `settings` describe. Asks the cgroup file system which cgroup versions the node has."""
     mode = compatibility_mode(settings.gates, has_only_cgroup_v2=has_only_cgroup_v2(settings.cgroup_root))
     rules = replace(settings.rules, compatibility=mode)
     return NodeState(
-        Node(agent=settings.agent, rules=rules, paths=settings.paths, boot_id=boot_id, inventory=inventory),
+        Node(
+            agent=settings.agent,
+            rules=rules,
+            paths=settings.paths,
+            boot_id=boot_id,
+            inventory=inventory,
+            gpu_processes=gpu_processes,
+        ),
         ClaimsTree(settings.agent, settings.cdi_dir),
         Procfs(proc_root=settings.proc_root, cgroup_root=settings.cgroup_root),
         Ledger(),

@@ -52,6 +52,8 @@ class OfferRules:
     has_shares: bool = True
     keeps_limits: bool = True
     needs_nri: bool = True
+    is_resizable: bool = True
+    has_hotplug: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,6 +71,7 @@ class NodeRules(ContainerRules):
     compute_policies: tuple[ComputePolicy, ...] = DEFAULT_POLICIES
     compatibility: CompatibilityMode = CompatibilityMode.CLIENT
     share_capabilities: Capabilities = CUDA_ONLY
+    hotplug: Owners | None = None  # whose the GPUs are; None if no GPU may be attached to a running container
 
 
 def parse_ratio(text: str) -> int:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from vgpu_gpus.process_view import ProcessView
 from vgpu_state import container_abi
-from vgpu_state.claims import DeviceKind, PreparedMig, PreparedResult
+from vgpu_state.claims import DeviceKind, PreparedHotplug, PreparedMig, PreparedResult
 from vgpu_state.errors import NotReady, PreconditionFailed
 from vgpu_state.ids import DeviceName, GpuUuid, MigUuid
 
@@ -174,6 +174,8 @@ class Inventory:
 
         After a reboot it may not: the GPU was replaced, another one has its minor now, or MIG devices were made anew.
         """
+        if isinstance(result, PreparedHotplug):
+            return True
         device = self.devices().get(result.device)
         if device is None or device.gpu.uuid != result.gpu_uuid:
             return False
@@ -181,6 +183,8 @@ class Inventory:
 
     def lacks(self, result: PreparedResult) -> bool:
         """Whether the GPU or MIG device that was prepared does not exist any more, under any name. Then nothing can run on it."""
+        if isinstance(result, PreparedHotplug):
+            return False
         gpu = self.by_uuid(result.gpu_uuid)
         return gpu is None or (isinstance(result, PreparedMig) and all(mig.uuid != result.mig_uuid for mig in gpu.mig_devices))
 

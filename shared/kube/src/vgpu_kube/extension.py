@@ -30,6 +30,7 @@ COMPANION_COMMAND: Final = (
 REASON_RESIZED: Final = "VgpuResized"
 REASON_SHRINK_PENDING: Final = "VgpuShrinkPending"
 REASON_REJECTED: Final = "VgpuPrepareRefused"
+REJECTION_MARKER: Final = "cannot extend"  # in the Prepare error, if the extension does not suit its target
 
 _FIELDS = ("apiVersion", "kind", "pod", "podUID", "container")
 

@@ -6,9 +6,11 @@ and the next start removes it.
 
 from __future__ import annotations
 
+import fcntl
 import os
 import stat
-from collections.abc import Iterator
+import struct
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -44,6 +46,38 @@ def write_new_file(path: Path, content: bytes, *, mode: int) -> None:
     """Writes a file in a directory that nobody reads yet."""
     with storage("write", path):
         _write(path, content, mode=mode, is_durable=False)
+
+
+def write_in_place(path: Path, writes: Sequence[tuple[int, bytes]]) -> None:
+    """Writes bytes at these offsets, in order, into a file that others have mapped. A crash may leave only the first writes.
+
+    Readers can wait for the end with a lock on the first byte written.
+    """
+    with storage("write", path):
+        fd = os.open(path, os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
+        try:
+            with suppress(OSError):  # never wait: a container can hold a read lock forever
+                fcntl.fcntl(fd, fcntl.F_OFD_SETLK, struct.pack("hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, writes[0][0], 1, 0))
+            for offset, content in writes:
+                done = 0
+                while done < len(content):
+                    done += os.pwrite(fd, content[done:], offset + done)
+        finally:
+            os.close(fd)
+
+
+def touch(path: Path) -> None:
+    """Sets the modification time to now."""
+    with storage("touch", path):
+        os.utime(path)
+
+
+def copy_device_node(source: Path, path: Path) -> None:
+    """Creates a node with mode 000 for the same device, which requires CAP_MKNOD. An existing node stays as it is."""
+    with storage("stat", source):
+        status = os.stat(source)
+    with storage("create device node", path), suppress(FileExistsError):
+        os.mknod(path, stat.S_IFMT(status.st_mode), status.st_rdev)
 
 
 def make_directory(path: Path, *, mode: int) -> None:

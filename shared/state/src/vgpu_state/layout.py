@@ -98,6 +98,10 @@ class Layout:
         """The source of the poison mount. It never exists, so that a container that got no partition through NRI cannot start."""
         return self.claim(uid) / POISON
 
+    def companion(self, uid: ClaimUid) -> PurePosixPath:
+        """The directory that the companion pod of an extension mounts."""
+        return self.claim(uid) / "companion"
+
     def partition(self, uid: ClaimUid, name: PartitionName) -> PurePosixPath:
         return self.claim(uid) / name
 
@@ -113,6 +117,10 @@ class Layout:
 
     def limits(self, uid: ClaimUid, name: PartitionName) -> PurePosixPath:
         return self.config(uid, name) / LIMITS
+
+    def gate(self, uid: ClaimUid, name: PartitionName, minor: int) -> PurePosixPath:
+        """The container's own device node for a GPU that can be attached to it."""
+        return self.partition(uid, name) / "gates" / f"nvidia{minor}"
 
     def pids(self, uid: ClaimUid, name: PartitionName) -> PurePosixPath:
         return self.config(uid, name) / PIDS

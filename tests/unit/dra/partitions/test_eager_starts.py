@@ -8,7 +8,7 @@ import pytest
 
 from vgpu_daemon.workers import Workers
 from vgpu_dra.calls import Calls
-from vgpu_dra.events.documents import Reason
+from vgpu_dra.events.documents import Reason, Severity
 from vgpu_dra.events.recorder import NoRecorder
 from vgpu_dra.metrics import Metrics
 from vgpu_dra.partitions.kubelet_word import Confirmation
@@ -36,7 +36,7 @@ class SilentKubelet:
 class Notebook(NoRecorder):
     told: list[tuple[PodRef, Reason, str]] = field(default_factory=list)
 
-    def pod(self, pod: PodRef, reason: Reason, note: str) -> None:
+    def pod(self, pod: PodRef, reason: Reason, note: str, severity: Severity = Severity.WARNING) -> None:
         self.told.append((pod, reason, note))
 
 

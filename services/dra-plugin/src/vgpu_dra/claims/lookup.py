@@ -10,6 +10,7 @@ from vgpu_dra.partitions.policy.assigner import THROUGH_NRI, Assignment
 from vgpu_dra.peers.lazy_or_eager import ModeChooser
 from vgpu_gpus import inventory
 from vgpu_kube.allocation import Allocation
+from vgpu_state import driver
 from vgpu_state.claims import ClaimRef
 
 
@@ -62,8 +63,9 @@ class ClaimLookup:
         Raises:
             VgpuError: the claim must be eager, and its pods cannot be read.
         """
-        if not any(inventory.names_share(result.device) for result in allocation.results):
-            return THROUGH_NRI  # whole GPUs and MIG devices need no partition
+        has_grants = any(inventory.names_share(r.device) or r.device == driver.HOTPLUG_DEVICE for r in allocation.results)
+        if not has_grants or allocation.target is not None:
+            return THROUGH_NRI  # whole GPUs, MIG devices and extensions need no partition
         reason = await self._mode.choose()
         if reason is None:
             return THROUGH_NRI

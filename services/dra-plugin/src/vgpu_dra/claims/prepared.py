@@ -14,7 +14,9 @@ from enum import Enum
 
 import structlog
 
-from vgpu_dra.claims.policy import occupancy, prepare
+from vgpu_dra.claims.eager_files import EagerFiles
+from vgpu_dra.claims.extensions import Extensions
+from vgpu_dra.claims.policy import hotplug, occupancy, prepare
 from vgpu_dra.claims.policy.prepare import NodeNow
 from vgpu_dra.partitions.holders import PartitionHolders
 from vgpu_dra.partitions.node import Node
@@ -27,7 +29,6 @@ from vgpu_kube.allocation import Allocation
 from vgpu_state import claims
 from vgpu_state.claims import ClaimRecord
 from vgpu_state.errors import NotReady, PreconditionFailed, Superseded, VgpuError
-from vgpu_state.files import vgpu_config
 from vgpu_state.ids import ClaimUid, Nonce, PartitionName, RegisterUuid
 
 _log = structlog.get_logger()
@@ -71,6 +72,8 @@ class PreparedClaims:
         self._node = node
         self._holders = holders
         self._clock = clock
+        self._eager = EagerFiles(ledger=ledger, files=files, node=node, holders=holders)
+        self.extensions = Extensions(ledger=ledger, files=files, node=node, holders=holders)
         self._busy_since: dict[ClaimUid, float] = {}
         self._prepared_at: dict[ClaimUid, float] = {}  # when kubelet's last Prepare of a claim was answered
         self._unprepared_at: dict[ClaimUid, float] = {}
@@ -84,10 +87,10 @@ class PreparedClaims:
         `assignment` says whether the claim will be lazy or eager. It has no effect on a claim that has a record.
 
         Raises:
-            VgpuError: the claim is refused. No files of it are left behind.
+            VgpuError: the claim is refused. No files of it are left behind, unless only the limits of a target failed.
         """
         uid = allocation.claim.uid
-        with self._ledger.claim(uid):
+        with self.extensions.locked(uid, allocation.target) as held:
             if self._was_unprepared_since(uid, asked_at_s):
                 raise Superseded(f"claim {allocation.claim} was unprepared while it was being prepared; kubelet may retry")
             self._ledger.check_usable(uid, who=f"claim {allocation.claim}")
@@ -95,7 +98,10 @@ class PreparedClaims:
             inventory, rules = now.inventory, self._node.rules
             existing = self._existing(uid, inventory)
             record = prepare.plan_prepare(allocation, existing=existing, node=now, mint=mint_nonce)
-            if record is not existing and record.state is not claims.ClaimState.PREPARED and record.vgpus:
+            if allocation.target is not None:
+                record = self.extensions.plan(record, allocation.target, held, now)
+            elif record is not existing and record.state is not claims.ClaimState.PREPARED and record.vgpus:
+                hotplug.check_lazy(record, assignment)
                 record = assigners.assigner_for(assignment).at_prepare(record, assignment, mint=mint_register_uuid)
                 pod_check.check_pods(assignment.pods, rules=rules)
                 inventory.check_tells_memory()
@@ -105,13 +111,15 @@ class PreparedClaims:
                 inventory.check_reachable(record.results, who=f"claim {allocation.claim}")
             self._busy_since.pop(uid, None)  # a later Unprepare waits again for the full time
             spec = self._node.spec(record, inventory)  # before anything is written, since a missing device node refuses the claim
-            limits = self._partition_limits(record, inventory)
+            limits = self._eager.limits(record, inventory)
             if existing is not None and existing.is_stale and record.state is not claims.ClaimState.PREPARED:
                 self._files.remove_claim(uid)  # else partitions of the old record would stay beside those of the new one
                 self._ledger.drop_claim(uid, now_s=self._clock())
             self._reserve(record, now, assignment)
             self._prepared_at[uid] = self._clock()
-            return self._apply(record, spec, limits)
+            record = self._apply(record, spec, limits)
+            self.extensions.apply(uid)
+            return record
 
     def now_s(self) -> float:
         """The time by which calls about a claim are ordered: `asked_at_s` is read from it."""
@@ -133,7 +141,7 @@ class PreparedClaims:
 
         Returns whether anything was written. The limits of a partition with a live holder stay as they are.
         """
-        with self._ledger.claim(uid):
+        with self.extensions.locked(uid):
             record = self._ledger.records.get(uid)
             if record is None or record.state is not claims.ClaimState.PREPARED:
                 return False
@@ -143,18 +151,26 @@ class PreparedClaims:
             if record.is_stale and not all(map(inventory.has_kept, record.results)):
                 return False  # kubelet's next Prepare makes them for the devices of now
             has_restored = self._files.restore_record(record)
-            has_restored |= self._restore_partitions(record, self._partition_limits(record, inventory))
+            has_restored |= self._eager.restore(record, self._eager.limits(record, inventory))
             self._files.open_registrations(uid, self._ledger.partitions(uid))
-            return self._files.write_spec(uid, self._node.spec(record, inventory)) or has_restored
+            has_restored |= self._files.write_spec(uid, self._node.spec(record, inventory))
+            self.extensions.repair(uid)
+            return has_restored
 
     def unprepare(self, uid: ClaimUid) -> bool:
         """Removes the claim's CDI file and directory. Returns whether a container still runs. An unknown claim is a success.
 
         Raises:
             NotReady: a container of the claim still runs. After 60 s of such refusals the claim is removed all the same.
+            ShrinkPending: the claim is an extension, and its target still uses the share.
             StorageFailed: the disk failed. The claim is unchanged, or only its CDI file is gone.
         """
-        with self._ledger.claim(uid):
+        with self.extensions.locked(uid):
+            self.extensions.withdraw(uid)
+        self.extensions.check_unused(uid)
+        with self.extensions.locked(uid):
+            if self.extensions.is_active(uid):
+                raise Superseded(f"claim {uid} was prepared while it was being unprepared; kubelet may retry")
             is_forced = self._wait_for_containers(uid)
             self._remove(uid)
         return is_forced
@@ -168,6 +184,7 @@ class PreparedClaims:
             has_shares=rules.has_shares,
             compute_policies=rules.compute_policies,
             compatibility=rules.compatibility,
+            hotplug=rules.hotplug,
         )
 
     def _existing(self, uid: ClaimUid, inventory: Inventory) -> ClaimRecord | None:
@@ -200,9 +217,14 @@ class PreparedClaims:
         """Unprepares a claim that the API server did not have at `asked_at_s`, unless a container of it runs.
 
         Raises:
-            StorageFailed: as in `unprepare`.
+            ShrinkPending, StorageFailed: as in `unprepare`.
         """
-        with self._ledger.claim(uid):
+        with self.extensions.locked(uid):
+            if self._prepared_at.get(uid, float("-inf")) >= asked_at_s:
+                return Removal.WANTED_SINCE
+            self.extensions.withdraw(uid)
+        self.extensions.check_unused(uid)
+        with self.extensions.locked(uid):
             if uid not in self._ledger.records and uid not in self._ledger.quarantined:
                 return Removal.WAS_GONE
             if self._prepared_at.get(uid, float("-inf")) >= asked_at_s:
@@ -213,6 +235,8 @@ class PreparedClaims:
         return Removal.REMOVED
 
     def _remove(self, uid: ClaimUid) -> None:
+        for record in self._ledger.extensions_of(uid):
+            self.extensions.orphan(record.claim.uid)
         self._files.remove_claim(uid)
         now = self._clock()
         self._ledger.drop_claim(uid, now_s=now)
@@ -220,37 +244,13 @@ class PreparedClaims:
         self._prepared_at.pop(uid, None)
         self._remember_unprepared(uid, now)
 
-    def _partition_limits(self, record: ClaimRecord, inventory: Inventory) -> dict[PartitionName, bytes]:
-        """The limits of each eager partition."""
-        rules = self._node.rules
-        return {
-            p.name: vgpu_config.encode_limits(
-                eager.partition_limits(record, p, inventory=inventory, ratios=rules.ratios), shares_loads=rules.shares_loads
-            )
-            for p in record.eager_partitions
-        }
-
-    def _restore_partitions(self, record: ClaimRecord, limits: dict[PartitionName, bytes]) -> bool:
-        uid, held, has_restored = record.claim.uid, self._ledger.bindings(record.claim.uid), False
-        for name, wanted in limits.items():
-            found, holder = self._files.read_limits(uid, name), held.get(name)
-            if found is None:
-                self._files.make_partition(uid, name, limits=wanted, binding=holder)
-            # Only while no live container reads them. Without NRI the end of a holder is not reported, so it is looked for.
-            elif found != wanted and (holder is None or not self._holders.is_live(holder)):
-                self._files.write_limits(uid, name, wanted)
-            else:
-                continue
-            has_restored = True
-        return has_restored
-
     def _apply(self, record: ClaimRecord, spec: bytes, limits: dict[PartitionName, bytes]) -> ClaimRecord:
         uid = record.claim.uid
         noted = self._ledger.records.get(uid)
         if record.state is claims.ClaimState.PREPARED:
-            self._restore_partitions(record, limits)
+            self._eager.restore(record, limits)
             self._files.write_spec(uid, spec)
-            if record != noted:  # it was stale
+            if record != noted:  # it was stale, or being released
                 self._files.write_record(record)
                 self._ledger.note_record(record)
             return record

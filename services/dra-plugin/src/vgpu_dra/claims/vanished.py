@@ -17,9 +17,10 @@ from vgpu_daemon import backoff
 from vgpu_daemon.faults import Fault, Faults
 from vgpu_daemon.workers import Workers
 from vgpu_dra.claims.api import ApiClaims
+from vgpu_dra.claims.policy.extending import ShrinkPending
 from vgpu_dra.claims.prepared import PreparedClaims, Removal
 from vgpu_dra.events.documents import Reason, Severity
-from vgpu_dra.events.recorder import Recorder
+from vgpu_dra.events.recorder import NoRecorder, Recorder
 from vgpu_dra.metrics import Metrics
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_kube.errors import ApiAway, ApiRefused
@@ -48,7 +49,7 @@ class LookPace:
 class VanishedClaims:
     """Asks the API server about every claim of this node whose name is known."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the last two are keyword-only
         self,
         api: ApiClaims,
         claims: PreparedClaims,
@@ -56,12 +57,14 @@ class VanishedClaims:
         workers: Workers,
         *,
         on_removed: Callable[[ClaimRef], None],
+        recorder: Recorder | None = None,
     ) -> None:
         self._api = api
         self._claims = claims
         self._ledger = ledger
         self._workers = workers
         self._on_removed = on_removed
+        self._recorder = recorder or NoRecorder()
         self._seen_vanished: dict[ClaimUid, float] = {}
         self._left: Faults[ClaimUid] = Faults()
         self._fault = Fault()
@@ -106,6 +109,8 @@ class VanishedClaims:
                 lambda: self._claims.unprepare_vanished(claim.uid, asked_at_s=asked_at), queues=(claim.uid,)
             )
         except VgpuError as exc:
+            if isinstance(exc, ShrinkPending):
+                self._recorder.pod(exc.target.pod, Reason.SHRINK_PENDING, str(exc))
             self._tell_once(claim, str(exc))
             return
         if removal is Removal.STILL_RUNS:

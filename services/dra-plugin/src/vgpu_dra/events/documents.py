@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
 
+from vgpu_kube import extension
 from vgpu_state.claims import ClaimRef, PodRef
 from vgpu_state.ids import NodeName
 
@@ -38,6 +39,8 @@ class Reason(StrEnum):
     LIMITS_NOT_KEPT = "VgpuLimitsNotKept"
     DRIVER_UPGRADE_EVICTION = "VgpuEvictedForDriverUpgrade"
     DRIVER_UPGRADE_BLOCKED = "VgpuDriverUpgradeBlocked"
+    RESIZED = extension.REASON_RESIZED
+    SHRINK_PENDING = extension.REASON_SHRINK_PENDING
 
 
 class Severity(StrEnum):

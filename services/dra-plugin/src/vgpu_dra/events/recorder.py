@@ -28,7 +28,7 @@ _log = structlog.get_logger()
 class Recorder(Protocol):
     """Records an Event on a pod, a claim or this node. Call it on the event loop. `note` is a sentence without secrets."""
 
-    def pod(self, pod: PodRef, reason: Reason, note: str) -> None: ...
+    def pod(self, pod: PodRef, reason: Reason, note: str, severity: Severity = Severity.WARNING) -> None: ...
     def claim(self, claim: ClaimRef, reason: Reason, note: str) -> None: ...
     def node(self, reason: Reason, note: str, severity: Severity = Severity.WARNING) -> None: ...
 
@@ -36,7 +36,7 @@ class Recorder(Protocol):
 class NoRecorder:
     """Records nothing: without a cluster there are only the log and the metrics."""
 
-    def pod(self, pod: PodRef, reason: Reason, note: str) -> None: ...
+    def pod(self, pod: PodRef, reason: Reason, note: str, severity: Severity = Severity.WARNING) -> None: ...
     def claim(self, claim: ClaimRef, reason: Reason, note: str) -> None: ...
     def node(self, reason: Reason, note: str, severity: Severity = Severity.WARNING) -> None: ...
 
@@ -53,8 +53,8 @@ class EventRecorder:
         self._told = asyncio.Event()
         self._refusal = Fault()
 
-    def pod(self, pod: PodRef, reason: Reason, note: str) -> None:
-        self._tell(documents.pod_subject(pod), reason, note, Severity.WARNING)
+    def pod(self, pod: PodRef, reason: Reason, note: str, severity: Severity = Severity.WARNING) -> None:
+        self._tell(documents.pod_subject(pod), reason, note, severity)
 
     def claim(self, claim: ClaimRef, reason: Reason, note: str) -> None:
         self._tell(documents.claim_subject(claim), reason, note, Severity.WARNING)

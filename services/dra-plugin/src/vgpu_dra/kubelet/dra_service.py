@@ -17,9 +17,10 @@ from vgpu_daemon.grpc import fields
 from vgpu_daemon.grpc.server import unary
 from vgpu_dra.calls import Calls
 from vgpu_dra.claims.lookup import ClaimLookup
+from vgpu_dra.claims.policy.extending import ShrinkPending
 from vgpu_dra.claims.policy.occupancy import DeviceInUse
 from vgpu_dra.claims.prepared import PreparedClaims
-from vgpu_dra.events.documents import Reason
+from vgpu_dra.events.documents import Reason, Severity
 from vgpu_dra.kubelet import retries
 from vgpu_dra.partitions.node import CudaMissing
 from vgpu_dra.partitions.policy.assigner import THROUGH_NRI
@@ -27,10 +28,12 @@ from vgpu_dra.peers import wire
 from vgpu_dra.tree import cdi_file
 from vgpu_gpus.watch import GpusUnknown
 from vgpu_kube.allocation import parse_allocation, reserved_pods
+from vgpu_kube.quantity import shown_bytes
 from vgpu_proto import dra_v1, dra_v1beta1
 from vgpu_state import ids
-from vgpu_state.claims import ClaimRecord, ClaimRef, PodRef, PreparedResult
+from vgpu_state.claims import ClaimRecord, ClaimRef, ComputePolicy, PodRef, PreparedResult
 from vgpu_state.errors import MalformedInput, NotReady, StorageFailed, Superseded, VgpuError
+from vgpu_state.objects.extensions import ExtensionState
 
 _log = structlog.get_logger()
 _T = TypeVar("_T")
@@ -85,7 +88,7 @@ class DraNode:
                 await self._lookup.check_gpus(allocation)
                 late = f"claim {ref}: nri-plugin has no session, and the claim's pods could not be read"
                 assignment = await self._ask(lambda: self._lookup.assignment(doc, allocation), late, by_s=found_by)
-            return await retries.held(
+            record = await retries.held(
                 lambda: self._calls.workers.run(
                     lambda: self._claims.prepare(allocation, asked_at_s=asked_at, assignment=assignment), queues=queues
                 ),
@@ -97,6 +100,16 @@ class DraNode:
                 self._after_removal()  # the files already written are in the trash, and a full disk needs the room
             self._tell_refusal(ref, doc, exc)
             raise
+        self._tell_extended(record)
+        return record
+
+    def _tell_extended(self, record: ClaimRecord) -> None:
+        if record.extension is not None and record.extension.state is ExtensionState.ACTIVE:
+            target, share = record.extension.target, record.vgpus[0]
+            cores = f" and {share.consumed.cores_percent}% of the compute" if record.policy is ComputePolicy.FIXED else ""
+            added = f"{shown_bytes(share.consumed.memory_bytes)}{cores} of GPU {share.gpu_uuid}"
+            note = f"claim {record.claim} adds {added} to container {target.container}"
+            self._calls.recorder.pod(target.pod, Reason.RESIZED, note, Severity.NORMAL)
 
     def _tell_refusal(self, ref: ClaimRef, doc: Mapping[str, Any], refusal: VgpuError) -> None:
         if isinstance(refusal, NotReady | Superseded):
@@ -129,7 +142,12 @@ class DraNode:
             raise NotReady(f"{late} within {FETCH_S:g} s{last}") from exc
 
     async def _unprepare(self, ref: ClaimRef, queues: Collection[str]) -> str:
-        if await self._calls.workers.run(lambda: self._claims.unprepare(ref.uid), queues=queues):
+        try:
+            is_forced = await self._calls.workers.run(lambda: self._claims.unprepare(ref.uid), queues=queues)
+        except ShrinkPending as exc:
+            self._calls.recorder.pod(exc.target.pod, Reason.SHRINK_PENDING, str(exc))
+            raise
+        if is_forced:
             self._calls.metrics.events.labels("unprepare_forced").inc()
             note = f"claim {ref} was unprepared after a timeout, while one of its containers was still running"
             self._calls.recorder.claim(ref, Reason.UNPREPARED_IN_USE, note)

@@ -14,6 +14,7 @@ from vgpu_dra.partitions.policy import assigners, holding, share_edits, start_ch
 from vgpu_dra.partitions.policy.assigner import Granted, Placement
 from vgpu_dra.partitions.policy.create_check import ContainerFacts
 from vgpu_dra.partitions.policy.holding import Holders, Make
+from vgpu_dra.partitions.resize import gates
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Held, Ledger
 from vgpu_gpus.edits import Edits
@@ -162,7 +163,7 @@ class PartitionHolders:
     def check_mounts(self, granted: Sequence[Granted], pid: int, *, adjustment: Edits, who: Binding) -> None:
         """Returns if the process sees all vGPU mounts, and no other files of ours.
 
-        The vGPU mounts are those of the CDI file, and those of NRI's `adjustment`.
+        The vGPU mounts are those of the CDI file, and those of NRI's `adjustment`. It must be unable to bypass its gates.
 
         Raises:
             PreconditionFailed: it does not, or has too many mounts. The message names the path and what is there, or the limit.
@@ -176,6 +177,12 @@ class PartitionHolders:
         expected = start_check.expect({m: self._node.agent_path(m.source) for m in mounts}, own_mounts=own)
         private = start_check.private_contents(own, self._node.private_paths())
         start_check.check_mount_table(found, expected, private=private, who=str(who))
+        if any(g.record.is_hotplug for g in granted):
+            nodes = [str(self._node.device_path(gpu)) for gpu in gates.gated_gpus(granted, self._node.inventory())]
+            gates.check_no_host_nodes(who, found, start_check.contents_of(own, nodes).values())
+            gates.check_unprivileged(
+                who, capabilities=self._procfs.capabilities(pid), can_become_root=self._procfs.can_become_root(pid)
+            )
 
     def check_capabilities(self, pid: int, *, who: Binding) -> None:
         """Returns if the process cannot change its mounts. NRI does not show capabilities, so the kernel is asked.

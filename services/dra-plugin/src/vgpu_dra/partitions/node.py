@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from vgpu_dra.library import cuda_forwarder
@@ -12,10 +13,18 @@ from vgpu_dra.rules import NodeRules
 from vgpu_dra.tree import cdi_file
 from vgpu_gpus.driver_files import NodePaths, find_node_files, why_cuda_fails
 from vgpu_gpus.edits import NodeFiles
-from vgpu_gpus.inventory import Inventory
-from vgpu_state.claims import ClaimRecord, PreparedMig, PreparedResult
+from vgpu_gpus.inventory import Gpu, Inventory
+from vgpu_gpus.use import ProcessUse
+from vgpu_state.claims import ClaimRecord, PreparedHotplug, PreparedMig, PreparedResult
 from vgpu_state.errors import NotReady, PreconditionFailed
 from vgpu_state.layout import Layout
+
+# The processes on the GPU with this UUID. It may block for seconds, and raises NotReady if they are unknown.
+GpuProcesses = Callable[[str], Sequence[ProcessUse]]
+
+
+def without_nvml(uuid: str) -> Sequence[ProcessUse]:
+    raise NotReady(f"the processes on GPU {uuid} cannot be listed without NVML")
 
 
 class CudaMissing(PreconditionFailed):
@@ -25,14 +34,22 @@ class CudaMissing(PreconditionFailed):
 class Node:
     """Reads the disk at every call. Only the list of GPUs comes from the function `inventory`."""
 
-    def __init__(
-        self, *, agent: Layout, rules: NodeRules, paths: NodePaths, boot_id: str, inventory: Callable[[], Inventory]
+    def __init__(  # noqa: PLR0913 - all are keyword-only
+        self,
+        *,
+        agent: Layout,
+        rules: NodeRules,
+        paths: NodePaths,
+        boot_id: str,
+        inventory: Callable[[], Inventory],
+        gpu_processes: GpuProcesses = without_nvml,
     ) -> None:
         self._agent = agent
         self.rules = rules
         self._paths = paths
         self.boot_id = boot_id
         self._inventory = inventory
+        self.gpu_processes = gpu_processes
 
     def inventory(self) -> Inventory:
         """The GPUs of this node.
@@ -50,15 +67,22 @@ class Node:
             PreconditionFailed: a GPU or MIG device of the claim is gone or has no device node.
             StorageFailed: the libcuda forwarder for shares cannot be written.
         """
+        if record.extension is not None:
+            return cdi_file.encode_companion_spec(record, host=self.rules.host)
         share_files = self._share_files(inventory) if record.vgpus else None
         has_only_shares = len(record.vgpus) == len(record.results)
         files = share_files if share_files and has_only_shares else find_node_files(inventory, self._paths)
         for result in record.results:
-            self._check_nodes(result, files, inventory, who=f"claim {record.claim}")
+            for device in _per_gpu(result, inventory):
+                self._check_nodes(device, files, inventory, who=f"claim {record.claim}")
         if why := why_cuda_fails(inventory.driver_version, self._paths):
             raise CudaMissing(f"claim {record.claim}: {why}")
         edits = {r.grant.key: share_edits.device_edits(record, r, rules=self.rules) for r in record.vgpus}
         return cdi_file.encode_spec(record, files=files, edits=edits, share_files=share_files)
+
+    def device_path(self, gpu: Gpu) -> Path:
+        """The GPU's device node, as this process sees it."""
+        return (self._paths.dev_root / f"nvidia{gpu.minor}").resolve()
 
     def why_cuda_fails(self) -> str | None:
         """Why no program for CUDA can start on this node, and what to do. None if it can.
@@ -129,3 +153,10 @@ class Node:
         """Translates a path below the manager directory from the runtime's view to that of this process. Resolves links."""
         below = host_path.removeprefix(str(self.rules.host.root))
         return str(Path(f"{self._agent.root}{below}").resolve())
+
+
+def _per_gpu(result: PreparedResult, inventory: Inventory) -> list[PreparedResult]:
+    """The result, once for each GPU whose device node it needs."""
+    if isinstance(result, PreparedHotplug):
+        return [replace(result, gpu_uuid=gpu.uuid) for gpu in inventory.gpus if gpu.uuid in result.gpus]
+    return [result]

@@ -12,15 +12,17 @@ from dataclasses import replace
 from vgpu_dra.partitions.holders import PartitionHolders
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.partitions.policy import assigners, create_check, holding, pid_list, start_check
-from vgpu_dra.partitions.policy.assigner import Granted
+from vgpu_dra.partitions.policy.assigner import Granted, Placement
 from vgpu_dra.partitions.policy.create_check import ContainerFacts
+from vgpu_dra.partitions.resize import gates
+from vgpu_dra.partitions.resize.live_limits import LiveLimits
 from vgpu_dra.partitions.values import Assigned
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Held, Ledger
 from vgpu_state.claims import Binding, HolderState, PodRef
 from vgpu_state.errors import PermissionRefused, Superseded
 from vgpu_state.files import pids, vgpu_config
-from vgpu_state.ids import ClaimUid, PartitionName, RuntimeId
+from vgpu_state.ids import ClaimUid, ContainerName, PartitionName, RuntimeId
 
 
 class Partitions:
@@ -43,6 +45,7 @@ class Partitions:
         self._node = node
         self._holders = holders
         self._clock = clock
+        self.limits = LiveLimits(ledger=ledger, files=files, node=node, holders=holders)
         self.synchronized_session = 0
 
     def ensure(self, facts: ContainerFacts, *, session: int) -> Assigned:
@@ -56,7 +59,7 @@ class Partitions:
             granted = [self._granted(facts, uid) for uid in uids]
             inventory, rules = self._node.inventory(), self._node.rules
             assigner = assigners.assigner_among(facts.pod, facts.name, granted)
-            placement = assigner.at_create(facts.pod, facts.name, granted, host=rules.host)
+            placement = self._placement(facts.pod, facts.name, granted)
             create_check.check_container(facts, granted, rules=rules, inventory=inventory)
             if self._ledger.was_released(facts.runtime_id, now_s=self._clock()):
                 raise Superseded(f"{facts} ({facts.runtime_id[:12]}) was released; a new container is needed")
@@ -74,6 +77,8 @@ class Partitions:
                 limits = assigner.limits(plan.binding, granted, inventory=inventory, ratios=rules.ratios)
                 encoded = None if assigner.keeps_directory else vgpu_config.encode_limits(limits, shares_loads=rules.shares_loads)
                 self._holders.make(placement, plan, limits=encoded)
+            if (held := self._ledger.find(facts.runtime_id)) is not None:
+                self.limits.initialize(held)  # also in a repeated call: the first may have been interrupted here
             return Assigned(
                 claim_uid=placement.claim_uid,
                 partition=placement.name,
@@ -97,8 +102,7 @@ class Partitions:
             if binding.state is HolderState.STOPPED:
                 raise Superseded(f"{binding} was stopped; it cannot start again")
             cgroup = self._holders.cgroup_of(binding, pid)
-            assigner = assigners.assigner_of(granted[0].record)
-            placement = assigner.at_create(binding.pod, binding.container, granted, host=self._node.rules.host)
+            placement = self._placement(binding.pod, binding.container, granted)
             self._holders.check_capabilities(pid, who=binding)
             self._holders.check_mounts(granted, pid, adjustment=placement.adjustment, who=binding)
             if final_spec is not None:
@@ -158,6 +162,13 @@ class Partitions:
     def pod_of(self, runtime_id: RuntimeId) -> PodRef | None:
         """The pod of a container that has a partition."""
         return self._ledger.pod_of(runtime_id)
+
+    def _placement(self, pod: PodRef, container: ContainerName, granted: Sequence[Granted]) -> Placement:
+        host = self._node.rules.host
+        placement = assigners.assigner_of(granted[0].record).at_create(pod, container, granted, host=host)
+        if not any(g.record.is_hotplug for g in granted):
+            return placement
+        return gates.with_gates(placement, gates.gated_gpus(granted, self._node.inventory()), host=host)
 
     def _granted(self, facts: ContainerFacts, uid: ClaimUid) -> Granted:
         self._ledger.check_usable(uid, who=f"{facts}: claim {uid}")

@@ -67,7 +67,7 @@ class Synchronization:
         return Comparison(unbound=unbound, drifted=drifted, released=tuple(released))
 
     def has_drifted(self, container: Replayed) -> bool:
-        """Whether the container's limits file differs from what its grants give, or the grants are malformed."""
+        """Whether the container's limits file differs from what its grants and extensions give, or the grants are malformed."""
         held = self._ledger.find(container.runtime_id)
         if held is None or container.facts is None:
             return True
@@ -77,11 +77,14 @@ class Synchronization:
         assigner = assigners.assigner_of(granted[0].record)
         try:
             limits = assigner.limits(held.binding, granted, inventory=self._node.inventory(), ratios=self._node.rules.ratios)
+            # A container keeps the way in which it learns the load of the GPUs.
+            expected = [vgpu_config.encode_limits(limits, shares_loads=shares_loads) for shares_loads in (False, True)]
+            if not self._ledger.extensions_of(held.uid) and self._files.read_limits(held.uid, held.name) in expected:
+                return False
+            with self._ledger.claim(held.uid):  # a resize may be in progress
+                return not any(self.partitions.limits.matches(held, created) for created in expected)
         except VgpuError:
             return True
-        # A container keeps the way in which it learns the load of the GPUs.
-        expected = [vgpu_config.encode_limits(limits, shares_loads=shares_loads) for shares_loads in (False, True)]
-        return self._files.read_limits(held.uid, held.name) not in expected
 
     def adopt(self, facts: ContainerFacts, session: int) -> None:
         """Binds a container that was created without NRI to its eager partition.

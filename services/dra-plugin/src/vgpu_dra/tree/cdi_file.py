@@ -12,8 +12,11 @@ from collections.abc import Mapping
 
 from vgpu_gpus.claim_file import VENDOR
 from vgpu_gpus.edits import CDI_VERSION, DeviceNode, Edits, NodeFiles, encode_edits
-from vgpu_state.claims import ClaimRecord, PreparedMig, PreparedResult, PreparedVgpu
+from vgpu_kube.extension import COMPANION_DIR
+from vgpu_state.claims import ClaimRecord, PreparedHotplug, PreparedMig, PreparedResult, PreparedVgpu
+from vgpu_state.container_abi import Mount
 from vgpu_state.ids import ClaimUid, DeviceName, GrantKey, RequestName, ShareId
+from vgpu_state.layout import Layout
 
 KIND = f"{VENDOR}/claim"
 
@@ -48,8 +51,19 @@ def encode_spec(
         }
         for result, found in given
     ]
-    of_file = {"containerEdits": encode_edits(common, nodes=())} if common else {}
+    # Edits of the file, because the GPUs of a quarantined claim's devices count as fully used, also by earlier releases.
+    gated = {gpu for result in record.results if isinstance(result, PreparedHotplug) for gpu in result.gpus}
+    nodes = [node for gpu, node in files.node_by_gpu.items() if gpu in gated]
+    of_file = {"containerEdits": encode_edits(common, nodes=nodes)} if common or nodes else {}
     return json.dumps({"cdiVersion": CDI_VERSION, "kind": KIND, "devices": devices, **of_file}, indent=2).encode()
+
+
+def encode_companion_spec(record: ClaimRecord, *, host: Layout) -> bytes:
+    """The CDI file of an extension. Its container gets no GPU, because the share is the target's."""
+    mount = Mount(destination=COMPANION_DIR, source=str(host.companion(record.claim.uid)))
+    edits = encode_edits([Edits(mounts=(mount,), env=(("NVIDIA_VISIBLE_DEVICES", "void"),))], nodes=())
+    devices = [{"name": result.cdi_device, "containerEdits": edits} for result in record.results]
+    return json.dumps({"cdiVersion": CDI_VERSION, "kind": KIND, "devices": devices}, indent=2).encode()
 
 
 def _own_edits(result: PreparedResult, edits: Mapping[GrantKey, Edits]) -> Edits:
@@ -57,5 +71,7 @@ def _own_edits(result: PreparedResult, edits: Mapping[GrantKey, Edits]) -> Edits
 
 
 def _nodes(result: PreparedResult, files: NodeFiles) -> tuple[DeviceNode, ...]:
+    if isinstance(result, PreparedHotplug):
+        return files.control_nodes
     mig = result.mig_uuid if isinstance(result, PreparedMig) else None
     return (*files.nodes_of(result.gpu_uuid, mig), *files.control_nodes)

@@ -1,4 +1,4 @@
-"""Writes the claims/ tree and the CDI files. No other module changes them.
+"""Writes the claims/ tree and the CDI files. No other module changes them, except its part `live_files`.
 
 Knows the layout of the files and the order of the steps, and decides nothing. What a crash may leave is judged by
 `claims.policy.recovery`.
@@ -14,6 +14,7 @@ from pathlib import Path, PurePosixPath
 
 from vgpu_dra.open_sockets import Listener, OpenSockets
 from vgpu_dra.tree import registration_sockets
+from vgpu_dra.tree.live_files import LiveFiles
 from vgpu_dra.tree.registration_sockets import name_of
 from vgpu_gpus import claim_file
 from vgpu_state import container_abi, durable, layout
@@ -43,6 +44,7 @@ class ClaimsTree:
         self._agent = agent
         self._cdi_dir = cdi_dir
         self.sockets = OpenSockets()
+        self.live = LiveFiles(agent)
 
     def make_skeleton(self) -> None:
         """Makes the directories of the tree, and what containers begin with.
@@ -219,7 +221,7 @@ class ClaimsTree:
         failed: dict[str, StorageFailed] = {}
         for name in _listed(Path(self._agent.trash)):
             entry = Path(self._agent.trash) / name
-            if not any(is_inhabited(one) for one in _users_in(entry)):
+            if not any(map(is_inhabited, _bindings_in(entry))) and not any(map(is_inhabited, _pods_in(entry))):
                 try:
                     durable.remove_tree(entry)
                 except StorageFailed as exc:
@@ -269,11 +271,6 @@ def _open_registration(partition: Path) -> Listener:
 def _listed(path: Path) -> list[str]:
     with durable.storage("list", path):
         return os.listdir(path)
-
-
-def _users_in(entry: Path) -> Iterator[Binding | PodRef]:
-    yield from _bindings_in(entry)
-    yield from _pods_in(entry)
 
 
 def _bindings_in(entry: Path) -> Iterator[Binding]:

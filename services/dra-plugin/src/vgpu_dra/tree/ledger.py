@@ -16,6 +16,7 @@ from types import MappingProxyType
 from vgpu_state.claims import Binding, ClaimRecord, ClaimRef, HolderState, PodRef
 from vgpu_state.errors import PreconditionFailed
 from vgpu_state.ids import ClaimUid, GpuUuid, PartitionName, RegisterUuid, RuntimeId
+from vgpu_state.objects.extensions import Target
 
 _REMEMBERED_S = 600.0  # no runtime repeats a call after that time
 
@@ -113,6 +114,16 @@ class Ledger:
         with self._guard:
             found = {uid: record for gpu in gpus for uid, record in self._records_by_gpu.get(gpu, {}).items()}
         return list(found.values())
+
+    def extensions_of(self, home: ClaimUid) -> list[ClaimRecord]:
+        """The records of the extensions whose targets have their partitions in this claim."""
+        return [r for r in list(self._records.values()) if r.extension is not None and r.extension.home == home]
+
+    def held_by(self, target: Target) -> Held | None:
+        """The lazy partition of an extension's target. The pod's namespace, name and uid must all match."""
+        own = target.partition
+        found = (self.find(b.runtime_id) for _, name, b in self.all_bindings() if name == own and b.pod == target.pod)
+        return next(filter(None, found), None)
 
     def claim_registered_by(self, register_uuid: RegisterUuid) -> ClaimUid | None:
         """The eager claim that has the partition with this register UUID, or None. Does not search the records."""

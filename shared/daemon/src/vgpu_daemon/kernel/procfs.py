@@ -89,6 +89,10 @@ class Procfs:
         """The capabilities that the process and its children can have at most, as the kernel's bit mask. 0 when it is gone."""
         return int(self._status(pid, "CapBnd")[0], 16)
 
+    def can_become_root(self, pid: int) -> bool:
+        """Whether the process is root, or may gain privileges by running a program. True when it is gone."""
+        return "0" in self._status(pid, "Uid") or self._status(pid, "NoNewPrivs") != ["1"]
+
     def stack_bytes(self, pid: int) -> int:
         """The size of the process's stack, which begins with its arguments and environment. 0 when it is gone."""
         return int(self._status(pid, "VmStk")[0]) << 10

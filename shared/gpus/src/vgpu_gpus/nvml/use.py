@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from typing import Any
 
@@ -15,6 +16,7 @@ from vgpu_gpus.use import GpuNow, MigNow, ProcessUse
 from vgpu_state.errors import NotReady
 from vgpu_state.usage import GpuUse
 
+_QUERY_TIMEOUT_S = 5.0
 _FIRST_SPAN_US = 5_000_000
 _LOOKS_PER_SESSION = 12  # while a GPU is missing
 # The enforcement library counts the work of the video encoder and decoder by this part, and so its limit includes it.
@@ -56,6 +58,39 @@ class UseReader:
             self._library.close()
         if not found:
             raise NotReady(f"NVML error: {'; '.join(failures) or 'there is no GPU'}")
+        return found
+
+
+class ProcessQuery:
+    """Lists the processes on one GPU, in a borrowed session. NVML runs on a separate thread, because it may hang."""
+
+    def __init__(self, library: NvmlLibrary) -> None:
+        self._library = library
+        self._executor = ThreadPoolExecutor(1, thread_name_prefix="nvml-processes")
+        self._overdue: Future[tuple[ProcessUse, ...]] | None = None
+
+    def processes(self, uuid: str) -> tuple[ProcessUse, ...]:
+        """The processes on the GPU now.
+
+        Raises:
+            NotReady: NVML failed, timed out, or does not list processes.
+        """
+        if self._overdue is None or self._overdue.done():  # callers do not queue behind a call that hangs
+            query = self._executor.submit(self._read, uuid)
+            try:
+                return query.result(_QUERY_TIMEOUT_S)
+            except TimeoutError:
+                self._overdue = query
+        raise NotReady(f"NVML has not responded for more than {_QUERY_TIMEOUT_S:g} s")
+
+    def _read(self, uuid: str) -> tuple[ProcessUse, ...]:
+        try:
+            with self._library.borrowed():
+                found = _processes(pynvml.nvmlDeviceGetHandleByUUID(uuid), 0)
+        except pynvml.NVMLError as exc:
+            raise NotReady(f"NVML error: {exc}") from exc
+        if found is None:
+            raise NotReady("NVML does not list the processes on the GPU")
         return found
 
 

@@ -26,6 +26,8 @@ _REGION_BYTES = 2560
 _HEAD = struct.Struct("<4I2i32s72x48s64s64s64s48s3i84x")
 # seq, pad, uuid, total, real | hard, soft, core_limit, hard_limit, memory_limit, oversold, activate
 _SLOT = struct.Struct("<II48sQQ7i28x")
+_SEQUENCE = struct.Struct("<I")
+_CORE_LIMIT_FIELD = 7
 
 
 class LimitsUnusable(VgpuError):
@@ -122,12 +124,49 @@ def decode_limits(raw: bytes) -> Limits:
     )
 
 
-def _encode_slot(slot: Slot | None) -> bytes:
+def was_rewritten(raw: bytes, index: int) -> bool:
+    """Whether a slot of a valid file was ever written in place."""
+    return any(_SEQUENCE.unpack_from(raw, _slot_offset(index)))
+
+
+def plan_slot_writes(raw: bytes, index: int, slot: Slot) -> tuple[tuple[int, bytes], ...]:
+    """The offsets and bytes, in order, that change one slot of a mapped file. () if the slot has these values already.
+
+    The sequence counter is odd during the change, so that readers retry. A counter that a crash left odd becomes even.
+    """
+    at = _slot_offset(index)
+    (sequence,), wanted = _SEQUENCE.unpack_from(raw, at), _rewritten(raw, index, slot)
+    if sequence % 2 == 0 and raw[at : at + _SLOT.size] == wanted:
+        return ()
+    odd = sequence | 1
+    even = (odd + 1) % (1 << 32) or 2  # 0 would mean "never rewritten"
+    return (at, _SEQUENCE.pack(odd)), (at + _SEQUENCE.size, wanted[_SEQUENCE.size :]), (at, _SEQUENCE.pack(even))
+
+
+def with_slots(created: bytes, slots: Mapping[int, Slot], *, found: bytes) -> bytes:
+    """The file `created` after these slots were written in place, with the sequence counters of the file `found`."""
+    content = bytearray(created)
+    for index, slot in slots.items():
+        content[_slot_offset(index) : _slot_offset(index + 1)] = _rewritten(found, index, slot)
+    return bytes(content)
+
+
+def _slot_offset(index: int) -> int:
+    return _HEAD.size + index * _SLOT.size
+
+
+def _rewritten(raw: bytes, index: int, slot: Slot) -> bytes:
+    fields = _SLOT.unpack_from(raw, _slot_offset(index))
+    # core_limit stays on even at 100 percent: a process that is being throttled hangs if it is turned off.
+    return _encode_slot(slot, sequence=fields[0], was_limited=bool(fields[_CORE_LIMIT_FIELD]))
+
+
+def _encode_slot(slot: Slot | None, *, sequence: int = 0, was_limited: bool = False) -> bytes:
     if slot is None:
         return bytes(_SLOT.size)
-    limited = int(slot.limits_cores)
+    limited = int(slot.limits_cores or was_limited)
     return _SLOT.pack(
-        0,  # seq: an even number means that nobody is writing
+        sequence,  # an even number means that nobody is writing
         0,
         _text(slot.uuid, 48),
         slot.memory_bytes,
@@ -135,9 +174,7 @@ def _encode_slot(slot: Slot | None) -> bytes:
         slot.cores_percent,
         slot.ceiling_percent,
         limited,
-        int(
-            slot.limits_cores and slot.ceiling_percent <= slot.cores_percent
-        ),  # hard: no more than its percent, even on an idle GPU
+        int(limited and slot.ceiling_percent <= slot.cores_percent),  # hard: no more than its percent, even on an idle GPU
         1,  # memory_limit: always on
         int(slot.real_memory_bytes < slot.memory_bytes),  # oversold: a part of the memory is the host's
         1,
@@ -145,7 +182,7 @@ def _encode_slot(slot: Slot | None) -> bytes:
 
 
 def _decode_slot(raw: bytes, index: int) -> Slot | None:
-    fields = _SLOT.unpack_from(raw, _HEAD.size + index * _SLOT.size)
+    fields = _SLOT.unpack_from(raw, _slot_offset(index))
     _, _, uuid, total, real, hard_core, soft_core, *_, activate = fields
     if not activate:
         return None

@@ -7,14 +7,17 @@ from dataclasses import dataclass, replace
 from decimal import Decimal
 from typing import Any, assert_never
 
+from vgpu_dra.claims.policy import hotplug
+from vgpu_dra.claims.policy.differences import only_in_one
 from vgpu_dra.rules import DEFAULT_POLICIES, Ratios
 from vgpu_dra.tree import cdi_file
 from vgpu_gpus.inventory import CHOOSE_AGAIN, Device, Gpu, Inventory, MigDevice
+from vgpu_gpus.owners import Owners
 from vgpu_kube import device_config, share_size
 from vgpu_kube.allocation import AllocatedResult, Allocation
 from vgpu_kube.compute_policy import POLICY_ANNOTATION
 from vgpu_kube.quantity import shown_bytes
-from vgpu_state import grants
+from vgpu_state import driver, grants
 from vgpu_state.claims import (
     ClaimRecord,
     ClaimState,
@@ -23,6 +26,7 @@ from vgpu_state.claims import (
     DeviceKind,
     Grant,
     PreparedGpu,
+    PreparedHotplug,
     PreparedMig,
     PreparedResult,
     PreparedVgpu,
@@ -47,6 +51,7 @@ class NodeNow:
     has_shares: bool = True
     compute_policies: tuple[ComputePolicy, ...] = DEFAULT_POLICIES
     compatibility: CompatibilityMode = CompatibilityMode.CLIENT
+    hotplug: Owners | None = None  # as in NodeRules
 
 
 def plan_prepare(
@@ -77,7 +82,7 @@ def plan_prepare(
             f"claim {allocation.claim} has the same request, device and shareID twice in its allocation; use a new claim"
         )
     if existing is not None and existing.state is ClaimState.PREPARED and not is_stale:
-        then, now = _only_in_one(existing.results, results)
+        then, now = only_in_one(existing.results, results)
         raise PreconditionFailed(
             f"claim {allocation.claim} is prepared with {then}, but its allocation now resolves to {now}; delete its pods, so "
             "that it is unprepared first"
@@ -106,7 +111,8 @@ def keeps_record(existing: ClaimRecord, allocation: Allocation, node: NodeNow) -
     """
     if not _is_allocated(existing, allocation, node.inventory):
         return False
-    return not existing.is_stale or not existing.vgpus or existing.compatibility is node.compatibility
+    has_partitions = bool(existing.vgpus) and existing.extension is None
+    return not existing.is_stale or not has_partitions or existing.compatibility is node.compatibility
 
 
 def completed(record: ClaimRecord) -> ClaimRecord:
@@ -116,17 +122,20 @@ def completed(record: ClaimRecord) -> ClaimRecord:
 
 def _prepared(result: AllocatedResult, *, allocation: Allocation, node: NodeNow, mint: Callable[[], Nonce]) -> PreparedResult:
     where = _where(result, allocation)
-    device = _device(result, where=where, inventory=node.inventory)
     common: dict[str, Any] = {
         "request": result.request,
         "pool": result.pool,
         "device": result.device,
         "share_id": result.share_id,
-        "gpu_uuid": device.gpu.uuid,
         "cdi_device": cdi_file.device_name(
             claim_uid=allocation.claim.uid, request=result.request, device=result.device, share_id=result.share_id
         ),
     }
+    if result.device == driver.HOTPLUG_DEVICE:
+        gpus = hotplug.attachable_gpus(allocation, node.inventory, node.hotplug)
+        return PreparedHotplug(**common, gpus=gpus, grant=Grant(key=_key(result, allocation), nonce=mint()))
+    device = _device(result, where=where, inventory=node.inventory)
+    common["gpu_uuid"] = device.gpu.uuid
     match device:
         case Device(kind=DeviceKind.VGPU):
             if not node.has_shares:
@@ -243,6 +252,10 @@ def _is_allocated(existing: ClaimRecord, allocation: Allocation, inventory: Inve
     Capacities that the claim does not name are not compared. They mean the whole GPU, of which the node's operator may now offer
     more or less than at the first Prepare.
     """
+    if (existing.extension and existing.extension.target) != allocation.target:
+        return False
+    if any(result.device == driver.HOTPLUG_DEVICE for result in allocation.results):
+        return list(existing.vgpu_by_key()) == [_key(result, allocation) for result in allocation.results]
     return len(existing.results) == len(allocation.results) and all(
         _is_same(prepared, result, _device(result, where=_where(result, allocation), inventory=inventory))
         for prepared, result in zip(existing.results, allocation.results, strict=True)
@@ -260,25 +273,5 @@ def _is_same(prepared: PreparedResult, result: AllocatedResult, device: Device) 
             return has_admin_access == result.has_admin_access
         case PreparedMig(mig_uuid=mig_uuid):
             return device.mig is not None and device.mig.uuid == mig_uuid
-        case never:
-            assert_never(never)
-
-
-def _only_in_one(then: tuple[PreparedResult, ...], now: tuple[PreparedResult, ...]) -> tuple[str, str]:
-    """The results that are not in both, in words for a message."""
-    old, new = [_words(r) for r in then], [_words(r) for r in now]
-    gone, come = [w for w in old if w not in new], [w for w in new if w not in old]
-    return ", ".join(gone) or "nothing else", ", ".join(come) or "nothing else"
-
-
-def _words(result: PreparedResult) -> str:
-    words = f"{result.request}={result.pool}/{result.device} (GPU {result.gpu_uuid}"
-    match result:
-        case PreparedVgpu(consumed=consumed):
-            return f"{words}, {consumed.cores_percent} cores, {consumed.memory_bytes} bytes, share {result.share_id or 'none'})"
-        case PreparedGpu(has_admin_access=has_admin_access):
-            return f"{words} with adminAccess)" if has_admin_access else f"{words})"
-        case PreparedMig(mig_uuid=mig_uuid):
-            return f"{words}, {mig_uuid})"
         case never:
             assert_never(never)

@@ -15,7 +15,7 @@ from vgpu_dra.rules import Ratios
 from vgpu_gpus.edits import Edits
 from vgpu_gpus.inventory import Inventory
 from vgpu_kube.pods.claims import ConsumerPod
-from vgpu_state.claims import Binding, ClaimRecord, EagerReason, PodRef, PreparedVgpu
+from vgpu_state.claims import Binding, ClaimRecord, EagerReason, PodRef, PreparedHotplug, PreparedVgpu
 from vgpu_state.files.vgpu_config import Limits
 from vgpu_state.ids import ClaimUid, ContainerName, PartitionName, RegisterUuid
 from vgpu_state.layout import Layout
@@ -38,6 +38,11 @@ class Granted:
 
     record: ClaimRecord
     results: tuple[PreparedVgpu, ...]
+
+    @property
+    def shares(self) -> tuple[PreparedVgpu, ...]:
+        """The results that have a GPU: all but the hotplug device."""
+        return tuple(r for r in self.results if not isinstance(r, PreparedHotplug))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

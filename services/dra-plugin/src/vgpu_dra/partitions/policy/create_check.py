@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from vgpu_dra.partitions.policy import share_edits
 from vgpu_dra.partitions.policy.assigner import Granted
+from vgpu_dra.partitions.resize import gates
 from vgpu_dra.rules import NodeRules
 from vgpu_gpus import edits
 from vgpu_gpus.inventory import Inventory
@@ -92,7 +93,9 @@ def check_container(facts: ContainerFacts, granted: Sequence[Granted], *, rules:
     """
     container_rules.check_handler(facts, facts.runtime_handler, rules)
     _check_privileged(facts, rules)
-    _check_devices(facts, [result for g in granted for result in g.results], inventory)
+    gated = {gpu.minor for gpu in gates.gated_gpus(granted, inventory)}
+    ungated = replace(facts, devices=tuple(d for d in facts.devices if not _is_gated(d, gated))) if gated else facts
+    _check_devices(ungated, [result for g in granted for result in g.shares], inventory)
     _check_mounts(facts, granted, rules)
 
 
@@ -114,6 +117,11 @@ def _check_devices(facts: ContainerFacts, results: Collection[PreparedVgpu], inv
     if foreign := sorted(found - set(granted)):
         gpu = f"/dev/nvidia{foreign[0]}, for which it has no grant"
         raise PreconditionFailed(container_rules.gpu_without_limits(facts, gpu))
+
+
+def _is_gated(device: ShownDevice, gated: Collection[int]) -> bool:
+    """Whether a gate covers the node. A device rule has no path."""
+    return any(_gpu_minors(device) == {minor} and device.path in ("", f"/dev/nvidia{minor}") for minor in gated)
 
 
 def _gpu_minors(device: ShownDevice) -> set[int]:

@@ -46,7 +46,7 @@ def container_limits(granted: Sequence[Granted], *, holder: Holder, inventory: I
     """
     shares: dict[GpuUuid, list[_Share]] = {}
     for g in granted:
-        for result in g.results:
+        for result in g.shares:
             gpu = _shared_gpu(result, who=f"claim {g.record.claim}", inventory=inventory)
             shares.setdefault(gpu.uuid, []).append(_Share(gpu=gpu, consumed=result.consumed, policy=g.record.policy))
     return Limits(
@@ -60,6 +60,14 @@ def container_limits(granted: Sequence[Granted], *, holder: Holder, inventory: I
         compatibility_mode=granted[0].record.compatibility.number(sees_own_pids=inventory.has_own_pids),
         slots={of_gpu[0].gpu.index: _slot(of_gpu, ratios=ratios) for of_gpu in shares.values()},
     )
+
+
+def slot_on(gpu: Gpu, granted: Iterable[Granted], *, ratios: Ratios) -> Slot | None:
+    """The sum of those shares that are on this GPU. None if there are none."""
+    shares = [
+        _Share(gpu=gpu, consumed=r.consumed, policy=g.record.policy) for g in granted for r in g.shares if r.gpu_uuid == gpu.uuid
+    ]
+    return _slot(shares, ratios=ratios) if shares else None
 
 
 def _shared_gpu(share: PreparedVgpu, *, who: str, inventory: Inventory) -> Gpu:

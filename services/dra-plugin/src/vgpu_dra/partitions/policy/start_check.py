@@ -69,7 +69,7 @@ def check_final_spec(spec: FinalSpec, granted: Sequence[Granted], *, rules: Node
     Raises:
         PreconditionFailed: it does not. The message names the container and the difference.
     """
-    for result in (result for one in granted for result in one.results):
+    for result in (result for one in granted for result in one.shares):
         inventory.gpu_of(result, who=spec.facts)  # no plugin is to blame for a GPU that is gone
     try:
         _check_grants(spec.facts, granted)

@@ -1,8 +1,8 @@
 """A device of a GPU as the API describes it: name, attributes, capacities. Pure.
 
-All of them are the same as upstream's, except for `worksWithoutNri`, the least share, and the memory of shares, which excludes
-the driver's reserve. Upstream also allocates 0 percent of the compute, which the enforcement library takes as "no limit", and
-1 MiB of memory, in which no program can run.
+All of them are the same as upstream's, except for `worksWithoutNri`, `resizable`, the hotplug device, the least share, and the
+memory of shares, which excludes the driver's reserve. Upstream also allocates 0 percent of the compute, which the enforcement
+library takes as "no limit", and 1 MiB of memory, in which no program can run.
 
 Source: vgpu-manager pkg/kubeletplugin/{vgpu,deviceinfo}.go.
 """
@@ -24,7 +24,7 @@ _STANDARD = "resource.kubernetes.io"
 _VERSION_FORM = re.compile(r"(\d{1,18})(?:\.(\d{1,18}))?(?:\.(\d{1,18}))?\Z", re.ASCII)
 
 
-def vgpu(gpu: Gpu, inventory: Inventory, *, ratios: Ratios, needs_nri: bool = True) -> Document:
+def vgpu(gpu: Gpu, inventory: Inventory, *, ratios: Ratios, needs_nri: bool = True, is_resizable: bool = False) -> Document:
     """The GPU as a device that many claims share. A claim that omits a capacity gets all of it.
 
     Only a node that prepares shares without NRI says so. What works with NRI only may fail there.
@@ -39,12 +39,22 @@ def vgpu(gpu: Gpu, inventory: Inventory, *, ratios: Ratios, needs_nri: bool = Tr
             "coreRatio": {"int": ratios.cores_percent},
             "memoryRatio": {"int": ratios.memory_percent},
             **({} if needs_nri else {driver.WORKS_WITHOUT_NRI: {"bool": True}}),
+            **({driver.RESIZABLE: {"bool": True}} if is_resizable else {}),
             **_attributes(gpu, inventory),
         },
         "capacity": {
             "cores": _shared(str(ratios.cores_percent), most=cores, lowest="1", step="1"),
             "memory": _shared(memory, most=memory, lowest=_mebibytes(LEAST_MEMORY_BYTES), step="1Mi"),
         },
+    }
+
+
+def hotplug() -> Document:
+    """The device by which containers opt in to attached GPUs. It consumes nothing, so any number of claims can have it."""
+    return {
+        "name": driver.HOTPLUG_DEVICE,
+        "allowMultipleAllocations": True,
+        "attributes": {"type": {"string": driver.HOTPLUG_DEVICE}},
     }
 
 

@@ -82,6 +82,9 @@ def offer(
             tainted, reasons = _without_tainted(gpu, of_gpu, tainted, used)
             withheld += reasons
         gpus.append(tuple(_tainted(device, found, features) for device, found in tainted))
+    if rules.has_hotplug:
+        can_share = rules.keeps_limits and any(names_share(device["name"]) for devices in gpus for device in devices)
+        gpus.append((device_documents.hotplug(),) if can_share else ())
     return Offer(
         gpus=tuple(gpus),
         counter_sets=tuple(_counter_set(gpu) for gpu in inventory.gpus) if features.has_counters else (),
@@ -105,7 +108,9 @@ def _devices(gpu: Gpu, inventory: Inventory, *, rules: OfferRules, features: Fea
         else:
             # The API server would refuse the whole slice for one bad device, and Prepare every pod that got the device.
             reason = _reason_not_to_share(gpu, rules)
-            share = device_documents.vgpu(gpu, inventory, ratios=rules.ratios, needs_nri=rules.needs_nri)
+            share = device_documents.vgpu(
+                gpu, inventory, ratios=rules.ratios, needs_nri=rules.needs_nri, is_resizable=rules.is_resizable
+            )
             yield reason or {**share, **price}
 
 

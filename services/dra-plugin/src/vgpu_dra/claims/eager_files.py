@@ -1,0 +1,48 @@
+"""The partitions that an eager claim has from Prepare on: their limits, and restoring their files."""
+
+from __future__ import annotations
+
+from vgpu_dra.partitions.holders import PartitionHolders
+from vgpu_dra.partitions.node import Node
+from vgpu_dra.partitions.policy import eager
+from vgpu_dra.tree.files import ClaimsTree
+from vgpu_dra.tree.ledger import Ledger
+from vgpu_gpus.inventory import Inventory
+from vgpu_state.claims import ClaimRecord
+from vgpu_state.files import vgpu_config
+from vgpu_state.ids import PartitionName
+
+
+class EagerFiles:
+    """The caller has locked the claim."""
+
+    def __init__(self, *, ledger: Ledger, files: ClaimsTree, node: Node, holders: PartitionHolders) -> None:
+        self._ledger = ledger
+        self._files = files
+        self._node = node
+        self._holders = holders
+
+    def limits(self, record: ClaimRecord, inventory: Inventory) -> dict[PartitionName, bytes]:
+        """The limits of each eager partition."""
+        rules = self._node.rules
+        return {
+            p.name: vgpu_config.encode_limits(
+                eager.partition_limits(record, p, inventory=inventory, ratios=rules.ratios), shares_loads=rules.shares_loads
+            )
+            for p in record.eager_partitions
+        }
+
+    def restore(self, record: ClaimRecord, limits: dict[PartitionName, bytes]) -> bool:
+        """Writes the partitions that are missing or differ. Returns whether there were any."""
+        uid, held, has_restored = record.claim.uid, self._ledger.bindings(record.claim.uid), False
+        for name, wanted in limits.items():
+            found, holder = self._files.read_limits(uid, name), held.get(name)
+            if found is None:
+                self._files.make_partition(uid, name, limits=wanted, binding=holder)
+            # Only while no live container reads them. Without NRI the end of a holder is not reported, so it is looked for.
+            elif found != wanted and (holder is None or not self._holders.is_live(holder)):
+                self._files.write_limits(uid, name, wanted)
+            else:
+                continue
+            has_restored = True
+        return has_restored

@@ -1,0 +1,35 @@
+"""Decides whether a claim can have the hotplug device, and which GPUs can be attached through it. Pure."""
+
+from __future__ import annotations
+
+from vgpu_dra.partitions.policy.assigner import Assignment
+from vgpu_gpus.inventory import CHOOSE_AGAIN, Inventory
+from vgpu_gpus.owners import Owner, Owners
+from vgpu_kube.allocation import Allocation
+from vgpu_state import driver
+from vgpu_state.claims import ClaimRecord
+from vgpu_state.errors import MalformedInput, PreconditionFailed
+from vgpu_state.ids import GpuUuid
+
+
+def attachable_gpus(allocation: Allocation, inventory: Inventory, owners: Owners | None) -> tuple[GpuUuid, ...]:
+    """The GPUs that dra-plugin can share. `owners` is None where hotplug is disabled.
+
+    Raises:
+        PreconditionFailed: hotplug is disabled.
+        MalformedInput: the claim has other devices too. Their containers would get every GPU, without gates.
+    """
+    if owners is None:
+        raise PreconditionFailed(f"claim {allocation.claim} requests GPU hotplug, which is disabled on this node; {CHOOSE_AGAIN}")
+    if any(result.device != driver.HOTPLUG_DEVICE for result in allocation.results):
+        raise MalformedInput(f"claim {allocation.claim} mixes the class {driver.HOTPLUG_CLASS} with GPUs; use two claims")
+    ours = (gpu for gpu in inventory.gpus if owners.owner_of(gpu) is Owner.DRA_PLUGIN)
+    return tuple(gpu.uuid for gpu in ours if gpu.has_slot and gpu.memory_bytes and not gpu.is_mig)
+
+
+def check_lazy(record: ClaimRecord, assignment: Assignment) -> None:
+    """Raises PreconditionFailed if a hotplug claim would be eager: only NRI can mount gates."""
+    if record.is_hotplug and assignment.reason is not None:
+        raise PreconditionFailed(
+            f"claim {record.claim} requests GPU hotplug, which requires NRI; the pod starts when nri-plugin is available"
+        )

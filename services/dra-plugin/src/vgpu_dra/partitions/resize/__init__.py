@@ -1,0 +1,1 @@
+"""The limits and GPUs of a container that is already running."""

@@ -1,0 +1,95 @@
+"""Makes the limits file and the gates of a lazy partition match the records of its extensions.
+
+The records are the only state, so the same step resizes a container, restores its size, and repairs an interrupted write.
+"""
+
+from __future__ import annotations
+
+from vgpu_dra.partitions.holders import PartitionHolders
+from vgpu_dra.partitions.node import Node
+from vgpu_dra.partitions.resize import gates, slots
+from vgpu_dra.tree.files import ClaimsTree
+from vgpu_dra.tree.ledger import Held, Ledger
+from vgpu_state.claims import ClaimRecord
+from vgpu_state.container_abi import MAX_DEVICES
+from vgpu_state.errors import NotReady
+from vgpu_state.files import vgpu_config
+from vgpu_state.files.vgpu_config import Slot
+from vgpu_state.ids import ClaimUid
+from vgpu_state.objects.extensions import Target
+
+
+class LiveLimits:
+    """The caller has locked the claim that has the partition."""
+
+    def __init__(self, *, ledger: Ledger, files: ClaimsTree, node: Node, holders: PartitionHolders) -> None:
+        self._ledger = ledger
+        self._files = files
+        self._node = node
+        self._holders = holders
+
+    def initialize(self, held: Held) -> None:
+        """Gives a new container its gates, and the extensions of its predecessor. Idempotent."""
+        for gpu in gates.gated_gpus(self._holders.granted(held), self._node.inventory()):
+            self._files.live.make_gate(held.uid, held.name, gpu.minor, device=self._node.device_path(gpu))
+        if self._extensions(held):
+            self.apply(held)
+
+    def apply(self, held: Held) -> None:
+        """Puts the container's own shares plus its active extensions in force.
+
+        Raises:
+            VgpuError: the GPUs are unknown, the limits file is invalid, or the disk failed.
+        """
+        found = self._read(held)
+        planned = self._plan(held, found)
+        attached = {slot.uuid for slot in planned.values() if slot.memory_bytes}
+        gated = gates.gated_gpus(self._holders.granted(held), self._node.inventory())
+        # A gate is open only while the slot has its limits.
+        for gpu in (gpu for gpu in gated if gpu.uuid not in attached):
+            self._files.live.close_gate(held.uid, held.name, gpu.minor)
+        self._files.live.write_slots(held.uid, held.name, planned, found=found)
+        for gpu in (gpu for gpu in gated if gpu.uuid in attached):
+            self._files.live.open_gate(held.uid, held.name, gpu.minor)
+
+    def check_applicable(self, held: Held, extension: ClaimRecord) -> None:
+        """Raises what `apply` would raise with one more prepared extension, except for failed writes."""
+        self._plan(held, self._read(held), extension)
+
+    def repair(self, uid: ClaimUid) -> None:
+        """Applies the limits of the claim's resized partitions, also where the extension's record is gone."""
+        for binding in self._ledger.bindings(uid).values():
+            held = self._ledger.find(binding.runtime_id)
+            if held is not None and held.uid == uid and self._is_resized(held, self._read(held)):
+                self.apply(held)
+
+    def matches(self, held: Held, created: bytes) -> bool:
+        """Whether the limits file is `created` plus the container's extensions."""
+        found = self._read(held)
+        planned = self._plan(held, found) if self._is_resized(held, found) else {}
+        return found == vgpu_config.with_slots(created, planned, found=found)
+
+    def slot(self, held: Held, gpu_uuid: str) -> Slot | None:
+        """The limits that are in force on a GPU."""
+        return next((s for s in vgpu_config.decode_limits(self._read(held)).slots.values() if s.uuid == gpu_uuid), None)
+
+    def _plan(self, held: Held, found: bytes, *more: ClaimRecord) -> dict[int, Slot]:
+        own, node = self._holders.granted(held), self._node
+        # Without one of its claims, which may be quarantined, the container's own shares are unknown.
+        if sum(len(g.results) for g in own) < len(held.binding.grants):
+            raise NotReady(f"the limits of {held.binding} cannot change: one of its claims is quarantined or unprepared")
+        extensions = [*self._extensions(held), *more]
+        return slots.plan_slots(found, own, extensions, inventory=node.inventory(), ratios=node.rules.ratios)
+
+    def _is_resized(self, held: Held, found: bytes) -> bool:
+        if len(found) != vgpu_config.FILE_BYTES:
+            return False
+        return any(vgpu_config.was_rewritten(found, index) for index in range(MAX_DEVICES)) or bool(self._extensions(held))
+
+    def _extensions(self, held: Held) -> list[ClaimRecord]:
+        target = Target(pod=held.binding.pod, container=held.binding.container)
+        records = self._ledger.extensions_of(held.uid) if held.name == target.partition else []
+        return [r for r in records if r.extension is not None and r.extension.target == target]
+
+    def _read(self, held: Held) -> bytes:
+        return self._files.read_limits(held.uid, held.name) or b""

@@ -1,0 +1,57 @@
+"""Changes the files that running containers have mounted: slots of a limits file, gates, and a companion's marker.
+
+A part of `ClaimsTree`, under the same locks. A rename would not reach these containers, so everything is changed in place.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from vgpu_kube.extension import ACTIVE_FILE
+from vgpu_state import durable
+from vgpu_state.files import vgpu_config
+from vgpu_state.files.vgpu_config import Slot
+from vgpu_state.ids import ClaimUid, PartitionName
+from vgpu_state.layout import Layout
+
+
+class LiveFiles:
+    """Every method is idempotent, and raises StorageFailed if the disk fails."""
+
+    def __init__(self, agent: Layout) -> None:
+        self._agent = agent
+
+    def write_slots(self, uid: ClaimUid, name: PartitionName, slots: Mapping[int, Slot], *, found: bytes) -> None:
+        """Writes the slots that differ from `found`, the current content of the limits file."""
+        for index, slot in slots.items():
+            if writes := vgpu_config.plan_slot_writes(found, index, slot):
+                durable.write_in_place(Path(self._agent.limits(uid, name)), writes)
+                durable.touch(Path(self._agent.partition(uid, name)))  # readers cache a partition by this time
+
+    def make_gate(self, uid: ClaimUid, name: PartitionName, minor: int, *, device: Path) -> None:
+        """Creates a closed gate for the GPU whose node is `device`."""
+        gate = Path(self._agent.gate(uid, name, minor))
+        durable.make_directory(gate.parent, mode=0o700)
+        durable.copy_device_node(device, gate)
+
+    def open_gate(self, uid: ClaimUid, name: PartitionName, minor: int) -> None:
+        durable.set_mode(Path(self._agent.gate(uid, name, minor)), 0o666)
+
+    def close_gate(self, uid: ClaimUid, name: PartitionName, minor: int) -> None:
+        durable.set_mode(Path(self._agent.gate(uid, name, minor)), 0)
+
+    def keep_companion(self, uid: ClaimUid) -> None:
+        """Creates the file that keeps the extension's companion running."""
+        if not (marker := self._companion(uid) / ACTIVE_FILE).exists():
+            durable.write_new_file(marker, b"", mode=0o644)
+
+    def dismiss_companion(self, uid: ClaimUid) -> None:
+        """Removes that file. The directory stays, so that a companion that starts later can exit too."""
+        durable.remove_file(self._companion(uid) / ACTIVE_FILE)
+
+    def _companion(self, uid: ClaimUid) -> Path:
+        directory = Path(self._agent.companion(uid))
+        if not directory.is_dir():
+            durable.make_directory(directory, mode=0o755)
+        return directory
