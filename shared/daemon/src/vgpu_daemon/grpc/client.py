@@ -13,6 +13,7 @@ from types import TracebackType
 from typing import Any, Self, TypeVar
 
 from grpclib.client import Channel, UnaryUnaryMethod
+from grpclib.const import Status
 from grpclib.exceptions import GRPCError, StreamTerminatedError
 from grpclib.protocol import H2Protocol
 
@@ -111,9 +112,10 @@ class PeerSocket:
             answer: _ResponseT = await run_apart(
                 method(request, timeout=deadline_s, metadata={context.OP_ID_METADATA: op_id}), timeout_s=deadline_s
             )
-        except GRPCError as exc:
-            raise status.from_grpc(exc) from exc
-        except TimeoutError as exc:
+        except (GRPCError, TimeoutError) as exc:
+            # The peer's copy of the deadline is rounded down, so it may expire first.
+            if isinstance(exc, GRPCError) and exc.status is not Status.DEADLINE_EXCEEDED:
+                raise status.from_grpc(exc) from exc
             raise NotReady(f"{self._peer} did not respond within {deadline_s:g} s ({self._path})") from exc
         except OSError as exc:
             self._refused_until = self._clock() + self._redial_pause_s
