@@ -21,6 +21,8 @@ import pytest
 
 # The kernel may deliver a loopback TCP segment after `send` has returned, so a long jump waits briefly for I/O first.
 _LONG_JUMP_S, _DELIVERY_S = 1.0, 0.005
+# asyncio runs timers up to a nanosecond early. Code that then waits for the remainder would spin on a clock that never moves.
+_ITERATION_S = 1e-9
 
 
 class VirtualTime:
@@ -35,7 +37,7 @@ class VirtualTime:
     @property
     def now_s(self) -> float:
         """Virtual seconds since the test began."""
-        return round(self._elapsed_s, 6)
+        return round(self._elapsed_s, 5)
 
     def since(self, earlier_s: float) -> float:
         """Virtual seconds since an earlier `now_s`, to the millisecond."""
@@ -88,6 +90,7 @@ class VirtualTime:
         return future
 
     def _select(self, select: Callable[[float | None], list[Any]], timeout_s: float | None) -> list[Any]:
+        self._elapsed_s += _ITERATION_S
         if not timeout_s:
             return select(timeout_s)
         if self._is_paused or (self._jobs and not self._are_threads_blocked):

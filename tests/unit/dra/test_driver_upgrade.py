@@ -17,6 +17,8 @@ from vgpu_kube.connection import KubeApi, connect
 from vgpu_state.errors import NotReady
 from vgpu_state.ids import NodeName
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 Object = dict[str, Any]
 LABEL = "nvidia.com/gpu.deploy.client"
 

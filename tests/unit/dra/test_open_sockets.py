@@ -6,8 +6,12 @@ import asyncio
 import socket
 from pathlib import Path
 
+import pytest
+
 from vgpu_dra.open_sockets import LeftOpen
 from vgpu_dra.peers.handover_service import HandoverService, inheriting
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
 
 
 def client_of(path: Path) -> socket.socket:

@@ -19,6 +19,9 @@ from vgpu_gpus.readings import Look, Reading
 from vgpu_gpus.watch import Gpus
 from vgpu_state.errors import NotReady
 from vgpu_testkit.dra.values import INVENTORY
+from vgpu_testkit.virtual_time import VirtualTime
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
 
 
 class Driver:
@@ -29,10 +32,12 @@ class Driver:
         self.hangs = threading.Event()
         self.hangs.set()
         self.calls = 0
+        self.called = threading.Event()
         self.shortfall = ""
 
     def look(self) -> Look:
         self.calls += 1
+        self.called.set()
         assert self.hangs.wait(60)
         if isinstance(self.says, Exception):
             raise self.says
@@ -113,21 +118,26 @@ async def test_change_is_told_once(gpus: Gpus, driver: Driver, changes: list[str
     assert changes == ["changed", "changed"]
 
 
-async def test_hung_nvml_leaves_the_last_inventory_and_says_so(gpus: Gpus, driver: Driver, witness: Witness) -> None:
+async def test_hung_nvml_leaves_the_last_inventory_and_says_so(
+    gpus: Gpus, driver: Driver, witness: Witness, virtual_time: VirtualTime
+) -> None:
     await gpus.refresh(patience_s=5)
     driver.hangs.clear()
 
-    await gpus.refresh(patience_s=0.05)
+    with virtual_time.threads_blocked():
+        await gpus.refresh(patience_s=0.05)
 
     assert gpus.inventory() == INVENTORY
     assert gpus.fault == "NVML has not responded for more than 0.05 s"
     assert witness.saw == ["8 answered", "unanswered"]
 
 
-async def test_hung_nvml_is_not_called_a_second_time_and_heals(gpus: Gpus, driver: Driver) -> None:
+async def test_hung_nvml_is_not_called_a_second_time_and_heals(gpus: Gpus, driver: Driver, virtual_time: VirtualTime) -> None:
     driver.hangs.clear()
-    await gpus.refresh(patience_s=0.05)
-    await gpus.refresh(patience_s=0.05)
+    with virtual_time.threads_blocked():
+        await gpus.refresh(patience_s=0.05)
+        await gpus.refresh(patience_s=0.05)
+    assert driver.called.wait(60)
     assert driver.calls == 1
     assert unknown(gpus) == "the GPUs of this node are not known: NVML has not responded for more than 0.05 s"
 

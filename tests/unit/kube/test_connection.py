@@ -22,6 +22,8 @@ from vgpu_state.errors import PreconditionFailed
 from vgpu_testkit.api.environment import cluster_environment
 from vgpu_testkit.dra.values import CLAIM_UID
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 Answer = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 

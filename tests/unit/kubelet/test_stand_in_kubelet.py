@@ -18,6 +18,9 @@ from vgpu_testkit.kubelet.kubelet import Kubelet
 from vgpu_testkit.kubelet.registrar import find_sockets
 from vgpu_testkit.kubelet.sample_plugin import CLAIM_A, DRIVER
 from vgpu_testkit.kubelet.values import Accepted, Deregistered, KubeletRefusal, Refused, Timings
+from vgpu_testkit.virtual_time import VirtualTime
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
 
 
 def endpoint_of(kubelet_dir: Path) -> Path:
@@ -228,11 +231,11 @@ async def test_error_from_notify_is_retried_from_get_info(kubelet_dir: Path) -> 
         assert registration.info_calls == 2
 
 
-async def test_refused_plugin_is_asked_again_with_growing_pauses(kubelet_dir: Path) -> None:
+async def test_refused_plugin_is_asked_again_with_growing_pauses(kubelet_dir: Path, virtual_time: VirtualTime) -> None:
     asked: list[float] = []
 
     async def note_time() -> None:
-        asked.append(asyncio.get_running_loop().time())
+        asked.append(virtual_time.now_s)
 
     registration = sample.Registration(sample.plugin_info("/a.sock"), before_info=note_time)
     async with (
@@ -241,8 +244,8 @@ async def test_refused_plugin_is_asked_again_with_growing_pauses(kubelet_dir: Pa
     ):
         await kubelet.registrations_reach(4)
 
-    pauses = [later - earlier for earlier, later in itertools.pairwise(asked)]
-    assert [pause >= least for pause, least in zip(pauses, [0.05, 0.1, 0.2], strict=True)] == [True, True, True]
+    pauses = [round(later - earlier, 3) for earlier, later in itertools.pairwise(asked)]
+    assert pauses == [0.05, 0.1, 0.2]
 
 
 async def test_removed_socket_is_a_deregistration(kubelet_dir: Path) -> None:

@@ -15,6 +15,8 @@ from vgpu_testkit.kubelet.kubelet import Kubelet
 from vgpu_testkit.kubelet.sample_plugin import CLAIM_A, CLAIM_B, DRIVER, UID_A, UID_B
 from vgpu_testkit.kubelet.values import CallFailed, Device, KubeletRefusal, Timings
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 async def test_prepare_returns_the_devices_of_each_claim(kubelet_dir: Path) -> None:
     service = sample.ServiceV1()

@@ -22,6 +22,8 @@ from vgpu_testkit.kubelet.kubelet import Kubelet
 from vgpu_testkit.kubelet.sample_plugin import CLAIM_A, CLAIM_B, DRIVER, UID_A, UID_B
 from vgpu_testkit.kubelet.values import KubeletRefusal, Refused, Timings
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 async def test_call_goes_to_the_newest_connected_instance(kubelet_dir: Path) -> None:
     registry, plugins = kubelet_dir / "plugins_registry", kubelet_dir / "plugins"

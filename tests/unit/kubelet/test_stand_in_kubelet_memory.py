@@ -11,6 +11,8 @@ from vgpu_testkit.kubelet import sample_plugin as sample
 from vgpu_testkit.kubelet.sample_plugin import CLAIM_A, CLAIM_B, DRIVER, UID_A, UID_B
 from vgpu_testkit.kubelet.values import Accepted, Claim, KubeletRefusal
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 def always(entry: dra_v1.NodePrepareResourceResponse) -> sample.PrepareResponder:
     """Answers every asked claim with `entry`."""

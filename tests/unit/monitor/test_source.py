@@ -11,6 +11,10 @@ import pytest
 from vgpu_monitor.sources import source
 from vgpu_monitor.sources.source import threaded
 from vgpu_state.errors import NotReady
+from vgpu_testkit.polling import PATIENCE_S
+from vgpu_testkit.virtual_time import VirtualTime
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
 
 
 async def outcomes(read: Callable[[], int], count: int) -> list[tuple[int | None, str | None]]:
@@ -51,17 +55,22 @@ async def test_a_fault_ends_with_the_next_answer() -> None:
     ]
 
 
-async def test_a_source_that_hangs_is_not_known_until_it_answers(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(source, "PATIENCE_S", 0.01)
+async def test_a_source_that_hangs_is_not_known_until_it_answers(virtual_time: VirtualTime) -> None:
     calls: list[int] = []
-    hangs = threading.Event()
+    hung, released = threading.Event(), threading.Event()
 
     def read() -> int:
         calls.append(1)
         if len(calls) == 2:
-            hangs.wait()
+            hung.set()
+            released.wait()
         return len(calls)
 
-    threading.Timer(0.1, hangs.set).start()
+    found = asyncio.create_task(outcomes(read, 3))
+    await virtual_time.advance(0.0005)  # between the first two reads
+    with virtual_time.threads_blocked():
+        await virtual_time.advance(source.PATIENCE_S + 1)
+    assert hung.wait(PATIENCE_S)
+    released.set()
 
-    assert await outcomes(read, 3) == [(1, None), (None, "the number is unknown: no response for more than 0.01 s"), (2, None)]
+    assert await found == [(1, None), (None, "the number is unknown: no response for more than 5 s"), (2, None)]

@@ -15,8 +15,9 @@ from vgpu_testkit.nri import messages
 from vgpu_testkit.nri.fake_partitions import Bug, FakePartitions
 from vgpu_testkit.nri.messages import CLAIM, ID, NONCE, POD_UID
 from vgpu_testkit.nri.runtime_end import PluginConnection, RuntimeEnd
+from vgpu_testkit.virtual_time import VirtualTime
 
-pytestmark = pytest.mark.usefixtures("plugin")
+pytestmark = pytest.mark.usefixtures("virtual_time", "plugin")
 
 _ADJUSTED = nri.CreateContainerResponse(
     adjust=nri.ContainerAdjustment(
@@ -104,24 +105,28 @@ async def test_foreign_containers_are_created_while_dra_plugin_is_away(without_d
     assert await without_dra.call("CreateContainer", messages.create(env=())) == Response()
 
 
-async def test_away_dra_plugin_is_an_error_reply_at_once(without_dra: PluginConnection, config: Config) -> None:
-    begun = time.monotonic()
+async def test_away_dra_plugin_is_an_error_reply_at_once(
+    without_dra: PluginConnection, config: Config, virtual_time: VirtualTime
+) -> None:
+    begun_s = virtual_time.now_s
     answer = await without_dra.call("CreateContainer", messages.create())
 
-    assert time.monotonic() - begun < 0.5
+    assert virtual_time.since(begun_s) == 0
     assert answer.code == 14
     assert answer.payload == b""
     assert answer.message.startswith(f"EnsurePartition {_WHO}: dra-plugin is unavailable")
     assert str(config.partitions_socket) in answer.message
 
 
-async def test_hung_dra_plugin_is_an_error_reply_before_the_timeout(attached: PluginConnection, dra: FakePartitions) -> None:
+async def test_hung_dra_plugin_is_an_error_reply_before_the_timeout(
+    attached: PluginConnection, dra: FakePartitions, virtual_time: VirtualTime
+) -> None:
     dra.hung["EnsurePartition"] = asyncio.Event()
 
-    begun = time.monotonic()
+    begun_s = virtual_time.now_s
     answer = await attached.call("CreateContainer", messages.create(), timeout_ns=1_000_000_000)
 
-    assert 0.75 <= time.monotonic() - begun < 1.0
+    assert virtual_time.since(begun_s) == 0.75
     assert answer.code == 14
     assert answer.message.startswith(f"EnsurePartition {_WHO}: dra-plugin did not respond within 0.75 s")
 
@@ -396,16 +401,16 @@ async def test_failed_release_is_no_error_to_the_runtime_and_is_said_again(
 
 
 async def test_hung_release_does_not_hold_the_runtime_beyond_the_deadline(
-    attached: PluginConnection, dra: FakePartitions
+    attached: PluginConnection, dra: FakePartitions, virtual_time: VirtualTime
 ) -> None:
     await attached.call("CreateContainer", messages.create())
     dra.hung["ReleasePartition"] = asyncio.Event()
 
-    begun = time.monotonic()
+    begun_s = virtual_time.now_s
     answer = await attached.call("StopContainer", messages.stop(), timeout_ns=1_000_000_000)
 
     assert answer == Response()
-    assert 0.5 <= time.monotonic() - begun < 1.0
+    assert virtual_time.since(begun_s) == 0.75
 
 
 async def test_hung_call_holds_up_no_other_container(attached: PluginConnection, dra: FakePartitions) -> None:

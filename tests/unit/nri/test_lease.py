@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
+import pytest
+
 from vgpu_nri import app
 from vgpu_nri.config import Config
 from vgpu_nri.lease import Pace
@@ -16,6 +18,8 @@ from vgpu_testkit.nri import bench, fake_partitions, messages
 from vgpu_testkit.nri.fake_partitions import FakePartitions
 from vgpu_testkit.nri.messages import ID
 from vgpu_testkit.nri.runtime_end import PluginConnection, RuntimeEnd
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
 
 _RUNNING = int(nri.CONTAINER_RUNNING)
 _MORE = Response(payload=b"\x10\x01")

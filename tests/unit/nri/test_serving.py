@@ -6,12 +6,16 @@ import asyncio
 import fcntl
 import os
 
+import pytest
+
 from vgpu_nri import app
 from vgpu_nri.config import Config
 from vgpu_testkit.nri import bench, messages
 from vgpu_testkit.nri.fake_partitions import FakePartitions
 from vgpu_testkit.nri.messages import ID
 from vgpu_testkit.nri.runtime_end import RuntimeEnd
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
 
 
 async def test_standby_is_ready_and_registers_only_once_the_lock_is_free(

@@ -26,6 +26,8 @@ from vgpu_testkit.registry.node import (
     restarted,
 )
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 ME = os.getpid()
 UUID = "6d0c1c5e-0e4b-4a7d-8a52-4f2a70f3c001"
 UNKNOWN = "6d0c1c5e-0e4b-4a7d-8a52-4f2a70f3cfff"
@@ -268,8 +270,7 @@ async def test_a_call_at_its_deadline_is_unavailable_with_the_last_reason(
 
     assert refusal == (Status.UNAVAILABLE, "waiting for the writer lock")
     _, (entry,) = await node.debug("/debug/registrations")
-    assert entry["verdict"] == "unavailable"
-    assert len(dra.binds) - entry["attempts"] in (0, 1)  # dra-plugin may have been asked once more, and not have answered yet
+    assert (entry["verdict"], entry["attempts"]) == ("unavailable", len(dra.binds))
 
 
 @pytest.mark.usefixtures("registry")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import time
 from collections.abc import AsyncIterator
 
 import pytest
@@ -20,6 +19,9 @@ from vgpu_registry.config import parse_config
 from vgpu_registry.held_calls import QueueFull
 from vgpu_registry.policy import Caller, Words
 from vgpu_testkit.registry.node import RegistryNode, node_container, register
+from vgpu_testkit.virtual_time import VirtualTime
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
 
 ME = os.getpid()
 CONTAINER = node_container(1)
@@ -77,7 +79,9 @@ async def test_a_process_has_at_most_1024_calls_looked_at(node: RegistryNode, pa
     assert {look.result() for look in looks} == {CALLER}
 
 
-async def test_a_drain_answers_held_calls_before_its_end(node: RegistryNode, channel: Channel, parts: Parts) -> None:
+async def test_a_drain_answers_held_calls_before_its_end(
+    node: RegistryNode, channel: Channel, parts: Parts, virtual_time: VirtualTime
+) -> None:
     app.check_start(parse_config(node.argv, {}))
     node.process(ME, f"/kubepods/pod{CONTAINER.pod_uid}")
     parts.server.listen(sockets.publish(node.socket, mode=0o666))
@@ -87,16 +91,16 @@ async def test_a_drain_answers_held_calls_before_its_end(node: RegistryNode, cha
         async with asyncio.timeout(5):
             while not parts.service.held():
                 await asyncio.sleep(0.01)
-        began_s = time.monotonic()
+        began_s = virtual_time.now_s
         parts.service.drain(0.1)
         status, message = await call
+        assert virtual_time.since(began_s) == 0.1
     await parts.server.stop(1.0)
 
     assert (status, message) == (
         Status.UNAVAILABLE,
         f"process {ME} is in pod {CONTAINER.pod_uid}, but not yet in the cgroup of a container",
     )
-    assert time.monotonic() - began_s < 5.0
 
 
 async def _refusal(channel: Channel) -> tuple[Status, str | None]:

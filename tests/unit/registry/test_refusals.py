@@ -18,6 +18,8 @@ from vgpu_testkit.registry.node import (
     register,
 )
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 ME = os.getpid()
 CONTAINER = node_container(1)
 

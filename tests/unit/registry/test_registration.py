@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import time
 from collections.abc import AsyncIterator, Mapping
 
 import pytest
@@ -22,6 +21,9 @@ from vgpu_testkit.registry.node import (
     node_container,
     register,
 )
+from vgpu_testkit.virtual_time import VirtualTime
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
 
 ME = os.getpid()
 CONTAINER = node_container(1)
@@ -156,7 +158,9 @@ async def another(node: RegistryNode, registry: asyncio.Event) -> AsyncIterator[
 
 
 @pytest.mark.usefixtures("registry", "dra")
-async def test_a_container_that_floods_does_not_delay_another(node: RegistryNode, another: tuple[Channel, int]) -> None:
+async def test_a_container_that_floods_does_not_delay_another(
+    node: RegistryNode, another: tuple[Channel, int], virtual_time: VirtualTime
+) -> None:
     other_channel, other_pid = another
     other = node_container(2)
     node.runs(CONTAINER, [ME])
@@ -168,13 +172,13 @@ async def test_a_container_that_floods_does_not_delay_another(node: RegistryNode
         for held in (100, 200):  # the queue for connections to the socket has 128 places
             flood += [tasks.create_task(_register_apart(node)) for _ in range(100)]
             await node.until_held(held)
-        began_s = time.monotonic()
+        began_s = virtual_time.now_s
         await register(other_channel, other)
-        took_s = time.monotonic() - began_s
+        assert virtual_time.since(began_s) == 0
+        assert not any(call.done() for call in flood)
         for call in flood:
             call.cancel()
 
-    assert took_s < 1.0
     assert node.recorded(other) == (other_pid,)
 
 

@@ -25,6 +25,8 @@ from vgpu_testkit.host import deep_cgroups
 from vgpu_testkit.registry.dra_plugin import DraStandIn
 from vgpu_testkit.registry.node import RegistryNode, node_container
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 ONE = node_container(1)
 TWO = node_container(2)
 

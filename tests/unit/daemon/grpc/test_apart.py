@@ -10,6 +10,8 @@ from grpclib.utils import Wrapper
 
 from vgpu_daemon.grpc.apart import run_apart
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 async def broken_call(wrapper: Wrapper, begun: asyncio.Event) -> None:
     """Behaves like grpclib when a connection breaks: every cancellation becomes an error of its own."""

@@ -19,6 +19,8 @@ from vgpu_daemon.grpc.status import MethodUnknown, PeerFailed
 from vgpu_proto import registrations
 from vgpu_state import errors
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 ROUTE = "/vgpu.registrations.v1.Registrations/RecordPids"
 Request: TypeAlias = registrations.RecordPidsRequest
 Response: TypeAlias = registrations.RecordPidsResponse

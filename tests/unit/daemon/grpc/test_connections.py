@@ -17,6 +17,8 @@ from vgpu_daemon.grpc.limits.crowd import Bound
 from vgpu_daemon.grpc.server import GrpcServer
 from vgpu_proto import registry
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 CALL = registry.ContainerDeviceRequest(pod_uid="p", container_name="c", register_uuid="")
 
 

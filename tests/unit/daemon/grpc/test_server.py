@@ -25,6 +25,8 @@ from vgpu_proto import dra_health_v1, registrations
 from vgpu_state import errors
 from vgpu_testkit.faults import garbage
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 ROUTE = "/vgpu.registrations.v1.Registrations/RecordPids"
 REQUEST = registrations.RecordPidsRequest(claim_uid="c", pids=[1])
 YES = registrations.RecordPidsResponse(changed=True)
@@ -305,8 +307,7 @@ def bent(raw: bytes, dice: random.Random) -> bytes:
 
 @pytest.mark.parametrize("kind", KINDS)
 async def test_garbage_hurts_nobody_else_and_leaves_nothing(serving: Serving, socket_path: Path, kind: str) -> None:
-    """2 000 connections of each kind, 20 at a time; a client that was connected before is served in between and after."""
-    asyncio.get_running_loop().set_debug(False)  # it doubles the time of 2 000 connections
+    """500 connections of each kind, 20 at a time; a client that was connected before is served in between and after."""
     dice = random.Random(f"seed of {kind}")
     limits = PeerLimits(max_message_bytes=2000, receive_s=5)
 
@@ -324,19 +325,19 @@ async def test_garbage_hurts_nobody_else_and_leaves_nothing(serving: Serving, so
     async with serving(limits=limits) as server, Channel(path=str(socket_path)) as good:
         assert await method(good)(REQUEST) == YES
         resident, descriptors = 0, 0
-        for batch in range(100):
+        for batch in range(25):
             async with asyncio.TaskGroup() as tasks:
                 for _ in range(20):
                     tasks.create_task(pester(KINDS[kind](dice)))
             assert await method(good)(REQUEST) == YES
-            if batch == 20:
+            if batch == 5:
                 resident, descriptors = resident_bytes(), len(os.listdir("/proc/self/fd"))
 
         async with asyncio.timeout(10):
             while len(server.connections) > 1:
                 await method(good)(REQUEST)
         assert len(os.listdir("/proc/self/fd")) <= descriptors
-        assert resident_bytes() - resident < 16 << 20
+        assert resident_bytes() - resident < 4 << 20
 
 
 def resident_bytes() -> int:

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from vgpu_daemon.grpc.limits.turns import Activity, Turns
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
 
 
 class Loop:
@@ -66,5 +70,5 @@ async def test_a_tenant_without_credit_rests_while_others_are_active() -> None:
         await rounds(1)
 
     assert loop.done.count("neighbour") == 100
-    assert 50 <= loop.done.count("flood") < 100  # 100 ms of credit, and what it earned meanwhile
+    assert loop.done.count("flood") == 75  # 100 ms of credit, and what it earned meanwhile
     assert flood.is_busy

@@ -21,6 +21,8 @@ from vgpu_daemon.http.endpoint import Endpoint
 from vgpu_daemon.kernel.host_directories import HostDirectories
 from vgpu_daemon.run import BadUsage, StartFailed
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 class Process:
     """What the endpoint of a test answers."""

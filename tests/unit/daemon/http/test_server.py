@@ -13,6 +13,8 @@ from vgpu_daemon import sockets
 from vgpu_daemon.http.connection import Answer
 from vgpu_daemon.http.server import HttpServer
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 REQUEST = b"GET /page HTTP/1.1\r\nHost: x\r\n\r\n"
 LONG = b"x" * (8 << 20)  # more than the kernel keeps for a client that does not read
 

@@ -14,6 +14,8 @@ from vgpu_device.kubelet.resource_socket import ResourceSocket
 from vgpu_device.offer import ResourceAnswers
 from vgpu_testkit.kubelet.device_manager import DeviceManager
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 GPU = "nvidia.com/gpu"
 
 

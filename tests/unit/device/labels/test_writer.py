@@ -21,6 +21,8 @@ from vgpu_state.ids import NodeName
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.polling import PATIENCE_S
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 LABELS = {"nvidia.com/gpu.product": "NVIDIA-L4", "nvidia.com/gpu.count": "1"}
 
 

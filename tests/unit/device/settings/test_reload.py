@@ -15,6 +15,8 @@ from vgpu_device.settings.parse import parse_settings
 from vgpu_device.settings.reload import SettingsFile
 from vgpu_device.settings.values import MigStrategy
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 class Kept:
     """A SettingsFile that has read its file, and how often it said that the settings changed."""

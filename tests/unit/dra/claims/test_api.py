@@ -18,6 +18,8 @@ from vgpu_state.claims import ClaimRef
 from vgpu_state.errors import NotReady, PreconditionFailed
 from vgpu_testkit.dra.values import CLAIM, CLAIM_UID
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 ROUTE = "/apis/resource.k8s.io/v1/namespaces/research/resourceclaims/two-workers"
 OBJECT = {"kind": "ResourceClaim", "metadata": {"namespace": "research", "name": "two-workers", "uid": CLAIM_UID}}
 

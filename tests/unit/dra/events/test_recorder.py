@@ -20,6 +20,8 @@ from vgpu_state.ids import NodeName
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.values import CLAIM, POD
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 class Bench:
     """A recorder that serves against the stand-in API server."""
@@ -172,7 +174,7 @@ async def test_event_whose_answer_came_too_late_is_there_once() -> None:
     async with asyncio.timeout(10), asyncio.TaskGroup() as running:
         serving = running.create_task(recorder.serve())
         while not metrics.registry.get_sample_value("vgpu_dra_kubernetes_events_total", {"outcome": "written"}):
-            await asyncio.sleep(0)
+            await asyncio.sleep(0.01)
         serving.cancel()
 
     assert len(server.names) == 1

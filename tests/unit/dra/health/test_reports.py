@@ -24,6 +24,8 @@ from vgpu_gpus.xids import XidRules
 from vgpu_state.errors import NotReady
 from vgpu_testkit.dra.values import INVENTORY, MIG
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 GPU2 = INVENTORY.gpus[2].uuid
 XID_79 = Event(gpu=GPU2, kind=EventKind.XID, code=79)
 WELL = NodeHealth(boot_id="boot-1", gpus={GPU2: DeviceHealth()})

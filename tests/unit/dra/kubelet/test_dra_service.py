@@ -12,7 +12,7 @@ from grpclib.testing import ChannelFor
 
 from vgpu_daemon.workers import Workers
 from vgpu_dra.calls import Calls
-from vgpu_dra.events.documents import Reason
+from vgpu_dra.events.documents import Reason, Severity
 from vgpu_dra.events.recorder import NoRecorder, Recorder
 from vgpu_dra.kubelet import dra_service
 from vgpu_dra.kubelet.dra_service import DraNode
@@ -24,6 +24,8 @@ from vgpu_state.claims import ClaimRecord, ClaimRef, PodRef
 from vgpu_state.errors import NotReady, PreconditionFailed
 from vgpu_testkit.dra.tree import DraTree
 from vgpu_testkit.node.manifests import Manifest, Share
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
 
 CLAIM = Manifest(name="one", uid="11111111-8f0a-4f57-9d0e-6a6d1b2c7e10", shares=(Share(request="r", device="vgpu-1"),))
 OTHER = Manifest(name="two", uid="22222222-8f0a-4f57-9d0e-6a6d1b2c7e10", shares=(Share(request="r", device="vgpu-2"),))
@@ -130,7 +132,7 @@ class Told(NoRecorder):
         self.notes: list[tuple[str, Reason, str]] = []
         self.pods: list[str] = []
 
-    def pod(self, pod: PodRef, reason: Reason, note: str) -> None:
+    def pod(self, pod: PodRef, reason: Reason, note: str, severity: Severity = Severity.WARNING) -> None:
         self.pods.append(pod.name)
 
     def claim(self, claim: ClaimRef, reason: Reason, note: str) -> None:

@@ -10,6 +10,8 @@ from vgpu_dra.claims.policy.occupancy import DeviceInUse
 from vgpu_dra.kubelet.retries import held
 from vgpu_state.errors import NotReady, PreconditionFailed
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 def answering(*outcomes: Exception | str) -> Callable[[], Awaitable[str]]:
     left: Iterator[Exception | str] = iter(outcomes)

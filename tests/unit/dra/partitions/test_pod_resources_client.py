@@ -20,6 +20,8 @@ from vgpu_testkit.kubelet.claims import ClaimCache
 from vgpu_testkit.kubelet.pod_resources import KubeletPod, PodResources
 from vgpu_testkit.kubelet.values import Claim, Device
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 TWO = Claim(namespace="research", name="two-workers", uid="3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10")
 TRAIN = ContainerName("train")
 _PATIENCE_S = 1.0

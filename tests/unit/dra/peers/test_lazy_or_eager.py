@@ -11,6 +11,8 @@ from vgpu_dra.peers.lazy_or_eager import ModeChooser
 from vgpu_dra.peers.nri_lease import NriLease
 from vgpu_state.errors import PreconditionFailed
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 SESSION = 77
 
 

@@ -29,6 +29,9 @@ from vgpu_state.ids import ClaimUid, ContainerName
 from vgpu_testkit.dra.assigned import EAGER, LAZY, assigned, consumer, shown
 from vgpu_testkit.dra.tree import ALLOCATION, DraTree
 from vgpu_testkit.dra.values import CLAIM_UID, OTHER_ID, PARTITION, POD, RUNTIME_ID, SESSION
+from vgpu_testkit.virtual_time import VirtualTime
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
 
 OTHERS = registrations.RecordPidsRequest(
     claim_uid="22222222-8f0a-4f57-9d0e-6a6d1b2c7e10", partition=PARTITION, runtime_id=OTHER_ID, pids=[51]
@@ -111,7 +114,7 @@ def unprepare(services: Services, node: DraTree) -> Awaitable[object]:
     return services.kubelet.unprepare_all([dra_v1.Claim(namespace="research", name="two-workers", uid=CLAIM_UID)])
 
 
-async def test_claims_of_one_pod_leave_threads_for_others(node: DraTree, services: Services) -> None:
+async def test_claims_of_one_pod_leave_threads_for_others(node: DraTree, services: Services, virtual_time: VirtualTime) -> None:
     """kubelet asks for all claims of a pod in one call. A pod may have any number of them."""
     uids = [f"{number:08d}-8f0a-4f57-9d0e-6a6d1b2c7e10" for number in range(8)]
     with ExitStack() as writes:
@@ -120,10 +123,10 @@ async def test_claims_of_one_pod_leave_threads_for_others(node: DraTree, service
         waiting = asyncio.ensure_future(
             services.kubelet.unprepare_all([dra_v1.Claim(namespace="research", name=f"c-{uid[7]}", uid=uid) for uid in uids])
         )
-        await asyncio.sleep(0.05)
-        async with asyncio.timeout(5):
-            with pytest.raises(Superseded, match="is no longer held by"):
-                await services.registry.record_pids(OTHERS)
+        with virtual_time.threads_blocked():
+            await virtual_time.advance(0.05)
+        with pytest.raises(Superseded, match="is no longer held by"):
+            await services.registry.record_pids(OTHERS)
         assert not waiting.done()
 
     assert await waiting == dict.fromkeys(uids, "")
@@ -134,7 +137,7 @@ async def test_claims_of_one_pod_leave_threads_for_others(node: DraTree, service
     [(LAZY, ensure), (LAZY, start), (LAZY, stop), (LAZY, record_pids), (EAGER, bind), (LAZY, unprepare)],
 )
 async def test_calls_about_a_busy_claim_leave_threads_for_others(
-    node: DraTree, services: Services, way: str, call: Callable[[Services, DraTree], Awaitable[object]]
+    node: DraTree, services: Services, way: str, call: Callable[[Services, DraTree], Awaitable[object]], virtual_time: VirtualTime
 ) -> None:
     record = node.claims.prepare(ALLOCATION, asked_at_s=1000.0, assignment=assigned(way, consumer("train", "trainer")))
     if way == LAZY:
@@ -142,10 +145,10 @@ async def test_calls_about_a_busy_claim_leave_threads_for_others(
 
     with node.ledger.claim(CLAIM_UID):  # as by a write to a slow disk
         waiting = [asyncio.ensure_future(call(services, node)) for _ in range(8)]
-        await asyncio.sleep(0.05)
-        async with asyncio.timeout(5):
-            with pytest.raises(Superseded, match="is no longer held by"):
-                await services.registry.record_pids(OTHERS)
+        with virtual_time.threads_blocked():
+            await virtual_time.advance(0.05)
+        with pytest.raises(Superseded, match="is no longer held by"):
+            await services.registry.record_pids(OTHERS)
         assert not any(task.done() for task in waiting)
 
     await asyncio.gather(*waiting, return_exceptions=True)

@@ -18,6 +18,8 @@ from vgpu_state.ids import NodeName
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.api.slice_gates import Gates
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 NODE = NodeName("node-a")
 
 

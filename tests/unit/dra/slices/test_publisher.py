@@ -12,6 +12,8 @@ from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.api.slice_bench import NODE, ONE_GPU, PACE, gpus, publishing
 from vgpu_testkit.dra.values import INVENTORY
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 # With counters: the budgets, then each GPU's two devices in a slice of their own.
 EIGHT = [[], *[[f"vgpu-{i}", f"gpu-{i}"] for i in range(8)]]
 

@@ -15,6 +15,8 @@ from vgpu_testkit.api.slice_bench import NODE, PACE, gpus, publishing
 from vgpu_testkit.api.slice_gates import Gates
 from vgpu_testkit.dra.values import INVENTORY, MIG
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 XID = Taint(key="manager.nvidia.com/xid", value="79", effect=TaintEffect.NO_SCHEDULE)
 LOST = Taint(key="manager.nvidia.com/gpu-lost", value="", effect=TaintEffect.NO_SCHEDULE)
 

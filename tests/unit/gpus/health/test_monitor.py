@@ -18,6 +18,9 @@ from vgpu_gpus.health.values import Condition, DeviceHealth, NodeHealth, State
 from vgpu_gpus.readings import Event, EventKind, Look, Reading
 from vgpu_gpus.xids import XidList, XidRules
 from vgpu_testkit.dra.values import INVENTORY, MIG
+from vgpu_testkit.virtual_time import VirtualTime
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
 
 GPU2 = INVENTORY.gpus[2].uuid
 ALL = frozenset(gpu.uuid for gpu in INVENTORY.gpus)
@@ -151,7 +154,7 @@ async def test_a_taint_is_on_disk_before_anyone_is_told(monitor: HealthMonitor, 
 
 
 async def test_a_disk_that_hangs_keeps_no_taint_back_and_gets_it_later(
-    tmp_path: Path, counts: Counts, clock: Clock, file: HealthFile
+    tmp_path: Path, counts: Counts, clock: Clock, file: HealthFile, virtual_time: VirtualTime
 ) -> None:
     slow = SlowFile(tmp_path / "health.json")
     monitor = HealthMonitor(slow, XidRules(), counts, poll_s=10, clock=clock)
@@ -159,7 +162,8 @@ async def test_a_disk_that_hangs_keeps_no_taint_back_and_gets_it_later(
         task = group.create_task(serve(monitor, Silence(), Told()))
         await asyncio.sleep(0)
         monitor.heard(XID_79)
-        await until_tainted(monitor)
+        with virtual_time.threads_blocked():
+            await until_tainted(monitor)
         assert counts["file_failed"] == 1
         assert file.load() is None
 
@@ -191,7 +195,7 @@ async def test_a_disk_that_refuses_is_tried_again_after_the_next_look(
 
 @pytest.mark.usefixtures("serving")
 async def test_looks_at_healthy_gpus_write_one_file_and_tell_nobody(
-    tmp_path: Path, monitor: HealthMonitor, told: Told, file: HealthFile
+    tmp_path: Path, monitor: HealthMonitor, told: Told, file: HealthFile, virtual_time: VirtualTime
 ) -> None:
     monitor.looked(LOOK)
     while not told.changes:
@@ -201,7 +205,7 @@ async def test_looks_at_healthy_gpus_write_one_file_and_tell_nobody(
 
     for _ in range(5):
         monitor.looked(LOOK)
-        await asyncio.sleep(0.01)
+        await virtual_time.advance(0.01)
 
     assert (tmp_path / "health.json").stat() == before
     assert len(told.changes) == 1

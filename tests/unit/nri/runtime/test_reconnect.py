@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,6 +15,9 @@ from vgpu_proto import nri
 from vgpu_testkit.nri import bench, messages, runtime_end
 from vgpu_testkit.nri.fake_partitions import FakePartitions
 from vgpu_testkit.nri.runtime_end import RuntimeEnd
+from vgpu_testkit.virtual_time import VirtualTime
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
 
 
 async def test_plugin_comes_back_under_a_new_session_when_the_runtime_closes(
@@ -92,7 +94,9 @@ async def test_runtime_that_ends_the_connection_before_its_list_is_told_apart(
     )
 
 
-async def test_runtime_that_crashes_whenever_it_lists_its_containers_is_left_alone(config: Config, timing: app.Timing) -> None:
+async def test_runtime_that_crashes_whenever_it_lists_its_containers_is_left_alone(
+    config: Config, timing: app.Timing, virtual_time: VirtualTime
+) -> None:
     """containerd 2 does, for some pods. With a plug-in that comes back at once, the node would have no runtime any more."""
     eager = replace(timing.link, brisk_retry_s=0.01, crash_pause_s=60.0)
     async with bench.running(config, app.Timing(link=eager, pace=timing.pace)):
@@ -102,7 +106,7 @@ async def test_runtime_that_crashes_whenever_it_lists_its_containers_is_left_alo
             await bench.until_page(config, "/readyz", seen)
 
         async with runtime_end.listening(Path(config.nri_socket)) as runtime:
-            await asyncio.sleep(0.1)
+            await virtual_time.advance(55)
             assert runtime.connections.empty()
         assert await bench.page(config, "/livez") == "ok\n"
 
@@ -125,20 +129,20 @@ async def test_watchdog_drops_a_runtime_that_goes_silent(
 
 @pytest.mark.parametrize("is_registered", [True, False])
 async def test_runtime_that_waits_for_ending_containers_is_not_asked_again(
-    dra: FakePartitions, runtime: RuntimeEnd, config: Config, timing: app.Timing, is_registered: bool
+    dra: FakePartitions, runtime: RuntimeEnd, config: Config, timing: app.Timing, is_registered: bool, virtual_time: VirtualTime
 ) -> None:
     """containerd 2 starts no container meanwhile. It would wait once more for a new connection.
 
     It does not even take the registration while it waits on behalf of another plug-in.
     """
-    quick = app.Timing(link=LinkTiming(watchdog_s=0.1, held_up_s=0.1, first_retry_s=0.01), pace=timing.pace)
+    quick = app.Timing(link=LinkTiming(watchdog_s=0.1, held_up_s=0.01, first_retry_s=0.01), pace=timing.pace)
     async with bench.running(config, quick):
         connection = await runtime.accept()
         if is_registered:
             await connection.accept_registration()
 
         await bench.until_page(config, "/readyz", "waiting for NRI synchronization: the runtime starts no containers")
-        await asyncio.sleep(0.2)
+        await virtual_time.advance(1)
         assert not connection.closed.is_set()
         assert await bench.page(config, "/livez") == "ok\n"
 

@@ -13,6 +13,8 @@ from vgpu_testkit.webhook.served import REVIEW, Served, served
 from vgpu_webhook.admission import Answer, Review
 from vgpu_webhook.serving.server import Limits
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 async def _refuse(review: Review) -> Answer:
     return Answer(refusals=(f"{review.object['metadata']['name']} asks for too much",))

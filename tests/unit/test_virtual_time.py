@@ -1,0 +1,44 @@
+"""The test kit's virtual clock advances only when the event loop has nothing else to wait for."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+import threading
+
+import pytest
+
+from vgpu_testkit.virtual_time import VirtualTime
+
+
+async def test_idle_loop_jumps_to_its_next_timer(virtual_time: VirtualTime) -> None:
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(asyncio.Event().wait(), 3600)
+
+    assert virtual_time.now_s == 3600
+
+
+async def test_thread_pool_job_takes_no_time(virtual_time: VirtualTime) -> None:
+    async with asyncio.timeout(0.001):
+        await asyncio.to_thread(subprocess.run, ["sleep", "0.02"], check=True)
+
+    assert virtual_time.now_s == 0
+
+
+async def test_blocked_job_times_out(virtual_time: VirtualTime) -> None:
+    released = threading.Event()
+
+    with virtual_time.threads_blocked(), pytest.raises(TimeoutError):
+        await asyncio.wait_for(asyncio.to_thread(released.wait), 30)
+    released.set()
+
+    assert virtual_time.now_s == 30
+
+
+async def test_paused_clock_waits_for_another_process(virtual_time: VirtualTime) -> None:
+    with virtual_time.paused():
+        async with asyncio.timeout(0.001):
+            process = await asyncio.create_subprocess_exec("sleep", "0.02")
+            await process.wait()
+
+    assert virtual_time.now_s == 0
