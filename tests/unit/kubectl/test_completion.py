@@ -10,7 +10,11 @@ from vgpu_testkit.kubectl.terminal import Terminal
 @pytest.mark.parametrize(
     ("words", "offered"),
     [
-        (("d",), ["describe", "doctor"]),
+        (("d",), ["describe", "detach", "doctor"]),
+        (("resize", "pod/"), ["pod/notebook"]),
+        (("resize", "pod/notebook", "-c", ""), ["main"]),
+        (("resize", "notebook", "--gpu", ""), ["3"]),
+        (("resize", "notebook", "--memory", ""), []),
         (("top", "--w"), ["--watch"]),
         (("top", "-o", ""), ["json", "yaml"]),
         (("why", ""), ["notebook", "trainer"]),

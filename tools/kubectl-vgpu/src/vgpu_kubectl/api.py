@@ -26,6 +26,8 @@ _OF_DRA = ("deviceclasses", "resourceclaims", "resourceclaimtemplates", "resourc
 _OF_THE_CLUSTER = ("deviceclasses", "namespaces", "nodes", "resourceslices")
 _ROOTS = {"jobs": "/apis/batch/v1"}
 _HEADERS = {"Accept-Encoding": "gzip", "Content-Type": "application/json"}
+_PATCH_HEADERS = _HEADERS | {"Content-Type": "application/merge-patch+json"}
+_REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 _PAGE = 500
 _LONG_PAGE = 2000  # for those of which little is kept. The way to the API server may be long, and pages come one after the other
 _MOST_BYTES = _PAGE * (3 << 19)  # etcd takes objects of 1.5 MiB
@@ -121,9 +123,24 @@ class Api:
         """Creates an object in the user's namespace, and returns it as stored. The path implies its apiVersion."""
         return parse_object(self._read_page(self._path(resource, self.namespace), "POST", document).text)
 
-    def delete_mine(self, resource: str, name: str) -> None:
-        """Starts to delete an object of the user's namespace. It remains visible until its pods are gone."""
-        self._read_page(f"{self._path(resource, self.namespace)}/{name}", "DELETE", {"propagationPolicy": "Foreground"})
+    def validate_mine(self, resource: str, document: Object) -> None:
+        """Returns if the API server would create the object in the user's namespace."""
+        self._read_page(f"{self._path(resource, self.namespace)}?dryRun=All", "POST", document)
+
+    def patch_mine(self, resource: str, name: str, patch: Object) -> None:
+        """Applies a JSON merge patch to an object of the user's namespace."""
+        self._read_page(f"{self._path(resource, self.namespace)}/{name}", "PATCH", patch)
+
+    def delete_mine(self, resource: str, name: str, *, propagation: str = "Foreground") -> None:
+        """Starts to delete an object of the user's namespace. By default it remains visible until its pods are gone."""
+        self._read_page(f"{self._path(resource, self.namespace)}/{name}", "DELETE", {"propagationPolicy": propagation})
+
+    def is_allowed(self, verb: str, resource: str, name: str = "") -> bool:
+        """Whether the user may do this in their namespace, to a core or DRA resource."""
+        group = "resource.k8s.io" if resource in _OF_DRA else ""
+        action = {"namespace": self.namespace, "verb": verb, "group": group, "resource": resource, "name": name}
+        review = self._read_page(_REVIEWS, "POST", {"spec": {"resourceAttributes": action}})
+        return bool(parse_object(review.text)["status"]["allowed"])
 
     def list_all(self, resource: str, *, namespace: str = "", **selectors: str) -> Iterator[Object]:
         """The objects of a namespace, or of all.
@@ -222,7 +239,9 @@ class Api:
     ) -> tuple[int, Page]:
         connection = UnixConnection(self._socket_path, timeout_s)
         try:
-            connection.request(method, path, json.dumps(sent) if sent else None, _HEADERS)
+            connection.request(
+                method, path, json.dumps(sent) if sent else None, _PATCH_HEADERS if method == "PATCH" else _HEADERS
+            )
             answer = connection.getresponse()
             body = answer.read(most_bytes + 1)
             if answer.length and len(body) <= most_bytes:

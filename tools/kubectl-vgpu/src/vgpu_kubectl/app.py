@@ -12,7 +12,7 @@ from typing import NoReturn
 
 from vgpu_kubectl.api import Api, open_api
 from vgpu_kubectl.commands.answer import Answer
-from vgpu_kubectl.commands.parser import OF_A_NODE_TOO, cluster_parser, node_parser
+from vgpu_kubectl.commands.parser import OF_A_NODE_TOO, cluster_parser, kubectl_flags, node_parser
 from vgpu_kubectl.commands.source import ApiSource, Source
 from vgpu_kubectl.errors import ApiFailed
 from vgpu_kubectl.terminal.printing import Printer, printable, tell
@@ -57,8 +57,7 @@ def _run(arguments: list[str]) -> int:
         sys.stdout.write(printable("\n".join([*completion.complete(arguments), ""])))
         return _GOOD
     options = cluster_parser().parse_args(arguments)
-    flags = [f"--{name}={value}" for name in ("context", "kubeconfig") if (value := getattr(options, name))]
-    with open_api(flags, namespace=options.namespace or "") as api:
+    with open_api(kubectl_flags(options), namespace=options.namespace or "") as api:
         return _answer(options, ApiSource(api) if options.command in OF_A_NODE_TOO else api)
 
 

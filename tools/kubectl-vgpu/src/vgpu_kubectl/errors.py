@@ -13,6 +13,10 @@ class NotFound(ApiFailed):
     """Raised when there is no such object, or no such kind of object."""
 
 
+class Rejected(ApiFailed):
+    """Raised when a pod's GPUs cannot be changed as requested."""
+
+
 class Expired(ApiFailed):
     """Raised when a list has changed too much to be read on as it was. `token` gets the rest of it as it is now."""
 

@@ -16,11 +16,16 @@ from vgpu_kubectl.api import Api, open_api
 from vgpu_kubectl.commands.parser import cluster_parser
 from vgpu_kubectl.doctor.node_checks import LABEL
 from vgpu_kubectl.errors import ApiFailed
+from vgpu_kubectl.resize.lookup import find_target
+from vgpu_kubectl.resize.policy.target import containers_of
 
 _NO_FILES = ":4"
 _MOST = 500
 _OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]*")
 _OF_PODS, _OF_NODES = ("why", "describe"), ("who", "doctor", "bundle", "selftest")
+_CHANGES = ("resize", "attach", "detach")
+_CONTAINER = ("-c", "--container")
+_FREE_TEXT = ("--memory", "--cores", "--timeout", "--image")
 
 
 def known_options() -> dict[str, list[str]]:
@@ -43,7 +48,10 @@ def _candidates(before: Sequence[str], begun: str) -> Iterable[str]:
         return ("json", "yaml")
     if begun.startswith("-"):
         return options.get(before[0], ())
-    return _names(before)
+    if before[-1] in _FREE_TEXT:
+        return ()
+    prefix = "pod/" if before[0] in _CHANGES and begun.startswith("pod/") else ""
+    return [prefix + name for name in _names(before)]
 
 
 def _names(before: Sequence[str]) -> list[str]:
@@ -52,9 +60,24 @@ def _names(before: Sequence[str]) -> list[str]:
     flags = [f"{name}={value}" for name in ("--context", "--kubeconfig") if (value := _value(before, name))]
     try:
         with open_api(flags, namespace=namespace) as api:
-            return list(islice(_read_names(api, before[0]), _MOST))
+            names = _read_for_change(api, before) if before[0] in _CHANGES else _read_names(api, before[0])
+            return list(islice(names, _MOST))
     except ApiFailed:
         return []
+
+
+def _read_for_change(api: Api, before: Sequence[str]) -> Iterable[str]:
+    """Running pods with claims; or the containers or GPUs of the pod that is already named."""
+    running = api.list_mine("pods", fieldSelector="status.phase=Running")
+    pods = {one["metadata"]["name"]: one for one in running if one["spec"].get("resourceClaims")}
+    if before[-1] not in (*_CONTAINER, "--gpu"):
+        return pods
+    pod = next((name for word in before[1:] if (name := word.removeprefix("pod/")) in pods), None)
+    if pod and before[-1] in _CONTAINER:
+        return containers_of(pods[pod])
+    if pod and before[0] != "attach":
+        return [str(one.gpu) for one in find_target(api, pod, _value(before, *_CONTAINER) or None).shares]
+    return ()
 
 
 def _read_names(api: Api, command: str) -> Iterator[str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 
+from vgpu_kubectl.resize.policy import arguments as resize_arguments
 from vgpu_kubectl.selftest.policy import arguments
 from vgpu_kubectl.services import NAMESPACE
 
@@ -11,7 +12,9 @@ OF_A_NODE_TOO = ("top", "who", "describe")
 """The commands that `vgpuctl` has too."""
 
 _LAST_PORT = 65535
-_MEANING = "Shows GPU allocation and usage, explains pending pods, and diagnoses problems. It uses your permissions."
+_MEANING = (
+    "Shows GPU allocation and usage, resizes shares, explains pending pods, and diagnoses problems. It uses your permissions."
+)
 _NODE_MEANING = (
     "Shows GPU allocation and usage on this node. It queries the vGPU services, or reads their files if they are down."
 )
@@ -32,6 +35,7 @@ def cluster_parser() -> argparse.ArgumentParser:
     reason.add_argument("pod", help="the pod's name")
     _add_output(reason)
     _add_describe(commands)
+    _add_changes(commands, cluster)
     health = commands.add("doctor", "checks the installation and its nodes, and suggests fixes", "doctor node-a")
     health.add_argument("node", nargs="?", default="", help="check only this node, and show all that its services report")
     _add_output(health)
@@ -60,6 +64,11 @@ def node_parser() -> argparse.ArgumentParser:
     _add_who(commands)
     _add_describe(commands)
     return parser
+
+
+def kubectl_flags(options: argparse.Namespace) -> list[str]:
+    """The flags that select the user's cluster."""
+    return [f"--{name}={value}" for name in ("context", "kubeconfig") if (value := getattr(options, name))]
 
 
 def parse_port(text: str) -> int:
@@ -123,6 +132,41 @@ def _add_selftest(commands: _Commands, cluster: argparse.ArgumentParser) -> None
     add("--memory", type=arguments.parse_memory_bytes, default="2Gi", help="the size of the share (default: %(default)s)")
     add("--timeout", type=arguments.parse_timeout_s, default="60s", help="how long to wait for the pod (default: %(default)s)")
     _add_output(added)
+
+
+def _add_changes(commands: _Commands, cluster: argparse.ArgumentParser) -> None:
+    shared = _change_options(cluster)
+    meaning = "changes the GPU share of a running container, without a restart"
+    resize = commands.add("resize", meaning, "resize notebook --memory 24Gi --cores 50", shared)
+    meaning = "adds a share of one more GPU to a running container that has opted in"
+    attach = commands.add("attach", meaning, "attach notebook --memory 8Gi --cores 20", shared)
+    detach = commands.add("detach", "removes an attached GPU from a running container", "detach notebook --gpu 6", shared)
+    for added in (resize, attach, detach):
+        added.set_defaults(module="vgpu_kubectl.resize.command")
+        default = "any other with room" if added is attach else "the only one"
+        meaning = f"the GPU's number in `kubectl vgpu top` (default: {default})"
+        added.add_argument("--gpu", type=resize_arguments.parse_gpu, metavar="N", help=meaning)
+    for added in (resize, attach):
+        add, required = added.add_argument, added is attach
+        add("--memory", type=resize_arguments.parse_memory_bytes, required=required, help="total memory on the GPU, such as 24Gi")
+        add("--cores", type=resize_arguments.parse_cores_percent, required=required, help="total percent of the GPU's compute")
+        add("--image", help="the companion pod's image, with sh and sleep (default: the container's image)")
+    resize.add_argument("--reset", action="store_true", help="return to the size of the pod's own claims")
+
+
+def _change_options(cluster: argparse.ArgumentParser) -> argparse.ArgumentParser:
+    shared = argparse.ArgumentParser(add_help=False, parents=[cluster])
+    add = shared.add_argument
+    add("pod", type=resize_arguments.parse_pod, help="NAME or pod/NAME")
+    add("-n", "--namespace", type=arguments.parse_namespace, help="same as for kubectl")
+    add("-c", "--container", help="the container, if several have GPUs")
+    add("--timeout", type=arguments.parse_timeout_s, default="2m", help="how long to wait for the node (default: %(default)s)")
+    # Separate flags, because an optional value would consume the pod's name in `--dry-run POD`.
+    add("--dry-run", "--dry-run=client", action="store_const", const="client", help="change nothing; -o prints the manifests")
+    add("--dry-run=server", dest="dry_run", action="store_const", const="server", help="also check permissions and admission")
+    add("--dry-run=none", dest="dry_run", action="store_const", const=None, help=argparse.SUPPRESS)
+    _add_output(shared)
+    return shared
 
 
 def _add_describe(commands: _Commands) -> None:

@@ -20,7 +20,7 @@ from vgpu_kubectl.errors import ApiFailed
 
 # `cat` ends when this program closes the pipe or is killed. So neither kubectl nor the directory outlives it. A terminal
 # sends Ctrl-C to the shell and kubectl too. They ignore it, because they end with this program.
-_AS_LONG_AS_WE_LIVE = 'trap "" INT HUP; "$@" & exec >/dev/null 2>&1; cat; kill $!; wait; rm -r "$0"'
+_AS_LONG_AS_WE_LIVE = 'trap "" INT HUP; "$@" & trap "" TERM; exec >/dev/null 2>&1; cat; kill $!; wait; rm -r "$0"'
 _LOG_LINE = re.compile(r"[IWEF]\d{4} ")
 _ERROR = "error: "
 

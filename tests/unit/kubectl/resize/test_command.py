@@ -1,0 +1,166 @@
+"""`kubectl vgpu resize` as a process: the order of its writes, and what remains after a failure or a signal."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from vgpu_testkit.kubectl.api_server import Object, Refused
+from vgpu_testkit.kubectl.documents import claim, share_device, slice_of
+from vgpu_testkit.kubectl.resizing import WritableApi, extension_of_notebook, notebook, serving
+
+_ORIGINAL = ["notebook", "old", "small", "old"]
+
+
+@pytest.fixture
+def api(monkeypatch: pytest.MonkeyPatch) -> Iterator[WritableApi]:
+    """The notebook has 4Gi of its own, and 8Gi by the extension `old`."""
+    old, companion = extension_of_notebook("old", gib=8, cores=1)
+    claims = [claim("small", "notebook", device="vgpu-3", gib=4, cores=20), old]
+    server = WritableApi({"pods": [notebook(), companion], "resourceclaims": claims, "events": [], "resourceslices": []})
+    with tempfile.TemporaryDirectory() as folder, serving(server, Path(folder)):
+        monkeypatch.setenv("PATH", folder, prepend=":")
+        yield server
+
+
+def _start(*arguments: str) -> subprocess.Popen[str]:
+    command = ["env", "--default-signal", sys.executable, "-m", "vgpu_kubectl", "resize", "notebook", *arguments]
+    return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, process_group=0)
+
+
+def _run(*arguments: str, code: int = 0) -> tuple[str, str]:
+    with _start(*arguments) as process:
+        output, errors = process.communicate()
+    assert process.returncode == code, errors
+    return output, errors
+
+
+def _interrupt(*arguments: str, after: str, number: int) -> str:
+    with _start(*arguments) as process:
+        assert process.stderr
+        assert any(after in line for line in process.stderr)
+        os.killpg(process.pid, number)
+        errors: str = process.stderr.read()
+    assert process.returncode == 130, errors
+    return errors
+
+
+def _names(api: WritableApi) -> list[str]:
+    return [one["metadata"]["name"] for resource in ("pods", "resourceclaims") for one in api.objects(resource)]
+
+
+def _emit(api: WritableApi, reason: str, message: str) -> None:
+    about = {"metadata": {"namespace": "default"}, "involvedObject": {"name": "notebook"}}
+    api.objects("events").append({**about, "reason": reason, "message": message})
+
+
+def test_smaller_extension_is_created_before_the_larger_is_deleted(api: WritableApi) -> None:
+    api.on_create = lambda new: _emit(api, "VgpuResized", new["metadata"]["name"])
+
+    output, _ = _run("--memory=8Gi")
+
+    assert output == "pod/notebook resized: container main has 8Gi and 21 cores of GPU 3 (was 12Gi and 21 cores)\n"
+    assert api.writes == ["POST resourceclaims", "POST pods", "PATCH resourceclaims", "DELETE pods", "DELETE resourceclaims"]
+    assert "old" not in _names(api)
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+def test_signal_to_the_process_group_rolls_back(api: WritableApi, number: int) -> None:
+    errors = _interrupt("--memory=8Gi", after="waiting for the scheduler", number=number)
+
+    assert errors.endswith("rolled back: nothing has changed\n")
+    assert _names(api) == _ORIGINAL
+
+
+def test_timeout_rolls_back(api: WritableApi) -> None:
+    assert "timed out after 1 s waiting for the" in _run("--memory=8Gi", "--timeout=1s", code=1)[1]
+    assert _names(api) == _ORIGINAL
+
+
+@pytest.mark.parametrize("kind", ["ResourceClaim", "Pod"])
+def test_denied_creation_rolls_back(api: WritableApi, kind: str) -> None:
+    def deny(new: Object) -> None:
+        if new["kind"] == kind:
+            raise Refused(403, "Forbidden", "exceeded quota")
+
+    api.on_create = deny
+
+    assert _run("--memory=8Gi", code=1)[1].endswith("kubectl vgpu: exceeded quota\n")
+    assert _names(api) == _ORIGINAL
+
+
+def test_concurrent_resize_is_not_added_twice(api: WritableApi) -> None:
+    api.on_create = lambda _: api.objects("resourceclaims").append(extension_of_notebook("rival", gib=4, cores=1)[0])
+
+    assert "another command is changing container main of pod notebook" in _run("--memory=16Gi", code=1)[1]
+    assert _names(api) == [*_ORIGINAL, "rival"]
+
+
+def test_target_that_exits_ends_the_wait(api: WritableApi) -> None:
+    api.on_create = lambda _: api.objects("pods")[0]["status"].update(phase="Succeeded")
+
+    assert "pods/notebook was deleted or terminated during the change" in _run("--memory=16Gi", code=1)[1]
+    assert _names(api) == _ORIGINAL
+
+
+def test_interrupted_release_keeps_the_new_extension(api: WritableApi) -> None:
+    api.on_create = lambda new: new["status"].update(phase="Running")
+    api.held = {"old"}
+    _emit(api, "VgpuShrinkPending", "claim default/old waits for usage to fit")
+
+    errors = _interrupt("--memory=8Gi", after="waits for usage to fit", number=signal.SIGINT)
+
+    assert "continues in the background" in errors
+    assert sum(name.startswith("notebook-vgpu-") for name in _names(api)) == 2
+
+
+def test_unused_claim_is_deleted(api: WritableApi) -> None:
+    api.objects("resourceclaims").append(extension_of_notebook("unused", gib=4, cores=1)[0] | {"status": {}})
+    size = {"memory_bytes": 12 << 30, "cores_percent": 21}
+
+    assert json.loads(_run("--memory=12Gi", "-ojson")[0])["changes"] == [{"gpu": 3, "before": size, "after": size}]
+    assert _names(api) == _ORIGINAL
+
+
+@pytest.mark.parametrize(("verb", "message"), [("patch", "patch pod notebook"), ("delete", "delete pods")])
+def test_missing_permission_prevents_all_writes(api: WritableApi, verb: str, message: str) -> None:
+    api.denied = {verb}
+
+    assert f"you lack permission to {message} in namespace default" in _run("--reset", code=1)[1]
+    assert api.writes == []
+
+
+def test_older_node_prevents_all_writes(api: WritableApi) -> None:
+    api.objects("resourceslices").append(slice_of("node-a", share_device(3)))
+
+    assert "older version" in _run("--memory=16Gi", code=1)[1]
+    assert api.writes == []
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "message"),
+    [((), 2, "specify either"), (("--reset", "--cores=5"), 2, "specify either"), (("--reset", "-nteam"), 1, "in namespace team")],
+)
+def test_wrong_command_prevents_all_writes(api: WritableApi, arguments: tuple[str, ...], code: int, message: str) -> None:
+    assert message in _run(*arguments, code=code)[1]
+    assert api.writes == []
+
+
+@pytest.mark.parametrize(
+    ("mode", "writes"), [("client", []), ("server", ["POST resourceclaims?dryRun=All", "POST pods?dryRun=All"])]
+)
+def test_dry_run_prints_the_manifests_and_what_to_delete(api: WritableApi, mode: str, writes: list[str]) -> None:
+    output, errors = _run("--memory=8Gi", f"--dry-run={mode}", "-ojson", "--image=busybox")
+
+    _, companion = json.loads(output)["items"]
+    assert companion["spec"]["containers"][0]["image"] == "busybox"
+    assert "`kubectl delete -n default --ignore-not-found pods/old resourceclaims/old`" in errors
+    assert api.writes == writes

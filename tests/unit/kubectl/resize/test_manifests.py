@@ -1,0 +1,66 @@
+"""What an extension and its companion inherit from the target and its namespace."""
+
+from __future__ import annotations
+
+import pytest
+
+from vgpu_kubectl.resize.policy.manifests import plan_claim, plan_companion, plan_name
+from vgpu_kubectl.resize.policy.plan import Addition
+from vgpu_kubectl.resize.policy.size import Size
+from vgpu_kubectl.resize.policy.target import Target, read_target
+from vgpu_testkit.kubectl.documents import Object, claim
+from vgpu_testkit.kubectl.resizing import notebook
+
+_OWN = {"deviceClassName": "team-shares", "tolerations": [{"key": "reserved", "operator": "Exists"}]}
+
+
+@pytest.mark.parametrize(("gpu", "term", "inherited"), [(3, "== 3", _OWN), (None, "!= 3", {"deviceClassName": "vgpu-manager"})])
+def test_claim_selects_the_own_gpu_or_any_other(gpu: int | None, term: str, inherited: Object) -> None:
+    own = claim("small", device="vgpu-3", gib=4, cores=20) | {
+        "spec": {"devices": {"requests": [{"name": "gpu", "exactly": _OWN}]}}
+    }
+    target = read_target(notebook(), None, claims=[own], pods=[])
+
+    (request,) = plan_claim("more", target, Addition(size=Size(1536 << 20, 7), gpu=gpu))["spec"]["devices"]["requests"]
+
+    assert request["exactly"] == {
+        **inherited,
+        "capacity": {"requests": {"memory": "1536Mi", "cores": "7"}},
+        "selectors": [{"cel": {"expression": f"device.attributes['manager.nvidia.com'].minor {term}"}}],
+    }
+
+
+def test_companion_inherits_scheduling_but_not_labels_or_root() -> None:
+    pod = notebook()
+    inherited = {"tolerations": [{"operator": "Exists"}], "priorityClassName": "high", "imagePullSecrets": [{"name": "pull"}]}
+    pod["spec"] |= inherited | {"securityContext": {"runAsUser": 0}}
+    pod["metadata"]["labels"] = {"service": "web"}
+
+    companion = plan_companion("more", Target(pod=pod, container="main"))
+
+    assert {key: companion["spec"][key] for key in inherited} == inherited
+    assert "service" not in companion["metadata"]["labels"]
+    assert companion["spec"]["securityContext"]["runAsUser"] == 65534
+    assert companion["spec"]["containers"][0]["image"] == "jupyter:1"
+
+
+@pytest.mark.parametrize(
+    ("rule", "expected"),
+    [
+        ({}, ["1m", "32Mi", "100m", "32Mi"]),
+        ({"min": {"cpu": "50m", "memory": "1Gi"}}, ["50m", "1Gi", "100m", "1Gi"]),
+        ({"maxLimitRequestRatio": {"cpu": "2"}}, ["100m", "32Mi", "100m", "32Mi"]),
+    ],
+)
+def test_companion_meets_limit_ranges(rule: Object, expected: list[str]) -> None:
+    ranges = [{"spec": {"limits": [{"type": "Container", **rule}]}}]
+
+    (container,) = plan_companion("more", Target(pod=notebook(), container="main"), limit_ranges=ranges)["spec"]["containers"]
+
+    assert [container["resources"][kind][name] for kind in ("requests", "limits") for name in ("cpu", "memory")] == expected
+
+
+def test_long_name_is_cut_to_a_valid_one() -> None:
+    target = Target(pod={"metadata": {"name": "a" * 48 + "." + "b" * 200}}, container="main")
+
+    assert plan_name(target, "0123abcd") == "a" * 48 + "-vgpu-0123abcd"

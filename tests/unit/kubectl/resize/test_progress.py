@@ -1,0 +1,69 @@
+"""When the command keeps waiting for a companion, and when it gives up."""
+
+from __future__ import annotations
+
+import pytest
+
+from vgpu_kubectl.errors import Rejected
+from vgpu_kubectl.resize.policy.progress import is_prepared, judge_waiting, messages_about
+from vgpu_testkit.kubectl.documents import Object
+
+_FULL = "0/1 nodes are available: 1 cannot allocate all claims."
+_BOUND = {"spec": {"nodeName": "node-a"}, "status": {"phase": "Pending"}}
+_KUBELET = "FailedPrepareDynamicResources"
+_OF_D070A8E = "status.allocation.devices.config[0].opaque.parameters.apiVersion is 'manager.nvidia.com/v1'"
+
+
+def _unschedulable(message: str, **status: str) -> Object:
+    condition = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": message}
+    return {"spec": {}, "status": {"conditions": [condition], **status}}
+
+
+def _warning(reason: str, message: str) -> Object:
+    return {"type": "Warning", "reason": reason, "message": message}
+
+
+@pytest.mark.parametrize(
+    ("companion", "elapsed_s"),
+    [
+        (_unschedulable(_FULL), 3),
+        (_unschedulable("Insufficient cpu", nominatedNodeName="node-a"), 60),
+        (_unschedulable('could not find ResourceClaim "default/more"'), 60),
+    ],
+)
+def test_scheduler_gets_time_to_retry(companion: Object, elapsed_s: int) -> None:
+    assert judge_waiting(companion, [], elapsed_s=elapsed_s, no_room="full").startswith("waiting for the scheduler")
+
+
+def test_transient_prepare_error_is_shown_and_awaited() -> None:
+    waiting = judge_waiting(_BOUND, [_warning(_KUBELET, "not registered")], elapsed_s=60, no_room="full")
+
+    assert waiting == "waiting for node node-a to apply the limit: FailedPrepareDynamicResources: not registered"
+
+
+@pytest.mark.parametrize(
+    ("companion", "events", "message"),
+    [
+        (_unschedulable(_FULL), [], "^full$"),
+        (_unschedulable("1 Too many pods"), [], "the companion pod cannot be scheduled: 1 Too many pods"),
+        (_BOUND, [_warning(_KUBELET, "cannot extend"), _warning("VgpuPrepareRefused", "eager")], "rejected the change: eager"),
+        (_BOUND, [_warning(_KUBELET, "cannot extend main")], "cannot extend main"),
+        (_BOUND, [_warning("VgpuPrepareRefused", _OF_D070A8E)], "dra-plugin on node node-a .* is an older version"),
+    ],
+)
+def test_rejection_ends_the_wait(companion: Object, events: list[Object], message: str) -> None:
+    with pytest.raises(Rejected, match=message):
+        judge_waiting(companion, events, elapsed_s=4, no_room="full")
+
+
+@pytest.mark.parametrize(("status", "expected"), [("True", True), ("False", False)])
+def test_sandbox_proves_prepare_even_if_the_image_fails(status: str, expected: bool) -> None:
+    conditions = [{"type": "PodReadyToStartContainers", "status": status}]
+
+    assert is_prepared({"status": {"phase": "Pending", "conditions": conditions}}) is expected
+
+
+def test_events_are_matched_by_the_whole_claim_name() -> None:
+    events = [{"message": f"claim default/{name}: added"} for name in ("more", "more-2", "one-more", "more.x")]
+
+    assert messages_about("more", events) == ["claim default/more: added"]

@@ -1,0 +1,45 @@
+"""Defers Ctrl-C, SIGTERM and SIGHUP to the next poll. An abandoned request could create its object after the rollback."""
+
+from __future__ import annotations
+
+import signal
+import time
+from collections.abc import Iterator
+
+_MIN_POLL_S, _MAX_POLL_S = 0.05, 1.0
+_IMPATIENT = 2
+
+
+class Interrupts:
+    """Handles the signals from its creation on. A second Ctrl-C raises KeyboardInterrupt immediately."""
+
+    def __init__(self) -> None:
+        self._received: list[int] = []
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
+                signal.signal(number, self._receive)
+
+    def check(self) -> None:
+        """Raises KeyboardInterrupt if a signal has arrived."""
+        if self._received:
+            raise KeyboardInterrupt
+
+    def poll(self, duration_s: float) -> Iterator[float]:
+        """The same as the function `poll`, until a signal arrives."""
+        for elapsed_s in poll(duration_s):
+            self.check()
+            yield elapsed_s
+
+    def _receive(self, number: int, _frame: object) -> None:
+        self._received.append(number)
+        if self._received.count(signal.SIGINT) >= _IMPATIENT:
+            raise KeyboardInterrupt
+
+
+def poll(duration_s: float) -> Iterator[float]:
+    """The elapsed seconds: at once, and then at growing intervals for this long."""
+    began = time.monotonic()
+    yield 0.0
+    while (elapsed_s := time.monotonic() - began) < duration_s:
+        time.sleep(min(max(elapsed_s / 10, _MIN_POLL_S), _MAX_POLL_S))
+        yield time.monotonic() - began

@@ -1,0 +1,53 @@
+"""Reads what a plan needs from the API server, as far as the user is permitted to."""
+
+from __future__ import annotations
+
+from vgpu_kubectl.api import Api
+from vgpu_kubectl.cluster import Object, join_parts
+from vgpu_kubectl.documents import claims_in, read_slices
+from vgpu_kubectl.errors import NotFound, Rejected
+from vgpu_kubectl.resize.policy import capacity
+from vgpu_kubectl.resize.policy.target import Target, extension_claims, read_target
+
+
+def find(api: Api, resource: str, name: str) -> Object | None:
+    try:
+        return api.get_mine(resource, name)
+    except NotFound:
+        return None
+
+
+def find_target(api: Api, name: str, container: str | None) -> Target:
+    listing = api.list_all("resourceclaims", namespace=api.namespace)
+    pod = find(api, "pods", name)
+    if pod is None:
+        raise Rejected(f"pod {name} does not exist in namespace {api.namespace}; use -n for another namespace")
+    claims = list(listing)
+    pods = list(api.list_all("pods", namespace=api.namespace)) if any(extension_claims(pod, container, claims)) else []
+    return read_target(pod, container, claims=claims, pods=pods)
+
+
+def find_free(api: Api, node: str) -> capacity.Free | None:
+    """The node's free capacity. None unless the user can list ResourceSlices and the claims of all namespaces.
+
+    Raises:
+        Rejected: the node does not support extensions.
+    """
+    slices = list(api.list_everywhere("resourceslices", fieldSelector=f"spec.nodeName={node}"))
+    if not slices:
+        return None
+    capacity.check_supported(node, slices)
+    claims = api.read_everywhere("resourceclaims", claims_in).result()
+    if "resourceclaims" in api.hidden:
+        return None
+    return capacity.read_free(node, slices, join_parts([read_slices(slices)], claims, (), ()).gpus)
+
+
+def check_permitted(api: Api, target: Target) -> None:
+    """Returns if the user can patch the target, and can delete extensions: a rollback depends on that."""
+    for verb, resource, name in (("patch", "pods", target.name), ("delete", "pods", ""), ("delete", "resourceclaims", "")):
+        if not api.is_allowed(verb, resource, name):
+            raise Rejected(
+                f"you lack permission to {verb} {f'pod {name}' if name else resource} in namespace {api.namespace}; "
+                "ask an administrator for the permissions in docs/use/resize.md#permissions"
+            )

@@ -1,0 +1,1 @@
+"""Decisions of resize, attach and detach, without I/O."""

@@ -1,0 +1,69 @@
+"""What the target's node supports and has free, and the messages that name the sizes that fit."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from vgpu_kubectl.cluster import WHOLE_PERCENT, Gpu, Object
+from vgpu_kubectl.errors import Rejected
+from vgpu_kubectl.resize.policy.size import MINIMUM, Size
+from vgpu_kubectl.resize.policy.steps import smaller_sizes
+from vgpu_kubectl.resize.policy.target import Share
+from vgpu_state import driver
+
+Free = Mapping[int, Size]
+"""The free capacity of each GPU of a node that has shares, by number."""
+
+_MAX_SIZES = 8
+_ASK = "try a smaller size, or ask an administrator to look up the free capacity and taints with `kubectl vgpu top`"
+
+
+def check_supported(node: str, slices: Iterable[Object]) -> None:
+    """Returns unless the node's ResourceSlices show that it rejects extensions."""
+    shares = _share_devices(slices)
+    if shares and not any(driver.RESIZABLE in one["attributes"] for one in shares):
+        raise unsupported(node)
+
+
+def unsupported(node: str) -> Rejected:
+    return Rejected(
+        f"dra-plugin on node {node} cannot change running containers: it is an older version, or runs without NRI; "
+        "ask an administrator to upgrade it or enable NRI"
+    )
+
+
+def read_free(node: str, slices: Iterable[Object], gpus: Iterable[Gpu]) -> Free:
+    names = {one["name"] for one in _share_devices(slices)}
+    shared = [one for one in gpus if one.node == node and f"vgpu-{one.number}" in names]
+    return {one.number: Size(one.free_bytes, one.free_percent) for one in shared}
+
+
+def no_room_to_resize(share: Share, needed: Size, free: Size | None) -> str:
+    """`free` is None if only the scheduler knows it."""
+    parts = [f"no room on GPU {share.gpu} for an extension of {needed}"]
+    if share.own.cores_percent >= WHOLE_PERCENT and not (free and free.cores_percent):
+        parts.append("the pod's own claim has all 100 cores, so recreate the pod with fewer `cores`")
+    elif free is None:
+        parts.append(_ASK)
+    elif MINIMUM.fits_in(free):
+        largest = share.limit_with([*(one.size for one in share.extensions), free])
+        parts.append(f"{free} are free, so the share can grow to at most {largest}")
+    else:
+        parts.append(f"{free} are free, so the share cannot grow")
+    if smaller := smaller_sizes(share):
+        parts.append(f"it can shrink to {', or '.join(map(str, smaller[:_MAX_SIZES]))}")
+    return "; ".join(parts)
+
+
+def no_room_to_attach(node: str, gpu: int | None, needed: Size, free: Free | None) -> str:
+    """`free` has the GPUs that the container lacks, or is None if only the scheduler knows them."""
+    problem = f"no room on {'another GPU' if gpu is None else f'GPU {gpu}'} of node {node} for {needed}"
+    if free is None:
+        return f"{problem}; {_ASK}"
+    sizes = [f"{Share(gpu=number).limit_with([one])} on GPU {number}" for number, one in free.items() if MINIMUM.fits_in(one)]
+    return f"{problem}; the largest sizes that fit: {', '.join(sizes) or 'none'}"
+
+
+def _share_devices(slices: Iterable[Object]) -> Sequence[Object]:
+    ours = [one["spec"] for one in slices if one["spec"]["driver"] == driver.NAME]
+    return [one for spec in ours for one in spec.get("devices") or () if one["name"].startswith("vgpu-")]
