@@ -108,9 +108,9 @@ def _memory_budget(text: str) -> int:
 
 
 def _results(allocation: Document) -> Iterator[Document]:
-    """What the claim was given of our GPUs. Admin access takes nothing from others."""
+    """What the claim was given of our GPUs. Admin access and the hotplug device take nothing from others."""
     for result in (allocation.get("devices") or {}).get("results") or ():
-        if result["driver"] == driver.NAME and not result.get("adminAccess"):
+        if result["driver"] == driver.NAME and not result.get("adminAccess") and result["device"] != driver.HOTPLUG_DEVICE:
             yield result
 
 
@@ -126,7 +126,7 @@ def _largest_wish(alternatives: Iterable[Asked], gpus: GpuSizes) -> Amount:
     """What a request takes if it gets the alternative that takes the most."""
     most = Amount()
     for asked in alternatives:
-        if asked.kind is not Kind.OTHER and not asked.has_admin_access:
+        if asked.kind not in (Kind.OTHER, Kind.HOTPLUG) and not asked.has_admin_access:
             largest, of_a_node = gpus.largest(asked)
             most = most.or_more(_part(asked, largest).times(asked.count or of_a_node))
     return most

@@ -11,6 +11,7 @@ from vgpu_kube.requests.limits import explain_class
 from vgpu_webhook.admission import Answer, Review
 from vgpu_webhook.claims.amounts import explain_amounts
 from vgpu_webhook.claims.configuration import explain_configuration
+from vgpu_webhook.claims.extensions import explain_extension, explain_hotplug
 from vgpu_webhook.claims.possible import explain_impossible
 from vgpu_webhook.cluster.view import ClusterView
 
@@ -31,6 +32,7 @@ class ClaimJudge:
             spec = spec.inner("spec")
         requests = self._cluster.read_requests(spec.doc)
         wrong, waiting = explain_configuration(spec.inner("devices"), requests), list[str]()
+        wrong += [*explain_extension(spec.doc, requests), *explain_hotplug(requests)]
         for asked in chain(*requests):
             waiting += await self._explain_class(asked)
             wrong += [] if asked.has_admin_access else explain_amounts(asked)

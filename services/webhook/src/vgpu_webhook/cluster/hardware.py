@@ -64,7 +64,7 @@ class Offer:
 def read_slice(document: Document) -> Offer:
     """What the slice offers. Its taints do not matter: a GPU that is ill today may be well tomorrow."""
     spec = document["spec"]
-    devices = spec.get("devices") or ()
+    devices = [device for device in spec.get("devices") or () if device["name"] != driver.HOTPLUG_DEVICE]
     attributes = [device.get("attributes") or {} for device in devices]
     return Offer(
         node=sys.intern(spec.get("nodeName", "")),

@@ -5,12 +5,16 @@ Their authors write much more, such as 256 KiB of annotations, or configuration 
 
 from __future__ import annotations
 
+from vgpu_kube import extension
+from vgpu_kube.documents import JsonObject
 from vgpu_kube.requests.asked import selectors_of
+from vgpu_state import driver
 from vgpu_webhook.admission import Document
 
 _METADATA = ("namespace", "name", "uid", "labels")
 # It takes 10 ms to compile so much. Meanwhile, nobody else gets an answer.
 _MOST_SELECTORS = 4096
+_EXTENSION = {"opaque": {"driver": driver.NAME, "parameters": {"kind": extension.KIND}}}
 
 
 def keep_metadata(document: Document) -> Document:
@@ -42,14 +46,21 @@ def keep_template(document: Document) -> Document:
 def judged_spec(spec: Document) -> Document:
     """The requests and constraints in the spec of a claim. If the selectors are very long, they count as if there were none.
 
-    A request may then seem to get more devices than it can, so nobody is refused for what a selector says.
+    A request may then seem to get more devices than it can, so nobody is refused for what a selector says. Of the
+    configuration, only the fact remains that the claim is an extension.
     """
     devices = spec.get("devices") or {}
     requests = devices.get("requests") or []
     wishes = [wish for one in requests for wish in (one.get("exactly") or {}, *(one.get("firstAvailable") or ()))]
     if sum(map(len, {selector for wish in wishes for selector in selectors_of(wish)})) > _MOST_SELECTORS:
         requests = [_without_selectors(one) for one in requests]
-    return {"devices": {"requests": requests, "constraints": devices.get("constraints") or []}}
+    config = {"config": [_EXTENSION]} if has_extension(spec) else {}
+    return {"devices": {"requests": requests, "constraints": devices.get("constraints") or [], **config}}
+
+
+def has_extension(spec: Document) -> bool:
+    """Whether the spec of a claim, whole or as it is kept, has an Extension configuration."""
+    return any(map(extension.is_extension, JsonObject(doc=spec).inner("devices").entries("config")))
 
 
 def _without_selectors(request: Document) -> Document:

@@ -18,6 +18,7 @@ _OURS = {
     kind: selectors.device(driver.NAME, {"type": str(kind)}, {}, is_shared=kind is Kind.SHARE)
     for kind in (Kind.SHARE, Kind.WHOLE, Kind.MIG)
 }
+_HOTPLUG = selectors.device(driver.NAME, {"type": driver.HOTPLUG_DEVICE}, {}, is_shared=True)
 _ANY_OF_OURS = selectors.Device({"driver": driver.NAME})
 _OF_ANOTHER_DRIVER = selectors.device("gpu.nvidia.com", {"type": "gpu"}, {}, is_shared=False)
 
@@ -51,5 +52,7 @@ def _kind(of_class: tuple[str, ...], own: tuple[str, ...], devices: frozenset[De
 
 def _kinds(expressions: tuple[str, ...], devices: frozenset[Device]) -> set[Kind]:
     found = {kind for kind, device in _OURS.items() if selectors.matches(expressions, device) is not False}
+    if not found and selectors.matches(expressions, _HOTPLUG):
+        return {Kind.HOTPLUG}
     # `has(device.attributes[…].productName)` is false for a device of which only the kind is known.
     return found or {device.kind for device in devices if selectors.matches(expressions, device.known)}

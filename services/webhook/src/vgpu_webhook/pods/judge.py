@@ -18,6 +18,7 @@ from vgpu_state.claims import PodRef
 from vgpu_webhook.admission import Answer, Document, Review
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.pods.found import Finder
+from vgpu_webhook.pods.policy.hotplug import explain_privileges
 from vgpu_webhook.pods.policy.pod_rules import Place, faults_beside, faults_of_pod
 from vgpu_webhook.pods.policy.used_claims import UsedClaim, gpus_beside_claims
 from vgpu_webhook.pods.without_nri import node_without_nri
@@ -51,6 +52,7 @@ class PodJudge:
         claims = await self._finder.claims_of(pod, document, newest=newest)
         place = self._place(pod, document, claims)
         found = list(islice(faults_of_pod(claims, place), MOST_FINDINGS))
+        found += explain_privileges(document, claims)
         for claim in claims:
             found += faults_beside(claim, await self._finder.other_users(claim), place)
         return found

@@ -25,6 +25,7 @@ class Kind(StrEnum):
     SHARE = "vgpu"
     WHOLE = "gpu"
     MIG = "mig"
+    HOTPLUG = "hotplug"  # permits attaching GPUs later, and consumes nothing
     OTHER = "other"
     UNKNOWN = "unknown"
 

@@ -11,6 +11,7 @@ from difflib import get_close_matches
 
 from vgpu_kube.quantity import shown_gib
 from vgpu_kube.requests.asked import CAPACITIES, Asked, Kind
+from vgpu_state import driver
 
 WHOLE_PERCENT = 100
 
@@ -56,6 +57,8 @@ def explain_class(asked: Asked, known: Collection[str]) -> Iterator[str]:
     """A sentence if the cluster does not have the request's device class."""
     if asked.device_class not in known:
         others = f"; available classes: {', '.join(sorted(known))}" if known else ""
+        if asked.device_class == driver.HOTPLUG_CLASS:
+            others = "; add components/gpu-hotplug to the installation"
         yield f"request {asked.request} names the device class {asked.device_class}, which does not exist{others}"
 
 

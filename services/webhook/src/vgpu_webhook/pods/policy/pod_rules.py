@@ -42,7 +42,7 @@ def faults_of_pod(claims: Sequence[UsedClaim], place: Place) -> Iterator[str]:
         yield from _missing_requests(claim)
         yield from shared_partitions.users_at_once(claim.user, claim.shares, claim=claim.name)
         yield from _without_nri(shared_partitions.joined_users(claim.user, claim.shares, claim=claim.name), place)
-    sharing = [container for container in _containers(claims) if container.shares]
+    sharing = [container for container in _containers(claims) if container.shares or container.gets[Kind.HOTPLUG]]
     if sharing:
         yield from _handler_fault(claims[0].user, place)
     for container in sharing:
@@ -118,9 +118,9 @@ def _faults_of_container(container: _Container, place: Place) -> Iterator[str]:
             yield container_rules.gpu_without_limits(container.who, f"the {words} of request {request} of claim {claim}")
     if resource := place.extended.get(container.about.name):
         yield container_rules.gpu_without_limits(container.who, f"the GPU that it gets as {resource}")
-    first, *others = dict.fromkeys(claim for claim, _ in container.shares)
-    if others:
-        yield from _without_nri([shared_partitions.several_claims(first, others[0], who=container.who)], place)
+    claims = list(dict.fromkeys(claim for claim, _ in container.shares))
+    if len(claims) > 1:
+        yield from _without_nri([shared_partitions.several_claims(claims[0], claims[1], who=container.who)], place)
     yield from map(str, container_rules.faults(container.who, container.about, place.rules))
 
 

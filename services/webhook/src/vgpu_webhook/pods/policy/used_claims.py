@@ -13,6 +13,7 @@ from vgpu_state import driver, ids
 from vgpu_state.claims import PodRef
 from vgpu_state.ids import ContainerName, RequestName
 from vgpu_webhook.admission import Document
+from vgpu_webhook.cluster.kept import has_extension
 
 Requests = tuple[tuple[Asked, ...], ...]
 
@@ -46,8 +47,8 @@ class UsedClaim:
 
     @property
     def shares(self) -> frozenset[RequestName]:
-        """The requests that get shares of GPUs."""
-        return frozenset(request for request, kind in self.kinds.items() if kind is Kind.SHARE)
+        """The requests that get shares of GPUs. The hotplug device is an empty share."""
+        return frozenset(request for request, kind in self.kinds.items() if kind in (Kind.SHARE, Kind.HOTPLUG))
 
     @property
     def nodes(self) -> frozenset[str]:
@@ -88,6 +89,8 @@ def gpus_beside_claims(pod: Document) -> Mapping[ContainerName, str]:
 def _kinds(claim: Document, requests: Requests) -> Mapping[RequestName, Kind]:
     """What each main request of the claim was given, or what it can get."""
     asked = {_main(one[0].request): common_kind(one) for one in requests if one}
+    if has_extension(claim["spec"]):
+        return dict.fromkeys(asked, Kind.UNKNOWN)  # the share goes to the target, so no rule for GPUs applies to the companion
     return asked | {_main(one.text("request")): _kind_given(one.text("driver"), one.text("device")) for one in _results(claim)}
 
 
@@ -102,6 +105,8 @@ def _main(request: str) -> RequestName:
 def _kind_given(of_driver: str, device: str) -> Kind:
     if of_driver != driver.NAME:
         return Kind.OTHER
+    if device == driver.HOTPLUG_DEVICE:
+        return Kind.HOTPLUG
     if device.startswith("vgpu-"):
         return Kind.SHARE
     return Kind.MIG if "-mig-" in device else Kind.WHOLE
