@@ -267,6 +267,8 @@ tests:
     input_series:
       - {series: 'vgpu_container_memory_limit_bytes{node="a", namespace="n", pod="full", container="c", gpu="0"}', values: "1000x100"}
       - {series: 'vgpu_container_memory_used_bytes{node="a", namespace="n", pod="full", container="c", gpu="0"}', values: "500x20 990x80"}
+      - {series: 'vgpu_container_memory_limit_bytes{node="a", namespace="n", pod="detaching", container="c", gpu="0"}', values: "0x100"}
+      - {series: 'vgpu_container_memory_used_bytes{node="a", namespace="n", pod="detaching", container="c", gpu="0"}', values: "300x100"}
     alert_rule_test:
       - {alertname: VgpuMemoryFull, eval_time: 40m}
       - alertname: VgpuMemoryFull

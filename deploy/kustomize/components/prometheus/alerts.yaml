@@ -168,8 +168,9 @@ spec:
             summary: >-
               The admission webhook's certificate expires in {{ $value | humanizeDuration }}.
             runbook: docs/operate/alerts.md#vgpuwebhookcertificateends
+        # The limit is 0 while a detached GPU waits for its processes to exit.
         - alert: VgpuMemoryFull
-          expr: 100 * container:vgpu_memory_used:bytes / container:vgpu_memory_given:bytes >= 98
+          expr: 100 * container:vgpu_memory_used:bytes / (container:vgpu_memory_given:bytes > 0) >= 98
           for: 30m
           labels: {severity: info}
           annotations:

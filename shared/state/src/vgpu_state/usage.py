@@ -46,7 +46,8 @@ class PartUse:
     got it as `nvidia.com/gpu`, it is the UUID of the GPU or MIG device, and `claim` is empty. A limit is None if there is none.
     `virtual_memory_used_bytes` is the part of the memory that is not on the GPU. `at_limit_s` counts the seconds in which
     the container used at least 95 % of its memory or compute limit, as far as the monitor saw them. A restart of the container
-    does not reset it.
+    does not reset it. `extensions` are the claims that were added to the running container; the limits include them until they
+    are deleted. For an attached GPU, `claim` is the container's hotplug claim.
     """
 
     gpu_uuid: str
@@ -59,6 +60,7 @@ class PartUse:
     compute_used_percent: int | None = None
     processes: int | None = None
     at_limit_s: int = 0
+    extensions: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -145,6 +147,7 @@ def _part(doc: Mapping[str, Any]) -> PartUse:
         compute_used_percent=_known(doc, "compute_used_percent"),
         processes=_known(doc, "processes"),
         at_limit_s=jsonshape.whole(doc, "at_limit_s"),
+        extensions=tuple(jsonshape.texts(doc, "extensions")) if "extensions" in doc else (),
     )
 
 

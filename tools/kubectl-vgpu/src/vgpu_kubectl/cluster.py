@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from vgpu_kubectl.documents import Given, Offered, Place, asked_classic, read_claims, read_nodes, read_slices
@@ -26,6 +26,8 @@ class Holder:
 
     `memory_bytes` and `cores_percent` are what they may use together, and the other two what they use now, None if that is not
     known. `device` is what they have it by, such as "vgpu-3". `claim` is empty if they have it as `nvidia.com/gpu`.
+
+    The amounts include the claims in `extensions`. On an attached GPU, `claim` is the first of these.
     """
 
     namespace: str
@@ -37,6 +39,12 @@ class Holder:
     has_admin_access: bool = False
     memory_used_bytes: int | None = None
     compute_used_percent: int | None = None
+    extensions: tuple[str, ...] = ()
+
+    @property
+    def claims(self) -> frozenset[tuple[str, str]]:
+        """The namespace and name of each claim that the amounts include."""
+        return frozenset((self.namespace, name) for name in (*self.claim.split(","), *self.extensions))
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -136,6 +144,31 @@ def join_parts(
     return Cluster(gpus=tuple(gpus), classic=_classic({name: count for some in nodes for name, count in some.items()}, pods))
 
 
+def merge_extensions(holders: Sequence[Holder]) -> tuple[Holder, ...]:
+    """The holders of one GPU, with each extension added to its target.
+
+    A pod's claims on the GPU become one holder, because only the pod's spec says which of them the target container uses.
+    """
+    for added in [one for one in holders if one.extensions]:
+        near = [one for one in holders if (one.namespace, one.device) == (added.namespace, added.device)]
+        claims = {one.claim for one in near if added.pods[0] in one.pods and not one.has_admin_access}
+        if group := [one for one in near if one.claim in claims]:
+            holders = [_merged(group) if one is group[0] else one for one in holders if one is group[0] or one not in group]
+    return tuple(holders)
+
+
+def _merged(group: Sequence[Holder]) -> Holder:
+    extensions = sorted({name for one in group for name in one.extensions})
+    return replace(
+        group[0],
+        claim=",".join(sorted({one.claim for one in group}.difference(extensions))) or extensions[0],
+        pods=tuple(dict.fromkeys(pod for one in group for pod in one.pods)),
+        memory_bytes=sum(one.memory_bytes for one in group),
+        cores_percent=sum(one.cores_percent for one in group),
+        extensions=tuple(extensions),
+    )
+
+
 def _gpu(place: Place, offered: Offered, given: Sequence[Given]) -> Gpu:
     """The GPU with its holders. Without a slice, the user sees only that somebody holds it."""
     node, number = place
@@ -150,7 +183,7 @@ def _gpu(place: Place, offered: Offered, given: Sequence[Given]) -> Gpu:
         memory_bytes=memory,
         cores_percent=offered.cores_percent or WHOLE_PERCENT,
         mig_devices=len(migs),
-        holders=tuple([_holder(one, migs.get(one.device, memory), whole) for one in given]),
+        holders=merge_extensions([_holder(one, migs.get(one.device, memory), whole) for one in given]),
         taints=offered.taints,
     )
 
@@ -164,6 +197,7 @@ def _holder(given: Given, device_bytes: int, device_percent: int) -> Holder:
         memory_bytes=given.memory_bytes or device_bytes,
         cores_percent=given.cores_percent or device_percent,
         has_admin_access=given.has_admin_access,
+        extensions=(given.claim,) if given.is_extension else (),
     )
 
 

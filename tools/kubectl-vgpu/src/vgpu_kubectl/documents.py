@@ -13,6 +13,8 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple
 
+from vgpu_kube.documents import JsonObject
+from vgpu_kube.extension import parse_target
 from vgpu_kube.quantity import parse_quantity
 from vgpu_kubectl.transport.text import Object, parse_items, split_items
 from vgpu_state import driver
@@ -45,7 +47,7 @@ class Offered(NamedTuple):
 
 
 class Given(NamedTuple):
-    """What a claim has of a GPU by one device. An amount is 0 if it has all of the device."""
+    """What a claim has of a GPU by one device. An amount is 0 if it has all of the device. An extension's pod is its target."""
 
     namespace: str
     claim: str
@@ -54,6 +56,7 @@ class Given(NamedTuple):
     memory_bytes: int
     cores_percent: int
     has_admin_access: bool
+    is_extension: bool = False
 
 
 def slices_in(page: bytes) -> dict[Place, Offered]:
@@ -118,6 +121,12 @@ def read_nodes(nodes: Iterable[Object]) -> dict[str, int]:
         if count or not found:
             found[node["metadata"]["name"]] = count
     return found
+
+
+def has_hotplug_device(resource_slice: Object) -> bool:
+    """Whether the slice shows that its node can attach GPUs to running containers."""
+    spec = resource_slice["spec"]
+    return spec.get("driver") == driver.NAME and any(one["name"] == driver.HOTPLUG_DEVICE for one in spec.get("devices") or ())
 
 
 def asked_classic(pod: Object) -> int:
@@ -200,15 +209,28 @@ def _shown_taint(taint: Object) -> str:
 
 def _given(claim: Object, result: Object) -> Given:
     consumed = result.get("consumedCapacity") or {}
+    target = _target_pod(claim["status"]["allocation"]["devices"])
     return Given(
         namespace=claim["metadata"]["namespace"],
         claim=claim["metadata"]["name"],
-        pods=tuple([one["name"] for one in claim["status"].get("reservedFor") or () if one.get("resource") == "pods"]),
+        pods=target or tuple([one["name"] for one in claim["status"].get("reservedFor") or () if one.get("resource") == "pods"]),
         device=result["device"],
         memory_bytes=quantity(consumed.get("memory", 0)),
         cores_percent=quantity(consumed.get("cores", 0)),
         has_admin_access=bool(result.get("adminAccess")),
+        is_extension=bool(target),
     )
+
+
+def _target_pod(allocated: Object) -> tuple[str, ...]:
+    """The pod that the claim extends, if any. The allocation repeats the configuration, so the spec need not be parsed."""
+    if "config" not in allocated:
+        return ()
+    try:
+        target = parse_target(JsonObject(doc=allocated).entries("config"), namespace="")
+    except MalformedInput:
+        return ()
+    return (target.pod.name,) if target else ()
 
 
 def _sum(one: Given, other: Given) -> Given:

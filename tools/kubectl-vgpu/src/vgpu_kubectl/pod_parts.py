@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
+from vgpu_kube.extension import target_of_claim
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.documents import quantity
 from vgpu_state import driver
@@ -28,7 +29,8 @@ class Amount:
 class Part:
     """What one container has of one GPU. If it has several shares of the GPU, they are added up, as they are enforced.
 
-    `use` has what is enforced and used. An amount is None if it is not known.
+    `use` has what is enforced and used. An amount is None if it is not known. `given` includes `extensions`, which has the
+    amounts that were added to the running container, by claim. An attached GPU has no `claims` beside them.
     """
 
     container: str
@@ -39,17 +41,45 @@ class Part:
     asked: Amount | None = None
     given: Amount | None = None
     use: PartUse | None = None
+    extensions: Mapping[str, Amount] = field(default_factory=dict, hash=False)
 
 
 def parts_of(pod: Object, claims: Mapping[str, Object]) -> list[Part]:
     """The parts by the pod's claims, which `claims` has by the pod's names for them."""
-    found: dict[tuple[str, str], Part] = {}
+    found: list[Part] = []
     for container in [*(pod["spec"].get("initContainers") or ()), *pod["spec"]["containers"]]:
         for entry in (container.get("resources") or {}).get("claims") or ():
-            for part in _parts_by(claims.get(entry["name"], {}), container["name"], entry.get("request")):
-                place = part.container, part.device
-                found[place] = _joined(found[place], part) if place in found else part
+            claim = claims.get(entry["name"], {})
+            if target_of_claim(claim) is None:  # a companion gets no GPU
+                found += _parts_by(claim, container["name"], entry.get("request"))
+    return with_additions(found, ())
+
+
+def additions_of(pod: Object, claims: Iterable[Object]) -> Iterator[Part]:
+    """A part for each allocated extension of the pod among these claims."""
+    for claim in claims:
+        target = target_of_claim(claim)
+        if target is not None and (target.pod.name, target.pod.uid) == (pod["metadata"]["name"], pod["metadata"].get("uid")):
+            yield from map(as_addition, _parts_by(claim, target.container, None))
+
+
+def as_addition(part: Part) -> Part:
+    """The part that an extension's claim gives, as an addition to the container's own."""
+    return replace(part, claims=(), requests=(), asked=None, extensions={part.claims[0]: part.given} if part.given else {})
+
+
+def with_additions(parts: Iterable[Part], additions: Iterable[Part]) -> list[Part]:
+    """One part for each container and device."""
+    found: dict[tuple[str, str], Part] = {}
+    for part in (*parts, *additions):
+        place = part.container, part.device
+        found[place] = _joined(found[place], part) if place in found else part
     return list(found.values())
+
+
+def is_hotplug_claim(claim: Object) -> bool:
+    """Whether the claim was allocated the hotplug device."""
+    return any(result["device"] == driver.HOTPLUG_DEVICE for result in _results(claim))
 
 
 def claim_names(pod: Object) -> dict[str, str | None]:
@@ -74,9 +104,8 @@ def with_use(parts: Iterable[Part], use: NodeUse, *, pod: str) -> Iterator[Part]
 def _parts_by(claim: Object, container: str, request: str | None) -> Iterator[Part]:
     """What the container has by this claim. `request` is None if it uses all of the claim."""
     asked = _asked_by_request(claim)
-    allocation = (claim.get("status") or {}).get("allocation") or {}
-    for result in (allocation.get("devices") or {}).get("results") or ():
-        if result.get("driver") == driver.NAME and request in (None, result["request"].partition("/")[0]):
+    for result in _results(claim):
+        if result["device"] != driver.HOTPLUG_DEVICE and request in (None, result["request"].partition("/")[0]):
             yield Part(
                 container=container,
                 node=result["pool"],
@@ -86,6 +115,11 @@ def _parts_by(claim: Object, container: str, request: str | None) -> Iterator[Pa
                 asked=asked.get(result["request"]),
                 given=_amount(result.get("consumedCapacity")),
             )
+
+
+def _results(claim: Object) -> list[Object]:
+    allocation = (claim.get("status") or {}).get("allocation") or {}
+    return [result for result in (allocation.get("devices") or {}).get("results") or () if result.get("driver") == driver.NAME]
 
 
 def _asked_by_request(claim: Object) -> dict[str, Amount]:
@@ -107,11 +141,13 @@ def _amount(capacities: Object | None) -> Amount:
 
 
 def _joined(one: Part, other: Part) -> Part:
+    asked = one.asked + other.asked if one.asked and other.asked else None
     return replace(
         one,
         claims=tuple(dict.fromkeys((*one.claims, *other.claims))),
         requests=(*one.requests, *other.requests),
-        asked=one.asked + other.asked if one.asked and other.asked else None,
+        asked=one.asked if other.extensions else asked,
+        extensions={**one.extensions, **other.extensions},
         given=one.given + other.given if one.given and other.given else None,
     )
 

@@ -105,8 +105,7 @@ def holder_table(gpus: Sequence[Gpu]) -> Table:
                 shown_percent(holder.compute_used_percent),
                 shown_percent(holder.cores_percent),
             )
-            claim = f"{holder.claim} (admin)" if holder.has_admin_access else holder.claim
-            table.add_row(gpu.node, str(gpu.number), _few(holder.names), *memory, *compute, claim)
+            table.add_row(gpu.node, str(gpu.number), _few(holder.names), *memory, *compute, _claim_of(holder))
     return table
 
 
@@ -118,6 +117,12 @@ def new_table(*headers: str) -> Table:
         if header in _NUMBERS:
             table.columns[-1].justify = "right"
     return table
+
+
+def _claim_of(holder: Holder) -> str:
+    if holder.extensions:
+        return f"{holder.claim} ({'attached' if holder.claim in holder.extensions else 'resized'})"
+    return f"{holder.claim} (admin)" if holder.has_admin_access else holder.claim
 
 
 def _gpu_row(gpu: Gpu, *, with_models: bool) -> list[str]:

@@ -74,13 +74,14 @@ def _parts(use: NodeUse) -> _Parts:
     found: defaultdict[tuple[str, str, str, str], list[PartUse]] = defaultdict(list)
     for container in use.containers:
         for part in container.parts:
-            for claim in part.claim.split(","):
+            for claim in (*part.claim.split(","), *part.extensions):
                 found[part.gpu_uuid.lower(), container.namespace, claim, part.device].append(part)
     return found
 
 
 def _holder_used(holder: Holder, parts: _Parts, uuid: str, *, is_complete: bool) -> Holder:
-    mine = parts.get((uuid.lower(), holder.namespace, holder.claim, holder.device), [])
+    # By identity: a part can have several of the claims, and the parts of two containers can be equal.
+    mine = {id(part): part for claim in holder.claims for part in parts.get((uuid.lower(), *claim, holder.device), ())}.values()
     if not mine and not is_complete:
         return holder
     return replace(
@@ -114,6 +115,7 @@ def _holder(key: tuple[str, str, str], named: Sequence[tuple[str, PartUse]], gpu
         cores_percent=WHOLE_PERCENT if cores is None else cores,
         memory_used_bytes=total(part.memory_used_bytes for part in parts),
         compute_used_percent=total(part.compute_used_percent for part in parts),
+        extensions=tuple(name for part in parts for name in part.extensions),
     )
 
 

@@ -70,6 +70,7 @@ def _joined(parts: Collection[PartUse]) -> PartUse:
         claim=",".join(dict.fromkeys(part.claim for part in parts)),
         memory_limit_bytes=sum(memory) if memory else None,
         compute_limit_percent=min(sum(compute), WHOLE_CORES_PERCENT) if compute else None,
+        extensions=tuple(sorted(name for part in parts for name in part.extensions)),
     )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from vgpu_kube.kubelet.device_lists import ContainerDevices, ListedDevice
@@ -10,6 +10,7 @@ from vgpu_monitor.policy.facts import ClaimFacts, Facts, GpuFacts, NamedContaine
 from vgpu_state import driver
 from vgpu_state.claims import ClaimRecord, ComputePolicy, HolderState, PreparedMig, PreparedResult, PreparedVgpu
 from vgpu_state.ids import RuntimeId
+from vgpu_state.objects.extensions import ExtensionState
 from vgpu_state.usage import PartUse
 
 _REPLICA = "::"  # between the UUID of a device and its number, where several pods take turns on the device
@@ -38,8 +39,10 @@ class Holding:
 def holdings(facts: Facts) -> Iterator[Holding]:
     """Everything that containers have, as far as the sources are known."""
     names = facts.names or {}
+    bound = [holding for claim in facts.claims or () for holding in _bound(claim, names)]
+    yield from (holding for holding in bound if holding.part.device != driver.HOTPLUG_DEVICE)
     for claim in facts.claims or ():
-        yield from _bound(claim, names)
+        yield from _added(claim.record, bound)
     by_name = {(claim.record.claim.namespace, claim.record.claim.name): claim for claim in facts.claims or ()}
     newest = _newest(names, facts.gpus)
     for container in facts.listed or ():
@@ -72,6 +75,30 @@ def _bound(claim: ClaimFacts, names: Mapping[RuntimeId, NamedContainer]) -> Iter
         for key in binding.grants:
             if key in by_key:
                 yield Holding(holder=holder, part=_part(claim.record, by_key[key]))
+
+
+def _added(record: ClaimRecord, bound: Iterable[Holding]) -> Iterator[Holding]:
+    """The share of an extension, while its target runs. It goes by the target's own claim, so a resize starts no time series."""
+    if record.extension is None or record.extension.state is ExtensionState.ORPHANED:
+        return
+    target, share = record.extension.target, record.vgpus[0]
+    held = {
+        one.part.device: one for one in bound if (one.holder.pod_uid, one.holder.container) == (target.pod.uid, target.container)
+    }
+    own = held.get(share.device) or held.get(driver.HOTPLUG_DEVICE)
+    if own is None:
+        return
+    is_active = record.extension.state is ExtensionState.ACTIVE
+    is_limited = own.part.device == driver.HOTPLUG_DEVICE or own.part.compute_limit_percent is not None
+    part = PartUse(
+        gpu_uuid=share.gpu_uuid,
+        device=share.device,
+        claim=own.part.claim,
+        memory_limit_bytes=share.consumed.memory_bytes if is_active else 0,
+        compute_limit_percent=share.consumed.cores_percent if is_active and is_limited else None,
+        extensions=(record.claim.name,),
+    )
+    yield Holding(holder=own.holder, part=part)
 
 
 def _claimed(claim: ClaimFacts, container: ContainerDevices, holder: Holder, gpus: GpuFacts) -> Iterator[Holding]:

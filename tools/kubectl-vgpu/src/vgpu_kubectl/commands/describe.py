@@ -34,6 +34,8 @@ def _title(part: Part) -> str:
     number = gpu_number(part.device)
     gpu = part.use.gpu_uuid if number is None and part.use else f"GPU {number}"
     by = f", as {part.device} by claim {', '.join(part.claims)}" if part.claims else ", as nvidia.com/gpu"
+    if part.extensions and not part.claims:
+        by = f", attached as {part.device}"
     return f"Container {part.container}: {gpu} of {part.node}{by}"
 
 
@@ -47,6 +49,8 @@ def _table(part: Part) -> RenderableType:
 def _rows(part: Part) -> Iterator[_Row]:
     if part.asked is not None:
         yield "requested", *_limits(part.asked, "all"), f"request {', '.join(part.requests)} of the claim"
+    for claim, amount in sorted(part.extensions.items()):
+        yield "added", *_limits(amount, "all"), f"extension {claim}"
     if part.given is not None:
         yield "allocated", *_limits(part.given, "all"), "the scheduler, in the claim's status"
     if part.use is None:

@@ -40,7 +40,7 @@ def examine_cluster(api: Api) -> Iterator[Finding]:
     """What all nodes share."""
     yield cluster_checks.check_release(str(api.get("/version").get("gitVersion")))
     yield from _if_allowed("device classes", lambda: [cluster_checks.check_classes(_names(api.list_all("deviceclasses")))])
-    yield from _if_allowed("admission policies", lambda: [cluster_checks.check_policies(_names(api.get(_POLICIES)["items"]))])
+    yield from _if_allowed("admission policies", lambda: _examine_policies(api))
     yield from cluster_checks.check_claims(api.list_everywhere("resourceclaims"), now=datetime.now(UTC))
 
 
@@ -49,6 +49,14 @@ def examine_nodes(api: Api, only: str = "") -> Iterator[Finding]:
     on_node = {"fieldSelector": f"spec.nodeName={only}"} if only else {}
     yield from _if_allowed("vgpu-manager pods", lambda: _examine_pods(api, only, on_node))
     yield from _if_allowed("Events of nodes", lambda: _examine_events(api, only))
+
+
+def _examine_policies(api: Api) -> Iterator[Finding]:
+    names = _names(api.get(_POLICIES)["items"])
+    found = [cluster_checks.check_policies(names)]
+    if cluster_checks.EXTENSION_POLICY not in names:
+        found += cluster_checks.check_without_extension_policy(api.list_everywhere("resourceslices"))
+    yield from [finding for finding in found if finding.verdict is Verdict.WRONG] or found
 
 
 def _examine_pods(api: Api, only: str, on_node: dict[str, str]) -> Iterator[Finding]:

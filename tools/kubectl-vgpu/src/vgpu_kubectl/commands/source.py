@@ -9,11 +9,12 @@ from itertools import chain
 from typing import Protocol
 
 from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL
+from vgpu_kube.extension import target_of_claim
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Cluster, Object, join_parts
 from vgpu_kubectl.documents import asked_classic, claims_in, nodes_in, slices_in
 from vgpu_kubectl.errors import Forbidden, NotFound
-from vgpu_kubectl.pod_parts import Part, claim_names, parts_of
+from vgpu_kubectl.pod_parts import Part, additions_of, claim_names, is_hotplug_claim, parts_of, with_additions
 from vgpu_kubectl.pod_parts import with_use as parts_with_use
 from vgpu_kubectl.services import read_uses
 from vgpu_kubectl.use import with_use
@@ -80,12 +81,23 @@ class ApiSource:
 
     def describe(self, pod: str) -> Description:
         document = self._api.get_mine("pods", pod)
-        parts = parts_of(document, self._claims_of(document))
+        claims = self._claims_of(document)
+        additions = additions_of(document, self._api.list_mine("resourceclaims") if claims else ())
+        parts = with_additions(parts_of(document, claims), additions)
         node, full_name = document["spec"].get("nodeName", ""), f"{self._api.namespace}/{pod}"
         uses, notes = read_uses(self._api, [node] if node and (parts or asked_classic(document)) else [])
         for use in uses:
             parts = list(parts_with_use(parts, use, pod=full_name))
-        return Description(pod=full_name, node=node, parts=tuple(parts), notes=tuple(notes))
+        return Description(pod=full_name, node=node, parts=tuple(parts), notes=(*notes, *self._extension_notes(claims.values())))
+
+    def _extension_notes(self, claims: Iterable[Object]) -> Iterator[str]:
+        for claim in claims:
+            if target := target_of_claim(claim):
+                yield f"It is a companion pod: its claim {claim['metadata']['name']} extends {target}."
+            elif is_hotplug_claim(claim):
+                yield f"Its claim {claim['metadata']['name']} allows `kubectl vgpu attach`."
+        if "resourceclaims" in self._api.hidden:
+            yield "You lack permission to list resourceclaims, so extensions may be missing."
 
     def _claims_of(self, pod: Object) -> dict[str, Object]:
         """The pod's claims by its names for them. Those that were made for the pod go when it ends."""

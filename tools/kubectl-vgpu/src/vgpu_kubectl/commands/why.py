@@ -6,7 +6,8 @@ import argparse
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
-from vgpu_kube.requests.asked import Asked
+from vgpu_kube.extension import target_of_claim
+from vgpu_kube.requests.asked import Asked, Kind, common_kind
 from vgpu_kube.requests.selectors import explain_selector, note_attributes
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Cluster, Object, read_cluster
@@ -15,6 +16,7 @@ from vgpu_kubectl.documents import asked_classic
 from vgpu_kubectl.errors import ApiFailed, NotFound
 from vgpu_kubectl.pod_parts import claim_names
 from vgpu_kubectl.services import pods_on, read_faults
+from vgpu_kubectl.why.extensions import WITHOUT_HOTPLUG, explain_release, note_hotplug_nodes
 from vgpu_kubectl.why.nodes import note_obstacles
 from vgpu_kubectl.why.requests import Classes, extended_requests, parse_requests, read_classes
 from vgpu_kubectl.why.shares import explain_classic, explain_requests, explain_words
@@ -29,13 +31,27 @@ def why(options: argparse.Namespace, api: Api) -> Answer:
     pod = api.get_mine("pods", name)
     node, phase = pod["spec"].get("nodeName"), (pod.get("status") or {}).get("phase")
     events = list(_events_of(name, api))
+    claims, missing = _read_claims(pod, api)
+    companion = list(_as_companion(pod, claims, api))
     if phase in ("Succeeded", "Failed"):
         reasons = [f"it is not pending: it has terminated ({phase})"]
+    elif companion and "deletionTimestamp" in pod["metadata"]:
+        reasons = list(_service_faults(api, node)) if node else []
     elif node:
         reasons = _not_started(pod, events, api)
     else:
-        reasons = _not_scheduled(pod, events, api)
+        reasons = _not_scheduled(pod, events, claims, missing, api)
+    reasons = [*companion, *reasons]
     return Answer(document={"phase": phase, "node": node, "reasons": reasons}, shown=[f"* {reason}" for reason in reasons])
+
+
+def _as_companion(pod: Object, claims: Sequence[Object], api: Api) -> Iterator[str]:
+    """Whom the pod's extensions are for, and what their release waits for."""
+    for claim in claims:
+        if target := target_of_claim(claim):
+            yield f"it is a companion pod, which reserves a share for container {target.container} of pod {target.pod.name}"
+            if "deletionTimestamp" in pod["metadata"] and _allocated_on(claim):
+                yield from explain_release(claim["metadata"]["name"], _events_of(target.pod.name, api))
 
 
 def _not_started(pod: Object, events: Sequence[Object], api: Api) -> list[str]:
@@ -50,10 +66,11 @@ def _not_started(pod: Object, events: Sequence[Object], api: Api) -> list[str]:
     return found or [f"it is scheduled to {pod['spec']['nodeName']}, and nothing is known to block it; it may start any moment"]
 
 
-def _not_scheduled(pod: Object, events: Sequence[Object], api: Api) -> list[str]:
+def _not_scheduled(
+    pod: Object, events: Sequence[Object], claims: Sequence[Object], missing: Sequence[str], api: Api
+) -> list[str]:
     """Why the scheduler finds no node for the pod."""
     gates = [one["name"] for one in pod["spec"].get("schedulingGates") or ()]
-    claims, missing = _read_claims(pod, api)
     found = [
         *(f"it has the scheduling gate {name}, which its controller must remove first" for name in gates),
         *missing,
@@ -72,6 +89,8 @@ def _by_cluster(pod: Object, claims: Sequence[Object], api: Api) -> list[str]:
     obstacles: dict[str, str] = {}
     slices, all_claims, nodes = (api.list_everywhere(kind) for kind in ("resourceslices", "resourceclaims", "nodes"))
     pods = api.list_everywhere("pods") if asked_classic(pod) else ()
+    hotplug_nodes: set[str] = set()
+    slices = note_hotplug_nodes(slices, hotplug_nodes)
     cluster = read_cluster(note_attributes(slices, attributes), all_claims, note_obstacles(nodes, pod, obstacles), pods)
     if not requests:
         classic = explain_classic(pod, cluster)
@@ -79,6 +98,10 @@ def _by_cluster(pod: Object, claims: Sequence[Object], api: Api) -> list[str]:
     if "resourceslices" in api.hidden:
         unseen = "free capacity is unknown, because you lack permission to list ResourceSlices"
         return [*explain_words(requests, classes), unseen]
+    if Kind.HOTPLUG in map(common_kind, requests):
+        obstacles |= {gpu.node: WITHOUT_HOTPLUG for gpu in cluster.gpus if gpu.node not in hotplug_nodes}
+    if any(map(target_of_claim, claims)):  # room on other nodes is of no use to a companion
+        cluster = Cluster(gpus=tuple(gpu for gpu in cluster.gpus if gpu.node not in obstacles) or cluster.gpus)
     if places := {node for claim in claims for node in _allocated_on(claim)}:
         obstacles |= {gpu.node: f"its claims are on {', '.join(places)}" for gpu in cluster.gpus if {gpu.node} != places}
     return [*_by_gpus(requests, cluster, classes, obstacles), *_by_selectors(requests, attributes, cluster)]

@@ -6,12 +6,14 @@ import re
 from collections.abc import Collection, Iterable, Iterator
 from datetime import UTC, datetime, timedelta
 
+from vgpu_kube.extension import target_of_claim
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.doctor.finding import Finding, good, named, note, wrong
 from vgpu_state import driver
 
 DEVICE_CLASSES = ("gpu-manager", "mig-manager", "vgpu-manager")
 POLICIES = ("vgpu-manager-events", "vgpu-manager-requests", "vgpu-manager-slices")
+EXTENSION_POLICY = "vgpu-manager-extensions"
 _OLDEST, _BEST = (1, 34, 0), (1, 36, 2)  # docs/reference/compatibility.md
 _INSTALL = "apply the manifests of the release again"
 _SOON = timedelta(minutes=5)
@@ -45,19 +47,29 @@ def check_policies(found: Collection[str]) -> Finding:
     return good("the admission policies are installed")
 
 
+def check_without_extension_policy(slices: Iterable[Object]) -> Iterator[Finding]:
+    """For a cluster that lacks EXTENSION_POLICY. Releases whose nodes reject extensions do not need it."""
+    devices = (
+        device for one in slices if one["spec"].get("driver") == driver.NAME for device in one["spec"].get("devices") or ()
+    )
+    if any(driver.RESIZABLE in (device.get("attributes") or {}) for device in devices):
+        yield wrong(f"the admission policy {EXTENSION_POLICY} is missing, so users can resize pods they cannot patch", _INSTALL)
+
+
 def check_claims(claims: Iterable[Object], *, now: datetime) -> Iterator[Finding]:
     """Finds claims that hold a GPU and should not."""
-    stuck, unused = [], []
+    stuck, unused, shrinking = list[str](), list[str](), list[str]()
     for claim in claims:
         status, metadata = claim.get("status") or {}, claim["metadata"]
         results = ((status.get("allocation") or {}).get("devices") or {}).get("results") or ()
-        if not any(result.get("driver") == driver.NAME for result in results):
+        if not any(result.get("driver") == driver.NAME and result["device"] != driver.HOTPLUG_DEVICE for result in results):
             continue
         name = f"{metadata['namespace']}/{metadata['name']}"
         if _is_old(metadata.get("deletionTimestamp"), now):
-            stuck.append(name)
+            (shrinking if target_of_claim(claim) else stuck).append(name)
         elif not status.get("reservedFor") and _is_old((status["allocation"]).get("allocationTimestamp"), now):
             unused.append(name)
+    yield from _pending_shrinks(shrinking)
     if stuck:
         yield wrong(
             f"these claims were deleted, and still hold a GPU: {named(stuck)}",
@@ -68,6 +80,12 @@ def check_claims(claims: Iterable[Object], *, now: datetime) -> Iterator[Finding
         yield wrong(f"these claims hold a GPU, and no pod uses them: {named(unused)}", "delete them, or the GPU stays allocated")
     if not stuck and not unused:
         yield good("no unused claim holds a GPU")
+
+
+def _pending_shrinks(names: list[str]) -> Iterator[Finding]:
+    if names:
+        advice = "they wait until their target's GPU usage fits; run `kubectl vgpu why` on their companion pods"
+        yield note(f"these extensions were deleted, and still hold their share: {named(names)}", advice)
 
 
 def _is_old(moment: str | None, now: datetime) -> bool:

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 
-from vgpu_kubectl.cluster import WHOLE_PERCENT, Cluster, Gpu, Holder
+from vgpu_kubectl.cluster import WHOLE_PERCENT, Cluster, Gpu, Holder, merge_extensions
 from vgpu_kubectl.documents import gpu_number
 from vgpu_kubectl.errors import ApiFailed
-from vgpu_kubectl.pod_parts import Amount, Part
+from vgpu_kubectl.pod_parts import Amount, Part, as_addition, with_additions
+from vgpu_kubectl.use import total
 from vgpu_state.claims import Binding, ClaimRecord, HolderState, PreparedResult, PreparedVgpu
 from vgpu_state.errors import StorageFailed, VgpuError
 from vgpu_state.layout import Layout
+from vgpu_state.objects.extensions import ExtensionState
 from vgpu_state.reader import ClaimsReader
 
 
@@ -54,12 +56,12 @@ def cluster_of(claims: Iterable[KnownClaim]) -> Cluster:
     """The GPUs on which there are claims. The tree does not know how large they are."""
     by_gpu: defaultdict[tuple[str, int, str], list[Holder]] = defaultdict(list)
     for claim in claims:
-        for result in claim.record.results:
+        for result in () if claim.record.is_hotplug else claim.record.results:
             place = str(result.pool), gpu_number(result.device) or 0, str(result.gpu_uuid)
             by_gpu[place].append(_holder(claim, result))
     return Cluster(
         gpus=tuple(
-            Gpu(node=node, number=number, uuid=uuid, model="", memory_bytes=0, holders=tuple(holders))
+            Gpu(node=node, number=number, uuid=uuid, model="", memory_bytes=0, holders=merge_extensions(holders))
             for (node, number, uuid), holders in sorted(by_gpu.items())
         )
     )
@@ -70,25 +72,41 @@ def with_holders(gpus: Iterable[Gpu], known: Cluster) -> Cluster:
     claimed = {gpu.uuid: gpu.holders for gpu in known.gpus}
     found = []
     for gpu in gpus:
-        shown = {(holder.namespace, holder.claim) for holder in gpu.holders}
-        others = [holder for holder in claimed.get(gpu.uuid, ()) if (holder.namespace, holder.claim) not in shown]
+        running = _with_extended(gpu.holders, claimed.get(gpu.uuid, ()))
+        shown = {claim for holder in running for claim in holder.claims}
+        others = [holder for holder in claimed.get(gpu.uuid, ()) if not holder.claims & shown]
         whole = [replace(holder, memory_bytes=holder.memory_bytes or gpu.memory_bytes) for holder in others]
-        found.append(replace(gpu, holders=(*gpu.holders, *whole)))
+        found.append(replace(gpu, holders=(*running, *whole)))
     return Cluster(gpus=tuple(found))
 
 
 def parts_in(claims: Iterable[KnownClaim], *, pod: str) -> Iterator[Part]:
-    """What the containers of a pod ("namespace/name") were given."""
+    """What the containers of a pod ("namespace/name") were given, including extensions."""
+    own: list[Part] = []
+    added = []
     for claim in claims:
-        shares = claim.record.vgpu_by_key()
+        shares, extension = claim.record.vgpu_by_key(), claim.record.extension
         for binding in claim.holders:
-            if str(binding.pod) == pod:
-                yield from (_part(claim, binding, shares[key]) for key in binding.grants if key in shares)
+            if str(binding.pod) == pod and not claim.record.is_hotplug:
+                own += (_part(claim, binding.container, shares[key]) for key in binding.grants if key in shares)
+        if extension and str(extension.target.pod) == pod and extension.state is not ExtensionState.ORPHANED:
+            added.append(as_addition(_part(claim, extension.target.container, claim.record.vgpus[0])))
+    yield from with_additions(own, added)
 
 
-def _part(claim: KnownClaim, binding: Binding, share: PreparedVgpu) -> Part:
+def _with_extended(monitored: Sequence[Holder], recorded: Iterable[Holder]) -> Sequence[Holder]:
+    """Takes the amounts of extended holders from the records: during a shrink, more is allocated than the monitor's limit."""
+    for holder in recorded:
+        if holder.extensions and (same := [one for one in monitored if one.claims & holder.claims]):
+            memory, compute = total(one.memory_used_bytes for one in same), total(one.compute_used_percent for one in same)
+            others = [one for one in monitored if one not in same]
+            monitored = [*others, replace(holder, memory_used_bytes=memory, compute_used_percent=compute)]
+    return monitored
+
+
+def _part(claim: KnownClaim, container: str, share: PreparedVgpu) -> Part:
     return Part(
-        container=binding.container,
+        container=container,
         node=share.pool,
         device=share.device,
         claims=(claim.record.claim.name,),
@@ -102,6 +120,8 @@ def _holder(claim: KnownClaim, result: PreparedResult) -> Holder:
     if isinstance(result, PreparedVgpu):
         memory, cores = result.consumed.memory_bytes, result.consumed.cores_percent
         pods = [one.pod.name for one in claim.holders if result.grant.key in one.grants]
+    if extension := claim.record.extension:
+        pods = [extension.target.pod.name]
     return Holder(
         namespace=claim.record.claim.namespace,
         claim=claim.record.claim.name,
@@ -110,4 +130,5 @@ def _holder(claim: KnownClaim, result: PreparedResult) -> Holder:
         memory_bytes=memory,
         cores_percent=cores,
         has_admin_access=not result.occupies,
+        extensions=(claim.record.claim.name,) if extension else (),
     )

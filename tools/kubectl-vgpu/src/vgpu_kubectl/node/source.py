@@ -61,7 +61,8 @@ class NodeSource:
         parts = tuple(parts_in(claims, pod=found[0]))
         if isinstance(use, NodeUse):
             return Description(pod=found[0], node=use.node, parts=tuple(with_use(parts, use, pod=found[0])), notes=tuple(faults))
-        return Description(pod=found[0], node=parts[0].node, parts=parts, notes=(f"GPU usage is unknown: {use}.", *faults))
+        node = next(result.pool for claim in claims for result in claim.record.results)
+        return Description(pod=found[0], node=node, parts=parts, notes=(f"GPU usage is unknown: {use}.", *faults))
 
     def _ask_monitor(self) -> NodeUse | str:
         """What the monitor says, or why it does not."""

@@ -56,6 +56,7 @@ def _part(holder: Holder) -> Document:
         "memory_mib": holder.memory_bytes // _MIB,
         "compute_percent": holder.cores_percent,
         **_said(
+            extensions=holder.extensions,
             admin=holder.has_admin_access,
             memory_used_mib=_mib(holder.memory_used_bytes),
             compute_used_percent=holder.compute_used_percent,

@@ -12,7 +12,7 @@ from functools import cache
 from vgpu_kube.requests.asked import Asked, Kind
 from vgpu_kubectl.cluster import Cluster, Object
 from vgpu_kubectl.documents import asked_classic
-from vgpu_kubectl.pod_parts import claim_names
+from vgpu_kubectl.pod_parts import claim_names, is_hotplug_claim
 from vgpu_kubectl.ui.document import Document
 from vgpu_kubectl.why.requests import Classes, extended_requests, parse_requests
 from vgpu_kubectl.why.shares import explain_classic, explain_requests
@@ -23,9 +23,9 @@ _Requests = tuple[tuple[Asked, ...], ...]
 
 
 def note_unserved(claims: Iterable[Object], found: dict[Name, Object]) -> Iterator[Object]:
-    """Passes the claims on, and notes those without a GPU by namespace and name."""
+    """Passes the claims on, and notes those without a GPU by namespace and name. A hotplug claim never has one."""
     for claim in claims:
-        if not (claim.get("status") or {}).get("allocation"):
+        if not (claim.get("status") or {}).get("allocation") or is_hotplug_claim(claim):
             found[_name(claim)] = claim
         yield claim
 
@@ -42,10 +42,12 @@ def explain_waiting(
         warnings[event["metadata"]["namespace"], event["involvedObject"]["name"]].append(event)
     lacking = _explainer(cluster, classes)
     holding = {name for gpu in cluster.gpus for holder in gpu.holders for name in holder.names}
+    extensions = {(holder.namespace, name) for gpu in cluster.gpus for holder in gpu.holders for name in holder.extensions}
     found = []
     for pod in sorted(pods, key=_age):
         name, requests = "/".join(_name(pod)), _requests(pod, unserved, classes)
-        if requests or asked_classic(pod) or name in holding:
+        is_companion = any((pod["metadata"]["namespace"], claim) in extensions for claim in claim_names(pod).values())
+        if requests or asked_classic(pod) or name in holding or is_companion:
             classic = None if requests or pod["spec"].get("nodeName") else explain_classic(pod, cluster)
             told = [*container_troubles(pod), *(f"Kubernetes reports: {one}" for one in latest_warnings(warnings[_name(pod)]))]
             reasons = [*lacking(requests), *([classic] if classic else ()), *told, *meanings(told)]

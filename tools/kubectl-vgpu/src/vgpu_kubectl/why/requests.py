@@ -11,7 +11,7 @@ from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.documents import CLASSIC, asked_classic
 
 # The plug-in is pure Python, and so has no CEL. What it takes a class for decides only what it says.
-_TYPE = re.compile(r"\.type\s*==\s*['\"](vgpu|gpu|mig)['\"]")
+_TYPE = re.compile(r"\.type\s*==\s*['\"](vgpu|gpu|mig|hotplug)['\"]")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,6 +14,7 @@ from vgpu_kube.requests.asked import Asked, Kind
 from vgpu_kube.requests.limits import WHOLE_PERCENT, Most, explain_capacities, explain_class, explain_cores, explain_never
 from vgpu_kubectl.cluster import Cluster, Gpu, Holder, Object
 from vgpu_kubectl.documents import CLASSIC, asked_classic
+from vgpu_kubectl.why.extensions import selected_gpus
 from vgpu_kubectl.why.placement import by_node, fit_together, fits, room
 from vgpu_kubectl.why.requests import OURS, Classes
 
@@ -72,8 +73,10 @@ def _explain(asked: Asked, gpus: Sequence[Gpu], classes: Classes) -> Iterator[st
         yield from wrong
     elif asked.kind is Kind.MIG:
         yield from _explain_mig(gpus, who)
-    elif asked.kind is not Kind.OTHER:
-        undivided = [gpu for gpu in gpus if not gpu.mig_devices]
+    elif asked.kind not in (Kind.OTHER, Kind.HOTPLUG):
+        undivided = selected_gpus(asked, [gpu for gpu in gpus if not gpu.mig_devices])
+        if len(undivided) < sum(not gpu.mig_devices for gpu in gpus):
+            who += f", whose selectors match {len(undivided)} of the GPUs,"
         if asked.kind is Kind.SHARE and undivided and all(gpu.uuid and not gpu.memory_bytes for gpu in undivided):
             yield (
                 f"{who} needs a share, and GPUs with unified memory ({undivided[0].model}) have none; use the device class "

@@ -74,7 +74,8 @@ function factsOfPart(part) {
   return [
     ['Memory', withUse(memory(part.memory_mib), part.memory_used_mib, memory)],
     ['Compute', withUse(percent(part.compute_percent), part.compute_used_percent, percent)],
-    ['Claim', part.claim],
+    ['Claim', part.extensions?.includes(part.claim) ? '' : part.claim],
+    ['Extensions', (part.extensions ?? []).join(', ')],
     ['Device', part.device],
     ['Access', part.admin ? 'admin: consumes no capacity' : ''],
   ];

@@ -65,7 +65,7 @@ function isCountedMeant({ name, counted }, words, only) {
 function lit(node, gpu, words) {
   const itself = [`${node.name}/${gpu.number}`, gpu.model, gpu.uuid, ...(gpu.taints ?? [])].join(' ');
   if (holds(itself, words)) return null;
-  return new Set(gpu.parts.filter((part) => holds([itself, ...part.names, part.claim].join(' '), words)));
+  return new Set(gpu.parts.filter((part) => holds([itself, ...part.names, part.claim, ...part.extensions ?? []].join(' '), words)));
 }
 
 function wordsOf(text) {

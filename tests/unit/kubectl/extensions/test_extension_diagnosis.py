@@ -1,0 +1,125 @@
+"""What `why`, `doctor` and the web page's list of pending pods report about companions and the hotplug device."""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, datetime
+
+import pytest
+
+from vgpu_kube.requests.asked import Asked, Kind
+from vgpu_kubectl.cluster import read_cluster
+from vgpu_kubectl.doctor.cluster_checks import check_claims
+from vgpu_kubectl.ui.waiting import Name, explain_waiting, note_unserved
+from vgpu_kubectl.why.extensions import selected_gpus
+from vgpu_kubectl.why.requests import read_classes
+from vgpu_testkit.kubectl.documents import Object, claim, share_device, slice_of, waiting_claim
+from vgpu_testkit.kubectl.extended import HOTPLUG_CLASS, HOTPLUG_DEVICE, extension_claim, pod_with
+from vgpu_testkit.kubectl.terminal import EVENT, Terminal
+
+SLICES = [slice_of("node-a", share_device(3), share_device(4), share_device(5))]
+UUID = "device.attributes['manager.nvidia.com'].uuid"
+COMPANION = "it is a companion pod, which reserves a share for container main of pod notebook"
+LONG_AGO = "2026-01-01T00:00:00Z"
+
+
+def _why(terminal: Terminal, pod: Object, used: Object) -> list[str]:
+    terminal.objects["pods"].append(pod)
+    terminal.objects["resourceclaims"][1] = used
+    return list(json.loads(terminal.type("why", pod["metadata"]["name"], "-o", "json").stdout)["reasons"])
+
+
+def _warning(pod: str, reason: str, message: str) -> Object:
+    return EVENT | {"involvedObject": {"kind": "Pod", "name": pod}, "reason": reason, "message": message}
+
+
+def test_a_pending_companion_is_explained_by_its_own_gpu_while_others_are_free(terminal: Terminal) -> None:
+    terminal.objects["resourceslices"] = [*SLICES, slice_of("node-b", share_device(3))]
+    terminal.objects["nodes"] = [{"metadata": {"name": "node-b"}, "spec": {"unschedulable": True}}]
+
+    first, second = _why(terminal, pod_with("more", "more", node=""), extension_claim("more", gib=76) | {"status": {}})
+
+    assert first == COMPANION
+    assert second.startswith("request gpu, whose selectors match 1 of the GPUs, needs 76.0 GiB")
+    assert "72.0 GiB and 70 % left (node-a, GPU 3)" in second
+
+
+@pytest.mark.parametrize(
+    ("selector", "numbers"),
+    [
+        (f"{UUID} != 'gpu-0003' && {UUID} != 'gpu-0005'", [4]),
+        (f"{UUID} == 'gpu-0003' && false || true", [3, 4, 5]),
+        (f"!(true && {UUID} == 'gpu-0003' && true)", [3, 4, 5]),
+        ("device.attributes['manager.nvidia.com'].minor == 4", [4]),
+        ("device.attributes['manager.nvidia.com'].minor != 4", [3, 5]),
+        (f"{UUID} == 'gpu-0009'", [3, 4, 5]),
+    ],
+)
+def test_only_a_plain_comparison_excludes_gpus(selector: str, numbers: list[int]) -> None:
+    asked = Asked(request="gpu", device_class="vgpu-manager", kind=Kind.SHARE, selectors=(selector,))
+
+    assert [gpu.number for gpu in selected_gpus(asked, read_cluster(SLICES, ()).gpus)] == numbers
+
+
+def test_a_terminating_companion_is_explained_by_the_event_on_its_target(terminal: Terminal) -> None:
+    companion = pod_with("more", "more")
+    companion["metadata"]["deletionTimestamp"] = LONG_AGO
+    terminal.objects["events"] = [_warning("notebook", "VgpuShrinkPending", f"claim {name} waits") for name in ("more", "other")]
+
+    assert _why(terminal, companion, extension_claim("more"))[:3] == [
+        COMPANION,
+        "it stays Terminating until that container's usage fits without this share; free GPU memory there",
+        "Kubernetes reports: VgpuShrinkPending: claim more waits",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("devices", "device_class", "reason"),
+    [
+        ([HOTPLUG_DEVICE], HOTPLUG_CLASS, "nothing is known to block it"),
+        ([], HOTPLUG_CLASS, "node-a: it does not publish the hotplug device; add components/gpu-hotplug"),
+        ([], {"metadata": {"name": "other"}}, "does not exist; add components/gpu-hotplug to the installation"),
+    ],
+)
+def test_an_opt_in_needs_the_device_but_no_free_gpu(
+    terminal: Terminal, devices: list[Object], device_class: Object, reason: str
+) -> None:
+    terminal.objects |= {"resourceslices": [slice_of("node-a", share_device(3), *devices)], "deviceclasses": [device_class]}
+
+    (found,) = _why(terminal, pod_with("shell", "waiting", node=""), waiting_claim(device_class="vgpu-hotplug"))
+
+    assert reason in found
+
+
+def test_the_page_lists_companions_and_opted_in_pods_that_the_node_rejects() -> None:
+    opt_in = claim("plug", "plug", device="hotplug") | {"spec": waiting_claim(device_class="vgpu-hotplug")["spec"]}
+    unserved: dict[Name, Object] = {}
+    cluster = read_cluster(SLICES, note_unserved([extension_claim("more"), opt_in], unserved))
+    pods, events = zip(*((pod_with(name, name), _warning(name, "Failed", "no")) for name in ("more", "plug")), strict=True)
+
+    assert explain_waiting(pods, events, unserved, cluster, read_classes([HOTPLUG_CLASS])) == [
+        {"pod": "default/more", "reasons": ["Kubernetes reports: Failed: no"]},
+        {"pod": "default/plug", "reasons": ["Kubernetes reports: Failed: no"]},
+    ]
+
+
+def test_doctor_takes_neither_a_pending_shrink_nor_an_opt_in_for_a_leak() -> None:
+    claims = [extension_claim("more"), claim("plug", device="hotplug")]
+    for one in claims:
+        one["metadata"]["deletionTimestamp"] = LONG_AGO
+
+    assert [(one.verdict, one.said) for one in check_claims(claims, now=datetime(2026, 1, 2, tzinfo=UTC))] == [
+        ("note", "these extensions were deleted, and still hold their share: default/more"),
+        ("ok", "no unused claim holds a GPU"),
+    ]
+
+
+@pytest.mark.parametrize(("more", "verdict"), [(["extensions"], "ok"), ([], "wrong")])
+def test_doctor_requires_the_policy_where_nodes_accept_extensions(terminal: Terminal, more: list[str], verdict: str) -> None:
+    terminal.objects["resourceslices"][0]["spec"]["devices"][0]["attributes"]["resizable"] = {"bool": True}
+    policies = [{"metadata": {"name": f"vgpu-manager-{name}"}} for name in ("events", "requests", "slices", *more)]
+    terminal.answers["/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"] = {"items": policies}
+
+    findings = json.loads(terminal.type("doctor", "-o", "json").stdout)["findings"]
+
+    assert [one["verdict"] for one in findings if "admission polic" in one["said"]] == [verdict]
