@@ -94,6 +94,9 @@ static bool parse_file(int fd, size_t size)
     bool is_in_container = strcmp(path, CONTAINER_STATE) == 0;
     bool good = text != NULL && (is_in_container ? container_state_parse : state_parse)(text, size, &current, why, sizeof why);
     free(text);
+    const char *dev_dir = getenv("VGPU_MOCK_DEV_DIR"); /* the /dev of a container, for tests without one */
+    if (good && dev_dir != NULL)
+        container_hide_denied_gpus(&current, dev_dir);
     if (!good)
         fprintf(stderr, "nvml mock: %s: %s\n", path, why);
     return good;

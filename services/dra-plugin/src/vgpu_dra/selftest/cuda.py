@@ -16,12 +16,8 @@ class CudaContext:
     """The primary context of the container's first GPU. It lasts as long as the process. Every call can raise CudaFailed."""
 
     def __init__(self) -> None:
-        try:
-            self._library = CDLL("libcuda.so.1")
-        except OSError as error:
-            raise CudaFailed(f"cannot load libcuda: {error}") from error
+        self._library = _initialize()
         self._device, context = c_int(), c_void_p()
-        self._call("cuInit", c_uint(0))
         self._call("cuDeviceGet", byref(self._device), c_int(0))
         self._call("cuDevicePrimaryCtxRetain", byref(context), self._device)
         self._call("cuCtxSetCurrent", context)
@@ -51,11 +47,31 @@ class CudaContext:
         self._call("cuMemFree_v2", c_ulonglong(address))
 
     def _call(self, function: str, *arguments: object) -> None:
-        try:
-            code = self._library[function](*arguments)
-        except AttributeError as error:
-            raise CudaFailed(f"cannot load libcuda: {error}") from error
-        if code:
-            name = c_char_p()
-            self._library.cuGetErrorName(code, byref(name))
-            raise CudaFailed(f"{function} returned {(name.value or b'an unknown error').decode()} ({code})")
+        _call(self._library, function, *arguments)
+
+
+def count_devices() -> int:
+    """How many GPUs CUDA lists. It creates no context, and can raise CudaFailed."""
+    count = c_int()
+    _call(_initialize(), "cuDeviceGetCount", byref(count))
+    return count.value
+
+
+def _initialize() -> CDLL:
+    try:
+        library = CDLL("libcuda.so.1")
+    except OSError as error:
+        raise CudaFailed(f"cannot load libcuda: {error}") from error
+    _call(library, "cuInit", c_uint(0))
+    return library
+
+
+def _call(library: CDLL, function: str, *arguments: object) -> None:
+    try:
+        code = library[function](*arguments)
+    except AttributeError as error:
+        raise CudaFailed(f"cannot load libcuda: {error}") from error
+    if code:
+        name = c_char_p()
+        library.cuGetErrorName(code, byref(name))
+        raise CudaFailed(f"{function} returned {(name.value or b'an unknown error').decode()} ({code})")

@@ -6,27 +6,52 @@ import argparse
 import os
 import signal
 import sys
+import time
+from dataclasses import replace
+from pathlib import Path
 
+from vgpu_dra.selftest.visibility import count_nodes
 from vgpu_dra.selftest.worker import CudaWorker
 from vgpu_state.files.selftest_log import PROBE_MODULE, ProbeStep, StepResult, encode_result
 
 # Small, because each of the two CUDA contexts also takes several hundred MiB of the share.
 _FIRST_BYTES, _SECOND_BYTES = 256 << 20, 64 << 20
 _PAGE_BYTES = 2 << 20
+_POLL_S = 0.1
 
 
 def main() -> None:
     """Runs the steps, then holds the memory for the monitor's reading until SIGTERM."""
     parser = argparse.ArgumentParser(prog=f"python -m {PROBE_MODULE}", description="The probe of `kubectl vgpu selftest`.")
     parser.add_argument("limit_bytes", type=int, help="the memory of this container's share")
-    limit_bytes = parser.parse_args().limit_bytes
+    parser.add_argument("--attach", type=Path, metavar="DEV_DIR", help="first wait until a GPU in this directory is attached")
+    options = parser.parse_args()
     # PID 1 ignores a signal without a handler. A normal exit would wait for a worker that hangs in the driver.
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
+    if options.attach:
+        _wait_for_attach(options.attach)
     first, second = CudaWorker(), CudaWorker()
-    _run_steps(first, second, limit_bytes)
+    _run_steps(first, second, options.limit_bytes)
     _report(StepResult(step=ProbeStep.END))
     while True:
         signal.pause()
+
+
+def _wait_for_attach(dev_dir: Path) -> None:
+    _report(_count(ProbeStep.BEFORE_ATTACH, dev_dir))
+    while not count_nodes(dev_dir)[0]:
+        time.sleep(_POLL_S)
+    _report(_count(ProbeStep.AFTER_ATTACH, dev_dir))
+
+
+def _count(step: ProbeStep, dev_dir: Path) -> StepResult:
+    """Uses a new process, because the driver's libraries enumerate the GPUs only once."""
+    worker = CudaWorker()
+    result = worker.run(step)
+    worker.stop()
+    # Afterwards, because the libraries may try to repair the permissions of device nodes.
+    open_nodes, closed_nodes = count_nodes(dev_dir)
+    return replace(result, open_nodes=open_nodes, closed_nodes=closed_nodes)
 
 
 def _run_steps(first: CudaWorker, second: CudaWorker, limit_bytes: int) -> None:

@@ -9,6 +9,7 @@ from functools import cache
 from multiprocessing.connection import Connection
 
 from vgpu_dra.selftest.cuda import CudaContext, CudaFailed
+from vgpu_dra.selftest.visibility import count_gpus
 from vgpu_state.files.selftest_log import ProbeStep, StepResult
 
 _PR_SET_DUMPABLE = 4
@@ -25,7 +26,7 @@ class CudaWorker:
         theirs.close()
 
     def run(self, step: ProbeStep, requested_bytes: int = 0) -> StepResult:
-        """The result of allocating so many bytes, if any. The first step creates the context."""
+        """The result of allocating so many bytes, if any. START and later steps create the context."""
         try:
             self._pipe.send((step, requested_bytes))
             result: StepResult = self._pipe.recv()
@@ -35,6 +36,11 @@ class CudaWorker:
             how = f"on signal {-code}" if code < 0 else f"with code {code}"
             return StepResult(step=step, requested_bytes=requested_bytes, error=f"the CUDA process exited {how}")
         return result
+
+    def stop(self) -> None:
+        self._process.kill()
+        self._process.join()
+        self._pipe.close()
 
 
 def _serve(pipe: Connection, parents_end: Connection) -> None:
@@ -47,7 +53,8 @@ def _serve(pipe: Connection, parents_end: Connection) -> None:
         while True:
             step, requested_bytes = pipe.recv()
             try:
-                pipe.send(_measure(context(), step, requested_bytes))
+                is_count = step in (ProbeStep.BEFORE_ATTACH, ProbeStep.AFTER_ATTACH)
+                pipe.send(count_gpus(step) if is_count else _measure(context(), step, requested_bytes))
             except CudaFailed as failure:
                 pipe.send(StepResult(step=step, requested_bytes=requested_bytes, error=str(failure)))
 

@@ -17,6 +17,8 @@ OUT_OF_MEMORY = "CUDA_ERROR_OUT_OF_MEMORY"
 class ProbeStep(StrEnum):
     """The steps in their order. END is always the last one, also if a failure has skipped others."""
 
+    BEFORE_ATTACH = "before-attach"
+    AFTER_ATTACH = "after-attach"
     START = "start"
     BELOW = "below"
     ABOVE = "above"
@@ -29,7 +31,7 @@ class ProbeStep(StrEnum):
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StepResult:
     """`error` is empty after a success. `total_bytes` and `free_bytes` are cuMemGetInfo's after the step, `device_bytes` is
-    cuDeviceTotalMem's.
+    cuDeviceTotalMem's. Only the attach steps count GPUs and their device nodes.
     """
 
     step: ProbeStep
@@ -39,6 +41,10 @@ class StepResult:
     device_bytes: int = 0
     total_bytes: int = 0
     free_bytes: int = 0
+    cuda_gpus: int = 0
+    nvml_gpus: int = 0
+    open_nodes: int = 0
+    closed_nodes: int = 0
 
 
 def encode_result(result: StepResult) -> str:
@@ -67,4 +73,6 @@ def _decode_result(text: str) -> StepResult:
         device_bytes=jsonshape.whole(doc, "device_bytes"),
         total_bytes=jsonshape.whole(doc, "total_bytes"),
         free_bytes=jsonshape.whole(doc, "free_bytes"),
+        # An older probe does not report these.
+        **{name: jsonshape.whole(doc, name) for name in ("cuda_gpus", "nvml_gpus", "open_nodes", "closed_nodes") if name in doc},
     )
