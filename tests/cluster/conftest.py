@@ -1,19 +1,23 @@
 """A real cluster for the tests below this folder, of the Kubernetes release that K8S names, and our services on it.
 
-A test of the services takes `namespace`: it makes claims and pods there, and what it leaves is taken away. The services run as
-the pod of their DaemonSet. A module that needs them otherwise (other options, a runtime without NRI) has a fixture `vgpu` of
-its own, of scope module, which returns `processes` or uses `services.installed`; `namespace` then uses that. A test of
-Kubernetes alone takes `cluster`. `make test-cluster` runs two processes, and each has a cluster of its own and some of the
-modules. All tests of a process share its cluster, one after the other: whatever a test kills or changes outside the default
-namespace, it puts right.
+A test of the services takes `namespace`, and its pods and claims are deleted afterwards. The services run in their DaemonSet, and
+consecutive modules share that installation. A module can override the fixture `vgpu` to return:
+
+* `disposable`, if it does not restore the installation;
+* `processes`, to stop the services or change their options.
+
+A module that takes only `cluster` finds none of our services running. Each pytest process has its own cluster, so a test restores
+whatever it changes outside the default namespace.
 """
 
 from __future__ import annotations
 
 import os
 import shutil
+import subprocess
 import tempfile
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -21,28 +25,42 @@ import pytest
 from vgpu_testkit.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.programs import DEFAULT_RELEASE
 from vgpu_testkit.cluster.vgpu import account
-from vgpu_testkit.cluster.vgpu.deployment import deployed
+from vgpu_testkit.cluster.vgpu.installation import SharedInstallation
 from vgpu_testkit.cluster.vgpu.pods import Namespace, opened
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster, installed
 from vgpu_testkit.containerd.daemon import find_containerds
 
 _HERE = Path(__file__).parent
 
+# With `--dist loadgroup`, one process runs the modules of a group in this order. It affects only the duration: a module that
+# discards the shared installation follows those that keep it, and long groups start first. Other modules run last.
+_GROUPS = {
+    "workloads": "vgpu podresources kubectl_vgpu monitor drain devices examples documented_manifests requests events resize "
+    "other_stacks library removal",
+    "device-plugin": "gpu_owners every_kind_of_pod device_plugin mps",
+    "rollouts": "deployment components typed_commands upgrade",
+    "processes": "assignment_modes rolling vgpu_kills",
+    "playground": "playground",
+    "gpu-operator": "gpu_operator",
+    "without-nri": "without_nri",
+    "webhook": "webhook_deployment",
+    "token": "token",
+}
+_GROUP_OF = {f"test_{module}": group for group, modules in _GROUPS.items() for module in modules.split()}
 
+# No test depends on the length of these periods. The playground and the benchmarks keep the longer ones.
+_KUBELET = {"syncFrequency": "3s", "nodeStatusUpdateFrequency": "2s", "crashLoopBackOff": {"maxContainerRestartPeriod": "2s"}}
+
+
+@pytest.hookimpl(tryfirst=True)  # before pytest-xdist reads the groups
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Marks what lies below this folder: it needs root, `make containerd` and `make cluster`.
-
-    Modules with long tests come first, and small ones last. So the processes of `make test-cluster` end at about the same time,
-    since each takes the next module when it is free. How long a test may be is in its mark `timeout`.
-    """
-    ours = [item for item in items if item.path.is_relative_to(_HERE)]
-    lengths: dict[Path, tuple[float, int]] = {}
-    for item in ours:
-        item.add_marker(pytest.mark.cluster)
-        limit_s, count = lengths.get(item.path, (0.0, 0))
-        mark = item.get_closest_marker("timeout")
-        lengths[item.path] = max(limit_s, mark.args[0] if mark else 0.0), count + 1
-    items.sort(key=lambda item: lengths.get(item.path, (0.0, 0)), reverse=True)
+    """Marks, groups and orders the tests below this folder. They need root, `make containerd` and `make cluster`."""
+    for item in items:
+        if item.path.is_relative_to(_HERE):
+            item.add_marker(pytest.mark.cluster)
+            item.add_marker(pytest.mark.xdist_group(_GROUP_OF.get(item.path.stem, item.path.stem)))
+    places = {_HERE / f"{module}.py": place for place, module in enumerate(_GROUP_OF)}
+    items.sort(key=lambda item: places.get(item.path, len(places)))
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
@@ -72,22 +90,33 @@ def containerd_program() -> Path:
     return program
 
 
-def make_cluster(containerd_program: Path) -> Iterator[Cluster]:
-    """A cluster that was not started, in a folder of its own; both are gone at the end."""
+@pytest.fixture(scope="session", autouse=True)
+def go_runtime() -> Iterator[None]:
+    """Several clusters share few cores, so their Go programs use one each and collect garbage less often."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("GOMAXPROCS", "1")
+        patch.setenv("GOGC", "300")
+        yield
+
+
+def make_cluster(containerd_program: Path, stack: ExitStack) -> Cluster:
+    """A cluster that was not started, in a folder of its own, which is removed with the stack."""
     # Not pytest's own folder: a socket's path has room for 107 bytes.
     root = Path(tempfile.mkdtemp(prefix="vk"))
-    cluster = Cluster(root, containerd=containerd_program, release=os.environ.get("K8S") or DEFAULT_RELEASE)
-    try:
-        yield cluster
-    finally:
-        cluster.stop()
-        shutil.rmtree(root)
+    stack.callback(shutil.rmtree, root)
+    return Cluster(root, containerd=containerd_program, release=os.environ.get("K8S") or DEFAULT_RELEASE, kubelet_config=_KUBELET)
 
 
 @pytest.fixture(scope="session")
-def running_cluster(containerd_program: Path) -> Iterator[Cluster]:
+def running_cluster(containerd_program: Path, installation: SharedInstallation) -> Iterator[Cluster]:
     """A cluster that lives as long as the run; tests use `cluster`, which has every component running."""
-    for cluster in make_cluster(containerd_program):
+    with ExitStack() as stack:
+        cluster = make_cluster(containerd_program, stack)
+        # containerd syncs its file system for every container, which would stall the other clusters.
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=700", "vgpu-cluster", cluster.root], check=True)
+        stack.callback(subprocess.run, ["umount", "--lazy", cluster.root], check=True)
+        stack.callback(cluster.stop)
+        stack.callback(installation.remove)
         cluster.start()
         yield cluster
 
@@ -105,14 +134,46 @@ def cluster(running_cluster: Cluster) -> Cluster:
 @pytest.fixture
 def second_cluster(containerd_program: Path) -> Iterator[Cluster]:
     """One more, not started."""
-    yield from make_cluster(containerd_program)
+    with ExitStack() as stack:
+        cluster = make_cluster(containerd_program, stack)
+        stack.callback(cluster.stop)
+        yield cluster
+
+
+@pytest.fixture(scope="session")
+def installation() -> SharedInstallation:
+    return SharedInstallation(_HERE / "overlay")
+
+
+@pytest.fixture(scope="module", autouse=True)
+def isolated_module(request: pytest.FixtureRequest, installation: SharedInstallation) -> Iterator[None]:
+    """Removes the shared installation before a module that does not use it, and after a module with a failure."""
+    session, failures = request.session, request.session.testsfailed
+    if not any("shared" in getattr(item, "fixturenames", ()) for item in session.items if item.path == request.path):
+        installation.remove()
+    yield
+    if session.testsfailed > failures:
+        installation.remove()
 
 
 @pytest.fixture(scope="module")
-def vgpu(running_cluster: Cluster, native: Path) -> Iterator[VgpuCluster]:
-    """The product on the cluster's node, installed by its manifests and images."""
-    with deployed(running_cluster, native) as running:
+def shared(installation: SharedInstallation, running_cluster: Cluster, native: Path) -> Iterator[VgpuCluster]:
+    """The product, installed by its manifests and images. The next module reuses it."""
+    with installation.use(running_cluster, native) as running:
         yield running
+
+
+@pytest.fixture(scope="module")
+def disposable(installation: SharedInstallation, shared: VgpuCluster) -> Iterator[VgpuCluster]:
+    """The same, but uninstalled after the module."""
+    yield shared
+    installation.remove()
+
+
+@pytest.fixture(scope="module")
+def vgpu(shared: VgpuCluster) -> VgpuCluster:
+    """The services that `namespace` uses."""
+    return shared
 
 
 @pytest.fixture(scope="module")

@@ -143,7 +143,7 @@ def test_second_pod_on_a_claim_that_was_prepared_for_another_is_refused_by_nri_o
         first = namespace.run(pod(used))
 
         created = namespace.create(pod(used))
-        namespace.wait_event(created, f"partition was created without NRI for main of pod default/{first}")
+        namespace.wait_event(created, f"without NRI for main of pod default/{first}")
         vgpu.stack.nri.kill()
         started = namespace.create(pod(used))
         wait_until(lambda: namespace.pod(started)["status"]["phase"] == "Failed", "the pod that NRI did not see has failed")

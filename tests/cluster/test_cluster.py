@@ -27,7 +27,7 @@ Cluster(Path(sys.argv[1]), containerd=Path(sys.argv[2]), release=sys.argv[3]).st
 print("started", flush=True)
 sys.stdin.read()
 """
-_COMPONENTS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "containerd")
+_COMPONENTS = ("etcd", "kube-controller-manager", "kube-scheduler")  # test_vgpu_kills.py kills the others
 
 
 def test_node_is_ready_and_runs_the_release_asked_for(cluster: Cluster) -> None:
@@ -89,10 +89,11 @@ def test_pods_run_again_after_a_component_was_killed_and_started(cluster: Cluste
 # --- the end ---
 
 
-def test_stopped_cluster_leaves_nothing(second_cluster: Cluster) -> None:
+def test_stopped_cluster_leaves_nothing_and_keeps_its_objects_for_the_next_start(second_cluster: Cluster) -> None:
     interfaces = _interfaces()
     second_cluster.start()
     cgroup = f"vgpu-cluster-{second_cluster.root.name}"
+    second_cluster.api.create("/api/v1/namespaces/default/configmaps", {"metadata": {"name": "kept"}, "data": {"a": "b"}})
     second_cluster.api.create(PODS, script_pod("sleep 1000"))
     second_cluster.api.wait_for(PODS, lambda pods: pods["items"][0]["status"].get("phase") == "Running")
     assert cgroups.exists(cgroup)
@@ -104,12 +105,6 @@ def test_stopped_cluster_leaves_nothing(second_cluster: Cluster) -> None:
     assert not cgroups.exists(cgroup)
     assert _interfaces() == interfaces
     assert _mounts_of(second_cluster.root) == []
-
-
-def test_stopped_cluster_goes_on_where_it_was_when_it_is_started_again(second_cluster: Cluster) -> None:
-    second_cluster.start()
-    second_cluster.api.create("/api/v1/namespaces/default/configmaps", {"metadata": {"name": "kept"}, "data": {"a": "b"}})
-    second_cluster.stop()
 
     second_cluster.start()
 

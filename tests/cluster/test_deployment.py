@@ -1,4 +1,4 @@
-"""The product as a user installs it: by its manifests and images, updated, broken, repaired and changed by components."""
+"""The product as a user installs it: by its manifests and images, updated, broken and repaired."""
 
 from __future__ import annotations
 
@@ -141,16 +141,17 @@ def test_update_replaces_the_pod_while_others_come_and_go(namespace: Namespace, 
     kubectl(vgpu.cluster, "rollout", "restart", "daemonset/vgpu-manager", "-n", deployment.NAMESPACE)
     used, during = namespace.template(_SMALL), list[str]()
     while before["metadata"]["uid"] in [one["metadata"]["uid"] for one in vgpu.cluster.api.get(PODS)["items"]]:
-        if len(during) < _MOST_SMALL:
+        # One pod is starting at any time, however long the update takes.
+        if len(during) < _MOST_SMALL and (not during or namespace.pod(during[-1])["status"]["phase"] != "Pending"):
             during.append(namespace.create(pod(used)))
-        time.sleep(0.5)
+        time.sleep(0.2)
     namespace.wait_running(*during)
 
     assert ending()
     deployment.wait_rolled_out(vgpu.cluster)
     vgpu.settle()
     assert [list(namespace.slices_now(name).values()) for name in (lasting, *during)] == [_OF_SMALL] * (1 + len(during))
-    # kubelet found dra-plugin at each moment. If it does not, it tries the pod again only after ten seconds or more.
+    # kubelet found dra-plugin at each moment. If it does not, it tries the pod again only at its next sync.
     assert [line for name in during for line in namespace.story(name) if "FailedPrepareDynamicResources" in line] == []
 
 
@@ -168,46 +169,3 @@ def test_no_container_fails_or_waits_when_an_nri_plugin_is_killed(namespace: Nam
 
     assert ending()
     assert [list(namespace.slices_now(name).values()) for name in names[::2]] == [_OF_SMALL] * 2
-
-
-@pytest.fixture
-def changed(vgpu: VgpuCluster, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[None]:
-    """The product with further components, as an overlay of the user's names them; at the end as it was."""
-    overlay = deployment.overlay(tmp_path / "changed", components=request.param)
-    deployment.install(vgpu.cluster, overlay)
-    yield
-    deployment.remove_webhook(vgpu.cluster)
-    kubectl(vgpu.cluster, "delete", "--ignore-not-found", "-k", str(overlay))
-    deployment.install(vgpu.cluster, deployment.PLAYGROUND)
-    vgpu.settle()
-
-
-@pytest.mark.timeout(300)
-@pytest.mark.parametrize("changed", [("without-nri",)], indirect=True)
-@pytest.mark.usefixtures("changed")
-def test_pods_get_their_share_from_the_pod_without_nri_plugin(namespace: Namespace) -> None:
-    (ours,) = namespace.vgpu.cluster.api.get(PODS)["items"]
-    assert [one["name"] for one in ours["spec"]["containers"]] == ["dra-plugin", "registry"]
-
-    name = namespace.run(pod(namespace.template(_SMALL)))
-
-    assert list(namespace.slices_now(name).values()) == _OF_SMALL
-    assert set(namespace.vgpu.modes().values()) == {"nri_disabled"}
-
-
-@pytest.mark.timeout(300)
-@pytest.mark.parametrize(
-    "changed", [("cgroup-mode", "without-nvidia-runtime", "extended-resource", "network-policy")], indirect=True
-)
-@pytest.mark.usefixtures("changed")
-def test_components_can_be_used_together(namespace: Namespace) -> None:
-    """A whole GPU by its classic name, and a share whose library finds its processes by their cgroups."""
-    whole = pod({}, Box(script=SLEEP))
-    del whole["spec"]["resourceClaims"]
-    whole["spec"]["containers"][0]["resources"] = {"limits": {"nvidia.com/gpu": "1"}}
-
-    names = [namespace.run(whole), namespace.run(pod(namespace.template(_SMALL), Box(script=f"read-limits && {SLEEP}")))]
-
-    devices = [one for one in namespace.inside(names[0], "ls", "/dev").split() if one.removeprefix("nvidia").isdigit()]
-    assert len(devices) == 1
-    assert list(namespace.slices_now(names[1]).values()) == _OF_SMALL

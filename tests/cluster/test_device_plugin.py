@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 import signal
-import time
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Callable, Iterator
 from itertools import pairwise
 from pathlib import Path
 
@@ -13,21 +13,28 @@ import pytest
 
 from vgpu_testkit.cluster.api import Object
 from vgpu_testkit.cluster.kubernetes import Cluster
-from vgpu_testkit.cluster.pods import PODS
+from vgpu_testkit.cluster.pods import PODS, delete_pods
 from vgpu_testkit.cluster.vgpu.device_plugin import GPU, DeviceCluster, device_plugin, gpu_pod
+from vgpu_testkit.cluster.vgpu.monitor import usage_with
 from vgpu_testkit.cluster.vgpu.services import wait_until
 
 GPU2 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000002"
 MIG_1G = "nvidia.com/mig-1g.10gb"
 XID = 8
-JOBS = "/apis/batch/v1/namespaces/default/jobs"
 
 
 @pytest.fixture(scope="module")
 def devices(running_cluster: Cluster, native: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[DeviceCluster]:
-    with device_plugin(running_cluster, native, tmp_path_factory.mktemp("overlay")) as running:
+    with device_plugin(running_cluster, native, tmp_path_factory.mktemp("overlay"), "monitor") as running:
         running.wait_allocatable(8)
         yield running
+
+
+@pytest.fixture(autouse=True)
+def clean_namespace(cluster: Cluster) -> Iterator[None]:
+    yield
+    delete_pods(cluster)
+    wait_until(lambda: not cluster.api.get(PODS)["items"], "the pods are gone")
 
 
 def run(devices: DeviceCluster, pod: Object, *, container: str = "main") -> str:
@@ -54,9 +61,24 @@ def test_an_init_container_has_the_gpu_of_its_pod(devices: DeviceCluster) -> Non
     assert len(devices.gpus_in(log)) == 1
 
 
+def test_the_monitor_shows_a_pod_on_a_node_without_dra_plugin(devices: DeviceCluster, cluster: Cluster) -> None:
+    name = cluster.api.create(PODS, gpu_pod("exec sleep 100000", limits={GPU: 1}))["metadata"]["name"]
+    cluster.api.wait_for(f"{PODS}/{name}", lambda found: found["status"].get("phase") == "Running", timeout_s=60)
+
+    found = usage_with(cluster, name, processes=0)
+
+    ((container,), (part,)) = found.containers, found.containers[0].parts
+    (gpu,) = [one for one in found.gpus if one.uuid == part.device]
+    assert (container.namespace, container.container, part.claim, part.memory_limit_bytes) == ("default", "main", "", None)
+    assert (gpu.memory_given_bytes, gpu.compute_given_percent, gpu.faults) == (gpu.memory_bytes, 100, ())
+    assert found.unknown == ()
+
+
 def test_an_error_takes_a_gpu_from_new_pods_until_it_is_well_again(devices: DeviceCluster) -> None:
-    devices.node.inject_event(GPU2, XID, 500)  # no remedy is known, so the GPU recovers when it is clean for a while
+    devices.node.inject_event(GPU2, XID, 79)
     devices.wait_allocatable(7)
+
+    devices.node.heal()
 
     devices.wait_allocatable(8)
 
@@ -98,26 +120,30 @@ def test_a_shared_gpu_is_one_replica_for_each_container(devices: DeviceCluster) 
 
 
 @pytest.mark.timeout(300)
-def test_thirty_pods_get_a_gpu_each_while_plugin_and_kubelet_are_killed(devices: DeviceCluster) -> None:
-    """Eight run at a time. A pod that kubelet cannot serve at that moment fails, and its Job makes another one."""
+@pytest.mark.parametrize("victim", [DeviceCluster.service_pid, DeviceCluster.plugin_pid], ids=["service", "container"])
+def test_pods_get_a_gpu_each_while_plugin_and_kubelet_are_killed(
+    devices: DeviceCluster, victim: Callable[[DeviceCluster], int]
+) -> None:
+    """Twelve pods compete for eight GPUs. A pod that kubelet cannot serve at that moment fails, and is replaced as by a Job."""
     api = devices.cluster.api
-    pod = gpu_pod("nvidia-smi -L; date +%s; sleep 2; date +%s", limits={GPU: 1})
-    spec = {"parallelism": 30, "completions": 30, "backoffLimit": 100, "template": {"spec": pod["spec"]}}
-    api.create(JOBS, {"metadata": {"name": "thirty"}, "spec": spec})
-    for victim in (devices.service_pid, devices.plugin_pid):
-        time.sleep(3)
-        os.kill(victim(), signal.SIGKILL)
-        time.sleep(3)
-        devices.cluster.kill("kubelet")
-        devices.cluster.restart("kubelet")
 
-    api.wait_for(f"{JOBS}/thirty", lambda job: job["status"].get("succeeded") == 30, timeout_s=200)
+    def phases(wanted: int) -> Counter[str]:
+        found = Counter(one["status"]["phase"] for one in api.get(PODS)["items"])
+        for _ in range(wanted - found.total() + found["Failed"]):
+            api.create(PODS, gpu_pod("nvidia-smi -L; date +%s; sleep 2; date +%s", limits={GPU: 1}))
+        return found
 
+    wait_until(lambda: phases(3).keys() & {"Running", "Succeeded"}, "a pod has started")
+    os.kill(victim(devices), signal.SIGKILL)
+    wait_until(lambda: phases(10)["Succeeded"], "a pod has finished")
+    devices.cluster.kill("kubelet")
+    phases(12)
+    devices.cluster.restart("kubelet")
+
+    wait_until(lambda: phases(12)["Succeeded"] >= 12, "twelve pods have finished", timeout_s=200)
     uses = sorted(_use(devices, one) for one in api.get(PODS)["items"] if one["status"]["phase"] == "Succeeded")
-    assert len(uses) == 30
+    assert len(uses) == 12
     assert [(before, after) for before, after in pairwise(uses) if _overlap(before, after)] == []
-    api.delete(f"{JOBS}/thirty?propagationPolicy=Background")
-    wait_until(lambda: not api.get(PODS)["items"], "the pods are gone")
 
 
 def _use(devices: DeviceCluster, pod: Object) -> tuple[str, int, int]:

@@ -266,10 +266,10 @@ def test_a_gpu_that_is_partitioned_is_given_away_by_its_mig_devices(namespace: N
         assert "vgpu-7" not in [d["name"] for d in vgpu.devices()]
         assert {s["spec"]["pool"]["generation"] for s in _slices(vgpu)} == generations
 
-        name = namespace.create(pod(namespace.template(claim_spec(_partition("1g.10gb")))))
+        name = namespace.create(pod(namespace.template(claim_spec(_partition("1g.10gb"))), Box(script=SLEEP)))
         wait_until(lambda: _is_allocated(namespace, name), "the MIG device is allocated")
         assert _devices_of(namespace, name) == ["gpu-7-mig-19-4-1"]
-        other = namespace.create(pod(namespace.template(claim_spec(_partition("1g.10gb")))))
+        other = namespace.create(pod(namespace.template(claim_spec(_partition("1g.10gb"))), Box(script=SLEEP)))
         namespace.wait_event(other, "FailedScheduling")
     finally:
         for name in namespace.pods():

@@ -77,7 +77,9 @@ def test_drained_gpu_loses_its_pods_gets_no_new_ones_and_comes_back(namespace: N
     assert namespace.pod(bystander)["status"]["phase"] == "Running"
     # The rules are the administrator's: they are in no slice, and there was nothing for us to say.
     assert vgpu.devices() == devices
-    assert len(vgpu.writes()) == writes
+    # Events about the pods of earlier tests can still be updated.
+    written, ours = [one["objectRef"] for one in vgpu.writes()[writes:]], (evicted, bystander, waiting)
+    assert [one for one in written if one["resource"] != "events" or one["name"].startswith(ours)] == []
 
 
 def test_cordoned_gpu_keeps_its_pods_and_gets_no_new_ones(namespace: Namespace, rules: Rules) -> None:

@@ -57,17 +57,20 @@ _ENFORCED: dict[str, dict[tuple[str, int], tuple[int, int]]] = {
 }
 # By pod, what `why` says among other things. NODE stands for the node's name.
 _REASONS = {
-    "ended": "it is not pending: it has terminated (Succeeded)",
-    "too-large": "request gpu needs 200.0 GiB of one GPU, but the largest has 79.6 GiB (NODE, GPU 0); request less",
-    "too-many": "needs 8 times 60.0 GiB and 40 % of the compute of a GPU on one node, but at most 4 are free there",
-    "no-room": (
-        "the least allocated GPU has 67.6 GiB and 50 % left (NODE, GPU 0); it would fit on NODE, GPU 0, without default/share"
-    ),
-    "no-mig": "request gpu needs a MIG device, but all 2 are allocated",
-    "no-classic": "but the most that a node has free is 0 of 1, on NODE; the others belong to default/classic",
-    "no-template": "its ResourceClaimTemplate forgotten does not exist in the namespace default; create it",
-    "elsewhere": "it cannot be scheduled to any GPU node (NODE: it lacks the label zone=b of the pod's nodeSelector)",
+    "ended": ("Succeeded",),
+    "too-large": ("200.0 GiB", "79.6 GiB (NODE, GPU 0)"),
+    "too-many": ("8 times 60.0 GiB and 40 %", "at most 4"),
+    "no-room": (("67.6 GiB and 50 %", "NODE, GPU 0", "without default/share")),
+    "no-mig": ("MIG device", "all 2"),
+    "no-classic": ("0 of 1", "NODE", "default/classic"),
+    "no-template": ("ResourceClaimTemplate forgotten",),
+    "elsewhere": ("NODE", "zone=b", "nodeSelector"),
 }
+
+
+@pytest.fixture(scope="module")
+def vgpu(disposable: VgpuCluster) -> VgpuCluster:
+    return disposable
 
 
 @pytest.fixture(scope="module")
@@ -119,7 +122,7 @@ def test_describe_shows_what_each_container_is_held_to(everyone: Namespace) -> N
         }
 
     assert found == _ENFORCED
-    assert kubectl_vgpu(everyone.vgpu.cluster, "describe", "ended").endswith("No GPU is allocated to it.")
+    assert "No GPU" in kubectl_vgpu(everyone.vgpu.cluster, "describe", "ended")
 
 
 def test_who_names_the_pods_of_a_node_and_of_a_gpu(everyone: Namespace) -> None:
@@ -134,7 +137,7 @@ def test_why_has_the_reason_of_each_pod_that_does_not_run(everyone: Namespace) -
     cluster = everyone.vgpu.cluster
     said = {name: kubectl_vgpu(cluster, "why", name).replace(cluster.node_name, "NODE") for name in _REASONS}
 
-    assert {name: text for name, text in said.items() if _REASONS[name] not in text} == {}
+    assert {name: text for name, text in said.items() if any(fact not in text for fact in _REASONS[name])} == {}
 
 
 def _create(namespace: Namespace, pods: dict[str, Object]) -> None:

@@ -65,8 +65,6 @@ def operator(running_cluster: Cluster, native: Path, tmp_path_factory: pytest.Te
             deployment.install(cluster, _overlay(tmp_path_factory.mktemp("operator") / "overlay"))
             yield found
         finally:
-            # With pods left in it, the deletion of a namespace is retried only after half of their grace period.
-            kubectl(cluster, "delete", "daemonsets", "--all", "-n", NAMESPACE, "--cascade=foreground", "--timeout=120s")
             deployment.uninstall(cluster)
             kubectl(cluster, "label", "node", cluster.node_name, deployment.LABEL.replace("=true", "-"))
             cluster.api.delete("/api/v1/namespaces/default/events?fieldSelector=reportingComponent%3Dvgpu-dra-plugin")

@@ -8,9 +8,8 @@ import pytest
 
 from vgpu_testkit.cluster.api import Object
 from vgpu_testkit.cluster.kubernetes import Cluster
-from vgpu_testkit.cluster.vgpu.deployment import deployed
 from vgpu_testkit.cluster.vgpu.device_plugin import GPU, DeviceCluster, applied, gpu_pod, offer_as_resource
-from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, only, opened, pod, request
+from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, only, pod, request
 from vgpu_testkit.cluster.vgpu.services import wait_until
 
 
@@ -21,27 +20,27 @@ def _claiming(namespace: Namespace) -> Object:
 
 
 @pytest.mark.timeout(420)
-def test_of_a_pod_by_claim_and_a_pod_by_resource_one_waits_for_the_other(cluster: Cluster, native: Path, tmp_path: Path) -> None:
-    with deployed(cluster, native) as vgpu, opened(vgpu) as namespace:
-        by_claim = namespace.run(_claiming(namespace))
-        with applied(cluster, tmp_path, "device-plugin"):
-            devices = DeviceCluster(cluster=cluster, node=vgpu.stack.node)
-            offer_as_resource(cluster, "7")
-            wait_until(lambda: _capacity(cluster) == 1, "the Node has the GPU as a resource")
-            assert devices.allocatable() == 0
-            by_resource = namespace.create(gpu_pod(SLEEP, limits={GPU: 1}))
-            namespace.wait_event(by_resource, "Insufficient nvidia.com/gpu")
+def test_of_a_pod_by_claim_and_a_pod_by_resource_one_waits_for_the_other(namespace: Namespace, tmp_path: Path) -> None:
+    vgpu, cluster = namespace.vgpu, namespace.vgpu.cluster
+    by_claim = namespace.run(_claiming(namespace))
+    with applied(cluster, tmp_path, "device-plugin"):
+        devices = DeviceCluster(cluster=cluster, node=vgpu.stack.node)
+        offer_as_resource(cluster, "7")
+        wait_until(lambda: _capacity(cluster) == 1, "the Node has the GPU as a resource")
+        assert devices.allocatable() == 0
+        by_resource = namespace.create(gpu_pod(SLEEP, limits={GPU: 1}))
+        namespace.wait_event(by_resource, "Insufficient nvidia.com/gpu")
 
-            namespace.delete(by_claim)
-            namespace.wait_running(by_resource)
+        namespace.delete(by_claim)
+        namespace.wait_running(by_resource)
 
-            offer_as_resource(cluster, "none")
-            wait_until(lambda: _capacity(cluster) == 0, "the Node has the resource no more")
-            by_claim = namespace.create(_claiming(namespace))
-            namespace.wait_event(by_claim, "cannot allocate all claims")
+        offer_as_resource(cluster, "none")
+        wait_until(lambda: _capacity(cluster) == 0, "the Node has the resource no more")
+        by_claim = namespace.create(_claiming(namespace))
+        namespace.wait_event(by_claim, "cannot allocate all claims")
 
-            namespace.delete(by_resource)
-            namespace.wait_running(by_claim)
+        namespace.delete(by_resource)
+        namespace.wait_running(by_claim)
 
 
 def _capacity(cluster: Cluster) -> int:

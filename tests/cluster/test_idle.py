@@ -4,35 +4,42 @@ from __future__ import annotations
 
 import os
 import time
-from datetime import UTC, datetime
 
 import pytest
 
 from vgpu_testkit.cluster.api import Object
+from vgpu_testkit.cluster.vgpu.account import USER
 from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
+from vgpu_testkit.cluster.vgpu.services import SLICES, VgpuCluster, wait_until
 
-# Longer than the publisher's look at its slices a minute after it wrote them. VGPU_IDLE_S=600 makes it ten minutes.
-_IDLE_S = float(os.environ.get("VGPU_IDLE_S") or 90)
+_IDLE_S = float(os.environ.get("VGPU_IDLE_S") or 0)
+
+
+@pytest.fixture(scope="module")
+def vgpu(processes: VgpuCluster) -> VgpuCluster:
+    return processes
 
 
 @pytest.mark.timeout(_IDLE_S + 120)
 def test_nothing_is_written_while_a_pod_runs_and_nothing_changes(namespace: Namespace) -> None:
-    used = namespace.template(claim_spec(request("gpu", memory="8Gi", cores="30")))
-    namespace.run(pod(used))
-    began = datetime.now(UTC)
-
-    time.sleep(_IDLE_S)
-
     vgpu = namespace.vgpu
-    assert [_line(event) for event in vgpu.writes() if _time(event) > began] == []
-    # That the log has nothing of ours in that time says something only where it has others' writes, and ours of before.
-    kubelet = f"system:node:{vgpu.cluster.node_name}"
-    assert any(event["user"]["username"] == kubelet and _time(event) > began for event in vgpu.cluster.audit_events())
-    assert {(event["verb"], event["objectRef"]["resource"]) for event in vgpu.writes()} >= {("create", "resourceslices")}
+    namespace.run(pod(namespace.template(claim_spec(request("gpu", memory="8Gi", cores="30")))))
+    before = vgpu.writes()
+
+    for _ in range(3):
+        _resync(vgpu)
+    time.sleep(_IDLE_S)  # real time: VGPU_IDLE_S=600 extends the observation by ten minutes
+
+    assert [_line(event) for event in vgpu.writes()[len(before) :]] == []
+    assert ("create", "resourceslices") in {(event["verb"], event["objectRef"]["resource"]) for event in before}
 
 
-def _time(event: Object) -> datetime:
-    return datetime.fromisoformat(event["requestReceivedTimestamp"])
+def _resync(vgpu: VgpuCluster) -> None:
+    """Triggers the comparison of the slices that dra-plugin also runs periodically. Each one ends with a new watch."""
+    cluster, watches = vgpu.cluster, vgpu.cluster.slice_watches(USER)
+    first, *_ = cluster.api.get(f"{SLICES}?fieldSelector=spec.nodeName%3D{cluster.node_name}")["items"]
+    cluster.api.patch(f"{SLICES}/{first['metadata']['name']}", {"metadata": {"annotations": {"resync": str(watches)}}})
+    wait_until(lambda: cluster.slice_watches(USER) > watches, "dra-plugin has compared its slices")
 
 
 def _line(event: Object) -> str:

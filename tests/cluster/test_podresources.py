@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections import Counter
 
 from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_dra.partitions.pod_resources_client import PodResourcesClient
@@ -30,8 +31,7 @@ def test_kubelet_confirms_every_container_that_it_lists(namespace: Namespace) ->
 
     name = namespace.run(document)
 
-    after = _outcomes(namespace)
-    assert {word: count - before.get(word, 0) for word, count in after.items()} == {"confirmed": 2, "unlisted": 1}
+    assert _outcomes(namespace) - before == {"confirmed": 2, "unlisted": 1}
     claim = namespace.claim_of(name)
     whole = frozenset(_listed(claim, result) for result in claim["status"]["allocation"]["devices"]["results"])
     assert len(whole) == 2
@@ -50,13 +50,13 @@ def test_kubelet_confirms_both_pods_of_a_shared_claim(namespace: Namespace) -> N
     namespace.run(pod(used, Box(uses=("one",))))
     namespace.run(pod(used, Box(uses=("two",))))
 
-    assert {w: n - before.get(w, 0) for w, n in _outcomes(namespace).items() if n != before.get(w)} == {"confirmed": 2}
+    assert _outcomes(namespace) - before == {"confirmed": 2}
 
 
-def _outcomes(namespace: Namespace) -> dict[str, float]:
+def _outcomes(namespace: Namespace) -> Counter[str]:
     samples = asyncio.run(namespace.vgpu.stack.dra.metrics())
     rows = ((name.removeprefix(f'{_COUNTER}{{outcome="').removesuffix('"}'), value) for name, value in samples.items())
-    return {word: value for word, value in rows if f'{_COUNTER}{{outcome="{word}"}}' in samples}
+    return Counter({word: int(value) for word, value in rows if f'{_COUNTER}{{outcome="{word}"}}' in samples})
 
 
 def _listed(claim: Object, result: Object) -> ListedDevice:

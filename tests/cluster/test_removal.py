@@ -2,32 +2,31 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 
 from vgpu_testkit.cluster.kubernetes import Cluster
-from vgpu_testkit.cluster.vgpu.deployment import deployed, kubectl, uninstall
-from vgpu_testkit.cluster.vgpu.services import wait_until
+from vgpu_testkit.cluster.vgpu.deployment import PLAYGROUND, kubectl
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
 
 _KINDS = "daemonsets,clusterroles,clusterrolebindings,deviceclasses,validatingadmissionpolicies,resourceslices,namespaces"
 
 
 @pytest.mark.timeout(300)
-def test_removed_product_leaves_three_folders_on_the_node_and_nothing_in_the_cluster(cluster: Cluster, native: Path) -> None:
-    with deployed(cluster, native) as vgpu:
-        node = vgpu.stack.node
-        kept = [node.manager_dir, node.run_dir, cluster.kubelet_root / "plugins/manager.nvidia.com"]
-        assert _ours(cluster)
-        uninstall(cluster)
-        wait_until(lambda: not vgpu.devices(), "kubelet has removed the node's ResourceSlices")
+def test_removed_product_leaves_three_folders_on_the_node_and_nothing_in_the_cluster(disposable: VgpuCluster) -> None:
+    vgpu, cluster = disposable, disposable.cluster
+    node = vgpu.stack.node
+    kept = [node.manager_dir, node.run_dir, cluster.kubelet_root / "plugins/manager.nvidia.com"]
+    assert _ours(cluster)
 
-        assert _ours(cluster) == []
-        assert [folder for folder in kept if not folder.is_dir()] == []
-        assert list((node.manager_dir / "claims").glob("[!.]*")) == []
-        assert list(kept[2].iterdir()) == []
-        assert [one.name for one in (cluster.kubelet_root / "plugins_registry").iterdir()] == []
-        assert list(cluster.cdi_dir.glob("*manager.nvidia.com*")) == []
+    kubectl(cluster, "delete", "-k", str(PLAYGROUND), "--timeout=120s")
+    wait_until(lambda: not vgpu.devices(), "kubelet has removed the node's ResourceSlices")
+
+    assert _ours(cluster) == []
+    assert [folder for folder in kept if not folder.is_dir()] == []
+    assert list((node.manager_dir / "claims").glob("[!.]*")) == []
+    assert list(kept[2].iterdir()) == []
+    assert [one.name for one in (cluster.kubelet_root / "plugins_registry").iterdir()] == []
+    assert list(cluster.cdi_dir.glob("*manager.nvidia.com*")) == []
 
 
 def _ours(cluster: Cluster) -> list[str]:

@@ -81,7 +81,7 @@ def test_request_that_the_scheduler_has_rounded_up_is_refused_on_the_node(namesp
     """The policy for requests does not know the classes of a cluster's own."""
     name = namespace.create(pod(namespace.template(claim_spec(_share(own_class, **_SMALL)))))
 
-    namespace.wait_event(name, "memory is 8192 bytes, but the minimum for a GPU share is 256Mi; did you mean 8192Mi?")
+    namespace.wait_event(name, "memory is 8192 bytes")
     (result,) = namespace.claim_of(name)["status"]["allocation"]["devices"]["results"]
     assert result["consumedCapacity"] == {"cores": "100", "memory": "256Mi"}
 

@@ -12,7 +12,7 @@ from vgpu_testkit.cluster.api import Object
 from vgpu_testkit.cluster.vgpu.burst import Burst
 from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
-from vgpu_testkit.containerd.vgpu_node import Slice
+from vgpu_testkit.containerd.vgpu_node import Slice, by_all_pids
 from vgpu_testkit.node.manifests import GIB
 
 
@@ -28,7 +28,7 @@ def test_no_pod_is_stuck_and_no_slice_is_written_while_the_services_are_replaced
 ) -> None:
     vgpu = namespace.vgpu
     lasting = namespace.run(pod(namespace.template(claim_spec(request("gpu", memory="8Gi", cores="30")))))
-    pids = namespace.recorded(lasting)
+    namespace.seen(lasting)
     of_slices = len(_writes_of_slices(vgpu))
     burst = Burst(namespace)
     burst.create(3)
@@ -46,7 +46,8 @@ def test_no_pod_is_stuck_and_no_slice_is_written_while_the_services_are_replaced
     # Neither a write of ours nor kubelet's, which wipes the slices of a driver that it has not seen for 30 s.
     assert _writes_of_slices(vgpu)[of_slices:] == []
     assert list(namespace.slices_now(lasting).values()) == [Slice(memory_bytes=8 * GIB, cores_percent=30)]
-    assert set(namespace.recorded(lasting)) <= set(pids)
+    (pid,) = namespace.processes(lasting)
+    wait_until(lambda: namespace.recorded(lasting) == by_all_pids([pid]), "the PID list holds the lasting process only")
     sockets = [path.name for path in (vgpu.cluster.kubelet_root / "plugins/manager.nvidia.com").iterdir()]
     assert sorted(sockets) == ["dra.sock", "next.sock"]
     assert len(list((vgpu.cluster.kubelet_root / "plugins_registry").iterdir())) == 1

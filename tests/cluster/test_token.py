@@ -253,7 +253,7 @@ def test_claim_waits_for_nri_plugin_if_dra_plugin_may_not_read_pods(namespace: N
 
     name = namespace.create(pod(namespace.template(claim_spec(request("gpu", memory="1Gi", cores="10")))))
 
-    namespace.wait_event(name, "or when a cluster administrator adds components/eager-claims")
+    namespace.wait_event(name, "components/eager-claims")
     vgpu.stack.nri.start()
     namespace.wait_running(name)
     assert set(vgpu.modes().values()) == {"lazy"}

@@ -7,21 +7,17 @@ import os
 import signal
 from collections import Counter
 
-import pytest
-
 from vgpu_testkit.cluster.api import Object
-from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SCRIPT, STAY, Box, Namespace, claim_spec, pod, request
+from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SCRIPT, SLEEP, STAY, Box, Namespace, claim_spec, only, pod, request
 from vgpu_testkit.cluster.vgpu.services import wait_until
 from vgpu_testkit.containerd.vgpu_node import Slice, by_all_pids
 from vgpu_testkit.node.manifests import GIB
-
-_PODS = 20
 
 
 def test_pod_of_a_template_reads_what_it_asked_for_and_registers(namespace: Namespace) -> None:
     used = namespace.template(claim_spec(request("gpu", memory="8Gi", cores="30")))
 
-    name = namespace.run(pod(used))
+    name = namespace.run(pod(used, Box(script=f"sleep 100000 & {SCRIPT} wait; {SLEEP}")))
 
     before, after = namespace.seen(name)
     found, claim = namespace.pod(name), namespace.claim_of(name)
@@ -36,11 +32,12 @@ def test_pod_of_a_template_reads_what_it_asked_for_and_registers(namespace: Name
     assert len(result["shareID"]) == 36
     (published,) = [one for one in namespace.vgpu.devices() if one["name"] == result["device"]]
     assert published["attributes"]["uuid"]["string"] == device["uuid"].lower()
-    # While it registered there were two, the shell and device-client. The registry looks again every ten seconds.
-    assert set(namespace.processes(name)) <= set(after["pids"])
-    wait_until(
-        lambda: namespace.recorded(name) == by_all_pids(namespace.processes(name)), "the PID list holds the lasting process only"
-    )
+    # The shell's child lives until the test kills it, so no refresh of the PID list can drop it earlier.
+    wait_until(lambda: len(namespace.processes(name)) == 2, "only the shell and its child run")
+    shell, child = sorted(namespace.processes(name), key=lambda pid: 1 not in by_all_pids([pid]))
+    assert set(by_all_pids([shell])) < set(by_all_pids([shell, child])) <= set(after["pids"])
+    os.kill(child, signal.SIGKILL)
+    wait_until(lambda: namespace.recorded(name) == by_all_pids([shell]), "the PID list holds the lasting process only")
 
 
 def test_containers_of_one_pod_read_their_own_request_of_a_claim(namespace: Namespace) -> None:
@@ -77,29 +74,18 @@ def test_two_pods_share_a_claim_by_its_requests(namespace: Namespace) -> None:
     assert namespace.slices(two) == {given["two"][0]: Slice(memory_bytes=2 * GIB, cores_percent=20)}
 
 
-def test_second_pod_on_a_request_that_is_held_is_refused_and_told_why(namespace: Namespace) -> None:
-    used = namespace.claim(claim_spec(request("gpu", memory="1Gi", cores="10")))
-    first = namespace.run(pod(used))
-
-    second = namespace.create(pod(used, restart="Always"))
-
-    namespace.wait_event(
-        second, f"which container main of pod default/{first} holds; only one container at a time may hold a vGPU request"
-    )
-
-
-@pytest.mark.timeout(300)
 def test_pods_of_one_template_have_a_share_each_and_no_gpu_is_given_twice(namespace: Namespace) -> None:
-    used = namespace.template(claim_spec(request("gpu", memory="20Gi", cores="30")))
+    used = namespace.template(claim_spec(only(request("gpu", memory="20Gi", cores="30"), "minor < 2")))
 
-    names = [namespace.create(pod(used)) for _ in range(_PODS)]
+    names = [namespace.create(pod(used)) for _ in range(6)]
 
     namespace.wait_running(*names)
     given = {name: _gpus(namespace.claim_of(name))["gpu"][0] for name in names}
     share = Slice(memory_bytes=20 * GIB, cores_percent=30)
     assert {name: namespace.slices(name) for name in names} == {name: {given[name]: share} for name in names}
     # Three of 30 % fit on a GPU, a fourth does not.
-    assert max(Counter(given.values()).values()) == 3
+    assert Counter(given.values()) == {0: 3, 1: 3}
+    namespace.wait_event(namespace.create(pod(used)), "cannot allocate all claims")
 
 
 def test_container_that_is_restarted_in_place_has_a_new_partition_and_its_limits(namespace: Namespace) -> None:

@@ -21,7 +21,6 @@ from vgpu_testkit.cluster.vgpu.services import VgpuCluster, installed, wait_unti
 _KILLED = ("dra-plugin", "nri-plugin", "registry", "kubelet", "containerd", "kube-apiserver")
 _ROUNDS = int(os.environ.get("VGPU_KILL_ROUNDS") or 1)
 _PODS = int(os.environ.get("VGPU_KILL_PODS") or 10)
-_AWAY_S = 1.0
 # From the first claim that is prepared on, the pods of a burst pass all stages within about this time.
 _SPREAD_S = 3.0
 
@@ -53,13 +52,12 @@ def test_pods_run_or_fail_with_a_reason_when_a_process_is_killed(
     burst = Burst(namespace)
     burst.create(_PODS * 2 // 5)
     wait_until(vgpu.claims, "the first claim of the burst is prepared")
-    time.sleep(turn / _ROUNDS * _SPREAD_S)
+    time.sleep(turn / _ROUNDS * _SPREAD_S)  # real time: later rounds of `make kill-table` kill at other moments
 
     vgpu.kill(killed)
     if killed != "kube-apiserver":
         burst.create(_PODS * 2 // 5)
         burst.delete(_PODS // 5, grace_s=grace_s)
-    time.sleep(_AWAY_S)
     if killed in vgpu.cluster.components:
         vgpu.cluster.restart(killed)
     if killed == "kube-apiserver":

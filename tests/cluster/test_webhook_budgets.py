@@ -74,13 +74,9 @@ def test_a_refusal_says_who_has_the_budget_and_so_does_kubectl_vgpu_top(team: Cl
     for name, memory in (("train", "60Gi"), ("notebook", "20Gi")):
         team.api.create(_CLAIMS, _claim(name, memory))
 
-    with pytest.raises(ApiError) as refusal:
+    with pytest.raises(ApiError, match=r"team-a .*100 GiB.*80 GiB .train 60 GiB, notebook 20 GiB.*40 GiB.*at most 20 GiB"):
         team.api.create(_CLAIMS, _claim("more", "40Gi"))
 
-    assert str(refusal.value).endswith(
-        "namespace team-a is limited to 100 GiB of GPU memory; its claims have 80 GiB (train 60 GiB, notebook 20 GiB), and "
-        "this one requests 40 GiB; delete one, or request at most 20 GiB"
-    )
     assert "team-a ▒▒▒▒▒· 80.0 GiB 100.0 GiB ▒····· 20 % 400 %" in kubectl_vgpu(team, "top")
     team.api.create(_CLAIMS, _claim("more", "20Gi"))
 
@@ -89,9 +85,7 @@ def test_compute_has_a_budget_of_its_own(team: Cluster) -> None:
     team.api.patch(_SPACE, {"metadata": {"labels": {_MEMORY: None, _CORES: "50"}}})
     team.api.create(_CLAIMS, _claim("half", "1Gi", cores="50"))
 
-    with pytest.raises(
-        ApiError, match=r"is limited to 50 % of GPU compute; its claims have 50 % .half 50 %., and this one requests 1 %"
-    ):
+    with pytest.raises(ApiError, match=r"50 % of GPU compute.*half 50 %.* 1 %"):
         team.api.create(_CLAIMS, _claim("more", "1Gi", cores="1"))
 
 
@@ -107,7 +101,7 @@ def test_a_dry_run_leaves_nothing_behind(team: Cluster) -> None:
 def test_a_template_whose_claims_never_fit_is_refused(team: Cluster) -> None:
     spec = claim_spec(request("gpu", memory="60Gi", cores="10", count=2))
 
-    with pytest.raises(ApiError, match="this claim alone requests 120 GiB; request at most 100 GiB"):
+    with pytest.raises(ApiError, match=r"120 GiB.*at most 100 GiB"):
         team.api.create(_TEMPLATES, {"metadata": {"name": "large"}, "spec": {"spec": spec}})
 
 
@@ -141,9 +135,11 @@ def _says_why(event: Object, pod: str) -> bool:
         (_CORES, "4.5", "is 4.5; write a percentage, in which one GPU has 100, such as 400 for the compute of four GPUs"),
     ],
 )
-def test_a_malformed_budget_is_refused(team: Cluster, label: str, value: str, words: str) -> None:
+def test_a_malformed_budget_is_refused(cluster: Cluster, label: str, value: str, words: str) -> None:
+    path = "/api/v1/namespaces/default?dryRun=All"
+
     with pytest.raises(ApiError) as refusal:
-        team.api.patch(_SPACE, {"metadata": {"labels": {label: value}}})
+        cluster.api.patch(path, {"metadata": {"labels": {label: value}}})
 
     assert str(refusal.value).endswith(f"the label {label} {words}")
-    team.api.patch(_SPACE, {"metadata": {"labels": {label: "0", "other": "label"}}})
+    cluster.api.patch(path, {"metadata": {"labels": {label: "0", "other": "label"}}})

@@ -73,107 +73,103 @@ def _answer(cluster: Cluster, collection: str, spec: Object) -> list[str]:
     return []
 
 
-_LARGEST = "the largest has 79.6 GiB (large, GPU 0); request less"
+def _check_faults(said: list[str], *expected: tuple[str, ...]) -> None:
+    """There is one fault for each tuple of facts. Unit tests pin the wording."""
+    assert len(said) == len(expected), said
+    assert [fact for fault, facts in zip(said, expected, strict=True) for fact in facts if fact not in fault] == [], said
 
 
 @pytest.mark.parametrize(
-    ("accepted", "refused", "sentence"),
+    ("accepted", "refused", "facts"),
     [
         pytest.param(
             _request(memory="79Gi"),
             _request(memory="100Gi"),
-            f"request gpu needs 100.0 GiB of one GPU, but {_LARGEST}",
+            ("100.0 GiB", "79.6 GiB (large, GPU 0)"),
             id="more memory than any GPU has",
         ),
         pytest.param(
             _request(cores="100"),
             _request(cores="300"),
-            "request gpu needs 300 cores; cores are a percentage of one GPU, and the maximum is 100",
+            ("300 cores", "100"),
             id="more than all of the compute",
         ),
         pytest.param(
             _request(cores="30"),
             _request(cores="30500m"),
-            "request gpu: cores is 30.5; it is the percentage of the compute of a GPU, a whole number from 1 to 100",
+            ("cores is 30.5", "1 to 100"),
             id="a part of a percent",
         ),
         pytest.param(
             _request(memory="8Gi"),
             _request(memory="8192"),
-            "request gpu: memory is 8192 bytes, but the minimum for a GPU share is 256Mi; did you mean 8192Mi?",
+            ("8192 bytes", "256Mi", "8192Mi"),
             id="a forgotten unit",
         ),
         pytest.param(
             _request(memory="8Gi"),
             _request(mem="8Gi"),
-            "request gpu specifies `mem`, which a GPU does not have; it has `cores` and `memory`; did you mean `memory`?",
+            ("`mem`", "mean `memory`"),
             id="a misspelt capacity",
         ),
         pytest.param(
             _request("gpu-manager", count=2),
             _request("gpu-manager", count=3),
-            "request gpu needs 3 GPUs on one node, but no node has more than 2",
+            ("3 GPUs", "more than 2"),
             id="more whole GPUs than a node has",
         ),
         pytest.param(
             _request("vgpu-manager", f"{_OURS}.productName == '{L4}'"),
             _request("vgpu-manager", f"{_OURS}.productName == 'L4'"),
-            f"request gpu: its selector requires `productName` to be `L4`; the GPUs have `{H100}`, `{L4}`",
+            ("`productName`", "`L4`", f"`{H100}`, `{L4}`"),
             id="a model that nobody has",
         ),
         pytest.param(
             _request("vgpu-manager", f"{_OURS}.uuid == 'gpu-00000001-1111-2222-3333-444444444444'"),
             _request("vgpu-manager", f"{_OURS}.uuid == 'gpu-7'"),
-            "request gpu: its selector requires `uuid` to be `gpu-7`; the GPUs have `gpu-00000000-1111-2222-3333-444444444444`, "
-            "`gpu-00000001-1111-2222-3333-444444444444`",
+            ("`uuid`", "`gpu-7`", "`gpu-00000000-1111-", "`gpu-00000001-1111-"),
             id="a GPU that nobody has",
         ),
         pytest.param(
             _request("vgpu-manager", f"{_OURS}.productName == '{L4}'", memory="20Gi"),
             _request("vgpu-manager", f"{_OURS}.productName == '{L4}'", memory="40Gi"),
-            "request gpu needs 40.0 GiB of one GPU, but the largest has 22.5 GiB (small, GPU 0, of those that match its "
-            "selectors); request less",
+            ("40.0 GiB", "22.5 GiB (small, GPU 0, of those that match its selectors)"),
             id="more memory than the chosen model has",
         ),
         pytest.param(
             _request("vgpu-manager", f"{_MEMORY}.compareTo(quantity('70Gi')) >= 0"),
             _request("vgpu-manager", f"{_MEMORY}.compareTo(quantity('90Gi')) >= 0"),
-            "request gpu: its selector requires a GPU with 90.0 GiB, but the largest has 79.6 GiB",
+            ("selector", "90.0 GiB", "79.6 GiB"),
             id="a larger GPU than any",
         ),
         pytest.param(
             _request("vgpu-manager", f"{_OURS}.productName.startsWith('NVIDIA')"),
             _request("vgpu-manager", f"{_OURS}.productName.startsWith('AMD')"),
-            "request gpu: no GPU of this cluster matches its selectors and those of its device class",
+            ("no GPU of this cluster matches its selectors and those of its device class",),
             id="selectors that match nothing",
         ),
     ],
 )
-def test_what_no_gpu_can_serve_is_refused(cluster: Cluster, accepted: Object, refused: Object, sentence: str) -> None:
+def test_what_no_gpu_can_serve_is_refused(cluster: Cluster, accepted: Object, refused: Object, facts: tuple[str, ...]) -> None:
     assert _said(cluster, claim_spec(accepted)) == []
-    assert _said(cluster, claim_spec(refused)) == [sentence]
-    assert _said_of_template(cluster, claim_spec(refused)) == [sentence]
+    _check_faults(_said(cluster, claim_spec(refused)), ("request gpu", *facts))
+    _check_faults(_said_of_template(cluster, claim_spec(refused)), ("request gpu", *facts))
 
 
 def test_all_faults_of_a_configuration_are_told_at_once_with_their_paths(cluster: Cluster) -> None:
     faulty = _configured(sharing={"strategy": "MPS", "mpsConfig": {"defaultActiveThreadPercentage": 300, "memory": "8Gi"}})
     place = "devices.config[0].opaque.parameters.sharing.mpsConfig"
-    known = "defaultActiveThreadPercentage, defaultPerDevicePinnedMemoryLimit, defaultPinnedDeviceMemoryLimit"
-    faults = [
-        f"{place}.'memory' is unknown; expected {known}",
-        f"{place}.defaultActiveThreadPercentage is '300'; expected 0 to 100",
-    ]
+    paths = [f"{place}.'memory'", f"{place}.defaultActiveThreadPercentage"]
 
-    assert _said(cluster, faulty) == [f"spec.{fault}" for fault in faults]
-    assert _said_of_template(cluster, faulty) == [f"spec.spec.{fault}" for fault in faults]
+    assert [fault.split()[0] for fault in _said(cluster, faulty)] == [f"spec.{path}" for path in paths]
+    assert [fault.split()[0] for fault in _said_of_template(cluster, faulty)] == [f"spec.spec.{path}" for path in paths]
     assert _said(cluster, _configured()) == []
 
 
 def test_a_way_of_sharing_that_the_driver_lacks_is_refused(cluster: Cluster) -> None:
-    assert _said(cluster, _configured(sharing={"strategy": "TimeSlicing"})) == [
-        "spec.devices.config[0].opaque.parameters.sharing.strategy is TimeSlicing, which this driver does not support; remove "
-        "the configuration"
-    ]
+    said = _said(cluster, _configured(sharing={"strategy": "TimeSlicing"}))
+
+    _check_faults(said, ("spec.devices.config[0].opaque.parameters.sharing.strategy", "TimeSlicing"))
 
 
 def test_one_alternative_that_a_gpu_can_serve_is_enough(cluster: Cluster) -> None:
@@ -185,10 +181,7 @@ def test_one_alternative_that_a_gpu_can_serve_is_enough(cluster: Cluster) -> Non
         return claim_spec({"name": "gpu", "firstAvailable": wishes})
 
     assert _said(cluster, claim("200Gi", "40Gi")) == []
-    assert _said(cluster, claim("200Gi", "100Gi")) == [
-        f"request gpu/w0 needs 200.0 GiB of one GPU, but {_LARGEST}",
-        f"request gpu/w1 needs 100.0 GiB of one GPU, but {_LARGEST}",
-    ]
+    _check_faults(_said(cluster, claim("200Gi", "100Gi")), ("gpu/w0", "200.0 GiB"), ("gpu/w1", "100.0 GiB"))
 
 
 def test_a_larger_gpu_follows_the_slices(cluster: Cluster) -> None:

@@ -27,7 +27,7 @@ _CLASSES = _KUSTOMIZE / "base/deviceclasses.yaml"
 _OURS = f"/api/v1/namespaces/{deployment.NAMESPACE}"
 _REPLICAS = f"{_OURS}/pods?labelSelector=app.kubernetes.io/component=webhook"
 _CONFIGURATION = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/vgpu-manager"
-_PAUSE_S = 0.03
+_PAUSE_S = 0.05
 
 
 @pytest.fixture(scope="module")
@@ -96,7 +96,8 @@ def _steady_creations(cluster: Cluster) -> Iterator[None]:
         is_over.set()
         thread.join()
     stored = {one["metadata"]["name"] for one in cluster.api.get("/api/v1/namespaces/shop/pods")["items"]}
-    kubectl(cluster, "delete", "pods,resourceclaims", "--all", "-n", "shop", "--wait=false")
+    cluster.api.delete("/api/v1/namespaces/shop/pods")
+    cluster.api.delete("/apis/resource.k8s.io/v1/namespaces/shop/resourceclaims")
     assert refused == []
     assert stored == {*made}
 

@@ -133,7 +133,7 @@ def test_a_dry_run_leaves_nothing(namespace: Namespace) -> None:
 
 
 def test_what_no_share_can_have_is_refused_with_what_to_write(namespace: Namespace) -> None:
-    with pytest.raises(ApiError, match="in units of 1 MiB: memory is 8Mi, but the minimum for a GPU share is 256Mi"):
+    with pytest.raises(ApiError, match=r"units of 1 MiB.* 8Mi.* 256Mi"):
         namespace.create(pod(asking(gpu=1, gpumem=8)))
 
 

@@ -21,11 +21,7 @@ from vgpu_testkit.cluster.vgpu.webhook import webhook
 
 _RUNTIME_CLASSES = "/apis/node.k8s.io/v1/runtimeclasses"
 _NAMESPACE = "/api/v1/namespaces/default"
-_ONE_HOLDER = "only one container at a time may hold a vGPU request; use a separate request for each container"
-_UNLIMITED = (
-    "the enforcement library terminates a process that sees a GPU without limits; move the whole GPU, MIG device or host path "
-    "that adds this device to another container"
-)
+_DENIED = '403: admission webhook "pods.manager.nvidia.com" denied the request: '
 _SIDECAR = {"restartPolicy": "Always"}
 
 
@@ -84,69 +80,67 @@ def _answer(cluster: Cluster, pod: Object) -> str:
     try:
         cluster.api.create(f"{PODS}?dryRun=All", pod)
     except ApiError as error:
-        return str(error).removeprefix('403: admission webhook "pods.manager.nvidia.com" denied the request: ')
+        return str(error)
     return ""
+
+
+def _check_denied(cluster: Cluster, pod: Object, *facts: str) -> None:
+    """tests/unit/webhook/pods pins the wording."""
+    answer = _answer(cluster, pod)
+    assert answer.startswith(_DENIED), facts
+    assert [fact for fact in facts if fact not in answer] == [], answer
 
 
 _REFUSED = {
     "P3": (
         _pod(_box("x", "two/a"), _box("y", "two/a")),
-        "claim two of template two: containers x and y of pod default/train can run concurrently and share request a; "
-        + _ONE_HOLDER,
+        ("template two", "containers x and y", "share request a"),
     ),
     "P4": (
         _pod(_box("x"), init=(_box("s", "two/a", **_SIDECAR), _box("t", "two/a", **_SIDECAR))),
-        "claim two of template two: containers s and t of pod default/train can run concurrently and share request a; "
-        + _ONE_HOLDER,
+        ("template two", "containers s and t", "share request a"),
     ),
     "P5": (
         _pod(_box("x", "two/a"), init=(_box("s", "two/a", **_SIDECAR),)),
-        "claim two of template two: containers x and s of pod default/train can run concurrently and share request a; "
-        + _ONE_HOLDER,
+        ("template two", "containers x and s", "share request a"),
     ),
     "P9": (
         _pod(_box("x", "two/c")),
-        "container x of pod default/train uses request c of claim two of template two, which has no such request, and would "
-        "start without a GPU; the claim has a, b",
+        ("container x", "request c", "has a, b"),
     ),
     "a share and a whole GPU": (
         _pod(_box("x", "two/a", "whole")),
-        "container x of pod default/train also sees the whole GPU of request all of claim whole of template whole: " + _UNLIMITED,
+        ("container x", "whole GPU", "request all of claim whole"),
     ),
     "a share and a GPU of a device plugin": (
         _pod(_box("x", resources={"claims": [{"name": "two"}], "limits": {"nvidia.com/gpu": "1"}})),
-        "container x of pod default/train also sees the GPU that it gets as nvidia.com/gpu: " + _UNLIMITED,
+        ("container x", "nvidia.com/gpu"),
     ),
     "all privileges": (
         _pod(_box("x", "two/a", securityContext={"privileged": True})),
-        "container x of pod default/train is privileged (writable /sys, every device allowed): it could bypass its limits and "
-        "modify the enforcement library of other containers; make it unprivileged, or request a whole GPU",
+        ("container x", "is privileged"),
     ),
     "the privilege to mount": (
         _pod(_box("x", "two/a", securityContext={"capabilities": {"add": ["SYS_ADMIN"]}})),
-        "container x of pod default/train has the capability SYS_ADMIN, with which it could bypass its limits and modify the "
-        "enforcement library of other containers; remove it from securityContext.capabilities, or request a whole GPU",
+        ("container x", "SYS_ADMIN"),
     ),
     "a sandbox": (
         _pod(_box("x", "two/a"), runtimeClassName="sandbox"),
-        "pod default/train runs under runtime handler 'kata-qemu', where its limits may not be enforced; choose another "
-        "runtimeClassName; these handlers are allowed: the default one, nvidia*",
+        ("'kata-qemu'", "nvidia*"),
     ),
     "a volume over the limits": (
         _pod(
             _box("x", "two/a", volumeMounts=[{"name": "v", "mountPath": "/etc/vgpu-manager"}]),
             volumes=[{"name": "v", "emptyDir": {}}],
         ),
-        "container x of pod default/train has a mount at '/etc/vgpu-manager', which would hide or replace the vGPU mount at "
-        "/etc/vgpu-manager; choose another mountPath",
+        ("container x", "mount at '/etc/vgpu-manager'"),
     ),
     "the node's own files": (
         _pod(
             _box("x", "two/a", volumeMounts=[{"name": "v", "mountPath": "/cdi"}]),
             volumes=[{"name": "v", "hostPath": {"path": "/run/cdi"}}],
         ),
-        "container x of pod default/train mounts host path '/run/cdi', which exposes /var/run/cdi: no container may access the "
-        "node's vGPU, CDI or kubelet plugin files; remove the volume",
+        ("container x", "host path '/run/cdi'", "/var/run/cdi"),
     ),
 }
 _ACCEPTED = {
@@ -166,9 +160,8 @@ _ACCEPTED = {
 
 
 def test_pods_that_no_node_could_run_are_refused(cluster: Cluster) -> None:
-    said = {name: _answer(cluster, pod) for name, (pod, _) in _REFUSED.items()}
-
-    assert said == {name: sentence for name, (_, sentence) in _REFUSED.items()}
+    for pod, facts in _REFUSED.values():
+        _check_denied(cluster, pod, "pod default/train", *facts)
 
 
 def test_pods_that_a_node_can_run_are_accepted(cluster: Cluster) -> None:
@@ -220,17 +213,8 @@ def test_what_needs_nri_is_refused_while_a_node_works_without(cluster: Cluster) 
 
     with _gpus(cluster, worksWithoutNri={"bool": True}):
         wait_until(lambda: _answer(cluster, two_claims) != "", "the webhook knows the node")
-        assert _answer(cluster, two_claims) == (
-            "claim two of template two cannot be prepared without NRI: container x of pod default/train uses claim more of "
-            "template more too, and without NRI a container can use only one vGPU claim; use one claim with several requests; "
-            f"node {cluster.node_name} works without NRI"
-        )
-        assert _answer(cluster, joined) == (
-            "claim two of template two: containers x and y of pod default/train can run concurrently, but other containers join "
-            "their requests into one partition, covering requests a, b; without NRI its partitions are created at Prepare, one "
-            "for all containers that share a request; do not use requests of both in another container; node "
-            f"{cluster.node_name} works without NRI"
-        )
+        _check_denied(cluster, two_claims, "container x", "claim two", "claim more", "without NRI", cluster.node_name)
+        _check_denied(cluster, joined, "containers x and y", "requests a, b", "without NRI", cluster.node_name)
         assert _answer(cluster, _pod(_box("x", "two/a", "picky"))) == ""
     wait_until(lambda: _answer(cluster, two_claims) == "", "the webhook knows that the node is gone")
 
@@ -276,11 +260,9 @@ def test_a_pod_whose_request_another_pod_holds_waits_and_is_told_why(cluster: Cl
         told = _told(cluster, wanted)
         waiting = told["involvedObject"]["name"]
         holder = {"one": "other", "other": "one"}[waiting]
-        assert f"container main of pod default/{waiting} {wanted}{holder} holds; {_ONE_HOLDER}" in told["message"]
+        assert f"container main of pod default/{waiting} {wanted}{holder} holds" in told["message"]
         assert "nodeName" not in cluster.api.get(f"{PODS}/{waiting}")["spec"]
-        assert _answer(cluster, _sharing("third", "a")) == (
-            f"container main of pod default/third {wanted}{holder} holds; {_ONE_HOLDER}"
-        )
+        _check_denied(cluster, _sharing("third", "a"), "pod default/third", "request a", f"default/{holder} holds")
         assert _answer(cluster, _sharing("third", "b")) == ""
 
         cluster.api.delete(f"{PODS}/{holder}", grace_s=0)
@@ -294,5 +276,4 @@ def test_a_pod_that_gets_the_wrong_alternative_is_told_why(cluster: Cluster) -> 
         told = _told(cluster, "also sees the whole GPU of request any of claim default/train-either-")
 
         assert told["involvedObject"]["name"] == "train"
-        assert _UNLIMITED in told["message"]
         assert "nodeName" not in cluster.api.get(f"{PODS}/train")["spec"]

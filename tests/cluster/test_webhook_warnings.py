@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -38,16 +39,15 @@ def _warnings(cluster: Cluster, folder: Path, asked: Object) -> list[str]:
 
 
 def test_a_claim_that_waits_for_a_larger_gpu_gets_a_warning(cluster: Cluster, tmp_path: Path) -> None:
-    assert _warnings(cluster, tmp_path, request("gpu", memory="100Gi", cores="30")) == [
-        "Warning: request gpu needs 100.0 GiB of one GPU, but the largest has 79.6 GiB (large, GPU 0); request less"
-    ]
+    (warning,) = _warnings(cluster, tmp_path, request("gpu", memory="100Gi", cores="30"))
+
+    assert re.match(r"Warning: request gpu .*100\.0 GiB.*79\.6 GiB \(large, GPU 0\)", warning)
 
 
 def test_a_claim_that_waits_for_its_device_class_gets_a_warning(cluster: Cluster, tmp_path: Path) -> None:
-    assert _warnings(cluster, tmp_path, {"name": "gpu", "exactly": {"deviceClassName": "vgpu"}}) == [
-        "Warning: request gpu names the device class vgpu, which does not exist; available classes: gpu-manager, mig-manager, "
-        "vgpu-manager"
-    ]
+    (warning,) = _warnings(cluster, tmp_path, {"name": "gpu", "exactly": {"deviceClassName": "vgpu"}})
+
+    assert re.match(r"Warning: request gpu .*class vgpu\b.*gpu-manager, mig-manager, vgpu-manager", warning)
 
 
 def test_a_class_that_was_made_a_moment_ago_is_known(cluster: Cluster, tmp_path: Path) -> None:

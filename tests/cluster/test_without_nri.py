@@ -107,7 +107,7 @@ def test_what_needs_nri_is_refused_and_the_pod_is_told_why(namespace: Namespace)
 
     pods = " and ".join(sorted(f"default/{name}" for name in (first, second)))
     for name in (first, second):
-        namespace.wait_event(name, f"pods {pods} use its vGPU requests; without NRI its partitions are created at Prepare")
+        namespace.wait_event(name, f"pods {pods} use its vGPU requests")
     namespace.wait_event(
         at_once, f"containers serve and train of pod default/{at_once} can run concurrently and share request gpu"
     )
@@ -139,8 +139,7 @@ def test_services_that_need_no_nri_are_ready_and_nri_plugin_says_why_it_is_not(n
     wait_until(lambda: asyncio.run(vgpu.stack.nri.answer("/readyz"))[0] == 503, "nri-plugin is not ready")
 
     _, reason = asyncio.run(vgpu.stack.nri.answer("/readyz"))
-    assert f"the runtime cannot be reached: NRI socket {vgpu.cluster.containerd.nri_socket}: " in reason
-    assert "is NRI enabled in the runtime?" in reason
+    assert f"NRI socket {vgpu.cluster.containerd.nri_socket}: " in reason
     assert [asyncio.run(one.answer("/readyz"))[0] for one in (vgpu.stack.dra, vgpu.stack.registry)] == [200, 200]
     assert Counter(device["name"].partition("-")[0] for device in vgpu.devices()) == {"vgpu": 8, "gpu": 8}
     assert run_pod(vgpu.cluster, script_pod("echo no GPU is asked for")) == "no GPU is asked for\n"

@@ -7,15 +7,18 @@ from __future__ import annotations
 
 import http.client
 import json
+import select
 import ssl
 import time
+import weakref
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import Any
 
 Object = dict[str, Any]
 
 _CALL_S = 30.0
-_POLL_S = 0.1
+_POLL_S = 0.2
 
 
 class ApiError(Exception):
@@ -32,12 +35,14 @@ class ApiError(Exception):
 
 
 class Api:
-    """Calls to one API server on 127.0.0.1, each on a connection of its own: a killed server leaves nothing half open."""
+    """Calls to one API server on 127.0.0.1, from any thread. Connections are reused: a handshake costs more than a poll."""
 
     def __init__(self, port: int, *, authority: str, certificate: str, key: str) -> None:
         self._port = port
         self._context = ssl.create_default_context(cafile=authority)
         self._context.load_cert_chain(certificate, key)
+        self._idle: list[http.client.HTTPSConnection] = []
+        weakref.finalize(self, _close_all, self._idle)
 
     def call(self, method: str, path: str, body: object = None, *, content_type: str = "application/json") -> str:
         """The text of the answer.
@@ -46,14 +51,16 @@ class Api:
             ApiError: the answer is not 2xx.
             OSError, http.client.HTTPException: there is no answer.
         """
-        connection = http.client.HTTPSConnection("127.0.0.1", self._port, context=self._context, timeout=_CALL_S)
+        connection = self._take_connection()
         try:
             headers = {"Content-Type": content_type, "Accept": "application/json"}
             connection.request(method, path, None if body is None else json.dumps(body), headers)
             response = connection.getresponse()
             text = response.read().decode()
-        finally:
+        except BaseException:
             connection.close()
+            raise
+        self._idle.append(connection)
         if not 200 <= response.status < 300:
             raise ApiError(response.status, text)
         return text
@@ -123,3 +130,16 @@ class Api:
             about = event["involvedObject"]
             # Some of Kubernetes' own are about nothing that has a name.
             yield f"{about.get('kind')}/{about.get('name')} {event.get('reason')}: {event.get('message')}"
+
+    def _take_connection(self) -> http.client.HTTPSConnection:
+        with suppress(IndexError):
+            connection = self._idle.pop()
+            if connection.sock is not None and select.select([connection.sock], [], [], 0)[0]:
+                connection.close()  # the server has closed it; the next request reconnects
+            return connection
+        return http.client.HTTPSConnection("127.0.0.1", self._port, context=self._context, timeout=_CALL_S)
+
+
+def _close_all(connections: list[http.client.HTTPSConnection]) -> None:
+    for connection in connections:
+        connection.close()

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import os
+import signal
+from contextlib import suppress
+
 from vgpu_testkit.host import cgroup_trees
 
 _EMPTY_WITHIN_S = 10.0
@@ -25,6 +29,22 @@ def remove(name: str) -> None:
         TimeoutError: a process did not end.
     """
     cgroup_trees.remove([root / name for root in cgroup_trees.roots()], within_s=_EMPTY_WITHIN_S)
+
+
+def container_processes(name: str, container_id: str) -> list[int]:
+    """The host PIDs of a container below the cgroup, by the first hierarchy that has it. Empty once it has exited."""
+    patterns = [f"{name}/kubepods/{qos}pod*/{container_id}/cgroup.procs" for qos in ("besteffort/", "burstable/", "")]
+    with suppress(OSError, StopIteration):
+        file = next(found for root in cgroup_trees.roots() for pattern in patterns for found in root.glob(pattern))
+        return [int(pid) for pid in file.read_text().split()]
+    return []
+
+
+def kill_container(name: str, container_id: str) -> None:
+    """Sends SIGKILL to the processes of a container below the cgroup."""
+    for pid in container_processes(name, container_id):
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
 
 
 def exists(name: str) -> bool:

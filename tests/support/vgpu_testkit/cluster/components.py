@@ -12,6 +12,8 @@ from vgpu_testkit.cluster.config import Settings
 from vgpu_testkit.cluster.namespace import SERVICE_NETWORK
 
 API_PORT = 443
+# The attach-detach controller polls ten times a second. A test cluster has no storage to attach.
+_CONTROLLERS = "*,-persistentvolume-attach-detach-controller,-persistentvolume-expander-controller,-selinux-warning-controller"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,6 +104,8 @@ def _controller_manager(settings: Settings) -> Component:
             f"--root-ca-file={certificates.authority}",
             f"--service-account-private-key-file={certificates.service_account_key}",
             "--use-service-account-credentials=true",
+            f"--controllers={_CONTROLLERS}",
+            "--kube-api-qps=200",
             # It makes this folder, in /usr/libexec otherwise.
             f"--flex-volume-plugin-dir={settings.root / 'volume-plugins'}",
             _gates(settings),
@@ -136,6 +140,8 @@ def node_agent(settings: Settings) -> Component:
             f"--root-dir={settings.kubelet_root}",
             f"--hostname-override={settings.node_name}",
             f"--node-ip={settings.network.address}",
+            # Nothing reads cAdvisor's statistics.
+            "--housekeeping-interval=5m",
         ),
         port=10248,
         scheme="http",

@@ -29,6 +29,7 @@ class Settings:
     cgroup: str
     runtime_socket: Path
     feature_gates: Mapping[str, bool]
+    kubelet_config: Mapping[str, object]
     network: Network = FIRST_NODE
 
     @property
@@ -113,13 +114,14 @@ def files(settings: Settings) -> dict[Path, str]:
     }
 
 
-# The audit log has what changes something, and who did it.
+# The audit log has what changes something, and who did it. It also has the watches of ResourceSlices.
 _AUDIT_POLICY = {
     "apiVersion": "audit.k8s.io/v1",
     "kind": "Policy",
     "omitStages": ["RequestReceived"],
     "rules": [
         {"level": "Metadata", "verbs": ["create", "update", "patch", "delete", "deletecollection"]},
+        {"level": "Metadata", "verbs": ["watch"], "resources": [{"group": "resource.k8s.io", "resources": ["resourceslices"]}]},
         {"level": "None"},
     ],
 }
@@ -181,6 +183,7 @@ def _kubelet(settings: Settings) -> dict[str, Any]:
         # its default of a minute only has tests wait. Source: kuberuntime_manager.go, SyncPod returns no error for it.
         "syncFrequency": "10s",
         "featureGates": dict(settings.feature_gates),
+        **settings.kubelet_config,
     }
 
 

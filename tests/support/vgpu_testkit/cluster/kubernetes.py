@@ -12,6 +12,7 @@ import json
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -43,8 +44,11 @@ class Cluster:
         nri: bool = True,
         request_timeout: str = "2s",
         feature_gates: Mapping[str, bool] | None = None,
+        kubelet_config: Mapping[str, object] | None = None,
     ) -> None:
         """`containerd` is the program, `release` the line of Kubernetes; `feature_gates` come over those of `Programs`.
+
+        `kubelet_config` overrides fields of the KubeletConfiguration.
 
         Raises:
             ClusterFailed: that release is not built.
@@ -62,6 +66,7 @@ class Cluster:
             cgroup=f"vgpu-cluster-{root.name}",
             runtime_socket=root / "c/containerd.sock",
             feature_gates={**programs.feature_gates, **(feature_gates or {})},
+            kubelet_config=kubelet_config or {},
         )
         self._containerd_program = containerd
         self._containerd_options: dict[str, Any] = {"nri": nri, "request_timeout": request_timeout}
@@ -129,7 +134,7 @@ class Cluster:
         """Everything that changed something, one JSON object a line."""
         return self._settings.audit_log
 
-    @property
+    @cached_property
     def api(self) -> Api:
         """The API server, as admin."""
         certificates = self._settings.certificates
@@ -201,9 +206,11 @@ class Cluster:
 
     def audit_events(self) -> Iterator[Object]:
         """What has changed something so far, the oldest first."""
-        if self.audit_log.exists():
-            for line in self.audit_log.read_text().splitlines():
-                yield json.loads(line)
+        return (event for event in self._audited() if event["verb"] != "watch")
+
+    def slice_watches(self, user: str) -> int:
+        """How many watches of ResourceSlices this user has started."""
+        return sum(event["stage"] == "ResponseStarted" and event["user"]["username"] == user for event in self._audited())
 
     def wait_node_ready(self, *, timeout_s: float = _READY_S) -> Object:
         """The node, once its condition Ready is True."""
@@ -227,6 +234,10 @@ class Cluster:
         machine.join(self.machine)
         self.api.wait_for(f"/api/v1/nodes/{name}", is_ready, timeout_s=_READY_S)
         return machine
+
+    def _audited(self) -> Iterator[Object]:
+        *lines, _incomplete = self.audit_log.read_text().split("\n") if self.audit_log.exists() else [""]
+        return map(json.loads, lines)
 
     def _make_machine(self, settings: Settings, *, ports: Iterable[int] = ()) -> Machine:
         return Machine(settings, containerd=self._containerd_program, options=self._containerd_options, ports=ports)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import uuid
 from typing import Any
 
+from vgpu_testkit.cluster import cgroups
 from vgpu_testkit.cluster.api import Object
 from vgpu_testkit.cluster.kubernetes import Cluster
 from vgpu_testkit.containerd import image
@@ -20,6 +21,21 @@ def script_pod(script: str, *, claim: str | None = None) -> Object:
         container["resources"] = {"claims": [{"name": "gpu"}]}
         spec["resourceClaims"] = [{"name": "gpu", "resourceClaimName": claim}]
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": f"p-{uuid.uuid4().hex[:8]}"}, "spec": spec}
+
+
+def container_ids(pod: Object) -> list[str]:
+    """The runtime's IDs of the pod's app containers that have been created."""
+    statuses = pod["status"].get("containerStatuses", [])
+    return [one["containerID"].removeprefix("containerd://") for one in statuses if "containerID" in one]
+
+
+def delete_pods(cluster: Cluster) -> None:
+    """Deletes the pods of the default namespace. Each stays in the API server until kubelet has cleaned up after it."""
+    for pod in cluster.api.get(PODS)["items"]:
+        cluster.api.delete(f"{PODS}/{pod['metadata']['name']}", grace_s=1)
+        # A container's first process ignores SIGTERM, and kubelet waits at least two seconds before it sends SIGKILL.
+        for container_id in container_ids(pod):
+            cgroups.kill_container(cluster.machine.settings.cgroup, container_id)
 
 
 def run_pod(cluster: Cluster, pod: Object) -> str:

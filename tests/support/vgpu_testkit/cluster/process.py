@@ -16,7 +16,7 @@ from vgpu_testkit.cluster.namespace import Namespace
 _HEALTHY_S = 60.0
 # kube-apiserver waits a minute for its watchers to go, and they do not.
 _END_S = 10.0
-_POLL_S = 0.05
+_POLL_S = 0.2
 _PROBE_S = 2.0
 
 

@@ -28,6 +28,8 @@ UNASKED = "manager.nvidia.com/webhook"
 
 NAMESPACE = "vgpu-manager"
 
+_APPS = f"/apis/apps/v1/namespaces/{NAMESPACE}"
+_ALL_PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
 _REPOSITORY = Path(__file__).parents[5]
 PLAYGROUND = _REPOSITORY / "playground"
 """What `make playground` installs: base, the settings of production, and a library."""
@@ -98,8 +100,19 @@ def install(cluster: Cluster, kustomization: Path) -> None:
 
 def remove_webhook(cluster: Cluster) -> None:
     """Deletes the webhook's pods at once: they would answer for ten seconds more, and their namespace would wait for them."""
-    kubectl(cluster, "delete", "--ignore-not-found", "deployment/vgpu-webhook", "-n", NAMESPACE)
-    kubectl(cluster, "delete", "pods", "-n", NAMESPACE, "-l", "app.kubernetes.io/component=webhook", "--grace-period=1")
+    api, selector = cluster.api, "labelSelector=app.kubernetes.io/component=webhook"
+    api.delete(f"{_APPS}/deployments/vgpu-webhook")
+    wait_until(lambda: not api.get(f"{_APPS}/replicasets?{selector}")["items"], "nothing recreates the webhook's pods")
+    api.delete(f"{_ALL_PODS}?{selector}&gracePeriodSeconds=1")
+    wait_until(lambda: not api.get(f"{_ALL_PODS}?{selector}")["items"], "the webhook's pods are gone")
+
+
+def remove_workloads(cluster: Cluster) -> None:
+    """Deletes all pods of our namespace. The deletion of a namespace with pods is retried only after half their grace period."""
+    cluster.api.delete(f"{_APPS}/daemonsets")
+    remove_webhook(cluster)
+    cluster.api.delete(_ALL_PODS)
+    wait_until(lambda: not cluster.api.get(_ALL_PODS)["items"], "our pods are gone", timeout_s=120)
 
 
 def wait_rolled_out(cluster: Cluster) -> None:
@@ -128,8 +141,8 @@ def overlay(folder: Path, *, components: Iterable[str] = (), images: Iterable[Ma
 
 
 def uninstall(cluster: Cluster) -> None:
-    """Deletes the product as a user does. kubelet removes the node's ResourceSlices half a minute later."""
-    remove_webhook(cluster)
+    """Deletes the product. kubelet removes the node's ResourceSlices half a minute later."""
+    remove_workloads(cluster)
     kubectl(cluster, "delete", "--ignore-not-found", "-k", str(PLAYGROUND), "--timeout=120s")
 
 
@@ -142,7 +155,7 @@ def gpu_node(cluster: Cluster, native: Path) -> Iterator[Node]:
 
 
 @contextmanager
-def deployed(cluster: Cluster, native: Path) -> Iterator[VgpuCluster]:
+def deployed(cluster: Cluster, native: Path, kustomization: Path = PLAYGROUND) -> Iterator[VgpuCluster]:
     """In the block, the product runs on the cluster's node; afterwards it is gone."""
     with gpu_node(cluster, native) as node:
         vgpu_node.import_demo_image(cluster.containerd, native, node.root / "image.tar")
@@ -150,7 +163,7 @@ def deployed(cluster: Cluster, native: Path) -> Iterator[VgpuCluster]:
         try:
             # What the webhook refuses is to reach the node here: these tests are about what the node does then.
             kubectl(cluster, "label", "--overwrite", "namespace", "default", f"{UNASKED}=off")
-            install(cluster, PLAYGROUND)
+            install(cluster, kustomization)
             running = VgpuCluster(cluster=cluster, stack=pod_stack(cluster, node))
             running.settle()
             yield running

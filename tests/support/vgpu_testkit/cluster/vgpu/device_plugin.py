@@ -26,7 +26,7 @@ _KUSTOMIZE = Path(__file__).parents[5] / "deploy/kustomize"
 _PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
 _CONFIG = f"/api/v1/namespaces/{NAMESPACE}/configmaps/vgpu-device-plugin"
 _RUNTIME_CLASSES = "/apis/node.k8s.io/v1/runtimeclasses"
-# As in playground/simulated-driver.yaml. An ill GPU recovers in 15 s. kubelet tells the Node every 10 s.
+# As in playground/simulated-driver.yaml. The GPUs are polled every second.
 _SIMULATED: Object = {
     "apiVersion": "apps/v1",
     "kind": "DaemonSet",
@@ -37,7 +37,7 @@ _SIMULATED: Object = {
                 "containers": [
                     {
                         "name": "device-plugin",
-                        "env": [{"name": "VGPU_PROC_ROOT", "value": "/host-proc"}, {"name": "VGPU_GPU_POLL", "value": "5"}],
+                        "env": [{"name": "VGPU_PROC_ROOT", "value": "/host-proc"}, {"name": "VGPU_GPU_POLL", "value": "1"}],
                         "volumeMounts": [{"name": "host-proc", "mountPath": "/host-proc", "readOnly": True}],
                     }
                 ],

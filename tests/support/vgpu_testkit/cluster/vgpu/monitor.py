@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from vgpu_state.usage import NodeUse, decode_usage
-from vgpu_testkit.cluster.kubernetes import Cluster
-from vgpu_testkit.cluster.vgpu.deployment import NAMESPACE, kubectl
+from vgpu_testkit.cluster.kubernetes import Cluster, is_ready
+from vgpu_testkit.cluster.vgpu.deployment import NAMESPACE
 from vgpu_testkit.cluster.vgpu.services import wait_until
 
 
 def usage(cluster: Cluster) -> NodeUse:
     selector = "app.kubernetes.io/component=monitor"
-    name = kubectl(cluster, "get", "pods", "-n", NAMESPACE, "-l", selector, "-o", "jsonpath={.items[0].metadata.name}")
-    return decode_usage(kubectl(cluster, "get", "--raw", f"/api/v1/namespaces/{NAMESPACE}/pods/{name}:9405/proxy/usage").encode())
+    pods = f"/api/v1/namespaces/{NAMESPACE}/pods"
+    listed = cluster.api.wait_for(f"{pods}?labelSelector={selector}", lambda found: any(map(is_ready, found["items"])))
+    name = next(filter(is_ready, listed["items"]))["metadata"]["name"]
+    return decode_usage(cluster.api.call("GET", f"{pods}/{name}:9405/proxy/usage").encode())
 
 
 def usage_with(cluster: Cluster, pod: str, *, processes: int) -> NodeUse:

@@ -15,8 +15,9 @@ from typing import Any
 
 import yaml
 
+from vgpu_testkit.cluster import cgroups
 from vgpu_testkit.cluster.api import ApiError, Object
-from vgpu_testkit.cluster.pods import PODS
+from vgpu_testkit.cluster.pods import PODS, container_ids, delete_pods
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
 from vgpu_testkit.containerd import vgpu_node
@@ -36,6 +37,7 @@ STAY = SCRIPT + "exec sleep 100000"
 END = SCRIPT + "sleep 1"
 SLEEP = "exec sleep 100000"
 
+_EVENTS = "/api/v1/namespaces/default/events"
 _RUNNING_S = 90.0
 _TOLD_S = 60.0
 # A kubelet that was away when a pod went finds out about its claims once a minute.
@@ -127,9 +129,10 @@ class Namespace:
             AssertionError: one does not within 90 s; with what is known of it.
         """
         deadline = time.monotonic() + _RUNNING_S
-        while waiting := [name for name in names if not _runs(self.pod(name))]:
-            assert time.monotonic() < deadline, "\n".join(line for name in waiting for line in self.story(name))
-            time.sleep(0.2)
+        for name in names:
+            while not _runs(self.pod(name)):
+                assert time.monotonic() < deadline, "\n".join(self.story(name))
+                time.sleep(0.2)
 
     def delete(self, name: str, *, grace_s: int | None = None) -> None:
         self.vgpu.cluster.api.delete(f"{PODS}/{name}", grace_s=grace_s)
@@ -207,14 +210,9 @@ class Namespace:
         wait_until(holds, f"{name} was restarted {count} times")
 
     def processes(self, name: str) -> list[int]:
-        """The host PIDs of the pod's containers, ascending, by the first hierarchy that has their cgroups."""
-        ids = [one["containerID"].removeprefix("containerd://") for one in self.pod(name)["status"]["containerStatuses"]]
-        cgroup = f"vgpu-cluster-{self.vgpu.cluster.root.name}/kubepods"
-        places = [
-            next(one for way in ("", "*/") for one in Path("/sys/fs/cgroup").glob(f"{way}{cgroup}/**/{container}/cgroup.procs"))
-            for container in ids
-        ]
-        return sorted(int(pid) for place in places for pid in place.read_text().split())
+        """The host PIDs of the pod's containers, ascending."""
+        cgroup = self.vgpu.cluster.machine.settings.cgroup
+        return sorted(pid for one in container_ids(self.pod(name)) for pid in cgroups.container_processes(cgroup, one))
 
     def partition(self, name: str, container: str = "main") -> Path:
         """The host's directory of a container's private state."""
@@ -242,10 +240,10 @@ class Namespace:
             NotSettled: something is left after two minutes.
         """
         api = self.vgpu.cluster.api
-        for collection in (PODS, CLAIMS, TEMPLATES):
-            for one in api.get(collection)["items"]:
-                # One second, whatever a pod itself says: none waits to be ended, and none vanishes before kubelet has ended it.
-                api.delete(f"{collection}/{one['metadata']['name']}", grace_s=1)
+        delete_pods(self.vgpu.cluster)
+        # Kubernetes' own Events would pile up, and every poll for an Event reads them all.
+        for collection in (CLAIMS, TEMPLATES, f"{_EVENTS}?fieldSelector=reportingComponent!%3Dvgpu-dra-plugin"):
+            api.delete(collection)
         for collection in (PODS, CLAIMS, TEMPLATES):
             wait_until(partial(self._is_empty, collection), f"nothing at {collection}", timeout_s=_GONE_S)
         left: list[str] = []

@@ -29,6 +29,8 @@ SLICES = f"{account.RESOURCES}/resourceslices"
 
 _READY_S = 60.0
 _POLL_S = 0.1
+_SLOW_AFTER_S = 3.0
+_SLOW_POLL_S = 0.5
 
 
 class NotSettled(Exception):
@@ -173,11 +175,12 @@ def wait_until(holds: Callable[[], Any], what: str, *, timeout_s: float = _READY
     Raises:
         NotSettled: it did not within `timeout_s`; says `what`.
     """
-    deadline = time.monotonic() + timeout_s
+    began = time.monotonic()
     while not holds():
-        if time.monotonic() > deadline:
+        waited_s = time.monotonic() - began
+        if waited_s > timeout_s:
             raise NotSettled(f"not within {timeout_s:g} s: {what}")
-        time.sleep(_POLL_S)
+        time.sleep(_POLL_S if waited_s < _SLOW_AFTER_S else _SLOW_POLL_S)
 
 
 def _supervise(daemons: tuple[Daemon, ...], done: threading.Event) -> None:

@@ -1,0 +1,112 @@
+"""Optional components, applied to a running installation as a user's overlay names them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from vgpu_testkit.cluster.api import Object
+from vgpu_testkit.cluster.vgpu import deployment
+from vgpu_testkit.cluster.vgpu.deployment import NAMESPACE, kubectl
+from vgpu_testkit.cluster.vgpu.monitor import usage
+from vgpu_testkit.cluster.vgpu.pod_daemons import PODS
+from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, pod, request
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
+from vgpu_testkit.containerd.vgpu_node import Slice
+from vgpu_testkit.node.manifests import GIB
+
+pytestmark = pytest.mark.timeout(300)
+
+_VOLUME_POLICY = Path(__file__).parents[2] / "deploy/kustomize/components/without-nri/admission.yaml"
+_MONITOR = "monitor-virtual-memory shared-loads"
+_SMALL = claim_spec(request("gpu", memory="8Gi", cores="30"))
+_OF_SMALL = [Slice(memory_bytes=8 * GIB, cores_percent=30)]
+
+
+@pytest.fixture(scope="module")
+def vgpu(disposable: VgpuCluster) -> VgpuCluster:
+    return disposable
+
+
+@pytest.fixture(scope="module", autouse=True)
+def components(vgpu: VgpuCluster, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Iterator[None]:
+    """The product has these components instead of the previous test's."""
+    names = request.param.split()
+    deployment.install(vgpu.cluster, deployment.overlay(tmp_path_factory.mktemp("components") / "overlay", components=names))
+    kubectl(vgpu.cluster, "rollout", "status", "daemonset/vgpu-monitor", "-n", NAMESPACE, "--timeout=120s")
+    if "without-nri" in names:
+        wait_until(lambda: all("worksWithoutNri" in one["attributes"] for one in _shares(vgpu)), "the slices are updated")
+        yield
+        kubectl(vgpu.cluster, "delete", "-f", str(_VOLUME_POLICY))
+    else:
+        vgpu.settle()
+        yield
+
+
+def _shares(vgpu: VgpuCluster) -> list[Object]:
+    return [one for one in vgpu.devices() if one["name"].startswith("vgpu-")]
+
+
+@pytest.mark.parametrize("components", [_MONITOR], indirect=True)
+def test_containers_find_the_load_of_the_gpus_where_the_user_wants_it(namespace: Namespace) -> None:
+    name = namespace.run(pod(namespace.template(claim_spec(request("gpu", memory="8Gi", cores="30")))))
+
+    assert namespace.seen(name)[-1]["sm_watcher"] == 1
+    wait_until(
+        lambda: "1311232" in namespace.inside(name, "wc", "-c", "/etc/vgpu-manager/watcher/sm_util.config"),
+        "the container sees the file",
+    )
+
+
+# What the enforcement library writes when a process has 1 MiB beside the GPU with this index.
+LEDGER = r"""
+write() { dd of=/tmp/.vmem_node/vmem_node.config bs=1 seek=$1 conv=notrunc; }
+dd if=/dev/zero of=/tmp/.vmem_node/vmem_node.config bs=327680 count=1
+printf 'DNMV\1\0\0\0\0\1\4\0\20\0\0\0' | write 0
+printf '\7\0\0\0\0\0\0\0\0\0\20\0\0\0\0\0' | write $((128 + INDEX * 16392))
+printf '\1\0\0\0' | write $((128 + INDEX * 16392 + 16384))
+"""
+
+
+@pytest.mark.parametrize("components", [_MONITOR], indirect=True)
+def test_memory_beside_the_gpu_is_read_inside_the_container_where_the_user_wants_it(namespace: Namespace) -> None:
+    name = namespace.run(pod(namespace.template(claim_spec(request("gpu", memory="8Gi", cores="30"))), Box(script=SLEEP)))
+    (allocated,) = namespace.claim_of(name)["status"]["allocation"]["devices"]["results"]
+    (pid,) = namespace.processes(name)
+    index = int(allocated["device"].removeprefix("vgpu-"))
+    namespace.vgpu.stack.node.update_nvml(lambda state: state["gpus"][index].update(processes=[{"pid": pid, "used_mib": 1}]))
+
+    namespace.inside(name, "sh", "-c", LEDGER.replace("INDEX", str(index)))
+
+    def virtual_memory() -> list[int | None]:
+        parts = [part for one in usage(namespace.vgpu.cluster).containers if one.pod == name for part in one.parts]
+        return [part.virtual_memory_used_bytes for part in parts]
+
+    wait_until(lambda: virtual_memory() == [1 << 20], "the monitor shows the memory beside the GPU")
+
+
+@pytest.mark.parametrize("components", ["cgroup-mode without-nvidia-runtime extended-resource network-policy"], indirect=True)
+def test_components_can_be_used_together(namespace: Namespace) -> None:
+    """A whole GPU by its classic name, and a share whose library finds its processes by their cgroups."""
+    whole = pod({}, Box(script=SLEEP))
+    del whole["spec"]["resourceClaims"]
+    whole["spec"]["containers"][0]["resources"] = {"limits": {"nvidia.com/gpu": "1"}}
+
+    names = [namespace.run(whole), namespace.run(pod(namespace.template(_SMALL), Box(script=f"read-limits && {SLEEP}")))]
+
+    devices = [one for one in namespace.inside(names[0], "ls", "/dev").split() if one.removeprefix("nvidia").isdigit()]
+    assert len(devices) == 1
+    assert list(namespace.slices_now(names[1]).values()) == _OF_SMALL
+
+
+@pytest.mark.parametrize("components", ["without-nri"], indirect=True)
+def test_pods_get_their_share_from_the_pod_without_nri_plugin(namespace: Namespace) -> None:
+    (ours,) = namespace.vgpu.cluster.api.get(PODS)["items"]
+    assert [one["name"] for one in ours["spec"]["containers"]] == ["dra-plugin", "registry"]
+
+    name = namespace.run(pod(namespace.template(_SMALL)))
+
+    assert list(namespace.slices_now(name).values()) == _OF_SMALL
+    assert set(namespace.vgpu.modes().values()) == {"nri_disabled"}

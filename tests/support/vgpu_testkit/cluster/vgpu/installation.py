@@ -1,0 +1,39 @@
+"""One installation of the product that consecutive test modules share."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_testkit.cluster.vgpu.deployment import deployed
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster
+
+
+class SharedInstallation:
+    """Installs a kustomization at the first `use`, and keeps it until `remove`."""
+
+    def __init__(self, kustomization: Path) -> None:
+        self._kustomization = kustomization
+        self._stack = ExitStack()
+        self._running: VgpuCluster | None = None
+
+    @contextmanager
+    def use(self, cluster: Cluster, native: Path) -> Iterator[VgpuCluster]:
+        """The running product. Afterwards the simulated GPUs are restored, and the default namespace has no Events."""
+        if self._running is None:
+            self._running = self._stack.enter_context(deployed(cluster, native, self._kustomization))
+        running = self._running
+        node = running.stack.node
+        gpus = json.loads(node.nvml_state.read_text())["gpus"]
+        yield running
+        if self._running is running:
+            node.update_nvml(lambda state: state.update(gpus=gpus))
+        cluster.api.delete("/api/v1/namespaces/default/events")
+
+    def remove(self) -> None:
+        """Uninstalls the product, if it is installed."""
+        self._running = None
+        self._stack.close()
