@@ -1,0 +1,206 @@
+"""Files that earlier commits wrote decode without loss, and every format version has a fixture."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from vgpu_device.mps.plans import DaemonPlan, decode_plans
+from vgpu_gpus.health import encoding
+from vgpu_nri.containers import Device, DeviceRule, Pod, VgpuContainer
+from vgpu_nri.ledger.files import ContainerFiles
+from vgpu_nri.runtime import succession
+from vgpu_state.container_abi import Mount
+from vgpu_state.files import bindings, records, vgpu_config
+from vgpu_testkit.compatibility import commits, snapshots
+from vgpu_testkit.compatibility.scenarios import ATTACH, CGROUP_MODE, EAGER, FURTHER, HOME, MIXED, OPT_IN, RESIZE, SHARE
+from vgpu_testkit.node.manifests import GIB, Manifest
+
+COMMITS = sorted(file.stem for file in snapshots.STORED.glob("*.yaml"))
+GPU = "GPU-5e5a3bb1-7d0c-4d58-9c1a-00000000000"
+POD_UID = "0b9c2a3e-54f1-4c86-9b57-2f1d2b8f4c11"
+
+
+@pytest.fixture(scope="module")
+def stored(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A directory with one restored node per commit."""
+    root = tmp_path_factory.mktemp("stored")
+    for commit in COMMITS:
+        snapshots.restore(commit, root / commit)
+    return root
+
+
+def _read(node: Path, claim: Manifest, name: str) -> bytes:
+    (file,) = node.glob(f"etc/vgpu-manager/claims/{claim.uid}/**/{name}")
+    return file.read_bytes()
+
+
+@pytest.mark.parametrize(
+    ("name", "newest"),
+    [
+        ("claim.json", records.READER),
+        ("binding.json", bindings.READER),
+        ("health.json", encoding.SCHEMA),
+        ("vgpu.config", vgpu_config._VERSION),
+    ],
+)
+def test_every_format_version_has_a_fixture(stored: Path, name: str, newest: int) -> None:
+    contents = [file.read_bytes() for file in stored.rglob(name)]
+
+    versions = {json.loads(raw)["schema"] if name.endswith(".json") else int.from_bytes(raw[4:8], "little") for raw in contents}
+
+    assert versions == set(range(1, newest + 1)), "record a fixture: docs/dev/compatibility.md#stored-state"
+
+
+@pytest.mark.parametrize("commit", COMMITS)
+def test_records_and_bindings_are_encoded_again_to_the_same_bytes(stored: Path, commit: str) -> None:
+    """No field is lost, and the commit can still read the files after a rollback."""
+    claims, holders = ([file.read_bytes() for file in (stored / commit).rglob(name)] for name in ("claim.json", "binding.json"))
+
+    assert claims
+    assert holders
+    assert [records.encode_record(records.decode_record(raw)) for raw in claims] == claims
+    assert [bindings.encode_binding(bindings.decode_binding(raw)) for raw in holders] == holders
+
+
+@pytest.mark.parametrize("commit", ["b8e4f12", "d070a8e"])
+def test_record_1_has_its_share(stored: Path, commit: str) -> None:
+    record = records.decode_record(_read(stored / commit, SHARE, "claim.json"))
+
+    (share,) = record.vgpus
+    assert (record.claim.namespace, record.claim.name, record.state.value) == ("research", "share", "prepared")
+    assert (record.policy.value, record.compatibility, record.eager, record.is_stale) == ("fixed", 236, None, False)
+    assert (share.request, share.pool, share.device, share.gpu_uuid) == ("gpu", "node-a", "vgpu-0", f"{GPU}0")
+    assert (share.consumed.memory_bytes, share.consumed.cores_percent) == (8 * GIB, 50)
+
+
+@pytest.mark.parametrize("commit", ["fdcc91a", "d070a8e"])
+def test_record_2_has_its_policy_whole_gpu_and_mig_device(stored: Path, commit: str) -> None:
+    record = records.decode_record(_read(stored / commit, MIXED, "claim.json"))
+
+    share, whole, mig = record.results
+    assert (record.policy.value, share.device, share.consumed.memory_bytes) == ("balance", "vgpu-1", 8 * GIB)
+    assert (whole.device, whole.gpu_uuid, whole.has_admin_access) == ("gpu-2", f"{GPU}2", False)
+    assert (mig.device, mig.gpu_uuid, mig.mig_uuid) == ("gpu-3-mig-19-2-1", f"{GPU}3", "MIG-5e5a3bb1-7d0c-4d58-9c1a-001900020003")
+
+
+@pytest.mark.parametrize("commit", ["c4574b2", "d070a8e"])
+def test_record_3_has_its_eager_partition_and_compatibility_mode(stored: Path, commit: str) -> None:
+    eager = records.decode_record(_read(stored / commit, EAGER, "claim.json")).eager
+    limits = vgpu_config.decode_limits(_read(stored / commit, EAGER, "vgpu.config"))
+
+    (partition,) = eager.partitions
+    assert (eager.pod.name, eager.pod.uid, partition.requests) == ("two-workers-0", POD_UID, ("gpu",))
+    assert [(one.name, one.kind.value) for one in partition.containers] == [("warm", "app")]
+    assert partition.register_uuid == limits.register_uuid
+    assert records.decode_record(_read(stored / commit, CGROUP_MODE, "claim.json")).compatibility == 101
+
+
+@pytest.mark.parametrize(
+    ("claim", "home", "container", "limits"),
+    [(RESIZE, SHARE, "train", {0: (12 * GIB, 60)}), (ATTACH, OPT_IN, "notebook", {7: (4 * GIB, 10)})],
+    ids=["resize", "attach"],
+)
+def test_record_4_has_its_target_whose_limits_include_it(
+    stored: Path, claim: Manifest, home: Manifest, container: str, limits: dict[int, tuple[int, int]]
+) -> None:
+    record = records.decode_record(_read(stored / "22d84d3", claim, "claim.json"))
+    slots = vgpu_config.decode_limits(_read(stored / "22d84d3", home, "vgpu.config")).slots
+
+    extension, (share,) = record.extension, record.vgpus
+    assert (extension.target.pod.uid, extension.target.container) == (POD_UID, container)
+    assert (extension.home, extension.state) == (home.uid, "active")
+    assert (share.consumed.memory_bytes, share.consumed.cores_percent) == (4 * GIB, 10)
+    assert {index: (slot.memory_bytes, slot.cores_percent) for index, slot in slots.items() if slot.memory_bytes} == limits
+
+
+def test_record_4_has_its_hotplug_device(stored: Path) -> None:
+    record = records.decode_record(_read(stored / "22d84d3", OPT_IN, "claim.json"))
+
+    assert (record.is_hotplug, [result.device for result in record.results]) == (True, ["hotplug"])
+
+
+def test_binding_1_has_its_container(stored: Path) -> None:
+    binding = bindings.decode_binding(_read(stored / "fdcc91a", MIXED, "binding.json"))
+
+    runtime_id = "000000000b9c2a3e000000000000000000000000000000000000007365727665"
+    assert (binding.pod.namespace, binding.pod.name, binding.pod.uid) == ("research", "two-workers-0", POD_UID)
+    assert (binding.container, binding.runtime_id, binding.session, binding.state.value) == ("serve", runtime_id, 2, "created")
+    assert binding.cgroup == f"/kubepods/burstable/pod{POD_UID}/{runtime_id}"
+    assert (binding.grants, binding.home) == (("6eff3e3ff38cb994",), None)
+
+
+@pytest.mark.parametrize("commit", ["c4574b2", "d070a8e"])
+def test_binding_2_names_the_claim_that_has_the_partition(stored: Path, commit: str) -> None:
+    binding = bindings.decode_binding(_read(stored / commit, FURTHER, "binding.json"))
+
+    assert (binding.container, binding.home) == ("both", "4f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10")
+
+
+@pytest.mark.parametrize("commit", ["fdcc91a", "d070a8e"])
+def test_health_1_has_its_xid_and_loses_no_field(stored: Path, commit: str) -> None:
+    raw = (stored / commit / "etc/vgpu-manager/health.json").read_bytes()
+
+    health = encoding.decode_health(raw)
+
+    assert health.boot_id == "11111111-1111-4111-8111-111111111111"
+    assert [gpu.critical_xid for gpu in health.gpus.values()] == [None, None, 79, None, None, None, None, None]
+    old, new = json.loads(raw), json.loads(encoding.encode_health(health))
+    new["gpus"] = {uuid: {key: new["gpus"][uuid][key] for key in gpu} for uuid, gpu in old["gpus"].items()}
+    assert {key: new[key] for key in old} == old
+
+
+def test_limits_1_have_their_slots(stored: Path) -> None:
+    raw = _read(stored / "d070a8e", HOME, "vgpu.config")
+
+    limits = vgpu_config.decode_limits(raw)
+
+    slot = vgpu_config.Slot(uuid=f"{GPU}4", memory_bytes=8 * GIB, real_memory_bytes=8 * GIB, cores_percent=50, ceiling_percent=50)
+    assert limits.slots == {4: slot, 5: replace(slot, uuid=f"{GPU}5")}
+    assert (limits.pod_namespace, limits.pod_name, limits.pod_uid) == ("research", "two-workers-0", POD_UID)
+    assert (limits.container_name, limits.driver_version, limits.cuda_version) == ("both", "550.90.07", (12, 4))
+    assert vgpu_config.encode_limits(limits) == raw
+
+
+def test_nri_plugin_reads_the_containers_of_its_predecessor(stored: Path) -> None:
+    files = ContainerFiles(stored / "d070a8e/handover/containers")
+
+    assert list(files.live()) == [
+        VgpuContainer(
+            runtime_id="a" * 64,
+            name="train",
+            pod=Pod(uid="0b7e4a1c-2f63-4d0e-9b5a-000000000000", namespace="team-a", name="train-0", runtime_handler="nvidia"),
+            grants=(("0123456789abcdef", "3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10/gpu/00112233445566778899aabbccddeeff"),),
+            mounts=(Mount(destination="/data", source="/srv/data", type="bind", options=("rbind", "rw")),),
+            devices=(Device(path="/dev/nvidia0", type="c", major=195, minor=0),),
+            device_rules=(DeviceRule(is_allowed=False, type="", major=None, minor=None),),
+            cgroup_path=f"/kubepods/pod0b7e4a1c-2f63-4d0e-9b5a-000000000000/{'a' * 64}",
+            pid=4711,
+        )
+    ]
+    assert list(files.undelivered()) == [("b" * 64, "stopped"), ("c" * 64, "removed")]
+    assert list(files.told()) == ["d" * 64]
+
+
+def test_nri_plugin_resumes_the_session_of_its_predecessor_and_can_hand_it_back(stored: Path) -> None:
+    raw = (stored / "d070a8e/handover/session").read_bytes()
+
+    session = succession._decode(raw)
+
+    assert (session.id, session.state.name, session.synchronized_since) == (7, "SYNCHRONIZED", 12)
+    assert (session.runtime_name, session.runtime_version) == ("containerd", "v2.1.9")
+    assert succession._encode(session) == raw  # d070a8e rejects unknown keys
+
+
+def test_mps_plans_have_their_limits(stored: Path) -> None:
+    plans = decode_plans((stored / "d070a8e/handover/mps-plans").read_bytes())
+
+    assert plans == {"nvidia.com/gpu": DaemonPlan(gpus=(f"{GPU}0",), memory_mib=(20389,), thread_percent=25)}
+
+
+def test_missing_commit_is_reported_with_the_command_that_fetches_it(tmp_path: Path) -> None:
+    with pytest.raises(commits.CommitUnavailable, match=r"cannot read commit 0123456789ab in .* run `git fetch --unshallow`"):
+        commits.unpack("0123456789ab", tmp_path, "services")

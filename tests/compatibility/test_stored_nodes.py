@@ -1,0 +1,82 @@
+"""Today's dra-plugin process takes over the state that an earlier commit left on a node."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from vgpu_state.files.vgpu_config import decode_limits
+from vgpu_testkit.compatibility import scenarios, snapshots
+from vgpu_testkit.compatibility.scenarios import (
+    ATTACH,
+    BOTH,
+    CGROUP_MODE,
+    EAGER,
+    FURTHER,
+    HOME,
+    MIXED,
+    NOTEBOOK,
+    OPT_IN,
+    RESIZE,
+    SERVE,
+    SHARE,
+    TRAIN,
+    WARM,
+)
+from vgpu_testkit.dra.bench import DraBench, make_bench, make_kubelet
+
+# By commit: the claims, the running containers, and the numbers of the tainted GPUs. The first container uses the first claim.
+NODES = {
+    "b8e4f12": ([SHARE], [TRAIN], []),
+    "fdcc91a": ([MIXED], [SERVE], ["2"]),
+    "c4574b2": ([HOME, FURTHER, EAGER, CGROUP_MODE], [BOTH, WARM], []),
+    "d070a8e": ([SHARE, MIXED, HOME, FURTHER, EAGER, CGROUP_MODE], [TRAIN, SERVE, BOTH, WARM], ["2"]),
+    "22d84d3": ([SHARE, RESIZE, OPT_IN, ATTACH], [TRAIN, NOTEBOOK], []),
+}
+
+
+@pytest.fixture
+async def bench(short_dir: Path, native: Path) -> AsyncIterator[DraBench]:
+    bench = make_bench(short_dir, native=native)
+    scenarios.furnish(bench)
+    async with make_kubelet(bench.node) as bench.kubelet:
+        yield bench
+        bench.dra.kill()
+
+
+@pytest.mark.parametrize("commit", sorted(file.stem for file in snapshots.STORED.glob("*.yaml")))
+async def test_dra_plugin_keeps_serves_and_unprepares_the_claims_of(commit: str, bench: DraBench) -> None:
+    claims, containers, tainted = NODES[commit]
+    snapshots.restore(commit, bench.node.root)
+    for container in containers:
+        bench.host.populate(container.cgroup, [container.pid])
+    tree = bench.node.manager_dir / "claims"
+    before = {file: file.read_bytes() for file in tree.glob("[!.]*/**/*") if file.suffix in (".json", ".config")}
+
+    await bench.start()
+
+    states = {uid: claim["state"] for uid, claim in (await bench.dra.debug("claims")).items()}
+    assert states == {claim.uid: "prepared" for claim in claims}
+    holders = {one["container_id"] for one in await bench.dra.debug("partitions") if one["started"]}
+    assert holders == {container.runtime_id for container in containers}
+    assert [uuid[-1] for uuid, gpu in (await bench.dra.debug("health"))["gpus"].items() if gpu["taints"]] == tainted
+    assert {file: file.read_bytes() for file in before} == before
+
+    claim, container = claims[0], containers[0]
+    await bench.record_pids(claim, container, 77, container.pid)
+    assert (bench.claim_dir(claim) / container.partition / "config/pids.config").read_text() == f"77\n{container.pid}\n"
+
+    limits = bench.claim_dir(claim) / container.partition / "config/vgpu.config"
+    bench.end(container)
+    restarted = container.again()
+    await bench.ensure(claim, restarted, *([FURTHER] if container is BOTH else []))
+    bench.run(restarted)
+    await bench.record_start(restarted)
+    assert decode_limits(limits.read_bytes()).slots == decode_limits(before[limits]).slots
+
+    for container in (*containers, restarted):
+        bench.end(container)
+    await bench.unprepare(*claims)
+    assert [*tree.glob("[!.]*"), *bench.node.cdi_dir.iterdir()] == []

@@ -1,0 +1,62 @@
+"""Runs scenarios against the dra-plugin of a commit, and saves what it stored as tests/compatibility/stored/COMMIT.yaml."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import shutil
+import tempfile
+from pathlib import Path
+
+from vgpu_testkit.compatibility import commits, scenarios, snapshots
+from vgpu_testkit.dra.bench import DraBench, make_bench, make_kubelet
+
+_STATE = ("claims/**/*", "health.json", "boot-id")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("commit")
+    parser.add_argument("scenario", nargs="+", choices=scenarios.SCENARIOS)
+    chosen = parser.parse_args()
+    file = snapshots.STORED / f"{chosen.commit}.yaml"
+    if file.exists():
+        parser.error(f"{file} exists, and fixtures are never rewritten: record a newer commit")
+    with tempfile.TemporaryDirectory(prefix="v") as folder:
+        try:
+            bench = _bench_of(chosen.commit, Path(folder))
+        except commits.CommitUnavailable as exc:
+            parser.error(str(exc))
+        asyncio.run(_play(bench, chosen.scenario))
+        node = bench.node
+        paths = [path for pattern in _STATE for path in node.manager_dir.glob(pattern)]
+        snapshot = snapshots.encode_snapshot(node.root, [*paths, *node.cdi_dir.iterdir(), *node.root.glob("handover/**/*")])
+    file.write_text(f"# Written by the code of {chosen.commit}. Scenarios: {' '.join(chosen.scenario)}. Do not edit.\n{snapshot}")
+    print(f"wrote {file}")
+
+
+def _bench_of(commit: str, folder: Path) -> DraBench:
+    commits.unpack(commit, folder / "code", "services", "shared")
+    bench = make_bench(folder / "n", native=commits.REPOSITORY / "build/native")
+    sources = [*folder.glob("code/*/*/src"), commits.REPOSITORY / "tests/support"]
+    # Up to d070a8e, NVML must be able to load libcuda. Up to c4574b2, the library's file name has a version.
+    bench.dra.environment |= {"PYTHONPATH": ":".join(map(str, sources)), "LD_LIBRARY_PATH": str(bench.node.nvml_library.parent)}
+    bench.dra.environment["VGPU_HOST_ROOT"] = "/"  # the process is not in a container
+    library = bench.node.manager_dir / "libvgpu-control.so"
+    shutil.copy(library, f"{library}.v1.0.0")
+    scenarios.furnish(bench)
+    return bench
+
+
+async def _play(bench: DraBench, names: list[str]) -> None:
+    async with make_kubelet(bench.node) as bench.kubelet:
+        try:
+            await bench.start()
+            for name in names:
+                await scenarios.SCENARIOS[name](bench)
+        finally:
+            await asyncio.to_thread(bench.dra.stop)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,66 @@
+"""An earlier release, ready for `kubectl apply -k` on a test cluster.
+
+Building its images would take minutes. Instead, its source is mounted into today's images, and comes first on PYTHONPATH.
+"""
+
+from __future__ import annotations
+
+import compileall
+import json
+import shutil
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_testkit.compatibility import commits
+from vgpu_testkit.containerd import image
+
+COMMIT = "d070a8e"
+
+_WORKLOADS = ("base/daemonset.yaml", "components/monitor/daemonset.yaml", "components/webhook/deployment.yaml")
+_LIBRARY_IMAGE = "docker.io/coldzerofear/vgpu-manager-dra:v1.0.0"
+_LIBRARY = {
+    "/installed/libvgpu-control.so.v1.0.0": "libvgpu-control.so",
+    "/installed/ld.so.preload": "ld.so.preload",
+    "/installed/registry/device-client": "device-client",
+}
+_ENV = [
+    {"name": "PYTHONPATH", "value": "/release:/opt/vgpu"},
+    # The release finds no GPU unless NVML can load libcuda. On a real node, NVIDIA's container runtime provides it.
+    {"name": "LD_LIBRARY_PATH", "value": "/driver-root/usr/lib64"},
+]
+
+
+def write_overlay(folder: Path) -> None:
+    """Makes `folder` a kustomization with the release's playground and code.
+
+    Raises:
+        CommitUnavailable: the clone does not have the release.
+    """
+    commits.unpack(COMMIT, folder, "deploy", "playground", "services", "shared")
+    code = folder / "code"
+    for source in list(folder.glob("*/*/src")):
+        shutil.copytree(source, code, dirs_exist_ok=True)
+    compileall.compile_dir(code, quiet=1)
+    patches = [_patch(folder / "deploy/kustomize" / workload, code) for workload in _WORKLOADS]
+    document = {"resources": ["playground"], "patches": [{"patch": json.dumps(patch)} for patch in patches]}
+    (folder / "kustomization.yaml").write_text(json.dumps(document))
+
+
+def import_library_image(cluster: Cluster, native: Path, archive: Path) -> None:
+    """Gives the node the image from which the release installs the enforcement library, with the stand-in."""
+    image.write_image(archive, name=_LIBRARY_IMAGE, files={place: native / name for place, name in _LIBRARY.items()})
+    cluster.containerd.import_image(archive)
+
+
+def _patch(manifest: Path, code: Path) -> dict[str, Any]:
+    workload = next(yaml.safe_load_all(manifest.read_text()))
+    containers = [container["name"] for container in workload["spec"]["template"]["spec"]["containers"]]
+    mount = {"name": "release", "mountPath": "/release", "readOnly": True}
+    pod = {
+        "containers": [{"name": container, "env": _ENV, "volumeMounts": [mount]} for container in containers],
+        "volumes": [{"name": "release", "hostPath": {"path": str(code), "type": "Directory"}}],
+    }
+    return {**workload, "spec": {"template": {"spec": pod}}}

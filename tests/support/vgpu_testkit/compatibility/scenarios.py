@@ -1,0 +1,159 @@
+"""The workloads whose stored state is in tests/compatibility/stored. Each runs against the dra-plugin of any commit."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+from contextlib import suppress
+from dataclasses import replace
+
+from grpclib.exceptions import GRPCError
+
+from vgpu_testkit import polling
+from vgpu_testkit.dra.bench import DRIVER, Container, DraBench, half_a_gpu, kubelet_claim
+from vgpu_testkit.dra.extensions import HOTPLUG, extension, run_unprivileged
+from vgpu_testkit.node.manifests import Consumer, Manifest, PodManifest, whole
+
+
+def _claim(number: int, name: str) -> Manifest:
+    return half_a_gpu(name, device=f"vgpu-{number}", uid=f"{number}f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10")
+
+
+TRAIN, SERVE, BOTH, WARM = (
+    Container(name=name, requests=("gpu",), pid=4_000_000 + n) for n, name in enumerate(("train", "serve", "both", "warm"))
+)
+POD = PodManifest(name="two-workers-0", uid=WARM.pod_uid, containers=(Consumer(name="warm", uses={"eager": ()}),))
+
+SHARE, HOME, FURTHER = _claim(0, "share"), _claim(4, "home"), _claim(5, "further")
+MIXED = replace(
+    _claim(1, "mixed"),
+    shares=(*_claim(1, "mixed").shares, whole("whole", "gpu-2"), whole("slice", "gpu-3-mig-19-2-1")),
+    annotations={"nvidia.com/vgpu-compute-policy": "balance"},
+)
+EAGER = _claim(6, "eager")
+CGROUP_MODE = _claim(7, "cgroup-mode")
+NOTEBOOK = Container(name="notebook", pid=4_000_004)
+OPT_IN = replace(_claim(8, "opt-in"), shares=(HOTPLUG,))
+RESIZE = extension("resize", device="vgpu-0", uid="af0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10")
+ATTACH = extension("attach", device="vgpu-7", uid="bf0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10", container="notebook")
+
+# nri-plugin and device-plugin write these files with the same calls.
+_HANDOVER = """
+import sys
+from pathlib import Path
+from vgpu_device.mps.plans import DaemonPlan, encode_plans
+from vgpu_nri import wire
+from vgpu_nri.containers import Stage
+from vgpu_nri.ledger.files import ContainerFiles
+from vgpu_nri.protocol.session import Session
+from vgpu_nri.runtime.succession import _encode
+from vgpu_testkit.nri import messages
+
+folder = Path(sys.argv[1])
+(folder / "containers").mkdir(parents=True)
+files = ContainerFiles(folder / "containers")
+files.keep(wire.decode_start(messages.start().SerializeToString()).vgpu)
+files.end("b" * 64, Stage.STOPPED)
+files.end("c" * 64, Stage.REMOVED)
+files.tell("d" * 64)
+session = Session.resumed(
+    is_synchronized=True, session_id=7, runtime_name="containerd", runtime_version="v2.1.9", synchronized_since=12
+)
+(folder / "session").write_bytes(_encode(session))
+plan = DaemonPlan(gpus=("GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000000",), memory_mib=(20389,), thread_percent=25)
+(folder / "mps-plans").write_bytes(encode_plans({"nvidia.com/gpu": plan}))
+"""
+
+
+def furnish(bench: DraBench) -> None:
+    """Creates the MIG device and the API objects that the scenarios use."""
+    bench.node.partition_gpu("GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000003", (19, 2))
+    for manifest in (SHARE, MIXED, HOME, FURTHER, EAGER, CGROUP_MODE, OPT_IN, RESIZE, ATTACH):
+        replace(manifest, reserved_for=(POD,)).write(bench.claims)
+
+
+async def _share(bench: DraBench) -> None:
+    await _run(bench, TRAIN, SHARE)
+
+
+async def _mixed(bench: DraBench) -> None:
+    await _run(bench, SERVE, MIXED)
+
+
+async def _two_claims(bench: DraBench) -> None:
+    await _run(bench, BOTH, HOME, FURTHER)
+
+
+async def _eager(bench: DraBench) -> None:
+    POD.write(bench.claims)
+    await _restart(bench, gates="NRISupport=false")
+    await _prepare(bench, EAGER)
+    bench.create(EAGER, WARM)
+    bench.run(WARM)
+    await bench.register(EAGER, WARM)
+
+
+async def _cgroup_mode(bench: DraBench) -> None:
+    await _restart(bench, gates="DevicePluginClientMode=false")
+    await _prepare(bench, CGROUP_MODE)
+
+
+async def _resize(bench: DraBench) -> None:
+    await _share(bench)
+    await _prepare(bench, RESIZE)
+
+
+async def _attach(bench: DraBench) -> None:
+    await _restart(bench, gates="GPUHotplug=true")
+    await _run(bench, NOTEBOOK, OPT_IN)
+    await _prepare(bench, ATTACH)
+
+
+async def _xid(bench: DraBench) -> None:
+    file = bench.node.manager_dir / "health.json"
+
+    async def is_saved() -> bool:
+        return file.exists() and '"critical_xid": 79' in file.read_text()
+
+    bench.node.inject_event("GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000002", 8, 79)
+    await polling.until(is_saved)
+
+
+async def _handover(bench: DraBench) -> None:
+    arguments = ("-c", _HANDOVER, bench.node.root / "handover")
+    process = await asyncio.create_subprocess_exec(sys.executable, *arguments, env=os.environ | bench.dra.environment)
+    assert await process.wait() == 0
+
+
+SCENARIOS = {
+    "share": _share,
+    "mixed": _mixed,
+    "two-claims": _two_claims,
+    "eager": _eager,
+    "cgroup-mode": _cgroup_mode,
+    "resize": _resize,
+    "attach": _attach,
+    "xid": _xid,
+    "handover": _handover,
+}
+
+
+async def _run(bench: DraBench, container: Container, claim: Manifest, *further: Manifest) -> None:
+    await _prepare(bench, claim, *further)
+    await bench.ensure(claim, container, *further)
+    run_unprivileged(bench, container)
+    await bench.record_start(container)
+
+
+async def _prepare(bench: DraBench, *claims: Manifest) -> None:
+    assert bench.kubelet is not None
+    with suppress(GRPCError):  # the oldest commits have no RenewSession
+        await bench.nri.live()
+    await bench.kubelet.prepare(DRIVER, [kubelet_claim(claim) for claim in claims])
+
+
+async def _restart(bench: DraBench, *, gates: str) -> None:
+    await asyncio.to_thread(bench.dra.stop)
+    bench.dra.environment["VGPU_FEATURE_GATES"] = gates
+    await bench.start()

@@ -1,0 +1,61 @@
+"""Extracts from the kustomize tree what users' overlays and alert routes refer to."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import cache
+from typing import Any
+
+import yaml
+
+from vgpu_testkit.surface import source
+
+
+@cache
+def documents() -> list[tuple[str, dict[str, Any]]]:
+    """Each object, merge patch and kustomization, with its directory."""
+    root = source.ROOT / "deploy/kustomize"
+    found = [(file, one) for file in root.rglob("*.yaml") for one in yaml.load_all(file.read_text(), yaml.CSafeLoader)]
+    return [(str(file.parent.relative_to(root)), one) for file, one in found if isinstance(one, dict) and "kind" in one]
+
+
+def components() -> Iterator[str]:
+    """Bases, components and overlays."""
+    yield from (f"{folder} {one['kind']}" for folder, one in documents() if one["kind"] in ("Component", "Kustomization"))
+
+
+def objects() -> Iterator[str]:
+    """Targets of users' patches: objects, containers, ports, volumes and images."""
+    for _, one in documents():
+        for generator in one.get("configMapGenerator", ()):
+            yield f"ConfigMap/{generator['name']}"
+        for patch in one.get("patches", ()):
+            if patch.get("target", {}).get("version", "").startswith("alias"):
+                yield f"image {yaml.safe_load(patch['patch'])[0]['value'].partition(':')[0]}"
+        if "/alias" in one["apiVersion"]:  # see components/library-set/image-aliases.yaml
+            yield f"image {one['metadata']['name'].partition(':')[0]}"
+        elif "name" in one.get("metadata", ()):
+            name = f"{one['kind']}/{one['metadata']['name']}"
+            yield name
+            yield from (f"{name} webhook {webhook['name']}" for webhook in one.get("webhooks", ()))
+            yield from _pod_parts(name, one.get("spec", {}).get("template", {}).get("spec", {}))
+
+
+def alerts() -> Iterator[str]:
+    """Alerts with their labels, and recording rules."""
+    groups = [group for _, one in documents() if one["kind"] == "PrometheusRule" for group in one["spec"]["groups"]]
+    for rule in (rule for group in groups for rule in group["rules"]):
+        if "record" in rule:
+            yield f"record {rule['record']}"
+        else:
+            yield from (f"alert {rule['alert']} {label}={value}" for label, value in rule["labels"].items())
+
+
+def _pod_parts(owner: str, pod: dict[str, Any]) -> Iterator[str]:
+    yield from (f"{owner} volume {volume['name']}" for volume in pod.get("volumes", ()))
+    for container in (*pod.get("initContainers", ()), *pod.get("containers", ())):
+        name = f"{owner} container {container['name']}"
+        yield name
+        yield from (f"{name} port {port['name']}={port['containerPort']}" for port in container.get("ports", ()))
+        if "image" in container:
+            yield f"image {container['image'].partition(':')[0]}"
