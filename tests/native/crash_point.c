@@ -49,7 +49,10 @@ static void *real(const char *name)
     return found;
 }
 
-__attribute__((constructor)) static void begin(void)
+/* A forked child calls this again when it has its own variables. */
+PUBLIC void crash_point_attach(void);
+
+__attribute__((constructor)) void crash_point_attach(void)
 {
     const char *path = getenv("VGPU_CRASH_CONTROL"), *list = getenv("VGPU_CRASH_ROOTS");
     if (path == NULL || list == NULL)

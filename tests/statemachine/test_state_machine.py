@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import uuid
 from collections.abc import Callable, Coroutine, Iterator, Sequence
@@ -28,6 +29,8 @@ from vgpu_testkit.statemachine.world import World
 
 STEPS = 50
 EXAMPLES = int(os.environ.get("VGPU_STATE_MACHINE_EXAMPLES", "20"))
+SEED = int(os.environ.get("VGPU_STATE_MACHINE_SEED", "0"))
+SHARDS = 4  # separate tests, which run in parallel
 MAX_PODS = 4
 
 DISTURBED = ("create", "start", "end", "remove", "prepare", "prepare_again", "unprepare", "register")
@@ -310,25 +313,24 @@ def world(native: Path) -> Iterator[World]:
 
 
 @pytest.mark.timeout(1800)
-def test_tree_is_right_after_every_step(world: World) -> None:
+@pytest.mark.parametrize("shard", range(SHARDS))
+def test_tree_is_right_after_every_step(world: World, shard: int) -> None:
+    examples = math.ceil(EXAMPLES / SHARDS)
     NodeMachine.world = world
     settings = hypothesis.settings(
-        max_examples=EXAMPLES,
+        max_examples=examples,
         stateful_step_count=STEPS,
         deadline=None,
         database=None,
-        derandomize="VGPU_STATE_MACHINE_SEED" not in os.environ,
         suppress_health_check=list(hypothesis.HealthCheck),
         print_blob=True,
     )
-    if seed := os.environ.get("VGPU_STATE_MACHINE_SEED"):
-        hypothesis.seed(int(seed))(NodeMachine)
-    print(f"state machine: {EXAMPLES} examples of {STEPS} steps, seed {seed or 'fixed'}")
+    hypothesis.seed(SEED * SHARDS + shard)(NodeMachine)
 
     run_state_machine_as_test(NodeMachine, settings=settings)
 
     print(f"state machine: {world.examples_done} examples, {world.steps_done} steps, all ok; {dict(sorted(world.tally.items()))}")
-    assert world.examples_done >= EXAMPLES
+    assert world.examples_done >= examples
 
 
 def _pick(those: Sequence[Any], number: int) -> Any:

@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 
+from vgpu_testkit.polling import PATIENCE_S
 from vgpu_testkit.zygote.zygote import Start, Zygote, ZygoteProcess
 
 _ENTRY = "vgpu_testkit.zygote.sample:{}"
-_WAIT_S = 10.0
 
 
 @pytest.fixture
@@ -30,7 +30,7 @@ def _start(zygote: Zygote, function: str, log: Path, *arguments: str) -> ZygoteP
 
 def _told(log: Path) -> dict[str, Any]:
     """The line that a child has written."""
-    deadline = time.monotonic() + _WAIT_S
+    deadline = time.monotonic() + PATIENCE_S
     while not (log.exists() and log.read_text().endswith("\n")):
         assert time.monotonic() < deadline, "the child says nothing"
         time.sleep(0.001)
@@ -51,12 +51,12 @@ def test_child_has_a_session_of_its_own_and_only_what_it_was_given(zygote: Zygot
 
 
 def test_exit_code_of_a_child_is_told(zygote: Zygote, tmp_path: Path) -> None:
-    assert _start(zygote, "leave", tmp_path / "a", "3").wait(_WAIT_S) == 3
-    assert _start(zygote, "describe", tmp_path / "b").wait(_WAIT_S) == 0
+    assert _start(zygote, "leave", tmp_path / "a", "3").wait(PATIENCE_S) == 3
+    assert _start(zygote, "describe", tmp_path / "b").wait(PATIENCE_S) == 0
 
 
 def test_exception_of_a_child_is_printed_and_is_exit_code_1(zygote: Zygote, tmp_path: Path) -> None:
-    code = _start(zygote, "fail", tmp_path / "log").wait(_WAIT_S)
+    code = _start(zygote, "fail", tmp_path / "log").wait(PATIENCE_S)
 
     assert code == 1
     assert (tmp_path / "log").read_text().endswith("RuntimeError: as asked\n")
@@ -78,7 +78,7 @@ def test_children_end_with_the_zygote(tmp_path: Path) -> None:
         child = _start(zygote, "linger", tmp_path / "log")
         pidfd = os.pidfd_open(child.pid)
 
-    deadline = time.monotonic() + _WAIT_S
+    deadline = time.monotonic() + PATIENCE_S
     while _is_alive(pidfd):
         assert time.monotonic() < deadline, "the child outlives its zygote"
         time.sleep(0.001)

@@ -10,12 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit import polling
 from vgpu_testkit.api.environment import cluster_environment
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.bench import DraBench, make_bench, make_kubelet
 from vgpu_testkit.faults.crash_control import CrashControl
-from vgpu_testkit.faults.crashing_daemon import crashing
 
 
 @pytest.fixture
@@ -46,12 +44,8 @@ def shared_bench(native: Path) -> Iterator[DraBench]:
 
 
 async def _start_registered(bench: DraBench) -> None:
-    async def has_saved_health() -> bool:
-        return (bench.node.manager_dir / "health.json").exists()
-
     async with make_kubelet(bench.node) as bench.kubelet:
         await bench.start()
-        await polling.until(has_saved_health)  # the last file that a start writes
     bench.kubelet = None
 
 
@@ -62,9 +56,11 @@ def idle_bench(new_bench: Callable[[str], DraBench]) -> DraBench:
 
 
 @pytest.fixture
-async def bench(idle_bench: DraBench) -> AsyncIterator[DraBench]:
+async def bench(idle_bench: DraBench, request: pytest.FixtureRequest) -> AsyncIterator[DraBench]:
     """A node on which kubelet runs, and the test starts dra-plugin."""
-    async with make_kubelet(idle_bench.node) as kubelet:
+    # Crash tests start dra-plugin hundreds of times, and the health stream of 1.36 is a large part of each start.
+    release = "1.35" if "control" in request.fixturenames else "1.36"
+    async with make_kubelet(idle_bench.node, release=release) as kubelet:
         idle_bench.kubelet = kubelet
         yield idle_bench
         idle_bench.dra.kill()
@@ -81,10 +77,8 @@ async def server(idle_bench: DraBench, tmp_path: Path) -> AsyncIterator[ApiServe
 
 
 @pytest.fixture
-def control(bench: DraBench, native: Path, short_dir: Path) -> Iterator[CrashControl]:
-    """Chooses the file-system call at which dra-plugin is killed. From now on the bench's dra-plugin is forked, for speed."""
+def control(bench: DraBench, short_dir: Path) -> CrashControl:
+    """Chooses the file-system call at which dra-plugin is killed."""
     control = CrashControl(short_dir / "control")
-    executed = bench.dra
-    with crashing(executed, control, native=native, roots=bench.roots) as bench.dra:
-        yield control
-    bench.dra = executed
+    bench.dra.environment |= control.variables(bench.roots)
+    return control

@@ -19,6 +19,8 @@ from vgpu_testkit.faults import trees
 from vgpu_testkit.faults.crash_control import CrashControl
 from vgpu_testkit.kubelet.values import KubeletRefusal
 from vgpu_testkit.node.manifests import Manifest, Share, whole
+from vgpu_testkit.polling import PATIENCE_S
+from vgpu_testkit.zygote import timers
 
 GPU_3 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000003"
 MIG_DEVICE = "gpu-3-mig-19-2-1"
@@ -104,14 +106,14 @@ async def test_prepare_of_every_kind_killed_at_any_call_ends_as_the_clean_run(be
     assert len(calls) > 8
     for number, call in enumerate(calls, start=1):
         where = f"before call {number} of {len(calls)}: {call.name} {call.path}"
-        await bench.unprepare_patiently(MIXED)
+        await bench.unprepare(MIXED)
         await bench.until_trash_is_empty()
         control.kill_before(number)
         with suppress(KubeletRefusal, ConnectionBroke):
             await bench.prepare(MIXED)
         process = bench.dra.process
         assert process is not None
-        assert await asyncio.to_thread(process.wait, 10) == -9, where
+        assert await asyncio.to_thread(process.wait, PATIENCE_S) == -9, where
         control.disarm()
         assert trees.halves(*bench.roots) == [], where
         await bench.start()
@@ -166,16 +168,17 @@ async def test_claim_whose_device_is_just_being_given_up_is_held_until_it_is(ben
     """kubelet asks for the next pod's claim before it has unprepared that of a pod that was deleted by force."""
     old, new = claim("old", 1, whole("r", "gpu-2")), claim("new", 2, whole("r", "gpu-2"))
     old.write(bench.claims)
-    new.write(bench.claims)
+    bench.dra.timers[timers.PREPARE_HOLD] = timers.NEVER_S
     await bench.start()
     await bench.prepare(old)
+    new.write(bench.claims)
 
-    asked = asyncio.create_task(bench.answers(kubelet_claim(new)))
-    done, _ = await asyncio.wait((asked,), timeout=0.5)
+    preparing = await bench.begin_prepare(new)
+    await bench.prepare(old)  # a later call overtakes it
+    assert not preparing.done()
     await bench.unprepare(old)
 
-    assert not done
-    assert (await asked)[new.uid].error == ""
+    assert [device.device_name for device in await preparing] == ["gpu-2"]
     assert nodes_by_device(bench, new) == {"r-gpu-2": ["/dev/nvidia2"]}
 
 

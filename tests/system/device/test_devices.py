@@ -17,6 +17,8 @@ from vgpu_testkit.device.bench import GPU, DeviceBench
 from vgpu_testkit.dra.calls import call
 from vgpu_testkit.kubelet.device_manager import AdmissionFailed, DeviceManager
 from vgpu_testkit.node.topologies import HGX_H100
+from vgpu_testkit.polling import PATIENCE_S
+from vgpu_testkit.zygote import timers
 
 XID = 8
 GPUS = [f"GPU-5e5a3bb1-7d0c-4d58-9c1a-{number:012}" for number in range(8)]
@@ -63,9 +65,10 @@ async def test_an_error_of_a_gpu_keeps_new_pods_away_from_it(bench: DeviceBench,
 
 async def test_no_pod_gets_a_gpu_while_nvml_hangs(bench: DeviceBench, kubelet: DeviceManager) -> None:
     """The same holds for claims. A broken GPU often makes the driver hang, and must not come back by that."""
-    bench.plugin.environment["VGPU_GPU_POLL"] = "1"
+    bench.plugin.environment["VGPU_GPU_POLL"] = "0.05"
+    bench.plugin.timers[timers.NVML_DEADLINE] = 0.5
     await start(bench, kubelet)
-    bench.node.inject_event(GPUS[2], XID, 79)
+    bench.node.break_gpu(GPUS[2])
     await kubelet.has_healthy(GPU, 7)
 
     bench.node.hang("*")
@@ -75,6 +78,7 @@ async def test_no_pod_gets_a_gpu_while_nvml_hangs(bench: DeviceBench, kubelet: D
 
 async def test_gpus_are_offered_before_nvml_says_how_they_are_connected(bench: DeviceBench, kubelet: DeviceManager) -> None:
     bench.node.hang("nvmlDeviceGetTopologyCommonAncestor")
+    bench.plugin.timers[timers.TOPOLOGY_DEADLINE] = 0.01
 
     await start(bench, kubelet)
 
@@ -83,11 +87,15 @@ async def test_gpus_are_offered_before_nvml_says_how_they_are_connected(bench: D
 
 
 async def test_gpus_are_offered_when_the_driver_is_loaded_late(bench: DeviceBench, kubelet: DeviceManager, native: Path) -> None:
-    bench.plugin.environment["VGPU_GPU_POLL"] = "0.5"
+    bench.plugin.environment["VGPU_GPU_POLL"] = "0.05"
     bench.node.unload_driver()
     bench.plugin.start()
-    await bench.plugin.ready(path="/debug/state", timeout_s=20)
-    assert (await bench.plugin.debug("state"))["gpu_fault"] == "NVML error: Driver Not Loaded"
+    await bench.plugin.ready(path="/debug/state")
+
+    async def has_found_no_driver() -> bool:
+        return bool((await bench.plugin.debug("state"))["gpu_fault"] == "NVML error: Driver Not Loaded")
+
+    await polling.until(has_found_no_driver)
 
     bench.node.load_driver("550.90.07", native=native)
 
@@ -132,7 +140,7 @@ async def test_a_wrong_configuration_leaves_the_one_before_in_force(bench: Devic
     await start(bench, kubelet)
 
     bench.config.write_text("version: v1\nflags:\n  migStrategy: most\n")
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(PATIENCE_S):
         while (await bench.plugin.metrics())["vgpu_device_plugin_settings_fault"] == 0:
             await asyncio.sleep(0.1)
 
@@ -149,7 +157,7 @@ async def test_a_configuration_that_was_never_right_shows_in_the_metrics(bench: 
         return bench.plugin.debug_socket.exists() and (await bench.plugin.metrics())["vgpu_device_plugin_settings_fault"] == 1
 
     bench.plugin.start()
-    await polling.until(is_told, timeout_s=30)
+    await polling.until(is_told)
 
 
 async def test_a_resource_that_is_no_longer_offered_has_no_devices_at_once(bench: DeviceBench, kubelet: DeviceManager) -> None:

@@ -50,5 +50,5 @@ async def test_labels_follow_a_new_configuration(bench: DeviceBench, kubelet: De
         bench.configure(sharing={"timeSlicing": {"resources": [{"name": GPU, "replicas": 4}]}})
         await kubelet.has_healthy(GPU, 32)
 
-        await server.until(lambda: server.nodes.labels["nvidia.com/gpu.replicas"] == "4", timeout_s=30)
+        await server.until(lambda: server.nodes.labels["nvidia.com/gpu.replicas"] == "4")
         assert (await bench.plugin.debug("state"))["labels_fault"] is None

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from vgpu_testkit.faults.crash_control import Call, CrashControl
+from vgpu_testkit.polling import PATIENCE_S
 
 SCENARIO = """
 import fcntl, os, sys
@@ -48,7 +49,7 @@ def folders(tmp_path: Path) -> tuple[Path, Path]:
 def run(control: CrashControl, folders: tuple[Path, Path], native: Path) -> subprocess.CompletedProcess[str]:
     argv = [sys.executable, "-I", "-S", "-c", SCENARIO, *map(str, folders)]
     return subprocess.run(
-        argv, env=control.environment(native, [folders[0]]), capture_output=True, text=True, timeout=10, check=False
+        argv, env=control.environment(native, [folders[0]]), capture_output=True, text=True, timeout=PATIENCE_S, check=False
     )
 
 

@@ -15,6 +15,7 @@ from vgpu_testkit.faults import trees
 from vgpu_testkit.faults.crash_control import CrashControl
 from vgpu_testkit.kubelet.values import KubeletRefusal
 from vgpu_testkit.node.manifests import Manifest
+from vgpu_testkit.polling import PATIENCE_S
 
 
 @pytest.mark.parametrize("operation", [*OPERATIONS, *EAGER_OPERATIONS], ids=lambda o: o.name)
@@ -56,7 +57,7 @@ async def _crash(scene: Scene, operation: Operation[Scene], where: str) -> None:
         await operation.act(scene)
     process = scene.bench.dra.process
     assert process is not None
-    assert await asyncio.to_thread(process.wait, 10) == -9, where
+    assert await asyncio.to_thread(process.wait, PATIENCE_S) == -9, where
 
 
 def _cdi_and_record_agree(bench: DraBench, manifest: Manifest) -> bool:

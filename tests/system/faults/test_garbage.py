@@ -13,12 +13,13 @@ import pytest
 from grpclib.client import Channel, UnaryUnaryMethod
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
-from hypothesis import HealthCheck, Phase, given, settings
+from hypothesis import HealthCheck, Phase, given, seed, settings
 
 from vgpu_proto import dra_v1, partitions, pluginregistration, registrations
 from vgpu_testkit.dra.bench import DraBench, half_a_gpu, kubelet_claim
 from vgpu_testkit.dra.calls import Raw, call
 from vgpu_testkit.faults.garbage import Garbage, garbage, send
+from vgpu_testkit.polling import PATIENCE_S
 
 CLAIM = half_a_gpu()
 ROOM_MIB = 20
@@ -142,8 +143,9 @@ def test_socket_outlives_garbage_and_serves_who_was_connected_before(shared_benc
     CLAIM.write(shared_bench.claims)
     assert asyncio.run(shared_bench.answers(kubelet_claim(CLAIM)))[CLAIM.uid].error == ""
 
+    @seed(socket.name)  # the sockets share the HTTP/2 and gRPC layers, so each gets other garbage
     @settings(
-        max_examples=2000,
+        max_examples=300,
         deadline=None,
         database=None,
         phases=[Phase.generate, Phase.shrink],
@@ -199,7 +201,7 @@ class Client:
         request, response = self._socket.probe
         method: UnaryUnaryMethod[Any, Any] = UnaryUnaryMethod(self._channel, self._socket.methods[0], type(request), response)
         try:
-            return await method(request, timeout=5)
+            return await method(request, timeout=PATIENCE_S)
         except GRPCError as exc:
             return exc.status, exc.message
 

@@ -14,6 +14,7 @@ from vgpu_testkit import polling
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
 from vgpu_testkit.faults import trees
 from vgpu_testkit.faults.crash_control import CrashControl
+from vgpu_testkit.polling import PATIENCE_S
 
 KEPT = half_a_gpu("kept", device="vgpu-1", uid="11111111-0f8a-4f57-9d0e-6a6d1b2c7e10")
 HALF = half_a_gpu("half", device="vgpu-2", uid="22222222-0f8a-4f57-9d0e-6a6d1b2c7e10")
@@ -45,7 +46,7 @@ async def test_start_killed_before_any_call_is_made_good_by_the_next(
         control.kill_before(number)
         bench.dra.start()
         assert bench.dra.process is not None
-        assert await asyncio.to_thread(bench.dra.process.wait, 20) == -9, where
+        assert await asyncio.to_thread(bench.dra.process.wait, PATIENCE_S) == -9, where
         control.disarm()
         assert trees.halves(*bench.roots) == [], where
         await bench.start()

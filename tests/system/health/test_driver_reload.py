@@ -13,6 +13,7 @@ from vgpu_state.files import vgpu_config
 from vgpu_testkit import polling
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
 from vgpu_testkit.kubelet.values import KubeletRefusal
+from vgpu_testkit.zygote import timers
 
 HELD = half_a_gpu("held", device="vgpu-2", uid="11111111-0f8a-4f57-9d0e-6a6d1b2c7e10")
 LATER = half_a_gpu("later", device="vgpu-5", uid="22222222-0f8a-4f57-9d0e-6a6d1b2c7e10")
@@ -23,7 +24,7 @@ LOST = "manager.nvidia.com/gpu-lost=:NoSchedule"
 @pytest.fixture
 async def bench(bench: DraBench) -> DraBench:
     """HELD is prepared and its container runs; the GPUs are looked at all the time."""
-    bench.dra.environment["VGPU_GPU_POLL"] = "0.3"  # see `look_often` in test_health
+    bench.dra.environment["VGPU_GPU_POLL"] = "0.05"
     for manifest in (HELD, LATER):
         manifest.write(bench.claims)
     await bench.start()
@@ -82,7 +83,7 @@ async def test_another_driver_is_taken_up_without_a_restart(bench: DraBench, nat
     assert ((bench.claim_dir(HELD) / "claim.json").read_bytes(), limits.read_bytes()) == (record, before)
     await bench.ensure(HELD, Container().again())
     assert vgpu_config.decode_limits(limits.read_bytes()).driver_version == "570.10.01"
-    bench.node.inject_event(EVERY_GPU[2], 8, 79)
+    bench.node.break_gpu(EVERY_GPU[2])
     await until_tainted(bench, EVERY_GPU[2])
     assert bench.dra.pid == pid
 
@@ -94,7 +95,7 @@ async def test_the_same_driver_comes_back(bench: DraBench, native: Path) -> None
     bench.node.load_driver("550.90.07", native=native)
 
     await until_well(bench)
-    bench.node.inject_event(EVERY_GPU[2], 8, 79)
+    bench.node.break_gpu(EVERY_GPU[2])
     await until_tainted(bench, EVERY_GPU[2])
 
 
@@ -116,7 +117,13 @@ async def until_tainted(bench: DraBench, uuid: str) -> None:
 
 
 async def test_a_wait_that_hangs_in_the_old_session_keeps_nobody_from_the_new_one(bench: DraBench) -> None:
+    await bench.dra.set_timers({timers.NVML_SESSION_END: 0.05})
     bench.node.hang("nvmlEventSetWait_v2")
+
+    async def is_hanging() -> bool:
+        return bool((await bench.dra.debug("health"))["quiet_s"] > 0.6)  # a wait that does not hang returns after 0.5 s
+
+    await polling.until(is_hanging)
     bench.node.fail("*", 18)
     await until_all_lost(bench)
 
@@ -131,5 +138,5 @@ async def test_a_wait_that_hangs_in_the_old_session_keeps_nobody_from_the_new_on
     await polling.until(is_reached)
     assert any(entry["event"] == "NVML session abandoned" for entry in bench.dra.entries())
     bench.node.heal()
-    bench.node.inject_event(EVERY_GPU[2], 8, 79)
+    bench.node.break_gpu(EVERY_GPU[2])
     await until_tainted(bench, EVERY_GPU[2])

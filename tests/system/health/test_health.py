@@ -10,6 +10,7 @@ import pytest
 
 from vgpu_testkit import polling
 from vgpu_testkit.dra.bench import DraBench
+from vgpu_testkit.zygote import timers
 
 NO_PERMISSION, FUNCTION_NOT_FOUND, RESET_REQUIRED = 4, 13, 16
 XID, DOUBLE_BIT_ECC, SINGLE_BIT_ECC = 8, 2, 1
@@ -33,8 +34,8 @@ async def start(bench: DraBench) -> None:
 
 
 def look_often(bench: DraBench) -> None:
-    """An error is forgotten after three clean looks. If they came faster, a busy machine might not see it."""
-    bench.dra.environment["VGPU_GPU_POLL"] = "0.3"
+    """Three clean health checks end the taint of a single event. `break_gpu` makes one that stays."""
+    bench.dra.environment["VGPU_GPU_POLL"] = "0.05"
 
 
 async def restart(bench: DraBench) -> None:
@@ -215,17 +216,18 @@ async def test_a_lost_gpu_is_tainted_and_comes_back(bench: DraBench) -> None:
     look_often(bench)
     await restart(bench)
     # The listener must have asked for events before: a lost GPU gives none, and would be said to be unmonitored too.
-    bench.node.inject_event(GPU3, XID, 79)
+    bench.node.break_gpu(GPU3)
     await until_tainted(bench, "xid=79:NoSchedule", uuid=GPU3)
     bench.node.lose_gpu(GPU2)
 
     await until_tainted(bench, "gpu-lost=:NoSchedule")
-    bench.node.inject_event(GPU4, XID, 79)
+    bench.node.break_gpu(GPU4)
     await until_tainted(bench, "xid=79:NoSchedule", uuid=GPU4)
+    assert (await bench.dra.metrics())['vgpu_dra_health_events_total{kind="xid_needs_reset"}'] == 2
 
     bench.node.heal()
     await until_tainted(bench)
-    bench.node.inject_event(GPU2, XID, 62)
+    bench.node.break_gpu(GPU2, 62)
     await until_tainted(bench, "xid=62:NoSchedule")
 
 
@@ -274,10 +276,11 @@ async def test_gpus_whose_events_hang_are_said_to_be_unmonitored_until_they_go_o
     look_often(bench)
     await restart(bench)
     bench.node.hang("nvmlEventSetWait_v2")
+    await bench.dra.set_timers({timers.NVML_EVENTS_DEADLINE: 1.0})  # twice the wait that does not hang
 
     await until_tainted(bench, "unmonitored=:None")
 
     bench.node.heal()
     await until_tainted(bench)
-    bench.node.inject_event(GPU2, XID, 79)
+    bench.node.break_gpu(GPU2)
     await until_tainted(bench, "xid=79:NoSchedule")

@@ -11,17 +11,24 @@ from vgpu_testkit import polling
 from vgpu_testkit.dra.bench import DRIVER, DraBench, half_a_gpu, make_kubelet
 from vgpu_testkit.kubelet.kubelet import Kubelet
 from vgpu_testkit.kubelet.values import KubeletRefusal
+from vgpu_testkit.polling import PATIENCE_S
+from vgpu_testkit.zygote import timers
 
 XID = 8
 GPU2 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000002"
 HALF = half_a_gpu(device="vgpu-5")
 
 
+@pytest.fixture
+def poll_s() -> str:
+    return "0.05"
+
+
 @pytest.fixture(params=["1.36", "1.37"])
-async def kubelet(idle_bench: DraBench, request: pytest.FixtureRequest) -> AsyncIterator[Kubelet]:
+async def kubelet(idle_bench: DraBench, poll_s: str, request: pytest.FixtureRequest) -> AsyncIterator[Kubelet]:
     """A kubelet that dra-plugin has told of its devices, in each version of the service. All are well."""
-    # An error is forgotten after three clean looks. If they came faster, a busy machine might not see it.
-    idle_bench.dra.environment |= {"VGPU_GPU_POLL": "0.5", "VGPU_NODE_NAME": "node-a"}
+    idle_bench.dra.timers[timers.DRAIN] = timers.NEVER_S
+    idle_bench.dra.environment |= {"VGPU_GPU_POLL": poll_s, "VGPU_NODE_NAME": "node-a"}
     async with make_kubelet(idle_bench.node, release=request.param) as kubelet:
         idle_bench.kubelet = kubelet
         await idle_bench.start()
@@ -31,7 +38,7 @@ async def kubelet(idle_bench: DraBench, request: pytest.FixtureRequest) -> Async
 
 
 async def until_said(kubelet: Kubelet, device: str, word: str) -> None:
-    await kubelet.until(lambda: kubelet.health(DRIVER).get(("node-a", device)) == word, timeout_s=30)
+    await kubelet.until(lambda: kubelet.health(DRIVER).get(("node-a", device)) == word)
 
 
 def message(kubelet: Kubelet, device: str) -> str:
@@ -39,19 +46,20 @@ def message(kubelet: Kubelet, device: str) -> str:
 
 
 async def test_every_device_of_a_gpu_shares_its_health(kubelet: Kubelet, idle_bench: DraBench) -> None:
-    idle_bench.node.inject_event(GPU2, XID, 79)
+    idle_bench.node.break_gpu(GPU2)
 
     await until_said(kubelet, "vgpu-2", "UNHEALTHY")
 
     health = kubelet.health(DRIVER)
     assert {device for (_, device), word in health.items() if word == "UNHEALTHY"} == {"vgpu-2", "gpu-2"}
     assert message(kubelet, "vgpu-2") == "XID 79 was reported, which requires a reboot or repair"
-    idle_bench.node.heal()
+    idle_bench.node.reset_gpu(GPU2)
     await until_said(kubelet, "vgpu-2", "HEALTHY")
     assert message(kubelet, "vgpu-2") == ""
     assert kubelet.health_attempts(DRIVER) == 1
 
 
+@pytest.mark.parametrize("poll_s", ["600"])  # three health checks would end the message
 async def test_what_an_application_causes_is_told_and_no_illness(kubelet: Kubelet, idle_bench: DraBench) -> None:
     idle_bench.node.inject_event(GPU2, XID, 31)
 
@@ -62,6 +70,13 @@ async def test_what_an_application_causes_is_told_and_no_illness(kubelet: Kubele
 
 
 async def test_hung_nvml_makes_every_device_unknown_and_its_end_well_again(kubelet: Kubelet, idle_bench: DraBench) -> None:
+    await idle_bench.dra.set_timers({timers.NVML_DEADLINE: 0.2})
+    looks = (await idle_bench.dra.metrics())["vgpu_dra_gpu_looks_total"]
+
+    async def has_new_deadline() -> bool:
+        return (await idle_bench.dra.metrics())["vgpu_dra_gpu_looks_total"] > looks
+
+    await polling.until(has_new_deadline)
     idle_bench.node.hang("*")
 
     await until_said(kubelet, "vgpu-2", "UNKNOWN")
@@ -69,21 +84,19 @@ async def test_hung_nvml_makes_every_device_unknown_and_its_end_well_again(kubel
     assert message(kubelet, "vgpu-2") == "NVML is not responding"
     HALF.write(idle_bench.claims)
     assert len(await idle_bench.prepare(HALF)) == 1
+    await idle_bench.dra.set_timers({timers.NVML_DEADLINE: timers.NEVER_S})
     idle_bench.node.heal()
     await until_said(kubelet, "vgpu-2", "HEALTHY")
 
 
 async def test_stop_waits_for_no_stream(kubelet: Kubelet, idle_bench: DraBench) -> None:
-    loop = asyncio.get_running_loop()
-    stopping = loop.run_in_executor(None, idle_bench.dra.stop)
-
-    async with asyncio.timeout(5):  # the drain alone would last 10 s
-        assert await stopping == 0
+    """The drain has no deadline here, so a stop that waited for the stream would never end."""
+    assert await asyncio.to_thread(idle_bench.dra.stop) == 0
 
 
 async def test_many_streams_leave_room_for_prepare(kubelet: Kubelet, idle_bench: DraBench) -> None:
     streams = [idle_bench.watch_health() for _ in range(17)]
-    async with asyncio.timeout(20), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         reading = [group.create_task(anext(stream)) for stream in streams[:15]]
     assert all(len(task.result()) == 16 for task in reading)
 

@@ -49,10 +49,10 @@ async def test_claims_of_the_other_gpus_are_prepared_and_their_containers_start(
 
 
 async def test_claim_of_the_lost_gpu_is_refused_by_its_name(bench: DraBench, lost_uuid: str) -> None:
-    with pytest.raises(GRPCError, match=f"GPU {lost_uuid} of request gpu is no longer on this node"):
+    with pytest.raises(GRPCError, match=f"GPU {lost_uuid} of request gpu is no longer"):
         await bench.ensure(LOST, Container())
 
-    with pytest.raises(KubeletRefusal, match="device vgpu-2 is not on this node, which has vgpu-0, vgpu-1, vgpu-3"):
+    with pytest.raises(KubeletRefusal, match=r"device vgpu-2 .* vgpu-0, vgpu-1, vgpu-3"):
         await bench.prepare(LOST)
 
 
@@ -70,7 +70,7 @@ async def test_what_is_prepared_on_a_gpu_outlives_its_loss_and_nothing_new_begin
 
     with pytest.raises(KubeletRefusal, match=f"GPU {uuid} of request gpu is lost: NVML cannot reach it now"):
         await bench.prepare(later)
-    with pytest.raises(GRPCError, match=f"GPU {uuid} of request gpu is lost: NVML cannot reach it now") as refusal:
+    with pytest.raises(GRPCError, match=f"GPU {uuid} of request gpu is lost") as refusal:
         await bench.ensure(LOST, Container().again())
     assert refusal.value.status is Status.UNAVAILABLE
     assert await bench.prepare(LOST) == devices

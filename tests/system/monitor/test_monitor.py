@@ -16,6 +16,8 @@ from vgpu_testkit.host.opened import watch_opens
 from vgpu_testkit.kubelet.pod_resources import KubeletPod
 from vgpu_testkit.node.daemons import Daemon
 from vgpu_testkit.node.manifests import Manifest, whole
+from vgpu_testkit.zygote import timers
+from vgpu_testkit.zygote.daemon import ForkedDaemon
 
 CLAIM = half_a_gpu()
 TRAIN = Container()
@@ -117,15 +119,16 @@ async def test_a_whole_gpu_is_shown_with_its_container(bench: DraBench, monitor:
     assert (usage.gpus[2].memory_given_bytes, usage.gpus[2].compute_given_percent) == (usage.gpus[2].memory_bytes, 100)
 
 
-async def test_claims_are_shown_while_the_driver_hangs(bench: DraBench, monitor: Daemon) -> None:
+async def test_claims_are_shown_while_the_driver_hangs(bench: DraBench, monitor: ForkedDaemon) -> None:
     await run_a_container(bench)
     bench.node.hang("nvmlDeviceGetUtilizationRates")
+    monitor.timers[timers.MONITOR_SOURCE_DEADLINE] = 0.2
     monitor.start()
 
     await monitor.ready()
 
-    usage = await until_shown(monitor, lambda usage: usage.containers != ())
-    assert usage.unknown == ("GPU usage is unknown: no response for more than 5 s",)
+    unknown = "GPU usage is unknown: no response for more than 0.2 s"
+    usage = await until_shown(monitor, lambda usage: usage.containers != () and usage.unknown == (unknown,))
     (part,) = usage.containers[0].parts
     assert (part.memory_limit_bytes, part.memory_used_bytes) == (8 * GIB, None)
     assert (await monitor.metrics())['vgpu_monitor_source_up{source="nvml"}'] == 0

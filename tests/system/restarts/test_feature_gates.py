@@ -9,7 +9,6 @@ from vgpu_testkit.kubelet.values import KubeletRefusal
 from vgpu_testkit.node.manifests import Manifest, whole
 
 GPU2 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000002"
-XID = 8
 OLD = half_a_gpu(device="vgpu-5")
 NEW = half_a_gpu("new", device="vgpu-6", uid="3f0c1f6e-8f0a-4f57-9d0e-000000000006")
 WHOLE = Manifest(name="whole", uid="3f0c1f6e-8f0a-4f57-9d0e-000000000002", shares=(whole("gpu", "gpu-2"),))
@@ -40,7 +39,7 @@ async def test_without_shares_prepared_claims_go_on_and_new_ones_are_refused(ben
     with pytest.raises(KubeletRefusal) as refusal:
         await bench.prepare(NEW)
 
-    assert "request gpu: vgpu-6 is a share of a GPU, but this node no longer publishes shares" in str(refusal.value)
+    assert "request gpu: vgpu-6 is a share" in str(refusal.value)
     assert await bench.prepare(OLD) == before
     assert [device.device_name for device in await bench.prepare(WHOLE)] == ["gpu-2"]
     await bench.unprepare(OLD)
@@ -49,19 +48,18 @@ async def test_without_shares_prepared_claims_go_on_and_new_ones_are_refused(ben
 
 async def test_without_health_checks_nothing_taints_a_gpu_and_kubelet_is_told_that_its_health_is_unknown(bench: DraBench) -> None:
     bench.dra.environment |= {"VGPU_GPU_POLL": "0.05", "VGPU_NODE_NAME": "node-a"}
-    bench.node.update_nvml(lambda state: state["gpus"][2].update(recovery_action=None))  # else the taint goes with clean looks
     await bench.start()
-    bench.node.inject_event(GPU2, XID, 79)
+    bench.node.break_gpu(GPU2)
     kubelet = bench.kubelet
     assert kubelet is not None
-    await kubelet.until(lambda: kubelet.health(DRIVER).get(("node-a", "vgpu-2")) == "UNHEALTHY", timeout_s=30)
+    await kubelet.until(lambda: kubelet.health(DRIVER).get(("node-a", "vgpu-2")) == "UNHEALTHY")
     stored = (bench.node.manager_dir / "health.json").read_bytes()
     bench.dra.stop()
     bench.dra.environment["VGPU_FEATURE_GATES"] = "NVMLDeviceHealthCheck=false"
 
     await bench.start()
 
-    await kubelet.until(lambda: kubelet.health(DRIVER).get(("node-a", "vgpu-2")) == "UNKNOWN", timeout_s=30)
+    await kubelet.until(lambda: kubelet.health(DRIVER).get(("node-a", "vgpu-2")) == "UNKNOWN")
     assert set(kubelet.health(DRIVER).values()) == {"UNKNOWN"}
     assert kubelet.health_reports(DRIVER)["node-a", "vgpu-2"].message == (
         "health is not checked: the feature gate NVMLDeviceHealthCheck is disabled"

@@ -73,7 +73,6 @@ async def prepared(bench: DraBench) -> DraBench:
     return bench
 
 
-@pytest.mark.usefixtures("control")  # forked, so that thirty starts take seconds
 async def test_thirty_kills_at_random_moments_under_load_end_as_a_clean_run(bench: DraBench) -> None:
     moments = random.Random(20_260_101)
     for manifest in (ONE, TWO, THREE, FOUR):
@@ -94,7 +93,7 @@ async def test_thirty_kills_at_random_moments_under_load_end_as_a_clean_run(benc
         async with asyncio.TaskGroup() as load:
             for manifest in (ONE, TWO, THREE, FOUR):
                 load.create_task(come_and_go(manifest))
-            await asyncio.sleep(moments.uniform(0.0, 0.08))  # the moment itself, nothing is waited for
+            await asyncio.sleep(moments.uniform(0.0, 0.08))  # real time: any moment is right for the kill
             bench.dra.kill()
         assert trees.halves(*bench.roots) == [], f"round {number}"
         await bench.start()

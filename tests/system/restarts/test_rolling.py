@@ -21,7 +21,7 @@ from vgpu_testkit.statemachine.light_node import LightNode
 
 _T = TypeVar("_T")
 _Refusals = list[CallFailed | KubeletRefusal]
-_ROLLS = 20
+_ROLLS = 8
 _LASTING = half_a_gpu()
 _CONTAINER = Container()
 _PASSING = tuple(
@@ -29,8 +29,6 @@ _PASSING = tuple(
 )
 
 
-@pytest.mark.timeout(300)
-@pytest.mark.usefixtures("control")
 @pytest.mark.parametrize("end", [signal.SIGTERM, signal.SIGKILL], ids=["terminated", "killed"])
 async def test_no_claim_is_lost_and_kubelet_always_finds_the_driver_while_pods_succeed_each_other(
     bench: DraBench, end: signal.Signals

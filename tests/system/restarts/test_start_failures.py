@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from vgpu_testkit.dra.bench import DraBench
+from vgpu_testkit.polling import PATIENCE_S
 
 Spoil = Callable[[DraBench], dict[str, str]]
 
@@ -159,7 +159,7 @@ async def test_a_start_below_a_directory_that_is_made_later_needs_only_a_restart
     registry.rmdir()
     bench.dra.start()
     assert bench.dra.process is not None
-    assert await asyncio.to_thread(bench.dra.process.wait, 10) == 1
+    assert await asyncio.to_thread(bench.dra.process.wait, PATIENCE_S) == 1
 
     registry.mkdir()
 
@@ -171,8 +171,8 @@ def end_of(bench: DraBench) -> tuple[int, str]:
     bench.dra.start()
     assert bench.dra.process is not None
     try:
-        code = bench.dra.process.wait(10)
-    except subprocess.TimeoutExpired:
+        code = bench.dra.process.wait(PATIENCE_S)
+    except TimeoutError:
         bench.dra.kill()
         code = -1
     return code, bench.dra.log_tail()

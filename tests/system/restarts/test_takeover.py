@@ -12,8 +12,10 @@ from vgpu_daemon import sockets
 from vgpu_testkit.dra.bench import DRIVER, Container, DraBench, half_a_gpu
 from vgpu_testkit.faults import trees
 from vgpu_testkit.kubelet.values import Accepted
-from vgpu_testkit.node.daemons import Daemon
 from vgpu_testkit.node.manifests import Manifest, whole
+from vgpu_testkit.polling import PATIENCE_S
+from vgpu_testkit.zygote import timers
+from vgpu_testkit.zygote.daemon import ForkedDaemon
 
 CLAIM = half_a_gpu()
 CONTAINER = Container()
@@ -21,7 +23,7 @@ ONE_POD = "11111111-54f1-4c86-9b57-2f1d2b8f4c11"
 ANOTHER_POD = "22222222-54f1-4c86-9b57-2f1d2b8f4c11"
 
 
-def _of_pod(dra: Daemon, pod_uid: str) -> Daemon:
+def _of_pod(dra: ForkedDaemon, pod_uid: str) -> ForkedDaemon:
     """A dra-plugin that was not started, of that pod."""
     return replace(dra, environment=dra.environment | {"VGPU_POD_UID": pod_uid}, process=None)
 
@@ -106,8 +108,8 @@ async def test_prepare_that_waits_for_an_unprepare_goes_on_in_the_next_instance(
         Manifest(name=name, uid=f"{number:08d}-8f0a-4f57-9d0e-6a6d1b2c7e10", shares=(whole("gpu", "gpu-5"),))
         for number, name in enumerate(("leaving", "coming"))
     )
-    for manifest in (leaving, coming):
-        manifest.write(bench.claims)
+    leaving.write(bench.claims)
+    bench.dra.timers[timers.PREPARE_HOLD] = timers.NEVER_S
     first, second = _of_pod(bench.dra, ONE_POD), _of_pod(bench.dra, ANOTHER_POD)
     bench.dra = first
     await bench.start()
@@ -115,8 +117,8 @@ async def test_prepare_that_waits_for_an_unprepare_goes_on_in_the_next_instance(
     second.start()
     try:
         await second.stands_by()
-        preparing = asyncio.create_task(bench.prepare(coming))
-        await asyncio.sleep(0.5)  # it has arrived, and waits for the GPU
+        coming.write(bench.claims)
+        preparing = await bench.begin_prepare(coming)
         assert not preparing.done()
         assert await asyncio.to_thread(first.stop) == 0
         bench.dra = second
@@ -141,7 +143,7 @@ async def test_waiting_instance_that_is_stopped_last_leaves_no_socket(bench: Dra
         assert first.stop() == 0
         second.process.send_signal(signal.SIGTERM)  # type: ignore[union-attr]
         second.process.send_signal(signal.SIGCONT)  # type: ignore[union-attr]
-        assert second.process.wait(20) == 0  # type: ignore[union-attr]
+        assert second.process.wait(PATIENCE_S) == 0  # type: ignore[union-attr]
 
         assert list(bench.node.kubelet_dir.glob("plugins*/**/*.sock")) == []
     finally:

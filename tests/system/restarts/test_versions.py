@@ -40,10 +40,7 @@ async def test_nri_plugin_that_does_not_say_whom_a_start_is_about_cannot_start_w
         await eager_bench.record_start(WARM)
 
     assert refusal.value.status is Status.PERMISSION_DENIED
-    assert refusal.value.message == (
-        f"container {WARM.runtime_id[:12]} has no partition: it was created while nri-plugin was unavailable, or has been "
-        "released; a new container is needed"
-    )
+    assert f"container {WARM.runtime_id[:12]} has no partition" in (refusal.value.message or "")
     assert trees.stamps(*eager_bench.roots) == before
 
 

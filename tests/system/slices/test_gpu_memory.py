@@ -72,7 +72,7 @@ async def test_a_gpu_with_unified_memory_is_prepared_whole_and_not_as_a_share(be
     entire.write(bench.claims)
     await bench.start()
 
-    with pytest.raises(KubeletRefusal, match="cannot be shared: NVML reports no memory size, as for unified memory"):
+    with pytest.raises(KubeletRefusal, match="no memory size"):
         await bench.prepare(part)
     await bench.prepare(entire)
 

@@ -27,7 +27,7 @@ async def start(bench: DraBench, server: ApiServer) -> None:
     """Returns when everything is published and is being watched."""
     bench.dra.start()
     await bench.until_phase("serving")
-    await server.until(lambda: server.watches == 1, timeout_s=30)
+    await server.until(lambda: server.watches == 1)
 
 
 async def stop(bench: DraBench, server: ApiServer) -> None:
@@ -47,7 +47,7 @@ def taints(server: ApiServer) -> dict[str, list[dict[str, Any]]]:
 
 async def until_taints(server: ApiServer, expected: dict[str, list[dict[str, Any]]]) -> None:
     try:
-        await server.until(lambda: taints(server) == expected, timeout_s=30)
+        await server.until(lambda: taints(server) == expected)
     except TimeoutError:
         assert taints(server) == expected
 

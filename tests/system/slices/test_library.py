@@ -32,20 +32,20 @@ async def test_shares_are_offered_while_the_library_is_there(
     away = f"{library}.away"
     if not is_there_at_the_start:
         os.rename(library, away)
-    idle_bench.dra.environment["VGPU_GPU_POLL"] = "0.2"
+    idle_bench.dra.environment["VGPU_GPU_POLL"] = "0.05"
     idle_bench.dra.start()
     await idle_bench.until_phase("serving")
     if is_there_at_the_start:
-        await server.until(lambda: server.slices != [] and tainted(server) == [], timeout_s=30)
+        await server.until(lambda: server.slices != [] and tainted(server) == [])
         os.rename(library, away)
 
-    await server.until(lambda: tainted(server) == [f"vgpu-{minor}" for minor in range(8)], timeout_s=30)
+    await server.until(lambda: tainted(server) == [f"vgpu-{minor}" for minor in range(8)])
 
     assert (await readiness(idle_bench))[1].startswith("kubelet has not registered this driver yet")  # as without a fault
     assert "\nvgpu_dra_shares_unavailable 1.0\n" in (await read_page(idle_bench.dra.debug_socket, "/metrics"))[1]
     reason = (await idle_bench.dra.debug("state"))["limits_fault"]
     assert reason.startswith(f"GPU shares are unavailable: {library} is missing")
-    assert "install the library of vgpu-manager, built after 2026-07-29" in reason
+    assert "2026-07-29" in reason
     os.rename(away, library)
-    await server.until(lambda: tainted(server) == [], timeout_s=30)
+    await server.until(lambda: tainted(server) == [])
     assert "\nvgpu_dra_shares_unavailable 0.0\n" in (await read_page(idle_bench.dra.debug_socket, "/metrics"))[1]

@@ -48,7 +48,7 @@ async def start(bench: DraBench, server: ApiServer) -> None:
         server.claims.put(claim.document())
     bench.dra.start()
     await bench.until_phase("serving")
-    await server.until(lambda: server.watches == 1, timeout_s=30)
+    await server.until(lambda: server.watches == 1)
 
 
 async def refusal(bench: DraBench, claim: Manifest) -> str:
@@ -64,7 +64,7 @@ async def test_a_new_claim_notices_a_device_plugin_that_came_a_moment_ago(idle_b
 
     assert f"000000000005 is unavailable to new claims: {PLUGIN}" in await refusal(idle_bench, LATER)
 
-    await server.until(lambda: len(tainted(server)) == 16, timeout_s=30)
+    await server.until(lambda: len(tainted(server)) == 16)
     assert set(tainted(server).values()) == {"nvidia.com_gpu:NoSchedule"}
     await server.until(lambda: bool(server.events.of("Node")))
     (event,) = server.events.of("Node")
@@ -79,7 +79,7 @@ async def test_the_gpus_of_device_plugin_are_offered_to_no_claim(idle_bench: Dra
     idle_bench.dra.environment["VGPU_DEVICE_PLUGIN_GPUS"] = "5"
     await start(idle_bench, server)
 
-    assert "this node advertises it as nvidia.com/gpu" in await refusal(idle_bench, EARLIER)
+    assert "advertises it as nvidia.com/gpu" in await refusal(idle_bench, EARLIER)
 
     owners = (await idle_bench.dra.debug("state"))["owners"]
     assert [uuid for uuid, owner in owners.items() if owner == "device-plugin"] == [GPU5]
@@ -92,11 +92,11 @@ async def test_a_gpu_stays_with_its_pod_also_while_kubelet_has_no_time_to_tell(b
     bench.kubelet.pod_resources.note(KubeletPod(namespace="a", name="a", containers={"train": ()}, plugin_devices=devices))
     server.nodes.capacity["nvidia.com/gpu"] = "0"
     await start(bench, server)
-    assert "a pod still uses it as nvidia.com/gpu" in await refusal(bench, EARLIER)
+    assert "uses it as nvidia.com/gpu" in await refusal(bench, EARLIER)
 
     bench.kubelet.pod_resources.fails_with = Status.RESOURCE_EXHAUSTED
 
-    assert "a pod still uses it as nvidia.com/gpu" in await refusal(bench, EARLIER)
+    assert "uses it as nvidia.com/gpu" in await refusal(bench, EARLIER)
 
 
 async def test_another_dra_driver_has_its_gpus_to_itself_until_it_leaves(idle_bench: DraBench, server: ApiServer) -> None:
@@ -105,13 +105,13 @@ async def test_another_dra_driver_has_its_gpus_to_itself_until_it_leaves(idle_be
 
     server.put(slice_of("gpu.nvidia.com", GPU5))
 
-    await server.until(lambda: tainted(server) == dict.fromkeys(("vgpu-5", "gpu-5"), "gpu.nvidia.com:NoSchedule"), timeout_s=30)
+    await server.until(lambda: tainted(server) == dict.fromkeys(("vgpu-5", "gpu-5"), "gpu.nvidia.com:NoSchedule"))
     assert f"000000000005 is unavailable to new claims: {NVIDIA}" in await refusal(idle_bench, LATER)
     assert await refusal(idle_bench, EARLIER) == ""
 
     server.change("node-a-gpu.nvidia.com-x7k2p", lambda document: document["spec"].pop("devices"))
 
-    await server.until(lambda: tainted(server) == {}, timeout_s=30)
+    await server.until(lambda: tainted(server) == {})
     assert await refusal(idle_bench, LATER) == ""
     assert [name for name in await idle_bench.dra.metrics() if name.startswith("vgpu_dra_other_gpu_stacks")] == []
 

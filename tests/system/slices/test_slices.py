@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import pytest
+import re
 
 from vgpu_testkit import polling
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.api.slice_gates import Gates
 from vgpu_testkit.dra.bench import DraBench
-from vgpu_testkit.node.daemons import DaemonFailed
 
 
 async def test_gpus_are_published_once_and_again_by_no_restart(bench: DraBench, server: ApiServer) -> None:
@@ -68,8 +67,9 @@ async def test_a_node_that_may_not_publish_is_not_ready_and_says_why(bench: DraB
             return False  # it does not listen yet
 
     await polling.until(is_refused)
-    with pytest.raises(DaemonFailed, match=r"ResourceSlices are not published: the API server rejected POST .*: 403"):
-        await bench.dra.ready(timeout_s=0.5)
+    status, reason = await bench.dra.answer("/readyz")
+    assert status == 503
+    assert re.search(r"ResourceSlices are not published: .* POST .*: 403", reason)
 
     server.heal()
     await bench.dra.ready()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import AsyncGenerator, Iterable, Mapping
 from contextlib import aclosing
@@ -14,14 +15,17 @@ from vgpu_testkit import polling
 from vgpu_testkit.dra.calls import EARLY_SESSION, DraCalls, call
 from vgpu_testkit.faults import trees
 from vgpu_testkit.host.fake_host import FakeHost
+from vgpu_testkit.host.opened import watch_opens
 from vgpu_testkit.kubelet import wire
 from vgpu_testkit.kubelet.kubelet import Kubelet
 from vgpu_testkit.kubelet.rules import V1, PrepareAnswer
-from vgpu_testkit.kubelet.values import Claim, Device, HealthReport, KubeletRefusal, Timings
-from vgpu_testkit.node.daemons import Daemon, StackPaths, make_stack
+from vgpu_testkit.kubelet.values import Claim, Device, HealthReport, Timings
+from vgpu_testkit.node.daemons import StackPaths, make_stack
 from vgpu_testkit.node.folders import Node, build_node
 from vgpu_testkit.node.manifests import Manifest, Share
 from vgpu_testkit.nri.companion import NriCompanion
+from vgpu_testkit.polling import PATIENCE_S
+from vgpu_testkit.zygote.daemon import ForkedDaemon, forked
 
 DRIVER = "manager.nvidia.com"
 _CDI_PREFIX = "k8s.manager.nvidia.com-claim_"
@@ -70,7 +74,7 @@ class DraBench:
 
     node: Node
     host: FakeHost
-    dra: Daemon
+    dra: ForkedDaemon
     calls: DraCalls
     claims: Path
     nri: NriCompanion
@@ -95,8 +99,17 @@ class DraBench:
         if self.kubelet is None:
             await self.until_phase("serving")
             return
+        await polling.until(self._is_connected_or_ended)  # much cheaper than polling /readyz
         await self.dra.ready()
+        await polling.until(self._has_saved_health)  # else this write would race with a test that watches the disk
         await self.kubelet.until(lambda: bool(self.kubelet and self.kubelet.connected_endpoints(DRIVER)))
+
+    async def _is_connected_or_ended(self) -> bool:
+        return self.dra.has_ended or bool(self.kubelet and self.kubelet.connected_endpoints(DRIVER))
+
+    async def _has_saved_health(self) -> bool:
+        is_unchecked = "NVMLDeviceHealthCheck=false" in self.dra.environment.get("VGPU_FEATURE_GATES", "")
+        return is_unchecked or bool((await self.dra.debug("health"))["gpus"])
 
     async def until_phase(self, phase: str) -> None:
         async def is_there() -> bool:
@@ -115,17 +128,16 @@ class DraBench:
         answers = await self.kubelet.prepare(DRIVER, claims, sandbox_lost=True)
         return [device for claim in claims for device in answers[claim.uid]]
 
+    async def begin_prepare(self, manifest: Manifest) -> asyncio.Task[list[Device]]:
+        """A running `prepare`, once dra-plugin has received the call and opened the claim's manifest."""
+        with watch_opens(self.claims / f"{manifest.namespace}.{manifest.name}.json") as is_opened:
+            preparing = asyncio.create_task(self.prepare(manifest))
+            await polling.until(lambda: asyncio.to_thread(is_opened))
+        return preparing
+
     async def unprepare(self, *manifests: Manifest) -> None:
         assert self.kubelet is not None
         await self.kubelet.unprepare(DRIVER, [kubelet_claim(m) for m in manifests])
-
-    async def unprepare_patiently(self, *manifests: Manifest) -> None:
-        """Unprepares the claims as kubelet's reconciler does: tries again where the plugin was just being registered anew."""
-        try:
-            await self.unprepare(*manifests)
-        except KubeletRefusal:
-            await self.serving()
-            await self.unprepare(*manifests)
 
     async def answers(self, *claims: Claim) -> Mapping[str, PrepareAnswer]:
         """The raw answer of NodePrepareResources for each claim."""
@@ -135,12 +147,12 @@ class DraBench:
     async def answers_without_nri(self, *claims: Claim) -> Mapping[str, PrepareAnswer]:
         """The same as `answers`, but nobody reports that nri-plugin lives."""
         async with wire.dialled(str(self._dra_socket), Timings()) as channel:
-            return await wire.node_prepare(channel, V1, claims, timeout_s=20)
+            return await wire.node_prepare(channel, V1, claims, timeout_s=PATIENCE_S)
 
     async def unprepare_answers(self, *claims: Claim) -> Mapping[str, str]:
         """The raw answer of NodeUnprepareResources for each claim."""
         async with wire.dialled(str(self._dra_socket), Timings()) as channel:
-            return await wire.node_unprepare(channel, V1, claims, timeout_s=20)
+            return await wire.node_unprepare(channel, V1, claims, timeout_s=PATIENCE_S)
 
     async def watch_health(self) -> AsyncGenerator[Mapping[tuple[str, str], HealthReport], None]:
         """Another health stream with raw answers, on a connection of its own."""
@@ -250,13 +262,15 @@ def make_bench(root: Path, *, native: Path, options: Mapping[str, str] | None = 
     claims = root / "claims"
     claims.mkdir()
     paths = StackPaths(claims=claims, nri_socket=root / "nri.sock", proc_root=host.proc_root, cgroup_root=host.cgroup_root)
-    stack = make_stack(node, paths, options=options)
+    stack = make_stack(node, paths, options={"VGPU_GPU_POLL": "600", **(options or {})})  # no health check ends a fault
+    dra = forked(stack.dra, native=native)
     calls = DraCalls(node.run_dir)
-    return DraBench(node=node, host=host, dra=stack.dra, calls=calls, claims=claims, nri=NriCompanion(node.run_dir))
+    return DraBench(node=node, host=host, dra=dra, calls=calls, claims=claims, nri=NriCompanion(node.run_dir))
 
 
 def make_kubelet(node: Node, *, release: str = "1.36") -> Kubelet:
-    return Kubelet(node.kubelet_dir, release=release, timings=Timings(backoff_s=0.05, reconnect_s=0.02))
+    timings = Timings(poll_s=0.01, backoff_s=0.05, reconnect_s=0.02, get_info_s=PATIENCE_S, notify_s=PATIENCE_S)
+    return Kubelet(node.kubelet_dir, release=release, timings=timings)
 
 
 def kubelet_claim(manifest: Manifest) -> Claim:

@@ -10,6 +10,7 @@ from grpclib.client import Channel, UnaryUnaryMethod
 from grpclib.exceptions import StreamTerminatedError
 
 from vgpu_proto import partitions, registrations
+from vgpu_testkit.polling import PATIENCE_S
 
 STOPPED = partitions.ReleasePartitionRequest.STOPPED
 REMOVED = partitions.ReleasePartitionRequest.REMOVED
@@ -17,7 +18,6 @@ REMOVED = partitions.ReleasePartitionRequest.REMOVED
 EARLY_SESSION = 2
 """An NRI session that calls before its Synchronize, so that dra-plugin does not know its containers."""
 
-_CALL_S = 20.0
 _T = TypeVar("_T")
 
 
@@ -93,7 +93,7 @@ async def call(path: Path, route: str, request: object, response: Callable[..., 
     channel = Channel(path=str(path))
     try:
         method: UnaryUnaryMethod[Any, Any] = UnaryUnaryMethod(channel, route, type(request), response)  # type: ignore[arg-type]
-        answer: _T = await method(request, timeout=_CALL_S)
+        answer: _T = await method(request, timeout=PATIENCE_S)
     except (OSError, StreamTerminatedError) as exc:
         raise ConnectionBroke(f"{route}: {exc}") from exc
     finally:

@@ -49,7 +49,7 @@ class Scene:
         """Brings the node to a state without prepared claims. Later containers have new ids."""
         for container in (self.first, self.second, self.other):
             self.bench.end(container)
-        await self.bench.unprepare_patiently(*self.manifests)
+        await self.bench.unprepare(*self.manifests)
         await self.bench.until_trash_is_empty()
         self.first = self.second.again()
         self.other = self.other.again()

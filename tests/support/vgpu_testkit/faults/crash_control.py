@@ -34,8 +34,11 @@ class CrashControl:
 
     def environment(self, native: Path, roots: Iterable[Path]) -> dict[str, str]:
         """The variables that make a process obey this control, for calls below `roots`."""
+        return {"LD_PRELOAD": str(native / "libcrash_point.so"), **self.variables(roots)}
+
+    def variables(self, roots: Iterable[Path]) -> dict[str, str]:
+        """The same for a forked service, which has the library already."""
         return {
-            "LD_PRELOAD": str(native / "libcrash_point.so"),
             "VGPU_CRASH_CONTROL": str(self._path),
             "VGPU_CRASH_ROOTS": ":".join(os.path.realpath(root) for root in roots),
         }

@@ -15,11 +15,12 @@ from pathlib import Path
 from hpack import Encoder
 from hypothesis import strategies as st
 
+from vgpu_testkit.polling import PATIENCE_S
+
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 SETTINGS = struct.pack(">I", 0)[1:] + b"\x04\x00" + bytes(4)
 _DATA, _HEADERS, _RESET, _GOAWAY = 0, 1, 3, 7
 _END_STREAM, _END_HEADERS = 1, 4
-_ANSWER_S = 5.0
 
 
 def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
@@ -131,7 +132,7 @@ def send(path: Path, garbage: Garbage) -> None:
         TimeoutError: the server neither answers nor closes.
     """
     with socket.socket(socket.AF_UNIX) as sock:
-        sock.settimeout(_ANSWER_S)
+        sock.settimeout(PATIENCE_S)
         sock.connect(str(path))
         try:
             sock.sendall(garbage.raw)

@@ -57,6 +57,8 @@ def picture(*roots: Path) -> dict[str, Entry]:
 
 
 def _without_the_drawn(raw: bytes, uuids: Mapping[bytes, bytes]) -> bytes:
+    if raw.startswith(b"\x7fELF"):  # large, and slow to search
+        return raw
     for uuid, name in uuids.items():
         raw = raw.replace(uuid, name)
     return _NONCE.sub(b"NONCE", _DIGEST.sub(b"ID", raw))

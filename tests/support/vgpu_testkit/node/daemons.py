@@ -92,7 +92,7 @@ class Daemon:
         while time.monotonic() < deadline:
             self._check_runs()
             try:
-                status, last = await asyncio.wait_for(read_page(socket, path), 2)
+                status, last = await asyncio.wait_for(read_page(socket, path), timeout_s)
             except (OSError, aiohttp.ClientError, TimeoutError) as exc:
                 last = repr(exc)
             else:
@@ -157,7 +157,7 @@ class Daemon:
             return 0
         if self.process.poll() is None:
             self.process.send_signal(number)
-        return self.process.wait(30)
+        return self.process.wait(PATIENCE_S)
 
 
 def waiting_socket(debug_socket: Path, pid: int) -> Path:

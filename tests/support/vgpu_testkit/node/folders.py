@@ -86,6 +86,21 @@ class Node:
 
         self.update_nvml(add)
 
+    def break_gpu(self, gpu_uuid: str, xid: int = 79) -> None:
+        """Reports an XID that requires a reset. The GPU stays unhealthy until `reset_gpu`, however often it is polled.
+
+        Like an older driver, NVML reports no recovery action for it, so only the XID shows.
+        """
+        self._update_gpu(gpu_uuid, recovery_action=None)
+        self.inject_event(gpu_uuid, 8, xid)
+
+    def reset_gpu(self, gpu_uuid: str) -> None:
+        """Makes NVML report that the GPU needs no recovery."""
+        self._update_gpu(gpu_uuid, recovery_action=0)
+
+    def _update_gpu(self, gpu_uuid: str, **fields: object) -> None:
+        self.update_nvml(lambda state: next(g for g in state["gpus"] if g["uuid"] == gpu_uuid).update(fields))
+
     def lose_gpu(self, gpu_uuid: str) -> None:
         """Makes every NVML call about this GPU answer that it is lost."""
         self.update_nvml(lambda state: state["faults"].append({"function": "*", "gpu": gpu_uuid, "error": GPU_IS_LOST}))

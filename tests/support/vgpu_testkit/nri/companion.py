@@ -8,11 +8,13 @@ from __future__ import annotations
 import time
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_nri.partitions_client import PartitionsClient
 from vgpu_nri.protocol.session import Session
 from vgpu_state.errors import NotReady
+from vgpu_testkit.polling import PATIENCE_S
 
 # Below those of the calls that tests make as nri-plugin: no binding of theirs is from an earlier session.
 _SESSION = 1
@@ -29,9 +31,16 @@ class NriCompanion:
         self._session.finish((), at_ns=_SESSION)
 
     async def live(self) -> None:
-        """Tells dra-plugin that the session lives, which counts for five seconds. Does nothing where dra-plugin is away."""
-        async with PeerSocket(str(self._socket), peer="dra-plugin", clock=time.monotonic) as peer:
+        """Tells dra-plugin that the session lives. Does nothing where dra-plugin is away."""
+        async with _PatientSocket(str(self._socket), peer="dra-plugin", clock=time.monotonic) as peer:
             client = PartitionsClient(peer)
             with suppress(NotReady):  # it is away: whoever calls it next finds out
                 if not await client.renew(self._session):
                     await client.synchronize((), session_id=self._session.id)
+
+
+class _PatientSocket(PeerSocket):
+    """nri-plugin repeats a call that timed out. The companion calls only once, so it waits."""
+
+    async def call(self, route: str, request: Any, response_type: Any, *, deadline_s: float) -> Any:
+        return await super().call(route, request, response_type, deadline_s=max(deadline_s, PATIENCE_S))

@@ -14,8 +14,8 @@ from vgpu_nri.runtime.reconnect import LinkTiming
 
 TIMING = app.Timing(
     link=LinkTiming(first_retry_s=0.01, longest_retry_s=0.03),
-    pace=Pace(renew_s=0.03, first_retry_s=0.01, longest_retry_s=0.03),
-    redial_pause_s=0.01,
+    pace=Pace(renew_s=0.1, first_retry_s=0.01, longest_retry_s=0.03),
+    redial_pause_s=0.0,
 )
 
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import shutil
 import signal
 import tempfile
@@ -34,12 +33,11 @@ from vgpu_testkit.node.manifests import Manifest
 from vgpu_testkit.polling import PATIENCE_S
 from vgpu_testkit.registry import calls
 from vgpu_testkit.statemachine.light_runtime import LightRuntime
+from vgpu_testkit.zygote.daemon import forked_stack
 from vgpu_testkit.zygote.zygote import Start, Zygote, ZygoteProcess
 
-_MODULES = ("vgpu_dra.app", "vgpu_registry.app", "vgpu_testkit.statemachine.brisk_nri")
-_POLL_S = 0.001
+_POLL_S = 0.005
 _REMEMBERED_CALLS = 200  # by dra-plugin
-_CALL_S = 20.0
 _T = TypeVar("_T")
 
 
@@ -197,7 +195,7 @@ class LightNode:
             ConnectionBroke: there is no answer.
         """
         request = dra_v1.NodePrepareResourcesRequest(claims=[_dra_claim(claim)])
-        answer = await self._ask_dra(lambda stub: stub.node_prepare_resources(request, timeout=_CALL_S))
+        answer = await self._ask_dra(lambda stub: stub.node_prepare_resources(request, timeout=PATIENCE_S))
         if error := answer.claims[claim.uid].error:
             raise KubeletWasRefused(error)
         return list(answer.claims[claim.uid].devices)
@@ -205,7 +203,7 @@ class LightNode:
     async def unprepare(self, claim: Manifest) -> None:
         """Unprepares a claim; raises as `prepare` does."""
         request = dra_v1.NodeUnprepareResourcesRequest(claims=[_dra_claim(claim)])
-        answer = await self._ask_dra(lambda stub: stub.node_unprepare_resources(request, timeout=_CALL_S))
+        answer = await self._ask_dra(lambda stub: stub.node_unprepare_resources(request, timeout=PATIENCE_S))
         if error := answer.claims[claim.uid].error:
             raise KubeletWasRefused(error)
 
@@ -231,30 +229,19 @@ class LightNode:
         paths = StackPaths(
             claims=self.claims, nri_socket=nri_socket, proc_root=self.host.proc_root, cgroup_root=self.host.cgroup_root
         )
-        daemons = make_stack(self.node, paths)
-        crashing = self.crash.environment(self._native, [self.node.manager_dir, self.node.cdi_dir])
-        zygote = self._stack.enter_context(Zygote(_MODULES))
-        # One of its own, since the control is that of all who were forked from one process.
-        crashing_zygote = self._stack.enter_context(Zygote(_MODULES[:1], environment=crashing))
-        run_dir = self.node.run_dir
-        dra_socket = self.node.kubelet_dir / "plugins/manager.nvidia.com/dra.sock"
-        nri_debug, registry_debug = run_dir / "debug/nri.sock", run_dir / "registry/registry.sock"
+        stack = forked_stack(make_stack(self.node, paths), native=self._native)
+        stack.dra.environment |= self.crash.variables([self.node.manager_dir, self.node.cdi_dir])
+        stack.registry.program = ""  # as our user
         rows = (
-            ("dra", "vgpu_dra.app:main", crashing_zygote, dra_socket, run_dir / "debug/dra.sock"),
-            ("nri", "vgpu_testkit.statemachine.brisk_nri:main", zygote, nri_debug, nri_debug),
-            ("registry", "vgpu_registry.app:main", zygote, registry_debug, registry_debug),
+            ("dra", stack.dra, "vgpu_dra.app:main", self.node.kubelet_dir / "plugins/manager.nvidia.com/dra.sock"),
+            ("nri", stack.nri, "vgpu_testkit.statemachine.brisk_nri:main", stack.nri.debug_socket),
+            ("registry", stack.registry, "vgpu_registry.app:main", stack.registry.debug_socket),
         )
         dra, nri, registry = (
             Service(
-                name=name,
-                start_order=Start(
-                    entry=entry, log=self.root / f"{name}.log", environment={**os.environ, **daemons.dra.environment}
-                ),
-                zygote=from_zygote,
-                socket=socket,
-                debug_socket=debug_socket,
+                name=name, start_order=one.start_order(entry), zygote=one.zygote, socket=socket, debug_socket=one.debug_socket
             )
-            for name, entry, from_zygote, socket, debug_socket in rows
+            for name, one, entry, socket in rows
         )
         return dra, nri, registry
 

@@ -26,6 +26,7 @@ from vgpu_testkit.nri.runtime import NriRuntime, NriTimeouts
 from vgpu_testkit.oci import cdi_apply, documents
 from vgpu_testkit.oci.nri_container import ContainerView, Templates
 from vgpu_testkit.pods import ContainerSpec, ContainerState, Pod
+from vgpu_testkit.polling import PATIENCE_S
 
 VERSION = "2.1.9"
 
@@ -92,7 +93,8 @@ class LightRuntime:
         self._sandbox = documents.SandboxFiles(hostname=root / "hostname", resolv_conf=root / "resolv.conf", shm=root / "shm")
         self._next_pid = 5_000_000  # above what the kernel gives, which registry must be able to tell apart
         self._containers: dict[str, LightContainer] = {}
-        self.nri = NriRuntime(Templates("2"), version=VERSION, timeouts=NriTimeouts(), now_alive=self._now_alive)
+        timeouts = NriTimeouts(registration_s=PATIENCE_S, request_s=PATIENCE_S)
+        self.nri = NriRuntime(Templates("2"), version=VERSION, timeouts=timeouts, now_alive=self._now_alive)
         self._sandbox.shm.mkdir(parents=True)
         for file in (self._sandbox.hostname, self._sandbox.resolv_conf):
             file.touch()

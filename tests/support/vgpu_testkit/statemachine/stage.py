@@ -111,10 +111,10 @@ class Stage:
                 task = group.create_task(step)
                 if victim is self.node.dra:
                     while not task.done() and victim.is_up:
-                        await asyncio.sleep(0.0005)
+                        await asyncio.sleep(0.002)
                     self.node.crash.disarm()
                 else:
-                    await asyncio.sleep(moment * 0.0005)
+                    await asyncio.sleep(moment * 0.0005)  # real time: any moment is right for the kill
                 self.tally[f"{victim.name} killed {'after' if task.done() else 'during'} a step"] += 1
                 self.kill(victim)
                 self.start(victim)
@@ -171,7 +171,7 @@ class Stage:
         self.node.crash.kill_before(moment)
         self.start(dra)
         while dra.is_up and not await dra.is_reachable():
-            await asyncio.sleep(0.0005)
+            await asyncio.sleep(0.002)
         self.node.crash.disarm()
         self.kill(dra)
         self.start(dra)

@@ -33,10 +33,11 @@ def main() -> None:
 
 def _serve() -> None:
     orders = socket.socket(fileno=int(sys.argv[1]))
+    gc.disable()
     for name in sys.argv[2:]:
         importlib.import_module(name)
-    gc.collect()
     gc.freeze()  # a collection in a child would copy every page that it marks
+    gc.enable()
     woken, wake = socket.socketpair()
     wake.setblocking(False)
     signal.set_wakeup_fd(wake.fileno())

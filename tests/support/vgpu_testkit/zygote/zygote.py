@@ -13,17 +13,17 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
+from vgpu_testkit.polling import PATIENCE_S
 from vgpu_testkit.zygote.main import MAX_MESSAGE_BYTES
 
 _SUPPORT = Path(__file__).parents[2]
-_START_S = 30.0  # the imports, on a busy machine
-_END_S = 10.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,17 +37,18 @@ class Start:
 
 
 class Zygote:
-    """The process that forks, while its context is entered. For one thread."""
+    """The process that forks, while its context is entered."""
 
     def __init__(self, modules: Iterable[str], *, environment: Mapping[str, str] | None = None) -> None:
         """`environment` is added to this process's for the zygote itself, whose preloaded libraries its children have too."""
         self._modules = tuple(modules)
         self._environment = {**os.environ, "PYTHONPATH": str(_SUPPORT), **(environment or {})}
         self._codes: dict[int, int] = {}
+        self._lock = threading.Lock()
 
     def __enter__(self) -> Self:
         self._orders, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        self._orders.settimeout(_START_S)
+        self._orders.settimeout(PATIENCE_S)
         with theirs:
             argv = [sys.executable, "-m", "vgpu_testkit.zygote.main", str(theirs.fileno()), *self._modules]
             self._process = subprocess.Popen(argv, pass_fds=[theirs.fileno()], env=self._environment)
@@ -56,7 +57,7 @@ class Zygote:
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
         """Ends the zygote and every child that still runs."""
         self._orders.close()
-        code = self._process.wait(_END_S)
+        code = self._process.wait(PATIENCE_S)
         assert code == 0 or error is not None, f"the zygote ends with {code}"
 
     def start(self, what: Start) -> ZygoteProcess:
@@ -67,16 +68,19 @@ class Zygote:
             "arguments": what.arguments,
             "environment": dict(what.environment),
         }
-        self._orders.send(json.dumps(order).encode())
-        while (pid := self._take().get("started")) is None:
-            continue
+        with self._lock:
+            self._orders.send(json.dumps(order).encode())
+            while (pid := self._take().get("started")) is None:
+                continue
+            self._codes.pop(pid, None)  # of an earlier child with the same PID
         return ZygoteProcess(self, pid)
 
     def exit_code(self, pid: int) -> int:
         """The exit code of a child, negative for a signal. Waits until the zygote reports it."""
-        while pid not in self._codes:
-            self._take()
-        return self._codes[pid]
+        with self._lock:
+            while pid not in self._codes:
+                self._take()
+            return self._codes[pid]
 
     def _take(self) -> dict[str, Any]:
         received = self._orders.recv(MAX_MESSAGE_BYTES)
@@ -123,7 +127,7 @@ class ZygoteProcess:
     def kill(self) -> int:
         """SIGKILL, waits for the end, and the exit code."""
         self.send_signal(signal.SIGKILL)
-        return self.wait(_END_S)
+        return self.wait(PATIENCE_S)
 
 
 def _has_ended(pidfd: int, timeout_s: float) -> bool:
