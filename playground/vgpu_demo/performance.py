@@ -7,6 +7,7 @@ from pathlib import Path
 
 from vgpu_demo.picture import node_picture
 from vgpu_demo.report import Report
+from vgpu_demo.resize import resize
 from vgpu_demo.runtimes import Stage
 from vgpu_demo.scene import read_pod, read_scene
 from vgpu_demo.story import DRIVER, Story
@@ -46,6 +47,7 @@ async def perform(report: Report, *, stage: Stage, stack: Stack, supervisor: Sup
         await story.prepare(pods)
         await story.create(pods)
         await story.inspect()
+        await resize(story, claims)
         await story.kill_services(Claim(namespace=spare.namespace, name=spare.name, uid=spare.uid))
         await story.restart_in_place()
         await story.refuse_fraud()

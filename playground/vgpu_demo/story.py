@@ -200,6 +200,10 @@ class Story:
                     return
                 await asyncio.sleep(0.05)
 
+    async def read_slices(self, one: Running) -> tuple[Slice, ...]:
+        """The limits that a program in the container reads now."""
+        return _slices(await self._read_limits(one))
+
     async def _start(self, pod: DemoPod, container: DemoContainer, sandbox: Pod, *, attempt: int) -> str:
         cdi_ids = self.kubelet.container_cdi_ids(pod.claim.claim.uid, container.requests)
         spec = ContainerSpec(name=container.name, attempt=attempt, image=IMAGE, command=_WORKLOAD, cdi_devices=tuple(cdi_ids))
