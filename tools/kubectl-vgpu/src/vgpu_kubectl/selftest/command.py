@@ -10,6 +10,7 @@ from dataclasses import asdict
 
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.commands.answer import Answer
+from vgpu_kubectl.selftest.attach import AttachRun
 from vgpu_kubectl.selftest.job import ProbeJob
 from vgpu_kubectl.selftest.policy.check import Check, mib, with_skipped
 from vgpu_kubectl.selftest.run import Run
@@ -25,16 +26,25 @@ def selftest(options: argparse.Namespace, api: Api) -> Answer:
         tell(f"Testing a {mib(options.memory)} share in namespace {api.namespace}...")
     job = ProbeJob(api)
     run = Run(api, job, node=options.node, limit_bytes=options.memory, timeout_s=options.timeout)
+    checks = _run_and_delete(run, job)
+    if all(check.result == "pass" for check in checks if check.name != "monitor"):
+        job = ProbeJob(api)
+        attach = AttachRun(api, job, node=run.node, limit_bytes=options.memory, timeout_s=options.timeout)
+        checks += [check for check in _run_and_delete(attach, job) if (check.name, check.result) != ("cleanup", "pass")]
+    checks = with_skipped(checks)
+    has_passed = all(check.result != "fail" for check in checks)
+    document = {"node": run.node, "passed": has_passed, "checks": [asdict(check) for check in checks]}
+    return Answer(document=document, shown=list(_lines(checks)), is_good=has_passed)
+
+
+def _run_and_delete(run: Run, job: ProbeJob) -> list[Check]:
     try:
         checks = list(run.checks())
     except BaseException:
         if (cleanup := job.delete()).remedy:
             tell(f"cleanup failed: {cleanup.message}; {cleanup.remedy}")
         raise
-    checks = with_skipped([*checks, job.delete()])
-    has_passed = all(check.result != "fail" for check in checks)
-    document = {"node": run.node, "passed": has_passed, "checks": [asdict(check) for check in checks]}
-    return Answer(document=document, shown=list(_lines(checks)), is_good=has_passed)
+    return [*checks, job.delete()]
 
 
 def _lines(checks: Sequence[Check]) -> Iterator[str]:

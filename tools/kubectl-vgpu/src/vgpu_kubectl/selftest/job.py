@@ -10,7 +10,7 @@ from contextlib import suppress
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.errors import ApiFailed, Forbidden, NotFound
-from vgpu_kubectl.selftest.policy import manifests
+from vgpu_kubectl.selftest.policy import attach_manifests, manifests
 from vgpu_kubectl.selftest.policy.check import Check, failed, passed
 from vgpu_kubectl.why.told import latest_warnings
 
@@ -33,11 +33,23 @@ class ProbeJob:
     def __init__(self, api: Api) -> None:
         self.name = f"vgpu-selftest-{secrets.token_hex(4)}"
         self._api = api
-        self._may_exist: list[str] = []
+        self._may_exist: list[tuple[str, str]] = []  # resource and name
 
     def create(self, pod: Object, *, limit_bytes: int, lifetime_s: int) -> None:
         job = self._create("jobs", manifests.plan_job(self.name, pod, lifetime_s=lifetime_s))
         self._create("resourceclaims", manifests.plan_claim(job, limit_bytes))
+
+    def create_without_gpu(self, pod: Object, *, lifetime_s: int) -> None:
+        job = self._create("jobs", manifests.plan_job(self.name, pod, lifetime_s=lifetime_s))
+        self._create("resourceclaims", attach_manifests.plan_opt_in(job))
+
+    def attach(self, pod: Object, limit_bytes: int) -> str:
+        """Creates an extension of the Job's pod and its companion, and returns their name."""
+        name = f"{self.name}-attach"
+        claim, companion = attach_manifests.plan_attachment(name, pod, limit_bytes)
+        self._create("resourceclaims", claim)
+        self._create("pods", companion)
+        return name
 
     def read_pod(self) -> Object | None:
         selector = f"batch.kubernetes.io/job-name={self.name}"
@@ -59,23 +71,23 @@ class ProbeJob:
         try:
             with suppress(NotFound):
                 self._api.delete_mine("jobs", self.name)
-            if any(not any(map(self._exists, self._may_exist)) for _ in poll(_DELETION_S)):
+            if any(not any(self._exists(*one) for one in self._may_exist) for _ in poll(_DELETION_S)):
                 return passed("cleanup", "the Job, its pod and its claim are deleted")
         except ApiFailed as failure:
             return failed("cleanup", str(failure), f"wait until the Job expires, or run `kubectl delete {job}`")
         return failed("cleanup", f"{job} is still terminating after {_DELETION_S} s", "check the node's kubelet and dra-plugin")
 
     def _create(self, resource: str, document: Object) -> Object:
-        self._may_exist.append(resource)
+        self._may_exist.append((resource, document["metadata"]["name"]))
         try:
             return self._api.create_mine(resource, document)
         except (Forbidden, NotFound):
-            self._may_exist.remove(resource)
+            self._may_exist.pop()
             raise
 
-    def _exists(self, resource: str) -> bool:
+    def _exists(self, resource: str, name: str) -> bool:
         try:
-            self._api.get_mine(resource, self.name)
+            self._api.get_mine(resource, name)
         except NotFound:
             return False
         return True

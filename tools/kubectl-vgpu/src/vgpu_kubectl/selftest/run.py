@@ -38,12 +38,7 @@ class Run:
     def checks(self) -> Iterator[Check]:
         """Runs the test. The caller deletes the Job."""
         try:
-            self._start()
-            pod, log = self._wait_for_probe()
-            yield passed("pod", f"runs on {self.node} with a {mib(self._limit_bytes)} share")
-            yield from cuda_checks.judge_log(log, self._limit_bytes)
-            if ProbeStep.SECOND_ABOVE in decode_results(log):
-                yield self._wait_for_monitor(pod, log)
+            yield from self._steps()
         except _NotRunning as failure:
             yield failure.check
         except Forbidden as failure:
@@ -51,10 +46,18 @@ class Run:
         except ApiFailed as failure:
             yield failed("pod", str(failure), "check --context and --namespace, then run `kubectl vgpu doctor`")
 
-    def _start(self) -> None:
+    def _steps(self) -> Iterator[Check]:
+        lifetime_s = self._timeout_s * 3 // 2 + _MONITOR_TIMEOUT_S
+        self._job.create(self._plan_pod(), limit_bytes=self._limit_bytes, lifetime_s=lifetime_s)
+        pod, log = self._wait_for_probe()
+        yield passed("pod", f"runs on {self.node} with a {mib(self._limit_bytes)} share")
+        yield from cuda_checks.judge_log(log, self._limit_bytes)
+        if ProbeStep.SECOND_ABOVE in decode_results(log):
+            yield self._wait_for_monitor(pod, log)
+
+    def _plan_pod(self) -> Object:
         node = self._read_node() if self.node else None
-        pod = manifests.plan_pod(self._read_installed(), node, claim=self._job.name, limit_bytes=self._limit_bytes)
-        self._job.create(pod, limit_bytes=self._limit_bytes, lifetime_s=self._timeout_s * 3 // 2 + _MONITOR_TIMEOUT_S)
+        return manifests.plan_pod(self._read_installed(), node, claim=self._job.name, limit_bytes=self._limit_bytes)
 
     def _read_node(self) -> Object:
         try:
@@ -74,7 +77,7 @@ class Run:
             raise _NotRunning(failed("pod", f"no vgpu-manager pod runs on {self.node or 'any node'}", remedy))
         return dict(best["spec"])
 
-    def _wait_for_probe(self) -> tuple[Object, str]:
+    def _wait_for_probe(self, last: ProbeStep = ProbeStep.END) -> tuple[Object, str]:
         """The running pod and its log, which is incomplete after a timeout."""
         pod, log, remedy, unblocked_s = None, "", "", 0.0
         for elapsed_s in poll(self._timeout_s):
@@ -86,7 +89,7 @@ class Run:
                 remedy, log = pod_check.remedy_if_blocked(pod), self._read_log(pod)
             if not remedy:
                 unblocked_s = elapsed_s
-            if ProbeStep.END in decode_results(log) or elapsed_s - unblocked_s > _BLOCKED_S:
+            if last in decode_results(log) or elapsed_s - unblocked_s > _BLOCKED_S:
                 break
         if pod is None or not pod_check.has_started(pod):
             raise _NotRunning(self._explain(pod, remedy or pod_check.SLOW))

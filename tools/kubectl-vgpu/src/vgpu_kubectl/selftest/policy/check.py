@@ -6,7 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Literal
 
-_NAMES = ("pod", "cuda", "memory-shown", "below-limit", "above-limit", "second-process", "monitor", "cleanup")
+_NAMES = ("pod", "cuda", "memory-shown", "below-limit", "above-limit", "second-process", "monitor")
+_ATTACH_NAMES = ("attach-closed", "attach", "attach-visible", "attach-limit")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,9 +33,13 @@ def skipped(name: str, message: str) -> Check:
 
 
 def with_skipped(checks: Iterable[Check]) -> list[Check]:
-    """All checks in their order, including those that a failure has prevented. Of two with one name, the later one counts."""
+    """All checks in their order, including those that a failure has prevented. Of two with one name, the later one counts.
+
+    The attach checks are listed only as far as they ran.
+    """
     by_name = {check.name: check for check in checks}
-    return [by_name.get(name, skipped(name, "not run")) for name in _NAMES]
+    names = (*_NAMES, *(name for name in _ATTACH_NAMES if name in by_name), "cleanup")
+    return [by_name.get(name, skipped(name, "not run")) for name in names]
 
 
 def mib(amount_bytes: int) -> str:

@@ -1,0 +1,50 @@
+"""The self-test's second Job, on a node with GPU hotplug: start the probe without a GPU, attach one, wait for the results."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from vgpu_kubectl.cluster import Object
+from vgpu_kubectl.documents import has_hotplug_device
+from vgpu_kubectl.errors import Rejected
+from vgpu_kubectl.resize.policy import progress
+from vgpu_kubectl.selftest.job import poll
+from vgpu_kubectl.selftest.policy import attach_checks, attach_manifests, pod_check
+from vgpu_kubectl.selftest.policy.check import Check, failed, mib, passed, skipped
+from vgpu_kubectl.selftest.run import Run
+from vgpu_state.files.selftest_log import ProbeStep
+
+
+class AttachRun(Run):
+    """Has no checks if the node does not publish the hotplug device. `timeout_s` applies to each of its three waits."""
+
+    def checks(self) -> Iterator[Check]:
+        return (replace(check, name="attach") if check.name == "pod" else check for check in super().checks())
+
+    def _steps(self) -> Iterator[Check]:
+        if not any(map(has_hotplug_device, self._read_slices())):
+            if "resourceslices" in self._api.hidden:
+                yield skipped("attach", "whether it is enabled is unknown, because you lack permission to list resourceslices")
+            return
+        self._job.create_without_gpu(attach_manifests.plan_waiting(self._plan_pod()), lifetime_s=self._timeout_s * 3)
+        pod, log = self._wait_for_probe(ProbeStep.BEFORE_ATTACH)
+        yield (closed := attach_checks.judge_closed(log))
+        if closed.result == "fail":
+            return
+        yield (attached := self._attach(pod))
+        if attached.result == "pass":
+            yield from attach_checks.judge_attached(self._wait_for_probe()[1], self._limit_bytes)
+
+    def _attach(self, pod: Object) -> Check:
+        name, waiting = self._job.attach(pod, self._limit_bytes), ""
+        for elapsed_s in poll(self._timeout_s):
+            companion = self._api.get_mine("pods", name)
+            if progress.is_prepared(companion):
+                return passed("attach", f"attached a {mib(self._limit_bytes)} share to a running pod without a GPU")
+            events = list(self._api.list_mine("events", fieldSelector=f"involvedObject.name={name}"))
+            try:
+                waiting = progress.judge_waiting(companion, events, elapsed_s=elapsed_s, no_room="")
+            except Rejected as rejection:
+                return failed("attach", str(rejection), pod_check.remedy_if_blocked(companion) or pod_check.DOCTOR)
+        return failed("attach", f"timed out {waiting}", pod_check.SLOW)

@@ -1,0 +1,37 @@
+"""The objects of the attach test. The probe's pod owns the extension and its companion, so they are deleted with the Job."""
+
+from __future__ import annotations
+
+from vgpu_kubectl.cluster import Object
+from vgpu_kubectl.resize.policy import manifests as extensions
+from vgpu_kubectl.resize.policy.plan import Addition
+from vgpu_kubectl.resize.policy.size import Size
+from vgpu_kubectl.resize.policy.target import Target
+from vgpu_kubectl.selftest.policy import manifests
+from vgpu_state import driver
+
+# Needs no shell in the image. PID 1 ignores a signal without a handler.
+_WAIT = ["python", "-c", "import signal; signal.signal(signal.SIGTERM, lambda *_: None); signal.pause()"]
+
+
+def plan_waiting(pod: Object) -> Object:
+    """The same pod spec, with a probe that first waits for a GPU."""
+    return pod | {"containers": [{**pod["containers"][0], "args": ["--attach=/dev"]}]}
+
+
+def plan_opt_in(job: Object) -> Object:
+    request = {"name": "gpu", "exactly": {"deviceClassName": driver.HOTPLUG_CLASS}}
+    return manifests.plan_claim(job, 0) | {"spec": {"devices": {"requests": [request]}}}
+
+
+def plan_attachment(name: str, pod: Object, limit_bytes: int) -> tuple[Object, Object]:
+    """The claim and the companion, as `kubectl vgpu attach` creates them."""
+    target = Target(pod=pod, container=manifests.CONTAINER)
+    claim = extensions.plan_claim(name, target, Addition(size=Size(limit_bytes, 1), gpu=None))
+    companion = extensions.plan_companion(name, target)
+    container = companion["spec"]["containers"][0]
+    container["command"] = _WAIT
+    # The namespace's LimitRanges have admitted these.
+    probe = next(one for one in pod["spec"]["containers"] if one["name"] == manifests.CONTAINER)
+    container["resources"] |= {key: probe["resources"][key] for key in ("requests", "limits")}
+    return claim, companion
