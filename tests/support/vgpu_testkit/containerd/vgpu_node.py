@@ -48,7 +48,7 @@ def import_demo_image(containerd: Containerd, native: Path, archive: Path) -> No
 def import_library_image(containerd: Containerd, native: Path, archive: Path) -> None:
     """The demo image with a dynamically linked program, into which the enforcement library can be preloaded."""
     own = ("/lib64/ld-linux-x86-64.so.2", "/lib/x86_64-linux-gnu/libc.so.6", "/usr/bin/true")
-    files = {path: Path(path) for path in own} | {"/bin/read-limits": native / "read-limits"}
+    files = {path: Path(path) for path in own} | {f"/bin/{name}": native / name for name in ("read-limits", "cuda-shell")}
     _import_image(containerd, archive, name=_LIBRARY_IMAGE, files=files)
 
 
