@@ -11,7 +11,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PLOT := build/plot
 SYFT := build/syft
 
-.PHONY: help venv native demo test browser test-browser nvidia test-nvidia vm test-vm docs test-containerd containerd test-cluster kill-table update-table pod-start packages playground cluster images plugin release image-archives test-images lint type format proto proto-check kustomize render prometheus test-prometheus published benchmark lock clean
+.PHONY: help venv native demo test browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd test-cluster kill-table update-table pod-start packages playground cluster images plugin release image-archives test-images lint type format proto proto-check kustomize render prometheus test-prometheus published benchmark lock clean
 
 help:  ## what each target does
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 18
@@ -129,6 +129,9 @@ format: $(READY)
 
 docs: $(READY)  ## regenerates docs/reference/flags.md
 	page=$$($(BIN)/python docs/generate.py) && printf '%s\n' "$$page" > docs/reference/flags.md
+
+surface: $(READY)  ## adds new flags, metrics and other public names to tests/compatibility/surface
+	PYTHONPATH=tests/support $(BIN)/python -m vgpu_testkit.surface.lists
 
 proto: $(READY)  ## the generated messages, from shared/proto/protos
 	$(BIN)/python shared/proto/generate.py

@@ -1,4 +1,4 @@
-"""How a running process reacts to changes of its limits file. The expected values are those of vgpu-manager's library (3d7f66d)."""
+"""How a running process reacts to changes of its limits file. Expected values: vgpu-manager's library (3d7f66d)."""
 
 import json
 import os
