@@ -33,6 +33,7 @@ from vgpu_state.errors import MalformedInput, NotReady, PreconditionFailed, Supe
 from vgpu_state.files import vgpu_config
 from vgpu_state.grants import ShownGrant
 from vgpu_state.ids import ClaimUid, RuntimeId
+from vgpu_state.reader import Remembered
 from vgpu_testkit.dra import values
 from vgpu_testkit.dra.bench import half_a_gpu
 from vgpu_testkit.dra.extensions import HOTPLUG, UNPRIVILEGED_STATUS, extension
@@ -223,6 +224,16 @@ def test_interrupted_write_is_drift_until_the_next_start_repairs_it(grown: Scene
     grown.restart()
 
     assert (grown.limits(), grown.file.read_bytes()[SLOT_5]) == ({5: (12, 60)}, 4)
+
+
+def test_cached_readers_see_a_write_that_was_followed_by_a_crash(grown: Scene) -> None:
+    os.utime(grown.file.parents[1], (0, 0))
+    cached = Remembered(grown.node.agent.partition(CLAIM_UID, PARTITION), read=grown.limits)
+    assert (cached.refresh(), cached.refresh()) == (True, False)
+
+    grown.restart()
+
+    assert cached.refresh()
 
 
 def test_limit_is_lowered_if_an_older_release_removed_the_extension(grown: Scene) -> None:

@@ -24,10 +24,12 @@ class LiveFiles:
 
     def write_slots(self, uid: ClaimUid, name: PartitionName, slots: Mapping[int, Slot], *, found: bytes) -> None:
         """Writes the slots that differ from `found`, the current content of the limits file."""
+        limits = Path(self._agent.limits(uid, name))
         for index, slot in slots.items():
             if writes := vgpu_config.plan_slot_writes(found, index, slot):
-                durable.write_in_place(Path(self._agent.limits(uid, name)), writes)
-                durable.touch(Path(self._agent.partition(uid, name)))  # readers cache a partition by this time
+                durable.write_in_place(limits, writes)
+        # Readers cache a partition by this time. A crash may have come between the last write and this step.
+        durable.touch_if_older(Path(self._agent.partition(uid, name)), than=limits)
 
     def make_gate(self, uid: ClaimUid, name: PartitionName, minor: int, *, device: Path) -> None:
         """Creates a closed gate for the GPU whose node is `device`."""
