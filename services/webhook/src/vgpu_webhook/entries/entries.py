@@ -92,12 +92,17 @@ class Entries:
 
     def _changed(self, collection: str, _key: Key, _before: Document | None, now: Document | None) -> None:
         self._note(collection, now or {})
+        self._notify()
 
     def _note(self, collection: str, configuration: Document) -> None:
         """Takes up the paths at which the API server asks from now on."""
         paths = secret_paths(configuration)
         if paths and paths not in self._paths[collection]:
             self._paths[collection].append(paths)
+            # Only for new paths. Otherwise each conflict would trigger the next update for as long as the watch is silent.
+            self._notify()
+
+    def _notify(self) -> None:
         self._next_change.set()
         self._next_change = asyncio.Event()
 
