@@ -1,0 +1,222 @@
+"""An in-memory API server for the webhook's tests. It takes the place of the HTTP client below the real `KubeApi`.
+
+It has resource versions, conflicts, dry runs, selectors, pagination, and watches with bookmarks and expiry. It does not validate
+objects. Use it with the `virtual_time` fixture.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import uuid
+from collections import defaultdict
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from copy import deepcopy
+from dataclasses import dataclass
+from typing import Any, Self
+
+from vgpu_daemon.waiting import is_set_within
+from vgpu_kube.connection import KubeApi
+
+Object = dict[str, Any]
+
+_RESOURCES = {
+    "/api/v1": ("namespaces", "pods", "secrets"),
+    "/apis/admissionregistration.k8s.io/v1": ("mutatingwebhookconfigurations", "validatingwebhookconfigurations"),
+    "/apis/coordination.k8s.io/v1": ("leases",),
+    "/apis/node.k8s.io/v1": ("runtimeclasses",),
+    "/apis/resource.k8s.io/v1": ("deviceclasses", "resourceclaims", "resourceclaimtemplates", "resourceslices"),
+}
+_PATH = re.compile(r"(/api/v1|/apis/[^/]+/v1)(?:/namespaces/([^/]+))?/([a-z]+)(?:/([^/]+))?")
+_MOST_REQUESTS = 500
+_VERBS = {"GET": "get", "POST": "create", "PUT": "update", "DELETE": "delete"}
+# The webhook's roles have `resourceNames` for these. RBAC then allows a list or watch only with a selector for the name.
+_BY_NAME_ONLY = ("secrets", "mutatingwebhookconfigurations", "validatingwebhookconfigurations")
+
+
+class ApiServer:
+    """`failures` has the status with which requests such as "list pods" fail, until the test removes it."""
+
+    def __init__(self) -> None:
+        self.requests: list[str] = []
+        self.failures: dict[str, int] = {}
+        self._objects: defaultdict[str, dict[tuple[str, str], Object]] = defaultdict(dict)
+        self._history: list[tuple[str, Object]] = []  # the resource version is the length
+        self._oldest_version = 0
+        self._are_watches_delayed = False
+        self._changed = asyncio.Event()
+
+    def client(self) -> KubeApi:
+        async def connect() -> ApiServer:
+            return self
+
+        return KubeApi(connect)
+
+    def get(self, resource: str, name: str, namespace: str = "") -> Object:
+        return deepcopy(self._objects[resource][namespace, name])
+
+    def names(self, resource: str) -> list[str]:
+        return sorted(name for _, name in self._objects[resource])
+
+    def put(self, resource: str, document: Object) -> Object:
+        """Creates or replaces an object as another client would, and returns it as stored."""
+        stored = deepcopy(document)
+        metadata = stored["metadata"]
+        key = metadata.get("namespace", ""), metadata["name"]
+        old = self._objects[resource].get(key)
+        metadata.setdefault("uid", old["metadata"]["uid"] if old else str(uuid.uuid4()))
+        self._objects[resource][key] = stored
+        self._record(resource, "MODIFIED" if old else "ADDED", stored)
+        return deepcopy(stored)
+
+    def delete(self, resource: str, name: str, namespace: str = "") -> None:
+        self._record(resource, "DELETED", deepcopy(self._objects[resource].pop((namespace, name))))
+
+    def compact(self) -> None:
+        """Discards the history. Watches that have not seen all of it fail with 410."""
+        self._oldest_version = len(self._history)
+
+    @contextmanager
+    def watches_delayed(self) -> Iterator[None]:
+        """Watches deliver no events within the context."""
+        self._are_watches_delayed = True
+        try:
+            yield
+        finally:
+            self._are_watches_delayed = False
+            self._notify()
+
+    async def call_api(
+        self, path: str, method: str, *, query_params: Iterable[tuple[str, str]], body: Any, **_: object
+    ) -> _Response:
+        """The method of kubernetes-asyncio's ApiClient that `KubeApi` calls."""
+        await asyncio.sleep(0)
+        found = _PATH.fullmatch(path)
+        if not found or found[3] not in _RESOURCES.get(found[1], ()):
+            return _failure(404, "the server could not find the requested resource")
+        target = _Target(namespace=found[2] or "", resource=found[3], name=found[4] or "", query=dict(query_params))
+        verb = _VERBS[method]
+        if verb == "get" and not target.name:
+            verb = "watch" if target.query.get("watch") == "true" else "list"
+        request = f"{verb} {target.resource}"
+        self.requests.append(request)
+        # A client in a busy loop would stop the virtual clock, and the test would hang.
+        assert len(self.requests) < _MOST_REQUESTS, f"the client floods the API server: {self.requests[-4:]}"
+        if request in self.failures:
+            return _failure(self.failures[request], f"cannot {request}")
+        if verb in ("list", "watch"):
+            return self._read_collection(verb, target)
+        return self._create(target, body) if verb == "create" else self._access(verb, target, body)
+
+    def _create(self, target: _Target, body: Object) -> _Response:
+        name = body["metadata"]["name"]
+        if (target.namespace, name) in self._objects[target.resource]:
+            return _failure(409, f'{target.resource} "{name}" already exists')
+        return _Response(201, self._write(target, body))
+
+    def _access(self, verb: str, target: _Target, body: Object) -> _Response:
+        stored = self._objects[target.resource].get((target.namespace, target.name))
+        if stored is None:
+            return _failure(404, f'{target.resource} "{target.name}" not found')
+        if verb == "update":
+            if body["metadata"].get("resourceVersion") != stored["metadata"]["resourceVersion"]:
+                return _failure(409, "the object has been modified")
+            stored = self._write(target, body)
+        elif verb == "delete":
+            self.delete(target.resource, target.name, target.namespace)
+        return _Response(200, stored)
+
+    def _write(self, target: _Target, body: Object) -> Object:
+        if target.namespace:
+            body = {**body, "metadata": {**body["metadata"], "namespace": target.namespace}}
+        return body if target.query.get("dryRun") == "All" else self.put(target.resource, body)
+
+    def _read_collection(self, verb: str, target: _Target) -> _Response:
+        if target.resource in _BY_NAME_ONLY and not target.query.get("fieldSelector", "").startswith("metadata.name="):
+            return _failure(403, f"{target.resource} is forbidden")
+        if verb == "watch":
+            return _Response(200, self._watch(target))
+        items = [one for _, one in sorted(self._objects[target.resource].items()) if target.selects(one)]
+        start = int(target.query.get("continue") or 0)
+        end = start + int(target.query.get("limit") or len(items))
+        metadata = {"resourceVersion": str(len(self._history))} | ({"continue": str(end)} if end < len(items) else {})
+        return _Response(200, {"metadata": metadata, "items": items[start:end]})
+
+    async def _watch(self, target: _Target) -> AsyncIterator[bytes]:
+        loop, seen = asyncio.get_running_loop(), int(target.query["resourceVersion"])
+        end_s = loop.time() + int(target.query["timeoutSeconds"])
+        while True:
+            if self._are_watches_delayed or seen == len(self._history):
+                if await is_set_within(self._changed, end_s - loop.time()):
+                    continue
+                break
+            if seen < self._oldest_version:
+                yield _line({"type": "ERROR", "object": {"kind": "Status", "code": 410, "message": "too old resource version"}})
+                return
+            resource, event = self._history[seen]
+            seen += 1
+            if resource == target.resource and target.selects(event["object"]):
+                yield _line(event)
+        if target.query.get("allowWatchBookmarks") == "true":
+            yield _line({"type": "BOOKMARK", "object": {"metadata": {"resourceVersion": str(seen)}}})
+
+    def _record(self, resource: str, change: str, document: Object) -> None:
+        document["metadata"]["resourceVersion"] = str(len(self._history) + 1)
+        self._history.append((resource, {"type": change, "object": document}))
+        self._notify()
+
+    def _notify(self) -> None:
+        self._changed.set()
+        self._changed = asyncio.Event()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Target:
+    namespace: str
+    resource: str
+    name: str
+    query: Mapping[str, str]
+
+    def selects(self, document: Object) -> bool:
+        """Supports one field selector of the form `part.field=value`, and one label selector that tests for existence."""
+        metadata = document["metadata"]
+        if selector := self.query.get("fieldSelector"):
+            part, field, value = re.split("[.=]", selector, maxsplit=2)
+            if document[part][field] != value:
+                return False
+        label = self.query.get("labelSelector")
+        return self.namespace in ("", metadata.get("namespace")) and (not label or label in metadata.get("labels", {}))
+
+
+@dataclass(slots=True)
+class _Response:
+    """The part of aiohttp's ClientResponse that `KubeApi` uses."""
+
+    status: int
+    body: Object | AsyncIterator[bytes]
+
+    @property
+    def content(self) -> Self:
+        return self
+
+    def iter_any(self) -> AsyncIterator[bytes]:
+        return _once(self.body) if isinstance(self.body, dict) else self.body
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None: ...
+
+
+def _failure(code: int, message: str) -> _Response:
+    return _Response(code, {"kind": "Status", "code": code, "message": message})
+
+
+async def _once(document: Object) -> AsyncIterator[bytes]:
+    yield _line(document)
+
+
+def _line(document: Object) -> bytes:
+    return json.dumps(document).encode() + b"\n"

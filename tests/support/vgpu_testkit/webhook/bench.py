@@ -1,0 +1,56 @@
+"""The webhook's real watch caches on the in-memory API server, with the device classes that we install."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from vgpu_testkit.virtual_time import VirtualTime
+from vgpu_testkit.webhook.api_server import ApiServer, Object
+from vgpu_webhook.cluster.view import ClusterView
+
+_CLASSES = list(yaml.safe_load_all((Path(__file__).parents[4] / "deploy/kustomize/base/deviceclasses.yaml").read_text()))
+
+
+class Bench:
+    """Tests get it from the `bench` fixture. `view` is empty until `start_view`."""
+
+    def __init__(self, time: VirtualTime) -> None:
+        self.time = time
+        self.server = ApiServer()
+        self.api = self.server.client()
+        self.view = ClusterView(self.api)
+        self._tasks: list[asyncio.Task[None]] = []
+        for device_class in _CLASSES:
+            self.server.put("deviceclasses", device_class)
+
+    async def start(self, work: Mapping[str, Coroutine[Any, Any, None]]) -> None:
+        """Runs the work until the test ends, and returns when it is idle."""
+        self._tasks += [asyncio.create_task(one, name=name) for name, one in work.items()]
+        await self.settle()
+
+    async def start_view(self) -> None:
+        await self.start(self.view.background())
+
+    async def put(self, resource: str, document: Object) -> Object:
+        """Stores an object, and returns it when the watches have delivered it."""
+        stored = self.server.put(resource, document)
+        await self.settle()
+        return stored
+
+    async def settle(self) -> None:
+        """Returns when all tasks are idle."""
+        await self.time.advance(0.001)
+
+    async def close(self) -> None:
+        """Stops the work. Raises the exception of a task that has failed."""
+        for task in self._tasks:
+            task.cancel()
+        for task in self._tasks:
+            with suppress(asyncio.CancelledError):
+                await task

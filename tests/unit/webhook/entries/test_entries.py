@@ -1,0 +1,134 @@
+"""`Entries` maintains the CA bundle and the secret paths in both webhook configurations."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+
+import pytest
+
+from vgpu_testkit.webhook.bench import Bench
+from vgpu_testkit.webhook.objects import webhook_configuration
+from vgpu_testkit.webhook.served import new_pair
+from vgpu_testkit.webhook.slices import Object
+from vgpu_webhook.entries.entries import Entries
+
+VALIDATING, MUTATING = "validatingwebhookconfigurations", "mutatingwebhookconfigurations"
+AUTHORITY = new_pair().authority
+
+
+@pytest.fixture(autouse=True)
+def applied(bench: Bench) -> None:
+    bench.server.put(VALIDATING, webhook_configuration("pods", "claims"))
+
+
+async def start(bench: Bench) -> Entries:
+    entries = Entries(bench.api)
+    await bench.start(entries.background())
+    return entries
+
+
+def clients(bench: Bench, resource: str = VALIDATING) -> list[Object]:
+    return [one["clientConfig"] for one in bench.server.get(resource, "vgpu-manager")["webhooks"]]
+
+
+def path_of_pods(bench: Bench) -> str:
+    return str(clients(bench)[0]["service"]["path"])
+
+
+async def test_every_webhook_gets_the_ca_bundle_and_a_path_that_all_replicas_serve(bench: Bench) -> None:
+    bench.server.put(MUTATING, webhook_configuration("old-names"))
+    foreign = bench.server.put(VALIDATING, webhook_configuration("pods", name="gatekeeper"))
+    replicas = await asyncio.gather(start(bench), start(bench))
+
+    await replicas[0].have_trusted(AUTHORITY)
+
+    found = clients(bench) + clients(bench, MUTATING)
+    assert [base64.b64decode(one["caBundle"]) for one in found] == [AUTHORITY] * 3
+    for replica in replicas:
+        assert [await replica.subject_at(one["service"]["path"]) for one in found] == ["pods", "claims", "old-names"]
+        assert (replica.fault, replica.refusal) == (None, "")
+    assert bench.server.get(VALIDATING, "gatekeeper") == foreign
+
+
+async def test_correct_configuration_is_not_rewritten(bench: Bench) -> None:
+    await (await start(bench)).have_trusted(AUTHORITY)
+    await bench.settle()
+    bench.server.requests.clear()
+
+    await bench.time.advance(11)
+
+    assert bench.server.requests == []
+
+
+@pytest.mark.parametrize("path", ["/pods", f"/1766471730-{'0' * 32}/pods"])
+async def test_guessed_path_is_not_served(bench: Bench, path: str) -> None:
+    assert await (await start(bench)).subject_at(path) is None
+
+
+async def test_replaced_configuration_is_repaired_and_three_generations_of_paths_are_served(bench: Bench) -> None:
+    entries = await start(bench)
+    await entries.have_trusted(AUTHORITY)
+    paths = [path_of_pods(bench)]
+
+    for _ in range(3):
+        await bench.put(VALIDATING, webhook_configuration("pods"))
+        paths.append(path_of_pods(bench))
+
+    assert base64.b64decode(clients(bench)[0]["caBundle"]) == AUTHORITY
+    assert [await entries.subject_at(path) for path in paths] == [None, "pods", "pods", "pods"]
+
+
+async def test_review_at_a_new_path_waits_for_the_watch(bench: Bench) -> None:
+    late = await start(bench)
+    with bench.server.watches_delayed():
+        bench.server.put(VALIDATING, webhook_configuration("pods"))
+        await start(bench)
+        subject = asyncio.create_task(late.subject_at(path_of_pods(bench)))
+        await bench.time.advance(0.5)
+
+    assert await subject == "pods"
+
+
+async def test_conflict_is_resolved_without_the_watch_and_keeps_the_other_change(bench: Bench) -> None:
+    entries = await start(bench)
+    with bench.server.watches_delayed():
+        bench.server.put(VALIDATING, webhook_configuration("reservations"))
+
+        await entries.have_trusted(AUTHORITY)
+
+        (client,) = clients(bench)
+        assert base64.b64decode(client["caBundle"]) == AUTHORITY
+        assert await entries.subject_at(client["service"]["path"]) == "reservations"
+
+
+@pytest.mark.parametrize("verb", ["list", "update"])
+async def test_replica_is_not_ready_until_it_has_updated_the_configurations(bench: Bench, verb: str) -> None:
+    bench.server.failures[f"{verb} {VALIDATING}"] = 403
+    entries = await start(bench)
+    assert f"cannot {verb} {VALIDATING}" in str(entries.fault)
+
+    bench.server.failures.clear()
+    await bench.time.advance(5)
+
+    assert (entries.fault, entries.refusal) == (None, "")
+
+
+async def test_later_failure_is_reported_but_the_replica_stays_ready(bench: Bench) -> None:
+    entries = await start(bench)
+    bench.server.failures[f"update {VALIDATING}"] = 503
+
+    await bench.put(VALIDATING, webhook_configuration("pods"))
+
+    assert entries.fault is None
+    assert "cannot update" in entries.refusal
+
+
+async def test_silent_watch_does_not_cause_a_flood_of_updates(bench: Bench) -> None:
+    with bench.server.watches_delayed():
+        await start(bench)
+        bench.server.requests.clear()
+
+        await bench.time.advance(11)
+
+        assert bench.server.requests.count(f"update {VALIDATING}") == 2  # one per poll

@@ -1,0 +1,92 @@
+"""`OldNames` creates the templates that a mutated pod references. `test_pod_changes` covers the patch."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from vgpu_testkit.webhook.bench import Bench
+from vgpu_testkit.webhook.objects import container, creation, metadata, pod, update
+from vgpu_testkit.webhook.slices import H100, L4, Object, gpu, slice_of
+from vgpu_webhook.admission import Answer
+from vgpu_webhook.old_names.judge import OldNames
+
+pytestmark = pytest.mark.usefixtures("tenth_of_march")
+
+TEMPLATES = "resourceclaimtemplates"
+
+
+def legacy_pod(amount: str = "4", resource: str = "nvidia.com/gpumem") -> Object:
+    resources = {"limits": {"nvidia.com/gpu": "1", resource: amount}}
+    return {"metadata": metadata("train"), "spec": {"containers": [{"name": "main", "resources": resources}]}}
+
+
+def stored_memory(bench: Bench) -> object:
+    (name,) = bench.server.names(TEMPLATES)
+    (request,) = bench.server.get(TEMPLATES, name, "lab")["spec"]["spec"]["devices"]["requests"]
+    return request["exactly"]["capacity"]["requests"]["memory"]
+
+
+@pytest.fixture
+async def mutator(bench: Bench) -> OldNames:
+    await bench.start_view()
+    return OldNames(bench.api, bench.view, unit_mib=1024)
+
+
+async def test_pod_references_a_new_template_in_the_configured_unit(bench: Bench, mutator: OldNames) -> None:
+    answer = await mutator.judge(creation("pods", legacy_pod()))
+
+    (name,) = bench.server.names(TEMPLATES)
+    assert f'"resourceClaimTemplateName": "{name}"' in json.dumps(answer.patch)
+    assert stored_memory(bench) == "4096Mi"
+    assert bench.server.get(TEMPLATES, name, "lab")["metadata"]["labels"] == {"manager.nvidia.com/old-names-of": "2026-03-10"}
+
+
+async def test_percentage_refers_to_the_gpus_that_can_be_shared(bench: Bench, mutator: OldNames) -> None:
+    await bench.put("resourceslices", slice_of("node-a", (gpu(0, L4)[0], gpu(1, H100)[1])))
+
+    await mutator.judge(creation("pods", legacy_pod("50", "nvidia.com/gpumem-percentage")))
+
+    assert stored_memory(bench) == "11517Mi"
+
+
+async def test_equal_pods_share_a_template_before_and_after_it_is_cached(bench: Bench, mutator: OldNames) -> None:
+    review = creation("pods", legacy_pod())
+    with bench.server.watches_delayed():
+        first = await mutator.judge(review)
+        assert await mutator.judge(review) == first
+    await bench.settle()
+
+    assert await mutator.judge(review) == first
+    assert bench.server.requests.count(f"create {TEMPLATES}") == 2
+    assert len(bench.server.names(TEMPLATES)) == 1
+
+
+async def test_dry_run_gets_the_same_response_and_stores_nothing(bench: Bench, mutator: OldNames) -> None:
+    answer = await mutator.judge(creation("pods", legacy_pod(), is_dry_run=True))
+
+    assert bench.server.names(TEMPLATES) == []
+    assert answer == await mutator.judge(creation("pods", legacy_pod()))
+
+
+async def test_other_pods_and_their_updates_are_left_alone(bench: Bench, mutator: OldNames) -> None:
+    assert await mutator.judge(creation("pods", pod(container()))) == Answer()
+    assert await mutator.judge(update("pods", legacy_pod(), legacy_pod())) == Answer()
+    assert bench.server.names(TEMPLATES) == []
+
+
+async def test_invalid_amount_is_rejected(mutator: OldNames) -> None:
+    (message,) = (await mutator.judge(creation("pods", legacy_pod("lots")))).refusals
+
+    assert "nvidia.com/gpumem" in message
+
+
+@pytest.mark.parametrize(("status", "suggests_retry"), [(403, False), (503, True)])
+async def test_pod_is_rejected_without_its_template(bench: Bench, mutator: OldNames, status: int, suggests_retry: bool) -> None:
+    bench.server.failures[f"create {TEMPLATES}"] = status
+
+    (message,) = (await mutator.judge(creation("pods", legacy_pod()))).refusals
+
+    assert f"cannot create {TEMPLATES}" in message
+    assert ("try again" in message) is suggests_retry

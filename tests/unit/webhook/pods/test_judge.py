@@ -1,0 +1,179 @@
+"""`PodJudge` validates new pods and new reservations against the cluster's objects. `test_pod_rules` pins the messages."""
+
+from __future__ import annotations
+
+import pytest
+
+from vgpu_testkit.webhook.bench import Bench
+from vgpu_testkit.webhook.objects import allocated, claim, container, creation, devices, metadata, pod, template_of, update
+from vgpu_testkit.webhook.slices import H100, L4, Object, gpu, slice_of
+from vgpu_webhook.config import parse_config
+from vgpu_webhook.pods.found import Finder
+from vgpu_webhook.pods.judge import PodJudge
+
+RULES = parse_config([], {}).containers
+TRUSTED = "manager.nvidia.com/trusted"
+PRIVILEGED = container(securityContext={"privileged": True})
+SHARE = claim(a=devices())
+FROM_TEMPLATE = [{"name": "gpu", "resourceClaimTemplateName": "gpus"}]
+
+
+@pytest.fixture
+async def judge(bench: Bench) -> PodJudge:
+    await bench.start_view()
+    return PodJudge(Finder(bench.api, bench.view), bench.view, RULES)
+
+
+async def create(judge: PodJudge, document: Object) -> tuple[str, ...]:
+    return (await judge.judge_new_pod(creation("pods", document))).refusals
+
+
+async def reserve(judge: PodJudge, old: Object, new: Object) -> tuple[str, ...]:
+    return (await judge.judge_reservation(update("resourceclaims/status", old, new))).refusals
+
+
+async def add_nodes(bench: Bench) -> None:
+    """node-a has an H100 and NRI. node-b has an L4 and no NRI."""
+    share, whole = gpu(0, L4)
+    share["attributes"]["worksWithoutNri"] = {"bool": True}
+    await bench.put("resourceslices", slice_of("node-a", gpu(0)))
+    await bench.put("resourceslices", slice_of("node-b", (share, whole)))
+
+
+async def test_valid_pod_is_admitted_from_the_cache(bench: Bench, judge: PodJudge) -> None:
+    await bench.put("resourceclaims", SHARE)
+    bench.server.requests.clear()
+
+    assert await create(judge, pod(container())) == ()
+    assert bench.server.requests == []
+
+
+@pytest.mark.parametrize("labels", [None, {TRUSTED: "false"}, {TRUSTED: ""}, {TRUSTED: "True"}, {"trusted": "true"}], ids=str)
+async def test_namespace_is_trusted_only_while_its_label_is_true(bench: Bench, judge: PodJudge, labels: Object | None) -> None:
+    await bench.put("resourceclaims", SHARE)
+    await bench.put("runtimeclasses", {"metadata": {"name": "sandbox"}, "handler": "runsc"})
+    for name in ("lab", "other"):
+        await bench.put("namespaces", {"metadata": {"name": name, "labels": {TRUSTED: "true"}}})
+    unsafe = pod(PRIVILEGED, runtimeClassName="sandbox")
+    assert await create(judge, unsafe) == ()
+
+    await bench.put("namespaces", {"metadata": {"name": "lab", "labels": labels}})
+
+    handler, privileged = await create(judge, unsafe)
+    assert "'runsc'" in handler
+    assert "privileged" in privileged
+
+
+async def test_trusted_namespace_cannot_share_a_request_between_containers(bench: Bench, judge: PodJudge) -> None:
+    await bench.put("resourceclaims", SHARE)
+    await bench.put("namespaces", {"metadata": {"name": "lab", "labels": {TRUSTED: "true"}}})
+
+    (message,) = await create(judge, pod(container("one"), container("two")))
+
+    assert "claim lab/gpus" in message
+    assert "one and two" in message
+
+
+async def test_share_beside_a_device_plugin_gpu_is_rejected(bench: Bench, judge: PodJudge) -> None:
+    await bench.put("resourceclaims", SHARE)
+    both = container()
+    both["resources"]["limits"] = {"nvidia.com/gpu": "1"}
+
+    (message,) = await create(judge, pod(both))
+
+    assert "nvidia.com/gpu" in message
+
+
+async def test_claim_and_template_of_the_same_apply_are_found(bench: Bench, judge: PodJudge) -> None:
+    with bench.server.watches_delayed():
+        await bench.put("resourceclaims", SHARE)
+        await bench.put("resourceclaimtemplates", template_of(SHARE))
+
+        (by_claim,) = await create(judge, pod(container(request="typo")))
+        (by_template,) = await create(judge, pod(container(request="typo"), resourceClaims=FROM_TEMPLATE))
+
+    assert "typo of claim lab/gpus" in by_claim
+    assert "typo of claim gpu of template gpus" in by_template
+
+
+@pytest.mark.parametrize("status", [403, 404, 503])
+async def test_pod_is_admitted_if_its_claim_cannot_be_read(bench: Bench, judge: PodJudge, status: int) -> None:
+    bench.server.failures = {"get resourceclaims": status, "get resourceclaimtemplates": status}
+
+    assert await create(judge, pod(PRIVILEGED)) == ()
+    assert await create(judge, pod(PRIVILEGED, resourceClaims=FROM_TEMPLATE)) == ()
+
+
+async def test_request_that_another_pod_holds_is_rejected(bench: Bench, judge: PodJudge) -> None:
+    await bench.put("pods", pod(container(request="a"), name="holder"))
+    await bench.put("resourceclaims", allocated(claim(a=devices(), b=devices()), {"a": "vgpu-0", "b": "vgpu-0"}, "holder"))
+
+    (message,) = await create(judge, pod(container(request="a")))
+
+    assert "lab/holder" in message
+    assert await create(judge, pod(container(request="b"))) == ()
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        pytest.param({"status": {"phase": "Succeeded"}}, id="completed"),
+        pytest.param({"metadata": metadata("holder") | {"deletionTimestamp": "2026-01-01T00:00:00Z"}}, id="terminating"),
+        pytest.param({"metadata": metadata("successor") | {"name": "holder"}}, id="recreated"),
+        pytest.param({"metadata": metadata("unrelated")}, id="deleted"),
+    ],
+)
+async def test_former_holder_does_not_block_its_replacement(bench: Bench, judge: PodJudge, change: Object) -> None:
+    await bench.put("pods", pod(container(), name="holder") | change)
+    await bench.put("resourceclaims", allocated(SHARE, {"a": "vgpu-0"}, "holder"))
+
+    assert await create(judge, pod(container())) == ()
+
+
+async def test_reservation_is_validated_against_the_allocation_being_stored(bench: Bench, judge: PodJudge) -> None:
+    either = await bench.put("resourceclaims", claim(a=[devices(), devices("gpu-manager")]))
+    assert await create(judge, await bench.put("pods", pod(PRIVILEGED))) == ()
+
+    (message,) = await reserve(judge, either, allocated(either, {"a/option-0": "vgpu-0"}, "train"))
+
+    assert "privileged" in message
+    assert await reserve(judge, either, allocated(either, {"a/option-1": "gpu-0"}, "train")) == ()
+
+
+async def test_only_pods_that_join_a_reservation_are_validated(bench: Bench, judge: PodJudge) -> None:
+    for name in ("first", "second"):
+        await bench.put("pods", pod(container(), name=name))
+    one, two = allocated(SHARE, {"a": "vgpu-0"}, "first"), allocated(SHARE, {"a": "vgpu-0"}, "first", "second")
+
+    assert await reserve(judge, SHARE, one) == ()
+    (message,) = await reserve(judge, one, two)
+    assert "lab/first" in message
+    assert await reserve(judge, two, two) == ()
+
+
+@pytest.mark.parametrize(("node", "expected"), [("node-a", []), ("node-b", [True])])
+async def test_pods_share_a_claim_only_on_a_node_with_nri(bench: Bench, judge: PodJudge, node: str, expected: list[bool]) -> None:
+    await add_nodes(bench)
+    await bench.put("pods", pod(container(request="a"), name="holder"))
+    two = claim(a=devices(), b=devices())
+    await bench.put("resourceclaims", allocated(two, {"a": "vgpu-0", "b": "vgpu-0"}, "holder", node=node))
+
+    messages = await create(judge, pod(container(request="b")))
+
+    assert ["node-b works without NRI" in one for one in messages] == expected
+
+
+@pytest.mark.parametrize(("model", "expected"), [(H100, []), (L4, [True])])
+async def test_rules_without_nri_apply_only_if_such_a_node_matches_all_shares(
+    bench: Bench, judge: PodJudge, model: str, expected: list[bool]
+) -> None:
+    await add_nodes(bench)
+    await bench.put("resourceclaims", SHARE)
+    selector = f"device.attributes['manager.nvidia.com'].productName == '{model}'"
+    await bench.put("resourceclaims", claim("more", a=devices(selector=selector)))
+    both = container(resources={"claims": [{"name": "gpus"}, {"name": "more"}]})
+    references = [{"name": name, "resourceClaimName": name} for name in ("gpus", "more")]
+
+    messages = await create(judge, pod(both, resourceClaims=references))
+
+    assert ["node-b works without NRI" in one for one in messages] == expected
