@@ -237,11 +237,11 @@ class Api:
     def _request(
         self, path: str, timeout_s: float, most_bytes: int, method: str = "GET", sent: Object | None = None
     ) -> tuple[int, Page]:
+        # The API server compares opaque parameters byte by byte. In any other form, a patch of their claim is rejected.
+        encoded = json.dumps(sent, sort_keys=True, separators=(",", ":")) if sent else None
         connection = UnixConnection(self._socket_path, timeout_s)
         try:
-            connection.request(
-                method, path, json.dumps(sent) if sent else None, _PATCH_HEADERS if method == "PATCH" else _HEADERS
-            )
+            connection.request(method, path, encoded, _PATCH_HEADERS if method == "PATCH" else _HEADERS)
             answer = connection.getresponse()
             body = answer.read(most_bytes + 1)
             if answer.length and len(body) <= most_bytes:

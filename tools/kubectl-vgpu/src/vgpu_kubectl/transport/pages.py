@@ -15,6 +15,7 @@ import zlib
 from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ProcessPoolExecutor
+from threading import Lock
 from typing import NamedTuple, TypeVar
 
 from vgpu_kubectl.errors import ApiFailed
@@ -75,8 +76,8 @@ class Readers:
     """Processes that read pages. They are started when a list has more than one page."""
 
     def __init__(self) -> None:
-        spawning = multiprocessing.get_context("spawn")  # a fork would copy the locks of our threads
-        self._processes = ProcessPoolExecutor(_PROCESSES, spawning, initializer=_prepare_process)
+        self._processes: ProcessPoolExecutor | None = None
+        self._lock = Lock()
 
     def read(self, read: Callable[[bytes], _Part], pages: Iterator[Page]) -> Iterator[_Part]:
         """What `read` makes of the text of each page, in their order. It must be a function of a module."""
@@ -85,16 +86,26 @@ class Readers:
         if first is None or second is None:
             yield from [read(first.text)] if first is not None else []
             return
-        running: deque[Future[_Part]] = deque(self._processes.submit(_read, read, page) for page in (first, second))
+        running: deque[Future[_Part]] = deque(self._pool().submit(_read, read, page) for page in (first, second))
         for page in pages:
-            running.append(self._processes.submit(_read, read, page))
+            running.append(self._pool().submit(_read, read, page))
             if len(running) > 2 * _PROCESSES:
                 yield running.popleft().result()
         while running:
             yield running.popleft().result()
 
     def close(self) -> None:
-        self._processes.shutdown(wait=False, cancel_futures=True)
+        with self._lock:
+            if self._processes:
+                self._processes.shutdown(wait=False, cancel_futures=True)
+
+    def _pool(self) -> ProcessPoolExecutor:
+        """Created on first use, because even an idle pool starts a process: multiprocessing's resource tracker."""
+        with self._lock:
+            if self._processes is None:
+                spawning = multiprocessing.get_context("spawn")  # a fork would copy the locks of our threads
+                self._processes = ProcessPoolExecutor(_PROCESSES, spawning, initializer=_prepare_process)
+            return self._processes
 
 
 def collect_less_garbage() -> None:
