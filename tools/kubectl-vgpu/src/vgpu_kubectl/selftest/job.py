@@ -46,7 +46,7 @@ class ProbeJob:
     def attach(self, pod: Object, limit_bytes: int) -> str:
         """Creates an extension of the Job's pod and its companion, and returns their name."""
         name = f"{self.name}-attach"
-        claim, companion = attach_manifests.plan_attachment(name, pod, limit_bytes)
+        claim, companion = attach_manifests.plan_attachment(name, pod, limit_bytes, list(self._api.list_mine("limitranges")))
         self._create("resourceclaims", claim)
         self._create("pods", companion)
         return name

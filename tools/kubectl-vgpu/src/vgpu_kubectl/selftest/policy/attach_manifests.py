@@ -24,14 +24,10 @@ def plan_opt_in(job: Object) -> Object:
     return manifests.plan_claim(job, 0) | {"spec": {"devices": {"requests": [request]}}}
 
 
-def plan_attachment(name: str, pod: Object, limit_bytes: int) -> tuple[Object, Object]:
+def plan_attachment(name: str, pod: Object, limit_bytes: int, limit_ranges: list[Object]) -> tuple[Object, Object]:
     """The claim and the companion, as `kubectl vgpu attach` creates them."""
     target = Target(pod=pod, container=manifests.CONTAINER)
     claim = extensions.plan_claim(name, target, Addition(size=Size(limit_bytes, 1), gpu=None))
-    companion = extensions.plan_companion(name, target)
-    container = companion["spec"]["containers"][0]
-    container["command"] = _WAIT
-    # The namespace's LimitRanges have admitted these.
-    probe = next(one for one in pod["spec"]["containers"] if one["name"] == manifests.CONTAINER)
-    container["resources"] |= {key: probe["resources"][key] for key in ("requests", "limits")}
+    companion = extensions.plan_companion(name, target, limit_ranges=limit_ranges)
+    companion["spec"]["containers"][0]["command"] = _WAIT
     return claim, companion
