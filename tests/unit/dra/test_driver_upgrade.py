@@ -16,6 +16,7 @@ from vgpu_dra.driver_upgrade.hook import Departure
 from vgpu_kube.connection import KubeApi, connect
 from vgpu_state.errors import NotReady
 from vgpu_state.ids import NodeName
+from vgpu_testkit.kubectl.extended import extension_claim
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 
@@ -109,6 +110,7 @@ class Server:
     node: Object = field(default_factory=_node)
     outages: int = 0
     events: list[str] = field(default_factory=list)
+    evicted: list[str] = field(default_factory=list)
     tenants: dict[str, str] = field(default_factory=lambda: {"ours": "manager.nvidia.com", "other": "nic.example.com"})
 
     async def respond(self, request: web.Request) -> web.Response:
@@ -119,10 +121,13 @@ class Server:
                 self.outages -= 1
                 pods = [_pod(name, resourceClaims=[{"resourceClaimName": claim}]) for name, claim in self.tenants.items()]
                 return web.json_response({"metadata": {}, "items": [_driver(), *pods]}, status=503 if self.outages >= 0 else 200)
+            case [*_, "resourceclaims", "extension"]:
+                return web.json_response(extension_claim("extension"))
             case [*_, "resourceclaims", name]:
                 return web.json_response({"status": {"allocation": {"devices": {"results": [{"driver": name}]}}}})
             case [*_, name, "eviction"]:
                 del self.tenants[name]
+                self.evicted.append(name)
             case [*_, "events"]:
                 self.events.append((await request.json())["reason"])
         return web.json_response({}, status=201)
@@ -168,3 +173,21 @@ async def test_the_hook_gives_up_with_an_event(tmp_path: Path) -> None:
         await server.run_hook(tmp_path, timeout_s=0)
 
     assert (list(server.tenants), server.events) == (["ours", "other"], ["VgpuDriverUpgradeBlocked"])
+
+
+async def test_a_companion_is_evicted_only_after_the_tenants(tmp_path: Path) -> None:
+    server = Server(tenants={"companion": "extension", "target": "manager.nvidia.com"})
+
+    await server.run_hook(tmp_path)
+
+    assert server.evicted == ["target", "companion"]
+
+
+@pytest.mark.parametrize(("digest", "awaited"), [("old", 0), ("new", 1)])
+def test_a_pending_shrink_is_awaited_only_if_the_driver_will_be_unloaded(digest: str, awaited: int) -> None:
+    companion, pods = _pod(owner="Pod"), [_driver(DRIVER_CONFIG_DIGEST=digest)]
+    companion["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+
+    plan = policy.plan_departure(_node(), pods=pods, tenants=[], companions=[companion], loaded_digest="old")
+
+    assert (len(plan.awaited), plan.evictions) == (awaited, ())

@@ -20,6 +20,7 @@ from vgpu_dra.events.api import ApiEvents
 from vgpu_dra.events.documents import Occurrence, Reason, Severity, Subject
 from vgpu_kube.connection import KubeApi, connect
 from vgpu_kube.errors import ApiAway, ApiConflict, ApiNotFound, ApiRefused
+from vgpu_kube.extension import target_of_claim
 from vgpu_state import ids
 from vgpu_state.durable import storage
 from vgpu_state.errors import NotReady
@@ -52,6 +53,7 @@ class Departure:
         self._node = node
         self._state_file = state_file
         self._is_tenant: dict[str, bool] = {}  # by pod uid; the allocations of a scheduled pod do not change
+        self._companions: set[str] = set()  # pod uids
         self._reported: set[Occurrence] = set()
 
     async def wait(self, *, timeout_s: float = _TIMEOUT_S, poll_s: float = _POLL_S) -> None:
@@ -91,8 +93,14 @@ class Departure:
             return policy.Plan(awaited=())
         async with aclosing(self._api.pages("/api/v1/pods", query={"fieldSelector": f"spec.nodeName={self._node}"})) as pages:
             pods = [pod async for page in pages for pod in page["items"]]
-        tenants = [pod for pod in pods if policy.claim_names(pod) and await self._has_our_claim(pod)]
-        return policy.plan_departure(node, pods=pods, tenants=tenants, loaded_digest=await asyncio.to_thread(self._read_digest))
+        ours = [pod for pod in pods if policy.claim_names(pod) and await self._has_our_claim(pod)]
+        return policy.plan_departure(
+            node,
+            pods=pods,
+            tenants=[pod for pod in ours if pod["metadata"]["uid"] not in self._companions],
+            companions=[pod for pod in ours if pod["metadata"]["uid"] in self._companions],
+            loaded_digest=await asyncio.to_thread(self._read_digest),
+        )
 
     async def _read_node(self) -> Object:
         return await self._api.request("GET", f"/api/v1/nodes/{self._node}")
@@ -105,6 +113,8 @@ class Departure:
                 with suppress(ApiNotFound):
                     found.append(await self._api.request("GET", f"{claims}/{name}"))
             self._is_tenant[uid] = any(map(policy.is_ours, found))
+            if found and all(map(target_of_claim, found)):
+                self._companions.add(uid)
         return self._is_tenant[uid]
 
     def _read_digest(self) -> str:

@@ -51,11 +51,18 @@ def name_of(pod: Object) -> str:
     return f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
 
 
-def plan_departure(node: Object, *, pods: Iterable[Object], tenants: Sequence[Object], loaded_digest: str) -> Plan:
-    """The plan for a paused node with these pods. `loaded_digest` identifies the configuration of the loaded driver."""
+def plan_departure(
+    node: Object, *, pods: Iterable[Object], tenants: Sequence[Object], loaded_digest: str, companions: Sequence[Object] = ()
+) -> Plan:
+    """The plan for a paused node with these pods. `loaded_digest` identifies the configuration of the loaded driver.
+
+    `companions` hold only extensions. They are evicted last, because that would shrink a tenant which cannot leave yet.
+    """
     settings = _manager_settings(pods)
     if settings is None or not _unloads_driver(settings, loaded_digest):
         return Plan(awaited=tuple(pod for pod in tenants if _is_leaving(pod)))
+    if not tenants:
+        return Plan(awaited=tuple(companions), evictions=tuple(pod for pod in companions if not _is_leaving(pod)))
     staying = tuple(pod for pod in tenants if not _is_leaving(pod))
     obstacles = [f"pod {name_of(pod)} {reason}" for pod in staying if (reason := _protection(pod, settings))]
     if staying and not node["spec"].get("unschedulable"):
