@@ -66,11 +66,10 @@ def write_in_place(path: Path, writes: Sequence[tuple[int, bytes]]) -> None:
             os.close(fd)
 
 
-def touch_if_older(path: Path, *, than: Path) -> None:
-    """Sets the modification time to now, if the other file was modified later."""
+def touch(path: Path) -> None:
+    """Sets the modification time to now."""
     with storage("touch", path):
-        if os.stat(path).st_mtime_ns < os.stat(than).st_mtime_ns:
-            os.utime(path)
+        os.utime(path)
 
 
 def copy_device_node(source: Path, path: Path) -> None:

@@ -333,6 +333,28 @@ def test_companion_is_dismissed_for_good_with_the_claim_of_its_target(grown: Sce
     assert grown.node.files() == []
 
 
+def test_companion_stays_dismissed_if_its_record_could_not_be_written(grown: Scene) -> None:
+    (grown.marker.parents[1] / ".new-claim.json").mkdir()
+    grown.node.end_container(RUNTIME_ID, POD)
+    grown.node.claims.unprepare(CLAIM_UID)
+
+    grown.restart()
+    grown.prepare(MORE)
+
+    assert not grown.marker.exists()
+
+
+def test_size_survives_a_power_failure_that_corrupts_the_record_of_the_target(grown: Scene) -> None:
+    Path(grown.node.agent.record(CLAIM_UID)).write_text("")
+    grown.restart(boot_id=NEXT_BOOT)
+    grown.prepare(MORE)
+    grown.node.claims.restore_spec(MORE_UID)
+
+    grown.start(OWN, runtime_id=NEXT_RUNTIME_ID)
+
+    assert (grown.limits(), grown.marker.exists()) == ({5: (12, 60)}, True)
+
+
 def test_extension_does_not_block_the_forced_unprepare_of_its_target(grown: Scene) -> None:
     grown.file.unlink()
     with pytest.raises(NotReady):

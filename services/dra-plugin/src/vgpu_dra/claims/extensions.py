@@ -33,6 +33,7 @@ class Extensions:
         self._node = node
         self._holders = holders
         self._limits = LiveLimits(ledger=ledger, files=files, node=node, holders=holders)
+        self._unsaved: dict[ClaimUid, ClaimRecord] = {}  # in the ledger, but not on disk
 
     @contextmanager
     def locked(self, uid: ClaimUid, target: Target | None = None) -> Iterator[Held | None]:
@@ -83,6 +84,8 @@ class Extensions:
 
     def repair(self, uid: ClaimUid) -> None:
         """Completes interrupted changes of the claim, as an extension or as a target."""
+        if (found := self._find(uid)) is not None and self._was_dismissed(*found):
+            self.orphan(uid)
         self.apply(uid)
         self._limits.repair(uid)
 
@@ -128,15 +131,27 @@ class Extensions:
         if (found := self._find(uid)) is None:
             return
         record, extension = found
-        if extension.state not in (state, ExtensionState.ORPHANED):
+        if extension.state is ExtensionState.ORPHANED:
+            state = extension.state
+        if extension.state is not state or self._unsaved.get(uid) is record:
             record = replace(record, extension=replace(extension, state=state))
             try:
                 self._files.write_record(record)
+                self._unsaved.pop(uid, None)
             except StorageFailed:
                 if self.has_live_target(extension):  # otherwise a full disk would block the pod deletions that free it
                     raise
+                self._unsaved = {u: r for u, r in list(self._unsaved.items()) if u in self._ledger.records} | {uid: record}
             self._ledger.note_record(record)
         self.apply(uid)
+
+    def _was_dismissed(self, record: ClaimRecord, extension: Extension) -> bool:
+        """Whether `orphan` has run, even if it could not write the record.
+
+        A missing home alone does not show that: after a power failure, kubelet may not have prepared it again yet.
+        """
+        has_home = extension.home in self._ledger.records or extension.home in self._ledger.quarantined
+        return not (has_home or record.is_stale or self._files.live.is_companion_kept(record.claim.uid))
 
     def _find(self, uid: ClaimUid) -> tuple[ClaimRecord, Extension] | None:
         record = self._ledger.records.get(uid)

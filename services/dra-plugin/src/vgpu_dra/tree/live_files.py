@@ -24,12 +24,14 @@ class LiveFiles:
 
     def write_slots(self, uid: ClaimUid, name: PartitionName, slots: Mapping[int, Slot], *, found: bytes) -> None:
         """Writes the slots that differ from `found`, the current content of the limits file."""
-        limits = Path(self._agent.limits(uid, name))
-        for index, slot in slots.items():
-            if writes := vgpu_config.plan_slot_writes(found, index, slot):
-                durable.write_in_place(limits, writes)
-        # Readers cache a partition by this time. A crash may have come between the last write and this step.
-        durable.touch_if_older(Path(self._agent.partition(uid, name)), than=limits)
+        limits, partition = Path(self._agent.limits(uid, name)), Path(self._agent.partition(uid, name))
+        changes = [writes for index, slot in slots.items() if (writes := vgpu_config.plan_slot_writes(found, index, slot))]
+        for writes in changes:
+            durable.write_in_place(limits, writes)
+        # Readers cache a partition by its mtime. An earlier call may have been interrupted just before this step.
+        with durable.storage("stat", limits):
+            if changes or partition.stat().st_mtime_ns < limits.stat().st_mtime_ns:
+                durable.touch(partition)
 
     def make_gate(self, uid: ClaimUid, name: PartitionName, minor: int, *, device: Path) -> None:
         """Creates a closed gate for the GPU whose node is `device`."""
@@ -51,6 +53,9 @@ class LiveFiles:
     def dismiss_companion(self, uid: ClaimUid) -> None:
         """Removes that file. The directory stays, so that a companion that starts later can exit too."""
         durable.remove_file(self._companion(uid) / ACTIVE_FILE)
+
+    def is_companion_kept(self, uid: ClaimUid) -> bool:
+        return Path(self._agent.companion(uid), ACTIVE_FILE).exists()
 
     def _companion(self, uid: ClaimUid) -> Path:
         directory = Path(self._agent.companion(uid))
