@@ -112,6 +112,7 @@ async def _serve_alone(config: Config, shown: DebugSocket, *, link: RuntimeLink,
         async with successors.served():
             await link.serve(heir.inherit(), successors)
     finally:
+        shown.withdraw()  # under the lock: later it could race with the successor's rename, and remove that socket
         os.close(fd)
 
 

@@ -200,6 +200,7 @@ class _Serving:
             rereads.cancel()
             taking_over.cancel()
             parts.sockets.leave()
+            self._debug_socket.withdraw()  # under the lock: later it could race with the successor's rename
             os.close(lock)
             await asyncio.sleep(_FIRST_BYTES_S)
             await parts.server.read_all(within_s=_LAST_READS_S)
