@@ -35,13 +35,15 @@ _HERE = Path(__file__).parent
 # With `--dist loadgroup`, one process runs the modules of a group in this order. It affects only the duration: a module that
 # discards the shared installation follows those that keep it, and long groups start first. Other modules run last.
 _GROUPS = {
-    "workloads": "vgpu podresources kubectl_vgpu monitor drain devices examples documented_manifests requests events resize "
+    "workloads": "vgpu podresources kubectl_vgpu monitor drain devices examples documented_manifests requests events "
     "other_stacks library removal",
     "device-plugin": "gpu_owners every_kind_of_pod device_plugin mps",
-    "rollouts": "deployment components typed_commands upgrade",
+    "rollouts": "deployment components typed_commands",
     "processes": "assignment_modes rolling vgpu_kills",
     "playground": "playground",
     "gpu-operator": "gpu_operator",
+    "resize": "resize",
+    "upgrade": "upgrade",
     "without-nri": "without_nri",
     "webhook": "webhook_deployment",
     "token": "token",

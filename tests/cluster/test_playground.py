@@ -135,7 +135,10 @@ def test_selftest_needs_only_the_documented_permissions(tmp_path: Path) -> None:
 
     assert 'cannot create resource "resourceclaims"' in denied
     assert "PASS  cleanup" in denied
-    assert [line.split()[:2] for line in allowed.splitlines() if not line.startswith("PASS")] == [["SKIP", "monitor"]]
+    assert [line.split()[:2] for line in allowed.splitlines() if not line.startswith("PASS")] == [
+        ["SKIP", "monitor"],
+        ["SKIP", "attach"],
+    ]
 
 
 @pytest.mark.timeout(300)
