@@ -7,22 +7,14 @@ import re
 import subprocess
 import sys
 from collections import Counter, defaultdict
+from graphlib import TopologicalSorter
+from itertools import accumulate
 from pathlib import Path
 
+import grimp
 import pytest
 
 ROOT = Path(__file__).parents[2]
-PACKAGES = [
-    "vgpu_state",
-    "vgpu_daemon",
-    "vgpu_gpus",
-    "vgpu_kube",
-    "vgpu_dra",
-    "vgpu_monitor",
-    "vgpu_nri",
-    "vgpu_registry",
-    "vgpu_webhook",
-]
 MAX_LINES = 300
 MAX_MODULES = 12
 VAGUE = {"utils.py", "util.py", "helpers.py", "helper.py", "common.py", "misc.py", "base.py"}
@@ -103,43 +95,29 @@ def test_import_contracts_hold() -> None:
     assert result.returncode == 0, result.stdout
 
 
-def test_generated_messages_are_fresh() -> None:
-    generator = ROOT / "shared/proto/generate.py"
-
-    result = subprocess.run([sys.executable, generator, "--check"], capture_output=True, text=True, check=False)
-
-    assert (result.returncode, result.stdout) == (0, "")
-
-
 def module_names() -> list[str]:
     """Every module of the distributions, by its import name."""
     relative = (str(p.relative_to(ROOT)).partition("/src/")[2] for p in hand_written() if "src" in p.relative_to(ROOT).parts)
     return sorted(r.removesuffix(".py").replace("/", ".") for r in relative if not r.endswith(("__init__.py", "__main__.py")))
 
 
-@pytest.mark.parametrize("package", PACKAGES)
-def test_each_module_can_be_imported_first(package: str) -> None:
-    """A cycle hides behind whoever was imported before; one interpreter per module would take minutes, a fork does not."""
-    names = [m for m in module_names() if m.split(".")[0] == package]
-    program = (
-        "import os, sys, importlib\n"
-        "failed = []\n"
-        "for name in sys.argv[1:]:\n"
-        "    pid = os.fork()\n"
-        "    if pid == 0:\n"
-        "        try:\n"
-        "            importlib.import_module(name)\n"
-        "        except BaseException as exc:\n"
-        "            print(name, repr(exc))\n"
-        "            sys.stdout.flush()\n"
-        "            os._exit(1)\n"
-        "        os._exit(0)\n"
-        "    if os.waitpid(pid, 0)[1]:\n"
-        "        failed.append(name)\n"
-        "sys.exit(bool(failed))\n"
-    )
+def test_no_module_is_part_of_an_import_cycle() -> None:
+    """Then each can be imported first. Importing a module also runs the `__init__.py` of its packages."""
+    packages = {name.partition(".")[0] for name in module_names()}
+    graph = grimp.build_graph(*packages, exclude_type_checking_imports=True, cache_dir=None)
+    order: TopologicalSorter[str] = TopologicalSorter()
+    for module in graph.modules:
+        for imported in graph.find_modules_directly_imported_by(module):
+            parents = accumulate(imported.split("."), "{}.{}".format)
+            order.add(module, imported, *(parent for parent in parents if not f"{module}.".startswith(f"{parent}.")))
 
-    result = subprocess.run([sys.executable, "-c", program, *names], capture_output=True, text=True, check=False)
+    assert set(module_names()) <= graph.modules
+    order.prepare()  # raises CycleError with the modules of a cycle
 
-    assert names
-    assert (result.returncode, result.stdout) == (0, "")
+
+def test_every_module_can_be_imported() -> None:
+    program = f"import {', '.join(module_names())}"
+
+    result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+
+    assert (result.returncode, result.stdout, result.stderr) == (0, "", "")

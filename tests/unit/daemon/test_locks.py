@@ -13,6 +13,7 @@ import pytest
 
 from vgpu_daemon import locks
 from vgpu_daemon.run import StartFailed
+from vgpu_testkit.polling import PATIENCE_S
 
 HOLDER = """
 import asyncio, sys, time
@@ -55,7 +56,7 @@ async def test_second_process_waits_until_the_first_is_killed(holder: subprocess
         told.append("waits")
         waits.set()
 
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(PATIENCE_S):
         taking = asyncio.create_task(locks.hold_for_life(tmp_path / "lock", on_wait=note))
         await waits.wait()
         assert not taking.done()
@@ -83,7 +84,7 @@ async def test_who_stops_waiting_leaves_no_descriptor(tmp_path: Path) -> None:
 @pytest.mark.usefixtures("holder")
 async def test_who_is_told_to_stop_gives_the_waiting_up(tmp_path: Path) -> None:
     stop, waits = asyncio.Event(), asyncio.Event()
-    async with asyncio.timeout(20), asyncio.TaskGroup() as tasks:
+    async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as tasks:
         taking = tasks.create_task(locks.hold_unless_stopped(tmp_path / "lock", stop, on_wait=waits.set))
         await waits.wait()
         stop.set()

@@ -11,15 +11,19 @@ from vgpu_testkit.node.nvml_scenario import Program, hear_once
 
 CLOSE_WHILE_BORROWED = """
     import contextlib, pathlib
+    from vgpu_state.errors import NotReady
     from vgpu_gpus.nvml.library import NvmlLibrary
     library = NvmlLibrary(pathlib.Path(sys.argv[1]).parents[3])
     library.open()
+    sys.modules[NvmlLibrary.__module__]._RETURN_S = None  # the borrower never counts as hung
     closing = threading.Thread(target=library.close)
     with contextlib.ExitStack() as second:
         with library.borrowed():
             second.enter_context(library.borrowed())
         closing.start()
-        closing.join(0.2)
+        with contextlib.suppress(NotReady):
+            while True:
+                library.check_open(1)
         told = [closing.is_alive(), code(n.nvmlDeviceGetCount)]
     closing.join()
     tell([*told, code(n.nvmlDeviceGetCount)])
@@ -55,6 +59,7 @@ ABANDON = """
     structlog.configure(logger_factory=structlog.ReturnLoggerFactory())
     library = NvmlLibrary(pathlib.Path(sys.argv[1]).parents[3])
     library.open()
+    sys.modules[NvmlLibrary.__module__]._RETURN_S = 0  # the borrower counts as hung at once
     with library.borrowed():
         library.close()
         library.open()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -46,7 +45,7 @@ READ_USERS = """
 """
 # Looks whenever the test says so, and tells which GPUs it found, how many sessions there were, and what is said to be missing.
 WATCH = """
-    import pathlib, time
+    import contextlib, os, pathlib
     from vgpu_gpus.nvml.reader import NvmlReader
     from vgpu_gpus.nvml.library import NvmlLibrary
     from vgpu_state.errors import NotReady
@@ -58,6 +57,8 @@ WATCH = """
     while True:
         try:
             found = reader.look()
+            with contextlib.suppress(ChildProcessError):  # a search has exited by the next poll
+                os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOWAIT)
             tell([len(found.readings), len(sessions), found.shortfall])
         except NotReady as refusal:
             tell([0, len(sessions), str(refusal)])
@@ -175,7 +176,6 @@ def drive(node: Node, count: int) -> None:
 def watch(program: Program, *, until: int) -> Any:
     """What the program tells when it has found this many GPUs."""
     while (told := program.hear())[0] != until:
-        time.sleep(0.02)
         program.go_on()
     return told
 
@@ -210,11 +210,9 @@ def test_a_gpu_that_appears_late_is_found_in_a_new_session(node: Node, watching:
 def test_a_gpu_that_never_appears_costs_the_others_no_session(node: Node, watching: Callable[[], Program]) -> None:
     drive(node, 9)
     program = watching()
-    deadline = time.monotonic() + 3  # several searches
 
-    while time.monotonic() < deadline:
+    for _ in range(14):  # two searches
         assert program.hear()[:2] == [8, 1]
-        time.sleep(0.02)
         program.go_on()
 
 
@@ -222,7 +220,7 @@ def test_a_lost_gpu_is_looked_for_beside_the_session_until_it_is_back(node: Node
     program = watching()
     assert program.hear() == [8, 1, ""]
     node.lose_gpu(GPU1)
-    for _ in range(20):
+    for _ in range(8):  # one search
         program.go_on()
         assert program.hear() == [7, 1, ""]
 

@@ -13,6 +13,7 @@ from grpclib import GRPCError, Status
 from grpclib.server import Server
 
 from vgpu_proto.registry import ContainerDeviceRequest, ContainerDeviceResponse, VDeviceRegistryBase
+from vgpu_testkit.polling import PATIENCE_S
 
 POD = "3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10"
 REGISTER_UUID = "0a1b2c3d-0000-4000-8000-00000000beef"
@@ -107,7 +108,7 @@ async def test_call_ends_and_is_cancelled_when_the_server_does_not_answer_in_tim
     registry = Registry(silent=True)
     async with serving(registry, tmp_path / "s.sock"):
         outcome = await run_client(native, "--address", str(tmp_path / "s.sock"), "--register-uuid", "u", "--timeout", "1")
-        await asyncio.wait_for(registry.cancelled.wait(), 5)
+        await asyncio.wait_for(registry.cancelled.wait(), PATIENCE_S)
 
     assert outcome == (1, "device-client: rpc error: code = DeadlineExceeded desc = context deadline exceeded\n")
 

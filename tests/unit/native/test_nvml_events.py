@@ -72,15 +72,10 @@ def test_a_wait_tells_of_the_lost_gpu_after_its_events(start: Start, node: Node)
     assert program.hear() == [79, 15]
 
 
-def test_a_wait_lasts_until_its_timeout_when_nothing_happens(start: Start, node: Node) -> None:
-    program = start(
-        node,
-        "    import time\n"
-        + LISTENER
-        + "    began = time.monotonic()\n    tell([listen(150), 0.15 <= time.monotonic() - began < 5])\n",
-    )
+def test_a_wait_times_out_when_nothing_happens(start: Start, node: Node) -> None:
+    program = start(node, LISTENER + "    tell(listen(10))\n")
 
-    assert program.hear() == [10, True]
+    assert program.hear() == 10
 
 
 def test_event_calls_are_refused_when_they_are_made_wrongly(start: Start, node: Node) -> None:

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import subprocess
-import sys
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
@@ -15,6 +13,7 @@ from grpclib.client import Channel
 from vgpu_dra.open_sockets import OpenSockets
 from vgpu_registry import app
 from vgpu_registry.config import parse_config
+from vgpu_testkit.forked import ForkedService
 from vgpu_testkit.registry.client import Clients
 from vgpu_testkit.registry.dra_plugin import DraStandIn
 from vgpu_testkit.registry.handover import handing_over
@@ -66,13 +65,11 @@ def serving(node: RegistryNode) -> Callable[[], AbstractAsyncContextManager[asyn
 
 @pytest.fixture
 def started(node: RegistryNode) -> Started:
-    """Runs `python -m vgpu_registry` until the context ends."""
+    """Runs registry as a process until the context ends."""
 
     @asynccontextmanager
-    async def start() -> AsyncIterator[asyncio.subprocess.Process]:
-        process = await asyncio.create_subprocess_exec(
-            sys.executable, "-m", "vgpu_registry", *node.argv, stdout=subprocess.DEVNULL
-        )
+    async def start() -> AsyncIterator[ForkedService]:
+        process = ForkedService("vgpu_registry.app", *node.argv)
         try:
             await node.until_ready()
             yield process

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import signal
 from dataclasses import replace
 
@@ -88,7 +87,7 @@ async def test_sigterm_lets_a_call_finish_that_waits_for_dra_plugin(
         client = await clients.call(CONTAINER, register_uuid=UUID, has_names=False)
         await node.until_held(1, reason="dra-plugin is unavailable")
         process.send_signal(signal.SIGTERM)
-        async with dra.serving(), asyncio.timeout(10):
+        async with dra.serving():
             assert await client.wait() == 0
             assert await process.wait() == 0
 
@@ -107,8 +106,7 @@ async def test_the_next_registry_goes_by_the_binding(
 
     async with started():
         second = await clients.call(CONTAINER, register_uuid=UUID, has_names=False)
-        async with asyncio.timeout(10):
-            assert await second.wait() == 0
+        assert await second.wait() == 0
 
     assert len(dra.binds) == 1
     assert node.recorded(CONTAINER) == (second.pid,)

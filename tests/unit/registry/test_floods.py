@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
@@ -13,22 +12,20 @@ import pytest
 
 from vgpu_dra.open_sockets import OpenSockets
 from vgpu_testkit.faults import floods
+from vgpu_testkit.polling import PATIENCE_S
 from vgpu_testkit.registry.client import Clients
 from vgpu_testkit.registry.handover import own_socket
 from vgpu_testkit.registry.node import RegistryNode, Started, node_container
 
 CONTAINER = node_container(1)
-FLOOD_S, CONNECTIONS, PEERS = 3.0, 200, 4
+CONNECTIONS, PEERS = 200, 4
 
 
 def flood(path: Path, raw: bytes) -> None:
-    """Sends it on one connection after the other, for a bounded time and number of connections. Reads no answer."""
-    until = time.monotonic() + FLOOD_S
+    """Sends it on one connection after the other. Reads no answer."""
     for _ in range(CONNECTIONS):
-        if time.monotonic() > until:
-            return
         with socket.socket(socket.AF_UNIX) as peer:
-            peer.settimeout(FLOOD_S)
+            peer.settimeout(PATIENCE_S)
             try:
                 peer.connect(str(path))
                 peer.sendall(raw)
@@ -50,8 +47,7 @@ async def test_a_flood_neither_stops_a_registration_nor_fills_the_memory(
             for _ in range(PEERS):
                 peers.create_task(asyncio.to_thread(flood, node.socket, raw))
             client = await clients.call(CONTAINER)
-            async with asyncio.timeout(30):
-                assert await client.wait() == 0
+            assert await client.wait() == 0
         grown_kib = memory_kib(process.pid, "VmHWM") - before_kib
 
     assert node.recorded(CONTAINER) == (client.pid,)
@@ -71,8 +67,7 @@ async def test_a_tenant_that_fills_its_own_socket_does_not_keep_another_from_reg
             while fills(hostile, connections):
                 pass
             client = await clients.call(CONTAINER)
-            async with asyncio.timeout(30):
-                assert await client.wait() == 0
+            assert await client.wait() == 0
 
     assert node.recorded(CONTAINER) == (client.pid,)
 

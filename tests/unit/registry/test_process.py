@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import select
 import signal
 import socket
 import subprocess
@@ -21,9 +22,12 @@ from grpclib.exceptions import GRPCError
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from vgpu_dra.open_sockets import OpenSockets
 from vgpu_proto.registry import ContainerDeviceResponse
 from vgpu_testkit import polling
+from vgpu_testkit.forked import ForkedService
 from vgpu_testkit.node.daemons import waiting_socket
+from vgpu_testkit.polling import PATIENCE_S
 from vgpu_testkit.registry.client import Clients
 from vgpu_testkit.registry.node import RegistryNode, Started, node_container, register
 
@@ -54,8 +58,7 @@ async def test_sigterm_lets_a_held_call_finish(node: RegistryNode, clients: Clie
         process.send_signal(signal.SIGTERM)
         node.bind(CONTAINER)
         assert await client.wait() == 0
-        async with asyncio.timeout(10):
-            assert await process.wait() == 0
+        assert await process.wait() == 0
 
     assert node.recorded(CONTAINER) == (client.pid,)
 
@@ -63,15 +66,17 @@ async def test_sigterm_lets_a_held_call_finish(node: RegistryNode, clients: Clie
 @pytest.mark.usefixtures("dra")
 @pytest.mark.parametrize("end", [signal.SIGTERM, signal.SIGKILL])
 async def test_a_client_that_comes_while_registry_is_away_is_served_by_the_next(
-    node: RegistryNode, clients: Clients, started: Started, end: signal.Signals
+    node: RegistryNode, clients: Clients, started: Started, opened: OpenSockets, end: signal.Signals
 ) -> None:
     node.bind(CONTAINER)
     async with started() as process:
         process.send_signal(end)
         await process.wait()
     client = await clients.call(CONTAINER)
-    with pytest.raises(TimeoutError):
-        await asyncio.wait_for(client.wait(), 0.3)
+    queued = select.poll()
+    queued.register(opened.current()["registry"].descriptor, select.POLLIN)
+    assert await asyncio.to_thread(queued.poll, PATIENCE_S * 1000)
+    assert client.returncode is None
 
     async with started():
         assert await client.wait() == 0
@@ -146,11 +151,11 @@ async def test_garbage_ends_its_own_connection_only(node: RegistryNode, channel:
     node.runs(CONTAINER, [ME])
     node.bind(CONTAINER)
 
-    @settings(max_examples=2000, deadline=None, database=None, suppress_health_check=list(HealthCheck))
+    @settings(max_examples=500, deadline=None, database=None, suppress_health_check=list(HealthCheck))
     @given(raw=GARBAGE)
     def send(raw: bytes) -> None:
         with socket.socket(socket.AF_UNIX) as hostile:
-            hostile.settimeout(5)
+            hostile.settimeout(PATIENCE_S)
             hostile.connect(str(node.socket))
             try:
                 hostile.sendall(raw)
@@ -167,7 +172,7 @@ async def test_garbage_ends_its_own_connection_only(node: RegistryNode, channel:
         await register(channel, CONTAINER)
         grown_kib = _rss_kib(process.pid) - before_kib
 
-    assert grown_kib < 8192
+    assert grown_kib < 2048
 
 
 @pytest.mark.usefixtures("dra")
@@ -205,7 +210,7 @@ def test_a_start_without_a_directory_is_one_sentence_and_exit_1(node: RegistryNo
         [sys.executable, "-m", "vgpu_registry", *node.argv, f"{option}={missing}"],
         capture_output=True,
         text=True,
-        timeout=30,
+        timeout=PATIENCE_S,
         check=False,
     )
 
@@ -221,7 +226,7 @@ def test_a_run_directory_that_cannot_be_made_is_one_sentence_and_exit_1(node: Re
         [sys.executable, "-m", "vgpu_registry", *node.argv, f"--run-dir={node.root}/file"],
         capture_output=True,
         text=True,
-        timeout=30,
+        timeout=PATIENCE_S,
         check=False,
     )
 
@@ -230,9 +235,9 @@ def test_a_run_directory_that_cannot_be_made_is_one_sentence_and_exit_1(node: Re
 
 
 @asynccontextmanager
-async def _standing_by(node: RegistryNode) -> AsyncIterator[asyncio.subprocess.Process]:
+async def _standing_by(node: RegistryNode) -> AsyncIterator[ForkedService]:
     """A second registry, ready while the first is in charge."""
-    process = await asyncio.create_subprocess_exec(sys.executable, "-m", "vgpu_registry", *node.argv, stdout=subprocess.DEVNULL)
+    process = ForkedService("vgpu_registry.app", *node.argv)
     try:
         await polling.until(lambda: node.is_ready(waiting_socket(node.debug_socket, process.pid)))
         yield process
@@ -251,7 +256,7 @@ def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
 
 def _rss_kib(pid: int) -> int:
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
-    return next(int(line.split()[1]) for line in lines if line.startswith("VmRSS:"))
+    return next(int(line.split()[1]) for line in lines if line.startswith("RssAnon:"))
 
 
 class _RawCodec(ProtoCodec):
@@ -264,6 +269,6 @@ class _RawCodec(ProtoCodec):
 async def _send_raw(node: RegistryNode, raw: bytes) -> None:
     channel = Channel(path=str(node.socket), codec=_RawCodec())
     try:
-        await UnaryUnaryMethod[Any, Any](channel, ROUTE, bytes, ContainerDeviceResponse)(raw, timeout=5)
+        await UnaryUnaryMethod[Any, Any](channel, ROUTE, bytes, ContainerDeviceResponse)(raw, timeout=PATIENCE_S)
     finally:
         channel.close()

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from vgpu_testkit.nri.runtime import NriTimeouts
+from vgpu_testkit.polling import PATIENCE_S
 from vgpu_testkit.runtime.processes import Isolation
 from vgpu_testkit.runtime.runtime import StandInRuntime
 
@@ -56,8 +57,8 @@ def socket(folder: Path) -> Path:
 
 @pytest.fixture
 def timeouts() -> NriTimeouts:
-    """Short timeouts, so that tests of late plugins are short, but long enough for a busy machine."""
-    return NriTimeouts(registration_s=0.5, request_s=0.5)
+    """Timeouts that expire only in tests on the virtual clock."""
+    return NriTimeouts(registration_s=PATIENCE_S / 2, request_s=PATIENCE_S / 2)
 
 
 @pytest.fixture
@@ -80,7 +81,7 @@ def until() -> Callable[[Callable[[], bool]], Awaitable[None]]:
     """Waits for a change that no event reports: the runtime finds new processes by looking."""
 
     async def wait(condition: Callable[[], bool]) -> None:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(PATIENCE_S):
             while not condition():
                 await asyncio.sleep(0.005)
 

@@ -41,7 +41,7 @@ async def test_life_of_a_container_is_told_in_containerds_order(node: StandInRun
         ]
         configure = nri.ConfigureRequest.FromString(plugin.requests[0].payload)
         assert (configure.runtime_name, configure.runtime_version) == ("containerd", "2.1.9+unknown")
-        assert (configure.registration_timeout, configure.request_timeout) == (500, 500)
+        assert (configure.registration_timeout, configure.request_timeout) == (30_000, 30_000)
         assert plugin.requests[1].payload == b""
         assert {request.timeout_nano for request in plugin.requests} == {500_000_000}
 

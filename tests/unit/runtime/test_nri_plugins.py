@@ -23,6 +23,7 @@ async def test_socket_lies_in_a_folder_of_its_owner_only(node: StandInRuntime, s
     assert socket.parent.stat().st_mode & 0o777 == 0o700
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_plugin_that_never_registers_is_closed(node: StandInRuntime, socket: Path) -> None:
     async with SamplePlugin(socket) as plugin:
         await node.create_container(await node.run_pod())
@@ -50,6 +51,7 @@ async def test_subscription_to_an_event_that_is_not_known_ends_the_connection(no
         assert "Synchronize" not in plugin.calls
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_late_plugin_is_closed_and_the_container_goes_on_unadjusted(node: StandInRuntime, socket: Path) -> None:
     async def late(request: Request) -> Response:
         if request.method == "CreateContainer":
@@ -88,6 +90,7 @@ async def test_plugin_that_dies_in_a_request_lets_the_container_go_on(node: Stan
         assert node.nri.plugins == ()
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_late_synchronize_closes_the_plugin(node: StandInRuntime, socket: Path) -> None:
     async def late(request: Request) -> Response:
         await asyncio.Event().wait()
@@ -101,6 +104,7 @@ async def test_late_synchronize_closes_the_plugin(node: StandInRuntime, socket: 
         assert node.nri.plugins == ()
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_late_synchronize_leaves_the_plugin_of_1_7_connected_and_never_called(
     make_runtime: Callable[..., AbstractAsyncContextManager[StandInRuntime]], socket: Path, timeouts: NriTimeouts
 ) -> None:

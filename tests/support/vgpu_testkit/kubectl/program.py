@@ -23,7 +23,7 @@ def install(folder: Path) -> None:
     """Makes the program `kubectl` in a folder."""
     program = folder / "kubectl"
     kit = Path(__file__).parents[2]
-    program.write_text(f"#!{sys.executable}\nimport sys\nsys.path.insert(0, {str(kit)!r})\n{_START}")
+    program.write_text(f"#!{sys.executable} -S\nimport sys\nsys.path.insert(0, {str(kit)!r})\n{_START}")
     program.chmod(0o755)
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from vgpu_state.usage import ContainerUse, GpuUse, NodeUse, PartUse, encode_usage
+from vgpu_testkit import forked
 from vgpu_testkit.kubectl import program as stand_in
 from vgpu_testkit.kubectl.documents import claim, our_pod, share_device, slice_of, waiting_claim
 
@@ -72,6 +73,7 @@ EVENT = {
 
 # As the console scripts do, which a virtual environment has only after it was made anew.
 _PROGRAM = "import sys; del sys.argv[0]; from vgpu_kubectl.app import main; main()"
+_PRELOAD = ("vgpu_kubectl.app", *(f"vgpu_kubectl.commands.{name}" for name in ("bundle", "describe", "top", "who", "why")))
 
 
 class Terminal:
@@ -100,14 +102,15 @@ class Terminal:
 
     def type(self, *arguments: str, program: str = "kubectl-vgpu", **more: Any) -> subprocess.CompletedProcess[str]:
         """Runs `kubectl vgpu` with these arguments, or under another of its names. `more` goes to the stand-in for kubectl."""
-        with self.start(*arguments, program=program, **more) as process:
-            output, errors = process.communicate()
-        return subprocess.CompletedProcess(process.args, process.returncode, output, errors)
+        return forked.run(_PROGRAM, program, *arguments, preload=_PRELOAD, environment=self._prepare(more))
 
     def start(self, *arguments: str, program: str = "kubectl-vgpu", **more: Any) -> subprocess.Popen[str]:
-        """The same, while it runs."""
+        """The same in a new interpreter, while it runs."""
+        command = [sys.executable, "-c", _PROGRAM, program, *arguments]
+        return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=self._prepare(more))
+
+    def _prepare(self, more: dict[str, Any]) -> dict[str, str]:
+        """Writes the documents for the stand-in, and returns the environment that finds it."""
         known = {"objects": self.objects, "answers": self.answers, **more}
         (self._folder / stand_in.DOCUMENTS).write_text(json.dumps(known))
-        environment = {**os.environ, "PATH": f"{self._folder}:{os.environ['PATH']}"}
-        command = [sys.executable, "-c", _PROGRAM, program, *arguments]
-        return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment)
+        return {**os.environ, "PATH": f"{self._folder}:{os.environ['PATH']}"}

@@ -7,13 +7,17 @@ for the test's word to go on, and `code(function, *arguments)` for the error cod
 from __future__ import annotations
 
 import json
-import subprocess
-import sys
+import os
+import shutil
+import tempfile
 import textwrap
+from pathlib import Path
 from typing import Any
 
+from vgpu_testkit import forked
 from vgpu_testkit.node.folders import Node
 
+_PRELOAD = ("vgpu_testkit.nvidia.nvml_probe",)  # it imports every NVML reader
 PRELUDE = """
 import ctypes, json, sys, threading
 import pynvml as n
@@ -35,33 +39,36 @@ class Program:
     """A running scenario; `hear` is the next value it tells."""
 
     def __init__(self, node: Node, scenario: str) -> None:
-        self._process = subprocess.Popen(
-            [sys.executable, "-c", PRELUDE + textwrap.dedent(scenario), node.nvml_library],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            text=True,
-        )
+        self._stdio = Path(tempfile.mkdtemp(prefix="scenario-"))
+        os.mkfifo(self._stdio / "stdin")
+        os.mkfifo(self._stdio / "stdout")
+        code = PRELUDE + textwrap.dedent(scenario)
+        self._process = forked.start(code, str(node.nvml_library), stdio=self._stdio, preload=_PRELOAD, environment=os.environ)
+        self._input = (self._stdio / "stdin").open("wb", buffering=0)
+        self._output = (self._stdio / "stdout").open()
 
     def go_on(self) -> None:
         """Lets its `wait()` return."""
-        assert self._process.stdin is not None
-        self._process.stdin.write("\n")
-        self._process.stdin.flush()
+        self._input.write(b"\n")
 
     def hear(self) -> Any:
-        assert self._process.stdout is not None
-        line = self._process.stdout.readline()
-        assert line, self._process.communicate()[1]
+        line = self._output.readline()
+        assert line, self.complaint()
         return json.loads(line)
 
     def complaint(self) -> str:
         """All it wrote to stderr, when it has ended."""
-        return self._process.communicate()[1]
+        self._input.close()
+        self._output.read()
+        errors = (self._stdio / "stderr").read_text()
+        self.end()
+        return errors
 
     def end(self) -> None:
         self._process.kill()
-        self._process.communicate()
+        self._input.close()
+        self._output.close()
+        shutil.rmtree(self._stdio, ignore_errors=True)
 
 
 def hear_once(node: Node, scenario: str) -> Any:

@@ -8,11 +8,15 @@ from asyncio.subprocess import Process
 from collections.abc import Sequence
 from pathlib import Path
 
+from vgpu_testkit.polling import PATIENCE_S
 from vgpu_testkit.registry.node import NodeContainer, RegistryNode
 
 
 class Clients:
-    """Runs `program` on the node. The kernel knows a client as the container's before it calls."""
+    """Runs `program` on the node. The kernel knows a client as the container's before it calls.
+
+    Its default dial timeout would race with a test that starts registry after the client.
+    """
 
     def __init__(self, node: RegistryNode, program: Path) -> None:
         self._node = node
@@ -28,7 +32,7 @@ class Clients:
     ) -> Sequence[Process]:
         """So many clients, which are all of the container's processes."""
         pod_uid, name = (container.pod_uid, container.name) if has_names else ("", "")
-        words = ("--pod-uid", pod_uid, "--container-name", name, "--register-uuid", register_uuid)
+        words = ("--pod-uid", pod_uid, "--container-name", name, "--register-uuid", register_uuid, f"--timeout={PATIENCE_S:.0f}")
         argv = ("sh", "-c", 'read -r _ && exec "$@"', "sh", self._program, "--address", self._node.socket, *words)
         clients = [
             await asyncio.create_subprocess_exec(*argv, stdin=subprocess.PIPE, stderr=subprocess.PIPE) for _ in range(count)

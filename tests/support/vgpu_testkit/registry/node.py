@@ -8,7 +8,6 @@ from __future__ import annotations
 import socket
 import subprocess
 import sys
-from asyncio.subprocess import Process
 from collections.abc import Callable, Collection, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, replace
@@ -25,10 +24,11 @@ from vgpu_state.files import bindings, pids
 from vgpu_state.ids import ClaimUid, ContainerName, GrantKey, PartitionName, PodUid, RuntimeId
 from vgpu_state.layout import Layout
 from vgpu_testkit import polling
+from vgpu_testkit.forked import ForkedService
 from vgpu_testkit.host.fake_host import FakeHost
 
 # Runs registry as a process of its own while the context lasts.
-Started: TypeAlias = Callable[[], AbstractAsyncContextManager[Process]]
+Started: TypeAlias = Callable[[], AbstractAsyncContextManager[ForkedService]]
 
 _CONNECTOR = """
 import array, socket, sys

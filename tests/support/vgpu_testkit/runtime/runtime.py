@@ -178,7 +178,7 @@ class StandInRuntime:
         await self.start(container_id := await self.create_container(pod, spec))
         return container_id
 
-    async def exec(self, container_id: str, *command: str, timeout_s: int = 10) -> ExecResult:
+    async def exec(self, container_id: str, *command: str, timeout_s: int = 60) -> ExecResult:
         """Runs a program in a running container and waits for its end."""
         container = self._known(container_id)
         if container.state is not ContainerState.RUNNING:

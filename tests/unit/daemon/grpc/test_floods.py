@@ -19,6 +19,7 @@ from vgpu_daemon.grpc.limits.crowd import Bound
 from vgpu_daemon.grpc.server import GrpcServer
 from vgpu_proto import registry
 from vgpu_testkit.faults import garbage
+from vgpu_testkit.polling import PATIENCE_S
 
 ROUTE = "/registry.VDeviceRegistry/RegisterContainerDevice"
 HEADERS = [
@@ -68,7 +69,7 @@ def reset(stream: int) -> bytes:
 def is_closed_after(path: Path, *parts: bytes) -> bool:
     """Sends the parts. Whether the server then closes the connection, or answers a PING that follows them."""
     with socket.socket(socket.AF_UNIX) as peer:
-        peer.settimeout(10)
+        peer.settimeout(PATIENCE_S)
         peer.connect(str(path))
         received = b""
         try:
@@ -86,7 +87,7 @@ def is_closed_after(path: Path, *parts: bytes) -> bool:
 
 async def is_served(path: Path) -> bool:
     async with Channel(path=str(path)) as channel:
-        answer = await registry.VDeviceRegistryStub(channel).register_container_device(CALL, timeout=10)
+        answer = await registry.VDeviceRegistryStub(channel).register_container_device(CALL, timeout=PATIENCE_S)
     return answer == registry.ContainerDeviceResponse()
 
 
@@ -132,7 +133,7 @@ async def test_a_call_that_is_reset_before_it_began_leaves_its_place(short_dir: 
     async with serving(short_dir / "s", limits):
         reader, writer = await asyncio.open_unix_connection(short_dir / "s")
         writer.write(OPENING + headers(1) + reset(1) + PING)  # one read: the server's task never runs
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(PATIENCE_S):
             await reader.readuntil(b"\x06\x01" + bytes(4))  # the answer to the PING
 
         assert await is_served(short_dir / "s")

@@ -11,11 +11,17 @@ from vgpu_device.mps.control_program import ControlProgram
 from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_testkit.device.mps import MpsNode
 from vgpu_testkit.node.folders import build_node
+from vgpu_testkit.polling import PATIENCE_S
 
 
 @pytest.fixture
 def mps(tmp_path: Path, short_dir: Path, native: Path) -> Iterator[MpsNode]:
     node = build_node(tmp_path / "node", native=native)
-    mps = MpsNode(node=node, root=short_dir, program=ControlProgram(node.driver_root), library=NvmlLibrary(node.driver_root))
+    mps = MpsNode(
+        node=node,
+        root=short_dir,
+        program=ControlProgram(node.driver_root, answer_s=PATIENCE_S),
+        library=NvmlLibrary(node.driver_root),
+    )
     yield mps
     mps.clear()

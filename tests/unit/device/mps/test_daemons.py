@@ -19,7 +19,7 @@ NOT_YET = "the MPS daemon of nvidia.com/gpu is not ready yet; see the log of the
 
 @pytest.fixture
 def daemons(mps: MpsNode) -> MpsDaemons:
-    return MpsDaemons(mps.root, ControlProgram(mps.node.driver_root, answer_s=1.0))
+    return MpsDaemons(mps.root, mps.program)
 
 
 @pytest.fixture
@@ -37,8 +37,10 @@ def test_a_resource_is_ready_while_its_daemon_answers(mps: MpsNode, daemons: Mps
     pid = mps.pid()
     assert pid
     os.kill(pid, signal.SIGSTOP)
-    assert daemons.fault(GPU) == (
-        "the MPS daemon of nvidia.com/gpu is not responding: nvidia-cuda-mps-control timed out after 1 s"
+    impatient = MpsDaemons(mps.root, ControlProgram(mps.node.driver_root, answer_s=0.1))
+    impatient.ensure([shared(device(0))])
+    assert impatient.fault(GPU) == (
+        "the MPS daemon of nvidia.com/gpu is not responding: nvidia-cuda-mps-control timed out after 0.1 s"
     )
 
     mps.kill()

@@ -13,6 +13,7 @@ from vgpu_device.mps.supervisor import LOOK_S, Supervisor
 from vgpu_device.settings.values import GPU
 from vgpu_testkit.device.mps import MpsNode, device, shared
 from vgpu_testkit.polling import until
+from vgpu_testkit.virtual_time import VirtualTime
 
 OTHER = "nvidia.com/gpu.shared"
 
@@ -131,12 +132,14 @@ def test_daemons_go_on_while_nobody_can_read_the_plans(mps: MpsNode, supervisor:
     assert mps.pid()
 
 
-async def test_a_failed_look_does_not_end_the_process_and_its_daemons(mps: MpsNode, supervisor: Supervisor) -> None:
+async def test_a_failed_look_does_not_end_the_process_and_its_daemons(
+    mps: MpsNode, supervisor: Supervisor, virtual_time: VirtualTime
+) -> None:
     stop = asyncio.Event()
     serving = asyncio.create_task(supervisor.serve(stop))
     impossible = encode_plans(plan_daemons([shared(device(0), name="nvidia.com/a\0")]))
     paths.plans(mps.root).write_bytes(impossible)
-    await asyncio.sleep(LOOK_S * 1.5)
+    await virtual_time.advance(LOOK_S * 1.5)
 
     MpsDaemons(mps.root, mps.program).ensure([shared(device(0))])
 

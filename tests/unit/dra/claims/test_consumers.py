@@ -22,6 +22,7 @@ from vgpu_state.claims import PodRef
 from vgpu_state.errors import MalformedInput, NotReady, PreconditionFailed, VgpuError
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.values import CLAIM, POD
+from vgpu_testkit.polling import PATIENCE_S
 
 EXAMPLES = Path(__file__).parents[4] / "playground/claims"
 
@@ -185,7 +186,7 @@ async def test_pods_are_looked_up_eight_at_a_time() -> None:
     source = Counting()
     names = [(f"pod-{i}", i) for i in range(256)]
 
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(PATIENCE_S):
         found = await ClaimConsumers(source, Workers()).pods_of(reserved(*names), CLAIM)
 
     assert [p.pod.name for p in found] == [name for name, _ in names]

@@ -17,6 +17,7 @@ from vgpu_state.claims import Binding, PodRef
 from vgpu_state.errors import StorageFailed
 from vgpu_testkit.dra.tree import ALLOCATION, DraTree
 from vgpu_testkit.dra.values import CLAIM_UID
+from vgpu_testkit.polling import PATIENCE_S
 
 
 class StuckTrash(ClaimsTree):
@@ -45,16 +46,16 @@ def test_errand_that_is_asked_for_while_it_runs_runs_once_more() -> None:
     def work() -> None:
         runs.append(1)
         begun.release()
-        assert goes_on.wait(20)
+        assert goes_on.wait(PATIENCE_S)
 
     errand = Errand("test", work)
     errand.ask()
-    assert begun.acquire(timeout=20)
+    assert begun.acquire(timeout=PATIENCE_S)
     for _ in range(100):
         errand.ask()
     goes_on.set()
-    assert begun.acquire(timeout=20)
-    assert not begun.acquire(timeout=0.05)
+    assert begun.acquire(timeout=PATIENCE_S)
+    errand._executor.shutdown()  # runs whatever else is queued
 
     assert len(runs) == 2
 
@@ -69,9 +70,9 @@ def test_errand_that_fails_says_so_and_can_be_asked_again() -> None:
     errand = Errand("test", work)
     with capture_logs() as lines:
         errand.ask()
-        assert done.acquire(timeout=20)
+        assert done.acquire(timeout=PATIENCE_S)
         errand.ask()
-        assert done.acquire(timeout=20)
+        assert done.acquire(timeout=PATIENCE_S)
 
     assert lines[0] == {"event": "background task failed", "errand": "test", "exc_info": True, "log_level": "error"}
 
@@ -83,7 +84,7 @@ def test_trash_that_cannot_be_emptied_is_logged_once(node: DraTree) -> None:
     with capture_logs() as lines:
         for _ in range(4):
             keeper.empty_trash_soon()
-            assert trash.passes.acquire(timeout=20)
+            assert trash.passes.acquire(timeout=PATIENCE_S)
 
     said = {"entry": "old.00112233", "reason": "cannot remove /trash/old: EIO (I/O error)", "log_level": "error"}
     assert [line for line in lines if line["event"] != "cannot empty trash directory"] == []
@@ -96,7 +97,7 @@ async def test_lost_cdi_file_comes_back_without_a_call(node: DraTree) -> None:
     cdi_file(node).unlink()
 
     serving = asyncio.create_task(housekeeping(node).serve(every_s=0.001))
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(PATIENCE_S):
         while not cdi_file(node).exists():
             await asyncio.sleep(0.001)
     serving.cancel()

@@ -34,6 +34,11 @@ pytestmark = pytest.mark.timeout(3600)  # as many lives as one likes
 on_disk = settings(max_examples=EXAMPLES, deadline=None, suppress_health_check=list(HealthCheck))
 
 
+@pytest.fixture(autouse=True)
+def examples_in_tmp_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+
+
 @contextmanager
 def a_life(case: Case) -> Iterator[Life]:
     with tempfile.TemporaryDirectory() as folder:

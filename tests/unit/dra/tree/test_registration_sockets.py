@@ -21,6 +21,7 @@ from vgpu_dra.tree.ledger import Ledger
 from vgpu_testkit import polling
 from vgpu_testkit.dra.tree import DraTree
 from vgpu_testkit.dra.values import BINDING, BOOT_ID, CLAIM_UID, PARTITION, RECORD
+from vgpu_testkit.polling import PATIENCE_S
 
 NAME = f"{CLAIM_UID}/{PARTITION}"
 
@@ -51,7 +52,7 @@ def answers(message: Message | None, directory: Path) -> bool:
     if not isinstance(message, Opened) or not is_served(directory):
         return False
     with message.listener as listener:
-        listener.settimeout(5)
+        listener.settimeout(PATIENCE_S)
         listener.accept()[0].close()
     return True
 
@@ -98,7 +99,7 @@ def test_the_next_dra_plugin_makes_all_sockets_anew_also_in_partitions_of_an_ear
 
 
 async def test_registry_is_told_of_the_sockets_of_now_and_of_each_change(node: DraTree, directory: Path, short_dir: Path) -> None:
-    async with asyncio.TaskGroup() as tasks, asyncio.timeout(20):
+    async with asyncio.TaskGroup() as tasks, asyncio.timeout(PATIENCE_S):
         serving = tasks.create_task(HandoverService(node.tree.sockets).serve(short_dir / "s"))
         await polling.until(lambda: asyncio.sleep(0, (short_dir / "s").exists()))
         with connected(short_dir / "s") as connection:

@@ -9,7 +9,6 @@ import signal
 import socket
 import subprocess
 import sys
-from asyncio.subprocess import Process
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
@@ -21,6 +20,7 @@ from vgpu_nri import app
 from vgpu_nri.config import Config
 from vgpu_proto import nri, partitions
 from vgpu_testkit import polling
+from vgpu_testkit.forked import ForkedService
 from vgpu_testkit.node.daemons import kept_by, read_page, waiting_socket
 from vgpu_testkit.nri import bench, messages
 from vgpu_testkit.nri.fake_partitions import FakePartitions
@@ -28,19 +28,16 @@ from vgpu_testkit.nri.messages import ID
 from vgpu_testkit.nri.runtime_end import PluginConnection, RuntimeEnd
 
 _OTHER = "b" * 64
-Start = Callable[[], Awaitable[Process]]
+Start = Callable[[], Awaitable[ForkedService]]
 
 
 @pytest.fixture
 async def start(config: Config) -> AsyncIterator[Start]:
     """Starts an instance, and returns when it waits for the lock or serves."""
-    started: list[Process] = []
+    started: list[ForkedService] = []
 
-    async def run() -> Process:
-        process = await asyncio.create_subprocess_exec(
-            sys.executable, "-m", "vgpu_nri", f"--run-dir={config.run_dir}", f"--nri-socket={config.nri_socket}",
-            stdout=subprocess.DEVNULL,
-        )  # fmt: skip
+    async def run() -> ForkedService:
+        process = ForkedService("vgpu_nri.app", f"--run-dir={config.run_dir}", f"--nri-socket={config.nri_socket}")
         started.append(process)
         if len(started) > 1:
             page = waiting_socket(config.debug_socket, process.pid)
@@ -186,6 +183,7 @@ async def test_connection_is_passed_on_after_a_long_call(dra: FakePartitions, ru
     assert (await connection.call("CreateContainer", messages.create())).code == 0
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_call_longer_than_the_kernel_holds_is_answered(dra: FakePartitions, runtime: RuntimeEnd, plugin: None) -> None:
     connection = await _attached(runtime)
     request = messages.create(env=(messages.GRANT, f"LONG={'x' * 3_000_000}"))
@@ -209,6 +207,7 @@ async def test_connection_that_the_runtime_has_closed_is_not_taken_over(
     assert await (await runtime.accept()).accept_registration()
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_runtime_sees_the_end_when_nobody_follows(
     dra: FakePartitions, runtime: RuntimeEnd, config: Config, timing: app.Timing
 ) -> None:
@@ -231,6 +230,7 @@ async def test_session_that_ends_is_closed_for_those_who_wait_too(dra: FakeParti
     assert await (await runtime.accept()).accept_registration()
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_connection_of_an_unknown_version_is_not_taken_over(
     dra: FakePartitions, runtime: RuntimeEnd, config: Config, timing: app.Timing
 ) -> None:
