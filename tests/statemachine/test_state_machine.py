@@ -1,6 +1,6 @@
 """Random steps of kubelet, the runtime and workloads, with crashes. After each step the claims/ tree must match the model.
 
-100 examples of 50 steps in CI. VGPU_STATE_MACHINE_EXAMPLES chooses how many, VGPU_STATE_MACHINE_SEED other ones.
+Each example has 50 steps. VGPU_STATE_MACHINE_EXAMPLES chooses how many run, VGPU_STATE_MACHINE_SEED other ones.
 """
 
 from __future__ import annotations
@@ -18,12 +18,14 @@ import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
 
+from vgpu_testkit.dra.extensions import HOTPLUG
 from vgpu_testkit.node import claims
 from vgpu_testkit.node.manifests import Manifest
 from vgpu_testkit.pods import ContainerState, Pod, PodSpec
-from vgpu_testkit.statemachine.eager_steps import EagerSteps
 from vgpu_testkit.statemachine.light_node import Service
 from vgpu_testkit.statemachine.model import Model, Place, Status, Tracked
+from vgpu_testkit.statemachine.resize_steps import ATTACHED_GPUS, LARGE, SMALL, ResizeSteps
+from vgpu_testkit.statemachine.sizes import Extension
 from vgpu_testkit.statemachine.stage import Stage
 from vgpu_testkit.statemachine.world import World
 
@@ -32,11 +34,14 @@ EXAMPLES = int(os.environ.get("VGPU_STATE_MACHINE_EXAMPLES", "20"))
 SEED = int(os.environ.get("VGPU_STATE_MACHINE_SEED", "0"))
 SHARDS = 4  # separate tests, which run in parallel
 MAX_PODS = 4
+MAX_EXTENSIONS = 4
 
 DISTURBED = ("create", "start", "end", "remove", "prepare", "prepare_again", "unprepare", "register")
 REPEATED = ("create", "prepare", "unprepare")  # by kubelet, when the call was cut off
 References = list[tuple[Any, ...]]  # the claim's number and the requests, for each container of a pod
-CONTAINERS = st.lists(st.sampled_from(sorted(claims.LIMITS)), min_size=1, max_size=2)
+NO_GPU = (3, "hotplug")
+LIMITS = {**claims.LIMITS, NO_GPU: {}}
+CONTAINERS = st.lists(st.sampled_from([*sorted(LIMITS), NO_GPU, NO_GPU, NO_GPU]), min_size=1, max_size=2)
 MOMENTS = st.integers(1, 8)
 NUMBERS = st.integers(0, 9999)
 ANYWAY = (None,)  # for a step that is on nobody
@@ -53,7 +58,7 @@ class Told(NamedTuple):
 class Kind(NamedTuple):
     """A kind of step: how often it is chosen among those that can be done, on whom it can be done now.
 
-    Of about 50 in all a crash has few, since it costs some five times what another step does.
+    A crash has little weight, since it costs some five times what another step does.
     """
 
     weight: int
@@ -70,15 +75,16 @@ class NodeMachine(RuleBasedStateMachine):
         super().__init__()
         self.is_broken = False
         self.history: list[str] = []
-        self.stage = Stage(self.world.node, Model(claims.manifests()), self.world.tally)
-        self.steps = EagerSteps(self.stage)
+        hotplug = Manifest(name="hotplug", shares=(HOTPLUG,))
+        self.stage = Stage(self.world.node, Model((*claims.manifests(), hotplug)), self.world.tally)
+        self.steps = ResizeSteps(self.stage)
         self.model = self.stage.model
         self.places: list[Place] = []
         for claim in self.model.claims:
             claim.write(self.stage.node.claims)
-        self.kinds = {**self._steps_of_the_node(), **self._faults()}
+        self.kinds = {**self._steps_of_the_node(), **self._resizes(), **self._faults()}
 
-    @initialize(pods=st.lists(CONTAINERS, min_size=1, max_size=3), is_nri_there=st.booleans())
+    @initialize(pods=st.lists(CONTAINERS, min_size=1, max_size=3), is_nri_there=st.sampled_from((True, True, False)))
     def begin(self, pods: list[References], is_nri_there: bool) -> None:
         """A node in use: some pods are there; with NRI all claims are prepared, without it those that can be."""
 
@@ -97,15 +103,17 @@ class NodeMachine(RuleBasedStateMachine):
     @rule(kind=NUMBERS, which=NUMBERS, moment=MOMENTS, references=CONTAINERS)
     def step(self, kind: int, which: int, moment: int, references: References) -> None:
         """A step that can be done now. Numbers choose, and not Hypothesis among what there is, since what a crash does varies."""
-        can = [name for name, one in self.kinds.items() for _ in range(one.weight) if one.on()]
-        name = _pick(can, kind)
+        can = [name for name, one in self.kinds.items() if one.on() for _ in range(one.weight)]
+        self.do(_pick(can, kind), which, moment, references)
+
+    def do(self, name: str, which: int = 0, moment: int = 1, references: References | None = None) -> None:
         on = _pick(self.kinds[name].on(), which)
-        told = Told(number=which // 7, moment=moment, references=references)
+        told = Told(number=which // 7, moment=moment, references=references or [])
         self.history.append(f"{name}: {on}")
         if name == "crash_during":
             self._crash_during(on, told)
-            return
-        self._run(self._whole(self.kinds[name].act(on, told)))
+        else:
+            self._run(self._whole(self.kinds[name].act(on, told)))
 
     def _crash_during(self, name: str, told: Told) -> None:
         """A service is killed during a step, and kubelet does again what was cut off."""
@@ -144,17 +152,68 @@ class NodeMachine(RuleBasedStateMachine):
             "drop_session": Kind(1, lambda: ANYWAY, lambda _, __: self.stage.drop_session()),
         }
 
+    def _resizes(self) -> dict[str, Kind]:
+        steps = self.steps
+        return {
+            "resize": Kind(5, self._resizable, lambda place, told: steps.extend(self._allocate(place, told))),
+            "attach": Kind(8, self._attachable, lambda place, told: steps.extend(self._allocate(place, told))),
+            "attach_unasked": Kind(1, self._resizable, lambda place, _: steps.extend(steps.allocate(place, 2, SMALL))),
+            "extend_again": Kind(1, self._extensions, lambda one, _: steps.extend(one)),
+            "release": Kind(2, self._extensions, lambda one, _: steps.release(one)),
+            "release_in_use": Kind(8, self._used_extensions, lambda one, _: steps.release(one, excess_mib=1)),
+            "restart_extended": Kind(3, self._extended, lambda one, _: self._restart(one)),
+            "crash_in_extend": Kind(1, self._targets, self._crash_in_extend),
+            "crash_in_release": Kind(1, self._extensions, self._crash_in_release),
+        }
+
+    def _allocate(self, place: Place, told: Told) -> Extension:
+        gpu = _pick(sorted(place.limits) or ATTACHED_GPUS, told.number // 2)
+        return self.steps.allocate(place, gpu, _pick((LARGE, SMALL), told.number))
+
+    async def _crash_in_extend(self, place: Place, told: Told) -> None:
+        one = self._allocate(place, told)
+        await self.stage.during(self.steps.extend(one), self.stage.node.dra, 3 * told.moment)
+        if one.state is not None:
+            await self.steps.extend(one)
+
+    async def _crash_in_release(self, one: Extension, told: Told) -> None:
+        await self.stage.during(self.steps.release(one), self.stage.node.dra, told.moment + 2)
+        await self.steps.release(one)
+
+    async def _restart(self, one: Tracked) -> None:
+        await self._whole(self.steps.end(one))
+        await self.steps.create(one.place)
+
+    def _targets(self) -> list[Place]:
+        is_possible = self.stage.node.dra.is_up and len(self.stage.sizes.prepared) < MAX_EXTENSIONS
+        return [one.place for one in self._present() if is_possible and one.is_bound]
+
+    def _resizable(self) -> list[Place]:
+        return [place for place in self._targets() if place.limits]
+
+    def _attachable(self) -> list[Place]:
+        return [place for place in self._targets() if not place.limits]
+
+    def _extensions(self) -> list[Extension]:
+        return self.stage.sizes.prepared if self.stage.node.dra.is_up else []
+
+    def _used_extensions(self) -> list[Extension]:
+        return [one for one in self._extensions() if self.steps.users_of(one)]
+
+    def _extended(self) -> list[Tracked]:
+        return [one for one in self._running() if self.stage.sizes.active(one.place)]
+
     def _faults(self) -> dict[str, Kind]:
         stage = self.stage
         return {
             "crash_at_rest": Kind(1, self._whole_node, lambda service, _: stage.crash(service)),
             "crash_in_recovery": Kind(1, self._whole_node, lambda _, told: stage.crash_in_recovery(told.moment)),
-            "switch_mode": Kind(2, lambda: ANYWAY if self._whole_node() else (), lambda _, __: stage.switch_mode()),
+            "switch_mode": Kind(1, lambda: ANYWAY if self._whole_node() else (), lambda _, __: stage.switch_mode()),
             "go_down": Kind(2, self._whole_node, lambda service, _: stage.go_down(service)),
             "come_back": Kind(12, self._missed, lambda service, _: stage.come_back(service)),
             "come_back_late": Kind(2, self._down, lambda service, _: stage.come_back(service)),
             "reboot": Kind(1, lambda: ANYWAY, lambda _, __: stage.reboot()),
-            "crash_during": Kind(8, self._disturbed, lambda _, __: _nothing()),
+            "crash_during": Kind(4, self._disturbed, lambda _, __: _nothing()),
         }
 
     def _disturbed(self) -> list[str]:
@@ -170,7 +229,7 @@ class NodeMachine(RuleBasedStateMachine):
                 name=f"c{number}",
                 claim=self.model.claims[reference[0]],
                 requests=frozenset(reference[1:]),
-                limits=claims.LIMITS[reference],
+                limits=LIMITS[reference],
             )
             for number, reference in enumerate(references)
         ]
@@ -196,6 +255,8 @@ class NodeMachine(RuleBasedStateMachine):
         await self.stage.finish()
         for one in self._present():
             await self.steps.remove(one)
+        for added in self._extensions():
+            await self.steps.release(added)
 
     async def _whole(self, step: Coroutine[Any, Any, object]) -> None:
         await step
@@ -236,7 +297,7 @@ class NodeMachine(RuleBasedStateMachine):
         """Claims that are not prepared, unless a Prepare would wait for a session that nobody is there to open."""
         absent = self._claims(is_prepared=False)
         if self.stage.is_without_nri:
-            return [claim for claim in absent if self._consumers(claim)]
+            return [claim for claim in absent if self._consumers(claim) and HOTPLUG not in claim.shares]
         has_to_wait = self.stage.node.dra.is_up and not self.stage.node.nri.is_up
         return [] if has_to_wait else absent
 
@@ -252,7 +313,7 @@ class NodeMachine(RuleBasedStateMachine):
         """Claims that are not prepared and cannot be without NRI, for all who want them."""
         if not (self.stage.is_without_nri and self.stage.node.dra.is_up):
             return []
-        absent = self._claims(is_prepared=False)
+        absent = [claim for claim in self._claims(is_prepared=False) if HOTPLUG not in claim.shares]
         return [
             claim
             for claim in absent
@@ -331,6 +392,36 @@ def test_tree_is_right_after_every_step(world: World, shard: int) -> None:
 
     print(f"state machine: {world.examples_done} examples, {world.steps_done} steps, all ok; {dict(sorted(world.tally.items()))}")
     assert world.examples_done >= examples
+
+
+@pytest.mark.parametrize(("container", "grow", "undo"), [((0, "gpu"), "resize", "shrink"), (NO_GPU, "attach", "detach")])
+def test_size_survives_every_restart_and_is_released_when_unused(
+    world: World, container: tuple[Any, ...], grow: str, undo: str
+) -> None:
+    """A fixed sequence, so that these rules run whatever the random examples choose."""
+    NodeMachine.world = world
+    machine = NodeMachine()
+    machine.begin([[container]], is_nri_there=True)
+
+    for name in ("create", "start", grow, "restart_extended", "start"):
+        machine.do(name)
+    for service in range(3):
+        machine.do("crash_at_rest", service)
+    for name in ("reboot", "create", "start", "extend_again", "release_in_use", "crash_at_rest", grow, "release", grow):
+        machine.do(name)
+    for name in ("crash_in_release", "crash_in_extend"):
+        machine.do(name, moment=2)
+    machine.teardown()
+
+    assert {name: count for name, count in world.tally.items() if name.startswith((grow, undo, "extension"))} == {
+        f"{grow} done": 2,
+        f"{grow} inherited": 2,
+        f"{grow} repeated, active": 1,
+        f"{grow} rejected, capacity": 1,
+        f"{undo} pending": 1,
+        f"{undo} done": 2,
+        "extension call interrupted": 2,
+    }
 
 
 def _pick(those: Sequence[Any], number: int) -> Any:

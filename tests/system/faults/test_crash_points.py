@@ -11,6 +11,7 @@ from vgpu_testkit.dra.bench import DraBench
 from vgpu_testkit.dra.calls import ConnectionBroke
 from vgpu_testkit.dra.eager_operations import EAGER_OPERATIONS
 from vgpu_testkit.dra.operations import OPERATIONS, Operation, Scene
+from vgpu_testkit.dra.resize_operations import RESIZE_OPERATIONS
 from vgpu_testkit.faults import trees
 from vgpu_testkit.faults.crash_control import CrashControl
 from vgpu_testkit.kubelet.values import KubeletRefusal
@@ -18,7 +19,7 @@ from vgpu_testkit.node.manifests import Manifest
 from vgpu_testkit.polling import PATIENCE_S
 
 
-@pytest.mark.parametrize("operation", [*OPERATIONS, *EAGER_OPERATIONS], ids=lambda o: o.name)
+@pytest.mark.parametrize("operation", [*OPERATIONS, *EAGER_OPERATIONS, *RESIZE_OPERATIONS], ids=lambda o: o.name)
 async def test_killed_before_any_call_the_retry_ends_as_the_clean_run(
     bench: DraBench, control: CrashControl, capsys: pytest.CaptureFixture[str], operation: Operation[Scene]
 ) -> None:
@@ -35,12 +36,15 @@ async def test_killed_before_any_call_the_retry_ends_as_the_clean_run(
     assert operation.missing(calls) == []
     for number, call in enumerate(calls, start=1):
         where = f"{operation.name}, before call {number} of {len(calls)}: {call.name} {call.path}"
+        print(where)  # for failures in the steps of the scene
         await operation.arrange(scene)
         control.kill_before(number)
         await _crash(scene, operation, where)
         control.disarm()
         assert trees.halves(*bench.roots) == [], where
+        scene.check_interrupted()
         await bench.start()
+        await scene.check_recovered()
         await (operation.retry or operation.act)(scene)
         await bench.until_trash_is_empty()
         assert scene.devices == devices, where

@@ -14,6 +14,7 @@ from vgpu_testkit.dra.bench import DraBench, half_a_gpu
 from vgpu_testkit.dra.calls import REMOVED, STOPPED
 from vgpu_testkit.dra.eager_operations import EAGER_OPERATIONS
 from vgpu_testkit.dra.operations import CLAIM, OPERATIONS, TRAIN, Operation, Scene
+from vgpu_testkit.dra.resize_operations import RESIZE_OPERATIONS
 from vgpu_testkit.faults import trees
 from vgpu_testkit.faults.crash_control import CrashControl
 from vgpu_testkit.kubelet.values import KubeletRefusal
@@ -49,7 +50,7 @@ def one_call_is_an_io_error(control: CrashControl, number: int) -> None:
 
 
 @pytest.mark.parametrize("fault", [disk_stays_full, one_call_is_an_io_error], ids=lambda f: f.__name__)
-@pytest.mark.parametrize("operation", [*OPERATIONS, *EAGER_OPERATIONS], ids=lambda o: o.name)
+@pytest.mark.parametrize("operation", [*OPERATIONS, *EAGER_OPERATIONS, *RESIZE_OPERATIONS], ids=lambda o: o.name)
 async def test_call_that_the_disk_refuses_fails_its_operation_alone(
     bench: DraBench, control: CrashControl, operation: Operation[Scene], fault: Fault
 ) -> None:
@@ -67,11 +68,13 @@ async def test_call_that_the_disk_refuses_fails_its_operation_alone(
 
     for number, call in enumerate(calls, start=1):
         where = f"{operation.name}, call {number} of {len(calls)}: {call.name} {call.path}"
+        print(where)  # for failures in the steps of the scene
         await operation.arrange(scene)
         before = bench.picture()
         fault(control, number)
         refusal = await _refusal(operation, scene)
         assert trees.halves(*bench.roots) == [], where
+        scene.check_interrupted()
         assert await bench.prepare(BYSTANDER) == bystander, where
         if operation.name in PREPARES and fault is disk_stays_full:
             await bench.until_trash_is_empty()  # the disk needs the room now

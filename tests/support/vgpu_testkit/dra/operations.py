@@ -87,6 +87,12 @@ class Scene:
     async def unprepare(self) -> None:
         await self.bench.unprepare(*self.manifests)
 
+    def check_interrupted(self) -> None:
+        """Checks what else must hold right after a crash or a failed call."""
+
+    async def check_recovered(self) -> None:
+        """Checks what else must hold after a restart, before the retry."""
+
 
 SceneT = TypeVar("SceneT", bound=Scene)
 Step = Callable[[SceneT], Awaitable[None]]

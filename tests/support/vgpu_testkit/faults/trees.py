@@ -19,6 +19,7 @@ from vgpu_state.files import bindings, pids, records, vgpu_config
 from vgpu_state.ids import ClaimUid, PartitionName
 from vgpu_state.layout import Layout
 from vgpu_state.reader import ClaimsReader
+from vgpu_testkit.faults.live_limits import SLOT_OFFSETS
 
 _DIGEST = re.compile(rb"\b[0-9a-f]{64}\b")
 _NONCE = re.compile(rb"\b[0-9a-f]{32}\b")
@@ -59,6 +60,9 @@ def picture(*roots: Path) -> dict[str, Entry]:
 def _without_the_drawn(raw: bytes, uuids: Mapping[bytes, bytes]) -> bytes:
     if raw.startswith(b"\x7fELF"):  # large, and slow to search
         return raw
+    if raw.startswith(b"FCGV") and len(raw) == vgpu_config.FILE_BYTES:
+        for at in SLOT_OFFSETS:  # a retry may write a slot again, so only the parity of its sequence counter is compared
+            raw = raw[:at] + bytes((raw[at] % 2, 0, 0, 0)) + raw[at + 4 :]
     for uuid, name in uuids.items():
         raw = raw.replace(uuid, name)
     return _NONCE.sub(b"NONCE", _DIGEST.sub(b"ID", raw))

@@ -14,7 +14,7 @@ from vgpu_nri.runtime.reconnect import LinkTiming
 
 TIMING = app.Timing(
     link=LinkTiming(first_retry_s=0.01, longest_retry_s=0.03),
-    pace=Pace(renew_s=0.1, first_retry_s=0.01, longest_retry_s=0.03),
+    pace=Pace(renew_s=0.5, first_retry_s=0.04, longest_retry_s=0.05),
     redial_pause_s=0.0,
 )
 

@@ -22,9 +22,11 @@ from typing import Any, Self, TypeVar
 from grpclib.client import Channel
 from grpclib.exceptions import StreamTerminatedError
 
+from vgpu_daemon import backoff
 from vgpu_proto import dra_v1
 from vgpu_state.layout import Layout
 from vgpu_testkit.dra.calls import ConnectionBroke, DraCalls
+from vgpu_testkit.dra.extensions import HOTPLUG_ON
 from vgpu_testkit.faults.crash_control import CrashControl
 from vgpu_testkit.host.fake_host import FakeHost
 from vgpu_testkit.node.daemons import StackPaths, make_stack, waiting_socket
@@ -36,7 +38,6 @@ from vgpu_testkit.statemachine.light_runtime import LightRuntime
 from vgpu_testkit.zygote.daemon import forked_stack
 from vgpu_testkit.zygote.zygote import Start, Zygote, ZygoteProcess
 
-_POLL_S = 0.005
 _REMEMBERED_CALLS = 200  # by dra-plugin
 _T = TypeVar("_T")
 
@@ -230,7 +231,7 @@ class LightNode:
             claims=self.claims, nri_socket=nri_socket, proc_root=self.host.proc_root, cgroup_root=self.host.cgroup_root
         )
         stack = forked_stack(make_stack(self.node, paths), native=self._native)
-        stack.dra.environment |= self.crash.variables([self.node.manager_dir, self.node.cdi_dir])
+        stack.dra.environment |= HOTPLUG_ON | self.crash.variables([self.node.manager_dir, self.node.cdi_dir])
         stack.registry.program = ""  # as our user
         rows = (
             ("dra", stack.dra, "vgpu_dra.app:main", self.node.kubelet_dir / "plugins/manager.nvidia.com/dra.sock"),
@@ -278,9 +279,10 @@ async def until(condition: Callable[[], Coroutine[Any, Any, bool]], complaint: s
         AssertionError: it does not within `PATIENCE_S`; with the complaint.
     """
     deadline = time.monotonic() + PATIENCE_S
+    pauses_s = backoff.delays_s(first_s=0.004, longest_s=0.03)  # each poll costs the services CPU time too
     while not await condition():
         assert time.monotonic() < deadline, complaint
-        await asyncio.sleep(_POLL_S)
+        await asyncio.sleep(next(pauses_s))
 
 
 def _dra_claim(claim: Manifest) -> dra_v1.Claim:

@@ -20,6 +20,7 @@ from typing import Any, Self
 from vgpu_proto import nri
 from vgpu_testkit.containerd import cri_config
 from vgpu_testkit.containerd.cri_config import KubeletFolders
+from vgpu_testkit.dra.extensions import UNPRIVILEGED_STATUS
 from vgpu_testkit.host.fake_host import FakeHost
 from vgpu_testkit.nri.plugin_link import PluginRefused
 from vgpu_testkit.nri.runtime import NriRuntime, NriTimeouts
@@ -171,6 +172,8 @@ class LightRuntime:
         )
         mounts = {m["destination"].rstrip("/"): _shown_source(m) for m in seen}
         self._host.show_process(pid, cgroup=container.cgroup, mounts=mounts, started_ticks=pid)
+        if container.spec.no_new_privileges:
+            self._host.write_process(pid, cgroup=container.cgroup, files={"status": UNPRIVILEGED_STATUS})
         self._host.populate(container.cgroup, container.pids)
 
     def end_process(self, container: LightContainer, pid: int) -> None:

@@ -10,16 +10,19 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
+from functools import lru_cache
 from pathlib import Path
 
 from vgpu_state import layout
 from vgpu_state.claims import Binding, ClaimRecord, ClaimState, HolderState
-from vgpu_state.files import pids, vgpu_config
+from vgpu_state.files import pids, records, vgpu_config
 from vgpu_state.layout import Layout
 from vgpu_state.reader import ClaimsReader
 from vgpu_testkit.node.manifests import Manifest
 from vgpu_testkit.pods import Pod
 from vgpu_testkit.statemachine.light_runtime import LightContainer
+
+_record = lru_cache(records.decode_record)  # few steps change a record
 
 
 class Status(Enum):
@@ -124,8 +127,9 @@ def look(tree: Layout, cdi_dir: Path) -> Disk:
     reader = ClaimsReader(tree)
     places = [(uid, name) for uid in reader.claim_uids() for name in reader.partitions(uid)]
     bindings = {place: reader.binding(*place) for place in places}
+    files = {uid: Path(tree.record(uid)) for uid in reader.claim_uids()}
     return Disk(
-        records={uid: reader.record(uid) for uid in reader.claim_uids()},
+        records={uid: _record(file.read_bytes()) if file.exists() else None for uid, file in files.items()},
         held=tuple(Held(claim_uid=uid, partition=name, binding=b) for (uid, name), b in bindings.items() if b is not None),
         unheld=tuple((uid, name) for (uid, name), b in bindings.items() if b is None),
         specs={path.name: path.read_bytes() for path in sorted(cdi_dir.glob("*.json"))},
@@ -268,7 +272,8 @@ def cdi_ids_by_request(spec: bytes) -> dict[str, str]:
 def _check_partition(one: Tracked, held: Held, tree: Layout) -> None:
     binding, place = held.binding, one.place
     folder = Path(tree.claims) / held.claim_uid / held.partition / layout.CONFIG
-    _check_limits(place, folder)
+    limits = vgpu_config.decode_limits((folder / layout.LIMITS).read_bytes())  # `sizes` checks the slots
+    assert (limits.pod_uid, limits.container_name) == (place.pod.spec.uid, place.name)
     assert len(binding.grants) == len(place.requests)
     if held.status is Status.STARTED:
         _check_pids(one, folder / layout.PIDS)

@@ -16,11 +16,13 @@ from pathlib import Path, PurePath
 from typing import Any
 
 from vgpu_state.claims import ClaimState
+from vgpu_state.objects.extensions import ExtensionState
 from vgpu_testkit.faults import trees
 from vgpu_testkit.node.manifests import Manifest
 from vgpu_testkit.statemachine import model
 from vgpu_testkit.statemachine.light_node import LightNode, Service, until
 from vgpu_testkit.statemachine.model import Disk, Model, Place, Status, Tracked
+from vgpu_testkit.statemachine.sizes import SizeModel
 
 _GATES, _WITHOUT_NRI = "VGPU_FEATURE_GATES", "NRISupport=false"
 
@@ -31,6 +33,7 @@ class Stage:
     def __init__(self, node: LightNode, model: Model, tally: Counter[str]) -> None:
         self.node = node
         self.model = model
+        self.sizes = SizeModel(model, Path(node.layout.claims))
         self.tally = tally
         self.victim: Service | None = None
         self.doubtful: Manifest | None = None  # prepared or not: its call was cut off
@@ -88,6 +91,8 @@ class Stage:
     def note_unprepared(self, claim: Manifest) -> None:
         self.model.specs.pop(claim.uid, None)
         self.model.made.pop(claim.uid, None)
+        for added in self.sizes.of_claim(claim):
+            added.state = ExtensionState.ORPHANED
         for one in self.model.of_claim(claim):
             self.model.expect(one, Status.ABSENT)
 
@@ -111,12 +116,14 @@ class Stage:
                 task = group.create_task(step)
                 if victim is self.node.dra:
                     while not task.done() and victim.is_up:
-                        await asyncio.sleep(0.002)
+                        await asyncio.sleep(0.005)
                     self.node.crash.disarm()
                 else:
                     await asyncio.sleep(moment * 0.0005)  # real time: any moment is right for the kill
                 self.tally[f"{victim.name} killed {'after' if task.done() else 'during'} a step"] += 1
                 self.kill(victim)
+                if victim is self.node.dra:
+                    self.sizes.check_interrupted()
                 self.start(victim)
             await self.finish()
         finally:
@@ -158,7 +165,7 @@ class Stage:
     async def switch_mode(self) -> None:
         """Restarts dra-plugin with NRI support switched on or off. Prepared claims stay as they are."""
         dra = self.node.dra
-        gates = "" if self.is_without_nri else _WITHOUT_NRI
+        gates = "GPUHotplug=true" if self.is_without_nri else _WITHOUT_NRI
         self.kill(dra)
         dra.start_order = replace(dra.start_order, environment={**dra.start_order.environment, _GATES: gates})
         self.tally["switched"] += 1
@@ -171,7 +178,7 @@ class Stage:
         self.node.crash.kill_before(moment)
         self.start(dra)
         while dra.is_up and not await dra.is_reachable():
-            await asyncio.sleep(0.002)
+            await asyncio.sleep(0.005)
         self.node.crash.disarm()
         self.kill(dra)
         self.start(dra)
@@ -211,7 +218,10 @@ class Stage:
         disk = model.look(self.node.layout, self.node.node.cdi_dir)
         if self.doubtful is not None and self.node.dra.is_up:
             self._resolve(self.doubtful, disk)
-        self.model.check(disk, self.node.layout, is_recovered=self.node.dra.is_up)
+        self.model.check(self.sizes.check_records(disk), self.node.layout, is_recovered=self.node.dra.is_up)
+        if self.victim is self.node.dra:
+            await until(self._is_repaired, "an interrupted resize is not completed")
+        self.sizes.check_limits()
         self.model.begin_step()
 
     async def until_nothing_is_left(self) -> None:
@@ -265,6 +275,9 @@ class Stage:
             self.note_prepared(claim)
         else:
             self.note_unprepared(claim)
+
+    async def _is_repaired(self) -> bool:
+        return not self.sizes.unfinished()
 
     async def _is_trash_empty(self) -> bool:
         return not _names(self.node.layout.trash)

@@ -19,7 +19,9 @@ from vgpu_proto import partitions
 from vgpu_state import container_abi, grants
 from vgpu_state.files import pids
 from vgpu_state.ids import ClaimUid, PartitionName
+from vgpu_state.objects.extensions import ExtensionState
 from vgpu_testkit.dra.calls import ConnectionBroke
+from vgpu_testkit.dra.extensions import HOTPLUG, UNPRIVILEGED
 from vgpu_testkit.faults.trees import Stamp
 from vgpu_testkit.node import claims
 from vgpu_testkit.node.manifests import Manifest
@@ -72,6 +74,8 @@ class Steps:
         except ConnectionBroke:
             assert self._stage.may_fail(self._node.dra)
             self._stage.doubtful = claim
+            for added in () if running else self._stage.sizes.of_claim(claim):
+                added.may = (ExtensionState.ORPHANED,)
         except KubeletWasRefused as exc:
             self._tally["unprepare refused"] += 1
             _require(bool(running) and "is still running" in str(exc), f"refused to unprepare: {exc}")
@@ -247,7 +251,8 @@ class Steps:
     def _spec(self, place: Place) -> ContainerSpec:
         wanted = model.cdi_ids_by_request(self._model.last_specs[place.claim.uid])
         names = tuple(wanted[request] for request in sorted(place.requests))
-        return ContainerSpec(name=place.name, attempt=self._model.attempts[place.partition], cdi_devices=names)
+        security = UNPRIVILEGED if HOTPLUG in place.claim.shares else {}
+        return ContainerSpec(name=place.name, attempt=self._model.attempts[place.partition], cdi_devices=names, **security)
 
     def _listed(self, one: Tracked) -> tuple[int, ...]:
         file = self._node.layout.pids(ClaimUid(one.place.claim.uid), PartitionName(self._model.partition_of(one.place)))

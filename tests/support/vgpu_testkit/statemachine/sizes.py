@@ -1,0 +1,140 @@
+"""The model's extensions, and the invariants of limits.
+
+A container is never without its limit. Its limit is its claim plus its active extensions. The limits on a GPU fit the GPU.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from vgpu_state.objects.extensions import ExtensionState
+from vgpu_testkit.faults.live_limits import MappedLimits, Sizes
+from vgpu_testkit.node import claims
+from vgpu_testkit.node.manifests import GIB, Manifest
+from vgpu_testkit.statemachine.model import Disk, Model, Place, Tracked
+
+GPU_GIB = 81559 / 1024
+_Share = tuple[int, float, int]  # GPU, GiB, cores
+
+
+@dataclass(slots=True, kw_only=True, eq=False)
+class Extension:
+    """One extension. `state` is None unless it is prepared. `may` are the other states that an interrupted call allows."""
+
+    claim: Manifest
+    target: Place
+    gpu: int
+    gib: int
+    cores: int
+    state: ExtensionState | None = None
+    may: tuple[ExtensionState | None, ...] = ()
+
+    def __str__(self) -> str:
+        return f"{self.gib}Gi and {self.cores} cores of GPU {self.gpu} for {self.target} ({self.state})"
+
+    @property
+    def share(self) -> _Share:
+        return self.gpu, self.gib, self.cores
+
+    @property
+    def is_attach(self) -> bool:
+        return self.gpu not in self.target.limits
+
+
+class SizeModel:
+    """The extensions of the containers of `model`. `tree` is the claims/ directory."""
+
+    def __init__(self, model: Model, tree: Path) -> None:
+        self.extensions: list[Extension] = []
+        self._model = model
+        self._tree = tree
+        self._mapped: dict[Tracked, MappedLimits] = {}
+
+    @property
+    def prepared(self) -> list[Extension]:
+        return [one for one in self.extensions if one.state is not None]
+
+    def active(self, place: Place) -> list[Extension]:
+        return [one for one in self.extensions if one.target == place and one.state is ExtensionState.ACTIVE]
+
+    def of_claim(self, claim: Manifest) -> list[Extension]:
+        return [one for one in self.prepared if one.target.claim.uid == claim.uid]
+
+    def limits_of(self, place: Place, *, without: Extension | None = None) -> Sizes:
+        return _limits(place, (one for one in self.active(place) if one is not without))
+
+    def has_room_for(self, new: Extension) -> bool:
+        """Whether it fits beside the prepared claims. An extension occupies its share in every state."""
+        known = zip(self._model.claims, claims.CLAIMS, strict=False)  # the hotplug claim comes last, and occupies nothing
+        own = [share for claim, shares in known if claim.uid in self._model.specs for share in shares.values()]
+        return _fits([*own, *(one.share for one in (*self.prepared, new))])
+
+    def check_records(self, disk: Disk) -> Disk:
+        """Compares the extensions' records with the model, and notes their states. Returns the disk without them."""
+        for one in self.extensions:
+            record = disk.records.get(one.claim.uid)
+            state = record.extension.state if record and record.extension else None
+            assert state in (one.state, *one.may), f"{one} is {state}"
+            one.state, one.may = state, ()
+        uids = tuple(one.claim.uid for one in self.prepared)
+        records = {uid: record for uid, record in disk.records.items() if uid not in uids}
+        specs = {name: spec for name, spec in disk.specs.items() if not Path(name).stem.endswith(uids)}
+        assert len(disk.specs) - len(specs) == len(uids), "an extension has no CDI file"
+        return replace(disk, records=records, specs=specs)
+
+    def unfinished(self) -> list[str]:
+        """What dra-plugin has yet to repair after a crash."""
+        limits = [str(one) for one in self._bound() if not self._map(one).is_complete(self.limits_of(one.place))]
+        return limits + [str(one) for one in self.prepared if self._has_marker(one) != (one.state is ExtensionState.ACTIVE)]
+
+    def check_limits(self) -> None:
+        """Checks the invariants of a node at rest."""
+        for one in self._bound():
+            self._map(one).check(self.limits_of(one.place))
+        assert not self.unfinished(), f"wrong companion markers: {self.unfinished()}"
+        self._check_sum(self._bound())
+
+    def check_interrupted(self) -> None:
+        """Checks the running containers at the instant at which dra-plugin died."""
+        running = [one for one in self._bound() if one.container.pids]
+        for one in running:
+            changing = {e for e in self.extensions if e.target == one.place and e.may}
+            active = set(self.active(one.place))
+            allowed = _limits(one.place, active - changing), _limits(one.place, active | changing)
+            assert self._map(one).enforced() in allowed, f"{one} has {self._map(one).enforced()}, not one of {allowed}"
+        self._check_sum(running)
+
+    def _check_sum(self, containers: Iterable[Tracked]) -> None:
+        shares = [(gpu, *size) for one in containers for gpu, size in self._map(one).enforced().items()]
+        assert _fits(shares), f"the limits add up to more than a GPU has: {shares}"
+
+    def _bound(self) -> list[Tracked]:
+        """The containers that hold a partition, and have it mounted."""
+        return [one for one in self._model.tracked if one.is_bound and one.is_adjusted]
+
+    def _map(self, one: Tracked) -> MappedLimits:
+        if one not in self._mapped:
+            self._mapped[one] = MappedLimits(self._tree / one.place.claim.uid / self._model.partition_of(one.place))
+        return self._mapped[one]
+
+    def _has_marker(self, one: Extension) -> bool:
+        return (self._tree / one.claim.uid / "companion/active").exists()
+
+
+def _limits(place: Place, extensions: Iterable[Extension]) -> Sizes:
+    own = [(gpu, part.memory_bytes / GIB, part.cores_percent) for gpu, part in place.limits.items()]
+    return _summed([*own, *(one.share for one in extensions)])
+
+
+def _fits(shares: Iterable[_Share]) -> bool:
+    return all(gib <= GPU_GIB and cores <= 100 for gib, cores in _summed(shares).values())
+
+
+def _summed(shares: Iterable[_Share]) -> Sizes:
+    sums: dict[int, tuple[float, int]] = {}
+    for gpu, gib, cores in shares:
+        gib_before, cores_before = sums.get(gpu, (0, 0))
+        sums[gpu] = (gib_before + gib, cores_before + cores)
+    return sums
