@@ -17,9 +17,10 @@ help:  ## what each target does
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 18
 
 # --no-deps: the lock has all, and older versions of pip refuse it for a package that needs an extra of another one.
+# --no-compile: most of these modules are never imported, and compiling them takes longer than the rest of the installation.
 $(READY): requirements.lock $(PACKAGES:=/pyproject.toml)
 	$(PYTHON) -m venv $(VENV)
-	$(BIN)/pip install --quiet --disable-pip-version-check --require-hashes --no-deps -r requirements.lock
+	$(BIN)/pip install --quiet --disable-pip-version-check --no-compile --require-hashes --no-deps -r requirements.lock
 	$(BIN)/pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation $(PACKAGES:%=-e %)
 	touch $@
 
@@ -32,7 +33,8 @@ demo: $(READY) native  ## the main job on a mock 8×H100 node (DEMO_RUNTIME=cont
 	PYTHONPATH=tests/support:playground $(BIN)/python -m vgpu_demo
 
 test: $(READY) native  ## all tests that need neither root nor containerd
-	$(BIN)/python -m pytest -n 2 -m "not containerd and not cluster and not images and not prometheus and not render and not published and not browser and not nvidia and not vm"
+	$(BIN)/python -m pytest -n 3 --dist worksteal -m "not render and not published" \
+	  $(addprefix --ignore tests/,browser cluster containerd images nvidia prometheus vm)
 
 browser:  ## Chromium with its driver, for the next target (root, Debian 12)
 	bash -euc '. tests/support/packages.sh; require_debian; install_packages chromium chromium-driver fonts-dejavu-core'

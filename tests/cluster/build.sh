@@ -22,8 +22,10 @@ required() {
 }
 
 # The build's own words are in its log; what it says last is the reason.
+# The compiler needs less CPU time with fewer garbage collections, and without the debug information that the linker drops anyway.
 build() { # FILE OUTPUT LDFLAGS
-  CGO_ENABLED=0 GOFLAGS="-buildvcs=false -mod=readonly" go build -C "$here" -modfile="$1" -trimpath -ldflags "-s -w $3" \
+  CGO_ENABLED=0 GOGC=400 GOMEMLIMIT=3GiB GOFLAGS="-buildvcs=false -mod=readonly" \
+    go build -C "$here" -modfile="$1" -trimpath -gcflags all=-dwarf=false -ldflags "-s -w $3" \
     -o "$2/" tool >"$log" 2>&1 || fail "go build of $1 fails: $(grep -v '^go: downloading' "$log" | tail -n 1) (all of it is in $log)"
 }
 
