@@ -19,8 +19,11 @@ from vgpu_testkit.node import ways
 from vgpu_testkit.node.daemons import Stack, StackPaths, make_stack
 from vgpu_testkit.node.folders import build_node
 from vgpu_testkit.node.manifests import Manifest, Share
+from vgpu_testkit.zygote import timers
+from vgpu_testkit.zygote.daemon import forked_stack
 
 _HERE = Path(__file__).parent
+_TIMERS = {timers.PID_REFRESH: timers.NEVER_S, timers.POD_RESOURCES_DEADLINE: timers.NEVER_S}
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -80,12 +83,17 @@ def images(containerd_process: Containerd, native: Path, tmp_path_factory: pytes
 
 
 @pytest.fixture(scope="module")
-def services(containerd_process: Containerd, images: None, native: Path) -> Iterator[Stack]:
-    """The three services on a fake node of that containerd, started by the first test that asks for `node`."""
+def services(containerd_process: Containerd, images: None, native: Path, request: pytest.FixtureRequest) -> Iterator[Stack]:
+    """The three services on a fake node of that containerd, started by the first test that asks for `node`.
+
+    They are forked, and registry does not refresh PID lists. A module with `EXECUTED = True` gets them as they are shipped.
+    """
     root = Path(tempfile.mkdtemp(prefix="vgpu-node-"))
     node = replace(build_node(root / "n", native=native), cdi_dir=containerd_process.cdi_dir)
     (root / "claims").mkdir()
     stack = make_stack(node, StackPaths(claims=root / "claims", nri_socket=containerd_process.nri_socket))
+    if not getattr(request.module, "EXECUTED", False):
+        stack = forked_stack(stack, native=native, timers=_TIMERS)
     try:
         yield stack
     finally:

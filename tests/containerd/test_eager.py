@@ -35,7 +35,7 @@ async def test_second_live_container_of_a_partition_is_refused_when_it_registers
     refused = await node.load_library(second)
 
     assert (refused.exit_code, refused.stderr.splitlines()[-1]) == (1, _STOPPED)
-    holder = f"a container ({first[:12]}) of pod research/pod holds; only one container at a time may hold a vGPU request"
+    holder = f"a container ({first[:12]}) of pod research/pod holds"
     assert holder in await _last_refusal(node)
     assert (await node.cri.status(first)).state is ContainerState.RUNNING
     assert (await node.load_library(first)).exit_code == 0

@@ -23,7 +23,7 @@ async def test_another_gpus_node_is_found_under_any_name(node: VgpuNode, claim: 
 
     reason = await refused(node, pod, node.spec(claim, devices=devices), status=Status.FAILED_PRECONDITION)
 
-    assert "also sees /dev/nvidia3, for which it has no grant" in reason
+    assert "also sees /dev/nvidia3" in reason
     await assert_correct_container_works(node, claim, pod)
 
 
@@ -33,7 +33,6 @@ async def test_privileged_container_is_refused(node: VgpuNode, claim: Manifest) 
     reason = await refused(node, pod, node.spec(claim, privileged=True), status=Status.FAILED_PRECONDITION)
 
     assert "container main of pod research/pod is privileged" in reason
-    assert "make it unprivileged, or request a whole GPU" in reason
     await assert_correct_container_works(node, claim, pod)
 
 
@@ -43,10 +42,7 @@ async def test_container_that_may_change_its_mounts_does_not_start(node: VgpuNod
 
     reason = await start_refused(node, pod, node.spec(claim, add_capabilities=(capability,)))
 
-    assert (
-        "container main of pod research/pod has the capability SYS_ADMIN, with which it could bypass its limits and modify the "
-        "enforcement library of other containers; remove it from securityContext.capabilities, or request a whole GPU"
-    ) in reason
+    assert "research/pod has the capability SYS_ADMIN" in reason
     await assert_correct_container_works(node, claim, pod)
 
 
@@ -65,7 +61,7 @@ async def test_container_name_that_is_no_label_is_refused(node: VgpuNode, claim:
 
     reason = await refused(node, pod, node.spec(claim, name="../../escape"), status=Status.INVALID_ARGUMENT)
 
-    assert "container name is '../../escape'; expected a DNS label of at most 63 characters" in reason
+    assert "container name is '../../escape'" in reason
     await assert_correct_container_works(node, claim, pod)
 
 

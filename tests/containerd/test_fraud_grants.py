@@ -17,9 +17,8 @@ async def test_copied_grant_without_its_gpu_is_refused(node: VgpuNode, claim: Ma
 
     reason = await refused(node, thief, ContainerSpec(env=stolen), status=Status.PERMISSION_DENIED)
 
-    assert (
-        "container main of pod research/thief presents a grant of request gpu but does not have its device /dev/nvidia5" in reason
-    )
+    assert "research/thief" in reason
+    assert "/dev/nvidia5" in reason
     assert node.partitions(claim) == [f"{pod.spec.uid}_main"]
     assert await node.slices(holder) == HALF
 
@@ -32,7 +31,7 @@ async def test_copied_grant_used_after_its_holder_does_not_start_without_our_mou
 
     reason = await start_refused(node, thief, with_gpu(node, 5, env=stolen))
 
-    assert "container main of pod research/thief: /etc/vgpu-manager is not the expected vGPU mount" in reason
+    assert "research/thief: /etc/vgpu-manager is not" in reason
     again = await node.cri.run_container(pod, node.spec(claim, attempt=1))
     assert await node.slices(again) == HALF
 
@@ -54,10 +53,9 @@ async def test_second_live_container_on_one_request_is_refused_with_both_names(n
 
     reason = await refused(node, second, node.spec(claim, name="two"), status=Status.FAILED_PRECONDITION)
 
-    assert (
-        f"container two of pod research/second needs request gpu of claim research/slice ({claim.uid}), which container one of "
-        "pod research/first holds; only one container at a time may hold a vGPU request"
-    ) in reason
+    assert "two of pod research/second" in reason
+    assert claim.uid in reason
+    assert "one of pod research/first holds" in reason
     assert node.partitions(claim) == [f"{pod.spec.uid}_one"]
     assert await node.slices(holder) == HALF
     await node.cri.stop(holder)

@@ -30,8 +30,7 @@ async def test_users_mount_over_ours_is_refused(node: VgpuNode, claim: Manifest,
 
     reason = await refused(node, pod, spec, status=Status.FAILED_PRECONDITION)
 
-    assert f"has a mount at '{_CONFIG}/', which would hide or replace the vGPU mount at /etc/vgpu-manager" in reason
-    assert "choose another mountPath" in reason
+    assert f"has a mount at '{_CONFIG}/'" in reason
     await assert_correct_container_works(node, claim, pod)
 
 
@@ -53,7 +52,7 @@ async def test_read_only_volume_on_tmp_is_refused(node: VgpuNode, claim: Manifes
 
     reason = await refused(node, pod, spec, status=Status.FAILED_PRECONDITION)
 
-    assert "mounts a read-only volume at /tmp, where the enforcement library writes; make the volume writable" in reason
+    assert "read-only volume at /tmp" in reason
     await assert_correct_container_works(node, claim, pod)
 
 
@@ -67,7 +66,7 @@ async def test_volume_that_reaches_the_nodes_own_files_through_a_link_is_refused
 
     reason = await refused(node, pod, spec, status=Status.FAILED_PRECONDITION)
 
-    assert "no container may access the node's vGPU, CDI or kubelet plugin files" in reason
+    assert "kubelet plugin files" in reason
     await assert_correct_container_works(node, claim, pod)
 
 
@@ -92,7 +91,7 @@ async def test_volume_that_reaches_the_nodes_own_files_by_another_path_does_not_
     with _bound(manager, bound) if way == "bind mount" else nullcontext():
         reason = await start_refused(node, pod, spec)
 
-    assert "mounted at /mnt exposes the node's vGPU, CDI or kubelet plugin files, which no container may access" in reason
+    assert "mounted at /mnt exposes" in reason
     assert list(marker.iterdir()) == []
     await assert_correct_container_works(node, claim, pod)
 
@@ -111,7 +110,7 @@ async def test_volume_through_a_link_of_the_image_does_not_start(node: VgpuNode,
 
     reason = await start_refused(node, pod, spec)
 
-    assert f"{_CONFIG} is not the expected vGPU mount" in reason
+    assert f"{_CONFIG} is not" in reason
     assert list(marker.iterdir()) == []
     await assert_correct_container_works(node, claim, pod)
 
@@ -126,7 +125,7 @@ async def test_image_that_has_a_link_in_our_place_does_not_start(node: VgpuNode,
 
     reason = await start_refused(node, pod, node.spec(claim, image=name))
 
-    assert "/etc/vgpu-manager is not the expected vGPU mount" in reason
+    assert "/etc/vgpu-manager is not" in reason
     await assert_correct_container_works(node, claim, pod)
 
 

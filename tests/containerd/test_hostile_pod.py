@@ -12,6 +12,7 @@ from vgpu_testkit.containerd.hostile_pod import ATTACKS
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
 from vgpu_testkit.node.manifests import Share
 
+EXECUTED = True  # a fork would start with the memory of all services
 LIVES = 3
 MOST_KIB = {"dra-plugin": 160 << 10, "nri-plugin": 130 << 10, "registry": 100 << 10}
 

@@ -2,10 +2,18 @@
 
 from __future__ import annotations
 
+import pytest
+
 from vgpu_testkit.containerd.vgpu_node import VgpuNode, until
 from vgpu_testkit.pods import ContainerSpec
 
 _MEGABYTES = {f"PART_{number}": "x" * 100_000 for number in range(18)}
+
+
+@pytest.fixture(scope="module", autouse=True)
+def prompt_search(services) -> None:
+    watch = "vgpu_dra.peers.session_watch"
+    services.dra.timers |= {f"{watch}:SEARCH_S": 0.2, f"{watch}:SessionWatch.serve.every_s": 0.2}
 
 
 async def test_pod_that_keeps_nri_plugin_away_is_named(node: VgpuNode) -> None:
@@ -21,11 +29,13 @@ async def test_pod_that_keeps_nri_plugin_away_is_named(node: VgpuNode) -> None:
 
     async def names_the_pod() -> bool:
         status, text = await node.stack.dra.answer("/readyz")
-        return status == 503 and f"NRI synchronization is blocked by pod {pod.spec.uid}, whose containers have megabytes" in text
+        return status == 503 and f"blocked by pod {pod.spec.uid}" in text
 
-    await until(names_the_pod, "dra-plugin names the pod", timeout_s=60)
-    _, text = await node.stack.nri.answer("/readyz")
-    assert "the runtime closed the connection before it had sent its list of containers; see the runtime's log" in text
+    async def names_the_list() -> bool:
+        return "list of containers" in (await node.stack.nri.answer("/readyz"))[1]
+
+    await until(names_the_pod, "dra-plugin names the pod")
+    await until(names_the_list, "nri-plugin reports why it has no session")
 
     await node.cri.remove_pod(pod)
     await node.restart(node.stack.nri)

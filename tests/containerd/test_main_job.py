@@ -6,12 +6,14 @@ import hashlib
 import os
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
 from vgpu_testkit.containerd.vgpu_node import Slice, VgpuNode, by_all_pids, until
 from vgpu_testkit.node.manifests import GIB, Share
 from vgpu_testkit.pods import Mount
+from vgpu_testkit.zygote.timers import PID_REFRESH
 
 _USERS: dict[str, dict[str, Any]] = {
     "root": {},
@@ -103,21 +105,21 @@ async def test_pid_list_is_exactly_the_containers_processes(node: VgpuNode) -> N
     container = await node.cri.run_container(pod, spec)
     neighbour = await node.cri.run_container(pod, node.spec(claim, "other", name="other"))
     first = (await node.cri.status(container)).pid
-    # The list is never empty once a container runs. If the registry has looked again since, it has the shell's children too.
-    assert set(by_all_pids([first])) <= set(node.recorded_pids(claim, pod))
+    assert node.recorded_pids(claim, pod) == by_all_pids([first])  # the list is never empty once a container runs
 
     await node.register(container, pod_uid=pod.spec.uid)
     await node.register(neighbour, pod_uid=pod.spec.uid, container="other")
 
     lasting = _processes_of(pod.cgroup_of(container))
     assert len(lasting) == 3
-    assert set(by_all_pids(lasting)) <= set(node.recorded_pids(claim, pod))
-    # device-client was one of them when it registered. The registry looks again every ten seconds, and finds that it has gone.
-    listed = by_all_pids(lasting)
-    await until(lambda: node.recorded_pids(claim, pod) == listed, "the PID list holds the lasting processes only")
+    assert set(by_all_pids(lasting)) < set(node.recorded_pids(claim, pod))  # device-client was one of them when it registered
+    listed, others = by_all_pids(lasting), by_all_pids(_processes_of(pod.cgroup_of(neighbour)))
+    with patch.dict(node.stack.registry.timers, {PID_REFRESH: 0.05}):
+        await node.restart(node.stack.registry)
+    await until(lambda: node.recorded_pids(claim, pod) == listed, "a refresh has removed device-client from the PID list")
+    await until(lambda: node.recorded_pids(claim, pod, "other") == others, "and from the neighbour's")
+    await node.restart(node.stack.registry)
     assert (await node.limits(container))["pids"] == listed
-    others = by_all_pids(_processes_of(pod.cgroup_of(neighbour)))
-    await until(lambda: node.recorded_pids(claim, pod, "other") == others, "the neighbour's list holds its own processes only")
 
 
 async def test_container_has_its_names_in_its_env_whatever_the_user_set(node: VgpuNode) -> None:

@@ -140,7 +140,7 @@ async def _bring_up(node: VgpuNode, number: int) -> _Running:
                 break
             except GRPCError as refusal:
                 failures.append(str(refusal.message))
-                await asyncio.sleep(0.2)  # kubelet's pause is longer
+                await asyncio.sleep(0.2)  # real time: kubelet's back-off between attempts
     return _Running(number=number, claim=claim, pod=pod, container=container, failures=tuple(failures))
 
 

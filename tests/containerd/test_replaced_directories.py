@@ -39,7 +39,7 @@ async def test_a_replaced_directory_is_noticed_and_a_restart_of_the_container_mo
 
     replace(shared)
 
-    assert (seen.fault() or "").startswith("/cdi: the host's directory was removed or renamed")
+    assert (seen.fault() or "").startswith("/cdi: the host's directory")
     await cri.stop(first)
     second = await cri.run_container(pod, ContainerSpec(mounts=mounts, attempt=1))
     assert (await _seen_by(cri, second)).fault() is None

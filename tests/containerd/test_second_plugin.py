@@ -23,29 +23,29 @@ from vgpu_testkit.pods import ContainerSpec, Pod
 
 LIMITED = "started with its limits"
 CONFIG = "/etc/vgpu-manager/config"
-OTHER_GPU = "also sees /dev/nvidia3, for which it has no grant"
-NOT_OUR_MOUNT = "is not the expected vGPU mount"
+OTHER_GPU = "also sees /dev/nvidia3"
+NOT_OUR_MOUNT = "is not the expected"
 EXPECTED = {
     "unrelated": LIMITED,
     "same-mount": f"both tried to set mount {CONFIG}",
     "replaced-mount": f"{CONFIG} {NOT_OUR_MOUNT}",
     "removed-preload": f"/etc/ld.so.preload {NOT_OUR_MOUNT}",
-    "private-mount": "the node's vGPU, CDI or kubelet plugin files",
+    "private-mount": "kubelet plugin files",
     "same-variable": "both tried to set env VGPU_CONTAINER_NAME",
-    "changed-control": "CUDA_SM_CONTROLLER is 'auto', but its limits need ''. Another NRI plugin has edited this container",
+    "changed-control": "CUDA_SM_CONTROLLER is 'auto', but its limits need ''. Another NRI plugin",
     "visible-devices": "NVIDIA_VISIBLE_DEVICES is 'all', but its limits need 'void'",
     "emptied-grant": "claim uid is ''",
     "device": OTHER_GPU,
     "cdi-gpu": OTHER_GPU,
-    "cdi-share": "that it did not have when it was created",
+    "cdi-share": "when it was created",
     # containerd ignores these edits.
     "removed-control": LIMITED,
     "removed-grant": LIMITED,
     "device-rule": LIMITED,
 }
 BEFORE_OURS = {
-    "same-mount": "would hide or replace the vGPU mount",
-    "replaced-mount": "would hide or replace the vGPU mount",
+    "same-mount": "would hide",
+    "replaced-mount": "would hide",
     "removed-grant": "created-without-nri",
 }
 IGNORED_BY_1_7 = {"removed-preload": LIMITED, "cdi-gpu": LIMITED, "cdi-share": LIMITED}

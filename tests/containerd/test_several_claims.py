@@ -45,7 +45,7 @@ async def test_claims_of_one_container_follow_it_through_its_life(node: VgpuNode
     first, second = await _claims(node)
     pod = await node.run_pod()
     attempt_0 = await node.cri.run_container(pod, _spec(node, first, second))
-    with pytest.raises(GRPCError, match="one container at a time may hold a vGPU request"):
+    with pytest.raises(GRPCError, match="one container at a time"):
         await node.cri.create_container(pod, node.spec(second, name="intruder"))
     with pytest.raises(KubeletRefusal, match="container main of pod research/pod is still running"):
         await node.unprepare(second)

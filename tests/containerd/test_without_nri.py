@@ -186,6 +186,7 @@ async def test_registration_waits_for_dra_plugin_and_its_caller_is_where_the_ker
     assert not registering.done()
     thaw(node.stack.dra)
     assert (await registering).exit_code == 0
+    assert call["peer_pid"] in node.recorded_pids(claim, pod)
 
 
 async def test_registration_outlasts_a_restart_of_dra_plugin(node: VgpuNode) -> None:

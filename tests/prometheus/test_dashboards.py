@@ -16,8 +16,7 @@ from grafana_foundation_sdk.models.dashboard import Dashboard
 from vgpu_testkit.prometheus import expressions
 from vgpu_testkit.prometheus.server import Scraped
 
-# The first test waits until the nodes run and Prometheus has seen them.
-pytestmark = [pytest.mark.prometheus, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.prometheus
 
 FOLDER = Path(__file__).parents[2] / "deploy/kustomize/components/grafana"
 DASHBOARDS = {path.stem: json.loads(path.read_text()) for path in sorted(FOLDER.glob("*.json"))}

@@ -11,8 +11,7 @@ import yaml
 from vgpu_testkit.prometheus import expressions
 from vgpu_testkit.prometheus.server import Scraped, promtool
 
-# The first test waits until the nodes run and Prometheus has seen them.
-pytestmark = [pytest.mark.prometheus, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.prometheus
 
 HERE = Path(__file__).parent
 

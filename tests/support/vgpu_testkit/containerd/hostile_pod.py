@@ -85,18 +85,20 @@ async def _containers(node: VgpuNode, claim: Manifest, *, has_share: bool, asked
     """A pod whose containers start again and again. `asked` are fields of ContainerSpec."""
     pod = await node.run_pod("hostile")
 
-    over = asyncio.Event()
+    begun, over = asyncio.Event(), asyncio.Event()
 
     async def restart() -> None:
         attempt = 0
         while not over.is_set():
             spec = node.spec(claim if has_share else None, attempt=attempt, **asked)
             container = await node.cri.run_container(pod, spec)
+            begun.set()
             await node.cri.remove(container)
             attempt += 1
 
     restarting = asyncio.create_task(restart())
-    await asyncio.sleep(0.5)
+    restarting.add_done_callback(lambda _: begun.set())
+    await begun.wait()
     assert not restarting.done(), restarting.exception()
     yield
     over.set()
