@@ -56,3 +56,14 @@ def test_a_claim_that_cannot_be_read_has_the_gpus_of_its_cdi_file(tmp_path: Path
     (tmp_path / f"k8s.manager.nvidia.com-claim_{RECORD.claim.uid}.json").write_text(json.dumps(spec))
 
     assert claims(tmp_path).look() == {gpu_uuid(5)}
+
+
+def test_gpus_are_claimed_as_soon_as_the_record_follows_its_directory(tmp_path: Path) -> None:
+    record = write(tmp_path, RECORD)
+    staged = record.rename(tmp_path / "staged")
+    claimed = claims(tmp_path)
+    assert claimed.look() == frozenset()
+
+    staged.rename(record)
+
+    assert claimed.look() == {gpu_uuid(1), gpu_uuid(5)}

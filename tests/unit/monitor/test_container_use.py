@@ -226,3 +226,46 @@ def test_memory_beside_the_gpu_is_that_of_the_container_on_this_gpu() -> None:
     ):
         ((part,),) = (one.parts for one in containers(HOLDS_TRAINER, gpus=gpus, virtual_memory=virtual_memory))
         assert part.virtual_memory_used_bytes == expected
+
+
+def test_containers_are_sorted_by_name() -> None:
+    server = replace(BINDING, runtime_id=OTHER_ID, container=ContainerName("serve"), grants=(SERVER.grant.key,))
+
+    assert [one.container for one in containers(ClaimFacts(record=RECORD, bindings=(BINDING, server)))] == ["serve", "train"]
+
+
+def test_enforced_compute_limit_takes_precedence_over_the_allocated_one() -> None:
+    slot = Slot(uuid=gpu_uuid(5), memory_bytes=GIB, real_memory_bytes=GIB, cores_percent=30, ceiling_percent=30)
+    names = {"pod_uid": "", "pod_name": "", "pod_namespace": "", "container_name": ""}
+    limits = Limits(**names, driver_version="", cuda_version=(12, 4), slots={5: slot})
+
+    (found,) = containers(replace(HOLDS_TRAINER, limits={RUNTIME_ID: limits}))
+
+    assert found.parts[0].compute_limit_percent == 30
+
+
+def test_smallest_compute_share_has_a_limit() -> None:
+    assert part_with_policy(ComputePolicy.FIXED, Consumed(cores_percent=1, memory_bytes=GIB)).compute_limit_percent == 1
+
+
+def test_mig_device_that_nvml_hides_is_shown_without_usage_in_a_claim_with_a_share() -> None:
+    claim = ClaimFacts(record=replace(RECORD, results=(TRAINER, SLICE)), bindings=())
+
+    (found,) = containers(claim, listed=(listed("gpu-3-mig-19-2-1"),))
+
+    assert (found.pod_uid, found.parts) == ("", (PartUse(gpu_uuid=gpu_uuid(3), device="gpu-3-mig-19-2-1", claim="two-workers"),))
+
+
+def test_container_whose_name_is_unknown_is_still_shown() -> None:
+    claim = ClaimFacts(record=RECORD, bindings=(replace(BINDING, container=ContainerName("")),))
+
+    assert [(one.pod, one.container) for one in containers(claim)] == [("two-workers-0", "")]
+
+
+def test_recreated_pod_is_not_mistaken_for_its_predecessor_with_more_restarts() -> None:
+    names = {RUNTIME_ID: TRAIN, OTHER_ID: replace(TRAIN, pod_uid=OTHER_POD.uid, attempt=7)}
+    gpus = GpuFacts(gpus=(on_gpu(2, process(1)),), container_by_pid={1: RUNTIME_ID})
+
+    (found,) = containers(gpus=gpus, listed=(listed(plugin=gpu_uuid(2)),), names=names)
+
+    assert (found.pod_uid, found.parts[0].memory_used_bytes) == (POD.uid, GIB)

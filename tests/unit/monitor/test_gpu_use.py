@@ -97,3 +97,15 @@ def test_a_gpu_that_does_not_answer_keeps_its_name_and_size() -> None:
 
 def test_a_gpu_that_was_replaced_is_forgotten() -> None:
     assert with_lost(GpuFacts(gpus=(gpu(1, number=0),)), GpuFacts(gpus=(gpu(0),))).gpus == (gpu(1, number=0),)
+
+
+def test_mig_devices_of_a_lost_gpu_keep_their_size_but_not_their_processes() -> None:
+    mig = MigNow(uuid=MIG.uuid, memory_bytes=10 * GIB, cores_percent=14, processes=gpu(3).processes)
+
+    (lost,) = with_lost(None, GpuFacts(gpus=(replace(gpu(3), migs=(mig,)),))).gpus
+
+    assert lost.migs == (MigNow(uuid=MIG.uuid, memory_bytes=10 * GIB, cores_percent=14, processes=None),)
+
+
+def test_gpus_are_shown_before_their_health_is_known() -> None:
+    assert [one.faults for one in gpus_in_use(facts(gpu(0), health=None))] == [()]

@@ -96,3 +96,10 @@ def test_an_ill_gpu_is_not_healthy() -> None:
     ill = replace(USAGE, gpus=(replace(GPU, faults=("XID 79 was reported",)),))
 
     assert [value for name, value in samples(ill).items() if name.startswith("vgpu_gpu_healthy")] == [0]
+
+
+def test_container_keeps_its_samples_while_its_gpu_is_unknown() -> None:
+    found = {name: value for name, value in samples(replace(USAGE, gpus=())).items() if 'pod="notebook"' in name}
+
+    assert 600 in found.values()
+    assert all('gpu="",' in name and 'model="",' in name for name in found)

@@ -39,3 +39,25 @@ def test_a_gpu_that_was_lost_still_counts() -> None:
 
     hardware.note(None, one, None)
     assert _shown(hardware) == expected
+
+
+def test_node_is_present_until_its_last_slice_is_deleted() -> None:
+    hardware = Hardware()
+    first, second = (read_slice(slice_of("node-a", gpu(number))) for number in (0, 1))
+    for before, now in ((None, first), (None, second), (first, first), (first, None)):
+        hardware.note(None, before, now)
+    assert hardware.device("node-a", "gpu-1") is not None
+
+    hardware.note(None, second, None)
+
+    assert (hardware.device("node-a", "gpu-1"), list(hardware.devices_of("node-a"))) == (None, [])
+
+
+def test_device_of_a_newer_release_does_not_hide_the_others() -> None:
+    share, _ = gpu(0)
+    share["capacity"]["cores"]["value"] = "200"
+    unknown = {"name": "future-0", "attributes": {"type": {"string": "future"}}}
+
+    known, other = read_slice(slice_of("node-a", (share, unknown))).devices
+
+    assert (known.cores_percent, other.kind.name, other.memory_bytes) == (200, "OTHER", 0)

@@ -54,3 +54,10 @@ async def test_so_they_do_in_a_claim_that_is_about_to_be_stored() -> None:
     requests = ClusterView(KubeApi(connect)).read_requests(_spec("x" * 4097))
 
     assert [asked.selectors for (asked,) in requests] == [(), ()]
+
+
+def test_selectors_of_requests_and_alternatives_count_towards_one_limit() -> None:
+    spec = _spec("x" * 2049)
+    spec["devices"]["requests"][1] = _spec("y" * 2049)["devices"]["requests"][1]
+
+    assert keep_template({"metadata": _METADATA, "spec": {"spec": spec}})["spec"]["spec"] == _spec()

@@ -91,3 +91,13 @@ def test_a_gpu_with_unified_memory_serves_a_whole_request_without_memory() -> No
     assert _explained(spark, kind=Kind.WHOLE, **sized) == [
         "request gpu specifies memory, but no GPU reports a memory size, as with unified memory (spark, GPU 0); remove `memory`"
     ]
+
+
+@pytest.mark.parametrize(("cores", "most"), [("1", 100), ("30", 3), ("60", 1)])
+def test_compute_limits_the_number_of_shares_on_a_gpu(cores: str, most: int) -> None:
+    node, capacity = slice_of("node-a", gpu(0)), {"requests": {"memory": "512Mi", "cores": cores}}
+
+    (message,) = _explained(node, is_distinct=False, count=most + 1, capacity=capacity)
+
+    assert message.endswith(f" {most}")
+    assert _explained(node, is_distinct=False, count=most, capacity=capacity) == []

@@ -61,3 +61,22 @@ def test_what_is_known_counts_beside_what_is_not() -> None:
     assert matches([f"{unknown} || {_OURS}.type == 'vgpu'"], _SHARE.known) is True
     assert matches([unknown, f"{_OURS}.type == 'gpu'"], _SHARE.known) is False
     assert matches([unknown, f"{_OURS}.type == 'vgpu'"], _SHARE.known) is None
+
+
+def test_comparisons_are_exact() -> None:
+    equal = "quantity('81559Mi')"
+
+    assert matches([f"{_MEMORY}.isLessThan({equal}) || {_MEMORY}.isGreaterThan({equal})"], _SHARE.known) is False
+    assert matches([f"{_MEMORY}.compareTo(quantity('100Gi')) == -1"], _SHARE.known) is True
+    assert matches([f"{_OURS}.driverVersion.minor() == 90 && {_OURS}.driverVersion.patch() == 7"], _SHARE.known) is True
+
+
+def test_share_and_whole_gpu_are_distinguished_by_a_selector() -> None:
+    selector = f"device.allowMultipleAllocations && device.driver != '' && {_MEMORY} == quantity('81559Mi')"
+    on_numa_node = "device.attributes['resource.kubernetes.io'].numaNode == 0"
+
+    assert [matches([selector, on_numa_node], one.known) for one in read_slice(slice_of("a", gpu(7))).devices] == [True, False]
+
+
+def test_two_nested_loops_are_not_evaluated() -> None:
+    assert matches(["[1].all(a, [1].all(b, a == b))"], _SHARE.known) is None

@@ -134,3 +134,9 @@ def test_a_directory_that_cannot_be_written_is_named(tmp_path: Path) -> None:
 
     with pytest.raises(StorageFailed, match=f"{tmp_path}/cdi"):
         ensure_cdi_files(tmp_path / "cdi", encode_files(MIG_INVENTORY, FILES))
+
+
+def test_imex_channel_does_not_inject_the_driver_a_second_time() -> None:
+    files = encode_files(MIG_INVENTORY, replace(FILES, imex_channels={0: node("nvidia-caps-imex-channels/channel0")}))
+
+    assert json.loads(files["k8s.device-plugin.nvidia.com-imex-channel.json"])["containerEdits"] == {}

@@ -227,3 +227,30 @@ def test_cdi_needs_the_whole_driver() -> None:
     assert answer(gpu_uuid(0), files=files).env == {"NVIDIA_VISIBLE_DEVICES": gpu_uuid(0)}
     with pytest.raises(PreconditionFailed, match="the driver is not complete"):
         answer(gpu_uuid(0), files=files, list_strategies=(ENVVAR, CDI_CRI))
+
+
+def test_time_sliced_container_is_no_mps_client_although_an_mps_root_is_set() -> None:
+    found = answer(f"{gpu_uuid(0)}::0", resource=SHARED, mps_root=PurePosixPath("/run/nvidia/mps"))
+
+    assert found == ContainerAnswer(env={"NVIDIA_VISIBLE_DEVICES": gpu_uuid(0)})
+
+
+def test_one_replica_is_allocated_where_more_than_one_is_forbidden() -> None:
+    found = answer(f"{gpu_uuid(0)}::0", resource=replace(SHARED, fails_above_one=True))
+
+    assert found.env == {"NVIDIA_VISIBLE_DEVICES": gpu_uuid(0)}
+
+
+def test_missing_device_node_is_noticed_for_any_of_the_gpus() -> None:
+    files = replace(FILES, driver=replace(FILES.driver, node_by_gpu={gpu_uuid(0): node("nvidia0")}))
+
+    with pytest.raises(PreconditionFailed, match="/dev/nvidia1"):
+        answer(gpu_uuid(0), gpu_uuid(1), files=files, passes_device_nodes=True)
+
+
+def test_several_cdi_devices_and_imex_channels_are_separated_by_commas() -> None:
+    annotated = answer(gpu_uuid(0), gpu_uuid(1), list_strategies=(CDI_ANNOTATIONS,), id_strategy=IdStrategy.INDEX)
+    with_channels = answer(gpu_uuid(0), files=replace(FILES, imex_channels={0: CHANNEL, 1: CHANNEL}))
+
+    assert list(annotated.annotations.values()) == [f"{PREFIX}/gpu=0,{PREFIX}/gpu=1"]
+    assert with_channels.env["NVIDIA_IMEX_CHANNELS"] == "0,1"

@@ -15,6 +15,7 @@ from vgpu_state.ids import MigUuid
 from vgpu_testkit.dra.values import INVENTORY, MIB, MIG, h100
 
 DEFAULTS = Settings()
+MIXED = Settings(mig_strategy=MigStrategy.MIXED)
 HOST = Host(machine="HGX H100 (rev. 2)", pci_classes=frozenset({0x0302}))
 OF_THE_NODE = {
     "nvidia.com/cuda.driver.major": "550",
@@ -259,3 +260,41 @@ def test_our_labels_are_told_from_those_of_others() -> None:
 
     assert [name for name in planned if not is_ours(name)] == []
     assert [name for name in others if is_ours(name)] == []
+
+
+def test_gpu_is_mig_capable_while_mig_is_disabled() -> None:
+    assert labels(replace(INVENTORY, gpus=(replace(h100(0), has_mig_mode=True),)))["nvidia.com/mig.capable"] == "true"
+
+
+@pytest.mark.parametrize("gpu", [partitioned(0, SMALL), replace(h100(0), memory_bytes=0)], ids=["MIG", "unified memory"])
+def test_node_is_not_mps_capable_with_a_gpu_that_mps_cannot_share(gpu: Gpu) -> None:
+    settings = Settings(sharing=Sharing(kind=SharingKind.MPS, replicas={"nvidia.com/gpu": 2}, fails_above_one=True))
+
+    assert labels(replace(INVENTORY, gpus=(gpu,)), settings=settings)["nvidia.com/mps.capable"] == "false"
+
+
+def test_gpu_without_a_name_counts_as_the_model_of_the_others() -> None:
+    found = labels(replace(INVENTORY, gpus=(replace(h100(0), name=""), h100(1))))
+
+    assert (found["nvidia.com/gpu.product"], found["nvidia.com/gpu.count"]) == ("NVIDIA-H100-80GB-HBM3", "2")
+
+
+def test_unknown_name_and_memory_size_get_no_labels() -> None:
+    gpu = replace(partitioned(0, MIG), name="", memory_bytes=0)
+
+    found = labels(replace(INVENTORY, gpus=(gpu,)), parts("nvidia.com/mig-1g.10gb", gpu, MIG), settings=MIXED)
+
+    assert found.keys() & {"nvidia.com/gpu.product", "nvidia.com/gpu.memory", "nvidia.com/mig-1g.10gb.product"} == set()
+
+
+def test_renamed_mig_resource_keeps_its_label_names() -> None:
+    gpu = partitioned(0, MIG)
+    resource = parts("nvidia.com/mig-1g.10gb.shared", gpu, MIG, replicas=2, by=SharingKind.TIME_SLICING)
+
+    found = labels(replace(INVENTORY, gpus=(gpu,)), resource, settings=MIXED)
+
+    assert found["nvidia.com/mig-1g.10gb.replicas"] == "2"
+
+
+def test_driver_version_with_two_parts_has_an_empty_revision() -> None:
+    assert labels(replace(INVENTORY, driver_version="550.120"))["nvidia.com/cuda.driver-version.revision"] == ""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from vgpu_device.resources.mps_limits import why_not_shared
@@ -43,3 +45,11 @@ def test_a_gpu_serves_as_many_clients_as_its_generation_can(resource: Resource) 
 )
 def test_a_refusal_says_what_to_do(resource: Resource, reason: str) -> None:
     assert why_not_shared(resource) == reason
+
+
+@pytest.mark.parametrize(("architecture", "most"), [(None, 16), ("Kepler", 16), ("Maxwell", 16), ("Pascal", 16), ("Volta", 48)])
+def test_architecture_decides_if_the_compute_capability_is_unknown(architecture: str | None, most: int) -> None:
+    one = device(0, capability=None)
+    one = replace(one, gpu=replace(one.gpu, traits=replace(one.gpu.traits, architecture=architecture)))
+
+    assert f"{most} clients" in str(why_not_shared(shared(one, replicas=49)))

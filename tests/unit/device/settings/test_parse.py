@@ -215,3 +215,11 @@ def test_the_configuration_file_is_named_by_flag_or_variable() -> None:
     assert parse_settings([], {"CONFIG_FILE": "/b"}).config_file == PurePosixPath("/b")
     assert parse_settings([], {"CONFIG_FILE": ""}).config_file == PurePosixPath("/dev/null")
     assert parse_settings([], {}).config_file == PurePosixPath("/dev/null")
+
+
+def test_cdi_hooks_can_be_disabled() -> None:
+    assert parse_settings((), {"CDI_DISABLE_HOOKS": "enable-cuda-compat"}, "").settings.disabled_hooks == {"enable-cuda-compat"}
+
+
+def test_yaml_error_in_the_middle_of_the_file_has_its_line_number() -> None:
+    assert "line 2:" in refusal("version: v1\nflags: a: b\nsharing: {}\nimex: {}\n")

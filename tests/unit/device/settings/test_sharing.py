@@ -136,3 +136,16 @@ def test_a_malformed_section_is_refused_with_line_and_key(section: str, message:
         parse_sharing(parse_document(f"sharing:\n  mps: {section}"))
 
     assert str(caught.value) == f"line 2, sharing.mps{message}"
+
+
+def test_rename_is_reported_as_ineffective_only_if_it_differs_from_the_advertised_name() -> None:
+    document = "sharing: {timeSlicing: {resources: [{name: gpu, replicas: 2, rename: %s}]}}"
+
+    assert warnings(document % "gpu") == ()
+    assert len(warnings(document % "gpu.shared")) == 1
+
+
+def test_longest_name_and_smallest_device_count_are_accepted() -> None:
+    found = sharing(f"sharing: {{timeSlicing: {{resources: [{{name: {'a' * 52}, replicas: 2, devices: 1}}]}}}}")
+
+    assert found == Sharing(kind=SharingKind.TIME_SLICING, replicas={f"nvidia.com/{'a' * 52}": 2}, fails_above_one=False)

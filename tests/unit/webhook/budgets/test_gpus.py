@@ -110,3 +110,14 @@ def test_a_deleted_object_is_known_for_five_minutes() -> None:
     now_s = 301.0
     gone.note(None, third, None)
     assert ("first" in gone, "third" in gone) == (False, True)
+
+
+async def test_mig_device_counts_with_its_part_of_the_compute() -> None:
+    attributes = {"type": {"string": "mig"}, "profile": {"string": "2g.20gb"}, "productName": {"string": H100}}
+    large = {"name": "gpu-0-mig-14-0-2", "attributes": attributes, "capacity": {"memory": {"value": "20000Mi"}}}
+    of_a30 = {**large, "name": "gpu-1-mig-5-0-2", "attributes": attributes | {"productName": {"string": "NVIDIA A30"}}}
+
+    known = _known(slice_of("node-a", (large, of_a30)))
+
+    assert known.size("node-a", "gpu-0-mig-14-0-2") == Amount(memory_bytes=20000 * MIB, cores_percent=28)
+    assert known.size("node-a", "gpu-1-mig-5-0-2") == Amount(memory_bytes=20000 * MIB, cores_percent=50)

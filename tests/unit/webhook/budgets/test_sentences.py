@@ -56,3 +56,12 @@ TAKEN = {"b": _amount(40, 10), "a": _amount(80, 10), "d": _amount(10, 10), "c": 
 )
 def test_a_refusal_says_who_has_what_and_how_much_would_fit(asked: Amount, budget: GpuBudget, sentences: list[str]) -> None:
     assert list(explain_refusal(asked, budget, TAKEN)) == sentences
+
+
+def test_claim_as_large_as_the_budget_is_told_the_largest_claims_and_the_last_free_percent() -> None:
+    taken = {"a": _amount(1, 9), "b": _amount(1, 60), "c": _amount(1, 30)}
+
+    (message,) = explain_refusal(_amount(1, 100), GpuBudget(namespace="team-a", cores_percent=100), taken)
+
+    assert "(b 60 %, c 30 %, a 9 %)" in message
+    assert message.endswith(" 1 %")

@@ -1,4 +1,4 @@
-"""When `ClusterView` is ready, and what it remembers."""
+"""When `ClusterView` is ready, and what it caches."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import asyncio
 
 from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.slices import gpu, slice_of
-from vgpu_webhook.cluster.gone import GoneUids
 
 
 async def test_view_is_not_ready_until_every_resource_was_listed(bench: Bench) -> None:
@@ -32,20 +31,3 @@ async def test_slices_of_other_drivers_are_ignored(bench: Bench) -> None:
     await bench.start_view()
 
     assert list(bench.view.hardware.nodes.values()) == ["node-a"]
-
-
-def test_deleted_and_replaced_objects_are_remembered_for_five_minutes() -> None:
-    now_s = 0.0
-    gone = GoneUids(lambda: now_s)
-    a, b, c = ({"metadata": {"uid": uid}} for uid in "abc")
-
-    gone.note("key", None, a)
-    gone.note("key", a, a)
-    assert "a" not in gone
-    gone.note("key", a, b)
-    now_s = 299.0
-    gone.note("key", b, None)
-    assert [uid in gone for uid in "abc"] == [True, True, False]
-    now_s = 301.0
-    gone.note("other", c, None)
-    assert [uid in gone for uid in "abc"] == [False, True, True]

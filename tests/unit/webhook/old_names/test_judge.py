@@ -22,10 +22,14 @@ def legacy_pod(amount: str = "4", resource: str = "nvidia.com/gpumem") -> Object
     return {"metadata": metadata("train"), "spec": {"containers": [{"name": "main", "resources": resources}]}}
 
 
-def stored_memory(bench: Bench) -> object:
+def stored_request(bench: Bench) -> Object:
     (name,) = bench.server.names(TEMPLATES)
     (request,) = bench.server.get(TEMPLATES, name, "lab")["spec"]["spec"]["devices"]["requests"]
-    return request["exactly"]["capacity"]["requests"]["memory"]
+    return dict(request)
+
+
+def stored_memory(bench: Bench) -> object:
+    return stored_request(bench)["exactly"]["capacity"]["requests"]["memory"]
 
 
 @pytest.fixture
@@ -90,3 +94,59 @@ async def test_pod_is_rejected_without_its_template(bench: Bench, mutator: OldNa
 
     assert f"cannot create {TEMPLATES}" in message
     assert ("try again" in message) is suggests_retry
+
+
+async def test_patch_keeps_other_claims_and_containers_and_warns_about_what_it_drops(mutator: OldNames) -> None:
+    document = legacy_pod("1", "nvidia.com/priority")
+    document["spec"]["containers"][0]["resources"]["claims"] = [{"name": "nic"}]
+    document["spec"]["containers"].append({"name": "proxy"})
+
+    answer = await mutator.judge(creation("pods", document))
+
+    assert [(one["op"], one["path"]) for one in answer.patch] == [
+        ("add", "/metadata/labels"),
+        ("add", "/metadata/annotations"),
+        ("replace", "/spec"),
+    ]
+    main, proxy = answer.patch[2]["value"]["containers"]
+    assert (main["resources"]["claims"], proxy) == ([{"name": "nic"}, {"name": "main"}], {"name": "proxy"})
+    assert ["nvidia.com/priority" in one for one in answer.warnings] == [True]
+
+
+async def test_applying_the_manifest_again_only_removes_the_legacy_names(mutator: OldNames) -> None:
+    _, annotations, _ = (await mutator.judge(creation("pods", legacy_pod()))).patch
+
+    (change,) = (await mutator.judge(update("pods", {"metadata": {"annotations": annotations["value"]}}, legacy_pod()))).patch
+
+    assert change["value"]["containers"] == [{"name": "main", "resources": {"limits": {}, "requests": {}}}]
+
+
+@pytest.mark.parametrize("more", [{}, {"nvidia.com/gpumem-percentage": "50"}])
+async def test_memory_amount_needs_no_count_and_overrides_a_percentage(bench: Bench, mutator: OldNames, more: Object) -> None:
+    document = legacy_pod()
+    document["spec"]["containers"][0]["resources"]["limits"] = {"nvidia.com/gpumem": "4", **more}
+
+    await mutator.judge(creation("pods", document))
+
+    assert stored_memory(bench) == "4096Mi"
+
+
+async def test_topology_preference_fits_the_largest_gpu_sizes_into_eight_alternatives(bench: Bench, mutator: OldNames) -> None:
+    gpus = [gpu(number) for number in range(5)]
+    for number, (share, _) in enumerate(gpus, start=1):
+        share["capacity"]["memory"]["value"] = f"{number}0000Mi"
+    await bench.put("resourceslices", slice_of("node-a", *gpus))
+    document = legacy_pod("10", "nvidia.com/gpumem-percentage")
+    document["spec"]["containers"][0]["resources"]["limits"]["nvidia.com/gpu"] = "2"
+    document["metadata"]["annotations"] = {"nvidia.com/device-topology-mode": "numa"}
+
+    await mutator.judge(creation("pods", document))
+
+    request = stored_request(bench)
+    assert request["name"] == "vgpu"
+    assert [one["capacity"]["requests"]["memory"] for one in request["firstAvailable"]] == [
+        "2000Mi",
+        "3000Mi",
+        "4000Mi",
+        "5000Mi",
+    ] * 2

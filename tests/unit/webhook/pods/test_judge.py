@@ -177,3 +177,31 @@ async def test_rules_without_nri_apply_only_if_such_a_node_matches_all_shares(
     messages = await create(judge, pod(both, resourceClaims=references))
 
     assert ["node-b works without NRI" in one for one in messages] == expected
+
+
+@pytest.mark.parametrize(("count", "rejections"), [("0", 0), ("1", 1)])
+async def test_device_plugin_gpus_of_init_containers_count_unless_zero(
+    bench: Bench, judge: PodJudge, count: str, rejections: int
+) -> None:
+    await bench.put("resourceclaims", SHARE)
+    init = container("init")
+    init["resources"]["limits"] = {"nvidia.com/gpu": count}
+
+    assert len(await create(judge, pod({"name": "main"}, initContainers=[init]))) == rejections
+
+
+async def test_allocated_mig_device_beside_a_share_is_reported_as_such(bench: Bench, judge: PodJudge) -> None:
+    await bench.put(
+        "resourceclaims", allocated(claim(a=devices(), b=devices("mig-manager")), {"a": "vgpu-0", "b": "gpu-1-mig-19-0-1"})
+    )
+
+    (message,) = await create(judge, pod(container()))
+
+    assert "MIG device of request b" in message
+
+
+async def test_only_user_of_a_claim_is_admitted_on_a_node_without_nri(bench: Bench, judge: PodJudge) -> None:
+    await add_nodes(bench)
+    await bench.put("resourceclaims", SHARE)
+
+    assert await create(judge, pod(container())) == ()

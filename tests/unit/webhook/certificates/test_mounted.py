@@ -1,0 +1,20 @@
+"""A certificate that the operator provides in a directory."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+from vgpu_testkit.webhook.served import new_pair
+from vgpu_webhook.certificates.mounted import MountedCertificate
+
+
+async def test_ca_certificate_is_optional(tmp_path: Path) -> None:
+    pair, mounted = new_pair(), MountedCertificate(tmp_path)
+    (tmp_path / "tls.crt").write_bytes(pair.certificate)
+    (tmp_path / "tls.key").write_bytes(pair.key)
+    assert await mounted.pair() == replace(pair, authority=b"")
+
+    (tmp_path / "ca.crt").write_bytes(pair.authority)
+
+    assert await mounted.pair() == pair
