@@ -51,14 +51,8 @@ def main() -> None:
         print(f"| {name} | {median:.2f} s | {max(times):.2f} s | {median / baseline:.2f} |")
 
 
-def _check_out(commit: str, directory: Path) -> str:
-    """Unpacks the services of a commit, and returns their PYTHONPATH."""
-    archive = subprocess.run(["git", "archive", commit, "services", "shared"], cwd=_ROOT, check=True, stdout=subprocess.PIPE)
-    subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
-    return ":".join(map(str, directory.glob("*/*/src")))
-
-
-def _measure(vgpu: VgpuCluster, variants: dict[str, dict[str, str]], *, turns: int, claims: int) -> dict[str, list[float]]:
+def install_real_driver(vgpu: VgpuCluster) -> None:
+    """Restarts the services on the real driver's files and the toolkit's hook."""
     node = vgpu.stack.node
     vgpu.stack.stop()
     real_driver.install_driver(node, "550")
@@ -67,6 +61,29 @@ def _measure(vgpu: VgpuCluster, variants: dict[str, dict[str, str]], *, turns: i
         library.rename(node.nvml_library.parent / library.name)
     # As NVIDIA's container runtime does. d070a8e finds no GPU unless NVML can load libcuda.
     _restart(vgpu, {"LD_LIBRARY_PATH": str(node.nvml_library.parent)})
+
+
+def start_pod(namespace: Namespace, used: dict[str, str]) -> tuple[str, float]:
+    """The name of a new running pod, and the seconds that it took to start."""
+    api = namespace.vgpu.cluster.api
+    document = pod(used, Box(script=f"date +%s.%N; {SLEEP}"))
+    document["spec"]["containers"][0]["image"] = "debian:12-slim"
+    created = time.time()
+    name = namespace.run(document)
+    wait_until(lambda: api.log("default", name), "the container has printed the time")
+    started = float(api.log("default", name))
+    return name, started - created
+
+
+def _check_out(commit: str, directory: Path) -> str:
+    """Unpacks the services of a commit, and returns their PYTHONPATH."""
+    archive = subprocess.run(["git", "archive", commit, "services", "shared"], cwd=_ROOT, check=True, stdout=subprocess.PIPE)
+    subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
+    return ":".join(map(str, directory.glob("*/*/src")))
+
+
+def _measure(vgpu: VgpuCluster, variants: dict[str, dict[str, str]], *, turns: int, claims: int) -> dict[str, list[float]]:
+    install_real_driver(vgpu)
     namespace = Namespace(vgpu=vgpu)
     used = namespace.template(claim_spec(request("gpu", memory="1Gi", cores="1")))
     for _ in range(claims):
@@ -90,15 +107,10 @@ def _restart(vgpu: VgpuCluster, environment: dict[str, str]) -> None:
 
 def _start_s(namespace: Namespace, used: dict[str, str]) -> float:
     api = namespace.vgpu.cluster.api
-    document = pod(used, Box(script=f"date +%s.%N; {SLEEP}"))
-    document["spec"]["containers"][0]["image"] = "debian:12-slim"
-    created = time.time()
-    name = namespace.run(document)
-    wait_until(lambda: api.log("default", name), "the container has printed the time")
-    started = float(api.log("default", name))
+    name, seconds = start_pod(namespace, used)
     namespace.delete(name, grace_s=1)
     wait_until(lambda: not api.exists(f"{PODS}/{name}"), "the pod is deleted")
-    return started - created
+    return seconds
 
 
 if __name__ == "__main__":
