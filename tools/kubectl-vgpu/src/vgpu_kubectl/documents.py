@@ -130,10 +130,14 @@ def has_hotplug_device(resource_slice: Object) -> bool:
 
 
 def asked_classic(pod: Object) -> int:
-    """How many `nvidia.com/gpu` the pod asks for. Init containers take turns, so the largest of them counts."""
+    """How many `nvidia.com/gpu` the pod requests. Init containers run one at a time, but sidecars keep running."""
     spec = pod.get("spec", {})
-    main, init = ([_limit(one) for one in spec.get(kind) or ()] for kind in ("containers", "initContainers"))
-    return max([sum(main), *init])
+    sidecars = peak = 0
+    for one in spec.get("initContainers") or ():
+        peak = max(peak, sidecars + _limit(one))
+        if one.get("restartPolicy") == "Always":
+            sidecars += _limit(one)
+    return max(peak, sidecars + sum(map(_limit, spec.get("containers") or ())))
 
 
 @lru_cache(maxsize=4096)  # a large cluster has few different sizes and names of devices

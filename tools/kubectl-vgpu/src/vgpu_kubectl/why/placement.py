@@ -25,14 +25,13 @@ def fits(asked: Asked, gpu: Gpu) -> bool:
         return True
     if asked.kind is Kind.WHOLE:
         return all(holder.has_admin_access for holder in gpu.holders)
-    memory = gpu.memory_bytes if asked.memory_bytes is None else asked.memory_bytes
-    cores = min(gpu.cores_percent, WHOLE_PERCENT) if asked.cores_percent is None else asked.cores_percent
+    memory, cores = _size(asked, gpu)
     return gpu.memory_bytes > 0 and memory <= gpu.free_bytes and cores <= gpu.free_percent
 
 
 def room(asked: Asked, gpus: Sequence[Gpu]) -> int:
     """How many such parts the GPUs of a node can give now."""
-    if asked.is_distinct or asked.kind is Kind.WHOLE:
+    if asked.is_distinct or asked.has_admin_access or asked.kind is Kind.WHOLE:
         return sum(fits(asked, gpu) for gpu in gpus)
     return sum(_parts(asked, gpu) for gpu in gpus)
 
@@ -42,9 +41,15 @@ def fit_together(requests: Sequence[Sequence[Asked]], gpus: Sequence[Gpu]) -> bo
     return _Search(steps=0).place(requests, {gpu.number: gpu for gpu in gpus}, frozenset())
 
 
-def _parts(asked: Asked, gpu: Gpu) -> int:
+def _size(asked: Asked, gpu: Gpu) -> tuple[int, int]:
+    """The memory and the compute that one part takes of this GPU."""
     memory = gpu.memory_bytes if asked.memory_bytes is None else asked.memory_bytes
-    cores = WHOLE_PERCENT if asked.cores_percent is None else asked.cores_percent
+    cores = min(gpu.cores_percent, WHOLE_PERCENT) if asked.cores_percent is None else asked.cores_percent
+    return memory, cores
+
+
+def _parts(asked: Asked, gpu: Gpu) -> int:
+    memory, cores = _size(asked, gpu)
     return int(min(gpu.free_bytes // max(memory, 1), gpu.free_percent // max(cores, 1)))
 
 
@@ -80,13 +85,14 @@ class _Search:
 
 def _less(gpu: Gpu, asked: Asked) -> Gpu:
     """What is left of the GPU when the request has its part."""
+    memory, cores = _size(asked, gpu)
     part = Holder(
         namespace="",
         claim="",
         pods=(),
         device="",
-        memory_bytes=gpu.memory_bytes if asked.memory_bytes is None else asked.memory_bytes,
-        cores_percent=WHOLE_PERCENT if asked.cores_percent is None else asked.cores_percent,
+        memory_bytes=memory,
+        cores_percent=cores,
         has_admin_access=asked.has_admin_access,
     )
     return replace(gpu, holders=(*gpu.holders, part))

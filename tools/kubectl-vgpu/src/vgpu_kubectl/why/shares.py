@@ -72,7 +72,7 @@ def _explain(asked: Asked, gpus: Sequence[Gpu], classes: Classes) -> Iterator[st
     if wrong := list(_misspelt(asked, classes)):
         yield from wrong
     elif asked.kind is Kind.MIG:
-        yield from _explain_mig(gpus, who)
+        yield from _explain_mig(asked, gpus, who)
     elif asked.kind not in (Kind.OTHER, Kind.HOTPLUG):
         undivided = selected_gpus(asked, [gpu for gpu in gpus if not gpu.mig_devices])
         if len(undivided) < sum(not gpu.mig_devices for gpu in gpus):
@@ -97,12 +97,12 @@ def _misspelt(asked: Asked, classes: Classes) -> Iterator[str]:
     yield from explain_capacities(asked)
 
 
-def _explain_mig(gpus: Sequence[Gpu], who: str) -> Iterator[str]:
+def _explain_mig(asked: Asked, gpus: Sequence[Gpu], who: str) -> Iterator[str]:
     offered = sum(gpu.mig_devices for gpu in gpus)
-    taken = sum(len(gpu.holders) for gpu in gpus if gpu.mig_devices)
+    taken = sum(not holder.has_admin_access for gpu in gpus if gpu.mig_devices for holder in gpu.holders)
     if not offered:
         yield f"{who} needs a MIG device, but no node publishes any; create some with nvidia-smi or NVIDIA's MIG manager"
-    elif taken >= offered:
+    elif taken >= offered and not asked.has_admin_access:
         yield f"{who} needs a MIG device, but all {offered} are allocated"
 
 
@@ -167,7 +167,11 @@ def _in_the_way(asked: Asked, gpu: Gpu) -> list[Holder]:
         if fits(asked, _without(gpu, gone)):
             break
         gone.append(holder)
-    return [one for one in gone if not fits(asked, _without(gpu, [other for other in gone if other is not one]))]
+    for holder in tuple(gone):  # one at a time: two holders that could each stay may not both fit
+        others = [other for other in gone if other is not holder]
+        if fits(asked, _without(gpu, others)):
+            gone = others
+    return gone
 
 
 def _without(gpu: Gpu, gone: Sequence[Holder]) -> Gpu:

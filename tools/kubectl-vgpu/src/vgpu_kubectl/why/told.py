@@ -42,7 +42,7 @@ def latest_warnings(events: Iterable[Object]) -> list[str]:
 def meanings(sentences: Iterable[str]) -> list[str]:
     """What known words in these sentences mean, each once."""
     said = "\n".join(sentences)
-    return [meaning for words, meaning in _MEANINGS.items() if words in said]
+    return list(dict.fromkeys(meaning for words, meaning in _MEANINGS.items() if words in said))
 
 
 def _when(event: Mapping[str, object]) -> str:

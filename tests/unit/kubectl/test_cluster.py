@@ -1,0 +1,104 @@
+"""How slices, claims, nodes and pods add up to allocations and budgets."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from vgpu_kube.budgets import Amount, GpuBudget
+from vgpu_kubectl.cluster import ClassicNode, join_parts, read_cluster
+from vgpu_kubectl.documents import asked_classic, read_claims, read_slices
+from vgpu_kubectl.why.budgets import sum_budgets
+from vgpu_kubectl.why.requests import OURS
+from vgpu_testkit.kubectl.documents import (
+    Object,
+    claim,
+    classic_node,
+    classic_pod,
+    share_device,
+    slice_of,
+    waiting_claim,
+)
+
+GIB = 1 << 30
+MIGS = [{"name": f"gpu-1-mig-14-{start}-2", "capacity": {"memory": {"value": "20Gi"}}} for start in (0, 2, 4)]
+SLICE = slice_of("node-a", share_device(0), *MIGS)
+
+
+def results_of(document: Object) -> Any:
+    return document["status"]["allocation"]["devices"]["results"]
+
+
+def test_whole_gpu_leaves_nothing_free_unless_it_has_admin_access() -> None:
+    whole = claim("a", device="gpu-0")
+    taken, _ = read_cluster([SLICE], [whole]).gpus
+    results_of(whole)[0]["adminAccess"] = True
+    watched, _ = read_cluster([SLICE], [whole]).gpus
+
+    assert [(one.free_bytes, one.free_percent) for one in (taken, watched)] == [(0, 0), (80 * GIB, 100)]
+
+
+def test_oversubscribed_compute_is_free() -> None:
+    device = share_device(0)
+    device["capacity"]["cores"]["value"] = "200"
+
+    (gpu,) = read_cluster([slice_of("node-a", device)], [claim("a", device="vgpu-0", gib=1, cores=30)]).gpus
+
+    assert gpu.free_percent == 170
+
+
+def test_mig_devices_and_claims_of_one_gpu_are_joined_across_pages() -> None:
+    slices = [read_slices([slice_of("node-a", *some)]) for some in (MIGS[:2], MIGS[2:])]
+    claims = [read_claims([claim("a", device=str(one["name"]))]) for one in MIGS[:2]]
+
+    (gpu,) = join_parts(slices, claims, (), ()).gpus
+
+    assert (gpu.mig_devices, gpu.memory_bytes, gpu.given_bytes, gpu.given_percent) == (3, 60 * GIB, 40 * GIB, 66)
+
+
+def test_foreign_devices_are_skipped_without_hiding_those_after_them() -> None:
+    mixed = claim("a", device="vgpu-0", gib=8, cores=10)
+    results_of(mixed).insert(0, {"driver": "gpu.nvidia.com", "pool": "node-a", "device": "gpu-0"})
+
+    (gpu,) = read_cluster([slice_of("node-a", {"name": "future"}, share_device(0))], [mixed]).gpus
+
+    assert (gpu.memory_bytes, gpu.given_bytes) == (80 * GIB, 8 * GIB)
+
+
+@pytest.mark.parametrize("phase", ["Succeeded", "Failed"])
+def test_terminated_pods_and_cpu_nodes_have_no_device_plugin_gpus(phase: str) -> None:
+    nodes = [{"metadata": {"name": "cpu"}}, classic_node("node-c", 2)]
+    pods = [classic_pod("done", 1, node="node-c") | {"status": {"phase": phase}}]
+
+    assert read_cluster((), (), nodes, pods).classic == (ClassicNode(node="node-c", count=2),)
+
+
+def gpus(count: int, **fields: str) -> Object:
+    return {"resources": {"limits": {"nvidia.com/gpu": str(count)}}, **fields}
+
+
+SIDECAR = gpus(1, restartPolicy="Always")
+
+
+@pytest.mark.parametrize(
+    ("init", "count"), [([gpus(4), gpus(3)], 4), ([SIDECAR], 3), ([SIDECAR, gpus(4)], 5), ([gpus(4), SIDECAR], 4)]
+)
+def test_pod_requests_the_most_gpus_that_its_containers_use_at_once(init: list[Object], count: int) -> None:
+    assert asked_classic({"spec": {"initContainers": init, "containers": [gpus(1), gpus(1)]}}) == count
+
+
+@pytest.mark.parametrize(
+    ("document", "gib", "cores"),
+    [
+        (waiting_claim(device_class="gpu-manager"), 80, 100),
+        (waiting_claim(device_class="mig-manager"), 20, 33),
+        (waiting_claim(device_class="gpu-manager") | {"status": claim("a", node="node-b", device="gpu-0")["status"]}, 24, 100),
+    ],
+)
+def test_budget_counts_the_largest_device_until_one_is_allocated(document: Object, gib: int, cores: int) -> None:
+    cluster = read_cluster([SLICE, slice_of("node-b", share_device(0, gib=24))], [document])
+
+    (found,) = sum_budgets([GpuBudget(namespace="default", cores_percent=500)], [document], cluster.gpus, OURS)
+
+    assert found.taken == Amount(memory_bytes=gib * GIB, cores_percent=cores)

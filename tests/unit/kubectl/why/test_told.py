@@ -1,0 +1,32 @@
+"""Container states and Events as reasons."""
+
+from __future__ import annotations
+
+import pytest
+
+from vgpu_kubectl.why.told import container_troubles, latest_warnings, meanings
+from vgpu_testkit.messages import Mentions
+
+
+def test_failed_init_container_is_reported_without_the_cuda_hint() -> None:
+    status = {"initContainerStatuses": [{"name": "init", "state": {"terminated": {"exitCode": 137}}}]}
+
+    (message,) = container_troubles({"status": status})
+
+    assert message == Mentions("init")
+    assert message.endswith(" 137")
+
+
+@pytest.mark.parametrize("field", ["lastTimestamp", "eventTime"])
+def test_newest_warning_is_found_by_either_timestamp(field: str) -> None:
+    events = [
+        {"type": "Warning", "reason": "Failed", "message": year, field: f"{year}-01-01T00:00:00Z"} for year in ("2026", "2025")
+    ]
+
+    assert latest_warnings(events) == ["Failed: 2026"]
+
+
+def test_two_messages_with_one_meaning_are_explained_once() -> None:
+    messages = ["failed to find plugin manager.nvidia.com", "DRA driver manager.nvidia.com is not registered"]
+
+    assert meanings(messages) == [Mentions("dra-plugin")]
