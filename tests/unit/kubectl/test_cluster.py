@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import pytest
 
 from vgpu_kube.budgets import Amount, GpuBudget
 from vgpu_kubectl.cluster import ClassicNode, join_parts, read_cluster
-from vgpu_kubectl.documents import asked_classic, read_claims, read_slices
+from vgpu_kubectl.documents import asked_classic, read_claims, read_slices, slices_in
 from vgpu_kubectl.why.budgets import sum_budgets
 from vgpu_kubectl.why.requests import OURS
 from vgpu_testkit.kubectl.documents import (
@@ -102,3 +103,18 @@ def test_budget_counts_the_largest_device_until_one_is_allocated(document: Objec
     (found,) = sum_budgets([GpuBudget(namespace="default", cores_percent=500)], [document], cluster.gpus, OURS)
 
     assert found.taken == Amount(memory_bytes=gib * GIB, cores_percent=cores)
+
+
+def test_budget_counts_a_claim_that_was_allocated_after_the_gpus_were_read() -> None:
+    late = waiting_claim(device_class="gpu-manager") | {"status": claim("a", device="gpu-0")["status"]}
+
+    (found,) = sum_budgets([GpuBudget(namespace="default", cores_percent=500)], [late], read_cluster([SLICE], ()).gpus, OURS)
+
+    assert found.taken == Amount(memory_bytes=80 * GIB, cores_percent=100)
+
+
+def test_slice_of_another_driver_does_not_hide_the_rest_of_a_page() -> None:
+    items = [{"metadata": {"name": "nics"}, "spec": {"driver": "dra.net"}}, slice_of("node-a", {"name": "gpu-0"})]
+    page = json.dumps({"kind": "List", "metadata": {}, "items": items}, separators=(",", ":")).encode()
+
+    assert list(slices_in(page)) == [("node-a", 0)]

@@ -27,3 +27,7 @@ def test_best_connected_group_is_found_among_more_than_16_gpus() -> None:
     scores = [[100 if {one, other} <= {1, 2, 3} and one != other else 10 for other in range(32)] for one in range(32)]
 
     assert best_group(scores, required=[], size=3, places=range(32)) == (1, 2, 3)
+
+
+def test_gpus_of_one_numa_node_are_not_interchangeable_if_their_links_differ() -> None:
+    assert best_group([[0, 10, 20], [10, 0, 30], [20, 30, 0]], required=[], size=2, places=[0, 0, 0]) == (1, 2)

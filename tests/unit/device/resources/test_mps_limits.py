@@ -53,3 +53,9 @@ def test_architecture_decides_if_the_compute_capability_is_unknown(architecture:
     one = replace(one, gpu=replace(one.gpu, traits=replace(one.gpu.traits, architecture=architecture)))
 
     assert f"{most} clients" in str(why_not_shared(shared(one, replicas=49)))
+
+
+def test_gpu_with_unified_memory_cannot_be_shared() -> None:
+    one = device(3)
+
+    assert "GPU 3" in str(why_not_shared(shared(replace(one, gpu=replace(one.gpu, memory_bytes=0)), replicas=2)))

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from vgpu_kubectl.selftest.policy import manifests, monitor_check, pod_check
+from vgpu_kubectl.selftest.policy import cuda_checks, manifests, monitor_check, pod_check
 from vgpu_state.files.selftest_log import ProbeStep, StepResult, decode_results, encode_result
 from vgpu_state.usage import ContainerUse, NodeUse, PartUse
 from vgpu_testkit.kubectl.documents import Object, share_device, slice_of
@@ -104,3 +104,115 @@ def test_results_are_found_among_other_output() -> None:
     log = f'noise\nvgpu-selftest/1 []\nvgpu-selftest/1 {{"step": "new"}}\nno newline{encode_result(end)}vgpu-selftest/1 {{"st'
 
     assert decode_results(log) == {ProbeStep.END: end}
+
+
+def test_the_pod_meets_the_restricted_standard_and_has_no_api_token() -> None:
+    spec = _pod()["spec"]
+
+    assert spec["automountServiceAccountToken"] is False
+    assert spec["securityContext"] == {
+        "runAsNonRoot": True,
+        "runAsUser": 65534,
+        "runAsGroup": 65534,
+        "seccompProfile": {"type": "RuntimeDefault"},
+    }
+    assert spec["containers"][0]["securityContext"] == {
+        "readOnlyRootFilesystem": True,
+        "allowPrivilegeEscalation": False,
+        "capabilities": {"drop": ["ALL"]},
+    }
+
+
+def test_the_probe_runs_once_with_its_claim_and_with_the_resources_that_quotas_require() -> None:
+    spec = _pod()["spec"]
+
+    assert (spec["restartPolicy"], spec["resourceClaims"]) == ("Never", [{"name": "gpu", "resourceClaimName": "c"}])
+    assert spec["containers"][0]["command"] == ["python", "-m", "vgpu_dra.selftest", "2147483648"]
+    assert spec["containers"][0]["resources"] == {
+        "claims": [{"name": "gpu"}],
+        "requests": {"cpu": "100m", "memory": "256Mi"},
+        "limits": {"cpu": "1", "memory": "2Gi"},
+    }
+
+
+def test_kubernetes_can_delete_the_job_and_its_share_without_the_client() -> None:
+    job = manifests.plan_job("test", {}, lifetime_s=90)
+    job["metadata"]["uid"] = "7"
+
+    claim = manifests.plan_claim(job, _LIMIT)
+
+    assert [job["spec"][key] for key in ("backoffLimit", "activeDeadlineSeconds", "ttlSecondsAfterFinished")] == [0, 90, 20]
+    assert claim["metadata"]["ownerReferences"] == [{"apiVersion": "batch/v1", "kind": "Job", "name": "test", "uid": "7"}]
+    share = {"deviceClassName": "vgpu-manager", "capacity": {"requests": {"cores": "1", "memory": "2048Mi"}}}
+    assert claim["spec"]["devices"]["requests"] == [{"name": "gpu", "exactly": share}]
+
+
+def test_a_named_node_is_tested_despite_its_taints() -> None:
+    node = {"metadata": {"name": "node-a"}, "spec": {"taints": [{"key": "repair", "value": "1", "effect": "NoExecute"}]}}
+
+    spec = manifests.plan_pod(_INSTALLED, node, claim="c", limit_bytes=_LIMIT)
+
+    assert spec["tolerations"][-1] == {"key": "repair", "operator": "Exists", "effect": "NoExecute"}
+    (term,) = spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"]
+    assert term == {"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["node-a"]}]}
+
+
+@pytest.mark.parametrize(
+    ("state", "expected"), [("waiting", (False, False)), ("running", (True, False)), ("terminated", (True, True))]
+)
+def test_the_container_state_shows_whether_the_probe_has_started_and_ended(state: str, expected: tuple[bool, bool]) -> None:
+    pod = _pod(**{state: {}})
+
+    assert (pod_check.has_started(pod), pod_check.has_ended(pod)) == expected
+
+
+def test_an_evicted_pod_is_explained_by_its_status() -> None:
+    evicted = {"status": {"phase": "Failed", "reason": "Evicted", "message": "disk pressure"}}
+
+    check = pod_check.judge_ended(evicted, "")
+
+    assert pod_check.has_ended(evicted)
+    assert (check.name, "disk pressure" in check.message) == ("pod", True)
+
+
+def test_an_unschedulable_pod_is_blocked() -> None:
+    assert "--memory" in pod_check.remedy_if_blocked({"status": {"conditions": [{"reason": "Unschedulable"}]}})
+
+
+@pytest.mark.parametrize(
+    ("step", "change", "name", "fact"),
+    [
+        (ProbeStep.START, {"error": "cuInit returned CUDA_ERROR_SYSTEM_NOT_READY"}, "cuda", "nvidia-fabricmanager"),
+        (ProbeStep.START, {"device_bytes": 80 << 30}, "memory-shown", "cuDeviceTotalMem reports 81920 MiB"),
+        (ProbeStep.BELOW, {"error": "process exited"}, "below-limit", "512 MiB: process exited; last output: last words"),
+        (ProbeStep.ABOVE, {"error": ""}, "above-limit", "registry"),
+        (ProbeStep.SECOND_START, {"error": "cuInit returned CUDA_ERROR_UNKNOWN"}, "second-process", "UNKNOWN / "),
+        (ProbeStep.SECOND_ABOVE, {"error": ""}, "second-process", "1024 MiB"),
+    ],
+)
+def test_a_wrong_probe_result_fails_only_its_own_check(step: ProbeStep, change: Object, name: str, fact: str) -> None:
+    results = {one: StepResult(step=one, requested_bytes=512 << 20, total_bytes=_LIMIT, device_bytes=_LIMIT) for one in ProbeStep}
+    for above in (ProbeStep.ABOVE, ProbeStep.SECOND_ABOVE):
+        results[above] = replace(results[above], error="cuMemAlloc_v2 returned CUDA_ERROR_OUT_OF_MEMORY")
+    results[step] = replace(results[step], **change)
+    log = "\n".join([*map(encode_result, results.values()), "last words"])
+
+    (failed,) = (one for one in cuda_checks.judge_log(log, _LIMIT) if one.result == "fail")
+
+    assert failed.name == name
+    assert fact in f"{failed.message} / {failed.remedy}"
+
+
+def test_a_reading_exactly_at_its_bounds_passes() -> None:
+    part = PartUse(gpu_uuid="GPU-0", device="vgpu-0", memory_limit_bytes=_LIMIT, memory_used_bytes=_LIMIT, processes=2)
+    probe = ContainerUse(namespace="default", pod="test", pod_uid="7", container="probe", parts=(part,))
+
+    check = monitor_check.judge_usage(
+        NodeUse(node="a", gpus=(), containers=(probe,)), "7", least_bytes=_LIMIT, limit_bytes=_LIMIT
+    )
+
+    assert (check.name, check.result, "2048 MiB of 2048 MiB" in check.message) == ("monitor", "pass", True)
+
+
+def test_a_probe_without_output_fails() -> None:
+    assert [(one.name, one.result) for one in cuda_checks.judge_log("", _LIMIT)] == [("cuda", "fail")]

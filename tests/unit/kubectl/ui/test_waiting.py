@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from vgpu_kubectl.cluster import read_cluster
 from vgpu_kubectl.ui.waiting import explain_waiting, note_unserved
 from vgpu_kubectl.why.requests import OURS
@@ -69,3 +71,22 @@ def test_a_pod_that_has_its_gpu_is_shown_only_if_something_keeps_it_from_startin
     assert shown(starting, events=(warning("starting", "no such image"),)) == {
         "default/starting": ["Kubernetes reports: Failed: no such image"]
     }
+
+
+def test_allocated_claim_is_not_waited_for() -> None:
+    unserved: dict[tuple[str, str], dict[str, object]] = {}
+
+    list(note_unserved([claim("served", device="gpu-0"), waiting_claim()], unserved))
+
+    assert list(unserved) == [("default", "waiting")]
+
+
+def test_extended_resource_is_explained_only_before_scheduling_and_with_visible_gpus() -> None:
+    classes = replace(OURS, extended={"nvidia.com/gpu": "gpu-manager"})
+    full = read_cluster([slice_of("node-a", share_device(0))], [claim("a", "holder", device="gpu-0")])
+    pods = [classic_pod("new", 1), classic_pod("scheduled", 1, node="node-a")]
+
+    (found,) = explain_waiting(pods, (), {}, full, classes)
+
+    assert (found["pod"], ["default/holder" in one for one in found["reasons"]]) == ("default/new", [True])
+    assert explain_waiting(pods, (), {}, read_cluster((), ()), classes) == []

@@ -93,3 +93,12 @@ async def test_budget_fails_closed(bench: Bench, judge: BudgetJudge, failing: st
 
     assert "namespace lab" in message
     assert f"cannot {failing}" in message
+
+
+async def test_device_class_for_small_gpus_counts_as_a_small_gpu(bench: Bench, judge: BudgetJudge) -> None:
+    ours = "device.attributes['manager.nvidia.com']"
+    selector = {"cel": {"expression": f"{ours}.type == 'gpu' && {ours}.productName == '{L4}'"}}
+    await bench.put("deviceclasses", {"metadata": {"name": "l4"}, "spec": {"selectors": [selector]}})
+
+    assert await judge(creation("resourceclaims", claim(a=devices("l4")))) == Answer()
+    assert not await admits(judge, "share", "18Gi")

@@ -1,0 +1,34 @@
+"""Runs a read-only command within the test process, against the documents of a `Terminal`. No kubectl is started."""
+
+from __future__ import annotations
+
+import json
+from argparse import Namespace
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from functools import partial
+from socketserver import UnixStreamServer
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from vgpu_kubectl.api import Api
+from vgpu_kubectl.commands.answer import Answer
+from vgpu_testkit.kubectl.api_server import ApiHandler, ApiServer
+from vgpu_testkit.kubectl.terminal import Terminal
+
+
+def json_output(terminal: Terminal, command: Callable[[Namespace, Api], Answer], **options: str) -> Any:
+    """What the command prints with `-o json` in the namespace `default`."""
+    handler = partial(ApiHandler, api=ApiServer({"objects": terminal.objects, "answers": terminal.answers}))
+    with TemporaryDirectory() as folder, _Server(f"{folder}/api", handler) as server, ThreadPoolExecutor(1) as serving:
+        serving.submit(server.serve_forever, 0.002)
+        try:
+            with ThreadPoolExecutor(32) as threads, closing(Api(f"{folder}/api", threads, lambda: "default")) as api:
+                return json.loads(command(Namespace(**options), api).encode("json"))
+        finally:
+            server.shutdown()
+
+
+class _Server(UnixStreamServer):
+    request_queue_size = 128

@@ -1,0 +1,89 @@
+"""Which nodes, claims and releases `kubectl vgpu doctor` reports, and which it leaves out."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+import pytest
+
+from vgpu_kubectl.cluster import read_cluster
+from vgpu_kubectl.commands.doctor import doctor
+from vgpu_kubectl.doctor.cluster_checks import check_claims, check_release
+from vgpu_kubectl.doctor.finding import named
+from vgpu_kubectl.doctor.node_checks import check_gpus, check_readiness
+from vgpu_testkit.kubectl.documents import (
+    claim,
+    our_pod,
+    share_device,
+    slice_of,
+    waiting_claim,
+)
+from vgpu_testkit.kubectl.in_process import json_output
+from vgpu_testkit.kubectl.terminal import EVENT, Terminal
+from vgpu_testkit.messages import Mentions
+
+LONG_AGO, NOW = "2026-01-01T00:00:00Z", "2026-01-02T00:00:00Z"
+
+
+def findings(terminal: Terminal, node: str = "") -> list[str]:
+    """node-a works. The services on node-b are not ready, and publish no GPU. node-c has no GPUs and no label."""
+    labelled = [{"metadata": {"name": name, "labels": {"manager.nvidia.com/vgpu": "true"}}} for name in ("node-a", "node-b")]
+    terminal.objects["nodes"] = [*labelled, {"metadata": {"name": "node-c"}}]
+    terminal.objects["pods"] += [our_pod(name, node="node-b", port=9401, is_ready=False) for name in ("dra-plugin", "registry")]
+    terminal.objects["pods"].append(our_pod("device-plugin", node="node-a", port=9401))
+    ours = {"involvedObject": {"kind": "Node", "name": "node-b"}, "reportingComponent": "vgpu-dra-plugin"}
+    terminal.objects["events"] += [
+        {**EVENT, **ours, "reason": "GpuLost", "message": "GPU 2"},
+        {**EVENT, "involvedObject": {"kind": "Node", "name": "node-a"}, "reportingComponent": "kubelet"},
+    ]
+    return [one["said"] for one in json_output(terminal, doctor, node=node)["findings"] if one["verdict"] != "ok"]
+
+
+def test_all_problems_of_gpu_nodes_are_reported_and_no_others(terminal: Terminal) -> None:
+    assert [one for one in findings(terminal) if "node-" in one] == [
+        Mentions("usage", "on node-b"),
+        Mentions("node-b", "GpuLost", "GPU 2"),
+        Mentions("dra-plugin", "node-b", "not ready"),
+        Mentions("registry", "node-b", "not ready"),
+        Mentions("no GPU", "node-b"),
+    ]
+
+
+@pytest.mark.parametrize(("node", "expected"), [("node-a", []), ("node-c", [Mentions("manager.nvidia.com/vgpu=true")])])
+def test_check_of_one_node_ignores_the_others(terminal: Terminal, node: str, expected: list[str]) -> None:
+    assert findings(terminal, node) == expected
+
+
+@pytest.mark.parametrize(("version", "verdict"), [("v1.36.2", "ok"), ("v1.34.0", "note"), ("unknown", "wrong")])
+def test_minimum_releases_are_inclusive(version: str, verdict: str) -> None:
+    finding = check_release(version)
+
+    assert (finding.verdict, bool(finding.advice)) == (verdict, verdict != "ok")
+
+
+@pytest.mark.parametrize(("pods", "since", "verdict"), [(("user",), LONG_AGO, "ok"), ((), NOW, "ok"), ((), LONG_AGO, "wrong")])
+def test_claim_is_unused_only_if_it_is_old_and_has_no_pod(pods: tuple[str, ...], since: str, verdict: str) -> None:
+    held = claim("held", *pods, device="gpu-0")
+    held["status"]["allocation"]["allocationTimestamp"] = since
+
+    assert [one.verdict for one in check_claims([waiting_claim(), held], now=datetime.fromisoformat(NOW))] == [verdict]
+
+
+def test_failed_check_is_not_also_reported_as_passed() -> None:
+    tainted = read_cluster([slice_of("node-a", share_device(0, taints=({"key": "lost", "effect": "NoSchedule"},)))], ()).gpus
+
+    assert [(one.verdict, one.said) for one in check_gpus(tainted, ())] == [("wrong", Mentions("(lost)", "node-a/0"))]
+    assert [one.verdict for one in check_readiness({("node-a", "registry"): "no socket"})] == ["wrong"]
+
+
+def test_long_list_of_names_ends_with_the_number_left_out() -> None:
+    assert [named(list(names)) for names in ("abcde", "abcdefg")] == ["a, b, c, d, e", "a, b, c, d, e and 2 more"]
+
+
+def test_volume_that_blocks_a_pod_of_the_driver_is_reported(terminal: Terminal) -> None:
+    blocked = our_pod("nri-plugin", node="node-a", port=9402, is_ready=False) | {"status": {"phase": "Pending"}}
+    failure = {"reason": "FailedMount", "message": 'MountVolume.SetUp failed for volume "nri" : not a directory'}
+    terminal.objects["pods"].append(blocked)
+    terminal.objects["events"].append({"metadata": blocked["metadata"], "involvedObject": {"name": "nri-plugin"}, **failure})
+
+    assert Mentions("node-a", "volume nri", "not a directory") in findings(terminal, "node-a")

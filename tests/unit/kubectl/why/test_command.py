@@ -1,0 +1,139 @@
+"""Which objects `kubectl vgpu why` consults for a pod in each stage of its life."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from vgpu_kubectl.commands.why import why
+from vgpu_testkit.kubectl.documents import (
+    Object,
+    classic_node,
+    classic_pod,
+    our_pod,
+    share_device,
+    slice_of,
+    waiting_claim,
+)
+from vgpu_testkit.kubectl.in_process import json_output
+from vgpu_testkit.kubectl.program import proxied
+from vgpu_testkit.kubectl.terminal import EVENT, NOTEBOOK, PENDING, Terminal
+from vgpu_testkit.messages import Mentions
+
+FROM_TEMPLATE = [{"name": "gpu", "resourceClaimTemplateName": "template"}]
+CORDONED = {"metadata": {"name": "node-b"}, "spec": {"unschedulable": True}}
+STARTING = {**NOTEBOOK, "status": {"phase": "Pending"}}
+
+
+def reasons(terminal: Terminal, pod: Object = PENDING, *events: Object, **spec: Any) -> Any:
+    """node-a has one GPU with 72 GiB free. The claim `waiting` requests 200 GiB."""
+    terminal.objects["pods"].insert(0, {**pod, "spec": pod["spec"] | spec})
+    terminal.objects["events"] = list(events)
+    return json_output(terminal, why, pod=pod["metadata"]["name"])["reasons"]
+
+
+@pytest.mark.parametrize(("phase", "fact"), [("Succeeded", "Succeeded"), ("Failed", "Failed"), ("Running", "running on node-a")])
+def test_pod_that_is_not_pending_has_its_phase_as_the_reason(terminal: Terminal, phase: str, fact: str) -> None:
+    terminal.objects["pods"] = [{**NOTEBOOK, "status": {"phase": phase}}]
+
+    assert json_output(terminal, why, pod="notebook") == {"phase": phase, "node": "node-a", "reasons": [Mentions(fact)]}
+
+
+def test_scheduled_pod_gets_the_events_of_its_claim_and_the_errors_of_its_node(terminal: Terminal) -> None:
+    terminal.objects["pods"] = [our_pod("dra-plugin", node="node-a", port=9401, is_ready=False)]
+    terminal.answers[proxied("dra-plugin", 9401, "readyz")] = {"status": 503, "text": "no driver"}
+    of_claim = {**EVENT, "involvedObject": {"name": "small"}, "reason": "PrepareFailed"}
+
+    assert reasons(terminal, STARTING, EVENT, of_claim) == [
+        Mentions("PrepareFailed"),
+        Mentions("dra-plugin on node-a", "no driver"),
+    ]
+
+
+def test_node_without_the_driver_matters_only_to_a_pod_with_claims(terminal: Terminal) -> None:
+    assert reasons(terminal, STARTING, nodeName="node-b") == [Mentions("vgpu-manager", "node-b")]
+    assert reasons(terminal, STARTING, nodeName="node-b", resourceClaims=[]) == [Mentions("node-b", "nothing")]
+
+
+def test_scheduling_gate_and_missing_objects_are_named(terminal: Terminal) -> None:
+    claims = [*FROM_TEMPLATE, {"name": "more", "resourceClaimName": "typo"}]
+
+    found = reasons(terminal, resourceClaims=claims, schedulingGates=[{"name": "quota"}])
+
+    assert found == [Mentions("gate quota"), Mentions("ResourceClaimTemplate template"), Mentions("ResourceClaim typo")]
+
+
+def test_template_is_explained_until_its_claim_exists(terminal: Terminal) -> None:
+    template = {"metadata": {"namespace": "default", "name": "template"}, "spec": waiting_claim(memory="100Gi")}
+    terminal.objects["resourceclaimtemplates"] = [template]
+    status = {"phase": "Pending", "resourceClaimStatuses": [{"name": "gpu", "resourceClaimName": "waiting"}]}
+
+    assert reasons(terminal, resourceClaims=FROM_TEMPLATE) == [Mentions("100")]
+    assert reasons(terminal, {**PENDING, "status": status}, resourceClaims=FROM_TEMPLATE) == [Mentions("200")]
+
+
+@pytest.mark.parametrize(
+    ("memory", "expected"),
+    [
+        ("1Gi", [Mentions("nothing")]),
+        ("75Gi", [Mentions("default/notebook"), Mentions("node-b", "cordoned")]),
+        ("200Gi", [Mentions("200")]),
+    ],
+)
+def test_excluded_node_is_named_only_if_it_would_help(terminal: Terminal, memory: str, expected: list[str]) -> None:
+    terminal.objects["resourceclaims"][1] = waiting_claim(memory=memory, cores="10")
+    terminal.objects["resourceslices"].append(slice_of("node-b", share_device(0)))
+    terminal.objects["nodes"] = [CORDONED]
+
+    assert reasons(terminal) == expected
+
+
+def test_allocated_claim_ties_the_pod_to_its_node(terminal: Terminal) -> None:
+    terminal.objects["resourceclaims"][1] = waiting_claim(memory="75Gi", cores="10")
+    terminal.objects["resourceslices"].append(slice_of("node-b", share_device(0)))
+
+    found = reasons(terminal, resourceClaims=[{"name": name, "resourceClaimName": name} for name in ("small", "waiting")])
+
+    assert found == [Mentions("default/notebook"), Mentions("node-b", "claims", "node-a")]
+
+
+def test_cluster_without_gpus_is_distinguished_from_excluded_and_forbidden_gpus(terminal: Terminal) -> None:
+    terminal.objects |= {"resourceclaims": [waiting_claim()], "nodes": [CORDONED]}
+
+    for slices, fact in (([], "doctor"), ([slice_of("node-b", share_device(0))], "cordoned"), (None, "permission")):
+        terminal.objects["resourceslices"] = slices
+        assert reasons(terminal) == [Mentions(fact)]
+
+
+def test_selector_that_matches_no_gpu_is_explained(terminal: Terminal) -> None:
+    terminal.objects["resourceslices"][0]["spec"]["devices"][0]["attributes"]["type"] = {"string": "vgpu"}
+    terminal.objects["resourceclaims"][1] = waiting = waiting_claim(memory="1Gi", cores="10")
+    selector = {"cel": {"expression": "device.attributes['manager.nvidia.com'].productName == 'H200'"}}
+    waiting["spec"]["devices"]["requests"][0]["exactly"]["selectors"] = [selector]
+
+    assert reasons(terminal) == [Mentions("NVIDIA H100 80GB HBM3")]
+
+
+def test_device_plugin_request_is_explained_by_the_pods_that_hold_the_gpus(terminal: Terminal) -> None:
+    terminal.objects |= {"nodes": [classic_node("node-c", 1)], "pods": [classic_pod("holder", 1, node="node-c")]}
+
+    assert reasons(terminal, classic_pod("new", 1)) == [Mentions("0 of 1", "node-c", "default/holder")]
+
+
+def test_extended_resource_is_explained_by_its_device_class(terminal: Terminal) -> None:
+    selector = {"cel": {"expression": "device.attributes['manager.nvidia.com'].type == 'gpu'"}}
+    terminal.objects["deviceclasses"] = [
+        {"metadata": {"name": "own"}, "spec": {"selectors": [selector], "extendedResourceName": "nvidia.com/gpu"}}
+    ]
+    terminal.objects["resourceslices"] = [slice_of("node-a", share_device(3), share_device(4))]
+
+    assert reasons(terminal, classic_pod("new", 2)) == [Mentions("nvidia.com/gpu", "2 times a whole GPU", "1")]
+
+
+def test_pod_tied_to_a_cordoned_node_is_told_so(terminal: Terminal) -> None:
+    terminal.objects["nodes"] = [{**CORDONED, "metadata": {"name": "node-a"}}]
+
+    found = reasons(terminal, resourceClaims=[{"name": name, "resourceClaimName": name} for name in ("small", "waiting")])
+
+    assert found == [Mentions("node-a", "cordoned")]
