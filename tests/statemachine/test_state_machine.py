@@ -192,7 +192,7 @@ class NodeMachine(RuleBasedStateMachine):
         return [place for place in self._targets() if place.limits]
 
     def _attachable(self) -> list[Place]:
-        return [place for place in self._targets() if not place.limits]
+        return [place for place in self._targets() if not place.limits and not self.stage.is_without_nri]
 
     def _extensions(self) -> list[Extension]:
         return self.stage.sizes.prepared if self.stage.node.dra.is_up else []

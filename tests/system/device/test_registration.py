@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import shutil
 from pathlib import Path
 
@@ -10,7 +9,6 @@ import pytest
 
 from vgpu_testkit import polling
 from vgpu_testkit.device.bench import GPU, DeviceBench
-from vgpu_testkit.host.opened import watch_opens
 from vgpu_testkit.kubelet.device_manager import DeviceManager
 
 
@@ -72,15 +70,18 @@ async def test_kubelet_is_registered_with_again_after_its_restart(bench: DeviceB
 async def test_kubelet_is_left_alone_while_nothing_changes(bench: DeviceBench, kubelet: DeviceManager) -> None:
     bench.plugin.environment["VGPU_GPU_POLL"] = "0.05"
     bench.plugin.timers["vgpu_device.kubelet.resource_socket:_LOOK_S"] = 0.05
-    claims = bench.node.manager_dir / "claims"
-    claims.mkdir()
     bench.plugin.start()
     await kubelet.has_healthy(GPU, 8)
     connections, messages = kubelet.connections, kubelet.messages[GPU]
 
-    for _ in range(5):  # all periodic checks have the same interval as that of the claims
-        with watch_opens(claims) as is_opened:
-            await polling.until(lambda: asyncio.to_thread(is_opened))
+    async def health_checks() -> float:
+        return (await bench.plugin.metrics())["vgpu_device_plugin_gpu_looks_total"]
+
+    async def has_checked_often() -> bool:
+        return await health_checks() > before + 10  # the other periodic checks have the same interval
+
+    before = await health_checks()
+    await polling.until(has_checked_often)
 
     assert (kubelet.connections, kubelet.messages[GPU]) == (connections, messages)
 

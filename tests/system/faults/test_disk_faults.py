@@ -67,6 +67,8 @@ async def test_call_that_the_disk_refuses_fails_its_operation_alone(
     clean = bench.picture()
 
     for number, call in enumerate(calls, start=1):
+        if fault is disk_stays_full and call.name.startswith(("unlink", "rmdir")) and "/.trash/" in call.path:
+            continue  # emptying the trash needs no room; the other fault fails these calls
         where = f"{operation.name}, call {number} of {len(calls)}: {call.name} {call.path}"
         print(where)  # for failures in the steps of the scene
         await operation.arrange(scene)

@@ -120,7 +120,7 @@ class Stage:
                     self.node.crash.disarm()
                 else:
                     await asyncio.sleep(moment * 0.0005)  # real time: any moment is right for the kill
-                self.tally[f"{victim.name} killed {'after' if task.done() else 'during'} a step"] += 1
+                self.tally[f"{victim.name} killed {'after' if task.done() and victim.is_up else 'during'} a step"] += 1
                 self.kill(victim)
                 if victim is self.node.dra:
                     self.sizes.check_interrupted()
