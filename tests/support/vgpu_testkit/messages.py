@@ -1,0 +1,29 @@
+"""Asserts the facts of a message without its wording, which exactly one other test pins."""
+
+from __future__ import annotations
+
+import re
+from typing import Self
+
+
+class Mentions(str):
+    """Equal to any string that contains the facts in this order, as whole words: `assert text == Mentions("gpu-2", "MIG")`.
+
+    It is a `str` so that it fits into tables and values of expected results.
+    """
+
+    __slots__ = ("_pattern",)
+    _pattern: str
+
+    def __new__(cls, *facts: str) -> Self:
+        expected = super().__new__(cls, " … ".join(facts))
+        expected._pattern = ".*".join(rf"(?<!\w){re.escape(fact)}(?!\w)" for fact in facts)
+        return expected
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, str) and re.search(self._pattern, other, re.DOTALL) is not None
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    __hash__ = str.__hash__
