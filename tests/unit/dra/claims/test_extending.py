@@ -280,7 +280,7 @@ def test_oversubscribed_usage_must_fit_the_part_of_the_limit_that_is_on_the_gpu(
     scene.prepare(MORE)
     scene.use({41: 5 * GIB})
 
-    with pytest.raises(ShrinkPending, match="4096Mi"):
+    with pytest.raises(ShrinkPending, match="4096Mi of physical memory"):
         scene.release()
 
 
@@ -458,6 +458,18 @@ def test_attached_gpu_survives_a_reboot(scene: Scene) -> None:
     scene.start(OPT_IN, runtime_id=NEXT_RUNTIME_ID)
 
     assert (scene.limits(), scene.open_gates()) == ({5: (4, 10)}, {"nvidia5": 0o666})
+
+
+def test_gpu_that_was_missing_when_the_container_started_cannot_be_attached(scene: Scene) -> None:
+    scene.prepare(OPT_IN)
+    scene.node.inventory = replace(values.INVENTORY, gpus=values.INVENTORY.gpus[:5])
+    scene.start(OPT_IN)
+    scene.node.inventory = values.INVENTORY
+
+    with pytest.raises(PreconditionFailed, match="was missing when the container started; restart it"):
+        scene.prepare(MORE)
+
+    assert scene.limits() == {}
 
 
 def test_attach_never_overwrites_the_slot_of_another_gpu(scene: Scene) -> None:

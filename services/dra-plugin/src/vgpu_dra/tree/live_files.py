@@ -39,6 +39,9 @@ class LiveFiles:
         durable.make_directory(gate.parent, mode=0o700)
         durable.copy_device_node(device, gate)
 
+    def has_gate(self, uid: ClaimUid, name: PartitionName, minor: int) -> bool:
+        return Path(self._agent.gate(uid, name, minor)).exists()
+
     def open_gate(self, uid: ClaimUid, name: PartitionName, minor: int) -> None:
         durable.set_mode(Path(self._agent.gate(uid, name, minor)), 0o666)
 

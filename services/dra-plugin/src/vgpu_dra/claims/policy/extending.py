@@ -61,7 +61,7 @@ def why_in_use(slot: Slot, processes: Sequence[ProcessUse]) -> str | None:
     used = sum(process.memory_bytes or 0 for process in processes)
     if used <= slot.real_memory_bytes:  # NVML does not count oversubscribed memory, which is the host's
         return None
-    limit = shown_bytes(slot.real_memory_bytes)
+    limit = shown_bytes(slot.real_memory_bytes) + (" of physical memory" if slot.real_memory_bytes < slot.memory_bytes else "")
     return f"uses {shown_bytes(used)} on GPU {slot.uuid}, more than its new limit of {limit}; free GPU memory"
 
 

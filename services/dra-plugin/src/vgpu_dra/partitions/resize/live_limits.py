@@ -12,7 +12,7 @@ from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Held, Ledger
 from vgpu_state.claims import ClaimRecord
 from vgpu_state.container_abi import MAX_DEVICES
-from vgpu_state.errors import NotReady
+from vgpu_state.errors import NotReady, PreconditionFailed
 from vgpu_state.files import vgpu_config
 from vgpu_state.files.vgpu_config import Slot
 from vgpu_state.ids import ClaimUid
@@ -53,8 +53,13 @@ class LiveLimits:
             self._files.live.open_gate(held.uid, held.name, gpu.minor)
 
     def check_applicable(self, held: Held, extension: ClaimRecord) -> None:
-        """Raises what `apply` would raise with one more prepared extension, except for failed writes."""
+        """Raises VgpuError if `apply` could not put one more prepared extension in force. Writes nothing."""
         self._plan(held, self._read(held), extension)
+        for gpu in gates.gated_gpus(self._holders.granted(held), self._node.inventory()):
+            if gpu.uuid == extension.results[0].gpu_uuid and not self._files.live.has_gate(held.uid, held.name, gpu.minor):
+                raise PreconditionFailed(
+                    f"GPU {gpu.uuid} cannot be attached: it was missing when the container started; restart it"
+                )
 
     def repair(self, uid: ClaimUid) -> None:
         """Applies the limits of the claim's resized partitions, also where the extension's record is gone."""
