@@ -164,3 +164,26 @@ def test_dry_run_prints_the_manifests_and_what_to_delete(api: WritableApi, mode:
     assert companion["spec"]["containers"][0]["image"] == "busybox"
     assert "`kubectl delete -n default --ignore-not-found pods/old resourceclaims/old`" in errors
     assert api.writes == writes
+
+
+def test_kept_extension_that_is_evicted_meanwhile_fails_the_resize(api: WritableApi) -> None:
+    def start_and_evict(new: Object) -> None:
+        new["status"]["phase"], api.objects("pods")[1]["status"]["phase"] = "Running", "Failed"
+
+    api.on_create = start_and_evict
+
+    assert "pods/old" in _run("--memory=16Gi", code=1)[1]
+    assert _names(api) == _ORIGINAL
+
+
+def test_new_extension_that_is_deleted_during_the_release_fails_the_resize(api: WritableApi) -> None:
+    api.on_create = lambda new: new["status"].update(phase="Running")
+    api.held = {"old"}
+
+    with _start("--memory=8Gi") as process:
+        assert process.stderr
+        assert any("releasing old" in line for line in process.stderr)
+        del api.objects("pods")[1:], api.objects("resourceclaims")[1:]
+        assert "pods/notebook-vgpu-" in process.stderr.read()
+
+    assert process.returncode == 1

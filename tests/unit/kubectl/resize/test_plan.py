@@ -190,3 +190,16 @@ def test_one_of_several_containers_is_chosen_by_flag_or_annotation() -> None:
     targets = [read_target(pod, name, claims=[own, _A[0]], pods=[_A[1]]) for name in ("main", None)]
 
     assert [[(one.gpu, one.limit.memory_bytes >> 30) for one in target.shares] for target in targets] == [[(3, 8)], [(5, 4)]]
+
+
+@pytest.mark.parametrize(("gib", "cores", "flag"), [(16, 30, "--cores"), (12, 40, "--memory")])
+def test_no_room_for_a_replacement_suggests_an_addition(gib: int, cores: int, flag: str) -> None:
+    with pytest.raises(Rejected, match=f"keeping {flag} exactly means replacing an extension, so omit {flag}$"):
+        _resize(_target(_B), gib, cores, free=Size(5 * GIB, 50))
+
+
+def test_no_room_names_the_own_extension_that_is_still_releasing() -> None:
+    target = _target((_B[0], _B[1] | {"status": {"phase": "Failed"}}))
+
+    with pytest.raises(Rejected, match="extension b still holds 8Gi and 10 cores until the container's usage fits"):
+        _resize(target, 12, free=Size(GIB, 50))

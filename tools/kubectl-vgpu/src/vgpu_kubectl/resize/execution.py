@@ -35,6 +35,7 @@ class Execution:
         self._reconnect = reconnect
         self._interrupts = Interrupts()
         self._reported: set[str] = set()
+        self._applied: list[str] = []
 
     def run(self, plan: Plan, documents: Sequence[Object]) -> None:
         """Returns when the new limits are in force, and removed capacity is free. `documents` are the manifests of `plan.add`."""
@@ -46,9 +47,11 @@ class Execution:
             self._report(f"reserving {plan.add.size} with companion pod {companion['metadata']['name']}")
             self._add(claim, companion, no_room=plan.add.no_room)
         else:
+            self._check_still_applied()
             self._interrupts.check()
         if plan.remove:
             self._remove(plan.remove)
+            self._check_still_applied()
 
     def _add(self, claim: Object, companion: Object, *, no_room: str) -> None:
         added = Extension(claim=claim["metadata"]["name"], companions=(companion["metadata"]["name"],))
@@ -59,6 +62,7 @@ class Execution:
             with suppress(Forbidden):  # the target then remains the owner, and an evicted companion leaves its claim unused
                 self._api.patch_mine("resourceclaims", added.claim, {"metadata": manifests.owned_by(created)})
             self._wait_until_applied(added, no_room)
+            self._check_still_applied()
             self._interrupts.check()
         except BaseException:
             self._roll_back(added)
@@ -81,6 +85,7 @@ class Execution:
             applied = self._events(self._target.name, f"reason={REASON_RESIZED}")
             companion = self._read_live("pods", name)
             if progress.is_prepared(companion) or progress.messages_about(extension.claim, applied):
+                self._applied.append(name)
                 return
             if elapsed_s >= _USUAL_S:
                 self._read_live("pods", self._target.name)
@@ -89,6 +94,11 @@ class Execution:
                 waiting = progress.judge_waiting(companion, warnings, elapsed_s=elapsed_s, no_room=no_room)
                 self._report(waiting)
         raise ApiFailed(f"timed out after {self._timeout_s} s {waiting}; run `kubectl vgpu doctor`, or raise --timeout")
+
+    def _check_still_applied(self) -> None:
+        """An eviction or another command can delete a companion that the new size counts on."""
+        for name in self._applied:
+            self._read_live("pods", name)
 
     def _read_live(self, resource: str, name: str) -> Object:
         found = find(self._api, resource, name)

@@ -9,7 +9,7 @@ from vgpu_kubectl.errors import Rejected
 from vgpu_kubectl.resize.policy import capacity
 from vgpu_kubectl.resize.policy.capacity import Free
 from vgpu_kubectl.resize.policy.size import MINIMUM, ZERO, Size
-from vgpu_kubectl.resize.policy.steps import plan_steps
+from vgpu_kubectl.resize.policy.steps import Step, plan_steps
 from vgpu_kubectl.resize.policy.target import Extension, Phase, Share, Target
 from vgpu_state import driver
 from vgpu_state.claims import ComputePolicy
@@ -61,12 +61,12 @@ def plan_resize(
     room = (free or {}).get(share.gpu)
     step = next((one for one in steps if room is None or one.add.fits_in(room)), None)
     if step is None:
-        raise Rejected(capacity.no_room_to_resize(share, steps[0].add, room))
+        raise Rejected(_no_room(target, share, steps[0], room))
     keep = tuple(one for one in share.extensions if one not in step.remove)
-    change = Change(gpu=share.gpu, before=share.limit, after=share.limit_with([*(one.size for one in keep), step.add]))
+    change = Change(gpu=share.gpu, before=share.limit, after=_limit_after(share, step))
     if step.add == ZERO:
         return Plan(changes=(change,), keep=keep, remove=step.remove + _releasing(target, [share.gpu]))
-    add = Addition(size=step.add, gpu=share.gpu, no_room=capacity.no_room_to_resize(share, step.add, None))
+    add = Addition(size=step.add, gpu=share.gpu, no_room=_no_room(target, share, step, None))
     return Plan(changes=(change,), keep=keep, add=add, remove=step.remove)
 
 
@@ -147,6 +147,23 @@ def _check_totals(share: Share, totals: Size) -> None:
         raise Rejected(f"{totals} is below the pod's own claim of {floor}; to go lower, recreate the pod with a smaller claim")
     if share.policy is not ComputePolicy.FIXED and totals.cores_percent != floor.cores_percent:
         raise Rejected(f"cores cannot change under the compute policy {share.policy}; omit --cores")
+
+
+def _no_room(target: Target, share: Share, step: Step, free: Size | None) -> str:
+    parts, after = [capacity.no_room_to_resize(share, step.add, free)], _limit_after(share, step)
+    parts += [
+        f"extension {one.claim} still holds {one.size} until the container's usage fits"
+        for one in _releasing(target, [share.gpu])
+    ]
+    growth_bytes = after.memory_bytes - share.limit.memory_bytes
+    if step.remove and share.limit.fits_in(after) and not 0 < growth_bytes < MINIMUM.memory_bytes:
+        flag = "--cores" if growth_bytes else "--memory"
+        parts.append(f"keeping {flag} exactly means replacing an extension, so omit {flag}")
+    return "; ".join(parts)
+
+
+def _limit_after(share: Share, step: Step) -> Size:
+    return share.limit_with([*(one.size for one in share.extensions if one not in step.remove), step.add])
 
 
 def _releasing(target: Target, gpus: Sequence[int]) -> tuple[Extension, ...]:
