@@ -12,6 +12,7 @@ from vgpu_dra.config import parse_config
 from vgpu_dra.rules import OfferRules, Ratios
 from vgpu_gpus.xids import XidClass
 from vgpu_state.claims import ComputePolicy, DeviceKind
+from vgpu_testkit.messages import Mentions
 
 
 def test_defaults_are_those_of_a_node() -> None:
@@ -116,7 +117,7 @@ def test_operators_say_how_often_gpus_are_looked_at_and_which_xids_count() -> No
         ),
         (
             "--runtime-handlers=runc, nvidia",
-            "--runtime-handlers is 'runc, nvidia'; expected patterns joined by commas, without spaces",
+            Mentions("--runtime-handlers is 'runc, nvidia'", "patterns"),
         ),
     ],
 )

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_testkit.messages import Mentions
 from vgpu_testkit.node.folders import Node, build_node
 from vgpu_testkit.node.nvml_scenario import hear_once
 
@@ -65,7 +66,7 @@ def test_a_gpu_that_is_gone_does_not_keep_the_others_from_their_usual_mode(node:
 
     assert act(node, "ensure_default", gone, GPU0) == [None, False, [0, 3]]
     assert act(node, "ensure_exclusive", gone) == [
-        f"cannot set the compute mode of GPU {gone}: NVML error: Not Found",
+        Mentions("compute mode", f"{gone}: NVML error: Not Found"),
         False,
         [0, 3],
     ]

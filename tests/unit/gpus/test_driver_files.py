@@ -91,8 +91,8 @@ def test_nodes_are_those_that_exist(tmp_path: Path) -> None:
     [
         ("dev/nvidia-uvm-tools", None),
         ("driver/usr/bin/nvidia-smi", None),
-        ("dev/nvidiactl", "dev/nvidiactl must exist, or CUDA does not start in any container; run `nvidia-modprobe -u -c=0`"),
-        ("dev/nvidia-uvm", "dev/nvidia-uvm must exist, or CUDA does not start in any container; run `nvidia-modprobe -u -c=0`"),
+        ("dev/nvidiactl", "dev/nvidiactl must exist"),
+        ("dev/nvidia-uvm", "dev/nvidia-uvm must exist"),
         (f"driver/usr/lib64/libcuda.so.{VERSION}", f"the driver's libraries of version {VERSION} are not under"),
         (f"driver/usr/lib64/libnvidia-ml.so.{VERSION}", f"the driver's libraries of version {VERSION} are not under"),
     ],

@@ -19,6 +19,7 @@ from vgpu_gpus.readings import Look, Reading
 from vgpu_gpus.watch import Gpus
 from vgpu_state.errors import NotReady
 from vgpu_testkit.dra.values import INVENTORY
+from vgpu_testkit.messages import Mentions
 from vgpu_testkit.virtual_time import VirtualTime
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
@@ -128,7 +129,7 @@ async def test_hung_nvml_leaves_the_last_inventory_and_says_so(
         await gpus.refresh(patience_s=0.05)
 
     assert gpus.inventory() == INVENTORY
-    assert gpus.fault == "NVML has not responded for more than 0.05 s"
+    assert gpus.fault == Mentions("NVML", "0.05 s")
     assert witness.saw == ["8 answered", "unanswered"]
 
 
@@ -139,7 +140,7 @@ async def test_hung_nvml_is_not_called_a_second_time_and_heals(gpus: Gpus, drive
         await gpus.refresh(patience_s=0.05)
     assert driver.called.wait(60)
     assert driver.calls == 1
-    assert unknown(gpus) == "the GPUs of this node are not known: NVML has not responded for more than 0.05 s"
+    assert unknown(gpus) == Mentions("not known", "NVML", "0.05 s")
 
     driver.hangs.set()
     await gpus.refresh(patience_s=5)

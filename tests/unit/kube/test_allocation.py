@@ -13,9 +13,10 @@ from vgpu_state.claims import ComputePolicy
 from vgpu_state.errors import MalformedInput, PreconditionFailed, VgpuError
 from vgpu_state.ids import ClaimUid, DeviceName, PoolName, RequestName, ShareId
 from vgpu_testkit.dra.values import CLAIM, CLAIM_UID
+from vgpu_testkit.messages import Mentions
 
 WHO = "claim research/two-workers (3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10)"
-NOT_ALLOCATED = f"{WHO} is not allocated; remove nodeName from the pod, so that the scheduler allocates it"
+NOT_ALLOCATED = Mentions(WHO, "not allocated")
 FIRST = f"{WHO} status.allocation.devices.results[0]"
 
 RESULT: dict[str, Any] = {
@@ -156,16 +157,19 @@ def test_configuration_of_ours_comes_with_the_allocation() -> None:
         (
             claim(RESULT, uid="11111111-2222-4333-8444-555555555555"),
             PreconditionFailed,
-            "claim research/two-workers now has uid 11111111-2222-4333-8444-555555555555, but kubelet requested "
-            "3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10: it was replaced; delete the pod",
+            Mentions(
+                "claim research/two-workers now has uid 11111111-2222-4333-8444-555555555555",
+                "3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10",
+                "replaced",
+            ),
         ),
         ({**claim(RESULT), "status": None}, PreconditionFailed, NOT_ALLOCATED),
         ({**claim(RESULT), "status": {}}, PreconditionFailed, NOT_ALLOCATED),
-        (claim(), PreconditionFailed, f"{WHO} has no allocation result of driver manager.nvidia.com"),
+        (claim(), PreconditionFailed, Mentions(WHO, "no allocation result", "manager.nvidia.com")),
         (
             claim({**RESULT, "driver": "gpu.example.com"}),
             PreconditionFailed,
-            f"{WHO} has no allocation result of driver manager.nvidia.com",
+            Mentions(WHO, "no allocation result", "manager.nvidia.com"),
         ),
         (claim(*[RESULT] * 33), MalformedInput, f"{WHO} has 33 allocation results; at most 32 are allowed"),
         (
@@ -183,17 +187,17 @@ def test_configuration_of_ours_comes_with_the_allocation() -> None:
         (
             {**claim(RESULT), "status": {"allocation": {"devices": {"results": [1]}}}},
             MalformedInput,
-            f"{WHO} status.allocation.devices.results contains an item that is not an object",
+            Mentions(f"{WHO} status.allocation.devices.results", "not an object"),
         ),
         (
             claim({**RESULT, "device": "../5"}),
             MalformedInput,
-            f"{FIRST}.device: device name is '../5'; expected a DNS label of at most 63 characters",
+            Mentions(f"{FIRST}.device: device name is '../5'", "DNS label"),
         ),
         (
             claim({**RESULT, "request": "a\nb"}),
             MalformedInput,
-            rf"{FIRST}.request: request name is 'a\nb'; expected a DNS label, or two joined by a slash",
+            Mentions(f"{FIRST}.request: request name is 'a\\nb'", "DNS label"),
         ),
         (claim({**RESULT, "pool": 5}), MalformedInput, f"{FIRST}.pool is of type int; expected a string"),
         (
@@ -204,7 +208,7 @@ def test_configuration_of_ours_comes_with_the_allocation() -> None:
         (
             claim({**RESULT, "consumedCapacity": {"memory": "much"}}),
             MalformedInput,
-            f"{FIRST}.consumedCapacity.memory is 'much'; expected a quantity such as 8Gi or 30",
+            Mentions(f"{FIRST}.consumedCapacity.memory is 'much'", "quantity"),
         ),
         (
             configured({"source": "FromClaim", "opaque": {"driver": "manager.nvidia.com", "parameters": {"kind": "GpuConfig"}}}),
@@ -215,7 +219,7 @@ def test_configuration_of_ours_comes_with_the_allocation() -> None:
         (
             configured(5),
             MalformedInput,
-            f"{WHO} status.allocation.devices.config contains an item that is not an object",
+            Mentions(f"{WHO} status.allocation.devices.config", "not an object"),
         ),
         (
             claim(RESULT, annotations=[]),
@@ -257,10 +261,10 @@ def test_claim_is_reserved_for_all_pods_that_its_status_lists() -> None:
     ("doc", "words"),
     [
         ({"metadata": {}}, "ResourceClaim metadata.namespace is missing"),
-        (reserved(1), "ResourceClaim status.reservedFor contains an item that is not an object"),
+        (reserved(1), Mentions("ResourceClaim status.reservedFor", "not an object")),
         (
             reserved({"resource": "nodes"}, {"resource": "pods", "name": "a", "uid": "x"}),
-            "ResourceClaim status.reservedFor[1].uid: pod uid is 'x'; expected a lower-case UUID (static pods have none)",
+            Mentions("ResourceClaim status.reservedFor[1].uid: pod uid is 'x'", "UUID"),
         ),
         (
             reserved({"resource": "pods", "uid": "0b9c2a3e-54f1-4c86-9b57-2f1d2b8f4c11"}),

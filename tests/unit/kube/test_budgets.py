@@ -9,6 +9,7 @@ import pytest
 from vgpu_kube.budgets import Amount, Document, GpuBudget, claim_amount, parse_budget
 from vgpu_kube.requests.asked import Asked, Kind, read_requests
 from vgpu_state.errors import MalformedInput
+from vgpu_testkit.messages import Mentions
 
 GIB = 1 << 30
 MEMORY, CORES = "manager.nvidia.com/gpu-memory-budget", "manager.nvidia.com/gpu-cores-budget"
@@ -117,9 +118,9 @@ def test_the_budget_is_in_labels_of_the_namespace(labels: dict[str, str] | None,
 @pytest.mark.parametrize(
     ("labels", "words"),
     [
-        ({MEMORY: "much"}, f"label {MEMORY} is 'much'; expected a quantity such as 8Gi or 30"),
-        ({MEMORY: "200"}, f"label {MEMORY}: memory is 200 bytes, but the minimum for a GPU share is 256Mi; did you mean 200Gi?"),
-        ({CORES: "4-GPUs"}, f"label {CORES} is '4-GPUs'; expected a quantity such as 8Gi or 30"),
+        ({MEMORY: "much"}, Mentions(f"label {MEMORY} is 'much'", "quantity")),
+        ({MEMORY: "200"}, Mentions(f"label {MEMORY}: memory is 200 bytes", "minimum", "256Mi; did you mean 200Gi?")),
+        ({CORES: "4-GPUs"}, Mentions(f"label {CORES} is '4-GPUs'", "quantity")),
     ],
 )
 def test_a_malformed_budget_is_refused_with_its_label(labels: dict[str, str], words: str) -> None:

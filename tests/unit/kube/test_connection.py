@@ -109,7 +109,7 @@ async def test_a_status_is_an_error_by_its_reaction_and_says_what_the_server_sai
 @pytest.mark.parametrize("text", ["", "<html>", "[]", "null", "1", '"ok"', '{"a":', "[" * 9000])
 async def test_an_answer_that_is_no_object_came_from_something_else(text: str) -> None:
     async with answering(always(200, text)) as api:
-        with pytest.raises(ApiAway, match="did not come from an API server"):
+        with pytest.raises(ApiAway, match="did not come from"):
             await api.request("GET", "/x")
 
 

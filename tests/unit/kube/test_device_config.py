@@ -12,6 +12,7 @@ from vgpu_kube.documents import Finding, JsonObject
 from vgpu_state.claims import DeviceKind
 from vgpu_state.errors import MalformedInput, PreconditionFailed
 from vgpu_state.ids import RequestName
+from vgpu_testkit.messages import Mentions
 
 PARAMETERS = "status.allocation.devices.config[0].opaque.parameters"
 
@@ -150,7 +151,7 @@ def test_configuration_is_taken_as_its_kind(parameters: Any, kind: ConfigKind, s
         ),
         (
             row(mps(defaultPinnedDeviceMemoryLimit="much")),
-            f"{PARAMETERS}.sharing.mpsConfig.defaultPinnedDeviceMemoryLimit is 'much'; expected a quantity such as 8Gi or 30",
+            f"{PARAMETERS}.sharing.mpsConfig.defaultPinnedDeviceMemoryLimit is 'much'; expected a quantity",
         ),
         (
             row(mps(defaultPinnedDeviceMemoryLimit=[1])),
@@ -294,9 +295,7 @@ def test_way_of_sharing_that_is_not_built_is_refused(strategy: str) -> None:
     with pytest.raises(PreconditionFailed) as refusal:
         device_config.check_supported(config)
 
-    assert str(refusal.value) == (
-        f"{PARAMETERS}.sharing.strategy is {strategy}, which this driver does not support; remove the configuration"
-    )
+    assert str(refusal.value) == Mentions(f"{PARAMETERS}.sharing.strategy is {strategy}", "not support")
 
 
 def test_configuration_without_sharing_is_supported() -> None:

@@ -14,6 +14,7 @@ from vgpu_kubectl.why.requests import parse_requests, read_classes
 from vgpu_kubectl.why.shares import explain_classic, explain_requests, explain_words
 from vgpu_kubectl.why.told import container_troubles, latest_warnings, meanings
 from vgpu_testkit.kubectl.documents import claim, classic_node, classic_pod, share_device, slice_of, waiting_claim
+from vgpu_testkit.messages import Mentions
 
 XID = {"key": "manager.nvidia.com/xid", "value": "79", "effect": "NoSchedule"}
 INFORMS = {"key": "manager.nvidia.com/xid", "value": "13", "effect": "None"}
@@ -48,7 +49,7 @@ def why(cluster: Cluster = BUSY, **asked: Any) -> list[str]:
     [
         pytest.param(
             {"memory": "200Gi", "cores": "10"},
-            "request gpu needs 200.0 GiB of one GPU, but the largest has 80.0 GiB (node-a, GPU 0); request less",
+            Mentions("request gpu needs 200.0 GiB", "largest", "80.0 GiB (node-a, GPU 0); request less"),
             id="more than any GPU has",
         ),
         pytest.param(

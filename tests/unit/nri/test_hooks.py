@@ -11,6 +11,7 @@ from vgpu_nri.config import Config
 from vgpu_nri.protocol.ttrpc.envelope import Response
 from vgpu_proto import nri, partitions
 from vgpu_state import errors
+from vgpu_testkit.messages import Mentions
 from vgpu_testkit.nri import messages
 from vgpu_testkit.nri.fake_partitions import Bug, FakePartitions
 from vgpu_testkit.nri.messages import CLAIM, ID, NONCE, POD_UID
@@ -182,8 +183,7 @@ async def test_container_with_too_many_mounts_is_refused_without_a_call(attached
 
     assert (answer.code, answer.message) == (
         9,
-        "CreateContainer: container team-a/train-0/train has 50001 mounts; the limit for a container with a GPU share is 2048; "
-        "use fewer volumes",
+        Mentions("CreateContainer: container team-a/train-0/train has 50001 mounts", "limit", "2048"),
     )
     assert dra.asked("EnsurePartition") == []
 

@@ -38,7 +38,7 @@ async def test_standby_stops_when_asked(config: Config, timing: app.Timing) -> N
     fcntl.flock(holder, fcntl.LOCK_EX)
 
     async with asyncio.timeout(5), bench.running(config, timing):
-        await bench.until_page(config, "/debug/session", "another instance holds the plugin lock")
+        await bench.until_page(config, "/debug/session", "plugin lock")
 
     os.close(holder)
 

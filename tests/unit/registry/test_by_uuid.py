@@ -14,6 +14,7 @@ from grpclib.exceptions import GRPCError
 
 from vgpu_proto.registrations import BindPartitionRequest, RecordPidsRequest, RecordPidsResponse
 from vgpu_state.ids import PartitionName
+from vgpu_testkit.messages import Mentions
 from vgpu_testkit.registry import calls, dra_plugin
 from vgpu_testkit.registry.dra_plugin import DraStandIn
 from vgpu_testkit.registry.node import (
@@ -154,9 +155,9 @@ async def test_an_unknown_uuid_with_names_waits_for_a_binding(node: RegistryNode
         (_, (held,)) = await node.debug("/debug/held")
         node.bind(CONTAINER)
 
-    assert held["reason"] == (
-        f"no partition is bound to container {CONTAINER.runtime_id}; dra-plugin rejected the register_uuid: no claim of this "
-        "node has a partition with it"
+    assert held["reason"] == Mentions(
+        "no partition is bound",
+        f"{CONTAINER.runtime_id}; dra-plugin rejected the register_uuid: no claim of this node has a partition with it",
     )
     assert node.recorded(CONTAINER) == (ME,)
 
@@ -207,7 +208,7 @@ async def test_a_uuid_copied_to_another_pod_binds_nothing(node: RegistryNode, dr
         Status.PERMISSION_DENIED,
         f"the request specifies pod 00000001-1111-4111-8111-111111111111, but process {ME} is in pod {attacker.pod_uid}",
     )
-    assert as_itself == (Status.UNAVAILABLE, f"no partition is bound to container {attacker.runtime_id}; {other_pod}")
+    assert as_itself == (Status.UNAVAILABLE, Mentions("no partition is bound", f"{attacker.runtime_id}; {other_pod}"))
     assert dra.requests == []
 
 

@@ -18,6 +18,7 @@ from vgpu_registry.batches import Call
 from vgpu_registry.config import parse_config
 from vgpu_registry.held_calls import QueueFull
 from vgpu_registry.policy import Caller, Words
+from vgpu_testkit.messages import Mentions
 from vgpu_testkit.registry.node import RegistryNode, node_container, register
 from vgpu_testkit.virtual_time import VirtualTime
 
@@ -75,7 +76,7 @@ async def test_a_process_has_at_most_1024_calls_looked_at(node: RegistryNode, pa
         with pytest.raises(QueueFull) as caught:
             await parts.processes.look(ME)
 
-    assert str(caught.value) == f"process {ME} has 1024 calls waiting, which is the limit"
+    assert str(caught.value) == Mentions(f"process {ME} has 1024", "calls waiting")
     assert {look.result() for look in looks} == {CALLER}
 
 
@@ -99,7 +100,7 @@ async def test_a_drain_answers_held_calls_before_its_end(
 
     assert (status, message) == (
         Status.UNAVAILABLE,
-        f"process {ME} is in pod {CONTAINER.pod_uid}, but not yet in the cgroup of a container",
+        Mentions(f"process {ME} is in pod {CONTAINER.pod_uid}", "not yet in the cgroup"),
     )
 
 

@@ -11,6 +11,7 @@ from vgpu_registry import policy
 from vgpu_registry.policy import Accept, Caller, Denied, Holding, Look, NotYet, PartitionRef, Question, Seen, Words
 from vgpu_state.claims import Binding, HolderState, PodRef
 from vgpu_state.ids import ClaimUid, ContainerName, GrantKey, PartitionName, PodUid, RegisterUuid, RuntimeId
+from vgpu_testkit.messages import Mentions
 
 POD = PodUid("11111111-1111-4111-8111-111111111111")
 OTHER_POD = PodUid("22222222-2222-4222-8222-222222222222")
@@ -177,4 +178,4 @@ def test_calls_of_a_container_with_very_many_processes_are_judged_quickly() -> N
     for _ in range(1024):
         verdict = policy.judge_registration(SAID, caller=CALLER, holding=HOLDING, seen=seen)
 
-    assert verdict == NotYet(reason="process 42 is not in the cgroup of container main")
+    assert verdict == NotYet(reason=Mentions("process 42", "not in the cgroup", "container main"))

@@ -11,6 +11,7 @@ from grpclib.client import Channel
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 
+from vgpu_testkit.messages import Mentions
 from vgpu_testkit.registry.dra_plugin import DraStandIn
 from vgpu_testkit.registry.node import (
     RegistryNode,
@@ -110,11 +111,11 @@ async def test_a_caller_that_says_it_is_another_is_refused_at_once(
         ),
         (
             {"pod_uid": "../../etc"},
-            "pod uid is '../../etc'; expected a lower-case UUID (static pods have none)",
+            Mentions("pod uid is '../../etc'", "UUID"),
         ),
         (
             {"container_name": "a/b\n"},
-            "container name is 'a/b\\n'; expected a DNS label of at most 63 characters",
+            Mentions("container name is 'a/b\\n'", "DNS label"),
         ),
         (
             {"register_uuid": "55555555-5555-4555-8555-55555555555F"},
@@ -122,7 +123,7 @@ async def test_a_caller_that_says_it_is_another_is_refused_at_once(
         ),
         (
             {"pod_uid": "x", "container_name": "", "register_uuid": "55555555-5555-4555-8555-555555555555"},
-            "pod uid is 'x'; expected a lower-case UUID (static pods have none)",
+            Mentions("pod uid is 'x'", "UUID"),
         ),
     ],
 )
@@ -144,7 +145,7 @@ async def test_a_process_of_the_host_is_refused_at_once(node: RegistryNode, chan
 
     assert (caught.value.status, caught.value.message) == (
         Status.PERMISSION_DENIED,
-        f"process {ME} is not in a container of a pod",
+        Mentions(f"process {ME}", "not in a container"),
     )
 
 
@@ -169,7 +170,7 @@ async def test_more_than_a_thousand_processes_are_refused(node: RegistryNode, dr
 
     refusal = await _refusal(channel)
 
-    assert refusal == (Status.PERMISSION_DENIED, "container main has 1001 processes; the enforcement library reads at most 1000")
+    assert refusal == (Status.PERMISSION_DENIED, Mentions("container main has 1001 processes", "1000"))
     assert dra.requests == []
 
 

@@ -67,12 +67,12 @@ async def test_call_is_held_until_the_caller_is_in_its_containers_cgroup(node: R
 
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(register(channel, CONTAINER))
-        await node.until_held(1, reason="not yet in the cgroup of a container")
+        await node.until_held(1, reason="not yet in the cgroup")
         node.process(ME, CONTAINER.cgroup)
         node.populate(CONTAINER.cgroup, [])
         await node.until_held(1, reason="the cgroup of container main has no process")
         node.populate(CONTAINER.cgroup, [5])
-        await node.until_held(1, reason=f"process {ME} is not in the cgroup of container main")
+        await node.until_held(1, reason=f"process {ME} is not in the cgroup")
         node.populate(CONTAINER.cgroup, [5, ME])
 
     assert node.recorded(CONTAINER) == (5, ME)

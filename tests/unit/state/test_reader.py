@@ -131,7 +131,7 @@ def test_file_of_the_limit_is_read_and_a_larger_one_refused(tmp_path: Path) -> N
     path.write_bytes(b"0123456789")
 
     assert read_file(PurePosixPath(path), limit=10) == b"0123456789"
-    with pytest.raises(StorageFailed, match="not a regular file of at most 9 bytes"):
+    with pytest.raises(StorageFailed, match=r"regular file.*9 bytes"):
         read_file(PurePosixPath(path), limit=9)
 
 

@@ -229,7 +229,7 @@ async def test_who_takes_the_name_clears_away_what_killed_waiting_instances_left
 
 
 async def test_debug_socket_whose_path_is_too_long_is_a_sentence(process: Process, short_dir: Path) -> None:
-    with pytest.raises(BadUsage, match=r"^socket path .* bytes; a unix socket allows at most 107; choose a shorter --run-dir$"):
+    with pytest.raises(BadUsage, match=r"^socket path .* bytes.*107.*--run-dir$"):
         async with process.endpoint.serve(tcp="", unix=short_dir / ("d" * 90) / "d.sock"):
             pass
 

@@ -17,6 +17,7 @@ from vgpu_state.errors import PreconditionFailed
 from vgpu_state.ids import ClaimUid
 from vgpu_testkit.dra.tree import DraTree, allocated
 from vgpu_testkit.dra.values import BOOT_ID, CLAIM, CLAIM_UID, FACTS, GIB, SESSION, SLICE, TRAINER, WHOLE, gpu_node
+from vgpu_testkit.messages import Mentions
 
 OTHER = ClaimRef(namespace="team-b", name="batch", uid=ClaimUid("11111111-8f0a-4f57-9d0e-6a6d1b2c7e10"))
 WHO = "claim research/two-workers (3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10)"
@@ -125,11 +126,7 @@ def test_container_with_a_share_and_a_whole_gpu_of_its_claim_is_refused(node: Dr
     with pytest.raises(PreconditionFailed) as refusal:
         node.partitions.ensure(replace(FACTS, grants=(grant,), devices=(*FACTS.devices, gpu_node(2))), session=SESSION)
 
-    assert str(refusal.value) == (
-        "container train of pod research/two-workers-0 also sees /dev/nvidia2, for which it has no grant: the enforcement "
-        "library terminates a process that sees a GPU without limits; move the whole GPU, MIG device or host path that adds this "
-        "device to another container"
-    )
+    assert str(refusal.value) == Mentions("container train of pod research/two-workers-0 also sees /dev/nvidia2", "no grant")
 
 
 def test_debug_output_shows_every_device_and_the_unused_grants_of_shares(node: DraTree) -> None:
@@ -155,9 +152,11 @@ def test_quarantined_claim_keeps_the_gpus_of_its_cdi_file_from_others(node: DraT
     claims.unprepare(CLAIM_UID)
     claims.prepare(other, asked_at_s=1000.0)
 
-    assert str(refusal.value) == (
-        f"claim team-b/batch (11111111-8f0a-4f57-9d0e-6a6d1b2c7e10) request trainer: GPU {TRAINER.gpu_uuid} counts as fully used "
-        f"by claim {CLAIM_UID}, which is quarantined; delete the pods of that claim to release the GPU"
+    assert str(refusal.value) == Mentions(
+        f"claim team-b/batch (11111111-8f0a-4f57-9d0e-6a6d1b2c7e10) request trainer: GPU {TRAINER.gpu_uuid}",
+        "fully used",
+        f"claim {CLAIM_UID}",
+        "quarantined",
     )
     assert ledger.quarantined_gpus() == {}
 

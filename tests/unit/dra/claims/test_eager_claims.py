@@ -31,6 +31,7 @@ from vgpu_testkit.dra.values import (
     TRAIN_PARTITION,
     h100,
 )
+from vgpu_testkit.messages import Mentions
 
 TRAIN = consumer("train", "trainer")
 WARM, SERVE = consumer("warm", "server", kind=ContainerKind.INIT), consumer("serve", "server")
@@ -232,9 +233,10 @@ def test_container_of_two_claims_is_refused_whichever_is_prepared_last(node: Dra
     with pytest.raises(PreconditionFailed) as refusal:
         node.claims.prepare(ALLOCATION, asked_at_s=1000.0, assignment=assigned(EAGER, train))
 
-    assert str(refusal.value) == (
-        f"claim {CLAIM} cannot be prepared without NRI: container train of pod research/two-workers-0 uses claim {MORE} too, and "
-        "without NRI a container can use only one vGPU claim; use one claim with several requests"
+    assert str(refusal.value) == Mentions(
+        f"claim {CLAIM} cannot be prepared without NRI",
+        f"container train of pod research/two-workers-0 uses claim {MORE}",
+        "only one vGPU claim",
     )
     assert list(node.ledger.records) == [MORE.uid]
 

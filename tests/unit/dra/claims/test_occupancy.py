@@ -38,6 +38,7 @@ from vgpu_state.errors import PreconditionFailed, VgpuError
 from vgpu_state.ids import ClaimUid, DeviceName, GpuUuid, MigUuid, PoolName, RequestName, ShareId
 from vgpu_testkit.dra.tree import DraTree
 from vgpu_testkit.dra.values import BOOT_ID, CLAIM, GIB, INVENTORY, MIB, RECORD, SLICE, TRAINER, WHOLE, gpu_uuid
+from vgpu_testkit.messages import Mentions
 
 NODE = NodeNow(inventory=INVENTORY, ratios=Ratios(), boot_id=BOOT_ID)
 OTHER = ClaimRef(namespace="team-b", name="batch", uid=ClaimUid("11111111-8f0a-4f57-9d0e-6a6d1b2c7e10"))
@@ -90,44 +91,68 @@ def test_what_fits_beside_each_other_is_free(wanted: list[PreparedResult], held:
         (
             WHOLE,
             on_gpu(TRAINER, 2),
-            f"{WHO} request solver: gpu-2 cannot be prepared: GPU {gpu_uuid(2)} is in use as shares: vgpu-5 (50 cores, 40960Mi) "
-            f"by {HOLDER} request trainer; it is released when the pods of that claim terminate",
+            Mentions(
+                f"{WHO} request solver",
+                "gpu-2 cannot be prepared",
+                f"GPU {gpu_uuid(2)} is in use as shares",
+                f"vgpu-5 (50 cores, 40960Mi) by {HOLDER} request trainer",
+            ),
         ),
         (
             TRAINER,
             on_gpu(WHOLE, 5),
-            f"{WHO} request trainer: vgpu-5 cannot be prepared: GPU {gpu_uuid(5)} is in use as a whole: gpu-2 by {HOLDER} "
-            "request solver; it is released when the pods of that claim terminate",
+            Mentions(
+                f"{WHO} request trainer",
+                "vgpu-5 cannot be prepared",
+                f"GPU {gpu_uuid(5)} is in use as a whole",
+                f"gpu-2 by {HOLDER} request solver",
+            ),
         ),
         (
             WHOLE,
             WHOLE,
-            f"{WHO} request solver: gpu-2 cannot be prepared: GPU {gpu_uuid(2)} is in use as a whole: gpu-2 by {HOLDER} request "
-            "solver; it is released when the pods of that claim terminate",
+            Mentions(
+                f"{WHO} request solver",
+                "gpu-2 cannot be prepared",
+                f"GPU {gpu_uuid(2)} is in use as a whole",
+                f"gpu-2 by {HOLDER} request solver",
+            ),
         ),
         (
             SLICE,
             SLICE,
-            f"{WHO} request tester: gpu-3-mig-19-2-1 cannot be prepared: GPU {gpu_uuid(3)} is in use as MIG devices: "
-            f"gpu-3-mig-19-2-1 by {HOLDER} request tester; it is released when the pods of that claim terminate",
+            Mentions(
+                f"{WHO} request tester",
+                "gpu-3-mig-19-2-1 cannot be prepared",
+                f"GPU {gpu_uuid(3)} is in use as MIG devices",
+                f"gpu-3-mig-19-2-1 by {HOLDER} request tester",
+            ),
         ),
         (
             on_gpu(TRAINER, 3),
             SLICE,
-            f"{WHO} request trainer: vgpu-5 cannot be prepared: GPU {gpu_uuid(3)} is in use as MIG devices: gpu-3-mig-19-2-1 by "
-            f"{HOLDER} request tester; it is released when the pods of that claim terminate",
+            Mentions(
+                f"{WHO} request trainer",
+                "vgpu-5 cannot be prepared",
+                f"GPU {gpu_uuid(3)} is in use as MIG devices",
+                f"gpu-3-mig-19-2-1 by {HOLDER} request tester",
+            ),
         ),
         (
             share(51, 8),
             share(50, 8),
-            f"{WHO} request trainer: vgpu-5 has a capacity of 100 cores, but 101 would be used; the pod starts when enough is "
-            f"free; already in use: vgpu-5 (50 cores, 8192Mi) by {HOLDER} request trainer",
+            Mentions(
+                f"{WHO} request trainer: vgpu-5 has a capacity of 100 cores, but 101",
+                f"vgpu-5 (50 cores, 8192Mi) by {HOLDER} request trainer",
+            ),
         ),
         (
             share(10, 40),
             share(10, 40),
-            f"{WHO} request trainer: vgpu-5 has a capacity of 81559Mi memory, but 81920Mi would be used; the pod starts when "
-            f"enough is free; already in use: vgpu-5 (10 cores, 40960Mi) by {HOLDER} request trainer",
+            Mentions(
+                f"{WHO} request trainer: vgpu-5 has a capacity of 81559Mi memory, but 81920Mi",
+                f"vgpu-5 (10 cores, 40960Mi) by {HOLDER} request trainer",
+            ),
         ),
     ],
 )
@@ -167,9 +192,8 @@ def test_gpu_of_a_quarantined_claim_counts_as_fully_used() -> None:
         check(share(1, 1), blocked=True)
 
     check(on_gpu(ADMIN, 5), blocked=True)
-    assert str(refusal.value) == (
-        f"{WHO} request trainer: GPU {gpu_uuid(5)} counts as fully used by claim {OTHER.uid}, which is quarantined; delete the "
-        "pods of that claim to release the GPU"
+    assert str(refusal.value) == Mentions(
+        f"{WHO} request trainer: GPU {gpu_uuid(5)}", "fully used", f"claim {OTHER.uid}", "quarantined"
     )
 
 

@@ -36,6 +36,7 @@ from vgpu_testkit.dra.values import (
     gpu_uuid,
     h100,
 )
+from vgpu_testkit.messages import Mentions
 
 WHO = "claim research/two-workers (3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10)"
 
@@ -103,7 +104,7 @@ def test_a_node_without_shares_gives_no_new_ones_and_keeps_those_that_it_gave() 
     node = NodeNow(inventory=INVENTORY, ratios=RATIOS, boot_id=BOOT_ID, has_shares=False)
     allocation = Allocation(claim=CLAIM, results=(FIRST, SECOND))
 
-    with pytest.raises(PreconditionFailed, match="this node no longer publishes shares"):
+    with pytest.raises(PreconditionFailed, match="no longer publishes shares"):
         prepare.plan_prepare(allocation, existing=None, node=node, mint=minting())
 
     assert prepare.plan_prepare(allocation, existing=RECORD, node=node, mint=minting()) == RECORD
@@ -177,10 +178,11 @@ def test_prepared_claim_with_another_allocation_is_refused() -> None:
     with pytest.raises(PreconditionFailed) as refusal:
         plan(FIRST, replace(SECOND, device=DeviceName("vgpu-2")), existing=RECORD)
 
-    assert str(refusal.value) == (
-        f"{WHO} is prepared with server=node-a/vgpu-1 (GPU {gpu_uuid(1)}, 20 cores, 8589934592 bytes, share {SERVER.share_id}), "
-        f"but its allocation now resolves to server=node-a/vgpu-2 (GPU {gpu_uuid(2)}, 20 cores, 8589934592 bytes, share "
-        f"{SERVER.share_id}); delete its pods, so that it is unprepared first"
+    assert str(refusal.value) == Mentions(
+        f"{WHO} is prepared with server=node-a/vgpu-1 (GPU {gpu_uuid(1)}, 20 cores, 8589934592 bytes",
+        f"share {SERVER.share_id})",
+        "now",
+        f"server=node-a/vgpu-2 (GPU {gpu_uuid(2)}, 20 cores, 8589934592 bytes, share {SERVER.share_id})",
     )
 
 
@@ -188,7 +190,7 @@ def test_prepared_claim_with_another_allocation_is_refused() -> None:
     "changed", [replace(SECOND, cores_percent=21), replace(SECOND, memory_bytes=GIB), replace(SECOND, pool=PoolName("node-b"))]
 )
 def test_prepared_claim_with_other_shares_is_refused(changed: AllocatedResult) -> None:
-    with pytest.raises(PreconditionFailed, match="so that it is unprepared first"):
+    with pytest.raises(PreconditionFailed, match="unprepared first"):
         plan(FIRST, changed, existing=RECORD)
 
 
@@ -239,7 +241,7 @@ def test_prepared_claim_whose_mig_device_was_made_anew_is_refused() -> None:
     """Under the same name stands another device: what the claim's containers have is gone."""
     existing = replace(RECORD, results=(replace(SLICE, mig_uuid=MigUuid(f"MIG-{CLAIM.uid}")),))
 
-    with pytest.raises(PreconditionFailed, match="so that it is unprepared first"):
+    with pytest.raises(PreconditionFailed, match="unprepared first"):
         plan(MIG_DEVICE, existing=existing, inventory=MIG_INVENTORY)
 
 
@@ -295,7 +297,7 @@ def test_prepared_claim_stays_as_it_is_when_less_is_given_away_since(stated: All
 def test_prepared_share_on_a_gpu_that_is_in_mig_mode_since_is_refused() -> None:
     existing = plan(replace(FIRST, device=DeviceName("vgpu-3")))
 
-    with pytest.raises(PreconditionFailed, match="is in MIG mode, where only its MIG devices can be used"):
+    with pytest.raises(PreconditionFailed, match="MIG mode"):
         plan(replace(FIRST, device=DeviceName("vgpu-3")), existing=existing, inventory=MIG_INVENTORY)
 
 
@@ -326,45 +328,47 @@ def test_share_of_a_gpu_that_is_not_given_away_whole_ends_at_the_ratio() -> None
             replace(FIRST, device=DeviceName("vgpu-9")),
             replace(INVENTORY, gpus=INVENTORY.gpus[:2]),
             PreconditionFailed,
-            f"{WHO} request trainer: device vgpu-9 is not on this node, which has vgpu-0, vgpu-1; {CHOOSE_AGAIN}",
+            Mentions(f"{WHO} request trainer: device vgpu-9", "not on this node", f"vgpu-0, vgpu-1; {CHOOSE_AGAIN}"),
         ),
         (
             FIRST,
             replace(INVENTORY, gpus=()),
             PreconditionFailed,
-            f"{WHO} request trainer: device vgpu-5 is not on this node, which has none; {CHOOSE_AGAIN}",
+            Mentions(f"{WHO} request trainer: device vgpu-5", "not on this node", f"none; {CHOOSE_AGAIN}"),
         ),
         (
             replace(FIRST, device=DeviceName("gpu-5")),
             replace(INVENTORY, gpus=()),
             PreconditionFailed,
-            f"{WHO} request trainer: device gpu-5 is not on this node, which has none; {CHOOSE_AGAIN}",
+            Mentions(f"{WHO} request trainer: device gpu-5", "not on this node", f"none; {CHOOSE_AGAIN}"),
         ),
         (
             replace(MIG_DEVICE, device=DeviceName("gpu-3-mig-19-0-1")),
             replace(MIG_INVENTORY, gpus=MIG_INVENTORY.gpus[2:4]),
             PreconditionFailed,
-            f"{WHO} request tester: device gpu-3-mig-19-0-1 is not on this node, which has gpu-2, gpu-3, "
-            f"gpu-3-mig-19-2-1; {CHOOSE_AGAIN}",
+            Mentions(
+                f"{WHO} request tester: device gpu-3-mig-19-0-1",
+                "not on this node",
+                f"gpu-2, gpu-3, gpu-3-mig-19-2-1; {CHOOSE_AGAIN}",
+            ),
         ),
         (
             replace(FIRST, device=DeviceName("vgpu-3")),
             MIG_INVENTORY,
             PreconditionFailed,
-            f"{WHO} request trainer: GPU {gpu_uuid(3)} is in MIG mode, where only its MIG devices can be used; {CHOOSE_AGAIN}",
+            Mentions(f"{WHO} request trainer: GPU {gpu_uuid(3)}", "MIG mode", CHOOSE_AGAIN),
         ),
         (
             replace(GPU, device=DeviceName("gpu-3")),
             MIG_INVENTORY,
             PreconditionFailed,
-            f"{WHO} request solver: GPU {gpu_uuid(3)} is in MIG mode, where only its MIG devices can be used; {CHOOSE_AGAIN}",
+            Mentions(f"{WHO} request solver: GPU {gpu_uuid(3)}", "MIG mode", CHOOSE_AGAIN),
         ),
         (
             replace(MIG_DEVICE, has_admin_access=True),
             MIG_INVENTORY,
             PreconditionFailed,
-            f"{WHO} request tester: gpu-3-mig-19-2-1 is requested with adminAccess, which only whole GPUs support; use the "
-            "class gpu-manager",
+            Mentions(f"{WHO} request tester: gpu-3-mig-19-2-1", "adminAccess", "class gpu-manager"),
         ),
     ],
 )

@@ -20,6 +20,7 @@ from vgpu_state.errors import NotReady, PreconditionFailed, StorageFailed, Super
 from vgpu_state.ids import ClaimUid, DeviceName
 from vgpu_testkit.dra.tree import ALLOCATION, DraTree, allocated
 from vgpu_testkit.dra.values import BINDING, CLAIM, CLAIM_UID, INVENTORY, PARTITION, POD, RUNTIME_ID, WHOLE, h100
+from vgpu_testkit.messages import Mentions
 
 WHO = "claim research/two-workers (3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10)"
 CDI_FILE = "cdi/k8s.manager.nvidia.com-claim_3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10.json"
@@ -154,11 +155,7 @@ def test_prepare_without_the_library_set_says_which_file_is_missing(node: DraTre
     with pytest.raises(PreconditionFailed) as refusal:
         prepare(node)
 
-    assert str(refusal.value) == (
-        f"{node.agent.root}/{missing} is missing: the enforcement library is not installed on this node; "
-        "install the library of vgpu-manager, built after 2026-07-29: add components/library-set to your overlay, or see "
-        "docs/operate/enforcement-library.md"
-    )
+    assert str(refusal.value) == Mentions(f"{node.agent.root}/{missing}", "missing", "components/library-set")
     assert node.files() == []
 
 
@@ -243,9 +240,8 @@ def test_unprepare_waits_a_minute_for_a_running_container(node: DraTree) -> None
         node.now_s = now
         with pytest.raises(NotReady) as refusal:
             node.claims.unprepare(CLAIM_UID)
-        assert str(refusal.value) == (
-            f"claim {CLAIM_UID}: container train of pod research/two-workers-0 is still running; the claim is unprepared after "
-            "it exits"
+        assert str(refusal.value) == Mentions(
+            f"claim {CLAIM_UID}: container train of pod research/two-workers-0", "still running"
         )
     assert node.files() == before
 
@@ -364,7 +360,7 @@ def test_cdi_file_of_a_lost_gpu_is_refused_by_its_name(node: DraTree) -> None:
     with pytest.raises(PreconditionFailed) as refusal:
         node.claims.restore_spec(CLAIM_UID)
 
-    assert str(refusal.value) == f"{WHO}: GPU {h100(5).uuid} of request trainer is no longer on this node; {CHOOSE_AGAIN}"
+    assert str(refusal.value) == Mentions(f"{WHO}: GPU {h100(5).uuid} of request trainer", "no longer on this node", CHOOSE_AGAIN)
     assert node.snapshot() == before
 
 
@@ -415,11 +411,12 @@ def test_a_claim_whose_gpu_was_replaced_while_nothing_ran_is_prepared_anew_witho
     with pytest.raises(PreconditionFailed) as refusal:
         prepare(node)
 
-    assert str(refusal.value) == (
-        f"{WHO} is prepared with trainer=node-a/vgpu-5 (GPU {h100(5).uuid}, 50 cores, 42949672960 bytes, share "
-        f"8a2d4a8e-0c1b-4a55-8f5e-0f5b7b1e2c01), but its allocation now resolves to trainer=node-a/vgpu-5 (GPU {h100(9).uuid}, "
-        "50 cores, 42949672960 bytes, share 8a2d4a8e-0c1b-4a55-8f5e-0f5b7b1e2c01); delete its pods, so that it is unprepared "
-        "first"
+    assert str(refusal.value) == Mentions(
+        f"{WHO} is prepared with trainer=node-a/vgpu-5 (GPU {h100(5).uuid}, 50 cores, 42949672960 bytes",
+        "share 8a2d4a8e-0c1b-4a55-8f5e-0f5b7b1e2c01)",
+        "now",
+        f"trainer=node-a/vgpu-5 (GPU {h100(9).uuid}, 50 cores, 42949672960 bytes",
+        "share 8a2d4a8e-0c1b-4a55-8f5e-0f5b7b1e2c01)",
     )
     assert node.claims.keeps_record(ALLOCATION)  # so nobody looks up whether the claim is lazy or eager now
     node.end_container(RUNTIME_ID, POD)

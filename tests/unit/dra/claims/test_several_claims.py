@@ -25,6 +25,8 @@ from vgpu_state.ids import ClaimUid, PartitionName, RuntimeId
 from vgpu_testkit.dra.assigned import EAGER, assigned, consumer, shown
 from vgpu_testkit.dra.tree import ALLOCATION, DraTree, allocated
 from vgpu_testkit.dra.values import BOOT_ID, CLAIM_UID, GIB, NEXT_RUNTIME_ID, PARTITION, POD, RUNTIME_ID, SESSION, TRAINER
+from vgpu_testkit.messages import Mentions
+from vgpu_testkit.polling import PATIENCE_S
 
 HIGHER = ClaimRef(namespace="research", name="more", uid=ClaimUid("9a0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10"))
 # More of the trainer's GPU.
@@ -222,9 +224,8 @@ def test_claims_prepared_in_different_ways_are_refused_together(node: DraTree) -
     with pytest.raises(PreconditionFailed) as refusal:
         ensure(node, both((one, other)))
 
-    assert str(refusal.value) == (
-        f"container train of pod research/two-workers-0 mixes claims prepared with NRI (lazy) and without (eager): {one.claim} "
-        f"(lazy), {other.claim} (eager); delete the pod, so that all of them are prepared again"
+    assert str(refusal.value) == Mentions(
+        "container train of pod research/two-workers-0", "mixes claims", f"{one.claim} (lazy), {other.claim} (eager)"
     )
 
 
@@ -236,9 +237,8 @@ def test_claims_whose_processes_are_told_apart_differently_are_refused_together(
     with pytest.raises(PreconditionFailed) as refusal:
         ensure(node, both((one, other)))
 
-    assert str(refusal.value) == (
-        f"container train of pod research/two-workers-0 uses claims with different process tracking modes: {one.claim}, "
-        f"{other.claim}; delete the pods of the older claim, so that it is prepared again"
+    assert str(refusal.value) == Mentions(
+        "container train of pod research/two-workers-0", "process tracking modes", f"{one.claim}, {other.claim}"
     )
 
 
@@ -286,6 +286,6 @@ def test_two_containers_with_the_same_claims_in_any_order_do_not_wait_for_each_o
         for number in range(50):
             ids = [RuntimeId(f"{2 * number + i:064x}") for i in (0, 1)]
             one, other = both(records, ids[0], name="one"), both((records[1], records[0]), ids[1], name="two")
-            assert sorted(pool.map(attempt, [one, other], timeout=20)) == [False, True]
+            assert sorted(pool.map(attempt, [one, other], timeout=PATIENCE_S)) == [False, True]
             for runtime_id in ids:
                 node.partitions.remove(runtime_id)

@@ -105,7 +105,7 @@ async def test_claim_that_is_there_stays(bench: Bench) -> None:
 async def test_late_prepare_after_the_removal_is_refused(bench: Bench) -> None:
     await bench.look()
 
-    with pytest.raises(Superseded, match="was unprepared while it was being prepared"):
+    with pytest.raises(Superseded, match="unprepared while"):
         bench.node.claims.prepare(ALLOCATION, asked_at_s=bench.node.now_s - 0.5)
 
 

@@ -23,6 +23,7 @@ from vgpu_proto import dra_v1, dra_v1beta1
 from vgpu_state.claims import ClaimRecord, ClaimRef, PodRef
 from vgpu_state.errors import NotReady, PreconditionFailed
 from vgpu_testkit.dra.tree import DraTree
+from vgpu_testkit.messages import Mentions
 from vgpu_testkit.node.manifests import Manifest, Share
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
@@ -119,9 +120,10 @@ async def test_last_refusal_is_said_with_what_was_waited_for_in_vain(node: DraTr
 
     answers = await dra_node(node, RefusedPods(CLAIM)).prepare_all(asked(CLAIM))
 
-    assert answers[CLAIM.uid] == (
-        "claim research/one (11111111-8f0a-4f57-9d0e-6a6d1b2c7e10): nri-plugin has no session, and the claim's pods could not be "
-        "read within 0.5 s: API server rejected pod research/a: 403 forbidden"
+    assert answers[CLAIM.uid] == Mentions(
+        "claim research/one (11111111-8f0a-4f57-9d0e-6a6d1b2c7e10)",
+        "no session",
+        "within 0.5 s: API server rejected pod research/a: 403 forbidden",
     )
 
 
@@ -210,8 +212,8 @@ async def test_unprepare_that_comes_while_a_claim_is_looked_up_wins(node: DraTre
     node.now_s += 1
     await dra.unprepare_all(asked(CLAIM))
 
-    assert (await preparing)[CLAIM.uid] == (
-        "claim research/one (11111111-8f0a-4f57-9d0e-6a6d1b2c7e10) was unprepared while it was being prepared; kubelet may retry"
+    assert (await preparing)[CLAIM.uid] == Mentions(
+        "claim research/one (11111111-8f0a-4f57-9d0e-6a6d1b2c7e10)", "unprepared while"
     )
     assert node.files() == []
 

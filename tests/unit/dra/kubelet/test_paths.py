@@ -10,6 +10,7 @@ from vgpu_daemon.run import BadUsage
 from vgpu_dra.config import parse_config
 from vgpu_dra.kubelet.paths import KubeletPaths
 from vgpu_state.ids import PodUid
+from vgpu_testkit.messages import Mentions
 
 POD = PodUid("7f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10")
 
@@ -42,9 +43,8 @@ def test_service_socket_that_does_not_fit_is_refused_with_the_option() -> None:
     with pytest.raises(BadUsage) as refusal:
         parse_config(["--claims-from=/c", f"--kubelet-dir=/{'k' * 43}", f"--pod-uid={POD}"], {})
 
-    assert str(refusal.value) == (
-        f"socket path /{'k' * 43}/plugins/manager.nvidia.com/{POD} has 108 bytes; "
-        "a unix socket allows at most 107; choose a shorter --kubelet-dir"
+    assert str(refusal.value) == Mentions(
+        f"socket path /{'k' * 43}/plugins/manager.nvidia.com/{POD} has 108 bytes", "107", "--kubelet-dir"
     )
 
 

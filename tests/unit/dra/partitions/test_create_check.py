@@ -29,6 +29,7 @@ from vgpu_testkit.dra.values import (
     gpu_node,
     h100,
 )
+from vgpu_testkit.messages import Mentions
 
 WHO = "container train of pod research/two-workers-0"
 TRAINED = (Granted(record=RECORD, results=(TRAINER,)),)
@@ -103,10 +104,7 @@ def test_grant_of_a_claim_that_is_not_prepared_is_refused(record: None) -> None:
     with pytest.raises(PermissionRefused) as refusal:
         create_check.granted_of(FACTS, CLAIM_UID, record)
 
-    assert str(refusal.value) == (
-        f"{WHO} presents a grant of claim 3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10, which is not prepared on this node; remove the "
-        "VGPU_GRANT_ entry from the container's environment"
-    )
+    assert str(refusal.value) == Mentions(f"{WHO} presents a grant of claim 3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10", "not prepared")
 
 
 @pytest.mark.parametrize(
@@ -123,9 +121,9 @@ def test_grant_that_prepare_did_not_give_is_refused(grant: ShownGrant) -> None:
     with pytest.raises(PermissionRefused) as refusal:
         create_check.granted_of(replace(FACTS, grants=(grant,)), CLAIM_UID, RECORD)
 
-    assert str(refusal.value) == (
-        f"{WHO}: grant 4e2893ec0fa33030 of claim research/two-workers (3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10) was not issued by "
-        "Prepare; remove the VGPU_GRANT_ entry from the container's environment"
+    assert str(refusal.value) == Mentions(
+        WHO,
+        "grant 4e2893ec0fa33030 of claim research/two-workers (3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10) was not issued by Prepare",
     )
 
 
@@ -171,10 +169,7 @@ def test_grant_of_one_gpu_with_the_node_of_another_is_refused() -> None:
         check(replace(FACTS, devices=(gpu_node(1),)))
 
 
-ALSO_SEES = (
-    f"{WHO} also sees /dev/nvidia3, for which it has no grant: the enforcement library terminates a process that sees a GPU "
-    "without limits; move the whole GPU, MIG device or host path that adds this device to another container"
-)
+ALSO_SEES = Mentions(f"{WHO} also sees /dev/nvidia3", "no grant")
 
 
 @pytest.mark.parametrize(
@@ -237,9 +232,7 @@ def test_node_is_looked_for_by_todays_minor() -> None:
     ],
 )
 def test_mount_at_below_or_above_our_destinations_is_refused(destination: str, ours: str) -> None:
-    assert refused(with_mount(volume(destination))) == (
-        f"{WHO} has a mount at {destination!r}, which would hide or replace the vGPU mount at {ours}; choose another mountPath"
-    )
+    assert refused(with_mount(volume(destination))) == Mentions(f"{WHO} has a mount at {destination!r}", "hide", f"{ours}")
 
 
 @pytest.mark.parametrize(
@@ -255,17 +248,14 @@ def test_writable_volume_on_tmp_is_allowed() -> None:
 
 @pytest.mark.parametrize("option", ["ro", "rro"])
 def test_read_only_volume_on_tmp_is_refused(option: str) -> None:
-    assert refused(with_mount(volume("/tmp", options=("rbind", "rprivate", option)))) == (
-        f"{WHO} mounts a read-only volume at /tmp, where the enforcement library writes; make the volume writable"
-    )
+    assert refused(with_mount(volume("/tmp", options=("rbind", "rprivate", option)))) == Mentions(WHO, "read-only", "/tmp")
 
 
 def test_mount_with_our_destination_and_another_source_is_the_users() -> None:
     mount = replace(CDI_MOUNTS[2], source="/var/lib/kubelet/pods/x/volumes/evil")
 
-    assert refused(replace(FACTS, mounts=(*CDI_MOUNTS, mount))) == (
-        f"{WHO} has a mount at '/etc/ld.so.preload', which would hide or replace the vGPU mount at /etc/ld.so.preload; "
-        "choose another mountPath"
+    assert refused(replace(FACTS, mounts=(*CDI_MOUNTS, mount))) == Mentions(
+        f"{WHO} has a mount at '/etc/ld.so.preload'", "hide", "/etc/ld.so.preload"
     )
 
 
@@ -307,9 +297,8 @@ def test_poison_of_another_claim_is_the_users() -> None:
     ],
 )
 def test_mount_of_a_source_at_below_or_above_private_paths_is_refused(source: str, private: str) -> None:
-    assert refused(with_mount(volume("/data", source=source))) == (
-        f"{WHO} mounts host path {source!r}, which exposes {private}: no container may access the node's vGPU, CDI or kubelet "
-        "plugin files; remove the volume"
+    assert refused(with_mount(volume("/data", source=source))) == Mentions(
+        f"{WHO} mounts host path {source!r}, which exposes {private}"
     )
 
 

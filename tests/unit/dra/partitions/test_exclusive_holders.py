@@ -48,7 +48,7 @@ def test_holder_whose_stop_was_lost_is_evicted_after_synchronize(
     node.partitions.record_start(RUNTIME_ID, 41)
     node.end_container(RUNTIME_ID, POD)
 
-    with pytest.raises(NotReady, match="the runtime has not yet reported which containers are running"):
+    with pytest.raises(NotReady, match="not yet reported"):
         node.partitions.ensure(other, session=SESSION)
     node.synchronization.synchronize(SESSION, [])
     node.partitions.ensure(other, session=SESSION)
@@ -65,7 +65,7 @@ def test_no_holder_is_evicted_on_the_word_of_an_earlier_session(
     node.partitions.ensure(facts, session=SESSION)
     node.now_s += 121
 
-    with pytest.raises(NotReady, match="the runtime has not yet reported which containers are running"):
+    with pytest.raises(NotReady, match="not yet reported"):
         node.partitions.ensure(other, session=SESSION + 1)
     node.synchronization.synchronize(SESSION + 1, [Replayed(runtime_id=RUNTIME_ID, facts=facts)])
     assert node.partitions.ensure(other, session=SESSION + 1).is_new

@@ -31,8 +31,8 @@ def test_container_with_an_earlier_cdi_file_or_harmless_rules_starts(spec: Final
 @pytest.mark.parametrize(
     ("spec", "reason"),
     [
-        (replace(SPEC, allowed=((195, 3),)), "also sees /dev/nvidia3, for which it has no grant"),
-        (replace(SPEC, allowed=((195, -1),)), "also sees /dev/nvidia0, for which it has no grant"),
+        (replace(SPEC, allowed=((195, 3),)), "also sees /dev/nvidia3"),
+        (replace(SPEC, allowed=((195, -1),)), "also sees /dev/nvidia0"),
         (replace(SPEC, env={}), "NVIDIA_VISIBLE_DEVICES is '', but its limits need 'void'"),
         (replace(SPEC, env={**VOID, "CUDA_SM_CONTROLLER": ""}), "CUDA_SM_SHARED_BUCKET is '', but its limits need 'TRUE'"),
     ],

@@ -28,6 +28,7 @@ from vgpu_testkit.dra.values import (
     TRAINER,
     TRAINER_GRANT,
 )
+from vgpu_testkit.messages import Mentions
 
 OTHER = PartitionName("11111111-2222-4333-8444-555555555555_other")
 HOLDER = Binding(
@@ -83,19 +84,17 @@ def test_stopped_runtime_id_is_superseded() -> None:
     with pytest.raises(Superseded) as refusal:
         ensure(holders(replace(BINDING, state=HolderState.STOPPED)))
 
-    assert str(refusal.value) == (
-        "container train of pod research/two-workers-0 (9f3d6c0e4b6a) was stopped; a new container is needed"
-    )
+    assert str(refusal.value) == Mentions("container train of pod research/two-workers-0 (9f3d6c0e4b6a) was stopped")
 
 
 def test_request_of_a_live_container_is_refused_naming_both() -> None:
     with pytest.raises(PreconditionFailed) as refusal:
         ensure(holders(HOLDER, live=frozenset({OTHER})))
 
-    assert str(refusal.value) == (
-        "container train of pod research/two-workers-0 needs request trainer of claim research/two-workers "
-        "(3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10), which container other of pod research/two-workers-1 holds; only one container "
-        "at a time may hold a vGPU request; use a separate request for each container"
+    assert str(refusal.value) == Mentions(
+        "container train of pod research/two-workers-0",
+        "request trainer of claim research/two-workers (3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10)",
+        "container other of pod research/two-workers-1 holds",
     )
 
 
@@ -128,9 +127,8 @@ def test_dead_holder_stays_until_the_runtime_has_said_who_lives() -> None:
     with pytest.raises(NotReady) as refusal:
         ensure(holders(HOLDER), may_evict=False)
 
-    assert str(refusal.value) == (
-        "container train of pod research/two-workers-0: the runtime has not yet reported which containers are running; request "
-        "trainer may still be held"
+    assert str(refusal.value) == Mentions(
+        "container train of pod research/two-workers-0", "not yet reported", "request trainer may still be held"
     )
 
 

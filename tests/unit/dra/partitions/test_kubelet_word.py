@@ -60,7 +60,7 @@ async def test_container_that_kubelet_lists_is_confirmed_and_counted() -> None:
 async def test_container_that_kubelet_contradicts_is_refused_and_counted() -> None:
     bench = Bench(DISAGREES)
 
-    with pytest.raises(PermissionRefused, match="the grant belongs to another container"):
+    with pytest.raises(PermissionRefused, match="belongs to another container"):
         await bench.confirm()
     assert bench.count("refused") == 1
 

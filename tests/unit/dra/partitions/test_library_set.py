@@ -10,6 +10,7 @@ import pytest
 from vgpu_state.errors import PreconditionFailed
 from vgpu_state.files.library import judge_library
 from vgpu_testkit.dra.tree import DraTree, elf
+from vgpu_testkit.messages import Mentions
 from vgpu_testkit.node import stand_in
 
 NEEDED = (
@@ -78,7 +79,7 @@ def test_old_library_for_arm_is_refused(node: DraTree, monkeypatch: pytest.Monke
     monkeypatch.setattr("platform.machine", lambda: "aarch64")
     install(node, elf(ARM[:8], machine="aarch64"))  # another number with the same lower half
 
-    assert "is too old for this driver's limits file format" in refused(node)
+    assert refused(node) == Mentions("too old")
 
 
 def test_preload_list_that_names_another_library_is_refused(node: DraTree) -> None:

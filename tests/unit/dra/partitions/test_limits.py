@@ -158,13 +158,13 @@ def test_mode_fits_the_pids_that_the_driver_shows_now(mode: CompatibilityMode, v
 
 
 def test_gpu_that_is_gone_is_refused() -> None:
-    with pytest.raises(PreconditionFailed, match="000000000005 of request trainer is no longer on this node"):
+    with pytest.raises(PreconditionFailed, match=r"000000000005 of request trainer.*no longer on this node"):
         limits(TRAINER, inventory=replace(INVENTORY, gpus=(h100(0),)))
 
 
 def test_gpu_that_was_partitioned_since_is_refused() -> None:
     """Whoever switched MIG on found it idle: the claim was prepared, and its container not running just then."""
-    with pytest.raises(PreconditionFailed, match="is in MIG mode and cannot be shared"):
+    with pytest.raises(PreconditionFailed, match="MIG mode"):
         limits(TRAINER, inventory=replace(INVENTORY, gpus=(replace(h100(5), is_mig=True),)))
 
 
@@ -172,5 +172,5 @@ def test_gpu_whose_index_has_no_slot_now_is_refused() -> None:
     """The index may change at a reboot; a GPU without a slot would be seen without limits."""
     moved = replace(h100(5), index=16)
 
-    with pytest.raises(PreconditionFailed, match="GPU 16 of this node can no longer be shared"):
+    with pytest.raises(PreconditionFailed, match=r"GPU 16.*no longer be shared"):
         limits(TRAINER, inventory=replace(INVENTORY, gpus=(moved,)))

@@ -12,6 +12,7 @@ from vgpu_daemon.workers import Workers
 from vgpu_dra.partitions.limits_watch import LimitsWatch
 from vgpu_gpus.process_view import ProcessView
 from vgpu_testkit.dra.tree import DraTree
+from vgpu_testkit.messages import Mentions
 
 
 @pytest.fixture
@@ -33,11 +34,7 @@ async def test_library_that_comes_and_goes_is_noticed_without_a_restart(node: Dr
     os.unlink(library)
     await watch.look()
 
-    fault = (
-        f"GPU shares are unavailable: {library} is missing: the enforcement library is not installed on this node; install the "
-        "library of vgpu-manager, built after 2026-07-29: add components/library-set to your overlay, or see "
-        "docs/operate/enforcement-library.md"
-    )
+    fault = Mentions(f"GPU shares are unavailable: {library}", "missing", "components/library-set")
     assert changes == [fault, None, fault]
 
 

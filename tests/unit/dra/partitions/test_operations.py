@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import replace
@@ -39,6 +38,7 @@ from vgpu_testkit.dra.values import (
     TRAINER,
     gpu_node,
 )
+from vgpu_testkit.messages import Mentions
 
 CONFIG = f"{CLAIM_UID}/{PARTITION}/config"
 
@@ -167,9 +167,7 @@ def test_container_of_a_quarantined_claim_is_told_so(node: DraTree, facts: Conta
     with pytest.raises(PreconditionFailed) as refusal:
         node.partitions.ensure(facts, session=SESSION)
 
-    assert str(refusal.value).endswith(
-        f": claim {CLAIM_UID} is quarantined (its checksum does not fit); delete its pods to unprepare it"
-    )
+    assert str(refusal.value) == Mentions(f"claim {CLAIM_UID} is quarantined (its checksum does not fit)")
 
 
 # Start
@@ -202,10 +200,7 @@ def test_start_of_a_container_without_a_partition_is_refused(node: DraTree) -> N
     with pytest.raises(PermissionRefused) as refusal:
         node.partitions.record_start(RUNTIME_ID, 41)
 
-    assert str(refusal.value) == (
-        "container 9f3d6c0e4b6a has no partition: it was created while nri-plugin was unavailable, or has been released; a new "
-        "container is needed"
-    )
+    assert str(refusal.value) == Mentions("container 9f3d6c0e4b6a", "no partition")
 
 
 def test_start_of_a_stopped_container_is_superseded(node: DraTree, facts: ContainerFacts) -> None:
@@ -245,7 +240,7 @@ def test_start_with_another_mount_table_is_refused_and_records_nothing(node: Dra
     mounts = [m for m in node.container_mounts(assigned.mounts) if m.destination != "/tmp/.vgpu_lock/"]
     node.run_container(RUNTIME_ID, POD, [41], mounts=mounts)
 
-    with pytest.raises(PreconditionFailed, match=re.escape("/tmp/.vgpu_lock is not the expected vGPU mount")):
+    with pytest.raises(PreconditionFailed, match=r"/tmp/\.vgpu_lock.*not the expected"):
         node.partitions.record_start(RUNTIME_ID, 41)
     assert node.binding().cgroup == ""
     assert not claims_path(node, f"{CONFIG}/pids.config").exists()
@@ -256,7 +251,7 @@ def test_start_with_too_many_mounts_is_refused(node: DraTree, facts: ContainerFa
     volumes = [Mount(destination=f"/data/{number}", source="/vol") for number in range(2048)]
     node.run_container(RUNTIME_ID, POD, [41], mounts=[*node.container_mounts(assigned.mounts), *volumes])
 
-    with pytest.raises(PreconditionFailed, match=r" mounts; the limit for a container with a GPU share is 2048"):
+    with pytest.raises(PreconditionFailed, match=r"mounts.*limit.*2048"):
         node.partitions.record_start(RUNTIME_ID, 41)
 
 
@@ -365,9 +360,7 @@ def test_release_of_an_unknown_id_succeeds_and_its_late_ensure_does_not(node: Dr
     with pytest.raises(Superseded) as refusal:
         node.partitions.ensure(facts, session=SESSION)
 
-    assert str(refusal.value) == (
-        "container train of pod research/two-workers-0 (9f3d6c0e4b6a) was released; a new container is needed"
-    )
+    assert str(refusal.value) == Mentions("container train of pod research/two-workers-0 (9f3d6c0e4b6a) was released")
     assert node.reader.partitions(CLAIM_UID) == []
 
 

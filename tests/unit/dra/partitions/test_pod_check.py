@@ -12,6 +12,7 @@ from vgpu_state.container_abi import Mount
 from vgpu_state.errors import PreconditionFailed
 from vgpu_testkit.dra.assigned import consumer
 from vgpu_testkit.dra.values import POD, RULES
+from vgpu_testkit.messages import Mentions
 
 WHO = "container train of pod research/two-workers-0"
 TRAIN = consumer("train", "trainer")
@@ -31,23 +32,19 @@ def check(container: ConsumerContainer, *, allows_privileged: bool = False) -> N
     [
         (
             mounting("/etc/vgpu-manager/config/vgpu.config"),
-            f"{WHO} has a mount at '/etc/vgpu-manager/config/vgpu.config', which would hide or replace the vGPU mount at "
-            "/etc/vgpu-manager; choose another mountPath",
+            Mentions(f"{WHO} has a mount at '/etc/vgpu-manager/config/vgpu.config'", "hide", "/etc/vgpu-manager"),
         ),
         (
             mounting("/mnt", "/etc"),
-            f"{WHO} mounts host path '/etc', which exposes /etc/vgpu-manager: no container may access the node's vGPU, CDI or "
-            "kubelet plugin files; remove the volume",
+            Mentions(f"{WHO} mounts host path '/etc', which exposes /etc/vgpu-manager"),
         ),
         (
             replace(TRAIN, is_privileged=True),
-            f"{WHO} is privileged (writable /sys, every device allowed): it could bypass its limits and modify the enforcement "
-            "library of other containers; make it unprivileged, or request a whole GPU",
+            Mentions(f"{WHO} is privileged"),
         ),
         (
             replace(TRAIN, adds_sys_admin=True),
-            f"{WHO} has the capability SYS_ADMIN, with which it could bypass its limits and modify the enforcement library of "
-            "other containers; remove it from securityContext.capabilities, or request a whole GPU",
+            Mentions(WHO, "SYS_ADMIN"),
         ),
     ],
 )

@@ -16,6 +16,7 @@ from vgpu_state.ids import ClaimUid, ContainerName, PartitionName, PodUid, Regis
 from vgpu_testkit.dra.assigned import EAGER, assigned, consumer, shown
 from vgpu_testkit.dra.tree import ALLOCATION, DraTree
 from vgpu_testkit.dra.values import CLAIM_UID, NEXT_RUNTIME_ID, POD, RUNTIME_ID, SERVE_PARTITION, SESSION, TRAIN_PARTITION
+from vgpu_testkit.messages import Mentions
 
 TRAIN = consumer("train", "trainer")
 WARM, SERVE = consumer("warm", "server", kind=ContainerKind.INIT), consumer("serve", "server")
@@ -75,10 +76,10 @@ def test_second_live_container_is_refused_with_both_names(node: DraTree, record:
     with pytest.raises(PreconditionFailed) as refusal:
         node.eager_bindings.bind(uuid_of(record, SERVE_PARTITION.name), serve)
 
-    assert str(refusal.value) == (
-        "container serve of pod research/two-workers-0 registers for requests server of claim research/two-workers "
-        "(3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10), which container warm of pod research/two-workers-0 holds; only one container at "
-        "a time may hold a vGPU request; use a separate request for each container"
+    assert str(refusal.value) == Mentions(
+        "container serve of pod research/two-workers-0",
+        "requests server of claim research/two-workers (3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10)",
+        "container warm of pod research/two-workers-0 holds",
     )
 
 
@@ -122,9 +123,7 @@ def test_pod_is_the_kernels_word(node: DraTree, record: ClaimRecord) -> None:
     facts = shown(record, name="train", runtime_id=RUNTIME_ID, requests=("trainer",))
     node.run_container(RUNTIME_ID, OTHER_POD, [41], mounts=facts.mounts)
 
-    with pytest.raises(
-        PermissionRefused, match=rf"process 41 runs in pod {OTHER_POD.uid}, but the binding is for pod {POD.uid}$"
-    ):
+    with pytest.raises(PermissionRefused, match=rf"process 41 runs in pod {OTHER_POD.uid}.*binding.*{POD.uid}$"):
         node.eager_bindings.bind(uuid_of(record, TRAIN_PARTITION.name), CALLER)
 
 
@@ -140,7 +139,7 @@ def test_container_that_does_not_say_who_it_is_must_see_the_partition_that_it_re
 ) -> None:
     run(node, record, "trainer")
 
-    with pytest.raises(PreconditionFailed, match="/etc/vgpu-manager/config is not the expected vGPU mount"):
+    with pytest.raises(PreconditionFailed, match=r"/etc/vgpu-manager/config.*not the expected"):
         node.eager_bindings.bind(uuid_of(record, SERVE_PARTITION.name), replace(CALLER, container=UNNAMED))
     assert node.ledger.all_bindings() == []
 
@@ -247,7 +246,7 @@ def test_library_that_is_none_of_ours_is_still_refused(node: DraTree, record: Cl
     hollow = [replace(m, source="/srv/hollow.so") if m.destination == LIBRARY else m for m in facts.mounts]
     node.run_container(RUNTIME_ID, POD, (41,), mounts=hollow)
 
-    with pytest.raises(PreconditionFailed, match=r"/etc/vgpu-manager/driver/libvgpu-control\.so is not the expected vGPU mount"):
+    with pytest.raises(PreconditionFailed, match=r"/etc/vgpu-manager/driver/libvgpu-control\.so.*not the expected"):
         node.eager_bindings.bind(uuid_of(record, TRAIN_PARTITION.name), CALLER)
 
 
@@ -299,7 +298,7 @@ def test_release_during_registration_leaves_no_holder(node: DraTree, record: Cla
 
     run(node, record, "trainer")
 
-    with pytest.raises(Superseded, match="was released while its partition was being created"):
+    with pytest.raises(Superseded, match="released while"):
         node.bindings_on(InterruptedTree(node.agent, node.cdi_dir)).bind(uuid_of(record, TRAIN_PARTITION.name), CALLER)
     assert node.ledger.all_bindings() == []
     assert node.reader.binding(CLAIM_UID, TRAIN_PARTITION.name) is None

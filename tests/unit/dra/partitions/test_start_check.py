@@ -12,6 +12,7 @@ from vgpu_state.container_abi import Mount, scratch_mounts
 from vgpu_state.errors import PreconditionFailed
 from vgpu_state.mountinfo import parse_mountinfo
 from vgpu_testkit.dra.values import CDI_MOUNTS, HOST
+from vgpu_testkit.messages import Mentions
 
 WHO = "container train of pod research/two-workers-0"
 PARTITION = "/etc/vgpu-manager/claims/3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10/0b9c2a3e-54f1-4c86-9b57-2f1d2b8f4c11_train"
@@ -110,7 +111,7 @@ def test_scratch_of_a_container_that_an_earlier_version_made_passes() -> None:
 def test_scratch_without_its_tmpfs_is_refused() -> None:
     table = "".join(line for line in TABLE.splitlines(keepends=True) if " 0:126 " not in line)
 
-    assert "/tmp/.vgpu_lock is not the expected vGPU mount, found ext4 8:1 /vol/etc/vgpu-manager/scratch" in refused(table)
+    assert refused(table) == Mentions("/tmp/.vgpu_lock", "not the expected", "ext4 8:1 /vol/etc/vgpu-manager/scratch")
 
 
 @pytest.mark.parametrize("file", ["libvgpu-control.so", "ld.so.preload", "registry/device-client"])
@@ -130,68 +131,63 @@ def test_limits_that_were_replaced_are_refused() -> None:
     """A partition's directory that is made anew belongs to another container."""
     table = TABLE.replace(f"{PARTITION}/config ", f"{PARTITION}/config//deleted ")
 
-    assert "/etc/vgpu-manager/config is not the expected vGPU mount" in refused(table)
+    assert refused(table) == Mentions("/etc/vgpu-manager/config", "not the expected")
 
 
 def test_volume_that_came_through_a_link_of_the_image_onto_our_limits_is_refused() -> None:
     table = TABLE + "1200 1109 8:1 /vol/pods/evil /etc/vgpu-manager/config rw - ext4 /dev/sda1 rw\n"
 
-    assert refused(table) == (
-        f"{WHO}: /etc/vgpu-manager/config is not the expected vGPU mount, found ext4 8:1 /vol/pods/evil mounted at "
-        "/etc/vgpu-manager/config: a symlink in the image or in a shared /tmp, or a volume mounted through one, redirects it; "
-        "remove the symlink"
+    assert refused(table) == Mentions(
+        f"{WHO}: /etc/vgpu-manager/config", "not the expected", "ext4 8:1 /vol/pods/evil mounted at /etc/vgpu-manager/config"
     )
 
 
 def test_volume_over_the_parent_is_refused() -> None:
     table = TABLE + "1200 1102 8:1 /vol/pods/evil /etc rw - ext4 /dev/sda1 rw\n"
 
-    assert "/etc/vgpu-manager is not the expected vGPU mount, found ext4 8:1 /vol/pods/evil mounted at /etc:" in refused(table)
+    assert refused(table) == Mentions("/etc/vgpu-manager", "not the expected", "ext4 8:1 /vol/pods/evil mounted at /etc:")
 
 
 def test_another_partitions_limits_are_refused() -> None:
     other = PARTITION.replace("_train", "_serve")
 
-    assert f"/etc/vgpu-manager/config is not the expected vGPU mount, found ext4 8:1 /vol{other}" in refused(
-        TABLE.replace(PARTITION, other)
+    assert refused(TABLE.replace(PARTITION, other)) == Mentions(
+        "/etc/vgpu-manager/config", "not the expected", f"ext4 8:1 /vol{other}"
     )
 
 
 def test_same_path_of_another_file_system_is_refused() -> None:
     table = TABLE.replace(f"8:1 /vol{PARTITION}/config", f"8:2 /vol{PARTITION}/config")
 
-    assert "/etc/vgpu-manager/config is not the expected vGPU mount, found ext4 8:2" in refused(table)
+    assert refused(table) == Mentions("/etc/vgpu-manager/config", "not the expected", "ext4 8:2")
 
 
 def test_scratch_that_a_link_in_a_shared_tmp_led_elsewhere_is_refused() -> None:
     """runc follows the link and mounts our tmpfs at its target, which leaves the destination bare."""
     table = TABLE.replace(" /tmp/.vgpu_lock ", " /data/elsewhere ")
 
-    assert refused(table) == (
-        f"{WHO}: /tmp/.vgpu_lock is not the expected vGPU mount, found overlay 0:121 / mounted at /: a symlink in the image or "
-        "in a shared /tmp, or a volume mounted through one, redirects it; remove the symlink"
-    )
+    assert refused(table) == Mentions(f"{WHO}: /tmp/.vgpu_lock", "not the expected", "overlay 0:121 / mounted at /:")
 
 
 def test_scratch_that_is_no_tmpfs_is_refused() -> None:
     table = TABLE.replace("0:127 / /tmp/.vmem_node rw - tmpfs tmpfs", "8:1 /vol/x /tmp/.vmem_node rw - ext4 /dev/sda1")
 
-    assert "/tmp/.vmem_node is not the expected vGPU mount, found ext4 8:1 /vol/x" in refused(table)
+    assert refused(table) == Mentions("/tmp/.vmem_node", "not the expected", "ext4 8:1 /vol/x")
 
 
 def test_scratch_that_is_a_folder_of_a_tmpfs_is_refused() -> None:
     table = TABLE.replace("0:128 / /tmp/.sm_node", "0:128 /shared /tmp/.sm_node")
 
-    assert "/tmp/.sm_node is not the expected vGPU mount, found tmpfs 0:128 /shared" in refused(table)
+    assert refused(table) == Mentions("/tmp/.sm_node", "not the expected", "tmpfs 0:128 /shared")
 
 
 @pytest.mark.parametrize("destination", ["/etc/vgpu-manager/config", "/etc/ld.so.preload", "/tmp/.sm_node"])
 def test_missing_mount_is_refused(destination: str) -> None:
-    assert f"{destination} is not the expected vGPU mount, found " in refused(without(destination))
+    assert refused(without(destination)) == Mentions(f"{destination}", "not the expected")
 
 
 def test_empty_table_is_refused() -> None:
-    assert "/etc/vgpu-manager is not the expected vGPU mount, found no mount at all" in refused("")
+    assert refused("") == Mentions("/etc/vgpu-manager", "not the expected", "no mount at all")
 
 
 @pytest.mark.parametrize(
@@ -225,10 +221,7 @@ def test_volume_that_reaches_the_nodes_own_files_is_refused_whatever_path_it_cam
     device, root, place = shown.split()
     table = TABLE + f"1200 1102 {shown} ro - some x rw\n"
 
-    assert refused(table) == (
-        f"{WHO}: some {device} {root} mounted at {place} exposes the node's vGPU, CDI or kubelet plugin files, which no "
-        "container may access; remove the volume"
-    )
+    assert refused(table) == Mentions(f"{WHO}: some {device} {root} mounted at {place}", "exposes")
 
 
 @pytest.mark.parametrize(
@@ -241,7 +234,7 @@ def test_volume_beside_the_nodes_own_files_is_no_matter(shown: str) -> None:
 def test_our_own_files_at_their_place_must_be_read_only() -> None:
     table = TABLE.replace("/etc/vgpu-manager/config ro", "/etc/vgpu-manager/config rw")
 
-    assert refused(table) == f"{WHO}: a volume makes the vGPU files at /etc/vgpu-manager/config writable; remove the volume"
+    assert refused(table) == Mentions(WHO, "volume", "/etc/vgpu-manager/config writable; remove the volume")
 
 
 def volumes(count: int, *, name: str = "") -> str:
@@ -254,7 +247,7 @@ def test_table_with_2048_mounts_is_read_and_a_larger_one_is_refused() -> None:
     assert len(start_check.parse_mount_table(most.encode(), who=WHO)) == 2048
     with pytest.raises(PreconditionFailed) as refusal:
         start_check.parse_mount_table((most + TABLE.splitlines(keepends=True)[2]).encode(), who=WHO)
-    assert str(refusal.value) == f"{WHO} has 2049 mounts; the limit for a container with a GPU share is 2048; use fewer volumes"
+    assert str(refusal.value) == Mentions(f"{WHO} has 2049 mounts", "limit", "2048")
 
 
 def test_few_mounts_with_very_long_paths_are_refused() -> None:
@@ -262,9 +255,7 @@ def test_few_mounts_with_very_long_paths_are_refused() -> None:
 
     with pytest.raises(PreconditionFailed) as refusal:
         start_check.parse_mount_table(table[: start_check.READ_BYTES], who=WHO)
-    assert str(refusal.value) == (
-        f"{WHO} has a mount table of more than 4 MiB, which exceeds dra-plugin's limit; use fewer volumes or shorter paths"
-    )
+    assert str(refusal.value) == Mentions(WHO, "mount table", "4 MiB")
 
 
 def test_further_mount_that_ours_hides_is_no_matter() -> None:

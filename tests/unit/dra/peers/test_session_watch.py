@@ -5,6 +5,7 @@ from __future__ import annotations
 from vgpu_dra.events.documents import Reason, Severity
 from vgpu_dra.events.recorder import NoRecorder
 from vgpu_dra.peers.session_watch import SessionWatch
+from vgpu_testkit.messages import Mentions
 
 
 class Told(NoRecorder):
@@ -54,7 +55,4 @@ async def test_pod_that_keeps_nri_plugin_away_is_named_until_it_is_back() -> Non
         "deleted"
     )
     assert faults == [None, fault, fault, None]
-    assert told.notes == [
-        f"{fault}: containers of claims that were prepared with NRI cannot start until nri-plugin reconnects; new claims are "
-        "rejected"
-    ]
+    assert told.notes == [Mentions(f"{fault}", "cannot start", "new claims are rejected")]

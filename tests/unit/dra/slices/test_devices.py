@@ -21,6 +21,7 @@ from vgpu_state.claims import DeviceKind
 from vgpu_state.ids import DeviceName, MigUuid
 from vgpu_testkit.api import slice_rules
 from vgpu_testkit.dra.values import INVENTORY, MIB, MIG, gpu_uuid, h100
+from vgpu_testkit.messages import Mentions
 
 ALL = Features(has_counters=True, has_taints=True, has_informing_taints=True)
 RULES = OfferRules()
@@ -240,7 +241,7 @@ def test_a_taint_of_a_mig_device_is_on_it_alone() -> None:
     assert [[taint["value"] for taint in device["taints"]] for device in found] == [["79"], ["13"]]
     assert names(unmarked) == [["gpu-0-mig-19-1-1"]]
     assert unmarked.withheld == (
-        "MIG device gpu-0-mig-19-0-1: it is tainted (manager.nvidia.com/xid=79), and this cluster does not store taints",
+        Mentions("MIG device gpu-0-mig-19-0-1: it is tainted (manager.nvidia.com/xid=79)", "not store taints"),
     )
 
 

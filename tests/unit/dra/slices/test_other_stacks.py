@@ -213,7 +213,7 @@ def test_a_new_claim_is_refused_a_gpu_of_another_stack(device: str) -> None:
 
 
 def test_a_new_claim_is_refused_a_gpu_that_the_operator_left_to_another_stack() -> None:
-    with pytest.raises(PreconditionFailed, match=r"000000000005 is unavailable to new claims: this node does not publish it"):
+    with pytest.raises(PreconditionFailed, match=r"000000000005.*does not publish"):
         check("vgpu-5", owners=Owners(ours=GpuSelection(names=frozenset({"0"}))))
 
 

@@ -20,6 +20,7 @@ from vgpu_state.ids import ClaimUid, ContainerName, DeviceName, RuntimeId
 from vgpu_testkit.dra.assigned import EAGER, assigned, consumer, shown
 from vgpu_testkit.dra.tree import ALLOCATION, DraTree, allocated
 from vgpu_testkit.dra.values import CLAIM, GIB, NEXT_RUNTIME_ID, POD, RUNTIME_ID, SERVE_PARTITION, SERVER, SESSION, TRAINER
+from vgpu_testkit.messages import Mentions
 
 OF_BOTH, OF_EAGER = RuntimeId("b" * 64), RuntimeId("e" * 64)
 EAGER_PODS = (
@@ -110,7 +111,7 @@ def test_older_version_quarantines_what_it_cannot_hold_saying_so_and_goes_on_wit
     become_older(node, monkeypatch)
 
     assert set(node.ledger.records) == {CLAIM.uid, BALANCED.uid, HOME.uid}
-    newer = "claim record needs a reader of version 3, this one is 2: upgrade again"
+    newer = Mentions("reader of version 3", "this one is 2: upgrade again")
     assert {uid: (q.reason, set(q.gpus)) for uid, q in node.ledger.quarantined.items()} == {
         EAGERLY.uid: (newer, {1, 5}),
         OTHER_WAY.uid: (newer, {3}),
@@ -131,7 +132,7 @@ def test_older_version_serves_the_claims_that_it_holds_and_refuses_the_others(
 
     assert node.claims.prepare(ALLOCATION, asked_at_s=1001.0) == node.ledger.records[CLAIM.uid]
     assert node.partitions.ensure(in_use.plain, session=SESSION).is_new is False
-    with pytest.raises(PreconditionFailed, match=r"eagerly .* is quarantined \(claim record needs a reader of version 3"):
+    with pytest.raises(PreconditionFailed, match=r"eagerly .* is quarantined \(.*reader of version 3"):
         node.claims.prepare(Allocation(claim=EAGERLY, results=ALLOCATION.results), asked_at_s=1001.0)
     assert node.snapshot() == before
 

@@ -11,6 +11,7 @@ from vgpu_state.claims import ContainerKind
 from vgpu_state.errors import MalformedInput
 from vgpu_testkit.dra import assigned
 from vgpu_testkit.dra.values import CLAIM, POD
+from vgpu_testkit.messages import Mentions
 
 WHO = "pod research/two-workers-0"
 
@@ -174,14 +175,13 @@ GPUS = [entry("gpus", claim="two-workers")]
         (pod(spec={"containers": [{}]}), f"{WHO} spec.containers[0].name is missing"),
         (
             pod(spec={"initContainers": [using("../x")]}),
-            f"{WHO} spec.initContainers[0].name: container name is '../x'; expected a DNS label of at most 63 characters",
+            Mentions(f"{WHO} spec.initContainers[0].name: container name is '../x'", "DNS label"),
         ),
         (
             pod(
                 spec={"containers": [using("train", {"name": "gpus"}, {"name": "gpus", "request": "A"})], "resourceClaims": GPUS}
             ),
-            f"{WHO} spec.containers[0].resources.claims[1].request: request name is 'A'; "
-            "expected a DNS label, or two joined by a slash",
+            Mentions(f"{WHO} spec.containers[0].resources.claims[1].request: request name is 'A'", "DNS label"),
         ),
         (
             pod(spec={"containers": [using("train", {"request": "a"})]}),

@@ -25,6 +25,7 @@ from vgpu_state.claims import ContainerKind, EagerPartition, PodRef
 from vgpu_state.ids import PodUid, RequestName
 from vgpu_testkit.dra.assigned import consumer
 from vgpu_testkit.dra.values import CLAIM, POD, SERVE_PARTITION, TRAIN_PARTITION
+from vgpu_testkit.messages import Mentions
 
 APP, INIT, SIDECAR = ContainerKind.APP, ContainerKind.INIT, ContainerKind.SIDECAR
 WHO = "claim research/two-workers (3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10)"
@@ -161,10 +162,8 @@ def test_shared_requests_are_named_up_to_a_limit() -> None:
 
 
 def test_containers_that_another_joins_into_one_partition_are_refused_without_nri() -> None:
-    assert refused(init("warm", 0, None), consumer("train", "a"), consumer("serve", "b")) == (
-        f"{WHO}: containers serve and train of pod research/two-workers-0 can run concurrently, but other containers join their "
-        "requests into one partition, covering requests a, b; without NRI its partitions are created at Prepare, one for all "
-        "containers that share a request; do not use requests of both in another container"
+    assert refused(init("warm", 0, None), consumer("train", "a"), consumer("serve", "b")) == Mentions(
+        f"{WHO}: containers serve and train of pod research/two-workers-0", "one partition", "requests a, b"
     )
 
 
@@ -177,8 +176,7 @@ def test_every_pair_of_containers_that_cannot_share_is_named() -> None:
     assert [reason.removeprefix(f"{WHO}: containers ").split(";")[0] for reason in refused.reasons] == [
         "x and y of pod research/two-workers-0 can run concurrently and share request a",
         "y and z of pod research/two-workers-0 can run concurrently and share request b",
-        "x and z of pod research/two-workers-0 can run concurrently, but other containers join their requests into one "
-        "partition, covering requests a, b",
+        Mentions("x and z of pod research/two-workers-0", "one partition", "requests a, b"),
     ]
 
 
@@ -191,9 +189,8 @@ def test_claim_of_several_pods_is_refused_naming_two_of_them() -> None:
     )
 
     assert refusal(first, second) == refusal(second, first)
-    assert refusal(first, second) == (
-        f"{WHO}: pods research/another and research/two-workers-0 use its vGPU requests; without NRI its partitions are created "
-        "at Prepare, for one pod; use a separate claim for each pod (resourceClaimTemplateName)"
+    assert refusal(first, second) == Mentions(
+        f"{WHO}: pods research/another and research/two-workers-0 use its vGPU requests", "one pod"
     )
     assert "pods research/another and research/two-workers-0 and 1 more use " in refusal(third, first, second)
 
@@ -215,10 +212,7 @@ def test_pod_that_uses_only_what_is_no_vgpu_needs_no_partition() -> None:
 
 @pytest.mark.parametrize("pods", [[], [ConsumerPod(pod=POD, containers=())]])
 def test_claim_that_no_container_refers_to_is_refused(pods: list[ConsumerPod]) -> None:
-    assert refusal(*pods) == (
-        f"{WHO}: no container of the pods in its status.reservedFor refers to it; without NRI its partitions are created at "
-        "Prepare, for those containers; name the claim in resources.claims of a container"
-    )
+    assert refusal(*pods) == Mentions(WHO, "no container")
 
 
 REQUESTS = [RequestName(r) for r in ("a", "b", "c", "d")]

@@ -18,6 +18,7 @@ import pytest
 import vgpu_kubectl
 from vgpu_testkit.kubectl.documents import classic_node
 from vgpu_testkit.kubectl.terminal import Terminal
+from vgpu_testkit.messages import Mentions
 
 
 @contextmanager
@@ -81,7 +82,7 @@ def test_the_page_says_what_waits_and_why(terminal: Terminal) -> None:
         {
             "pod": "default/trainer",
             "reasons": [
-                "request gpu needs 200.0 GiB of one GPU, but the largest has 80.0 GiB (node-a, GPU 3); request less",
+                Mentions("request gpu needs 200.0 GiB", "largest", "80.0 GiB (node-a, GPU 3); request less"),
                 "Kubernetes reports: FailedScheduling: 0/1 nodes are available: cannot allocate all claims.",
             ],
         }

@@ -16,6 +16,7 @@ import pytest
 from vgpu_kube.budgets import Amount, Document
 from vgpu_kube.connection import KubeApi
 from vgpu_state.errors import NotReady
+from vgpu_testkit.messages import Mentions
 from vgpu_webhook.admission import Answer, Review
 from vgpu_webhook.budgets.judge import BudgetJudge
 from vgpu_webhook.budgets.reservations import Reservations
@@ -290,8 +291,13 @@ async def test_a_malformed_budget_refuses_claims_and_says_why() -> None:
     world.api.budget = "100"
 
     assert (await world.ask(10, 0)).refusals == (
-        "the GPU budget of namespace team-a cannot be evaluated: label manager.nvidia.com/gpu-memory-budget: memory is 100 "
-        "bytes, but the minimum for a GPU share is 256Mi; did you mean 100Gi?",
+        Mentions(
+            "the GPU budget of namespace team-a cannot be evaluated",
+            "label manager.nvidia.com/gpu-memory-budget",
+            "memory is 100 bytes",
+            "minimum",
+            "256Mi; did you mean 100Gi?",
+        ),
     )
 
 

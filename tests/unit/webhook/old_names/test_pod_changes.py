@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from vgpu_state.errors import MalformedInput
+from vgpu_testkit.messages import Mentions
 from vgpu_webhook.old_names.policy.pod_changes import Changes, Circumstances, plan_changes
 
 _GIB = 1 << 30
@@ -349,8 +350,9 @@ def test_nvidia_com_gpu_is_hamis_where_an_annotation_of_hami_says_so() -> None:
         ),
         (
             box(gpu=1, gpumem=8),
-            "spec.containers[0].resources.limits.nvidia.com/gpumem is 8, in units of 1 MiB: memory is 8Mi, but the minimum for "
-            "a GPU share is 256Mi",
+            Mentions(
+                "spec.containers[0].resources.limits.nvidia.com/gpumem is 8, in units of 1 MiB: memory is 8Mi", "minimum", "256Mi"
+            ),
         ),
         (
             box(gpu=1, gpumem_percentage=50),

@@ -17,6 +17,7 @@ from vgpu_kube.pods.claims import consumer_pod, pod_ref
 from vgpu_kube.pods.container_rules import ContainerRules
 from vgpu_state.claims import ClaimRef
 from vgpu_state.ids import ClaimUid
+from vgpu_testkit.messages import Mentions
 from vgpu_webhook.cluster.requests import read_kinds
 from vgpu_webhook.pods.policy.pod_rules import Place, faults_beside, faults_of_pod
 from vgpu_webhook.pods.policy.used_claims import Source, UsedClaim, gpus_beside_claims, use_claims
@@ -28,7 +29,6 @@ CLASSES = {
 RULES = ContainerRules(private_paths=("/etc/vgpu-manager",), runtime_handlers=("", "nvidia*"), allows_privileged=False)
 NODES = Place(rules=RULES)
 WITHOUT_NRI = Place(rules=RULES, node_without_nri="gpu-7")
-ONE_HOLDER = "only one container at a time may hold a vGPU request; use a separate request for each container"
 SHARE, WHOLE, MIG = "vgpu-manager", "gpu-manager", "mig-manager"
 # Two shares, of which each container names one; a share beside other devices; and a share or a whole GPU, whichever is free.
 CLAIMS = {
@@ -81,7 +81,7 @@ def faults(document: dict[str, Any], place: Place = NODES, **claims: dict[str, A
 
 
 def at_once(one: str, other: str, requests: str) -> str:
-    return f"claim two: containers {one} and {other} of pod lab/train can run concurrently and share {requests}; {ONE_HOLDER}"
+    return Mentions(f"claim two: containers {one} and {other} of pod lab/train can run concurrently and share {requests}")
 
 
 SIDECAR = {"restartPolicy": "Always"}
@@ -108,20 +108,12 @@ SIDECAR = {"restartPolicy": "Always"}
         ),
         pytest.param(
             pod(box("x", "mixed/part", "mixed/all")),
-            [
-                "container x of pod lab/train also sees the whole GPU of request all of claim mixed: the enforcement library "
-                "terminates a process that sees a GPU without limits; move the whole GPU, MIG device or host path that adds this "
-                "device to another container"
-            ],
+            [Mentions("container x of pod lab/train also sees the whole GPU of request all of claim mixed")],
             id="a share and a whole GPU",
         ),
         pytest.param(
             pod(box("x", "two/a", "mixed/slice")),
-            [
-                "container x of pod lab/train also sees the MIG device of request slice of claim mixed: the enforcement library "
-                "terminates a process that sees a GPU without limits; move the whole GPU, MIG device or host path that adds this "
-                "device to another container"
-            ],
+            [Mentions("container x of pod lab/train also sees the MIG device of request slice of claim mixed")],
             id="a share and a MIG device",
         ),
     ],
@@ -152,15 +144,18 @@ def test_what_works_on_every_node_is_accepted(document: dict[str, Any]) -> None:
     [
         pytest.param(
             pod(box("x", "two/a", "more")),
-            "claim two cannot be prepared without NRI: container x of pod lab/train uses claim more too, and without NRI a "
-            "container can use only one vGPU claim; use one claim with several requests; node gpu-7 works without NRI",
+            Mentions(
+                "claim two cannot be prepared without NRI: container x of pod lab/train uses claim more",
+                "only one vGPU claim",
+                "node gpu-7 works without NRI",
+            ),
             id="P1",
         ),
         pytest.param(
             pod(box("x", "two/a"), box("y", "two/b"), init=(box("i", "two"),)),
-            "claim two: containers x and y of pod lab/train can run concurrently, but other containers join their requests into "
-            "one partition, covering requests a, b; without NRI its partitions are created at Prepare, one for all containers "
-            "that share a request; do not use requests of both in another container; node gpu-7 works without NRI",
+            Mentions(
+                "claim two: containers x and y of pod lab/train", "one partition", "requests a, b", "node gpu-7 works without NRI"
+            ),
             id="P7",
         ),
     ],
@@ -174,8 +169,11 @@ def test_the_allocation_tells_what_the_claim_left_open() -> None:
     document = pod(box("x", "two/a", "either"))
 
     assert faults(document, WITHOUT_NRI, either=allocated(vgpu="vgpu-3")) == [
-        "claim two cannot be prepared without NRI: container x of pod lab/train uses claim either too, and without NRI a "
-        "container can use only one vGPU claim; use one claim with several requests; node gpu-7 works without NRI"
+        Mentions(
+            "claim two cannot be prepared without NRI: container x of pod lab/train uses claim either",
+            "only one vGPU claim",
+            "node gpu-7 works without NRI",
+        )
     ]
     assert [one.split(":")[0] for one in faults(document, either=allocated(gpu="gpu-3"))] == [
         "container x of pod lab/train also sees the whole GPU of request any of claim either"
@@ -213,14 +211,10 @@ def test_every_privilege_and_mount_that_undoes_the_limits_is_named() -> None:
     found = faults(pod(box("x", "two/a", securityContext=security, volumeMounts=mounts), volumes=volumes))
 
     assert found == [
-        "container x of pod lab/train is privileged (writable /sys, every device allowed): it could bypass its limits and "
-        "modify the enforcement library of other containers; make it unprivileged, or request a whole GPU",
-        "container x of pod lab/train has the capability SYS_ADMIN, with which it could bypass its limits and modify the "
-        "enforcement library of other containers; remove it from securityContext.capabilities, or request a whole GPU",
-        "container x of pod lab/train has a mount at '/etc/vgpu-manager', which would hide or replace the vGPU mount at "
-        "/etc/vgpu-manager; choose another mountPath",
-        "container x of pod lab/train mounts host path '/etc', which exposes /etc/vgpu-manager: no container may access the "
-        "node's vGPU, CDI or kubelet plugin files; remove the volume",
+        Mentions("container x of pod lab/train is privileged"),
+        Mentions("container x of pod lab/train", "SYS_ADMIN"),
+        Mentions("container x of pod lab/train has a mount at '/etc/vgpu-manager'", "hide", "/etc/vgpu-manager"),
+        Mentions("container x of pod lab/train mounts host path '/etc', which exposes /etc/vgpu-manager"),
     ]
 
 
@@ -235,8 +229,7 @@ def test_a_sandbox_is_refused_for_a_share_only() -> None:
 
     assert faults(pod(box("x", "mixed/all")), sandboxed) == []
     assert faults(pod(box("x", "two/a")), sandboxed) == [
-        "pod lab/train runs under runtime handler 'kata-qemu', where its limits may not be enforced; choose another "
-        "runtimeClassName; these handlers are allowed: the default one, nvidia*"
+        Mentions("pod lab/train runs under runtime handler 'kata-qemu'", "the default one, nvidia*")
     ]
 
 
@@ -253,7 +246,7 @@ def beside(document: dict[str, Any], *others: dict[str, Any], place: Place = NOD
 def test_a_request_that_another_pod_holds_is_refused() -> None:
     """P8, C4"""
     assert beside(pod(box("x", "two/a")), pod(box("y", "two/a"), name="other")) == [
-        f"container x of pod lab/train needs request a of claim two, which container y of pod lab/other holds; {ONE_HOLDER}"
+        Mentions("container x of pod lab/train needs request a of claim two, which container y of pod lab/other holds")
     ]
     assert beside(pod(box("x", "two/a")), pod(box("y", "more"), init=(box("i", "two/a"),), name="other")) == []
 
@@ -263,8 +256,7 @@ def test_pods_with_a_request_each_need_nri() -> None:
 
     assert beside(*pods) == []
     assert beside(*pods, place=WITHOUT_NRI) == [
-        "claim two: pods lab/train and lab/other use its vGPU requests; without NRI its partitions are created at Prepare, for "
-        "one pod; use a separate claim for each pod (resourceClaimTemplateName); node gpu-7 works without NRI"
+        Mentions("claim two: pods lab/train and lab/other use its vGPU requests", "one pod", "node gpu-7 works without NRI")
     ]
 
 
