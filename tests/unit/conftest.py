@@ -1,12 +1,37 @@
-"""For the tests of single modules: a disk that is full."""
+"""For the tests of single modules: temporary files in memory, and a disk that is full."""
 
 from __future__ import annotations
 
+import os
 import resource
+import subprocess
+import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
 
 import pytest
+
+_TMPFS = "/dev/shm"
+_NEEDED_BYTES = 2 << 30
+
+
+@pytest.fixture(scope="session")
+def scratch_root() -> Iterator[Path]:
+    """A directory on tmpfs, where fsync costs nothing. On disk if tmpfs is small or `noexec`, as in a Docker container."""
+    mount = os.statvfs(_TMPFS) if os.access(_TMPFS, os.W_OK) else None
+    is_usable = mount is not None and not mount.f_flag & os.ST_NOEXEC and mount.f_bavail * mount.f_frsize >= _NEEDED_BYTES
+    root = tempfile.mkdtemp(prefix="vgpu-tests-", dir=_TMPFS if is_usable else None)
+    yield Path(root)
+    # shutil.rmtree fails on the unreadable and the deeply nested directories that tests leave.
+    subprocess.run(["chmod", "-R", "u+rwX", root], check=True)
+    subprocess.run(["rm", "-rf", root], check=True)
+
+
+@pytest.fixture
+def tmp_path(scratch_root: Path) -> Path:
+    """Replaces pytest's fixture. The process tests in tests/system stay on disk."""
+    return Path(tempfile.mkdtemp(dir=scratch_root))
 
 
 @pytest.fixture

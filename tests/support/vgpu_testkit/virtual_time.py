@@ -26,7 +26,7 @@ _ITERATION_S = 1e-9
 
 
 class VirtualTime:
-    """While it is installed, it replaces the loop's clock and `time.monotonic`, from which grpclib computes deadlines."""
+    """While it is installed, it replaces the loop's clock, `time.monotonic` and `time.perf_counter`."""
 
     def __init__(self) -> None:
         self._origin_s = float(int(time.monotonic()))
@@ -74,6 +74,7 @@ class VirtualTime:
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(self, "_is_installed", True)
             patch.setattr(time, "monotonic", read)  # loop.time() calls it
+            patch.setattr(time, "perf_counter", read)
             patch.setattr(selector, "select", partial(self._select, selector.select))
             patch.setattr(asyncio, "wrap_future", wrap)
             patch.setattr(asyncio.futures, "wrap_future", wrap)  # run_in_executor() calls it

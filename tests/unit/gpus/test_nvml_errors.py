@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import tempfile
 from collections.abc import Callable, Iterator
 from itertools import count
 from pathlib import Path
@@ -18,7 +19,6 @@ from vgpu_testkit.nvidia.nvml_probe import Facts, differences
 
 PROBE = """
     import pathlib, structlog
-    sys.path.append(SUPPORT)
     from vgpu_testkit.nvidia.nvml_probe import Probe
     structlog.configure(logger_factory=structlog.ReturnLoggerFactory())
     library = pathlib.Path(sys.argv[1])
@@ -43,12 +43,12 @@ def equip(state: dict[str, Any]) -> None:
 
 
 @pytest.fixture(scope="module")
-def read(tmp_path_factory: pytest.TempPathFactory, native: Path) -> Iterator[Read]:
+def read(scratch_root: Path, native: Path) -> Iterator[Read]:
     """Returns the facts under the given faults. One process serves all cases, so each also shows recovery from the last."""
-    node = build_node(tmp_path_factory.mktemp("nvml") / "node", native=native)
+    node = build_node(Path(tempfile.mkdtemp(dir=scratch_root)) / "node", native=native)
     node.update_nvml(equip)
     node.partition_gpu(GPUS[1], (19, 0))
-    program = Program(node, PROBE.replace("SUPPORT", repr(str(Path(__file__).parents[2] / "support"))))
+    program = Program(node, PROBE)
     assert program.hear() == "ready"
     event_ids = count(1)
 

@@ -16,6 +16,7 @@ from vgpu_proto import nri
 from vgpu_testkit.nri import messages
 from vgpu_testkit.nri.fake_partitions import FakePartitions
 from vgpu_testkit.nri.runtime_end import RuntimeEnd
+from vgpu_testkit.polling import PATIENCE_S
 
 
 def _run(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -90,7 +91,7 @@ async def test_pages_of_a_large_synchronize_are_given_back(runtime: RuntimeEnd, 
     await connection.accept_registration()
     before_mib = _resident_mib(process.pid)
 
-    await connection.call("Synchronize", nri.SynchronizeRequest(containers=containers))
+    await connection.call("Synchronize", nri.SynchronizeRequest(containers=containers), timeout_ns=int(PATIENCE_S * 1e9))
     await dra.wait_for("RenewSession")
 
     grown_mib = _resident_mib(process.pid) - before_mib

@@ -43,7 +43,7 @@ async def test_life_of_a_container_is_told_in_containerds_order(node: StandInRun
         assert (configure.runtime_name, configure.runtime_version) == ("containerd", "2.1.9+unknown")
         assert (configure.registration_timeout, configure.request_timeout) == (30_000, 30_000)
         assert plugin.requests[1].payload == b""
-        assert {request.timeout_nano for request in plugin.requests} == {500_000_000}
+        assert {request.timeout_nano for request in plugin.requests} == {30_000_000_000}
 
 
 async def test_pid_and_state_are_those_of_the_step(node: StandInRuntime, socket: Path) -> None:

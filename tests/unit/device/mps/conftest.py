@@ -15,8 +15,9 @@ from vgpu_testkit.polling import PATIENCE_S
 
 
 @pytest.fixture
-def mps(tmp_path: Path, short_dir: Path, native: Path) -> Iterator[MpsNode]:
-    node = build_node(tmp_path / "node", native=native)
+def mps(tmp_path_factory: pytest.TempPathFactory, short_dir: Path, native: Path) -> Iterator[MpsNode]:
+    # Not in tmp_path, which may be under /dev/shm: the MPS process mounts over that.
+    node = build_node(tmp_path_factory.mktemp("mps") / "node", native=native)
     mps = MpsNode(
         node=node,
         root=short_dir,

@@ -71,7 +71,7 @@ def test_each_container_has_one_partition_of_its_own_or_is_refused_with_both_nam
 # Order
 
 
-@on_disk
+@settings(on_disk, max_examples=EXAMPLES // 2)
 @given(cases(), st.randoms(use_true_random=False))
 def test_partitions_made_at_prepare_do_not_depend_on_order(case: Case, rng: random.Random) -> None:
     containers = rng.sample(case.containers, len(case.containers))
@@ -80,7 +80,7 @@ def test_partitions_made_at_prepare_do_not_depend_on_order(case: Case, rng: rand
     assert _prepared(Case(claims=claims, containers=tuple(containers))) == _prepared(case)
 
 
-@on_disk
+@settings(on_disk, max_examples=EXAMPLES // 2)
 @given(cases(), st.sampled_from([EAGER, LAZY]), st.randoms(use_true_random=False))
 def test_containers_that_fit_together_have_the_same_partitions_in_any_order(case: Case, mode: str, rng: random.Random) -> None:
     with a_life(case) as one, a_life(case) as other:

@@ -212,7 +212,9 @@ async def test_looks_at_healthy_gpus_write_one_file_and_tell_nobody(
 
 
 @pytest.mark.usefixtures("serving")
-async def test_what_the_ear_hears_on_its_thread_reaches_the_monitor(monitor: HealthMonitor, told: Told) -> None:
+async def test_what_the_ear_hears_on_its_thread_reaches_the_monitor(
+    monitor: HealthMonitor, told: Told, virtual_time: VirtualTime
+) -> None:
     ear = MonitorEar(monitor, asyncio.get_running_loop())
 
     def listen() -> None:
@@ -221,7 +223,7 @@ async def test_what_the_ear_hears_on_its_thread_reaches_the_monitor(monitor: Hea
         ear.failed("GPU is lost")
 
     await asyncio.to_thread(listen)
-    await until_tainted(monitor)
+    await virtual_time.advance(0.1)
 
     assert [taint.key for taint in monitor.taints()[GPU2]] == ["manager.nvidia.com/xid", "manager.nvidia.com/unmonitored"]
     assert told.looks == 1

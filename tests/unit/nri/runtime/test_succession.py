@@ -37,7 +37,9 @@ async def start(config: Config) -> AsyncIterator[Start]:
     started: list[ForkedService] = []
 
     async def run() -> ForkedService:
-        process = ForkedService("vgpu_nri.app", f"--run-dir={config.run_dir}", f"--nri-socket={config.nri_socket}")
+        process = ForkedService(
+            "vgpu_testkit.nri.without_deadlines", f"--run-dir={config.run_dir}", f"--nri-socket={config.nri_socket}"
+        )
         started.append(process)
         if len(started) > 1:
             page = waiting_socket(config.debug_socket, process.pid)

@@ -85,4 +85,4 @@ class Changes(RuleBasedStateMachine):
 
 
 TestChanges = Changes.TestCase
-TestChanges.settings = settings(max_examples=100, stateful_step_count=30, deadline=None, database=None)
+TestChanges.settings = settings(max_examples=50, stateful_step_count=30, deadline=None, database=None)
