@@ -35,7 +35,7 @@ from vgpu_testkit.node.manifests import Manifest
 from vgpu_testkit.polling import PATIENCE_S
 from vgpu_testkit.registry import calls
 from vgpu_testkit.statemachine.light_runtime import LightRuntime
-from vgpu_testkit.zygote.daemon import forked_stack
+from vgpu_testkit.zygote.daemon import forked
 from vgpu_testkit.zygote.zygote import Start, Zygote, ZygoteProcess
 
 _REMEMBERED_CALLS = 200  # by dra-plugin
@@ -230,19 +230,20 @@ class LightNode:
         paths = StackPaths(
             claims=self.claims, nri_socket=nri_socket, proc_root=self.host.proc_root, cgroup_root=self.host.cgroup_root
         )
-        stack = forked_stack(make_stack(self.node, paths), native=self._native)
+        stack = make_stack(self.node, paths)
         stack.dra.environment |= HOTPLUG_ON | self.crash.variables([self.node.manager_dir, self.node.cdi_dir])
         stack.registry.program = ""  # as our user
+        daemons = [forked(one, native=self._native) for one in stack.daemons]
         rows = (
-            ("dra", stack.dra, "vgpu_dra.app:main", self.node.kubelet_dir / "plugins/manager.nvidia.com/dra.sock"),
-            ("nri", stack.nri, "vgpu_testkit.statemachine.brisk_nri:main", stack.nri.debug_socket),
-            ("registry", stack.registry, "vgpu_registry.app:main", stack.registry.debug_socket),
+            ("dra", "vgpu_dra.app:main", self.node.kubelet_dir / "plugins/manager.nvidia.com/dra.sock"),
+            ("nri", "vgpu_testkit.statemachine.brisk_nri:main", stack.nri.debug_socket),
+            ("registry", "vgpu_registry.app:main", stack.registry.debug_socket),
         )
         dra, nri, registry = (
             Service(
                 name=name, start_order=one.start_order(entry), zygote=one.zygote, socket=socket, debug_socket=one.debug_socket
             )
-            for name, one, entry, socket in rows
+            for (name, entry, socket), one in zip(rows, daemons, strict=True)
         )
         return dra, nri, registry
 
