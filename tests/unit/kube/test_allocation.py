@@ -261,7 +261,7 @@ def test_claim_is_reserved_for_all_pods_that_its_status_lists() -> None:
     ("doc", "words"),
     [
         ({"metadata": {}}, "ResourceClaim metadata.namespace is missing"),
-        (reserved(1), Mentions("ResourceClaim status.reservedFor", "not an object")),
+        (reserved(1), "ResourceClaim status.reservedFor contains an item that is not an object"),
         (
             reserved({"resource": "nodes"}, {"resource": "pods", "name": "a", "uid": "x"}),
             Mentions("ResourceClaim status.reservedFor[1].uid: pod uid is 'x'", "UUID"),

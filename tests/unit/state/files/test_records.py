@@ -199,7 +199,14 @@ def test_record_is_written_in_the_oldest_form_that_holds_it(record: ClaimRecord,
     assert (envelope["schema"], envelope["min_reader"]) == (form, form)
 
 
-@given(record=RECORDS.filter(lambda r: records.encode_record(r).startswith(b'{\n  "min_reader": 1')))
+def _shares_only(record: ClaimRecord) -> ClaimRecord:
+    """Few arbitrary records have the first form."""
+    return replace(record, eager=None, compatibility=CompatibilityMode.CLIENT, policy=ComputePolicy.FIXED, results=record.vgpus)
+
+
+@given(
+    record=(RECORDS.map(_shares_only) | RECORDS).filter(lambda r: records.encode_record(r).startswith(b'{\n  "min_reader": 1'))
+)
 def test_record_of_the_first_form_has_no_field_that_the_first_reader_did_not_know(record: ClaimRecord) -> None:
     payload = json.loads(records.encode_record(record))["payload"]
 
