@@ -11,7 +11,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PLOT := build/plot
 SYFT := build/syft
 
-.PHONY: help venv native demo test browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd test-cluster kill-table update-table pod-start packages playground cluster images plugin release image-archives test-images lint type format proto proto-check kustomize render prometheus test-prometheus published benchmark lock clean
+.PHONY: help venv native demo test browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd test-cluster kill-table update-table pod-start resize-time packages playground cluster images plugin release image-archives test-images lint type format proto proto-check kustomize render prometheus test-prometheus published benchmark lock clean
 
 help:  ## what each target does
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 18
@@ -52,7 +52,7 @@ containerd:  ## containerd 1.7 and 2.x into a cache folder outside the tree (roo
 	bash tests/containerd/install.sh
 
 test-containerd: $(READY) native  ## the tests on real containerd, both versions (root, after `make containerd nvidia`)
-	$(BIN)/python -m pytest -n 2 --dist loadgroup -m containerd tests/containerd
+	$(BIN)/python -m pytest -n 3 --dist loadgroup --no-loadscope-reorder -m containerd tests/containerd
 
 vm:  ## a Debian 13 guest with systemd, AppArmor, runc and crun into a cache folder (root, Debian 12)
 	bash tests/vm/install.sh
@@ -64,7 +64,7 @@ cluster:  ## a Kubernetes release with etcd and CNI plugins into a cache folder,
 	bash tests/cluster/build.sh
 
 test-cluster: $(READY) native image-archives  ## the tests on a real cluster (root, after `make containerd nvidia cluster`; K8S chooses the release)
-	$(BIN)/python -m pytest -n 2 --dist loadfile --no-loadscope-reorder -m cluster tests/cluster
+	$(BIN)/python -m pytest -n 4 --dist loadgroup --no-loadscope-reorder -m cluster tests/cluster
 
 kill-table: $(READY)  ## kill -9 of each process, ten rounds of 30 pods each, as a table (root; KILLED=kubelet for one)
 	VGPU_KILL_ROUNDS=10 VGPU_KILL_PODS=30 $(BIN)/python -m pytest -m cluster tests/cluster/test_vgpu_kills.py -k "$(KILLED)"
@@ -74,6 +74,9 @@ update-table: $(READY) native image-archives  ## how long pods take to start dur
 
 pod-start: $(READY) native nvidia image-archives  ## how long a pod with a share takes to start, beside an earlier commit (root; TABLE="--claims 50")
 	PYTHONPATH=tests/support $(BIN)/python benchmarks/pod_start.py $(TABLE)
+
+resize-time: $(READY) native nvidia image-archives  ## how long `kubectl vgpu resize` takes, beside the start of a pod (root)
+	PYTHONPATH=tests/support $(BIN)/python benchmarks/resize.py $(TABLE)
 
 packages:  ## the Debian packages that a fresh Debian 12 lacks for the other targets (root)
 	bash -euc '. tests/support/packages.sh; require_debian; \

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import subprocess
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -29,6 +28,7 @@ from vgpu_testkit.cluster.vgpu.installation import SharedInstallation
 from vgpu_testkit.cluster.vgpu.pods import Namespace, opened
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster, installed
 from vgpu_testkit.containerd.daemon import find_containerds
+from vgpu_testkit.host.tmpfs import mounted_tmpfs
 
 _HERE = Path(__file__).parent
 
@@ -116,9 +116,7 @@ def running_cluster(containerd_program: Path, installation: SharedInstallation) 
     """A cluster that lives as long as the run; tests use `cluster`, which has every component running."""
     with ExitStack() as stack:
         cluster = make_cluster(containerd_program, stack)
-        # containerd syncs its file system for every container, which would stall the other clusters.
-        subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=700", "vgpu-cluster", cluster.root], check=True)
-        stack.callback(subprocess.run, ["umount", "--lazy", cluster.root], check=True)
+        stack.enter_context(mounted_tmpfs(cluster.root))
         stack.callback(cluster.stop)
         stack.callback(installation.remove)
         cluster.start()

@@ -15,6 +15,7 @@ from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.containerd.cri import Cri
 from vgpu_testkit.containerd.daemon import Containerd, find_containerds
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
+from vgpu_testkit.host.tmpfs import mounted_tmpfs
 from vgpu_testkit.node import ways
 from vgpu_testkit.node.daemons import Stack, StackPaths, make_stack
 from vgpu_testkit.node.folders import build_node
@@ -26,13 +27,14 @@ _HERE = Path(__file__).parent
 _TIMERS = {timers.PID_REFRESH: timers.NEVER_S, timers.POD_RESOURCES_DEADLINE: timers.NEVER_S}
 
 
+@pytest.hookimpl(tryfirst=True)  # before pytest-xdist reads the groups
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Marks what lies below this folder: it needs root and `make containerd`. Two processes can run one release each."""
+    """Marks what lies below this folder: it needs root and `make containerd`. A worker takes a module on one release."""
     for item in items:
         if item.path.is_relative_to(_HERE):
             item.add_marker(pytest.mark.containerd)
             if isinstance(item, pytest.Function) and hasattr(item, "callspec") and "containerd_process" in item.callspec.params:
-                item.add_marker(pytest.mark.xdist_group(item.callspec.params["containerd_process"]))
+                item.add_marker(pytest.mark.xdist_group(f"{item.path.stem}-{item.callspec.params['containerd_process']}"))
 
 
 @pytest.fixture(scope="session", params=["1.7", "2"])
@@ -44,14 +46,13 @@ def containerd_process(request: pytest.FixtureRequest) -> Iterator[Containerd]:
     if os.geteuid() != 0:
         pytest.fail("containerd runs as root only: run the tests marked containerd as root")
     # Not pytest's own folder: a socket's path has room for 107 bytes.
-    root = Path(tempfile.mkdtemp(prefix=f"vgpu-ctd-{request.param}-"))
-    process = Containerd(program, root)
-    try:
-        process.start()
-        yield process
-    finally:
-        process.stop()
-        shutil.rmtree(root)
+    with tempfile.TemporaryDirectory(prefix=f"vgpu-ctd-{request.param}-") as root, mounted_tmpfs(Path(root)):
+        process = Containerd(program, Path(root))
+        try:
+            process.start()
+            yield process
+        finally:
+            process.stop()
 
 
 @pytest.fixture
