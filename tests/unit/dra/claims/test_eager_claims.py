@@ -301,6 +301,16 @@ def test_unprepare_waits_for_a_container_of_which_nobody_told(node: DraTree) -> 
     assert node.files() == []
 
 
+def test_files_of_an_unfinished_prepare_are_deleted_although_the_pod_has_a_process(node: DraTree) -> None:
+    node.tree.write_record(replace(prepare(node), state=ClaimState.STARTED))
+    node.run_container(RUNTIME_ID, POD, [41])
+    node.tree.remove_claim(CLAIM_UID)
+
+    node.tree.empty_trash(is_inhabited=node.holders.is_inhabited)
+
+    assert list(Path(node.agent.trash).iterdir()) == []
+
+
 def test_files_of_a_claim_unprepared_by_force_stay_while_the_pod_has_a_process(node: DraTree) -> None:
     prepare(node)
     node.run_container(RUNTIME_ID, POD, [41])

@@ -18,7 +18,7 @@ from vgpu_dra.tree.live_files import LiveFiles
 from vgpu_dra.tree.registration_sockets import name_of
 from vgpu_gpus import claim_file
 from vgpu_state import container_abi, durable, layout
-from vgpu_state.claims import Binding, ClaimRecord, PodRef
+from vgpu_state.claims import Binding, ClaimRecord, ClaimState, PodRef
 from vgpu_state.errors import StorageFailed
 from vgpu_state.files import bindings, records
 from vgpu_state.files.bindings import BindingUnusable
@@ -286,7 +286,7 @@ def _pods_in(entry: Path) -> Iterator[PodRef]:
     with suppress(RecordUnusable, StorageFailed):
         raw = read_file(PurePosixPath(entry / layout.RECORD), limit=records.MAX_BYTES)
         record = None if raw is None else records.decode_record(raw)
-        if record is not None and record.eager_pod is not None:
+        if record is not None and record.eager_pod is not None and record.state is ClaimState.PREPARED:  # else never mounted
             yield record.eager_pod
 
 
