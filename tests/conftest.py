@@ -14,6 +14,7 @@ from pathlib import Path
 
 import hypothesis
 import pytest
+from hypothesis.internal.conjecture import providers
 
 from vgpu_testkit.virtual_time import VirtualTime
 
@@ -27,6 +28,8 @@ hypothesis.settings.register_profile(
     "repeatable", derandomize=True, max_examples=50, deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow]
 )
 hypothesis.settings.load_profile("repeatable")
+# Hypothesis also draws constants of the loaded modules, so examples would depend on the tests that ran before. It has no setting.
+pytest.MonkeyPatch().setattr(providers, "_get_local_constants", lambda: providers._local_constants)
 
 
 def pytest_collection_finish() -> None:

@@ -384,6 +384,7 @@ def test_tree_is_right_after_every_step(world: World, shard: int) -> None:
         deadline=None,
         database=None,
         suppress_health_check=list(hypothesis.HealthCheck),
+        phases=[hypothesis.Phase.generate],  # shrinking would take an hour, and `World.report` prints the steps
         print_blob=True,
     )
     hypothesis.seed(SEED * SHARDS + shard)(NodeMachine)
