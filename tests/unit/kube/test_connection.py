@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import json
+import subprocess
+import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
@@ -298,3 +300,23 @@ async def test_the_environments_proxy_is_asked_but_for_hosts_that_it_excepts(
         async with closing(with_token(tmp_path, nobody)) as api:
             with pytest.raises(ApiAway, match=r"127\.0\.0\.1:9"):
                 await api.request("GET", "/x")
+
+
+_IMPORTING_THREADS = """
+import asyncio, functools, sys, threading
+on_event_loop = set()
+def note(event, arguments):
+    if event == "import" and arguments[0].startswith("kubernetes_asyncio"):
+        on_event_loop.add(threading.current_thread() is threading.main_thread())
+sys.addaudithook(note)
+import vgpu_dra.app
+from vgpu_kube.connection import KubeApi, connect
+asyncio.run(KubeApi(functools.partial(connect, user_agent="test")).prepare())
+print(on_event_loop)
+"""
+
+
+def test_the_slow_import_of_the_client_leaves_the_event_loop_free_for_kubelet(tmp_path: Path) -> None:
+    env = {"KUBECONFIG": str(tmp_path / "missing")}
+
+    assert subprocess.check_output([sys.executable, "-c", _IMPORTING_THREADS], env=env, text=True) == "{False}\n"
