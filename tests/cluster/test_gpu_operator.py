@@ -61,11 +61,12 @@ def operator(running_cluster: Cluster, native: Path, tmp_path_factory: pytest.Te
     with gpu_operator(cluster, native) as found:
         vgpu_node.import_demo_image(cluster.containerd, native, found.node.root / "image.tar")
         kubectl(cluster, "label", "--overwrite", "node", cluster.node_name, deployment.LABEL)
+        overlay = _overlay(tmp_path_factory.mktemp("operator") / "overlay")
         try:
-            deployment.install(cluster, _overlay(tmp_path_factory.mktemp("operator") / "overlay"))
+            deployment.install(cluster, overlay)
             yield found
         finally:
-            deployment.uninstall(cluster)
+            deployment.uninstall(cluster, overlay)
             kubectl(cluster, "label", "node", cluster.node_name, deployment.LABEL.replace("=true", "-"))
             cluster.api.delete("/api/v1/namespaces/default/events?fieldSelector=reportingComponent%3Dvgpu-dra-plugin")
             # dra-plugin of the next module would avoid GPUs that a device plugin seems to advertise.

@@ -140,10 +140,10 @@ def overlay(folder: Path, *, components: Iterable[str] = (), images: Iterable[Ma
     return folder
 
 
-def uninstall(cluster: Cluster) -> None:
+def uninstall(cluster: Cluster, kustomization: Path = PLAYGROUND) -> None:
     """Deletes the product. kubelet removes the node's ResourceSlices half a minute later."""
     remove_workloads(cluster)
-    kubectl(cluster, "delete", "--ignore-not-found", "-k", str(PLAYGROUND), "--timeout=120s")
+    kubectl(cluster, "delete", "--ignore-not-found", "-k", str(kustomization), "--timeout=120s")
 
 
 @contextmanager
@@ -169,6 +169,6 @@ def deployed(cluster: Cluster, native: Path, kustomization: Path = PLAYGROUND) -
             yield running
             assert running.denied_writes() == []
         finally:
-            uninstall(cluster)
+            uninstall(cluster, kustomization)
             kubectl(cluster, "label", "namespace", "default", f"{UNASKED}-")
             kubectl(cluster, "label", "node", cluster.node_name, LABEL.replace("=true", "-"))
