@@ -57,6 +57,7 @@ class Ledger:
     def __init__(self) -> None:
         self._records: dict[ClaimUid, ClaimRecord] = {}
         self._records_by_gpu: dict[GpuUuid, dict[ClaimUid, ClaimRecord]] = {}
+        self._extensions: dict[ClaimUid, ClaimRecord] = {}
         self._claim_by_register_uuid: dict[RegisterUuid, ClaimUid] = {}
         self._quarantined: dict[ClaimUid, Quarantined] = {}
         self._bindings: dict[ClaimUid, dict[PartitionName, Binding]] = {}
@@ -102,6 +103,10 @@ class Ledger:
         with self._guard:
             previous = self._records.get(uid)
             self._records[uid] = record
+            if record.extension is None:
+                self._extensions.pop(uid, None)
+            else:
+                self._extensions[uid] = record
             for result in record.results:
                 self._records_by_gpu.setdefault(result.gpu_uuid, {})[uid] = record
             if previous is not None and previous.results != record.results:
@@ -116,8 +121,8 @@ class Ledger:
         return list(found.values())
 
     def extensions_of(self, home: ClaimUid) -> list[ClaimRecord]:
-        """The records of the extensions whose targets have their partitions in this claim."""
-        return [r for r in list(self._records.values()) if r.extension is not None and r.extension.home == home]
+        """The records of the extensions whose targets have their partitions in this claim. Searches only extensions."""
+        return [r for r in list(self._extensions.values()) if r.extension is not None and r.extension.home == home]
 
     def held_by(self, target: Target) -> Held | None:
         """The lazy partition of an extension's target. The pod's namespace, name and uid must all match."""
@@ -231,6 +236,7 @@ class Ledger:
         with self._guard:
             if (record := self._records.pop(uid, None)) is not None:
                 self._forget_gpus(record)
+            self._extensions.pop(uid, None)
             self._forget_register_uuids(record)
         self._quarantined.pop(uid, None)
         for name in self.bindings(uid):
