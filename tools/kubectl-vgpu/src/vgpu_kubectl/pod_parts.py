@@ -79,7 +79,7 @@ def with_additions(parts: Iterable[Part], additions: Iterable[Part]) -> list[Par
 
 def is_hotplug_claim(claim: Object) -> bool:
     """Whether the claim was allocated the hotplug device."""
-    return any(result["device"] == driver.HOTPLUG_DEVICE for result in _results(claim))
+    return any(result["device"] == driver.HOTPLUG_DEVICE for result in allocation_results(claim))
 
 
 def claim_names(pod: Object) -> dict[str, str | None]:
@@ -104,7 +104,7 @@ def with_use(parts: Iterable[Part], use: NodeUse, *, pod: str) -> Iterator[Part]
 def _parts_by(claim: Object, container: str, request: str | None) -> Iterator[Part]:
     """What the container has by this claim. `request` is None if it uses all of the claim."""
     asked = _asked_by_request(claim)
-    for result in _results(claim):
+    for result in allocation_results(claim):
         if result["device"] != driver.HOTPLUG_DEVICE and request in (None, result["request"].partition("/")[0]):
             yield Part(
                 container=container,
@@ -117,7 +117,8 @@ def _parts_by(claim: Object, container: str, request: str | None) -> Iterator[Pa
             )
 
 
-def _results(claim: Object) -> list[Object]:
+def allocation_results(claim: Object) -> list[Object]:
+    """The devices of this driver that are allocated to the claim."""
     allocation = (claim.get("status") or {}).get("allocation") or {}
     return [result for result in (allocation.get("devices") or {}).get("results") or () if result.get("driver") == driver.NAME]
 

@@ -12,7 +12,7 @@ from vgpu_kube.extension import target_of_claim
 from vgpu_kubectl.cluster import WHOLE_PERCENT, Object
 from vgpu_kubectl.documents import asked_classic, gpu_number, quantity
 from vgpu_kubectl.errors import Rejected
-from vgpu_kubectl.pod_parts import claim_names
+from vgpu_kubectl.pod_parts import allocation_results, claim_names
 from vgpu_kubectl.resize.policy.size import ZERO, Size
 from vgpu_state import driver
 from vgpu_state.claims import ComputePolicy
@@ -140,7 +140,7 @@ def read_extension(claim: Object, pods: Iterable[Object]) -> Extension:
     name = claim["metadata"]["name"]
     holders = [one for one in pods if name in claim_names(one).values()]
     companions, is_held = tuple(one["metadata"]["name"] for one in holders), any(map(is_live, holders))
-    result = next(_results(claim), None)
+    result = next(iter(allocation_results(claim)), None)
     if result is None:
         return Extension(claim=name, companions=companions, phase=Phase.PENDING if is_held else Phase.UNUSED)
     phase = Phase.ALLOCATED if is_held else Phase.RELEASING
@@ -151,14 +151,9 @@ def _devices(container: Object, claims: Mapping[str, Object]) -> Iterator[tuple[
     """Each allocation result that the container references, after its claim."""
     references = {(one["name"], one.get("request")) for one in (container.get("resources") or {}).get("claims") or ()}
     for entry, claim in claims.items():
-        for result in _results(claim):
+        for result in allocation_results(claim):
             if references & {(entry, None), (entry, result["request"].partition("/")[0])}:
                 yield claim, result
-
-
-def _results(claim: Object) -> Iterator[Object]:
-    devices = ((claim.get("status") or {}).get("allocation") or {}).get("devices") or {}
-    return (one for one in devices.get("results") or () if one["driver"] == driver.NAME)
 
 
 def _choose_container(pod: Object, named: str | None, with_gpu: Sequence[str]) -> str:
