@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import replace
 from pathlib import Path
 
 from vgpu_demo.scene import GIB, Slice
 from vgpu_demo.story import DRIVER, Running, Story
-from vgpu_kube.extension import config_entry
+from vgpu_testkit.dra.extensions import ExtensionManifest
 from vgpu_testkit.kubelet.values import Claim
-from vgpu_testkit.node.manifests import Manifest, Share
+from vgpu_testkit.node.manifests import Share
 
 _MORE_GIB, _MORE_CORES = 8, 10
 
@@ -37,9 +36,9 @@ async def _show(story: Story, one: Running, step: str, expected: Slice) -> None:
 
 def _write_extension(one: Running, gpu: int, claims: Path) -> Claim:
     share = Share(request="more", device=f"vgpu-{gpu}", memory=f"{_MORE_GIB}Gi", cores=str(_MORE_CORES))
-    manifest = Manifest(name="extension", namespace=one.pod.namespace, shares=(share,))
-    document, entry = manifest.document(), config_entry(pod=one.pod.name, pod_uid=one.pod.uid, container=one.container.name)
-    document["spec"]["devices"]["config"] = [entry]
-    document["status"]["allocation"]["devices"]["config"] = [{"source": "FromClaim", **entry}]
-    (claims / "extension.json").write_text(json.dumps(document))
+    pod = one.pod
+    manifest = ExtensionManifest(
+        name="extension", namespace=pod.namespace, shares=(share,), pod=pod.name, pod_uid=pod.uid, container=one.container.name
+    )
+    manifest.write(claims)
     return Claim(namespace=manifest.namespace, name=manifest.name, uid=manifest.uid)
