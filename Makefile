@@ -3,7 +3,7 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 PACKAGES := shared/proto shared/state shared/daemon shared/gpus shared/kube services/device-plugin services/dra-plugin services/monitor services/nri-plugin \
-	services/registry services/webhook tools/kubectl-vgpu
+	services/registry services/webhook tools/kubectl-vgpu simulator
 READY := $(VENV)/.ready
 NODES ?= 1
 # Tests start our programs thousands of times, so Python keeps what it has compiled, whatever the environment says.
@@ -27,10 +27,10 @@ $(READY): requirements.lock $(PACKAGES:=/pyproject.toml)
 venv: $(READY)  ## the virtual environment, from requirements.lock
 
 native:  ## the C parts: mock NVML, device-client, preload library
-	$(MAKE) --silent -C tests/native
+	$(MAKE) --silent -C simulator/src/vgpu_simulator/native
 
 demo: $(READY) native  ## the main job on a mock 8×H100 node (DEMO_RUNTIME=containerd-1.7|containerd-2|stand-in chooses)
-	PYTHONPATH=tests/support:playground $(BIN)/python -m vgpu_demo
+	$(BIN)/python -m vgpu_demo
 
 test: $(READY) native  ## all tests that need neither root nor containerd
 	$(BIN)/python -m pytest -n 3 --dist worksteal -m "not render and not published" \
@@ -83,7 +83,7 @@ packages:  ## the Debian packages that a fresh Debian 12 lacks for the other tar
 	  install_packages ca-certificates curl gcc iproute2 jq libc6-dev openssl python3-venv'
 
 playground: packages cluster $(READY) native containerd image-archives  ## a real Kubernetes with simulated GPUs, until Ctrl-C (root, Debian 12, Go; NODES=3 for more nodes)
-	PYTHONPATH=tests/support:playground $(BIN)/python -m vgpu_playground $(NODES)
+	PYTHONPATH=playground $(BIN)/python -m vgpu_playground $(NODES)
 
 BASE_IMAGE ?= python:3.11-slim
 IMAGE_PREFIX ?=

@@ -29,7 +29,7 @@ import aiohttp
 import yaml
 from large_cluster import SimulatedServer, documents, kubeconfig
 
-from vgpu_testkit.cluster.certificates import Certificates, Identity
+from vgpu_simulator.cluster.certificates import Certificates, Identity
 from vgpu_testkit.cluster.vgpu.pods import claim_spec, pod, request
 from vgpu_testkit.kubectl.api_server import ApiHandler, ApiServer, Object
 from vgpu_webhook.admission import Document

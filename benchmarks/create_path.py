@@ -17,15 +17,15 @@ from pathlib import Path
 
 import on_containerd
 
-from vgpu_testkit.containerd.cri import Cri
-from vgpu_testkit.containerd.daemon import Containerd, find_containerds
+from vgpu_simulator.containerd.cri import Cri
+from vgpu_simulator.containerd.daemon import Containerd, find_containerds
+from vgpu_simulator.kubelet.kubelet import Kubelet
+from vgpu_simulator.kubelet.values import Claim
+from vgpu_simulator.node.daemons import Stack, StackPaths, make_stack
+from vgpu_simulator.node.folders import build_node
+from vgpu_simulator.node.manifests import Manifest, Share
+from vgpu_simulator.pods import ContainerSpec, Pod, PodSpec
 from vgpu_testkit.containerd.vgpu_node import until
-from vgpu_testkit.kubelet.kubelet import Kubelet
-from vgpu_testkit.kubelet.values import Claim
-from vgpu_testkit.node.daemons import Stack, StackPaths, make_stack
-from vgpu_testkit.node.folders import build_node
-from vgpu_testkit.node.manifests import Manifest, Share
-from vgpu_testkit.pods import ContainerSpec, Pod, PodSpec
 
 DRIVER = "manager.nvidia.com"
 PER_ROUND = 10

@@ -16,13 +16,13 @@ from pathlib import Path
 
 import on_containerd
 
+from vgpu_simulator.containerd.daemon import Containerd, find_containerds
+from vgpu_simulator.node.daemons import StackPaths, make_stack
+from vgpu_simulator.node.folders import build_node
+from vgpu_simulator.node.manifests import Manifest, Share
 from vgpu_testkit.containerd import hostile_pod, vgpu_node
-from vgpu_testkit.containerd.daemon import Containerd, find_containerds
 from vgpu_testkit.containerd.hostile_pod import ATTACKS, Attack, Life
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
-from vgpu_testkit.node.daemons import StackPaths, make_stack
-from vgpu_testkit.node.folders import build_node
-from vgpu_testkit.node.manifests import Manifest, Share
 
 LIVES = 5  # in each round, with the attack and without it
 NATIVE = Path(__file__).parents[1] / "build" / "native"

@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from vgpu_testkit.cluster.kubernetes import Cluster
-from vgpu_testkit.cluster.programs import DEFAULT_RELEASE
-from vgpu_testkit.containerd.daemon import find_containerds
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.programs import DEFAULT_RELEASE
+from vgpu_simulator.containerd.daemon import find_containerds
 
 
 @contextmanager

@@ -16,9 +16,10 @@ from pathlib import Path
 
 from on_cluster import running_cluster
 
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, pod, request
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster, installed, wait_until
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster, installed
 from vgpu_testkit.nvidia import real_driver
 
 _ROOT = Path(__file__).parents[1]

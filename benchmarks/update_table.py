@@ -22,16 +22,18 @@ from pathlib import Path
 
 from on_cluster import running_cluster
 
-from vgpu_testkit.cluster.api import Object
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.vgpu import rollout
+from vgpu_simulator.cluster.vgpu.rollout import kubectl
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS, script_pod
-from vgpu_testkit.cluster.vgpu import deployment, pod_daemons
-from vgpu_testkit.cluster.vgpu.deployment import kubectl
+from vgpu_testkit.cluster.vgpu import deployment
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, pod, request
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 
 _NATIVE = Path(__file__).parents[1] / "build/native"
-_DAEMON_SET = ("daemonset/vgpu-manager", "-n", deployment.NAMESPACE)
+_DAEMON_SET = ("daemonset/vgpu-manager", "-n", rollout.NAMESPACE)
 _SERVICES = ("dra-plugin", "nri-plugin", "registry")
 _NEXT_TAG = "next"
 
@@ -140,7 +142,7 @@ def _disturbances(vgpu: VgpuCluster) -> dict[str, Callable[[], object]]:
         os.kill(asyncio.run(vgpu.stack.nri.debug("session"))["pid"], signal.SIGKILL)
 
     def change_images() -> None:
-        (current,) = cluster.api.get(pod_daemons.PODS)["items"]
+        (current,) = cluster.api.get(rollout.PODS)["items"]
         images = {one["name"]: one["image"].partition(":") for one in current["spec"]["containers"]}
         tags = {"0.1.0": _NEXT_TAG, _NEXT_TAG: "0.1.0"}
         kubectl(
@@ -174,7 +176,7 @@ def _rows(cluster: Cluster, *, pods: int, only: str) -> Iterator[Row]:
             }
             for kind, document in kinds.items():
                 yield node.burst(disturbance, disturb, document, kind)
-                deployment.wait_rolled_out(cluster)
+                rollout.wait_rolled_out(cluster)
                 vgpu.settle()
         namespace.clear()
 

@@ -64,8 +64,8 @@ async def no_task_is_left(request: pytest.FixtureRequest) -> AsyncIterator[None]
 
 @pytest.fixture(scope="session")
 def native() -> Path:
-    """The directory the Makefile of tests/native builds into, up to date."""
-    subprocess.run(["make", "--silent", "-C", str(REPOSITORY / "tests/native")], check=True)
+    """The directory the Makefile of vgpu_simulator/native builds into, up to date."""
+    subprocess.run(["make", "--silent", "-C", str(REPOSITORY / "simulator/src/vgpu_simulator/native")], check=True)
     return REPOSITORY / "build/native"
 
 

@@ -20,11 +20,11 @@ from vgpu_benchmark import samples
 from vgpu_benchmark.rounds import EMPTY, Measured, Size
 from vgpu_benchmark.shipped import shipped_environment
 from vgpu_proto import deviceplugin as api
+from vgpu_simulator.kubelet.connection import KubeletChannel
+from vgpu_simulator.node import mig
+from vgpu_simulator.node.folders import Node
 from vgpu_testkit.device.bench import GPU, DeviceBench, make_device_bench
-from vgpu_testkit.kubelet.connection import KubeletChannel
 from vgpu_testkit.kubelet.device_manager import DeviceManager
-from vgpu_testkit.node import mig
-from vgpu_testkit.node.folders import Node
 from vgpu_testkit.node.topologies import ACROSS_SOCKETS, ON_HOST_BRIDGE, ON_NUMA_NODE, ON_ONE_SWITCH, ON_SWITCHES, Machine
 
 _SERVICE = "/v1beta1.DevicePlugin"

@@ -12,8 +12,8 @@ import json
 import sys
 import time
 
-from vgpu_testkit.kubelet import wire
-from vgpu_testkit.kubelet.values import Timings
+from vgpu_simulator.kubelet import wire
+from vgpu_simulator.kubelet.values import Timings
 
 _PAUSE_S = 0.02
 

@@ -19,17 +19,17 @@ from types import TracebackType
 from typing import Self
 
 from vgpu_benchmark.shipped import shipped_environment
+from vgpu_simulator.host.fake_host import FakeHost
+from vgpu_simulator.kubelet.kubelet import Kubelet
+from vgpu_simulator.kubelet.values import Claim
+from vgpu_simulator.node.daemons import Daemon, StackPaths, make_stack
+from vgpu_simulator.node.folders import build_node
+from vgpu_simulator.node.manifests import Manifest, Share
+from vgpu_simulator.pods import ContainerSpec, Pod, PodSpec
 from vgpu_state.layout import Layout
 from vgpu_testkit.api.environment import cluster_environment
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.containerd.vgpu_node import until
-from vgpu_testkit.host.fake_host import FakeHost
-from vgpu_testkit.kubelet.kubelet import Kubelet
-from vgpu_testkit.kubelet.values import Claim
-from vgpu_testkit.node.daemons import Daemon, StackPaths, make_stack
-from vgpu_testkit.node.folders import build_node
-from vgpu_testkit.node.manifests import Manifest, Share
-from vgpu_testkit.pods import ContainerSpec, Pod, PodSpec
 from vgpu_testkit.registry import calls
 from vgpu_testkit.statemachine.light_runtime import LightContainer, LightRuntime
 

@@ -18,8 +18,8 @@ from dataclasses import dataclass, field
 
 from vgpu_benchmark import samples
 from vgpu_benchmark.node import BenchmarkNode, Workload
-from vgpu_testkit.node.daemons import Daemon
-from vgpu_testkit.node.manifests import Manifest
+from vgpu_simulator.node.daemons import Daemon
+from vgpu_simulator.node.manifests import Manifest
 
 EMPTY, FULL = "empty", "full"
 _FREED_S = 2.0  # after an answer, a process needs a moment to free its memory

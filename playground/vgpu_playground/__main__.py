@@ -12,13 +12,13 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from vgpu_playground.words import commands, environment
-from vgpu_testkit.cluster.kubernetes import Cluster
-from vgpu_testkit.cluster.machine import Machine
-from vgpu_testkit.cluster.process import ClusterFailed
-from vgpu_testkit.cluster.vgpu import deployment, gpu_host
-from vgpu_testkit.cluster.vgpu.deployment import KubectlFailed, kubectl
-from vgpu_testkit.containerd.daemon import ContainerdFailed, find_containerds
-from vgpu_testkit.node.folders import build_node
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.machine import Machine
+from vgpu_simulator.cluster.process import ClusterFailed
+from vgpu_simulator.cluster.vgpu import gpu_host, rollout
+from vgpu_simulator.cluster.vgpu.rollout import KubectlFailed, kubectl
+from vgpu_simulator.containerd.daemon import ContainerdFailed, find_containerds
+from vgpu_simulator.node.folders import build_node
 
 _REPOSITORY = Path(__file__).parents[2]
 _NATIVE = _REPOSITORY / "build/native"
@@ -48,7 +48,7 @@ class Playground:
         for name, machine in zip(self._names, machines, strict=True):
             self._furnish(name, machine)
         self._say("installing the vGPU node stack: kubectl apply -k playground")
-        deployment.install(self.cluster, deployment.PLAYGROUND)
+        rollout.install(self.cluster, rollout.PLAYGROUND)
         self._say("starting the examples: kubectl apply -f examples")
         kubectl(self.cluster, "apply", "-f", str(_REPOSITORY / "examples"))
         kubectl(self.cluster, "wait", "pods", "--all", "--for=condition=Ready", "--timeout=120s")
@@ -57,8 +57,8 @@ class Playground:
         node = build_node(self._root / f"gpus-{name}", native=_NATIVE)
         node.partition_gpu(_LAST_GPU, *_MIG_DEVICES)
         self._stack.enter_context(gpu_host.furnished(machine, node))
-        deployment.import_images(machine, _NATIVE)
-        kubectl(self.cluster, "label", "node", name, deployment.LABEL)
+        rollout.import_images(machine, _NATIVE)
+        kubectl(self.cluster, "label", "node", name, rollout.LABEL)
 
     def _say(self, what: str) -> None:
         print(f"{time.monotonic() - self._began:5.0f} s  {what}", flush=True)

@@ -1,6 +1,6 @@
 """Tests drive time: none sleeps for a fixed time, and none asserts on a real clock. Both fail on a loaded machine.
 
-Wait for a condition (`vgpu_testkit.polling`), keep a fault until the test clears it, or use `vgpu_testkit.virtual_time`.
+Wait for a condition (`vgpu_simulator.polling`), keep a fault until the test clears it, or use `vgpu_testkit.virtual_time`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-TESTS = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 
 _CLOCK = re.compile(r"\b(monotonic|perf_counter|time\.time|loop(\(\))?\.time|datetime\.now|clock_gettime)(_ns)?\(")
 _POLL_DEADLINE = re.compile(r"time\.monotonic\(\) < deadline\w*")
@@ -59,8 +59,8 @@ def _clock_assertions(function: ast.AST) -> Iterator[int]:
 
 def test_no_test_sleeps_for_a_fixed_time_or_asserts_on_a_real_clock() -> None:
     found = [
-        f"tests/{path.relative_to(TESTS)}:{line}: {what}"
-        for path in sorted(TESTS.rglob("*.py"))
+        f"{path.relative_to(ROOT)}:{line}: {what}"
+        for path in sorted([*ROOT.glob("tests/**/*.py"), *ROOT.glob("simulator/src/vgpu_simulator/**/*.py")])
         for line, what in violations(path.read_text())
     ]
 

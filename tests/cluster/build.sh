@@ -2,7 +2,7 @@
 # Puts one Kubernetes release with kubectl, etcd and CNI plugins, built from their Go modules, into a cache folder.
 #
 # K8S=1.37 chooses the line of releases; which release of it, its module file here says (module_files.sh writes those).
-# Nothing is started or configured. Where the cache is, vgpu_testkit/cluster/programs.py knows too.
+# Nothing is started or configured. Where the cache is, vgpu_simulator/cluster/programs.py knows too.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 

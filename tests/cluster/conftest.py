@@ -21,13 +21,13 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.cluster.kubernetes import Cluster
-from vgpu_testkit.cluster.programs import DEFAULT_RELEASE
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.programs import DEFAULT_RELEASE
+from vgpu_simulator.containerd.daemon import find_containerds
 from vgpu_testkit.cluster.vgpu import account
 from vgpu_testkit.cluster.vgpu.installation import SharedInstallation
 from vgpu_testkit.cluster.vgpu.pods import Namespace, opened
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster, installed
-from vgpu_testkit.containerd.daemon import find_containerds
 from vgpu_testkit.host.tmpfs import mounted_tmpfs
 
 _HERE = Path(__file__).parent

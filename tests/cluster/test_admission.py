@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 import yaml
 
-from vgpu_testkit.cluster.api import ApiError, Object
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import ApiError, Object
+from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.pods import PODS
 
 _COMPONENTS = Path(__file__).parents[2] / "deploy/kustomize/components"

@@ -19,15 +19,16 @@ from vgpu_dra.claims.consumers import ClaimConsumers
 from vgpu_kube import connection
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.pods.claims import ConsumerPod
+from vgpu_simulator.cluster.api import ApiError, Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.polling import wait_until
 from vgpu_state import ids
 from vgpu_state.claims import ClaimRef
 from vgpu_testkit.api import pod_rules
-from vgpu_testkit.cluster.api import ApiError, Object
-from vgpu_testkit.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.pods import PODS
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, Box, Namespace, claim_spec, pod, request
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 
 pytestmark = pytest.mark.usefixtures("eager_claims")
 

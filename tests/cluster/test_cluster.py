@@ -12,17 +12,16 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.cluster import cgroups
-from vgpu_testkit.cluster.api import Api, ApiError
-from vgpu_testkit.cluster.kubernetes import Cluster, is_ready
+from vgpu_simulator.cluster import cgroups
+from vgpu_simulator.cluster.api import Api, ApiError
+from vgpu_simulator.cluster.kubernetes import Cluster, is_ready
+from vgpu_simulator.cluster.programs import DEFAULT_RELEASE
 from vgpu_testkit.cluster.pods import PODS, run_pod, script_pod
-from vgpu_testkit.cluster.programs import DEFAULT_RELEASE
-from vgpu_testkit.containerd import image
 
 _START = """
 import sys
 from pathlib import Path
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.kubernetes import Cluster
 Cluster(Path(sys.argv[1]), containerd=Path(sys.argv[2]), release=sys.argv[3]).start()
 print("started", flush=True)
 sys.stdin.read()
@@ -113,7 +112,7 @@ def test_stopped_cluster_leaves_nothing_and_keeps_its_objects_for_the_next_start
 
 
 def test_cluster_ends_when_the_process_that_started_it_is_killed(containerd_program: Path) -> None:
-    environment = {**os.environ, "PYTHONPATH": str(Path(image.__file__).parents[2])}
+    environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[1] / "support")}
     root = Path(tempfile.mkdtemp(prefix="vk"))
     command = [sys.executable, "-c", _START, str(root), str(containerd_program), os.environ.get("K8S") or DEFAULT_RELEASE]
     with subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as starter:

@@ -7,15 +7,16 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.cluster.api import Object
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.vgpu import rollout
+from vgpu_simulator.cluster.vgpu.rollout import NAMESPACE, PODS, kubectl
+from vgpu_simulator.node.manifests import GIB
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu import deployment
-from vgpu_testkit.cluster.vgpu.deployment import NAMESPACE, kubectl
 from vgpu_testkit.cluster.vgpu.monitor import usage
-from vgpu_testkit.cluster.vgpu.pod_daemons import PODS
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, pod, request
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.containerd.vgpu_node import Slice
-from vgpu_testkit.node.manifests import GIB
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -34,7 +35,7 @@ def vgpu(disposable: VgpuCluster) -> VgpuCluster:
 def components(vgpu: VgpuCluster, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Iterator[None]:
     """The product has these components instead of the previous test's."""
     names = request.param.split()
-    deployment.install(vgpu.cluster, deployment.overlay(tmp_path_factory.mktemp("components") / "overlay", components=names))
+    rollout.install(vgpu.cluster, deployment.overlay(tmp_path_factory.mktemp("components") / "overlay", components=names))
     kubectl(vgpu.cluster, "rollout", "status", "daemonset/vgpu-monitor", "-n", NAMESPACE, "--timeout=120s")
     if "without-nri" in names:
         wait_until(lambda: all("worksWithoutNri" in one["attributes"] for one in _shares(vgpu)), "the slices are updated")

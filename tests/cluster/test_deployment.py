@@ -12,15 +12,15 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.cluster.api import Object
-from vgpu_testkit.cluster.kubernetes import Cluster
-from vgpu_testkit.cluster.vgpu import deployment
-from vgpu_testkit.cluster.vgpu.deployment import kubectl
-from vgpu_testkit.cluster.vgpu.pod_daemons import PODS
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.vgpu import rollout
+from vgpu_simulator.cluster.vgpu.rollout import PODS, kubectl
+from vgpu_simulator.node.manifests import GIB
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, pod, request
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.containerd.vgpu_node import Slice
-from vgpu_testkit.node.manifests import GIB
 
 _SERVICES = ("dra-plugin", "nri-plugin", "registry")
 _SMALL = claim_spec(request("gpu", memory="8Gi", cores="30"))
@@ -92,15 +92,13 @@ def test_update_that_cannot_start_disturbs_nobody_and_is_taken_back(namespace: N
     lasting = _registered(namespace)
     (serving,) = cluster.api.get(PODS)["items"]
 
-    kubectl(
-        cluster, "set", "image", "daemonset/vgpu-manager", "-n", deployment.NAMESPACE, "dra-plugin=vgpu-dra-plugin:no-such-tag"
-    )
+    kubectl(cluster, "set", "image", "daemonset/vgpu-manager", "-n", rollout.NAMESPACE, "dra-plugin=vgpu-dra-plugin:no-such-tag")
     wait_until(lambda: "no-such-tag" in json.dumps(_waiting(cluster)), "the new pod cannot get its image")
     late = namespace.run(pod(namespace.template(_SMALL)))
     assert serving["metadata"]["name"] in [one["metadata"]["name"] for one in cluster.api.get(PODS)["items"]]
 
-    kubectl(cluster, "rollout", "undo", "daemonset/vgpu-manager", "-n", deployment.NAMESPACE)
-    deployment.wait_rolled_out(cluster)
+    kubectl(cluster, "rollout", "undo", "daemonset/vgpu-manager", "-n", rollout.NAMESPACE)
+    rollout.wait_rolled_out(cluster)
     vgpu.settle()
     assert [list(namespace.slices_now(name).values()) for name in (lasting, late)] == [_OF_SMALL] * 2
 
@@ -138,7 +136,7 @@ def test_update_replaces_the_pod_while_others_come_and_go(namespace: Namespace, 
     lasting = _registered(namespace)
     (before,) = vgpu.cluster.api.get(PODS)["items"]
 
-    kubectl(vgpu.cluster, "rollout", "restart", "daemonset/vgpu-manager", "-n", deployment.NAMESPACE)
+    kubectl(vgpu.cluster, "rollout", "restart", "daemonset/vgpu-manager", "-n", rollout.NAMESPACE)
     used, during = namespace.template(_SMALL), list[str]()
     while before["metadata"]["uid"] in [one["metadata"]["uid"] for one in vgpu.cluster.api.get(PODS)["items"]]:
         # One pod is starting at any time, however long the update takes.
@@ -148,7 +146,7 @@ def test_update_replaces_the_pod_while_others_come_and_go(namespace: Namespace, 
     namespace.wait_running(*during)
 
     assert ending()
-    deployment.wait_rolled_out(vgpu.cluster)
+    rollout.wait_rolled_out(vgpu.cluster)
     vgpu.settle()
     assert [list(namespace.slices_now(name).values()) for name in (lasting, *during)] == [_OF_SMALL] * (1 + len(during))
     # kubelet found dra-plugin at each moment. If it does not, it tries the pod again only at its next sync.

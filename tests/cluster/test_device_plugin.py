@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.cluster.api import Object
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS, delete_pods
 from vgpu_testkit.cluster.vgpu.device_plugin import GPU, DeviceCluster, device_plugin, gpu_pod
 from vgpu_testkit.cluster.vgpu.monitor import usage_with
-from vgpu_testkit.cluster.vgpu.services import wait_until
 
 GPU2 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000002"
 MIG_1G = "nvidia.com/mig-1g.10gb"

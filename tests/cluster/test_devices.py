@@ -12,12 +12,13 @@ import pytest
 import yaml
 
 from vgpu_proto import dra_v1
+from vgpu_simulator.cluster.api import Api, Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.api import slice_rules
-from vgpu_testkit.cluster.api import Api, Object
-from vgpu_testkit.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.pods import run_pod, script_pod
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SLEEP, Box, Namespace, claim_spec, only, pod, request
-from vgpu_testkit.cluster.vgpu.services import SLICES, VgpuCluster, wait_until
+from vgpu_testkit.cluster.vgpu.services import SLICES, VgpuCluster
 from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.kubelet import sample_plugin as sample
 

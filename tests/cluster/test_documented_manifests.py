@@ -9,13 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.cluster.vgpu.deployment import UNASKED, kubectl
+from vgpu_simulator.cluster.vgpu.rollout import kubectl
+from vgpu_simulator.containerd import image
+from vgpu_simulator.node.manifests import GIB
+from vgpu_simulator.polling import wait_until
+from vgpu_testkit.cluster.vgpu.deployment import UNASKED
 from vgpu_testkit.cluster.vgpu.pods import Namespace
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.cluster.vgpu.webhook import changes_old_names
-from vgpu_testkit.containerd import image
 from vgpu_testkit.containerd.vgpu_node import Slice
-from vgpu_testkit.node.manifests import GIB
 
 _ROOT = Path(__file__).parents[2]
 _DOCS = _ROOT / "docs/migrate"

@@ -9,13 +9,13 @@ from typing import Any
 import pytest
 import yaml
 
-from vgpu_testkit.cluster.api import Object
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.node.manifests import GIB
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
 from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
-from vgpu_testkit.cluster.vgpu.services import wait_until
 from vgpu_testkit.containerd.vgpu_node import Slice
-from vgpu_testkit.node.manifests import GIB
 
 _PAGE = Path(__file__).parents[2] / "docs/operate/gpu-health.md"
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vgpu_testkit.cluster.api import Object
+from vgpu_simulator.cluster.api import Object
 from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
 
 

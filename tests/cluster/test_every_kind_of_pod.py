@@ -12,15 +12,16 @@ from typing import Any
 import pytest
 
 from vgpu_kube.quantity import parse_quantity
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.polling import wait_until
 from vgpu_state.claims import PreparedVgpu
 from vgpu_state.layout import Layout
 from vgpu_state.reader import ClaimsReader
-from vgpu_testkit.cluster.api import Object
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.device_plugin import GPU, DeviceCluster, applied, gpu_pod, offer_as_resource
 from vgpu_testkit.cluster.vgpu.monitor import usage
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SLEEP, Box, Namespace, claim_spec, only, opened, pod, request
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 
 pytestmark = pytest.mark.timeout(400)
 

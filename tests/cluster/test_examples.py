@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_simulator.node.manifests import GIB
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.pods import Namespace
-from vgpu_testkit.cluster.vgpu.services import wait_until
 from vgpu_testkit.containerd.vgpu_node import Slice
-from vgpu_testkit.node.manifests import GIB
 
 _EXAMPLES = Path(__file__).parents[2] / "examples"
 _GPU7 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000007"

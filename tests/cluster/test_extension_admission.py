@@ -8,11 +8,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from vgpu_testkit.cluster.api import Object
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.pods import claim_spec, request
-from vgpu_testkit.cluster.vgpu.services import wait_until
 from vgpu_testkit.cluster.vgpu.webhook import webhook
 from vgpu_testkit.kubectl.extended import HOTPLUG_CLASS, HOTPLUG_DEVICE, extension_config, pod_with
 from vgpu_testkit.webhook.slices import gpu, slice_of

@@ -9,18 +9,21 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.cluster.api import Object
-from vgpu_testkit.cluster.kubernetes import Cluster, is_ready
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import Cluster, is_ready
+from vgpu_simulator.cluster.vgpu import rollout
+from vgpu_simulator.cluster.vgpu.rollout import NAMESPACE, kubectl
+from vgpu_simulator.node.manifests import GIB
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import run_pod
 from vgpu_testkit.cluster.vgpu import deployment
-from vgpu_testkit.cluster.vgpu.deployment import NAMESPACE, kubectl, kubectl_vgpu
+from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.device_plugin import GPU, DeviceCluster, gpu_pod
 from vgpu_testkit.cluster.vgpu.pod_daemons import pod_stack
 from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.containerd.vgpu_node import Slice
-from vgpu_testkit.node.manifests import GIB
 from vgpu_testkit.nvidia.gpu_operator import CLIENT_LABEL, GpuOperator, gpu_operator
 
 pytestmark = pytest.mark.timeout(400)
@@ -57,17 +60,17 @@ def _patch(version: str, kind: str, name: str, **fields: Object) -> Object:
 @pytest.fixture(scope="module")
 def operator(running_cluster: Cluster, native: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[GpuOperator]:
     cluster = running_cluster
-    deployment.import_images(cluster.machine, native)
+    rollout.import_images(cluster.machine, native)
     with gpu_operator(cluster, native) as found:
         vgpu_node.import_demo_image(cluster.containerd, native, found.node.root / "image.tar")
-        kubectl(cluster, "label", "--overwrite", "node", cluster.node_name, deployment.LABEL)
+        kubectl(cluster, "label", "--overwrite", "node", cluster.node_name, rollout.LABEL)
         overlay = _overlay(tmp_path_factory.mktemp("operator") / "overlay")
         try:
-            deployment.install(cluster, overlay)
+            rollout.install(cluster, overlay)
             yield found
         finally:
             deployment.uninstall(cluster, overlay)
-            kubectl(cluster, "label", "node", cluster.node_name, deployment.LABEL.replace("=true", "-"))
+            kubectl(cluster, "label", "node", cluster.node_name, rollout.LABEL.replace("=true", "-"))
             cluster.api.delete("/api/v1/namespaces/default/events?fieldSelector=reportingComponent%3Dvgpu-dra-plugin")
             # dra-plugin of the next module would avoid GPUs that a device plugin seems to advertise.
             node = f"/api/v1/nodes/{cluster.node_name}"

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.cluster.api import Object
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.device_plugin import GPU, DeviceCluster, applied, gpu_pod, offer_as_resource
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, only, pod, request
-from vgpu_testkit.cluster.vgpu.services import wait_until
 
 
 def _claiming(namespace: Namespace) -> Object:

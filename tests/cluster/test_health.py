@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from vgpu_testkit.cluster.api import Object
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 
 _XID = 8
 _GPU = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000002"

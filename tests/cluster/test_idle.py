@@ -7,10 +7,11 @@ import time
 
 import pytest
 
-from vgpu_testkit.cluster.api import Object
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.account import USER
 from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
-from vgpu_testkit.cluster.vgpu.services import SLICES, VgpuCluster, wait_until
+from vgpu_testkit.cluster.vgpu.services import SLICES, VgpuCluster
 
 _IDLE_S = float(os.environ.get("VGPU_IDLE_S") or 0)
 

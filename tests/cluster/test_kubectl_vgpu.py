@@ -10,9 +10,10 @@ from typing import Any
 
 import pytest
 
-from vgpu_testkit.cluster.vgpu.deployment import kubectl, kubectl_vgpu
+from vgpu_simulator.cluster.vgpu.rollout import kubectl
+from vgpu_simulator.polling import wait_until
+from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, pod, request
-from vgpu_testkit.cluster.vgpu.services import wait_until
 
 _TEAM = "team"
 

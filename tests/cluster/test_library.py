@@ -6,14 +6,15 @@ import json
 
 import pytest
 
-from vgpu_testkit.cluster.vgpu import deployment
-from vgpu_testkit.cluster.vgpu.pod_daemons import PODS
+from vgpu_simulator.cluster.vgpu import rollout
+from vgpu_simulator.cluster.vgpu.rollout import PODS
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, pod, request
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 
 _ASKED = claim_spec(request("gpu", memory="1Gi", cores="10"))
 _WHOLE = {"devices": {"requests": [{"name": "gpu", "exactly": {"deviceClassName": "gpu-manager"}}]}}
-_INSTALLER = ("daemonset/vgpu-library", "-n", deployment.NAMESPACE)
+_INSTALLER = ("daemonset/vgpu-library", "-n", rollout.NAMESPACE)
 _RECOVERY_S = 180.0  # the scheduler tries a pod again when the slices change
 
 
@@ -30,7 +31,7 @@ def _kept_away(vgpu: VgpuCluster) -> set[str]:
 
 def _set_library_image(vgpu: VgpuCluster, image: str, *, pull_policy: str) -> None:
     spec = {"initContainers": [{"name": "library-set", "image": image, "imagePullPolicy": pull_policy}]}
-    deployment.kubectl(vgpu.cluster, "patch", *_INSTALLER, "-p", json.dumps({"spec": {"template": {"spec": spec}}}))
+    rollout.kubectl(vgpu.cluster, "patch", *_INSTALLER, "-p", json.dumps({"spec": {"template": {"spec": spec}}}))
 
 
 @pytest.mark.timeout(480)
@@ -52,11 +53,11 @@ def test_a_node_without_the_library_gives_away_whole_gpus_only_until_it_is_insta
         assert namespace.pod(user)["status"]["phase"] == "Running"
         (ours,) = vgpu.cluster.api.get(PODS)["items"]
         ready = f"/api/v1/namespaces/vgpu-manager/pods/{ours['metadata']['name']}:9401/proxy/readyz"
-        deployment.kubectl(vgpu.cluster, "get", "--raw", ready)  # fails unless the status is 200
+        rollout.kubectl(vgpu.cluster, "get", "--raw", ready)  # fails unless the status is 200
         assert _is_ready(vgpu)
     finally:
         _set_library_image(vgpu, "ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest", pull_policy="IfNotPresent")
-        deployment.kubectl(vgpu.cluster, "rollout", "status", *_INSTALLER, "--timeout=120s")
+        rollout.kubectl(vgpu.cluster, "rollout", "status", *_INSTALLER, "--timeout=120s")
 
     wait_until(lambda: _kept_away(vgpu) == set(), "the shares are offered again")
     vgpu.cluster.api.wait_for(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from vgpu_testkit.cluster.vgpu.deployment import NAMESPACE, kubectl
+from vgpu_simulator.cluster.vgpu.rollout import NAMESPACE, kubectl
 from vgpu_testkit.cluster.vgpu.monitor import usage_with
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, pod, request
 

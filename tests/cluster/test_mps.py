@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.pods import run_pod
 from vgpu_testkit.cluster.vgpu.device_plugin import GPU, device_plugin, gpu_pod
 

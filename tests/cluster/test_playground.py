@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.cluster.vgpu.services import wait_until
+from vgpu_simulator.polling import wait_until
 
 _ROOT = Path(__file__).parents[2]
 _ENVIRONMENT = _ROOT / "build/playground/env"
@@ -26,7 +26,7 @@ _ENVIRONMENT = _ROOT / "build/playground/env"
 def playground(native: Path) -> Iterator[tuple[subprocess.Popen[str], str]]:
     """The playground with two nodes, and what it has printed until it was ready."""
     del native
-    environment = {**os.environ, "PYTHONPATH": f"{_ROOT}/tests/support:{_ROOT}/playground"}
+    environment = {**os.environ, "PYTHONPATH": f"{_ROOT}/playground"}
     command = [sys.executable, "-m", "vgpu_playground", "2"]
     with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None

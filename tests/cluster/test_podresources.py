@@ -11,9 +11,9 @@ from vgpu_dra.partitions.pod_resources_client import PodResourcesClient
 from vgpu_dra.partitions.policy.kubelet_listing import Listing
 from vgpu_kube.kubelet.device_lists import ListedDevice
 from vgpu_kube.kubelet.pod_resources import SOCKET
+from vgpu_simulator.cluster.api import Object
 from vgpu_state.claims import PodRef
 from vgpu_state.ids import ContainerName, PodUid
-from vgpu_testkit.cluster.api import Object
 from vgpu_testkit.cluster.vgpu.pods import SCRIPT, STAY, Box, Namespace, claim_spec, pod, request
 
 _COUNTER = "vgpu_dra_kubelet_confirmations_total"

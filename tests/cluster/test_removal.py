@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from vgpu_testkit.cluster.kubernetes import Cluster
-from vgpu_testkit.cluster.vgpu.deployment import PLAYGROUND, kubectl
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.vgpu.rollout import PLAYGROUND, kubectl
+from vgpu_simulator.polling import wait_until
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 
 _KINDS = "daemonsets,clusterroles,clusterrolebindings,deviceclasses,validatingadmissionpolicies,resourceslices,namespaces"
 

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from vgpu_testkit.cluster.api import ApiError, Object
+from vgpu_simulator.cluster.api import ApiError, Object
+from vgpu_simulator.node.manifests import GIB
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, TEMPLATES, Box, Namespace, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.containerd.vgpu_node import Slice
-from vgpu_testkit.node.manifests import GIB
 
 _LABEL = "resource.kubernetes.io/admin-access"
 _DEFAULT = "/api/v1/namespaces/default"

@@ -12,15 +12,17 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.cluster.api import Object
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.vgpu.rollout import kubectl
+from vgpu_simulator.containerd import image
+from vgpu_simulator.node.manifests import GIB
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
-from vgpu_testkit.cluster.vgpu.deployment import UNASKED, deployed, kubectl, overlay
+from vgpu_testkit.cluster.vgpu.deployment import UNASKED, deployed, overlay
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SLEEP, Box, Namespace, claim_spec, only, pod, request
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
-from vgpu_testkit.containerd import image
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.containerd.vgpu_node import Slice
-from vgpu_testkit.node.manifests import GIB
 
 pytestmark = pytest.mark.timeout(600)
 

@@ -8,12 +8,13 @@ import uuid
 
 import pytest
 
-from vgpu_testkit.cluster.api import Object
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.node.manifests import GIB
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.burst import Burst
 from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.containerd.vgpu_node import Slice, by_all_pids
-from vgpu_testkit.node.manifests import GIB
 
 
 @pytest.fixture(scope="module")

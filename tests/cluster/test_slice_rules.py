@@ -7,9 +7,9 @@ from collections.abc import Callable
 from http import HTTPStatus
 from typing import Any
 
+from vgpu_simulator.cluster.api import ApiError, Object
+from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_testkit.api import slice_rules
-from vgpu_testkit.cluster.api import ApiError, Object
-from vgpu_testkit.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.vgpu.services import SLICES
 
 _POOL = {"name": "elsewhere", "generation": 1, "resourceSliceCount": 1}

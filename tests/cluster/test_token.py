@@ -16,12 +16,13 @@ from vgpu_dra.events.documents import Occurrence, Reason, Severity, Subject, Tal
 from vgpu_kube import connection
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiRefused
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.polling import wait_until
 from vgpu_state import ids
-from vgpu_testkit.cluster.api import Object
-from vgpu_testkit.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.vgpu import account
 from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
-from vgpu_testkit.cluster.vgpu.services import SLICES, VgpuCluster, wait_until
+from vgpu_testkit.cluster.vgpu.services import SLICES, VgpuCluster
 
 _NODE = "vgpu-node"
 _EVENTS = "/api/v1/namespaces/default/events"

@@ -17,7 +17,8 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.vgpu import rollout
 from vgpu_testkit.cluster.vgpu import deployment
 from vgpu_testkit.manual import NOT_RUN, PAGES, REGISTRY, steps_of
 
@@ -58,7 +59,7 @@ def reader(cluster: Cluster, native: Path, tmp_path: Path) -> Iterator[Callable[
         images = [{"name": name, "newName": f"{REGISTRY}{name}", "newTag": tag} for name in names]
         deployment.overlay(tmp_path / folder, images=images)
     (tmp_path / "dist").mkdir()
-    installed = deployment.kubectl(cluster, "kustomize", str(tmp_path / "release"))
+    installed = rollout.kubectl(cluster, "kustomize", str(tmp_path / "release"))
     (tmp_path / "dist/install-production.yaml").write_text(installed)
     environment = {
         **os.environ,

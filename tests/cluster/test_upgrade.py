@@ -9,17 +9,20 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.cluster.api import Object
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.vgpu import rollout
+from vgpu_simulator.cluster.vgpu.rollout import PODS, kubectl
+from vgpu_simulator.node.manifests import GIB
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu import deployment
-from vgpu_testkit.cluster.vgpu.deployment import kubectl, kubectl_vgpu
-from vgpu_testkit.cluster.vgpu.pod_daemons import PODS, pod_stack
+from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
+from vgpu_testkit.cluster.vgpu.pod_daemons import pod_stack
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SCRIPT, SLEEP, Box, Namespace, claim_spec, only, pod, request, slices_in
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.compatibility import release
 from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.containerd.vgpu_node import Slice
-from vgpu_testkit.node.manifests import GIB
 
 SHARE = request("gpu", memory="4Gi", cores="20")
 SMALL = Slice(memory_bytes=4 * GIB, cores_percent=20)
@@ -41,14 +44,14 @@ def empty_node(old_overlay: Path, cluster: Cluster, native: Path) -> Iterator[Na
         node.update_nvml(lambda state: state["gpus"][1].update(reserved_mib=559))
         vgpu_node.import_demo_image(cluster.containerd, native, node.root / "image.tar")
         release.import_library_image(cluster, native, node.root / "library.tar")
-        kubectl(cluster, "label", "--overwrite", "node", cluster.node_name, deployment.LABEL)
+        kubectl(cluster, "label", "--overwrite", "node", cluster.node_name, rollout.LABEL)
         namespace = Namespace(vgpu=VgpuCluster(cluster=cluster, stack=pod_stack(cluster, node)))
         try:
             yield namespace
             namespace.clear()
         finally:
             deployment.uninstall(cluster)
-            kubectl(cluster, "label", "node", cluster.node_name, deployment.LABEL.replace("=true", "-"))
+            kubectl(cluster, "label", "node", cluster.node_name, rollout.LABEL.replace("=true", "-"))
 
 
 @pytest.mark.timeout(900)
@@ -63,7 +66,7 @@ def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(empty_node: Name
     assert {name: namespace.slices(name) for name in limits} == limits
     before = {name: _state(namespace, name) for name in (share, full, whole)}
 
-    _apply(vgpu, deployment.PLAYGROUND, publishes=ALLOCATABLE)
+    _apply(vgpu, rollout.PLAYGROUND, publishes=ALLOCATABLE)
 
     new = _create(namespace, SHARE, gpu=0)
     assert {name: _state(namespace, name) for name in before} == before
@@ -81,7 +84,7 @@ def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(empty_node: Name
     ]
 
     _apply(vgpu, old_overlay, publishes=REPORTED)
-    kubectl(vgpu.cluster, "delete", "daemonset/vgpu-library", "-n", deployment.NAMESPACE)
+    kubectl(vgpu.cluster, "delete", "daemonset/vgpu-library", "-n", rollout.NAMESPACE)
 
     last = _create(namespace, SHARE, gpu=0)
     assert {name: _state(namespace, name) for name in before} == before
@@ -94,9 +97,9 @@ def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(empty_node: Name
 
 def _apply(vgpu: VgpuCluster, overlay: Path, *, publishes: str) -> None:
     """Rolls out every workload. The published memory of GPU 1 proves which version is active."""
-    deployment.install(vgpu.cluster, overlay)
+    rollout.install(vgpu.cluster, overlay)
     for workload in ("daemonset/vgpu-monitor", "deployment/vgpu-webhook"):
-        kubectl(vgpu.cluster, "rollout", "status", workload, "-n", deployment.NAMESPACE, "--timeout=120s")
+        kubectl(vgpu.cluster, "rollout", "status", workload, "-n", rollout.NAMESPACE, "--timeout=120s")
     vgpu.settle()
     wait_until(
         lambda: [one["capacity"]["memory"]["value"] for one in vgpu.devices() if one["name"] == "vgpu-1"] == [publishes],

@@ -7,11 +7,11 @@ import os
 import signal
 from collections import Counter
 
-from vgpu_testkit.cluster.api import Object
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.node.manifests import GIB
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SCRIPT, SLEEP, STAY, Box, Namespace, claim_spec, only, pod, request
-from vgpu_testkit.cluster.vgpu.services import wait_until
 from vgpu_testkit.containerd.vgpu_node import Slice, by_all_pids
-from vgpu_testkit.node.manifests import GIB
 
 
 def test_pod_of_a_template_reads_what_it_asked_for_and_registers(namespace: Namespace) -> None:

@@ -13,10 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.burst import Burst
 from vgpu_testkit.cluster.vgpu.pods import Namespace, opened
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster, installed, wait_until
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster, installed
 
 _KILLED = ("dra-plugin", "nri-plugin", "registry", "kubelet", "containerd", "kube-apiserver")
 _ROUNDS = int(os.environ.get("VGPU_KILL_ROUNDS") or 1)

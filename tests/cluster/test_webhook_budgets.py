@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.cluster.api import ApiError, Object
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import ApiError, Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
-from vgpu_testkit.cluster.vgpu.deployment import kubectl, kubectl_vgpu
+from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.webhook import two_webhooks
 

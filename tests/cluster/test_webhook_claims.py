@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from vgpu_testkit.cluster.api import ApiError, Object
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import ApiError, Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu import account
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, TEMPLATES, claim_spec
-from vgpu_testkit.cluster.vgpu.services import wait_until
 from vgpu_testkit.cluster.vgpu.webhook import webhook
 from vgpu_testkit.webhook.slices import H100, L4, gpu, slice_of
 

@@ -14,17 +14,18 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.cluster.api import ApiError, Object
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import ApiError, Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.vgpu import rollout
+from vgpu_simulator.cluster.vgpu.rollout import kubectl
+from vgpu_simulator.node.daemons import kept_by
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu import deployment
-from vgpu_testkit.cluster.vgpu.deployment import kubectl
 from vgpu_testkit.cluster.vgpu.pods import claim_spec, request
-from vgpu_testkit.cluster.vgpu.services import wait_until
-from vgpu_testkit.node.daemons import kept_by
 
 _KUSTOMIZE = Path(__file__).parents[2] / "deploy/kustomize"
 _CLASSES = _KUSTOMIZE / "base/deviceclasses.yaml"
-_OURS = f"/api/v1/namespaces/{deployment.NAMESPACE}"
+_OURS = f"/api/v1/namespaces/{rollout.NAMESPACE}"
 _REPLICAS = f"{_OURS}/pods?labelSelector=app.kubernetes.io/component=webhook"
 _CONFIGURATION = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/vgpu-manager"
 _PAUSE_S = 0.05
@@ -34,7 +35,7 @@ _PAUSE_S = 0.05
 def installed(running_cluster: Cluster, native: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Only the webhook, the classes that claims name, and a namespace `shop` for those who create pods."""
     cluster = running_cluster
-    deployment.import_images(cluster.machine, native)
+    rollout.import_images(cluster.machine, native)
     folder = tmp_path_factory.mktemp("webhook")
     parts = {kind: [os.path.relpath(_KUSTOMIZE / one, folder)] for kind, one in _PARTS.items()}
     (folder / "kustomization.yaml").write_text(json.dumps(parts))
@@ -53,7 +54,7 @@ _PARTS = {"resources": "namespace", "components": "components/webhook"}
 
 
 def _wait_rolled_out(cluster: Cluster) -> None:
-    kubectl(cluster, "rollout", "status", "deployment/vgpu-webhook", "-n", deployment.NAMESPACE, "--timeout=60s")
+    kubectl(cluster, "rollout", "status", "deployment/vgpu-webhook", "-n", rollout.NAMESPACE, "--timeout=60s")
 
 
 def _pod(name: str) -> Object:
@@ -144,7 +145,7 @@ def _kill_containers(cluster: Cluster) -> None:
 
 
 def _restart(cluster: Cluster) -> None:
-    kubectl(cluster, "rollout", "restart", "deployment/vgpu-webhook", "-n", deployment.NAMESPACE)
+    kubectl(cluster, "rollout", "restart", "deployment/vgpu-webhook", "-n", rollout.NAMESPACE)
 
 
 def _renew_certificate(cluster: Cluster) -> None:
@@ -253,6 +254,6 @@ def test_while_it_is_away_system_and_excluded_namespaces_are_not_even_asked_abou
     _create(installed, "shop", "unchecked", "?dryRun=All")
     with _needed(installed):
         wait_until(lambda: not _is_asked(installed), "the API server misses the webhook")
-        for namespace in ("kube-system", deployment.NAMESPACE, "excluded"):
+        for namespace in ("kube-system", rollout.NAMESPACE, "excluded"):
             _create(installed, namespace, "unchecked", "?dryRun=All")
     kubectl(installed, "delete", "namespace", "excluded", "--wait=false")

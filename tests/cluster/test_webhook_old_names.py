@@ -8,14 +8,15 @@ from typing import Any
 
 import pytest
 
-from vgpu_testkit.cluster.api import ApiError, Object
+from vgpu_simulator.cluster.api import ApiError, Object
+from vgpu_simulator.node.manifests import GIB
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, STAY, TEMPLATES, Namespace
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.cluster.vgpu.webhook import webhook
 from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.containerd.vgpu_node import Slice
-from vgpu_testkit.node.manifests import GIB
 
 _MIB = 1 << 20
 _DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"

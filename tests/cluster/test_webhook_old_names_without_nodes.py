@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 import yaml
 
-from vgpu_testkit.cluster.api import ApiError, Object
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import ApiError, Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, TEMPLATES, claim_spec, request
-from vgpu_testkit.cluster.vgpu.services import wait_until
 from vgpu_testkit.cluster.vgpu.webhook import webhook
 
 _CLASSES = Path(__file__).parents[2] / "deploy/kustomize/base/deviceclasses.yaml"

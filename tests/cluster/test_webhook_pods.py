@@ -11,12 +11,13 @@ from typing import Any
 
 import pytest
 
-from vgpu_testkit.cluster.api import ApiError, Object
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import ApiError, Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
 from vgpu_testkit.cluster.vgpu import account
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, TEMPLATES, claim_spec, request
-from vgpu_testkit.cluster.vgpu.services import SLICES, wait_until
+from vgpu_testkit.cluster.vgpu.services import SLICES
 from vgpu_testkit.cluster.vgpu.webhook import webhook
 
 _RUNTIME_CLASSES = "/apis/node.k8s.io/v1/runtimeclasses"

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.cluster.api import Object
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.pods import claim_spec, request
 from vgpu_testkit.cluster.vgpu.webhook import webhook

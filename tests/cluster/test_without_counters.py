@@ -11,10 +11,11 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.programs import DEFAULT_RELEASE
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.api import slice_rules
-from vgpu_testkit.cluster.kubernetes import Cluster
-from vgpu_testkit.cluster.programs import DEFAULT_RELEASE
-from vgpu_testkit.cluster.vgpu.services import SLICES, VgpuCluster, installed, wait_until
+from vgpu_testkit.cluster.vgpu.services import SLICES, VgpuCluster, installed
 from vgpu_testkit.containerd import vgpu_node
 
 

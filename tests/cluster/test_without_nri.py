@@ -11,10 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import run_pod, script_pod
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SLEEP, Box, Namespace, claim_spec, pod, request
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster, installed, wait_until
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster, installed
 from vgpu_testkit.cluster.vgpu.shapes import LIMITS, WHOLE, limits, modes, running_shapes, seen
 from vgpu_testkit.containerd.vgpu_node import freeze, thaw
 

@@ -13,11 +13,11 @@ from vgpu_gpus.health import encoding
 from vgpu_nri.containers import Device, DeviceRule, Pod, VgpuContainer
 from vgpu_nri.ledger.files import ContainerFiles
 from vgpu_nri.runtime import succession
+from vgpu_simulator.node.manifests import GIB, Manifest
 from vgpu_state.container_abi import Mount
 from vgpu_state.files import bindings, records, vgpu_config
 from vgpu_testkit.compatibility import commits, snapshots
 from vgpu_testkit.compatibility.scenarios import ATTACH, CGROUP_MODE, EAGER, FURTHER, HOME, MIXED, OPT_IN, RESIZE, SHARE
-from vgpu_testkit.node.manifests import GIB, Manifest
 
 COMMITS = sorted(file.stem for file in snapshots.STORED.glob("*.yaml"))
 GPU = "GPU-5e5a3bb1-7d0c-4d58-9c1a-00000000000"

@@ -11,15 +11,15 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_simulator.containerd.cri import Cri
+from vgpu_simulator.containerd.daemon import Containerd, find_containerds
+from vgpu_simulator.node.daemons import Stack, StackPaths, make_stack
+from vgpu_simulator.node.folders import build_node
+from vgpu_simulator.node.manifests import Manifest, Share
 from vgpu_testkit.containerd import vgpu_node
-from vgpu_testkit.containerd.cri import Cri
-from vgpu_testkit.containerd.daemon import Containerd, find_containerds
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
 from vgpu_testkit.host.tmpfs import mounted_tmpfs
 from vgpu_testkit.node import ways
-from vgpu_testkit.node.daemons import Stack, StackPaths, make_stack
-from vgpu_testkit.node.folders import build_node
-from vgpu_testkit.node.manifests import Manifest, Share
 from vgpu_testkit.zygote import timers
 from vgpu_testkit.zygote.daemon import forked_stack
 

@@ -3,7 +3,7 @@
 #
 # Nothing is started or configured. Debian 12 has neither containerd with NRI, so the packages come from later suites. They need
 # only libc6 >= 2.34 and runc, both of which Debian 12 has; a later suite's runc would need a later libc. Where the cache is,
-# vgpu_testkit/containerd/daemon.py knows too.
+# vgpu_simulator/containerd/daemon.py knows too.
 set -euo pipefail
 . "$(dirname "$0")/../support/packages.sh"
 

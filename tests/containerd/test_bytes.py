@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
+from vgpu_simulator.node.manifests import GIB, Share
+from vgpu_simulator.pods import ContainerSpec
 from vgpu_testkit.containerd.vgpu_node import Slice, VgpuNode, freeze, thaw
-from vgpu_testkit.node.manifests import GIB, Share
-from vgpu_testkit.pods import ContainerSpec
 
 _USERS: dict[str, dict[str, Any]] = {
     "root": {},

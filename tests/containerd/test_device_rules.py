@@ -6,9 +6,9 @@ import json
 
 import pytest
 
+from vgpu_simulator.node.manifests import Manifest, Share
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
 from vgpu_testkit.host.device_access import ALLOWED, DENIED, open_error
-from vgpu_testkit.node.manifests import Manifest, Share
 
 
 @pytest.mark.parametrize("device", ["vgpu-5", "gpu-5"])

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.containerd import image
+from vgpu_simulator.containerd import image
+from vgpu_simulator.node.manifests import Share
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
-from vgpu_testkit.node.manifests import Share
 
 _IMAGE = "localhost/vgpu/loader:1"
 _PROGRAM = "/bin/open-libraries"

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 from grpclib.const import Status
 
+from vgpu_simulator.node.manifests import Manifest, Share
+from vgpu_simulator.pods import ContainerSpec, Device, Mount
 from vgpu_testkit.containerd.refusals import assert_correct_container_works, refused, start_refused
 from vgpu_testkit.containerd.vgpu_node import VgpuNode, until
-from vgpu_testkit.node.manifests import Manifest, Share
-from vgpu_testkit.pods import ContainerSpec, Device, Mount
 
 
 async def test_another_gpus_node_is_found_under_any_name(node: VgpuNode, claim: Manifest, tmp_path: Path) -> None:

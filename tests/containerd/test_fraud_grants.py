@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from grpclib.const import Status
 
+from vgpu_simulator.node.manifests import Manifest
+from vgpu_simulator.pods import ContainerSpec
 from vgpu_testkit.containerd.refusals import HALF, assert_correct_container_works, refused, start_refused, with_gpu
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
-from vgpu_testkit.node.manifests import Manifest
-from vgpu_testkit.pods import ContainerSpec
 
 
 async def test_copied_grant_without_its_gpu_is_refused(node: VgpuNode, claim: Manifest) -> None:

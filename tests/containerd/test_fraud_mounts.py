@@ -14,11 +14,11 @@ from pathlib import Path
 import pytest
 from grpclib.const import Status
 
-from vgpu_testkit.containerd import image
+from vgpu_simulator.containerd import image
+from vgpu_simulator.node.manifests import Manifest
+from vgpu_simulator.pods import Mount
 from vgpu_testkit.containerd.refusals import HALF, assert_correct_container_works, refused, start_refused
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
-from vgpu_testkit.node.manifests import Manifest
-from vgpu_testkit.pods import Mount
 
 _CONFIG = "/etc/vgpu-manager/config"
 

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.node.manifests import Share
 from vgpu_testkit.containerd import hostile_pod
-from vgpu_testkit.containerd.daemon import Containerd
 from vgpu_testkit.containerd.hostile_pod import ATTACKS
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
-from vgpu_testkit.node.manifests import Share
 
 EXECUTED = True  # a fork would start with the memory of all services
 LIVES = 3

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from vgpu_simulator.pods import ContainerSpec
 from vgpu_testkit.containerd.vgpu_node import VgpuNode, until
-from vgpu_testkit.pods import ContainerSpec
 
 _MEGABYTES = {f"PART_{number}": "x" * 100_000 for number in range(18)}
 

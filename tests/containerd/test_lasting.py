@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 from grpclib.exceptions import GRPCError
 
-from vgpu_testkit.containerd.cri import Cri
+from vgpu_simulator.containerd.cri import Cri
+from vgpu_simulator.kubelet.values import KubeletRefusal
+from vgpu_simulator.node.manifests import GIB, Manifest, Share
+from vgpu_simulator.pods import ContainerState, Pod
 from vgpu_testkit.containerd.vgpu_node import Slice, VgpuNode, leftovers, until
-from vgpu_testkit.kubelet.values import KubeletRefusal
-from vgpu_testkit.node.manifests import GIB, Manifest, Share
-from vgpu_testkit.pods import ContainerState, Pod
 
 _HALF = {5: Slice(memory_bytes=8 * GIB, cores_percent=50)}
 

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.containerd import image
-from vgpu_testkit.containerd.daemon import Containerd
+from vgpu_simulator.containerd import image
+from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.node.daemons import Stack
+from vgpu_simulator.node.manifests import Consumer, PodManifest, Share
+from vgpu_simulator.pods import ContainerSpec, ContainerState, Pod
 from vgpu_testkit.containerd.vgpu_node import LIBRARY_SPEC, VgpuNode, until
 from vgpu_testkit.node import ways
-from vgpu_testkit.node.daemons import Stack
-from vgpu_testkit.node.manifests import Consumer, PodManifest, Share
-from vgpu_testkit.pods import ContainerSpec, ContainerState, Pod
 from vgpu_testkit.reach import deployed
 
 _SUMS = "md5sum /etc/ld.so.preload /etc/vgpu-manager/driver/libvgpu-control.so /etc/vgpu-manager/registry/device-client"

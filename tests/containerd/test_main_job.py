@@ -10,9 +10,9 @@ from unittest.mock import patch
 
 import pytest
 
+from vgpu_simulator.node.manifests import GIB, Share
+from vgpu_simulator.pods import Mount
 from vgpu_testkit.containerd.vgpu_node import Slice, VgpuNode, by_all_pids, until
-from vgpu_testkit.node.manifests import GIB, Share
-from vgpu_testkit.pods import Mount
 from vgpu_testkit.zygote.timers import PID_REFRESH
 
 _USERS: dict[str, dict[str, Any]] = {

@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 from grpclib.exceptions import GRPCError
 
-from vgpu_testkit.containerd.daemon import Containerd
+from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.node.daemons import Stack
+from vgpu_simulator.node.manifests import GIB, Consumer, Manifest, PodManifest, Share
+from vgpu_simulator.pods import Pod
 from vgpu_testkit.containerd.vgpu_node import LIBRARY_SPEC, Slice, VgpuNode, leftovers, until
 from vgpu_testkit.node import ways
-from vgpu_testkit.node.daemons import Stack
-from vgpu_testkit.node.manifests import GIB, Consumer, Manifest, PodManifest, Share
 from vgpu_testkit.node.ways import Way
-from vgpu_testkit.pods import Pod
 
 _BROUGHT_UP_S = 90.0
 

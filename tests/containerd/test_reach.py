@@ -24,7 +24,7 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.containerd.daemon import find_containerds
+from vgpu_simulator.containerd.daemon import find_containerds
 
 _SUPPORT = Path(__file__).parents[1] / "support"
 # The first process inside is the node's first one, as on a real node. All others end with it.

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.containerd import image
-from vgpu_testkit.node.manifests import Share, whole
+from vgpu_simulator.containerd import image
+from vgpu_simulator.node.manifests import Share, whole
 from vgpu_testkit.nvidia import real_driver
 
 IMAGE, COMPAT_IMAGE = "localhost/vgpu/driver-user:1", "localhost/vgpu/cuda-compat:1"

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 import pytest
 
 from vgpu_proto import nri
-from vgpu_testkit.containerd.cri import Cri
-from vgpu_testkit.containerd.daemon import Containerd
-from vgpu_testkit.containerd.recording import Call, Recording, load_recording
+from vgpu_simulator.containerd.cri import Cri
+from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.containerd.recording import Call, Recording, load_recording
 from vgpu_testkit.nri import scenarios
 
 

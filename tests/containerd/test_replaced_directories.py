@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from vgpu_daemon.kernel.host_directories import HostDirectories
+from vgpu_simulator.containerd.cri import Cri
+from vgpu_simulator.pods import ContainerSpec, Mount
 from vgpu_state.mountinfo import MountEntry, parse_mountinfo
-from vgpu_testkit.containerd.cri import Cri
-from vgpu_testkit.pods import ContainerSpec, Mount
 
 
 def _make_anew(directory: Path) -> None:

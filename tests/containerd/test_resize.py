@@ -5,13 +5,13 @@ from dataclasses import dataclass
 
 import pytest
 
+from vgpu_simulator.kubelet.values import KubeletRefusal
+from vgpu_simulator.node.manifests import GIB, Share
+from vgpu_simulator.pods import Mount
 from vgpu_testkit.containerd.refusals import start_refused
 from vgpu_testkit.containerd.vgpu_node import LIBRARY_SPEC, Slice, VgpuNode
 from vgpu_testkit.dra.extensions import HOTPLUG, HOTPLUG_ON, UNPRIVILEGED, extend
 from vgpu_testkit.host.device_access import ALLOWED, open_error
-from vgpu_testkit.kubelet.values import KubeletRefusal
-from vgpu_testkit.node.manifests import GIB, Share
-from vgpu_testkit.pods import Mount
 
 CLOSED = "Permission denied"
 # The context counts against the limit, so a process can allocate 3840 MiB of 4 GiB.

@@ -10,10 +10,10 @@ import pytest
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 
-from vgpu_testkit.containerd import image
-from vgpu_testkit.containerd.cri import Cri
-from vgpu_testkit.containerd.daemon import Containerd
-from vgpu_testkit.pods import ContainerSpec, ContainerState, Device, Mount, Pod, PodSpec, Seccomp
+from vgpu_simulator.containerd import image
+from vgpu_simulator.containerd.cri import Cri
+from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.pods import ContainerSpec, ContainerState, Device, Mount, Pod, PodSpec, Seccomp
 
 
 async def test_rename_in_the_mounted_directory_is_seen_inside(cri: Cri, tmp_path: Path) -> None:

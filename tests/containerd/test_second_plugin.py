@@ -13,13 +13,13 @@ import pytest
 from grpclib.exceptions import GRPCError
 
 from vgpu_proto import nri
+from vgpu_simulator.node.manifests import Manifest, Share
+from vgpu_simulator.nri.framing import Request, Response
+from vgpu_simulator.pods import ContainerSpec, Pod
 from vgpu_testkit.containerd.recording_plugin import RecordingPlugin
 from vgpu_testkit.containerd.refusals import HALF, assert_correct_container_works
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
 from vgpu_testkit.host.device_access import DENIED, open_error
-from vgpu_testkit.node.manifests import Manifest, Share
-from vgpu_testkit.nri.framing import Request, Response
-from vgpu_testkit.pods import ContainerSpec, Pod
 
 LIMITED = "started with its limits"
 CONFIG = "/etc/vgpu-manager/config"

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from grpclib.exceptions import GRPCError
 
+from vgpu_simulator.kubelet.values import KubeletRefusal
+from vgpu_simulator.node.manifests import GIB, Manifest, Share
+from vgpu_simulator.pods import ContainerSpec, Pod
 from vgpu_testkit.containerd.vgpu_node import LIBRARY_SPEC, Slice, VgpuNode, leftovers
-from vgpu_testkit.kubelet.values import KubeletRefusal
-from vgpu_testkit.node.manifests import GIB, Manifest, Share
-from vgpu_testkit.pods import ContainerSpec, Pod
 
 _MERGED = {
     4: Slice(memory_bytes=12 * GIB, cores_percent=50),

@@ -12,8 +12,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from vgpu_simulator.node.manifests import GIB, Manifest
 from vgpu_testkit.containerd.vgpu_node import Slice, VgpuNode, until
-from vgpu_testkit.node.manifests import GIB, Manifest
 
 _HALF = {5: Slice(memory_bytes=8 * GIB, cores_percent=50)}
 _GRACE_S = 60

@@ -10,14 +10,14 @@ from typing import Any
 
 import pytest
 
-from vgpu_testkit.containerd.daemon import Containerd
+from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.kubelet.values import KubeletRefusal
+from vgpu_simulator.node.daemons import Stack
+from vgpu_simulator.node.manifests import GIB, Consumer, Manifest, PodManifest, Share
+from vgpu_simulator.pods import ContainerState
 from vgpu_testkit.containerd.vgpu_node import LIBRARY_SPEC, Slice, VgpuNode, leftovers, until
-from vgpu_testkit.kubelet.values import KubeletRefusal
 from vgpu_testkit.node import ways
-from vgpu_testkit.node.daemons import Stack
-from vgpu_testkit.node.manifests import GIB, Consumer, Manifest, PodManifest, Share
 from vgpu_testkit.node.ways import Way
-from vgpu_testkit.pods import ContainerState
 
 _HALF = {5: Slice(memory_bytes=8 * GIB, cores_percent=50)}
 

@@ -10,10 +10,10 @@ import pytest
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 
+from vgpu_simulator.node.manifests import GIB, Share
+from vgpu_simulator.pods import ContainerSpec, ContainerState, Mount, Pod
 from vgpu_testkit.containerd.vgpu_node import Slice, VgpuNode, freeze, thaw, until
-from vgpu_testkit.node.manifests import GIB, Share
 from vgpu_testkit.nri.fake_partitions import FakePartitions, serving
-from vgpu_testkit.pods import ContainerSpec, ContainerState, Mount, Pod
 
 _HALF = {5: Slice(memory_bytes=8 * GIB, cores_percent=50)}
 _RAN = ("/bin/sh", "-c", "touch /marker/ran; sleep 1000000")

@@ -1,4 +1,4 @@
-"""The files in claim/ are what this code writes for the claim in playground/claims/two-workers.yaml."""
+"""The files in claim/ are what this code writes for the claim in vgpu_demo/claims/two-workers.yaml."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from vgpu_state.ids import Nonce
 from vgpu_testkit.dra.values import BINDING, BOOT_ID, CLAIM, CLAIM_UID, INVENTORY, RECORD, RULES
 
 WRITTEN = Path(__file__).parent / "claim"
-MANIFESTS = Path(__file__).parents[2] / "playground/claims"
+MANIFESTS = Path(__file__).parents[2] / "simulator/src/vgpu_demo/claims"
 CDI_FILE = "k8s.manager.nvidia.com-claim_3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10.json"
 
 

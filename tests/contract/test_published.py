@@ -12,7 +12,8 @@ from google.protobuf.descriptor_pb2 import DescriptorProto, FieldDescriptorProto
 
 pytestmark = pytest.mark.published
 
-OURS = Path(__file__).parents[2] / "shared/proto/protos/external"
+ROOT = Path(__file__).parents[2]
+OURS = {file.name: file for folder in ("shared/proto/protos/external", "simulator/protos") for file in (ROOT / folder).iterdir()}
 KUBELET = "k8s.io/kubelet@v0.36.0/pkg/apis"
 PAIRS = {
     "deviceplugin.proto": f"{KUBELET}/deviceplugin/v1beta1/api.proto",
@@ -64,7 +65,7 @@ def shape(field: FieldDescriptorProto) -> tuple[str, int, int, str]:
 
 @pytest.mark.parametrize(("ours", "theirs"), sorted(PAIRS.items()))
 def test_every_field_of_ours_is_published_as_such(ours: str, theirs: str, tmp_path: Path) -> None:
-    mine, published = describe(OURS / ours, tmp_path), describe(published_root() / theirs, tmp_path)
+    mine, published = describe(OURS[ours], tmp_path), describe(published_root() / theirs, tmp_path)
     expected = messages(published)
 
     wrong = {
@@ -80,7 +81,7 @@ def test_every_field_of_ours_is_published_as_such(ours: str, theirs: str, tmp_pa
 
 @pytest.mark.parametrize(("ours", "theirs"), sorted(PAIRS.items()))
 def test_every_method_of_ours_is_published_as_such(ours: str, theirs: str, tmp_path: Path) -> None:
-    mine, published = describe(OURS / ours, tmp_path), describe(published_root() / theirs, tmp_path)
+    mine, published = describe(OURS[ours], tmp_path), describe(published_root() / theirs, tmp_path)
 
     def methods(file: FileDescriptorProto) -> set[tuple[str, str, str, str, bool]]:
         return {
@@ -94,7 +95,7 @@ def test_every_method_of_ours_is_published_as_such(ours: str, theirs: str, tmp_p
 
 @pytest.mark.parametrize(("ours", "theirs"), sorted(PAIRS.items()))
 def test_every_enum_value_of_ours_is_published_as_such(ours: str, theirs: str, tmp_path: Path) -> None:
-    mine, published = describe(OURS / ours, tmp_path), describe(published_root() / theirs, tmp_path)
+    mine, published = describe(OURS[ours], tmp_path), describe(published_root() / theirs, tmp_path)
 
     def values(file: FileDescriptorProto) -> set[tuple[str, str, int]]:
         nested = {(f"{n}.{e.name}", v.name, v.number) for n, m in messages(file).items() for e in m.enum_type for v in e.value}

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.node.folders import Node, build_node
+from vgpu_simulator.node.folders import Node, build_node
 from vgpu_testkit.node.host_paths import put_onto_host_paths
 
 _HERE = Path(__file__).parent

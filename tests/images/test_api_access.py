@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 from aiohttp import web
 
+from vgpu_simulator.cluster.certificates import Certificates, Identity
+from vgpu_simulator.kubelet.kubelet import Kubelet
+from vgpu_simulator.kubelet.values import Claim
+from vgpu_simulator.node.folders import Node
+from vgpu_simulator.node.manifests import Manifest, whole
 from vgpu_testkit.api.server import ApiServer
-from vgpu_testkit.cluster.certificates import Certificates, Identity
-from vgpu_testkit.kubelet.kubelet import Kubelet
-from vgpu_testkit.kubelet.values import Claim
-from vgpu_testkit.node.folders import Node
-from vgpu_testkit.node.manifests import Manifest, whole
 
 DRIVER = "manager.nvidia.com"
 

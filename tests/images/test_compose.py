@@ -13,9 +13,9 @@ import pytest
 from vgpu_demo.performance import perform
 from vgpu_demo.report import Report
 from vgpu_demo.runtimes import open_stage
+from vgpu_simulator.node.daemons import Daemon, StackPaths, make_stack
+from vgpu_simulator.node.folders import Node
 from vgpu_testkit.containerd.vgpu_node import until
-from vgpu_testkit.node.daemons import Daemon, StackPaths, make_stack
-from vgpu_testkit.node.folders import Node
 
 Docker = Callable[..., str]
 

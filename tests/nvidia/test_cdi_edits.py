@@ -14,9 +14,9 @@ from vgpu_gpus.driver.catalog import WHOLE_DRIVER, parse_share_capabilities
 from vgpu_gpus.driver_files import NodePaths, find_node_files
 from vgpu_gpus.edits import encode_edits
 from vgpu_gpus.inventory import Inventory
+from vgpu_simulator.node.folders import build_node
+from vgpu_simulator.node.mig import make_device_node
 from vgpu_testkit.dra.values import h100
-from vgpu_testkit.node.folders import build_node
-from vgpu_testkit.node.mig import make_device_node
 from vgpu_testkit.nvidia import parts, real_driver
 
 pytestmark = pytest.mark.nvidia

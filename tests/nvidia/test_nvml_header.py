@@ -67,7 +67,7 @@ def test_the_real_library_exports_each_call(branch: str) -> None:
 
 
 def test_the_mock_has_the_struct_sizes_and_constants_of_the_header() -> None:
-    mock = (ROOT / "tests/native/nvml/abi.h").read_text()
+    mock = (ROOT / "simulator/src/vgpu_simulator/native/nvml/abi.h").read_text()
     sizes = re.findall(r"_Static_assert\((sizeof\(\w+\)) == (\d+)", mock)
     constants = re.findall(r"\b(NVML_\w+)(?: =)? (\d+)u?\b", mock)
     checks = "".join(f'_Static_assert({name} == {value}, "{name}");\n' for name, value in sizes + constants)

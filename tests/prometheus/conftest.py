@@ -21,18 +21,18 @@ from vgpu_demo.runtimes import STAND_IN, open_stage
 from vgpu_demo.scene import read_scene
 from vgpu_demo.story import DRIVER, Story
 from vgpu_demo.supervisor import Supervisor
+from vgpu_simulator.kubelet.kubelet import Kubelet
+from vgpu_simulator.node.daemons import StackPaths, make_monitor, make_stack
+from vgpu_simulator.node.folders import build_node
 from vgpu_testkit.device.bench import GPU, make_device_bench
 from vgpu_testkit.kubelet.device_manager import DeviceManager
-from vgpu_testkit.kubelet.kubelet import Kubelet
-from vgpu_testkit.node.daemons import StackPaths, make_monitor, make_stack
-from vgpu_testkit.node.folders import build_node
 from vgpu_testkit.prometheus.scraping import scrape_config
 from vgpu_testkit.prometheus.server import Prometheus, Scraped
 from vgpu_testkit.webhook.served import scraped_webhook
 
 ROOT = Path(__file__).parents[2]
 KUSTOMIZE = ROOT / "deploy/kustomize"
-CLAIMS = ROOT / "playground/claims"
+CLAIMS = ROOT / "simulator/src/vgpu_demo/claims"
 PORTS = ("http-dra", "http-nri", "http-registry", "http-monitor", "http-device", "http-webhook")
 _INTERVAL_S = 2
 _XID = 8

@@ -18,10 +18,10 @@ import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
 
+from vgpu_simulator.node.manifests import Manifest
+from vgpu_simulator.pods import ContainerState, Pod, PodSpec
 from vgpu_testkit.dra.extensions import HOTPLUG
 from vgpu_testkit.node import claims
-from vgpu_testkit.node.manifests import Manifest
-from vgpu_testkit.pods import ContainerState, Pod, PodSpec
 from vgpu_testkit.statemachine.light_node import Service
 from vgpu_testkit.statemachine.model import Model, Place, Status, Tracked
 from vgpu_testkit.statemachine.resize_steps import ATTACHED_GPUS, LARGE, SMALL, ResizeSteps

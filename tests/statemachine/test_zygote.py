@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from vgpu_testkit.polling import PATIENCE_S
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.zygote.zygote import Start, Zygote, ZygoteProcess
 
 _ENTRY = "vgpu_testkit.zygote.sample:{}"

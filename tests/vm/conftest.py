@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_simulator.containerd.cri import Cri
+from vgpu_simulator.kubelet.kubelet import Kubelet
+from vgpu_simulator.node.daemons import Stack
+from vgpu_simulator.node.folders import Node
+from vgpu_simulator.pods import ContainerSpec
 from vgpu_testkit.containerd import vgpu_node
-from vgpu_testkit.containerd.cri import Cri
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
-from vgpu_testkit.kubelet.kubelet import Kubelet
-from vgpu_testkit.node.daemons import Stack
-from vgpu_testkit.node.folders import Node
-from vgpu_testkit.pods import ContainerSpec
 from vgpu_testkit.vm import guest, services
 from vgpu_testkit.vm.services import Service
 

@@ -85,7 +85,7 @@ if [ "$(cat "$cache/disk.inputs" 2>/dev/null)" != "$inputs" ]; then
   make_disk
   echo "$inputs" >"$cache/disk.inputs"
 fi
-"$python" -m compileall -q "$repository"/{shared,services,tests/support}
+"$python" -m compileall -q "$repository"/{shared,services,simulator,tests/support}
 
 job=$(mktemp -d)
 trap 'rm -rf "$job"' EXIT

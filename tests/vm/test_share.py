@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
+from vgpu_simulator.node.manifests import GIB, Manifest, Share
+from vgpu_simulator.pods import ContainerSpec, Pod
 from vgpu_testkit.containerd.vgpu_node import LIBRARY_SPEC, Slice, VgpuNode, until
 from vgpu_testkit.host.device_access import ALLOWED, DENIED, open_error
-from vgpu_testkit.node.manifests import GIB, Manifest, Share
-from vgpu_testkit.pods import ContainerSpec, Pod
 from vgpu_testkit.vm import guest, services
 from vgpu_testkit.vm.services import Service
 

@@ -10,6 +10,9 @@ from typing import Any
 
 import pytest
 
+from vgpu_simulator.kubelet.values import KubeletRefusal
+from vgpu_simulator.node.manifests import Manifest, Share, whole
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_state.claims import ComputePolicy
 from vgpu_state.files import records
 from vgpu_state.files.vgpu_config import decode_limits
@@ -17,9 +20,6 @@ from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu, kubelet_clai
 from vgpu_testkit.dra.calls import ConnectionBroke
 from vgpu_testkit.faults import trees
 from vgpu_testkit.faults.crash_control import CrashControl
-from vgpu_testkit.kubelet.values import KubeletRefusal
-from vgpu_testkit.node.manifests import Manifest, Share, whole
-from vgpu_testkit.polling import PATIENCE_S
 from vgpu_testkit.zygote import timers
 
 GPU_3 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000003"

@@ -17,14 +17,14 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
-from vgpu_testkit import polling
+from vgpu_simulator import polling
+from vgpu_simulator.kubelet import wire
+from vgpu_simulator.kubelet.values import KubeletRefusal, Timings
+from vgpu_simulator.node.manifests import Manifest
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.api.environment import cluster_environment
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.bench import DRIVER, Container, DraBench, half_a_gpu
-from vgpu_testkit.kubelet import wire
-from vgpu_testkit.kubelet.values import KubeletRefusal, Timings
-from vgpu_testkit.node.manifests import Manifest
-from vgpu_testkit.polling import PATIENCE_S
 from vgpu_testkit.zygote import timers
 
 # Manifests are looked through in the order of their names: what hangs is found last.

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from vgpu_simulator import polling
+from vgpu_simulator.node.manifests import Manifest, PodManifest
 from vgpu_state.files import vgpu_config
-from vgpu_testkit import polling
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu, kubelet_claim
 from vgpu_testkit.dra.extensions import HOTPLUG, HOTPLUG_ON, extension, run_unprivileged
-from vgpu_testkit.node.manifests import Manifest, PodManifest
 
 TRAIN = Container()
 OWN = replace(half_a_gpu(), reserved_for=(PodManifest(name="two-workers-0", uid=TRAIN.pod_uid),))

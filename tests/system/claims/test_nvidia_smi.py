@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_simulator.node.manifests import Consumer, Manifest, PodManifest, Share, whole
+from vgpu_simulator.pods import ContainerSpec, ExecResult, Mount
+from vgpu_simulator.runtime.processes import Isolation
+from vgpu_simulator.runtime.runtime import StandInRuntime
 from vgpu_testkit.dra.bench import DraBench
-from vgpu_testkit.node.manifests import Consumer, Manifest, PodManifest, Share, whole
-from vgpu_testkit.pods import ContainerSpec, ExecResult, Mount
-from vgpu_testkit.runtime.processes import Isolation
-from vgpu_testkit.runtime.runtime import StandInRuntime
 
 GPU = "GPU-5e5a3bb1-7d0c-4d58-9c1a-00000000000"
 POD = PodManifest(

@@ -14,10 +14,10 @@ from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 
 from vgpu_proto import dra_v1
+from vgpu_simulator.kubelet.values import Claim
+from vgpu_simulator.node.manifests import Manifest, Share
 from vgpu_testkit.dra.bench import DraBench, half_a_gpu, kubelet_claim
 from vgpu_testkit.faults import trees
-from vgpu_testkit.kubelet.values import Claim
-from vgpu_testkit.node.manifests import Manifest, Share
 
 UID = "3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10"
 WHO = f"research/half ({UID})"

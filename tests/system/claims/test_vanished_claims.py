@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from vgpu_testkit import polling
+from vgpu_simulator import polling
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
 

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_simulator.node.manifests import Manifest, Share, whole
+from vgpu_simulator.pods import ContainerSpec
+from vgpu_simulator.runtime.processes import Isolation
+from vgpu_simulator.runtime.refusals import RuntimeRefused
+from vgpu_simulator.runtime.runtime import StandInRuntime
 from vgpu_testkit.dra.bench import DraBench
-from vgpu_testkit.node.manifests import Manifest, Share, whole
-from vgpu_testkit.pods import ContainerSpec
-from vgpu_testkit.runtime.processes import Isolation
-from vgpu_testkit.runtime.refusals import RuntimeRefused
-from vgpu_testkit.runtime.runtime import StandInRuntime
 
 GPU_3 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000003"
 INSTANCE = 3 + (3 * 15 + 9) * 9  # the fake driver's minor of GPU instance 9 on GPU 3; its compute instance follows

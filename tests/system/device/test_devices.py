@@ -12,12 +12,12 @@ from grpclib.config import Configuration
 from grpclib.const import Cardinality
 
 from vgpu_proto import deviceplugin as api
-from vgpu_testkit import polling
+from vgpu_simulator import polling
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.device.bench import GPU, DeviceBench
 from vgpu_testkit.dra.calls import call
 from vgpu_testkit.kubelet.device_manager import AdmissionFailed, DeviceManager
 from vgpu_testkit.node.topologies import HGX_H100
-from vgpu_testkit.polling import PATIENCE_S
 from vgpu_testkit.zygote import timers
 
 XID = 8

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from vgpu_testkit import polling
+from vgpu_simulator import polling
 from vgpu_testkit.api.environment import cluster_environment
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.device.bench import GPU, DeviceBench

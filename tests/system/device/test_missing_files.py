@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from vgpu_testkit import polling
+from vgpu_simulator import polling
 from vgpu_testkit.device.bench import GPU
 
 

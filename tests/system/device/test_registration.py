@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit import polling
+from vgpu_simulator import polling
 from vgpu_testkit.device.bench import GPU, DeviceBench
 from vgpu_testkit.kubelet.device_manager import DeviceManager
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 
+from vgpu_simulator.node.folders import FIXTURES
 from vgpu_testkit.device.bench import GPU, DeviceBench
 from vgpu_testkit.kubelet.device_manager import DeviceManager
-from vgpu_testkit.node.folders import FIXTURES
 
 GB10 = json.loads((FIXTURES / "gb10x1.json").read_text())["gpus"]
 

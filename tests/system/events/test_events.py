@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from grpclib.exceptions import GRPCError
 
+from vgpu_simulator.kubelet.values import KubeletRefusal
+from vgpu_simulator.node.manifests import Manifest
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
-from vgpu_testkit.kubelet.values import KubeletRefusal
-from vgpu_testkit.node.manifests import Manifest
 
 CLAIM = half_a_gpu()
 CONTAINER = Container()

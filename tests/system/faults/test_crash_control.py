@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.faults.crash_control import Call, CrashControl
-from vgpu_testkit.polling import PATIENCE_S
 
 SCENARIO = """
 import fcntl, os, sys

@@ -7,6 +7,9 @@ from contextlib import suppress
 
 import pytest
 
+from vgpu_simulator.kubelet.values import KubeletRefusal
+from vgpu_simulator.node.manifests import Manifest
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.dra.bench import DraBench
 from vgpu_testkit.dra.calls import ConnectionBroke
 from vgpu_testkit.dra.eager_operations import EAGER_OPERATIONS
@@ -14,9 +17,6 @@ from vgpu_testkit.dra.operations import OPERATIONS, Operation, Scene
 from vgpu_testkit.dra.resize_operations import RESIZE_OPERATIONS
 from vgpu_testkit.faults import trees
 from vgpu_testkit.faults.crash_control import CrashControl
-from vgpu_testkit.kubelet.values import KubeletRefusal
-from vgpu_testkit.node.manifests import Manifest
-from vgpu_testkit.polling import PATIENCE_S
 
 
 @pytest.mark.parametrize("operation", [*OPERATIONS, *EAGER_OPERATIONS, *RESIZE_OPERATIONS], ids=lambda o: o.name)

@@ -10,6 +10,8 @@ import pytest
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 
+from vgpu_simulator.kubelet.values import KubeletRefusal
+from vgpu_simulator.node.manifests import Consumer, PodManifest
 from vgpu_testkit.dra.bench import DraBench, half_a_gpu
 from vgpu_testkit.dra.calls import REMOVED, STOPPED
 from vgpu_testkit.dra.eager_operations import EAGER_OPERATIONS
@@ -17,8 +19,6 @@ from vgpu_testkit.dra.operations import CLAIM, OPERATIONS, TRAIN, Operation, Sce
 from vgpu_testkit.dra.resize_operations import RESIZE_OPERATIONS
 from vgpu_testkit.faults import trees
 from vgpu_testkit.faults.crash_control import CrashControl
-from vgpu_testkit.kubelet.values import KubeletRefusal
-from vgpu_testkit.node.manifests import Consumer, PodManifest
 
 NEIGHBOUR = PodManifest(name="neighbour", containers=(Consumer(uses={"bystander": ()}),))
 BYSTANDER = replace(

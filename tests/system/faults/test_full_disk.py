@@ -12,11 +12,11 @@ import pytest
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 
+from vgpu_simulator.kubelet.values import KubeletRefusal
+from vgpu_simulator.node.manifests import Consumer, PodManifest
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
 from vgpu_testkit.dra.eager_operations import WITHOUT_NRI
 from vgpu_testkit.faults import trees
-from vgpu_testkit.kubelet.values import KubeletRefusal
-from vgpu_testkit.node.manifests import Consumer, PodManifest
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root may mount a file system")
 

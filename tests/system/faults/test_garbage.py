@@ -16,10 +16,10 @@ from grpclib.exceptions import GRPCError
 from hypothesis import HealthCheck, Phase, given, seed, settings
 
 from vgpu_proto import dra_v1, partitions, pluginregistration, registrations
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.dra.bench import DraBench, half_a_gpu, kubelet_claim
 from vgpu_testkit.dra.calls import Raw, call
 from vgpu_testkit.faults.garbage import Garbage, garbage, send
-from vgpu_testkit.polling import PATIENCE_S
 
 CLAIM = half_a_gpu()
 ROOM_MIB = 20

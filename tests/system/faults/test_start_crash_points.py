@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit import polling
+from vgpu_simulator import polling
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
 from vgpu_testkit.faults import trees
 from vgpu_testkit.faults.crash_control import CrashControl
-from vgpu_testkit.polling import PATIENCE_S
 
 KEPT = half_a_gpu("kept", device="vgpu-1", uid="11111111-0f8a-4f57-9d0e-6a6d1b2c7e10")
 HALF = half_a_gpu("half", device="vgpu-2", uid="22222222-0f8a-4f57-9d0e-6a6d1b2c7e10")

@@ -9,10 +9,10 @@ import pytest
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 
+from vgpu_simulator import polling
+from vgpu_simulator.kubelet.values import KubeletRefusal
 from vgpu_state.files import vgpu_config
-from vgpu_testkit import polling
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
-from vgpu_testkit.kubelet.values import KubeletRefusal
 from vgpu_testkit.zygote import timers
 
 HELD = half_a_gpu("held", device="vgpu-2", uid="11111111-0f8a-4f57-9d0e-6a6d1b2c7e10")

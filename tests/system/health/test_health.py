@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from vgpu_testkit import polling
+from vgpu_simulator import polling
 from vgpu_testkit.dra.bench import DraBench
 from vgpu_testkit.zygote import timers
 

@@ -7,11 +7,11 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from vgpu_testkit import polling
+from vgpu_simulator import polling
+from vgpu_simulator.kubelet.kubelet import Kubelet
+from vgpu_simulator.kubelet.values import KubeletRefusal
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.dra.bench import DRIVER, DraBench, half_a_gpu, make_kubelet
-from vgpu_testkit.kubelet.kubelet import Kubelet
-from vgpu_testkit.kubelet.values import KubeletRefusal
-from vgpu_testkit.polling import PATIENCE_S
 from vgpu_testkit.zygote import timers
 
 XID = 8

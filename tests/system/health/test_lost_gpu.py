@@ -8,9 +8,9 @@ import pytest
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 
-from vgpu_testkit import polling
+from vgpu_simulator import polling
+from vgpu_simulator.kubelet.values import KubeletRefusal
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
-from vgpu_testkit.kubelet.values import KubeletRefusal
 
 WELL = half_a_gpu("well", device="vgpu-5", uid="11111111-0f8a-4f57-9d0e-6a6d1b2c7e10")
 LOST = half_a_gpu("lost", device="vgpu-2", uid="22222222-0f8a-4f57-9d0e-6a6d1b2c7e10")

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from vgpu_simulator.node.daemons import Daemon, make_monitor
 from vgpu_testkit.dra.bench import DraBench
-from vgpu_testkit.node.daemons import Daemon, make_monitor
 
 
 @pytest.fixture

@@ -9,13 +9,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from vgpu_simulator import polling
+from vgpu_simulator.kubelet.pod_resources import KubeletPod
+from vgpu_simulator.node.daemons import Daemon
+from vgpu_simulator.node.manifests import Manifest, whole
 from vgpu_state.usage import NodeUse, decode_usage
-from vgpu_testkit import polling
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
 from vgpu_testkit.host.opened import watch_opens
-from vgpu_testkit.kubelet.pod_resources import KubeletPod
-from vgpu_testkit.node.daemons import Daemon
-from vgpu_testkit.node.manifests import Manifest, whole
 from vgpu_testkit.zygote import timers
 from vgpu_testkit.zygote.daemon import ForkedDaemon
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 
+from vgpu_simulator import polling
+from vgpu_simulator.node.daemons import Daemon
+from vgpu_simulator.node.folders import FIXTURES
 from vgpu_state.usage import GpuUse, decode_usage
-from vgpu_testkit import polling
 from vgpu_testkit.dra.bench import DraBench
-from vgpu_testkit.node.daemons import Daemon
-from vgpu_testkit.node.folders import FIXTURES
 
 GB10 = json.loads((FIXTURES / "gb10x1.json").read_text())["gpus"]
 

@@ -7,10 +7,10 @@ import json
 import sys
 from typing import Any
 
-from vgpu_testkit import polling
+from vgpu_simulator import polling
+from vgpu_simulator.node.daemons import Daemon
+from vgpu_simulator.node.folders import Node
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
-from vgpu_testkit.node.daemons import Daemon
-from vgpu_testkit.node.folders import Node
 
 GIB = 1 << 30
 

@@ -6,8 +6,8 @@ import asyncio
 import json
 from typing import Any
 
+from vgpu_simulator.node.manifests import Manifest, whole
 from vgpu_testkit.dra.bench import DraBench, half_a_gpu, kubelet_claim
-from vgpu_testkit.node.manifests import Manifest, whole
 
 SHARE = half_a_gpu(device="vgpu-5")
 WHOLE = Manifest(name="whole", uid="3f0c1f6e-8f0a-4f57-9d0e-000000000002", shares=(whole("gpu", "gpu-2"),))

@@ -7,9 +7,9 @@ from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 
 from vgpu_proto import partitions
+from vgpu_simulator.kubelet.pod_resources import KubeletPod
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
 from vgpu_testkit.dra.calls import STOPPED
-from vgpu_testkit.kubelet.pod_resources import KubeletPod
 from vgpu_testkit.zygote import timers
 
 HELD = half_a_gpu("held")

@@ -13,10 +13,10 @@ from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 
 from vgpu_proto import partitions
+from vgpu_simulator.node.manifests import Manifest
 from vgpu_testkit.dra.bench import DraBench
 from vgpu_testkit.dra.occupied import FREE, HELD, LEFT, LOST, NEW, STOPPED_ONE, occupy
 from vgpu_testkit.faults import trees
-from vgpu_testkit.node.manifests import Manifest
 
 WHO = "container train of pod research/two-workers-0"
 NONCE = "0123456789abcdef" * 2

@@ -2,7 +2,7 @@
 
 import pytest
 
-from vgpu_testkit.node.daemons import StackPaths, make_stack, read_page
+from vgpu_simulator.node.daemons import StackPaths, make_stack, read_page
 
 
 @pytest.mark.parametrize(

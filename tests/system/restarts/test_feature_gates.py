@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from vgpu_simulator.kubelet.values import KubeletRefusal
+from vgpu_simulator.node.manifests import Manifest, whole
 from vgpu_testkit.dra.bench import DRIVER, DraBench, half_a_gpu
-from vgpu_testkit.kubelet.values import KubeletRefusal
-from vgpu_testkit.node.manifests import Manifest, whole
 
 GPU2 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000002"
 OLD = half_a_gpu(device="vgpu-5")

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit import polling
+from vgpu_simulator import polling
+from vgpu_simulator.kubelet.values import KubeletRefusal
+from vgpu_simulator.node.manifests import Manifest
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
 from vgpu_testkit.faults import trees
-from vgpu_testkit.kubelet.values import KubeletRefusal
-from vgpu_testkit.node.manifests import Manifest
 
 ONE = half_a_gpu("one", device="vgpu-1", uid="11111111-0f8a-4f57-9d0e-6a6d1b2c7e10")
 TWO = half_a_gpu("two", device="vgpu-2", uid="22222222-0f8a-4f57-9d0e-6a6d1b2c7e10")

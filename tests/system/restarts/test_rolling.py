@@ -12,11 +12,11 @@ from typing import TypeVar
 
 import pytest
 
+from vgpu_simulator.kubelet.values import CallFailed, KubeletRefusal
+from vgpu_simulator.node.manifests import Manifest
+from vgpu_simulator.pods import ContainerSpec, Pod, PodSpec
 from vgpu_testkit.dra.bench import DRIVER, Container, DraBench, half_a_gpu
 from vgpu_testkit.faults import trees
-from vgpu_testkit.kubelet.values import CallFailed, KubeletRefusal
-from vgpu_testkit.node.manifests import Manifest
-from vgpu_testkit.pods import ContainerSpec, Pod, PodSpec
 from vgpu_testkit.statemachine.light_node import LightNode
 
 _T = TypeVar("_T")

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.dra.bench import DraBench
-from vgpu_testkit.polling import PATIENCE_S
 
 Spoil = Callable[[DraBench], dict[str, str]]
 

@@ -9,11 +9,11 @@ from dataclasses import replace
 from pathlib import Path
 
 from vgpu_daemon import sockets
+from vgpu_simulator.kubelet.values import Accepted
+from vgpu_simulator.node.manifests import Manifest, whole
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.dra.bench import DRIVER, Container, DraBench, half_a_gpu
 from vgpu_testkit.faults import trees
-from vgpu_testkit.kubelet.values import Accepted
-from vgpu_testkit.node.manifests import Manifest, whole
-from vgpu_testkit.polling import PATIENCE_S
 from vgpu_testkit.zygote import timers
 from vgpu_testkit.zygote.daemon import ForkedDaemon
 

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
+from vgpu_simulator.kubelet.values import KubeletRefusal
+from vgpu_simulator.node.manifests import Manifest, Share, whole
 from vgpu_state.files.vgpu_config import decode_limits
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
-from vgpu_testkit.kubelet.values import KubeletRefusal
-from vgpu_testkit.node.manifests import Manifest, Share, whole
 
 
 def share(name: str, device: str, memory: str | None) -> Manifest:

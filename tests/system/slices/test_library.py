@@ -6,9 +6,9 @@ import os
 
 import pytest
 
+from vgpu_simulator.node.daemons import read_page
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.bench import DraBench
-from vgpu_testkit.node.daemons import read_page
 
 _TAINT = "manager.nvidia.com/limits-not-kept"
 

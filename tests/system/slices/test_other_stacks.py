@@ -7,10 +7,10 @@ from typing import Any
 
 from grpclib.const import Status
 
+from vgpu_simulator.kubelet.pod_resources import KubeletPod
+from vgpu_simulator.node.manifests import Manifest
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.bench import DraBench, half_a_gpu, kubelet_claim
-from vgpu_testkit.kubelet.pod_resources import KubeletPod
-from vgpu_testkit.node.manifests import Manifest
 
 EARLIER = half_a_gpu("earlier")
 LATER = half_a_gpu("later", uid="4a1d2f7e-8f0a-4f57-9d0e-6a6d1b2c7e10")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from vgpu_testkit import polling
+from vgpu_simulator import polling
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.api.slice_gates import Gates
 from vgpu_testkit.dra.bench import DraBench

@@ -13,7 +13,7 @@ import pytest
 
 from vgpu_daemon import locks
 from vgpu_daemon.run import StartFailed
-from vgpu_testkit.polling import PATIENCE_S
+from vgpu_simulator.polling import PATIENCE_S
 
 HOLDER = """
 import asyncio, sys, time

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_simulator.node.folders import Node, build_node
 from vgpu_testkit.messages import Mentions
-from vgpu_testkit.node.folders import Node, build_node
 from vgpu_testkit.node.nvml_scenario import hear_once
 
 GPU0, GPU1 = (f"GPU-5e5a3bb1-7d0c-4d58-9c1a-00000000000{index}" for index in (0, 1))

@@ -11,7 +11,7 @@ from typing import Any
 import pynvml
 import pytest
 
-from vgpu_testkit.node.folders import build_node
+from vgpu_simulator.node.folders import build_node
 from vgpu_testkit.node.nvml_scenario import Program
 from vgpu_testkit.node.topologies import Machine
 from vgpu_testkit.nvidia.nvml_errors import CALLS

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.node.folders import build_node
+from vgpu_simulator.node.folders import build_node
 from vgpu_testkit.node.nvml_scenario import Program, hear_once
 
 CLOSE_WHILE_BORROWED = """

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from vgpu_gpus.nvml import mig
-from vgpu_testkit.node.folders import GPU_IS_LOST, Node, build_node
+from vgpu_simulator.node.folders import GPU_IS_LOST, Node, build_node
 from vgpu_testkit.node.nvml_scenario import hear_once
 
 GPU0 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000000"

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from vgpu_gpus.nvml import pci
-from vgpu_testkit.node.folders import Node, build_node
+from vgpu_simulator.node.folders import Node, build_node
 from vgpu_testkit.node.nvml_scenario import Program, hear_once
 
 READ = """

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from vgpu_testkit.node.folders import build_node
+from vgpu_simulator.node.folders import build_node
 from vgpu_testkit.node.nvml_scenario import hear_once
 
 QUERY = """

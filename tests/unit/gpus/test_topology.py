@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from vgpu_gpus.topology import PairScores, pair_score
+from vgpu_simulator.node.folders import GPU_IS_LOST, Node, build_node
 from vgpu_state.ids import GpuUuid
-from vgpu_testkit.node.folders import GPU_IS_LOST, Node, build_node
 from vgpu_testkit.node.nvml_scenario import hear_once
 from vgpu_testkit.node.topologies import DGX1_VOLTA
 

@@ -16,8 +16,8 @@ import pytest
 
 from vgpu_kubectl.api import Api, open_api
 from vgpu_kubectl.errors import ApiFailed, NotFound
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.kubectl import program
-from vgpu_testkit.polling import PATIENCE_S
 
 MANY = [{"metadata": {"namespace": "default" if number % 2 else "other", "name": f"pod-{number}"}} for number in range(1201)]
 WAITS = """

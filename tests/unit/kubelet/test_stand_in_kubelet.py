@@ -13,11 +13,11 @@ from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 
 from vgpu_proto import pluginregistration
+from vgpu_simulator.kubelet.kubelet import Kubelet
+from vgpu_simulator.kubelet.registrar import find_sockets
+from vgpu_simulator.kubelet.values import Accepted, Deregistered, KubeletRefusal, Refused, Timings
 from vgpu_testkit.kubelet import sample_plugin as sample
-from vgpu_testkit.kubelet.kubelet import Kubelet
-from vgpu_testkit.kubelet.registrar import find_sockets
 from vgpu_testkit.kubelet.sample_plugin import CLAIM_A, DRIVER
-from vgpu_testkit.kubelet.values import Accepted, Deregistered, KubeletRefusal, Refused, Timings
 from vgpu_testkit.virtual_time import VirtualTime
 
 pytestmark = pytest.mark.usefixtures("virtual_time")

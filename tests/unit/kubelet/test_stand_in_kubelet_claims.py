@@ -10,10 +10,10 @@ from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 
 from vgpu_proto import dra_v1
+from vgpu_simulator.kubelet.kubelet import Kubelet
+from vgpu_simulator.kubelet.values import CallFailed, Device, KubeletRefusal, Timings
 from vgpu_testkit.kubelet import sample_plugin as sample
-from vgpu_testkit.kubelet.kubelet import Kubelet
 from vgpu_testkit.kubelet.sample_plugin import CLAIM_A, CLAIM_B, DRIVER, UID_A, UID_B
-from vgpu_testkit.kubelet.values import CallFailed, Device, KubeletRefusal, Timings
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -17,10 +17,10 @@ from grpclib.encoding.base import CodecBase
 from grpclib.metadata import decode_timeout
 
 from vgpu_proto import dra_health_v1alpha1
+from vgpu_simulator.kubelet.kubelet import Kubelet
+from vgpu_simulator.kubelet.values import KubeletRefusal, Refused, Timings
 from vgpu_testkit.kubelet import sample_plugin as sample
-from vgpu_testkit.kubelet.kubelet import Kubelet
 from vgpu_testkit.kubelet.sample_plugin import CLAIM_A, CLAIM_B, DRIVER, UID_A, UID_B
-from vgpu_testkit.kubelet.values import KubeletRefusal, Refused, Timings
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from vgpu_proto import dra_v1
+from vgpu_simulator.kubelet.values import Accepted, Claim, KubeletRefusal
 from vgpu_testkit.kubelet import sample_plugin as sample
 from vgpu_testkit.kubelet.sample_plugin import CLAIM_A, CLAIM_B, DRIVER, UID_A, UID_B
-from vgpu_testkit.kubelet.values import Accepted, Claim, KubeletRefusal
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -10,9 +10,9 @@ import pytest
 from vgpu_gpus.health.encoding import encode_health
 from vgpu_gpus.health.values import DeviceHealth, NodeHealth
 from vgpu_monitor.sources.health import SavedHealth
+from vgpu_simulator.host.fake_host import FakeHost
 from vgpu_state.errors import NotReady
 from vgpu_testkit.dra.values import gpu_uuid
-from vgpu_testkit.host.fake_host import FakeHost
 
 BOOT = "11111111-1111-4111-8111-111111111111"
 

@@ -10,8 +10,8 @@ import pytest
 
 from vgpu_monitor.sources import source
 from vgpu_monitor.sources.source import threaded
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_state.errors import NotReady
-from vgpu_testkit.polling import PATIENCE_S
 from vgpu_testkit.virtual_time import VirtualTime
 
 pytestmark = pytest.mark.usefixtures("virtual_time")

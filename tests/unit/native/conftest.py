@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.node.folders import Node, build_node
+from vgpu_simulator.node.folders import Node, build_node
 from vgpu_testkit.node.nvml_scenario import Program
 
 
@@ -34,7 +34,7 @@ def node(tmp_path: Path, native: Path) -> Node:
 def manager_dir(tmp_path_factory: pytest.TempPathFactory, native: Path) -> Path:
     """A folder with the content of a container's /etc/vgpu-manager, and a library that is built to read it there."""
     directory = tmp_path_factory.mktemp("manager")
-    source = Path(__file__).parents[2] / "native"
+    source = Path(__file__).parents[3] / "simulator/src/vgpu_simulator/native"
     library = directory / "driver/libvgpu-control.so"
     subprocess.run(
         ["make", "-s", "-C", source, f"OUT={library.parent}", f"MANAGER_DIR={directory}", str(library)],

@@ -13,7 +13,7 @@ from grpclib import GRPCError, Status
 from grpclib.server import Server
 
 from vgpu_proto.registry import ContainerDeviceRequest, ContainerDeviceResponse, VDeviceRegistryBase
-from vgpu_testkit.polling import PATIENCE_S
+from vgpu_simulator.polling import PATIENCE_S
 
 POD = "3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10"
 REGISTER_UUID = "0a1b2c3d-0000-4000-8000-00000000beef"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from vgpu_testkit.node.folders import Node, build_node
+from vgpu_simulator.node.folders import Node, build_node
 
 
 def _names(directory: Path) -> list[str]:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.node.folders import Node
+from vgpu_simulator.node.folders import Node
 from vgpu_testkit.node.nvml_scenario import Program
 
 Start = Callable[[Node, str], Program]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from vgpu_testkit.node.folders import Node
+from vgpu_simulator.node.folders import Node
 from vgpu_testkit.node.nvml_scenario import Program
 
 Start = Callable[[Node, str], Program]

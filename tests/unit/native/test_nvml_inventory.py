@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from vgpu_testkit.node.folders import Node, build_node
+from vgpu_simulator.node.folders import Node, build_node
 from vgpu_testkit.node.nvml_scenario import Program
 
 Start = Callable[[Node, str], Program]

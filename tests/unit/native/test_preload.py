@@ -13,7 +13,7 @@ from pathlib import Path
 from grpclib.server import Server
 
 from vgpu_proto.registry import ContainerDeviceRequest, ContainerDeviceResponse, VDeviceRegistryBase
-from vgpu_testkit.node.folders import Node
+from vgpu_simulator.node.folders import Node
 
 CLIENT_MODE = 236
 CGROUP_MODE = 102

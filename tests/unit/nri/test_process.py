@@ -13,10 +13,10 @@ import pytest
 
 from vgpu_nri.config import Config, parse_config
 from vgpu_proto import nri
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.nri import messages
 from vgpu_testkit.nri.fake_partitions import FakePartitions
 from vgpu_testkit.nri.runtime_end import RuntimeEnd
-from vgpu_testkit.polling import PATIENCE_S
 
 
 def _run(*arguments: str) -> subprocess.CompletedProcess[str]:

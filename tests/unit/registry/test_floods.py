@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from vgpu_dra.open_sockets import OpenSockets
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.faults import floods
-from vgpu_testkit.polling import PATIENCE_S
 from vgpu_testkit.registry.client import Clients
 from vgpu_testkit.registry.handover import own_socket
 from vgpu_testkit.registry.node import RegistryNode, Started, node_container

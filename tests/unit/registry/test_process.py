@@ -24,10 +24,10 @@ from hypothesis import strategies as st
 
 from vgpu_dra.open_sockets import OpenSockets
 from vgpu_proto.registry import ContainerDeviceResponse
-from vgpu_testkit import polling
+from vgpu_simulator import polling
+from vgpu_simulator.node.daemons import waiting_socket
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.forked import ForkedService
-from vgpu_testkit.node.daemons import waiting_socket
-from vgpu_testkit.polling import PATIENCE_S
 from vgpu_testkit.registry.client import Clients
 from vgpu_testkit.registry.node import RegistryNode, Started, node_container, register
 

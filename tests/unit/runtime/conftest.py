@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from vgpu_testkit.nri.runtime import NriTimeouts
-from vgpu_testkit.polling import PATIENCE_S
-from vgpu_testkit.runtime.processes import Isolation
-from vgpu_testkit.runtime.runtime import StandInRuntime
+from vgpu_simulator.nri.runtime import NriTimeouts
+from vgpu_simulator.polling import PATIENCE_S
+from vgpu_simulator.runtime.processes import Isolation
+from vgpu_simulator.runtime.runtime import StandInRuntime
 
 Make = Callable[..., AbstractAsyncContextManager[StandInRuntime]]
 

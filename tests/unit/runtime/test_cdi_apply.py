@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from vgpu_testkit.oci import cdi_apply, cdi_spec, documents
+from vgpu_simulator.oci import cdi_apply, cdi_spec, documents
 
 
 def _config() -> documents.Config:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from vgpu_testkit.oci import cdi_spec
+from vgpu_simulator.oci import cdi_spec
 
 _NODE = {"path": "/dev/null"}
 

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 from grpclib.const import Status
 
-from vgpu_testkit.pods import ContainerSpec, ContainerState, Device, Mount, Pod, PodSpec
-from vgpu_testkit.runtime.refusals import RuntimeRefused
-from vgpu_testkit.runtime.runtime import StandInRuntime
+from vgpu_simulator.pods import ContainerSpec, ContainerState, Device, Mount, Pod, PodSpec
+from vgpu_simulator.runtime.refusals import RuntimeRefused
+from vgpu_simulator.runtime.runtime import StandInRuntime
 
 _TMPFS = ["rw", "nosuid", "nodev", "noexec", "size=2m", "nr_inodes=64", "mode=0777"]
 

@@ -13,12 +13,12 @@ import pytest
 from grpclib.const import Status
 
 from vgpu_proto import nri
-from vgpu_testkit.nri import framing
-from vgpu_testkit.nri.framing import Request, Response
-from vgpu_testkit.pods import ContainerSpec, ContainerState
-from vgpu_testkit.runtime.processes import Isolation
-from vgpu_testkit.runtime.refusals import RuntimeRefused
-from vgpu_testkit.runtime.runtime import StandInRuntime
+from vgpu_simulator.nri import framing
+from vgpu_simulator.nri.framing import Request, Response
+from vgpu_simulator.pods import ContainerSpec, ContainerState
+from vgpu_simulator.runtime.processes import Isolation
+from vgpu_simulator.runtime.refusals import RuntimeRefused
+from vgpu_simulator.runtime.runtime import StandInRuntime
 from vgpu_testkit.runtime.sample_plugin import OURS, SamplePlugin, adjustment, answering, refusal
 
 

@@ -8,9 +8,9 @@ from pathlib import Path
 from grpclib.const import Status
 
 from vgpu_proto import nri
-from vgpu_testkit.nri.framing import Request, Response
-from vgpu_testkit.pods import ContainerSpec, PodSpec
-from vgpu_testkit.runtime.runtime import StandInRuntime
+from vgpu_simulator.nri.framing import Request, Response
+from vgpu_simulator.pods import ContainerSpec, PodSpec
+from vgpu_simulator.runtime.runtime import StandInRuntime
 from vgpu_testkit.runtime.sample_plugin import ALL_EVENTS, OURS, SamplePlugin, adjustment, answering, refusal
 
 _UID = "0b7e4a1c-2f63-4d0e-9b5a-000000000001"

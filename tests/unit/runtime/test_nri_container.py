@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from vgpu_proto import cri as wire
 from vgpu_proto import nri
-from vgpu_testkit.containerd import cri_config
-from vgpu_testkit.containerd.cri_config import KubeletFolders
-from vgpu_testkit.containerd.recording import load_recording
-from vgpu_testkit.oci import documents
-from vgpu_testkit.oci.nri_container import ContainerView, Templates
-from vgpu_testkit.pods import ContainerSpec, Pod, PodSpec
+from vgpu_simulator import cri as wire
+from vgpu_simulator.containerd import cri_config
+from vgpu_simulator.containerd.cri_config import KubeletFolders
+from vgpu_simulator.containerd.recording import load_recording
+from vgpu_simulator.oci import documents
+from vgpu_simulator.oci.nri_container import ContainerView, Templates
+from vgpu_simulator.pods import ContainerSpec, Pod, PodSpec
 
 _ID = "c" * 64
 

@@ -11,11 +11,11 @@ import pytest
 from grpclib.const import Status
 
 from vgpu_proto import nri
-from vgpu_testkit.nri.framing import Request, Response
-from vgpu_testkit.nri.runtime import NriTimeouts
-from vgpu_testkit.pods import ContainerState
-from vgpu_testkit.runtime.processes import Isolation
-from vgpu_testkit.runtime.runtime import StandInRuntime
+from vgpu_simulator.nri.framing import Request, Response
+from vgpu_simulator.nri.runtime import NriTimeouts
+from vgpu_simulator.pods import ContainerState
+from vgpu_simulator.runtime.processes import Isolation
+from vgpu_simulator.runtime.runtime import StandInRuntime
 from vgpu_testkit.runtime.sample_plugin import OURS, SamplePlugin
 
 

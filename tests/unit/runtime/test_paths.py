@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_simulator.oci import documents
+from vgpu_simulator.runtime import init, paths
+from vgpu_simulator.runtime.images import ImageNotFound, Images
+from vgpu_simulator.runtime.paths import PathMap
+from vgpu_simulator.runtime.runtime import StandInRuntime
 from vgpu_state import mountinfo
-from vgpu_testkit.oci import documents
-from vgpu_testkit.runtime import init, paths
-from vgpu_testkit.runtime.images import ImageNotFound, Images
-from vgpu_testkit.runtime.paths import PathMap
-from vgpu_testkit.runtime.runtime import StandInRuntime
 
 
 @pytest.fixture

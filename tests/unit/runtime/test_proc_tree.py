@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.pods import ContainerSpec, Mount, Pod, PodSpec
-from vgpu_testkit.runtime.runtime import StandInRuntime
+from vgpu_simulator.pods import ContainerSpec, Mount, Pod, PodSpec
+from vgpu_simulator.runtime.runtime import StandInRuntime
 
 Until = Callable[[Callable[[], bool]], Awaitable[None]]
 

@@ -1,3 +1,3 @@
-"""CRI runtime.v1, the part a test client needs."""
+"""The former name of `vgpu_simulator.cri`. It needs the simulator, so the images omit it."""
 
-from vgpu_proto._gen.cri.runtime.v1 import *  # noqa: F403
+from vgpu_simulator.cri import *  # noqa: F403

@@ -20,11 +20,11 @@ from typing import Any
 
 from aiohttp import web
 
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.api import slice_rules
 from vgpu_testkit.api.nodes import NodeStore
 from vgpu_testkit.api.objects import EventStore, Route, claim_store, pod_store, refusal
 from vgpu_testkit.api.slice_gates import Gates
-from vgpu_testkit.polling import PATIENCE_S
 
 SLICES = "/apis/resource.k8s.io/v1/resourceslices"
 _NAME_CHARACTERS = "bcdfghjklmnpqrstvwxz2456789"  # those of names.SimpleNameGenerator

@@ -5,10 +5,10 @@ from __future__ import annotations
 import uuid
 from typing import Any
 
-from vgpu_testkit.cluster import cgroups
-from vgpu_testkit.cluster.api import Object
-from vgpu_testkit.cluster.kubernetes import Cluster
-from vgpu_testkit.containerd import image
+from vgpu_simulator.cluster import cgroups
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.containerd import image
 
 PODS = "/api/v1/namespaces/default/pods"
 

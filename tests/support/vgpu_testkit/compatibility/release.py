@@ -13,9 +13,9 @@ from typing import Any
 
 import yaml
 
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.containerd import image
 from vgpu_testkit.compatibility import commits
-from vgpu_testkit.containerd import image
 
 COMMIT = "d070a8e"
 

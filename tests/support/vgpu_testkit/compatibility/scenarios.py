@@ -10,10 +10,10 @@ from dataclasses import replace
 
 from grpclib.exceptions import GRPCError
 
-from vgpu_testkit import polling
+from vgpu_simulator import polling
+from vgpu_simulator.node.manifests import Consumer, Manifest, PodManifest, whole
 from vgpu_testkit.dra.bench import DRIVER, Container, DraBench, half_a_gpu, kubelet_claim
 from vgpu_testkit.dra.extensions import HOTPLUG, extension, run_unprivileged
-from vgpu_testkit.node.manifests import Consumer, Manifest, PodManifest, whole
 
 
 def _claim(number: int, name: str) -> Manifest:

@@ -11,12 +11,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from vgpu_testkit.containerd import image
-from vgpu_testkit.containerd.daemon import Containerd
+from vgpu_simulator.containerd import image
+from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.node.manifests import Manifest
+from vgpu_simulator.pods import Mount
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
 from vgpu_testkit.faults.floods import FLOODS
-from vgpu_testkit.node.manifests import Manifest
-from vgpu_testkit.pods import Mount
 
 Attack = Callable[[VgpuNode, Manifest], AbstractAsyncContextManager[None]]
 

@@ -14,9 +14,9 @@ import socket
 import sys
 from pathlib import Path
 
-from vgpu_testkit.containerd.cri import Cri
-from vgpu_testkit.containerd.daemon import Containerd, find_containerds
-from vgpu_testkit.containerd.recording import Recording, save_recording
+from vgpu_simulator.containerd.cri import Cri
+from vgpu_simulator.containerd.daemon import Containerd, find_containerds
+from vgpu_simulator.containerd.recording import Recording, save_recording
 from vgpu_testkit.nri import scenarios
 
 # Its path is in the recorded mounts.

@@ -14,10 +14,10 @@ from types import TracebackType
 from typing import Self
 
 from vgpu_proto import nri
-from vgpu_testkit.containerd.recording import Chunk, Direction
-from vgpu_testkit.nri import framing
-from vgpu_testkit.nri.framing import Frame, Request, Response
-from vgpu_testkit.polling import PATIENCE_S
+from vgpu_simulator.containerd.recording import Chunk, Direction
+from vgpu_simulator.nri import framing
+from vgpu_simulator.nri.framing import Frame, Request, Response
+from vgpu_simulator.polling import PATIENCE_S
 
 _READ_BYTES = 64 * 1024
 

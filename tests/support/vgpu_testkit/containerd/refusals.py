@@ -10,9 +10,9 @@ from typing import Any
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 
+from vgpu_simulator.node.manifests import GIB, Manifest
+from vgpu_simulator.pods import ContainerSpec, ContainerState, Device, Pod
 from vgpu_testkit.containerd.vgpu_node import Slice, VgpuNode
-from vgpu_testkit.node.manifests import GIB, Manifest
-from vgpu_testkit.pods import ContainerSpec, ContainerState, Device, Pod
 
 HALF = {5: Slice(memory_bytes=8 * GIB, cores_percent=50)}
 """What the request `gpu` of the tests' claim gives."""

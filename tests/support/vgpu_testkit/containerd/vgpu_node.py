@@ -17,15 +17,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from vgpu_testkit.containerd import image
-from vgpu_testkit.containerd.cri import Cri
-from vgpu_testkit.containerd.daemon import Containerd
-from vgpu_testkit.kubelet.kubelet import Kubelet
-from vgpu_testkit.kubelet.values import Claim
-from vgpu_testkit.node.daemons import Daemon, Stack
-from vgpu_testkit.node.manifests import Manifest, PodManifest, Share
-from vgpu_testkit.pods import ContainerSpec, ExecResult, Pod, PodSpec
-from vgpu_testkit.polling import PATIENCE_S
+from vgpu_simulator.containerd import image
+from vgpu_simulator.containerd.cri import Cri
+from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.kubelet.kubelet import Kubelet
+from vgpu_simulator.kubelet.values import Claim
+from vgpu_simulator.node.daemons import Daemon, Stack
+from vgpu_simulator.node.manifests import Manifest, PodManifest, Share
+from vgpu_simulator.pods import ContainerSpec, ExecResult, Pod, PodSpec
+from vgpu_simulator.polling import PATIENCE_S
 
 DRIVER = "manager.nvidia.com"
 IMAGE = "localhost/vgpu/demo:1"

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import yaml
 
-from vgpu_testkit.node.daemons import Daemon
-from vgpu_testkit.node.folders import Node, build_node
+from vgpu_simulator.node.daemons import Daemon
+from vgpu_simulator.node.folders import Node, build_node
 
 GPU = "nvidia.com/gpu"
 

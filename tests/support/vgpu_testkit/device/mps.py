@@ -17,8 +17,8 @@ from vgpu_device.resources.values import Device, Resource
 from vgpu_device.settings.values import GPU, SharingKind
 from vgpu_gpus.inventory import Gpu, MigDevice, Traits
 from vgpu_gpus.nvml.library import NvmlLibrary
+from vgpu_simulator.node.folders import Node
 from vgpu_state.ids import GpuUuid
-from vgpu_testkit.node.folders import Node
 
 H100 = [GpuUuid(f"GPU-5e5a3bb1-7d0c-4d58-9c1a-00000000000{index}") for index in range(8)]
 """The GPUs of the fixture `h100x8`."""

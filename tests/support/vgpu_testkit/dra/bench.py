@@ -11,20 +11,20 @@ from pathlib import Path
 from typing import Any
 
 from vgpu_proto import partitions
-from vgpu_testkit import polling
+from vgpu_simulator import polling
+from vgpu_simulator.host.fake_host import FakeHost
+from vgpu_simulator.kubelet import wire
+from vgpu_simulator.kubelet.kubelet import Kubelet
+from vgpu_simulator.kubelet.rules import V1, PrepareAnswer
+from vgpu_simulator.kubelet.values import Claim, Device, HealthReport, Timings
+from vgpu_simulator.node.daemons import StackPaths, make_stack
+from vgpu_simulator.node.folders import Node, build_node
+from vgpu_simulator.node.manifests import Manifest, Share
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.dra.calls import EARLY_SESSION, DraCalls, call
 from vgpu_testkit.faults import trees
-from vgpu_testkit.host.fake_host import FakeHost
 from vgpu_testkit.host.opened import watch_opens
-from vgpu_testkit.kubelet import wire
-from vgpu_testkit.kubelet.kubelet import Kubelet
-from vgpu_testkit.kubelet.rules import V1, PrepareAnswer
-from vgpu_testkit.kubelet.values import Claim, Device, HealthReport, Timings
-from vgpu_testkit.node.daemons import StackPaths, make_stack
-from vgpu_testkit.node.folders import Node, build_node
-from vgpu_testkit.node.manifests import Manifest, Share
 from vgpu_testkit.nri.companion import NriCompanion
-from vgpu_testkit.polling import PATIENCE_S
 from vgpu_testkit.zygote.daemon import ForkedDaemon, forked
 
 DRIVER = "manager.nvidia.com"

@@ -10,7 +10,7 @@ from grpclib.client import Channel, UnaryUnaryMethod
 from grpclib.exceptions import StreamTerminatedError
 
 from vgpu_proto import partitions, registrations
-from vgpu_testkit.polling import PATIENCE_S
+from vgpu_simulator.polling import PATIENCE_S
 
 STOPPED = partitions.ReleasePartitionRequest.STOPPED
 REMOVED = partitions.ReleasePartitionRequest.REMOVED

@@ -10,9 +10,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import ClassVar
 
+from vgpu_simulator.node.manifests import Consumer, Manifest, PodManifest
 from vgpu_testkit.dra.bench import Container, half_a_gpu
 from vgpu_testkit.dra.operations import BINDING, CLAIM, PIDS, RECORD, TRAIN, Operation, P, Scene
-from vgpu_testkit.node.manifests import Consumer, Manifest, PodManifest
 
 WITHOUT_NRI = {"VGPU_FEATURE_GATES": "NRISupport=false"}
 POD = PodManifest(

@@ -6,11 +6,11 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import ClassVar, Generic, TypeVar
 
+from vgpu_simulator.kubelet.values import Device
+from vgpu_simulator.node.manifests import Manifest, Share
 from vgpu_testkit.dra.bench import Container, DraBench
 from vgpu_testkit.dra.calls import REMOVED, STOPPED
 from vgpu_testkit.faults.crash_control import Call
-from vgpu_testkit.kubelet.values import Device
-from vgpu_testkit.node.manifests import Manifest, Share
 
 CLAIM = Manifest(
     name="two-workers",

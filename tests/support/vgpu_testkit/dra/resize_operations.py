@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import ClassVar
 
+from vgpu_simulator import polling
+from vgpu_simulator.node.manifests import Manifest
 from vgpu_state.files import records
-from vgpu_testkit import polling
 from vgpu_testkit.dra.extensions import HOTPLUG, HOTPLUG_ON, extension, run_unprivileged
 from vgpu_testkit.dra.operations import CLAIM, PARTITION, RECORD, Operation, Scene
 from vgpu_testkit.faults.live_limits import MappedLimits, Sizes
-from vgpu_testkit.node.manifests import Manifest
 
 MORE = extension(device="vgpu-5", memory="4Gi", cores="10", uid="e0000000-8f0a-4f57-9d0e-6a6d1b2c7e10")
 

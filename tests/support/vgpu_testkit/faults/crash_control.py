@@ -1,4 +1,4 @@
-"""Ends a process before its k-th file-system call, or makes that call fail. tests/native/crash_point.c does so in the process."""
+"""Ends a process before its k-th file-system call, or makes that call fail. crash_point.c does so in the process."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from hpack import Encoder
 from hypothesis import strategies as st
 
-from vgpu_testkit.polling import PATIENCE_S
+from vgpu_simulator.polling import PATIENCE_S
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 SETTINGS = struct.pack(">I", 0)[1:] + b"\x04\x00" + bytes(4)

@@ -1,4 +1,4 @@
-"""A container's limits and gates as its processes see them. Decoded without our code; source: tests/native/vgpu/vgpu_config.h."""
+"""A container's limits and gates as its processes see them. Decoded without our code; source: vgpu_config.h."""
 
 from __future__ import annotations
 

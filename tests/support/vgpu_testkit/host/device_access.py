@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vgpu_testkit.containerd.cri import Cri
+from vgpu_simulator.containerd.cri import Cri
 
 ALLOWED = "No such device or address"  # ENXIO: the kernel got as far as looking for the driver
 DENIED = "Operation not permitted"  # EPERM

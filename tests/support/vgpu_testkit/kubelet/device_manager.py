@@ -21,10 +21,10 @@ from grpclib.exceptions import GRPCError, StreamTerminatedError
 from vgpu_daemon.grpc.apart import run_apart
 from vgpu_daemon.grpc.server import unary
 from vgpu_proto import deviceplugin as api
-from vgpu_testkit.kubelet.connection import KubeletChannel
-from vgpu_testkit.kubelet.pod_resources import EndingServer
-from vgpu_testkit.kubelet.values import Changes
-from vgpu_testkit.polling import PATIENCE_S
+from vgpu_simulator.kubelet.connection import KubeletChannel
+from vgpu_simulator.kubelet.pod_resources import EndingServer
+from vgpu_simulator.kubelet.values import Changes
+from vgpu_simulator.polling import PATIENCE_S
 
 _T = TypeVar("_T")
 

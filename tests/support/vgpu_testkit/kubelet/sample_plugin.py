@@ -10,9 +10,9 @@ from typing import Protocol
 from grpclib.const import Handler
 
 from vgpu_proto import dra_v1, dra_v1beta1, pluginregistration
-from vgpu_testkit.kubelet.kubelet import Kubelet
-from vgpu_testkit.kubelet.pod_resources import EndingServer
-from vgpu_testkit.kubelet.values import Claim, Timings
+from vgpu_simulator.kubelet.kubelet import Kubelet
+from vgpu_simulator.kubelet.pod_resources import EndingServer
+from vgpu_simulator.kubelet.values import Claim, Timings
 
 DRIVER = "gpu.example.com"
 UID_A = "11111111-1111-4111-8111-111111111111"

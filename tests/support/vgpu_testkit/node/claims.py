@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from vgpu_testkit.node.manifests import Consumer, Manifest, PodManifest, Share
+from vgpu_simulator.node.manifests import Consumer, Manifest, PodManifest, Share
 from vgpu_testkit.statemachine.model import Place, Slice
 
 GIB = 1 << 30

@@ -10,7 +10,7 @@ import subprocess
 from dataclasses import replace
 from pathlib import Path
 
-from vgpu_testkit.node.folders import Node
+from vgpu_simulator.node.folders import Node
 
 
 def put_onto_host_paths(node: Node) -> Node:

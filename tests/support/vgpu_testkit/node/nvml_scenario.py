@@ -14,8 +14,8 @@ import textwrap
 from pathlib import Path
 from typing import Any
 
+from vgpu_simulator.node.folders import Node
 from vgpu_testkit import forked
-from vgpu_testkit.node.folders import Node
 
 _PRELOAD = ("vgpu_testkit.nvidia.nvml_probe",)  # it imports every NVML reader
 PRELUDE = """

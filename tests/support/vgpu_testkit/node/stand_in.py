@@ -1,4 +1,4 @@
-"""The stand-in for the enforcement library (tests/native/vgpu), as it is or with a defect."""
+"""The stand-in for the enforcement library (vgpu_simulator/native/vgpu), as it is or with a defect."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import tempfile
 from functools import cache
 from pathlib import Path
 
-_NATIVE = Path(__file__).parents[3] / "native"
+_NATIVE = Path(__file__).parents[4] / "simulator/src/vgpu_simulator/native"
 
 OTHER_LAYOUT = ("VGPU_CONFIG_LAYOUT = 1", "VGPU_CONFIG_LAYOUT = 2")
 
@@ -15,7 +15,7 @@ OTHER_LAYOUT = ("VGPU_CONFIG_LAYOUT = 1", "VGPU_CONFIG_LAYOUT = 2")
 @cache
 def library() -> bytes:
     """The stand-in, up to date."""
-    target = "../../build/native/libvgpu-control.so"
+    target = "../../../../build/native/libvgpu-control.so"
     subprocess.run(["make", "--silent", "-C", _NATIVE, target], check=True)
     return (_NATIVE / target).read_bytes()
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from vgpu_testkit.containerd.daemon import Containerd
-from vgpu_testkit.node.daemons import Daemon, Stack
+from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.node.daemons import Daemon, Stack
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

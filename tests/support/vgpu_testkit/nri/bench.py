@@ -11,8 +11,8 @@ from typing import Any
 
 from vgpu_nri import app
 from vgpu_nri.config import Config
-from vgpu_testkit import polling
-from vgpu_testkit.node.daemons import read_page, waiting_socket
+from vgpu_simulator import polling
+from vgpu_simulator.node.daemons import read_page, waiting_socket
 
 
 @asynccontextmanager

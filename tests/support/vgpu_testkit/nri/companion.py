@@ -13,8 +13,8 @@ from typing import Any
 from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_nri.partitions_client import PartitionsClient
 from vgpu_nri.protocol.session import Session
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_state.errors import NotReady
-from vgpu_testkit.polling import PATIENCE_S
 
 # Below those of the calls that tests make as nri-plugin: no binding of theirs is from an earlier session.
 _SESSION = 1

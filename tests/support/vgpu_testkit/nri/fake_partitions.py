@@ -16,8 +16,8 @@ from vgpu_daemon.grpc import context
 from vgpu_daemon.grpc.connection import PeerLimits
 from vgpu_daemon.grpc.server import GrpcServer, unary
 from vgpu_proto import partitions
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_state.errors import VgpuError
-from vgpu_testkit.polling import PATIENCE_S
 
 _SERVICE = "/vgpu.partitions.v1.Partitions"
 _METHODS = ("EnsurePartition", "RecordStart", "ReleasePartition", "Synchronize", "RenewSession")

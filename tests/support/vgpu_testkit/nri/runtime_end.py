@@ -17,7 +17,7 @@ from vgpu_nri.protocol.ttrpc.connection import ClientConnection, ServerConnectio
 from vgpu_nri.protocol.ttrpc.envelope import Request, Response
 from vgpu_nri.protocol.ttrpc.events import RequestReceived, ResponseReceived
 from vgpu_proto import nri
-from vgpu_testkit.polling import PATIENCE_S
+from vgpu_simulator.polling import PATIENCE_S
 
 PLUGIN_SERVICE = "nri.pkg.api.v1alpha1.Plugin"
 _REQUEST_TIMEOUT_NS = 1_999_900_000  # what is left of 2 s when containerd has packed a request

@@ -17,12 +17,12 @@ from pathlib import Path
 from grpclib.exceptions import GRPCError
 
 from vgpu_proto import nri
-from vgpu_testkit.containerd.cri import Cri
-from vgpu_testkit.containerd.daemon import Containerd
-from vgpu_testkit.containerd.recording import Chunk
+from vgpu_simulator.containerd.cri import Cri
+from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.containerd.recording import Chunk
+from vgpu_simulator.nri.framing import Request, Response
+from vgpu_simulator.pods import ContainerSpec, Pod, PodSpec
 from vgpu_testkit.containerd.recording_plugin import RecordingPlugin
-from vgpu_testkit.nri.framing import Request, Response
-from vgpu_testkit.pods import ContainerSpec, Pod, PodSpec
 
 CLAIM_UID = "5f0c2b1e-9d0a-4c53-8a7e-3b1f6a2d9c10"
 GRANT = f"VGPU_GRANT_0123456789abcdef={CLAIM_UID}/gpu/00112233445566778899aabbccddeeff"

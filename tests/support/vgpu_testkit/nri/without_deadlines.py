@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from vgpu_nri import app, hook_rules
-from vgpu_testkit.polling import PATIENCE_S
+from vgpu_simulator.polling import PATIENCE_S
 
 
 def main() -> None:

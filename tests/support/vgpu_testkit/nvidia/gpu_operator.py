@@ -12,12 +12,12 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from vgpu_testkit.cluster.kubernetes import CONTAINERD, Cluster
-from vgpu_testkit.cluster.vgpu import gpu_host
-from vgpu_testkit.cluster.vgpu.deployment import kubectl
-from vgpu_testkit.cluster.vgpu.services import wait_until
-from vgpu_testkit.containerd import image
-from vgpu_testkit.node.folders import Node
+from vgpu_simulator.cluster.kubernetes import CONTAINERD, Cluster
+from vgpu_simulator.cluster.vgpu import gpu_host
+from vgpu_simulator.cluster.vgpu.rollout import kubectl
+from vgpu_simulator.containerd import image
+from vgpu_simulator.node.folders import Node
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.nvidia.parts import toolkit_dir
 
 CLIENT_LABEL = "nvidia.com/gpu.deploy.client"

@@ -6,7 +6,7 @@ import os
 import shutil
 from pathlib import Path
 
-from vgpu_testkit.node.folders import Node
+from vgpu_simulator.node.folders import Node
 from vgpu_testkit.nvidia import parts
 
 LIBRARIES = "usr/lib/x86_64-linux-gnu"

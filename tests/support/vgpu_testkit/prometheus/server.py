@@ -18,7 +18,7 @@ from typing import Any
 
 import yaml
 
-from vgpu_testkit.polling import PATIENCE_S
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.prometheus.expressions import Known
 
 _PROGRAMS = Path(__file__).parents[4] / "build/prometheus/usr/bin"

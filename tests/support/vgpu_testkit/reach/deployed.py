@@ -13,7 +13,7 @@ from typing import Any
 
 import yaml
 
-from vgpu_testkit.pods import ContainerSpec, Mount, Seccomp
+from vgpu_simulator.pods import ContainerSpec, Mount, Seccomp
 
 _KUSTOMIZE = Path(__file__).parents[4] / "deploy/kustomize"
 _REAL = (Path("/usr"), Path("/sys/fs/cgroup"))  # the test machine's own

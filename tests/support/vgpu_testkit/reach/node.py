@@ -21,13 +21,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from vgpu_testkit.containerd import image, vgpu_node
-from vgpu_testkit.containerd.daemon import Containerd, find_containerds
+from vgpu_simulator.containerd import image
+from vgpu_simulator.containerd.daemon import Containerd, find_containerds
+from vgpu_simulator.node.daemons import Stack, StackPaths, make_stack
+from vgpu_simulator.node.folders import build_node
+from vgpu_simulator.node.manifests import Share
+from vgpu_simulator.pods import ContainerSpec, Mount, Pod
+from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
-from vgpu_testkit.node.daemons import Stack, StackPaths, make_stack
-from vgpu_testkit.node.folders import build_node
-from vgpu_testkit.node.manifests import Share
-from vgpu_testkit.pods import ContainerSpec, Mount, Pod
 from vgpu_testkit.reach import deployed, probe
 
 _PYTHON_IMAGE = "localhost/vgpu/python:1"

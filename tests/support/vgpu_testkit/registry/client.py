@@ -8,7 +8,7 @@ from asyncio.subprocess import Process
 from collections.abc import Sequence
 from pathlib import Path
 
-from vgpu_testkit.polling import PATIENCE_S
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.registry.node import NodeContainer, RegistryNode
 
 

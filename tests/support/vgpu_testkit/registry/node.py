@@ -18,14 +18,14 @@ import aiohttp
 from grpclib.client import Channel
 
 from vgpu_proto.registry import ContainerDeviceRequest, ContainerDeviceResponse, VDeviceRegistryStub
+from vgpu_simulator import polling
+from vgpu_simulator.host.fake_host import FakeHost
 from vgpu_state import ids
 from vgpu_state.claims import Binding, HolderState, PodRef
 from vgpu_state.files import bindings, pids
 from vgpu_state.ids import ClaimUid, ContainerName, GrantKey, PartitionName, PodUid, RuntimeId
 from vgpu_state.layout import Layout
-from vgpu_testkit import polling
 from vgpu_testkit.forked import ForkedService
-from vgpu_testkit.host.fake_host import FakeHost
 
 # Runs registry as a process of its own while the context lasts.
 Started: TypeAlias = Callable[[], AbstractAsyncContextManager[ForkedService]]

@@ -15,9 +15,9 @@ from typing import Self
 from grpclib.const import Status
 
 from vgpu_proto import nri
-from vgpu_testkit.nri import framing
-from vgpu_testkit.nri.framing import Frame, Request, Response
-from vgpu_testkit.polling import PATIENCE_S
+from vgpu_simulator.nri import framing
+from vgpu_simulator.nri.framing import Frame, Request, Response
+from vgpu_simulator.polling import PATIENCE_S
 
 Handler = Callable[[Request], Awaitable[Response]]
 

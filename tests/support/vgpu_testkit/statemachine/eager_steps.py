@@ -8,10 +8,10 @@ from collections.abc import Sequence
 import pytest
 from grpclib.const import Status as Code
 
+from vgpu_simulator.node.manifests import Manifest
+from vgpu_simulator.nri.plugin_link import PluginRefused
 from vgpu_state import container_abi
 from vgpu_testkit.node import claims
-from vgpu_testkit.node.manifests import Manifest
-from vgpu_testkit.nri.plugin_link import PluginRefused
 from vgpu_testkit.statemachine.light_node import KubeletWasRefused
 from vgpu_testkit.statemachine.model import Place, Status, Tracked
 from vgpu_testkit.statemachine.steps import Steps

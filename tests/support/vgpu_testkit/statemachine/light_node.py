@@ -24,15 +24,15 @@ from grpclib.exceptions import StreamTerminatedError
 
 from vgpu_daemon import backoff
 from vgpu_proto import dra_v1
+from vgpu_simulator.host.fake_host import FakeHost
+from vgpu_simulator.node.daemons import StackPaths, make_stack, waiting_socket
+from vgpu_simulator.node.folders import build_node
+from vgpu_simulator.node.manifests import Manifest
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_state.layout import Layout
 from vgpu_testkit.dra.calls import ConnectionBroke, DraCalls
 from vgpu_testkit.dra.extensions import HOTPLUG_ON
 from vgpu_testkit.faults.crash_control import CrashControl
-from vgpu_testkit.host.fake_host import FakeHost
-from vgpu_testkit.node.daemons import StackPaths, make_stack, waiting_socket
-from vgpu_testkit.node.folders import build_node
-from vgpu_testkit.node.manifests import Manifest
-from vgpu_testkit.polling import PATIENCE_S
 from vgpu_testkit.registry import calls
 from vgpu_testkit.statemachine.light_runtime import LightRuntime
 from vgpu_testkit.zygote.daemon import forked

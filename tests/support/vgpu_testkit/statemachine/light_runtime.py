@@ -18,16 +18,16 @@ from types import TracebackType
 from typing import Any, Self
 
 from vgpu_proto import nri
-from vgpu_testkit.containerd import cri_config
-from vgpu_testkit.containerd.cri_config import KubeletFolders
+from vgpu_simulator.containerd import cri_config
+from vgpu_simulator.containerd.cri_config import KubeletFolders
+from vgpu_simulator.host.fake_host import FakeHost
+from vgpu_simulator.nri.plugin_link import PluginRefused
+from vgpu_simulator.nri.runtime import NriRuntime, NriTimeouts
+from vgpu_simulator.oci import cdi_apply, documents
+from vgpu_simulator.oci.nri_container import ContainerView, Templates
+from vgpu_simulator.pods import ContainerSpec, ContainerState, Pod
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.dra.extensions import UNPRIVILEGED_STATUS
-from vgpu_testkit.host.fake_host import FakeHost
-from vgpu_testkit.nri.plugin_link import PluginRefused
-from vgpu_testkit.nri.runtime import NriRuntime, NriTimeouts
-from vgpu_testkit.oci import cdi_apply, documents
-from vgpu_testkit.oci.nri_container import ContainerView, Templates
-from vgpu_testkit.pods import ContainerSpec, ContainerState, Pod
-from vgpu_testkit.polling import PATIENCE_S
 
 VERSION = "2.1.9"
 

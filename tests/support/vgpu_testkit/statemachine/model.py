@@ -13,13 +13,13 @@ from enum import Enum
 from functools import lru_cache
 from pathlib import Path
 
+from vgpu_simulator.node.manifests import Manifest
+from vgpu_simulator.pods import Pod
 from vgpu_state import layout
 from vgpu_state.claims import Binding, ClaimRecord, ClaimState, HolderState
 from vgpu_state.files import pids, records, vgpu_config
 from vgpu_state.layout import Layout
 from vgpu_state.reader import ClaimsReader
-from vgpu_testkit.node.manifests import Manifest
-from vgpu_testkit.pods import Pod
 from vgpu_testkit.statemachine.light_runtime import LightContainer
 
 _record = lru_cache(records.decode_record)  # few steps change a record

@@ -9,10 +9,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from vgpu_simulator.node.manifests import GIB, Manifest
 from vgpu_state.objects.extensions import ExtensionState
 from vgpu_testkit.faults.live_limits import MappedLimits, Sizes
 from vgpu_testkit.node import claims
-from vgpu_testkit.node.manifests import GIB, Manifest
 from vgpu_testkit.statemachine.model import Disk, Model, Place, Tracked
 
 GPU_GIB = 81559 / 1024

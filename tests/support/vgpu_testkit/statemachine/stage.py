@@ -15,10 +15,10 @@ from dataclasses import replace
 from pathlib import Path, PurePath
 from typing import Any
 
+from vgpu_simulator.node.manifests import Manifest
 from vgpu_state.claims import ClaimState
 from vgpu_state.objects.extensions import ExtensionState
 from vgpu_testkit.faults import trees
-from vgpu_testkit.node.manifests import Manifest
 from vgpu_testkit.statemachine import model
 from vgpu_testkit.statemachine.light_node import LightNode, Service, until
 from vgpu_testkit.statemachine.model import Disk, Model, Place, Status, Tracked

@@ -16,6 +16,10 @@ from grpclib.const import Status as Code
 from grpclib.exceptions import GRPCError
 
 from vgpu_proto import partitions
+from vgpu_simulator.node.manifests import Manifest
+from vgpu_simulator.nri.plugin_link import PluginRefused
+from vgpu_simulator.oci.documents import RefusedConfig
+from vgpu_simulator.pods import ContainerSpec, ContainerState
 from vgpu_state import container_abi, grants
 from vgpu_state.files import pids
 from vgpu_state.ids import ClaimUid, PartitionName
@@ -24,10 +28,6 @@ from vgpu_testkit.dra.calls import ConnectionBroke
 from vgpu_testkit.dra.extensions import HOTPLUG, UNPRIVILEGED
 from vgpu_testkit.faults.trees import Stamp
 from vgpu_testkit.node import claims
-from vgpu_testkit.node.manifests import Manifest
-from vgpu_testkit.nri.plugin_link import PluginRefused
-from vgpu_testkit.oci.documents import RefusedConfig
-from vgpu_testkit.pods import ContainerSpec, ContainerState
 from vgpu_testkit.statemachine import model
 from vgpu_testkit.statemachine.light_node import KubeletWasRefused
 from vgpu_testkit.statemachine.light_runtime import LightContainer, MountMissing

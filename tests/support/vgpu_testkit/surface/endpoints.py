@@ -66,8 +66,6 @@ def debug_pages(service: str) -> dict[str, ast.expr]:
 def rpcs() -> Iterator[str]:
     """RPCs, message fields and enum values, with their wire numbers."""
     for proto in source.ROOT.glob("shared/proto/protos/*/*.proto"):
-        if proto.stem == "cri":  # only tests call the runtime
-            continue
         with tempfile.NamedTemporaryFile() as compiled:
             assert protoc.main(["protoc", f"-I{proto.parent}", f"-o{compiled.name}", str(proto)]) == 0
             (file,) = FileDescriptorSet.FromString(compiled.read()).file

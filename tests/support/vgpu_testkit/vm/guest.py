@@ -10,9 +10,9 @@ import tempfile
 from dataclasses import replace
 from pathlib import Path
 
-from vgpu_testkit.containerd import image
-from vgpu_testkit.containerd.daemon import Containerd
-from vgpu_testkit.node.folders import Node, build_node
+from vgpu_simulator.containerd import image
+from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.node.folders import Node, build_node
 
 _CONFIG = """version = 3
 [plugins."io.containerd.cri.v1.images".pinned_images]

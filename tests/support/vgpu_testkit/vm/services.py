@@ -13,11 +13,12 @@ from typing import Any
 
 import yaml
 
-from vgpu_testkit.containerd import image, vgpu_node
-from vgpu_testkit.containerd.cri import Cri
-from vgpu_testkit.containerd.daemon import Containerd
-from vgpu_testkit.node.daemons import Daemon, DaemonFailed
-from vgpu_testkit.pods import ContainerSpec, Mount, Pod, PodSpec
+from vgpu_simulator.containerd import image
+from vgpu_simulator.containerd.cri import Cri
+from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.node.daemons import Daemon, DaemonFailed
+from vgpu_simulator.pods import ContainerSpec, Mount, Pod, PodSpec
+from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.reach import deployed
 
 MANIFESTS = Path("/run/manifests")

@@ -13,8 +13,8 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from vgpu_testkit import polling
-from vgpu_testkit.node.daemons import Daemon, Stack
+from vgpu_simulator import polling
+from vgpu_simulator.node.daemons import Daemon, Stack
 from vgpu_testkit.zygote import service
 from vgpu_testkit.zygote.timers import DEFAULTS
 from vgpu_testkit.zygote.zygote import Start, Zygote, ZygoteProcess

@@ -20,7 +20,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
-from vgpu_testkit.polling import PATIENCE_S
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.zygote.main import MAX_MESSAGE_BYTES
 
 _SUPPORT = Path(__file__).parents[2]

@@ -18,8 +18,8 @@ from vgpu_daemon.grpc.limits.budget import Budget
 from vgpu_daemon.grpc.limits.crowd import Bound
 from vgpu_daemon.grpc.server import GrpcServer
 from vgpu_proto import registry
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.faults import garbage
-from vgpu_testkit.polling import PATIENCE_S
 
 ROUTE = "/registry.VDeviceRegistry/RegisterContainerDevice"
 HEADERS = [

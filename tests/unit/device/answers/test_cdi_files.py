@@ -15,11 +15,11 @@ from vgpu_device.answers.host_files import ExtraFiles, HostFiles
 from vgpu_device.settings.values import Extra
 from vgpu_gpus.edits import DeviceNode, NodeFiles
 from vgpu_gpus.inventory import Inventory
+from vgpu_simulator.oci.cdi_apply import read_folder
+from vgpu_simulator.oci.cdi_spec import KNOWN_TO_0_7, parse_json
 from vgpu_state.container_abi import Mount
 from vgpu_state.errors import StorageFailed
 from vgpu_testkit.dra.values import MIG, MIG_INVENTORY, gpu_uuid, h100
-from vgpu_testkit.oci.cdi_apply import read_folder
-from vgpu_testkit.oci.cdi_spec import KNOWN_TO_0_7, parse_json
 
 GPU_FILE = "k8s.device-plugin.nvidia.com-gpu.json"
 

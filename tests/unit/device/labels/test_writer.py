@@ -16,10 +16,10 @@ from structlog.testing import capture_logs
 from vgpu_device.labels.node_labels import NodeLabels
 from vgpu_device.labels.writer import FeaturesFile, LabelWriter, Target
 from vgpu_kube.connection import KubeApi
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_state.errors import NotReady
 from vgpu_state.ids import NodeName
 from vgpu_testkit.api.server import ApiServer
-from vgpu_testkit.polling import PATIENCE_S
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -1,4 +1,4 @@
-"""A fake node with 8 GPUs, whose driver has the stand-ins of tests/native/mps."""
+"""A fake node with 8 GPUs, whose driver has the stand-ins of vgpu_simulator/native/mps."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ import pytest
 
 from vgpu_device.mps.control_program import ControlProgram
 from vgpu_gpus.nvml.library import NvmlLibrary
+from vgpu_simulator.node.folders import build_node
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.device.mps import MpsNode
-from vgpu_testkit.node.folders import build_node
-from vgpu_testkit.polling import PATIENCE_S
 
 
 @pytest.fixture

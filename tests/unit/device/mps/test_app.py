@@ -11,8 +11,8 @@ import pytest
 
 from vgpu_device.mps.daemons import MpsDaemons
 from vgpu_device.settings.values import GPU
+from vgpu_simulator.polling import until
 from vgpu_testkit.device.mps import MpsNode, device, shared
-from vgpu_testkit.polling import until
 
 Start = Callable[[], subprocess.Popen[str]]
 

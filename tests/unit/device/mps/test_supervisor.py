@@ -11,8 +11,8 @@ from vgpu_device.mps.daemons import MpsDaemons
 from vgpu_device.mps.plans import encode_plans, plan_daemons
 from vgpu_device.mps.supervisor import LOOK_S, Supervisor
 from vgpu_device.settings.values import GPU
+from vgpu_simulator.polling import until
 from vgpu_testkit.device.mps import MpsNode, device, shared
-from vgpu_testkit.polling import until
 from vgpu_testkit.virtual_time import VirtualTime
 
 OTHER = "nvidia.com/gpu.shared"

@@ -18,13 +18,13 @@ from vgpu_dra.claims.consumers import ClaimConsumers
 from vgpu_dra.claims.manifests import DirectorySource, ManifestClaims
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.pods.claims import ConsumerPod
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_state.claims import PodRef
 from vgpu_state.errors import MalformedInput, NotReady, PreconditionFailed, VgpuError
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.values import CLAIM, POD
-from vgpu_testkit.polling import PATIENCE_S
 
-EXAMPLES = Path(__file__).parents[4] / "playground/claims"
+EXAMPLES = Path(__file__).parents[4] / "simulator/src/vgpu_demo/claims"
 
 
 def uid(number: int) -> str:

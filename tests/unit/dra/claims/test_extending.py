@@ -27,6 +27,7 @@ from vgpu_dra.rules import Ratios
 from vgpu_gpus.owners import Owners, parse_owners
 from vgpu_gpus.use import ProcessUse
 from vgpu_kube.allocation import parse_allocation
+from vgpu_simulator.node.manifests import Manifest, PodManifest, Share, whole
 from vgpu_state.claims import ClaimRecord, EagerReason
 from vgpu_state.container_abi import Mount
 from vgpu_state.errors import MalformedInput, NotReady, PreconditionFailed, Superseded
@@ -39,7 +40,6 @@ from vgpu_testkit.dra.bench import half_a_gpu
 from vgpu_testkit.dra.extensions import HOTPLUG, UNPRIVILEGED_STATUS, extension
 from vgpu_testkit.dra.tree import DraTree
 from vgpu_testkit.dra.values import CLAIM_UID, FACTS, GIB, NEXT_RUNTIME_ID, PARTITION, POD, RUNTIME_ID, gpu_node, gpu_uuid
-from vgpu_testkit.node.manifests import Manifest, PodManifest, Share, whole
 
 OWN = half_a_gpu()  # 8Gi and 50 cores of GPU 5
 OPT_IN = replace(OWN, shares=(HOTPLUG,))

@@ -17,6 +17,7 @@ from vgpu_dra.partitions.values import Assigned, Replayed
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_kube.allocation import Allocation
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_state.claims import Binding, ClaimRecord, ClaimRef, ComputePolicy, HolderState
 from vgpu_state.container_abi import CompatibilityMode
 from vgpu_state.errors import PermissionRefused, PreconditionFailed, StorageFailed, Superseded
@@ -26,7 +27,6 @@ from vgpu_testkit.dra.assigned import EAGER, assigned, consumer, shown
 from vgpu_testkit.dra.tree import ALLOCATION, DraTree, allocated
 from vgpu_testkit.dra.values import BOOT_ID, CLAIM_UID, GIB, NEXT_RUNTIME_ID, PARTITION, POD, RUNTIME_ID, SESSION, TRAINER
 from vgpu_testkit.messages import Mentions
-from vgpu_testkit.polling import PATIENCE_S
 
 HIGHER = ClaimRef(namespace="research", name="more", uid=ClaimUid("9a0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10"))
 # More of the trainer's GPU.

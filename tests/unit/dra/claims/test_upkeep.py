@@ -13,11 +13,11 @@ from structlog.testing import capture_logs
 from vgpu_daemon.workers import Errand
 from vgpu_dra.claims.upkeep import Housekeeping
 from vgpu_dra.tree.files import ClaimsTree
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_state.claims import Binding, PodRef
 from vgpu_state.errors import StorageFailed
 from vgpu_testkit.dra.tree import ALLOCATION, DraTree
 from vgpu_testkit.dra.values import CLAIM_UID
-from vgpu_testkit.polling import PATIENCE_S
 
 
 class StuckTrash(ClaimsTree):

@@ -20,11 +20,11 @@ from vgpu_dra.metrics import Metrics
 from vgpu_dra.partitions.policy.assigner import THROUGH_NRI, Assignment
 from vgpu_kube.allocation import Allocation
 from vgpu_proto import dra_v1, dra_v1beta1
+from vgpu_simulator.node.manifests import Manifest, Share
 from vgpu_state.claims import ClaimRecord, ClaimRef, PodRef
 from vgpu_state.errors import NotReady, PreconditionFailed
 from vgpu_testkit.dra.tree import DraTree
 from vgpu_testkit.messages import Mentions
-from vgpu_testkit.node.manifests import Manifest, Share
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

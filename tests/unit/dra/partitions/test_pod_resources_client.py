@@ -14,11 +14,11 @@ from vgpu_dra.partitions.pod_resources_client import PodResourcesClient
 from vgpu_dra.partitions.policy.kubelet_listing import Listing, Silence, Word
 from vgpu_kube.kubelet.device_lists import ListedDevice
 from vgpu_kube.kubelet.pod_resources import SOCKET
+from vgpu_simulator.kubelet.claims import ClaimCache
+from vgpu_simulator.kubelet.pod_resources import KubeletPod, PodResources
+from vgpu_simulator.kubelet.values import Claim, Device
 from vgpu_state.ids import ContainerName
 from vgpu_testkit.dra.values import POD
-from vgpu_testkit.kubelet.claims import ClaimCache
-from vgpu_testkit.kubelet.pod_resources import KubeletPod, PodResources
-from vgpu_testkit.kubelet.values import Claim, Device
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

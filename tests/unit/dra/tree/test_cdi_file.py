@@ -9,10 +9,10 @@ from typing import Any
 from vgpu_dra.partitions.policy import share_edits
 from vgpu_dra.tree import cdi_file
 from vgpu_gpus.edits import CdiHook, DeviceNode, NodeFiles
+from vgpu_simulator.oci.cdi_spec import parse_json
 from vgpu_state.container_abi import Mount
 from vgpu_state.ids import DeviceName, RequestName, ShareId
 from vgpu_testkit.dra.values import CLAIM_UID, RECORD, RULES, SLICE, WHOLE, gpu_uuid
-from vgpu_testkit.oci.cdi_spec import parse_json
 
 NODE = DeviceNode(path="/dev/nvidia5", host_path="/run/nvidia/driver/dev/nvidia5")
 LIBRARY = Mount(destination="/usr/lib64/libcuda.so.1", source="/usr/lib64/libcuda.so.550.90.07")

@@ -18,10 +18,10 @@ from vgpu_dra import startup
 from vgpu_dra.peers.handover_service import HandoverService
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Ledger
-from vgpu_testkit import polling
+from vgpu_simulator import polling
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.dra.tree import DraTree
 from vgpu_testkit.dra.values import BINDING, BOOT_ID, CLAIM_UID, PARTITION, RECORD
-from vgpu_testkit.polling import PATIENCE_S
 
 NAME = f"{CLAIM_UID}/{PARTITION}"
 

@@ -13,8 +13,8 @@ from typing import IO
 import pytest
 
 from vgpu_kubectl.selftest.policy.attach_checks import judge_attached, judge_closed
+from vgpu_simulator.node.folders import FIXTURES, Node, build_node
 from vgpu_state.files.vgpu_config import Limits, Slot, encode_limits
-from vgpu_testkit.node.folders import FIXTURES, Node, build_node
 
 _LIMIT = 2 << 30
 _OWN_PIDS = 100
@@ -27,7 +27,7 @@ _WITHOUT_CAPABILITIES = ["setpriv", "--bounding-set=-dac_override", "--inh-caps=
 def library(tmp_path_factory: pytest.TempPathFactory) -> str:
     """The stand-in, with a limit of 2 GiB on the GPU that will be attached."""
     folder = tmp_path_factory.mktemp("manager")
-    built, sources = f"{folder}/libvgpu-control.so", Path(__file__).parents[3] / "native"
+    built, sources = f"{folder}/libvgpu-control.so", Path(__file__).parents[4] / "simulator/src/vgpu_simulator/native"
     subprocess.run(["make", "-sC", sources, f"OUT={folder}", f"MANAGER_DIR={folder}", built], check=True)
     slot = Slot(uuid=_GPUS[_ATTACHED]["uuid"], memory_bytes=_LIMIT, real_memory_bytes=_LIMIT, cores_percent=1, ceiling_percent=1)
     names = {"pod_uid": "uid", "pod_name": "selftest", "pod_namespace": "default", "container_name": "probe"}

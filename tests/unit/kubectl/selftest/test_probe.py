@@ -15,8 +15,8 @@ import pytest
 
 from vgpu_kubectl.selftest.policy.check import Check
 from vgpu_kubectl.selftest.policy.cuda_checks import judge_log
+from vgpu_simulator.node.folders import FIXTURES, Node, build_node
 from vgpu_state.files.vgpu_config import Limits, Slot, encode_limits
-from vgpu_testkit.node.folders import FIXTURES, Node, build_node
 
 _LIMIT = 2 << 30
 _OWN_PIDS = 100
@@ -28,7 +28,15 @@ def library(tmp_path_factory: pytest.TempPathFactory) -> str:
     folder = tmp_path_factory.mktemp("manager")
     built = f"{folder}/libvgpu-control.so"
     subprocess.run(
-        ["make", "-sC", Path(__file__).parents[3] / "native", f"OUT={folder}", f"MANAGER_DIR={folder}", built], check=True
+        [
+            "make",
+            "-sC",
+            Path(__file__).parents[4] / "simulator/src/vgpu_simulator/native",
+            f"OUT={folder}",
+            f"MANAGER_DIR={folder}",
+            built,
+        ],
+        check=True,
     )
     uuid = json.loads((FIXTURES / "t4x1.json").read_text())["gpus"][0]["uuid"]
     slot = Slot(uuid=uuid, memory_bytes=_LIMIT, real_memory_bytes=_LIMIT, cores_percent=1, ceiling_percent=1)

@@ -16,10 +16,10 @@ from vgpu_nri.protocol.ttrpc.envelope import Request, Response
 from vgpu_nri.protocol.ttrpc.events import ClientEvent, RequestReceived, ResponseReceived, ServerEvent
 from vgpu_nri.telemetry import Telemetry
 from vgpu_proto import nri
+from vgpu_simulator.containerd import recording
+from vgpu_simulator.containerd.recording import Direction, Recording
 from vgpu_state.container_abi import Mount
 from vgpu_state.errors import PreconditionFailed
-from vgpu_testkit.containerd import recording
-from vgpu_testkit.containerd.recording import Direction, Recording
 
 _NAMES = recording.recording_names()
 _LIFE = [("ensure", ""), ("record_start", "pid"), ("release", "stopped"), ("release", "removed")]

@@ -19,9 +19,9 @@ from vgpu_daemon import handover, sockets
 from vgpu_nri import app
 from vgpu_nri.config import Config
 from vgpu_proto import nri, partitions
-from vgpu_testkit import polling
+from vgpu_simulator import polling
+from vgpu_simulator.node.daemons import kept_by, read_page, waiting_socket
 from vgpu_testkit.forked import ForkedService
-from vgpu_testkit.node.daemons import kept_by, read_page, waiting_socket
 from vgpu_testkit.nri import bench, messages
 from vgpu_testkit.nri.fake_partitions import FakePartitions
 from vgpu_testkit.nri.messages import ID

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_testkit.polling import until
+from vgpu_simulator.polling import until
 from vgpu_testkit.webhook.served import Served, new_pair, served
 from vgpu_webhook.admission import Answer, Review
 

@@ -3,7 +3,7 @@
 The file has 8192 bytes, little endian: a head of 512 bytes, 16 slots of 128 bytes, then zeros. Slot number n is for the GPU with
 NVML index n.
 
-Source: vgpu-manager, library/include/hook.h (offsets compiled from it); tests/native/vgpu_config.h states them for C.
+Source: vgpu-manager, library/include/hook.h (offsets compiled from it); the simulator's vgpu_config.h states them for C.
 """
 
 from __future__ import annotations

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import yaml
 
-from vgpu_testkit.cluster.api import ApiError, Object
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import ApiError, Object
+from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.pods import script_pod
 
 NAMESPACE = "vgpu-manager"

@@ -6,10 +6,10 @@ import time
 from dataclasses import dataclass
 from typing import Literal
 
-from vgpu_testkit.cluster.api import Object
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.node.manifests import GIB
 from vgpu_testkit.cluster.vgpu.pods import END, Box, Namespace, claim_spec, pod, request
 from vgpu_testkit.containerd.vgpu_node import Slice
-from vgpu_testkit.node.manifests import GIB
 
 Kind = Literal["running", "failed", "stuck"]
 

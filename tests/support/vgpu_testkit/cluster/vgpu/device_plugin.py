@@ -13,13 +13,14 @@ from typing import Any
 
 import yaml
 
-from vgpu_testkit.cluster.api import Object
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.vgpu.rollout import LABEL, NAMESPACE, kubectl, wait_rolled_out
+from vgpu_simulator.node.folders import Node
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
-from vgpu_testkit.cluster.vgpu.deployment import LABEL, NAMESPACE, gpu_node, kubectl, wait_rolled_out
-from vgpu_testkit.cluster.vgpu.services import wait_until
+from vgpu_testkit.cluster.vgpu.deployment import gpu_node
 from vgpu_testkit.containerd import vgpu_node
-from vgpu_testkit.node.folders import Node
 
 GPU = "nvidia.com/gpu"
 _KUSTOMIZE = Path(__file__).parents[5] / "deploy/kustomize"

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.vgpu.deployment import deployed
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 

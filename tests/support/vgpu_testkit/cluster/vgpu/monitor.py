@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from vgpu_simulator.cluster.kubernetes import Cluster, is_ready
+from vgpu_simulator.cluster.vgpu.rollout import NAMESPACE
+from vgpu_simulator.polling import wait_until
 from vgpu_state.usage import NodeUse, decode_usage
-from vgpu_testkit.cluster.kubernetes import Cluster, is_ready
-from vgpu_testkit.cluster.vgpu.deployment import NAMESPACE
-from vgpu_testkit.cluster.vgpu.services import wait_until
 
 
 def usage(cluster: Cluster) -> NodeUse:

@@ -13,13 +13,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from vgpu_testkit.cluster.api import Object
-from vgpu_testkit.cluster.kubernetes import Cluster
-from vgpu_testkit.node.daemons import Daemon, DaemonFailed, Stack
-from vgpu_testkit.node.folders import Node
-
-PODS = "/api/v1/namespaces/vgpu-manager/pods?labelSelector=app.kubernetes.io/name=vgpu-manager,app.kubernetes.io/component=node"
-"""The pods with the three services."""
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.vgpu.rollout import PODS
+from vgpu_simulator.node.daemons import Daemon, DaemonFailed, Stack
+from vgpu_simulator.node.folders import Node
 
 _STARTED_S = 60.0
 _POLL_S = 0.1

@@ -15,13 +15,14 @@ from typing import Any
 
 import yaml
 
-from vgpu_testkit.cluster import cgroups
-from vgpu_testkit.cluster.api import ApiError, Object
+from vgpu_simulator.cluster import cgroups
+from vgpu_simulator.cluster.api import ApiError, Object
+from vgpu_simulator.containerd.cri import Cri
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS, container_ids, delete_pods
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
-from vgpu_testkit.cluster.vgpu.services import VgpuCluster, wait_until
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.containerd import vgpu_node
-from vgpu_testkit.containerd.cri import Cri
 from vgpu_testkit.containerd.vgpu_node import Slice
 
 CLAIMS = f"{RESOURCES}/namespaces/default/resourceclaims"

@@ -10,31 +10,24 @@ import os
 import re
 import signal
 import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from vgpu_dra.events.documents import COMPONENT
-from vgpu_testkit.cluster.api import Object
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.vgpu.gpu_host import simulated_node
+from vgpu_simulator.node.daemons import Daemon, Stack, StackPaths, make_stack
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu import account
-from vgpu_testkit.cluster.vgpu.gpu_host import simulated_node
 from vgpu_testkit.containerd import vgpu_node
-from vgpu_testkit.node.daemons import Daemon, Stack, StackPaths, make_stack
 
 SLICES = f"{account.RESOURCES}/resourceslices"
 
 _READY_S = 60.0
 _POLL_S = 0.1
-_SLOW_AFTER_S = 3.0
-_SLOW_POLL_S = 0.5
-
-
-class NotSettled(Exception):
-    """Raised when the node did not come to what a test waits for; says what it was then."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -167,20 +160,6 @@ def installed(cluster: Cluster, native: Path) -> Iterator[VgpuCluster]:
             assert running.denied_writes() == []
         finally:
             stack.stop()
-
-
-def wait_until(holds: Callable[[], Any], what: str, *, timeout_s: float = _READY_S) -> None:
-    """Returns when `holds` answers true.
-
-    Raises:
-        NotSettled: it did not within `timeout_s`; says `what`.
-    """
-    began = time.monotonic()
-    while not holds():
-        waited_s = time.monotonic() - began
-        if waited_s > timeout_s:
-            raise NotSettled(f"not within {timeout_s:g} s: {what}")
-        time.sleep(_POLL_S if waited_s < _SLOW_AFTER_S else _SLOW_POLL_S)
 
 
 def _supervise(daemons: tuple[Daemon, ...], done: threading.Event) -> None:

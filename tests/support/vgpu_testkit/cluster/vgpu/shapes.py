@@ -11,12 +11,12 @@ from pathlib import Path
 
 import yaml
 
-from vgpu_testkit.cluster.api import Object
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.node.manifests import GIB
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SCRIPT, SLEEP, STAY, Box, Namespace, claim_spec, pod, request, slices_in
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.containerd.vgpu_node import Slice
-from vgpu_testkit.node.manifests import GIB
 
 _DEPLOY = Path(__file__).parents[5] / "deploy/kustomize"
 _CLASSES = f"{RESOURCES}/deviceclasses"

@@ -16,12 +16,12 @@ from pathlib import Path
 
 import yaml
 
-from vgpu_testkit.cluster.api import ApiError, Object
-from vgpu_testkit.cluster.certificates import Identity
-from vgpu_testkit.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.api import ApiError, Object
+from vgpu_simulator.cluster.certificates import Identity
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
 from vgpu_testkit.cluster.vgpu import account
-from vgpu_testkit.cluster.vgpu.services import wait_until
 
 _COMPONENTS = Path(__file__).parents[5] / "deploy/kustomize/components"
 _MANIFESTS = (_COMPONENTS / "webhook/admission.yaml", _COMPONENTS / "old-names/admission.yaml")

@@ -1,0 +1,1 @@
+"""Runs a real Kubernetes cluster on one machine. Needs root and a checkout."""

@@ -1,0 +1,1 @@
+"""Simulated GPUs and the product on that cluster."""

@@ -1,0 +1,99 @@
+"""Makes the node of a test cluster look like a host with GPUs, so that the DaemonSet's pods find there what its manifests name.
+
+Everything comes from a fake node's folder (`node.folders`) and is mounted in the namespaces of the cluster's node alone. Tests go
+on changing the GPUs through the folder.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import stat
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.machine import Machine
+from vgpu_simulator.node.folders import Node, build_node
+
+_DEVICES = ("full", "kmsg", "null", "random", "tty", "urandom", "zero")
+_SLICES = "/apis/resource.k8s.io/v1/resourceslices"
+_LOADER = Path("/usr/lib64/ld-linux-x86-64.so.2")
+
+
+@contextmanager
+def simulated_node(cluster: Cluster, native: Path) -> Iterator[Node]:
+    """A fake node in a folder of its own, with the kubelet and the CDI directory of the cluster. It is gone at the end."""
+    root = Path(tempfile.mkdtemp(prefix="vn"))
+    try:
+        yield replace(build_node(root / "n", native=native), kubelet_dir=cluster.kubelet_root, cdi_dir=cluster.cdi_dir)
+    finally:
+        shutil.rmtree(root)
+        # kubelet would remove them half a minute later, and the next test would find GPUs that nobody has.
+        cluster.api.delete(f"{_SLICES}?fieldSelector=spec.nodeName%3D{cluster.node_name}")
+
+
+@contextmanager
+def furnished(machine: Machine, node: Node) -> Iterator[None]:
+    """In the block, the machine has the GPUs, the driver and the manager directory of `node`."""
+    # The driver's libraries cover a directory in which the host has one file, the loader of all its programs.
+    shutil.copy(_LOADER, node.nvml_library.parent / _LOADER.name)
+    tools = node.driver_root / "usr/bin"
+    with without_driver(machine, node, dev=node.dev_root):
+        run_on(machine, "mount", "--rbind", str(node.nvml_library.parent), str(_LOADER.parent))
+        run_on(machine, "mount", "-t", "overlay", "vgpu-tools", "-o", f"lowerdir={tools}:/usr/bin", "/usr/bin")
+        try:
+            yield
+        finally:
+            for place in ("/usr/bin", str(_LOADER.parent)):
+                run_on(machine, "umount", "--recursive", "--lazy", place)
+
+
+@contextmanager
+def without_driver(machine: Machine, node: Node, *, dev: Path) -> Iterator[None]:
+    """In the block, the machine has all of `node` except the driver's files, and the folder `dev` as its /dev."""
+    _add_common_devices(dev)
+    places = {
+        node.manager_dir: "/etc/vgpu-manager",
+        node.run_dir: "/run/vgpu-manager",
+        machine.cdi_dir: "/run/cdi",
+        machine.containerd.nri_socket.parent: "/run/nri",
+        dev: "/dev",
+        node.proc_root / "driver": "/proc/driver",
+        # A host's first process has the host's mounts.
+        Path("/proc", machine.namespace.first_process): "/proc/1",
+    }
+    made = [place for place in places.values() if place.startswith(("/etc/", "/run/"))]
+    run_on(machine, "mkdir", "-p", *made)
+    for name in ("pts", "shm"):
+        run_on(machine, "mount", "--rbind", f"/dev/{name}", str(dev / name))
+    for source, place in places.items():
+        run_on(machine, "mount", "--rbind", str(source), place)
+    try:
+        yield
+    finally:
+        for place in reversed(places.values()):
+            run_on(machine, "umount", "--recursive", "--lazy", place)
+
+
+def run_on(machine: Machine, *command: str) -> str:
+    """The output of a command that succeeds in the machine's namespaces."""
+    done = subprocess.run([*machine.command_prefix, *command], check=False, capture_output=True, text=True)
+    assert done.returncode == 0, f"{' '.join(command)}: {done.stderr}"
+    return done.stdout
+
+
+def _add_common_devices(dev_root: Path) -> None:
+    """What every program expects in /dev, beside the GPUs."""
+    for name in _DEVICES:
+        os.mknod(dev_root / name, stat.S_IFCHR | 0o666, os.stat(f"/dev/{name}").st_rdev)
+        (dev_root / name).chmod(0o666)
+    for name in ("pts", "shm"):
+        (dev_root / name).mkdir()
+    (dev_root / "ptmx").symlink_to("pts/ptmx")
+    for name, target in {"fd": "fd", "stdin": "fd/0", "stdout": "fd/1", "stderr": "fd/2"}.items():
+        (dev_root / name).symlink_to(f"/proc/self/{target}")

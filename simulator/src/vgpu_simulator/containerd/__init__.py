@@ -1,0 +1,1 @@
+"""Runs a real containerd and calls it through CRI."""

@@ -1,0 +1,1 @@
+"""The host's /proc and cgroup trees, real or simulated."""

@@ -1,0 +1,1 @@
+"""A simulated kubelet: plugin registration, DRA calls and the PodResources API."""

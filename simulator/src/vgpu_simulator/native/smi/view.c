@@ -1,0 +1,86 @@
+/* The test kit appends the state of the NVML mock to this program's file, because a container sees no other file of the mock. */
+#include "view.h"
+
+#include "../vgpu/limits_file.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define LIMITS MANAGER_DIR "/config/vgpu.config"
+
+static bool complain_of(const char *file, const char *why)
+{
+    fprintf(stderr, "nvidia-smi: %s: %s\n", file, why);
+    return false;
+}
+
+/* The state is all that follows the last NUL. */
+static bool read_node(struct state *node)
+{
+    static const char self[] = "/proc/self/exe";
+    char why[256];
+    struct stat file;
+    int fd = open(self, O_RDONLY | O_CLOEXEC);
+    if (fd < 0 || fstat(fd, &file) != 0)
+        return complain_of(self, "cannot be read");
+    size_t size = (size_t)file.st_size;
+    const char *bytes = mmap(NULL, size, PROT_READ, MAP_PRIVATE, fd, 0);
+    close(fd);
+    if (bytes == MAP_FAILED)
+        return complain_of(self, "cannot be mapped");
+    const char *text = (const char *)memrchr(bytes, '\0', size) + 1;
+    return state_parse(text, (size_t)(bytes + size - text), node, why, sizeof why) || complain_of("the simulated node", why);
+}
+
+static bool has_node(const char *format, unsigned long long minor)
+{
+    char path[64];
+    snprintf(path, sizeof path, format, minor);
+    return access(path, F_OK) == 0;
+}
+
+/* The minors are those that vgpu_simulator.node.mig gives the capabilities. */
+static void see_mig_devices(struct seen_gpu *seen)
+{
+    for (unsigned i = 0; i < seen->gpu->mig_device_count; i++) {
+        const struct mig_device *device = &seen->gpu->mig_devices[i];
+        uint64_t instance = 3 + (seen->gpu->minor * 15 + device->gpu_instance) * 9;
+        if (has_node("/dev/nvidia-caps/nvidia-cap%llu", instance + 1 + device->compute_instance))
+            seen->mig_devices[seen->mig_count++] = device;
+    }
+}
+
+bool view_read(struct view *view)
+{
+    const char *why = NULL;
+    const struct vgpu_config *limits = NULL;
+    if (!read_node(&view->node))
+        return false;
+    if (access(LIMITS, F_OK) == 0 && (limits = limits_map(LIMITS, &why)) == NULL)
+        return complain_of(LIMITS, why);
+    for (unsigned i = 0; i < view->node.gpu_count; i++) {
+        const struct gpu *gpu = &view->node.gpus[i];
+        if (!has_node("/dev/nvidia%llu", gpu->minor))
+            continue;
+        struct seen_gpu *seen = &view->gpus[view->count++];
+        *seen = (struct seen_gpu){.gpu = gpu, .memory_mib = gpu->memory_mib};
+        if (limits != NULL && i < VGPU_SLOTS && limits->slots[i].activate) {
+            if (!limits_slot(limits, i, &seen->share))
+                return complain_of(LIMITS, "a slot is being written for ever");
+            seen->memory_mib = seen->share.total_memory >> 20;
+        }
+        see_mig_devices(seen);
+    }
+    return true;
+}
+
+void view_profile(const struct gpu *gpu, const struct mig_device *device, char *name, size_t size)
+{
+    uint64_t gpu_gib = (gpu->memory_mib + 1023) / 1024; /* of which `size` eighths */
+    snprintf(name, size, "%llug.%llugb%s", (unsigned long long)device->profile.slices,
+             (unsigned long long)(device->profile.size * gpu_gib / 8), device->profile.profile == 7 ? "+me" : "");
+}

@@ -1,0 +1,1 @@
+"""The directories, GPUs, claims and service processes of a simulated node."""

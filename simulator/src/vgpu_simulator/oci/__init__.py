@@ -1,0 +1,1 @@
+"""OCI runtime specs, and the CDI and NRI edits to them."""

@@ -1,0 +1,1 @@
+"""A stand-in container runtime that needs no root."""
