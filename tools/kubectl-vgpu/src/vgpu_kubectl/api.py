@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-import json
-import socket
+import os
+import shutil
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import closing, contextmanager
 from copy import copy
 from functools import cached_property
-from http.client import HTTPConnection, HTTPException, IncompleteRead
 from typing import TypeVar
 from urllib.parse import urlencode
 
-from vgpu_kubectl.errors import ApiFailed, Expired, Forbidden, NotFound
+from vgpu_kubectl.errors import Expired, Forbidden, NotFound
+from vgpu_kubectl.transport.http import HttpClient, ProxyRoute, Route, response_error
+from vgpu_kubectl.transport.http import UnixConnection as UnixConnection
+from vgpu_kubectl.transport.in_cluster import InCluster, is_in_pod
 from vgpu_kubectl.transport.pages import Page, Readers
 from vgpu_kubectl.transport.proxy import find_namespace, run_proxy
 from vgpu_kubectl.transport.text import Object, parse_items, parse_object, parse_whole_items
@@ -25,8 +27,6 @@ _DRA = "/apis/resource.k8s.io"
 _OF_DRA = ("deviceclasses", "resourceclaims", "resourceclaimtemplates", "resourceslices")
 _OF_THE_CLUSTER = ("deviceclasses", "namespaces", "nodes", "resourceslices")
 _ROOTS = {"jobs": "/apis/batch/v1"}
-_HEADERS = {"Accept-Encoding": "gzip", "Content-Type": "application/json"}
-_PATCH_HEADERS = _HEADERS | {"Content-Type": "application/merge-patch+json"}
 _REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 _PAGE = 500
 _LONG_PAGE = 2000  # for those of which little is kept. The way to the API server may be long, and pages come one after the other
@@ -48,12 +48,23 @@ def open_api(flags: Sequence[str] = (), *, namespace: str = "", program: str = "
     """
     with ThreadPoolExecutor(_AT_ONCE) as threads:
         try:
-            with run_proxy(flags, program=program) as path:
-                api = Api(path, threads, lambda: namespace or find_namespace(flags, program=program))
+            with _open_route(flags, program) as (route, default_namespace):
+                api = Api(route, threads, lambda: namespace or default_namespace())
                 with closing(api):
                     yield api
         finally:
             threads.shutdown(wait=False, cancel_futures=True)  # the proxy is gone, so requests under way end at once
+
+
+@contextmanager
+def _open_route(flags: Sequence[str], program: str) -> Iterator[tuple[Route, Callable[[], str]]]:
+    """A pod without kubectl uses its service account, unless the user has selected a cluster."""
+    if is_in_pod() and not (flags or os.environ.get("KUBECONFIG") or shutil.which(program)):
+        pod = InCluster()
+        yield pod, pod.namespace
+    else:
+        with run_proxy(flags, program=program) as path:
+            yield ProxyRoute(path), lambda: find_namespace(flags, program=program)
 
 
 class Api:
@@ -62,9 +73,9 @@ class Api:
     A resource is named as in a path, such as "pods". `hidden` has those of which the user may not see all.
     """
 
-    def __init__(self, socket_path: str, threads: ThreadPoolExecutor, find_namespace: Callable[[], str]) -> None:
+    def __init__(self, socket_path: str | Route, threads: ThreadPoolExecutor, find_namespace: Callable[[], str]) -> None:
         self.hidden: set[str] = set()
-        self._socket_path = socket_path
+        self._http = HttpClient(ProxyRoute(socket_path) if isinstance(socket_path, str) else socket_path)
         self._threads = threads
         self._find_namespace = find_namespace
         self._readers = Readers()
@@ -91,7 +102,7 @@ class Api:
 
         Anything may come from there. Of a long answer only a few MiB are read, and then it raises ApiFailed.
         """
-        status, page = self._request(path, timeout_s, _MOST_BYTES_OF_POD)
+        status, page = self._http.request(path, timeout_s, _MOST_BYTES_OF_POD)
         return status, page.text
 
     def read(self, path: str, *, timeout_s: float = _PATIENCE_S) -> bytes:
@@ -103,7 +114,7 @@ class Api:
         """
         status, text = self.ask(path, timeout_s=timeout_s)
         if status != 200:
-            raise _refusal(status, text)
+            raise response_error(status, text)
         return text
 
     def get(self, path: str) -> Object:
@@ -224,35 +235,15 @@ class Api:
             yield found
 
     def _read_page(self, path: str, method: str = "GET", sent: Object | None = None) -> Page:
-        status, page = self._request(path, _PATIENCE_S, _MOST_BYTES, method, sent)
+        status, page = self._http.request(path, _PATIENCE_S, _MOST_BYTES, method, sent)
         for _ in range(_MOST_RETRIES):
             if status != _OVERLOADED:
                 break
             time.sleep(_REST_S)  # what an API server asks for when it has too many requests
-            status, page = self._request(path, _PATIENCE_S, _MOST_BYTES, method, sent)
+            status, page = self._http.request(path, _PATIENCE_S, _MOST_BYTES, method, sent)
         if status not in (200, 201, 202):
-            raise _refusal(status, page.text)
+            raise response_error(status, page.text)
         return page
-
-    def _request(
-        self, path: str, timeout_s: float, most_bytes: int, method: str = "GET", sent: Object | None = None
-    ) -> tuple[int, Page]:
-        # The API server compares opaque parameters byte by byte. In any other form, a patch of their claim is rejected.
-        encoded = json.dumps(sent, sort_keys=True, separators=(",", ":")) if sent else None
-        connection = UnixConnection(self._socket_path, timeout_s)
-        try:
-            connection.request(method, path, encoded, _PATCH_HEADERS if method == "PATCH" else _HEADERS)
-            answer = connection.getresponse()
-            body = answer.read(most_bytes + 1)
-            if answer.length and len(body) <= most_bytes:
-                raise IncompleteRead(body, answer.length)
-            return answer.status, Page(body, answer.headers["Content-Encoding"] == "gzip", most_bytes)
-        except TimeoutError as exc:
-            raise ApiFailed(f"the API server did not respond within {timeout_s:g} s") from exc
-        except (OSError, HTTPException) as exc:
-            raise ApiFailed("the connection to the API server was closed; try again") from exc
-        finally:
-            connection.close()
 
     def _path(self, resource: str, namespace: str) -> str:
         root = f"{_DRA}/{self._dra.result()}" if resource in _OF_DRA else _ROOTS.get(resource, "/api/v1")
@@ -261,37 +252,3 @@ class Api:
     def _dra_version(self) -> str:
         """The version of the API for claims that this cluster prefers, such as "v1"."""
         return str(self.get(_DRA)["preferredVersion"]["version"])
-
-
-class UnixConnection(HTTPConnection):
-    """HTTP over a unix socket. kubectl accepts only requests for localhost."""
-
-    def __init__(self, path: str, timeout_s: float) -> None:
-        super().__init__("localhost", timeout=timeout_s)
-        self._path = path
-
-    def connect(self) -> None:
-        self.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        self.sock.settimeout(self.timeout)
-        self.sock.connect(self._path)
-
-
-def _refusal(status: int, body: bytes) -> ApiFailed:
-    """The API server says no by a Status object, and kubectl by a line of text."""
-    try:
-        said = parse_object(body)
-    except ApiFailed:
-        said = {"message": f"cannot reach the API server: {body.decode(errors='replace').strip()}"}
-    told, metadata = said.get("message"), said.get("metadata")
-    message = told if told and isinstance(told, str) else f"the API server returned status {status}"
-    match status:
-        case 401:
-            return ApiFailed(f"authentication to the API server failed ({message}); log in again")
-        case 403:
-            return Forbidden(message)
-        case 404:
-            return NotFound(message)
-        case 410 if isinstance(metadata, dict) and (token := metadata.get("continue")):
-            return Expired(message, token)
-        case _:
-            return ApiFailed(message)

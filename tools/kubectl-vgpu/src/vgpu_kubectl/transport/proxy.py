@@ -17,6 +17,7 @@ from threading import Thread
 from typing import IO
 
 from vgpu_kubectl.errors import ApiFailed
+from vgpu_kubectl.transport.in_cluster import SERVICE_ACCOUNT
 
 # `cat` ends when this program closes the pipe or is killed. So neither kubectl nor the directory outlives it. A terminal
 # sends Ctrl-C to the shell and kubectl too. They ignore it, because they end with this program.
@@ -61,7 +62,7 @@ def find_namespace(flags: Sequence[str], *, program: str = "kubectl") -> str:
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode == 0:
         return done.stdout or "default"
-    in_pod = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")  # kubectl uses it if it has no configuration
+    in_pod = SERVICE_ACCOUNT / "namespace"  # kubectl uses it if it has no configuration
     return in_pod.read_text() if in_pod.exists() else "default"
 
 

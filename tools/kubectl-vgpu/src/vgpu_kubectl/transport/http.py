@@ -1,0 +1,114 @@
+"""Sends one request to the API server, and turns each kind of failure into an error for the user."""
+
+from __future__ import annotations
+
+import json
+import re
+import socket
+from collections.abc import Mapping
+from dataclasses import dataclass
+from http.client import HTTPConnection, HTTPException, IncompleteRead
+from typing import Protocol
+
+from vgpu_kubectl.errors import ApiFailed, Expired, Forbidden, NotFound
+from vgpu_kubectl.transport.pages import Page
+from vgpu_kubectl.transport.text import Object, parse_object
+
+_HEADERS = {"Accept-Encoding": "gzip", "Content-Type": "application/json"}
+_PATCH_HEADERS = _HEADERS | {"Content-Type": "application/merge-patch+json"}
+_GO_TIMEOUT = re.compile(r"timeout|deadline exceeded", re.IGNORECASE)
+_TIMED_OUT = "the request to the API server timed out"
+_ADVICE = "check your network and `kubectl cluster-info`"
+
+
+class Route(Protocol):
+    """A way to reach the API server."""
+
+    def connect(self, timeout_s: float) -> HTTPConnection: ...
+
+    def headers(self) -> Mapping[str, str]: ...
+
+
+class UnixConnection(HTTPConnection):
+    """HTTP over a unix socket. kubectl accepts only requests for localhost."""
+
+    def __init__(self, path: str, timeout_s: float) -> None:
+        super().__init__("localhost", timeout=timeout_s)
+        self._path = path
+
+    def connect(self) -> None:
+        self.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        self.sock.settimeout(self.timeout)
+        self.sock.connect(self._path)
+
+
+@dataclass(frozen=True, slots=True)
+class ProxyRoute:
+    """The socket of `kubectl proxy`, which adds the credentials."""
+
+    path: str
+
+    def connect(self, timeout_s: float) -> HTTPConnection:
+        return UnixConnection(self.path, timeout_s)
+
+    def headers(self) -> Mapping[str, str]:
+        return {}
+
+
+@dataclass(frozen=True, slots=True)
+class HttpClient:
+    route: Route
+
+    def request(
+        self, path: str, timeout_s: float, most_bytes: int, method: str = "GET", sent: Object | None = None
+    ) -> tuple[int, Page]:
+        """The status and body of the response. Raises ApiFailed if there is none."""
+        # The API server compares opaque parameters byte by byte. In any other form, a patch of their claim is rejected.
+        encoded = json.dumps(sent, sort_keys=True, separators=(",", ":")) if sent else None
+        headers = {**(_PATCH_HEADERS if method == "PATCH" else _HEADERS), **self.route.headers()}
+        connection = self.route.connect(timeout_s)
+        try:
+            connection.request(method, path, encoded, headers)
+            answer = connection.getresponse()
+            body = answer.read(most_bytes + 1)
+            if answer.length and len(body) <= most_bytes:
+                raise IncompleteRead(body, answer.length)
+            return answer.status, Page(body, answer.headers["Content-Encoding"] == "gzip", most_bytes)
+        except TimeoutError as exc:
+            raise ApiFailed(f"{_TIMED_OUT} after {timeout_s:g} s; {_ADVICE}") from exc
+        except (BrokenPipeError, ConnectionResetError, HTTPException) as exc:
+            raise ApiFailed("the connection to the API server was closed; try again") from exc
+        except OSError as exc:
+            raise ApiFailed(f"cannot reach the API server: {exc}") from exc
+        finally:
+            connection.close()
+
+
+def response_error(status: int, body: bytes) -> ApiFailed:
+    """The API server reports an error as a Status object. kubectl and load balancers send text, or nothing."""
+    try:
+        said = parse_object(body)
+    except ApiFailed:
+        said = {"message": _proxy_message(status, body.decode(errors="replace").strip())}
+    told, metadata = said.get("message"), said.get("metadata")
+    message = told if told and isinstance(told, str) else f"the API server returned status {status}"
+    match status:
+        case 401:
+            return ApiFailed(f"authentication to the API server failed ({message}); log in again")
+        case 403:
+            return Forbidden(message)
+        case 404:
+            return NotFound(message)
+        case 410 if isinstance(metadata, dict) and (token := metadata.get("continue")):
+            return Expired(message, token)
+        case _:
+            return ApiFailed(message)
+
+
+def _proxy_message(status: int, text: str) -> str:
+    reason = text or f"HTTP status {status}"
+    if status in (408, 504) or _GO_TIMEOUT.search(text):
+        return f"{_TIMED_OUT} ({reason}); {_ADVICE}"
+    if status == 502 and not text:  # Go's reverse proxy reports every failure like this by default
+        return f"{_TIMED_OUT} or could not connect; {_ADVICE}"
+    return f"cannot reach the API server: {reason}"

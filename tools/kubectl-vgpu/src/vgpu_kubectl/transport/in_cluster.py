@@ -1,0 +1,45 @@
+"""Connects to the API server with the pod's service account, in a container that has no kubectl."""
+
+from __future__ import annotations
+
+import os
+import ssl
+from collections.abc import Mapping
+from http.client import HTTPSConnection
+from pathlib import Path
+
+from vgpu_kubectl.errors import ApiFailed
+
+SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+
+
+def is_in_pod() -> bool:
+    """Whether kubelet has provided the API server's address."""
+    return bool(os.environ.get("KUBERNETES_SERVICE_HOST") and os.environ.get("KUBERNETES_SERVICE_PORT"))
+
+
+class InCluster:
+    """The API server as a pod reaches it. Raises ApiFailed if the service account is not mounted."""
+
+    def __init__(self, directory: Path = SERVICE_ACCOUNT) -> None:
+        self._directory = directory
+        self._context = ssl.create_default_context(cadata=self._read("ca.crt"))
+
+    def connect(self, timeout_s: float) -> HTTPSConnection:
+        host, port = os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"])
+        return HTTPSConnection(host, port, timeout=timeout_s, context=self._context)
+
+    def headers(self) -> Mapping[str, str]:
+        """The credentials of one request. kubelet rotates the token."""
+        return {"Authorization": f"Bearer {self._read('token')}"}
+
+    def namespace(self) -> str:
+        return self._read("namespace")
+
+    def _read(self, name: str) -> str:
+        try:
+            return (self._directory / name).read_text().strip()
+        except OSError as exc:
+            raise ApiFailed(
+                f"cannot read {exc.filename}: {exc.strerror}; set automountServiceAccountToken on this pod, or install kubectl"
+            ) from exc
