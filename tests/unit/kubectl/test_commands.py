@@ -119,7 +119,7 @@ def test_a_user_of_one_namespace_gets_what_they_may_see(terminal: Terminal) -> N
     assert _cells(lines[1]) == ["node-a", "3", "?", "?", "8.0", "?", "▒▒····", "?", "30", "%", "default/notebook"]
     assert lines[3:] == [
         "GPU usage on node-a is unknown: querying the monitors requires permission to list pods and to get pods/proxy in the "
-        "namespace vgpu-manager.",
+        "namespace of vgpu-manager; if you have both, set KUBECTL_VGPU_NAMESPACE to that namespace.",
         "You lack permission to list all nodes, pods, resourceclaims, resourceslices, so some allocations may be missing.",
     ]
 

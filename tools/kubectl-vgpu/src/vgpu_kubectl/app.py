@@ -57,7 +57,8 @@ def _run(arguments: list[str]) -> int:
         sys.stdout.write(printable("\n".join([*completion.complete(arguments), ""])))
         return _GOOD
     options = cluster_parser().parse_args(arguments)
-    with open_api(kubectl_flags(options), namespace=options.namespace or "") as api:
+    namespace = options.namespace if getattr(options, "is_namespace_explicit", True) else ""
+    with open_api(kubectl_flags(options), namespace=namespace or "") as api:
         return _answer(options, ApiSource(api) if options.command in OF_A_NODE_TOO else api)
 
 

@@ -10,19 +10,22 @@ from urllib.parse import urlencode
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.errors import ApiFailed, Forbidden
+from vgpu_kubectl.installation.location import DEFAULT_NAMESPACE, VARIABLE, find_installation
+from vgpu_kubectl.installation.workloads import is_ours
 from vgpu_kubectl.transport.text import parse_object
 from vgpu_state import usage
 from vgpu_state.jsonshape import ShapeError
 from vgpu_state.usage import NodeUse
 
-NAMESPACE = "vgpu-manager"
-PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
+NAMESPACE = DEFAULT_NAMESPACE
 _MONITORS = "app.kubernetes.io/name=vgpu-manager,app.kubernetes.io/component=monitor"
-_MONITOR_PORT = 9405
 _TOGETHER_S = 1.0
 _MOST_NAMED = 5
 _ABSENT = "no monitor runs there; add components/monitor to the installation"
-_FORBIDDEN = f"querying the monitors requires permission to list pods and to get pods/proxy in the namespace {NAMESPACE}"
+_FORBIDDEN = (
+    "querying the monitors requires permission to list pods and to get pods/proxy in the namespace of vgpu-manager; "
+    f"if you have both, set {VARIABLE} to that namespace"
+)
 _LATE = "the request to the monitor timed out"
 WITHOUT_MONITOR = (_ABSENT, _FORBIDDEN)
 """The reasons of `read_use` that are no fault of a monitor."""
@@ -31,8 +34,7 @@ WITHOUT_MONITOR = (_ABSENT, _FORBIDDEN)
 def read_uses(api: Api, nodes: Iterable[str]) -> tuple[list[NodeUse], list[str]]:
     """What is used on these nodes, and sentences about what is not known. It takes about a second at most."""
     asked = list(dict.fromkeys(nodes))
-    found = api.at_once(partial(read_use, api), asked, within_s=_TOGETHER_S)
-    answers = {node: found.get(node, _LATE) for node in asked}
+    answers = _ask_monitors(api, asked) if asked else {}
     uses = [answer for answer in answers.values() if isinstance(answer, NodeUse)]
     nodes_by_fault: defaultdict[str, list[str]] = defaultdict(list)
     for node, answer in answers.items():
@@ -41,15 +43,30 @@ def read_uses(api: Api, nodes: Iterable[str]) -> tuple[list[NodeUse], list[str]]
     return uses, [_sentence(fault, where, len(asked)) for fault, where in nodes_by_fault.items()]
 
 
-def pods_on(api: Api, node: str, labels: str = "") -> list[Object]:
-    """Our pods on a node that have not ended.
+def pods_on(api: Api, node: str, labels: str = "", *, namespace: str = "") -> list[Object]:
+    """Our pods on a node that have not ended. `namespace` is the installation's, if the caller has already found it.
 
     Raises:
         Forbidden: the user may not see them.
     """
     query = urlencode({"labelSelector": labels, "fieldSelector": f"spec.nodeName={node}"})
-    pods: list[Object] = api.get(f"{PODS}?{query}")["items"]
-    return [pod for pod in pods if is_there(pod)]
+    pods: list[Object] = api.get(f"/api/v1/namespaces/{namespace or find_installation(api)}/pods?{query}")["items"]
+    return [pod for pod in pods if is_there(pod) and is_ours(pod)]
+
+
+def pod_path(pod: Object) -> str:
+    return f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{pod['metadata']['name']}"
+
+
+def http_endpoints(pod: Object) -> Iterator[tuple[str, str]]:
+    """Each running container that serves probes and metrics, with its path through the pod proxy."""
+    status = pod.get("status") or {}
+    states = {one["name"]: one.get("state") or {} for one in status.get("containerStatuses") or ()}
+    for container in pod["spec"]["containers"]:
+        is_running = "running" in states.get(container["name"], ()) if states else status.get("phase") == "Running"
+        for port in container.get("ports") or ():
+            if is_running and (port.get("name") or "").startswith("http"):
+                yield container["name"], f"{pod_path(pod)}:{port['containerPort']}/proxy"
 
 
 def is_there(pod: Object) -> bool:
@@ -65,19 +82,21 @@ def is_ready(pod: Object) -> bool:
 
 def read_faults(api: Api, pods: Iterable[Object]) -> dict[str, str]:
     """By "pod/container", what `/readyz` of our containers says is wrong. Those that are well, or late, are left out."""
-    paths = {f"{pod['metadata']['name']}/{name}": path for pod in pods for name, path in _probes(pod)}
+    paths = {f"{pod['metadata']['name']}/{name}": f"{path}/readyz" for pod in pods for name, path in http_endpoints(pod)}
     said = api.at_once(lambda name: _fault(api, paths[name]), paths, within_s=2 * _TOGETHER_S)
     return {name: fault for name, fault in said.items() if fault is not None}
 
 
-def read_use(api: Api, node: str, *, timeout_s: float = _TOGETHER_S) -> NodeUse | str:
+def read_use(api: Api, node: str, *, timeout_s: float = _TOGETHER_S, namespace: str = "") -> NodeUse | str:
     """What is used on a node, or why that is not known."""
     try:
-        monitors = pods_on(api, node, _MONITORS)
+        monitors = pods_on(api, node, _MONITORS, namespace=namespace)
         if not monitors:
             return _ABSENT
-        path = f"{PODS}/{monitors[-1]['metadata']['name']}:{_MONITOR_PORT}/proxy{usage.PATH}"
-        use = usage.decode_usage(api.read(path, timeout_s=timeout_s))
+        paths = [path for pod in monitors for name, path in http_endpoints(pod) if name == "monitor"]
+        if not paths:
+            return "the monitor is not running; see `kubectl vgpu doctor`"
+        use = usage.decode_usage(api.read(paths[-1] + usage.PATH, timeout_s=timeout_s))
     except Forbidden:
         return _FORBIDDEN
     except ApiFailed as failure:
@@ -87,18 +106,19 @@ def read_use(api: Api, node: str, *, timeout_s: float = _TOGETHER_S) -> NodeUse 
     return use if use.node == node else "the monitor reports a different node"
 
 
+def _ask_monitors(api: Api, nodes: Sequence[str]) -> dict[str, NodeUse | str]:
+    try:
+        namespace = find_installation(api)
+    except ApiFailed as failure:
+        return dict.fromkeys(nodes, _FORBIDDEN if isinstance(failure, Forbidden) else str(failure))
+    found = api.at_once(partial(read_use, api, namespace=namespace), nodes, within_s=_TOGETHER_S)
+    return {node: found.get(node, _LATE) for node in nodes}
+
+
 def _sentence(fault: str, nodes: Sequence[str], asked: int) -> str:
     more = f" and {len(nodes) - _MOST_NAMED} more nodes" if len(nodes) > _MOST_NAMED else ""
     where = "" if len(nodes) == asked and asked > 1 else f" on {', '.join(nodes[:_MOST_NAMED])}{more}"
     return f"GPU usage{where} is unknown: {fault}."
-
-
-def _probes(pod: Object) -> Iterator[tuple[str, str]]:
-    """Each container of the pod that has probes, with the path to `/readyz`."""
-    for container in pod["spec"]["containers"]:
-        for port in container.get("ports") or ():
-            if (port.get("name") or "").startswith("http"):
-                yield container["name"], f"{PODS}/{pod['metadata']['name']}:{port['containerPort']}/proxy/readyz"
 
 
 def _fault(api: Api, path: str) -> str | None:

@@ -12,7 +12,9 @@ from vgpu_kubectl.bundle.cleaning import clean, clean_pod
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.documents import asked_classic
 from vgpu_kubectl.errors import ApiFailed, Forbidden
-from vgpu_kubectl.services import NAMESPACE, PODS, is_ready
+from vgpu_kubectl.installation.location import find_installation
+from vgpu_kubectl.installation.workloads import is_ours
+from vgpu_kubectl.services import http_endpoints, is_ready, pod_path
 from vgpu_state import usage
 
 File = tuple[str, bytes]
@@ -45,9 +47,16 @@ def collect(api: Api, node: str) -> Iterator[File]:
 
 def _services(api: Api, node: str) -> Iterator[File]:
     """Our pods with their Events, logs, readiness, metrics and use."""
-    pods = list(api.list_all("pods", namespace=NAMESPACE, **({"fieldSelector": f"spec.nodeName={node}"} if node else {})))
+    namespace = find_installation(api)
+    on_node = {"fieldSelector": f"spec.nodeName={node}"} if node else {}
+    pods = list(filter(is_ours, api.list_all("pods", namespace=namespace, **on_node)))
+    # The namespace may be shared, such as kube-system. The prefix also matches our controllers and deleted pods.
+    ours = ("vgpu-", *(pod["metadata"]["name"] for pod in pods))
+    events = [
+        one for one in api.list_all("events", namespace=namespace) if one["involvedObject"].get("name", "").startswith(ours)
+    ]
     yield "services/pods.json", _encode([clean(pod) for pod in pods])
-    yield "services/events.json", _encode([clean(event) for event in api.list_all("events", namespace=NAMESPACE)])
+    yield "services/events.json", _encode([clean(event) for event in events])
     chosen = pods if node else sorted(pods, key=is_ready)[:_MOST_PODS]
     paths = {name: path for pod in chosen for name, path in _sources(pod)}
     found = api.at_once(lambda name: _read(api, paths[name]), paths, within_s=_TOGETHER_S)
@@ -64,13 +73,13 @@ def _sources(pod: Object) -> Iterator[tuple[str, str]]:
     restarts = {one["name"]: one.get("restartCount", 0) for one in statuses}
     for container in [*(pod["spec"].get("initContainers") or ()), *pod["spec"]["containers"]]:
         place = f"{node}/{name}/{container['name']}"
-        log = f"{PODS}/{name}/log?{urlencode({'container': container['name'], **_LOG})}"
+        log = f"{pod_path(pod)}/log?{urlencode({'container': container['name'], **_LOG})}"
         yield f"{place}/log.txt", log
         if restarts.get(container["name"]):
             yield f"{place}/log-before-restart.txt", f"{log}&previous=true"
-        for port in container.get("ports") or ():
-            for page in _PAGES:
-                yield f"{place}{page}.txt", f"{PODS}/{name}:{port['containerPort']}/proxy{page}"
+    for service, path in http_endpoints(pod):
+        for page in _PAGES:
+            yield f"{node}/{name}/{service}{page}.txt", path + page
 
 
 def _read(api: Api, path: str) -> bytes:

@@ -13,7 +13,9 @@ from vgpu_kubectl.commands.answer import Answer
 from vgpu_kubectl.doctor import cluster_checks, node_checks, volume_checks
 from vgpu_kubectl.doctor.finding import Finding, Verdict, note
 from vgpu_kubectl.errors import Forbidden
-from vgpu_kubectl.services import NAMESPACE, is_ready, is_there, read_faults
+from vgpu_kubectl.installation.location import find_installation
+from vgpu_kubectl.installation.workloads import is_ours
+from vgpu_kubectl.services import is_ready, is_there, read_faults
 from vgpu_kubectl.tables import new_table
 from vgpu_kubectl.why.told import container_troubles
 
@@ -60,7 +62,8 @@ def _examine_policies(api: Api) -> Iterator[Finding]:
 
 
 def _examine_pods(api: Api, only: str, on_node: dict[str, str]) -> Iterator[Finding]:
-    pods = [pod for pod in api.list_all("pods", namespace=NAMESPACE, **on_node) if is_there(pod)]
+    namespace = find_installation(api)
+    pods = [pod for pod in api.list_all("pods", namespace=namespace, **on_node) if is_there(pod) and is_ours(pod)]
     slices = api.list_all("resourceslices", **on_node)
     services = node_checks.services_by_node(pods)
     yield from _if_allowed("nodes", lambda: node_checks.check_services(services, _labelled(api, only)))
@@ -68,7 +71,7 @@ def _examine_pods(api: Api, only: str, on_node: dict[str, str]) -> Iterator[Find
     serving = [node for node, names in services.items() if "dra-plugin" in names]
     yield from node_checks.check_gpus(read_cluster(slices, ()).gpus, serving)
     if not all(map(is_ready, pods)):
-        events = api.list_all("events", namespace=NAMESPACE, fieldSelector="reason=FailedMount")
+        events = api.list_all("events", namespace=namespace, fieldSelector="reason=FailedMount")
         yield from volume_checks.check_volumes(pods, events)
 
 

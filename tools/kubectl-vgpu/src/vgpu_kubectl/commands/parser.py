@@ -104,6 +104,11 @@ class _Commands:
         return added
 
 
+class _ExplicitNamespace(argparse.Action):
+    def __call__(self, _: argparse.ArgumentParser, options: argparse.Namespace, value: object, flag: str | None = None) -> None:
+        options.namespace, options.is_namespace_explicit = value, True
+
+
 def _add_output(options: argparse._ActionsContainer) -> None:
     options.add_argument("-o", "--output", choices=("json", "yaml"), help="machine-readable output format")
 
@@ -125,10 +130,11 @@ def _add_who(commands: _Commands) -> None:
 def _add_selftest(commands: _Commands, cluster: argparse.ArgumentParser) -> None:
     meaning = "runs a pod with a small share, and checks that CUDA works and its memory limit is enforced"
     added = commands.add("selftest", meaning, "selftest node-a", cluster)
-    added.set_defaults(module="vgpu_kubectl.selftest.command")
+    added.set_defaults(module="vgpu_kubectl.selftest.command", is_namespace_explicit=False)
     add = added.add_argument
     add("node", nargs="?", type=arguments.parse_node, help="the node to test; otherwise the scheduler chooses one")
-    add("-n", "--namespace", type=arguments.parse_namespace, default=NAMESPACE, help="where the pod runs (default: %(default)s)")
+    meaning = "where the pod runs (default: the installation's namespace, usually %(default)s)"
+    add("-n", "--namespace", type=arguments.parse_namespace, action=_ExplicitNamespace, default=NAMESPACE, help=meaning)
     add("--memory", type=arguments.parse_memory_bytes, default="2Gi", help="the size of the share (default: %(default)s)")
     add("--timeout", type=arguments.parse_timeout_s, default="60s", help="how long to wait for the pod (default: %(default)s)")
     _add_output(added)

@@ -6,10 +6,13 @@ import argparse
 import signal
 import sys
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import asdict
 
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.commands.answer import Answer
+from vgpu_kubectl.errors import ApiFailed
+from vgpu_kubectl.installation.location import find_installation
 from vgpu_kubectl.selftest.attach import AttachRun
 from vgpu_kubectl.selftest.job import ProbeJob
 from vgpu_kubectl.selftest.policy.check import Check, mib, with_skipped
@@ -22,6 +25,9 @@ def selftest(options: argparse.Namespace, api: Api) -> Answer:
     for number in (signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
             signal.signal(number, signal.default_int_handler)
+    if not getattr(options, "is_namespace_explicit", True):
+        with suppress(ApiFailed):  # the run repeats the search, and reports its failure as a check
+            api.namespace = find_installation(api)
     if sys.stderr.isatty():
         tell(f"Testing a {mib(options.memory)} share in namespace {api.namespace}...")
     job = ProbeJob(api)

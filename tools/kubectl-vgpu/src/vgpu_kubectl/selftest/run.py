@@ -11,6 +11,7 @@ from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.commands.why import why
 from vgpu_kubectl.doctor.node_checks import LABEL
 from vgpu_kubectl.errors import ApiFailed, Forbidden, NotFound
+from vgpu_kubectl.installation.location import find_installation
 from vgpu_kubectl.selftest.job import ProbeJob, poll
 from vgpu_kubectl.selftest.policy import cuda_checks, manifests, monitor_check, pod_check
 from vgpu_kubectl.selftest.policy.check import Check, failed, mib, passed, skipped
@@ -70,7 +71,7 @@ class Run:
 
     def _read_installed(self) -> Object:
         """The spec of a vgpu-manager pod. Unlike the DaemonSet's template, it names the image that the node has now."""
-        pods = self._api.list_all("pods", namespace=services.NAMESPACE, labelSelector=_NODE_PODS, **self._on_node())
+        pods = self._api.list_all("pods", namespace=find_installation(self._api), labelSelector=_NODE_PODS, **self._on_node())
         best = max(pods, key=lambda pod: (services.is_ready(pod), pod["metadata"]["creationTimestamp"]), default=None)
         if best is None:
             remedy = f"install vgpu-manager, and label the GPU node {LABEL}=true: docs/operate/install.md"
