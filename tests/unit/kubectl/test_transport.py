@@ -14,7 +14,7 @@ from vgpu_kubectl.api import open_api
 from vgpu_kubectl.errors import ApiFailed
 from vgpu_kubectl.transport.http import HttpClient, ProxyRoute, response_error
 from vgpu_kubectl.transport.in_cluster import InCluster
-from vgpu_testkit.polling import PATIENCE_S
+from vgpu_simulator.polling import PATIENCE_S
 from vgpu_webhook.certificates.policy.pair import make_pair
 
 ADVICE = "; check your network and `kubectl cluster-info`"
