@@ -1,34 +1,43 @@
-# The images of the six services. `make images` builds all of them; this builds one:
-#   docker build --target registry --tag vgpu-registry:0.1.0 .
+# The images of the services and of kubectl vgpu. `make images` builds all of them; this builds one:
+#   docker build --target registry --tag vgpu-registry:dev .
 #
 # BASE_IMAGE must have Python 3.11 to 3.13 with pip, and glibc: NVML is loaded from the host's driver, which is built against glibc.
 ARG BASE_IMAGE=python:3.11-slim
 
-FROM ${BASE_IMAGE} AS build
+FROM ${BASE_IMAGE} AS base
+
+# Only this stage runs commands, on the builder's architecture. So --platform needs no emulation.
+FROM --platform=$BUILDPLATFORM ${BASE_IMAGE} AS build
+ARG BUILDARCH TARGETARCH
 # Another index than PyPI, if you have one: --build-arg PIP_INDEX_URL=https://…
 ARG PIP_INDEX_URL
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_NO_COMPILE=1 PIP_NO_DEPS=1 PIP_REQUIRE_HASHES=1 PIP_ROOT_USER_ACTION=ignore
 WORKDIR /build
+# A program that its user may run but not read is closed to other processes of that user, from its first moment on. Else a container
+# that sees the node's processes could reach the node's files through /proc/<pid>/root while a service starts.
+RUN --mount=from=base,target=/base python=$(readlink -f "$(command -v python)") && install -D -m 0311 "/base$python" "unreadable$python"
+COPY deploy/pip_install.sh .
 COPY services/requirements.lock services/
-RUN pip install --target packages/common --requirement services/requirements.lock
+RUN sh pip_install.sh packages/common services/requirements.lock
 COPY services/dra-plugin/requirements.lock services/dra-plugin/
 COPY services/webhook/requirements.lock services/webhook/
-RUN pip install --target packages/dra-plugin --requirement services/dra-plugin/requirements.lock \
- && pip install --target packages/webhook --requirement services/webhook/requirements.lock
+RUN sh pip_install.sh packages/dra-plugin services/dra-plugin/requirements.lock \
+ && sh pip_install.sh packages/webhook services/webhook/requirements.lock
+COPY tools/kubectl-vgpu/requirements.lock tools/kubectl-vgpu/
+RUN sh pip_install.sh packages/kubectl tools/kubectl-vgpu/requirements.lock
 # unchecked-hash: Python uses the byte code without comparing file times, which COPY may change.
 RUN python -m compileall -q --invalidation-mode unchecked-hash packages
 COPY shared shared
 COPY services services
+COPY tools tools
 # chmod: the services may not read a file that only its owner may read, as files are after a clone with a strict umask.
-RUN chmod -R a+rX shared services \
- && python -m compileall -q --invalidation-mode unchecked-hash shared services
+RUN chmod -R a+rX shared services tools \
+ && python -m compileall -q --invalidation-mode unchecked-hash shared services tools
 
-FROM ${BASE_IMAGE} AS service
+FROM base AS service
 # MALLOC_ARENA_MAX: without it, glibc gives many threads a heap of their own.
 ENV PYTHONPATH=/opt/vgpu PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1 PYTHONSAFEPATH=1 MALLOC_ARENA_MAX=2
-# A program that its user may run but not read is closed to other processes of that user, from its first moment on. Else a container
-# that sees the node's processes could reach the node's files through /proc/<pid>/root while a service starts.
-RUN chmod a-r "$(readlink -f "$(command -v python)")"
+COPY --from=build /build/unreadable /
 # All code is owned by the user nobody. So no service can change it, also not as root, because the pod drops CAP_DAC_OVERRIDE.
 COPY --from=build --chown=65534:65534 /build/packages/common /opt/vgpu/
 COPY --from=build --chown=65534:65534 /build/shared/state/src /build/shared/daemon/src /build/shared/proto/src /opt/vgpu/
@@ -73,3 +82,11 @@ COPY --from=build --chown=65534:65534 /build/shared/kube/src /build/services/web
 # A user that nobody else is, because every pod of the cluster can reach its port.
 USER 61872:61872
 ENTRYPOINT ["python", "-m", "vgpu_daemon.keeper", "vgpu_webhook"]
+
+# `helm test` runs the self-test in this image, with the pod's service account.
+FROM base AS kubectl
+ENV PYTHONPATH=/opt/vgpu PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1 PYTHONSAFEPATH=1
+COPY --from=build /build/packages/kubectl /opt/vgpu/
+COPY --from=build /build/shared/state/src /build/shared/kube/src /build/tools/kubectl-vgpu/src /opt/vgpu/
+USER 65534:65534
+ENTRYPOINT ["python", "-m", "vgpu_kubectl"]

@@ -11,7 +11,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PLOT := build/plot
 SYFT := build/syft
 
-.PHONY: help venv native demo test browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd test-cluster kill-table update-table pod-start resize-time packages playground cluster images plugin release image-archives test-images lint type format proto proto-check kustomize render prometheus test-prometheus published benchmark lock clean
+.PHONY: help venv native demo test browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd test-cluster kill-table update-table pod-start resize-time packages playground cluster images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize render prometheus test-prometheus published benchmark lock clean
 
 help:  ## what each target does
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 18
@@ -86,13 +86,23 @@ playground: packages cluster $(READY) native containerd image-archives  ## a rea
 	PYTHONPATH=playground $(BIN)/python -m vgpu_playground $(NODES)
 
 BASE_IMAGE ?= python:3.11-slim
-IMAGE_PREFIX ?=
-IMAGE_TAG ?= 0.1.0
-images:  ## the six images, with docker (BASE_IMAGE; IMAGE_PREFIX=registry.example.com/ and IMAGE_TAG for the names)
-	for service in device-plugin dra-plugin monitor nri-plugin registry webhook; do \
-	  docker build $(BUILD_OPTIONS) --build-arg BASE_IMAGE=$(BASE_IMAGE) --target $$service \
-	    --label org.opencontainers.image.version=$(IMAGE_TAG) --tag $(IMAGE_PREFIX)vgpu-$$service:$(IMAGE_TAG) . || exit 1; \
-	done
+VERSION := $(shell sed -n 's/^__version__ = "\(.*\)"$$/\1/p' shared/state/src/vgpu_state/__init__.py)
+# Only the command line sets it: a variable in the environment must not cause a push.
+REGISTRY :=
+ARCHITECTURES ?= amd64 arm64
+ifneq ($(REGISTRY),)
+override IMAGE_PREFIX := $(REGISTRY:/=)/
+endif
+IMAGE_TAG ?= $(VERSION)
+DOCKER_OPTIONS = $(BUILD_OPTIONS) --build-arg BASE_IMAGE=$(BASE_IMAGE) --label org.opencontainers.image.version=$(IMAGE_TAG)
+images:  ## the images, with docker (BASE_IMAGE; IMAGE_PREFIX=registry.example.com/ and IMAGE_TAG for the names)
+	deploy/images.sh "$(IMAGE_PREFIX)" $(IMAGE_TAG) $(DOCKER_OPTIONS)
+
+image-names:
+	@printf '$(IMAGE_PREFIX)%s:$(IMAGE_TAG)\n' $$(deploy/images.sh)
+
+version:  ## copies vgpu_state.__version__ into the manifests and the chart
+	deploy/set_version.sh $(VERSION) deploy playground docker-compose.yml
 
 # One file, because users have no Python environment for it. Python reads only Python from such a file.
 plugin: $(READY)  ## kubectl vgpu as one file for your PATH, build/kubectl-vgpu (it needs Python 3.11 or newer)
@@ -106,8 +116,9 @@ plugin: $(READY)  ## kubectl vgpu as one file for your PATH, build/kubectl-vgpu 
 	$(BIN)/python -m zipapp build/plugin --compress --python '/usr/bin/env python3' --output build/kubectl-vgpu
 
 DIST ?= dist
-release: images plugin kustomize $(SYFT)/.ready  ## images, manifests, checksums and lists of packages in dist (IMAGE_PREFIX and IMAGE_TAG as above)
+release: images plugin kustomize $(SYFT)/.ready  ## images, chart, manifests and kubectl plugin in dist (REGISTRY=registry.example.com/gpu also pushes)
 	PATH=$(abspath $(SYFT)/bin):$$PATH bash deploy/release.sh $(DIST) "$(IMAGE_PREFIX)" $(IMAGE_TAG) build/kubectl-vgpu
+	$(if $(REGISTRY),deploy/publish.sh $(DIST) $(REGISTRY:/=) $(IMAGE_TAG) "$(ARCHITECTURES)" $(DOCKER_OPTIONS))
 
 $(SYFT)/.ready: deploy/requirements.lock
 	$(PYTHON) -m venv $(SYFT)

@@ -2,7 +2,8 @@
 # Builds the images that the tests run, with a Docker Engine of its own, without Docker Hub. Needs root on Debian 12.
 #
 # It leaves them in one archive, build/images/images.tar, because they have layers in common: our images, under the names in
-# deploy/kustomize/base, and debian:12-slim for the containers of users. `ctr -n k8s.io images import FILE` makes them known to kubelet.
+# deploy/kustomize/base, and debian:12-slim and python:3.11-slim for the containers of users.
+# `ctr -n k8s.io images import FILE` makes them known to kubelet.
 #
 # A second call returns at once unless something has changed that the images are made from. So whoever needs the images calls
 # this first.
@@ -14,7 +15,8 @@ images=build/images
 
 # What the images are made from, and how, as one number.
 digest() {
-  find Makefile Dockerfile .dockerignore shared services tests/images tests/support/packages.sh -type f \
+  find Makefile Dockerfile .dockerignore deploy/{images,pip_install}.sh shared services simulator tools \
+    tests/images/{build.sh,engine.sh,python.Dockerfile} tests/support/packages.sh -type f \
     -not -path '*/__pycache__/*' -not -path '*.egg-info/*' -print0 | sort -z | xargs -0 sha256sum | sha256sum
 }
 
@@ -47,7 +49,7 @@ if [ "$(cat "$images/BUILT" 2>/dev/null)" != "$now" ]; then
   docker image inspect debian:12-slim >/dev/null 2>&1 || make_debian
   make_python
   make images BUILD_OPTIONS="--quiet --network host"
-  docker save --output "$images/images.tar" vgpu-{device-plugin,dra-plugin,monitor,nri-plugin,registry,webhook}:0.1.0 debian:12-slim
+  docker save --output "$images/images.tar" $(make --silent --no-print-directory image-names) debian:12-slim python:3.11-slim
   docker image prune --force >/dev/null  # what earlier builds had under these names
   echo "$now" >"$images/BUILT"
 fi

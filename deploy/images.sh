@@ -1,0 +1,14 @@
+#!/bin/bash
+# Builds all images: images.sh PREFIX TAG [DOCKER_BUILD_OPTION...]. Without arguments, prints their names.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+names=(vgpu-{device-plugin,dra-plugin,kubectl,monitor,nri-plugin,registry,webhook})
+[ $# -gt 0 ] || exec printf '%s\n' "${names[@]}"
+prefix=$1 tag=$2
+shift 2
+
+for name in "${names[@]}"; do
+  source=(--target "${name#vgpu-}")
+  [ "$name" != vgpu-simulator ] || source=(--file simulator/Dockerfile)
+  docker build "${source[@]}" "$@" --tag "$prefix$name:$tag" .
+done
