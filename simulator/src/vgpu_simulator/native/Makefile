@@ -18,6 +18,7 @@ CUDA = $(addprefix cuda/,driver.c container.c ledger.c) $(addprefix nvml/,source
 CLIENT = $(addprefix device_client/,main.c arguments.c call.c status.c http2.c hpack.c static_table.c huffman.c wire.c)
 READER = vgpu/read_limits.c vgpu/limits_file.c json/json_text.c
 SMI = $(addprefix smi/,main.c view.c table.c query.c) $(addprefix nvml/,state.c state_mig.c fields.c) json/json.c vgpu/limits_file.c
+SMI += cuda/ledger.c
 MPS = $(addprefix mps/,control.c daemon.c settings.c)
 CONTROL = $(addprefix vgpu/,control.c limits_file.c memory.c processes.c)
 HEADERS = $(wildcard */*.h) Makefile
@@ -29,6 +30,11 @@ PUBLISH = mv $@.$$$$ $@
 .PHONY: all
 all: $(addprefix $(OUT)/,libnvidia-ml.so.1 libcuda.so.1 libnvidia-ptxjitcompiler.so.1 open-libraries cuda-version device-client \
 	read-limits nvidia-smi nvidia-cuda-mps-control nvidia-cuda-mps-server flood libvgpu-control.so ld.so.preload libcrash_point.so)
+
+# What the image vgpu-simulator installs on a node.
+.PHONY: node
+node: $(addprefix $(OUT)/,libnvidia-ml.so.1 libcuda.so.1 libnvidia-ptxjitcompiler.so.1 nvidia-smi nvidia-cuda-mps-control \
+	nvidia-cuda-mps-server libvgpu-control.so ld.so.preload device-client)
 
 $(OUT)/libnvidia-ml.so.1: $(NVML) $(HEADERS) | $(OUT)
 	$(BUILD) $(SHARED) -Wl,-Bsymbolic,-soname,libnvidia-ml.so.1 $(NVML) && $(PUBLISH)

@@ -66,13 +66,13 @@ def device_numbers(name: str) -> tuple[int, int]:
     return _NUMBERS_BY_NAME.get(name) or (_MAJOR_BY_STEM[stem], int(name.removeprefix(stem)))
 
 
-def make_device_node(path: Path) -> None:
-    """A character device with the numbers that belong to its name, or an empty file where the process may make none.
+def make_device_node(path: Path, *, numbers: tuple[int, int] | None = None) -> None:
+    """A character device with `numbers` or those of its name, or an empty file where the process may make none.
 
     Without a kernel driver, opening it fails with ENXIO if the device cgroup allows it, and with EPERM if not.
     """
     try:
-        os.mknod(path, stat.S_IFCHR, os.makedev(*device_numbers(path.name)))
+        os.mknod(path, stat.S_IFCHR, os.makedev(*(numbers or device_numbers(path.name))))
     except PermissionError:
         path.touch()
     path.chmod(0o666)
@@ -90,7 +90,7 @@ def make_capabilities(proc_root: Path, dev_root: Path, *, minor: int, devices: S
     """The capabilities of one GPU's MIG devices; those of its earlier ones are gone."""
     folder = _capabilities(proc_root) / f"gpu{minor}" / "mig"
     for file in folder.rglob("access"):
-        (dev_root / "nvidia-caps" / f"nvidia-cap{_minor_of(file)}").unlink()
+        (dev_root / "nvidia-caps" / f"nvidia-cap{_minor_of(file)}").unlink(missing_ok=True)
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     for one in devices:

@@ -29,7 +29,7 @@ static void open_file(void)
     char name[PATH_MAX];
     Dl_info library;
     const char *state = getenv("VGPU_MOCK_NVML");
-    if (dladdr((void *)open_file, &library) == 0 || getrandom(&process_key, sizeof process_key, 0) < 0)
+    if (file >= 0 || dladdr((void *)open_file, &library) == 0 || getrandom(&process_key, sizeof process_key, 0) < 0)
         return;
     snprintf(name, sizeof name, "%s", state != NULL && state[0] != '\0' ? state : library.dli_fname);
     int directory = open(dirname(name), O_RDONLY | O_CLOEXEC);
@@ -44,6 +44,11 @@ __attribute__((destructor)) static void close_file(void)
 {
     if (file >= 0)
         close(file);
+}
+
+void ledger_open(const char *library)
+{
+    file = open(library, O_RDONLY | O_CLOEXEC);
 }
 
 bool ledger_hold(uint64_t minor, uint64_t mib)

@@ -4,6 +4,9 @@
 
 #include "../nvml/state.h"
 
+/* Names the mock NVML's library file. A static program calls this first, because it has no library to find the file by. */
+void ledger_open(const char *library);
+
 /* Records that this process now holds `mib`, at least 1, of the GPU with this minor. */
 bool ledger_hold(uint64_t minor, uint64_t mib);
 

@@ -63,14 +63,17 @@ static void put_header(const struct query *query)
     printf("\n");
 }
 
-/* Nothing uses a simulated GPU. NVML tells memory and load of a GPU in MIG mode only by its MIG devices. */
+/* A simulated GPU runs no kernels. NVML tells memory and load of a GPU in MIG mode only by its MIG devices. */
 static void put_row(const struct query *query, const struct view *view, unsigned index)
 {
     const struct gpu *gpu = view->gpus[index].gpu;
-    char number[16], memory[24];
+    unsigned long long total_mib = view->gpus[index].memory_mib, used_mib = view->gpus[index].used_mib;
+    char number[16], memory[24], used[24], available[24];
     snprintf(number, sizeof number, "%u", index);
-    snprintf(memory, sizeof memory, "%llu", (unsigned long long)view->gpus[index].memory_mib);
-    const char *values[COLUMNS] = {number, gpu->name, gpu->uuid, view->node.driver_version, memory, "0", memory, "0"};
+    snprintf(memory, sizeof memory, "%llu", total_mib);
+    snprintf(used, sizeof used, "%llu", used_mib);
+    snprintf(available, sizeof available, "%llu", used_mib < total_mib ? total_mib - used_mib : 0);
+    const char *values[COLUMNS] = {number, gpu->name, gpu->uuid, view->node.driver_version, memory, used, available, "0"};
     for (unsigned i = 0; i < query->count; i++) {
         const char *unit = columns[query->chosen[i]].unit;
         bool is_known = unit == NULL || !gpu->mig_mode;

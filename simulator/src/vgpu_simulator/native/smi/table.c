@@ -1,4 +1,4 @@
-/* The columns are those of nvidia-smi 550. A simulated GPU runs nothing: what is used is 0, what is measured is N/A. */
+/* The columns are those of nvidia-smi 550. A simulated GPU runs no kernels: its utilization is 0, what is measured is N/A. */
 #include "table.h"
 
 #include <stdio.h>
@@ -31,9 +31,9 @@ static void put_gpu(unsigned index, const struct seen_gpu *seen)
 {
     const struct gpu *gpu = seen->gpu;
     const char *mig = !gpu->has_mig ? "N/A" : gpu->mig_mode ? "Enabled" : "Disabled";
-    char memory[32] = "N/A"; /* NVML tells it per MIG device only */
+    char memory[64] = "N/A"; /* NVML tells it per MIG device only */
     if (!gpu->mig_mode)
-        snprintf(memory, sizeof memory, "0MiB / %6lluMiB", (number)seen->memory_mib);
+        snprintf(memory, sizeof memory, "%lluMiB / %6lluMiB", (number)seen->used_mib, (number)seen->memory_mib);
     printf("| %3u  %-30.30s On  |   %08X:%02X:%02X.%X Off | %20s |\n", index, gpu->name, gpu->bus.domain, gpu->bus.bus,
            gpu->bus.device, gpu->bus.function, gpu->mig_mode ? "On" : gpu->has_ecc ? "0" : "N/A");
     printf("| N/A   N/A    P0              N/A /  N/A | %22s | %7s      Default |\n", memory, gpu->mig_mode ? "N/A" : "0%");
@@ -56,6 +56,18 @@ static void put_mig_devices(const struct view *view)
                    (number)device->multiprocessors, (number)has->copy_engines, (number)has->encoders, (number)has->decoders,
                    (number)has->ofa_engines, (number)has->jpeg_engines);
         }
+}
+
+static void put_process(unsigned index, const nvmlProcessInfo_t *process)
+{
+    char path[32], name[32];
+    snprintf(path, sizeof path, "/proc/%u/comm", process->pid);
+    FILE *file = fopen(path, "re");
+    bool has_name = file != NULL && fscanf(file, "%31[^\n]", name) == 1;
+    if (file != NULL)
+        fclose(file);
+    printf("| %4u   N/A  N/A %9u      C   %-41s %7lluMiB |\n", index, process->pid, has_name ? name : "-",
+           (number)process->used_gpu_memory >> 20);
 }
 
 static void put_compute(unsigned index, const struct vgpu_slot *share)
@@ -82,9 +94,14 @@ void table_print(const struct view *view)
            "| Processes:                                                                              |\n"
            "|  GPU   GI   CI        PID   Type   Process name                              GPU Memory |\n"
            "|        ID   ID                                                               Usage      |\n"
-           "|=========================================================================================|\n"
-           "|  No running processes found                                                             |\n"
-           "+" WIDE "+\n");
+           "|=========================================================================================|\n");
+    unsigned process_count = 0;
+    for (unsigned i = 0; i < view->count; i++)
+        for (unsigned j = 0; j < view->gpus[i].gpu->process_count; j++, process_count++)
+            put_process(i, &view->gpus[i].gpu->processes[j]);
+    if (process_count == 0)
+        printf("|  No running processes found                                                             |\n");
+    printf("+" WIDE "+\n");
     for (unsigned i = 0; i < view->count; i++)
         put_compute(i, &view->gpus[i].share);
 }

@@ -1,6 +1,7 @@
 /* The test kit appends the state of the NVML mock to this program's file, because a container sees no other file of the mock. */
 #include "view.h"
 
+#include "../cuda/ledger.h"
 #include "../vgpu/limits_file.h"
 
 #include <fcntl.h>
@@ -54,6 +55,17 @@ static void see_mig_devices(struct seen_gpu *seen)
     }
 }
 
+/* Leaves `gpu` with the CUDA processes of this PID namespace, and returns their MiB. */
+static uint64_t read_processes(struct gpu *gpu)
+{
+    uint64_t mib = 0;
+    gpu->process_count = 0;
+    ledger_add_to(gpu);
+    for (unsigned i = 0; i < gpu->process_count; i++)
+        mib += gpu->processes[i].used_gpu_memory >> 20;
+    return mib;
+}
+
 bool view_read(struct view *view)
 {
     const char *why = NULL;
@@ -62,8 +74,9 @@ bool view_read(struct view *view)
         return false;
     if (access(LIMITS, F_OK) == 0 && (limits = limits_map(LIMITS, &why)) == NULL)
         return complain_of(LIMITS, why);
+    ledger_open("/usr/lib64/libnvidia-ml.so.1");
     for (unsigned i = 0; i < view->node.gpu_count; i++) {
-        const struct gpu *gpu = &view->node.gpus[i];
+        struct gpu *gpu = &view->node.gpus[i];
         if (!has_node("/dev/nvidia%llu", gpu->minor))
             continue;
         struct seen_gpu *seen = &view->gpus[view->count++];
@@ -73,6 +86,7 @@ bool view_read(struct view *view)
                 return complain_of(LIMITS, "a slot is being written for ever");
             seen->memory_mib = seen->share.total_memory >> 20;
         }
+        seen->used_mib = read_processes(gpu);
         see_mig_devices(seen);
     }
     return true;

@@ -9,6 +9,7 @@ struct seen_gpu {
     const struct gpu *gpu;
     struct vgpu_slot share; /* all 0 for a whole GPU */
     uint64_t memory_mib;    /* the share's, or the GPU's */
+    uint64_t used_mib;      /* by the processes of this container */
     unsigned mig_count;
     const struct mig_device *mig_devices[MAX_MIG_DEVICES];
 };

@@ -15,6 +15,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+/* vgpu_simulator.installer replaces only a library that contains this text. */
+__attribute__((used)) static const char stand_in_mark[] = "vgpu-simulator stand-in";
+
 static const char limits_path[] = MANAGER_DIR "/config/vgpu.config", client_path[] = MANAGER_DIR "/registry/device-client",
                   socket_path[] = MANAGER_DIR "/registry/socket.sock";
 

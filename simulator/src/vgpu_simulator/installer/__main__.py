@@ -1,0 +1,32 @@
+"""Installs the GPUs that NODE_NAME, GPU_MODEL, GPU_COUNT and MIG_GPU_COUNT describe. See docs/use/simulated-gpus.md."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from pathlib import Path
+
+from vgpu_simulator.installer import driver_root
+from vgpu_simulator.installer.gpus import InstallFailed, read_state
+
+
+def main() -> None:
+    """The command of the container `driver` in components/simulated-gpus."""
+    parser = argparse.ArgumentParser(prog="python -m vgpu_simulator.installer", description=__doc__)
+    parser.add_argument("native", type=Path, help="the compiled mock libraries and programs")
+    parser.add_argument("root", type=Path, help="the directory of the simulated driver")
+    parser.add_argument("manager_dir", type=Path, help="the node's /etc/vgpu-manager, which is only read")
+    arguments = parser.parse_args()
+    try:
+        state = read_state(os.environ)
+        driver_root.check_replaces_nothing_real(arguments.root, manager_dir=arguments.manager_dir)
+        driver_root.ensure_driver(arguments.root, state, native=arguments.native)
+        driver_root.check_device_nodes(arguments.root)
+    except (InstallFailed, OSError) as error:
+        sys.exit(f"simulated GPUs not installed: {error}. See docs/use/simulated-gpus.md")
+    sys.stdout.writelines(f"GPU {gpu['minor']}: {gpu['name']} (UUID: {gpu['uuid']})\n" for gpu in state["gpus"])
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,98 @@
+"""Writes the simulated driver into a directory of its own, while services and containers may be using it."""
+
+from __future__ import annotations
+
+import json
+import os
+from pathlib import Path
+
+from vgpu_simulator.installer.gpus import InstallFailed, State
+from vgpu_simulator.node import mig
+
+# Not NVIDIA's 195: nodes of kind share their host's kernel, where that number may open a real GPU.
+_MAJOR = mig.UVM_MAJOR + 1
+_CONTROL_MINORS = {"nvidiactl": 255, "nvidia-uvm": 253, "nvidia-uvm-tools": 252}
+_STAND_IN_MARK = b"vgpu-simulator stand-in"  # in native/vgpu/control.c
+_STATE = "usr/lib64/libnvidia-ml.mock.json"
+_COPIED = (
+    "library-set/ld.so.preload",
+    "library-set/libvgpu-control.so",
+    "library-set/registry/device-client",
+    "usr/bin/nvidia-cuda-mps-control",
+    "usr/bin/nvidia-cuda-mps-server",
+)
+# NVML is last: the services wait for it.
+_LIBRARIES = ("libnvidia-ptxjitcompiler.so", "libcuda.so", "libnvidia-ml.so")
+
+
+def check_replaces_nothing_real(root: Path, *, manager_dir: Path) -> None:
+    """Raises InstallFailed if the node has a real enforcement library, or `root` has files of something else."""
+    library = manager_dir / "libvgpu-control.so"
+    if library.exists() and _STAND_IN_MARK not in library.read_bytes():
+        raise InstallFailed(f"{library} is a real enforcement library; if this is a test node, delete the file there")
+    state = root / _STATE
+    if not state.exists() and (found := next((one for one in root.rglob("*") if _is_foreign(one, state)), None)):
+        raise InstallFailed(f"{found} is not part of a simulated driver; mount an empty directory at {root}")
+
+
+def ensure_driver(root: Path, state: State, *, native: Path) -> None:
+    """Gives `root` the libraries, programs and /proc files of these GPUs. `native` has the compiled files."""
+    text = json.dumps(state, indent=1).encode()
+    _ensure_file(root / _STATE, text)
+    _ensure_device_nodes(root, state)
+    # Containers read the state from the end of this program, the only file that they get beside the libraries.
+    _ensure_file(root / "usr/bin/nvidia-smi", (native / "nvidia-smi").read_bytes() + b"\0" + text)
+    _ensure_link(root / "proc/sys", "/proc/sys")  # device-plugin reads the boot ID below its --proc-root
+    for name in _COPIED:
+        _ensure_file(root / name, (native / Path(name).name).read_bytes())
+    for name in _LIBRARIES:
+        library = (root / _STATE).with_name(f"{name}.{state['driver_version']}")
+        _ensure_file(library, (native / f"{name}.1").read_bytes())
+        _ensure_link(library.with_name(f"{name}.1"), library.name)
+
+
+def check_device_nodes(root: Path) -> None:
+    """Raises InstallFailed if this process could create only placeholders, which a container runtime rejects. Removes them."""
+    placeholders = [node for node in (root / "dev").glob("nvidia*") if node.is_file()]
+    for node in placeholders:
+        node.unlink()
+    if placeholders:
+        raise InstallFailed(f"cannot create device nodes in {root}/dev; this needs CAP_MKNOD and a cluster that is not rootless")
+
+
+def _is_foreign(path: Path, state: Path) -> bool:
+    return not path.is_dir() and path != _staged(state)
+
+
+def _ensure_device_nodes(root: Path, state: State) -> None:
+    dev = root / "dev"
+    (dev / "nvidia-caps").mkdir(parents=True, exist_ok=True)
+    minors = _CONTROL_MINORS | {f"nvidia{gpu['minor']}": gpu["minor"] for gpu in state["gpus"]}
+    for node in dev.glob("nvidia[0-9]*"):
+        if node.name not in minors:
+            node.unlink()
+    for name, minor in minors.items():
+        if not (dev / name).exists():
+            mig.make_device_node(dev / name, numbers=(_MAJOR, minor))
+    for gpu in state["gpus"]:
+        mig.make_capabilities(root / "proc", dev, minor=gpu["minor"], devices=gpu.get("mig_devices", ()))
+
+
+def _ensure_file(path: Path, content: bytes) -> None:
+    """An unchanged file keeps its inode: the memory of running processes is recorded as locks on the NVML library."""
+    if path.exists() and path.read_bytes() == content:
+        return
+    path.parent.mkdir(parents=True, exist_ok=True)
+    _staged(path).write_bytes(content)
+    _staged(path).chmod(0o755)
+    _staged(path).rename(path)
+
+
+def _staged(path: Path) -> Path:
+    return path.with_name(f".{path.name}.part")
+
+
+def _ensure_link(path: Path, target: str) -> None:
+    if not path.is_symlink() or os.readlink(path) != target:
+        path.unlink(missing_ok=True)
+        path.symlink_to(target)
