@@ -95,7 +95,7 @@ def _understood(service: str) -> set[str]:
 def test_a_kustomization_names_every_file_beside_it_and_nothing_else(path: Path) -> None:
     document = _documents(path)[0]
     named = [*document.get("resources", []), *(p["path"] for p in document.get("patches", []) if "path" in p)]
-    named += [name for generator in document.get("configMapGenerator", []) for name in generator["files"]]
+    named += [name for generator in document.get("configMapGenerator", []) for name in generator.get("files", [])]
     named += document.get("configurations", [])
     files = {n for n in named if n.endswith((".json", ".yaml"))}
 
@@ -128,22 +128,44 @@ def test_there_is_one_kustomization_for_each_thing_that_can_be_chosen() -> None:
         "components/monitor-virtual-memory",
         "components/mps",
         "components/network-policy",
+        "components/nvidia-device-classes",
         "components/old-dashboards",
         "components/old-names",
+        "components/old-names-settings",
         "components/privileged-device-plugin",
         "components/prometheus",
         "components/reserved-nvidia-runtime",
         "components/resources",
         "components/shared-loads",
+        "components/simulated-gpus",
+        "components/site",
         "components/talos",
         "components/webhook",
         "components/without-nri",
         "components/without-nvidia-runtime",
         "device-plugin",
         "namespace",
+        "order/before-site",
+        "order/check",
+        "order/platform",
+        "overlays/aks",
         "overlays/device-plugin-only",
+        "overlays/eks",
+        "overlays/gke-cos",
+        "overlays/gpu-operator",
+        "overlays/k0s",
+        "overlays/k3s",
+        "overlays/microk8s",
         "overlays/production",
+        "overlays/rke2",
+        "overlays/simulated",
+        "overlays/talos",
         "quota-name",
+        "site-steps/attach",
+        "site-steps/defaults",
+        "site-steps/pods",
+        "site-steps/read",
+        "site-steps/validate",
     ]
 
 
@@ -344,7 +366,7 @@ def test_the_api_token_is_mounted_into_dra_plugin_alone_which_reads_claims_keeps
             "resources": ["resourceslices"],
             "verbs": ["list", "watch", "create", "update", "delete"],
         },
-        {"apiGroups": [""], "resources": ["nodes"], "verbs": ["get"]},
+        {"apiGroups": [""], "resources": ["nodes"], "verbs": ["get", "watch"]},
         {"nonResourceURLs": ["/version"], "verbs": ["get"]},
         {"apiGroups": [""], "resources": ["events"], "verbs": ["create", "patch"]},
     ]
@@ -356,7 +378,7 @@ def test_the_api_token_is_mounted_into_dra_plugin_alone_which_reads_claims_keeps
 def test_what_the_account_writes_is_judged_by_policies_that_are_in_force_and_concern_nobody_else() -> None:
     documents = _documents(KUSTOMIZE / "base/admission.yaml")
     specs = {kind: [d["spec"] for d in documents if d["kind"] == kind] for kind in {d["kind"] for d in documents}}
-    account = f"request.userInfo.username == 'system:serviceaccount:vgpu-manager:{_pod()['serviceAccountName']}'"
+    account = f"request.userInfo.username.matches('^system:serviceaccount:[^:]+:{_pod()['serviceAccountName']}$')"
 
     assert specs["ValidatingAdmissionPolicyBinding"] == [
         {"policyName": f"vgpu-manager-{written}", "validationActions": ["Deny"]} for written in ("slices", "events")

@@ -1,6 +1,6 @@
 # What dra-plugin may write, where RBAC allows too much: RBAC cannot tell one node from another. The token of a pod names the node
-# of the pod, so these policies tie dra-plugin to its own node. They judge only requests of the service account in rbac.yaml. If
-# your overlay changes the namespace, change it in both matchConditions too: otherwise the policies judge nothing.
+# of the pod, so these policies tie dra-plugin to its own node. They match the name of the service account in rbac.yaml in any
+# namespace, because an overlay's `namespace` does not change expressions.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -13,7 +13,7 @@ spec:
       - {apiGroups: [resource.k8s.io], apiVersions: [v1], resources: [resourceslices], operations: [CREATE, UPDATE, DELETE]}
   matchConditions:
     - name: by-dra-plugin
-      expression: request.userInfo.username == 'system:serviceaccount:vgpu-manager:vgpu-manager'
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:vgpu-manager$')
   variables:
     - name: node
       expression: request.userInfo.extra[?'authentication.kubernetes.io/node-name'][?0].orValue('')
@@ -51,7 +51,7 @@ spec:
       - {apiGroups: [""], apiVersions: [v1], resources: [events], operations: [CREATE, UPDATE, DELETE]}
   matchConditions:
     - name: by-dra-plugin
-      expression: request.userInfo.username == 'system:serviceaccount:vgpu-manager:vgpu-manager'
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:vgpu-manager$')
   variables:
     - name: node
       expression: request.userInfo.extra[?'authentication.kubernetes.io/node-name'][?0].orValue('')

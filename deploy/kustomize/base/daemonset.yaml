@@ -74,6 +74,7 @@ spec:
             # VGPU_DRIVER_ROOT.
             - {name: NVIDIA_VISIBLE_DEVICES, value: all}
             - {name: NVIDIA_DRIVER_CAPABILITIES, value: utility}
+            - {name: VGPU_CONFIG_DIR, value: /pool-config}
           ports:
             - {name: http-dra, containerPort: 9401}
           startupProbe:
@@ -119,6 +120,7 @@ spec:
             # The driver's ICD files. The rest of /etc contains the node's secrets.
             - {name: driver-opencl, mountPath: /host-icd/etc/OpenCL, readOnly: true}
             - {name: driver-vulkan, mountPath: /host-icd/etc/vulkan, readOnly: true}
+            - {name: pool-config, mountPath: /pool-config, readOnly: true}
         - name: nri-plugin
           image: vgpu-nri-plugin:0.1.0
           imagePullPolicy: IfNotPresent
@@ -289,3 +291,6 @@ spec:
           hostPath: {path: /etc/OpenCL, type: DirectoryOrCreate}
         - name: driver-vulkan
           hostPath: {path: /etc/vulkan, type: DirectoryOrCreate}
+        # Named configurations: docs/operate/node-pools.md.
+        - name: pool-config
+          configMap: {name: vgpu-dra-plugin, optional: true}

@@ -21,10 +21,10 @@ rules:
     resources: [resourceslices]
     verbs: [list, watch, create, update, delete]
   # For the uid of its own Node object, which owns the ResourceSlices: Kubernetes deletes them with the Node. And for the GPUs that a
-  # device plugin offers there too.
+  # device plugin offers there too. The watch follows the label that selects the node's configuration.
   - apiGroups: [""]
     resources: [nodes]
-    verbs: [get]
+    verbs: [get, watch]
   # The version says which fields of a ResourceSlice the API server knows. Kubernetes allows every account to read it by default.
   - nonResourceURLs: [/version]
     verbs: [get]

@@ -1,5 +1,6 @@
 # The configuration, in the format of NVIDIA's device plugin: a file for that one can be put here as it is. A change is taken up
-# without a restart, about a minute later, when kubelet has updated the mounted file.
+# without a restart, about a minute later, when kubelet has updated the mounted file. Further keys are named configurations:
+# docs/operate/node-pools.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:

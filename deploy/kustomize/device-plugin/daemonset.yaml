@@ -20,7 +20,8 @@ spec:
         app.kubernetes.io/name: vgpu-device-plugin
         app.kubernetes.io/component: node
     spec:
-      automountServiceAccountToken: false
+      serviceAccountName: vgpu-device-plugin-pools
+      automountServiceAccountToken: true
       enableServiceLinks: false
       nodeSelector:
         manager.nvidia.com/vgpu: "true"
@@ -55,6 +56,7 @@ spec:
             # Makes NVIDIA's container runtime add the device nodes of all GPUs.
             - {name: NVIDIA_VISIBLE_DEVICES, value: all}
             - {name: NVIDIA_DRIVER_CAPABILITIES, value: utility}
+            - {name: CONFIG_FILE_SRCDIR, value: /config}
           ports:
             - {name: http-device, containerPort: 9405}
           startupProbe:

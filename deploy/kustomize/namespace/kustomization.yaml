@@ -4,3 +4,5 @@ kind: Kustomization
 resources:
   - namespace.yaml
   - resourcequota.yaml
+configurations:
+  - references.yaml

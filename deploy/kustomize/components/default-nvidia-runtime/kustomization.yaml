@@ -2,6 +2,8 @@
 # privileged. List it after the components that add pods.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+components:
+  - ../../order/before-site
 patches:
   - path: daemonset.yaml
     target: {kind: DaemonSet, name: vgpu-(manager|monitor|device-plugin|mps)}

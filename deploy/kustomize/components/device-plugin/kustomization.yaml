@@ -4,6 +4,8 @@
 # docs/use/device-plugin.md says how to move from NVIDIA's device plugin and back. Do not use components/extended-resource with it.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+components:
+  - ../../order/check
 resources:
   - ../../device-plugin
 patches:

@@ -6,6 +6,8 @@
 # operator stops them by the node label nvidia.com/gpu.deploy.client before it unloads the driver.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+components:
+  - ../../order/before-site
 resources:
   - pre-stop.yaml
 patches:

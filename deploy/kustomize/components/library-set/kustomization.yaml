@@ -8,6 +8,8 @@
 # See docs/operate/enforcement-library.md.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+components:
+  - ../../order/before-site
 resources:
   - installer.yaml
   - image-aliases.yaml
@@ -15,6 +17,9 @@ configurations:
   - image-references.yaml
 patches:
   - path: daemonset.yaml
+  # The real library would replace the simulator's stand-in. kustomize fails and prints the path.
+  - target: {kind: DaemonSet, name: vgpu-simulator}
+    patch: "- {op: remove, path: /simulated GPUs have their own library; remove the component library-set}"
   # Each alias is renamed from one name of the image to the next: see image-aliases.yaml. `make release` pins the last one.
   - target: {kind: APIService, version: alias1}
     patch: '[{"op": "replace", "path": "/metadata/name", "value": "coldzerofear/vgpu-manager-dra:v1.0.0"}]'

@@ -2,5 +2,7 @@
 # DaemonSet of its own, so that the rest of the stack does not depend on it.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+components:
+  - ../../order/check
 resources:
   - daemonset.yaml

@@ -5,6 +5,8 @@
 # replaces a pod only when you delete it: drain the node first.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+components:
+  - ../../order/check
 resources:
   - mps.yaml
 patches:

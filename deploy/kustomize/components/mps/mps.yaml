@@ -37,6 +37,9 @@ spec:
             - {name: VGPU_DRIVER_ROOT, value: /driver-root}
             - {name: NVIDIA_VISIBLE_DEVICES, value: all}
             - {name: NVIDIA_DRIVER_CAPABILITIES, value: "compute,utility"}
+          # No memory limit: the MPS servers grow with their clients, and an OOM kill would terminate all of those.
+          resources:
+            requests: {cpu: 10m, memory: 128Mi}
           terminationMessagePolicy: FallbackToLogsOnError
           # Only a privileged container may set the compute mode of a GPU, and mount the shared memory so that the host and other
           # containers see it. There is no liveness probe: a restart would end all clients.

@@ -2,5 +2,7 @@
 # container runtime. List it after components/device-plugin, or in an overlay of overlays/device-plugin-only.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+components:
+  - ../../order/before-site
 patches:
   - path: daemonset.yaml

@@ -5,5 +5,7 @@
 # It does not help where NVIDIA's runtime is the node's default runtime: see docs/operate/security.md#gpus-without-a-claim.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+components:
+  - ../../order/before-site
 resources:
   - admission.yaml

@@ -4,6 +4,8 @@
 # Each container with a share can then see the PIDs and the load of all processes on the node's GPUs.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+components:
+  - ../../order/check
 patches:
   - path: daemonset.yaml
   - path: monitor.yaml

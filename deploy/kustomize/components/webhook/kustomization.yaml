@@ -8,4 +8,5 @@ resources:
   - rbac.yaml
   - service.yaml
 components:
+  - ../../order/before-site
   - ../../quota-name

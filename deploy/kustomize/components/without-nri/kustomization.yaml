@@ -8,6 +8,7 @@
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:
+  - ../../order/check
   - ../eager-claims
 resources:
   - admission.yaml

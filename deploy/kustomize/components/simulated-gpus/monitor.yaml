@@ -1,0 +1,22 @@
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: vgpu-monitor
+  namespace: vgpu-manager
+spec:
+  template:
+    spec:
+      runtimeClassName: null
+      containers:
+        - name: monitor
+          env:
+            - {name: NVIDIA_VISIBLE_DEVICES, value: void}
+          volumeMounts:
+            - {mountPath: /driver-root/usr, $patch: delete}
+            - {mountPath: /dev, $patch: delete}
+            - {name: simulator, mountPath: /driver-root, readOnly: true}
+      volumes:
+        - {name: driver-usr, $patch: delete}
+        - {name: dev, $patch: delete}
+        - name: simulator
+          hostPath: {path: /var/lib/vgpu-simulator, type: DirectoryOrCreate}

@@ -1,0 +1,104 @@
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: vgpu-simulator
+  namespace: vgpu-manager
+  labels:
+    app.kubernetes.io/name: vgpu-simulator
+    app.kubernetes.io/part-of: vgpu-manager
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: vgpu-simulator
+      app.kubernetes.io/component: simulator
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: vgpu-simulator
+        app.kubernetes.io/component: simulator
+        app.kubernetes.io/part-of: vgpu-manager
+      annotations:
+        kubectl.kubernetes.io/default-container: driver
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      nodeSelector:
+        manager.nvidia.com/vgpu: "true"
+      # Covers whatever an overlay lets the other pods tolerate.
+      tolerations:
+        - {operator: Exists}
+      terminationGracePeriodSeconds: 5
+      securityContext:
+        runAsUser: 0
+        runAsGroup: 0
+        seccompProfile: {type: RuntimeDefault}
+      initContainers:
+        - name: driver
+          image: vgpu-simulator:0.1.0
+          imagePullPolicy: IfNotPresent
+          env:
+            - {name: GPU_MODEL, value: h100}
+            - {name: GPU_COUNT, value: "8"}
+            # How many of them are in MIG mode.
+            - {name: MIG_GPU_COUNT, value: "0"}
+            - name: NODE_NAME
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - {name: NVIDIA_VISIBLE_DEVICES, value: void}
+          resources:
+            requests: {cpu: 1m, memory: 16Mi}
+            limits: {memory: 256Mi}
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            readOnlyRootFilesystem: true
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop: [ALL]
+              add: [MKNOD]
+          volumeMounts:
+            - {name: simulator, mountPath: /driver-root}
+            - {name: manager, mountPath: /etc/vgpu-manager, readOnly: true}
+        - name: install
+          image: vgpu-dra-plugin:0.1.0
+          imagePullPolicy: IfNotPresent
+          env:
+            - {name: NVIDIA_VISIBLE_DEVICES, value: void}
+          command: [python, -m, vgpu_dra.library.install, /driver-root/library-set, /etc/vgpu-manager]
+          resources:
+            requests: {cpu: 1m, memory: 16Mi}
+            limits: {memory: 256Mi}
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            readOnlyRootFilesystem: true
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - {name: simulator, mountPath: /driver-root, readOnly: true}
+            - {name: manager, mountPath: /etc/vgpu-manager}
+            # Hides the claims, which only dra-plugin may write.
+            - {name: no-claims, mountPath: /etc/vgpu-manager/claims, readOnly: true}
+      containers:
+        # A DaemonSet's pod cannot complete. It is Ready once the files are installed.
+        - name: idle
+          image: vgpu-simulator:0.1.0
+          imagePullPolicy: IfNotPresent
+          env:
+            - {name: NVIDIA_VISIBLE_DEVICES, value: void}
+          command: [sh, -c, "trap 'exit 0' TERM; sleep infinity & wait"]
+          resources:
+            requests: {cpu: 1m, memory: 16Mi}
+            limits: {memory: 256Mi}
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            readOnlyRootFilesystem: true
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop: [ALL]
+      volumes:
+        # Not below /run, which many nodes mount with noexec.
+        - name: simulator
+          hostPath: {path: /var/lib/vgpu-simulator, type: DirectoryOrCreate}
+        - name: manager
+          hostPath: {path: /etc/vgpu-manager, type: DirectoryOrCreate}
+        - name: no-claims
+          emptyDir: {}

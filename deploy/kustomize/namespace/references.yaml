@@ -1,0 +1,7 @@
+# Makes an overlay's `namespace` also change the selectors that exempt our namespace.
+nameReference:
+  - kind: Namespace
+    fieldSpecs:
+      - {kind: MutatingWebhookConfiguration, path: webhooks/namespaceSelector/matchExpressions/values}
+      - {kind: ValidatingWebhookConfiguration, path: webhooks/namespaceSelector/matchExpressions/values}
+      - {kind: ValidatingAdmissionPolicyBinding, path: spec/matchResources/namespaceSelector/matchExpressions/values}

@@ -1,0 +1,8 @@
+# overlays/production for EKS with the AL2023 NVIDIA image. See docs/operate/distributions.md.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources:
+  - ../production
+components:
+  - ../../components/default-nvidia-runtime
+  - ../../order/platform

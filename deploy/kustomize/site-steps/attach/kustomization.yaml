@@ -1,0 +1,16 @@
+# Step 4 of components/site: selects the objects that settings apply to, and copies the settings into their field `site`.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+patches:
+  - target: {kind: DaemonSet|Deployment, name: vgpu-(manager|monitor|library|device-plugin|mps|simulator|webhook)}
+    patch: &select |
+      - {op: move, from: /metadata/annotations, path: /savedAnnotations}
+      - {op: add, path: /metadata/annotations, value: {vgpu-site: ""}}
+  - target: {kind: ValidatingAdmissionPolicy, name: vgpu-manager-(volumes|nvidia-runtime)}
+    patch: *select
+replacements:
+  - source: {kind: ConfigMap, name: vgpu-node-paths, fieldPath: data}
+    targets:
+      - select: {annotationSelector: vgpu-site}
+        fieldPaths: [site]
+        options: {create: true}

@@ -1,0 +1,73 @@
+# Step 5 of components/site: turns the settings into annotations, and applies all but the directories.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+patches:
+  - target: {group: apps, annotationSelector: vgpu-site}
+    patch: |
+      - {op: copy, from: /spec/template/spec, path: /metadata/annotations}
+      - {op: add, path: /metadata/annotations/vgpu-site, value: ""}
+  - target: {annotationSelector: "vgpu-site,initContainers"}
+    patch: '- {op: add, path: /site/hasInitContainers, value: ""}'
+  - target: {annotationSelector: "vgpu-site,nodeSelector"}
+    patch: |
+      - {op: copy, from: /spec/template/spec/nodeSelector, path: /metadata/annotations}
+      - {op: add, path: /metadata/annotations/vgpu-site, value: ""}
+  - target: {annotationSelector: "vgpu-site,nvidia.com/gpu.deploy.client"}
+    patch: '- {op: add, path: /site/isOperatorClient, value: ""}'
+  - target: {annotationSelector: vgpu-site}
+    patch: |
+      - {op: copy, from: /site, path: /metadata/annotations}
+      - {op: add, path: /metadata/annotations/vgpu-site, value: ""}
+
+  - target: {group: apps, annotationSelector: "vgpu-site,imagePullSecrets!=unset"}
+    patch: "- {op: copy, from: /site/imagePullSecrets, path: /spec/template/spec/imagePullSecrets}"
+  # vgpu-library and vgpu-simulator tolerate every taint.
+  - target: {name: vgpu-(manager|monitor|device-plugin|mps|webhook), annotationSelector: "vgpu-site,tolerations!=unset"}
+    patch: "- {op: copy, from: /site/tolerations, path: /spec/template/spec/tolerations}"
+  - target: {kind: DaemonSet, annotationSelector: "vgpu-site,nodeSelector!=unset"}
+    patch: "- {op: copy, from: /site/nodeSelector, path: /spec/template/spec/nodeSelector}"
+  # The GPU Operator stops our pods by this label.
+  - target: {annotationSelector: "vgpu-site,isOperatorClient"}
+    patch: '- {op: add, path: /spec/template/spec/nodeSelector/nvidia.com~1gpu.deploy.client, value: "true"}'
+  - target: {annotationSelector: "vgpu-site,isOperatorClient,driverRoot!=unset"}
+    patch: "- {op: remove, path: /driverRoot conflicts with the component gpu-operator; remove one of them}"
+  - target: {name: vgpu-simulator, annotationSelector: "vgpu-site,driverRoot!=unset"}
+    patch: "- {op: remove, path: /driverRoot conflicts with the component simulated-gpus; remove one of them}"
+
+  - target: {name: &gpu-clients vgpu-(manager|monitor|device-plugin|mps), annotationSelector: "vgpu-site,runtimeClassName!=unset"}
+    patch: "- {op: copy, from: /site/runtimeClassName, path: /spec/template/spec/runtimeClassName}"
+  - target: {name: *gpu-clients, annotationSelector: "vgpu-site,runtimeClassName="}
+    patch: "- {op: remove, path: /spec/template/spec/runtimeClassName}"
+  - target: &reservation
+      name: vgpu-manager-nvidia-runtime
+      annotationSelector: vgpu-site,runtimeClassName!=unset,runtimeClassName!=
+    patch: |
+      - op: add
+        path: /spec/validations/1
+        value:
+          expression: object.spec.?runtimeClassName.orValue('') != 'NAME'
+          message: >-
+            this runtime class gives a pod all GPUs of its node; remove runtimeClassName, and request a GPU with a ResourceClaim
+replacements:
+  - source: {kind: ConfigMap, name: vgpu-node-paths, fieldPath: data.runtimeClassName}
+    targets:
+      - select: *reservation
+        fieldPaths: [spec.validations.1.expression]
+        options: {delimiter: "'", index: 3}
+  # The tag comes first, because a registry's port has a colon too.
+  - source: {kind: ConfigMap, name: vgpu-node-paths, fieldPath: data.imageTag}
+    targets:
+      - select: {group: apps, annotationSelector: "vgpu-site,imageTag!=unset"}
+        fieldPaths: ["spec.template.spec.containers.[image=^vgpu-].image"]
+        options: {delimiter: ":", index: 1}
+      - select: {group: apps, annotationSelector: "vgpu-site,imageTag!=unset,hasInitContainers"}
+        fieldPaths: ["spec.template.spec.initContainers.[image=^vgpu-(dra-plugin|simulator)].image"]
+        options: {delimiter: ":", index: 1}
+  - source: {kind: ConfigMap, name: vgpu-node-paths, fieldPath: data.imageRegistry}
+    targets:
+      - select: {group: apps, annotationSelector: "vgpu-site,imageRegistry!=unset"}
+        fieldPaths: ["spec.template.spec.containers.[image=^vgpu-].image"]
+        options: {delimiter: /, index: -1}
+      - select: {group: apps, annotationSelector: "vgpu-site,imageRegistry!=unset,hasInitContainers"}
+        fieldPaths: ["spec.template.spec.initContainers.[image=^vgpu-(dra-plugin|simulator)].image"]
+        options: {delimiter: /, index: -1}
