@@ -11,17 +11,17 @@ unexport PYTHONDONTWRITEBYTECODE
 PLOT := build/plot
 SYFT := build/syft
 
-.PHONY: help venv native demo test browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd test-cluster kill-table update-table pod-start resize-time packages playground cluster images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize render prometheus test-prometheus published benchmark lock clean
+.PHONY: help venv native demo test test-pip browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd test-cluster kill-table update-table pod-start resize-time packages playground cluster images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize render prometheus test-prometheus published benchmark lock clean
 
 help:  ## what each target does
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 18
 
 # --no-deps: the lock has all, and older versions of pip refuse it for a package that needs an extra of another one.
 # --no-compile: most of these modules are never imported, and compiling them takes longer than the rest of the installation.
-$(READY): requirements.lock $(PACKAGES:=/pyproject.toml)
+$(READY): requirements.lock pyproject.toml
 	$(PYTHON) -m venv $(VENV)
 	$(BIN)/pip install --quiet --disable-pip-version-check --no-compile --require-hashes --no-deps -r requirements.lock
-	$(BIN)/pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation $(PACKAGES:%=-e %)
+	$(BIN)/pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .
 	touch $@
 
 venv: $(READY)  ## the virtual environment, from requirements.lock
@@ -29,12 +29,23 @@ venv: $(READY)  ## the virtual environment, from requirements.lock
 native:  ## the C parts: mock NVML, device-client, preload library
 	$(MAKE) --silent -C simulator/src/vgpu_simulator/native
 
-demo: $(READY) native  ## the main job on a mock 8×H100 node (DEMO_RUNTIME=containerd-1.7|containerd-2|stand-in chooses)
-	$(BIN)/python -m vgpu_demo
+# The demo needs no development tools. Unless they are installed already, it gets a smaller environment.
+DEMO_VENV ?= $(if $(wildcard $(READY)),$(VENV),build/demo)
+build/demo/.ready: $(addsuffix /requirements.lock,services services/dra-plugin tools/kubectl-vgpu)
+	$(PYTHON) -m venv $(@D)
+	$(@D)/bin/pip install --quiet --disable-pip-version-check --no-compile --require-hashes --no-deps $(^:%=-r %)
+	realpath $(PACKAGES:=/src) > "$$($(@D)/bin/python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')/vgpu.pth"
+	touch $@
+
+demo: $(DEMO_VENV)/.ready native  ## the main job on a mock 8×H100 node (DEMO_RUNTIME=containerd-1.7|containerd-2|stand-in chooses)
+	$(DEMO_VENV)/bin/python -m vgpu_demo --native build/native --report demo.json
 
 test: $(READY) native  ## all tests that need neither root nor containerd
 	$(BIN)/python -m pytest -n 3 --dist worksteal -m "not render and not published" \
 	  $(addprefix --ignore tests/,browser cluster containerd images nvidia prometheus vm)
+
+test-pip:  ## each way to install with pip, and vgpu-demo from there without root
+	bash tests/pip/run.sh $(PYTHON)
 
 browser:  ## Chromium with its driver, for the next target (root, Debian 12)
 	bash -euc '. tests/support/packages.sh; require_debian; install_packages chromium chromium-driver fonts-dejavu-core'

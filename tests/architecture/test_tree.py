@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ast
-import re
 import subprocess
 import sys
 from collections import Counter, defaultdict
@@ -74,17 +73,6 @@ def test_no_lock_file_carries_an_address() -> None:
 
     assert len(locks) == 7
     assert {name for name, lock in locks.items() if "://" in lock or "--hash=sha256:" not in lock} == set()
-
-
-def test_the_lock_has_what_the_distributions_ask_for() -> None:
-    lock = {m.lower() for m in re.findall(r"^([A-Za-z0-9_.-]+)==", (ROOT / "requirements.lock").read_text(), re.M)}
-    wanted = set()
-    for project in tracked("shared/*/pyproject.toml", "services/*/pyproject.toml"):
-        block = re.search(r"^dependencies = \[(.*?)\]", project.read_text(), re.M | re.S)
-        assert block is not None, project
-        wanted |= {re.split(r"[=<>~\[]", d)[0] for d in re.findall(r'"([^"]+)"', block[1])}
-
-    assert {w for w in wanted if not w.startswith("vgpu-")} - lock == set()
 
 
 def test_import_contracts_hold() -> None:

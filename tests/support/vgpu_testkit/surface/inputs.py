@@ -19,8 +19,8 @@ from vgpu_testkit.surface import source
 
 def commands() -> Iterator[str]:
     """Programs and subcommands, with their arguments, choices and defaults."""
-    for project in source.ROOT.glob("*/*/pyproject.toml"):
-        yield from tomllib.loads(project.read_text())["project"].get("scripts", ())
+    for project in (source.ROOT / "pyproject.toml", *source.ROOT.glob("*/*/pyproject.toml")):
+        yield from tomllib.loads(project.read_text()).get("project", {}).get("scripts", ())
     yield from (f"python -m {name.removesuffix('.__main__')}" for name in source.modules() if name.endswith(".__main__"))
     for parser in (cluster_parser(), node_parser()):
         for command in parser.get_default("commands").values():

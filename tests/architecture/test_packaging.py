@@ -1,0 +1,81 @@
+"""The pyproject files agree with the code and with each other, and never send pip to an index for one of our names."""
+
+from __future__ import annotations
+
+import re
+import sys
+import tomllib
+from importlib.metadata import packages_distributions
+from pathlib import Path
+
+import grimp
+import pytest
+from hatchling.metadata.core import ProjectMetadata
+from hatchling.plugin.manager import PluginManager
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
+from vgpu_state import __version__
+
+ROOT = Path(__file__).parents[2]
+FOLDERS = [source.parent for top in ("services/*", "shared/*", "tools/*", "simulator") for source in ROOT.glob(f"{top}/src")]
+WHOLE = ProjectMetadata(str(ROOT), PluginManager())
+PARTS = [ProjectMetadata(str(folder), PluginManager()) for folder in sorted(FOLDERS)]
+OURS = {project.name: Path(project.root) for project in (WHOLE, *PARTS)}
+
+
+def requirements(project: ProjectMetadata) -> list[Requirement]:
+    return [Requirement(text) for text in project.core.dependencies]
+
+
+def packages(project: ProjectMetadata) -> set[Path]:
+    return {Path(project.root, path) for path in project.hatch.build_targets["wheel"]["packages"]}
+
+
+def test_every_import_is_a_declared_dependency() -> None:
+    homes = {package.name: part for part in PARTS for package in packages(part)}
+    providers = {**packages_distributions(), **{package: [part.name] for package, part in homes.items()}}
+    graph = grimp.build_graph(*homes, include_external_packages=True, cache_dir=None)
+    graph.remove_module("vgpu_proto.cri")  # an alias for installations that have the simulator
+    undeclared = set()
+    for package, part in homes.items():
+        declared = {part.name, *(one.name for one in requirements(part))}
+        for module in (package, *graph.find_descendants(package)):
+            imported = {name.partition(".")[0] for name in graph.find_modules_directly_imported_by(module)}
+            for name in imported - sys.stdlib_module_names:
+                if declared.isdisjoint(map(canonicalize_name, providers.get(name, ()))):
+                    undeclared.add((part.name, name))
+
+    assert undeclared == set()
+
+
+def test_root_distribution_is_the_sum_of_the_sub_projects() -> None:
+    sources = {file.parent for folder in FOLDERS for file in folder.glob("src/*/__init__.py")}
+
+    assert packages(WHOLE) == {package for part in PARTS for package in packages(part)} == sources
+    assert WHOLE.core.scripts == {name: entry for part in PARTS for name, entry in part.core.scripts.items()}
+    assert set(requirements(WHOLE)) == {one for part in PARTS for one in requirements(part) if one.name not in OURS}
+
+
+@pytest.mark.parametrize("project", [WHOLE, *PARTS], ids=lambda project: project.name)
+def test_dependency_is_ours_by_path_or_is_locked(project: ProjectMetadata) -> None:
+    locked = dict(re.findall(r"^([\w.-]+)==(\S+)", (ROOT / "requirements.lock").read_text(), re.M))
+
+    for one in requirements(project):
+        if one.name in OURS:
+            assert one.url == OURS[one.name].as_uri()
+        else:
+            assert locked[one.name] in one.specifier, one
+
+
+def test_all_projects_read_the_one_version() -> None:
+    assert [name for name, at in OURS.items() if "version" in tomllib.loads((at / "pyproject.toml").read_text())["project"]] == []
+    assert {project.version for project in (WHOLE, *PARTS)} == {__version__}
+
+
+def test_no_document_installs_one_of_our_names_from_an_index() -> None:
+    text = "\n".join(page.read_text() for page in (*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")))
+    arguments = " ".join(re.findall(r"(?:pip[3x]?|uv tool) install ([^`\n]+)", text)).split()
+
+    assert "." in arguments
+    assert [word for word in arguments if canonicalize_name(re.split(r"[=<>~\[]", word.strip("'\""))[0]) in OURS] == []
