@@ -9,6 +9,7 @@ from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Cluster, Object, read_cluster
 from vgpu_kubectl.services import read_uses
 from vgpu_kubectl.ui.document import Document, describe_cluster, in_natural_order
+from vgpu_kubectl.ui.unclaimed import note_names, templates_of_other_drivers, with_unclaimed
 from vgpu_kubectl.ui.waiting import Name, explain_waiting, note_unserved
 from vgpu_kubectl.use import with_use
 from vgpu_kubectl.why.requests import read_classes
@@ -34,14 +35,19 @@ class Reading:
         """
         api = self._api
         slices, claims, nodes = (api.list_everywhere(kind) for kind in ("resourceslices", "resourceclaims", "nodes"))
-        pending = api.list_everywhere("pods", fieldSelector="status.phase=Pending")
-        warnings = api.list_everywhere("events", fieldSelector="type=Warning,involvedObject.kind=Pod")
+        pods = api.list_everywhere("pods", fieldSelector="status.phase=Pending")
+        events = api.list_everywhere("events", fieldSelector="type=Warning,involvedObject.kind=Pod")
         classes = read_classes(api.list_everywhere("deviceclasses"))
         unserved: dict[Name, Object] = {}
-        cluster = read_cluster(slices, note_unserved(claims, unserved), nodes, self._pods())
+        existing: set[str] = set()
+        cluster = read_cluster(slices, note_unserved(note_names(claims, existing), unserved), nodes, self._pods())
+        pending, warnings = list(pods), list(events)
         waiting = explain_waiting(pending, warnings, unserved, cluster, classes)
+        others = templates_of_other_drivers(api.list_everywhere("resourceclaimtemplates") if pending else (), classes)
+        known = None if "resourceclaims" in api.hidden else existing
+        waiting = with_unclaimed(waiting, pending, warnings, claims=known, other_templates=others)
         cluster, notes = self._with_use(cluster, near)
-        hidden = sorted(api.hidden - {"deviceclasses"})
+        hidden = sorted(api.hidden - {"deviceclasses", "resourceclaimtemplates"})
         if hidden:
             notes.append(f"You lack permission to list all {', '.join(hidden)}, so this page may be incomplete.")
         empty = _NO_RIGHTS if "resourceslices" in hidden else _NO_GPUS
