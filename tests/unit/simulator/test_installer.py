@@ -1,0 +1,110 @@
+"""The command of the image vgpu-simulator: which GPUs a node gets, and what it leaves alone."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from vgpu_simulator.installer import driver_root
+from vgpu_simulator.installer.gpus import InstallFailed, read_state
+
+SETTINGS = {"NODE_NAME": "node-a", "GPU_MODEL": "h100", "GPU_COUNT": "2", "MIG_GPU_COUNT": "0"}
+
+
+def install(root: Path, native: Path, **changed: str) -> None:
+    driver_root.check_replaces_nothing_real(root, manager_dir=root / "library-set")
+    driver_root.ensure_driver(root, read_state(SETTINGS | changed), native=native)
+
+
+def names_by_nvml(root: Path) -> list[str]:
+    nvml = ctypes.CDLL(str(root / "usr/lib64/libnvidia-ml.so.1"))
+    assert nvml.nvmlInitWithFlags(0) == 0
+    names: list[str] = []
+    handle, name = ctypes.c_void_p(), ctypes.create_string_buffer(96)
+    while nvml.nvmlDeviceGetHandleByIndex_v2(len(names), ctypes.byref(handle)) == 0:
+        assert nvml.nvmlDeviceGetName(handle, name, 96) == 0
+        names.append(name.value.decode())
+    return names
+
+
+@pytest.mark.parametrize(
+    ("model", "count", "mig", "names"),
+    [
+        ("h100", "16", "16", ["Simulated H100 80GB HBM3"] * 16),
+        ("A100", "5", "1", ["Simulated A100-SXM4-40GB"] * 5),
+        ("t4", "1", "0", ["Simulated T4"]),
+    ],
+)
+def test_nvml_follows_the_settings(tmp_path: Path, native: Path, model: str, count: str, mig: str, names: list[str]) -> None:
+    install(tmp_path, native, MIG_GPU_COUNT="2")
+
+    install(tmp_path, native, GPU_MODEL=model, GPU_COUNT=count, MIG_GPU_COUNT=mig)
+
+    assert names_by_nvml(tmp_path) == names
+    assert len(list(tmp_path.glob("dev/nvidia[0-9]*"))) == len(names)
+
+
+def test_uuids_differ_between_gpus_and_nodes() -> None:
+    gpus = [gpu for node in "abc" for gpu in read_state(SETTINGS | {"NODE_NAME": node, "MIG_GPU_COUNT": "2"})["gpus"]]
+
+    assert len({one["uuid"] for gpu in gpus for one in (gpu, *gpu["mig_devices"])}) == 18
+
+
+def test_restart_replaces_no_file_that_a_container_has(tmp_path: Path, native: Path) -> None:
+    install(tmp_path, native)
+    before = {path: path.stat().st_ino for path in tmp_path.glob("usr/*/*")}
+
+    install(tmp_path, native)
+
+    assert len(before) == 10
+    assert {path: path.stat().st_ino for path in before} == before
+
+
+def test_no_device_node_opens_a_real_gpu(tmp_path: Path, native: Path) -> None:
+    install(tmp_path, native)
+
+    assert [os.major((tmp_path / "dev" / name).stat().st_rdev) == 195 for name in ("nvidia0", "nvidiactl")] == [False, False]
+
+
+def test_placeholders_for_device_nodes_are_an_error(tmp_path: Path) -> None:
+    (tmp_path / "dev").mkdir()
+    (tmp_path / "dev/nvidia0").touch()
+
+    with pytest.raises(InstallFailed, match="CAP_MKNOD"):
+        driver_root.check_device_nodes(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("changed", "message"),
+    [
+        ({"GPU_MODEL": "h200"}, "GPU_MODEL is 'h200'; set it to one of a100, h100, t4"),
+        *(({"GPU_COUNT": bad}, f"GPU_COUNT is '{bad}'; set it to an integer from 1 to 16") for bad in ("", "0", "17", "2.5")),
+        ({"MIG_GPU_COUNT": "3"}, "MIG_GPU_COUNT is '3'; set it to an integer from 0 to 2"),
+        ({"GPU_MODEL": "t4", "MIG_GPU_COUNT": "1"}, "MIG_GPU_COUNT is 1, but the model t4 does not support MIG; set it to 0"),
+        ({"NODE_NAME": ""}, "NODE_NAME is empty; set it to the pod's spec.nodeName"),
+    ],
+)
+def test_invalid_setting_is_named(changed: dict[str, str], message: str) -> None:
+    with pytest.raises(InstallFailed) as failure:
+        read_state(SETTINGS | changed)
+
+    assert str(failure.value) == message
+
+
+@pytest.mark.parametrize("real", ["manager/libvgpu-control.so", "root/usr/lib64/libcuda.so.1", "root/usr/bin/nvidia-smi"])
+def test_nothing_is_written_where_real_files_are(tmp_path: Path, native: Path, real: str) -> None:
+    (tmp_path / real).parent.mkdir(parents=True)
+    shutil.copy("/bin/true", tmp_path / real)
+    command = [sys.executable, "-m", "vgpu_simulator.installer", native, tmp_path / "root", tmp_path / "manager"]
+
+    done = subprocess.run(command, env=os.environ | SETTINGS, capture_output=True, text=True, check=False)
+
+    assert done.returncode == 1
+    assert done.stderr.startswith(f"simulated GPUs not installed: {tmp_path / real} is ")
+    assert [path for path in tmp_path.rglob("*") if path.is_file()] == [tmp_path / real]
