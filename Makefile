@@ -11,7 +11,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PLOT := build/plot
 SYFT := build/syft
 
-.PHONY: help venv native demo test test-pip browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd test-cluster kill-table update-table pod-start resize-time packages playground cluster images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize render prometheus test-prometheus published benchmark lock clean
+.PHONY: help venv native demo test test-pip browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd test-cluster kill-table update-table pod-start resize-time packages playground cluster images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm render prometheus test-prometheus published benchmark lock clean
 
 help:  ## what each target does
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 18
@@ -169,7 +169,10 @@ proto-check: $(READY)  ## fails when the generated messages are stale
 kustomize:  ## a kustomize binary into a cache folder, unless one is on PATH
 	bash deploy/install_kustomize.sh
 
-render: $(READY)  ## renders base and overlays (after `make kustomize`)
+helm:  ## a Helm binary into a cache folder, unless one is on PATH
+	bash deploy/install_helm.sh
+
+render: $(READY)  ## renders base, overlays and the Helm chart (after `make kustomize helm`)
 	$(BIN)/python -m pytest -m render tests/architecture
 
 PROMETHEUS := build/prometheus
