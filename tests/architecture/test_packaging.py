@@ -25,7 +25,8 @@ OURS = {project.name: Path(project.root) for project in (WHOLE, *PARTS)}
 
 
 def requirements(project: ProjectMetadata) -> list[Requirement]:
-    return [Requirement(text) for text in project.core.dependencies]
+    groups = (project.core.dependencies, *project.core.optional_dependencies.values())
+    return [Requirement(text) for group in groups for text in group]
 
 
 def packages(project: ProjectMetadata) -> set[Path]:
@@ -47,6 +48,15 @@ def test_every_import_is_a_declared_dependency() -> None:
                     undeclared.add((part.name, name))
 
     assert undeclared == set()
+
+
+def test_only_the_kubectl_plugin_is_installed_without_the_clients_and_it_imports_none() -> None:
+    graph = grimp.build_graph("vgpu_kubectl", "vgpu_kube", "vgpu_state", include_external_packages=True, cache_dir=None)
+    reached = {name.partition(".")[0] for name in graph.find_upstream_modules("vgpu_kubectl", as_package=True)}
+    without = {part.name for part in PARTS for one in requirements(part) if one.name == "vgpu-kube" and not one.extras}
+
+    assert without == {"kubectl-vgpu"}
+    assert reached - sys.stdlib_module_names <= {"cel_expr_python", "rich", "vgpu_kube", "vgpu_state", "yaml"}
 
 
 def test_root_distribution_is_the_sum_of_the_sub_projects() -> None:
