@@ -15,6 +15,7 @@ from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
+from vgpu_testkit.cluster.slice_cleanup import cancel_slice_cleanup
 from vgpu_testkit.cluster.vgpu import account
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, TEMPLATES, claim_spec, request
 from vgpu_testkit.cluster.vgpu.services import SLICES
@@ -44,6 +45,7 @@ _EITHER = claim_spec(
 @pytest.fixture(scope="module", autouse=True)
 def asked(running_cluster: Cluster) -> Iterator[None]:
     api = running_cluster.api
+    cancel_slice_cleanup(running_cluster)
     account.install(running_cluster)
     templates = {"two": _TWO, "more": _TWO, "picky": _PICKY, "whole": _WHOLE, "either": _EITHER}
     for name, spec in templates.items():
@@ -263,6 +265,7 @@ def test_a_pod_whose_request_another_pod_holds_waits_and_is_told_why(cluster: Cl
         holder = {"one": "other", "other": "one"}[waiting]
         assert f"container main of pod default/{waiting} {wanted}{holder} holds" in told["message"]
         assert "nodeName" not in cluster.api.get(f"{PODS}/{waiting}")["spec"]
+        wait_until(lambda: _answer(cluster, _sharing("third", "a")) != "", "the webhook has seen the reservation")
         _check_denied(cluster, _sharing("third", "a"), "pod default/third", "request a", f"default/{holder} holds")
         assert _answer(cluster, _sharing("third", "b")) == ""
 
