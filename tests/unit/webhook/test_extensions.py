@@ -10,14 +10,14 @@ import yaml
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.pods.claims import pod_ref
 from vgpu_kube.pods.container_rules import ContainerRules
+from vgpu_kube.requests.hardware import read_slice
+from vgpu_kube.requests.kinds import read_kinds
 from vgpu_testkit.kubectl.documents import Object, claim
 from vgpu_testkit.kubectl.extended import HOTPLUG_CLASS, HOTPLUG_DEVICE, extension_claim, extension_config, pod_with
 from vgpu_testkit.webhook.slices import gpu, slice_of
 from vgpu_webhook.claims.configuration import explain_configuration
 from vgpu_webhook.claims.extensions import explain_extension, explain_hotplug
-from vgpu_webhook.cluster.hardware import read_slice
 from vgpu_webhook.cluster.kept import keep_claim
-from vgpu_webhook.cluster.requests import read_kinds
 from vgpu_webhook.pods.policy.hotplug import explain_privileges
 from vgpu_webhook.pods.policy.pod_rules import Place, faults_of_pod
 from vgpu_webhook.pods.policy.used_claims import Requests, Source, use_claims

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from vgpu_kube.requests.hardware import Hardware, read_slice
 from vgpu_testkit.webhook.slices import H100, L4, gpu, slice_of
-from vgpu_webhook.cluster.hardware import Hardware, read_slice
 
 
 def _shown(hardware: Hardware) -> list[tuple[str, list[str]]]:

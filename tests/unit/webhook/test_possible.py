@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from vgpu_kube.requests.asked import Kind, read_requests
+from vgpu_kube.requests.hardware import Hardware, read_slice
 from vgpu_testkit.webhook.slices import L4, gpu, slice_of
 from vgpu_webhook.claims.possible import explain_impossible
-from vgpu_webhook.cluster.hardware import Hardware, read_slice
 
 _OURS = "device.attributes['manager.nvidia.com']"
 _CLASS = ("device.driver == 'manager.nvidia.com'",)

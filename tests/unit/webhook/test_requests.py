@@ -9,9 +9,9 @@ import pytest
 import yaml
 
 from vgpu_kube.requests.asked import Kind, common_kind
+from vgpu_kube.requests.hardware import read_slice
+from vgpu_kube.requests.kinds import read_kinds
 from vgpu_testkit.webhook.slices import L4, gpu, slice_of
-from vgpu_webhook.cluster.hardware import read_slice
-from vgpu_webhook.cluster.requests import read_kinds
 
 _OURS = "device.attributes['manager.nvidia.com']"
 _MEMORY = "device.capacity['manager.nvidia.com'].memory"

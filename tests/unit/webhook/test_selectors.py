@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from vgpu_kube.cel.matching import matches
+from vgpu_kube.requests.hardware import read_slice
 from vgpu_testkit.webhook.slices import gpu, slice_of
-from vgpu_webhook.cluster.hardware import read_slice
-from vgpu_webhook.cluster.selectors import matches
 
 _OURS = "device.attributes['manager.nvidia.com']"
 _MEMORY = "device.capacity['manager.nvidia.com'].memory"

@@ -10,11 +10,11 @@ import pytest
 from vgpu_kube.budgets import Amount
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.requests.asked import Asked, Kind
+from vgpu_kube.requests.hardware import read_slice
 from vgpu_state.errors import NotReady
 from vgpu_testkit.webhook.slices import H100, L4, gpu, slice_of
 from vgpu_webhook.budgets.gpus import KnownGpus
 from vgpu_webhook.cluster.gone import GoneUids
-from vgpu_webhook.cluster.hardware import read_slice
 from vgpu_webhook.cluster.view import ClusterView
 
 MIB = 1 << 20

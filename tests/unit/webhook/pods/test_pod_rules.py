@@ -15,10 +15,10 @@ import yaml
 
 from vgpu_kube.pods.claims import consumer_pod, pod_ref
 from vgpu_kube.pods.container_rules import ContainerRules
+from vgpu_kube.requests.kinds import read_kinds
 from vgpu_state.claims import ClaimRef
 from vgpu_state.ids import ClaimUid
 from vgpu_testkit.messages import Mentions
-from vgpu_webhook.cluster.requests import read_kinds
 from vgpu_webhook.pods.policy.pod_rules import Place, faults_beside, faults_of_pod
 from vgpu_webhook.pods.policy.used_claims import Source, UsedClaim, gpus_beside_claims, use_claims
 

@@ -6,11 +6,11 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import chain
 
+from vgpu_kube.cel.matching import matches
 from vgpu_kube.requests.asked import Asked, Kind
+from vgpu_kube.requests.hardware import Device, Hardware
 from vgpu_kube.requests.limits import WHOLE_PERCENT, Most, explain_never
 from vgpu_kube.requests.selectors import Attributes, explain_selector, shown_value
-from vgpu_webhook.cluster.hardware import Device, Hardware
-from vgpu_webhook.cluster.selectors import matches
 
 _Nodes = Sequence[tuple[str, Sequence[Device]]]
 """Different nodes, each by the name of one of them, and some of their devices."""
@@ -29,7 +29,8 @@ def explain_impossible(asked: Asked, class_selectors: tuple[str, ...], hardware:
         found = list(_explain_selectors(asked, offered, hardware.own))
         if found:
             return found
-    fitting = [(name, [one for one in devices if one.may_match(selectors)]) for name, devices in offered]
+    pinned = hardware.pinned(selectors)
+    fitting = [(name, [one for one in devices if one in pinned and one.may_match(selectors)]) for name, devices in offered]
     if not any(devices for _, devices in fitting):
         return [f"request {asked.request}: no GPU of this cluster matches its selectors and those of its device class"]
     return list(explain_never(asked, _most(fitting, is_narrowed=fitting != offered))) or list(_explain_count(asked, fitting))

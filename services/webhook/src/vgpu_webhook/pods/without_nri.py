@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from itertools import chain
 
+from vgpu_kube.cel import matching
 from vgpu_kube.requests.asked import Asked, Kind
+from vgpu_kube.requests.hardware import Device
 from vgpu_state import driver
-from vgpu_webhook.cluster import selectors
-from vgpu_webhook.cluster.hardware import Device
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.pods.policy.used_claims import UsedClaim
 
@@ -31,6 +31,6 @@ def _is_there(request: Iterable[Asked], devices: Iterable[Device], cluster: Clus
     """Whether one of the devices may be one of the alternatives."""
     for asked in request:
         wanted = cluster.selectors(asked)
-        if any(selectors.matches(wanted, device.known) is not False for device in devices):
+        if any(matching.matches(wanted, device.known) is not False for device in devices):
             return True
     return False

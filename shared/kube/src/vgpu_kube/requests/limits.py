@@ -14,6 +14,7 @@ from vgpu_kube.requests.asked import CAPACITIES, Asked, Kind
 from vgpu_state import driver
 
 WHOLE_PERCENT = 100
+_NVIDIA_CLASSES = {"gpu.nvidia.com": "gpu-manager", "mig.nvidia.com": "mig-manager"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,6 +60,8 @@ def explain_class(asked: Asked, known: Collection[str]) -> Iterator[str]:
         others = f"; available classes: {', '.join(sorted(known))}" if known else ""
         if asked.device_class == driver.HOTPLUG_CLASS:
             others = "; add components/gpu-hotplug to the installation"
+        elif ours := _NVIDIA_CLASSES.get(asked.device_class):
+            others = f"; use {ours}, or add components/nvidia-device-classes to the installation"
         yield f"request {asked.request} names the device class {asked.device_class}, which does not exist{others}"
 
 

@@ -20,6 +20,7 @@ class BudgetUse:
 
     budget: GpuBudget
     taken: Amount
+    note: str = ""
 
 
 def parse_budgets(namespaces: Iterable[Object]) -> Iterator[GpuBudget]:

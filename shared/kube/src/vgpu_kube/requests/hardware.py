@@ -12,11 +12,10 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 
+from vgpu_kube.cel import matching, syntax
 from vgpu_kube.quantity import parse_quantity
-from vgpu_kube.requests.asked import Kind
+from vgpu_kube.requests.asked import Kind, Object
 from vgpu_state import driver
-from vgpu_webhook.admission import Document
-from vgpu_webhook.cluster import selectors
 
 _OF_ONE_GPU = ("uuid", "parentUUID", "resource.kubernetes.io/pciBusID", "resource.kubernetes.io/pcieRoot")
 _SHORT_NAMES = tuple(name.rpartition("/")[2] for name in _OF_ONE_GPU)
@@ -35,7 +34,7 @@ class Device:
     memory_bytes: int
     cores_percent: int
     attributes: Mapping[str, object]
-    known: selectors.Device
+    known: matching.Device
 
     @property
     def number(self) -> int:
@@ -43,9 +42,7 @@ class Device:
 
     def may_match(self, expressions: Iterable[str]) -> bool:
         """Whether one of the equal devices may match all these CEL selectors."""
-        # `has(….uuid)` is false for what is known here, and true for each GPU. So a selector with such a name excludes nothing.
-        general = (one for one in expressions if not any(name in one for name in _SHORT_NAMES))
-        return selectors.matches(general, self.known) is not False
+        return matching.matches((one for one in expressions if not _tests_presence(one)), self.known) is not False
 
 
 Node = frozenset[Device]
@@ -54,24 +51,24 @@ Node = frozenset[Device]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Offer:
-    """What a ResourceSlice of our driver offers. `own` are the attributes that only one GPU has, with their values."""
+    """The devices of a ResourceSlice. `own` are the attributes that only one GPU has, with their values and devices."""
 
     node: str
     devices: tuple[Device, ...]
-    own: tuple[tuple[str, str], ...]
+    own: tuple[tuple[str, str, frozenset[Device]], ...]
 
 
-def read_slice(document: Document) -> Offer:
+def read_slice(document: Object) -> Offer:
     """What the slice offers. Its taints do not matter: a GPU that is ill today may be well tomorrow."""
     spec = document["spec"]
     devices = [device for device in spec.get("devices") or () if device["name"] != driver.HOTPLUG_DEVICE]
-    attributes = [device.get("attributes") or {} for device in devices]
-    return Offer(
-        node=sys.intern(spec.get("nodeName", "")),
-        devices=tuple(_device(_text(device)) for device in devices),
-        # Nodes of one model have the same PCI addresses.
-        own=tuple({(name, sys.intern(one[name]["string"])) for one in attributes for name in _OF_ONE_GPU if name in one}),
-    )
+    found = tuple(_device(_text(device)) for device in devices)
+    own: defaultdict[tuple[str, str], frozenset[Device]] = defaultdict(frozenset)
+    for device, attributes in zip(found, (one.get("attributes") or {} for one in devices), strict=True):
+        for name in (one for one in _OF_ONE_GPU if one in attributes):
+            key = name, sys.intern(attributes[name]["string"])  # nodes of one model have the same PCI addresses
+            own[key] = _union(own[key], frozenset((device,)))
+    return Offer(node=sys.intern(spec.get("nodeName", "")), devices=found, own=tuple((*key, some) for key, some in own.items()))
 
 
 class Hardware:
@@ -87,8 +84,8 @@ class Hardware:
         self._kinds: dict[Node, str] = {}
         self._devices: frozenset[Device] = frozenset()
         self._has_changed = False
-        self.own: defaultdict[str, set[str]] = defaultdict(set)
-        """The attributes that only one GPU has, with all their values."""
+        self.own: defaultdict[str, dict[str, frozenset[Device]]] = defaultdict(dict)
+        """The attributes that only one GPU has, with the devices that have each value."""
 
     @property
     def nodes(self) -> Mapping[Node, str]:
@@ -110,14 +107,23 @@ class Hardware:
         """The devices of a node that is there now."""
         return self._nodes.get(node, {}).values()
 
+    def pinned(self, selectors: Iterable[str]) -> frozenset[Device]:
+        """The devices that remain if the selectors require known UUIDs or PCI addresses. Otherwise all."""
+        found = self.devices
+        for domain, name, values in (one for selector in selectors for one in syntax.required_values(matching.tree_of(selector))):
+            known = self.own.get(name if domain == driver.NAME else f"{domain}/{name}", {})
+            if all(value in known for value in values):
+                found &= frozenset().union(*(known[str(value)] for value in values))
+        return found
+
     def note(self, _key: object, before: Offer | None, now: Offer | None) -> None:
         """Takes up a change of a slice. None stands for a slice that is not there."""
         self._has_changed = True
         if now is not None:
             self._slices[now.node] += before is None
             self._nodes[now.node] |= {device.name: device for device in now.devices}
-            for name, value in now.own:
-                self.own[name].add(value)
+            for name, value, devices in now.own:
+                self.own[name][value] = _union(self.own[name].get(value, frozenset()), devices)
         elif before is not None:
             self._slices[before.node] -= 1
             if not self._slices[before.node]:
@@ -132,7 +138,20 @@ class Hardware:
             self._has_changed = False
 
 
-def _text(device: Document) -> str:
+@lru_cache(maxsize=1024)
+def _tests_presence(selector: str) -> bool:
+    """Whether the selector may be like `has(….uuid)`, which is false for what is known here, and true for each GPU."""
+    nodes = list(matching.tree_of(selector).walk())
+    names_one = any(one.form == "constant" and one.value in _SHORT_NAMES for one in nodes)
+    return names_one and any(one.form == "loop" or one.calls("has", "@in", "_?._", "_[?_]") for one in nodes)
+
+
+@lru_cache(maxsize=_MOST_KEPT)  # so that equal GPUs share one set
+def _union(one: frozenset[Device], other: frozenset[Device]) -> frozenset[Device]:
+    return one | other
+
+
+def _text(device: Object) -> str:
     """The device without what only one GPU has: the same text for all equal devices."""
     attributes = {name: value for name, value in (device.get("attributes") or {}).items() if name not in _OF_ONE_GPU}
     capacity = {name: one["value"] for name, one in (device.get("capacity") or {}).items()}
@@ -144,11 +163,12 @@ def _device(text: str) -> Device:
     name, typed, capacity, is_shared = json.loads(text)
     attributes = {attribute: next(iter(value.values())) for attribute, value in typed.items()}
     kind = attributes.get("type")
+    sizes = {key: {"value": value} for key, value in capacity.items()}
     return Device(
         name=name,
         kind=Kind(kind) if kind in list(Kind) else Kind.OTHER,
         memory_bytes=parse_quantity(capacity.get("memory", "0"), field="memory"),
         cores_percent=parse_quantity(capacity.get("cores", "100"), field="cores"),
         attributes=attributes,
-        known=selectors.device(driver.NAME, attributes, capacity, is_shared=is_shared),
+        known=matching.read_device(driver.NAME, {"attributes": typed, "capacity": sizes, "allowMultipleAllocations": is_shared}),
     )

@@ -9,18 +9,21 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import lru_cache
 
+from vgpu_kube.cel import matching
 from vgpu_kube.requests.asked import Asked, Kind, Object, read_requests, selectors_of
+from vgpu_kube.requests.hardware import Device
 from vgpu_state import driver
-from vgpu_webhook.cluster import selectors
-from vgpu_webhook.cluster.hardware import Device
 
-_OURS = {
-    kind: selectors.device(driver.NAME, {"type": str(kind)}, {}, is_shared=kind is Kind.SHARE)
-    for kind in (Kind.SHARE, Kind.WHOLE, Kind.MIG)
-}
-_HOTPLUG = selectors.device(driver.NAME, {"type": driver.HOTPLUG_DEVICE}, {}, is_shared=True)
-_ANY_OF_OURS = selectors.Device({"driver": driver.NAME})
-_OF_ANOTHER_DRIVER = selectors.device("gpu.nvidia.com", {"type": "gpu"}, {}, is_shared=False)
+
+def _of_type(driver_name: str, kind: Kind) -> matching.Device:
+    document = {"attributes": {"type": {"string": str(kind)}}, "allowMultipleAllocations": kind in (Kind.SHARE, Kind.HOTPLUG)}
+    return matching.read_device(driver_name, document)
+
+
+_OURS = {kind: _of_type(driver.NAME, kind) for kind in (Kind.SHARE, Kind.WHOLE, Kind.MIG)}
+_HOTPLUG = _of_type(driver.NAME, Kind.HOTPLUG)
+_ANY_OF_OURS = matching.Device({"driver": driver.NAME})
+_OF_ANOTHER_DRIVER = _of_type("gpu.nvidia.com", Kind.WHOLE)
 
 
 def read_kinds(
@@ -34,25 +37,25 @@ def read_kinds(
 
     def kind_of(one: Object) -> Kind:
         device_class = find_class(one.get("deviceClassName", "")) or {"spec": {}}
-        return _kind(selectors_of(device_class["spec"]), selectors_of(one), devices)
+        return classify(selectors_of(device_class["spec"]), selectors_of(one), devices)
 
     return read_requests(spec, kind_of)
 
 
 @lru_cache(maxsize=4096)
-def _kind(of_class: tuple[str, ...], own: tuple[str, ...], devices: frozenset[Device]) -> Kind:
+def classify(of_class: tuple[str, ...], own: tuple[str, ...], devices: frozenset[Device]) -> Kind:
     """The kind of all devices that may match. Selectors that match none today say nothing: their class counts."""
     found = _kinds((*of_class, *own), devices) or _kinds(of_class, devices)
-    has_others = selectors.matches(of_class, _OF_ANOTHER_DRIVER) is not False
-    if not found or (has_others and selectors.matches(own, _ANY_OF_OURS) is False):
+    has_others = matching.matches(of_class, _OF_ANOTHER_DRIVER) is not False
+    if not found or (has_others and matching.matches(own, _ANY_OF_OURS) is False):
         return Kind.OTHER
-    is_ours = selectors.matches((*of_class, *own), _OF_ANOTHER_DRIVER) is not True
+    is_ours = matching.matches((*of_class, *own), _OF_ANOTHER_DRIVER) is not True
     return found.pop() if len(found) == 1 and is_ours else Kind.UNKNOWN
 
 
 def _kinds(expressions: tuple[str, ...], devices: frozenset[Device]) -> set[Kind]:
-    found = {kind for kind, device in _OURS.items() if selectors.matches(expressions, device) is not False}
-    if not found and selectors.matches(expressions, _HOTPLUG):
+    found = {kind for kind, device in _OURS.items() if matching.matches(expressions, device) is not False}
+    if not found and matching.matches(expressions, _HOTPLUG):
         return {Kind.HOTPLUG}
     # `has(device.attributes[…].productName)` is false for a device of which only the kind is known.
-    return found or {device.kind for device in devices if selectors.matches(expressions, device.known)}
+    return found or {device.kind for device in devices if matching.matches(expressions, device.known)}

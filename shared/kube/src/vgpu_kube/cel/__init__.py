@@ -1,0 +1,1 @@
+"""CEL selectors of device classes and requests. Pure."""

@@ -1,0 +1,98 @@
+"""Google's CEL library, with the Kubernetes functions that GPU selectors use. Importing this module loads native code.
+
+The library has no opaque values, so a quantity is a float and a version is bytes. Attributes have neither type.
+
+Source: k8s.io/dynamic-resource-allocation/cel/compile.go and k8s.io/apiserver/pkg/cel/library.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import cache
+
+from cel_expr_python import cel
+from cel_expr_python.ext import ext_bindings, ext_optional, ext_strings
+
+from vgpu_kube.cel.syntax import decode_tree
+from vgpu_kube.quantity import parse_exactly
+
+_VERSION, _QUANTITY = cel.Type.BYTES, cel.Type.DOUBLE
+_NO_KEY = "NOT_FOUND: Key not found in map : "
+
+
+class Program:
+    """A compiled selector. Raises RuntimeError for one that is invalid or uses an undeclared function."""
+
+    def __init__(self, selector: str) -> None:
+        self._expression = _environment().compile(selector)
+        self.tree = decode_tree(self._expression.serialize())
+
+    def run(self, device: Mapping[str, object]) -> bool:
+        """Whether the device matches.
+
+        Raises:
+            KeyError: the selector reads a key that the device lacks.
+            RuntimeError: any other error, or a result that is not a boolean.
+        """
+        result = self._expression.eval(data={"device": device})
+        if result.type() == cel.Type.BOOL:
+            return bool(result.value())
+        error = str(result.value()) if result.type() == cel.Type.ERROR else "the result is not a boolean"
+        if error.startswith(_NO_KEY):
+            raise KeyError(error.removeprefix(_NO_KEY).strip('"'))
+        raise RuntimeError(error)
+
+
+@cache
+def _environment() -> cel.Env:
+    return cel.NewEnv(
+        variables={"device": cel.Type.DYN},
+        extensions=[ext_bindings.ExtBindings(), ext_optional.ExtOptional(), ext_strings.ExtStrings()],
+        functions=[
+            _function("quantity", _overload(_quantity, cel.Type.STRING, is_member=False)),
+            _function("semver", _overload(_semver, cel.Type.STRING, is_member=False)),
+            _comparison("compareTo", lambda one, other: (one > other) - (one < other)),
+            _comparison("isGreaterThan", lambda one, other: one > other),
+            _comparison("isLessThan", lambda one, other: one < other),
+            _function("major", _overload(lambda version: _numbers(version)[0], _VERSION)),
+            _function("minor", _overload(lambda version: _numbers(version)[1], _VERSION)),
+            _function("patch", _overload(lambda version: _numbers(version)[2], _VERSION)),
+        ],
+    )
+
+
+def _comparison(name: str, compare: Callable[..., object]) -> cel.FunctionDecl:
+    """A method that two quantities have, and two versions."""
+    return _function(
+        name,
+        _overload(compare, _QUANTITY, _QUANTITY),
+        _overload(lambda one, other: compare(_numbers(one), _numbers(other)), _VERSION, _VERSION),
+    )
+
+
+def _function(name: str, *overloads: Callable[[str], cel.Overload]) -> cel.FunctionDecl:
+    return cel.FunctionDecl(name, [make(f"{name}_{place}") for place, make in enumerate(overloads)])
+
+
+def _overload(impl: Callable[..., object], *parameters: cel.Type, is_member: bool = True) -> Callable[[str], cel.Overload]:
+    return lambda name: cel.Overload(
+        id=name, return_type=cel.Type.DYN, parameters=list(parameters), is_member=is_member, impl=impl
+    )
+
+
+def _quantity(text: str) -> float:
+    return float(parse_exactly(text, field="quantity"))
+
+
+def _semver(text: str) -> bytes:
+    if ".".join(map(str, _numbers(text.encode()))) != text:
+        raise ValueError(f"{text} is not a valid semantic version")
+    return text.encode()
+
+
+def _numbers(version: bytes) -> tuple[int, ...]:
+    """The parts of a version such as 550.90.7. Pre-releases are not supported: no GPU has such a version."""
+    parts = version.split(b".")
+    if len(parts) != 3 or not all(part.isdigit() for part in parts):
+        raise ValueError(f"{version.decode()} is not of the form MAJOR.MINOR.PATCH")
+    return tuple(map(int, parts))

@@ -1,0 +1,180 @@
+"""Whether a device matches CEL selectors, as the scheduler evaluates them. Pure.
+
+The CEL library is loaded on first use, and may be missing. The selectors that this project writes do not need it.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from functools import cache, lru_cache
+from typing import TYPE_CHECKING, Any
+
+from vgpu_kube.cel.syntax import Expr, paths_read
+from vgpu_kube.quantity import parse_exactly
+from vgpu_state import driver
+
+if TYPE_CHECKING:
+    from vgpu_kube.cel.library import Program
+
+_MAX_PROGRAMS = 256  # one may take 500 KiB
+_MAX_RESULTS = 1 << 15
+_OURS = f"device.attributes['{driver.NAME}']"
+_NO_LIBRARY = "the CEL library is not installed; run `python3 -m pip install cel-expr-python` (see docs/use/why.md#selectors)"
+
+
+@dataclass(frozen=True, eq=False, slots=True)
+class Device:
+    """The variable `device` of a selector."""
+
+    fields: Mapping[str, Any]
+
+    def attribute(self, name: str) -> object:
+        """The value, or None. A name without a domain has that of the driver."""
+        domain, _, short = name.rpartition("/")
+        return self.fields.get("attributes", {}).get(domain or self.fields["driver"], {}).get(short)
+
+
+@dataclass(frozen=True, slots=True)
+class MissingKey:
+    """The selector reads an attribute or capacity that the device lacks. For the scheduler, this is an error."""
+
+    key: str
+
+
+@dataclass(frozen=True, slots=True)
+class Unknown:
+    """The scheduler's result cannot be predicted."""
+
+    reason: str
+
+
+Result = bool | MissingKey | Unknown
+
+
+def read_device(driver_name: str, document: Mapping[str, Any]) -> Device:
+    """A device of a ResourceSlice."""
+    attributes = {name: _value(typed) for name, typed in (document.get("attributes") or {}).items()}
+    capacity = {name: _amount(one["value"]) for name, one in (document.get("capacity") or {}).items()}
+    return Device(
+        {
+            "driver": driver_name,
+            "allowMultipleAllocations": bool(document.get("allowMultipleAllocations")),
+            "attributes": _by_domain(driver_name, attributes),
+            "capacity": _by_domain(driver_name, capacity),
+        }
+    )
+
+
+def class_selector(device_type: str) -> str:
+    """The selector of our DeviceClass for this type."""
+    return f"device.driver == '{driver.NAME}' && {_OURS}.type == '{device_type}'"
+
+
+def minor_selector(operator: str, minor: int) -> str:
+    """The selector that pins (`==`) or excludes (`!=`) a GPU of a node."""
+    return f"{_OURS}.minor {operator} {minor}"
+
+
+def evaluate(selectors: Iterable[str], device: Device) -> Result:
+    """The first result that is not true: the scheduler stops there too."""
+    return next((result for one in selectors if (result := _with_empty_domains(one, device)) is not True), True)
+
+
+def matches(selectors: Iterable[str], device: Device) -> bool | None:
+    """Whether a device, which may be only partly known, matches. None if that is unknown; but `false && unknown` is false."""
+    found = [_evaluate(selector, device) for selector in selectors]
+    if False in found:
+        return False
+    return True if all(one is True for one in found) else None
+
+
+def tree_of(selector: str) -> Expr:
+    """The syntax tree. It is empty for our own selectors, and for those that cannot be evaluated."""
+    program = None if selector in _own_selectors() else _compile(selector)
+    return Expr("other") if program is None or isinstance(program, Unknown) else program.tree
+
+
+def _value(typed: Mapping[str, Any]) -> object:
+    value = typed["version"].encode() if "version" in typed else next(iter(typed.values()), None)
+    return sys.intern(value) if isinstance(value, str) else value
+
+
+@lru_cache(maxsize=1024)
+def _amount(text: str) -> float:
+    return float(parse_exactly(str(text), field="capacity"))
+
+
+def _by_domain(driver_name: str, values: Mapping[str, object]) -> dict[str, dict[str, object]]:
+    found: defaultdict[str, dict[str, object]] = defaultdict(dict)
+    for name, value in values.items():
+        domain, _, short = name.rpartition("/")
+        found[sys.intern(domain or driver_name)][sys.intern(short)] = value
+    return dict(found)
+
+
+@cache
+def _own_selectors() -> dict[str, tuple[str, str, object]]:
+    """The attribute, operator and value of each selector that we write."""
+    return {
+        **{class_selector(one): ("type", "==", one) for one in ("vgpu", "gpu", "mig", driver.HOTPLUG_DEVICE)},
+        **{minor_selector(operator, one): ("minor", operator, one) for operator in ("==", "!=") for one in range(256)},
+    }
+
+
+def _with_empty_domains(selector: str, device: Device) -> Result:
+    """In Kubernetes, an unknown domain is an empty map, although `in` does not find it."""
+    result, fields = _evaluate(selector, device), device.fields
+    if not isinstance(result, MissingKey):
+        return result
+    lacking = [part for part, domain in _domains(selector) if domain == result.key and domain not in fields[part]]
+    added = {part: {**fields[part], result.key: {}} for part in lacking}
+    return _with_empty_domains(selector, Device({**fields, **added})) if added else result
+
+
+def _evaluate(selector: str, device: Device) -> Result:
+    if (own := _own_selectors().get(selector)) is None:
+        return _run(selector, device)
+    name, operator, wanted = own
+    if name == "type" and device.fields["driver"] != driver.NAME:
+        return False
+    value = device.attribute(f"{driver.NAME}/{name}")
+    return MissingKey(name) if value is None else (value == wanted) == (operator == "==")
+
+
+@lru_cache(maxsize=_MAX_RESULTS)  # a result takes 20 µs, and some claims are created again and again
+def _run(selector: str, device: Device) -> Result:
+    program = _compile(selector)
+    if isinstance(program, Unknown):
+        return program
+    try:
+        return program.run(device.fields)
+    except RuntimeError as error:
+        return Unknown(f"CEL reports: {error}")
+    except KeyError as error:
+        return MissingKey(error.args[0])
+
+
+@lru_cache(maxsize=_MAX_PROGRAMS)
+def _domains(selector: str) -> set[tuple[str, str]]:
+    return {(path[0], path[1]) for path in paths_read(tree_of(selector)) if path[1:] and path[0] in ("attributes", "capacity")}
+
+
+@lru_cache(maxsize=_MAX_PROGRAMS)
+def _compile(selector: str) -> Program | Unknown:
+    try:
+        from vgpu_kube.cel.library import Program
+    except ImportError:
+        return Unknown(_NO_LIBRARY)
+    try:
+        program = Program(selector)
+        nodes = list(program.tree.walk())
+    except RuntimeError as error:
+        return Unknown(f"CEL reports: {str(error).splitlines()[0]}")
+    # Such a selector could take seconds, during which the webhook would serve nobody else.
+    loops = sum(one.form == "loop" for one in nodes)
+    if loops > 1 or (loops and any(one.calls("matches", "split") for one in nodes)):
+        return Unknown("it has several loops, or a loop and `matches` or `split`")
+    return program

@@ -1,0 +1,42 @@
+"""The size of the devices that a request can get, which a budget is charged until the allocation. Pure."""
+
+from __future__ import annotations
+
+from functools import lru_cache, reduce
+
+from vgpu_kube.budgets import Amount
+from vgpu_kube.mig import compute_percent
+from vgpu_kube.requests.asked import Asked, Kind
+from vgpu_kube.requests.hardware import Device, Hardware, Node
+from vgpu_kube.requests.limits import WHOLE_PERCENT
+
+
+def largest(kind: Kind, selectors: tuple[str, ...], hardware: Hardware) -> tuple[Amount, int]:
+    """The largest matching device, and the most matching devices of a node: 0 if no GPU is known.
+
+    Selectors that match no GPU today may match a future one, so all GPUs count then.
+    """
+    nodes = frozenset(hardware.nodes)
+    if (found := _largest(selectors, kind, nodes, hardware.pinned(selectors)))[1]:
+        return found
+    found = _largest((), kind, nodes, hardware.devices)
+    # A future MIG device has no more than a whole GPU.
+    return found if found[1] or kind is not Kind.MIG else _largest((), Kind.WHOLE, nodes, hardware.devices)
+
+
+def has_fixed_size(asked: Asked) -> bool:
+    """Whether the request takes the same of whichever GPU it gets."""
+    return asked.kind is Kind.SHARE and asked.count > 0 and asked.memory is not None and asked.cores is not None
+
+
+def size_of(device: Device) -> Amount:
+    cores = min(device.cores_percent, WHOLE_PERCENT)
+    if device.kind is Kind.MIG:
+        cores = compute_percent(str(device.attributes.get("profile")), str(device.attributes.get("productName")))
+    return Amount(memory_bytes=device.memory_bytes, cores_percent=cores)
+
+
+@lru_cache(maxsize=1024)
+def _largest(selectors: tuple[str, ...], kind: Kind, nodes: frozenset[Node], among: frozenset[Device]) -> tuple[Amount, int]:
+    matching = {one for one in among if kind in (one.kind, Kind.UNKNOWN) and one.may_match(selectors)}
+    return reduce(Amount.or_more, map(size_of, matching), Amount()), max((len(node & matching) for node in nodes), default=0)

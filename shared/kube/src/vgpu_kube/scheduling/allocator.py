@@ -1,0 +1,151 @@
+"""Searches the devices of one node for an allocation of a pod's claims, by the scheduler's rules. Pure.
+
+Source: k8s.io/dynamic-resource-allocation, structured/internal/incubating/allocator_incubating.go.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+
+from vgpu_kube.scheduling.capacity import ZERO, Amounts, consumption
+from vgpu_kube.scheduling.claims import Allocation, Claim, Request
+from vgpu_kube.scheduling.devices import Device, DeviceId
+from vgpu_kube.scheduling.nodes import untolerated
+
+MAX_DEVICES = 32  # of one claim
+DISTINCT_DEVICES_SINCE = (1, 36)  # older schedulers can allocate a shared device to one request several times
+_MAX_STEPS = 50_000
+
+
+class Undecided(Exception):
+    """Raised where the scheduler's result cannot be predicted. The message says why."""
+
+
+class Usage:
+    """What is allocated on a node."""
+
+    def __init__(self, allocations: Iterable[Allocation]) -> None:
+        self.consumed: defaultdict[DeviceId, list[Amounts]] = defaultdict(list)
+        for one in allocations:
+            self.consumed[one.device].append(one.consumed)
+
+    def free(self, device: Device, capacity: str) -> Decimal:
+        """What is left of a capacity of a shared device."""
+        return device.capacities[capacity].total - sum(one.get(capacity, ZERO) for one in self.consumed[device.id])
+
+    def has_counters(self, device: Device) -> bool:
+        """Whether the pool's counters allow one more allocation. A shared device consumes them only once."""
+        if not device.counters or (device.is_shared and self.consumed[device.id]):
+            return True
+        users = [device, *(one for one in device.pool.devices if self.consumed[one.id] and one.overlaps(device))]
+        totals = device.pool.counters
+        return all(sum(one.counters.get(name, ZERO) for one in users) <= totals.get(name, ZERO) for name in device.counters)
+
+
+def allocate(
+    claims: Sequence[Claim], devices: Sequence[Device], allocations: Iterable[Allocation], *, repeats_devices: bool = False
+) -> list[Device] | None:
+    """Devices that satisfy all claims at once, or None. A device on which a selector fails counts as not matching.
+
+    Raises:
+        Undecided: the search is too long, or the scheduler would abort it.
+    """
+    search = _Search(devices, Usage(allocations), stride=0 if repeats_devices else 1)
+    requests = [(number, alternatives) for number, claim in enumerate(claims) for alternatives in claim]
+    # Without this, the search would try every combination of the requests before one that can never fit.
+    if len(requests) > 1 and not all(any(map(search.has_enough, alternatives)) for _, alternatives in requests):
+        return None
+    return [one.device for one in search.chosen] if search.place(requests) else None
+
+
+@dataclass(frozen=True, slots=True)
+class _Choice:
+    claim: int
+    request: Request
+    device: Device
+
+
+_Requests = Sequence[tuple[int, Sequence[Request]]]
+_Candidates = Sequence[tuple[Device, Amounts]]
+
+
+class _Search:
+    """Backtracking. `stride` is 0 if a request can get the same device again."""
+
+    def __init__(self, devices: Sequence[Device], usage: Usage, *, stride: int) -> None:
+        self.chosen: list[_Choice] = []
+        self._devices = [one for one in devices if not one.pool.missing_slices]
+        self._usage = usage
+        self._stride = stride
+        self._steps = 0
+
+    def has_enough(self, request: Request) -> bool:
+        available = sum(self._is_available(_Choice(0, request, one), consumed) for one, consumed in self._candidates(request))
+        return available >= max(request.asked.count * self._stride, 1)
+
+    def place(self, requests: _Requests) -> bool:
+        if not requests:
+            return True
+        claim, alternatives = requests[0]
+        for request in alternatives:
+            candidates = self._candidates(request)
+            count = request.asked.count or len(candidates)
+            if request.asked.count:
+                candidates = [one for one in candidates if self._is_available(_Choice(claim, request, one[0]), one[1])]
+            limit = MAX_DEVICES - sum(one.claim == claim for one in self.chosen)
+            if 0 < count <= limit and self._choose(request, candidates, count, requests):
+                return True
+        return False
+
+    def _candidates(self, request: Request) -> _Candidates:
+        sized = ((one, consumption(request.capacity, one.capacities)) for one in request.select(self._devices))
+        return [(one, consumed) for one, consumed in sized if consumed is not None]
+
+    def _choose(self, request: Request, candidates: _Candidates, count: int, requests: _Requests) -> bool:
+        if not count:
+            return self.place(requests[1:])
+        stride = self._stride if request.asked.count else 1
+        for index in range(len(candidates) - (count - 1) * stride):
+            device, consumed = candidates[index]
+            choice = _Choice(requests[0][0], request, device)
+            if self._is_available(choice, consumed) and self._meets_constraints(choice):
+                self.chosen.append(choice)
+                self._usage.consumed[device.id].append(consumed)
+                if self._choose(request, candidates[index + stride :], count - 1, requests):
+                    return True
+                self._usage.consumed[device.id].pop()
+                self.chosen.pop()
+        return False
+
+    def _is_available(self, choice: _Choice, consumed: Amounts) -> bool:
+        """Admin access ignores other claims on an exclusive device, but needs capacity and counters like any request."""
+        self._steps += 1
+        if self._steps > _MAX_STEPS:
+            raise Undecided("its requests have too many combinations of devices")
+        device = choice.device
+        if device.is_shared:
+            is_free = all(value <= self._usage.free(device, name) for name, value in consumed.items())
+        elif choice.request.asked.has_admin_access:
+            is_free = not any(one.claim == choice.claim and one.device is device for one in self.chosen)
+        else:
+            is_free = not self._usage.consumed[device.id]
+        return is_free and not untolerated(device.taints, choice.request.tolerations) and self._usage.has_counters(device)
+
+    def _meets_constraints(self, choice: _Choice) -> bool:
+        for constraint in choice.request.constraints:
+            value = choice.device.known.attribute(constraint.attribute)
+            if isinstance(value, list):
+                raise Undecided(f"a constraint uses the list attribute {constraint.attribute}")
+            bound = (one.device for one in self.chosen if one.claim == choice.claim and constraint in one.request.constraints)
+            equal = (one.known.attribute(constraint.attribute) == value for one in bound)
+            if value is None or (any(equal) if constraint.is_distinct else not all(equal)):
+                if not choice.request.asked.count:
+                    raise Undecided(
+                        f"request {choice.request.asked.request} has allocationMode All, and a device of {choice.device.node} "
+                        f"violates the constraint on {constraint.attribute}; the scheduler treats that as an error"
+                    )
+                return False
+        return True

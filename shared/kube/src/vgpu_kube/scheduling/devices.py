@@ -1,0 +1,100 @@
+"""ResourceSlices and DeviceTaintRules → the devices that the scheduler considers on each node. Pure.
+
+Source: k8s.io/dynamic-resource-allocation, structured/internal/incubating/pools_incubating.go and resourceslice/tracker.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from decimal import Decimal
+from functools import lru_cache
+from typing import NamedTuple
+
+from vgpu_kube.cel import matching
+from vgpu_kube.requests.asked import Object
+from vgpu_kube.scheduling.capacity import Capacity, amount, read_capacity
+
+Counters = Mapping[tuple[str, str], Decimal]
+"""Amounts by counter set and counter."""
+
+
+class DeviceId(NamedTuple):
+    driver: str
+    pool: str
+    device: str
+
+
+@dataclass(eq=False, slots=True, kw_only=True)
+class Pool:
+    """One generation of a pool. The scheduler ignores it while slices are missing."""
+
+    missing_slices: int
+    devices: list[Device] = field(default_factory=list)
+    counters: dict[tuple[str, str], Decimal] = field(default_factory=dict)
+
+
+@dataclass(eq=False, slots=True, kw_only=True)
+class Device:
+    """A published device. `node` is empty if its slice is not bound to one node. It consumes `counters` while it is in use."""
+
+    id: DeviceId
+    node: str
+    pool: Pool = field(repr=False)
+    is_shared: bool
+    capacities: Mapping[str, Capacity]
+    counters: Counters
+    taints: tuple[Object, ...]
+    known: matching.Device
+
+    def overlaps(self, other: Device) -> bool:
+        """Whether allocating one can make the other unavailable."""
+        return self is other or (self.pool is other.pool and not self.counters.keys().isdisjoint(other.counters))
+
+
+def read_devices(slices: Iterable[Object], taint_rules: Sequence[Object] = ()) -> dict[str, list[Device]]:
+    """The devices of each pool's newest generation, by node."""
+    pools: defaultdict[tuple[str, str], dict[int, Pool]] = defaultdict(dict)
+    for spec in (one["spec"] for one in slices):
+        generations = pools[spec["driver"], spec["pool"]["name"]]
+        pool = generations.setdefault(spec["pool"].get("generation", 0), Pool(missing_slices=spec["pool"]["resourceSliceCount"]))
+        pool.missing_slices -= 1
+        pool.devices += [_device(spec, one, pool, taint_rules) for one in spec.get("devices") or ()]
+        pool.counters.update(_counters(json.dumps(spec.get("sharedCounters")), "name"))
+    found: defaultdict[str, list[Device]] = defaultdict(list)
+    for generations in pools.values():
+        for device in generations[max(generations)].devices:
+            found[device.node].append(device)
+    return dict(sorted(found.items()))
+
+
+def _device(spec: Object, document: Object, pool: Pool, taint_rules: Sequence[Object]) -> Device:
+    name = DeviceId(spec["driver"], spec["pool"]["name"], document["name"])
+    ruled = [rule["spec"]["taint"] for rule in taint_rules if _selects(rule["spec"].get("deviceSelector"), name)]
+    return Device(
+        id=name,
+        node=spec.get("nodeName", ""),
+        pool=pool,
+        is_shared=bool(document.get("allowMultipleAllocations")),
+        capacities=_capacities(json.dumps(document.get("capacity"))),
+        counters=_counters(json.dumps(document.get("consumesCounters")), "counterSet"),
+        taints=(*(document.get("taints") or ()), *ruled),
+        known=matching.read_device(spec["driver"], document),
+    )
+
+
+def _selects(selector: Object | None, name: DeviceId) -> bool:
+    return selector is not None and all(selector.get(key, value) == value for key, value in name._asdict().items())
+
+
+@lru_cache(maxsize=1024)  # equal devices share these values, which saves most of the memory in a large cluster
+def _capacities(text: str) -> Mapping[str, Capacity]:
+    return {name: read_capacity(one) for name, one in (json.loads(text) or {}).items()}
+
+
+@lru_cache(maxsize=1024)
+def _counters(text: str, set_key: str) -> Counters:
+    sets = json.loads(text) or ()
+    return {(one[set_key], name): amount(value["value"]) for one in sets for name, value in one["counters"].items()}

@@ -1,0 +1,85 @@
+"""On which nodes a pod may run, apart from its GPUs: labels, affinity, taints, and nodes that are cordoned. Pure.
+
+Source: Kubernetes' documentation, "Assigning Pods to Nodes" and "Taints and Tolerations".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from vgpu_kube.requests.asked import Object
+
+_KEEPING_AWAY = ("NoSchedule", "NoExecute")
+
+
+def obstacle(pod: Object, node: Object) -> str | None:
+    """Why the pod may not run on the node, such as "it is cordoned". None if it may."""
+    labels, spec = node["metadata"].get("labels") or {}, node.get("spec") or {}
+    tolerations = pod["spec"].get("tolerations") or ()
+    if spec.get("unschedulable") and not any(_tolerates(one, _CORDONED) for one in tolerations):
+        return "it is cordoned"
+    for name, value in (pod["spec"].get("nodeSelector") or {}).items():
+        if labels.get(name) != value:
+            return f"it lacks the label {name}={value} of the pod's nodeSelector"
+    if taints := untolerated(spec.get("taints") or (), tolerations):
+        value = f"={taints[0]['value']}" if taints[0].get("value") else ""
+        return f"the pod does not tolerate its taint {taints[0]['key']}{value}"
+    affinity = (pod["spec"].get("affinity") or {}).get("nodeAffinity") or {}
+    if not selects_node(affinity.get("requiredDuringSchedulingIgnoredDuringExecution"), node):
+        return "the pod's node affinity excludes it"
+    return None
+
+
+def untolerated(taints: Iterable[Object], tolerations: Sequence[Object]) -> list[Object]:
+    """The taints of a node or device that prevent scheduling."""
+    return [one for one in taints if one.get("effect") in _KEEPING_AWAY and not any(_tolerates(by, one) for by in tolerations)]
+
+
+def selects_node(selector: Object | None, node: Object) -> bool:
+    """Whether a NodeSelector allows the node. None allows all."""
+    terms, metadata = (selector or {}).get("nodeSelectorTerms"), node["metadata"]
+    return not terms or any(_matches(term, metadata["name"], metadata.get("labels") or {}) for term in terms)
+
+
+def selects_labels(selector: Object, labels: Object) -> bool:
+    """Whether a LabelSelector matches."""
+    by_expression = (_holds(one, labels.get(one["key"])) for one in selector.get("matchExpressions") or ())
+    return all(labels.get(key) == value for key, value in (selector.get("matchLabels") or {}).items()) and all(by_expression)
+
+
+_CORDONED: Object = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
+
+
+def _tolerates(toleration: Object, taint: Object) -> bool:
+    if toleration.get("effect") not in (None, "", taint["effect"]) or toleration.get("key") not in (None, "", taint["key"]):
+        return False
+    return toleration.get("operator") == "Exists" or toleration.get("value", "") == taint.get("value", "")
+
+
+def _matches(term: Object, name: str, labels: Object) -> bool:
+    by_label = [_holds(one, labels.get(one["key"])) for one in term.get("matchExpressions") or ()]
+    by_field = [_holds(one, name) for one in term.get("matchFields") or ()]
+    return bool(by_label or by_field) and all([*by_label, *by_field])
+
+
+def _holds(expression: Object, value: str | None) -> bool:
+    values: Sequence[str] = expression.get("values") or ()
+    match expression["operator"]:
+        case "In":
+            return value in values
+        case "NotIn":
+            return value not in values
+        case "Exists":
+            return value is not None
+        case "DoesNotExist":
+            return value is None
+        case operator:
+            return _is_number(value) and _is_number(values[0]) and _compares(operator, int(value or 0), int(values[0]))
+
+
+def _compares(operator: str, value: int, limit: int) -> bool:
+    return value > limit if operator == "Gt" else value < limit
+
+
+def _is_number(text: str | None) -> bool:
+    return text is not None and text.removeprefix("-").isdecimal()

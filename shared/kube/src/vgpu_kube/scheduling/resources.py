@@ -1,0 +1,37 @@
+"""What a pod requests of a node's allocatable resources, including extended resources. Pure.
+
+Source: k8s.io/component-helpers, resource.PodRequests.
+"""
+
+from __future__ import annotations
+
+from decimal import Decimal
+
+from vgpu_kube.requests.asked import Object
+from vgpu_kube.scheduling.capacity import ZERO, Amounts, read_amounts
+
+
+def pod_requests(pod: Object) -> Amounts:
+    """The amounts above 0, and one of `pods`. Init containers run one at a time, but sidecars keep running."""
+    spec = pod["spec"]
+    running: Amounts = {}
+    phases = []
+    for one in spec.get("initContainers") or ():
+        phases.append(_add(running, _requests(one)))
+        if one.get("restartPolicy") == "Always":
+            running = phases[-1]
+    for one in spec.get("containers") or ():
+        running = _add(running, _requests(one))
+    phases.append(running)
+    peak = {name: max(one.get(name, ZERO) for one in phases) for phase in phases for name in phase}
+    total = _add(peak | read_amounts((spec.get("resources") or {}).get("requests")), read_amounts(spec.get("overhead")))
+    return {name: value for name, value in total.items() if value} | {"pods": Decimal(1)}
+
+
+def _requests(container: Object) -> Amounts:
+    resources = container.get("resources") or {}
+    return read_amounts(resources.get("limits")) | read_amounts(resources.get("requests"))
+
+
+def _add(one: Amounts, other: Amounts) -> Amounts:
+    return {name: one.get(name, ZERO) + other.get(name, ZERO) for name in {**one, **other}}
