@@ -145,11 +145,14 @@ def test_gke_has_the_driver_in_its_own_directory_and_the_device_nodes_in_dev(ove
     assert _env(pods["vgpu-device-plugin"]).items() >= {"NVIDIA_DRIVER_ROOT": root, "NVIDIA_DEV_ROOT": "/"}.items()
 
 
-def test_the_documented_overlay_sets_directories_of_the_users_own(overlay: Path) -> None:
-    page = (ROOT / "docs/operate/distributions.md").read_text().partition("## Other directories")[2]
-    example = yaml.safe_load(page.partition("```yaml\n")[2].partition("```")[0])
+def test_the_directory_components_read_a_config_map_of_the_user(overlay: Path) -> None:
+    paths = {
+        "name": "vgpu-node-paths",
+        "options": {"annotations": {"config.kubernetes.io/local-config": "true"}},
+        "literals": ["kubeletDir=/data/kubelet", "driverRoot=/opt/nvidia", "managerDir=/var/lib/vgpu-manager"],
+    }
 
-    objects = _render(overlay, [Path(one).name for one in example.pop("components")], **example)
+    objects = _render(overlay, ["kubelet-dir", "driver-root", "manager-dir"], configMapGenerator=[paths])
 
     assert _host_paths(objects) >= {"/data/kubelet/plugins_registry", "/opt/nvidia", "/var/lib/vgpu-manager"}
 

@@ -1,5 +1,5 @@
 # For a driver that is installed in a directory of its own, with its device nodes in /dev. Takes the directory from the key
-# driverRoot of the ConfigMap vgpu-node-paths: docs/operate/distributions.md has an example. List it after the components that add
+# driverRoot of the ConfigMap vgpu-node-paths: see docs/reference/components.md. List it after the components that add
 # pods or volumes.
 #
 # components/site includes this component, and disables it with the annotation driverRoot=unset.

@@ -1,5 +1,5 @@
 # For a kubelet whose --root-dir is not /var/lib/kubelet. Takes the directory from the key kubeletDir of the ConfigMap
-# vgpu-node-paths: docs/operate/distributions.md has an example. List it after the components that add pods or volumes.
+# vgpu-node-paths: see docs/reference/components.md. List it after the components that add pods or volumes.
 #
 # device-plugin is not changed: kubelet uses /var/lib/kubelet/device-plugins whatever its root directory is.
 #

@@ -1,5 +1,5 @@
 # For nodes whose /etc is read-only or does not survive a reboot. Moves the host's /etc/vgpu-manager to the directory in the key
-# managerDir of the ConfigMap vgpu-node-paths: docs/operate/distributions.md has an example. List it after the components that add
+# managerDir of the ConfigMap vgpu-node-paths: see docs/reference/components.md. List it after the components that add
 # pods or volumes.
 #
 # components/site includes this component, and disables it with the annotation managerDir=unset.
