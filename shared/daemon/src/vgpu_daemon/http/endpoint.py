@@ -31,6 +31,7 @@ from vgpu_daemon.http.connection import Answer
 from vgpu_daemon.http.server import PROBES, HttpServer, Page, PublicHttpServer
 from vgpu_daemon.kernel.host_directories import HostDirectories, Needed
 from vgpu_daemon.run import BadUsage, StartFailed
+from vgpu_state import __version__
 
 _log = structlog.get_logger()
 
@@ -88,6 +89,7 @@ class Endpoint:
         Gauge("vgpu_ready", "1 while /readyz returns ok, otherwise 0", registry=metrics).set_function(
             lambda: self._ready() is None
         )
+        Gauge("vgpu_build_info", "Always 1, with the version", ["version"], registry=metrics).labels(__version__).set(1)
         self._debug = debug
 
     @asynccontextmanager
