@@ -40,6 +40,7 @@ def test_gpus_are_found_in_what_dra_plugin_publishes(form: str) -> None:
         model="NVIDIA H100 80GB HBM3",
         memory_bytes=81559 << 20,
         cores_percent=100,
+        whole_bytes=81559 << 20,
     )
 
 

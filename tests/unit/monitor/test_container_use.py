@@ -192,7 +192,7 @@ def test_a_mig_device_has_its_size_as_limit_and_its_own_processes() -> None:
 
     for devices, part in (
         (listed("gpu-3-mig-19-2-1"), expected),
-        (listed(plugin=MIG.uuid), replace(expected, device=MIG.uuid, claim="")),
+        (listed(plugin=MIG.uuid), replace(expected, device=MIG.uuid, claim="", resource="nvidia.com/gpu")),
     ):
         ((shown,),) = (one.parts for one in containers(claim, gpus=gpus, listed=(devices,), names={RUNTIME_ID: TRAIN}))
         assert shown == part
@@ -201,7 +201,7 @@ def test_a_mig_device_has_its_size_as_limit_and_its_own_processes() -> None:
 def test_a_gpu_of_a_device_plugin_is_shown_by_its_uuid() -> None:
     ((part,),) = (one.parts for one in containers(listed=(listed(plugin=f"{gpu_uuid(2)}::0"),), names=None))
 
-    assert part == PartUse(gpu_uuid=gpu_uuid(2), device=gpu_uuid(2))
+    assert part == PartUse(gpu_uuid=gpu_uuid(2), device=gpu_uuid(2), resource="nvidia.com/gpu", replicas=1)
 
 
 def test_a_share_is_shown_by_what_kubelet_says_only_if_nobody_binds_it() -> None:

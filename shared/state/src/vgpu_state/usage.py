@@ -22,6 +22,7 @@ class GpuUse:
 
     What is given is what claims and pods have of it, also while nothing of them runs. `memory_used_bytes` is all that is in use,
     also by processes that are in no container. `memory_bytes` is the total, and 0 if NVML reports none, as for unified memory.
+    `mig_memory_bytes` is the total of its `mig_devices`.
     """
 
     index: int
@@ -36,6 +37,8 @@ class GpuUse:
     temperature_celsius: int | None = None
     power_watts: int | None = None
     faults: tuple[str, ...] = ()
+    mig_devices: int = 0
+    mig_memory_bytes: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,7 +50,8 @@ class PartUse:
     `virtual_memory_used_bytes` is the part of the memory that is not on the GPU. `at_limit_s` counts the seconds in which
     the container used at least 95 % of its memory or compute limit, as far as the monitor saw them. A restart of the container
     does not reset it. `extensions` are the claims that were added to the running container; the limits include them until they
-    are deleted. For an attached GPU, `claim` is the container's hotplug claim.
+    are deleted. For an attached GPU, `claim` is the container's hotplug claim. `resource` is the device plugin's resource, and
+    `replicas` how many time-sliced or MPS replicas of the device the container has. The limits of MPS are not known.
     """
 
     gpu_uuid: str
@@ -61,6 +65,8 @@ class PartUse:
     processes: int | None = None
     at_limit_s: int = 0
     extensions: tuple[str, ...] = ()
+    resource: str = ""
+    replicas: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -122,6 +128,8 @@ def _gpu(doc: Mapping[str, Any]) -> GpuUse:
         temperature_celsius=_known(doc, "temperature_celsius"),
         power_watts=_known(doc, "power_watts"),
         faults=tuple(jsonshape.texts(doc, "faults")),
+        mig_devices=_known(doc, "mig_devices") or 0,
+        mig_memory_bytes=_known(doc, "mig_memory_bytes") or 0,
     )
 
 
@@ -148,6 +156,8 @@ def _part(doc: Mapping[str, Any]) -> PartUse:
         processes=_known(doc, "processes"),
         at_limit_s=jsonshape.whole(doc, "at_limit_s"),
         extensions=tuple(jsonshape.texts(doc, "extensions")) if "extensions" in doc else (),
+        resource=jsonshape.text(doc, "resource") if "resource" in doc else "",
+        replicas=_known(doc, "replicas") or 0,
     )
 
 

@@ -1,17 +1,33 @@
-"""Amounts as people read them. One that is not known is a question mark."""
+"""Parses amounts, and formats them for people. One that is not known is a question mark."""
 
 from __future__ import annotations
 
-from vgpu_kube import quantity
+from functools import lru_cache
+
+from vgpu_kube import quantity as quantities
+from vgpu_state.errors import MalformedInput
 
 UNKNOWN = "?"
 
 
+@lru_cache(maxsize=1024)
+def quantity(value: str | int) -> int:
+    """A quantity as a whole number. 0 for one that is malformed."""
+    try:
+        return quantities.parse_quantity(str(value), field="")
+    except MalformedInput:
+        return 0
+
+
 def shown_gib(amount_bytes: int | None) -> str:
     """An amount of memory, such as "79.6 GiB"."""
-    return UNKNOWN if amount_bytes is None else quantity.shown_gib(amount_bytes)
+    return UNKNOWN if amount_bytes is None else quantities.shown_gib(amount_bytes)
 
 
 def shown_percent(percent: int | None) -> str:
     """A part of the compute of a GPU, such as "30 %"."""
     return UNKNOWN if percent is None else f"{percent} %"
+
+
+def shown_replicas(count: int) -> str:
+    return "1 replica" if count == 1 else f"{count} replicas"

@@ -11,6 +11,9 @@ from pathlib import Path
 from typing import NoReturn
 
 from vgpu_kubectl.api import Api, open_api
+from vgpu_kubectl.arguments.order import normalize
+from vgpu_kubectl.arguments.pod_lookup import find_pod
+from vgpu_kubectl.arguments.selection import namespace_filter
 from vgpu_kubectl.commands.answer import Answer
 from vgpu_kubectl.commands.parser import OF_A_NODE_TOO, cluster_parser, kubectl_flags, node_parser
 from vgpu_kubectl.commands.source import ApiSource, Source
@@ -47,18 +50,42 @@ def main() -> NoReturn:
 
 def _run(arguments: list[str]) -> int:
     if _is_on_node(sys.argv):
-        options = node_parser().parse_args([one for one in arguments if one != _NODE_OPTION])
+        options = _parse(node_parser(), [one for one in arguments if one != _NODE_OPTION])
         from vgpu_kubectl.node.source import NodeSource
 
-        return _answer(options, NodeSource(manager_dir=options.manager_dir, run_dir=options.run_dir))
+        namespace = namespace_filter(options)
+        return _answer(options, NodeSource(manager_dir=options.manager_dir, run_dir=options.run_dir, namespace=namespace))
     if Path(sys.argv[0]).name == _COMPLETION_PROGRAM:
         from vgpu_kubectl.commands import completion
 
         sys.stdout.write(printable("\n".join([*completion.complete(arguments), ""])))
         return _GOOD
-    options = cluster_parser().parse_args(arguments)
+    options = _parse(cluster_parser(), arguments)
+    return _run_version(options) if options.command == "version" else _run_on_cluster(options)
+
+
+def _parse(parser: argparse.ArgumentParser, arguments: list[str]) -> argparse.Namespace:
+    return parser.parse_args(normalize(arguments, parser))
+
+
+def _run_version(options: argparse.Namespace) -> int:
+    """Like kubectl, prints the client's version even if the cluster is unreachable."""
+    from vgpu_kubectl.installation.version import client_version
+
+    if options.client:
+        return _print(client_version(), options)
+    try:
+        return _run_on_cluster(options)
+    except ApiFailed:
+        _print(client_version(), options)
+        raise
+
+
+def _run_on_cluster(options: argparse.Namespace) -> int:
     namespace = options.namespace if getattr(options, "is_namespace_explicit", True) else ""
     with open_api(kubectl_flags(options), namespace=namespace or "") as api:
+        if options.command in ("why", "describe"):
+            api.namespace, options.pod = find_pod(options, api)
         return _answer(options, ApiSource(api) if options.command in OF_A_NODE_TOO else api)
 
 
@@ -69,10 +96,13 @@ def _is_on_node(argv: list[str]) -> bool:
 def _answer(options: argparse.Namespace, asked: Api | Source) -> int:
     """Runs the command, which is the function of its name in `options.module`. Its users wait, so no other is imported."""
     run = getattr(import_module(options.module), options.command)
-    console = Printer()
     if options.watch:
-        watch(lambda: run(options, asked), console)
-    answer: Answer = run(options, asked)
+        watch(lambda: run(options, asked), Printer())
+    return _print(run(options, asked), options)
+
+
+def _print(answer: Answer, options: argparse.Namespace) -> int:
+    console = Printer()
     if options.output:
         sys.stdout.write(answer.encode(options.output))
     else:

@@ -1,6 +1,6 @@
 """Kubernetes' documents → the GPUs of the cluster, with the pods that have a part of them. Pure.
 
-Only GPUs that dra-plugin offers are told one by one. Of GPUs that pods get as `nvidia.com/gpu` the API server knows only how many
+Only GPUs that dra-plugin offers are told one by one. Of the devices of a device plugin the API server knows only how many
 a node has; `use` has the others.
 """
 
@@ -11,7 +11,19 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from vgpu_kubectl.documents import Given, Offered, Place, asked_classic, read_claims, read_nodes, read_slices
+from vgpu_kube.share_size import LEAST_MEMORY_BYTES
+from vgpu_kubectl.devices import plugin_resources
+from vgpu_kubectl.documents import (
+    CLASSIC,
+    Given,
+    NodeResources,
+    Offered,
+    Place,
+    is_whole_gpu,
+    read_claims,
+    read_nodes,
+    read_slices,
+)
 
 Object = dict[str, Any]
 
@@ -25,7 +37,8 @@ class Holder:
     """Pods that have a part of a GPU by one claim. None of them if the claim waits for its pod.
 
     `memory_bytes` and `cores_percent` are what they may use together, and the other two what they use now, None if that is not
-    known. `device` is what they have it by, such as "vgpu-3". `claim` is empty if they have it as `nvidia.com/gpu`.
+    known. `device` is what they have it by, such as "vgpu-3". `claim` is empty if they have it from a device plugin, as
+    `resource`. With time-slicing or MPS they hold `replicas` of the device, and the amounts are those of the whole device.
 
     The amounts include the claims in `extensions`. On an attached GPU, `claim` is the first of these.
     """
@@ -40,6 +53,8 @@ class Holder:
     memory_used_bytes: int | None = None
     compute_used_percent: int | None = None
     extensions: tuple[str, ...] = ()
+    resource: str = ""
+    replicas: int = 0
 
     @property
     def claims(self) -> frozenset[tuple[str, str]]:
@@ -74,11 +89,11 @@ class Gpu:
 
     @property
     def given_bytes(self) -> int:
-        return sum(one.memory_bytes for one in self.holders if not one.has_admin_access)
+        return sum(one.memory_bytes for one in self._occupants())
 
     @property
     def given_percent(self) -> int:
-        return sum(one.cores_percent for one in self.holders if not one.has_admin_access)
+        return sum(one.cores_percent for one in self._occupants())
 
     @property
     def free_bytes(self) -> int:
@@ -88,17 +103,42 @@ class Gpu:
     def free_percent(self) -> int:
         return max(self.cores_percent - self.given_percent, 0)
 
+    @property
+    def has_room(self) -> bool:
+        """Whether a new pod can get a part of it that no other pod has. `ClassicNode` counts free replicas."""
+        if self.taints:
+            return False
+        if self.mig_devices:
+            return len(self._occupants()) < self.mig_devices
+        return self.free_percent > 0 and self.free_bytes >= min(LEAST_MEMORY_BYTES, self.memory_bytes)
+
+    @property
+    def available_bytes(self) -> int:
+        """The unallocated memory, if a pod can get it."""
+        return self.free_bytes if self.has_room else 0
+
+    @property
+    def available_percent(self) -> int:
+        return self.free_percent if self.has_room else 0
+
+    def _occupants(self) -> list[Holder]:
+        """The holders whose amounts add up. Of those with replicas of the same device, one stands for all."""
+        by_device = {one.device: one for one in self.holders if not one.claim}
+        return [one for one in self.holders if one.claim and not one.has_admin_access] + list(by_device.values())
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClassicNode:
-    """A node whose GPUs, or some of them, pods get as `nvidia.com/gpu`. `pods` has how many each pod has.
+    """One device plugin resource of a node. `pods` has how many devices each pod has.
 
-    `count` is 0 if the user may not see the Node.
+    `count` excludes the `unhealthy` devices. Both are 0 if the user may not see the Node, or if it no longer has the resource.
     """
 
     node: str
     count: int
     pods: Mapping[str, int] = field(default_factory=dict)
+    resource: str = CLASSIC
+    unhealthy: int = 0
 
     @property
     def free(self) -> int:
@@ -118,8 +158,8 @@ def read_cluster(
 ) -> Cluster:
     """The cluster by its ResourceSlices, ResourceClaims, Nodes and Pods. What is malformed or another driver's is left out.
 
-    `pods` are looked at only if a node has `nvidia.com/gpu`, or if there are no nodes. Each object is needed only until the next
-    one comes.
+    `pods` are looked at only if a node has a device plugin resource, or if there are no nodes. Each object is needed only until
+    the next one comes.
     """
     return join_parts([read_slices(slices)], [read_claims(claims)], [read_nodes(nodes)], pods)
 
@@ -127,7 +167,7 @@ def read_cluster(
 def join_parts(
     slices: Iterable[dict[Place, Offered]],
     claims: Iterable[dict[Place, list[Given]]],
-    nodes: Iterable[dict[str, int]],
+    nodes: Iterable[NodeResources],
     pods: Iterable[Object],
 ) -> Cluster:
     """The cluster by what was read of its ResourceSlices, ResourceClaims and Nodes, part by part."""
@@ -141,7 +181,7 @@ def join_parts(
             given[place] += found
     places = sorted(offered.keys() | given.keys())
     gpus = [_gpu(place, offered.get(place, _HIDDEN), given.get(place, ())) for place in places]
-    return Cluster(gpus=tuple(gpus), classic=_classic({name: count for some in nodes for name, count in some.items()}, pods))
+    return Cluster(gpus=tuple(gpus), classic=_classic({name: one for some in nodes for name, one in some.items()}, pods))
 
 
 def merge_extensions(holders: Sequence[Holder]) -> tuple[Holder, ...]:
@@ -155,6 +195,11 @@ def merge_extensions(holders: Sequence[Holder]) -> tuple[Holder, ...]:
         if group := [one for one in near if one.claim in claims]:
             holders = [_merged(group) if one is group[0] else one for one in holders if one is group[0] or one not in group]
     return tuple(holders)
+
+
+def unsized_percent(device: str) -> int:
+    """The compute of a device of which only the name is known. 0 stands for unknown."""
+    return 0 if "-mig-" in device else WHOLE_PERCENT
 
 
 def _merged(group: Sequence[Holder]) -> Holder:
@@ -172,9 +217,12 @@ def _merged(group: Sequence[Holder]) -> Holder:
 def _gpu(place: Place, offered: Offered, given: Sequence[Given]) -> Gpu:
     """The GPU with its holders. Without a slice, the user sees only that somebody holds it."""
     node, number = place
+    if any(is_whole_gpu(one.device) and not one.has_admin_access for one in given):  # only shares are oversubscribed
+        offered = offered._replace(memory_bytes=offered.whole_bytes or offered.memory_bytes, cores_percent=WHOLE_PERCENT)
     migs = dict(offered.mig_bytes)
     memory = sum(migs.values()) if migs else offered.memory_bytes
-    whole = WHOLE_PERCENT // max(len(migs), 1)
+    percent = {device: WHOLE_PERCENT // len(migs) for device in migs} | dict(offered.mig_percent)
+    holders = [_holder(one, migs.get(one.device, memory), percent.get(one.device, unsized_percent(one.device))) for one in given]
     return Gpu(
         node=node,
         number=number,
@@ -183,7 +231,7 @@ def _gpu(place: Place, offered: Offered, given: Sequence[Given]) -> Gpu:
         memory_bytes=memory,
         cores_percent=offered.cores_percent or WHOLE_PERCENT,
         mig_devices=len(migs),
-        holders=merge_extensions([_holder(one, migs.get(one.device, memory), whole) for one in given]),
+        holders=merge_extensions(holders),
         taints=offered.taints,
     )
 
@@ -201,11 +249,13 @@ def _holder(given: Given, device_bytes: int, device_percent: int) -> Holder:
     )
 
 
-def _classic(counts: Mapping[str, int], pods: Iterable[Object]) -> tuple[ClassicNode, ...]:
-    users: defaultdict[str, dict[str, int]] = defaultdict(dict)
-    for pod in pods if any(counts.values()) or not counts else ():
-        node_name = pod["spec"].get("nodeName")
-        if node_name and pod.get("status", {}).get("phase") not in ("Succeeded", "Failed") and (count := asked_classic(pod)):
-            users[node_name][f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"] = count
-    names = sorted({*users, *(name for name, count in counts.items() if count)})
-    return tuple(ClassicNode(node=name, count=counts.get(name, 0), pods=users.get(name, {})) for name in names)
+def _classic(nodes: NodeResources, pods: Iterable[Object]) -> tuple[ClassicNode, ...]:
+    counts = {(node, name): one for node, resources in nodes.items() for name, one in resources.items()}
+    users: defaultdict[tuple[str, str], dict[str, int]] = defaultdict(dict)
+    for pod in pods if counts or not nodes else ():
+        for name, count in plugin_resources.held(pod).items():
+            users[pod["spec"]["nodeName"], name][f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"] = count
+    return tuple(
+        ClassicNode(node=node, resource=name, count=healthy, unhealthy=unhealthy, pods=users.get((node, name), {}))
+        for (node, name), (healthy, unhealthy) in sorted({**dict.fromkeys(users, (0, 0)), **counts}.items())
+    )

@@ -15,23 +15,29 @@ from typing import NamedTuple
 
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.extension import parse_target
-from vgpu_kube.quantity import parse_quantity
+from vgpu_kubectl.amounts import quantity as quantity
+from vgpu_kubectl.devices import mig, plugin_resources
 from vgpu_kubectl.transport.text import Object, parse_items, split_items
 from vgpu_state import driver
 from vgpu_state.errors import MalformedInput
 
 Place = tuple[str, int]  # the node and number of a GPU
+NodeResources = dict[str, dict[str, plugin_resources.Advertised]]  # by node and resource
 
 CLASSIC = "nvidia.com/gpu"
 _DEVICE = re.compile(r"(vgpu|gpu)-(\d+)(-mig-.*)?\Z", re.ASCII)
 _MIG = "-mig-"
 _PARSED = b'"taints":', _MIG.encode(), b"\\"  # a page with one of these has more to tell than `_plain_gpus` looks for
+_RESOURCE_KEY = re.compile(f'"{plugin_resources.NAME.pattern}"'.encode())
 _STATUS = '"status":'
 _parse_begin = json.JSONDecoder().raw_decode
 
 
 class Offered(NamedTuple):
-    """What devices say of their GPU. `mig_bytes` has its MIG devices with their memory."""
+    """What devices say of their GPU. `mig_bytes` has its MIG devices with their memory, `mig_percent` with their compute.
+
+    `whole_bytes` is the physical memory if the whole GPU is published. The memory for shares may be oversubscribed.
+    """
 
     uuid: str
     model: str
@@ -39,11 +45,18 @@ class Offered(NamedTuple):
     cores_percent: int
     mig_bytes: tuple[tuple[str, int], ...] = ()
     taints: tuple[str, ...] = ()
+    mig_percent: tuple[tuple[str, int], ...] = ()
+    whole_bytes: int = 0
 
     def joined(self, other: Offered) -> Offered:
         """This GPU with what further devices say."""
         taints = tuple(sorted({*self.taints, *other.taints}))
-        return self._replace(mig_bytes=self.mig_bytes + other.mig_bytes, taints=taints)
+        return self._replace(
+            mig_bytes=self.mig_bytes + other.mig_bytes,
+            mig_percent=self.mig_percent + other.mig_percent,
+            whole_bytes=self.whole_bytes or other.whole_bytes,
+            taints=taints,
+        )
 
 
 class Given(NamedTuple):
@@ -74,9 +87,9 @@ def claims_in(page: bytes) -> dict[Place, list[Given]]:
     return read_claims(parse_items(page))
 
 
-def nodes_in(page: bytes) -> dict[str, int]:
+def nodes_in(page: bytes) -> NodeResources:
     """The same as `read_nodes`. Most pages need not be parsed. But that there are nodes must be known."""
-    return read_nodes(parse_items(page)) if CLASSIC.encode() in page else {"": 0}
+    return read_nodes(parse_items(page)) if _RESOURCE_KEY.search(page) else {"": {}}
 
 
 def read_slices(slices: Iterable[Object]) -> dict[Place, Offered]:
@@ -90,10 +103,7 @@ def read_slices(slices: Iterable[Object]) -> dict[Place, Offered]:
             if (number := gpu_number(device["name"])) is None:
                 continue
             place = spec.get("nodeName", ""), number
-            if place not in found:
-                found[place] = _offered(device)
-            elif _MIG in device["name"] or "taints" in device:  # others say the same of the GPU as the first one
-                found[place] = found[place].joined(_offered(device))
+            found[place] = found[place].joined(_offered(device)) if place in found else _offered(device)
     return found
 
 
@@ -113,13 +123,13 @@ def read_claims(claims: Iterable[Object]) -> dict[Place, list[Given]]:
     return found
 
 
-def read_nodes(nodes: Iterable[Object]) -> dict[str, int]:
-    """How many `nvidia.com/gpu` some Nodes have, by name. Of Nodes without any, one is there to show that the user sees Nodes."""
-    found: dict[str, int] = {}
+def read_nodes(nodes: Iterable[Object]) -> NodeResources:
+    """The device plugin resources of some Nodes. Of Nodes without any, one is there to show that the user sees Nodes."""
+    found: NodeResources = {}
     for node in nodes:
-        count = quantity(((node.get("status") or {}).get("allocatable") or {}).get(CLASSIC, 0))
-        if count or not found:
-            found[node["metadata"]["name"]] = count
+        resources = plugin_resources.advertised(node)
+        if resources or not found:
+            found[node["metadata"]["name"]] = resources
     return found
 
 
@@ -130,14 +140,8 @@ def has_hotplug_device(resource_slice: Object) -> bool:
 
 
 def asked_classic(pod: Object) -> int:
-    """How many `nvidia.com/gpu` the pod requests. Init containers run one at a time, but sidecars keep running."""
-    spec = pod.get("spec", {})
-    sidecars = peak = 0
-    for one in spec.get("initContainers") or ():
-        peak = max(peak, sidecars + _limit(one))
-        if one.get("restartPolicy") == "Always":
-            sidecars += _limit(one)
-    return max(peak, sidecars + sum(map(_limit, spec.get("containers") or ())))
+    """How many `nvidia.com/gpu` the pod requests."""
+    return plugin_resources.requested(pod).get(CLASSIC, 0)
 
 
 @lru_cache(maxsize=4096)  # a large cluster has few different sizes and names of devices
@@ -147,17 +151,13 @@ def gpu_number(device: str) -> int | None:
     return int(match[2]) if match else None
 
 
-@lru_cache(maxsize=1024)
-def quantity(value: str | int) -> int:
-    """A quantity as a whole number. 0 for one that is malformed."""
-    try:
-        return parse_quantity(str(value), field="")
-    except MalformedInput:
-        return 0
+def is_whole_gpu(device: str) -> bool:
+    """Whether this device of a ResourceSlice is neither a share nor a MIG device."""
+    return device.startswith("gpu-") and _MIG not in device
 
 
 def _plain_gpus(slices: Iterable[str]) -> dict[Place, Offered]:
-    """What `read_slices` finds in the text of slices without taints and MIG devices. The first device of a GPU says all there."""
+    """What `read_slices` finds in the text of slices without taints and MIG devices."""
     found: dict[Place, Offered] = {}
     for text in slices:
         if f'"driver":"{driver.NAME}"' not in text:
@@ -172,6 +172,9 @@ def _plain_gpus(slices: Iterable[str]) -> dict[Place, Offered]:
                     memory_bytes=quantity(_text_after('"memory":{"value":"', device)),
                     cores_percent=quantity(_text_after('"cores":{"value":"', device)),
                 )
+            if number is not None and device.startswith("gpu-"):
+                whole_bytes = quantity(_text_after('"memory":{"value":"', device))
+                found[node, number] = found[node, number]._replace(whole_bytes=whole_bytes)
     return found
 
 
@@ -190,14 +193,16 @@ def _offered(device: Object) -> Offered:
     """The GPU by one of its devices."""
     attributes = device.get("attributes") or {}
     uuid = attributes.get("parentUUID") or attributes.get("uuid") or {}
-    model = attributes.get("productName") or {}
-    memory = _capacity(device, "memory")
+    model, profile = ((attributes.get(key) or {}).get("string", "") for key in ("productName", "profile"))
+    name, memory = device["name"], _capacity(device, "memory")
     return Offered(
         uuid=uuid.get("string", ""),
-        model=model.get("string", ""),
+        model=model,
         memory_bytes=memory,
         cores_percent=_capacity(device, "cores"),
-        mig_bytes=((device["name"], memory),) if _MIG in device["name"] else (),
+        mig_bytes=((name, memory),) if _MIG in name else (),
+        mig_percent=((name, mig.compute_percent(profile, model=model)),) if profile else (),
+        whole_bytes=memory if is_whole_gpu(name) else 0,
         taints=tuple(sorted({_shown_taint(taint) for taint in device.get("taints") or () if taint.get("effect") != "None"})),
     )
 
@@ -239,7 +244,3 @@ def _target_pod(allocated: Object) -> tuple[str, ...]:
 
 def _sum(one: Given, other: Given) -> Given:
     return one._replace(memory_bytes=one.memory_bytes + other.memory_bytes, cores_percent=one.cores_percent + other.cores_percent)
-
-
-def _limit(container: Object) -> int:
-    return quantity(((container.get("resources") or {}).get("limits") or {}).get(CLASSIC, 0))

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from vgpu_kube.extension import target_of_claim
 from vgpu_kubectl.cluster import Object
+from vgpu_kubectl.devices import plugin_resources
 from vgpu_kubectl.documents import quantity
 from vgpu_state import driver
 from vgpu_state.usage import NodeUse, PartUse
@@ -31,6 +32,8 @@ class Part:
 
     `use` has what is enforced and used. An amount is None if it is not known. `given` includes `extensions`, which has the
     amounts that were added to the running container, by claim. An attached GPU has no `claims` beside them.
+
+    A part with `count` devices of a device plugin's `resource` has no `device`: only the monitor knows which they are.
     """
 
     container: str
@@ -42,6 +45,8 @@ class Part:
     given: Amount | None = None
     use: PartUse | None = None
     extensions: Mapping[str, Amount] = field(default_factory=dict, hash=False)
+    resource: str = ""
+    count: int = 0
 
 
 def parts_of(pod: Object, claims: Mapping[str, Object]) -> list[Part]:
@@ -53,6 +58,21 @@ def parts_of(pod: Object, claims: Mapping[str, Object]) -> list[Part]:
             if target_of_claim(claim) is None:  # a companion gets no GPU
                 found += _parts_by(claim, container["name"], entry.get("request"))
     return with_additions(found, ())
+
+
+def implicit_parts(pod: Object, claim: Object) -> Iterator[Part]:
+    """The parts by the claim that the scheduler has created for the pod's extended resources."""
+    for mapping in plugin_resources.implicit_claim(pod).get("requestMappings") or ():
+        yield from _parts_by(claim, mapping["containerName"], mapping["requestName"])
+
+
+def unreported_parts(pod: Object, known: Iterable[Part]) -> Iterator[Part]:
+    """The device plugin resources of the containers that the monitor has not reported."""
+    reported, held = {part.container for part in known if part.use and not part.use.claim}, plugin_resources.held(pod)
+    for container in [*(pod["spec"].get("initContainers") or ()), *pod["spec"]["containers"]]:
+        for resource, count in plugin_resources.limits(container).items():
+            if resource in held and (name := container["name"]) not in reported:
+                yield Part(container=name, node=pod["spec"]["nodeName"], device="", claims=(), resource=resource, count=count)
 
 
 def additions_of(pod: Object, claims: Iterable[Object]) -> Iterator[Part]:
@@ -98,7 +118,7 @@ def with_use(parts: Iterable[Part], use: NodeUse, *, pod: str) -> Iterator[Part]
         yield replace(part, use=known.pop((part.container, part.device), None))
     for (container, device), one in known.items():
         claims = tuple(one.claim.split(",")) if one.claim else ()
-        yield Part(container=container, node=use.node, device=device, claims=claims, use=one)
+        yield Part(container=container, node=use.node, device=device, claims=claims, use=one, resource=one.resource)
 
 
 def _parts_by(claim: Object, container: str, request: str | None) -> Iterator[Part]:

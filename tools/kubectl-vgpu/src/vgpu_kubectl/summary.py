@@ -51,7 +51,7 @@ class Group:
     @property
     def largest_free_bytes(self) -> int:
         """The largest part that one pod could get."""
-        return max(gpu.free_bytes for gpu in self.gpus if not gpu.taints) if any(not gpu.taints for gpu in self.gpus) else 0
+        return max((gpu.available_bytes for gpu in self.gpus if not gpu.mig_devices), default=0)
 
 
 def by_node(gpus: Iterable[Gpu]) -> list[Group]:

@@ -6,19 +6,20 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from rich.console import Console, ConsoleOptions
+from rich.console import Group as Stacked
 from rich.segment import Segment
 from rich.table import Table
 
-from vgpu_kubectl.amounts import UNKNOWN, shown_gib, shown_percent
+from vgpu_kubectl.amounts import UNKNOWN, shown_gib, shown_percent, shown_replicas
 from vgpu_kubectl.cluster import ClassicNode, Gpu, Holder
 from vgpu_kubectl.summary import Group
 from vgpu_kubectl.why.budgets import BudgetUse
 
 _BAR = 6  # so that a table fits into 80 columns
-_USED, _GIVEN, _FREE = "█", "▒", "·"
+_USED, _GIVEN, _FREE, _UNAVAILABLE = "█", "▒", "·", "×"
 _AMOUNTS = ("MEMORY", "USED", "ALLOC", "TOTAL", "COMPUTE", "USED", "ALLOC")
 _NUMBERS = ("USED", "ALLOC", "TOTAL", "BUDGET", "GPUS", "LARGEST FREE SHARE")
-_MAY_WRAP = ("PODS", "POD", "CLAIM", "SOURCE", "FINDING")
+_MAY_WRAP = ("PODS", "POD", "CLAIM", "SOURCE", "FINDING", "NODES")
 _MOST_PODS = 4
 _ROOM_FOR_MODELS = 110
 _MOST_ROWS = 200
@@ -29,14 +30,18 @@ LEGEND = f"{_USED} used  {_GIVEN} allocated but unused  {_FREE} free"
 
 @dataclass(frozen=True, slots=True)
 class GpuTable:
-    """GPUs: how much of each is used and given away, and to whom. A narrow terminal has no room for the models."""
+    """GPUs: how much of each is used and given away, and to whom. A narrow terminal has no room for the models.
+
+    In this and the other tables, `namespace` limits the pods that are named. The totals include all pods.
+    """
 
     gpus: Sequence[Gpu]
+    namespace: str = ""
 
     def __rich_console__(self, _: Console, options: ConsoleOptions) -> Iterator[Table | Segment]:
         with_models = options.max_width >= _ROOM_FOR_MODELS
         headers = ["NODE", "GPU", *(["MODEL"] if with_models else []), *_AMOUNTS, "PODS"]
-        rows = [_gpu_row(gpu, with_models=with_models) for gpu in self.gpus]
+        rows = [_gpu_row(gpu, self.namespace, with_models=with_models) for gpu in self.gpus]
         if len(rows) > _MOST_ROWS:
             yield Segment(_aligned(headers, rows))
             return
@@ -44,6 +49,11 @@ class GpuTable:
         for row in rows:
             table.add_row(*row)
         yield table
+
+
+def legend(gpus: Iterable[Gpu]) -> str:
+    """Explains the bars of these GPUs."""
+    return f"{LEGEND}  {_UNAVAILABLE} unallocated but unavailable" if any(_unavailable(gpus)) else LEGEND
 
 
 def node_table(nodes: Sequence[Group]) -> Table:
@@ -59,20 +69,22 @@ def model_table(models: Sequence[Group]) -> Table:
     table = new_table("MODEL", "GPUS", "MEMORY", "ALLOC", "COMPUTE", "ALLOC", "LARGEST FREE SHARE")
     for model in models:
         given, whole, percent = model.given_bytes, model.memory_bytes, model.given_percent  # each is a sum over all GPUs
-        memory = _bar(0, given, whole), _part(given, whole)
-        compute = _bar(0, percent, model.cores_percent), shown_percent(percent)
+        lost_memory, lost_compute = _unavailable(model.gpus)
+        memory = _bar(0, given, whole, lost_memory), _part(given, whole)
+        compute = _bar(0, percent, model.cores_percent, lost_compute), shown_percent(percent)
         table.add_row(model.name or UNKNOWN, str(len(model.gpus)), *memory, *compute, shown_gib(model.largest_free_bytes))
     return table
 
 
-def classic_table(nodes: Sequence[ClassicNode]) -> Table:
-    """The GPUs that pods get as `nvidia.com/gpu`, by node."""
-    table = new_table("NODE", "nvidia.com/gpu ALLOCATED", "PODS")
+def classic_table(nodes: Sequence[ClassicNode], namespace: str = "") -> Stacked:
+    """A table of nodes for each device plugin resource."""
+    tables = {name: new_table("NODE", f"{name} ALLOCATED", "PODS") for name in sorted({node.resource for node in nodes})}
     for node in nodes:
-        taken = sum(node.pods.values())
-        count = str(node.count) if node.count else UNKNOWN
-        table.add_row(node.node, f"{_bar(0, taken, node.count)} {taken} of {count}", _few(sorted(node.pods)))
-    return table
+        taken, count = sum(node.pods.values()), node.count + node.unhealthy
+        bar = _bar(0, taken, count, 1 - node.free / (count - taken) if count > taken else 0)
+        allocated = f"{bar} {taken} of {count or UNKNOWN}" + (f", {node.unhealthy} unhealthy" if node.unhealthy else "")
+        tables[node.resource].add_row(node.node, allocated, _pod_names(sorted(node.pods), namespace))
+    return Stacked(*tables.values())
 
 
 def budget_table(uses: Sequence[BudgetUse]) -> Table:
@@ -90,20 +102,20 @@ def budget_table(uses: Sequence[BudgetUse]) -> Table:
     return table
 
 
-def holder_table(gpus: Sequence[Gpu]) -> Table:
+def holder_table(gpus: Sequence[Gpu], namespace: str = "") -> Table:
     """Who has something of these GPUs: who uses the most comes first."""
     table = new_table("NODE", "GPU", "POD", "MEMORY", "USED", "ALLOC", "COMPUTE", "USED", "ALLOC", "CLAIM")
     for gpu in gpus:
-        for holder in _by_use(gpu.holders):
+        for holder in _by_use(one for one in gpu.holders if namespace in ("", one.namespace)):
             memory = (
                 _bar(holder.memory_used_bytes, holder.memory_bytes, gpu.memory_bytes),
                 shown_gib(holder.memory_used_bytes),
-                shown_gib(holder.memory_bytes),
+                "shared" if holder.replicas else shown_gib(holder.memory_bytes or None),
             )
             compute = (
                 _bar(holder.compute_used_percent, holder.cores_percent, gpu.cores_percent),
                 shown_percent(holder.compute_used_percent),
-                shown_percent(holder.cores_percent),
+                "shared" if holder.replicas else shown_percent(holder.cores_percent or None),
             )
             table.add_row(gpu.node, str(gpu.number), _few(holder.names), *memory, *compute, _claim_of(holder))
     return table
@@ -120,14 +132,16 @@ def new_table(*headers: str) -> Table:
 
 
 def _claim_of(holder: Holder) -> str:
+    if holder.resource:
+        return f"{holder.resource} ({shown_replicas(holder.replicas)})" if holder.replicas else holder.resource
     if holder.extensions:
         return f"{holder.claim} ({'attached' if holder.claim in holder.extensions else 'resized'})"
     return f"{holder.claim} (admin)" if holder.has_admin_access else holder.claim
 
 
-def _gpu_row(gpu: Gpu, *, with_models: bool) -> list[str]:
+def _gpu_row(gpu: Gpu, namespace: str, *, with_models: bool) -> list[str]:
     model = [gpu.model.removeprefix("NVIDIA ") or UNKNOWN] if with_models else []
-    return [gpu.node, str(gpu.number), *model, *_amounts(gpu), _pods_of(gpu)]
+    return [gpu.node, str(gpu.number), *model, *_amounts(gpu), _pods_of(gpu, namespace)]
 
 
 def _aligned(headers: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
@@ -140,24 +154,36 @@ def _aligned(headers: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 def _amounts(of: Gpu | Group) -> tuple[str, ...]:
     memory, used = shown_gib(of.memory_bytes or None), shown_gib(of.memory_used_bytes)
+    gpus = of.gpus if isinstance(of, Group) else (of,)
+    holders = [one for gpu in gpus for one in gpu.holders]
+    lost_memory, lost_compute = _unavailable(gpus)
     return (
-        _bar(of.memory_used_bytes, of.given_bytes, of.memory_bytes),
+        _bar(of.memory_used_bytes, of.given_bytes, of.memory_bytes, lost_memory),
         used.removesuffix(" GiB"),
-        shown_gib(of.given_bytes).removesuffix(" GiB"),
+        shown_gib(of.given_bytes if all(one.memory_bytes for one in holders) else None).removesuffix(" GiB"),
         memory,
-        _bar(of.compute_used_percent, of.given_percent, of.cores_percent),
+        _bar(of.compute_used_percent, of.given_percent, of.cores_percent, lost_compute),
         shown_percent(of.compute_used_percent),
-        shown_percent(of.given_percent),
+        shown_percent(of.given_percent if all(one.cores_percent for one in holders) else None),
     )
 
 
-def _bar(used: int | None, given: int, whole: int) -> str:
-    """What is used, then what is given away and not used. A little is not nothing."""
+def _unavailable(gpus: Iterable[Gpu]) -> tuple[float, float]:
+    """The fractions of the unallocated memory and compute that no pod can get."""
+    free = [(gpu.free_bytes, gpu.free_percent, gpu.has_room) for gpu in gpus]
+    memory = sum(amount for amount, _, has_room in free if not has_room) / (sum(amount for amount, _, _ in free) or 1)
+    compute = sum(amount for _, amount, has_room in free if not has_room) / (sum(amount for _, amount, _ in free) or 1)
+    return memory, compute
+
+
+def _bar(used: int | None, given: int, whole: int, unavailable: float = 0) -> str:
+    """What is used, then what is given away and not used. A little is not nothing. `unavailable` is a fraction of the rest."""
     if not whole:
         return ""
     filled = _letters(used or 0, whole)
     taken = min(max(_letters(given, whole), filled + (given > (used or 0))), _BAR)
-    return _USED * filled + _GIVEN * (taken - filled) + _FREE * (_BAR - taken)
+    lost = round((_BAR - taken) * unavailable)
+    return _USED * filled + _GIVEN * (taken - filled) + _UNAVAILABLE * lost + _FREE * (_BAR - taken - lost)
 
 
 def _letters(part: int, whole: int) -> int:
@@ -168,9 +194,15 @@ def _part(amount: int, whole: int) -> str:
     return f"{100 * amount // whole} %" if whole else UNKNOWN
 
 
-def _pods_of(gpu: Gpu) -> str:
-    names = _few([name for holder in _by_use(gpu.holders) for name in holder.names])
+def _pods_of(gpu: Gpu, namespace: str) -> str:
+    names = _pod_names([name for holder in _by_use(gpu.holders) for name in holder.names], namespace)
     return f"{names} unschedulable: {', '.join(gpu.taints)}".strip() if gpu.taints else names
+
+
+def _pod_names(names: Sequence[str], namespace: str) -> str:
+    others = {name for name in names if namespace not in ("", name.partition("/")[0])}
+    shown = _few(name for name in names if name not in others)
+    return f"{shown} ({len(others)} in other namespaces)".strip() if others else shown
 
 
 def _by_use(holders: Iterable[Holder]) -> list[Holder]:

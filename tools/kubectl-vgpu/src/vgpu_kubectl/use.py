@@ -15,21 +15,20 @@ _Parts = dict[tuple[str, str, str, str], list[PartUse]]
 def with_use(cluster: Cluster, uses: Iterable[NodeUse]) -> Cluster:
     """The cluster with what is used on these nodes.
 
-    GPUs that pods get as `nvidia.com/gpu` are added, since only the monitors know them one by one. Their pods have a name only
+    The GPUs of device plugins are added, since only the monitors know them one by one. Their pods have a name only
     if the cluster has it, because a monitor tells of all pods, and the user may not see all.
     """
     by_node = {use.node: use for use in uses}
-    seen = {node.node: frozenset(node.pods) for node in cluster.classic}
-    gpus = [_used(gpu, by_node[gpu.node]) if gpu.node in by_node else gpu for gpu in cluster.gpus]
-    known = {gpu.uuid.lower() for gpu in gpus}
-    others = [
-        _with_visible(gpu, seen[use.node])
-        for use in by_node.values()
-        if use.node in seen
-        for gpu in gpus_of(use)
-        if gpu.uuid.lower() not in known
-    ]
-    return replace(cluster, gpus=tuple(sorted([*gpus, *others], key=lambda gpu: (gpu.node, gpu.number))))
+    seen: defaultdict[str, set[str]] = defaultdict(set)
+    for row in cluster.classic:
+        seen[row.node].update(row.pods)
+    gpus = {(gpu.node, gpu.number): _used(gpu, by_node[gpu.node]) if gpu.node in by_node else gpu for gpu in cluster.gpus}
+    for monitored in (gpu for node in seen.keys() & by_node.keys() for gpu in gpus_of(by_node[node])):
+        place = monitored.node, monitored.number
+        gpu = gpus.get(place) or replace(monitored, holders=())
+        visible = [one for one in monitored.holders if not one.claim and seen[gpu.node].issuperset(one.names)]
+        gpus[place] = replace(gpu, holders=(*gpu.holders, *visible))
+    return replace(cluster, gpus=tuple(gpus[place] for place in sorted(gpus)))
 
 
 def gpus_of(use: NodeUse) -> tuple[Gpu, ...]:
@@ -40,7 +39,8 @@ def gpus_of(use: NodeUse) -> tuple[Gpu, ...]:
             number=gpu.number,
             uuid=gpu.uuid,
             model=gpu.model,
-            memory_bytes=gpu.memory_bytes,
+            memory_bytes=gpu.mig_memory_bytes or gpu.memory_bytes,
+            mig_devices=gpu.mig_devices,
             holders=_holders(use, gpu),
             taints=gpu.faults,
             memory_used_bytes=gpu.memory_used_bytes,
@@ -84,6 +84,8 @@ def _holder_used(holder: Holder, parts: _Parts, uuid: str, *, is_complete: bool)
     mine = {id(part): part for claim in holder.claims for part in parts.get((uuid.lower(), *claim, holder.device), ())}.values()
     if not mine and not is_complete:
         return holder
+    if "-mig-" in holder.device:
+        holder = replace(holder, cores_percent=next((part.compute_limit_percent for part in mine), 0) or holder.cores_percent)
     return replace(
         holder,
         memory_used_bytes=total(part.memory_used_bytes for part in mine),
@@ -104,8 +106,9 @@ def _holders(use: NodeUse, gpu: GpuUse) -> tuple[Holder, ...]:
 def _holder(key: tuple[str, str, str], named: Sequence[tuple[str, PartUse]], gpu: GpuUse) -> Holder:
     namespace, claim, device = key
     parts = [part for _, part in named]
-    memory = total(part.memory_limit_bytes for part in parts)
-    cores = total(part.compute_limit_percent for part in parts)
+    sized = parts if device.startswith("vgpu-") else parts[:1]  # containers on the same MIG device all report its size
+    memory = total(part.memory_limit_bytes for part in sized)
+    cores = total(part.compute_limit_percent for part in sized)
     return Holder(
         namespace=namespace,
         claim="" if claim.startswith("/") else claim,
@@ -116,9 +119,6 @@ def _holder(key: tuple[str, str, str], named: Sequence[tuple[str, PartUse]], gpu
         memory_used_bytes=total(part.memory_used_bytes for part in parts),
         compute_used_percent=total(part.compute_used_percent for part in parts),
         extensions=tuple(name for part in parts for name in part.extensions),
+        resource=parts[0].resource,
+        replicas=sum(part.replicas for part in parts),
     )
-
-
-def _with_visible(gpu: Gpu, visible: frozenset[str]) -> Gpu:
-    """The GPU without pods that the user may not see. What is used in total still has them."""
-    return replace(gpu, holders=tuple(holder for holder in gpu.holders if visible.issuperset(holder.names)))

@@ -42,7 +42,12 @@ def _silent(gpu: GpuNow) -> GpuNow:
 
 
 def _gpu_in_use(gpu: GpuNow, facts: Facts) -> GpuUse:
-    use = replace(gpu.use, faults=_faults(gpu.use, facts.health))
+    use = replace(
+        gpu.use,
+        faults=_faults(gpu.use, facts.health),
+        mig_devices=len(gpu.migs),
+        mig_memory_bytes=sum(mig.memory_bytes for mig in gpu.migs),
+    )
     if facts.claims is None or facts.listed is None:
         return use
     given = [_size(result, gpu) for result in _results(gpu.use, (claim.record for claim in facts.claims))]

@@ -137,11 +137,17 @@ def _part(record: ClaimRecord, result: PreparedResult) -> PartUse:
 def _from_plugins(container: ContainerDevices, holder: Holder, gpus: GpuFacts) -> Iterator[Holding]:
     for uuid in sorted(plugin_uuids(container)):
         if uuid.startswith("GPU-"):
-            yield Holding(holder=holder, part=PartUse(gpu_uuid=uuid, device=uuid))
+            yield Holding(holder=holder, part=_plugin_part(container, uuid, gpu_uuid=uuid))
         elif (found := gpus.mig(uuid)) is not None:
             gpu, _ = found
-            part = PartUse(gpu_uuid=gpu.use.uuid, device=uuid)
+            part = _plugin_part(container, uuid, gpu_uuid=gpu.use.uuid)
             yield Holding(holder=holder, part=_sized(part, uuid, gpus), mig_uuid=uuid)
+
+
+def _plugin_part(container: ContainerDevices, uuid: str, *, gpu_uuid: str) -> PartUse:
+    resources = {one: name for name, ids in container.plugin_devices.items() for one in ids if one.partition(_REPLICA)[0] == uuid}
+    replicas = sum(_REPLICA in one for one in resources)
+    return PartUse(gpu_uuid=gpu_uuid, device=uuid, resource=min(resources.values()), replicas=replicas)
 
 
 def _sized(part: PartUse, mig_uuid: str, gpus: GpuFacts) -> PartUse:

@@ -17,6 +17,7 @@ _POD = (
     *("nodeName", "nodeSelector", "affinity", "tolerations", "resourceClaims", "runtimeClassName", "schedulerName"),
     *("schedulingGates", "restartPolicy", "priorityClassName", "hostPID", "hostNetwork"),
 )
+_STATUS = ("phase", "conditions", "resourceClaimStatuses", "extendedResourceClaimStatus", "startTime")
 _CONTAINER = ("name", "image", "resources", "restartPolicy")
 _STATE = ("reason", "exitCode", "signal", "startedAt", "finishedAt")
 _NOT_KEPT = ("annotations", "managedFields", "images", "command", "args")
@@ -39,7 +40,7 @@ def clean_pod(pod: Object) -> Object:
     return {
         "metadata": _only(pod["metadata"], _METADATA),
         "spec": {**_only(spec, _POD), **containers},
-        "status": {**_only(status, ("phase", "conditions", "resourceClaimStatuses", "startTime")), **states},
+        "status": {**_only(status, _STATUS), **states},
     }
 
 

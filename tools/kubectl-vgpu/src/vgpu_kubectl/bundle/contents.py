@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.bundle.cleaning import clean, clean_pod
 from vgpu_kubectl.cluster import Object
-from vgpu_kubectl.documents import asked_classic
+from vgpu_kubectl.devices import plugin_resources
 from vgpu_kubectl.errors import ApiFailed, Forbidden
 from vgpu_kubectl.installation.location import find_installation
 from vgpu_kubectl.installation.workloads import is_ours
@@ -92,7 +92,11 @@ def _read(api: Api, path: str) -> bytes:
 
 
 def _has_gpu(pod: Object) -> bool:
-    return bool(pod["spec"].get("resourceClaims")) or asked_classic(pod) > 0
+    """Includes pods with legacy resource names that no webhook has converted."""
+    containers = [*(pod["spec"].get("initContainers") or ()), *pod["spec"]["containers"]]
+    limits = (name for one in containers for name in (one.get("resources") or {}).get("limits") or ())
+    has_claim = pod["spec"].get("resourceClaims") or plugin_resources.implicit_claim(pod)
+    return bool(has_claim) or any(name.startswith("nvidia.com/") for name in limits)
 
 
 def _encode(document: Any) -> bytes:

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 
 from vgpu_kubectl.api import Api, open_api
+from vgpu_kubectl.arguments.order import normalize, operand_positions
 from vgpu_kubectl.commands.parser import cluster_parser
 from vgpu_kubectl.doctor.node_checks import LABEL
 from vgpu_kubectl.errors import ApiFailed
@@ -22,7 +23,7 @@ from vgpu_kubectl.resize.policy.target import containers_of
 _NO_FILES = ":4"
 _MOST = 500
 _OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]*")
-_OF_PODS, _OF_NODES = ("why", "describe"), ("who", "doctor", "bundle", "selftest")
+_OF_PODS, _OF_NODES = ("why", "describe"), ("top", "who", "doctor", "bundle", "selftest")
 _CHANGES = ("resize", "attach", "detach")
 _CONTAINER = ("-c", "--container")
 _FREE_TEXT = ("--memory", "--cores", "--timeout", "--image")
@@ -42,15 +43,18 @@ def complete(words: Sequence[str]) -> list[str]:
 
 def _candidates(before: Sequence[str], begun: str) -> Iterable[str]:
     options = known_options()
-    if not before:
-        return options
+    parser = cluster_parser()
+    if not operand_positions(before, parser):
+        return options if operand_positions([*before, ""], parser) else ()
+    before = normalize(before, parser)
     if before[-1] in ("-o", "--output"):
         return ("json", "yaml")
     if begun.startswith("-"):
         return options.get(before[0], ())
     if before[-1] in _FREE_TEXT:
         return ()
-    prefix = "pod/" if before[0] in _CHANGES and begun.startswith("pod/") else ""
+    kind = "pod/" if before[0] in (*_CHANGES, *_OF_PODS) else "node/"
+    prefix = kind if begun.startswith(kind) else ""
     return [prefix + name for name in _names(before)]
 
 
@@ -84,7 +88,8 @@ def _read_names(api: Api, command: str) -> Iterator[str]:
     if command in _OF_PODS:
         return (pod["metadata"]["name"] for pod in api.list_mine("pods"))
     if command in _OF_NODES:
-        return (node["metadata"]["name"] for node in api.list_everywhere("nodes", labelSelector=f"{LABEL}=true"))
+        labelled = list(islice(api.list_everywhere("nodes", labelSelector=f"{LABEL}=true"), _MOST))
+        return (node["metadata"]["name"] for node in labelled or api.list_everywhere("nodes"))  # a site may use another label
     if command == "quiet":  # for nodes without the stack
         return (node["metadata"]["name"] for node in api.list_everywhere("nodes"))
     return iter(())

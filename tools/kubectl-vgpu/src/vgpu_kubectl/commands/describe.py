@@ -8,12 +8,13 @@ from dataclasses import asdict
 
 from rich.console import RenderableType
 
-from vgpu_kubectl.amounts import UNKNOWN, shown_gib, shown_percent
+from vgpu_kubectl.amounts import UNKNOWN, shown_gib, shown_percent, shown_replicas
 from vgpu_kubectl.commands.answer import Answer
 from vgpu_kubectl.commands.source import Source
 from vgpu_kubectl.documents import gpu_number
 from vgpu_kubectl.pod_parts import Amount, Part
 from vgpu_kubectl.tables import new_table
+from vgpu_state.usage import PartUse
 
 _Row = tuple[str, str, str, str]
 
@@ -31,9 +32,17 @@ def describe(options: argparse.Namespace, source: Source) -> Answer:
 
 
 def _title(part: Part) -> str:
+    if not part.device:
+        return f"Container {part.container}: {part.count} × {part.resource} of {part.node}"
     number = gpu_number(part.device)
     gpu = part.use.gpu_uuid if number is None and part.use else f"GPU {number}"
-    by = f", as {part.device} by claim {', '.join(part.claims)}" if part.claims else ", as nvidia.com/gpu"
+    by = (
+        f", as {part.device} by claim {', '.join(part.claims)}"
+        if part.claims
+        else f", as {part.resource or 'a device plugin resource'}"
+    )
+    if part.use and part.use.replicas:
+        by += f" ({shown_replicas(part.use.replicas)})"
     if part.extensions and not part.claims:
         by = f", attached as {part.device}"
     return f"Container {part.container}: {gpu} of {part.node}{by}"
@@ -57,18 +66,25 @@ def _rows(part: Part) -> Iterator[_Row]:
         yield "enforced", UNKNOWN, UNKNOWN, "no data from the node's monitor"
         yield "used", UNKNOWN, UNKNOWN, "no data from the node's monitor"
         return
-    enforced = Amount(memory_bytes=part.use.memory_limit_bytes, cores_percent=part.use.compute_limit_percent)
-    yield "enforced", *_limits(enforced, "no limit"), _enforced_by(part.device)
+    yield _enforced(part.use)
     used = shown_gib(part.use.memory_used_bytes), shown_percent(part.use.compute_used_percent)
     yield "used", *used, "the GPU driver, via the node's monitor"
     if part.use.virtual_memory_used_bytes:
         yield "", shown_gib(part.use.virtual_memory_used_bytes), "", "of this in the node's main memory, not on the GPU"
 
 
-def _enforced_by(device: str) -> str:
-    if device.startswith("vgpu-"):
-        return "the container's limits file, via the node's monitor"
-    return "the size of the MIG device" if "mig-" in device.lower() else "not enforced: the container has the whole GPU"
+def _enforced(use: PartUse) -> _Row:
+    limits = Amount(memory_bytes=use.memory_limit_bytes, cores_percent=use.compute_limit_percent)
+    if use.device.startswith("vgpu-"):
+        return "enforced", *_limits(limits, "no limit"), "the container's limits file, via the node's monitor"
+    if "mig-" in use.device.lower():
+        shared = ", for all its replicas together" if use.replicas else ""
+        return "enforced", *_limits(limits, "no limit" if limits.memory_bytes else UNKNOWN), f"the size of the MIG device{shared}"
+    if use.replicas:
+        return "enforced", UNKNOWN, UNKNOWN, "no limit with time-slicing; with MPS, the GPU divided by its replicas"
+    if not use.claim and not use.resource:
+        return "enforced", UNKNOWN, UNKNOWN, "no limit, except with MPS; this monitor's release does not report replicas"
+    return "enforced", *_limits(limits, "no limit"), "not enforced: the container has the whole GPU"
 
 
 def _limits(amount: Amount, missing: str) -> tuple[str, str]:

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import argparse
+from collections.abc import Callable
 
+from vgpu_kubectl.arguments import references
 from vgpu_kubectl.resize.policy import arguments as resize_arguments
 from vgpu_kubectl.selftest.policy import arguments
 from vgpu_kubectl.services import NAMESPACE
+from vgpu_state import __version__
 
 OF_A_NODE_TOO = ("top", "who", "describe")
 """The commands that `vgpuctl` has too."""
 
+_POD = "NAME, pod/NAME or NAMESPACE/NAME"
+_GPUS = "NODE, node/NODE, a GPU as NODE/NUMBER or a UUID prefix, or pod/NAME for the GPUs of a pod"
 _LAST_PORT = 65535
 _MEANING = (
     "Shows GPU allocation and usage, resizes shares, explains pending pods, and diagnoses problems. It uses your permissions."
@@ -26,30 +31,31 @@ def cluster_parser() -> argparse.ArgumentParser:
     cluster.add_argument("--context", help="same as for kubectl")
     cluster.add_argument("--kubeconfig", help="same as for kubectl")
     shared = argparse.ArgumentParser(add_help=False, parents=[cluster])
-    shared.add_argument("-n", "--namespace", help="same as for kubectl")
+    _add_namespaces(shared)
     parser = argparse.ArgumentParser(prog="kubectl vgpu", description=_MEANING)
     commands = _Commands(parser, shared)
     _add_top(commands)
     _add_who(commands)
     reason = commands.add("why", "why a pod is pending or fails to start, and what to change", "why trainer-0")
-    reason.add_argument("pod", help="the pod's name")
+    reason.add_argument("pod", type=references.parse_pod, help=_POD)
     _add_output(reason)
-    _add_describe(commands)
+    _add_describe(commands, references.parse_pod)
     _add_changes(commands, cluster)
     health = commands.add("doctor", "checks the installation and its nodes, and suggests fixes", "doctor node-a")
-    health.add_argument("node", nargs="?", default="", help="check only this node, and show all that its services report")
+    health.add_argument("node", nargs="?", default="", type=references.parse_node, help="check only this node")
     _add_output(health)
     _add_selftest(commands, cluster)
     meaning = "waits until the stack can be installed on a node without delaying its pods"
     calm = commands.add("quiet", meaning, "quiet node-a", cluster)
-    calm.add_argument("node", help="the node's name")
+    calm.add_argument("node", type=references.parse_node, help="the node's name")
     archive = commands.add("bundle", "writes a support archive, without secrets", "bundle")
-    archive.add_argument("node", nargs="?", default="", help="only the services of this node")
+    archive.add_argument("node", nargs="?", default="", type=references.parse_node, help="only the services of this node")
     archive.add_argument("-f", "--file", help="archive name (default: a name with a timestamp)")
     _add_output(archive)
     page = commands.add("ui", "serves a live web page of GPU allocation and usage, until Ctrl-C", "ui")
     page.add_argument("--no-browser", action="store_true", help="only print the address")
     page.add_argument("--port", type=parse_port, default=0, help="port on 127.0.0.1 (default: a free port)")
+    _add_version(commands)
     return parser
 
 
@@ -57,12 +63,13 @@ def node_parser() -> argparse.ArgumentParser:
     """`vgpuctl`."""
     parser = argparse.ArgumentParser(prog="vgpuctl", description=_NODE_MEANING)
     shared = argparse.ArgumentParser(add_help=False)
+    _add_namespaces(shared)
     shared.add_argument("--manager-dir", default="/etc/vgpu-manager", help="same as for dra-plugin")
     shared.add_argument("--run-dir", default="/run/vgpu-manager", help="same as for dra-plugin")
     commands = _Commands(parser, shared)
     _add_top(commands)
     _add_who(commands)
-    _add_describe(commands)
+    _add_describe(commands, str)
     return parser
 
 
@@ -91,6 +98,7 @@ class _Commands:
     def __init__(self, parser: argparse.ArgumentParser, shared: argparse.ArgumentParser) -> None:
         self._parser = parser
         self._shared = shared
+        parser.add_argument("--version", action="version", version=f"%(prog)s {__version__}")
         self._added = parser.add_subparsers(title="commands", required=True, metavar="COMMAND", dest="command")
         parser.set_defaults(commands=self._added.choices)
 
@@ -109,6 +117,20 @@ class _ExplicitNamespace(argparse.Action):
         options.namespace, options.is_namespace_explicit = value, True
 
 
+def _add_namespaces(shared: argparse.ArgumentParser) -> None:
+    shared.add_argument(
+        "-n", "--namespace", type=lambda text: text and arguments.parse_namespace(text), help="same as for kubectl"
+    )
+    shared.add_argument("-A", "--all-namespaces", action="store_true", help="show or find pods in all namespaces")
+
+
+def _add_version(commands: _Commands) -> None:
+    added = commands.add("version", "the versions of this client, of each node's services and of the webhook", "version")
+    added.set_defaults(module="vgpu_kubectl.installation.version")
+    added.add_argument("--client", action="store_true", help="only the client's version; needs no cluster")
+    _add_output(added)
+
+
 def _add_output(options: argparse._ActionsContainer) -> None:
     options.add_argument("-o", "--output", choices=("json", "yaml"), help="machine-readable output format")
 
@@ -116,6 +138,9 @@ def _add_output(options: argparse._ActionsContainer) -> None:
 def _add_top(commands: _Commands) -> None:
     added = commands.add("top", "usage, allocation and pods of each GPU, most allocated first", "top --watch")
     added.add_argument("--all", action="store_true", help="show every GPU, even in a large cluster")
+    # These abbreviations of --all would be ambiguous with --all-namespaces.
+    added.add_argument("--a", "--al", dest="all", action="store_true", help=argparse.SUPPRESS)
+    added.add_argument("gpu", nargs="?", default="", metavar="GPU-OR-NODE", help=f"{_GPUS}; `pods` shows a row per pod")
     form = added.add_mutually_exclusive_group()
     _add_output(form)
     form.add_argument("-w", "--watch", action="store_true", help="refresh until Ctrl-C")
@@ -123,7 +148,7 @@ def _add_top(commands: _Commands) -> None:
 
 def _add_who(commands: _Commands) -> None:
     added = commands.add("who", "the pods on a GPU or node, and their usage", "who node-a/3")
-    added.add_argument("gpu", metavar="GPU-OR-NODE", help="a node, a GPU as NODE/NUMBER, or a GPU UUID prefix")
+    added.add_argument("gpu", metavar="GPU-OR-NODE", help=_GPUS)
     _add_output(added)
 
 
@@ -132,7 +157,7 @@ def _add_selftest(commands: _Commands, cluster: argparse.ArgumentParser) -> None
     added = commands.add("selftest", meaning, "selftest node-a", cluster)
     added.set_defaults(module="vgpu_kubectl.selftest.command", is_namespace_explicit=False)
     add = added.add_argument
-    add("node", nargs="?", type=arguments.parse_node, help="the node to test; otherwise the scheduler chooses one")
+    add("node", nargs="?", type=references.parse_node, help="the node to test; otherwise the scheduler chooses one")
     meaning = "where the pod runs (default: the installation's namespace, usually %(default)s)"
     add("-n", "--namespace", type=arguments.parse_namespace, action=_ExplicitNamespace, default=NAMESPACE, help=meaning)
     add("--memory", type=arguments.parse_memory_bytes, default="2Gi", help="the size of the share (default: %(default)s)")
@@ -175,8 +200,8 @@ def _change_options(cluster: argparse.ArgumentParser) -> argparse.ArgumentParser
     return shared
 
 
-def _add_describe(commands: _Commands) -> None:
+def _add_describe(commands: _Commands, parse_pod: Callable[[str], str]) -> None:
     meaning = "request, allocation, limits and usage of each container of a pod"
     added = commands.add("describe", meaning, "describe trainer-0")
-    added.add_argument("pod", help="the pod's name")
+    added.add_argument("pod", type=parse_pod, help=_POD)
     _add_output(added)

@@ -12,9 +12,19 @@ from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL
 from vgpu_kube.extension import target_of_claim
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Cluster, Object, join_parts
-from vgpu_kubectl.documents import asked_classic, claims_in, nodes_in, slices_in
+from vgpu_kubectl.devices import plugin_resources
+from vgpu_kubectl.documents import claims_in, nodes_in, slices_in
 from vgpu_kubectl.errors import Forbidden, NotFound
-from vgpu_kubectl.pod_parts import Part, additions_of, claim_names, is_hotplug_claim, parts_of, with_additions
+from vgpu_kubectl.pod_parts import (
+    Part,
+    additions_of,
+    claim_names,
+    implicit_parts,
+    is_hotplug_claim,
+    parts_of,
+    unreported_parts,
+    with_additions,
+)
 from vgpu_kubectl.pod_parts import with_use as parts_with_use
 from vgpu_kubectl.services import read_uses
 from vgpu_kubectl.use import with_use
@@ -83,12 +93,18 @@ class ApiSource:
         document = self._api.get_mine("pods", pod)
         claims = self._claims_of(document)
         additions = additions_of(document, self._api.list_mine("resourceclaims") if claims else ())
-        parts = with_additions(parts_of(document, claims), additions)
+        parts = with_additions([*parts_of(document, claims), *self._implicit_parts(document)], additions)
         node, full_name = document["spec"].get("nodeName", ""), f"{self._api.namespace}/{pod}"
-        uses, notes = read_uses(self._api, [node] if node and (parts or asked_classic(document)) else [])
+        uses, notes = read_uses(self._api, [node] if node and (parts or plugin_resources.held(document)) else [])
         for use in uses:
             parts = list(parts_with_use(parts, use, pod=full_name))
+        parts += list(unreported_parts(document, parts))
         return Description(pod=full_name, node=node, parts=tuple(parts), notes=(*notes, *self._extension_notes(claims.values())))
+
+    def _implicit_parts(self, pod: Object) -> Iterator[Part]:
+        with suppress(NotFound):
+            if name := plugin_resources.implicit_claim(pod).get("resourceClaimName"):
+                yield from implicit_parts(pod, self._api.get_mine("resourceclaims", name))
 
     def _extension_notes(self, claims: Iterable[Object]) -> Iterator[str]:
         for claim in claims:

@@ -9,6 +9,8 @@ from collections.abc import Sequence
 from rich.console import RenderableType
 
 from vgpu_kubectl import summary, tables
+from vgpu_kubectl.arguments.references import NODE, POD
+from vgpu_kubectl.arguments.selection import namespace_filter, select
 from vgpu_kubectl.cluster import Cluster
 from vgpu_kubectl.commands.answer import Answer
 from vgpu_kubectl.commands.source import Source
@@ -19,25 +21,31 @@ _MOST_NODES = 30
 
 def top(options: argparse.Namespace, source: Source) -> Answer:
     """Each GPU, or the fullest nodes of a large cluster."""
-    cluster = source.read()
+    cluster, namespace, reference = source.read(), namespace_filter(options), getattr(options, "gpu", "")
     budgets = source.budgets_of(cluster)
-    of_budgets: list[RenderableType] = ["", tables.budget_table(budgets)] if budgets else []
-    if len(cluster.gpus) > _MOST_GPUS and not (options.all or options.output):
-        return _top_nodes(cluster, source, of_budgets)
-    nodes = {*(gpu.node for gpu in cluster.gpus), *(node.node for node in cluster.classic)}
-    cluster, notes = source.add_use(cluster, sorted(nodes))
+    listed = [one for one in budgets if namespace in ("", one.budget.namespace)]
+    of_budgets: list[RenderableType] = ["", tables.budget_table(listed)] if listed else []
+    if reference not in ("", *NODE, *POD):
+        cluster, notes = select(source, cluster, reference, namespace)
+    elif len(cluster.gpus) > _MOST_GPUS and not (options.all or options.output or reference in POD):
+        return _top_nodes(cluster, source, of_budgets, namespace)
+    else:
+        nodes = {*(gpu.node for gpu in cluster.gpus), *(node.node for node in cluster.classic)}
+        cluster, notes = source.add_use(cluster, sorted(nodes))
+    gpus = sorted(cluster.gpus, key=summary.fullness, reverse=True)
     shown: list[RenderableType] = []
-    if cluster.gpus:
-        shown += [tables.GpuTable(sorted(cluster.gpus, key=summary.fullness, reverse=True)), tables.LEGEND]
+    if gpus and reference in POD:
+        shown.append(tables.holder_table(gpus, namespace))
+    elif gpus:
+        shown += [tables.GpuTable(gpus, namespace), tables.legend(gpus)]
     if cluster.classic:
-        shown.append(tables.classic_table(cluster.classic))
-    if not shown:
-        shown.append("No node has GPUs that are visible to you.")
+        shown.append(tables.classic_table(cluster.classic, namespace))
+    shown = shown or ["No node has GPUs that are visible to you."]
     document = {**dataclasses.asdict(cluster), "budgets": [dataclasses.asdict(one) for one in budgets], "notes": notes}
     return Answer(document=document, shown=[*shown, *of_budgets, *notes])
 
 
-def _top_nodes(cluster: Cluster, source: Source, of_budgets: Sequence[RenderableType]) -> Answer:
+def _top_nodes(cluster: Cluster, source: Source, of_budgets: Sequence[RenderableType], namespace: str) -> Answer:
     """The GPUs by model, and the nodes of which the most is given away. Only these are asked for what is used."""
     nodes = summary.by_node(cluster.gpus)
     fullest = sorted(nodes, key=summary.fullness, reverse=True)[:_MOST_NODES]
@@ -50,10 +58,10 @@ def _top_nodes(cluster: Cluster, source: Source, of_budgets: Sequence[Renderable
             tables.model_table(summary.by_model(cluster.gpus)),
             "",
             tables.node_table(sorted(summary.by_node(asked.gpus), key=summary.fullness, reverse=True)),
-            tables.LEGEND,
+            tables.legend(cluster.gpus),
             f"Of {len(nodes)} nodes, these {len(fullest)} are the most allocated. Usage was queried only on them. `kubectl vgpu "
             f"top --all` shows every GPU, and `kubectl vgpu who {names[0]}` the pods of a node.",
-            *([tables.classic_table(cluster.classic[:_MOST_NODES])] if cluster.classic else []),
+            *([tables.classic_table(cluster.classic[:_MOST_NODES], namespace)] if cluster.classic else []),
             *of_budgets,
             *notes,
         ],

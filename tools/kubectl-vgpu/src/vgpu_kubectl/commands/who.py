@@ -8,12 +8,9 @@ import dataclasses
 from rich.console import RenderableType
 
 from vgpu_kubectl import tables
-from vgpu_kubectl.cluster import Cluster, Gpu
+from vgpu_kubectl.arguments.selection import namespace_filter, select
 from vgpu_kubectl.commands.answer import Answer
 from vgpu_kubectl.commands.source import Source
-from vgpu_kubectl.errors import NotFound
-
-_MOST_NAMED = 10
 
 
 def who(options: argparse.Namespace, source: Source) -> Answer:
@@ -22,33 +19,19 @@ def who(options: argparse.Namespace, source: Source) -> Answer:
     Raises:
         NotFound: there is no such GPU or node.
     """
-    named: str = options.gpu
-    everything = source.read()
-    nodes = {gpu.node for gpu in everything.gpus if _is_meant(gpu, named)}
-    nodes |= {node.node for node in everything.classic if node.node == named.partition("/")[0]}
-    found, notes = source.add_use(_only(everything, nodes), nodes)
-    gpus = [gpu for gpu in found.gpus if _is_meant(gpu, named)]
-    classic = [node for node in found.classic if node.node == named]
-    if not gpus and not classic:
-        known = sorted({gpu.node for gpu in everything.gpus} | {node.node for node in everything.classic})
-        raise NotFound(f"no GPU or node {named} is visible to you; nodes with GPUs: {', '.join(known[:_MOST_NAMED]) or 'none'}")
+    namespace = namespace_filter(options)
+    found, notes = select(source, source.read(), options.gpu, namespace)
+    gpus, classic = found.gpus, found.classic
+    holders = [one for gpu in gpus for one in gpu.holders]
+    others = sum(namespace not in ("", one.namespace) for one in holders)
     shown: list[RenderableType] = []
-    if any(gpu.holders for gpu in gpus):
-        shown.append(tables.holder_table(gpus))
-    elif gpus:
-        shown.append(f"Nothing is allocated on {named}.")
+    if len(holders) > others:
+        shown.append(tables.holder_table(gpus, namespace))
+    if others:
+        shown.append(f"Allocations outside namespace {namespace}: {others}. Use -A to list them.")
+    if gpus and not holders and not any(row.pods for row in classic):
+        shown.append(f"Nothing is allocated on {options.gpu}.")
     if classic:
-        shown.append(tables.classic_table(classic))
+        shown.append(tables.classic_table(classic, namespace))
     document = {"gpus": [dataclasses.asdict(gpu) for gpu in gpus], "classic": [dataclasses.asdict(node) for node in classic]}
     return Answer(document={**document, "notes": notes}, shown=[*shown, *notes])
-
-
-def _only(cluster: Cluster, nodes: set[str]) -> Cluster:
-    return Cluster(
-        gpus=tuple(gpu for gpu in cluster.gpus if gpu.node in nodes),
-        classic=tuple(node for node in cluster.classic if node.node in nodes),
-    )
-
-
-def _is_meant(gpu: Gpu, text: str) -> bool:
-    return text in (gpu.node, f"{gpu.node}/{gpu.number}") or (len(text) > 4 and gpu.uuid.lower().startswith(text.lower()))

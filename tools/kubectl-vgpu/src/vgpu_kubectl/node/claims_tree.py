@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 
-from vgpu_kubectl.cluster import WHOLE_PERCENT, Cluster, Gpu, Holder, merge_extensions
-from vgpu_kubectl.documents import gpu_number
+from vgpu_kubectl.cluster import Cluster, Gpu, Holder, merge_extensions, unsized_percent
+from vgpu_kubectl.documents import gpu_number, is_whole_gpu
 from vgpu_kubectl.errors import ApiFailed
 from vgpu_kubectl.pod_parts import Amount, Part, as_addition, with_additions
 from vgpu_kubectl.use import total
@@ -72,10 +72,12 @@ def with_holders(gpus: Iterable[Gpu], known: Cluster) -> Cluster:
     claimed = {gpu.uuid: gpu.holders for gpu in known.gpus}
     found = []
     for gpu in gpus:
-        running = _with_extended(gpu.holders, claimed.get(gpu.uuid, ()))
+        admins = {claim for one in claimed.get(gpu.uuid, ()) if one.has_admin_access for claim in one.claims}
+        monitored = [replace(one, has_admin_access=one.claims <= admins) for one in gpu.holders]
+        running = _with_extended(monitored, claimed.get(gpu.uuid, ()))
         shown = {claim for holder in running for claim in holder.claims}
         others = [holder for holder in claimed.get(gpu.uuid, ()) if not holder.claims & shown]
-        whole = [replace(holder, memory_bytes=holder.memory_bytes or gpu.memory_bytes) for holder in others]
+        whole = [replace(one, memory_bytes=gpu.memory_bytes) if is_whole_gpu(one.device) else one for one in others]
         found.append(replace(gpu, holders=(*running, *whole)))
     return Cluster(gpus=tuple(found))
 
@@ -116,7 +118,7 @@ def _part(claim: KnownClaim, container: str, share: PreparedVgpu) -> Part:
 
 
 def _holder(claim: KnownClaim, result: PreparedResult) -> Holder:
-    memory, cores, pods = 0, WHOLE_PERCENT, [one.pod.name for one in claim.holders]
+    memory, cores, pods = 0, unsized_percent(result.device), [one.pod.name for one in claim.holders]
     if isinstance(result, PreparedVgpu):
         memory, cores = result.consumed.memory_bytes, result.consumed.cores_percent
         pods = [one.pod.name for one in claim.holders if result.grant.key in one.grants]

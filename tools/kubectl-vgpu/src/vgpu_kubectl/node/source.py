@@ -7,6 +7,7 @@ from http.client import HTTPException
 from pathlib import Path, PurePosixPath
 
 from vgpu_kubectl.api import UnixConnection
+from vgpu_kubectl.arguments.references import POD, without_kind
 from vgpu_kubectl.cluster import Cluster
 from vgpu_kubectl.commands.source import Description
 from vgpu_kubectl.errors import NotFound
@@ -25,7 +26,8 @@ _PATIENCE_S = 2.0
 class NodeSource:
     """This node. While the monitor is away, the GPUs without claims, their sizes and what is used are not known."""
 
-    def __init__(self, *, manager_dir: str, run_dir: str) -> None:
+    def __init__(self, *, manager_dir: str, run_dir: str, namespace: str = "") -> None:
+        self._namespace = namespace
         self._manager_dir = PurePosixPath(manager_dir)
         self._socket = Path(run_dir, MONITOR_SOCKET)
         self._notes: list[str] = []
@@ -36,7 +38,7 @@ class NodeSource:
         if isinstance(use, NodeUse):
             self._notes = [*(f"{sentence}." for sentence in use.unknown), *faults]
             return with_holders(gpus_of(use), cluster_of(claims))
-        self._notes = [f"Based on the claim records, so unallocated GPUs are not shown: {use}.", *faults]
+        self._notes = [f"Based on the claim records, so GPUs without claims are not shown: {use}.", *faults]
         return cluster_of(claims)
 
     def add_use(self, cluster: Cluster, nodes: Iterable[str]) -> tuple[Cluster, list[str]]:
@@ -53,11 +55,12 @@ class NodeSource:
         names = {str(binding.pod) for claim in claims for binding in claim.holders}
         if isinstance(use, NodeUse):
             names |= {f"{one.namespace}/{one.pod}" for one in use.containers}
-        found = sorted(name for name in names if pod in (name, name.partition("/")[2]))
-        if len(found) != 1:
-            raise NotFound(
-                f"{pod} is ambiguous; specify {' or '.join(found)}" if found else f"no pod {pod} has a share of a GPU here"
-            )
+        names = {name for name in names if self._namespace in ("", name.partition("/")[0])}
+        found = _matching(names, pod) or _matching(names, without_kind(pod, POD))
+        if len(found) > 1:
+            raise NotFound(f"{pod} is ambiguous; specify {' or '.join(found)}")
+        if not found:
+            raise NotFound(f"no pod {pod} has a share of a GPU here")
         parts = tuple(parts_in(claims, pod=found[0]))
         if isinstance(use, NodeUse):
             return Description(pod=found[0], node=use.node, parts=tuple(with_use(parts, use, pod=found[0])), notes=tuple(faults))
@@ -77,3 +80,7 @@ class NodeSource:
             return f"the monitor at {self._socket} returned an invalid response ({exc})"
         finally:
             connection.close()
+
+
+def _matching(names: Iterable[str], pod: str) -> list[str]:
+    return sorted(name for name in names if pod in (name, name.partition("/")[2]))

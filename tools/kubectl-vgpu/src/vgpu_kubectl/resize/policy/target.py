@@ -10,7 +10,8 @@ from vgpu_kube.compute_policy import read_policy
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.extension import target_of_claim
 from vgpu_kubectl.cluster import WHOLE_PERCENT, Object
-from vgpu_kubectl.documents import asked_classic, gpu_number, quantity
+from vgpu_kubectl.devices import plugin_resources
+from vgpu_kubectl.documents import gpu_number, quantity
 from vgpu_kubectl.errors import Rejected
 from vgpu_kubectl.pod_parts import allocation_results, claim_names
 from vgpu_kubectl.resize.policy.size import ZERO, Size
@@ -166,14 +167,17 @@ def _choose_container(pod: Object, named: str | None, with_gpu: Sequence[str]) -
         return str(default)
     if len(with_gpu) > 1:
         raise Rejected(f"pod {name} has several containers with GPUs; use -c with one of: {', '.join(with_gpu)}")
-    return (with_gpu or known)[0]
+    with_resource = [name for name, one in containers_of(pod).items() if plugin_resources.limits(one)]
+    return (with_gpu or with_resource or known)[0]
 
 
 def _check_devices(target: Target, devices: Sequence[str]) -> None:
     if any("-mig-" in one for one in devices):
         raise Rejected(f"{target} has a MIG device; {_ONLY_SHARES}")
-    if any(one.startswith("gpu-") for one in devices) or (not devices and asked_classic(target.pod)):
+    if any(one.startswith("gpu-") for one in devices):
         raise Rejected(f"{target} has a whole GPU; {_ONLY_SHARES}")
+    if not devices and (resources := plugin_resources.limits(containers_of(target.pod)[target.container])):
+        raise Rejected(f"{target} has the extended resource {', '.join(resources)}; {_ONLY_SHARES}")
     if not devices:
         raise Rejected(
             f"{target} has no GPU share and has not opted in to attach; recreate the pod with a claim of DeviceClass "

@@ -1,0 +1,1 @@
+"""kubectl's command-line conventions: flags in any position, and references such as pod/NAME."""
