@@ -104,9 +104,14 @@ class Gpu:
         return max(self.cores_percent - self.given_percent, 0)
 
     @property
+    def is_hidden(self) -> bool:
+        """Whether only a claim shows that it exists."""
+        return not (self.uuid or self.memory_bytes)
+
+    @property
     def has_room(self) -> bool:
         """Whether a new pod can get a part of it that no other pod has. `ClassicNode` counts free replicas."""
-        if self.taints:
+        if self.taints or self.is_hidden:
             return False
         if self.mig_devices:
             return len(self._occupants()) < self.mig_devices

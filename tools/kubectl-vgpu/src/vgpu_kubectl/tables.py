@@ -170,7 +170,7 @@ def _amounts(of: Gpu | Group) -> tuple[str, ...]:
 
 def _unavailable(gpus: Iterable[Gpu]) -> tuple[float, float]:
     """The fractions of the unallocated memory and compute that no pod can get."""
-    free = [(gpu.free_bytes, gpu.free_percent, gpu.has_room) for gpu in gpus]
+    free = [(gpu.free_bytes, gpu.free_percent, gpu.has_room) for gpu in gpus if not gpu.is_hidden]
     memory = sum(amount for amount, _, has_room in free if not has_room) / (sum(amount for amount, _, _ in free) or 1)
     compute = sum(amount for _, amount, has_room in free if not has_room) / (sum(amount for _, amount, _ in free) or 1)
     return memory, compute
