@@ -2,12 +2,13 @@
 # Puts a release into a folder: all that somebody needs to install the stack without this repository. `make release` builds the
 # images first, and has syft on PATH.
 #
-#   release.sh FOLDER IMAGE_PREFIX IMAGE_TAG PLUGIN
+#   release.sh FOLDER IMAGE_PREFIX IMAGE_TAG PLUGIN [VERSION]
 #
 #   vgpu-<service>.tar.gz     an image as an OCI archive, for `ctr -n k8s.io images import` and `docker load`
 #   vgpu-<service>.cdx.json   the Python and Debian packages in the image (CycloneDX)
 #   install-<overlay>.yaml    for `kubectl apply -f`
 #   manifests.tar.gz          an overlay to change, and what it is made from, for `kubectl apply -k`
+#   vgpu-<version>.tgz        the Helm chart
 #   kubectl-vgpu              `kubectl vgpu`, for the PATH of its users
 #   SHA256SUMS
 #
@@ -15,9 +16,13 @@
 #
 #   LIBRARY_IMAGE    another image than the one in components/library-set
 #   LIBRARY_DIGEST   its digest, sha256:...; no registry is contacted then
+#   OVERLAYS         the overlays to render; all by default
 set -euo pipefail
-folder=$1 prefix=$2 tag=$3 plugin=$(realpath "$4")
+folder=$1 prefix=$2 tag=$3 plugin=$(realpath "$4") version=${5:-}
 here=$(cd "$(dirname "$0")" && pwd)
+images=$("$here/images.sh")
+registry= name_prefix=
+if [[ $prefix == */ ]]; then registry=${prefix%/}; else name_prefix=$prefix; fi
 default_library=ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest
 
 fail() {
@@ -62,13 +67,28 @@ pack_image() { # SERVICE
   rm "$archive"
 }
 
-# render OVERLAY: the overlay with the images of this release. The components are for production: they change its pod.
-render() {
-  local components=
-  [ "$1" = production ] || components='/^components:/,/^images:/{/^images:/!d}'
-  sed -e "s|registry.example.com/|$prefix|" -e "s|newTag: [^}]*|newTag: \"$tag\"|" -e "s|overlays/production$|overlays/$1|" \
-    -e "$components" "$here/overlay/kustomization.yaml" >"$work/manifests/kustomization.yaml"
-  "$here/render.sh" "$work/manifests"
+# Writes the user's overlay on top of one of ours, with the images of this release.
+write_overlay() { # OVERLAY
+  local without= name
+  case $1 in device-plugin-only | simulated) without='\|components/library-set$|d' ;; esac
+  sed "s|^imageRegistry:.*|${registry:+imageRegistry: $registry}|" "$here/overlay/site.yaml" >"$work/manifests/site.yaml"
+  {
+    sed -e "s|overlays/production$|overlays/$1|" -e "$without" "$here/overlay/kustomization.yaml"
+    if [ -n "$name_prefix" ]; then
+      echo images:
+      for name in $images; do echo "  - {name: $name, newName: $name_prefix$name}"; done
+    fi
+  } >"$work/manifests/kustomization.yaml"
+}
+
+pack_chart() {
+  if [ -n "$name_prefix" ]; then
+    echo "release.sh: skipping the chart, which needs an IMAGE_PREFIX that ends in /" >&2
+    return
+  fi
+  cp -rL "$here/helm/vgpu" "$work/chart"
+  sed -i -e "s|$default_library|$library|" -e "s|^  registry: \"\"|  registry: \"$registry\"|" "$work/chart/values.yaml"
+  "$(bash "$here/install_helm.sh")" package "$work/chart" --version "$version" --app-version "$tag" --destination "$folder"
 }
 
 work=$(mktemp -d)
@@ -79,19 +99,23 @@ library=$(pinned_library)
 echo "enforcement library: $library"
 rm -rf "$folder"
 mkdir -p "$folder" "$work/manifests"
+touch "$folder/SHA256SUMS"  # so that a retry may replace an unfinished release
 cp -r "$here/kustomize" "$work/manifests/vgpu"
+"$here/set_version.sh" "$tag" "$work/manifests/vgpu"
 # In the component, so that a user's own overlay gets the digest too.
 sed -i "s|$default_library|$library|" "$work/manifests/vgpu/components/library-set/kustomization.yaml"
 
-for service in device-plugin dra-plugin monitor nri-plugin registry webhook; do pack_image "$service"; done
-for overlay in "$here"/kustomize/overlays/*/; do
-  overlay=$(basename "$overlay")
-  render "$overlay" >"$folder/install-$overlay.yaml"
+for name in $images; do pack_image "${name#vgpu-}"; done
+pack_chart
+for overlay in ${OVERLAYS:-$(ls "$here/kustomize/overlays")}; do
+  write_overlay "$overlay"
+  "$here/render.sh" "$work/manifests" >"$folder/install-$overlay.yaml"
 done
-render production >/dev/null
+write_overlay production
 tar -czf "$folder/manifests.tar.gz" -C "$work/manifests" .
 install -m 0755 "$plugin" "$folder/kubectl-vgpu"
 cd "$folder"
+rm SHA256SUMS
 sha256sum -- * >"$work/SHA256SUMS"
 mv "$work/SHA256SUMS" .
 ls -lh

@@ -5,24 +5,118 @@ from __future__ import annotations
 import json
 import re
 import subprocess
-from collections.abc import Callable
+import urllib.request
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
+from vgpu_simulator.polling import wait_until
+from vgpu_state import __version__
+
 ROOT = Path(__file__).parents[2]
 SERVICES = ("device-plugin", "dra-plugin", "monitor", "nri-plugin", "registry", "webhook")
+NAMES = sorted((*SERVICES, "kubectl", "simulator"))
 DIGEST = "sha256:" + "ab" * 32
 LIBRARY = f"ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest@{DIGEST}"
-IMAGES = [f"registry.example.com/gpu/vgpu-{service}:1.2.3" for service in SERVICES]
+# Docker's build cache is keyed by the name of the base image, so the address is fixed. The port is below the ephemeral range.
+HOST = "127.0.58.1:5000"
+IMAGE = {name: f"{HOST}/gpu/vgpu-{name}:{__version__}" for name in NAMES}
+IMAGES = [IMAGE[service] for service in SERVICES]
+
+
+def output(*command: str | Path) -> str:
+    return subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
 
 
 @pytest.fixture(scope="module")
-def release(docker: Callable[..., str], tmp_path_factory: pytest.TempPathFactory) -> Path:
+def cross() -> Path:
+    return Path(output("bash", "tests/images/cross.sh"))
+
+
+@pytest.fixture(scope="module")
+def registry(cross: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """An empty CNCF Distribution registry on loopback."""
+    folder = tmp_path_factory.mktemp("registry")
+    config = {"version": 0.1, "http": {"addr": HOST}, "storage": {"filesystem": {"rootdirectory": str(folder)}}}
+    (folder / "config").write_text(json.dumps(config))
+    command = [cross / "usr/bin/docker-registry", "serve", folder / "config"]
+    with (folder / "log").open("w") as log, subprocess.Popen(command, stdout=log, stderr=log) as process:
+        try:
+            wait_until(lambda: "listening on" in (folder / "log").read_text(), "the registry listens")
+            yield
+        finally:
+            process.kill()
+
+
+@pytest.fixture(scope="module")
+def base_image(docker: Callable[..., str], registry: None, cross: Path) -> str:
+    """Debian's Python for both architectures, in place of Docker Hub's."""
+    image = f"{HOST}/python"
+    docker("tag", "python:3.11-slim", f"{image}:amd64")
+    if not docker("images", "--quiet", f"{image}:arm64"):
+        docker("import", "--platform", "linux/arm64", str(cross / "arm64.tar"), f"{image}:arm64")
+    for architecture in ("amd64", "arm64"):
+        docker("push", f"{image}:{architecture}")
+    docker("buildx", "imagetools", "create", "--tag", f"{image}:3.11", f"{image}:amd64", f"{image}:arm64")
+    return f"{image}:3.11"
+
+
+@pytest.fixture(scope="module")
+def release(base_image: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("release") / "dist"
-    names = ("IMAGE_PREFIX=registry.example.com/gpu/", "IMAGE_TAG=1.2.3", f"LIBRARY_DIGEST={DIGEST}")
-    subprocess.run(["make", "release", f"DIST={folder}", "BUILD_OPTIONS=--network host", *names], cwd=ROOT, check=True)
+    settings = (f"BASE_IMAGE={base_image}", f"LIBRARY_DIGEST={DIGEST}", "OVERLAYS=production device-plugin-only")
+    output("make", "release", f"REGISTRY={HOST}/gpu", f"DIST={folder}", "BUILD_OPTIONS=--network host", *settings)
     return folder
+
+
+def test_registry_has_each_image_for_both_architectures(release: Path) -> None:
+    accept = {"Accept": "application/vnd.docker.distribution.manifest.list.v2+json, application/vnd.oci.image.index.v1+json"}
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    found = {}
+    for name in NAMES:
+        with direct.open(
+            urllib.request.Request(f"http://{HOST}/v2/gpu/vgpu-{name}/manifests/{__version__}", None, accept)
+        ) as got:
+            found[name] = [one["platform"]["architecture"] for one in json.load(got)["manifests"]]
+
+    assert found == {name: ["amd64", "arm64"] for name in NAMES}
+
+
+# Prints the ELF machine numbers of Python and of our shared libraries, after importing a module.
+MACHINES = """
+import importlib, pathlib, sys
+importlib.import_module(sys.argv[1])
+files = [pathlib.Path("/usr/bin/python3"), *pathlib.Path("/opt").rglob("*.so*")]
+print({path.read_bytes()[18] for path in files if path.is_file()})
+"""
+
+
+@pytest.mark.parametrize(
+    ("name", "module"),
+    [("dra-plugin", "vgpu_dra.app"), ("webhook", "vgpu_webhook.app"), ("kubectl", "vgpu_kubectl.app"), ("simulator", "json")],
+)
+def test_arm64_image_loads_its_program_under_emulation(
+    release: Path, cross: Path, docker: Callable[..., str], name: str, module: str
+) -> None:
+    """One image for each set of dependencies. 183 is EM_AARCH64."""
+    emulated = ("--volume", f"{cross}/usr/bin/qemu-aarch64-static:/qemu:ro", "--entrypoint", "/qemu", "--user", "0")
+    pulled = ("--pull", "always", "--platform", "linux/arm64", IMAGE[name])
+
+    assert docker("run", "--rm", "--network", "none", *emulated, *pulled, "/usr/bin/python3", "-c", MACHINES, module) == "{183}\n"
+
+
+def test_published_chart_names_the_published_images(release: Path) -> None:
+    helm = output("bash", "deploy/install_helm.sh")
+    chart = (f"oci://{HOST}/gpu/vgpu", "--plain-http", "--version", __version__)
+
+    rendered = output(helm, "template", "vgpu", *chart, "--namespace", "gpu", "--kube-version", "1.37.0")
+
+    assert set(re.findall(r" image: \"?([^\s\"]+)", rendered)) == {*IMAGES[1:], IMAGE["kubectl"], LIBRARY}
+
+
+def test_plugin_has_the_version_of_the_images(release: Path) -> None:
+    assert __version__ in output(release / "kubectl-vgpu", "--version").split()
 
 
 def test_every_file_has_a_checksum_that_holds(release: Path) -> None:
@@ -33,7 +127,8 @@ def test_every_file_has_a_checksum_that_holds(release: Path) -> None:
         "install-production.yaml: OK",
         "kubectl-vgpu: OK",
         "manifests.tar.gz: OK",
-        *(f"vgpu-{service}{kind}: OK" for service in SERVICES for kind in (".cdx.json", ".tar.gz")),
+        f"vgpu-{__version__}.tgz: OK",
+        *(f"vgpu-{name}{kind}: OK" for name in NAMES for kind in (".cdx.json", ".tar.gz")),
     ]
 
 

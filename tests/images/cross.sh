@@ -1,0 +1,18 @@
+#!/bin/bash
+# Installs what the release test needs into a cache folder, and prints that folder: a registry, QEMU's user mode, and the root file
+# system of a base image for arm64. Needs root on Debian 12 for amd64.
+set -euo pipefail
+. "$(dirname "$0")/../support/packages.sh"
+require_debian
+cache=$(cache_folder vgpu-cross)
+
+if [ ! -e "$cache/READY" ]; then
+  install_packages mmdebstrap
+  unpack_packages bookworm "$cache" docker-registry qemu-user-static
+  find "$cache/usr/bin" -name 'qemu-*' -not -name qemu-aarch64-static -delete
+  # Extracting runs no program of the packages.
+  mmdebstrap --quiet --mode=root --variant=extract --architectures=arm64 --include=python3,libstdc++6 \
+    bookworm "$cache/arm64.tar" "$(archive)"
+  touch "$cache/READY"
+fi >&2
+echo "$cache"
