@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from itertools import permutations, product
 
 import pytest
 from hypothesis import given
@@ -330,6 +331,61 @@ def test_where_all_checks_are_off_only_enabled_xids_count() -> None:
     for _ in range(3):
         node = diagnosis.looked(node, satisfied, looks_beyond_xids=False)
     assert marks(node) == []
+
+
+# The order of related events.
+
+ECC, RESET = "ecc=uncorrectable:NoSchedule", "recovery-action=gpu-reset:NoSchedule"
+IGNORED = xid(109, rules=SILENCING[1])
+COUNT, ACTION = "uncorrected_errors", "recovery_action"  # these readings rise from 0 to 1
+
+
+@pytest.mark.parametrize(
+    ("events", "expected"),
+    [
+        ([xid(94), xid(48), ecc, COUNT], ["xid=94:None"]),
+        ([xid(94), xid(48), xid(171), xid(63)], ["xid=63:None"]),
+        ([xid(94, of=MIG.uuid), xid(48), ecc], []),
+        ([xid(94), ecc, ecc], [ECC, "xid=94:None"]),
+        ([xid(94), xid(94), ecc, ecc], ["xid=94:None"]),
+        ([xid(94), ecc, ACTION], [RESET, "xid=94:None"]),
+        ([xid(95), xid(48), COUNT, ACTION], ["xid=95:NoSchedule", ECC, RESET]),
+        ([IGNORED, ecc, COUNT, ACTION], ["xid=109:None"]),
+        ([xid(109, rules=SILENCING[0]), ecc, ACTION], []),
+        ([IGNORED, xid(79), ecc, ACTION], ["xid=79:NoSchedule", ECC, RESET]),
+        ([IGNORED, xid(74, of=MIG.uuid), ecc, ACTION], [ECC, RESET, "xid=109:None"]),
+        ([xid(79), xid(62), xid(74)], ["xid=79:NoSchedule"]),
+        ([xid(119), xid(120)], ["xid=119:NoSchedule"]),
+    ],
+)
+def test_related_events_give_the_same_taints_in_any_order_with_checks_anywhere(
+    events: list[Step | str], expected: list[str]
+) -> None:
+    outcomes = set()
+    for order, checks in product(permutations(events), product((0, 1), repeat=len(events) - 1)):
+        values = {COUNT: 0, ACTION: 0}
+        node = look(Reading(uncorrected_errors=0, recovery_action=0))(WELL)
+        for event, count in zip(order, (*checks, 1), strict=True):
+            if isinstance(event, str):
+                values[event] = 1
+            else:
+                node = event(node)
+            node = after(*[look(Reading(uncorrected_errors=values[COUNT], recovery_action=values[ACTION]))] * count, node=node)
+        outcomes.add(tuple(marks(node)))
+
+    assert outcomes == {tuple(expected)}
+
+
+@pytest.mark.parametrize("explanation", [xid(94), IGNORED])
+def test_an_xid_does_not_explain_the_memory_error_of_another_incident(explanation: Step) -> None:
+    pause = [look(Reading(needs_reset=True))] * 4
+
+    assert ECC in marks(after(ecc, *pause, explanation, look()))
+    assert ECC in marks(after(explanation, *pause, ecc, look()))
+
+
+def test_ignored_xids_that_keep_coming_do_not_prevent_a_recovery() -> None:
+    assert marks(after(xid(74), ecc, look(), *[IGNORED, look()] * 5)) == ["xid=109:None"]
 
 
 # Properties.

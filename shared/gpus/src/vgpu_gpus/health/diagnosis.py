@@ -7,6 +7,8 @@ before. A look is clean when the GPU answers, no error that counts has come, and
 **What needs a reset ends with the reset.** A driver that tells its recovery action says when that was. With an older driver, a
 reset shows by another boot, or by another load of the driver. A count of errors that has become 0 is no sign: without persistence
 mode, that happens whenever the last process leaves the GPU. A person can also remove the GPU from the file with the health.
+
+**Errors with at most `CLEAN_POLLS` health checks between them are one incident.** Their order does not affect the result.
 """
 
 from __future__ import annotations
@@ -14,9 +16,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 
+from vgpu_gpus.health.incident import Incident
 from vgpu_gpus.health.values import DeviceHealth, NodeHealth
 from vgpu_gpus.readings import NO_RECOVERY, Look, Reading
-from vgpu_gpus.xids import KEEP_AWAY, SILENCED, XidClass
+from vgpu_gpus.xid_catalogue import REMEDIES, Remedy
+from vgpu_gpus.xids import KEEP_AWAY, XidClass
 from vgpu_state.ids import GpuUuid, MigUuid
 
 CLEAN_POLLS = 3
@@ -46,7 +50,9 @@ def heard_xid(node: NodeHealth, uuid: GpuUuid, code: int, *, rated: XidClass, mi
 def heard_uncorrectable(node: NodeHealth, uuid: GpuUuid) -> NodeHealth:
     """The health after an uncorrectable memory error. The next look decides whether it counts."""
     gpu = node.gpus.get(uuid, DeviceHealth())
-    return _with(node, {uuid: replace(gpu, heard=gpu.heard | {XidClass.MEMORY})})
+    incident = _incident(gpu)
+    incident = replace(incident, ecc_events=incident.ecc_events + 1)
+    return _with(node, {uuid: replace(gpu, heard=gpu.heard | {XidClass.MEMORY}, incident=incident)})
 
 
 def looked(node: NodeHealth, look: Look, *, looks_beyond_xids: bool = True) -> NodeHealth:
@@ -87,22 +93,40 @@ def listening(node: NodeHealth, monitored: Iterable[GpuUuid], unmonitored: Itera
 
 def _excused(gpu: DeviceHealth, rated: XidClass) -> DeviceHealth:
     """The GPU after an XID of it or of its MIG device, as far as the XID explains what else shows on the GPU."""
-    if rated is XidClass.CONTAINED:
-        return replace(gpu, has_ecc_error=False, heard=gpu.heard | {rated})
-    if rated in SILENCED:
-        return replace(gpu, is_excused=gpu.critical_xid is None, heard=gpu.heard | {rated})
-    return replace(gpu, is_excused=False) if rated in KEEP_AWAY else gpu
+    if rated is XidClass.BENIGN:
+        return gpu
+    incident = _incident(gpu).with_xid(rated)
+    return replace(
+        gpu,
+        incident=incident,
+        is_excused=incident.is_silenced,
+        has_ecc_error=gpu.has_ecc_error and (incident.had_ecc_error or incident.has_unexplained_error),
+        recovery_action=incident.earlier_action if incident.is_silenced else gpu.recovery_action,
+        excused_action=NO_RECOVERY if rated in KEEP_AWAY else gpu.excused_action,
+    )
+
+
+def _incident(gpu: DeviceHealth) -> Incident:
+    """The incident to which an error belongs that arrives now."""
+    if gpu.incident is not None:
+        return replace(gpu.incident, polls=0)
+    return Incident(
+        had_ecc_error=gpu.has_ecc_error, earlier_action=gpu.recovery_action, has_critical_xid=gpu.critical_xid is not None
+    )
 
 
 def _noted(device: DeviceHealth, code: int, rated: XidClass) -> DeviceHealth:
     device = replace(device, heard=device.heard | {rated})
     if rated in (XidClass.BENIGN, XidClass.CONTAINED, XidClass.IGNORED):
-        return replace(device, benign_xid=code if device.benign_xid is None else device.benign_xid)
+        return replace(device, benign_xid=code if device.benign_xid is None else min(code, device.benign_xid))
     if rated not in KEEP_AWAY:
         return device
-    needs_reset = rated is XidClass.NEEDS_RESET
-    is_worst = device.critical_xid is None or (needs_reset and not device.needs_reset)
-    return replace(device, critical_xid=code if is_worst else device.critical_xid, needs_reset=device.needs_reset or needs_reset)
+    worst = code if device.critical_xid is None else max(code, device.critical_xid, key=_severity)
+    return replace(device, critical_xid=worst, needs_reset=device.needs_reset or rated is XidClass.NEEDS_RESET)
+
+
+def _severity(code: int) -> tuple[bool, bool, int]:
+    return REMEDIES.get(code) is Remedy.REPAIR, REMEDIES.get(code) is Remedy.RESET_GPU, -code
 
 
 def _since_load(node: NodeHealth, driver_load: int | None) -> NodeHealth:
@@ -114,10 +138,12 @@ def _since_load(node: NodeHealth, driver_load: int | None) -> NodeHealth:
 
 def _answered(device: DeviceHealth, reading: Reading, *, looks_beyond_xids: bool) -> DeviceHealth:
     if not looks_beyond_xids:
-        device = replace(device, has_ecc_error=False, recovery_action=NO_RECOVERY)
+        device = replace(device, has_ecc_error=False, recovery_action=NO_RECOVERY, incident=None)
         reading = replace(reading, uncorrected_errors=None, needs_reset=False)
     is_silenced = device.is_excused or not looks_beyond_xids
-    has_error = _has_memory_error(device, reading) and not (is_silenced or XidClass.CONTAINED in device.heard)
+    incident = _incident_with(device, reading)
+    is_pending = XidClass.MEMORY in device.heard or _has_more_errors(device, reading) or not device.has_ecc_error
+    has_error = is_pending and incident is not None and incident.has_unexplained_error
     excused = _excused_action(device, reading, is_silenced=is_silenced)
     action = NO_RECOVERY if excused != NO_RECOVERY else reading.recovery_action or NO_RECOVERY
     is_clean = not (device.heard & KEEP_AWAY or has_error or action != NO_RECOVERY or _waits_for_reset(device, reading))
@@ -125,6 +151,7 @@ def _answered(device: DeviceHealth, reading: Reading, *, looks_beyond_xids: bool
     answered = min(device.answered_polls + 1, CLEAN_POLLS)
     quiet = 0 if device.heard else min(device.quiet_polls + 1, CLEAN_POLLS)
     is_healed = clean >= CLEAN_POLLS << min(device.recoveries, _MOST_DOUBLINGS)
+    incident = _aged(incident, has_recovered=is_healed and _has_fault(device))
     return DeviceHealth(
         critical_xid=None if is_healed else device.critical_xid,
         benign_xid=None if quiet >= CLEAN_POLLS else device.benign_xid,
@@ -139,20 +166,41 @@ def _answered(device: DeviceHealth, reading: Reading, *, looks_beyond_xids: bool
         clean_polls=clean,
         answered_polls=answered,
         quiet_polls=quiet,
-        is_excused=device.is_excused and quiet < CLEAN_POLLS,
+        is_excused=incident is not None and incident.is_silenced,
+        incident=incident,
     )
 
 
-def _has_memory_error(device: DeviceHealth, reading: Reading) -> bool:
+def _incident_with(device: DeviceHealth, reading: Reading) -> Incident | None:
+    """The incident after this reading. A recovery action in the first reading may be old, so it starts none."""
+    has_more = _has_more_errors(device, reading)
+    is_new_action = reading.recovery_action not in (None, NO_RECOVERY, device.recovery_action, device.excused_action)
+    if not has_more and not (is_new_action and device.answered_polls):
+        return device.incident
+    incident = _incident(device)
+    return replace(incident, count_increases=incident.count_increases + has_more)
+
+
+def _aged(incident: Incident | None, *, has_recovered: bool) -> Incident | None:
+    if incident is None or incident.polls >= CLEAN_POLLS:
+        return None
+    return replace(incident.after_recovery() if has_recovered else incident, polls=incident.polls + 1)
+
+
+def _has_fault(device: DeviceHealth) -> bool:
+    return device.critical_xid is not None or device.has_ecc_error or device.recovery_action != NO_RECOVERY
+
+
+def _has_more_errors(device: DeviceHealth, reading: Reading) -> bool:
     before, now = device.uncorrected_errors, reading.uncorrected_errors
-    return XidClass.MEMORY in device.heard or (before is not None and now is not None and now > before)
+    return before is not None and now is not None and now > before
 
 
 def _excused_action(device: DeviceHealth, reading: Reading, *, is_silenced: bool) -> int:
     """The driver's recovery action, if a silenced XID brought it. It stays excused until another error comes that counts."""
     action = reading.recovery_action or NO_RECOVERY
     is_new = action != device.recovery_action
-    is_standing = action == device.excused_action and not device.heard & KEEP_AWAY
+    is_standing = action == device.excused_action
     return action if (is_silenced and is_new) or is_standing else NO_RECOVERY
 
 

@@ -8,6 +8,7 @@ from enum import Enum
 from itertools import chain
 
 from vgpu_gpus.health import taints
+from vgpu_gpus.health.incident import Incident
 from vgpu_gpus.health.taints import Taint, TaintEffect, Taints
 from vgpu_gpus.readings import NO_RECOVERY
 from vgpu_gpus.xid_catalogue import REMEDIES
@@ -47,14 +48,14 @@ class State:
 class DeviceHealth:
     """The health of one GPU or MIG device. Of a MIG device only XIDs are known; the rest is its GPU's.
 
-    `critical_xid` and `benign_xid` are the first of their kind since the device was last clean. Later ones are not kept: each
+    `critical_xid` and `benign_xid` are the worst of their kind since the device was last clean. Others are not kept: each
     would cost a write to the disk. `needs_reset`: the critical XID asks for a reset. `excused_action` is a recovery action that
     does not count, because a silenced XID brought it. `uncorrected_errors` is the last count that was read. `recoveries` counts
     how often the device was ill and got well again. `is_silent`: NVML hangs, so nothing is known.
 
-    The last five are not stored, and start anew in each process. `heard` has the kinds of errors since the last look. Three count
+    The last six are not stored, and start anew in each process. `heard` has the kinds of errors since the last look. Three count
     looks in a row: without an error that counts, with an answer, and without any XID. `is_excused`: a silenced XID came lately,
-    so what else shows on the GPU does not count.
+    so what else shows on the GPU does not count. `incident` has the recent errors, which are evaluated together.
     """
 
     critical_xid: int | None = None
@@ -73,6 +74,7 @@ class DeviceHealth:
     answered_polls: int = 0
     quiet_polls: int = 0
     is_excused: bool = False
+    incident: Incident | None = None
 
     @property
     def taints(self) -> tuple[Taint, ...]:
