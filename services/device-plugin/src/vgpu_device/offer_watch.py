@@ -66,7 +66,8 @@ class OfferWatch:
     @property
     def fault(self) -> str | None:
         """Why nothing is offered, or not what there is now. None while all is well."""
-        return self._fault.reason or None
+        oversized = () if self.current is None else self.current.plan.oversized
+        return self._fault.reason or next(iter(oversized), None)
 
     @property
     def faults(self) -> tuple[str, ...]:

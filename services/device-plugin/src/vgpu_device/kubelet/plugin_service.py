@@ -14,6 +14,7 @@ from vgpu_daemon.grpc.server import unary
 from vgpu_device.answers.container import ContainerAnswer
 from vgpu_device.kubelet.device_list import DeviceList, ListedDevice
 from vgpu_device.kubelet.registration import OPTIONS
+from vgpu_device.resources.kubelet_limit import MAX_MESSAGE_BYTES
 from vgpu_proto import deviceplugin as api
 from vgpu_state.errors import MalformedInput, VgpuError
 
@@ -94,13 +95,21 @@ class PluginService:
         await stream.recv_message()
         async with aclosing(self._devices.follow()) as lists:
             async for devices in lists:
-                await stream.send_message(api.ListAndWatchResponse(devices=[_device(one) for one in devices]))
+                await stream.send_message(_listing(devices))
 
 
 def _few(requests: Sequence[_T]) -> Sequence[_T]:
     if len(requests) > _MAX_CONTAINERS:
         raise MalformedInput(f"the request has {len(requests)} containers; at most {_MAX_CONTAINERS} are allowed")
     return requests
+
+
+def _listing(devices: Sequence[ListedDevice]) -> api.ListAndWatchResponse:
+    """A list that only just fits outgrows kubelet's limit by the longer word "Unhealthy". Such devices are then left out."""
+    message = api.ListAndWatchResponse(devices=map(_device, devices))
+    if message.ByteSize() <= MAX_MESSAGE_BYTES:
+        return message
+    return api.ListAndWatchResponse(devices=(_device(one) for one in devices if one.is_healthy))
 
 
 def _device(device: ListedDevice) -> api.Device:

@@ -25,6 +25,7 @@ from vgpu_daemon.waiting import is_set_within
 from vgpu_device.kubelet.device_list import DeviceList
 from vgpu_device.kubelet.plugin_service import PluginService
 from vgpu_device.kubelet.registration import register
+from vgpu_device.resources.kubelet_limit import MAX_MESSAGE_BYTES
 from vgpu_state.errors import NotReady
 
 _log = structlog.get_logger()
@@ -35,7 +36,7 @@ _STREAM_S = 5.0  # kubelet opens its stream right after it has answered a regist
 _DRAIN_S = 2.0
 _PREFIX = "vgpu-"
 OUR_SOCKETS = f"{_PREFIX}*.sock"
-_LIMITS = PeerLimits()
+_LIMITS = PeerLimits(max_message_bytes=2 * MAX_MESSAGE_BYTES)  # GetPreferredAllocation can list every device twice
 
 
 class _Served:

@@ -11,7 +11,7 @@ from collections import Counter, defaultdict
 from collections.abc import Container, Sequence
 from dataclasses import dataclass
 
-from vgpu_device.resources import mps_limits
+from vgpu_device.resources import kubelet_limit, mps_limits
 from vgpu_device.resources.values import Device, Resource
 from vgpu_device.settings.values import GPU, RESOURCE_DOMAIN, SHARED_SUFFIX, MigStrategy, Settings, Sharing, SharingKind
 from vgpu_gpus.inventory import Gpu, Inventory, MigDevice
@@ -26,6 +26,7 @@ class Plan:
 
     resources: tuple[Resource, ...]
     faults: tuple[str, ...] = ()
+    oversized: tuple[str, ...] = ()  # those faults that are about a limit of kubelet
 
 
 def plan_resources(inventory: Inventory, settings: Settings, *, ours: Container[GpuUuid]) -> Plan:
@@ -41,15 +42,17 @@ def plan_resources(inventory: Inventory, settings: Settings, *, ours: Container[
             faults.append(why)
         else:
             devices[_resource_of(device, strategy)].append(device)
-    resources = []
+    resources, oversized = [], []
     for name in sorted(devices, key=lambda name: name != GPU):
         resource = _resource(name, devices[name], settings.sharing)
         # A pod would get a whole GPU for a share of it.
         if resource.shared_by is SharingKind.MPS and (why := mps_limits.why_not_shared(resource)):
             faults.append(f"no {resource.name} is advertised: {why}")
+        elif why := kubelet_limit.why_too_large(resource):
+            oversized.append(f"no {resource.name} is advertised: {why}")
         else:
             resources.append(resource)
-    return Plan(resources=tuple(resources), faults=tuple(faults))
+    return Plan(resources=tuple(resources), faults=(*faults, *oversized), oversized=tuple(oversized))
 
 
 def whole_gpu(gpu: Gpu) -> Device:
