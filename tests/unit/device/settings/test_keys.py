@@ -42,8 +42,9 @@ from vgpu_state.errors import MalformedInput
         ),
         (
             "flags:\n  gdsEnabled: true\n  GDSenabled: false",
-            "line 3, flags.GDSenabled: duplicate key; the last one is used",
+            "line 3, flags.GDSenabled: duplicate key in a different case; keep only gdsEnabled",
         ),
+        ("version: v0\nversion: v1", "line 2, version: duplicate key; the last one is used"),
     ],
 )
 def test_a_key_without_effect_is_named_with_its_line_and_what_was_meant(document: str, expected: str) -> None:

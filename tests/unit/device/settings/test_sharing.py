@@ -50,12 +50,13 @@ def test_of_two_kinds_mps_wins_and_the_other_is_named() -> None:
     assert warnings(document) == ("line 2, sharing.timeSlicing: has no effect, because sharing.mps is set too",)
 
 
-def test_of_two_entries_for_a_resource_the_last_one_counts_and_the_other_is_named() -> None:
+def test_of_two_entries_for_a_resource_the_larger_one_counts_and_the_other_is_named() -> None:
     document = "sharing: {timeSlicing: {resources: [{name: gpu, replicas: 2}, {name: nvidia.com/gpu, replicas: 3}]}}"
 
     assert sharing(document) == Sharing(kind=SharingKind.TIME_SLICING, replicas={"nvidia.com/gpu": 3})
     assert warnings(document) == (
-        "line 1, sharing.timeSlicing.resources[0]: has no effect, because nvidia.com/gpu is listed again; the last entry is used",
+        "line 1, sharing.timeSlicing.resources[0]: has no effect, because nvidia.com/gpu is listed again; the highest "
+        "replica count is used",
     )
 
 

@@ -9,9 +9,8 @@ from dataclasses import dataclass
 
 import yaml
 
+from vgpu_device.settings import yaml_dialect
 from vgpu_state.errors import MalformedInput
-
-_NULL = "tag:yaml.org,2002:null"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -21,6 +20,7 @@ class Value:
     key: str
     line: int
     node: yaml.Node
+    own_key: str = ""
 
     @property
     def where(self) -> str:
@@ -29,7 +29,7 @@ class Value:
     @property
     def name(self) -> str:
         """The last part of the key."""
-        return self.key.rpartition(".")[2]
+        return self.own_key or self.key.rpartition(".")[2]
 
     def refusal(self, words: str) -> MalformedInput:
         return MalformedInput(f"{self.where}: {words}")
@@ -40,23 +40,18 @@ class Value:
         Raises:
             MalformedInput: this value has no keys.
         """
-        if _is_null(self.node):
-            return ()
-        if not isinstance(self.node, yaml.MappingNode):
-            raise self.refusal("expected a mapping, such as `version: v1`")
-        return tuple(self._below(key, value) for key, value in self.node.value)
+        return tuple(self._below(key, value) for key, value in self._entries())
 
     def field(self, name: str) -> Value | None:
-        """What stands below one key. None where it is missing or null. Of equal keys the last one counts."""
-        found = [value for value in self.fields() if value.name.lower() == name.lower()]
-        return found[-1] if found and not _is_null(found[-1].node) else None
+        """The value of one key. None if it is missing or null. The exact spelling wins, and of equal keys the last one."""
+        return _last(sorted(self._spellings(name), key=lambda value: value.name == name))
 
     def at(self, key: str) -> Value | None:
-        """What stands below several keys, such as "flags.plugin.passDeviceSpecs"."""
-        value: Value | None = self
+        """The value below several keys, such as "flags.plugin.passDeviceSpecs". As in Go, `Flags` and `flags` are combined."""
+        found: list[Value] = [self]
         for name in key.split("."):
-            value = value and value.field(name)
-        return value
+            found = [value for parent in found for value in parent._spellings(name)]
+        return _last(found)
 
     def items(self) -> tuple[Value, ...]:
         """The items of a list.
@@ -85,11 +80,30 @@ class Value:
             raise self.refusal("expected a single value")
         return str(self.node.value)
 
+    def integer(self) -> int | None:
+        """The integer, in any notation of YAML. None if this value is something else."""
+        return yaml_dialect.integer(self.node) if isinstance(self.node, yaml.ScalarNode) else None
+
+    def item_text(self) -> str:
+        """The text of a list item, with an integer in decimal notation. Go reads null in a list of integers as 0."""
+        number = 0 if _is_null(self.node) else self.integer()
+        return self.text() if number is None else str(number)
+
+    def _spellings(self, name: str) -> list[Value]:
+        """One value for each spelling of the key, in the order in which Go applies them."""
+        found = {key.value: (key, value) for key, value in self._entries() if key.value.casefold() == name.casefold()}
+        return [self._below(*found[spelling]) for spelling in sorted(found)]
+
+    def _entries(self) -> list[yaml_dialect.Entry]:
+        if _is_null(self.node):
+            return []
+        if not isinstance(self.node, yaml.MappingNode):
+            raise self.refusal("expected a mapping, such as `version: v1`")
+        return yaml_dialect.entries(self.node)
+
     def _below(self, key: yaml.Node, value: yaml.Node) -> Value:
-        line = key.start_mark.line + 1
-        if not isinstance(key, yaml.ScalarNode):
-            raise MalformedInput(f"line {line}: a key is not a string")
-        return Value(key=f"{self.key}.{key.value}" if self.key else key.value, line=line, node=value)
+        path = f"{self.key}.{key.value}" if self.key else key.value
+        return Value(key=path, line=key.start_mark.line + 1, node=value, own_key=key.value)
 
 
 def parse_document(text: str) -> Value:
@@ -99,19 +113,19 @@ def parse_document(text: str) -> Value:
         MalformedInput: the text is no YAML.
     """
     try:
-        loader = yaml.CSafeLoader(text)
-        try:
-            node = loader.get_node() if loader.check_node() else None
-        finally:
-            loader.dispose()
+        node = yaml_dialect.compose(text)
     except yaml.MarkedYAMLError as exc:
         lines = len(text.splitlines())
         line = min(exc.problem_mark.line + 1, lines) if exc.problem_mark else lines  # a missing end is found after the last line
         raise MalformedInput(f"line {line}: invalid YAML: {exc.problem}") from exc
     except yaml.YAMLError as exc:  # a character that YAML does not allow
         raise MalformedInput(f"invalid YAML: {exc}") from exc
-    return Value(key="", line=1, node=node or yaml.ScalarNode(_NULL, ""))
+    return Value(key="", line=1, node=node)
+
+
+def _last(values: list[Value]) -> Value | None:
+    return values[-1] if values and not _is_null(values[-1].node) else None
 
 
 def _is_null(node: yaml.Node) -> bool:
-    return bool(node.tag == _NULL)
+    return bool(node.tag == yaml_dialect.NULL)

@@ -38,7 +38,7 @@ class Given:
     @classmethod
     def list_in_file(cls, value: Value) -> Given:
         """The items of a list, or the only value."""
-        return cls(texts=tuple(item.text() for item in value.items()), where=value.where) if value.is_list else cls.in_file(value)
+        return cls(texts=tuple(map(Value.item_text, value.items())), where=value.where) if value.is_list else cls.in_file(value)
 
     def text(self) -> str:
         """The only text. Of a repeated flag the last one counts."""

@@ -11,6 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from difflib import get_close_matches
+from itertools import islice
 
 from vgpu_device.settings.document import Value
 from vgpu_device.settings.flags import FLAGS
@@ -29,6 +30,8 @@ _KNOWN = (
     *_WITHOUT_EFFECT,
     *(f"sharing.{kind}.{key}" for kind in ("timeSlicing", "mps") for key in (*_SHARING, "resources[].replicas")),
 )
+_CASE_SENSITIVE = ("sharing.timeSlicing.", "sharing.mps.")
+_MOST_WARNINGS = 100
 _LIST_INDEX = re.compile(r"\[\d+\]")
 
 
@@ -46,24 +49,35 @@ _KEYS = {key.lower(): key for known in _KNOWN for key in _with_parents(known)}
 
 def judge_keys(document: Value) -> tuple[str, ...]:
     """A sentence for each key without effect."""
-    return tuple(_judge_below(document))
+    return tuple(islice(_judge_below(document), _MOST_WARNINGS))
 
 
 def _judge_below(value: Value) -> Iterator[str]:
     seen: set[str] = set()
-    for field in value.fields():
+    fields = value.fields()
+    in_effect = {field.name: field for field in fields}
+    for field in fields:
         key = _KEYS.get(_form(field.key))
-        if key is None:
+        if key is None or "." in field.name:
             yield f"{field.where}: unknown key, ignored{_meant(field)}"
             continue
-        if field.name.lower() in seen:
-            yield f"{field.where}: duplicate key; the last one is used"
-        seen.add(field.name.lower())
+        yield from _judge_spelling(field, key, seen)
+        seen.add(field.name)
         if key in _WITHOUT_EFFECT:
             yield f"{field.where}: has no effect; {_WITHOUT_EFFECT[key]}"
-        elif _has_keys(key):
+        elif _has_keys(key) and field is in_effect[field.name]:
             for part in field.items() if field.is_list else (field,):
                 yield from _judge_below(part)
+
+
+def _judge_spelling(field: Value, key: str, seen: set[str]) -> Iterator[str]:
+    name = key.rpartition(".")[2]
+    if field.name in seen:
+        yield f"{field.where}: duplicate key; the last one is used"
+    elif any(other.lower() == name.lower() for other in seen):
+        yield f"{field.where}: duplicate key in a different case; keep only {name}"
+    elif key.startswith(_CASE_SENSITIVE) and field.name != name:
+        yield f"{field.where}: read as {name}, although NVIDIA's plugin ignores this spelling"
 
 
 def _form(key: str) -> str:
@@ -76,6 +90,8 @@ def _has_keys(key: str) -> bool:
 
 def _meant(field: Value) -> str:
     """The key that was probably meant: one beside the unknown key, else one anywhere in the file."""
+    if "." in field.name:
+        return "; write the parts of a dotted key as nested keys"
     parent = _form(field.key).rpartition(".")[0]
     beside = {key.rpartition(".")[2]: name for key, name in _KEYS.items() if key.rpartition(".")[0] == parent}
     anywhere = {key.rpartition(".")[2]: name for key, name in _KEYS.items()}

@@ -16,8 +16,8 @@ _LONGEST_NAME = 63
 _FEWEST_REPLICAS = 2
 _LABEL = r"[a-z0-9](?:[-a-z0-9]*[a-z0-9])?"
 _NAME_FORM = re.compile(rf"{_LABEL}(?:\.{_LABEL})*\Z")
-_UUID = r"[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}"
-_NUMBER_FORM = re.compile(r"\d{1,9}\Z", re.ASCII)
+_DASHED = r"[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}"
+_UUID = rf"(?:(?i:urn:uuid:)?{_DASHED}|.{_DASHED}.|[0-9a-fA-F]{{32}})"  # the forms of Go's uuid.Parse
 _DEVICE_FORM = re.compile(rf"(?:\d+(?::\d+)?|GPU-{_UUID}|MIG-{_UUID}|MIG-GPU-{_UUID}/\d+/\d+)\Z", re.ASCII)
 _SECTIONS = {SharingKind.MPS: "sharing.mps", SharingKind.TIME_SLICING: "sharing.timeSlicing"}  # the first one counts
 
@@ -39,7 +39,7 @@ def _parse_section(kind: SharingKind, section: Value) -> Sharing:
     fails = section.field("failRequestsGreaterThanOne")
     return Sharing(
         kind=kind,
-        replicas={_name(resource): _replicas(resource) for resource in _resources(section)},
+        replicas={name: _replicas(resource) for name, resource in _in_effect(section).items()},
         renames=_renames(section),
         fails_above_one=kind is SharingKind.MPS if fails is None else Given.in_file(fails).switch(),
     )
@@ -51,6 +51,12 @@ def _resources(section: Value) -> tuple[Value, ...]:
     if not listed:
         raise section.refusal("lists no resources; add `resources:` with a list of names and replicas, or remove the section")
     return listed
+
+
+def _in_effect(section: Value) -> dict[str, Value]:
+    """The entry for each resource. NVIDIA advertises the union of the replicas of all its entries, so the largest one counts."""
+    named = [(_name(resource), resource) for resource in _resources(section)]
+    return dict(sorted(named, key=lambda pair: _replicas(pair[1])))
 
 
 def _renames(section: Value) -> bool:
@@ -82,21 +88,22 @@ def _replicas(resource: Value) -> int:
     replicas = resource.field("replicas")
     if replicas is None:
         raise resource.refusal(f"has no replicas; set `replicas:` to at least {_FEWEST_REPLICAS}")
-    text = replicas.text()
-    if _NUMBER_FORM.match(text) is None or int(text) < _FEWEST_REPLICAS:
+    text, count = replicas.text(), replicas.integer()
+    if count is None or count < _FEWEST_REPLICAS:
         raise replicas.refusal(f"{shown(text)} is not a valid replica count; expected an integer of at least {_FEWEST_REPLICAS}")
-    return int(text)
+    return count
 
 
 def _judge_section(section: Value) -> list[str]:
     """A sentence for each value that NVIDIA checks and then ignores."""
     warnings = []
-    names = [_name(resource) for resource in _resources(section)]
-    for number, resource in enumerate(_resources(section)):
-        if names[number] in names[number + 1 :]:
-            warnings.append(f"{resource.where}: has no effect, because {names[number]} is listed again; the last entry is used")
+    in_effect, suffix = _in_effect(section), SHARED_SUFFIX if _renames(section) else ""
+    for resource in _resources(section):
+        name = _name(resource)
+        if resource != in_effect[name]:
+            warnings.append(f"{resource.where}: has no effect, because {name} is listed again; the highest replica count is used")
         rename, devices = resource.field("rename"), resource.field("devices")
-        effect = names[number] + (SHARED_SUFFIX if _renames(section) else "")
+        effect = name + suffix
         if rename is not None and _resource_name(rename) != effect:
             warnings.append(f"{rename.where}: has no effect, as in NVIDIA's plugin; the resource is called {effect}")
         if devices is not None and not _is_all(devices):
@@ -107,11 +114,11 @@ def _judge_section(section: Value) -> list[str]:
 def _is_all(devices: Value) -> bool:
     if devices.is_list:
         for device in devices.items():
-            if _DEVICE_FORM.match(device.text()) is None:
+            if _DEVICE_FORM.match(device.item_text()) is None:
                 raise device.refusal(f'{shown(device.text())} is not a valid device; use an index such as 0 or "0:1", or a UUID')
         return False
     text = devices.text()
-    is_count = _NUMBER_FORM.match(text) is not None and int(text) > 0
+    is_count = (devices.integer() or 0) > 0
     if text != "all" and not is_count:
         raise devices.refusal(f"{shown(text)} is not a valid device selection; use all")
     return not is_count
