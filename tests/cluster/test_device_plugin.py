@@ -120,6 +120,35 @@ def test_a_shared_gpu_is_one_replica_for_each_container(devices: DeviceCluster) 
 
 
 @pytest.mark.timeout(300)
+def test_the_node_label_selects_a_named_configuration(devices: DeviceCluster, cluster: Cluster) -> None:
+    def label(value: str | None) -> None:
+        cluster.api.patch(
+            f"/api/v1/nodes/{cluster.node_name}", {"metadata": {"labels": {"nvidia.com/device-plugin.config": value}}}
+        )
+
+    whole = "flags: {plugin: {deviceListStrategy: cdi-cri}}\n"
+    shared = whole + "sharing: {timeSlicing: {resources: [{name: nvidia.com/gpu, replicas: 4}]}}"
+    events = "/api/v1/namespaces/default/events?fieldSelector=reason%3DVgpuConfigurationRejected"
+    devices.set_configurations({"default": shared, "training": whole})
+    try:
+        devices.wait_allocatable(32)
+        label("training")
+        devices.wait_allocatable(8)
+
+        label("trainig")
+
+        wait_until(lambda: any("'trainig'" in one["message"] for one in cluster.api.get(events)["items"]), "the Event exists")
+        assert devices.allocatable() == 8
+        label(None)
+        devices.wait_allocatable(32)
+    finally:
+        label(None)
+        devices.set_configurations({"default": None, "training": None})
+        devices.wait_allocatable(8)
+        cluster.api.delete(events)
+
+
+@pytest.mark.timeout(300)
 @pytest.mark.parametrize("victim", [DeviceCluster.service_pid, DeviceCluster.plugin_pid], ids=["service", "container"])
 def test_pods_get_a_gpu_each_while_plugin_and_kubelet_are_killed(
     devices: DeviceCluster, victim: Callable[[DeviceCluster], int]

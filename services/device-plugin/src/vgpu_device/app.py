@@ -32,6 +32,7 @@ from vgpu_device.mps.daemons import MpsDaemons
 from vgpu_device.offer import ResourceAnswers
 from vgpu_device.offer_maker import OfferMaker
 from vgpu_device.offer_watch import Listing, NodeView, OfferWatch
+from vgpu_device.pool_settings import PoolSettings
 from vgpu_device.settings.reload import SettingsFile
 from vgpu_gpus.health.file import HealthFile
 from vgpu_gpus.health.monitor import HealthMonitor
@@ -66,7 +67,7 @@ class App:
         )
         reader = NvmlReader(self._nvml, proc_root=settings.proc_root)
         self._gpus = Gpus(reader.look, on_change=self._gpus_changed, watcher=self._health)
-        self._file = SettingsFile(settings.config_file, settings.parse, on_change=lambda: self._offers.renew_soon())
+        self._file = self._settings_source(on_change=lambda: self._offers.renew_soon())
         self._claimed = ClaimedGpus(settings.agent, settings.cdi_dir, lambda: self._gpus.inventory().gpus)
         view = NodeView(
             settings=lambda: self._file.settings,
@@ -131,6 +132,11 @@ class App:
             work["labels"] = self._labels.serve()
         return work
 
+    def _settings_source(self, *, on_change: Callable[[], None]) -> SettingsFile | PoolSettings:
+        if self._config.named is None:
+            return SettingsFile(self._config.config_file, self._config.parse, on_change=on_change)
+        return PoolSettings(self._config, self._config.named, on_change=on_change)
+
     def _make_own_directory(self) -> None:
         try:
             self._config.own_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -175,7 +181,7 @@ class App:
 
     def _readiness(self) -> str | None:
         if self._file.settings is None:
-            return self._file.fault
+            return self._file.fault or "the configuration of this node is not known yet"
         return self._gpus.fault or self._offers.fault or next(iter(self._sockets.faults), None)
 
     def _debug(self) -> dict[str, Callable[[], Any]]:
@@ -183,6 +189,7 @@ class App:
             "state": lambda: {
                 "gpu_fault": self._gpus.fault,
                 "unreadable_gpus": self._gpus.unreadable,
+                "configuration": self._file.name if isinstance(self._file, PoolSettings) else None,
                 "settings_fault": self._file.fault,
                 "settings_without_effect": self._file.warnings,
                 "labels_fault": None if self._labels is None else self._labels.fault,

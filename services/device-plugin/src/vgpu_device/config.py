@@ -11,7 +11,7 @@ from pathlib import Path, PurePosixPath
 from vgpu_daemon import options
 from vgpu_daemon.run import BadUsage
 from vgpu_device.settings.command_line import describe_flags, parse_command_line
-from vgpu_device.settings.parse import Parsed, parse_settings
+from vgpu_device.settings.parse import NamedConfigurations, Parsed, parse_named_configurations, parse_settings
 from vgpu_device.settings.values import Settings
 from vgpu_gpus import xids
 from vgpu_gpus.driver.toolkit import DEFAULT_TOOLKIT, ToolkitSettings, parse_toolkit_dir
@@ -64,6 +64,7 @@ class Config:
     labels: str
     http_listen: str
     toolkit: ToolkitSettings = DEFAULT_TOOLKIT
+    named: NamedConfigurations | None = None  # replaces `config_file`
 
     @property
     def own_dir(self) -> Path:
@@ -77,6 +78,11 @@ class Config:
     @property
     def kubelet_sockets(self) -> Path:
         return self.kubelet_dir / "device-plugins"
+
+    @property
+    def saved_config(self) -> Path:
+        """In the only writable directory that survives a reboot. kubelet deletes only sockets there."""
+        return self.kubelet_sockets / "vgpu-last-config.yaml"
 
 
 def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
@@ -106,6 +112,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
             labels=_labels(given),
             http_listen=given["http-listen"],
             toolkit=parse_toolkit_dir(given["toolkit-dir"]),
+            named=parse_named_configurations(argv, environ),
         )
     except MalformedInput as exc:
         raise BadUsage(str(exc)) from exc

@@ -45,6 +45,7 @@ from vgpu_dra.peers.nri_lease import NriLease
 from vgpu_dra.peers.partitions_service import PartitionsService
 from vgpu_dra.peers.registrations_service import RegistrationsService
 from vgpu_dra.peers.session_watch import SessionWatch
+from vgpu_dra.pools.node_pool import NodePool
 from vgpu_dra.slices.node_offer import NodeOffer, NodeView
 from vgpu_gpus.health.file import HealthFile
 from vgpu_gpus.health.monitor import HealthMonitor
@@ -77,6 +78,9 @@ class App:
         self._gpus = Gpus(reader.look, on_change=self._gpus_changed, watcher=self._health)
         self._state = state = node_state.configured(
             settings, boot_id=self._boot_id, inventory=self._gpus.inventory, gpu_processes=ProcessQuery(self._nvml).processes
+        )
+        self._pool = NodePool(
+            state.node, state.ledger, flags=settings.offer, config_dir=settings.config_dir, agent=settings.agent
         )
         self._limits = LimitsWatch(state.node.check_limits, self._workers, on_change=self._offer_changed)
         self._pod_resources = PeerSocket(str(settings.pod_resources_socket), peer="kubelet", clock=boottime.boottime_s)
@@ -131,9 +135,10 @@ class App:
             used=self._state.devices_in_use,
             limits_fault=lambda: self._limits.fault,
             namesake=lambda: self._kubelet.namesake(),
+            pool_rules=self._pool.rules,
         )
         offer = NodeOffer(view, self._settings.offer, self._metrics)
-        control_plane = ControlPlane(claims_from, offer, self._metrics, plugin_devices=kubelet.plugin_devices)
+        control_plane = ControlPlane(claims_from, offer, self._metrics, plugin_devices=kubelet.plugin_devices, pool=self._pool)
         return control_plane.claims, control_plane.pods, control_plane
 
     async def serve(self, stop: asyncio.Event) -> None:
@@ -190,6 +195,7 @@ class App:
             )
         except StorageFailed as exc:
             raise StartFailed(f"cannot recover the claims tree: {exc}") from exc
+        await self._workers.run(self._pool.recover)
         self._metrics.events.labels("claim_quarantined").inc(len(state.ledger.quarantined))
         startup.tell_quarantined(state.ledger, self._recorder)
         state.housekeeping.empty_trash_soon()
@@ -272,6 +278,7 @@ class App:
                 "boot_id": self._boot_id,
                 "nri_session": self._state.partitions.synchronized_session,
                 "is_nri_alive": self._lease.is_alive(),
+                **self._pool.show(),
             },
             "feature_gates": self._settings.gates.states,
             "claims": lambda: debug.claims(self._state.ledger),

@@ -64,6 +64,7 @@ _OPTIONS = (
     options.ADDITIONAL_XIDS_TO_IGNORE,
     options.DEVICE_CORES_RATIO,
     options.DEVICE_MEMORY_RATIO,
+    options.CONFIG_DIR,
     options.DEVICE_KIND_WITHOUT_COUNTERS,
     options.FEATURE_GATES,
     options.REQUIRE_NRI,
@@ -94,6 +95,7 @@ class Config:
     gates: FeatureGates
     requires_nri: bool  # whether a claim with shares is refused rather than prepared without NRI
     deposit: Deposit | None
+    config_dir: Path | None = None  # only with an API server, which has the label
 
     @property
     def pod_resources_socket(self) -> Path:
@@ -158,6 +160,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
     driver_root = options.absolute_path(given, options.DRIVER_ROOT)
     gates = _gates(given["feature-gates"])
     offer = _offer(given, gates)
+    has_pools = given["config-dir"] != "" and given["claims-from"] == "api"
     config = Config(
         agent=Layout(PurePosixPath(options.absolute_path(given, options.MANAGER_DIR))),
         rules=NodeRules(
@@ -197,6 +200,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         gates=gates,
         requires_nri=offer.needs_nri,
         deposit=Deposit.of_keeper(environ),
+        config_dir=options.absolute_path(given, options.CONFIG_DIR) if has_pools else None,
     )
     if config.requires_nri and not gates.is_on(Gate.NRI_SUPPORT):
         raise BadUsage(

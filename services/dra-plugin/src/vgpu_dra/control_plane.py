@@ -16,12 +16,14 @@ from vgpu_dra.events.api import ApiEvents
 from vgpu_dra.events.documents import COMPONENT, Reason
 from vgpu_dra.events.recorder import EventRecorder
 from vgpu_dra.metrics import Metrics
+from vgpu_dra.pools.node_pool import NodePool
 from vgpu_dra.slices.api import ApiSlices
 from vgpu_dra.slices.node_offer import NodeOffer
 from vgpu_dra.slices.publisher import SlicePublisher
 from vgpu_kube.allocation import Allocation
 from vgpu_kube.connection import KubeApi, connect
 from vgpu_kube.errors import ApiAway, ApiRefused
+from vgpu_kube.pools.label_watch import watch_label
 from vgpu_state.errors import NotReady
 from vgpu_state.ids import NodeName
 
@@ -44,9 +46,12 @@ class ControlPlane:
         metrics: Metrics,
         *,
         plugin_devices: Callable[[], Awaitable[Mapping[str, Collection[str]] | None]],
+        pool: NodePool | None = None,
     ) -> None:
+        self._pool = pool
         self._plugin_devices = plugin_devices
         self._api = KubeApi(partial(connect, user_agent=COMPONENT))
+        self._labels = partial(watch_label, self._api, node)
         self._slices = ApiSlices(self._api, node)
         self._offer = offer
         self._publisher = SlicePublisher(self._slices, offer.devices, metrics, node=node)
@@ -62,7 +67,7 @@ class ControlPlane:
 
         Another GPU stack is no fault of this process: a pod that is not Ready would hold up the updates of other nodes.
         """
-        return self._publisher.fault
+        return self._publisher.fault or (self._pool.why_unready if self._pool else None)
 
     def offer_changed(self) -> None:
         """Has the ResourceSlices compared with the GPUs and their taints at once. Call it on the event loop."""
@@ -90,6 +95,8 @@ class ControlPlane:
                 running.create_task(self._await_end_of_other_stacks(), name="other stacks")
                 running.create_task(self._tell_faults(), name="faults")
                 running.create_task(self._follow_claims(), name="claims in use")
+                if self._pool is not None:
+                    running.create_task(self._pool.serve(self._labels, on_change=self.offer_changed), name="node pool")
         finally:
             await self._api.close()
 
@@ -100,6 +107,7 @@ class ControlPlane:
                 Reason.SLICES_REFUSED: self._publisher.fault,
                 Reason.OTHER_STACK: self._offer.fault,
                 Reason.LIMITS_NOT_KEPT: self._offer.limits_fault,
+                Reason.CONFIGURATION_REJECTED: self._pool.fault if self._pool else None,
             }
             for reason, fault in told.replace({reason: fault for reason, fault in faults.items() if fault}).items():
                 self.recorder.node(reason, fault)

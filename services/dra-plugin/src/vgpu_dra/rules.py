@@ -5,12 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from vgpu_gpus.driver.catalog import CUDA_ONLY, Capabilities
+from vgpu_gpus.inventory import Gpu
 from vgpu_gpus.owners import Owners
 from vgpu_kube.pods.container_rules import ContainerRules
 from vgpu_state.claims import ComputePolicy, DeviceKind
 from vgpu_state.container_abi import CompatibilityMode
 from vgpu_state.errors import MalformedInput
-from vgpu_state.ids import shown
+from vgpu_state.ids import GpuUuid, shown
 from vgpu_state.layout import Layout
 
 _MIB = 1 << 20
@@ -22,10 +23,22 @@ DEFAULT_POLICIES = (ComputePolicy.FIXED, ComputePolicy.BALANCE)  # not NONE: any
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ratios:
-    """How much of a GPU all its shares may have together, in percent of the GPU. Above 100 the GPU is oversubscribed."""
+    """How much of a GPU all its shares may have together, in percent of the GPU. Above 100 the GPU is oversubscribed.
+
+    `pinned` has the GPUs that keep an earlier memory ratio until their shares are unprepared.
+    """
 
     cores_percent: int = 100
     memory_percent: int = 100
+    pinned: tuple[tuple[GpuUuid, int], ...] = ()
+
+    def on(self, gpu: GpuUuid) -> Ratios:
+        """The ratios by which the shares of this GPU are prepared and limited."""
+        return Ratios(cores_percent=self.cores_percent, memory_percent=dict(self.pinned).get(gpu, self.memory_percent))
+
+    def published_bytes(self, gpu: Gpu) -> int:
+        """The capacity for the scheduler. On a pinned GPU, new shares must fit under both the earlier and the new ratio."""
+        return min(ratios.memory_bytes(gpu.allocatable_bytes) for ratios in (self, self.on(gpu.uuid)))
 
     @property
     def share_cores_percent(self) -> int:

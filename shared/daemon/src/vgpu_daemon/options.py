@@ -122,6 +122,9 @@ DEVICE_CORES_RATIO = Option(
 DEVICE_MEMORY_RATIO = Option(
     "device-memory-ratio", "100", "allocatable memory, in percent of a GPU's unreserved memory; values above 100 oversubscribe it"
 )
+CONFIG_DIR = Option(
+    "config-dir", "", "directory of named configurations, selected by the node label manager.nvidia.com/dra-plugin.config"
+)
 DEVICE_KIND_WITHOUT_COUNTERS = Option(
     "device-kind-without-counters",
     "vgpu",

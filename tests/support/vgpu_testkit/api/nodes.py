@@ -5,6 +5,8 @@ Source: apimachinery, pkg/util/validation/validation.go.
 
 from __future__ import annotations
 
+import asyncio
+import json
 import re
 import uuid
 from collections.abc import Iterator
@@ -26,6 +28,32 @@ class NodeStore:
         self.uids = {node: str(uuid.uuid4())}
         self.capacity: dict[str, str] = {"cpu": "192", "memory": "2113446544Ki", "pods": "110"}
         self.labels: dict[str, str] = {"kubernetes.io/hostname": node}
+        self.allows_watch = True
+        self.watches_started = 0
+        self._changed = asyncio.Event()
+
+    def label(self, name: str, value: str | None) -> None:
+        """Sets a label, or removes it with None, and notifies the watches."""
+        self.labels = {key: text for key, text in {**self.labels, name: value}.items() if text is not None}
+        self._changed.set()
+        self._changed = asyncio.Event()
+
+    async def watch(self, request: web.Request) -> web.StreamResponse:
+        """A watch of one node without a resourceVersion, which starts with the current object."""
+        if request.query.get("watch") != "true" or not self.allows_watch:
+            return refusal(403, "nodes is forbidden")
+        self.watches_started += 1
+        name, kind = request.query["fieldSelector"].removeprefix("metadata.name="), "ADDED"
+        response = web.StreamResponse(headers={"Content-Type": "application/json"})
+        await response.prepare(request)
+        while self.allows_watch:
+            changed = self._changed
+            if name in self.uids:
+                node = {"kind": "Node", "metadata": {"name": name, "labels": self.labels}}
+                await response.write(json.dumps({"type": kind, "object": node}).encode() + b"\n")
+                kind = "MODIFIED"
+            await changed.wait()
+        return response
 
     def routes(self) -> Iterator[Route]:
         yield "get", "GET", NODE, self._get

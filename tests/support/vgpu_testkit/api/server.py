@@ -125,6 +125,7 @@ class ApiServer:
     def add_routes(self, app: web.Application) -> None:
         app.router.add_get("/version", self._verb("version", self._get_version))
         app.router.add_get(SLICES, self._list_or_watch)
+        app.router.add_get("/api/v1/nodes", self.nodes.watch)
         app.router.add_post(SLICES, self._verb("create", self._create))
         app.router.add_put(SLICES + "/{name}", self._verb("update", self._update))
         app.router.add_delete(SLICES + "/{name}", self._verb("delete", self._delete))

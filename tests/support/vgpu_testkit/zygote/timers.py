@@ -48,6 +48,7 @@ _DEADLINES = (
     "vgpu_dra.partitions.pod_resources_client:_ALL_S",
     "vgpu_dra.partitions.pod_resources_client:PAUSE_S",
     "vgpu_gpus.health.monitor:_SAVE_S",
+    "vgpu_kube.pools.label_watch:_FIRST_EVENT_S",
     "vgpu_nri.lease:_RELEASE_S",
     "vgpu_nri.partitions_client:_RENEW_S",
     "vgpu_registry.registrations_client:_DEADLINE_S",
@@ -61,9 +62,11 @@ _INTERVALS = (
     "vgpu_device.settings.reload:SettingsFile.serve.every_s",
     "vgpu_dra.control_plane:_LOOK_S",
     "vgpu_dra.kubelet.sockets:_LOOK_S",
+    "vgpu_dra.pools.node_pool:_RETRY_S",
     "vgpu_dra.slices.publisher:SlicePublisher.__init__.pace.retry_s",
     "vgpu_dra.slices.publisher:SlicePublisher.__init__.pace.settle_s",
     "vgpu_gpus.nvml.events:_PAUSE_S",
+    "vgpu_kube.pools.configuration:PoolConfiguration.serve.poll_s",
 )
 DEFAULTS: Mapping[str, float] = {
     **dict.fromkeys(_DEADLINES, NEVER_S),

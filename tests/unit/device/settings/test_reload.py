@@ -192,10 +192,9 @@ def test_no_file_means_the_defaults() -> None:
     ("content", "reason"),
     [
         (b"version: v1\n\xff", "line 2: invalid UTF-8"),
-        (b"#" * ((1 << 20) + 1), "it is larger than 1048576 bytes"),
         (b"a: \x00", "invalid YAML: unacceptable character"),
     ],
-    ids=["bytes", "long", "NUL"],
+    ids=["bytes", "NUL"],
 )
 def test_a_file_that_is_no_text_is_refused(tmp_path: Path, content: bytes, reason: str) -> None:
     path = tmp_path / "config.yaml"
@@ -211,3 +210,10 @@ def test_a_directory_in_place_of_the_file_is_a_fault(tmp_path: Path) -> None:
     kept = Kept(tmp_path)
 
     assert kept.file.fault == f"configuration file {tmp_path}: cannot be read: Is a directory"
+
+
+def test_a_file_may_be_larger_than_a_config_map(tmp_path: Path) -> None:
+    path = tmp_path / "config.yaml"
+    path.write_text("#" * (2 << 20) + "\nflags: {migStrategy: mixed}")
+
+    assert Kept(path).strategy is MigStrategy.MIXED

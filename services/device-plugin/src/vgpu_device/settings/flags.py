@@ -1,6 +1,7 @@
 """NVIDIA's settings by all their names: on the command line, in the environment and in the configuration file.
 
-Source: k8s-device-plugin, cmd/nvidia-device-plugin/main.go for the flags, and api/config/v1/flags.go for the keys.
+Source: k8s-device-plugin, cmd/nvidia-device-plugin/main.go for the flags, and api/config/v1/flags.go for the keys;
+cmd/config-manager/main.go for the flags of named configurations.
 """
 
 from __future__ import annotations
@@ -30,6 +31,29 @@ CONFIG_FILE = Flag(
     names=("config-file",),
     variables=("CONFIG_FILE",),
     meaning="NVIDIA's configuration file, in YAML or JSON. It is reloaded whenever its content changes",
+)
+CONFIG_DIR = Flag(
+    names=("config-file-srcdir",),
+    variables=("CONFIG_FILE_SRCDIR",),
+    meaning="directory of named configurations; ignored if --config-file is set to anything but `config.yaml` in it",
+)
+NODE_LABEL = Flag(
+    names=("node-label",),
+    variables=("NODE_LABEL",),
+    default="nvidia.com/device-plugin.config",
+    meaning="node label that selects a named configuration",
+)
+DEFAULT_CONFIG = Flag(
+    names=("default-config",),
+    variables=("DEFAULT_CONFIG",),
+    meaning="named configuration for nodes without the label",
+)
+FALLBACK_STRATEGIES = Flag(
+    names=("fallback-strategies",),
+    variables=("FALLBACK_STRATEGIES",),
+    default="named,single",
+    meaning="what to try, in order, without the label and --default-config: `named`, `single`, `empty`",
+    is_list=True,
 )
 MIG_STRATEGY = Flag(
     names=("mig-strategy",),
@@ -185,6 +209,10 @@ _WITHOUT_MEANING = (
 )
 FLAGS = (
     CONFIG_FILE,
+    CONFIG_DIR,
+    NODE_LABEL,
+    DEFAULT_CONFIG,
+    FALLBACK_STRATEGIES,
     MIG_STRATEGY,
     FAIL_ON_INIT_ERROR,
     DRIVER_ROOT,

@@ -6,7 +6,7 @@ Source: k8s-device-plugin, api/config/v1/config.go for the precedence, cmd/nvidi
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 
 from vgpu_device.settings import flags
@@ -26,12 +26,14 @@ from vgpu_device.settings.values import (
     Sharing,
     SharingKind,
 )
+from vgpu_kube.pools.selection import Fallback, Selection
 from vgpu_state.errors import MalformedInput
 from vgpu_state.ids import shown
 
 _VERSION = "v1"
 _ROOT = PurePosixPath("/")
 _NO_FILE = PurePosixPath("/dev/null")
+_SINGLE_FILE = "config.yaml"
 _EXTRAS = {Extra.GDRCOPY: flags.GDRCOPY, Extra.GDS: flags.GDS, Extra.MOFED: flags.MOFED}
 
 
@@ -42,6 +44,14 @@ class Parsed:
     settings: Settings
     config_file: PurePosixPath = _NO_FILE
     warnings: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NamedConfigurations:
+    """Where the configurations of the node pools are, and how a node selects one."""
+
+    directory: PurePosixPath
+    selection: Selection
 
 
 def parse_settings(argv: Sequence[str], environ: Mapping[str, str], document: str = "") -> Parsed:
@@ -61,6 +71,26 @@ def parse_settings(argv: Sequence[str], environ: Mapping[str, str], document: st
         config_file=sources.of(flags.CONFIG_FILE).path() or _NO_FILE,
         warnings=(*judge_keys(file), *warnings, *_without_effect(sources)),
     )
+
+
+def parse_named_configurations(argv: Sequence[str], environ: Mapping[str, str]) -> NamedConfigurations | None:
+    """None if no directory is set, or if the user has chosen a file of their own.
+
+    Raises:
+        MalformedInput: a value is malformed.
+    """
+    sources = _Sources(parse_command_line(argv).given, environ, parse_document(""))
+    directory = sources.of(flags.CONFIG_DIR).path()
+    if directory is None or sources.of(flags.CONFIG_FILE).path() not in (None, directory / _SINGLE_FILE):
+        return None
+    fallbacks = sources.of(flags.FALLBACK_STRATEGIES)
+    selection = Selection(
+        label=sources.of(flags.NODE_LABEL).text() or flags.NODE_LABEL.default,
+        default=sources.of(flags.DEFAULT_CONFIG).text(),
+        fallbacks=tuple(replace(fallbacks, texts=(word,)).choice(Fallback) for word in fallbacks.words()),
+        single_file=_SINGLE_FILE,
+    )
+    return NamedConfigurations(directory=directory, selection=selection)
 
 
 class _Sources:
@@ -107,7 +137,7 @@ def _settings(sources: _Sources, sharing: Sharing | None) -> Settings:
 
 
 def _check_version(file: Value) -> None:
-    version = file.field("version")
+    version = file.at("version")
     if version is not None and version.text() not in ("", _VERSION):
         raise version.refusal(f"{shown(version.text())} is not a supported version; use {_VERSION}")
 

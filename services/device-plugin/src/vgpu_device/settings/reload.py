@@ -8,8 +8,7 @@ the file only when its status has changed.
 from __future__ import annotations
 
 import asyncio
-import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import structlog
@@ -17,12 +16,13 @@ import structlog
 from vgpu_daemon.faults import Fault
 from vgpu_device.settings.parse import Parsed
 from vgpu_device.settings.values import Settings
+from vgpu_device.settings.yaml_dialect import decode_text
+from vgpu_kube.pools.files import file_version
 from vgpu_state.errors import MalformedInput
 
 _log = structlog.get_logger()
 
 _LOOK_S = 1.0
-_MAX_BYTES = 1 << 20  # of a ConfigMap
 
 
 class SettingsFile:
@@ -52,18 +52,16 @@ class SettingsFile:
 
     def load(self) -> None:
         """Reads the file and takes it up if it is good. To be called at the start and on SIGHUP."""
-        self._read = self._seen = self._status()
+        self._read = self._seen = file_version(self._path)
         try:
-            parsed = self._parse(self._text())
+            parsed = self._parse(decode_text(self._path.read_bytes()))
         except (MalformedInput, OSError) as exc:
             reason = f"cannot be read: {exc.strerror}" if isinstance(exc, OSError) else str(exc)
             if self._fault.begins(reason):
                 _log.error("failed to load configuration file", reason=self.fault)
             return
         is_mended = self._fault.end()
-        for warning in parsed.warnings:
-            if warning not in self.warnings:
-                _log.warning("setting has no effect", reason=warning)
+        log_new_warnings(parsed.warnings, known=self.warnings)
         self.warnings = parsed.warnings
         has_changed = parsed.settings != self.settings
         self.settings = parsed.settings
@@ -74,7 +72,7 @@ class SettingsFile:
 
     def look(self) -> None:
         """Takes a change up at the second look that finds it: at the first one the file may be half written, or just removed."""
-        status = self._status()
+        status = file_version(self._path)
         if status != self._read and status == self._seen:
             self.load()
         self._seen = status
@@ -85,21 +83,9 @@ class SettingsFile:
             await asyncio.sleep(every_s)
             self.look()
 
-    def _status(self) -> tuple[int, ...] | None:
-        """What differs after every change of the content. None while there is no file."""
-        try:
-            status = os.stat(self._path)
-        except OSError:
-            return None
-        return status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
 
-    def _text(self) -> str:
-        with self._path.open("rb") as file:
-            raw = file.read(_MAX_BYTES + 1)
-        if len(raw) > _MAX_BYTES:
-            raise MalformedInput(f"it is larger than {_MAX_BYTES} bytes")
-        try:
-            return raw.decode("utf-8-sig")
-        except UnicodeDecodeError as exc:
-            line = raw[: exc.start].count(b"\n") + 1
-            raise MalformedInput(f"line {line}: invalid UTF-8") from exc
+def log_new_warnings(warnings: Iterable[str], *, known: Iterable[str]) -> None:
+    logged = set(known)
+    for warning in warnings:
+        if warning not in logged:
+            _log.warning("setting has no effect", reason=warning)

@@ -90,7 +90,7 @@ class PreparedClaims:
             VgpuError: the claim is refused. No files of it are left behind, unless only the limits of a target failed.
         """
         uid = allocation.claim.uid
-        with self.extensions.locked(uid, allocation.target) as held:
+        with self.extensions.locked(uid, allocation.target) as held, self._node.rules_lock.shared():
             if self._was_unprepared_since(uid, asked_at_s):
                 raise Superseded(f"claim {allocation.claim} was unprepared while it was being prepared; kubelet may retry")
             self._ledger.check_usable(uid, who=f"claim {allocation.claim}")

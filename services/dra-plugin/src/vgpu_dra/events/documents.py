@@ -12,6 +12,7 @@ from enum import StrEnum
 from typing import Any
 
 from vgpu_kube import extension
+from vgpu_kube.pools import selection
 from vgpu_state.claims import ClaimRef, PodRef
 from vgpu_state.ids import NodeName
 
@@ -39,6 +40,7 @@ class Reason(StrEnum):
     LIMITS_NOT_KEPT = "VgpuLimitsNotKept"
     DRIVER_UPGRADE_EVICTION = "VgpuEvictedForDriverUpgrade"
     DRIVER_UPGRADE_BLOCKED = "VgpuDriverUpgradeBlocked"
+    CONFIGURATION_REJECTED = selection.REASON_REJECTED
     RESIZED = extension.REASON_RESIZED
     SHRINK_PENDING = extension.REASON_SHRINK_PENDING
 

@@ -11,6 +11,7 @@ from vgpu_dra.partitions import library_set
 from vgpu_dra.partitions.policy import share_edits
 from vgpu_dra.rules import NodeRules
 from vgpu_dra.tree import cdi_file
+from vgpu_dra.tree.shared_lock import SharedLock
 from vgpu_gpus.driver_files import NodePaths, find_node_files, why_cuda_fails
 from vgpu_gpus.edits import NodeFiles
 from vgpu_gpus.inventory import Gpu, Inventory
@@ -46,6 +47,7 @@ class Node:
     ) -> None:
         self._agent = agent
         self.rules = rules
+        self.rules_lock = SharedLock()  # the ratios must not change between planning a claim and recording it
         self._paths = paths
         self.boot_id = boot_id
         self._inventory = inventory

@@ -34,6 +34,7 @@ class NodeView:
 
     `inventory` returns its GPUs, `taints` those of the ill ones, and `used` the devices that claims have. `limits_fault` returns
     why the node cannot keep containers within their limits, `namesake` the socket of another DRA driver with our name, or None.
+    `pool_rules` returns the rules of the node's pool, which replace those of the flags.
     """
 
     inventory: Callable[[], Inventory]
@@ -41,6 +42,7 @@ class NodeView:
     used: Callable[[], Collection[DeviceName]]
     limits_fault: Callable[[], str | None]
     namesake: Callable[[], Path | None]
+    pool_rules: Callable[[], OfferRules] | None = None
 
 
 class NodeOffer:
@@ -77,7 +79,8 @@ class NodeOffer:
         self.look_for_stacks(node)
         taints = other_stacks.with_taints(self._view.taints(), self._stacks)
         inventory = self._view.inventory()
-        rules = replace(self._rules, keeps_limits=self.limits_fault is None)
+        configured = self._rules if self._view.pool_rules is None else self._view.pool_rules()
+        rules = replace(configured, keeps_limits=self.limits_fault is None)
 
         def offer_beside(used: Collection[DeviceName]) -> Offer:
             return devices.offer(inventory, rules=rules, features=features, taints=taints, used=used)

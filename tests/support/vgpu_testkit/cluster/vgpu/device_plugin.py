@@ -66,7 +66,10 @@ class DeviceCluster:
 
     def configure(self, **document: object) -> None:
         """Changes the configuration as a user does, and has kubelet update the mounted file soon."""
-        data = {"config.yaml": yaml.safe_dump({"version": "v1", **document})}
+        self.set_configurations({"config.yaml": yaml.safe_dump({"version": "v1", **document})})
+
+    def set_configurations(self, data: Mapping[str, str | None]) -> None:
+        """Sets these keys of the ConfigMap. None removes a key."""
         self.cluster.api.patch(_CONFIG, {"data": data})
         for pod in self._pods():
             note = {"metadata": {"annotations": {"seen": uuid.uuid4().hex}}}

@@ -106,7 +106,7 @@ def _check_sum(asked: _Held, beside: Collection[_Held], *, node: NodeNow) -> Non
     consumed = [h.result.consumed for h in (*beside, asked) if isinstance(h.result, PreparedVgpu)]
     for name, total, most, shown in (
         ("cores", sum(c.cores_percent for c in consumed), node.ratios.cores_percent, str),
-        ("memory", sum(c.memory_bytes for c in consumed), node.ratios.memory_bytes(gpu.memory_bytes), shown_bytes),
+        ("memory", sum(c.memory_bytes for c in consumed), node.ratios.on(gpu.uuid).memory_bytes(gpu.memory_bytes), shown_bytes),
     ):
         if total > most:
             raise DeviceInUse(

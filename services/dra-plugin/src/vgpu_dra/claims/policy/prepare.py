@@ -146,7 +146,7 @@ def _prepared(result: AllocatedResult, *, allocation: Allocation, node: NodeNow,
             _check_asked(result, where=where)
             return PreparedVgpu(
                 **common,
-                consumed=_consumed(result, where=where, gpu=device.gpu, ratios=node.ratios),
+                consumed=_consumed(result, where=where, gpu=device.gpu, ratios=node.ratios.on(device.gpu.uuid)),
                 grant=Grant(key=_key(result, allocation), nonce=mint()),
             )
         case Device(kind=DeviceKind.GPU):

@@ -86,6 +86,7 @@ def _shared_gpu(share: PreparedVgpu, *, who: str, inventory: Inventory) -> Gpu:
 
 def _slot(shares: Sequence[_Share], *, ratios: Ratios) -> Slot:
     gpu, policy = shares[0].gpu, strictest(s.policy for s in shares)
+    ratios = ratios.on(gpu.uuid)
     memory = sum(s.consumed.memory_bytes for s in shares)
     if gpu.memory_bytes:  # an unknown size must not turn the limit into 0
         # Capped here, because the enforcement library does not do it. The cap includes the driver's reserve, so that a claim

@@ -29,7 +29,7 @@ def vgpu(gpu: Gpu, inventory: Inventory, *, ratios: Ratios, needs_nri: bool = Tr
 
     Only a node that prepares shares without NRI says so. What works with NRI only may fail there.
     """
-    memory = _mebibytes(ratios.memory_bytes(gpu.allocatable_bytes))
+    memory = _mebibytes(ratios.published_bytes(gpu))
     cores = str(ratios.share_cores_percent)  # even where more than 100 % of a GPU is given away in total
     return {
         "name": str(gpu.vgpu_device),
@@ -37,7 +37,7 @@ def vgpu(gpu: Gpu, inventory: Inventory, *, ratios: Ratios, needs_nri: bool = Tr
         "attributes": {
             "type": {"string": "vgpu"},
             "coreRatio": {"int": ratios.cores_percent},
-            "memoryRatio": {"int": ratios.memory_percent},
+            "memoryRatio": {"int": ratios.on(gpu.uuid).memory_percent},
             **({} if needs_nri else {driver.WORKS_WITHOUT_NRI: {"bool": True}}),
             **({driver.RESIZABLE: {"bool": True}} if is_resizable else {}),
             **_attributes(gpu, inventory),

@@ -137,7 +137,7 @@ def _reason_not_to_share(gpu: Gpu, rules: OfferRules) -> str | None:
         return (
             f"shares of GPU {gpu.uuid}: it has index {gpu.index}; the limits file has slots 0 to {container_abi.MAX_DEVICES - 1}"
         )
-    shared_bytes = rules.ratios.memory_bytes(gpu.allocatable_bytes)
+    shared_bytes = rules.ratios.published_bytes(gpu)
     if shared_bytes < LEAST_MEMORY_BYTES:
         return (
             f"shares of GPU {gpu.uuid}: their total capacity would be {shown_bytes(shared_bytes)}, but the minimum share is "

@@ -1,0 +1,134 @@
+"""Puts the configuration of the node's pool into effect, for Prepare first and then for the ResourceSlices."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import structlog
+
+from vgpu_daemon.faults import Fault
+from vgpu_daemon.waiting import is_set_within
+from vgpu_daemon.workers import Workers
+from vgpu_dra.partitions.node import Node
+from vgpu_dra.pools import policy
+from vgpu_dra.rules import OfferRules, Ratios
+from vgpu_dra.tree.ledger import Ledger
+from vgpu_kube.pools.configuration import LabelSource, PoolConfiguration
+from vgpu_kube.pools.files import ConfigFiles
+from vgpu_state import durable
+from vgpu_state.errors import NotReady, VgpuError
+from vgpu_state.layout import Layout
+
+_log = structlog.get_logger()
+
+_RETRY_S = 1.0
+
+
+class NodePool:
+    """The rules in effect. Without --config-dir they are those of the flags, and nothing is stored."""
+
+    def __init__(self, node: Node, ledger: Ledger, *, flags: OfferRules, config_dir: Path | None, agent: Layout) -> None:
+        self._node = node
+        self._ledger = ledger
+        self._path = Path(agent.root) / "ratios.json"
+        self._stored: Ratios | None = None
+        self._is_due = asyncio.Event()
+        self._unsaved = Fault()
+        self._rules: OfferRules | None = flags
+        self._configuration: PoolConfiguration[OfferRules] | None = None
+        if config_dir is not None:
+            files = ConfigFiles(directory=config_dir, saved=self._path.with_name("last-config.yaml"))
+            parse = partial(policy.parse_configuration, flags=flags)
+            self._configuration = PoolConfiguration(files, policy.SELECTION, parse, on_change=self._is_due.set)
+            self._rules = None
+
+    @property
+    def fault(self) -> str | None:
+        """Why the selected configuration is not in effect."""
+        return None if self._configuration is None else self._configuration.fault or self._unsaved.reason or None
+
+    @property
+    def why_unready(self) -> str | None:
+        return self.fault if self._rules is None else None
+
+    def rules(self) -> OfferRules:
+        """What to publish.
+
+        Raises:
+            NotReady: the node has no configuration yet.
+        """
+        if self._rules is None:
+            raise NotReady("the configuration of this node is not known yet")
+        return self._rules
+
+    def show(self) -> dict[str, Any]:
+        """For /debug/state."""
+        return {
+            "configuration": None if self._configuration is None else self._configuration.name,
+            "configuration_fault": self.fault,
+            "pinned_memory_ratios": dict(self._node.rules.ratios.pinned),
+        }
+
+    def recover(self) -> None:
+        """Restores the ratios under which the claims were prepared. Blocks. Call it with the writer lock, before serving."""
+        if self._configuration is None or not self._path.exists():
+            return
+        try:
+            with durable.storage("read", self._path):
+                self._stored = policy.decode_ratios(self._path.read_bytes())
+        except VgpuError as exc:
+            _log.error("saved ratios are unusable", reason=f"{self._path}: {exc}")
+            return
+        self._node.rules = replace(self._node.rules, ratios=self._stored)
+
+    async def serve(self, labels: LabelSource, *, on_change: Callable[[], None]) -> None:
+        """Follows the configuration until cancelled. `on_change` is called after `rules` has changed."""
+        if self._configuration is None:
+            return
+        workers = Workers()
+        async with asyncio.TaskGroup() as running:
+            running.create_task(self._configuration.serve(labels), name="configuration")
+            while True:
+                self._is_due.clear()
+                wanted, before = self._configuration.value, self._rules
+                if wanted is not None:
+                    self._rules = await workers.run(partial(self._apply, wanted)) or before
+                if self._rules != before:
+                    on_change()
+                is_settled = self._rules == wanted and not self._unsaved.reason
+                await is_set_within(self._is_due, None if is_settled else _RETRY_S)
+
+    def _apply(self, wanted: OfferRules) -> OfferRules | None:
+        """The rules that are in effect afterwards. None if a Prepare is in the way."""
+        current = self._node.rules.ratios
+        if wanted.ratios == current:
+            self._store(current)
+            return wanted
+        with self._node.rules_lock.try_exclusive() as is_held:
+            if not is_held:
+                return None
+            ratios = policy.plan_ratios(wanted.ratios, current=current, records=list(self._ledger.records.values()))
+            if not self._store(ratios):
+                ratios = current
+            self._node.rules = replace(self._node.rules, ratios=ratios)
+        if ratios != current:
+            _log.info("ratios changed", cores=ratios.cores_percent, memory=ratios.memory_percent, pinned=dict(ratios.pinned))
+        return replace(wanted, ratios=ratios)
+
+    def _store(self, ratios: Ratios) -> bool:
+        """Whether the next process will find these ratios."""
+        try:
+            if ratios != self._stored:
+                durable.replace_file(self._path, policy.encode_ratios(ratios), mode=0o600)
+        except VgpuError as exc:
+            if self._unsaved.begins(f"the ratios cannot change: {exc}"):
+                _log.error("failed to save the ratios", reason=str(exc))
+            return False
+        self._stored = ratios
+        self._unsaved.end()
+        return True

@@ -1,0 +1,90 @@
+"""What a named configuration of dra-plugin contains, and when its ratios apply to a GPU. Pure."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+
+import yaml
+
+from vgpu_dra.rules import OfferRules, Ratios, parse_ratio
+from vgpu_kube.pools.selection import Fallback, Selection
+from vgpu_state import driver, jsonshape
+from vgpu_state.claims import ClaimRecord
+from vgpu_state.errors import MalformedInput
+from vgpu_state.ids import parse_gpu_uuid, shown
+
+SELECTION = Selection(label=f"{driver.NAME}/dra-plugin.config", fallbacks=(Fallback.NAMED, Fallback.EMPTY))
+
+# How each key changes the rules that the flags give. Any field of OfferRules can have a key here.
+_KEYS: Mapping[str, Callable[[OfferRules, str], OfferRules]] = {
+    "deviceCoresRatio": lambda rules, text: replace(rules, ratios=replace(rules.ratios, cores_percent=parse_ratio(text))),
+    "deviceMemoryRatio": lambda rules, text: replace(rules, ratios=replace(rules.ratios, memory_percent=parse_ratio(text))),
+}
+_EXAMPLE = "expected keys with single values, such as `deviceMemoryRatio: 150`"
+
+
+def parse_configuration(raw: bytes, *, flags: OfferRules) -> OfferRules:
+    """The rules of a pool. A key that is not set has the value of its flag.
+
+    Raises:
+        MalformedInput: the YAML, a key or a value is invalid.
+    """
+    rules = flags
+    for key, value in _document(raw).items():
+        if key not in _KEYS:
+            raise MalformedInput(f"unknown key {shown(str(key))}; expected {' or '.join(_KEYS)}")
+        if isinstance(value, list | dict):
+            raise MalformedInput(f"{key}: {_EXAMPLE}")
+        try:
+            rules = _KEYS[key](rules, "" if value is None else str(value))
+        except MalformedInput as exc:
+            raise MalformedInput(f"{key} is {exc}") from exc
+    return rules
+
+
+def plan_ratios(wanted: Ratios, *, current: Ratios, records: Iterable[ClaimRecord]) -> Ratios:
+    """The wanted ratios, except that a GPU with prepared shares keeps its memory ratio.
+
+    That ratio decides how much of each share resides on the GPU. Shares sized under different ratios may not fit together.
+    """
+    shared = {share.gpu_uuid for record in records for share in record.vgpus if share.occupies}
+    ratios = ((uuid, current.on(uuid).memory_percent) for uuid in sorted(shared))
+    return replace(wanted, pinned=tuple((uuid, percent) for uuid, percent in ratios if percent != wanted.memory_percent))
+
+
+def encode_ratios(ratios: Ratios) -> bytes:
+    """A JSON object {cores_percent, memory_percent, pinned: {GPU UUID: memory percent}}."""
+    document = {"cores_percent": ratios.cores_percent, "memory_percent": ratios.memory_percent, "pinned": dict(ratios.pinned)}
+    return json.dumps(document, sort_keys=True).encode()
+
+
+def decode_ratios(raw: bytes) -> Ratios:
+    """The ratios that `encode_ratios` wrote.
+
+    Raises:
+        MalformedInput: the bytes are something else.
+    """
+    try:
+        document = jsonshape.mapping({"ratios": json.loads(raw)}, "ratios")
+        pinned = jsonshape.mapping(document, "pinned")
+        return Ratios(
+            cores_percent=parse_ratio(str(document.get("cores_percent"))),
+            memory_percent=parse_ratio(str(document.get("memory_percent"))),
+            pinned=tuple((parse_gpu_uuid(uuid), parse_ratio(str(percent))) for uuid, percent in pinned.items()),
+        )
+    except (ValueError, jsonshape.ShapeError) as exc:
+        raise MalformedInput(f"invalid ratios: {exc}") from exc
+
+
+def _document(raw: bytes) -> Mapping[str, object]:
+    try:
+        document = yaml.safe_load(raw)
+    except (yaml.YAMLError, RecursionError, ValueError, LookupError, AttributeError) as exc:  # the last three: a misused tag
+        if isinstance(exc, yaml.MarkedYAMLError) and exc.problem_mark:
+            raise MalformedInput(f"line {exc.problem_mark.line + 1}: invalid YAML: {exc.problem}") from exc
+        raise MalformedInput(f"invalid YAML: {' '.join(str(exc).split())}") from exc
+    if document is not None and not isinstance(document, dict):
+        raise MalformedInput(_EXAMPLE)
+    return document or {}

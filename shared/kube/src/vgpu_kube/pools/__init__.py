@@ -1,0 +1,1 @@
+"""Settings per node pool: a node label selects one of several named configurations."""

@@ -1,0 +1,46 @@
+"""Follows one label of this node. It needs only the verb `watch`: a watch without a resourceVersion starts with the object."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+
+from vgpu_daemon import backoff
+from vgpu_kube.connection import KubeApi
+from vgpu_kube.documents import JsonObject
+from vgpu_kube.errors import ApiAway
+from vgpu_state.errors import VgpuError
+from vgpu_state.ids import NodeName
+
+_WATCH_S = 600.0
+_FIRST_EVENT_S = 10.0
+
+
+async def watch_label(api: KubeApi, node: NodeName, label: str) -> AsyncGenerator[str | VgpuError, None]:
+    """Yields the label's value, empty without the label, whenever the Node changes. Yields each error too, and retries."""
+    query = {"fieldSelector": f"metadata.name={node}"}
+    delays = backoff.delays_s()
+    while True:
+        timeout_s = backoff.jittered_s(_WATCH_S, chance=random.random())
+        try:
+            await api.prepare()
+            async with aclosing(api.watch("/api/v1/nodes", query=query, timeout_s=timeout_s)) as events:
+                async with asyncio.timeout(_FIRST_EVENT_S):
+                    event = await anext(events, None)
+                while event is not None:
+                    if event.get("type") in ("ADDED", "MODIFIED"):  # the pods of a deleted Node keep their configuration
+                        yield _value(JsonObject(doc=event), label)
+                        delays = backoff.delays_s()
+                    event = await anext(events, None)
+        except TimeoutError:
+            yield ApiAway(f"the API server did not return Node {node} within {_FIRST_EVENT_S:g}s")
+        except VgpuError as exc:
+            yield exc
+        await asyncio.sleep(backoff.jittered_s(next(delays), chance=random.random()))
+
+
+def _value(event: JsonObject, label: str) -> str:
+    metadata = event.inner("object").inner("metadata")
+    return str(metadata.inner("labels").doc.get(label, "")) if metadata.has("labels") else ""

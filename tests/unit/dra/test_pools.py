@@ -1,0 +1,61 @@
+"""The named configurations of dra-plugin, the stored ratios, and the lock under which they change."""
+
+from __future__ import annotations
+
+import pytest
+
+from vgpu_dra.pools.policy import decode_ratios, encode_ratios, parse_configuration
+from vgpu_dra.rules import OfferRules, Ratios
+from vgpu_dra.tree.shared_lock import SharedLock
+from vgpu_state.errors import MalformedInput
+from vgpu_state.ids import GpuUuid
+
+FLAGS = OfferRules(ratios=Ratios(cores_percent=300, memory_percent=120))
+STORED = b'{"cores_percent": 300, "memory_percent": 100, "pinned": {"GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000002": 200}}'
+
+
+@pytest.mark.parametrize(
+    ("raw", "memory"),
+    [(b"# none", 120), (b"\xef\xbb\xbf---\r\ndeviceMemoryRatio: 150\r\n", 150), (b'{"deviceMemoryRatio": "90"}', 90)],
+)
+def test_a_key_overrides_only_its_flag(raw: bytes, memory: int) -> None:
+    assert parse_configuration(raw, flags=FLAGS).ratios == Ratios(cores_percent=300, memory_percent=memory)
+
+
+@pytest.mark.parametrize(
+    ("raw", "message"),
+    [
+        (b"memoryRatio: 150", "unknown key 'memoryRatio'; expected deviceCoresRatio or deviceMemoryRatio"),
+        (b"deviceMemoryRatio: 1.5", "deviceMemoryRatio is '1.5'; expected an integer percentage"),
+        (b"deviceCoresRatio:", "deviceCoresRatio is ''"),
+        (b"deviceCoresRatio: [1]", "deviceCoresRatio: expected keys with single values"),
+        (b"150", "expected keys with single values"),
+        (b"\na: b: c", "line 2: invalid YAML"),
+        (b"a: !!bool 7", "invalid YAML"),
+        (b"\xff", "invalid YAML"),
+    ],
+)
+def test_an_invalid_configuration_is_rejected_with_the_reason(raw: bytes, message: str) -> None:
+    with pytest.raises(MalformedInput, match=message):
+        parse_configuration(raw, flags=FLAGS)
+
+
+def test_stored_ratios_keep_their_format() -> None:
+    ratios = Ratios(cores_percent=300, pinned=((GpuUuid("GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000002"), 200),))
+
+    assert (decode_ratios(STORED), encode_ratios(ratios)) == (ratios, STORED)
+
+
+@pytest.mark.parametrize("raw", [b"", b"[]", b"{}", STORED.replace(b"200", b"0"), STORED.replace(b"GPU-", b"")])
+def test_corrupt_ratios_are_rejected(raw: bytes) -> None:
+    with pytest.raises(MalformedInput):
+        decode_ratios(raw)
+
+
+def test_the_exclusive_lock_is_available_only_without_readers() -> None:
+    lock = SharedLock()
+
+    with lock.shared(), lock.shared(), lock.try_exclusive() as is_held:
+        assert not is_held
+    with lock.try_exclusive() as is_held:
+        assert is_held
