@@ -1,0 +1,60 @@
+{{- /*
+The permissions are those of docs/use/selftest.md. They are not hooks: Helm 3's `test --logs` takes every test hook for a pod.
+The pod stays after it succeeds, for the same option.
+*/ -}}
+{{- if include "vgpu.hasSelfTest" . }}
+{{- $namespace := quote .Release.Namespace }}
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: vgpu-test, namespace: {{ $namespace }}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: vgpu-test, namespace: {{ $namespace }}}
+rules:
+  - {apiGroups: [batch], resources: [jobs], verbs: [create, get, delete]}
+  - {apiGroups: [resource.k8s.io], resources: [resourceclaims], verbs: [create, get]}
+  - {apiGroups: [""], resources: [pods], verbs: [get, list]}
+  - {apiGroups: [""], resources: [pods/log, pods/proxy], verbs: [get]}
+  - {apiGroups: [""], resources: [events], verbs: [list]}
+  {{- if get .Values.components "gpu-hotplug" }}
+  - {apiGroups: [""], resources: [pods], verbs: [create, patch]}
+  - {apiGroups: [""], resources: [limitranges], verbs: [list]}
+  {{- end }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: vgpu-test, namespace: {{ $namespace }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: vgpu-test}
+subjects:
+  - {kind: ServiceAccount, name: vgpu-test, namespace: {{ $namespace }}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: vgpu-test}
+rules:
+  - {apiGroups: [resource.k8s.io], resources: [resourceslices, resourceclaims, deviceclasses], verbs: [list]}
+  - {apiGroups: [""], resources: [nodes], verbs: [get, list]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: vgpu-test}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: vgpu-test}
+subjects:
+  - {kind: ServiceAccount, name: vgpu-test, namespace: {{ $namespace }}}
+---
+apiVersion: v1
+kind: Pod
+metadata:
+  name: vgpu-test
+  namespace: {{ $namespace }}
+  labels: {{ merge (dict "app.kubernetes.io/name" "vgpu-test") (.Values.podLabels | default dict) | toJson }}
+  annotations:
+    helm.sh/hook: test
+    helm.sh/hook-delete-policy: before-hook-creation
+    {{- with .Values.podAnnotations }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  {{- $test := .Values.selfTest }}
+  {{- $args := list "selftest" $test.node "--namespace" .Release.Namespace "--memory" $test.memory "--timeout" $test.timeout | compact }}
+  {{- include "vgpu.hookPod" (list . "vgpu-test" (dict "name" "selftest" "args" $args)) | nindent 2 }}
+{{- end }}

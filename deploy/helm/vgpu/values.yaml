@@ -1,0 +1,140 @@
+# See docs/operate/helm.md. The namespace is the release's.
+
+image:
+  # Without a trailing slash. The images are REGISTRY/vgpu-dra-plugin and so on.
+  registry: ""
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+# For example [{name: registry-login}].
+imagePullSecrets: []
+
+# Host directories. They override those of a distribution's component.
+driverRoot: ""  # default: the driver is in /usr
+kubeletDir: ""  # default: /var/lib/kubelet
+managerDir: ""  # default: /etc/vgpu-manager
+
+# For the pods that open GPUs. Default: nvidia, unless a component removes it. "" selects the node's default runtime.
+runtimeClassName: null
+# Replaces {manager.nvidia.com/vgpu: "true"} in all DaemonSets.
+nodeSelector: {}
+# nodeAffinity for all DaemonSets, in addition to the selector.
+affinity: {}
+# Replaces the tolerations for nvidia.com/gpu and CriticalAddonsOnly.
+tolerations: null
+# Replaces the system priority classes, in all DaemonSets and the webhook.
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+
+# Sets the namespace's Pod Security level to privileged if it has none. Never labels the namespace `default`.
+labelNamespace: true
+
+# Installs the device plugin without the DRA driver.
+devicePluginOnly: false
+
+# See docs/reference/components.md. The chart applies them in the right order.
+components:
+  # null means enabled, except with devicePluginOnly.
+  library-set: null
+  monitor: null
+  resources: null
+  webhook: null
+  # Node setup
+  cgroup-mode: false
+  eager-claims: false
+  gpu-hotplug: false
+  shared-loads: false
+  without-nri: false
+  without-nvidia-runtime: false
+  # Platforms
+  default-nvidia-runtime: false  # EKS, AKS
+  gke-cos: false
+  gpu-operator: false
+  k0s: false
+  microk8s: false
+  simulated-gpus: false
+  talos: false
+  # Hardening
+  compute-only-shares: false
+  network-policy: false
+  reserved-nvidia-runtime: false
+  # Monitoring
+  grafana: false
+  monitor-virtual-memory: false
+  old-dashboards: false
+  prometheus: false
+  # Extended resources
+  device-plugin: false
+  extended-resource: false
+  gds: false
+  gpu-labels: false
+  mps: false
+  nvidia-device-classes: false
+  old-names: false
+  privileged-device-plugin: false
+
+# Each of the seven services takes these values. docs/reference/flags.md lists the flags and variables.
+#
+#   resources: {limits: {memory: 1Gi}}  # merged into the defaults
+#   extraArgs: [--gpu-poll=5]
+#   extraEnv: [{name: VGPU_GPU_POLL, value: "5"}]
+#   extraVolumes: [{name: tls, secret: {secretName: webhook-tls}}]
+#   extraVolumeMounts: [{name: tls, mountPath: /tls, readOnly: true}]
+draPlugin:
+  config:
+    # Named configurations, such as {default: {deviceMemoryRatio: 150, deviceCoresRatio: 200}}. See docs/operate/node-pools.md.
+    map: {}
+nriPlugin: {}
+# The service that registers a container's processes. For the image registry, see image.registry.
+registry: {}
+monitor: {}
+webhook:
+  replicas: 2
+  nodeSelector: {}
+devicePlugin:
+  # The GPUs to advertise as nvidia.com/gpu: all, or minor numbers and UUIDs such as "0,1". The DRA driver publishes the rest.
+  gpus: all
+  # Like `config` in the chart of NVIDIA's device plugin.
+  config:
+    # Named configurations, each the text of a configuration file.
+    map: {}
+    # Your own ConfigMap, instead of `map`.
+    name: ""
+    # The configuration of nodes without the label nvidia.com/device-plugin.config.
+    default: ""
+    # Default: [named, single].
+    fallbackStrategies: []
+mps: {}
+
+# Settings of components.
+librarySet:
+  # The enforcement library's image. image.registry and image.tag do not apply to it.
+  image: ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest
+  # Selects one library if the image has several.
+  version: ""
+# Your settings of HAMi or vgpu-manager, such as {resourceCountName: nvidia.com/vgpu}. See docs/migrate/legacy-names.md.
+oldNamesSettings: {}
+prometheus:
+  # For the PodMonitor and the PrometheusRules, such as {release: kube-prometheus-stack}.
+  labels: {}
+networkPolicy:
+  monitoringNamespace: monitoring
+  # Other clients of the metrics ports. `kubectl vgpu` and `helm test` need the control plane's addresses.
+  cidrs: []
+reservedNvidiaRuntime:
+  # Other namespaces that may use the runtime class, such as gpu-operator.
+  exemptNamespaces: []
+simulatedGpus:
+  model: h100  # h100, a100 or t4
+  count: 8
+  # How many of them are in MIG mode.
+  migCount: 0
+
+# `helm test`. See docs/use/selftest.md.
+selfTest:
+  enabled: true
+  # Default: the scheduler's choice.
+  node: ""
+  memory: 2Gi
+  timeout: 120s

@@ -1,0 +1,162 @@
+"""The Helm chart renders the same objects as kustomize, for every component and every site setting."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+from collections.abc import Iterable
+from pathlib import Path
+
+import pytest
+import yaml
+
+from vgpu_testkit.helm import CHART, Object, enabled, helm, parse_objects, template
+
+pytestmark = pytest.mark.render
+
+DEPLOY = CHART.parents[1]
+COMPONENTS = {one["name"]: one for one in yaml.safe_load((CHART / "files/components.yaml").read_text())}
+DEFAULT = ("resources", "monitor", "webhook", "library-set")
+ENABLED_BY_SETTINGS = {"site", "driver-root", "kubelet-dir", "manager-dir", "old-names-settings"}
+PLATFORMS = ("gpu-operator", "simulated-gpus", "k0s", "microk8s", "talos", "gke-cos", "default-nvidia-runtime")
+# Each adds something that a platform or a setting must change.
+ADDITIONS = ("device-plugin", "mps", "shared-loads", "without-nri", "old-names", "reserved-nvidia-runtime")
+SITE = {
+    "imageRegistry": "registry.example.com:5000/gpu",
+    "imageTag": "1.10",
+    "imagePullSecrets": [{"name": "login"}],
+    "driverRoot": "/opt/nvidia",
+    "kubeletDir": "/data/kubelet",
+    "managerDir": "/var/lib/kubelet/vgpu",
+    "runtimeClassName": "gpu",
+    "nodeSelector": {"example.com/gpu": "true"},
+    "tolerations": [{"key": "dedicated", "value": "gpu", "effect": "NoSchedule"}],
+}
+WITHOUT_DRIVER_ROOT = {key: value for key, value in SITE.items() if key != "driverRoot"}
+
+
+def test_every_component_has_a_value() -> None:
+    folders = {folder.name for folder in (DEPLOY / "kustomize/components").iterdir()} - ENABLED_BY_SETTINGS
+    schema = json.loads((CHART / "values.schema.json").read_text())
+
+    assert set(COMPONENTS) == folders
+    assert set(yaml.safe_load((CHART / "values.yaml").read_text())["components"]) == folders
+    assert set(schema["properties"]["components"]["properties"]) == folders
+
+
+def test_every_site_setting_is_compared() -> None:
+    keys = re.findall(r"^#?(\w+):", (DEPLOY / "overlay/site.yaml").read_text(), re.M)
+
+    assert set(keys) - {"apiVersion", "kind", "metadata"} == set(SITE)
+
+
+def test_the_defaults_are_production_with_the_library(tmp_path: Path) -> None:
+    expected = _kustomize(tmp_path, ["library-set"], namespace="vgpu-manager")
+
+    assert _comparable(template({}, namespace="vgpu-manager")) == expected
+
+
+def test_the_default_components_can_be_disabled(tmp_path: Path) -> None:
+    patch = {"patch": (DEPLOY / "kustomize/overlays/production/daemonset.yaml").read_text()}
+    expected = _kustomize(tmp_path, ["../quota-name"], on="base", patches=[patch])
+
+    assert _comparable(template({"components": dict.fromkeys(DEFAULT, False)})) == expected
+
+
+@pytest.mark.parametrize("name", [name for name in COMPONENTS if name not in DEFAULT])
+def test_a_component_renders_the_same(tmp_path: Path, name: str) -> None:
+    others = ADDITIONS if name in (*PLATFORMS, "without-nvidia-runtime") else COMPONENTS[name].get("requires", ())
+    components = [*(other for other in others if other not in DEFAULT), name]
+
+    assert _comparable(template(enabled(*components))) == _kustomize(tmp_path, ["library-set", *components])
+
+
+@pytest.mark.parametrize(
+    ("components", "site"),
+    [
+        ((), SITE),
+        ((), {"runtimeClassName": "", "tolerations": []}),
+        (("gke-cos",), SITE),
+        (("talos",), {"kubeletDir": "/data/kubelet"}),
+        (("gpu-operator", "k0s", "without-nvidia-runtime"), WITHOUT_DRIVER_ROOT),
+        (("simulated-gpus",), WITHOUT_DRIVER_ROOT),
+    ],
+)
+def test_site_settings_render_the_same(tmp_path: Path, components: tuple[str, ...], site: Object) -> None:
+    expected = _kustomize(tmp_path, ["library-set", *ADDITIONS, *components], site=site)
+
+    assert _comparable(template(enabled(*ADDITIONS, *components) | _values(site))) == expected
+
+
+@pytest.mark.parametrize(("components", "site"), [((), {}), (("monitor", "mps", "gpu-operator"), WITHOUT_DRIVER_ROOT)])
+def test_the_device_plugin_alone_renders_the_same(tmp_path: Path, components: tuple[str, ...], site: Object) -> None:
+    expected = _kustomize(tmp_path, components, on="overlays/device-plugin-only", site=site)
+
+    assert _comparable(template({"devicePluginOnly": True} | enabled(*components) | _values(site))) == expected
+
+
+def test_settings_for_legacy_names_render_the_same(tmp_path: Path) -> None:
+    generator = {
+        "name": "vgpu-old-names",
+        "literals": ["settings=defaultMemory=1048576,resourceCountName=nvidia.com/vgpu"],
+        "options": {"annotations": {"config.kubernetes.io/local-config": "true"}},
+    }
+    expected = _kustomize(tmp_path, ["library-set", "old-names", "old-names-settings"], configMapGenerator=[generator])
+    settings = {"resourceCountName": "nvidia.com/vgpu", "defaultMemory": 1048576}
+
+    assert _comparable(template(enabled("old-names") | {"oldNamesSettings": settings})) == expected
+
+
+def test_the_package_is_self_contained(tmp_path: Path) -> None:
+    helm("package", CHART, "--destination", tmp_path, "--version=9.8.7", "--app-version=9.8.7")
+    package, values = tmp_path / "vgpu-9.8.7.tgz", enabled("grafana")
+
+    assert "0 chart(s) failed" in helm("lint", "--strict", "--kube-version=1.37.2", package)
+    assert template(values, chart=package) == template(values | {"image": {"tag": "9.8.7"}})
+
+
+def _values(site: Object) -> Object:
+    values = dict(site)
+    values["image"] = {"registry": values.pop("imageRegistry", ""), "tag": values.pop("imageTag", "")}
+    return values
+
+
+def _kustomize(
+    folder: Path, components: Iterable[str], *, on: str = "overlays/production", site: Object | None = None, **fields: object
+) -> dict[str, Object]:
+    root = os.path.relpath(DEPLOY / "kustomize", folder)
+    lists = {"resources": [f"{root}/{on}"], "components": [f"{root}/components/{name}" for name in components]}
+    if site:
+        header = {"apiVersion": "manager.nvidia.com/v1", "kind": "SiteSettings", "metadata": {"name": "site"}}
+        (folder / "site.yaml").write_text(yaml.safe_dump(header | site))
+        lists["resources"].append("site.yaml")
+        lists["components"].append(f"{root}/components/site")
+    (folder / "kustomization.yaml").write_text(json.dumps({"namespace": "gpus", **lists, **fields}))
+    done = subprocess.run([DEPLOY / "render.sh", folder], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    objects = {key: one for key, one in parse_objects(done.stdout).items() if one["kind"] != "Namespace"}
+    for key, one in objects.items():
+        if key.startswith(("DeviceClass", "ValidatingAdmissionPolicy")):  # kustomize takes these kinds for namespaced
+            one["metadata"].pop("namespace", None)
+    return _comparable(objects)
+
+
+def _comparable(objects: dict[str, Object]) -> dict[str, Object]:
+    """Without the chart's hooks. Sorts the lists in which kustomize moves patched items to the front."""
+    for pod in (one["spec"]["template"]["spec"] for one in objects.values() if one["kind"] in ("DaemonSet", "Deployment")):
+        pod["volumes"].sort(key=lambda volume: volume["name"])
+        for container in (*pod.get("initContainers", ()), *pod["containers"]):
+            _check_references(container["env"])
+            container["env"].sort(key=lambda variable: variable["name"])
+            container.get("volumeMounts", []).sort(key=lambda mount: mount["mountPath"])
+    shared = {key: one for key, one in objects.items() if not key.endswith(("/vgpu-test", "/vgpu-label-namespace"))}
+    # kustomize adds blank lines to folded CEL and PromQL expressions.
+    return json.loads(re.sub(r"(\\n)+", r"\1", json.dumps(shared)))
+
+
+def _check_references(variables: list[Object]) -> None:
+    """kubelet expands $(NAME) only if NAME is earlier in the list."""
+    for index, variable in enumerate(variables):
+        assert set(re.findall(r"\$\((\w+)\)", variable.get("value", ""))) <= {one["name"] for one in variables[:index]}

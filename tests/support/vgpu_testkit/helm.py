@@ -1,0 +1,49 @@
+"""Runs the real Helm: the one on PATH, or the one that `make helm` has installed."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+CHART = Path(__file__).parents[3] / "deploy/helm/vgpu"
+
+Object = dict[str, Any]
+
+
+class HelmFailed(Exception):
+    """Raised with Helm's output when it fails."""
+
+
+def helm(*arguments: str | Path, kubeconfig: Path = Path(os.devnull), stdin: str = "") -> str:
+    """Helm's standard output. It never reads the developer's kubeconfig."""
+    cache = os.environ.get("XDG_CACHE_HOME") or (Path.home() / ".cache" if os.environ.get("HOME") else "/var/cache")
+    program = shutil.which("helm") or shutil.which(f"{cache}/vgpu-tools/helm")
+    if program is None:
+        raise FileNotFoundError("helm is not installed: run make helm")
+    environment = {**os.environ, "KUBECONFIG": str(kubeconfig)}
+    done = subprocess.run([program, *arguments], input=stdin, env=environment, capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise HelmFailed(done.stdout + done.stderr)
+    return done.stdout
+
+
+def template(values: Object, *, namespace: str = "gpus", kubernetes: str = "1.37.2", chart: Path = CHART) -> dict[str, Object]:
+    """The chart's objects, including its hooks."""
+    options = (f"--namespace={namespace}", f"--kube-version={kubernetes}", "--values=-")
+    return parse_objects(helm("template", "vgpu", chart, *options, stdin=json.dumps(values)))
+
+
+def parse_objects(manifest: str) -> dict[str, Object]:
+    """The objects by KIND/NAME."""
+    return {f"{one['kind']}/{one['metadata']['name']}": one for one in yaml.load_all(manifest, yaml.CSafeLoader) if one}
+
+
+def enabled(*components: str) -> Object:
+    """The values that enable these components."""
+    return {"components": dict.fromkeys(components, True)}
