@@ -2,7 +2,7 @@
 # Builds all images: images.sh PREFIX TAG [DOCKER_BUILD_OPTION...]. Without arguments, prints their names.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-names=(vgpu-{device-plugin,dra-plugin,kubectl,monitor,nri-plugin,registry,webhook})
+names=(vgpu-{device-plugin,dra-plugin,kubectl,monitor,nri-plugin,registry,simulator,webhook})
 [ $# -gt 0 ] || exec printf '%s\n' "${names[@]}"
 prefix=$1 tag=$2
 shift 2
