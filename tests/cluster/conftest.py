@@ -40,6 +40,7 @@ _GROUPS = {
     "device-plugin": "gpu_owners every_kind_of_pod device_plugin mps",
     "rollouts": "deployment components typed_commands",
     "processes": "assignment_modes rolling vgpu_kills",
+    "helm": "helm",
     "playground": "playground",
     "gpu-operator": "gpu_operator",
     "resize": "resize",
