@@ -122,7 +122,8 @@ plugin: $(READY)  ## kubectl vgpu as one file for your PATH, build/kubectl-vgpu 
 	  -r tools/kubectl-vgpu/requirements.lock
 	cp -r tools/kubectl-vgpu/src/vgpu_kubectl shared/kube/src/vgpu_kube shared/state/src/vgpu_state build/plugin
 	cp tools/kubectl-vgpu/start.py build/plugin/__main__.py
-	find build/plugin -name '*.so' -delete
+	@# Only the CEL modules in use stay native. Where they do not load, the plugin runs without them: docs/use/why.md#selectors.
+	find build/plugin -name '*.so' $(foreach name,cel ext_bindings ext_optional ext_strings,! -name '$(name).*') -delete
 	find build/plugin -name __pycache__ -prune -exec rm -r {} +
 	$(BIN)/python -m zipapp build/plugin --compress --python '/usr/bin/env python3' --output build/kubectl-vgpu
 

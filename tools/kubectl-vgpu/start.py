@@ -20,6 +20,7 @@ def unpacked(program: str) -> str:
     home = os.path.expanduser("~")
     caches = os.path.join(home, ".cache", "kubectl-vgpu")
     with open(program, "rb") as file:
+        file.seek(max(os.path.getsize(program) - (1 << 20), 0))  # the end of a ZIP file has the checksums of all its members
         folder = os.path.join(caches, hashlib.file_digest(file, "sha256").hexdigest()[:16])
     try:
         if os.stat(home).st_uid != os.geteuid():  # as with sudo: its owner could change what root runs
