@@ -66,6 +66,20 @@ def test_the_pod_of_another_stack_has_the_same_limits_as_it_is_and_with_a_claim(
     assert [list(namespace.slices_now(name).values()) for name in names] == [[expected], [expected]]
 
 
+@pytest.mark.usefixtures("old_names")
+def test_installed_webhook_has_the_permissions_to_report_quota_usage(
+    namespace: Namespace, request: pytest.FixtureRequest
+) -> None:
+    api, quotas = namespace.vgpu.cluster.api, "/api/v1/namespaces/default/resourcequotas"
+    api.create(quotas, {"metadata": {"name": "gpus"}, "spec": {"hard": {"limits.nvidia.com/gpumem": 4000}}})
+    request.addfinalizer(partial(api.delete, f"{quotas}/gpus"))
+    container = {"name": "main", "image": "none", "resources": {"limits": {"nvidia.com/gpumem": 1024}}}
+
+    namespace.create({"metadata": {"name": "gated"}, "spec": {"containers": [container], "schedulingGates": [{"name": "test"}]}})
+
+    api.wait_for(f"{quotas}/gpus", lambda quota: quota["status"].get("used") == {"limits.nvidia.com/gpumem": "1024"})
+
+
 def test_the_pod_of_the_quickstart_sees_a_gpu_with_8_gib(namespace: Namespace, tmp_path: Path) -> None:
     manifest = tmp_path / "first.yaml"
     page = (_ROOT / "docs/quickstart.md").read_text()

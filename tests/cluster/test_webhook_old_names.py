@@ -4,21 +4,25 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Iterator, Mapping
+from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from vgpu_simulator.cluster.api import ApiError, Object
+from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
-from vgpu_testkit.cluster.vgpu.pods import CLAIMS, STAY, TEMPLATES, Namespace
+from vgpu_testkit.cluster.vgpu.pods import CLAIMS, STAY, TEMPLATES, Namespace, claim_spec
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.cluster.vgpu.webhook import webhook
 from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.containerd.vgpu_node import Slice
 
 _MIB = 1 << 20
+_ALIASES = Path(__file__).parents[2] / "deploy/kustomize/components/nvidia-device-classes/deviceclasses.yaml"
 _DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
 
 
@@ -80,6 +84,17 @@ def test_containers_have_their_own_shares_and_an_init_container_that_of_its_succ
     assert [one.cores_percent for one in namespace.slices(name, "train").values()] == [60]
     assert list(namespace.slices(name, "serve").values()) == [Slice(memory_bytes=2 * GIB, cores_percent=20)]
     assert len(namespace.vgpu.cluster.api.get(CLAIMS)["items"]) == 2
+
+
+def test_smaller_init_container_runs_on_the_claim_of_the_app_on_the_named_node(namespace: Namespace) -> None:
+    api = namespace.vgpu.cluster.api
+    first = asking("prepare", gpumem=12000) | {"command": ["true"]}
+    node = namespace.pod(namespace.run(pod(asking(gpu=0, gpumem=1000))))["spec"]["nodeName"]
+
+    name = namespace.run(pod(asking(gpumem=16000), initContainers=[first], nodeName=node))
+
+    assert list(namespace.slices(name).values()) == [Slice(memory_bytes=16000 * _MIB, cores_percent=10)]
+    assert len(api.get(CLAIMS)["items"]) == 1
 
 
 def test_gpus_without_a_common_numa_node_do_where_that_was_only_preferred(namespace: Namespace) -> None:
@@ -154,3 +169,17 @@ def test_the_same_manifest_can_be_applied_again_and_another_one_cannot(namespace
     assert namespace.pod(name)["spec"]["containers"] == before["containers"]
     with pytest.raises(ApiError, match="pod updates may not change fields"):
         apply(2048)
+
+
+def test_claim_for_nvidias_device_class_runs_on_a_whole_gpu(namespace: Namespace, request: pytest.FixtureRequest) -> None:
+    kubectl(namespace.vgpu.cluster, "create", f"--filename={_ALIASES}")
+    request.addfinalizer(partial(kubectl, namespace.vgpu.cluster, "delete", f"--filename={_ALIASES}"))
+    selector = {"cel": {"expression": "device.attributes[device.driver].minor == 3"}}
+    used = namespace.template(
+        claim_spec({"name": "gpu", "exactly": {"deviceClassName": "gpu.nvidia.com", "selectors": [selector]}})
+    )
+    container = asking() | {"command": ["sleep", "100000"], "resources": {"claims": [{"name": "gpu"}]}}
+
+    name = namespace.run(pod(container, resourceClaims=[{"name": "gpu", **used}]))
+
+    assert [one["device"] for one in namespace.claim_of(name)["status"]["allocation"]["devices"]["results"]] == ["gpu-3"]

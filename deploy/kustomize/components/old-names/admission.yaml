@@ -13,7 +13,7 @@ webhooks:
     timeoutSeconds: 10
     clientConfig:
       service: {name: vgpu-webhook, namespace: vgpu-manager}
-    namespaceSelector:
+    namespaceSelector: &not-the-system
       matchExpressions:
         - {key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, vgpu-manager]}
         - {key: manager.nvidia.com/webhook, operator: NotIn, values: ["off"]}
@@ -22,19 +22,44 @@ webhooks:
       - name: is-new-or-was-changed
         expression: request.operation == 'CREATE' || 'manager.nvidia.com/old-names' in oldObject.metadata.?labels.orValue({})
       # No other pod waits for the webhook. `nvidia.com/gpu` alone is also the name of device plugins and of
-      # components/extended-resource. Only HAMi's annotations beside it say that HAMi is meant.
+      # components/extended-resource. Only HAMi's annotations or scheduler beside it say that HAMi is meant.
+      # components/old-names-settings writes the site's settings into the first string.
       - name: asks-by-old-names
-        expression: >-
-          (object.spec.containers + object.spec.?initContainers.orValue([])).exists(container,
+        expression: &legacy-names >-
+          [''.findAll('[^=,[:space:]]+')].exists(configured,
+          [object.spec.?jobTemplate.orValue(object).spec.?template.orValue(object)].exists(pod,
+          (pod.spec.?containers.orValue([]) + pod.spec.?initContainers.orValue([])).exists(container,
           container.?resources.?limits.orValue({}).exists(name,
           name in ['nvidia.com/vgpu-number', 'nvidia.com/vgpu-cores', 'nvidia.com/vgpu-memory', 'nvidia.com/gpucores',
           'nvidia.com/gpumem', 'nvidia.com/gpumem-percentage', 'nvidia.com/priority'] ||
-          name == 'nvidia.com/gpu' && object.metadata.?annotations.orValue({}).exists(annotation,
-          annotation in ['hami.io/gpu-scheduler-policy', 'hami.io/node-scheduler-policy', 'nvidia.com/nouse-gputype',
-          'nvidia.com/nouse-gpuuuid', 'nvidia.com/numa-bind', 'nvidia.com/use-gputype', 'nvidia.com/use-gpuuuid',
-          'nvidia.com/vgpu-mode'])))
+          configured.exists(word, name == word || name.startsWith(word + '/vgpu-')) ||
+          name == 'nvidia.com/gpu' && (pod.spec.?schedulerName.orValue('') in configured + ['hami-scheduler'] ||
+          pod.?metadata.?annotations.orValue({}).exists(annotation,
+          annotation in ['hami.io/device-scoring-weights', 'hami.io/gpu-scheduler-policy', 'hami.io/node-scheduler-policy',
+          'nvidia.com/nouse-gputype', 'nvidia.com/nouse-gpuuuid', 'nvidia.com/numa-bind', 'nvidia.com/use-gputype',
+          'nvidia.com/use-gpuuuid', 'nvidia.com/vgpu-mode']))))))
     rules:
       - apiGroups: [""]
         apiVersions: [v1]
         resources: [pods]
         operations: [CREATE, UPDATE]
+  # Changes nothing. Shows the author of a workload the warnings and errors that its pods will get.
+  - name: old-names-workloads.manager.nvidia.com
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Ignore
+    timeoutSeconds: 5
+    clientConfig:
+      service: {name: vgpu-webhook, namespace: vgpu-manager}
+    namespaceSelector: *not-the-system
+    matchConditions:
+      - name: has-no-controller
+        expression: "!object.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))"
+      - name: has-new-spec
+        expression: request.operation == 'CREATE' || object.spec != oldObject.spec
+      - name: asks-by-old-names
+        expression: *legacy-names
+    rules:
+      - {apiGroups: [apps], apiVersions: [v1], resources: [daemonsets, deployments, replicasets, statefulsets], operations: [CREATE, UPDATE]}
+      - {apiGroups: [batch], apiVersions: [v1], resources: [cronjobs, jobs], operations: [CREATE, UPDATE]}
+      - {apiGroups: [""], apiVersions: [v1], resources: [replicationcontrollers], operations: [CREATE, UPDATE]}

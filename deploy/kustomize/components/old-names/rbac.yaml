@@ -8,8 +8,12 @@ rules:
     resources: [resourceclaimtemplates]
     verbs: [create, delete]
   - apiGroups: [""]
-    resources: [pods]
-    verbs: [list]
+    resources: [pods, resourcequotas]
+    verbs: [list, watch]
+  # Kubernetes does not count converted pods, so the webhook reports their usage.
+  - apiGroups: [""]
+    resources: [resourcequotas/status]
+    verbs: [update]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

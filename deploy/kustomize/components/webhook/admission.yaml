@@ -94,3 +94,40 @@ webhooks:
         - {key: manager.nvidia.com/gpu-memory-budget, operator: DoesNotExist}
         - {key: manager.nvidia.com/gpu-cores-budget, operator: Exists}
     rules: *new-claims
+  # Only warns. Warnings about a controller's pods go to the controller, where the author of the workload does not see them.
+  - name: workloads.manager.nvidia.com
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Ignore
+    timeoutSeconds: 5
+    clientConfig:
+      service: {name: vgpu-webhook, namespace: vgpu-manager}
+    namespaceSelector: *not-the-system
+    matchConditions:
+      - name: has-no-controller
+        expression: "!object.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))"
+      - name: has-new-spec
+        expression: request.operation == 'CREATE' || object.spec != oldObject.spec
+      - name: has-claims
+        expression: object.spec.?jobTemplate.orValue(object).spec.?template.spec.resourceClaims.orValue([]).size() > 0
+    rules:
+      - {apiGroups: [apps], apiVersions: [v1], resources: [daemonsets, deployments, replicasets, statefulsets], operations: [CREATE, UPDATE]}
+      - {apiGroups: [batch], apiVersions: [v1], resources: [cronjobs, jobs], operations: [CREATE, UPDATE]}
+      - {apiGroups: [""], apiVersions: [v1], resources: [replicationcontrollers], operations: [CREATE, UPDATE]}
+  # Enforces ResourceQuotas on legacy resource names. Matches only pods that components/old-names has converted.
+  - name: old-names-quota.manager.nvidia.com
+    admissionReviewVersions: [v1]
+    sideEffects: NoneOnDryRun
+    failurePolicy: Fail
+    timeoutSeconds: 5
+    clientConfig:
+      service: {name: vgpu-webhook, namespace: vgpu-manager}
+    namespaceSelector: *not-the-system
+    objectSelector:
+      matchExpressions:
+        - {key: manager.nvidia.com/old-names, operator: Exists}
+    rules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [pods]
+        operations: [CREATE]

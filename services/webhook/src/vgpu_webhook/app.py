@@ -31,6 +31,9 @@ from vgpu_webhook.config import Config
 from vgpu_webhook.entries.entries import Entries
 from vgpu_webhook.metrics import Metrics
 from vgpu_webhook.old_names.judge import OldNames
+from vgpu_webhook.old_names.quota.judge import QuotaJudge
+from vgpu_webhook.old_names.quota.status import QuotaStatus
+from vgpu_webhook.old_names.quota.usage import QuotaUsage
 from vgpu_webhook.pods.found import Finder
 from vgpu_webhook.pods.judge import PodJudge
 from vgpu_webhook.serving.listener import open_listener
@@ -48,7 +51,9 @@ class App:
         self._metrics.is_up_to_date.set_function(lambda: self._cluster.fault is None)
         self._entries = Entries(self._api)
         self._certificates = Certificates(self._entries, self._metrics)
-        self._old_names = OldNames(self._api, self._cluster, unit_mib=settings.old_memory_unit_mib)
+        self._old_names = OldNames(self._api, self._cluster, unit_mib=settings.old_memory_unit_mib, settings=settings.old_names)
+        self._quota_usage = QuotaUsage(self._api, self._cluster, settings.old_names, unit_mib=settings.old_memory_unit_mib)
+        self._quota_status = QuotaStatus(self._api, self._quota_usage, partial(self._entries.has_subject, "old-names"))
         self._known = asyncio.Event()
         self._server = AdmissionServer(self._judges(), self._entries.subject_at, self._metrics, self._known)
 
@@ -65,7 +70,10 @@ class App:
             "cores-budget": budgets,
             "reservations": pods.judge_reservation,
             "pods": pods.judge_new_pod,
+            "workloads": pods.judge_workload,
             "old-names": self._old_names.judge,
+            "old-names-workloads": self._old_names.judge_workload,
+            "old-names-quota": QuotaJudge(self._api, self._quota_usage, self._quota_status, self._config.namespace),
         }
 
     async def serve(self, stop: asyncio.Event) -> None:
@@ -83,7 +91,7 @@ class App:
             debug_socket.take_name()
             memory.keep_what_lives()
             work = {**self._cluster.background(), "known": self._get_known(), **self._entries.background(), **self._certificate()}
-            work |= {"old names": self._old_names.serve(), "reviews": self._answer(listener)}
+            work |= {"old names": self._old_names.serve(), "quotas": self._report_quotas(), "reviews": self._answer(listener)}
             async with run.beside(work):
                 await stop.wait()
                 await self._server.drain()
@@ -103,6 +111,10 @@ class App:
     async def _get_known(self) -> None:
         await self._cluster.wait_known()
         self._known.set()
+
+    async def _report_quotas(self) -> None:
+        await self._known.wait()  # the usage depends on the sizes of the GPUs
+        await self._quota_status.serve()
 
     async def _answer(self, listener: socket.socket) -> None:
         """Answers the API server. Whoever asks before there is a certificate waits."""

@@ -11,6 +11,8 @@ from vgpu_daemon.keeper import Deposit
 from vgpu_daemon.run import BadUsage
 from vgpu_kube.pods import container_rules
 from vgpu_kube.pods.container_rules import ContainerRules
+from vgpu_state.errors import MalformedInput
+from vgpu_webhook.old_names.policy.settings import DEFAULTS, Settings, parse_settings
 
 PROG = "vgpu-webhook"
 _OPTIONS = (
@@ -19,6 +21,7 @@ _OPTIONS = (
     options.CERTIFICATE_DIR,
     options.WEBHOOK_NAMESPACE,
     options.OLD_MEMORY_UNIT,
+    options.OLD_NAMES_SETTINGS,
     options.LARGER_GPUS_MAY_COME,
     options.RUNTIME_HANDLERS,
     options.ALLOW_PRIVILEGED,
@@ -51,6 +54,7 @@ class Config:
     containers: ContainerRules
     http_listen: str
     deposit: Deposit | None
+    old_names: Settings = DEFAULTS
 
     @property
     def debug_socket(self) -> Path:
@@ -70,6 +74,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         certificate_dir=options.absolute_path(given, options.CERTIFICATE_DIR) if given[options.CERTIFICATE_DIR.name] else None,
         namespace=given[options.WEBHOOK_NAMESPACE.name],
         old_memory_unit_mib=_unit(given[options.OLD_MEMORY_UNIT.name]),
+        old_names=_old_names(given[options.OLD_NAMES_SETTINGS.name]),
         larger_gpus_may_come=options.flag(given, options.LARGER_GPUS_MAY_COME),
         containers=ContainerRules(
             private_paths=_PRIVATE_PATHS,
@@ -79,6 +84,13 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         http_listen=given[options.HTTP_LISTEN.name],
         deposit=Deposit.of_keeper(environ),
     )
+
+
+def _old_names(text: str) -> Settings:
+    try:
+        return parse_settings(text)
+    except MalformedInput as exc:
+        raise BadUsage(f"--{options.OLD_NAMES_SETTINGS.name}: {exc}") from exc
 
 
 def _unit(text: str) -> int:

@@ -158,6 +158,12 @@ OLD_MEMORY_UNIT = Option(
     "unit of the legacy resources `nvidia.com/vgpu-memory` and `nvidia.com/gpumem`, in MiB; replaces deviceMemoryFactor and "
     "memoryFactor",
 )
+OLD_NAMES_SETTINGS = Option(
+    "old-names-settings",
+    "",
+    "comma-separated KEY=VALUE pairs with the site's resource names and defaults from HAMi or vgpu-manager, such as "
+    "`resourceCountName=nvidia.com/vgpu`; set it with components/old-names-settings",
+)
 LARGER_GPUS_MAY_COME = Option(
     "larger-gpus-may-come",
     "false",

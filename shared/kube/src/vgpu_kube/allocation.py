@@ -11,7 +11,7 @@ from decimal import Decimal
 from typing import Any
 
 from vgpu_kube.compute_policy import read_policy
-from vgpu_kube.device_config import DeviceConfig, read_configs
+from vgpu_kube.device_config import NVIDIA_CLASSES, DeviceConfig, explain_nvidia_configs, read_configs
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.extension import parse_target
 from vgpu_state import driver, ids
@@ -66,8 +66,8 @@ def parse_allocation(doc: Mapping[str, Any], *, expected_uid: ClaimUid) -> Alloc
     """The devices of this driver that the scheduler allocated to the claim.
 
     Raises:
-        PreconditionFailed: the object has another uid (the claim was replaced), is not allocated, or has no device of
-            this driver.
+        PreconditionFailed: the object has another uid (the claim was replaced), is not allocated, has no device of
+            this driver, or relies on configuration for NVIDIA's driver.
         MalformedInput: a field is missing or not of its form; the message has its path.
     """
     metadata = JsonObject(doc=doc, name=f"ResourceClaim {expected_uid}").inner("metadata")
@@ -86,9 +86,12 @@ def parse_allocation(doc: Mapping[str, Any], *, expected_uid: ClaimUid) -> Alloc
         )
     devices = status.inner("allocation").inner("devices")
     policy, remarks = read_policy(metadata)
+    requests = _requests(root.inner("spec").inner("devices"))
+    results = _results(devices, claim, asked={name: one.inner("capacity").inner("requests") for name, one in requests.items()})
+    _check_aliases(devices, claim, {one.request: requests[one.request] for one in results if one.request in requests})
     return Allocation(
         claim=claim,
-        results=_results(devices, claim, asked=_asked(root.inner("spec").inner("devices"))),
+        results=results,
         configs=_configs(devices),
         policy=policy,
         is_being_deleted=metadata.has("deletionTimestamp"),
@@ -122,14 +125,22 @@ def _configs(devices: JsonObject) -> tuple[DeviceConfig, ...]:
     return configs
 
 
-def _asked(devices: JsonObject) -> Mapping[str, JsonObject]:
-    """The capacities that each request asks for, by its name. An alternative is called `main/sub`."""
+def _check_aliases(devices: JsonObject, claim: ClaimRef, requests: Mapping[str, JsonObject]) -> None:
+    """Configuration for another driver is normally ignored, but a request of an alias class relies on it."""
+    for name, request in requests.items():
+        kind = NVIDIA_CLASSES.get(request.text_or_none("deviceClassName") or "")
+        if kind and (problem := next(explain_nvidia_configs(devices.entries("config"), request=name, kind=kind), None)):
+            raise PreconditionFailed(f"claim {claim} {problem}")
+
+
+def _requests(devices: JsonObject) -> Mapping[str, JsonObject]:
+    """Each request by its name. An alternative is called `main/sub`."""
     found: dict[str, JsonObject] = {}
     for request in devices.entries("requests"):
         name = request.text("name")
-        found[name] = request.inner("exactly").inner("capacity").inner("requests")
+        found[name] = request.inner("exactly")
         for wish in request.entries("firstAvailable"):
-            found[f"{name}/{wish.text('name')}"] = wish.inner("capacity").inner("requests")
+            found[f"{name}/{wish.text('name')}"] = wish
     return found
 
 

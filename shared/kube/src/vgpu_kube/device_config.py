@@ -9,7 +9,7 @@ ConfigSource: dra-driver-nvidia-gpu api/nvidia.com/resource/v1beta1; precedence:
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, StrEnum
 
@@ -21,6 +21,10 @@ from vgpu_state.errors import MalformedInput, PreconditionFailed
 from vgpu_state.ids import RequestName
 
 API_VERSION = "resource.nvidia.com/v1beta1"
+NVIDIA_DRIVER = "gpu.nvidia.com"
+NVIDIA_CLASSES = {"gpu.nvidia.com": DeviceKind.GPU, "mig.nvidia.com": DeviceKind.MIG}
+"""The DeviceClasses of NVIDIA's driver for which components/nvidia-device-classes has aliases."""
+
 _LEAST_PINNED_BYTES = 1 << 20
 _INTERVALS = ("Default", "Short", "Medium", "Long")
 _BACKEND_POLICIES = ("LegacyOnly", "PreferIommuFD")
@@ -115,6 +119,42 @@ def check_supported(config: DeviceConfig) -> None:
             f"{config.where}.opaque.parameters.sharing.strategy is {config.sharing.value}, which this driver does not support; "
             "remove the configuration"
         )
+
+
+def explain_nvidia_configs(entries: Iterable[JsonObject], *, request: str, kind: DeviceKind) -> Iterator[str]:
+    """A message for each entry for NVIDIA's driver that would have changed the request's device. This driver cannot apply it."""
+    for entry in entries:
+        opaque = entry.inner("opaque")
+        if opaque.doc.get("driver") != NVIDIA_DRIVER or not applies_to(entry, request):
+            continue
+        if feature := _nvidia_feature(opaque.inner("parameters"), kind):
+            yield (
+                f"{entry.path} configures {feature} for the driver {NVIDIA_DRIVER}, but {driver.NAME} serves request {request} "
+                "and cannot apply it; remove the entry, see docs/migrate/from-nvidia-dra-driver.md"
+            )
+
+
+def applies_to(entry: JsonObject, request: str) -> bool:
+    """Whether a configuration or constraint covers the request, whose name is `main` or `main/sub`."""
+    named = entry.parsed_texts("requests", str)
+    return not named or request in named or request.partition("/")[0] in named
+
+
+def _nvidia_feature(parameters: JsonObject, device: DeviceKind) -> str | None:
+    """None for what a device does without configuration, which includes time-slicing with the default interval."""
+    findings = Findings()
+    parsed = findings.attempt(_parameters, parameters, findings)
+    if parsed is None or findings.found:
+        return "unknown parameters"
+    kind, sharing = parsed
+    if kind is ConfigKind.VFIO:
+        return "VFIO passthrough"
+    if device not in _DEVICES_BY_KIND[kind]:
+        return None
+    if sharing is Sharing.MPS:
+        return "MPS"
+    interval = parameters.inner("sharing").inner("timeSlicingConfig").text_or_none("interval")
+    return None if interval in (None, "Default") else f"the time-slicing interval {interval}"
 
 
 def _config(entry: JsonObject, findings: Findings) -> DeviceConfig | None:

@@ -23,13 +23,13 @@ from vgpu_kube.connection import KubeApi
 Object = dict[str, Any]
 
 _RESOURCES = {
-    "/api/v1": ("namespaces", "pods", "secrets"),
+    "/api/v1": ("namespaces", "pods", "resourcequotas", "secrets"),
     "/apis/admissionregistration.k8s.io/v1": ("mutatingwebhookconfigurations", "validatingwebhookconfigurations"),
     "/apis/coordination.k8s.io/v1": ("leases",),
     "/apis/node.k8s.io/v1": ("runtimeclasses",),
     "/apis/resource.k8s.io/v1": ("deviceclasses", "resourceclaims", "resourceclaimtemplates", "resourceslices"),
 }
-_PATH = re.compile(r"(/api/v1|/apis/[^/]+/v1)(?:/namespaces/([^/]+))?/([a-z]+)(?:/([^/]+))?")
+_PATH = re.compile(r"(/api/v1|/apis/[^/]+/v1)(?:/namespaces/([^/]+))?/([a-z]+)(?:/([^/]+)(?:/status)?)?")
 _MOST_REQUESTS = 500
 _VERBS = {"GET": "get", "POST": "create", "PUT": "update", "DELETE": "delete"}
 # The webhook's roles have `resourceNames` for these. RBAC then allows a list or watch only with a selector for the name.
@@ -180,11 +180,10 @@ class _Target:
     query: Mapping[str, str]
 
     def selects(self, document: Object) -> bool:
-        """Supports one field selector of the form `part.field=value`, and one label selector that tests for existence."""
+        """Supports field selectors such as `part.field=value` or `!=`, and one label selector that tests for existence."""
         metadata = document["metadata"]
-        if selector := self.query.get("fieldSelector"):
-            part, field, value = re.split("[.=]", selector, maxsplit=2)
-            if document[part][field] != value:
+        for part, field, negation, value in re.findall(r"(\w+)\.(\w+)(!?)=([^,]*)", self.query.get("fieldSelector", "")):
+            if (document.get(part, {}).get(field) == value) == bool(negation):
                 return False
         label = self.query.get("labelSelector")
         return self.namespace in ("", metadata.get("namespace")) and (not label or label in metadata.get("labels", {}))

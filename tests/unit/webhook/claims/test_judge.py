@@ -10,7 +10,7 @@ from vgpu_testkit.webhook.slices import DRIVER, Object, gpu, slice_of
 from vgpu_webhook.admission import Answer
 from vgpu_webhook.claims.judge import ClaimJudge
 
-TOO_LARGE = devices(memory="200Gi")
+TOO_LARGE = devices(memory="200Gi", cores="30")
 
 
 @pytest.fixture(autouse=True)
@@ -36,7 +36,14 @@ def configured(document: Object, kind: str, **parameters: object) -> Object:
 
 
 @pytest.mark.parametrize(
-    "wanted", [devices(), devices(memory="8Gi", cores="1"), devices(cores="33"), devices(cores="100"), devices("gpu-manager")]
+    "wanted",
+    [
+        devices(),
+        devices(memory="8Gi", cores="1"),
+        devices(memory="1Gi", cores="33"),
+        devices(cores="100"),
+        devices("gpu-manager"),
+    ],
 )
 async def test_valid_claim_is_admitted_from_the_cache(bench: Bench, wanted: Object) -> None:
     bench.server.requests.clear()
@@ -75,9 +82,9 @@ async def test_unsatisfiable_claim_is_rejected_or_warned_about_if_larger_gpus_ma
 
 
 async def test_request_is_rejected_only_if_no_alternative_can_be_satisfied(bench: Bench) -> None:
-    assert await create(bench, claim(a=[TOO_LARGE, devices(memory="8Gi")])) == Answer()
+    assert await create(bench, claim(a=[TOO_LARGE, devices(memory="8Gi", cores="30")])) == Answer()
 
-    first, second = (await create(bench, claim(a=[TOO_LARGE, devices(memory="100Gi")]))).refusals
+    first, second = (await create(bench, claim(a=[TOO_LARGE, devices(memory="100Gi", cores="30")]))).refusals
 
     assert "a/option-0" in first
     assert "a/option-1" in second

@@ -7,15 +7,17 @@ from pathlib import Path
 
 import yaml
 
-from vgpu_webhook.old_names.policy.asks import HAMI, HAMI_ANNOTATIONS, VGPU_MANAGER
+from vgpu_kube.pods.legacy_names import HAMI, VGPU_MANAGER
+from vgpu_webhook.old_names.policy.asks import HAMI_ANNOTATIONS
 
 _MANIFEST = Path(__file__).parents[4] / "deploy/kustomize/components/old-names/admission.yaml"
 
 
 def test_the_api_server_asks_about_the_names_that_are_known_here() -> None:
-    (webhook,) = yaml.safe_load(_MANIFEST.read_text())["webhooks"]
+    webhook, of_workloads = yaml.safe_load(_MANIFEST.read_text())["webhooks"]
     expression = webhook["matchConditions"][1]["expression"]
 
-    named = set(re.findall(r"'([^']+)'", expression))
+    named = set(re.findall(r"'([a-z.]+/[a-z-]+)'", expression))
 
     assert named == VGPU_MANAGER.all | HAMI.all | HAMI_ANNOTATIONS
+    assert of_workloads["matchConditions"][-1]["expression"] == expression

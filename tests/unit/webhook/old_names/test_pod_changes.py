@@ -10,31 +10,11 @@ import pytest
 
 from vgpu_state.errors import MalformedInput
 from vgpu_testkit.messages import Mentions
+from vgpu_testkit.webhook.legacy import box, pod
 from vgpu_webhook.old_names.policy.pod_changes import Changes, Circumstances, plan_changes
 
 _GIB = 1 << 30
 _DAY = date(2026, 12, 23)
-
-
-def pod(*containers: Mapping[str, Any], annotations: Mapping[str, str] | None = None, **spec: Any) -> dict[str, Any]:
-    """A pod as the API server has it after its defaults."""
-    return {
-        "metadata": {"name": "trainer", "labels": {"app": "trainer"}, "annotations": dict(annotations or {})},
-        "spec": {"schedulerName": "default-scheduler", "containers": list(containers), **spec},
-    }
-
-
-def box(
-    name: str = "main", /, *, env: Mapping[str, str] | None = None, restart: str | None = None, **asked: int
-) -> dict[str, Any]:
-    """A container that asks for these resources of nvidia.com, and for CPU."""
-    resources = {f"nvidia.com/{key.replace('_', '-')}": str(value) for key, value in asked.items()}
-    return {
-        "name": name,
-        "env": [{"name": key, "value": value} for key, value in (env or {}).items()],
-        "resources": {"limits": {"cpu": "2", **resources}, "requests": {"cpu": "1", **resources}},
-        **({"restartPolicy": restart} if restart else {}),
-    }
 
 
 def changes(document: Mapping[str, Any], *, gpus: tuple[int, ...] = (80 * _GIB,), unit_mib: int = 1) -> Changes:
@@ -251,28 +231,27 @@ def test_each_container_has_a_claim_and_an_init_container_uses_that_of_one_that_
     same, other = {"vgpu_number": 1, "vgpu_cores": 10}, {"vgpu_number": 1, "vgpu_cores": 20}
     document = pod(
         box("a", **same),
-        box("b", **same),
+        box("b", **other),
         {"name": "plain"},
         initContainers=[box("prepare", **same), box("sidecar", restart="Always", **other), box("check", **other)],
     )
 
     found = changes(document)
 
-    small, large = (one["metadata"]["name"] for one in found.templates)
+    large, small = (one["metadata"]["name"] for one in found.templates)
     changed = spec(found)
     used = {one["name"]: one["resources"]["claims"] for one in (*changed["initContainers"], *changed["containers"][:2])}
     assert used == {
         "prepare": [{"name": "a"}],
         "sidecar": [{"name": "sidecar"}],
-        "check": [{"name": "check"}],
+        "check": [{"name": "b"}],
         "a": [{"name": "a"}],
         "b": [{"name": "b"}],
     }
     assert {one["name"]: one["resourceClaimTemplateName"] for one in changed["resourceClaims"]} == {
         "a": small,
-        "b": small,
+        "b": large,
         "sidecar": large,
-        "check": large,
     }
     assert changed["containers"][2] == {"name": "plain"}
 
@@ -292,7 +271,10 @@ def test_the_pod_is_led_to_a_node_of_ours() -> None:
     changed = spec(changes(pod(box(vgpu_number=1), schedulerName="vgpu-scheduler", nodeSelector=selector, nodeName="node-a")))
 
     assert changed["schedulerName"] == "default-scheduler"
-    assert changed["nodeSelector"] == {"zone": "b", "kubernetes.io/hostname": "node-a"}
+    assert changed["nodeSelector"] == {"zone": "b"}
+    assert changed["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"] == [
+        {"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["node-a"]}]}
+    ]
     assert "nodeName" not in changed
 
 

@@ -7,10 +7,8 @@ reservations, which works only if nobody has changed them since. So whoever deci
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
 from collections.abc import Callable, Container, Sequence
 from contextlib import aclosing
-from dataclasses import dataclass, field
 
 from vgpu_kube.budgets import Amount, parse_budget
 from vgpu_kube.connection import Document, KubeApi
@@ -20,26 +18,10 @@ from vgpu_webhook.admission import Answer, Review
 from vgpu_webhook.budgets.policy.room import Claim, Verdict, judge_claims, open_reservations
 from vgpu_webhook.budgets.policy.sentences import explain_refusal
 from vgpu_webhook.budgets.reservations import Reservations
+from vgpu_webhook.cluster.batches import Batches
 
 # A claim that was let through is stored within milliseconds. Before somebody is refused because of it, it should be.
 _PAUSES_S = (0.0, 0.05, 0.1, 0.2, 0.4)
-
-
-@dataclass(slots=True, eq=False)
-class _Asked:
-    """A claim that waits for its verdict."""
-
-    claim: Claim
-    is_dry_run: bool
-    verdict: Verdict | None = None
-
-
-@dataclass(slots=True)
-class _Desk:
-    """Where the claims of one namespace wait. Whoever has the lock decides for all of them at once."""
-
-    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
-    waiting: list[_Asked] = field(default_factory=list)
 
 
 class BudgetJudge:
@@ -59,7 +41,7 @@ class BudgetJudge:
         self._amount_of = amount_of
         self._gone = gone
         self._pauses_s = pauses_s
-        self._desks: defaultdict[str, _Desk] = defaultdict(_Desk)
+        self._batches = Batches(self._decide)
 
     async def __call__(self, review: Review) -> Answer:
         """Refuses what exceeds the budget of its namespace."""
@@ -87,36 +69,21 @@ class BudgetJudge:
             return ()
         for pause_s in self._pauses_s:
             await asyncio.sleep(pause_s)
-            verdict = await self._verdict(review.namespace, _Asked(claim=claim, is_dry_run=review.is_dry_run))
+            verdict = await self._batches.verdict(review.namespace, (claim, not review.is_dry_run))
             if verdict.is_final:
                 break
         return verdict.refusals
 
-    async def _verdict(self, namespace: str, asked: _Asked) -> Verdict:
-        desk = self._desks[namespace]
-        desk.waiting.append(asked)
-        try:
-            async with desk.lock:
-                if asked.verdict is None:
-                    batch = [one for one in desk.waiting if one.verdict is None]
-                    for one, verdict in zip(batch, await self._decide(namespace, batch), strict=True):
-                        one.verdict = verdict
-            assert asked.verdict is not None  # it was in the batch
-            return asked.verdict
-        finally:
-            desk.waiting.remove(asked)
-
-    async def _decide(self, namespace: str, batch: Sequence[_Asked]) -> Sequence[Verdict]:
-        """The verdicts. What is let through has its reservation by then."""
+    async def _decide(self, namespace: str, asked: Sequence[tuple[Claim, bool]]) -> Sequence[Verdict]:
+        """The verdicts. What is let through has its reservation by then. A claim with False is a dry run."""
         while True:
             place = await self._api.request("GET", f"/api/v1/namespaces/{namespace}")
             budget = parse_budget(place)
             if budget is None:
-                return [Verdict()] * len(batch)
+                return [Verdict()] * len(asked)
             record = await self._reservations.read(place)
             stored = await self._stored(namespace)
             reserved = open_reservations(record.reservations, stored=stored, gone=self._gone)
-            asked = [(one.claim, not one.is_dry_run) for one in batch]
             verdicts = tuple(judge_claims(asked, budget, stored=stored, reserved=reserved))
             new = [claim for (claim, is_real), verdict in zip(asked, verdicts, strict=True) if is_real and not verdict.refusals]
             if not new or await self._reservations.replace(record, reserved, new):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import chain
 
+from vgpu_kube.device_config import NVIDIA_CLASSES
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.requests.asked import Asked, selectors_of
 from vgpu_kube.requests.limits import explain_class
@@ -12,7 +13,9 @@ from vgpu_webhook.admission import Answer, Review
 from vgpu_webhook.claims.amounts import explain_amounts
 from vgpu_webhook.claims.configuration import explain_configuration
 from vgpu_webhook.claims.extensions import explain_extension, explain_hotplug
+from vgpu_webhook.claims.nvidia_driver import explain_nvidia_names
 from vgpu_webhook.claims.possible import explain_impossible
+from vgpu_webhook.cluster.oversized import explain_oversized
 from vgpu_webhook.cluster.view import ClusterView
 
 
@@ -36,10 +39,16 @@ class ClaimJudge:
         for asked in chain(*requests):
             waiting += await self._explain_class(asked)
             wrong += [] if asked.has_admin_access else explain_amounts(asked)
+            # Only an alias promises the meaning that NVIDIA's driver gave the claim.
+            (wrong if asked.device_class in NVIDIA_CLASSES else waiting).extend(
+                explain_nvidia_names(spec.inner("devices"), asked)
+            )
         if not wrong:
             impossible = chain.from_iterable(self._explain_impossible(request) for request in requests)
             (waiting if self._larger_gpus_may_come else wrong).extend(impossible)
-        return Answer(refusals=tuple(wrong), warnings=tuple(waiting))
+        if not wrong:
+            waiting += chain.from_iterable(map(explain_oversized, chain(*requests)))
+        return Answer(refusals=tuple(dict.fromkeys(wrong)), warnings=tuple(dict.fromkeys(waiting)))
 
     async def _explain_class(self, asked: Asked) -> list[str]:
         """A warning if the device class does not exist. Somebody may still make it, also for another driver."""

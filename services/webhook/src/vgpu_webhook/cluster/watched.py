@@ -30,24 +30,25 @@ _FIRST_RETRY_S, _LONGEST_RETRY_S = 0.2, 10.0
 class Watched(Generic[T]):
     """The objects at `path`, such as `/apis/resource.k8s.io/v1/resourceclaims`.
 
-    `keep` makes of each document what this process needs of it. `fields` is a field selector; without it, all objects are read.
+    `keep` makes of each document what this process needs of it. `fields` and `labels` are selectors for the objects.
     `on_change` is told of each object that came, changed or went: its key, and what was kept of it before and now, None where it
     was not there.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the selectors are optional keywords
         self,
         api: KubeApi,
         path: str,
         keep: Callable[[Document], T],
         *,
         fields: str = "",
+        labels: str = "",
         on_change: Callable[[Key, T | None, T | None], None] = lambda _key, _before, _now: None,
     ) -> None:
         self._api = api
         self._path = path
         self._keep = keep
-        self._fields = {"fieldSelector": fields} if fields else {}
+        self._fields = {name: value for name, value in (("fieldSelector", fields), ("labelSelector", labels)) if value}
         self._on_change = on_change
         self._objects: dict[Key, T] = {}
         self._fault = Fault()

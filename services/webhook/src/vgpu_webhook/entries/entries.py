@@ -65,6 +65,11 @@ class Entries:
         unread = (one.fault for one in self._configurations.values() if one.fault is not None)
         return self._fault.reason or next(unread, "the webhook configurations have not been updated yet")
 
+    def has_subject(self, subject: str) -> bool:
+        """Whether a configuration has an entry for this subject, such as `old-names`."""
+        entries = (entry for watched in self._configurations.values() for one in watched for entry in one.get("webhooks") or ())
+        return any(entry["name"].startswith(f"{subject}.") for entry in entries)
+
     def background(self) -> Mapping[str, Coroutine[Any, Any, None]]:
         """What keeps the entries right. Runs until cancelled."""
         return {"entries": self._serve()} | {path: one.serve() for path, one in self._configurations.items()}

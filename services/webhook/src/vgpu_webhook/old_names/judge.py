@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import UTC, datetime
 
 from vgpu_kube.connection import KubeApi
@@ -10,15 +11,20 @@ from vgpu_kube.requests.asked import Kind
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Answer, Review
 from vgpu_webhook.cluster.view import ClusterView
+from vgpu_webhook.cluster.workloads import as_warnings, pod_of
+from vgpu_webhook.old_names.policy.differences import explain_opt_outs
 from vgpu_webhook.old_names.policy.pod_changes import Circumstances, plan_changes
 from vgpu_webhook.old_names.policy.pod_edits import plan_repetition
+from vgpu_webhook.old_names.policy.settings import DEFAULTS, Settings
 from vgpu_webhook.old_names.template_store import TemplateStore
 
 
 class OldNames:
     """`unit_mib` is how many MiB the old names mean by 1."""
 
-    def __init__(self, api: KubeApi, cluster: ClusterView, *, unit_mib: int) -> None:
+    def __init__(self, api: KubeApi, cluster: ClusterView, *, unit_mib: int, settings: Settings = DEFAULTS) -> None:
+        self._settings = settings
+        self._namespaces = cluster.namespaces
         self._unit_mib = unit_mib
         self._templates = TemplateStore(api, cluster.templates)
         self._hardware = cluster.hardware
@@ -26,7 +32,7 @@ class OldNames:
     async def judge(self, review: Review) -> Answer:
         """The pod with claims. A pod that names nothing old, such as one that was changed already, stays as it is."""
         if review.operation == "UPDATE":
-            return Answer(patch=plan_repetition(review.object, review.old_object))
+            return Answer(patch=plan_repetition(review.object, review.old_object, self._settings))
         try:
             changes = plan_changes(review.object, review.namespace, self._circumstances())
             if changes is None:
@@ -39,12 +45,22 @@ class OldNames:
             return Answer(refusals=(f"cannot create a claim for the pod's GPUs: {exc.reason}",))
         except ApiAway as exc:
             return Answer(refusals=(f"cannot create a claim for the pod's GPUs yet, try again: {exc}",))
-        return Answer(patch=changes.patch, warnings=changes.remarks)
+        return Answer(patch=changes.patch, warnings=(*changes.remarks, *self._opt_outs(review)))
+
+    async def judge_workload(self, review: Review) -> Answer:
+        """Warnings about the conversion of a workload's pods. Changes nothing."""
+        return as_warnings(await self.judge(replace(review, operation="CREATE", object=pod_of(review.object), is_dry_run=True)))
 
     async def serve(self) -> None:
         """Deletes the templates that no pod needs any more, until cancelled."""
         await self._templates.serve()
 
+    def _opt_outs(self, review: Review) -> list[str]:
+        labelled = (review.object, self._namespaces.get("", review.namespace) or {})
+        return [warning for one in labelled for warning in explain_opt_outs(one.get("metadata", {}).get("labels") or {})]
+
     def _circumstances(self) -> Circumstances:
         memories = {device.memory_bytes for device in self._hardware.devices if device.kind is Kind.SHARE}
-        return Circumstances(day=datetime.now(UTC).date(), gpu_memories=memories, unit_mib=self._unit_mib)
+        return Circumstances(
+            day=datetime.now(UTC).date(), gpu_memories=memories, unit_mib=self._unit_mib, settings=self._settings
+        )

@@ -13,8 +13,8 @@ import structlog
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiAway, ApiConflict, ApiNotFound, ApiRefused
 from vgpu_webhook.admission import Document
+from vgpu_webhook.cluster.kept import DAY_LABEL
 from vgpu_webhook.cluster.watched import Watched
-from vgpu_webhook.old_names.policy.claim_templates import DAY_LABEL
 from vgpu_webhook.old_names.policy.pod_edits import MARK
 
 _log = structlog.get_logger()

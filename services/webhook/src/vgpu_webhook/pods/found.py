@@ -14,6 +14,7 @@ from vgpu_kube.pods.claims import ConsumerPod, claim_names, consumer_pod, has_en
 from vgpu_state import ids
 from vgpu_state.claims import ClaimRef, PodRef
 from vgpu_webhook.admission import Document
+from vgpu_webhook.cluster.kept import DAY_LABEL
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.pods.policy.used_claims import Source, UsedClaim, use_claims
 
@@ -36,11 +37,11 @@ class Finder:
         for at in islice(root.inner("spec").entries("resourceClaims"), _MOST_CLAIMS):
             entry, template = at.text("name"), at.text_or_none("resourceClaimTemplateName") or ""
             if entry in made:
-                name, claim = f"{pod.namespace}/{made[entry]}", await self._claim(pod.namespace, made[entry], newest)
-            else:
-                name, claim = f"{entry} of template {template}", await self._of_template(pod.namespace, template)
-            if claim is not None:
-                sources[entry] = Source(name=name, claim=claim)
+                if claim := await self._claim(pod.namespace, made[entry], newest):
+                    sources[entry] = Source(name=f"{pod.namespace}/{made[entry]}", claim=claim)
+            elif found := await self._cluster.templates.find(pod.namespace, template):
+                is_converted = DAY_LABEL in found["metadata"].get("labels", ())
+                sources[entry] = Source(name=f"{entry} of template {template}", claim=found["spec"], is_converted=is_converted)
         return use_claims(pod, document, sources, self._cluster.read_requests)
 
     async def pods(self, pods: Sequence[PodRef]) -> Mapping[PodRef, Document]:
@@ -62,11 +63,6 @@ class Finder:
         if newest is not None and newest["metadata"]["name"] == name:
             return newest
         return await self._cluster.claims.find(namespace, name)
-
-    async def _of_template(self, namespace: str, name: str) -> Document | None:
-        """What a claim of the template will be."""
-        template = await self._cluster.templates.find(namespace, name)
-        return None if template is None else template["spec"]
 
     async def _pod(self, pod: PodRef) -> Document | None:
         try:

@@ -17,10 +17,12 @@ from vgpu_kube.pods.container_rules import ContainerRules
 from vgpu_state.claims import PodRef
 from vgpu_webhook.admission import Answer, Document, Review
 from vgpu_webhook.cluster.view import ClusterView
+from vgpu_webhook.cluster.workloads import as_warnings, pod_of
 from vgpu_webhook.pods.found import Finder
 from vgpu_webhook.pods.policy.hotplug import explain_privileges
 from vgpu_webhook.pods.policy.pod_rules import Place, faults_beside, faults_of_pod
 from vgpu_webhook.pods.policy.used_claims import UsedClaim, gpus_beside_claims
+from vgpu_webhook.pods.policy.waste import explain_waste
 from vgpu_webhook.pods.without_nri import node_without_nri
 
 TRUSTED = "manager.nvidia.com/trusted"
@@ -37,22 +39,30 @@ class PodJudge:
 
     async def judge_new_pod(self, review: Review) -> Answer:
         """Judges a pod that is being created."""
-        return _answer(await self._faults(pod_ref(review.object), review.object))
+        pod, document = pod_ref(review.object), review.object
+        claims = await self._finder.claims_of(pod, document)
+        return _answer(await self._faults(pod, document, claims), explain_waste(document, claims))
+
+    async def judge_workload(self, review: Review) -> Answer:
+        """Warns about the pods of a workload. Other pods on its claims are ignored, because its new pods may replace them."""
+        document = pod_of(review.object)
+        pod = pod_ref(document)
+        claims = await self._finder.claims_of(pod, document)
+        faults = _own_faults(document, claims, self._place(pod, document, claims))
+        return as_warnings(_answer(faults, explain_waste(document, claims)))
 
     async def judge_reservation(self, review: Review) -> Answer:
         """Judges the pods for which a claim is being reserved. Those that had it already stay."""
         before = {pod.uid for pod in reserved_pods(review.old_object)}
         arriving = [pod for pod in reserved_pods(review.object) if pod.uid not in before]
-        documents = await self._finder.pods(arriving)
-        return _answer(
-            [fault for pod, document in documents.items() for fault in await self._faults(pod, document, review.object)]
-        )
+        faults: list[str] = []
+        for pod, document in (await self._finder.pods(arriving)).items():
+            faults += await self._faults(pod, document, await self._finder.claims_of(pod, document, newest=review.object))
+        return _answer(faults)
 
-    async def _faults(self, pod: PodRef, document: Document, newest: Document | None = None) -> Sequence[str]:
-        claims = await self._finder.claims_of(pod, document, newest=newest)
+    async def _faults(self, pod: PodRef, document: Document, claims: Sequence[UsedClaim]) -> Sequence[str]:
         place = self._place(pod, document, claims)
-        found = list(islice(faults_of_pod(claims, place), MOST_FINDINGS))
-        found += explain_privileges(document, claims)
+        found = _own_faults(document, claims, place)
         for claim in claims:
             found += faults_beside(claim, await self._finder.other_users(claim), place)
         return found
@@ -68,5 +78,10 @@ class PodJudge:
         )
 
 
-def _answer(faults: Iterable[str]) -> Answer:
-    return Answer(refusals=tuple(islice(dict.fromkeys(faults), MOST_FINDINGS)))
+def _own_faults(document: Document, claims: Sequence[UsedClaim], place: Place) -> list[str]:
+    return [*islice(faults_of_pod(claims, place), MOST_FINDINGS), *explain_privileges(document, claims)]
+
+
+def _answer(faults: Iterable[str], warnings: Iterable[str] = ()) -> Answer:
+    refusals = tuple(islice(dict.fromkeys(faults), MOST_FINDINGS))
+    return Answer(refusals=refusals, warnings=() if refusals else tuple(islice(warnings, MOST_FINDINGS)))

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from datetime import date
 from typing import Any
 
@@ -19,19 +19,14 @@ from vgpu_state import driver
 from vgpu_state.claims import ComputePolicy
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Document
+from vgpu_webhook.cluster.kept import DAY_LABEL
 from vgpu_webhook.old_names.policy.asks import Ask
 from vgpu_webhook.old_names.policy.placement import Placement
-
-DAY_LABEL = f"{driver.NAME}/old-names-of"
-"""On a template: the day on which pods were given it."""
 
 _REQUEST = "vgpu"
 _MIB = 1 << 20
 _MEMORY = f"device.capacity['{driver.NAME}'].memory"
 _MOST_WISHES = 8  # the API's limit for `firstAvailable`
-# In vgpu-manager and HAMi, 10 containers share a GPU by default (deviceSplitCount), and those that name no compute have no limit.
-# Here such a container is sure of a tenth of the GPU, and may use what the others leave.
-_CORES_WITHOUT_LIMIT = 10
 
 
 def claim_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int]) -> Document:
@@ -40,7 +35,7 @@ def claim_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int]) ->
     Raises:
         MalformedInput: the container asks for a percentage of the memory, and no GPU can give it.
     """
-    wishes = _wishes(ask, placement, gpu_memories)
+    wishes = _wishes(ask, placement, gpu_memories)[-_most_sizes(ask, placement) :]
     if ask.count == 1:
         return {"devices": {"requests": [_request(wishes)]}}
     constraints: list[Document] = [{"requests": [_REQUEST], "distinctAttribute": f"{driver.NAME}/uuid"}]
@@ -48,11 +43,16 @@ def claim_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int]) ->
         constraints.append({"requests": [_REQUEST], "matchAttribute": placement.same})
     elif placement.preferably_same:
         # The scheduler grants the first wish that it can. So each is there twice, and only the first ones have the constraint.
-        wishes = wishes[-_MOST_WISHES // 2 :]
         near = [f"{_REQUEST}/{_wish_name(i)}" for i in range(len(wishes))]
         constraints.append({"requests": near, "matchAttribute": placement.preferably_same})
         wishes = [*wishes, *wishes]
     return {"devices": {"requests": [_request(wishes)], "constraints": constraints}}
+
+
+def explain_sizes(ask: Ask, placement: Placement, gpu_memories: Collection[int]) -> Iterator[str]:
+    """A warning if `claim_spec` has no room for an alternative for each size of GPU."""
+    if len(_wishes(ask, placement, gpu_memories)) > (most := _most_sizes(ask, placement)):
+        yield f"a memory percentage can use only the {most} largest GPU sizes of this cluster; specify the amount in MiB"
 
 
 def claim_template(spec: Document, policy: ComputePolicy, *, namespace: str, day: date) -> Document:
@@ -66,6 +66,10 @@ def claim_template(spec: Document, policy: ComputePolicy, *, namespace: str, day
         "metadata": {"name": f"vgpu-{digest[:16]}", "namespace": namespace, "labels": {DAY_LABEL: str(day)}},
         "spec": content,
     }
+
+
+def _most_sizes(ask: Ask, placement: Placement) -> int:
+    return _MOST_WISHES // 2 if ask.count > 1 and placement.preferably_same and not placement.same else _MOST_WISHES
 
 
 def _request(wishes: Sequence[Document]) -> Document:
@@ -82,23 +86,23 @@ def _wishes(ask: Ask, placement: Placement, gpu_memories: Collection[int]) -> li
     """The request, or its alternatives: a percentage of the memory is another amount on each size of GPU."""
     if ask.memory_percent is None:
         return [_wish(ask, placement, ask.memory_bytes, ())]
-    amounts = {size: size * ask.memory_percent // 100 for size in sorted(set(gpu_memories))}
+    amounts = {size: ask.bytes_on(size) for size in sorted(set(gpu_memories))}
     wishes = [
         _wish(ask, placement, amount, (f"{_MEMORY}.compareTo(quantity('{_quantity(size)}')) == 0",))
         for size, amount in amounts.items()
-        if amount >= LEAST_MEMORY_BYTES
+        if LEAST_MEMORY_BYTES <= amount <= size
     ]
     if not wishes or placement.is_mig:
         what = (
             "MIG device has a percentage" if placement.is_mig else "GPU that this cluster shares has enough for such a percentage"
         )
         raise MalformedInput(f"no {what} of its memory; specify the amount in MiB, as nvidia.com/gpumem")
-    return wishes[-_MOST_WISHES:]
+    return wishes
 
 
 def _wish(ask: Ask, placement: Placement, memory_bytes: int | None, of_size: tuple[str, ...]) -> Document:
     """So many devices of one kind. A device of a kind that is not shared counts if it has the capacities."""
-    capacities = {} if placement.is_mig else {"cores": str(ask.cores_percent or _CORES_WITHOUT_LIMIT)}
+    capacities = {} if placement.is_mig else {"cores": str(ask.reserved_percent)}
     if memory_bytes:
         capacities["memory"] = _quantity(memory_bytes)
     wish: dict[str, Any] = {

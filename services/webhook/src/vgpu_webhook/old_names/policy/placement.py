@@ -13,6 +13,8 @@ from vgpu_kube.compute_policy import read_policy
 from vgpu_kube.documents import JsonObject
 from vgpu_state import driver
 from vgpu_state.claims import ComputePolicy
+from vgpu_webhook.old_names.policy.asks import HAMI_ANNOTATIONS
+from vgpu_webhook.old_names.policy.settings import DEFAULT_DOMAIN
 
 _ATTRIBUTES = f"device.attributes['{driver.NAME}']"
 _NUMA, _PCIE = "resource.kubernetes.io/numaNode", "resource.kubernetes.io/pcieRoot"
@@ -30,14 +32,17 @@ _EXCLUDING = {
     "nvidia.com/nouse-gputype": "productName",
     "nvidia.com/nouse-gpuuuid": "uuid",
 }
+_EXACT = ("nvidia.com/use-gpuuuid", "nvidia.com/nouse-gpuuuid")  # HAMi compares whole UUIDs
 _TOPOLOGY, _NUMA_BIND = "nvidia.com/device-topology-mode", "nvidia.com/numa-bind"
 _MEMORY, _MODE = "nvidia.com/memory-scheduler-policy", "nvidia.com/vgpu-mode"
+_STUCK = "nvidia.com/stuck-grace-period"
 _WITHOUT_COUNTERPART = (
     "nvidia.com/node-scheduler-policy",
     "nvidia.com/device-scheduler-policy",
     "nvidia.com/cross-pod-topology",
     "hami.io/node-scheduler-policy",
     "hami.io/gpu-scheduler-policy",
+    "hami.io/device-scoring-weights",
 )
 
 
@@ -57,33 +62,43 @@ class Placement:
     remarks: tuple[str, ...] = ()
 
 
-def read_placement(metadata: JsonObject) -> Placement:
-    """What the annotations of a pod say.
+def read_placement(metadata: JsonObject, domain: str = DEFAULT_DOMAIN) -> Placement:
+    """What the annotations of a pod say. vgpu-manager's annotations can be in `domain`.
 
     Raises:
         MalformedDocument: an annotation is no text.
     """
     at = metadata.inner("annotations")
     said = {name: at.text(name).strip().lower() for name in at.doc if at.has(name)}
-    policy, remarks = read_policy(metadata)
+    policy, remarks = read_policy(JsonObject(doc={"annotations": {name: value for name, value in said.items() if value}}))
+    written = {DEFAULT_DOMAIN + name.removeprefix(domain): name for name in said if name.startswith(f"{domain}/")}
+    said |= {name: said[renamed] for name, renamed in written.items() if name not in HAMI_ANNOTATIONS}
     topology = said.get(_TOPOLOGY, "")
     return Placement(
         selectors=tuple(_selectors(said)),
         same=_NUMA if topology == "numa-strict" or said.get(_NUMA_BIND) in ("true", "t", "1") else None,
         preferably_same={"numa": _NUMA, "link": _PCIE, "link-strict": _PCIE}.get(topology),
-        is_mig=said.get(_MODE) == "mig",
+        is_mig=_is_mig(said),
         policy=policy,
-        remarks=(*remarks, *_remarks(said, policy)),
+        remarks=(
+            *remarks,
+            *(f"annotation {written.get(name, name)}{text}" for name, text in _differences(said)),
+            *_of_policy(policy),
+        ),
     )
 
 
+def _is_mig(said: Mapping[str, str]) -> bool:
+    """HAMi allows each mode whose name occurs in the annotation."""
+    return "mig" in said.get(_MODE, "") and "hami-core" not in said[_MODE]
+
+
 def _selectors(said: Mapping[str, str]) -> Iterator[str]:
-    for annotation, attribute in _INCLUDING.items():
+    for annotation, attribute in (_INCLUDING | _EXCLUDING).items():
         if words := _words(said.get(annotation, "")):
-            yield _has_one_of(attribute, words)
-    for annotation, attribute in _EXCLUDING.items():
-        if words := _words(said.get(annotation, "")):
-            yield f"!{_has_one_of(attribute, words)}"
+            of_gpu = "parentUUID" if attribute == "uuid" and _is_mig(said) else attribute
+            test = " == word" if annotation in _EXACT else ".contains(word)"
+            yield ("!" if annotation in _EXCLUDING else "") + _has_one_of(of_gpu, words, test)
     if said.get(_MEMORY, "").startswith("virt"):
         yield f"{_ATTRIBUTES}.memoryRatio > 100"
     if said.get(_MEMORY, "").startswith("phy"):
@@ -95,17 +110,29 @@ def _words(text: str) -> list[str]:
     return [word.strip().removeprefix("nvidia-") for word in text.split(",") if word.strip()]
 
 
-def _has_one_of(attribute: str, words: list[str]) -> str:
+def _has_one_of(attribute: str, words: list[str], test: str) -> str:
     # JSON's strings mean the same in CEL. So no word can end its string and go on as an expression.
     listed = json.dumps(words, ensure_ascii=False)
-    return f"{listed}.exists(word, {_ATTRIBUTES}.{attribute}.lowerAscii().contains(word))"
+    return f"{listed}.exists(word, {_ATTRIBUTES}.{attribute}.lowerAscii(){test})"
 
 
-def _remarks(said: Mapping[str, str], policy: ComputePolicy) -> Iterator[str]:
-    for annotation in _WITHOUT_COUNTERPART:
-        if annotation in said:
-            yield f"annotation {annotation} has no equivalent: the scheduler takes the first GPUs that fit"
-    if said.get(_TOPOLOGY) == "link-strict":
-        yield f"annotation {_TOPOLOGY}: GPUs of one PCIe root are preferred; the scheduler is not aware of NVLink"
+def _differences(said: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    """Each annotation that changes its meaning, with the rest of the warning."""
+    for annotation in filter(said.__contains__, _WITHOUT_COUNTERPART):
+        if "mutex" in said[annotation]:
+            yield annotation, ": mutex has no equivalent, so the GPU may be in use; request 100 cores for an exclusive GPU"
+        else:
+            yield annotation, " has no equivalent: the scheduler takes the first GPUs that fit"
+    if said.get(_TOPOLOGY) in ("link", "link-strict"):
+        yield _TOPOLOGY, ": GPUs of one PCIe root are preferred; the scheduler is not aware of NVLink"
+    if _is_mig(said):
+        yield _MODE, ": the container gets all of an existing MIG device with enough memory, which may not be the smallest"
+    elif said.get(_MODE, "hami-core") != "hami-core":
+        yield _MODE, ": only hami-core or mig can be selected; the container gets a share, as with hami-core"
+    if _STUCK in said:
+        yield _STUCK, " has no effect: it configures vgpu-manager's scheduler"
+
+
+def _of_policy(policy: ComputePolicy) -> Iterator[str]:
     if policy is ComputePolicy.NONE:
         yield "the compute policy none becomes balance: the container may use idle compute"

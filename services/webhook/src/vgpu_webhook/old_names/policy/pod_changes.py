@@ -9,13 +9,20 @@ from itertools import chain, count
 from typing import Any
 
 from vgpu_kube.documents import JsonObject
+from vgpu_kube.pods.legacy_names import Names
 from vgpu_state.claims import ComputePolicy
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Document
-from vgpu_webhook.old_names.policy.asks import Ask, Names, policy_of, read_ask
-from vgpu_webhook.old_names.policy.claim_templates import claim_spec, claim_template
+from vgpu_webhook.old_names.policy import differences, pod_edits
+from vgpu_webhook.old_names.policy.asks import Ask, limits_of, policy_of, read_ask
+from vgpu_webhook.old_names.policy.claim_templates import claim_spec, claim_template, explain_sizes
+from vgpu_webhook.old_names.policy.init_claims import Claim, User, explain_claim, plan_claims
+from vgpu_webhook.old_names.policy.node_choice import pinned_by_affinity
 from vgpu_webhook.old_names.policy.placement import Placement, read_placement
-from vgpu_webhook.old_names.policy.pod_edits import KINDS, MARK, asked_text, find_asking, spec_without_old_names
+from vgpu_webhook.old_names.policy.pod_edits import KINDS, MARK
+from vgpu_webhook.old_names.policy.settings import DEFAULTS, MOST_MEMORY_MIB, Settings
+
+_Asking = Sequence[tuple[JsonObject, Names]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,6 +32,7 @@ class Circumstances:
     day: date
     gpu_memories: Collection[int]
     unit_mib: int
+    settings: Settings = DEFAULTS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,66 +44,57 @@ class Changes:
     remarks: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _User:
-    """A container that will use a claim, and the template of this claim."""
-
-    container: JsonObject
-    template: Document
-
-    @property
-    def name(self) -> str:
-        return self.container.text("name")
-
-    @property
-    def template_name(self) -> str:
-        return str(self.template["metadata"]["name"])
-
-    @property
-    def is_sidecar(self) -> bool:
-        return self.container.text_or_none("restartPolicy") == "Always"
-
-    @property
-    def ends_first(self) -> bool:
-        """Whether it has ended when the next container starts: an init container that is no sidecar."""
-        return self.container.path.startswith("spec.initContainers") and not self.is_sidecar
-
-
 def plan_changes(pod: Document, namespace: str, given: Circumstances) -> Changes | None:
     """What changes in the pod. None if it asks for nothing by old names.
 
     Raises:
         MalformedInput: no claim can say what the pod asks for.
     """
-    root = JsonObject(doc=pod)
-    metadata, asking = root.inner("metadata"), find_asking(root)
-    placement = read_placement(metadata)
-    users = []
-    for container, names in asking:
-        if ask := read_ask(container, names, mib=given.unit_mib):
-            policy = policy_of(container, names, said=placement.policy)
-            template = claim_template(
-                _claim_spec(container, ask, placement, given), _policy(ask, policy), namespace=namespace, day=given.day
-            )
-            users.append(_User(container=container, template=template))
-    if not users:
+    root, settings = JsonObject(doc=pod), given.settings
+    metadata, asking = root.inner("metadata"), pod_edits.find_asking(root, settings)
+    placement, converted = read_placement(metadata, settings.domain), pod_edits.converted_limits(root)
+    new = [(container, names) for container, names in asking if container.text("name") not in converted]
+    users = list(_users(new, placement, given))
+    has_amounts = any(_has_amounts(*one) for one in asking)
+    if not asking or not (users or has_amounts or pod_edits.has_legacy_scheduler(root, settings)):
         return None
+    claims = plan_claims(users, gpu_bytes=max(given.gpu_memories, default=MOST_MEMORY_MIB << 20))
+    templates = [_template(claim, placement, namespace, given) for claim in claims]
+    spec = _with_claims(pod_edits.spec_without_old_names(root, settings), claims, templates)
+    remarks = [*placement.remarks, *_of_containers(new, users, settings), *differences.explain_scheduling(spec)]
+    remarks += _of_converted(asking, converted)
+    for claim in claims:
+        remarks += (*explain_claim(claim), *explain_sizes(claim.ask, placement, given.gpu_memories))
     return Changes(
-        templates=tuple({one.template_name: one.template for one in users}.values()),
+        templates=tuple({one["metadata"]["name"]: one for one in templates}.values()),
         patch=(
             _marked(metadata, "labels", asking[0][1].stack),
-            _marked(metadata, "annotations", asked_text(root)),
-            {"op": "replace", "path": "/spec", "value": _changed_spec(root, users)},
+            _marked(metadata, "annotations", pod_edits.asked_text(root, settings)),
+            {"op": "replace", "path": "/spec", "value": spec},
         ),
-        remarks=(*placement.remarks, *_remarks(asking)),
+        remarks=tuple(dict.fromkeys(remarks)),
     )
 
 
-def _claim_spec(container: JsonObject, ask: Ask, placement: Placement, given: Circumstances) -> Document:
+def _users(asking: _Asking, placement: Placement, given: Circumstances) -> Iterator[User]:
+    for position, (container, names) in enumerate(asking):
+        if ask := read_ask(container, names, mib=given.unit_mib, settings=given.settings):
+            policy = _policy(ask, policy_of(container, names, said=placement.policy, settings=given.settings))
+            yield User(name=container.text("name"), kind=pod_edits.kind_of(container), position=position, ask=ask, policy=policy)
+
+
+def _has_amounts(container: JsonObject, names: Names) -> bool:
+    """Whether the default scheduler would wait for a node with these resources. It ignores amounts of 0."""
+    limits = limits_of(container)
+    return any(map(limits.quantity, filter(limits.has, names.all)))
+
+
+def _template(claim: Claim, placement: Placement, namespace: str, given: Circumstances) -> Document:
     try:
-        return claim_spec(ask, placement, given.gpu_memories)
+        spec = claim_spec(claim.ask, placement, given.gpu_memories)
     except MalformedInput as exc:
-        raise MalformedInput(f"container {container.text('name')}: {exc}") from exc
+        raise MalformedInput(f"container {claim.owner.name}: {exc}") from exc
+    return claim_template(spec, claim.owner.policy, namespace=namespace, day=given.day)
 
 
 def _policy(ask: Ask, asked: ComputePolicy) -> ComputePolicy:
@@ -107,36 +106,18 @@ def _marked(metadata: JsonObject, field: str, value: str) -> Document:
     return {"op": "add", "path": f"/metadata/{field}", "value": {**metadata.inner(field).doc, MARK: value}}
 
 
-def _changed_spec(pod: JsonObject, users: Sequence[_User]) -> Document:
-    spec = spec_without_old_names(pod)
-    own = spec.get("resourceClaims") or []
-    claims = _claim_names(users, taken={one["name"] for one in own})
-    templates = {claims[one.name]: one.template_name for one in users}
-    for kind in KINDS:
-        if spec.get(kind):
-            spec[kind] = [_with_claim(one, claims.get(one["name"])) for one in spec[kind]]
-    if spec.get("nodeName"):  # only the scheduler allocates claims
-        spec["nodeSelector"] = {**spec["nodeSelector"], "kubernetes.io/hostname": spec.pop("nodeName")}
-    return {**spec, "resourceClaims": [*own, *({"name": k, "resourceClaimTemplateName": v} for k, v in templates.items())]}
-
-
-def _claim_names(users: Sequence[_User], taken: set[str]) -> Mapping[str, str]:
-    """What the pod calls the claim of each container.
-
-    An init container uses the claim of another container that asks for the same. With one of its own, it would keep a GPU as long
-    as the pod lives.
-    """
-    found: dict[str, str] = {}
-    reusable: dict[str, str] = {}
-    for one in sorted(users, key=lambda one: one.ends_first):
-        if one.ends_first and one.template_name in reusable:
-            found[one.name] = reusable[one.template_name]
-            continue
-        found[one.name] = next(name for name in chain([one.name], map("vgpu-{}".format, count())) if name not in taken)
-        taken.add(found[one.name])
-        if not one.is_sidecar:
-            reusable.setdefault(one.template_name, found[one.name])
-    return found
+def _with_claims(spec: Document, claims: Sequence[Claim], templates: Sequence[Document]) -> Document:
+    if not claims:
+        return spec
+    entries = list(spec.get("resourceClaims") or ())
+    taken, used = {one["name"] for one in entries}, dict[str, str]()
+    for claim, template in zip(claims, templates, strict=True):
+        name = next(name for name in chain([claim.owner.name], map("vgpu-{}".format, count())) if name not in taken)
+        taken.add(name)
+        entries.append({"name": name, "resourceClaimTemplateName": template["metadata"]["name"]})
+        used |= {user.name: name for user in (claim.owner, *claim.guests)}
+    containers = {kind: [_with_claim(one, used.get(one["name"])) for one in spec[kind]] for kind in KINDS if spec.get(kind)}
+    return {**pinned_by_affinity(spec), **containers, "resourceClaims": entries}
 
 
 def _with_claim(container: Document, claim: str | None) -> Document:
@@ -146,8 +127,18 @@ def _with_claim(container: Document, claim: str | None) -> Document:
     return {**container, "resources": {**resources, "claims": [*(resources.get("claims") or ()), {"name": claim}]}}
 
 
-def _remarks(asking: Sequence[tuple[JsonObject, Names]]) -> Iterator[str]:
+def _of_containers(asking: _Asking, users: Sequence[User], settings: Settings) -> Iterator[str]:
+    with_gpus = {user.name for user in users}
     for container, names in asking:
-        for name in names.others:
-            if container.inner("resources").inner("limits").has(name):
-                yield f"container {container.text('name')}: {name} has no equivalent and is dropped"
+        if container.text("name") in with_gpus:
+            yield from differences.explain_container(container, names, settings)
+        elif _has_amounts(container, names):
+            yield f"container {container.text('name')} gets no GPU, because {names.count} is 0 or missing"
+
+
+def _of_converted(asking: _Asking, converted: Mapping[str, Document]) -> Iterator[str]:
+    for container, names in asking:
+        who, limits = container.text("name"), limits_of(container)
+        for name in sorted(filter(limits.has, names.all)):
+            if who in converted and converted[who].get(name) != str(limits.doc[name]):
+                yield f"container {who} already has its claim; {name}={limits.doc[name]} was added later and is ignored"

@@ -7,57 +7,102 @@ from collections.abc import Mapping
 from typing import Any
 
 from vgpu_kube.documents import JsonObject
+from vgpu_kube.pods.legacy_names import HAMI_SCHEDULER, LEGACY_SCHEDULERS, Names
 from vgpu_state import driver
+from vgpu_state.claims import ContainerKind
 from vgpu_webhook.admission import Document
-from vgpu_webhook.old_names.policy.asks import Names, means_hami, names_in
+from vgpu_webhook.old_names.policy.asks import limits_of, means_hami, names_in
+from vgpu_webhook.old_names.policy.node_choice import pinned_by_affinity, without_legacy_labels
+from vgpu_webhook.old_names.policy.settings import DEFAULTS, Settings
 
 MARK = f"{driver.NAME}/old-names"
 """On a pod that was changed: a label with the stack whose names it used, and an annotation with what it asked for."""
 
 KINDS = ("initContainers", "containers")
-_SCHEDULERS = ("vgpu-scheduler", "hami-scheduler")
-_NODE_LABELS = {("gpu", "on"), ("vgpu-manager", "device-plugin"), ("vgpu-manager", "dra-driver")}
 
 
-def find_asking(pod: JsonObject) -> list[tuple[JsonObject, Names]]:
+def containers_of(pod: JsonObject) -> list[JsonObject]:
+    """All containers, in the order in which they start."""
+    return [container for kind in KINDS for container in pod.inner("spec").entries(kind)]
+
+
+def kind_of(container: JsonObject) -> ContainerKind:
+    """The kind of a container that `containers_of` has returned."""
+    if not container.path.startswith("spec.initContainers"):
+        return ContainerKind.APP
+    return ContainerKind.SIDECAR if container.text_or_none("restartPolicy") == "Always" else ContainerKind.INIT
+
+
+def find_asking(pod: JsonObject, settings: Settings = DEFAULTS) -> list[tuple[JsonObject, Names]]:
     """The containers that ask for GPUs by old names, init containers first."""
-    annotations, spec = pod.inner("metadata").inner("annotations").doc, pod.inner("spec")
-    containers = [container for kind in KINDS for container in spec.entries(kind)]
-    is_for_hami = means_hami(containers, annotations)
-    return [(container, names) for container in containers if (names := names_in(container, is_for_hami=is_for_hami))]
+    annotations, containers = pod.inner("metadata").inner("annotations").doc, containers_of(pod)
+    has_scheduler = pod.inner("spec").text_or_none("schedulerName") in (HAMI_SCHEDULER, settings.scheduler)
+    is_for_hami = has_scheduler or means_hami(containers, annotations, settings)
+    return [(one, names) for one in containers if (names := names_in(one, is_for_hami=is_for_hami, settings=settings))]
 
 
-def asked_text(pod: JsonObject) -> str:
+def has_legacy_scheduler(pod: JsonObject, settings: Settings) -> bool:
+    return pod.inner("spec").text_or_none("schedulerName") in (*LEGACY_SCHEDULERS, settings.scheduler)
+
+
+def recorded_limits(pod: JsonObject) -> Mapping[str, Document]:
+    """The legacy limits that a converted pod had, by container. Empty if its annotation is missing or was overwritten."""
+    try:
+        found = json.loads(pod.inner("metadata").inner("annotations").doc.get(MARK, "{}"))
+    except (ValueError, RecursionError):
+        return {}
+    return found if isinstance(found, dict) and all(isinstance(one, dict) for one in found.values()) else {}
+
+
+def converted_limits(pod: JsonObject) -> Mapping[str, Document]:
+    """The `recorded_limits` of the containers that have their claim already.
+
+    The API server calls the webhook again if a LimitRange or another webhook adds legacy names after the conversion.
+    """
+    with_claims = {one.text("name") for one in containers_of(pod) if one.inner("resources").has("claims")}
+    return {name: limits for name, limits in recorded_limits(pod).items() if name in with_claims}
+
+
+def asked_text(pod: JsonObject, settings: Settings = DEFAULTS) -> str:
     """What the containers of the pod ask for by old names."""
-    asked = {
-        container.text("name"): {name: str(amount) for name, amount in _limits(container).items() if name in names.all}
-        for container, names in find_asking(pod)
-    }
-    return json.dumps(asked, sort_keys=True)
+    return json.dumps({**_asked(pod, settings), **converted_limits(pod)}, sort_keys=True)
 
 
-def spec_without_old_names(pod: JsonObject) -> dict[str, Any]:
+def spec_without_old_names(pod: JsonObject, settings: Settings = DEFAULTS) -> dict[str, Any]:
     """The pod's spec, which asks for no GPU any more, and leads the pod to a node of ours."""
-    names = {container.text("name"): names for container, names in find_asking(pod)}
+    names = {container.text("name"): names for container, names in find_asking(pod, settings)}
     spec = pod.inner("spec")
-    scheduler, selector = spec.text_or_none("schedulerName"), spec.inner("nodeSelector").doc
     return {
-        **spec.doc,
+        **without_legacy_labels(spec.doc),
         **{kind: [_without(one, names.get(one["name"])) for one in spec.doc[kind]] for kind in KINDS if spec.has(kind)},
-        "schedulerName": "default-scheduler" if scheduler in _SCHEDULERS else scheduler,
-        "nodeSelector": {label: value for label, value in selector.items() if (label, value) not in _NODE_LABELS},
+        "schedulerName": "default-scheduler" if has_legacy_scheduler(pod, settings) else spec.text_or_none("schedulerName"),
     }
 
 
-def plan_repetition(pod: Document, before: Document) -> tuple[Document, ...]:
+def plan_repetition(pod: Document, before: Document, settings: Settings = DEFAULTS) -> tuple[Document, ...]:
     """The patch for a pod that was changed, and whose manifest is applied once more: the old names are back, beside the claims.
 
     Nothing if the manifest asks for something else now. Then the API server says that the resources of a pod cannot be changed.
     """
-    root = JsonObject(doc=pod)
-    if JsonObject(doc=before).inner("metadata").inner("annotations").doc.get(MARK) != asked_text(root):
+    root, stored = JsonObject(doc=pod), JsonObject(doc=before)
+    recorded = recorded_limits(stored)
+    # The record can have more than the manifest: the defaults of a LimitRange, and injected containers.
+    if not all(limits.items() <= recorded.get(name, {}).items() for name, limits in _asked(root, settings).items()):
         return ()
-    return ({"op": "replace", "path": "/spec", "value": spec_without_old_names(root)},)
+    spec, old = spec_without_old_names(root, settings), stored.inner("spec").doc
+    if (affinity := old.get("affinity")) is not None:
+        if pinned_by_affinity(spec).get("affinity") == affinity:
+            spec |= {"affinity": affinity, "nodeName": old.get("nodeName", "")}
+        elif pod["spec"].get("affinity") == affinity:  # earlier releases kept legacy labels in it
+            spec["affinity"] = affinity
+    return ({"op": "replace", "path": "/spec", "value": spec},)
+
+
+def _asked(pod: JsonObject, settings: Settings) -> Mapping[str, Document]:
+    return {
+        container.text("name"): {name: str(amount) for name, amount in limits_of(container).doc.items() if name in names.all}
+        for container, names in find_asking(pod, settings)
+    }
 
 
 def _without(container: Document, names: Names | None) -> Document:
@@ -67,7 +112,3 @@ def _without(container: Document, names: Names | None) -> Document:
     for kind in ("limits", "requests"):
         resources[kind] = {name: amount for name, amount in (resources.get(kind) or {}).items() if name not in names.all}
     return {**container, "resources": resources}
-
-
-def _limits(container: JsonObject) -> Mapping[str, Any]:
-    return container.inner("resources").inner("limits").doc

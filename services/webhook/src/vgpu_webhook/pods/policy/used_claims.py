@@ -23,23 +23,29 @@ _PLUGIN_GPU = re.compile(r"nvidia\.com/(gpu(\.shared)?\Z|mig-)", re.ASCII)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Source:
-    """A ResourceClaim, or the spec of the template of which it will be made. `name` is what the pod's author knows it by."""
+    """A ResourceClaim, or the spec of the template of which it will be made. `name` is what the pod's author knows it by.
+
+    `is_converted`: the webhook created the template for legacy resource names.
+    """
 
     name: str
     claim: Document
+    is_converted: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UsedClaim:
     """A claim, and the pod with those of its containers that use it.
 
-    `requests` is what it asks for: each request with its alternatives. `kinds` has what each main request gets.
+    `requests` is what it asks for: each request with its alternatives. `kinds` has what each main request gets. `entries`
+    are its names in the pod's spec.resourceClaims.
     """
 
     source: Source
     requests: Requests
     kinds: Mapping[RequestName, Kind]
     user: ConsumerPod
+    entries: tuple[str, ...] = ()
 
     @property
     def name(self) -> str:
@@ -71,7 +77,10 @@ def use_claims(
     for source in {source.name: source for source in sources.values()}.values():
         requests = read_requests(source.claim["spec"])
         user = ConsumerPod(pod=pod, containers=tuple(users.get(source.name, ())))
-        found.append(UsedClaim(source=source, requests=requests, kinds=_kinds(source.claim, requests), user=user))
+        entries = tuple(entry for entry, one in sources.items() if one.name == source.name)
+        found.append(
+            UsedClaim(source=source, requests=requests, kinds=_kinds(source.claim, requests), user=user, entries=entries)
+        )
     return found
 
 

@@ -1,0 +1,6 @@
+# Serves claims that name the DeviceClasses of NVIDIA's DRA driver: docs/migrate/from-nvidia-dra-driver.md.
+# It replaces that driver's classes, so no new claim of these classes is allocated on that driver's nodes.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+resources:
+  - deviceclasses.yaml

@@ -1,0 +1,42 @@
+"""Decides the concurrent reviews of a namespace together, so that they share their requests to the API server."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+_Item = TypeVar("_Item")
+_Verdict = TypeVar("_Verdict")
+
+
+@dataclass(slots=True, eq=False)
+class _Waiting(Generic[_Item, _Verdict]):
+    item: _Item
+    verdict: _Verdict | None = None
+
+
+class Batches(Generic[_Item, _Verdict]):
+    """`decide` returns a verdict for each item. Only one call per namespace runs at a time."""
+
+    def __init__(self, decide: Callable[[str, Sequence[_Item]], Awaitable[Sequence[_Verdict]]]) -> None:
+        self._decide = decide
+        self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._waiting: defaultdict[str, list[_Waiting[_Item, _Verdict]]] = defaultdict(list)
+
+    async def verdict(self, namespace: str, item: _Item) -> _Verdict:
+        """The verdict for the item. The caller that gets the lock decides for all that wait."""
+        own: _Waiting[_Item, _Verdict] = _Waiting(item)
+        self._waiting[namespace].append(own)
+        try:
+            async with self._locks[namespace]:
+                if own.verdict is None:
+                    batch = [one for one in self._waiting[namespace] if one.verdict is None]
+                    for one, verdict in zip(batch, await self._decide(namespace, [one.item for one in batch]), strict=True):
+                        one.verdict = verdict
+            assert own.verdict is not None  # it was in the batch
+            return own.verdict
+        finally:
+            self._waiting[namespace].remove(own)

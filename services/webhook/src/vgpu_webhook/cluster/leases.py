@@ -1,0 +1,62 @@
+"""Reservations for objects that were admitted but may not be stored yet, in one Lease per namespace and purpose.
+
+All replicas decide by the same Lease, and only one of them can change a given version. The Lease is in the webhook's namespace,
+where no tenant can change it. The tenant's namespace owns it, so both are deleted together.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from vgpu_kube.connection import Document, KubeApi
+from vgpu_kube.errors import ApiConflict, ApiNotFound
+from vgpu_state import driver
+
+_ANNOTATION = f"{driver.NAME}/reservations"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Lease:
+    """A Lease as it was read. `version` is None if it does not exist yet."""
+
+    name: str
+    owner: Document
+    version: str | None
+
+
+class Leases:
+    """The Leases whose names start with `prefix`. `namespace` is the webhook's own."""
+
+    def __init__(self, api: KubeApi, namespace: str, *, prefix: str) -> None:
+        self._api = api
+        self._prefix = prefix
+        self._path = f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"
+
+    async def read(self, place: Document) -> tuple[Lease, Mapping[str, Document]]:
+        """The Lease of a Namespace object, and its reservations by UID."""
+        metadata = place["metadata"]
+        # A recreated namespace has a new UID, and therefore starts without reservations.
+        name = f"{self._prefix}-{metadata['uid']}"
+        owner = {"apiVersion": "v1", "kind": "Namespace", "name": metadata["name"], "uid": metadata["uid"]}
+        try:
+            stored = (await self._api.request("GET", f"{self._path}/{name}"))["metadata"]
+        except ApiNotFound:
+            return Lease(name=name, owner=owner, version=None), {}
+        reservations = json.loads((stored.get("annotations") or {}).get(_ANNOTATION, "{}"))
+        return Lease(name=name, owner=owner, version=stored["resourceVersion"]), reservations
+
+    async def replace(self, lease: Lease, reservations: Mapping[str, Document]) -> bool:
+        """Stores the reservations. False, and no change, if another replica has written since the Lease was read."""
+        metadata = {"name": lease.name, "annotations": {_ANNOTATION: json.dumps(reservations)}, "ownerReferences": [lease.owner]}
+        body = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata}
+        try:
+            if lease.version is None:
+                await self._api.request("POST", self._path, body=body)
+            else:
+                metadata["resourceVersion"] = lease.version
+                await self._api.request("PUT", f"{self._path}/{lease.name}", body=body)
+        except ApiConflict:
+            return False
+        return True

@@ -1,0 +1,29 @@
+"""Warns about a request that reserves more than the capacity that it names. Claims, pods and workloads use this. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vgpu_kube.requests.asked import Asked, Kind
+from vgpu_kube.requests.limits import WHOLE_PERCENT
+
+_INDIVISIBLE = {Kind.WHOLE: "GPU", Kind.MIG: "MIG device"}
+
+
+def explain_oversized(asked: Asked) -> Iterator[str]:
+    """At most one warning. A request without capacities evidently means a whole device, and admin access reserves nothing."""
+    has_memory, cores = asked.memory is not None, asked.cores_percent
+    if asked.has_admin_access or not (has_memory or cores is not None or asked.unknown):
+        return
+    who = f"request {asked.request}"
+    if asked.kind is Kind.MIG and cores is not None:
+        yield f"{who} will never be allocated: a MIG device has no capacity cores; select its attribute profile instead"
+    elif asked.kind in _INDIVISIBLE:
+        yield (
+            f"{who} takes a whole {_INDIVISIBLE[asked.kind]}: in the device class {asked.device_class}, a capacity is only a "
+            "minimum size; for a share use the class vgpu-manager, for a minimum size a selector"
+        )
+    elif asked.kind is Kind.SHARE and has_memory and cores is None:
+        yield f"{who} sets memory but not cores, so it reserves 100 % of a GPU's compute; set cores to leave room for others"
+    elif asked.kind is Kind.SHARE and not has_memory and cores is not None and cores < WHOLE_PERCENT:
+        yield f"{who} sets cores but not memory, so it reserves all of a GPU's memory; set memory to leave room for others"

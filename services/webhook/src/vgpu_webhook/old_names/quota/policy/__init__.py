@@ -1,0 +1,1 @@
+"""Quota accounting. Pure."""

@@ -1,0 +1,50 @@
+"""Which pods a ResourceQuota counts. Pure.
+
+Source: kubernetes pkg/quota/v1/evaluator/core/pods.go.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from vgpu_kube.documents import JsonObject
+from vgpu_kube.pods.claims import has_ended
+from vgpu_webhook.admission import Document
+
+
+def is_active(pod: Document, now_s: float) -> bool:
+    """False for a pod that has terminated, or is stuck in deletion beyond its grace period."""
+    metadata = pod["metadata"]
+    if has_ended(pod):
+        return False
+    deleted, grace_s = metadata.get("deletionTimestamp"), int(metadata.get("deletionGracePeriodSeconds") or 0)
+    return not deleted or now_s <= datetime.fromisoformat(deleted).timestamp() + grace_s
+
+
+def is_in_scope(pod: Document, quota: Document) -> bool:
+    """Whether the pod matches all `scopes` of the quota and its `scopeSelector`."""
+    spec = quota["spec"]
+    named = [{"scopeName": name, "operator": "Exists"} for name in spec.get("scopes") or ()]
+    return all(_matches(pod, one) for one in (*named, *((spec.get("scopeSelector") or {}).get("matchExpressions") or ())))
+
+
+def _matches(pod: Document, scope: Document) -> bool:
+    name, spec = str(scope["scopeName"]), JsonObject(doc=pod["spec"])
+    match name:
+        case "Terminating" | "NotTerminating":
+            return spec.has("activeDeadlineSeconds") == (name == "Terminating")
+        case "BestEffort" | "NotBestEffort":  # the API server sets the class before validating admission
+            return (JsonObject(doc=pod).inner("status").text_or_none("qosClass") == "BestEffort") == (name == "BestEffort")
+        case "PriorityClass":
+            own = spec.text_or_none("priorityClassName")
+            is_listed = own in (scope.get("values") or ())
+            return {"In": is_listed, "NotIn": not is_listed, "Exists": bool(own), "DoesNotExist": not own}[scope["operator"]]
+        case "CrossNamespacePodAffinity":
+            return any(_crosses_namespaces(spec.inner("affinity").inner(kind)) for kind in ("podAffinity", "podAntiAffinity"))
+    return False
+
+
+def _crosses_namespaces(affinity: JsonObject) -> bool:
+    terms = affinity.entries("requiredDuringSchedulingIgnoredDuringExecution")
+    terms += [one.inner("podAffinityTerm") for one in affinity.entries("preferredDuringSchedulingIgnoredDuringExecution")]
+    return any(term.doc.get("namespaces") or term.has("namespaceSelector") for term in terms)

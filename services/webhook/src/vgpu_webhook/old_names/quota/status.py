@@ -1,0 +1,110 @@
+"""Reports the usage of converted pods in `status.used` of ResourceQuotas.
+
+`kubectl describe quota` shows it, and the API server checks unconverted pods against it. The quota controller resets `requests.`
+keys whenever it recalculates a quota. It ignores status updates, so restoring them causes no loop.
+
+Source: kubernetes pkg/controller/resourcequota/resource_quota_controller.go.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import Callable, Mapping
+
+import structlog
+
+from vgpu_kube.connection import KubeApi
+from vgpu_kube.documents import JsonObject
+from vgpu_kube.errors import ApiAway, ApiConflict, ApiNotFound, ApiRefused
+from vgpu_kube.pods.legacy_names import HAMI
+from vgpu_webhook.admission import Document
+from vgpu_webhook.cluster.gone import GoneUids
+from vgpu_webhook.cluster.watched import Key, Watched
+from vgpu_webhook.old_names.policy.pod_edits import MARK
+from vgpu_webhook.old_names.quota.policy.charges import Charges
+from vgpu_webhook.old_names.quota.usage import NOT_TERMINATED, QuotaUsage
+
+_log = structlog.get_logger()
+
+_PAUSE_S, _RETRY_S = 1.0, 10.0
+_RESYNC_S = 300.0  # unconverted pods are not watched
+# Kubernetes also counts claims for this key if a DeviceClass has the name as its extendedResourceName. Only its controller can
+# tell whether a higher value is outdated.
+_NEVER_LOWERED = f"requests.{HAMI.count}"
+
+
+class QuotaStatus:
+    """`is_installed` returns whether components/old-names, which grants the permissions, is installed.
+
+    `gone_pods` has the converted pods that have recently terminated. Several replicas may run at once.
+    """
+
+    def __init__(self, api: KubeApi, usage: QuotaUsage, is_installed: Callable[[], bool]) -> None:
+        self.is_installed = is_installed
+        self.gone_pods = GoneUids()
+        self._api = api
+        self._usage = usage
+        self._outdated: set[str] = set()
+        self._quotas = Watched(api, "/api/v1/resourcequotas", self._keep_quota, on_change=self._note)
+        self._pods = Watched(api, "/api/v1/pods", _keep_pod, fields=NOT_TERMINATED, labels=MARK, on_change=self._note_pod)
+
+    async def serve(self) -> None:
+        """Updates the quotas whenever the component is installed, until cancelled."""
+        while True:
+            if self.is_installed():
+                async with asyncio.TaskGroup() as group:
+                    tasks = [group.create_task(one) for one in (self._quotas.serve(), self._pods.serve(), self._resync())]
+                    await self._update_while_installed()
+                    for task in tasks:
+                        task.cancel()
+            await asyncio.sleep(_PAUSE_S)
+
+    async def _resync(self) -> None:
+        while True:
+            self._outdated |= {namespace for namespace, _ in self._quotas}
+            await asyncio.sleep(_RESYNC_S)
+
+    async def _update_while_installed(self) -> None:
+        while self.is_installed():
+            due, self._outdated, pause_s = self._outdated, set(), _PAUSE_S
+            for namespace in due and due & {namespace for namespace, used in self._quotas if used}:
+                try:
+                    await self._update(namespace)
+                except (ApiConflict, ApiNotFound):
+                    self._outdated.add(namespace)
+                except (ApiAway, ApiRefused) as exc:
+                    _log.warning("failed to update the usage of ResourceQuotas", namespace=namespace, reason=str(exc))
+                    self._outdated.add(namespace)
+                    pause_s = _RETRY_S
+            await asyncio.sleep(pause_s)
+
+    async def _update(self, namespace: str) -> None:
+        quotas = await self._usage.quotas(namespace)
+        total: Charges = sum((pod.charges for pod in await self._usage.pods(namespace, quotas, time.time())), Counter())
+        for quota in quotas:
+            name, status, shown = quota["metadata"]["name"], quota.get("status") or {}, self._used(quota)
+            actual = {key: max(total[name, key], shown[key] or 0) if key == _NEVER_LOWERED else total[name, key] for key in shown}
+            if actual != shown:
+                used = {**status.get("used", {}), **{key: str(amount) for key, amount in actual.items()}}
+                body = {**quota, "status": {**status, "used": used}}
+                await self._api.request("PUT", f"/api/v1/namespaces/{namespace}/resourcequotas/{name}/status", body=body)
+
+    def _used(self, quota: Document) -> Mapping[str, int | None]:
+        used = JsonObject(doc=quota).inner("status").inner("used")
+        return {key: int(used.exact_quantity(key)) if used.has(key) else None for _, key in self._usage.accounting.hard([quota])}
+
+    def _keep_quota(self, quota: Document) -> tuple[str, Mapping[str, int | None]]:
+        return quota["metadata"]["namespace"], self._used(quota)
+
+    def _note(self, key: Key, _before: object, _now: object) -> None:
+        self._outdated.add(key[0])
+
+    def _note_pod(self, key: Key, before: Document | None, now: Document | None) -> None:
+        self.gone_pods.note(key, before, now)
+        self._note(key, before, now)
+
+
+def _keep_pod(pod: Document) -> Document:
+    return {"metadata": {"uid": pod["metadata"]["uid"]}, "node": pod["spec"].get("nodeName")}

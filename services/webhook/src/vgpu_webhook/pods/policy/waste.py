@@ -1,0 +1,54 @@
+"""Warns about GPUs that a pod reserves but cannot use. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import chain
+
+from vgpu_kube.documents import JsonObject
+from vgpu_kube.requests.asked import Kind
+from vgpu_state.claims import ContainerKind
+from vgpu_webhook.admission import Document
+from vgpu_webhook.cluster.kept import has_extension
+from vgpu_webhook.cluster.oversized import explain_oversized
+from vgpu_webhook.pods.policy.used_claims import UsedClaim
+
+_GPUS = (Kind.SHARE, Kind.WHOLE, Kind.MIG)
+_ADVICE = "add it to resources.claims of a container, or remove it"
+
+
+def explain_waste(pod: Document, claims: Sequence[UsedClaim]) -> Iterator[str]:
+    """The warnings. `claims` are those of the pod's claims and templates that exist."""
+    for claim in claims:
+        # An extension's share goes to its target. For legacy resource names, the conversion warns in the author's own terms.
+        if has_extension(claim.source.claim["spec"]) or claim.source.is_converted:
+            continue
+        for warning in chain(_unused(claim), *map(explain_oversized, chain(*claim.requests))):
+            yield f"claim {claim.name}: {warning}"
+    yield from _unknown_and_unused(JsonObject(doc=pod).inner("spec"), {entry for claim in claims for entry in claim.entries})
+
+
+def _unused(claim: UsedClaim) -> Iterator[str]:
+    gpus = [one.request.partition("/")[0] for one in chain(*claim.requests) if one.kind in _GPUS and not one.has_admin_access]
+    unless = " unless another pod uses it" if "metadata" in claim.source.claim else ""  # a template's claim serves only this pod
+    if gpus and not claim.user.containers:
+        yield f"no container references it, so its GPU is reserved but idle{unless}; {_ADVICE}"
+        return
+    for request in dict.fromkeys(gpus):
+        kinds = {one.kind for one in claim.user.containers if None in one.references or request in one.references}
+        if not kinds:
+            yield f"no container references request {request}, so its GPU is reserved but idle{unless}; {_ADVICE}"
+        elif kinds == {ContainerKind.INIT}:
+            yield (
+                f"only init containers use request {request}, but its GPU stays reserved until the pod terminates; an app "
+                "container can use the same request"
+            )
+
+
+def _unknown_and_unused(spec: JsonObject, known: set[str]) -> Iterator[str]:
+    """A manifest can list the pod before its claim. Some drivers' claims, such as for networks, need no container."""
+    containers = (*spec.entries("initContainers"), *spec.entries("containers"))
+    used = {one.text("name") for container in containers for one in container.inner("resources").entries("claims")}
+    for entry in spec.entries("resourceClaims"):
+        if (name := entry.text("name")) not in known and name not in used:
+            yield f"claim {name}: it was not found, and no container references it; if it is for a GPU, {_ADVICE}"

@@ -1,0 +1,132 @@
+"""Claims, templates, pods and workloads get a warning for a GPU that they would waste."""
+
+from __future__ import annotations
+
+import pytest
+
+from vgpu_kube.extension import config_entry
+from vgpu_testkit.messages import Mentions
+from vgpu_testkit.webhook import legacy
+from vgpu_testkit.webhook.bench import Bench
+from vgpu_testkit.webhook.objects import claim, container, creation, devices, metadata, pod, template_of
+from vgpu_testkit.webhook.slices import Object
+from vgpu_webhook.admission import Answer, Review
+from vgpu_webhook.claims.judge import ClaimJudge
+from vgpu_webhook.config import parse_config
+from vgpu_webhook.old_names.judge import OldNames
+from vgpu_webhook.pods.found import Finder
+from vgpu_webhook.pods.judge import PodJudge
+
+FROM_TEMPLATE = [{"name": "gpu", "resourceClaimTemplateName": "gpus"}]
+PLAIN = {"name": "main"}
+
+
+@pytest.fixture
+async def judge(bench: Bench) -> PodJudge:
+    network = {"selectors": [{"cel": {"expression": "device.driver == 'dra.net'"}}]}
+    bench.server.put("deviceclasses", {"metadata": {"name": "nic"}, "spec": network})
+    await bench.start_view()
+    return PodJudge(Finder(bench.api, bench.view), bench.view, parse_config([], {}).containers)
+
+
+def deployment(document: Object) -> Review:
+    return creation("deployments", {"metadata": metadata("train"), "spec": {"template": document}})
+
+
+async def warnings(judge: PodJudge, document: Object) -> tuple[str, ...]:
+    """The warnings for the pod, which is admitted. A Deployment and a CronJob must get the same."""
+    answer = await judge.judge_new_pod(creation("pods", document))
+    cron_job = creation("cronjobs", {"metadata": metadata("train"), "spec": {"jobTemplate": {"spec": {"template": document}}}})
+    assert answer == await judge.judge_workload(deployment(document)) == await judge.judge_workload(cron_job)
+    return answer.warnings
+
+
+@pytest.mark.parametrize(
+    ("wanted", "fact"),
+    [
+        (devices("gpu-manager", memory="4Gi"), "request a takes a whole GPU: in the device class gpu-manager"),
+        (devices("mig-manager", memory="4Gi"), "whole MIG device"),
+        (devices("mig-manager", multiprocessors="14"), "whole MIG device"),
+        (devices("mig-manager", cores="14"), "never be allocated"),
+        ([devices(memory="4Gi", cores="10"), devices("gpu-manager", memory="4Gi")], "a/option-1 takes a whole GPU"),
+        (devices(memory="4Gi"), "100 % of a GPU's compute"),
+        (devices(cores="10"), "all of a GPU's memory"),
+        (devices(cores="100"), None),
+        (devices("gpu-manager"), None),
+        (devices("gpu-manager", memory="4Gi") | {"adminAccess": True}, None),
+        (devices("nic", memory="4Gi"), None),
+    ],
+)
+async def test_request_that_takes_more_than_it_names(bench: Bench, judge: PodJudge, wanted: Object, fact: str | None) -> None:
+    document, of_claims = await bench.put("resourceclaims", claim(a=wanted)), ClaimJudge(bench.view, larger_gpus_may_come=False)
+    expected = (Mentions(fact),) if fact else ()
+
+    assert (await of_claims(creation("resourceclaims", document))).warnings == expected
+    assert (await of_claims(creation("resourceclaimtemplates", template_of(document)))).warnings == expected
+    assert await warnings(judge, pod(container())) == expected
+
+
+@pytest.mark.parametrize(
+    ("document", "expected"),
+    [
+        (
+            pod(PLAIN, resourceClaims=FROM_TEMPLATE),
+            "claim gpu of template gpus: no container references it, so its GPU is reserved but idle; add it to resources.claims "
+            "of a container, or remove it",
+        ),
+        (pod(PLAIN), Mentions("claim lab/gpus", "unless another pod")),
+        (pod(container(request="a"), resourceClaims=FROM_TEMPLATE), Mentions("no container references request b")),
+        (
+            pod(container(request="a"), initContainers=[container("i", request="b")]),
+            Mentions("only init containers use request b"),
+        ),
+        (pod(PLAIN, resourceClaims=[{"name": "gpu", "resourceClaimTemplateName": "later"}]), Mentions("not found")),
+        (pod(container(), resourceClaims=[{"name": "gpu", "resourceClaimTemplateName": "later"}]), None),
+        (pod(container(request="a"), initContainers=[container("s", request="b", restartPolicy="Always")]), None),
+    ],
+)
+async def test_gpu_that_no_container_uses(bench: Bench, judge: PodJudge, document: Object, expected: object) -> None:
+    gpus = claim(a=devices(), b=[devices("mig-manager"), devices("gpu-manager")], c=devices("nic"))
+    await bench.put("resourceclaims", gpus)
+    await bench.put("resourceclaimtemplates", template_of(gpus))
+
+    assert await warnings(judge, document) == ((expected,) if expected else ())
+
+
+async def test_extensions_and_other_drivers_need_no_container(bench: Bench, judge: PodJudge) -> None:
+    extension = claim(a=devices(memory="1Gi", cores="1"))
+    extension["spec"]["devices"]["config"] = [config_entry(pod="target", pod_uid=metadata("target")["uid"], container="main")]
+
+    for document in (extension, claim(a=devices("nic"))):
+        await bench.put("resourceclaims", document)
+        assert await warnings(judge, pod(PLAIN)) == ()
+
+
+async def test_converted_pod_gets_no_advice_about_a_claim_that_its_author_never_wrote(bench: Bench, judge: PodJudge) -> None:
+    document = legacy.pod(legacy.box(gpucores=30)) | {"metadata": metadata("train")}
+    answer = await OldNames(bench.api, bench.view, unit_mib=1).judge(creation("pods", document))
+
+    assert await warnings(judge, legacy.patched(document, answer.patch)) == ()
+
+
+async def test_workload_is_admitted_with_the_errors_of_its_pods_as_warnings(bench: Bench, judge: PodJudge) -> None:
+    await bench.put("resourceclaims", claim(a=devices()))
+    old_names = OldNames(bench.api, bench.view, unit_mib=1)
+
+    with_claim = await judge.judge_workload(deployment(pod(container(request="typo"))))
+    with_legacy_names = await old_names.judge_workload(deployment(legacy.pod(legacy.box(gpumem="8Gi"))))
+
+    assert (with_claim.refusals, with_claim.warnings) == ((), (Mentions("its pods will be rejected", "typo"),))
+    assert (with_legacy_names.refusals, with_legacy_names.warnings) == ((), (Mentions("will be rejected", "8Gi"),))
+
+
+@pytest.mark.usefixtures("judge")
+async def test_legacy_workload_is_not_changed_and_hears_that_opt_out_labels_have_no_effect(bench: Bench) -> None:
+    await bench.put("namespaces", {"metadata": {"name": "lab", "labels": {"hami.io/webhook": "ignore"}}})
+    document = legacy.pod(legacy.box(gpumem=3000)) | {"metadata": {"labels": {"vgpu-manager.io/ignore-webhook": "true"}}}
+
+    answer = await OldNames(bench.api, bench.view, unit_mib=1).judge_workload(deployment(document))
+
+    assert answer.warnings == (Mentions("vgpu-manager.io/ignore-webhook"), Mentions("hami.io/webhook", "webhook=off"))
+    assert answer == Answer(warnings=answer.warnings)
+    assert bench.server.names("resourceclaimtemplates") == []
