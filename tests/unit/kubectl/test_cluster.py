@@ -7,11 +7,8 @@ from typing import Any
 
 import pytest
 
-from vgpu_kube.budgets import Amount, GpuBudget
 from vgpu_kubectl.cluster import ClassicNode, join_parts, read_cluster
 from vgpu_kubectl.documents import asked_classic, read_claims, read_slices, slices_in
-from vgpu_kubectl.why.budgets import sum_budgets
-from vgpu_kubectl.why.requests import OURS
 from vgpu_testkit.kubectl.documents import (
     Object,
     claim,
@@ -19,7 +16,6 @@ from vgpu_testkit.kubectl.documents import (
     classic_pod,
     share_device,
     slice_of,
-    waiting_claim,
 )
 
 GIB = 1 << 30
@@ -87,30 +83,6 @@ SIDECAR = gpus(1, restartPolicy="Always")
 )
 def test_pod_requests_the_most_gpus_that_its_containers_use_at_once(init: list[Object], count: int) -> None:
     assert asked_classic({"spec": {"initContainers": init, "containers": [gpus(1), gpus(1)]}}) == count
-
-
-@pytest.mark.parametrize(
-    ("document", "gib", "cores"),
-    [
-        (waiting_claim(device_class="gpu-manager"), 80, 100),
-        (waiting_claim(device_class="mig-manager"), 20, 33),
-        (waiting_claim(device_class="gpu-manager") | {"status": claim("a", node="node-b", device="gpu-0")["status"]}, 24, 100),
-    ],
-)
-def test_budget_counts_the_largest_device_until_one_is_allocated(document: Object, gib: int, cores: int) -> None:
-    cluster = read_cluster([SLICE, slice_of("node-b", share_device(0, gib=24))], [document])
-
-    (found,) = sum_budgets([GpuBudget(namespace="default", cores_percent=500)], [document], cluster.gpus, OURS)
-
-    assert found.taken == Amount(memory_bytes=gib * GIB, cores_percent=cores)
-
-
-def test_budget_counts_a_claim_that_was_allocated_after_the_gpus_were_read() -> None:
-    late = waiting_claim(device_class="gpu-manager") | {"status": claim("a", device="gpu-0")["status"]}
-
-    (found,) = sum_budgets([GpuBudget(namespace="default", cores_percent=500)], [late], read_cluster([SLICE], ()).gpus, OURS)
-
-    assert found.taken == Amount(memory_bytes=80 * GIB, cores_percent=100)
 
 
 def test_slice_of_another_driver_does_not_hide_the_rest_of_a_page() -> None:

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from vgpu_kubectl.cluster import read_cluster
 from vgpu_kubectl.ui.waiting import explain_waiting
 from vgpu_kubectl.why.requests import OURS
 from vgpu_testkit.kubectl.documents import claim, slice_of, waiting_claim
+from vgpu_testkit.kubectl.scheduling import snapshot_of
 from vgpu_testkit.kubectl.terminal import NOTEBOOK, PENDING, Terminal
 
 GB10 = {
     "name": "gpu-0",
-    "attributes": {"uuid": {"string": "gpu-0000"}, "productName": {"string": "NVIDIA GB10"}},
+    "attributes": {"type": {"string": "gpu"}, "uuid": {"string": "gpu-0000"}, "productName": {"string": "NVIDIA GB10"}},
     "capacity": {"memory": {"value": "0"}},
 }
 NO_SHARES = (
@@ -36,8 +36,8 @@ def test_why_explains_that_unified_memory_has_no_shares(spark: Terminal) -> None
 
 
 def test_the_page_explains_that_unified_memory_has_no_shares() -> None:
-    cluster = read_cluster([slice_of("node-a", GB10)], [])
+    cluster = snapshot_of([slice_of("node-a", GB10)], [])
 
-    found = explain_waiting([PENDING], [], {("default", "waiting"): waiting_claim(cores="10")}, cluster, OURS)
+    found = explain_waiting([PENDING], [], {("default", "waiting"): waiting_claim(cores="10")}, OURS, lambda: cluster)
 
     assert found == [{"pod": "default/trainer", "reasons": [NO_SHARES]}]

@@ -2,18 +2,26 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
-from vgpu_kube.requests.selectors import explain_selector, note_attributes
-from vgpu_kubectl.cluster import Cluster, read_cluster
-from vgpu_kubectl.why.nodes import obstacle
-from vgpu_kubectl.why.requests import parse_requests, read_classes
-from vgpu_kubectl.why.shares import explain_classic, explain_requests, explain_words
+from vgpu_kube.requests.selectors import explain_selector
+from vgpu_kube.scheduling.nodes import obstacle
+from vgpu_kubectl.why.requests import OURS, read_classes
+from vgpu_kubectl.why.snapshot import Snapshot
 from vgpu_kubectl.why.told import container_troubles, latest_warnings, meanings
-from vgpu_testkit.kubectl.documents import claim, classic_node, classic_pod, share_device, slice_of, waiting_claim
+from vgpu_testkit.dra.values import h100
+from vgpu_testkit.kubectl.documents import (
+    claim,
+    classic_node,
+    classic_pod,
+    share_device,
+    slice_of,
+    waiting_claim,
+)
+from vgpu_testkit.kubectl.scheduling import published, snapshot_of, verdict
 from vgpu_testkit.messages import Mentions
 
 XID = {"key": "manager.nvidia.com/xid", "value": "79", "effect": "NoSchedule"}
@@ -30,7 +38,7 @@ def _needs(key: str, operator: str, value: str) -> dict[str, Any]:
 
 
 # GPU 0 has 30 GiB left, GPU 1 has 60. Two of three pods would have to go for 70 GiB.
-BUSY = read_cluster(
+BUSY = snapshot_of(
     [slice_of("node-a", share_device(0), share_device(1))],
     [
         claim("a", "big", device="vgpu-0", gib=40, cores=10),
@@ -40,8 +48,8 @@ BUSY = read_cluster(
 )
 
 
-def why(cluster: Cluster = BUSY, **asked: Any) -> list[str]:
-    return explain_requests(parse_requests(waiting_claim(**asked)), cluster.gpus)
+def why(cluster: Snapshot = BUSY, **asked: Any) -> list[str]:
+    return list(verdict(cluster, waiting_claim(**asked)).reasons)
 
 
 @pytest.mark.parametrize(
@@ -75,8 +83,9 @@ def why(cluster: Cluster = BUSY, **asked: Any) -> list[str]:
             id="no compute was asked for, so all of it",
         ),
         pytest.param(
-            {"memory": "25Gi", "cores": "1", "count": 4},
-            "request gpu needs 4 times 25.0 GiB and 1 % of the compute of a GPU on one node, but at most 3 are free there",
+            {"memory": "35Gi", "cores": "1", "count": 2},
+            "request gpu needs 2 times 35.0 GiB and 1 % of the compute of a GPU on one node, but at most 1 are free there; it "
+            "would fit on node-a without default/small",
             id="several GPUs",
         ),
     ],
@@ -90,29 +99,30 @@ def test_what_fits_is_no_reason() -> None:
 
 
 def test_ill_gpus_are_named_and_those_with_a_remark_are_not() -> None:
-    cluster = read_cluster([slice_of("node-a", share_device(0, taints=(XID,)), share_device(1, gib=10, taints=(INFORMS,)))], [])
+    cluster = snapshot_of([slice_of("node-a", share_device(0, taints=(XID,)), share_device(1, gib=10, taints=(INFORMS,)))], [])
 
     assert why(cluster, memory="20Gi", cores="10") == [
-        "request gpu needs 20.0 GiB and 10 % of the compute of a GPU; the least allocated GPU has 10.0 GiB and 100 % left "
-        "(node-a, GPU 1)",
+        "request gpu needs 20.0 GiB and 10 % of the compute of a GPU, but no GPU that could serve it is schedulable",
         "these GPUs are unschedulable: node-a, GPU 0 (xid 79)",
     ]
 
 
 def test_a_cluster_without_gpus_is_said_to_have_none() -> None:
-    assert why(Cluster(gpus=()), memory="8Gi", cores="10") == [
+    assert why(snapshot_of([]), memory="8Gi", cores="10") == [
         "request gpu needs 8.0 GiB and 10 % of the compute of a GPU, but no node publishes any: run `kubectl vgpu doctor`"
     ]
 
 
 def test_a_whole_gpu_needs_one_that_nobody_has_a_part_of() -> None:
-    assert why(device_class="gpu-manager") == [
-        "request gpu needs a whole GPU; the least allocated GPU has 60.0 GiB and 40 % left (node-a, GPU 1); it would fit on "
-        "node-a, GPU 1, without default/one, default/two"
+    cluster = snapshot_of(published("node-a", h100(0)), [claim("c", "one", "two", device="vgpu-0", gib=1, cores=1)])
+
+    assert why(cluster, device_class="gpu-manager") == [
+        "request gpu needs a whole GPU, but the only one is in use (node-a, GPU 0); it would fit on node-a, GPU 0, without "
+        "default/one, default/two"
     ]
 
 
-TWO_FREE = read_cluster([slice_of("node-a", share_device(0), share_device(1)), slice_of("node-b", share_device(0))], [])
+TWO_FREE = snapshot_of([slice_of("node-a", share_device(0), share_device(1)), slice_of("node-b", share_device(0))], [])
 
 
 def _claim(*requests: dict[str, Any], distinct: bool = False) -> dict[str, Any]:
@@ -129,24 +139,24 @@ def _claim(*requests: dict[str, Any], distinct: bool = False) -> dict[str, Any]:
         for place, one in enumerate(requests)
     ]
     constraints = [{"distinctAttribute": "manager.nvidia.com/uuid"}] if distinct else []
-    return {"spec": {"devices": {"requests": wanted, "constraints": constraints}}}
+    return waiting_claim() | {"spec": {"devices": {"requests": wanted, "constraints": constraints}}}
 
 
 def test_requests_that_fit_alone_but_not_together_are_told_as_one() -> None:
-    asked = parse_requests(_claim({"memory": "60Gi", "count": 2}, {"memory": "30Gi"}))
+    asked = _claim({"memory": "60Gi", "count": 2}, {"memory": "30Gi"})
 
-    assert explain_requests(asked, TWO_FREE.gpus) == [
+    assert verdict(TWO_FREE, asked).reasons == [
         "each request fits alone, but no node has room for all of them at once (r0: 2 times 60.0 GiB and 10 % of the compute "
         "of a GPU; r1: 30.0 GiB and 10 % of the compute of a GPU); request less, or split them across pods"
     ]
-    assert explain_requests(parse_requests(_claim({"memory": "60Gi", "count": 2}, {"memory": "20Gi"})), TWO_FREE.gpus) == []
+    assert verdict(TWO_FREE, _claim({"memory": "60Gi", "count": 2}, {"memory": "20Gi"})).reasons == []
 
 
 def test_parts_on_different_gpus_need_as_many_gpus() -> None:
     two = _claim({"memory": "1Gi", "count": 2}, {"memory": "1Gi"}, distinct=True)
 
-    assert "each request fits alone" in explain_requests(parse_requests(two), TWO_FREE.gpus)[0]
-    assert explain_requests(parse_requests(_claim({"memory": "1Gi", "count": 3}, distinct=True)), TWO_FREE.gpus) == [
+    assert "each request fits alone" in verdict(TWO_FREE, two).reasons[0]
+    assert verdict(TWO_FREE, _claim({"memory": "1Gi", "count": 3}, distinct=True)).reasons == [
         "request r0 needs 3 GPUs on one node, but no node has more than 2"
     ]
 
@@ -156,12 +166,12 @@ def test_one_alternative_that_fits_is_enough() -> None:
         return {"name": name, "deviceClassName": "vgpu-manager", "capacity": {"requests": {"memory": memory, "cores": "10"}}}
 
     def claim_of(*alternatives: dict[str, Any]) -> dict[str, Any]:
-        return {"spec": {"devices": {"requests": [{"name": "gpu", "firstAvailable": list(alternatives)}]}}}
+        return waiting_claim() | {"spec": {"devices": {"requests": [{"name": "gpu", "firstAvailable": list(alternatives)}]}}}
 
     large, small = alternative("large", "200Gi"), alternative("small", "8Gi")
 
-    assert explain_requests(parse_requests(claim_of(large, small)), TWO_FREE.gpus) == []
-    assert explain_requests(parse_requests(claim_of(large)), TWO_FREE.gpus)[0].startswith("request gpu/large needs 200.0 GiB")
+    assert verdict(TWO_FREE, claim_of(large, small)).reasons == []
+    assert verdict(TWO_FREE, claim_of(large)).reasons[0].startswith("request gpu/large needs 200.0 GiB")
 
 
 def test_an_unknown_device_class_is_named_with_those_that_exist() -> None:
@@ -172,15 +182,16 @@ def test_an_unknown_device_class_is_named_with_those_that_exist() -> None:
         ]
     )
 
-    assert explain_requests(parse_requests(waiting_claim(device_class="vgpu"), classes), (), classes) == [
+    cluster = snapshot_of([], classes=classes)
+
+    assert why(cluster, device_class="vgpu") == [
         "request gpu names the device class vgpu, which does not exist; available classes: other, shares"
     ]
-    assert (
-        "no node publishes any" in explain_requests(parse_requests(waiting_claim(device_class="shares"), classes), (), classes)[0]
-    )
-    assert explain_requests(parse_requests(waiting_claim(device_class="other"), classes), (), classes) == []
-    assert explain_words(parse_requests(waiting_claim(device_class="vgpu-manger"))) == [
-        "request gpu names the device class vgpu-manger; the usual ones are gpu-manager, mig-manager, vgpu-manager"
+    assert why(cluster, device_class="shares") == [Mentions("no node publishes any")]
+    assert why(cluster, device_class="mig.nvidia.com") == [Mentions("mig-manager", "components/nvidia-device-classes")]
+    assert why(replace(cluster, classes=OURS), device_class="vgpu-manger") == [
+        "request gpu names the device class vgpu-manger, which you lack permission to read; the usual ones are gpu-manager, "
+        "mig-manager, vgpu-hotplug, vgpu-manager"
     ]
 
 
@@ -205,12 +216,17 @@ def test_an_unknown_device_class_is_named_with_those_that_exist() -> None:
         ),
         (f"{_OURS}.productName == 'NVIDIA H100 80GB HBM3'", []),
         (f"{_OURS}.productName == 'A100' || true", []),
+        (f"true // {_OURS}.productName == 'A100'", []),
+        (f"({_OURS}.productName == 'A100') == false", []),
+        (f"{_OURS}.productName == 'NVIDIA ' + 'H100 80GB HBM3'", []),
+        (f"{_OURS}.minor in [0, 1]", []),
+        (f"!false && -1 == {_OURS}['minor']", [Mentions("`minor`", "`-1`", "`0`")]),
+        (f"{_OURS}.minor in [1, 2]", [Mentions("`1` or `2`")]),
         (f"{_OURS}.productName.startsWith('A100')", []),
     ],
 )
 def test_a_selector_that_matches_nothing_is_explained(expression: str, sentences: list[str]) -> None:
-    found: defaultdict[str, set[str]] = defaultdict(set)
-    list(note_attributes([slice_of("node-a", share_device(0))], found))
+    found = {"productName": {"NVIDIA H100 80GB HBM3"}, "minor": {"0"}}
 
     assert list(explain_selector(expression, found, largest_bytes=80 << 30)) == sentences
 
@@ -255,14 +271,15 @@ def test_containers_that_wait_or_fail_are_told_with_what_it_means() -> None:
 
 def test_pods_that_ask_the_classic_way_wait_for_a_node_with_enough() -> None:
     pods = [classic_pod("a", 6, node="node-a"), classic_pod("b", 1, node="node-b"), classic_pod("waits", 4)]
-    cluster = read_cluster([], [], [classic_node("node-a", 8), classic_node("node-b", 4)], pods)
+    cluster = snapshot_of([], [], [classic_node("node-a", 8), classic_node("node-b", 4)], pods)
 
-    assert explain_classic(classic_pod("waits", 4), cluster) == (
-        "it requests 4 nvidia.com/gpu, but the most that a node has free is 3 of 4, on node-b; the others belong to default/b"
-    )
-    assert explain_classic(classic_pod("waits", 3), cluster) is None
-    assert explain_classic(classic_pod("waits", 0), Cluster(gpus=())) is None
-    assert "no node has any" in (explain_classic(classic_pod("waits", 1), Cluster(gpus=())) or "")
+    assert verdict(cluster, limits={"nvidia.com/gpu": "4"}).reasons == [
+        "it requests 4 nvidia.com/gpu, but the most that a node has free is 3 of 4, on node-b; it would fit on node-a without "
+        "default/a"
+    ]
+    assert verdict(cluster, limits={"nvidia.com/gpu": "3"}).fits
+    assert verdict(snapshot_of([]), limits={"nvidia.com/gpu": "0"}).reasons == []
+    assert verdict(snapshot_of([]), limits={"nvidia.com/gpu": "1"}).reasons == [Mentions("no node has any", "device-plugin")]
 
 
 def test_the_latest_warning_is_told() -> None:

@@ -7,11 +7,24 @@ from typing import Any
 Object = dict[str, Any]
 
 
+def device_class(name: str, device_type: str, **spec: str) -> Object:
+    selector = f"device.driver == 'manager.nvidia.com' && device.attributes['manager.nvidia.com'].type == '{device_type}'"
+    return {"metadata": {"name": name}, "spec": {"selectors": [{"cel": {"expression": selector}}], **spec}}
+
+
+CLASSES = tuple(device_class(f"{one}-manager", one) for one in ("vgpu", "gpu", "mig"))
+
+
 def slice_of(node: str, *devices: Object) -> Object:
     """A ResourceSlice of dra-plugin."""
     return {
         "metadata": {"name": f"{node}-x"},
-        "spec": {"driver": "manager.nvidia.com", "nodeName": node, "devices": list(devices)},
+        "spec": {
+            "driver": "manager.nvidia.com",
+            "nodeName": node,
+            "pool": {"name": node, "resourceSliceCount": 1},
+            "devices": list(devices),
+        },
     }
 
 
@@ -19,7 +32,13 @@ def share_device(number: int, *, gib: int = 80, taints: tuple[Object, ...] = ())
     """A GPU that is given away in shares."""
     return {
         "name": f"vgpu-{number}",
-        "attributes": {"uuid": {"string": f"gpu-{number:04}"}, "productName": {"string": "NVIDIA H100 80GB HBM3"}},
+        "allowMultipleAllocations": True,
+        "attributes": {
+            "type": {"string": "vgpu"},
+            "minor": {"int": number},
+            "uuid": {"string": f"gpu-{number:04}"},
+            "productName": {"string": "NVIDIA H100 80GB HBM3"},
+        },
         "capacity": {"cores": {"value": "100"}, "memory": {"value": f"{gib}Gi"}},
         "taints": list(taints),
     }

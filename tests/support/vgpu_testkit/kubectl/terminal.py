@@ -12,7 +12,7 @@ from typing import Any
 from vgpu_state.usage import ContainerUse, GpuUse, NodeUse, PartUse, encode_usage
 from vgpu_testkit import forked
 from vgpu_testkit.kubectl import program as stand_in
-from vgpu_testkit.kubectl.documents import claim, our_pod, share_device, slice_of, waiting_claim
+from vgpu_testkit.kubectl.documents import CLASSES, claim, our_pod, share_device, slice_of, waiting_claim
 
 _GIB = 1 << 30
 USE = NodeUse(
@@ -88,7 +88,8 @@ class Terminal:
                 waiting_claim(memory="200Gi", cores="10"),
             ],
             "resourceclaimtemplates": [],
-            "deviceclasses": [],
+            "deviceclasses": list(CLASSES),
+            "devicetaintrules": [],
             "nodes": [],
             "pods": [PENDING, NOTEBOOK, our_pod("monitor", node="node-a", port=9405)],
             "events": [EVENT],

@@ -7,18 +7,15 @@ from datetime import UTC, datetime
 
 import pytest
 
-from vgpu_kube.requests.asked import Asked, Kind
-from vgpu_kubectl.cluster import read_cluster
 from vgpu_kubectl.doctor.cluster_checks import check_claims
-from vgpu_kubectl.ui.waiting import Name, explain_waiting, note_unserved
-from vgpu_kubectl.why.extensions import selected_gpus
+from vgpu_kubectl.ui.waiting import explain_waiting
 from vgpu_kubectl.why.requests import read_classes
 from vgpu_testkit.kubectl.documents import Object, claim, share_device, slice_of, waiting_claim
 from vgpu_testkit.kubectl.extended import HOTPLUG_CLASS, HOTPLUG_DEVICE, extension_claim, pod_with
+from vgpu_testkit.kubectl.scheduling import snapshot_of
 from vgpu_testkit.kubectl.terminal import EVENT, Terminal
 
 SLICES = [slice_of("node-a", share_device(3), share_device(4), share_device(5))]
-UUID = "device.attributes['manager.nvidia.com'].uuid"
 COMPANION = "it is a companion pod, which reserves a share for container main of pod notebook"
 LONG_AGO = "2026-01-01T00:00:00Z"
 
@@ -40,36 +37,22 @@ def test_a_pending_companion_is_explained_by_its_own_gpu_while_others_are_free(t
     first, second = _why(terminal, pod_with("more", "more", node=""), extension_claim("more", gib=76) | {"status": {}})
 
     assert first == COMPANION
-    assert second.startswith("request gpu, whose selectors match 1 of the GPUs, needs 76.0 GiB")
+    assert second.startswith("request gpu, whose selectors match 1 of the GPUs (NVIDIA H100 80GB HBM3), needs 76.0 GiB")
     assert "72.0 GiB and 70 % left (node-a, GPU 3)" in second
-
-
-@pytest.mark.parametrize(
-    ("selector", "numbers"),
-    [
-        (f"{UUID} != 'gpu-0003' && {UUID} != 'gpu-0005'", [4]),
-        (f"{UUID} == 'gpu-0003' && false || true", [3, 4, 5]),
-        (f"!(true && {UUID} == 'gpu-0003' && true)", [3, 4, 5]),
-        ("device.attributes['manager.nvidia.com'].minor == 4", [4]),
-        ("device.attributes['manager.nvidia.com'].minor != 4", [3, 5]),
-        (f"{UUID} == 'gpu-0009'", [3, 4, 5]),
-    ],
-)
-def test_only_a_plain_comparison_excludes_gpus(selector: str, numbers: list[int]) -> None:
-    asked = Asked(request="gpu", device_class="vgpu-manager", kind=Kind.SHARE, selectors=(selector,))
-
-    assert [gpu.number for gpu in selected_gpus(asked, read_cluster(SLICES, ()).gpus)] == numbers
+    assert "without" not in second  # only its own target is in the way
 
 
 def test_a_terminating_companion_is_explained_by_the_event_on_its_target(terminal: Terminal) -> None:
     companion = pod_with("more", "more")
     companion["metadata"]["deletionTimestamp"] = LONG_AGO
-    terminal.objects["events"] = [_warning("notebook", "VgpuShrinkPending", f"claim {name} waits") for name in ("more", "other")]
+    terminal.objects["events"] = [
+        _warning("notebook", "VgpuShrinkPending", f"claim default/{name} (uid) waits") for name in ("more", "more-2")
+    ]
 
     assert _why(terminal, companion, extension_claim("more"))[:3] == [
         COMPANION,
         "it stays Terminating until that container's usage fits without this share; free GPU memory there",
-        "Kubernetes reports: VgpuShrinkPending: claim more waits",
+        "Kubernetes reports: VgpuShrinkPending: claim default/more (uid) waits",
     ]
 
 
@@ -93,11 +76,10 @@ def test_an_opt_in_needs_the_device_but_no_free_gpu(
 
 def test_the_page_lists_companions_and_opted_in_pods_that_the_node_rejects() -> None:
     opt_in = claim("plug", "plug", device="hotplug") | {"spec": waiting_claim(device_class="vgpu-hotplug")["spec"]}
-    unserved: dict[Name, Object] = {}
-    cluster = read_cluster(SLICES, note_unserved([extension_claim("more"), opt_in], unserved))
+    claims = {("default", "more"): extension_claim("more"), ("default", "plug"): opt_in}
     pods, events = zip(*((pod_with(name, name), _warning(name, "Failed", "no")) for name in ("more", "plug")), strict=True)
 
-    assert explain_waiting(pods, events, unserved, cluster, read_classes([HOTPLUG_CLASS])) == [
+    assert explain_waiting(pods, events, claims, read_classes([HOTPLUG_CLASS]), lambda: snapshot_of(SLICES)) == [
         {"pod": "default/more", "reasons": ["Kubernetes reports: Failed: no"]},
         {"pod": "default/plug", "reasons": ["Kubernetes reports: Failed: no"]},
     ]

@@ -138,7 +138,7 @@ def test_a_budget_counts_extensions_and_no_hotplug_claim() -> None:
     claims = [OWN, MORE, ATTACHED, OPT_IN, waiting_claim(device_class="vgpu-hotplug")]
 
     (use,) = sum_budgets(
-        [GpuBudget(namespace="default")], claims, read_cluster(SLICES, claims).gpus, read_classes([HOTPLUG_CLASS])
+        [GpuBudget(namespace="default")], claims, read_cluster(SLICES, claims).gpus, read_classes([HOTPLUG_CLASS]), SLICES
     )
 
     assert use.taken == Amount(memory_bytes=32 * GIB, cores_percent=45)

@@ -4,10 +4,19 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from vgpu_kubectl.cluster import read_cluster
-from vgpu_kubectl.ui.waiting import explain_waiting, note_unserved
+from vgpu_kubectl.ui.waiting import explain_waiting, note_claims
 from vgpu_kubectl.why.requests import OURS
-from vgpu_testkit.kubectl.documents import Object, claim, classic_node, classic_pod, share_device, slice_of, waiting_claim
+from vgpu_testkit.dra.values import h100
+from vgpu_testkit.kubectl.documents import (
+    Object,
+    claim,
+    classic_node,
+    classic_pod,
+    share_device,
+    slice_of,
+    waiting_claim,
+)
+from vgpu_testkit.kubectl.scheduling import published, snapshot_of
 
 CLAIMS = [waiting_claim(memory="200Gi"), claim("small", "starting", device="vgpu-0", gib=8, cores=30)]
 
@@ -38,10 +47,10 @@ def warning(pod: str, message: str) -> Object:
 
 def shown(*pods: Object, events: tuple[Object, ...] = ()) -> dict[str, list[str]]:
     """The reasons by pod, in the order of the page."""
-    unserved: dict[tuple[str, str], Object] = {}
-    claims = note_unserved(CLAIMS, unserved)
-    cluster = read_cluster([slice_of("node-a", share_device(0))], claims, [classic_node("node-b", 2)])
-    return {one["pod"]: one["reasons"] for one in explain_waiting(pods, events, unserved, cluster, OURS)}
+    noted: dict[tuple[str, str], Object] = {}
+    claims = note_claims(CLAIMS, pods, noted)
+    cluster = snapshot_of([slice_of("node-a", share_device(0))], claims, [classic_node("node-b", 2)])
+    return {one["pod"]: one["reasons"] for one in explain_waiting(pods, events, noted, OURS, lambda: cluster)}
 
 
 def test_the_oldest_pod_comes_first() -> None:
@@ -73,20 +82,26 @@ def test_a_pod_that_has_its_gpu_is_shown_only_if_something_keeps_it_from_startin
     }
 
 
-def test_allocated_claim_is_not_waited_for() -> None:
-    unserved: dict[tuple[str, str], dict[str, object]] = {}
+def test_pods_with_the_same_claim_and_other_node_selectors_have_their_own_reasons() -> None:
+    picky = pending("b", claim="waiting")
+    picky["spec"]["nodeSelector"] = {"zone": "b"}
 
-    list(note_unserved([claim("served", device="gpu-0"), waiting_claim()], unserved))
+    found = shown(pending("a", claim="waiting"), picky)
 
-    assert list(unserved) == [("default", "waiting")]
+    assert ["zone=b" in reasons[0] for reasons in found.values()] == [False, True]
 
 
-def test_extended_resource_is_explained_only_before_scheduling_and_with_visible_gpus() -> None:
+def test_only_100_different_pods_are_evaluated() -> None:
+    found = shown(*(classic_pod(f"pod-{number:03}", number + 3) for number in range(101)), classic_pod("same-as-first", 3))
+
+    assert [pod for pod, reasons in found.items() if "kubectl vgpu why" in reasons[0]] == ["default/pod-100"]
+
+
+def test_extended_resource_is_explained_only_before_scheduling() -> None:
     classes = replace(OURS, extended={"nvidia.com/gpu": "gpu-manager"})
-    full = read_cluster([slice_of("node-a", share_device(0))], [claim("a", "holder", device="gpu-0")])
+    full = snapshot_of(published("node-a", h100(0)), [claim("a", "holder", device="gpu-0")], classes=classes)
     pods = [classic_pod("new", 1), classic_pod("scheduled", 1, node="node-a")]
 
-    (found,) = explain_waiting(pods, (), {}, full, classes)
+    (found,) = explain_waiting(pods, (), {}, classes, lambda: full)
 
     assert (found["pod"], ["default/holder" in one for one in found["reasons"]]) == ("default/new", [True])
-    assert explain_waiting(pods, (), {}, read_cluster((), ()), classes) == []

@@ -1,105 +1,168 @@
-"""Whether requests fit on GPUs, and which pods are in their way."""
+"""Whether requests fit on GPUs, and which pods are in their way. test_why_oracle compares this with the scheduler."""
 
 from __future__ import annotations
 
-from dataclasses import replace
-from decimal import Decimal
 from typing import Any
 
 import pytest
 
-from vgpu_kube.requests.asked import Asked, Kind
-from vgpu_kubectl.cluster import Gpu, Holder
-from vgpu_kubectl.why.placement import fit_together, room
+from vgpu_dra.rules import OfferRules, Ratios
 from vgpu_kubectl.why.requests import read_classes
-from vgpu_kubectl.why.shares import explain_requests
+from vgpu_testkit.dra.values import gpu_uuid, h100
+from vgpu_testkit.kubectl.documents import Object, claim, device_class
+from vgpu_testkit.kubectl.scheduling import (
+    ATTRIBUTES,
+    XID,
+    claim_for,
+    l4,
+    published,
+    request,
+    share,
+    snapshot_of,
+    verdict,
+    with_mig,
+)
 from vgpu_testkit.messages import Mentions
 
-GIB = 1 << 30
-ALL = Asked(request="gpu", device_class="vgpu-manager", kind=Kind.SHARE)
-MIG = Asked(request="gpu", device_class="mig-manager", kind=Kind.MIG)
+ONE = published("node-a", h100(0))
+MIXED = published("node-a", h100(0), l4(5))
+WHOLE = request("gpu-manager")
 
 
-def share(gib: int, cores: int, **more: Any) -> Asked:
-    return replace(ALL, memory=Decimal(gib * GIB), cores=Decimal(cores), **more)
-
-
-def holder(pod: str, gib: int, cores: int) -> Holder:
-    return Holder(namespace="lab", claim=pod, pods=(pod,), device="vgpu-0", memory_bytes=gib * GIB, cores_percent=cores)
-
-
-def gpu(*holders: Holder, number: int = 0, **more: Any) -> Gpu:
-    return Gpu(node="node-a", number=number, uuid=f"gpu-{number}", model="H100", memory_bytes=80 * GIB, holders=holders, **more)
-
-
-@pytest.mark.parametrize(("asked", "count"), [(ALL, 1), (share(1, 1), 80), (share(1, 30), 3), (share(1, 1, is_distinct=True), 1)])
-def test_scarcer_capacity_limits_the_number_of_shares(asked: Asked, count: int) -> None:
-    assert room(asked, [gpu()]) == count
+def held(pod: str, gib: int, cores: int, gpu: int = 0) -> Object:
+    return claim(pod, pod, device=f"vgpu-{gpu}", gib=gib, cores=cores)
 
 
 @pytest.mark.parametrize(
-    ("first", "second", "expected"),
+    "selector",
     [
-        (ALL, ALL, True),
-        (ALL, share(30, 10, count=3), False),
-        (ALL, share(1, 1, count=2, is_distinct=True), False),
-        (share(1, 1), share(1, 1, count=2, is_distinct=True), True),
-        (replace(ALL, has_admin_access=True), replace(ALL, count=2), True),
+        f"{ATTRIBUTES}.productName == 'NVIDIA L4'",
+        f"!{ATTRIBUTES}.productName.contains('H100')",
+        f"{ATTRIBUTES}.minor == 5",
+        f"({ATTRIBUTES}.minor in [5, 6])",
+        f"{ATTRIBUTES}.uuid == '{gpu_uuid(5).lower()}' || false",
+        f"{ATTRIBUTES}.cudaComputeCapability == semver('8.9.0')",
+        "!has(device.attributes['example.com'].x) && device.attributes['resource.kubernetes.io'].numaNode == 1",
     ],
 )
-def test_requests_are_placed_together_on_two_gpus(first: Asked, second: Asked, expected: bool) -> None:
-    assert fit_together([[first], [second]], [gpu(), gpu(number=1)]) is expected
+def test_selected_gpu_is_named_with_its_holder(selector: str) -> None:
+    cluster = snapshot_of(MIXED, [held("other", 1, 1), held("holder", 20, 10, gpu=5)])
+
+    assert verdict(cluster, claim_for(share(8, 10, selector))).reasons == [
+        "request r0, whose selectors match 1 of the GPUs (NVIDIA L4), needs 8.0 GiB and 10 % of the compute of a GPU; the least "
+        "allocated GPU has 2.5 GiB and 90 % left (node-a, GPU 5); it would fit on node-a, GPU 5, without default/holder"
+    ]
 
 
-def test_search_gives_up_without_claiming_that_nothing_fits() -> None:
-    assert fit_together([[replace(ALL, count=8)]], [gpu(number=number) for number in range(7)])
+def test_selectors_of_the_class_count() -> None:
+    small = device_class("gpu.nvidia.com", "gpu")
+    small["spec"]["selectors"].append({"cel": {"expression": f"{ATTRIBUTES}.productName.endsWith('L4')"}})
+    cluster = snapshot_of(MIXED, [held("holder", 1, 1, gpu=5)], classes=read_classes([small]))
+
+    found = verdict(cluster, claim_for(request("gpu.nvidia.com")))
+
+    assert found.reasons == [Mentions("NVIDIA L4", "GPU 5", "without default/holder")]
 
 
-def test_tainted_gpu_has_no_room() -> None:
-    tainted = gpu(number=1, taints=("xid 79",))
+@pytest.mark.parametrize(
+    ("document", "fits"),
+    [
+        (claim_for(WHOLE, WHOLE), True),
+        (claim_for(WHOLE, share(40, 10)), True),
+        (claim_for(WHOLE, WHOLE, share(1, 1)), False),
+        (claim_for(share(39, 50), share(39, 50), WHOLE), True),
+        (claim_for(share(1, 51), share(1, 50), WHOLE), False),
+        (claim_for(share(1, 1, count=3)), False),
+        (claim_for([share(40, 10), share(8, 10)], share(79, 10)), True),
+        (claim_for(share(30, 1, allocationMode="All"), WHOLE), True),
+        (claim_for(share(1, 1, allocationMode="All"), WHOLE), False),
+        (claim_for(request("mig-manager", allocationMode="All")), False),
+        (claim_for(WHOLE | {"capacity": {"requests": {"cores": "1"}}}), False),
+        (claim_for(WHOLE, WHOLE, constraints=[{"matchAttribute": "manager.nvidia.com/productName"}]), False),
+        (claim_for(WHOLE, WHOLE, constraints=[{"matchAttribute": "manager.nvidia.com/productName", "requests": ["r1"]}]), True),
+        (claim_for(share(30, 1), share(30, 1), constraints=[{"distinctAttribute": "manager.nvidia.com/uuid"}]), False),
+        (claim_for(WHOLE, constraints=[{"matchAttribute": "manager.nvidia.com/profile"}]), False),
+    ],
+)
+def test_requests_are_placed_together_on_an_h100_and_an_l4(document: Object, fits: bool) -> None:
+    found = verdict(snapshot_of(MIXED), document)
 
-    assert explain_requests([[ALL], [ALL]], [gpu(), tainted]) == [Mentions("at once")]
-    assert explain_requests([[ALL]], [tainted]) == [Mentions("no GPU"), Mentions("GPU 1", "xid 79")]
+    assert (found.fits, not found.reasons) == (fits, fits)
+
+
+@pytest.mark.parametrize(
+    ("ratio", "cores", "fits"),
+    [
+        (200, ["100", "100"], True),
+        (200, ["101"], False),
+        (100, ["50.1", "49.1"], False),
+        (100, ["100", "0"], False),
+        (50, [""], True),
+    ],
+)
+def test_request_policy_rounds_and_limits(ratio: int, cores: list[str], fits: bool) -> None:
+    slices = published("node-a", h100(0), rules=OfferRules(ratios=Ratios(cores_percent=ratio)))
+    requests = [
+        request("vgpu-manager", capacity={"requests": {"memory": "1Gi"} | ({"cores": one} if one else {})}) for one in cores
+    ]
+
+    assert verdict(snapshot_of(slices), claim_for(*requests)).fits is fits
+
+
+def test_search_gives_up_without_a_verdict() -> None:
+    found = verdict(snapshot_of(published("node-a", *map(h100, range(8)))), claim_for(*[WHOLE] * 9))
+
+    assert (found.fits, found.reasons) == (None, [Mentions("too many combinations")])
+
+
+def test_tainted_gpu_needs_a_toleration() -> None:
+    cluster = snapshot_of(published("node-a", h100(1), tainted=[h100(1)]))
+
+    assert verdict(cluster, claim_for(WHOLE)).reasons == [Mentions("no GPU"), Mentions("GPU 1", "xid 79")]
+    assert verdict(cluster, claim_for(WHOLE | {"tolerations": [{"key": XID.key, "value": "79"}]})).fits
+
+
+def test_only_a_complete_newest_generation_counts() -> None:
+    newer = published("node-a", h100(0))
+    for one in newer:
+        one["spec"]["pool"]["generation"] = 2
+
+    assert verdict(snapshot_of([*MIXED, newer[1]]), claim_for(WHOLE)).reasons[-1] == Mentions("node-a", "incomplete")
+    assert verdict(snapshot_of([*newer, *MIXED]), claim_for(WHOLE, WHOLE)).fits is False
 
 
 def test_every_alternative_is_explained() -> None:
-    assert explain_requests([[share(200, 1), share(100, 1)]], [gpu()]) == [Mentions("200"), Mentions("100")]
+    assert verdict(snapshot_of(ONE), claim_for([share(200, 1), share(100, 1)])).reasons == [Mentions("200"), Mentions("100")]
 
 
-def test_one_large_pod_is_named_rather_than_several_small_ones() -> None:
-    (message,) = explain_requests([[share(30, 1)]], [gpu(holder("a", 20, 1), holder("b", 20, 1), holder("c", 40, 1))])
+@pytest.mark.parametrize(
+    ("holders", "wanted", "names"),
+    [
+        ([held("a", 19, 1), held("b", 20, 1), held("c", 40, 1)], share(30, 1), "c"),
+        ([held("a", 30, 10), held("b", 20, 10), held("c", 10, 40), held("d", 1, 40)], share(1, 50), "ac"),
+        ([held(name, 1, 1) for name in "abcdefg"], WHOLE, "abcdefg"),
+        ([claim("a", "a", device="gpu-0")], share(1, 1), "a"),
+        ([claim("idle", device="gpu-0")], WHOLE, ["idle (claim)"]),
+    ],
+)
+def test_named_holders_are_all_needed_and_free_enough(holders: list[Object], wanted: Object, names: Any) -> None:
+    (message,) = verdict(snapshot_of(ONE, holders), claim_for(wanted)).reasons
 
-    assert message.endswith("without lab/c")
-
-
-def test_removing_the_named_pods_frees_enough() -> None:
-    full = gpu(holder("a", 30, 10), holder("b", 20, 10), holder("c", 10, 40), holder("d", 1, 40))
-
-    (message,) = explain_requests([[share(1, 50)]], [full])
-
-    assert message.endswith("without lab/b, lab/c")
-
-
-def test_share_without_cores_fits_a_gpu_that_publishes_less_than_100() -> None:
-    half = [gpu(cores_percent=50)]
-
-    assert explain_requests([[replace(ALL, memory=Decimal(GIB))]], half) == []
+    assert message.partition(" without ")[2] == ", ".join(f"default/{name}" for name in names)
 
 
-def test_mig_request_waits_only_if_all_devices_are_allocated() -> None:
-    assert explain_requests([[MIG]], [gpu(holder("a", 40, 50), mig_devices=2)]) == []
-    assert explain_requests([[MIG]], [gpu(holder("a", 40, 50), holder("b", 40, 50), mig_devices=2)]) == [Mentions("MIG", "all 2")]
+def test_mig_request_waits_for_its_profile() -> None:
+    cluster = snapshot_of(published("node-a", with_mig(0)), [claim("a", "a", device="gpu-0-mig-19-2-1")])
+
+    assert verdict(cluster, claim_for(request("mig-manager"))).fits
+    assert verdict(cluster, claim_for(request("mig-manager", f"{ATTRIBUTES}.profile == '1g.10gb'"))).reasons == [
+        Mentions("1g.10gb", "MIG device", "without default/a")
+    ]
 
 
-@pytest.mark.parametrize(("asked", "mig_devices"), [(ALL, 0), (MIG, 1)])
-def test_admin_access_neither_needs_nor_takes_capacity(asked: Asked, mig_devices: int) -> None:
-    user = holder("a", 80, 100)
+def test_admin_access_needs_capacity_but_takes_none() -> None:
+    user = held("a", 79, 100)
+    assert verdict(snapshot_of(ONE, [user]), claim_for(share(1, 1, adminAccess=True))).fits is False
 
-    assert explain_requests([[replace(asked, has_admin_access=True)]], [gpu(user, mig_devices=mig_devices)]) == []
-    assert explain_requests([[asked]], [gpu(replace(user, has_admin_access=True), mig_devices=mig_devices)]) == []
-
-
-def test_device_class_of_another_gpu_driver_is_not_ours() -> None:
-    selector = {"cel": {"expression": "device.attributes['gpu.nvidia.com'].type == 'gpu'"}}
-
-    assert read_classes([{"metadata": {"name": "theirs"}, "spec": {"selectors": [selector]}}]).kinds == {"theirs": Kind.OTHER}
+    user["status"]["allocation"]["devices"]["results"][0]["adminAccess"] = True
+    assert verdict(snapshot_of(ONE, [user]), claim_for(WHOLE)).fits

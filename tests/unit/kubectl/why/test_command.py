@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from vgpu_kubectl.commands.why import why
+from vgpu_testkit.dra.values import h100
 from vgpu_testkit.kubectl.documents import (
     Object,
     classic_node,
@@ -18,6 +19,7 @@ from vgpu_testkit.kubectl.documents import (
 )
 from vgpu_testkit.kubectl.in_process import json_output
 from vgpu_testkit.kubectl.program import proxied
+from vgpu_testkit.kubectl.scheduling import published
 from vgpu_testkit.kubectl.terminal import EVENT, NOTEBOOK, PENDING, Terminal
 from vgpu_testkit.messages import Mentions
 
@@ -95,7 +97,7 @@ def test_allocated_claim_ties_the_pod_to_its_node(terminal: Terminal) -> None:
 
     found = reasons(terminal, resourceClaims=[{"name": name, "resourceClaimName": name} for name in ("small", "waiting")])
 
-    assert found == [Mentions("default/notebook"), Mentions("node-b", "claims", "node-a")]
+    assert found == [Mentions("72.0 GiB"), Mentions("node-b", "claims", "node-a")]
 
 
 def test_cluster_without_gpus_is_distinguished_from_excluded_and_forbidden_gpus(terminal: Terminal) -> None:
@@ -126,7 +128,7 @@ def test_extended_resource_is_explained_by_its_device_class(terminal: Terminal) 
     terminal.objects["deviceclasses"] = [
         {"metadata": {"name": "own"}, "spec": {"selectors": [selector], "extendedResourceName": "nvidia.com/gpu"}}
     ]
-    terminal.objects["resourceslices"] = [slice_of("node-a", share_device(3), share_device(4))]
+    terminal.objects["resourceslices"] = published("node-a", h100(3), h100(4))
 
     assert reasons(terminal, classic_pod("new", 2)) == [Mentions("nvidia.com/gpu", "2 times a whole GPU", "1")]
 
@@ -137,3 +139,42 @@ def test_pod_tied_to_a_cordoned_node_is_told_so(terminal: Terminal) -> None:
     found = reasons(terminal, resourceClaims=[{"name": name, "resourceClaimName": name} for name in ("small", "waiting")])
 
     assert found == [Mentions("node-a", "cordoned")]
+
+
+def test_node_name_bypasses_the_allocation(terminal: Terminal) -> None:
+    assert reasons(terminal, nodeName="node-a") == [Mentions("ResourceClaim waiting", "spec.nodeName", "nodeSelector")]
+
+
+@pytest.mark.parametrize(("minor", "fact"), [("35+", "nothing is known"), ("36", "no node has more than 1")])
+def test_only_older_schedulers_allocate_one_gpu_twice_to_a_request(terminal: Terminal, minor: str, fact: str) -> None:
+    terminal.answers["/version"] = {"major": "1", "minor": minor}
+    terminal.objects["resourceclaims"][1] = waiting_claim(memory="1Gi", cores="10", count=2)
+
+    assert reasons(terminal) == [Mentions(fact)]
+
+
+@pytest.mark.parametrize(
+    ("selector", "fact"),
+    [({"pool": "node-a"}, "GPU 3 (drain)"), ({}, "drain"), ({"device": "vgpu-4"}, "nothing"), (None, "nothing")],
+)
+def test_device_taint_rules_apply(terminal: Terminal, selector: Object | None, fact: str) -> None:
+    spec = {"deviceSelector": selector, "taint": {"key": "example.com/drain", "effect": "NoSchedule"}}
+    terminal.objects["devicetaintrules"] = [{"metadata": {"name": "drain"}, "spec": spec}]
+    terminal.objects["resourceclaims"][1] = waiting_claim(memory="1Gi", cores="10")
+
+    assert reasons(terminal)[-1] == Mentions(fact)
+
+
+@pytest.mark.parametrize(
+    ("configurations", "fact"),
+    [
+        ([], "add components/old-names"),
+        ([{"metadata": {"name": "vgpu-manager"}, "webhooks": [{"name": "old-names.manager.nvidia.com"}]}], "webhook=off"),
+        (None, "components/old-names converts"),
+    ],
+)
+def test_advice_on_legacy_names_depends_on_the_installation(terminal: Terminal, configurations: Any, fact: str) -> None:
+    terminal.objects["mutatingwebhookconfigurations"] = configurations
+    container = {"name": "main", "resources": {"limits": {"nvidia.com/gpu": "1", "nvidia.com/gpumem": "3k"}}}
+
+    assert reasons(terminal, classic_pod("new", 1), containers=[container]) == [Mentions("nvidia.com/gpumem", fact)]

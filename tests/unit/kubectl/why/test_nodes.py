@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from vgpu_kubectl.why.nodes import obstacle
+from vgpu_kube.scheduling.nodes import obstacle
 from vgpu_testkit.kubectl.documents import (
     Object,
 )

@@ -21,13 +21,14 @@ _NVIDIA_CLASSES = {"gpu.nvidia.com": "gpu-manager", "mig.nvidia.com": "mig-manag
 class Most:
     """The most that a request can get, by the GPU with the most memory, the one with the most compute, and the largest node.
 
-    `place` is where the GPU with the most memory is, such as "node-a, GPU 0".
+    `place` is where the GPU with the most memory is, such as "node-a, GPU 0". `scope` says so if not all GPUs count.
     """
 
     memory_bytes: int
     place: str
     cores_percent: int
     gpus_of_a_node: int
+    scope: str = ""
 
 
 def explain_never(asked: Asked, most: Most) -> Iterator[str]:
@@ -42,7 +43,7 @@ def explain_never(asked: Asked, most: Most) -> Iterator[str]:
         )
     yield from explain_cores(asked, most.cores_percent)
     if asked.count > most.gpus_of_a_node and (asked.is_distinct or asked.kind is Kind.WHOLE):
-        yield f"{who} needs {asked.count} GPUs on one node, but no node has more than {most.gpus_of_a_node}"
+        yield f"{who} needs {asked.count} GPUs on one node, but no node has more than {most.gpus_of_a_node}{most.scope}"
 
 
 def explain_cores(asked: Asked, most_percent: int = WHOLE_PERCENT) -> Iterator[str]:

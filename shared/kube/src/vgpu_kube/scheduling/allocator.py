@@ -36,6 +36,10 @@ class Usage:
         """What is left of a capacity of a shared device."""
         return device.capacities[capacity].total - sum(one.get(capacity, ZERO) for one in self.consumed[device.id])
 
+    def available(self, device: Device, capacity: str) -> int:
+        """The same, but 0 while an overlapping device is allocated, such as the whole GPU."""
+        return max(int(self.free(device, capacity)), 0) if self.has_counters(device) else 0
+
     def has_counters(self, device: Device) -> bool:
         """Whether the pool's counters allow one more allocation. A shared device consumes them only once."""
         if not device.counters or (device.is_shared and self.consumed[device.id]):

@@ -87,7 +87,7 @@ class ApiSource:
         if not budgets:
             return ()
         claims = [self._api.list_all("resourceclaims", namespace=name) for name in budgets]
-        return sum_budgets(budgets.values(), chain(*claims), cluster.gpus, self._classes())
+        return sum_budgets(budgets.values(), chain(*claims), cluster.gpus, self._classes(), self._slices())
 
     def describe(self, pod: str) -> Description:
         document = self._api.get_mine("pods", pod)
@@ -138,6 +138,10 @@ class ApiSource:
         with suppress(Forbidden):
             return read_classes(self._api.list_all("deviceclasses"))
         return OURS
+
+    def _slices(self) -> Iterator[Object]:
+        """Most budgets need no slices, so they are listed only when the first one is used."""
+        yield from self._api.list_everywhere("resourceslices")
 
     def _pods(self) -> Iterator[Object]:
         """Most clusters need no pods for this, so they are asked for only when the first one is used."""

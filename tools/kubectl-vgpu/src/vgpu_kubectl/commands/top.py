@@ -25,6 +25,7 @@ def top(options: argparse.Namespace, source: Source) -> Answer:
     budgets = source.budgets_of(cluster)
     listed = [one for one in budgets if namespace in ("", one.budget.namespace)]
     of_budgets: list[RenderableType] = ["", tables.budget_table(listed)] if listed else []
+    of_budgets += [one.note for one in listed if one.note]
     if reference not in ("", *NODE, *POD):
         cluster, notes = select(source, cluster, reference, namespace)
     elif len(cluster.gpus) > _MOST_GPUS and not (options.all or options.output or reference in POD):

@@ -27,14 +27,14 @@ def resize(options: argparse.Namespace, api: Api) -> Answer:
     target = _find_target(options, api)
     if options.reset:
         return _apply(options, api, target, plan_reset(target, gpu=options.gpu))
-    free = lookup.find_free(api, target.node)
+    free = lookup.find_free(api, target)
     plan = plan_resize(target, free, gpu=options.gpu, memory_bytes=options.memory, cores_percent=options.cores)
     return _apply(options, api, target, plan)
 
 
 def attach(options: argparse.Namespace, api: Api) -> Answer:
     target = _find_target(options, api)
-    plan = plan_attach(target, lookup.find_free(api, target.node), gpu=options.gpu, size=Size(options.memory, options.cores))
+    plan = plan_attach(target, lookup.find_free(api, target), gpu=options.gpu, size=Size(options.memory, options.cores))
     return _apply(options, api, target, plan)
 
 

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from functools import partial
+from itertools import chain
+
+from vgpu_kube.scheduling.allocator import Usage
+from vgpu_kube.scheduling.devices import read_devices
 from vgpu_kubectl.api import Api
-from vgpu_kubectl.cluster import Object, join_parts
-from vgpu_kubectl.documents import claims_in, read_slices
+from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.errors import NotFound, Rejected
 from vgpu_kubectl.resize.policy import capacity
 from vgpu_kubectl.resize.policy.target import Target, extension_claims, read_target
+from vgpu_kubectl.why.reading import find_classes, find_taint_rules
 
 
 def find(api: Api, resource: str, name: str) -> Object | None:
@@ -27,20 +32,22 @@ def find_target(api: Api, name: str, container: str | None) -> Target:
     return read_target(pod, container, claims=claims, pods=pods)
 
 
-def find_free(api: Api, node: str) -> capacity.Free | None:
+def find_free(api: Api, target: Target) -> capacity.Free | None:
     """The node's free capacity. None unless the user can list ResourceSlices and the claims of all namespaces.
 
     Raises:
         Rejected: the node does not support extensions.
     """
-    slices = list(api.list_everywhere("resourceslices", fieldSelector=f"spec.nodeName={node}"))
+    node = target.node
+    slices = list(api.in_full().list_everywhere("resourceslices", fieldSelector=f"spec.nodeName={node}"))
     if not slices:
         return None
     capacity.check_supported(node, slices)
-    claims = api.read_everywhere("resourceclaims", claims_in).result()
+    pages = api.read_everywhere("resourceclaims", partial(capacity.allocations_in, node)).result()
     if "resourceclaims" in api.hidden:
         return None
-    return capacity.read_free(node, slices, join_parts([read_slices(slices)], claims, (), ()).gpus)
+    devices = read_devices(slices, find_taint_rules(api) or ()).get(node, ())
+    return capacity.read_free(target.shares, devices, Usage(chain(*pages)), find_classes(api))
 
 
 def check_permitted(api: Api, target: Target) -> None:

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from dataclasses import replace
 
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Cluster, Object, read_cluster
 from vgpu_kubectl.services import read_uses
 from vgpu_kubectl.ui.document import Document, describe_cluster, in_natural_order
 from vgpu_kubectl.ui.unclaimed import note_names, templates_of_other_drivers, with_unclaimed
-from vgpu_kubectl.ui.waiting import Name, explain_waiting, note_unserved
+from vgpu_kubectl.ui.waiting import Name, explain_waiting, note_claims
 from vgpu_kubectl.use import with_use
-from vgpu_kubectl.why.requests import read_classes
+from vgpu_kubectl.why.reading import find_classes, find_snapshot
 from vgpu_state.usage import NodeUse
 
 _FIRST_NODES = 32
@@ -35,14 +34,14 @@ class Reading:
         """
         api = self._api
         slices, claims, nodes = (api.list_everywhere(kind) for kind in ("resourceslices", "resourceclaims", "nodes"))
-        pods = api.list_everywhere("pods", fieldSelector="status.phase=Pending")
+        pods = api.in_full().list_everywhere("pods", fieldSelector="status.phase=Pending")
         events = api.list_everywhere("events", fieldSelector="type=Warning,involvedObject.kind=Pod")
-        classes = read_classes(api.list_everywhere("deviceclasses"))
-        unserved: dict[Name, Object] = {}
-        existing: set[str] = set()
-        cluster = read_cluster(slices, note_unserved(note_names(claims, existing), unserved), nodes, self._pods())
+        classes = find_classes(api)
         pending, warnings = list(pods), list(events)
-        waiting = explain_waiting(pending, warnings, unserved, cluster, classes)
+        of_pending: dict[Name, Object] = {}
+        existing: set[str] = set()
+        cluster = read_cluster(slices, note_claims(note_names(claims, existing), pending, of_pending), nodes, self._pods())
+        waiting = explain_waiting(pending, warnings, of_pending, classes, lambda: find_snapshot(api))
         others = templates_of_other_drivers(api.list_everywhere("resourceclaimtemplates") if pending else (), classes)
         known = None if "resourceclaims" in api.hidden else existing
         waiting = with_unclaimed(waiting, pending, warnings, claims=known, other_templates=others)
@@ -51,7 +50,8 @@ class Reading:
         if hidden:
             notes.append(f"You lack permission to list all {', '.join(hidden)}, so this page may be incomplete.")
         empty = _NO_RIGHTS if "resourceslices" in hidden else _NO_GPUS
-        return {"nodes": describe_cluster(cluster), "waiting": waiting, "notes": notes, "empty": empty}
+        monitored = {name for name, use in self._uses.items() if use.gpus}
+        return {"nodes": describe_cluster(cluster, monitored), "waiting": waiting, "notes": notes, "empty": empty}
 
     def _with_use(self, cluster: Cluster, near: Collection[str]) -> tuple[Cluster, list[str]]:
         """The cluster with what is used, and sentences about what is not known. The page shows the first nodes at its start."""
@@ -60,9 +60,7 @@ class Reading:
         uses, notes = read_uses(self._api, asked)
         kept = {name: self._uses[name] for name in names if name in self._uses and name not in asked}
         self._uses = kept | {use.node: use for use in uses}
-        used = with_use(cluster, self._uses.values())
-        told_one_by_one = {name for name, use in self._uses.items() if use.gpus}
-        return replace(used, classic=tuple(node for node in used.classic if node.node not in told_one_by_one)), notes
+        return with_use(cluster, self._uses.values()), notes
 
     def _pods(self) -> Iterator[Object]:
         """All pods are asked for only where a node has `nvidia.com/gpu`."""

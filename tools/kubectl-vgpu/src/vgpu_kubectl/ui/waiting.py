@@ -1,77 +1,113 @@
-"""Which pods wait for a GPU, and why: all of them at once, for the page. Pure.
-
-`kubectl vgpu why` looks closer, at one pod.
-"""
+"""Which pods wait for a GPU, and why: all of them at once, for the page. Pure."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from functools import cache
+from dataclasses import replace
+from functools import cache, cached_property
 
-from vgpu_kube.requests.asked import Asked, Kind
-from vgpu_kubectl.cluster import Cluster, Object
-from vgpu_kubectl.documents import asked_classic
-from vgpu_kubectl.pod_parts import claim_names, is_hotplug_claim
+from vgpu_kube.requests.asked import Kind
+from vgpu_kube.scheduling.resources import pod_requests
+from vgpu_kubectl.cluster import Object
+from vgpu_kubectl.pod_parts import allocation_results, claim_names
 from vgpu_kubectl.ui.document import Document
-from vgpu_kubectl.why.requests import Classes, extended_requests, parse_requests
-from vgpu_kubectl.why.shares import explain_classic, explain_requests
-from vgpu_kubectl.why.told import container_troubles, latest_warnings, meanings
+from vgpu_kubectl.why.pending import judge_pending, placed_meanwhile
+from vgpu_kubectl.why.requests import Classes, parse_requests
+from vgpu_kubectl.why.resources import NVIDIA
+from vgpu_kubectl.why.snapshot import Snapshot, full_name, read_pod
+from vgpu_kubectl.why.told import container_troubles, latest_warnings, meanings, scheduling_condition
+from vgpu_kubectl.why.unknowns import unchecked_in_spec
 
 Name = tuple[str, str]
-_Requests = tuple[tuple[Asked, ...], ...]
+
+# One refresh evaluates at most this many different pods, and fewer on a large cluster.
+_MAX_VERDICTS = 100
+_MAX_NODE_VISITS = 2000
+_PLACING = ("nodeSelector", "affinity", "tolerations", "schedulerName", "schedulingGates", "preemptionPolicy")
 
 
-def note_unserved(claims: Iterable[Object], found: dict[Name, Object]) -> Iterator[Object]:
-    """Passes the claims on, and notes those without a GPU by namespace and name. A hotplug claim never has one."""
+def note_claims(claims: Iterable[Object], pods: Iterable[Object], found: dict[Name, Object]) -> Iterator[Object]:
+    """Passes the claims on, and notes those of the pods."""
+    wanted = {name for pod in pods for name in _claim_names(pod)}
     for claim in claims:
-        if not (claim.get("status") or {}).get("allocation") or is_hotplug_claim(claim):
+        if _name(claim) in wanted:
             found[_name(claim)] = claim
         yield claim
 
 
 def explain_waiting(
-    pods: Iterable[Object], events: Iterable[Object], unserved: Mapping[Name, Object], cluster: Cluster, classes: Classes
+    pods: Iterable[Object],
+    events: Iterable[Object],
+    claims: Mapping[Name, Object],
+    classes: Classes,
+    find_snapshot: Callable[[], Snapshot],
 ) -> list[Document]:
     """The pods that wait for a GPU, the oldest first, with a sentence for each reason. A pod without a reason just starts.
 
-    `pods` are those that are pending, and `events` the warnings about pods.
+    `pods` are those that are pending, and `events` the warnings about pods. The snapshot is read only if a pod needs it.
     """
     warnings: defaultdict[Name, list[Object]] = defaultdict(list)
     for event in events:
         warnings[event["metadata"]["namespace"], event["involvedObject"]["name"]].append(event)
-    lacking = _explainer(cluster, classes)
-    holding = {name for gpu in cluster.gpus for holder in gpu.holders for name in holder.names}
-    extensions = {(holder.namespace, name) for gpu in cluster.gpus for holder in gpu.holders for name in holder.extensions}
+    explainer = _Explainer(find_snapshot)
     found = []
     for pod in sorted(pods, key=_age):
-        name, requests = "/".join(_name(pod)), _requests(pod, unserved, classes)
-        is_companion = any((pod["metadata"]["namespace"], claim) in extensions for claim in claim_names(pod).values())
-        if requests or asked_classic(pod) or name in holding or is_companion:
-            classic = None if requests or pod["spec"].get("nodeName") else explain_classic(pod, cluster)
+        own = [claims[name] for name in _claim_names(pod) if name in claims]
+        if _requests_gpu(pod, own, classes):
+            lacking = () if pod["spec"].get("nodeName") else explainer.explain(pod, own)
             told = [*container_troubles(pod), *(f"Kubernetes reports: {one}" for one in latest_warnings(warnings[_name(pod)]))]
-            reasons = [*lacking(requests), *([classic] if classic else ()), *told, *meanings(told)]
-            found += [{"pod": name, "reasons": reasons}] if reasons else []
+            reasons = [*lacking, *told, *meanings(told)]
+            found += [{"pod": full_name(pod), "reasons": reasons}] if reasons else []
     return found
 
 
-def _requests(pod: Object, unserved: Mapping[Name, Object], classes: Classes) -> _Requests:
-    """What the pod asks of our GPUs and has not got yet."""
-    claims = [unserved.get((pod["metadata"]["namespace"], name or "")) for name in claim_names(pod).values()]
-    found = [request for claim in claims if claim for request in parse_requests(claim, classes)]
-    found += extended_requests(pod, classes) if not pod["spec"].get("nodeName") else ()
-    return tuple(request for request in found if any(asked.kind is not Kind.OTHER for asked in request))
+def _requests_gpu(pod: Object, claims: Sequence[Object], classes: Classes) -> bool:
+    kinds = (asked.kind for claim in claims for request in parse_requests(claim, classes) for asked in request)
+    has_resource = any(name.startswith(NVIDIA) or name in classes.extended for name in pod_requests(pod))
+    return has_resource or any(map(allocation_results, claims)) or any(kind is not Kind.OTHER for kind in kinds)
 
 
-def _explainer(cluster: Cluster, classes: Classes) -> Callable[[_Requests], Sequence[str]]:
-    """Says what the GPUs lack for some requests. Thousands of pods may ask for the same, so each answer is kept."""
-    visible = [gpu for gpu in cluster.gpus if gpu.memory_bytes or gpu.uuid]
+class _Explainer:
+    """Thousands of pods may request the same, so each verdict is kept."""
 
-    @cache
-    def explain(requests: _Requests) -> Sequence[str]:
-        return explain_requests(requests, visible, classes) if visible else ()
+    def __init__(self, find_snapshot: Callable[[], Snapshot]) -> None:
+        self._find_snapshot = cache(find_snapshot)
+        self._reasons: dict[str, Sequence[str]] = {}
 
-    return explain
+    def explain(self, pod: Object, claims: Sequence[Object]) -> Sequence[str]:
+        snapshot, key = self._find_snapshot(), self._key(pod, claims)
+        if key in self._reasons:
+            return self._reasons[key]
+        if len(self._reasons) >= _MAX_VERDICTS or len(self._reasons) * len(snapshot.nodes) >= _MAX_NODE_VISITS:
+            return ["too many different pods are pending to evaluate all; run `kubectl vgpu why` for this one"]
+        if placed_meanwhile(pod, claims, snapshot):
+            return ()
+        return self._reasons.setdefault(key, judge_pending(pod, claims, snapshot).reasons)
+
+    def _key(self, pod: Object, claims: Sequence[Object]) -> str:
+        """What a verdict depends on."""
+        metadata = pod["metadata"]
+        return repr(
+            (
+                replace(read_pod(pod), name="", created=""),
+                [pod["spec"].get(field) for field in _PLACING],
+                unchecked_in_spec(pod),
+                scheduling_condition(pod) is None,
+                list(metadata.get("annotations") or ()),
+                self._has_anti_affinity and metadata.get("labels"),
+                len(claim_names(pod)),
+                [one if one.get("status") or "deletionTimestamp" in one["metadata"] else one["spec"] for one in claims],
+            )
+        )
+
+    @cached_property
+    def _has_anti_affinity(self) -> bool:
+        return any(one.anti_affinity for node in self._find_snapshot().nodes for one in node.pods)
+
+
+def _claim_names(pod: Object) -> list[Name]:
+    return [(pod["metadata"]["namespace"], name) for name in claim_names(pod).values() if name]
 
 
 def _age(pod: Object) -> tuple[str, Name]:

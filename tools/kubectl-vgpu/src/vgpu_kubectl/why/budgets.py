@@ -5,18 +5,22 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 
 from vgpu_kube.budgets import Amount, Document, GpuBudget, claim_amount, parse_budget
-from vgpu_kube.requests.asked import Asked, Kind
+from vgpu_kube.cel import matching
+from vgpu_kube.requests import sizes
+from vgpu_kube.requests.asked import Asked
+from vgpu_kube.requests.hardware import Hardware, read_slice
 from vgpu_kubectl.cluster import WHOLE_PERCENT, Gpu, Object
-from vgpu_kubectl.why.placement import by_node
 from vgpu_kubectl.why.requests import Classes, parse_requests
+from vgpu_state import driver
 from vgpu_state.errors import MalformedInput
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BudgetUse:
-    """A budget and what is taken of it."""
+    """A budget and what is taken of it. `note` says so if that is not exact."""
 
     budget: GpuBudget
     taken: Amount
@@ -35,44 +39,59 @@ def parse_budgets(namespaces: Iterable[Object]) -> Iterator[GpuBudget]:
 
 
 def sum_budgets(
-    budgets: Iterable[GpuBudget], claims: Iterable[Object], gpus: Sequence[Gpu], classes: Classes
+    budgets: Iterable[GpuBudget], claims: Iterable[Object], gpus: Sequence[Gpu], classes: Classes, slices: Iterable[Object]
 ) -> tuple[BudgetUse, ...]:
-    """The budgets by namespace. `claims` are all claims of these namespaces."""
+    """What the webhook charges, by namespace. `claims` are all claims of these namespaces. `slices` are read only if needed."""
     taken: defaultdict[str, Amount] = defaultdict(Amount)
-    known = _Known(gpus, classes)
+    notes: dict[str, str] = {}
+    known = _Known(gpus, classes, slices)
     for claim in claims:
-        taken[claim["metadata"]["namespace"]] += claim_amount(claim, known)
-    return tuple(BudgetUse(budget=one, taken=taken[one.namespace]) for one in sorted(budgets, key=lambda one: one.namespace))
+        namespace, known.doubt = claim["metadata"]["namespace"], ""
+        taken[namespace] += claim_amount(claim, known)
+        if known.doubt:
+            notes[namespace] = f"The charge for claim {namespace}/{claim['metadata']['name']} is {known.doubt}."
+    ordered = sorted(budgets, key=lambda one: one.namespace)
+    return tuple(BudgetUse(budget=one, taken=taken[one.namespace], note=notes.get(one.namespace, "")) for one in ordered)
 
 
 class _Known:
-    """What can be said of the GPUs without evaluating selectors, which only the scheduler and the webhook do."""
+    """The GPUs, as `vgpu_kube.budgets` asks for them. It sets `doubt` when the webhook may know better."""
 
-    def __init__(self, gpus: Sequence[Gpu], classes: Classes) -> None:
+    def __init__(self, gpus: Sequence[Gpu], classes: Classes, slices: Iterable[Object]) -> None:
+        self.doubt = ""
         self._classes = classes
-        self._mig = _largest([gpu for gpu in gpus if gpu.mig_devices])
-        self._whole = _largest([gpu for gpu in gpus if not gpu.mig_devices])
-        self._held = {(gpu.node, holder.device): holder for gpu in gpus for holder in gpu.holders}
+        self._slices = slices
+        self._whole = {(gpu.node, f"gpu-{gpu.number}"): gpu.memory_bytes for gpu in gpus if gpu.uuid}
 
     def read_requests(self, spec: Document) -> Iterable[Sequence[Asked]]:
-        return parse_requests({"spec": spec}, self._classes)
+        requests = parse_requests({"spec": spec}, self._classes)
+        if all(sizes.has_fixed_size(asked) for request in requests for asked in request):
+            return requests
+        return parse_requests({"spec": spec}, self._classes, self._hardware.devices)
 
     def largest(self, asked: Asked) -> tuple[Amount, int]:
-        return self._mig if asked.kind is Kind.MIG else self._whole
+        if sizes.has_fixed_size(asked):
+            return Amount(), 0
+        selectors, devices = (*self._classes.selectors.get(asked.device_class, ()), *asked.selectors), self._hardware.devices
+        if not devices:
+            self.doubt = "incomplete, because no GPU sizes are visible"
+        elif not self._classes.is_complete and asked.device_class not in self._classes.selectors:
+            self.doubt = "an upper bound, because you lack permission to list DeviceClasses"
+        for result in (matching.evaluate(selectors, one.known) for one in devices):
+            if isinstance(result, matching.Unknown):
+                self.doubt = f"an upper bound, because a selector cannot be evaluated: {result.reason}"
+        return sizes.largest(asked.kind, selectors, self._hardware)
 
     def size(self, pool: str, device: str) -> Amount | None:
-        """Is asked only of devices that a claim has as a whole, so their holder has all of them."""
-        holder = self._held.get((pool, device))
-        return None if holder is None else Amount(memory_bytes=holder.memory_bytes, cores_percent=holder.cores_percent)
+        if (pool, device) in self._whole:
+            return Amount(memory_bytes=self._whole[pool, device], cores_percent=WHOLE_PERCENT)
+        found = self._hardware.device(pool, device)
+        return None if found is None else sizes.size_of(found)
 
-
-def _largest(gpus: Sequence[Gpu]) -> tuple[Amount, int]:
-    """The largest device of these GPUs, and how many a node has at most. A GPU without MIG devices is one device."""
-    memory = max((gpu.memory_bytes // _devices(gpu) for gpu in gpus), default=0)
-    cores = max((WHOLE_PERCENT // _devices(gpu) for gpu in gpus), default=0)
-    of_a_node = max((sum(map(_devices, some)) for some in by_node(gpus).values()), default=0)
-    return Amount(memory_bytes=memory, cores_percent=cores), of_a_node
-
-
-def _devices(gpu: Gpu) -> int:
-    return max(gpu.mig_devices, 1)
+    @cached_property
+    def _hardware(self) -> Hardware:
+        hardware = Hardware()
+        for one in self._slices:
+            if one["spec"].get("driver") == driver.NAME:
+                hardware.note(None, None, read_slice(one))
+        return hardware

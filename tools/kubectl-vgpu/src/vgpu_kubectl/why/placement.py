@@ -1,98 +1,109 @@
-"""Whether requests fit on the GPUs of one node, as the scheduler would place them. Pure."""
+"""Whether a pod fits on a node, now or after other pods are deleted. Pure."""
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Sequence
+from decimal import Decimal
 
-from vgpu_kube.requests.asked import Asked, Kind
-from vgpu_kubectl.cluster import WHOLE_PERCENT, Gpu, Holder
+from vgpu_kube.extension import target_of_claim
+from vgpu_kube.requests.asked import Kind, common_kind
+from vgpu_kube.scheduling.allocator import allocate
+from vgpu_kube.scheduling.capacity import ZERO
+from vgpu_kube.scheduling.claims import Allocation, Claim, Request, allocation_of
+from vgpu_kube.scheduling.devices import Device
+from vgpu_kube.scheduling.nodes import obstacle, selects_node
+from vgpu_kubectl.cluster import Object
+from vgpu_kubectl.pod_parts import allocation_results
+from vgpu_kubectl.why.extensions import WITHOUT_HOTPLUG
+from vgpu_kubectl.why.requests import extended_claim, parse_claim
+from vgpu_kubectl.why.snapshot import Node, Snapshot, holders_of, read_pod
+from vgpu_state import driver
 
-_MOST_STEPS = 5000  # then the requests count as fitting: the search is for a sentence, not for a guarantee
-
-
-def by_node(gpus: Iterable[Gpu]) -> dict[str, list[Gpu]]:
-    found: defaultdict[str, list[Gpu]] = defaultdict(list)
-    for gpu in gpus:
-        found[gpu.node].append(gpu)
-    return found
-
-
-def fits(asked: Asked, gpu: Gpu) -> bool:
-    """Whether the GPU has so much free."""
-    if asked.has_admin_access:
-        return True
-    if asked.kind is Kind.WHOLE:
-        return all(holder.has_admin_access for holder in gpu.holders)
-    memory, cores = _size(asked, gpu)
-    return gpu.memory_bytes > 0 and memory <= gpu.free_bytes and cores <= gpu.free_percent
+Names = frozenset[str]
+NOBODY: Names = frozenset()
 
 
-def room(asked: Asked, gpus: Sequence[Gpu]) -> int:
-    """How many such parts the GPUs of a node can give now."""
-    if asked.is_distinct or asked.has_admin_access or asked.kind is Kind.WHOLE:
-        return sum(fits(asked, gpu) for gpu in gpus)
-    return sum(_parts(asked, gpu) for gpu in gpus)
+class Placement:
+    """An unscheduled pod in a cluster. `gone` are holders that count as deleted.
+
+    `nodes` are those that could serve it. `excluded` says why it cannot use some of them, and `eligible` are the others.
+    `needed` are the holders on which the pod depends: users of its own claims, and a companion's target.
+    """
+
+    def __init__(self, pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> None:
+        self.pod, self.snapshot = read_pod(pod), snapshot
+        classes = snapshot.classes
+        self.claims = [parse_claim(one, classes) for one in claims if not allocation_of(one)]
+        self.resources = {name: int(count) for name, count in self.pod.requests.items() if "/" in name}
+        self.extended = {name: extended_claim(name, n, classes) for name, n in self.resources.items() if name in classes.extended}
+        self.requests = [one for claim in (*self.claims, *self.extended.values()) for request in claim for one in request]
+        self.is_companion = any(map(target_of_claim, claims))
+        self.needed = NOBODY.union(*(holders_of(one) for one in claims if allocation_of(one) or target_of_claim(one)))
+        has_devices = bool(claims or self.extended)
+        self.nodes = [
+            one
+            for one in snapshot.nodes
+            if one.name and ((has_devices and one.devices) or any(map(one.allocatable.get, self.resources)))
+        ]
+        reasons = {one: obstacle(pod, one.document) or next(self._claim_obstacles(claims, one), None) for one in self.nodes}
+        self.excluded = {one: reason for one, reason in reasons.items() if reason}
+        self.eligible = [one for one in self.nodes if one not in self.excluded]
+
+    def fits(self, node: Node, gone: Names = NOBODY) -> bool:
+        return not self.lacking(node, gone) and self.allocate(node, gone) is not None
+
+    def has_gpus(self, node: Node) -> bool:
+        """Whether the pod fits, apart from CPU, memory and the like."""
+        return self.resources.keys().isdisjoint(self.lacking(node)) and self.allocate(node) is not None
+
+    def allocate(self, node: Node, gone: Names = NOBODY) -> list[Device] | None:
+        return self._allocate(self.claims_on(node), node, gone)
+
+    def fits_alone(self, request: Request, node: Node) -> bool:
+        return self._allocate([[[request]]], node, NOBODY) is not None
+
+    def claims_on(self, node: Node) -> list[Claim]:
+        """DRA serves an extended resource only on nodes where no device plugin advertises it."""
+        return [*self.claims, *(claim for name, claim in self.extended.items() if not node.allocatable.get(name))]
+
+    def lacking(self, node: Node, gone: Names = NOBODY) -> list[str]:
+        """The resources of which the node has too little. The CPU and memory of a hidden Node are not checked."""
+        return [
+            name
+            for name, amount in self.pod.requests.items()
+            if (node.allocatable.get(name) or name not in self.extended)
+            and (name in node.allocatable or name not in ("cpu", "memory", "ephemeral-storage", "pods"))
+            and amount > free_amount(node, name, gone)
+        ]
+
+    def holders_by_device(self, node: Node) -> list[list[Names]]:
+        """For each device that a request selects, the holders of each claim that competes for it, the smallest first."""
+        by_id = {one.id: one for one in node.devices}
+        held = [(one, holding.holders) for holding in node.holdings for one in holding.allocations if one.device in by_id]
+        held.sort(key=lambda pair: (pair[0].consumed.get("memory", ZERO), pair[0].consumed.get("cores", ZERO)))
+        requests = [one for claim in self.claims_on(node) for request in claim for one in request]
+        selected = dict.fromkeys(device for one in requests for device in one.select(node.devices))
+        limited = [one for one in selected if one.capacities or not one.is_shared]
+        return [[names for one, names in held if by_id[one.device].overlaps(device)] for device in limited]
+
+    def _allocate(self, claims: Sequence[Claim], node: Node, gone: Names) -> list[Device] | None:
+        return allocate(claims, node.devices, allocations_on(node, gone), repeats_devices=self.snapshot.repeats_devices)
+
+    def _claim_obstacles(self, claims: Sequence[Object], node: Node) -> Iterator[str]:
+        for claim in claims:
+            if others := {one["pool"] for one in allocation_results(claim)} - {node.name}:
+                yield f"its claims are on {', '.join(sorted(others))}"
+            elif not selects_node(allocation_of(claim).get("nodeSelector"), node.document):
+                yield f"its claim {claim['metadata']['name']} is allocated on another node"
+        kinds = (common_kind(one.asked for one in request) for claim in self.claims for request in claim)
+        if Kind.HOTPLUG in kinds and not any(one.id.device == driver.HOTPLUG_DEVICE for one in node.devices):
+            yield WITHOUT_HOTPLUG
 
 
-def fit_together(requests: Sequence[Sequence[Asked]], gpus: Sequence[Gpu]) -> bool:
-    """Whether the GPUs of a node can serve all requests at once. Each request has its alternatives."""
-    return _Search(steps=0).place(requests, {gpu.number: gpu for gpu in gpus}, frozenset())
+def allocations_on(node: Node, gone: Names = NOBODY) -> list[Allocation]:
+    return [one for holding in node.holdings if not holding.holders <= gone for one in holding.allocations]
 
 
-def _size(asked: Asked, gpu: Gpu) -> tuple[int, int]:
-    """The memory and the compute that one part takes of this GPU."""
-    memory = gpu.memory_bytes if asked.memory_bytes is None else asked.memory_bytes
-    cores = min(gpu.cores_percent, WHOLE_PERCENT) if asked.cores_percent is None else asked.cores_percent
-    return memory, cores
-
-
-def _parts(asked: Asked, gpu: Gpu) -> int:
-    memory, cores = _size(asked, gpu)
-    return int(min(gpu.free_bytes // max(memory, 1), gpu.free_percent // max(cores, 1)))
-
-
-@dataclass(slots=True)
-class _Search:
-    """Tries all ways, up to a number of steps."""
-
-    steps: int
-
-    def place(self, requests: Sequence[Sequence[Asked]], free: Mapping[int, Gpu], taken: frozenset[int]) -> bool:
-        """`free` has the GPUs with what is left of them. `taken` are those on which no other distinct part may be."""
-        if not requests:
-            return True
-        return any(self._place_parts([asked] * (asked.count or len(free)), requests[1:], free, taken) for asked in requests[0])
-
-    def _place_parts(
-        self, parts: Sequence[Asked], rest: Sequence[Sequence[Asked]], free: Mapping[int, Gpu], taken: frozenset[int]
-    ) -> bool:
-        self.steps += 1
-        if self.steps > _MOST_STEPS:
-            return True
-        if not parts:
-            return self.place(rest, free, taken)
-        asked = parts[0]
-        numbers = [number for number, gpu in free.items() if fits(asked, gpu) and not (asked.is_distinct and number in taken)]
-        return any(
-            self._place_parts(
-                parts[1:], rest, {**free, number: _less(free[number], asked)}, taken | {number} if asked.is_distinct else taken
-            )
-            for number in numbers
-        )
-
-
-def _less(gpu: Gpu, asked: Asked) -> Gpu:
-    """What is left of the GPU when the request has its part."""
-    memory, cores = _size(asked, gpu)
-    part = Holder(
-        namespace="",
-        claim="",
-        pods=(),
-        device="",
-        memory_bytes=memory,
-        cores_percent=cores,
-        has_admin_access=asked.has_admin_access,
-    )
-    return replace(gpu, holders=(*gpu.holders, part))
+def free_amount(node: Node, resource: str, gone: Names = NOBODY) -> Decimal:
+    used = sum(one.requests.get(resource, ZERO) for one in node.pods if one.name not in gone)
+    return max(node.allocatable.get(resource, ZERO) - used, ZERO)

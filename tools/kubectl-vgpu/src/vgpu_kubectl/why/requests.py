@@ -1,55 +1,62 @@
-"""What a pod asks for: the requests of its claims, and `nvidia.com/gpu`. Pure."""
+"""The cluster's device classes, and the requests of a claim in their terms. Pure."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
+from vgpu_kube.cel.matching import class_selector
 from vgpu_kube.requests.asked import Asked, Kind, read_requests, selectors_of
+from vgpu_kube.requests.hardware import Device
+from vgpu_kube.requests.kinds import classify
+from vgpu_kube.scheduling.claims import Claim, read_claim
 from vgpu_kubectl.cluster import Object
-from vgpu_kubectl.documents import CLASSIC, asked_classic
+from vgpu_state import driver
 
-# The plug-in is pure Python, and so has no CEL. What it takes a class for decides only what it says.
-_TYPE = re.compile(r"\.type\s*==\s*['\"](vgpu|gpu|mig|hotplug)['\"]")
+_IMPLICIT_RESOURCE = "deviceclass.resource.kubernetes.io/"
+_INSTALLED = {"vgpu-manager": Kind.SHARE, "gpu-manager": Kind.WHOLE, "mig-manager": Kind.MIG, driver.HOTPLUG_CLASS: Kind.HOTPLUG}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Classes:
-    """The device classes by name. `is_complete` False: the user may not see them, so these are those that we install."""
+    """The selectors by class, and the class by extended resource. `is_complete` is False if the user cannot list classes."""
 
-    kinds: Mapping[str, Kind]
+    selectors: Mapping[str, tuple[str, ...]]
     extended: Mapping[str, str]
     is_complete: bool = True
 
 
-OURS = Classes(
-    kinds={"vgpu-manager": Kind.SHARE, "gpu-manager": Kind.WHOLE, "mig-manager": Kind.MIG}, extended={}, is_complete=False
-)
+OURS = Classes(selectors={name: (class_selector(kind),) for name, kind in _INSTALLED.items()}, extended={}, is_complete=False)
 
 
 def read_classes(documents: Iterable[Object]) -> Classes:
-    """The DeviceClasses of the cluster. Those that we install, if there are none to be seen."""
-    kinds, extended = {}, {}
-    for one in documents:
+    """Of several classes with one extended resource, the scheduler uses the newest, and then the first by name."""
+    selectors, extended = {}, {}
+    by_name = sorted(documents, key=lambda one: one["metadata"]["name"], reverse=True)
+    for one in sorted(by_name, key=lambda one: one["metadata"].get("creationTimestamp", "")):
         name, spec = one["metadata"]["name"], one.get("spec") or {}
-        text = " ".join(selectors_of(spec))
-        found = _TYPE.search(text)
-        kinds[name] = Kind(found[1]) if found and "manager.nvidia.com" in text else Kind.OTHER
+        selectors[name] = selectors_of(spec)
+        extended[_IMPLICIT_RESOURCE + name] = name
         if spec.get("extendedResourceName"):
             extended[spec["extendedResourceName"]] = name
-    return Classes(kinds=kinds, extended=extended) if kinds else OURS
+    return Classes(selectors=selectors, extended=extended)
 
 
-def parse_requests(claim: Object, classes: Classes = OURS) -> tuple[tuple[Asked, ...], ...]:
-    """What a ResourceClaim asks for: its requests, each with its alternatives."""
-    return read_requests(claim["spec"], lambda one: classes.kinds.get(one.get("deviceClassName", ""), Kind.OTHER))
+def parse_requests(
+    claim: Object, classes: Classes = OURS, devices: frozenset[Device] = frozenset()
+) -> tuple[tuple[Asked, ...], ...]:
+    """The requests of a ResourceClaim, each with its alternatives. `devices` help to classify unusual selectors."""
+    return read_requests(
+        claim["spec"], lambda one: classify(classes.selectors.get(one.get("deviceClassName", ""), ()), selectors_of(one), devices)
+    )
 
 
-def extended_requests(pod: Object, classes: Classes) -> tuple[tuple[Asked, ...], ...]:
-    """What a pod asks for as `nvidia.com/gpu`, where a device class serves this name. Empty elsewhere."""
-    count, device_class = asked_classic(pod), classes.extended.get(CLASSIC)
-    if not count or device_class is None:
-        return ()
-    kind = classes.kinds[device_class]
-    return ((Asked(request=CLASSIC, device_class=device_class, kind=kind, count=count, is_distinct=True),),)
+def parse_claim(claim: Object, classes: Classes) -> Claim:
+    """The same for the allocator."""
+    return read_claim(claim["spec"], parse_requests(claim, classes), classes.selectors)
+
+
+def extended_claim(resource: str, count: int, classes: Classes) -> Claim:
+    """The claim that the scheduler creates for an extended resource that a device class serves."""
+    request = {"name": resource, "exactly": {"deviceClassName": classes.extended[resource], "count": count}}
+    return parse_claim({"spec": {"devices": {"requests": [request]}}}, classes)

@@ -1,178 +1,191 @@
-"""Explains which request the GPUs cannot serve, with the number that does not fit and what to change. Pure.
+"""Explains which request the GPUs cannot serve, with the number that does not fit. Pure.
 
 The scheduler says "cannot allocate all claims" for all of this.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from difflib import get_close_matches
 
+from vgpu_kube.cel.matching import evaluate
 from vgpu_kube.quantity import shown_gib
-from vgpu_kube.requests.asked import Asked, Kind
-from vgpu_kube.requests.limits import WHOLE_PERCENT, Most, explain_capacities, explain_class, explain_cores, explain_never
-from vgpu_kubectl.cluster import Cluster, Gpu, Holder, Object
-from vgpu_kubectl.documents import CLASSIC, asked_classic
-from vgpu_kubectl.why.extensions import selected_gpus
-from vgpu_kubectl.why.placement import by_node, fit_together, fits, room
-from vgpu_kubectl.why.requests import OURS, Classes
+from vgpu_kube.requests.asked import CAPACITIES, Asked, Kind
+from vgpu_kube.requests.limits import WHOLE_PERCENT, Most, explain_capacities, explain_never
+from vgpu_kube.requests.selectors import explain_selector, shown_value
+from vgpu_kube.scheduling.allocator import MAX_DEVICES, Usage
+from vgpu_kube.scheduling.capacity import consumption
+from vgpu_kube.scheduling.claims import Request
+from vgpu_kube.scheduling.devices import Device
+from vgpu_kube.scheduling.nodes import untolerated
+from vgpu_kubectl.documents import gpu_number
+from vgpu_kubectl.why.placement import Placement, allocations_on
+from vgpu_kubectl.why.snapshot import Node
+from vgpu_state import driver
 
-_MOST_NAMED = 5
+_MAX_NAMED = 5
+_ByNode = dict[Node, list[Device]]
 
 
-def explain_requests(requests: Sequence[Sequence[Asked]], gpus: Sequence[Gpu], classes: Classes = OURS) -> list[str]:
-    """A sentence for each request that no GPU can serve now, or one if each could be served alone. Empty if all fit."""
-    found = [sentence for alternatives in requests for sentence in _explain_one(alternatives, gpus, classes)]
-    judged = [request for request in requests if all(asked.kind in (Kind.SHARE, Kind.WHOLE) for asked in request)]
-    usable = by_node(gpu for gpu in gpus if not gpu.taints and not gpu.mig_devices)
-    if found or len(judged) < 2 or any(fit_together(judged, of_node) for of_node in usable.values()):
-        return found
-    wishes = "; ".join(f"{request[0].request}: {_times(request[0])}{request[0].words}" for request in judged)
+def explain_requests(placement: Placement) -> list[str]:
+    """A message for each request that fits on no eligible node, or one if the requests fit only separately."""
+    nodes = placement.eligible
+    by_dra = [
+        claim for name, claim in placement.extended.items() if not nodes or not all(node.allocatable.get(name) for node in nodes)
+    ]
+    requests = [request for claim in (*placement.claims, *by_dra) for request in claim]
+    unserved = [request for request in requests if not any(placement.fits_alone(one, node) for one in request for node in nodes)]
+    if unserved or len(requests) < 2 or any(placement.allocate(node) is not None for node in nodes):
+        return [message for request in unserved for one in request for message in _explain(one, placement)]
+    wishes = "; ".join(f"{request[0].asked.request}: {_wish(request[0].asked)}" for request in requests)
     return [
-        f"each request fits alone, but no node has room for all of them at once ({wishes}); request less, or split them across "
-        "pods"
+        f"each request fits alone, but no node has room for all of them at once{_under(placement.requests)} ({wishes}); "
+        "request less, or split them across pods"
     ]
 
 
-def explain_words(requests: Sequence[Sequence[Asked]], classes: Classes = OURS) -> list[str]:
-    """What is wrong with the requests on any cluster, for a user who may not see the GPUs."""
-    asked = [one for request in requests for one in request]
-    return [sentence for one in asked for sentence in (*_misspelt(one, classes), *explain_cores(one))]
+def explain_unavailable(placement: Placement) -> Iterator[str]:
+    """The matching devices that the scheduler skips because of a taint or an incomplete pool."""
+    tainted, incomplete = {}, set()
+    for request in placement.requests:
+        for device in (one for node in placement.eligible for one in request.select(node.devices)):
+            if taints := untolerated(device.taints, request.tolerations):
+                shown = (f"{one['key'].rpartition('/')[2]} {one.get('value', '')}".strip() for one in taints)
+                tainted[shown_place(device)] = ", ".join(shown)
+            if device.pool.missing_slices:
+                incomplete.add(device.node)
+    if tainted:
+        yield f"these GPUs are unschedulable: {listed([f'{place} ({why})' for place, why in tainted.items()], '; ')}"
+    if incomplete:
+        yield f"the ResourceSlices of {listed(sorted(incomplete))} are incomplete; if that lasts, run `kubectl vgpu doctor`"
 
 
-def explain_classic(pod: Object, cluster: Cluster) -> str | None:
-    """Why no node has as many `nvidia.com/gpu` as the pod asks for. None if one has, or if it asks for none."""
-    count = asked_classic(pod)
-    most = max(cluster.classic, key=lambda node: node.free, default=None)
-    if not count or (most is not None and most.free >= count):
-        return None
-    if most is None:
-        return f"it requests {count} {CLASSIC}, but no node has any: is device-plugin installed there, and the node labelled?"
-    users = ", ".join(sorted(most.pods)[:_MOST_NAMED])
-    taken = f"; the others belong to {users}" if users else ""
-    return (
-        f"it requests {count} {CLASSIC}, but the most that a node has free is {most.free} of {most.count}, on {most.node}{taken}"
-    )
+def explain_selectors(asked: Asked, devices: Sequence[Device]) -> list[str]:
+    """What the request's own selectors require, and none of our devices among these has."""
+    ours = [one for one in devices if one.id.driver == driver.NAME]
+    values: defaultdict[str, set[str]] = defaultdict(set)
+    for domain, attributes in (pair for one in ours for pair in one.known.fields["attributes"].items()):
+        for name, value in attributes.items():
+            values[name if domain == driver.NAME else f"{domain}/{name}"].add(shown_value(value))
+    return [
+        f"request {asked.request}: {message}"
+        for selector in (asked.selectors if ours else ())
+        for message in explain_selector(selector, values, largest_bytes=max(map(_memory_bytes, ours)))
+    ]
 
 
-def _explain_one(alternatives: Sequence[Asked], gpus: Sequence[Gpu], classes: Classes) -> list[str]:
-    """Why none of the alternatives can be served. Empty if one can."""
-    found = []
-    for asked in alternatives:
-        sentences = list(_explain(asked, gpus, classes))
-        if not sentences:
-            return []
-        found += sentences
-    return found
+def shown_place(device: Device) -> str:
+    number = gpu_number(device.id.device) if device.id.driver == driver.NAME else None
+    return f"{device.node}, device {device.id.device}" if number is None else f"{device.node}, GPU {number}"
 
 
-def _explain(asked: Asked, gpus: Sequence[Gpu], classes: Classes) -> Iterator[str]:
+def listed(names: Sequence[str], separator: str = ", ") -> str:
+    return separator.join(names[:_MAX_NAMED]) + (f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else "")
+
+
+def _explain(request: Request, placement: Placement) -> list[str]:
+    asked, who = request.asked, f"request {request.asked.request}"
+    everywhere = [one for node in placement.nodes for one in node.devices]
+    of_class = [
+        one for one in everywhere if evaluate(placement.snapshot.classes.selectors[asked.device_class], one.known) is True
+    ]
+    if misspelt := list(explain_capacities(asked)):
+        return misspelt
+    if not of_class:
+        return [_explain_unpublished(asked, everywhere)]
+    if not (anywhere := request.select(of_class)):
+        return explain_selectors(asked, of_class) or [f"{who}: no device of class {asked.device_class} matches its selectors"]
+    matching = {node: some for node in placement.eligible if (some := request.select(node.devices))}
+    if not matching:
+        closed = [f"{node.name}: {why}" for node, why in placement.excluded.items() if request.select(node.devices)]
+        return [f"{who} matches devices only on nodes that the pod cannot use ({listed(closed, '; ')})"]
+    devices = [one for some in matching.values() for one in some]
+    alike = sum(one.id.driver == driver.NAME and one.known.attribute("type") == asked.kind for one in everywhere)
+    if len(anywhere) < alike:
+        models = sorted({str(one.known.attribute("profile") or one.known.attribute("productName")) for one in devices})
+        who += f", whose selectors match {len(devices)} of the GPUs ({listed(models)}),"
+    never = _explain_never(asked, matching, placement, ", of those that it can use" if len(devices) < alike else "")
+    return never or [f"{who} needs {_wish(asked)}{_shortage(request, matching, placement)}"]
+
+
+def _explain_unpublished(asked: Asked, devices: Sequence[Device]) -> str:
     who = f"request {asked.request}"
-    if wrong := list(_misspelt(asked, classes)):
-        yield from wrong
-    elif asked.kind is Kind.MIG:
-        yield from _explain_mig(asked, gpus, who)
-    elif asked.kind not in (Kind.OTHER, Kind.HOTPLUG):
-        undivided = selected_gpus(asked, [gpu for gpu in gpus if not gpu.mig_devices])
-        if len(undivided) < sum(not gpu.mig_devices for gpu in gpus):
-            who += f", whose selectors match {len(undivided)} of the GPUs,"
-        if asked.kind is Kind.SHARE and undivided and all(gpu.uuid and not gpu.memory_bytes for gpu in undivided):
-            yield (
-                f"{who} needs a share, and GPUs with unified memory ({undivided[0].model}) have none; use the device class "
-                "gpu-manager, or time-slicing"
-            )
-        elif undivided:
-            yield from _never(asked, undivided) or _now(asked, undivided, who)
-        else:
-            yield f"{who} needs {asked.words}, but no node publishes any: run `kubectl vgpu doctor`"
+    whole = [one for one in devices if one.id.driver == driver.NAME and one.known.attribute("type") == Kind.WHOLE]
+    if asked.kind is Kind.SHARE and whole and not any(map(_memory_bytes, whole)):
+        return (
+            f"{who} needs a share, and GPUs with unified memory ({whole[0].known.attribute('productName')}) have none; use the "
+            "device class gpu-manager, or time-slicing"
+        )
+    hints = {Kind.MIG: "; create some with nvidia-smi or NVIDIA's MIG manager", Kind.OTHER: ""}
+    return f"{who} needs {_wish(asked)}, but no node publishes any{hints.get(asked.kind, ': run `kubectl vgpu doctor`')}"
 
 
-def _misspelt(asked: Asked, classes: Classes) -> Iterator[str]:
-    if classes.is_complete:
-        yield from explain_class(asked, classes.kinds)
-    elif asked.device_class not in classes.kinds and get_close_matches(asked.device_class, classes.kinds):
-        usual = ", ".join(sorted(classes.kinds))
-        yield f"request {asked.request} names the device class {asked.device_class}; the usual ones are {usual}"
-    yield from explain_capacities(asked)
-
-
-def _explain_mig(asked: Asked, gpus: Sequence[Gpu], who: str) -> Iterator[str]:
-    offered = sum(gpu.mig_devices for gpu in gpus)
-    taken = sum(not holder.has_admin_access for gpu in gpus if gpu.mig_devices for holder in gpu.holders)
-    if not offered:
-        yield f"{who} needs a MIG device, but no node publishes any; create some with nvidia-smi or NVIDIA's MIG manager"
-    elif taken >= offered and not asked.has_admin_access:
-        yield f"{who} needs a MIG device, but all {offered} are allocated"
-
-
-def _never(asked: Asked, gpus: Sequence[Gpu]) -> list[str]:
-    """Why no GPU of this cluster can ever serve the request."""
-    largest = max(gpus, key=lambda gpu: gpu.memory_bytes)
-    most = Most(
-        memory_bytes=largest.memory_bytes,
-        place=f"{largest.node}, GPU {largest.number}",
-        cores_percent=max(min(gpu.cores_percent, WHOLE_PERCENT) for gpu in gpus),
-        gpus_of_a_node=max(len(of_node) for of_node in by_node(gpus).values()),
-    )
-    return list(explain_never(asked, most))
-
-
-def _now(asked: Asked, gpus: Sequence[Gpu], who: str) -> list[str]:
-    """Why no GPU can serve the request at the moment."""
-    usable = [gpu for gpu in gpus if not gpu.taints]
-    nodes = by_node(usable)
-    rooms = [room(asked, of_node) - (asked.count or len(of_node)) for of_node in nodes.values()]
-    if max(rooms, default=-1) >= 0:
+def _explain_never(asked: Asked, matching: _ByNode, placement: Placement, scope: str) -> list[str]:
+    if asked.count > MAX_DEVICES:
+        return [f"request {asked.request} needs {asked.count} devices, but a claim can have at most {MAX_DEVICES}"]
+    if asked.kind not in (Kind.SHARE, Kind.WHOLE):
         return []
-    found = []
+    devices = [one for some in matching.values() for one in some]
+    largest = max(devices, key=_memory_bytes)
+    cores = (int(one.capacities["cores"].maximum) for one in devices if "cores" in one.capacities)
+    most = Most(
+        memory_bytes=_memory_bytes(largest),
+        place=shown_place(largest) + scope,
+        cores_percent=max(cores, default=WHOLE_PERCENT),
+        gpus_of_a_node=max(map(len, matching.values())),
+        scope=scope,
+    )
+    return list(explain_never(replace(asked, is_distinct=asked.is_distinct or not placement.snapshot.repeats_devices), most))
+
+
+def _shortage(request: Request, matching: _ByNode, placement: Placement) -> str:
+    """The rest of a message that begins with what the request needs."""
+    asked = request.asked
+    large = [
+        (node, one)
+        for node, some in matching.items()
+        for one in some
+        if consumption(request.capacity, one.capacities) is not None
+    ]
+    usable = [
+        (node, one) for node, one in large if not one.pool.missing_slices and not untolerated(one.taints, request.tolerations)
+    ]
+    if not large:
+        return f", but no such device has the requested capacity ({', '.join(request.capacity)})"
     if not usable:
-        found.append(f"{who} needs {asked.words}, but no GPU is schedulable")
-    elif not asked.count:
-        found.append(
-            f"{who} needs all GPUs of a node (allocationMode: All), but every node has a GPU that is at least partly allocated"
+        return ", but no GPU that could serve it is schedulable"
+    if request.constraints and any(placement.fits_alone(replace(request, constraints=()), node) for node in matching):
+        return f", but no node has that free{_under([request])}"
+    if not asked.count:
+        return " on every matching device of a node (allocationMode: All), but each node has one that is unavailable"
+    if asked.count > 1:
+        fewer = (replace(request, asked=replace(asked, count=count)) for count in range(asked.count - 1, 0, -1))
+        most = next((one.asked.count for one in fewer if any(placement.fits_alone(one, node) for node in matching)), 0)
+        return f" on one node, but at most {most} are free there"
+    if not all(one.is_shared and one.capacities.keys() == set(CAPACITIES) for _, one in usable):
+        return (
+            f", but all {len(usable)} are in use" if usable[1:] else f", but the only one is in use ({shown_place(usable[0][1])})"
         )
-    elif asked.count > 1:
-        most = max(room(asked, of_node) for of_node in nodes.values())
-        found.append(f"{who} needs {_times(asked)}{asked.words} on one node, but at most {most} are free there")
-    else:
-        freest = max(usable, key=lambda gpu: (gpu.free_bytes, gpu.free_percent))
-        found.append(
-            f"{who} needs {asked.words}; the least allocated GPU has {shown_gib(freest.free_bytes)} and {freest.free_percent} % "
-            f"left ({freest.node}, GPU {freest.number}){_cheapest_way(asked, usable)}"
-        )
-    if ill := [f"{gpu.node}, GPU {gpu.number} ({', '.join(gpu.taints)})" for gpu in gpus if gpu.taints]:
-        found.append(f"these GPUs are unschedulable: {'; '.join(ill[:_MOST_NAMED])}")
-    return found
+    usages = {node: Usage(allocations_on(node)) for node in matching}
+    (memory, cores), device = max(((_free(one, usages[node]), one) for node, one in usable), key=lambda pair: pair[0])
+    return f"; the least allocated GPU has {shown_gib(memory)} and {cores} % left ({shown_place(device)})"
 
 
-def _times(asked: Asked) -> str:
-    return f"{asked.count} times " if asked.count > 1 else ""
+def _free(device: Device, usage: Usage) -> tuple[int, int]:
+    return usage.available(device, "memory"), usage.available(device, "cores")
 
 
-def _cheapest_way(asked: Asked, gpus: Sequence[Gpu]) -> str:
-    """Which pods would have to go, on the GPU where they are the fewest."""
-    ways = [(gpu, _in_the_way(asked, gpu)) for gpu in gpus if fits(asked, replace(gpu, holders=()))]
-    if not ways:
-        return ""
-    gpu, holders = min(ways, key=lambda way: len(way[1]))
-    names = [name for holder in holders for name in holder.names]
-    return f"; it would fit on {gpu.node}, GPU {gpu.number}, without {', '.join(names[:_MOST_NAMED])}" if names else ""
+def _memory_bytes(device: Device) -> int:
+    return int(device.capacities["memory"].maximum) if "memory" in device.capacities else 0
 
 
-def _in_the_way(asked: Asked, gpu: Gpu) -> list[Holder]:
-    """Some holders without which the request fits: the largest first, and none that could stay."""
-    gone: list[Holder] = []
-    for holder in sorted(gpu.holders, key=lambda one: (one.memory_bytes, one.cores_percent), reverse=True):
-        if fits(asked, _without(gpu, gone)):
-            break
-        gone.append(holder)
-    for holder in tuple(gone):  # one at a time: two holders that could each stay may not both fit
-        others = [other for other in gone if other is not holder]
-        if fits(asked, _without(gpu, others)):
-            gone = others
-    return gone
+def _wish(asked: Asked) -> str:
+    words = {Kind.SHARE: asked.words, Kind.WHOLE: asked.words, Kind.MIG: "a MIG device"}
+    return (f"{asked.count} times " if asked.count > 1 else "") + words.get(asked.kind, f"a device of class {asked.device_class}")
 
 
-def _without(gpu: Gpu, gone: Sequence[Holder]) -> Gpu:
-    return replace(gpu, holders=tuple(one for one in gpu.holders if one not in gone))
+def _under(requests: Sequence[Request]) -> str:
+    constraints = (one for request in requests for one in request.constraints)
+    names = sorted({f"{'distinct' if one.is_distinct else 'match'}Attribute {one.attribute}" for one in constraints})
+    return f" under the constraint {' and '.join(names)}" if names else ""

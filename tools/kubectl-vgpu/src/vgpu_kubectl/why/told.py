@@ -39,6 +39,12 @@ def latest_warnings(events: Iterable[Object]) -> list[str]:
     return [f"{event.get('reason')}: {(event.get('message') or '').strip()}" for event in last]
 
 
+def scheduling_condition(pod: Object) -> Object | None:
+    """The condition PodScheduled, if a scheduler has set it. SchedulingGated comes from the API server, and outlasts the gate."""
+    conditions = (pod.get("status") or {}).get("conditions") or ()
+    return next((one for one in conditions if one["type"] == "PodScheduled" and one.get("reason") != "SchedulingGated"), None)
+
+
 def meanings(sentences: Iterable[str]) -> list[str]:
     """What known words in these sentences mean, each once."""
     said = "\n".join(sentences)

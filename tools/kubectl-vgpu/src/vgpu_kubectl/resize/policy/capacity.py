@@ -3,12 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 
-from vgpu_kubectl.cluster import WHOLE_PERCENT, Gpu, Object
+from vgpu_kube.cel.matching import evaluate
+from vgpu_kube.scheduling.allocator import Usage
+from vgpu_kube.scheduling.claims import Allocation, read_allocations
+from vgpu_kube.scheduling.devices import Device
+from vgpu_kube.scheduling.nodes import untolerated
+from vgpu_kubectl.cluster import WHOLE_PERCENT, Object
+from vgpu_kubectl.documents import gpu_number
 from vgpu_kubectl.errors import Rejected
 from vgpu_kubectl.resize.policy.size import MINIMUM, Size
 from vgpu_kubectl.resize.policy.steps import smaller_sizes
 from vgpu_kubectl.resize.policy.target import Share
+from vgpu_kubectl.transport.text import parse_items
+from vgpu_kubectl.why.requests import Classes
 from vgpu_state import driver
 
 Free = Mapping[int, Size]
@@ -16,6 +25,13 @@ Free = Mapping[int, Size]
 
 _MAX_SIZES = 8
 _ASK = "try a smaller size, or ask an administrator to look up the free capacity and taints with `kubectl vgpu top`"
+
+
+@dataclass(frozen=True, slots=True)
+class Unavailable(Size):
+    """No capacity, for another reason than allocations."""
+
+    reason: str = ""
 
 
 def check_supported(node: str, slices: Iterable[Object]) -> None:
@@ -32,16 +48,28 @@ def unsupported(node: str) -> Rejected:
     )
 
 
-def read_free(node: str, slices: Iterable[Object], gpus: Iterable[Gpu]) -> Free:
-    names = {one["name"] for one in _share_devices(slices)}
-    shared = [one for one in gpus if one.node == node and f"vgpu-{one.number}" in names]
-    return {one.number: Size(one.free_bytes, one.free_percent) for one in shared}
+def allocations_in(node: str, page: bytes) -> list[Allocation]:
+    """What a page of ResourceClaims holds on the node."""
+    claims = parse_items(page) if f'"{node}"'.encode() in page else ()
+    return [one for claim in claims for one in read_allocations(claim) if one.device.pool == node]
+
+
+def read_free(shares: Iterable[Share], devices: Iterable[Device], usage: Usage, classes: Classes) -> Free:
+    """What the scheduler can allocate to an extension, which has the class and tolerations of the target's request."""
+    requests = {one.gpu: one.request for one in shares}
+    return {
+        number: _free(one, requests.get(number, {}), usage, classes)
+        for one in devices
+        if one.id.driver == driver.NAME and one.is_shared and (number := gpu_number(one.id.device)) is not None
+    }
 
 
 def no_room_to_resize(share: Share, needed: Size, free: Size | None) -> str:
     """`free` is None if only the scheduler knows it."""
     parts = [f"no room on GPU {share.gpu} for an extension of {needed}"]
-    if share.own.cores_percent >= WHOLE_PERCENT and not (free and free.cores_percent):
+    if isinstance(free, Unavailable):
+        parts.append(free.reason)
+    elif share.own.cores_percent >= WHOLE_PERCENT and not (free and free.cores_percent):
         parts.append("the pod's own claim has all 100 cores, so recreate the pod with fewer `cores`")
     elif free is None:
         parts.append(_ASK)
@@ -61,7 +89,17 @@ def no_room_to_attach(node: str, gpu: int | None, needed: Size, free: Free | Non
     if free is None:
         return f"{problem}; {_ASK}"
     sizes = [f"{Share(gpu=number).limit_with([one])} on GPU {number}" for number, one in free.items() if MINIMUM.fits_in(one)]
+    problem += "".join(f"; GPU {number}: {one.reason}" for number, one in free.items() if isinstance(one, Unavailable))
     return f"{problem}; the largest sizes that fit: {', '.join(sizes) or 'none'}"
+
+
+def _free(device: Device, request: Object, usage: Usage, classes: Classes) -> Size:
+    device_class = request.get("deviceClassName", "vgpu-manager")
+    if taints := untolerated(device.taints, request.get("tolerations") or ()):
+        return Unavailable(0, 0, f"it has the taint {taints[0]['key']}")
+    if evaluate(classes.selectors.get(device_class, ()), device.known) is False:
+        return Unavailable(0, 0, f"the device class {device_class} does not select it")
+    return Size(usage.available(device, "memory"), usage.available(device, "cores"))
 
 
 def _share_devices(slices: Iterable[Object]) -> Sequence[Object]:

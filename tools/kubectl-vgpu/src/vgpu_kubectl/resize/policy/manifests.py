@@ -6,17 +6,16 @@ from collections.abc import Sequence
 from functools import partial
 
 from vgpu_kube import extension
+from vgpu_kube.cel.matching import minor_selector
 from vgpu_kube.quantity import parse_exactly
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.resize.policy.plan import Addition
 from vgpu_kubectl.resize.policy.size import memory_quantity
 from vgpu_kubectl.resize.policy.target import Target, containers_of
-from vgpu_state import driver
 
 _ENTRY = "extension"
 _LABELS = {"app.kubernetes.io/name": "vgpu-extension"}
 _INHERITED = ("tolerations", "priorityClassName", "schedulerName", "imagePullSecrets")
-_MINOR = f"device.attributes['{driver.NAME}'].minor"
 _MAX_NAME = 63
 _NOBODY = 65534
 
@@ -30,11 +29,11 @@ def plan_claim(name: str, target: Target, addition: Addition) -> Object:
     """Selects the GPU by number, because its UUID is only in ResourceSlices, which most users cannot read."""
     own = next((one.request for one in target.shares if one.gpu == addition.gpu), {})
     amounts = {"memory": memory_quantity(addition.size.memory_bytes), "cores": str(addition.size.cores_percent)}
-    terms = [f"!= {one.gpu}" for one in target.shares] if addition.gpu is None else [f"== {addition.gpu}"]
+    terms = [("!=", one.gpu) for one in target.shares] if addition.gpu is None else [("==", addition.gpu)]
     request = {
         "deviceClassName": own.get("deviceClassName", "vgpu-manager"),
         "capacity": {"requests": amounts},
-        "selectors": [{"cel": {"expression": f"{_MINOR} {term}"}} for term in terms],
+        "selectors": [{"cel": {"expression": minor_selector(*term)}} for term in terms],
         "tolerations": own.get("tolerations"),
     }
     requests = [{"name": _ENTRY, "exactly": {key: value for key, value in request.items() if value}}]

@@ -1,0 +1,189 @@
+"""`kubectl vgpu why` agrees with the real scheduler, and following its advice gets the pod scheduled.
+
+The nodes are Node objects without a kubelet. VGPU_ORACLE_SEEDS=N runs N random clusters.
+
+A pod has a scheduling gate while `why` runs, and the scheduler itself makes every allocation. So its caches can lag only in
+ways that delay a pod, and never in ways that admit one.
+"""
+
+from __future__ import annotations
+
+import os
+from argparse import Namespace
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from itertools import count
+from random import Random
+
+import pytest
+
+from vgpu_kubectl.api import Api, open_api
+from vgpu_kubectl.commands.why import why
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_testkit.kubectl.documents import CLASSES
+from vgpu_testkit.kubectl.random_workloads import random_node, random_pod, random_slices
+from vgpu_testkit.kubectl.scheduling import claim_for, l4, pod_for, published, share
+from vgpu_testkit.messages import Mentions
+
+_NAME = "why-oracle"
+_DRA = "/apis/resource.k8s.io/v1"
+_PODS = f"/api/v1/namespaces/{_NAME}/pods"
+_CLAIMS = f"{_DRA}/namespaces/{_NAME}/resourceclaims"
+_APPS = f"/apis/apps/v1/namespaces/{_NAME}"
+_NO_KUBELET = [{"key": f"node.kubernetes.io/{key}", "operator": "Exists"} for key in ("not-ready", "unreachable")]
+_PODS_PER_SEED = 14
+_TIMEOUT_S = 120
+
+
+class _Oracle:
+    """The nodes and pods of one test."""
+
+    def __init__(self, cluster: Cluster, plugin: Api, stack: ExitStack) -> None:
+        self.api, self._plugin, self._stack = cluster.api, plugin, stack
+        self._nodes: list[str] = []
+        self._retries = count()
+
+    def create(self, path: str, document: Object) -> Object:
+        made = self.api.create(path, document)
+        self._stack.callback(self.api.delete, f"{path}/{made['metadata']['name']}")
+        return made
+
+    def add_node(self, node: Object, slices: Callable[[Object], list[Object]]) -> None:
+        self._nodes.append(node["metadata"]["name"])
+        node["metadata"].setdefault("labels", {})[_NAME] = self._nodes[0]
+        for one in slices(self.create("/api/v1/nodes", node)):
+            self.create(f"{_DRA}/resourceslices", one)
+
+    def confined(self, spec: Object) -> Object:
+        """The pod spec for this test's nodes only. Without a grace period, a deletion needs no kubelet."""
+        return spec | {
+            "nodeSelector": spec.get("nodeSelector", {}) | {_NAME: self._nodes[0]},
+            "tolerations": [*spec.get("tolerations", ()), *_NO_KUBELET],
+            "terminationGracePeriodSeconds": 0,
+        }
+
+    def why(self, pod: str) -> Object:
+        return dict(why(Namespace(pod=pod), self._plugin).document)
+
+    def compare(self, pod: Object, claims: list[Object]) -> str:
+        """Asserts that the scheduler does what `why` predicts, and returns which prediction that was."""
+        name = pod["metadata"]["name"]
+        for one in claims:
+            self.api.create(_CLAIMS, one | {"metadata": {"name": one["metadata"]["name"]}})
+        gated = self.confined(pod["spec"]) | {"schedulingGates": [{"name": _NAME}]}
+        self.api.create(_PODS, {"metadata": {"name": name}, "spec": gated})
+        said = self.why(name)
+        print(name, pod["spec"], claims, said, sep="\n  ")
+        if said["fits"] is None:
+            assert said["reasons"][1:] == [Mentions("allocationMode All", "constraint")]
+            self.delete(name)
+            return "undecided"
+        self.api.patch(f"{_PODS}/{name}", {"spec": {"schedulingGates": None}})
+        if not said["fits"]:
+            tried = self.api.wait_for(f"{_PODS}/{name}", _was_tried, timeout_s=_TIMEOUT_S)
+            assert "nodeName" not in tried["spec"]
+            assert said["reasons"][1:]
+            if not said["fits_without"]:
+                self.delete(name)
+                return "cannot fit"
+            self.delete(*(one.removeprefix(f"{_NAME}/") for one in said["fits_without"]))
+        self.wait_scheduled(name)
+        return "fits" if said["fits"] else "fits after the advice"
+
+    def delete(self, *pods: str) -> None:
+        """Returns when their claims are deallocated."""
+        for name in pods:
+            self.api.delete(f"{_PODS}/{name}", grace_s=0)
+
+        def is_released(claim: Object) -> bool:
+            users = {one["name"] for one in claim["status"].get("reservedFor", ())}
+            return "allocation" not in claim["status"] or bool(users.difference(pods))
+
+        self.api.wait_for(_CLAIMS, lambda found: all(map(is_released, found["items"])), timeout_s=_TIMEOUT_S)
+
+    def wait_scheduled(self, name: str) -> None:
+        def is_scheduled(pod: Object) -> bool:
+            if "nodeName" not in pod["spec"] and _was_tried(pod):
+                # The last attempt may have used a stale cache. A node's label change makes the scheduler retry.
+                self.api.patch(f"/api/v1/nodes/{self._nodes[0]}", {"metadata": {"labels": {"retry": str(next(self._retries))}}})
+            return "nodeName" in pod["spec"]
+
+        self.api.wait_for(f"{_PODS}/{name}", is_scheduled, timeout_s=_TIMEOUT_S)
+
+    def tried_pod(self, label: str) -> str:
+        """The name of the pod with this label, once the scheduler has tried to place it with its claim."""
+
+        def is_there(found: Object) -> bool:
+            return any(_was_tried(one) and one["status"].get("resourceClaimStatuses") for one in found["items"])
+
+        (pod,) = self.api.wait_for(f"{_PODS}?labelSelector={label}", is_there, timeout_s=_TIMEOUT_S)["items"]
+        return str(pod["metadata"]["name"])
+
+
+def _was_tried(pod: Object) -> bool:
+    return any(
+        one["type"] == "PodScheduled" and one.get("reason") != "SchedulingGated" for one in pod["status"].get("conditions", ())
+    )
+
+
+@pytest.fixture(scope="module")
+def prepared(running_cluster: Cluster) -> Iterator[None]:
+    api, path = running_cluster.api, f"/api/v1/namespaces/{_NAME}"
+    with ExitStack() as stack:
+        for one in CLASSES:
+            if not api.exists(known := f"{_DRA}/deviceclasses/{one['metadata']['name']}"):
+                api.create(f"{_DRA}/deviceclasses", one)
+                stack.callback(api.delete, known)
+        api.create("/api/v1/namespaces", {"metadata": {"name": _NAME, "labels": {"resource.kubernetes.io/admin-access": "true"}}})
+        yield
+        api.delete(path)
+        api.wait_for(
+            f"/api/v1/namespaces?fieldSelector=metadata.name={_NAME}", lambda found: not found["items"], timeout_s=_TIMEOUT_S
+        )
+
+
+@pytest.fixture
+def oracle(prepared: None, cluster: Cluster) -> Iterator[_Oracle]:
+    cluster.api.wait_for(f"/api/v1/namespaces/{_NAME}/serviceaccounts/default", bool, timeout_s=_TIMEOUT_S)
+    flags = [f"--kubeconfig={cluster.admin_kubeconfig}"]
+    with open_api(flags, namespace=_NAME, program=str(cluster.kubectl)) as plugin, ExitStack() as stack:
+        stack.callback(cluster.api.delete, _CLAIMS)
+        stack.callback(cluster.api.delete, _PODS, grace_s=0)
+        yield _Oracle(cluster, plugin, stack)
+
+
+@pytest.mark.parametrize("seed", range(int(os.environ.get("VGPU_ORACLE_SEEDS", "3"))))
+def test_why_predicts_the_scheduler(oracle: _Oracle, seed: int) -> None:
+    random = Random(seed)
+    for number in range(random.randint(1, 3)):
+        oracle.add_node(random_node(random, f"{_NAME}-{seed}-{number}"), lambda node: random_slices(random, node))
+
+    outcomes = Counter(oracle.compare(*random_pod(random, f"pod-{seed}-{number}")) for number in range(_PODS_PER_SEED))
+
+    print("outcomes:", dict(outcomes))
+    assert outcomes["undecided"] < _PODS_PER_SEED / 2
+
+
+def test_rolling_update_continues_after_the_advice(oracle: _Oracle) -> None:
+    node = {"metadata": {"name": f"{_NAME}-rollout"}, "status": {"capacity": {"pods": "10"}}}
+    oracle.add_node(node, lambda made: published(f"{_NAME}-rollout", l4(0), l4(1), uid=made["metadata"]["uid"]))
+    large = claim_for(share(20, 10))
+    assert oracle.compare(pod_for("bystander", large), [large]) == "fits"
+    oracle.create(
+        f"{_DRA}/namespaces/{_NAME}/resourceclaimtemplates", {"metadata": {"name": "web"}, "spec": {"spec": large["spec"]}}
+    )
+    spec = pod_for("web", resourceClaims=[{"name": "gpu", "resourceClaimTemplateName": "web"}])["spec"]
+    template = {"metadata": {"labels": {"app": "web", "version": "1"}}, "spec": oracle.confined(spec)}
+    deployment = {"selector": {"matchLabels": {"app": "web"}}, "template": template}
+    oracle.create(f"{_APPS}/deployments", {"metadata": {"name": "web"}, "spec": deployment})
+    oracle.wait_scheduled(old := oracle.tried_pod("version=1"))
+    oracle.api.patch(f"{_APPS}/deployments/web", {"spec": {"template": {"metadata": {"labels": {"version": "2"}}}}})
+
+    said = oracle.why(new := oracle.tried_pod("version=2"))
+
+    assert said["fits_without"] == (f"{_NAME}/{old}",)
+    assert said["reasons"][1] == Mentions(f"Deployment {_NAME}/web", old, "maxSurge: 0 and maxUnavailable: 1")
+    oracle.api.patch(f"{_APPS}/deployments/web", {"spec": {"strategy": {"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}}}})
+    oracle.wait_scheduled(new)

@@ -1,0 +1,90 @@
+"""Nodes, pods and claims for tests of `why`. The ResourceSlices come from dra-plugin's own code."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from vgpu_dra.rules import OfferRules
+from vgpu_dra.slices.policy import devices, pool
+from vgpu_dra.slices.policy.features import Features
+from vgpu_dra.slices.policy.slice_documents import CreateSlice
+from vgpu_gpus.health.taints import Taint, TaintEffect
+from vgpu_gpus.inventory import Gpu
+from vgpu_kube.scheduling.devices import read_devices
+from vgpu_kubectl.why.pending import Verdict, judge_pending
+from vgpu_kubectl.why.requests import read_classes
+from vgpu_kubectl.why.snapshot import Snapshot, read_nodes
+from vgpu_state.ids import MigUuid, NodeName
+from vgpu_testkit.dra.values import INVENTORY, MIB, MIG, h100
+from vgpu_testkit.kubectl.documents import CLASSES, Object
+
+ATTRIBUTES = "device.attributes['manager.nvidia.com']"
+XID = Taint(key="manager.nvidia.com/xid", value="79", effect=TaintEffect.NO_SCHEDULE)
+_FEATURES = Features(has_counters=True, has_taints=True, has_informing_taints=True)
+
+
+def l4(index: int) -> Gpu:
+    gpu = h100(index)
+    return replace(gpu, name="NVIDIA L4", memory_bytes=23034 * MIB, traits=replace(gpu.traits, compute_capability=(8, 9)))
+
+
+def with_mig(index: int) -> Gpu:
+    """An H100 with a 1g.10gb and a 3g.40gb."""
+    large = replace(MIG, profile="3g.40gb", profile_id=9, start=4, size=4, memory_bytes=40192 * MIB)
+    migs = tuple(replace(one, uuid=MigUuid(f"{one.uuid[:-2]}{index}{one.start}")) for one in (MIG, large))
+    return replace(h100(index), is_mig=True, mig_devices=migs)
+
+
+def published(node: str, *gpus: Gpu, tainted: Sequence[Gpu] = (), rules: OfferRules | None = None, uid: str = "") -> list[Object]:
+    """The ResourceSlices of a node."""
+    taints: Any = {one.uuid: (XID,) for one in tainted}
+    offer = devices.offer(replace(INVENTORY, gpus=gpus), rules=rules or OfferRules(), features=_FEATURES, taints=taints)
+    owner = pool.PoolOwner(node=NodeName(node), node_uid=uid)
+    plan = pool.plan_pool(pool.contents(offer.gpus, offer.counter_sets), stored=(), owner=owner)
+    return [dict(one.document) for one in plan.writes if isinstance(one, CreateSlice)]
+
+
+def request(device_class: str, *selectors: str, **fields: Any) -> Object:
+    return {"deviceClassName": device_class, "selectors": [{"cel": {"expression": one}} for one in selectors], **fields}
+
+
+def share(gib: int, cores: int, *selectors: str, **fields: Any) -> Object:
+    return request("vgpu-manager", *selectors, capacity={"requests": {"memory": f"{gib}Gi", "cores": str(cores)}}, **fields)
+
+
+def claim_for(*requests: Object | list[Object], constraints: Sequence[Object] = (), name: str = "waiting") -> Object:
+    """An unallocated claim with the requests r0, r1 and so on. A list stands for firstAvailable."""
+    entries = [
+        {"name": f"r{number}", "exactly": one}
+        if isinstance(one, dict)
+        else {"name": f"r{number}", "firstAvailable": [{"name": f"s{place}", **sub} for place, sub in enumerate(one)]}
+        for number, one in enumerate(requests)
+    ]
+    spec = {"devices": {"requests": entries, "constraints": list(constraints)}}
+    return {"metadata": {"namespace": "default", "name": name}, "spec": spec}
+
+
+def pod_for(name: str, *claims: Object, limits: Object | None = None, **spec: Any) -> Object:
+    entries = [{"name": f"c{number}", "resourceClaimName": one["metadata"]["name"]} for number, one in enumerate(claims)]
+    container = {"name": "main", "image": "none", "resources": {"limits": limits or {}}}
+    return {
+        "metadata": {"namespace": "default", "name": name},
+        "spec": {"containers": [container], "resourceClaims": entries, **spec},
+    }
+
+
+def snapshot_of(
+    slices: Sequence[Object],
+    claims: Sequence[Object] = (),
+    nodes: Sequence[Object] = (),
+    pods: Sequence[Object] = (),
+    **fields: Any,
+) -> Snapshot:
+    return Snapshot(nodes=read_nodes(read_devices(slices), claims, nodes, pods), **{"classes": read_classes(CLASSES), **fields})
+
+
+def verdict(snapshot: Snapshot, *claims: Object, **spec: Any) -> Verdict:
+    """The verdict on a new pod with these claims."""
+    return judge_pending(pod_for("new", *claims, **spec), claims, snapshot)

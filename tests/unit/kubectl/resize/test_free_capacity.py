@@ -1,0 +1,36 @@
+"""`resize` and `attach` offer only capacity that the scheduler would allocate."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from vgpu_kube.scheduling.allocator import Usage
+from vgpu_kube.scheduling.claims import read_allocations
+from vgpu_kube.scheduling.devices import read_devices
+from vgpu_kubectl.resize.policy.capacity import no_room_to_attach, no_room_to_resize, read_free
+from vgpu_kubectl.resize.policy.size import MINIMUM, Size
+from vgpu_kubectl.resize.policy.target import Share
+from vgpu_kubectl.why.requests import OURS
+from vgpu_testkit.kubectl.documents import claim
+from vgpu_testkit.kubectl.scheduling import ATTRIBUTES, l4, published
+from vgpu_testkit.messages import Mentions
+
+DEVICES = read_devices(published("node-a", *map(l4, range(4)), tainted=[l4(0)]))["node-a"]
+
+
+def test_attach_skips_gpus_that_are_tainted_deselected_or_allocated_whole() -> None:
+    classes = replace(OURS, selectors={"vgpu-manager": (f"{ATTRIBUTES}.minor < 3",)})
+
+    free = read_free((), DEVICES, Usage(read_allocations(claim("a", device="gpu-1"))), classes)
+
+    assert no_room_to_attach("node-a", None, Size(30 << 30, 1), free) == (
+        "no room on another GPU of node node-a for 30Gi and 1 core; GPU 0: it has the taint manager.nvidia.com/xid; GPU 3: the "
+        "device class vgpu-manager does not select it; the largest sizes that fit: 23034Mi and 100 cores on GPU 2"
+    )
+
+
+def test_share_of_a_tainted_gpu_grows_only_with_a_toleration() -> None:
+    plain, tolerant = Share(gpu=0), Share(gpu=0, request={"tolerations": [{"operator": "Exists"}]})
+
+    assert no_room_to_resize(plain, MINIMUM, read_free([plain], DEVICES, Usage(()), OURS)[0]) == Mentions("taint", "xid")
+    assert read_free([tolerant], DEVICES, Usage(()), OURS)[0] == Size(23034 << 20, 100)

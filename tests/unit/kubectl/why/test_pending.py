@@ -1,0 +1,188 @@
+"""Causes other than capacity, and the cases in which `why` gives no advice."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from vgpu_kubectl.why.pending import judge_pending
+from vgpu_kubectl.why.requests import read_classes
+from vgpu_testkit.kubectl.documents import Object, claim, device_class
+from vgpu_testkit.kubectl.scheduling import (
+    ATTRIBUTES,
+    claim_for,
+    l4,
+    pod_for,
+    published,
+    share,
+    snapshot_of,
+    verdict,
+)
+from vgpu_testkit.messages import Mentions
+
+WANTED = claim_for(share(20, 10))
+SLICES = published("node-a", l4(0), l4(1))
+HELD = [claim(name, name, device=f"vgpu-{gpu}", gib=20, cores=10) for gpu, name in enumerate(("other", "old"))]
+FULL = snapshot_of(SLICES, HELD)
+SHARED = "nvidia.com/gpu.shared"
+REQUIRED = {"requiredDuringSchedulingIgnoredDuringExecution": [{"labelSelector": {}}]}
+
+
+def of_workload(pod: Object, revision: str, kind: str = "ReplicaSet", name: str = "web") -> Object:
+    label, owner = ("pod-template-hash", f"{name}-{revision}") if kind == "ReplicaSet" else ("controller-revision-hash", name)
+    pod["metadata"] |= {"labels": {label: revision}, "ownerReferences": [{"kind": kind, "name": owner}]}
+    return pod
+
+
+def running(name: str, **spec: Any) -> Object:
+    return pod_for(name, nodeName="node-a", **spec)
+
+
+def node(allocatable: Object, **status: Object) -> Object:
+    return {"metadata": {"name": "node-a"}, "status": {"allocatable": allocatable, **status}}
+
+
+@pytest.mark.parametrize(
+    ("kind", "workload", "field"), [("ReplicaSet", "Deployment", "strategy"), ("DaemonSet", "DaemonSet", "updateStrategy")]
+)
+def test_rolling_update_waits_for_its_predecessor(kind: str, workload: str, field: str) -> None:
+    cluster = snapshot_of(SLICES, HELD, pods=[of_workload(running("old"), "1", kind)])
+
+    assert judge_pending(of_workload(pod_for("new", WANTED), "2", kind), [WANTED], cluster).reasons == [
+        Mentions("GPU 1, without default/old"),
+        f"the rolling update of {workload} default/web has no room for the new pod beside its predecessor default/old; set "
+        f"maxSurge: 0 and maxUnavailable: 1 in spec.{field}.rollingUpdate",
+    ]
+
+
+@pytest.mark.parametrize(("revision", "name"), [("2", "web"), ("1", "web-api")])
+def test_replica_or_other_deployment_is_not_a_predecessor(revision: str, name: str) -> None:
+    cluster = snapshot_of(SLICES, HELD, pods=[of_workload(running("old"), revision, name=name)])
+
+    assert judge_pending(of_workload(pod_for("new", WANTED), "2"), [WANTED], cluster).reasons == [Mentions("default/other")]
+
+
+def test_update_that_needs_the_room_of_two_predecessors_must_recreate() -> None:
+    pods = [of_workload(running(name, limits={SHARED: "1"}), "1") for name in "ab"]
+
+    found = judge_pending(
+        of_workload(pod_for("new", limits={SHARED: "2"}), "2"), [], snapshot_of([], [], [node({SHARED: "2"})], pods)
+    )
+
+    assert found.reasons[1] == Mentions("default/a, default/b", "Recreate")
+
+
+def test_terminating_holder_is_preferred() -> None:
+    old = running("old")
+    old["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+
+    assert verdict(snapshot_of(SLICES, HELD, pods=[old]), WANTED).reasons[1] == Mentions("terminating", "default/old")
+
+
+@pytest.mark.parametrize(
+    ("spec", "more"),
+    [
+        ({"priority": 9}, [Mentions("no preemption", "KEP-5690")]),
+        ({"priority": 5}, []),
+        ({"priority": 9, "preemptionPolicy": "Never"}, []),
+    ],
+)
+def test_higher_priority_does_not_preempt(spec: Object, more: list[str]) -> None:
+    cluster = snapshot_of(SLICES, HELD, pods=[running("old", priority=5), running("no-gpu")])
+
+    assert verdict(cluster, WANTED, **spec).reasons[1:] == more
+
+
+@pytest.mark.parametrize(("reasons", "is_absent"), [([], True), (["SchedulingGated"], True), (["Unschedulable"], False)])
+def test_other_scheduler_is_named(reasons: list[str], is_absent: bool) -> None:
+    status = {"conditions": [{"type": "PodScheduled", "reason": one} for one in reasons]}
+
+    found = judge_pending(pod_for("new", WANTED, schedulerName="volcano") | {"status": status}, [WANTED], snapshot_of(SLICES))
+
+    assert (found.fits, "volcano" in found.reasons[0], "no scheduler of that name" in found.reasons[0]) == (None, True, is_absent)
+
+
+@pytest.mark.parametrize(
+    ("resource", "nodes", "fact"),
+    [
+        ("nvidia.com/gpucores", [], "components/old-names"),
+        ("nvidia.com/vgpu-number", [], "components/old-names"),
+        ("nvidia.com/vgpu", [], "components/old-names"),
+        ("nvidia.com/gpu", [], "components/extended-resource"),
+        ("nvidia.com/gpu", [node({SHARED: "4"})], f"nodes advertise {SHARED}"),
+        ("nvidia.com/mig-2g.20gb", [node({"nvidia.com/mig-1g.10gb": "7"})], "nodes advertise nvidia.com/mig-1g.10gb"),
+        (SHARED, [node({SHARED: "0"}, capacity={SHARED: "4"})], "unhealthy"),
+    ],
+)
+def test_resource_that_nothing_serves_names_the_fix(resource: str, nodes: list[Object], fact: str) -> None:
+    assert verdict(snapshot_of(SLICES, nodes=nodes), limits={resource: "1"}).reasons == [Mentions(resource, fact)]
+
+
+@pytest.mark.parametrize("resource", ["nvidia.com/gpu", SHARED, "nvidia.com/mig-1g.10gb", "nvidia.com/mig-1g.10gb.shared"])
+def test_device_plugin_resource_names_its_holder_and_ignores_dra_on_that_node(resource: str) -> None:
+    classes = read_classes([device_class("whole", "gpu", extendedResourceName=resource)])
+    pods = [running("holder", limits={resource: "1"}), running("done", limits={resource: "1"}) | {"status": {"phase": "Failed"}}]
+
+    found = verdict(snapshot_of(SLICES, [], [node({resource: "1"})], pods, classes=classes), limits={resource: "1"}, priority=9)
+
+    assert (found.reasons, found.fits_without) == ([Mentions(resource, "0 of 1")], ("default/holder",))
+
+
+@pytest.mark.parametrize("claims", [[], HELD])
+def test_no_gpu_holder_is_blamed_on_a_node_without_enough_cpu(claims: list[Object]) -> None:
+    cluster = snapshot_of(SLICES, claims, [node({"cpu": "4"})], [running("build", limits={"cpu": "3500m"})])
+
+    found = verdict(cluster, WANTED, limits={"cpu": "1"})
+
+    assert (found.fits, found.fits_without, found.reasons[-1]) == (False, (), Mentions("node-a: cpu"))
+
+
+@pytest.mark.parametrize(
+    ("wanted", "fact"),
+    [
+        (share(20, 10, "ip('10.0.0.1').family() == 4"), "cannot evaluate the selectors"),
+        (share(20, 10, f"{ATTRIBUTES}.cudaComputeCapability >= '8.0'"), "cannot evaluate the selectors"),
+        (share(20, 10, f"{ATTRIBUTES}.driverVersion.isGreaterThan(semver('8.0'))"), "cannot evaluate the selectors"),
+        (share(20, 10, f"{ATTRIBUTES}.minor == 1 || {ATTRIBUTES}.profile == 'x'"), "`profile`"),
+        (share(20, 10, derivedAttributes=[{}]), "derivedAttributes"),
+    ],
+)
+def test_request_that_cannot_be_evaluated_gets_no_advice(wanted: Object, fact: str) -> None:
+    found = verdict(FULL, claim_for(wanted))
+
+    assert (found.fits, found.fits_without, found.reasons) == (None, (), [Mentions(fact)])
+
+
+@pytest.mark.parametrize(
+    ("cluster", "spec", "fact"),
+    [
+        (FULL, {"affinity": {"podAffinity": REQUIRED}}, "pod affinity"),
+        (FULL, {"topologySpreadConstraints": [{"whenUnsatisfiable": "DoNotSchedule"}]}, "topology spread"),
+        (FULL, {"volumes": [{"persistentVolumeClaim": {}}]}, "persistent volumes"),
+        (FULL, {"containers": [{"ports": [{"hostPort": 80}]}]}, "host ports"),
+        (snapshot_of(SLICES, HELD, pods=[running("shy", affinity={"podAntiAffinity": REQUIRED})]), {}, "other pods"),
+        (replace(FULL, hidden=frozenset({"resourceclaims"})), {}, "resourceclaims"),
+    ],
+)
+def test_rule_that_is_not_modeled_leaves_the_facts_without_advice(cluster: Any, spec: Object, fact: str) -> None:
+    found = verdict(cluster, WANTED, **spec)
+
+    assert (found.fits, found.fits_without) == (False, ())
+    assert found.reasons[1:] == [
+        "the matching GPUs are allocated to default/old, default/other",
+        Mentions("cannot evaluate", fact),
+    ]
+
+
+def test_pod_whose_claim_does_not_exist_yet_gets_no_advice() -> None:
+    pod = pod_for("new", resourceClaims=[{"name": "gpu", "resourceClaimTemplateName": "over-budget"}])
+
+    found = judge_pending(pod, [{"spec": WANTED["spec"]}], FULL)
+
+    assert (found.fits, found.fits_without) == (False, ())
+
+
+def test_pod_does_not_compete_with_its_own_new_allocation() -> None:
+    assert verdict(FULL, claim_for(share(20, 10), name="old")).reasons == [Mentions("just found room on node-a")]

@@ -1,0 +1,127 @@
+"""Why a pod has no node: the verdict of `kubectl vgpu why` and of the web page. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from vgpu_kube.pods.legacy_names import LEGACY_SCHEDULERS
+from vgpu_kube.requests.limits import explain_class
+from vgpu_kube.scheduling.allocator import Undecided
+from vgpu_kube.scheduling.claims import allocation_of
+from vgpu_kubectl.cluster import Object
+from vgpu_kubectl.pod_parts import claim_names
+from vgpu_kubectl.why import advice, resources, shares, unknowns
+from vgpu_kubectl.why.placement import Placement
+from vgpu_kubectl.why.snapshot import Snapshot, full_name
+from vgpu_kubectl.why.told import scheduling_condition
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Verdict:
+    """`fits` says whether a node has room, or is None if that is unknown. The pod would fit without those in `fits_without`."""
+
+    reasons: Sequence[str] = ()
+    fits: bool | None = None
+    fits_without: tuple[str, ...] = ()
+
+
+def judge_pending(pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> Verdict:
+    """`claims` are those of the pod that exist, and the specs of templates whose claims do not exist yet."""
+    if node := placed_meanwhile(pod, claims, snapshot):
+        return Verdict(reasons=[f"the scheduler has just found room on {node}"], fits=True)
+    placement = Placement(pod, claims, snapshot)
+    unchecked = unknowns.unchecked_rules(placement, pod)
+    live = {one["metadata"].get("name") for one in claims if one.get("metadata") and "deletionTimestamp" not in one["metadata"]}
+    has_claims = all(name and name in live for name in claim_names(pod).values())
+    try:
+        verdict = _judge_requests(placement, pod) or _judge_room(placement, pod, unchecked, can_advise=has_claims)
+    except Undecided as reason:
+        verdict = Verdict(reasons=[f"cannot predict the scheduler: {reason}"])
+    return replace(verdict, reasons=[*_explain_held_back(pod, claims), *verdict.reasons])
+
+
+def placed_meanwhile(pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> str | None:
+    """The snapshot is newer than the pod and its claims, so the pod could seem to compete with itself."""
+    name, waiting = full_name(pod), {full_name(one) for one in claims if not allocation_of(one)}
+    for node in snapshot.nodes:
+        if any(one.name == name for one in node.pods) or any(one.claim in waiting for one in node.holdings):
+            return node.name
+    return None
+
+
+def _explain_held_back(pod: Object, claims: Sequence[Object]) -> Iterator[str]:
+    """Why no scheduler looks for a node."""
+    gates, scheduler = pod["spec"].get("schedulingGates") or (), unknowns.scheduler_of(pod)
+    for one in gates:
+        yield f"it has the scheduling gate {one['name']}, which its controller must remove first"
+    if scheduler != unknowns.DEFAULT_SCHEDULER and not gates and scheduling_condition(pod) is None:
+        legacy = "; components/old-names does that for pods with legacy resource names" if scheduler in LEGACY_SCHEDULERS else ""
+        yield (
+            f"its schedulerName is {scheduler}, and no scheduler of that name has processed it; check that one is running, or "
+            f"recreate the pod without schedulerName{legacy}"
+        )
+    for metadata in (one.get("metadata") or {} for one in claims):
+        if "deletionTimestamp" in metadata:
+            yield f"its ResourceClaim {metadata['name']} is being deleted, so no further pod can use it"
+
+
+def _judge_requests(placement: Placement, pod: Object) -> Verdict | None:
+    """The verdict, if it does not depend on free capacity."""
+    classes, scheduler = placement.snapshot.classes, unknowns.scheduler_of(pod)
+    if not claim_names(pod) and not placement.resources:
+        return Verdict()
+    if scheduler != unknowns.DEFAULT_SCHEDULER and scheduling_condition(pod) and (names := resources.unserved(placement)):
+        return Verdict(reasons=[f"cannot evaluate how the scheduler {scheduler} allocates {', '.join(names)}"])
+    missing = [text for one in placement.requests if classes.is_complete for text in explain_class(one.asked, classes.selectors)]
+    if found := [*missing, *resources.explain_legacy_names(placement, pod)]:
+        return Verdict(reasons=found, fits=False)
+    if found := list(unknowns.explain_hidden(placement)):
+        return Verdict(reasons=found)
+    if found := list(resources.explain_unserved(placement)):
+        return Verdict(reasons=found, fits=False)
+    if found := [text for one in placement.requests for text in unknowns.explain_unevaluated(one, placement)]:
+        return Verdict(reasons=found)
+    return None if placement.nodes or placement.requests else Verdict()
+
+
+def _judge_room(placement: Placement, pod: Object, unchecked: Sequence[str], *, can_advise: bool) -> Verdict:
+    unknown = f"cannot evaluate {' or '.join(unchecked)}"
+    if any(map(placement.fits, placement.eligible)):
+        return Verdict(reasons=[f"found no shortage of GPUs, but {unknown}"]) if unchecked else Verdict(fits=can_advise or None)
+    if placement.excluded and not placement.eligible:
+        named = shares.listed([f"{node.name}: {why}" for node, why in placement.excluded.items()], "; ")
+        return Verdict(reasons=[f"it cannot be scheduled to any GPU node ({named})"], fits=False)
+    reasons, holders = _explain_shortage(placement), tuple[str, ...]()
+    if can_advise and (found := advice.plan_advice(placement)):
+        if unchecked:
+            reasons += [*advice.explain_holders(placement), f"{unknown}, so it is unknown whether freeing a GPU would help"]
+        else:
+            reasons[-1] += f"; it would fit on {found.place} without {', '.join(found.holders)}"
+            reasons += [found.cause] if found.cause else []
+            holders = found.holders
+        reasons += advice.explain_priority(placement, pod)
+    if holders and placement.requests and "devicetaintrules" in placement.snapshot.hidden:
+        reasons.append("this assumes that no DeviceTaintRule applies; you lack permission to list them")
+    reasons += [*shares.explain_unavailable(placement), *_explain_excluded(placement)]
+    return Verdict(reasons=reasons, fits=False, fits_without=holders)
+
+
+def _explain_shortage(placement: Placement) -> list[str]:
+    roomy = [one for one in placement.eligible if placement.has_gpus(one)]
+    others = {one.name: [name for name in placement.lacking(one) if "/" not in name] for one in roomy or placement.eligible}
+    named = shares.listed([f"{node}: {', '.join(names)}" for node, names in others.items() if names], "; ")
+    if roomy:
+        return [f"the nodes with free GPUs have too little of other resources ({named})"]
+    found = [*resources.explain_resources(placement), *shares.explain_requests(placement)]
+    found = found or [f"no single node has room for {', '.join(placement.resources)} and the pod's other requests"]
+    return [*found, f"some nodes also have too little of other resources ({named})"] if named else found
+
+
+def _explain_excluded(placement: Placement) -> Iterator[str]:
+    """Room on other nodes is of no use to a companion."""
+    with suppress(Undecided):
+        named = [f"{node.name}: {why}" for node, why in placement.excluded.items() if placement.fits(node)]
+        if named and not placement.is_companion:
+            yield f"other nodes have room, but it cannot be scheduled there ({shares.listed(named, '; ')})"
