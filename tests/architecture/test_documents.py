@@ -216,6 +216,8 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         known |= set(re.findall(r"--[a-z]+", (ROOT / "benchmarks/pod_start.py").read_text()))
     if name in ("docs/operate/helm.md", "docs/operate/upgrade.md"):
         foreign |= {"--set", "--wait"}
+    if name == "docs/quickstart.md":
+        foreign |= {"--no-deps", "--report"}  # of pip and vgpu-demo
     if name == "docs/dev/vm.md":
         foreign |= {"--shell"}
     if name == "docs/reference/flags.md":
