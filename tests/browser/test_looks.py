@@ -43,7 +43,7 @@ def test_every_text_can_be_read(page: Page) -> None:
     page.change(read_cluster([slice_of("node-a", *devices)], claims), waiting=[{"pod": "a/b", "reasons": ["it is large"]}])
     page.open()
 
-    assert page.run("return new Set([...document.querySelectorAll('.part')].map((part) => part.className)).size") == 16
+    assert page.run("return new Set([...document.querySelectorAll('.part')].map((part) => part.className)).size") == 8
     for scheme in ("light", "dark"):
         page.emulate(prefers_color_scheme=scheme)
         contrasts = page.run(CONTRASTS)

@@ -10,14 +10,14 @@ LAYOUTS = {
     "more was given away than there is": ("bars.layOut([60, 60], 80)", {"widths": [50, 50], "free": 0}),
     "a small part can be seen": ("bars.layOut([0, 40], 80)", {"widths": [1.5, 50], "free": 48.5}),
     "the user may not see the GPU": ("bars.layOut([5], 0)", {"widths": [100], "free": 0}),
-    "a free GPU with unified memory": ("search.hasRoom({uuid: 'gpu-0', memory_mib: 0, compute_percent: 100, parts: []})", True),
+    "a free GPU is counted once": ("search.countFree({gpus: [{has_room: true}], resources: [{is_listed: true, free: 1}]})", 1),
     "used": ("bars.share(10, 40)", 25),
     "more is used than given": ("bars.share(50, 40)", 100),
     "nobody knows what is used": ("bars.share(undefined, 40)", None),
     "a node's picture": ("bars.columns([50, 0])", "M0 20v-10h3v10zM4 20v-1h3v1z"),
-    "a pod looks the same at every start": ("tones.tones(['default/notebook'])", ["tone-3 pattern-1"]),
+    "a pod looks the same at every start": ("tones.tones(['default/notebook'])", ["tone-3"]),
     "neighbours look different": ("new Set(tones.tones(['a', 'a', 'a'])).size", 3),
-    "more neighbours than looks": ("tones.tones(Array(40).fill('a')).length", 40),
+    "more neighbours than looks": ("tones.tones(Array(40).fill('a')).filter((one, at, all) => one !== all[at - 1]).length", 40),
 }
 AMOUNTS = {
     "GiB": ("amounts.memory(81559)", "79.6 GiB"),

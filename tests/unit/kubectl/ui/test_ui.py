@@ -47,6 +47,7 @@ def test_the_page_knows_who_has_what_and_what_is_used(terminal: Terminal) -> Non
     assert shown["nodes"] == [
         {
             "name": "node-a",
+            "resources": [],
             "gpus": [
                 {
                     "number": 3,
@@ -54,6 +55,11 @@ def test_the_page_knows_who_has_what_and_what_is_used(terminal: Terminal) -> Non
                     "model": "NVIDIA H100 80GB HBM3",
                     "memory_mib": 81920,
                     "compute_percent": 100,
+                    "given_mib": 8192,
+                    "given_percent": 30,
+                    "has_room": True,
+                    "available_mib": 73728,
+                    "available_percent": 70,
                     "parts": [
                         {
                             "names": ["default/notebook"],
@@ -89,7 +95,7 @@ def test_the_page_says_what_waits_and_why(terminal: Terminal) -> None:
     ]
 
 
-def test_gpus_that_pods_get_as_a_resource_are_shown_once(terminal: Terminal) -> None:
+def test_gpus_that_pods_get_as_a_resource_are_counted_once(terminal: Terminal) -> None:
     terminal.objects |= {
         "resourceslices": [],
         "resourceclaims": [],
@@ -99,7 +105,13 @@ def test_gpus_that_pods_get_as_a_resource_are_shown_once(terminal: Terminal) -> 
         one_by_one, counted = read(process)["nodes"]
 
     assert ([gpu["number"] for gpu in one_by_one["gpus"]], "counted" in one_by_one) == ([3], False)
-    assert counted == {"name": "node-b", "gpus": [], "counted": {"count": 8, "free": 8, "pods": {}}}
+    assert [resource["is_listed"] for resource in one_by_one["resources"]] == [True]
+    assert counted == {
+        "name": "node-b",
+        "gpus": [],
+        "counted": {"count": 8, "free": 8, "pods": {}},
+        "resources": [{"name": "nvidia.com/gpu", "count": 8, "free": 8, "pods": {}, "unhealthy": 0, "is_listed": False}],
+    }
 
 
 def test_a_user_without_rights_learns_which_one_is_missing(terminal: Terminal) -> None:

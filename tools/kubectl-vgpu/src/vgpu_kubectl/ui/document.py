@@ -6,7 +6,7 @@ The modules in `page/` read them. What says nothing is left out, since a large c
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from itertools import groupby
 from typing import Any
 
@@ -17,28 +17,43 @@ Document = dict[str, Any]
 _MIB = 1 << 20
 
 
-def describe_cluster(cluster: Cluster) -> list[Document]:
-    """The nodes with their GPUs and the parts that pods have of them."""
+def describe_cluster(cluster: Cluster, monitored: Container[str] = ()) -> list[Document]:
+    """The nodes with their GPUs and the parts that pods have of them.
+
+    For the `monitored` nodes, `cluster.gpus` includes the GPUs behind device-plugin resources.
+    """
     gpus = {name: list(found) for name, found in groupby(cluster.gpus, key=lambda gpu: gpu.node)}
-    counted = {node.node: node for node in cluster.classic}
-    return [_node(name, gpus.get(name, ()), counted.get(name)) for name in sorted({*gpus, *counted}, key=in_natural_order)]
+    counted = {name: list(found) for name, found in groupby(cluster.classic, key=lambda resource: resource.node)}
+    return [
+        _node(name, gpus.get(name, ()), counted.get(name, ()), is_listed=name in monitored)
+        for name in sorted({*gpus, *counted}, key=in_natural_order)
+    ]
 
 
-def _node(name: str, gpus: Iterable[Gpu], counted: ClassicNode | None) -> Document:
-    found: Document = {"name": name, "gpus": [_gpu(gpu) for gpu in gpus]}
-    if counted is not None:
-        found["counted"] = {"count": counted.count, "free": counted.free, "pods": dict(sorted(counted.pods.items()))}
+def _node(name: str, gpus: Iterable[Gpu], resources: Iterable[ClassicNode], *, is_listed: bool) -> Document:
+    found: Document = {"name": name, "gpus": [_gpu(gpu) for gpu in gpus], "resources": []}
+    for one in resources:
+        amounts = {"count": one.count, "free": one.free, "pods": dict(sorted(one.pods.items()))}
+        found["resources"].append({"name": one.resource, **amounts, "unhealthy": one.unhealthy, "is_listed": is_listed})
+        if one.resource == "nvidia.com/gpu" and not is_listed:
+            found["counted"] = amounts  # a released key, which the page does not read
     return found
 
 
 def _gpu(gpu: Gpu) -> Document:
+    sharers = [holder.device for holder in gpu.holders if not holder.claim]
     return {
         "number": gpu.number,
         "uuid": gpu.uuid,
         "model": gpu.model,
         "memory_mib": gpu.memory_bytes // _MIB,
         "compute_percent": gpu.cores_percent,
-        "parts": [_part(holder) for holder in gpu.holders],
+        "given_mib": gpu.given_bytes // _MIB,
+        "given_percent": gpu.given_percent,
+        "has_room": gpu.has_room,
+        "available_mib": gpu.available_bytes // _MIB,
+        "available_percent": gpu.available_percent,
+        "parts": [_part(holder, sharers.count(holder.device)) for holder in gpu.holders],
         **_said(
             taints=gpu.taints,
             mig_devices=gpu.mig_devices or None,
@@ -48,7 +63,8 @@ def _gpu(gpu: Gpu) -> Document:
     }
 
 
-def _part(holder: Holder) -> Document:
+def _part(holder: Holder, sharers: int) -> Document:
+    """`sharers` pods have replicas of the holder's device, each with the amounts of the whole device."""
     return {
         "names": holder.names,
         "claim": holder.claim,
@@ -57,6 +73,9 @@ def _part(holder: Holder) -> Document:
         "compute_percent": holder.cores_percent,
         **_said(
             extensions=holder.extensions,
+            resource=holder.resource or None,
+            replicas=holder.replicas or None,
+            sharers=sharers if holder.replicas or sharers > 1 else None,
             admin=holder.has_admin_access,
             memory_used_mib=_mib(holder.memory_used_bytes),
             compute_used_percent=holder.compute_used_percent,

@@ -2,8 +2,9 @@
 import { fillBar } from './bar.js';
 import { explain } from './details.js';
 import { element, write } from './elements.js';
+import { followNames, makeNames } from './names.js';
 import { count, memory, memoryOf, percent } from './policy/amounts.js';
-import { given, share } from './policy/bars.js';
+import { share } from './policy/bars.js';
 import { isIll } from './policy/search.js';
 import { tones } from './policy/tones.js';
 
@@ -11,13 +12,15 @@ export function makeGpu() {
   return element('li', { class: 'gpu' },
     element('button', { type: 'button', class: 'number' }),
     element('div', { class: 'bar memory' }),
-    element('div', { class: 'bar compute', 'aria-hidden': 'true' })); // the pieces of the first bar tell all to a screen reader
+    element('div', { class: 'bar compute', 'aria-hidden': 'true' }), // the pieces of the first bar tell all to a screen reader
+    makeNames());
 }
 
 /** Shows the GPU in its row. `lit` has the parts that a search means, or is null for all. */
 export function fillGpu(row, { gpu, lit }) {
   const [number, memoryBar, computeBar] = row.children;
   row.classList.toggle('ill', isIll(gpu));
+  row.classList.toggle('closed', !gpu.has_room);
   write(number, String(gpu.number));
   explain(number, `GPU ${gpu.number}`, factsOfGpu(gpu));
 
@@ -30,39 +33,45 @@ export function fillGpu(row, { gpu, lit }) {
   }));
   fillBar(memoryBar, gpu.parts.map((part, index) => ({
     ...pieces[index],
-    size: part.memory_mib || 1, // unified memory has no size, and its holder fills the bar
+    size: (part.memory_mib || 1) / (part.sharers || 1), // unified memory has no size, and its holder fills the bar
     use: share(part.memory_used_mib, part.memory_mib),
     label: shortName(part),
-    amount: part.memory_mib ? memory(part.memory_mib) : '',
-  })), { whole: gpu.memory_mib, rest: isIll(gpu) ? ['unschedulable'] : freeMemory(gpu) });
+    amount: part.memory_mib ? `${memory(part.memory_mib)}${part.sharers ? ' shared' : ''}` : '',
+  })), { whole: gpu.memory_mib, rest: gpu.has_room ? freeMemory(gpu) : [whyUnavailable(gpu)] });
+  followNames(memoryBar);
   fillBar(computeBar, gpu.parts.map((part, index) => ({
     ...pieces[index],
-    size: part.compute_percent,
+    size: part.compute_percent / (part.sharers || 1),
     use: share(part.compute_used_percent, part.compute_percent),
-    label: percent(part.compute_percent),
-  })), { whole: gpu.compute_percent, rest: isIll(gpu) ? [] : [percent(free(gpu, 'compute_percent'))], tag: 'span' });
+    label: part.sharers ? 'shared' : known(part.compute_percent, percent),
+  })), { whole: gpu.compute_percent, rest: gpu.has_room ? [percent(gpu.available_percent)] : [], tag: 'span' });
 }
 
 export function makeCounted() {
-  return element('li', { class: 'gpu counted' }, element('span', {}, 'nvidia.com/gpu'), element('div', { class: 'bar' }));
+  return element('li', { class: 'gpu counted' }, element('span'), element('div', { class: 'bar' }), makeNames());
 }
 
-/** GPUs that pods get as a number, where nobody says which ones. */
+/** One resource of a device plugin: how many of its devices each pod has. */
 export function fillCounted(row, { counted }) {
   const pods = Object.entries(counted.pods);
   const looks = tones(pods.map(([name]) => name));
-  fillBar(row.lastElementChild, pods.map(([name, number], index) => ({
+  const [title, bar] = row.children;
+  write(title, counted.name);
+  row.classList.toggle('closed', !counted.free);
+  fillBar(bar, pods.map(([name, number], index) => ({
     key: name, size: number, look: looks[index], label: name.split('/').pop(), amount: String(number),
-    title: name, facts: [['Allocated', count(number, 'GPU')]],
+    title: name, facts: [['Allocated', `${number} × ${counted.name}`]],
   })), { whole: counted.count, rest: [`${counted.free} of ${counted.count}`, 'free'] });
+  followNames(bar);
 }
 
 function freeMemory(gpu) {
-  return gpu.memory_mib ? [memory(free(gpu, 'memory_mib')), 'free'] : ['free'];
+  return gpu.memory_mib ? [memory(gpu.available_mib), 'free'] : ['free'];
 }
 
-function free(gpu, field) {
-  return Math.max(gpu[field] - given(gpu, field), 0);
+function whyUnavailable(gpu) {
+  if (isIll(gpu)) return 'unschedulable';
+  return gpu.given_percent >= gpu.compute_percent ? 'no compute left' : 'unavailable';
 }
 
 function shortName({ names }) {
@@ -72,25 +81,31 @@ function shortName({ names }) {
 
 function factsOfPart(part) {
   return [
-    ['Memory', withUse(memory(part.memory_mib), part.memory_used_mib, memory)],
-    ['Compute', withUse(percent(part.compute_percent), part.compute_used_percent, percent)],
+    ['Memory', withUse(known(part.memory_mib, memory), part.memory_used_mib, memory)],
+    ['Compute', withUse(known(part.compute_percent, percent), part.compute_used_percent, percent)],
     ['Claim', part.extensions?.includes(part.claim) ? '' : part.claim],
     ['Extensions', (part.extensions ?? []).join(', ')],
+    ['Resource', part.resource],
+    ['Replicas', part.replicas ? String(part.replicas) : ''],
     ['Device', part.device],
     ['Access', part.admin ? 'admin: consumes no capacity' : ''],
   ];
 }
 
 function factsOfGpu(gpu) {
-  const amount = gpu.memory_mib ? memoryOf(given(gpu), gpu.memory_mib) : memory(given(gpu));
+  const amount = gpu.memory_mib ? memoryOf(gpu.given_mib, gpu.memory_mib) : memory(gpu.given_mib);
   return [
     ['Model', gpu.model],
     ['Memory', withUse(`${amount} allocated`, gpu.memory_used_mib, memory)],
-    ['Compute', withUse(`${percent(given(gpu, 'compute_percent'))} allocated`, gpu.compute_used_percent, percent)],
+    ['Compute', withUse(`${percent(gpu.given_percent)} allocated`, gpu.compute_used_percent, percent)],
     ['Taints', (gpu.taints ?? []).join(', ')],
     ['MIG', gpu.mig_devices ? count(gpu.mig_devices, 'MIG device') : ''],
     ['UUID', gpu.uuid],
   ];
+}
+
+function known(amount, shown) {
+  return amount ? shown(amount) : 'unknown';
 }
 
 function withUse(amount, used, shown) {

@@ -5,7 +5,8 @@ import { followPointer } from './details.js';
 import { arrange, element, write } from './elements.js';
 import { drawMap, followMap } from './map.js';
 import { drawNodes, nodesNear } from './nodes.js';
-import { find, findWaiting, formatAddress, hasRoom, isIll, parseAddress } from './policy/search.js';
+import { total, unlisted } from './policy/bars.js';
+import { countFree, find, findWaiting, formatAddress, isIll, parseAddress } from './policy/search.js';
 import { drawTotals, sizeOf, sizeOfFound } from './totals.js';
 import { drawWaiting } from './waiting.js';
 
@@ -19,7 +20,7 @@ function draw() {
   const found = find(cluster.nodes, asked);
   write(at('title'), isSearch ? sizeOfFound(found, cluster.nodes) : sizeOf(cluster.nodes));
   drawTotals(at('totals'), cluster.nodes);
-  drawFilters(cluster.nodes.flatMap((node) => node.gpus));
+  drawFilters(cluster.nodes);
   drawWaiting(at('waiting'), asked.only ? [] : findWaiting(cluster.waiting, asked.text));
   drawMap(at('map'), isSearch ? [] : found); // what was searched for comes first
   drawNodes(at('nodes'), found);
@@ -34,8 +35,10 @@ function drawNotes(list, notes) {
   arrange(list, notes, { key: (note) => note, make: (note) => element('li', {}, note), fill: () => {} });
 }
 
-function drawFilters(gpus) {
-  const counts = { free: gpus.filter(hasRoom).length, ill: gpus.filter(isIll).length };
+function drawFilters(nodes) {
+  const gpus = nodes.flatMap((node) => node.gpus);
+  const unhealthy = total(nodes.flatMap(unlisted).map((resource) => resource.unhealthy));
+  const counts = { free: total(nodes.map(countFree)), ill: gpus.filter(isIll).length + unhealthy };
   for (const button of at('filters').children) {
     const { only } = button.dataset;
     write(button.lastElementChild, counts[only].toLocaleString('en'));

@@ -1,7 +1,7 @@
 // All nodes at a glance: a small picture for each, with a column for each GPU. It leads to the node.
 import { arrange, mark } from './elements.js';
 import { goTo } from './nodes.js';
-import { columns, given } from './policy/bars.js';
+import { columns, share, unlisted } from './policy/bars.js';
 import { isIll } from './policy/search.js';
 
 const FEWEST = 12; // fewer nodes are seen at a glance without it
@@ -28,10 +28,13 @@ function makeTile({ node }) {
   return tile;
 }
 
-function fillTile(tile, { node: { gpus, counted } }) {
+function fillTile(tile, { node }) {
+  const { gpus } = node;
   const [, givenAway, ill] = tile.children;
-  const heights = gpus.map((gpu) => (gpu.memory_mib ? (100 * given(gpu)) / gpu.memory_mib : given(gpu, 'compute_percent')));
-  for (let at = 0; at < (counted?.count ?? 0); at++) heights.push(at < counted.count - counted.free ? 100 : 0);
+  const heights = [
+    ...gpus.map((gpu) => Math.max(share(gpu.given_mib, gpu.memory_mib), share(gpu.given_percent, gpu.compute_percent))),
+    ...unlisted(node).map(({ count, free }) => 100 - share(free, count)),
+  ];
   mark(tile, 'viewBox', `0 0 ${heights.length * 4 - 1} 20`);
   mark(tile, 'preserveAspectRatio', 'none');
   mark(givenAway, 'd', columns(heights));

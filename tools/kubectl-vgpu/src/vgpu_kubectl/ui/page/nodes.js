@@ -2,9 +2,9 @@
 import { keepOneStop } from './arrows.js';
 import { arrange, element, write } from './elements.js';
 import { fillCounted, fillGpu, makeCounted, makeGpu } from './gpu.js';
-import { memory } from './policy/amounts.js';
-import { given } from './policy/bars.js';
-import { isIll } from './policy/search.js';
+import { count, memory } from './policy/amounts.js';
+import { total } from './policy/bars.js';
+import { countFree, isIll } from './policy/search.js';
 
 const NEAR = '600px 0px';
 
@@ -46,33 +46,43 @@ function fillNode(section, found) {
   write(section.querySelector('p'), summarise(found.node));
   write(section.querySelector('.trouble'), troubles(found.node));
   section.querySelector('.caption').hidden = !found.gpus.length;
-  section.style.setProperty('--rows', found.gpus.length + (found.counted ? 1 : 0));
+  section.style.setProperty('--rows', found.gpus.length + found.resources.length);
   if (near.has(section)) fillList(section);
 }
 
 function fillList(section) {
-  const { gpus, counted } = shown.get(section);
+  const { gpus, resources } = shown.get(section);
   const list = section.lastElementChild;
-  const rows = counted ? [...gpus, { counted }] : gpus;
+  const rows = [...gpus, ...resources.map((counted) => ({ counted }))];
   arrange(list, rows, {
-    key: ({ gpu }) => (gpu ? String(gpu.number) : 'counted'),
+    key: ({ gpu, counted }) => (gpu ? String(gpu.number) : counted.name),
     make: ({ gpu }) => (gpu ? makeGpu() : makeCounted()),
     fill: (row, one) => (one.gpu ? fillGpu(row, one) : fillCounted(row, one)),
   });
   keepOneStop(list);
 }
 
-function summarise({ gpus }) {
+function summarise({ gpus, resources }) {
   if (!gpus.length) return '';
   const models = new Map();
   for (const { model } of gpus) models.set(model, (models.get(model) ?? 0) + 1);
   const names = [...models].map(([model, number]) => `${number} × ${model.replace(/^NVIDIA /, '') || 'GPU'}`).join(', ');
-  const free = gpus.reduce((sum, gpu) => sum + (gpu.taints?.length ? 0 : Math.max(gpu.memory_mib - given(gpu), 0)), 0);
-  return `${free ? memory(free) : 'nothing'} free · ${names}`;
+  return `${freeOf(gpus, resources)} free · ${names}`;
 }
 
-function troubles({ gpus }) {
-  return gpus.filter(isIll).map(({ number, taints }) => `GPU ${number} is unschedulable: ${taints.join(', ')}`).join('; ');
+/** Unified memory and time-sliced replicas can be free, but have no size. */
+function freeOf(gpus, resources) {
+  const mib = total(gpus.map((gpu) => gpu.available_mib));
+  const devices = countFree({ gpus, resources });
+  if (mib) return memory(mib);
+  return devices ? count(devices, 'device') : 'nothing';
+}
+
+function troubles({ gpus, resources }) {
+  return [
+    ...gpus.filter(isIll).map(({ number, taints }) => `GPU ${number} is unschedulable: ${taints.join(', ')}`),
+    ...resources.filter((one) => one.unhealthy).map(({ name, unhealthy }) => `${name}: ${unhealthy} unhealthy`),
+  ].join('; ');
 }
 
 function follow(changes) {
@@ -82,6 +92,8 @@ function follow(changes) {
       fillList(target);
     } else if (!target.isConnected || !target.contains(document.activeElement)) {
       near.delete(target);
+      const names = [...target.querySelectorAll('.names:not(:empty)')];
+      target.style.setProperty('--names', `${total(names.map((one) => one.offsetHeight))}px`);
       arrange(target.lastElementChild, [], {});
     }
     if (!target.isConnected) observer.unobserve(target);

@@ -29,9 +29,9 @@ export function columns(percents) {
   }).join('');
 }
 
-/** The memory of a GPU that is given away. Admin access takes nothing from others. */
-export function given(gpu, field = 'memory_mib') {
-  return total(gpu.parts.filter((part) => !part.admin).map((part) => part[field]));
+/** A node's device-plugin resources whose GPUs are not also listed one by one. */
+export function unlisted({ resources }) {
+  return resources.filter((resource) => !resource.is_listed);
 }
 
 export function total(numbers) {

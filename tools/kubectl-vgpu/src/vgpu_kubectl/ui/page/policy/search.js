@@ -1,12 +1,17 @@
 // Which GPUs a search finds, and how the page's address says so. Pure.
-import { given } from './bars.js';
+import { total } from './bars.js';
 
 const FILTERS = { free: hasRoom, ill: isIll };
 
-/** Whether a share of the GPU can still be given away. */
-export function hasRoom(gpu) {
-  const hasMemory = gpu.memory_mib ? given(gpu) < gpu.memory_mib : Boolean(gpu.uuid); // unified memory has no size
-  return !isIll(gpu) && hasMemory && given(gpu, 'compute_percent') < gpu.compute_percent;
+/** Whether a new pod can get a part of the GPU. */
+function hasRoom(gpu) {
+  return gpu.has_room;
+}
+
+/** How many devices of a node new pods can get. A GPU without room can still have free replicas. */
+export function countFree({ gpus, resources }) {
+  const free = (isListed) => total(resources.filter((one) => one.is_listed === isListed).map((one) => one.free));
+  return Math.max(gpus.filter(hasRoom).length, free(true)) + free(false);
 }
 
 /** Whether the GPU gets no new pods. */
@@ -21,7 +26,7 @@ export function isIll(gpu) {
 export function find(nodes, { text, only }) {
   const words = wordsOf(text);
   if (!words.length && !only) return nodes.map(allOf);
-  return nodes.map((node) => findIn(node, words, only)).filter((found) => found.gpus.length || found.counted);
+  return nodes.map((node) => findIn(node, words, only)).filter((found) => found.gpus.length || found.resources.length);
 }
 
 /** The waiting pods that the search means. */
@@ -46,7 +51,7 @@ export function formatAddress({ text, only }) {
 }
 
 function allOf(node) {
-  return { node, gpus: node.gpus.map((gpu) => ({ gpu, lit: null })), counted: node.counted };
+  return { node, gpus: node.gpus.map((gpu) => ({ gpu, lit: null })), resources: node.resources };
 }
 
 function findIn(node, words, only) {
@@ -54,18 +59,19 @@ function findIn(node, words, only) {
     .filter((gpu) => !only || FILTERS[only](gpu))
     .map((gpu) => ({ gpu, lit: lit(node, gpu, words) }))
     .filter((found) => found.lit === null || found.lit.size);
-  return { node, gpus, counted: isCountedMeant(node, words, only) ? node.counted : undefined };
+  return { node, gpus, resources: node.resources.filter((one) => isResourceMeant(node, one, words, only)) };
 }
 
-function isCountedMeant({ name, counted }, words, only) {
-  if (!counted || only === 'ill' || (only === 'free' && !counted.free)) return false;
-  return holds([name, 'nvidia.com/gpu', ...Object.keys(counted.pods)].join(' '), words);
+function isResourceMeant(node, { name, free, unhealthy, pods }, words, only) {
+  if ((only === 'ill' && !unhealthy) || (only === 'free' && !free)) return false;
+  return holds([node.name, name, ...Object.keys(pods)].join(' '), words);
 }
 
 function lit(node, gpu, words) {
   const itself = [`${node.name}/${gpu.number}`, gpu.model, gpu.uuid, ...(gpu.taints ?? [])].join(' ');
   if (holds(itself, words)) return null;
-  return new Set(gpu.parts.filter((part) => holds([itself, ...part.names, part.claim, ...part.extensions ?? []].join(' '), words)));
+  const namesOf = (part) => [itself, ...part.names, part.claim, part.resource, ...part.extensions ?? []].join(' ');
+  return new Set(gpu.parts.filter((part) => holds(namesOf(part), words)));
 }
 
 function wordsOf(text) {

@@ -1,19 +1,18 @@
-// Which colour and pattern a pod has. Pure. A pod looks the same on every GPU, in every tab and after every start, unless a
+// Which colour a pod has. Pure. A pod looks the same on every GPU, in every tab and after every start, unless a
 // neighbour on the GPU looks the same.
 
 const COLOURS = 8;
-const PATTERNS = 2; // plain, and with stripes
 
-/** The CSS classes of the pods of one GPU by their names. They differ, as far as there are enough looks. */
+/** The CSS classes of the pods of one GPU by their names. A colour repeats only after all others. */
 export function tones(names) {
-  const looks = COLOURS * PATTERNS;
-  const taken = new Set();
-  return names.map((name) => {
-    let look = hash(name) % looks;
-    while (taken.has(look) && taken.size < looks) look = (look + 1) % looks;
-    taken.add(look);
-    return `tone-${look % COLOURS} pattern-${Math.floor(look / COLOURS)}`;
-  });
+  const chosen = [];
+  for (const name of names) {
+    const taken = chosen.slice(1 - COLOURS);
+    let tone = hash(name) % COLOURS;
+    while (taken.includes(tone)) tone = (tone + 1) % COLOURS;
+    chosen.push(tone);
+  }
+  return chosen.map((tone) => `tone-${tone}`);
 }
 
 // FNV-1a with the last step of MurmurHash3, since names often differ in the last letter only.
