@@ -103,7 +103,7 @@ def test_installer_is_unprivileged_and_sees_no_claims(tmp_path: Path) -> None:
     ]
 
 
-def release(folder: Path, env: dict[str, str]) -> subprocess.CompletedProcess[str]:
+def release(folder: Path, env: dict[str, str], prefix: str = "example.com/") -> subprocess.CompletedProcess[str]:
     """Runs release.sh with a docker that prints REMOTE for the registry's digest, and LOCAL for those of the local image."""
     docker = """case $1 in
         buildx) echo "${REMOTE:?}" ;;
@@ -113,8 +113,8 @@ def release(folder: Path, env: dict[str, str]) -> subprocess.CompletedProcess[st
     for name, script in {"docker": docker, "syft": "true"}.items():
         (folder / name).write_text(f"#!/bin/bash\n{script}\n")
         (folder / name).chmod(0o755)
-    env = {**os.environ, "PATH": f"{folder}:{os.environ['PATH']}", **env}
-    command = ["bash", f"{DEPLOY}/release.sh", f"{folder}/dist", "example.com/", "7", f"{folder}/syft"]
+    env = {**os.environ, "PATH": f"{folder}:{os.environ['PATH']}", "OVERLAYS": "production", **env}
+    command = ["bash", f"{DEPLOY}/release.sh", f"{folder}/dist", prefix, "7", f"{folder}/syft"]
     return subprocess.run(command, env=env, capture_output=True, text=True, check=False)
 
 
@@ -150,3 +150,11 @@ def test_release_without_a_digest_fails_and_keeps_the_previous_one(tmp_path: Pat
 
     assert (outcome.returncode, (tmp_path / "dist/SHA256SUMS").read_text()) == (1, "previous")
     assert message in outcome.stderr
+
+
+@pytest.mark.parametrize("prefix", ["", "example.com/team-"])
+def test_release_accepts_a_prefix_that_is_no_registry(tmp_path: Path, prefix: str) -> None:
+    outcome = release(tmp_path, {"LIBRARY_DIGEST": DIGEST}, prefix)
+
+    assert outcome.returncode == 0, outcome.stderr
+    assert f" image: {prefix}vgpu-registry:7\n" in (tmp_path / "dist/install-production.yaml").read_text()

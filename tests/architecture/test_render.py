@@ -158,7 +158,9 @@ def test_a_release_has_a_manifest_of_each_overlay(tmp_path: Path) -> None:
 
     assert outcome.returncode == 0, outcome.stderr
     images = {path.name: set(re.findall(r" image: (\S+)", path.read_text())) for path in (tmp_path / "dist").glob("install-*")}
-    assert images == {
+    assert sorted(images) == sorted(f"install-{path.name}.yaml" for path in (KUSTOMIZE / "overlays").iterdir())
+    assert "example.com/vgpu-simulator:7" in images["install-simulated.yaml"]
+    assert {name: images[name] for name in ("install-device-plugin-only.yaml", "install-production.yaml")} == {
         "install-device-plugin-only.yaml": {"example.com/vgpu-device-plugin:7"},
         "install-production.yaml": {
             *(f"example.com/vgpu-{service}:7" for service in ("dra-plugin", "monitor", "nri-plugin", "registry", "webhook")),

@@ -10,7 +10,7 @@ from pathlib import Path
 from vgpu_state import __version__
 
 ROOT = Path(__file__).parents[2]
-VERSIONS = re.compile(r'(?:image: "?vgpu-[a-z-]+:|^version: |^appVersion: "?)([\w.-]+)', re.MULTILINE)
+VERSIONS = re.compile(r'(?:image: "?vgpu-[a-z-]+:|^version: |^appVersion: "?)(\d[\w.-]*)', re.MULTILINE)
 
 
 def versions(*paths):
