@@ -23,16 +23,18 @@ PAGES = (
     "docs/operate/uninstall.md",
 )
 
-_IMAGES = "tests/images makes a release, and there is no registry here"
+_HELM = "test_helm.py runs it, with the chart of the checkout"
 # By the command, why it does not run.
 NOT_RUN = {
     "make demo": ".ci/run runs it",
     "make test": ".ci/run runs it",
     "make playground": "test_playground.py runs it",
-    f"make release IMAGE_PREFIX={REGISTRY}": _IMAGES,
-    f"make release IMAGE_PREFIX={REGISTRY} IMAGE_TAG=0.1.0": _IMAGES,
-    "for service in device-plugin dra-plugin monitor nri-plugin registry webhook; "
-    f"do docker push {REGISTRY}vgpu-$service:0.1.0; done": _IMAGES,
+    "make release REGISTRY=registry.example.com/gpu": "tests/images runs it with a registry on loopback",
+    f"helm install vgpu oci://{REGISTRY}gpu/vgpu --namespace gpu-system --create-namespace --wait": _HELM,
+    f"helm upgrade vgpu oci://{REGISTRY}gpu/vgpu --namespace gpu-system --reset-then-reuse-values --wait": _HELM,
+    "helm test vgpu --namespace gpu-system --logs": _HELM,
+    "helm rollback vgpu --namespace gpu-system --wait": _HELM,
+    "helm uninstall vgpu --namespace gpu-system --wait": _HELM,
     "make docker-build-base docker-build-dra docker-push-dra REGISTRY=registry.example.com TAG=2026-08-21": "another project's",
     'for c in $(crictl ps -q); do echo "$(crictl inspect $c | wc -c) $c"; done | sort -n | tail': "crictl is not installed here",
 }
