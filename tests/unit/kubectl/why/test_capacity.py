@@ -115,6 +115,14 @@ def test_search_gives_up_without_a_verdict() -> None:
     assert (found.fits, found.reasons) == (None, [Mentions("too many combinations")])
 
 
+def test_constraint_error_on_one_node_also_concerns_the_others() -> None:
+    wanted = claim_for(WHOLE | {"allocationMode": "All"}, constraints=[{"matchAttribute": "manager.nvidia.com/productName"}])
+
+    found = verdict(snapshot_of([*ONE, *published("node-b", h100(0), l4(1))]), wanted)
+
+    assert (found.fits, found.reasons) == (None, [Mentions("node-b", "productName", "error")])
+
+
 def test_tainted_gpu_needs_a_toleration() -> None:
     cluster = snapshot_of(published("node-a", h100(1), tainted=[h100(1)]))
 

@@ -8,11 +8,11 @@ from itertools import chain
 
 from vgpu_kube.cel.matching import matches
 from vgpu_kube.requests.asked import Asked, Kind
-from vgpu_kube.requests.hardware import Device, Hardware
+from vgpu_kube.requests.hardware import DeviceModel, Hardware
 from vgpu_kube.requests.limits import WHOLE_PERCENT, Most, explain_never
 from vgpu_kube.requests.selectors import Attributes, explain_selector, shown_value
 
-_Nodes = Sequence[tuple[str, Sequence[Device]]]
+_Nodes = Sequence[tuple[str, Sequence[DeviceModel]]]
 """Different nodes, each by the name of one of them, and some of their devices."""
 
 
@@ -55,7 +55,7 @@ def _explain_count(asked: Asked, nodes: _Nodes) -> Iterator[str]:
         yield f"request {asked.request} needs {wish}, but no node has room for more than {room}"
 
 
-def _shares(asked: Asked, device: Device) -> int:
+def _shares(asked: Asked, device: DeviceModel) -> int:
     """How many such shares the GPU can give. One that does not say how much gets all."""
     memory = device.memory_bytes if asked.memory_bytes is None else asked.memory_bytes
     cores = WHOLE_PERCENT if asked.cores_percent is None else asked.cores_percent

@@ -7,7 +7,7 @@ from itertools import chain
 
 from vgpu_kube.cel import matching
 from vgpu_kube.requests.asked import Asked, Kind
-from vgpu_kube.requests.hardware import Device
+from vgpu_kube.requests.hardware import DeviceModel
 from vgpu_state import driver
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.pods.policy.used_claims import UsedClaim
@@ -27,7 +27,7 @@ def node_without_nri(claims: Sequence[UsedClaim], cluster: ClusterView) -> str:
     return ""
 
 
-def _is_there(request: Iterable[Asked], devices: Iterable[Device], cluster: ClusterView) -> bool:
+def _is_there(request: Iterable[Asked], devices: Iterable[DeviceModel], cluster: ClusterView) -> bool:
     """Whether one of the devices may be one of the alternatives."""
     for asked in request:
         wanted = cluster.selectors(asked)

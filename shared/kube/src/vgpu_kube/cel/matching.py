@@ -26,7 +26,7 @@ _NO_LIBRARY = "the CEL library is not installed; run `python3 -m pip install cel
 
 
 @dataclass(frozen=True, eq=False, slots=True)
-class Device:
+class CelDevice:
     """The variable `device` of a selector."""
 
     fields: Mapping[str, Any]
@@ -54,11 +54,11 @@ class Unknown:
 Result = bool | MissingKey | Unknown
 
 
-def read_device(driver_name: str, document: Mapping[str, Any]) -> Device:
+def read_device(driver_name: str, document: Mapping[str, Any]) -> CelDevice:
     """A device of a ResourceSlice."""
     attributes = {name: _value(typed) for name, typed in (document.get("attributes") or {}).items()}
     capacity = {name: _amount(one["value"]) for name, one in (document.get("capacity") or {}).items()}
-    return Device(
+    return CelDevice(
         {
             "driver": driver_name,
             "allowMultipleAllocations": bool(document.get("allowMultipleAllocations")),
@@ -78,12 +78,12 @@ def minor_selector(operator: str, minor: int) -> str:
     return f"{_OURS}.minor {operator} {minor}"
 
 
-def evaluate(selectors: Iterable[str], device: Device) -> Result:
+def evaluate(selectors: Iterable[str], device: CelDevice) -> Result:
     """The first result that is not true: the scheduler stops there too."""
     return next((result for one in selectors if (result := _with_empty_domains(one, device)) is not True), True)
 
 
-def matches(selectors: Iterable[str], device: Device) -> bool | None:
+def matches(selectors: Iterable[str], device: CelDevice) -> bool | None:
     """Whether a device, which may be only partly known, matches. None if that is unknown; but `false && unknown` is false."""
     found = [_evaluate(selector, device) for selector in selectors]
     if False in found:
@@ -92,8 +92,9 @@ def matches(selectors: Iterable[str], device: Device) -> bool | None:
 
 
 def tree_of(selector: str) -> Expr:
-    """The syntax tree. It is empty for our own selectors, and for those that cannot be evaluated."""
-    program = None if selector in _own_selectors() else _compile(selector)
+    """The syntax tree. It is empty for our classes, and for selectors that cannot be evaluated."""
+    own = _own_selectors().get(selector)
+    program = None if own and own[0] == "type" else _compile(selector)
     return Expr("other") if program is None or isinstance(program, Unknown) else program.tree
 
 
@@ -124,17 +125,17 @@ def _own_selectors() -> dict[str, tuple[str, str, object]]:
     }
 
 
-def _with_empty_domains(selector: str, device: Device) -> Result:
+def _with_empty_domains(selector: str, device: CelDevice) -> Result:
     """In Kubernetes, an unknown domain is an empty map, although `in` does not find it."""
     result, fields = _evaluate(selector, device), device.fields
     if not isinstance(result, MissingKey):
         return result
     lacking = [part for part, domain in _domains(selector) if domain == result.key and domain not in fields[part]]
     added = {part: {**fields[part], result.key: {}} for part in lacking}
-    return _with_empty_domains(selector, Device({**fields, **added})) if added else result
+    return _with_empty_domains(selector, CelDevice({**fields, **added})) if added else result
 
 
-def _evaluate(selector: str, device: Device) -> Result:
+def _evaluate(selector: str, device: CelDevice) -> Result:
     if (own := _own_selectors().get(selector)) is None:
         return _run(selector, device)
     name, operator, wanted = own
@@ -145,7 +146,7 @@ def _evaluate(selector: str, device: Device) -> Result:
 
 
 @lru_cache(maxsize=_MAX_RESULTS)  # a result takes 20 µs, and some claims are created again and again
-def _run(selector: str, device: Device) -> Result:
+def _run(selector: str, device: CelDevice) -> Result:
     program = _compile(selector)
     if isinstance(program, Unknown):
         return program

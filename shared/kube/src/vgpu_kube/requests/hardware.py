@@ -23,7 +23,7 @@ _MOST_KEPT = 1 << 14
 
 
 @dataclass(frozen=True, eq=False, slots=True, kw_only=True)
-class Device:
+class DeviceModel:
     """A device by which nodes offer a GPU or a part of it. `number` is the N of /dev/nvidiaN.
 
     `attributes` and `known`, which selectors look at, lack what only one GPU has, such as its UUID.
@@ -34,7 +34,7 @@ class Device:
     memory_bytes: int
     cores_percent: int
     attributes: Mapping[str, object]
-    known: matching.Device
+    known: matching.CelDevice
 
     @property
     def number(self) -> int:
@@ -45,30 +45,32 @@ class Device:
         return matching.matches((one for one in expressions if not _tests_presence(one)), self.known) is not False
 
 
-Node = frozenset[Device]
+Node = frozenset[DeviceModel]
 """All devices of a node. Most nodes of a cluster are equal."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Offer:
+class SliceDevices:
     """The devices of a ResourceSlice. `own` are the attributes that only one GPU has, with their values and devices."""
 
     node: str
-    devices: tuple[Device, ...]
-    own: tuple[tuple[str, str, frozenset[Device]], ...]
+    devices: tuple[DeviceModel, ...]
+    own: tuple[tuple[str, str, frozenset[DeviceModel]], ...]
 
 
-def read_slice(document: Object) -> Offer:
+def read_slice(document: Object) -> SliceDevices:
     """What the slice offers. Its taints do not matter: a GPU that is ill today may be well tomorrow."""
     spec = document["spec"]
     devices = [device for device in spec.get("devices") or () if device["name"] != driver.HOTPLUG_DEVICE]
     found = tuple(_device(_text(device)) for device in devices)
-    own: defaultdict[tuple[str, str], frozenset[Device]] = defaultdict(frozenset)
+    own: defaultdict[tuple[str, str], frozenset[DeviceModel]] = defaultdict(frozenset)
     for device, attributes in zip(found, (one.get("attributes") or {} for one in devices), strict=True):
         for name in (one for one in _OF_ONE_GPU if one in attributes):
             key = name, sys.intern(attributes[name]["string"])  # nodes of one model have the same PCI addresses
             own[key] = _union(own[key], frozenset((device,)))
-    return Offer(node=sys.intern(spec.get("nodeName", "")), devices=found, own=tuple((*key, some) for key, some in own.items()))
+    return SliceDevices(
+        node=sys.intern(spec.get("nodeName", "")), devices=found, own=tuple((*key, some) for key, some in own.items())
+    )
 
 
 class Hardware:
@@ -78,13 +80,13 @@ class Hardware:
     """
 
     def __init__(self) -> None:
-        self._nodes: defaultdict[str, dict[str, Device]] = defaultdict(dict)
+        self._nodes: defaultdict[str, dict[str, DeviceModel]] = defaultdict(dict)
         self._slices: Counter[str] = Counter()
         self._past: dict[Node, str] = {}
         self._kinds: dict[Node, str] = {}
-        self._devices: frozenset[Device] = frozenset()
+        self._devices: frozenset[DeviceModel] = frozenset()
         self._has_changed = False
-        self.own: defaultdict[str, dict[str, frozenset[Device]]] = defaultdict(dict)
+        self.own: defaultdict[str, dict[str, frozenset[DeviceModel]]] = defaultdict(dict)
         """The attributes that only one GPU has, with the devices that have each value."""
 
     @property
@@ -94,20 +96,20 @@ class Hardware:
         return self._kinds
 
     @property
-    def devices(self) -> frozenset[Device]:
+    def devices(self) -> frozenset[DeviceModel]:
         """The different devices of all nodes."""
         self._sum_up()
         return self._devices
 
-    def device(self, node: str, name: str) -> Device | None:
+    def device(self, node: str, name: str) -> DeviceModel | None:
         """A device that a node offers now. None if it does not."""
         return self._nodes[node].get(name) if node in self._nodes else None
 
-    def devices_of(self, node: str) -> Collection[Device]:
+    def devices_of(self, node: str) -> Collection[DeviceModel]:
         """The devices of a node that is there now."""
         return self._nodes.get(node, {}).values()
 
-    def pinned(self, selectors: Iterable[str]) -> frozenset[Device]:
+    def pinned(self, selectors: Iterable[str]) -> frozenset[DeviceModel]:
         """The devices that remain if the selectors require known UUIDs or PCI addresses. Otherwise all."""
         found = self.devices
         for domain, name, values in (one for selector in selectors for one in syntax.required_values(matching.tree_of(selector))):
@@ -116,7 +118,7 @@ class Hardware:
                 found &= frozenset().union(*(known[str(value)] for value in values))
         return found
 
-    def note(self, _key: object, before: Offer | None, now: Offer | None) -> None:
+    def note(self, _key: object, before: SliceDevices | None, now: SliceDevices | None) -> None:
         """Takes up a change of a slice. None stands for a slice that is not there."""
         self._has_changed = True
         if now is not None:
@@ -147,7 +149,7 @@ def _tests_presence(selector: str) -> bool:
 
 
 @lru_cache(maxsize=_MOST_KEPT)  # so that equal GPUs share one set
-def _union(one: frozenset[Device], other: frozenset[Device]) -> frozenset[Device]:
+def _union(one: frozenset[DeviceModel], other: frozenset[DeviceModel]) -> frozenset[DeviceModel]:
     return one | other
 
 
@@ -159,12 +161,12 @@ def _text(device: Object) -> str:
 
 
 @lru_cache(maxsize=_MOST_KEPT)
-def _device(text: str) -> Device:
+def _device(text: str) -> DeviceModel:
     name, typed, capacity, is_shared = json.loads(text)
     attributes = {attribute: next(iter(value.values())) for attribute, value in typed.items()}
     kind = attributes.get("type")
     sizes = {key: {"value": value} for key, value in capacity.items()}
-    return Device(
+    return DeviceModel(
         name=name,
         kind=Kind(kind) if kind in list(Kind) else Kind.OTHER,
         memory_bytes=parse_quantity(capacity.get("memory", "0"), field="memory"),

@@ -11,23 +11,23 @@ from functools import lru_cache
 
 from vgpu_kube.cel import matching
 from vgpu_kube.requests.asked import Asked, Kind, Object, read_requests, selectors_of
-from vgpu_kube.requests.hardware import Device
+from vgpu_kube.requests.hardware import DeviceModel
 from vgpu_state import driver
 
 
-def _of_type(driver_name: str, kind: Kind) -> matching.Device:
+def _of_type(driver_name: str, kind: Kind) -> matching.CelDevice:
     document = {"attributes": {"type": {"string": str(kind)}}, "allowMultipleAllocations": kind in (Kind.SHARE, Kind.HOTPLUG)}
     return matching.read_device(driver_name, document)
 
 
 _OURS = {kind: _of_type(driver.NAME, kind) for kind in (Kind.SHARE, Kind.WHOLE, Kind.MIG)}
 _HOTPLUG = _of_type(driver.NAME, Kind.HOTPLUG)
-_ANY_OF_OURS = matching.Device({"driver": driver.NAME})
+_ANY_OF_OURS = matching.CelDevice({"driver": driver.NAME})
 _OF_ANOTHER_DRIVER = _of_type("gpu.nvidia.com", Kind.WHOLE)
 
 
 def read_kinds(
-    spec: Object, find_class: Callable[[str], Object | None], devices: frozenset[Device]
+    spec: Object, find_class: Callable[[str], Object | None], devices: frozenset[DeviceModel]
 ) -> tuple[tuple[Asked, ...], ...]:
     """What the spec of a claim asks for: its requests, each with its alternatives, of which it gets one.
 
@@ -43,7 +43,7 @@ def read_kinds(
 
 
 @lru_cache(maxsize=4096)
-def classify(of_class: tuple[str, ...], own: tuple[str, ...], devices: frozenset[Device]) -> Kind:
+def classify(of_class: tuple[str, ...], own: tuple[str, ...], devices: frozenset[DeviceModel]) -> Kind:
     """The kind of all devices that may match. Selectors that match none today say nothing: their class counts."""
     found = _kinds((*of_class, *own), devices) or _kinds(of_class, devices)
     has_others = matching.matches(of_class, _OF_ANOTHER_DRIVER) is not False
@@ -53,7 +53,7 @@ def classify(of_class: tuple[str, ...], own: tuple[str, ...], devices: frozenset
     return found.pop() if len(found) == 1 and is_ours else Kind.UNKNOWN
 
 
-def _kinds(expressions: tuple[str, ...], devices: frozenset[Device]) -> set[Kind]:
+def _kinds(expressions: tuple[str, ...], devices: frozenset[DeviceModel]) -> set[Kind]:
     found = {kind for kind, device in _OURS.items() if matching.matches(expressions, device) is not False}
     if not found and matching.matches(expressions, _HOTPLUG):
         return {Kind.HOTPLUG}

@@ -7,7 +7,7 @@ from functools import lru_cache, reduce
 from vgpu_kube.budgets import Amount
 from vgpu_kube.mig import compute_percent
 from vgpu_kube.requests.asked import Asked, Kind
-from vgpu_kube.requests.hardware import Device, Hardware, Node
+from vgpu_kube.requests.hardware import DeviceModel, Hardware, Node
 from vgpu_kube.requests.limits import WHOLE_PERCENT
 
 
@@ -29,7 +29,7 @@ def has_fixed_size(asked: Asked) -> bool:
     return asked.kind is Kind.SHARE and asked.count > 0 and asked.memory is not None and asked.cores is not None
 
 
-def size_of(device: Device) -> Amount:
+def size_of(device: DeviceModel) -> Amount:
     cores = min(device.cores_percent, WHOLE_PERCENT)
     if device.kind is Kind.MIG:
         cores = compute_percent(str(device.attributes.get("profile")), str(device.attributes.get("productName")))
@@ -37,6 +37,6 @@ def size_of(device: Device) -> Amount:
 
 
 @lru_cache(maxsize=1024)
-def _largest(selectors: tuple[str, ...], kind: Kind, nodes: frozenset[Node], among: frozenset[Device]) -> tuple[Amount, int]:
+def _largest(selectors: tuple[str, ...], kind: Kind, nodes: frozenset[Node], among: frozenset[DeviceModel]) -> tuple[Amount, int]:
     matching = {one for one in among if kind in (one.kind, Kind.UNKNOWN) and one.may_match(selectors)}
     return reduce(Amount.or_more, map(size_of, matching), Amount()), max((len(node & matching) for node in nodes), default=0)

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from decimal import Decimal
 
 from vgpu_kube.scheduling.capacity import ZERO, Amounts, consumption
-from vgpu_kube.scheduling.claims import Allocation, Claim, Request
-from vgpu_kube.scheduling.devices import Device, DeviceId
+from vgpu_kube.scheduling.claims import Claim, DeviceUse, Request
+from vgpu_kube.scheduling.devices import DeviceId, PoolDevice
 from vgpu_kube.scheduling.nodes import untolerated
 
 MAX_DEVICES = 32  # of one claim
@@ -27,20 +27,20 @@ class Undecided(Exception):
 class Usage:
     """What is allocated on a node."""
 
-    def __init__(self, allocations: Iterable[Allocation]) -> None:
+    def __init__(self, allocations: Iterable[DeviceUse]) -> None:
         self.consumed: defaultdict[DeviceId, list[Amounts]] = defaultdict(list)
         for one in allocations:
             self.consumed[one.device].append(one.consumed)
 
-    def free(self, device: Device, capacity: str) -> Decimal:
+    def free(self, device: PoolDevice, capacity: str) -> Decimal:
         """What is left of a capacity of a shared device."""
         return device.capacities[capacity].total - sum(one.get(capacity, ZERO) for one in self.consumed[device.id])
 
-    def available(self, device: Device, capacity: str) -> int:
+    def available(self, device: PoolDevice, capacity: str) -> int:
         """The same, but 0 while an overlapping device is allocated, such as the whole GPU."""
         return max(int(self.free(device, capacity)), 0) if self.has_counters(device) else 0
 
-    def has_counters(self, device: Device) -> bool:
+    def has_counters(self, device: PoolDevice) -> bool:
         """Whether the pool's counters allow one more allocation. A shared device consumes them only once."""
         if not device.counters or (device.is_shared and self.consumed[device.id]):
             return True
@@ -50,8 +50,8 @@ class Usage:
 
 
 def allocate(
-    claims: Sequence[Claim], devices: Sequence[Device], allocations: Iterable[Allocation], *, repeats_devices: bool = False
-) -> list[Device] | None:
+    claims: Sequence[Claim], devices: Sequence[PoolDevice], allocations: Iterable[DeviceUse], *, repeats_devices: bool = False
+) -> list[PoolDevice] | None:
     """Devices that satisfy all claims at once, or None. A device on which a selector fails counts as not matching.
 
     Raises:
@@ -69,17 +69,17 @@ def allocate(
 class _Choice:
     claim: int
     request: Request
-    device: Device
+    device: PoolDevice
 
 
 _Requests = Sequence[tuple[int, Sequence[Request]]]
-_Candidates = Sequence[tuple[Device, Amounts]]
+_Candidates = Sequence[tuple[PoolDevice, Amounts]]
 
 
 class _Search:
     """Backtracking. `stride` is 0 if a request can get the same device again."""
 
-    def __init__(self, devices: Sequence[Device], usage: Usage, *, stride: int) -> None:
+    def __init__(self, devices: Sequence[PoolDevice], usage: Usage, *, stride: int) -> None:
         self.chosen: list[_Choice] = []
         self._devices = [one for one in devices if not one.pool.missing_slices]
         self._usage = usage

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from vgpu_kube.cel import matching
 from vgpu_kube.requests.asked import Asked, Object
 from vgpu_kube.scheduling.capacity import Amounts, read_amounts
-from vgpu_kube.scheduling.devices import Device, DeviceId
+from vgpu_kube.scheduling.devices import DeviceId, PoolDevice
 
 
 class Constraint(NamedTuple):
@@ -20,7 +20,7 @@ class Constraint(NamedTuple):
     is_distinct: bool
 
 
-class Allocation(NamedTuple):
+class DeviceUse(NamedTuple):
     """A device in use. `consumed` is empty for a device that is not shared."""
 
     device: DeviceId
@@ -37,14 +37,14 @@ class Request:
     tolerations: Sequence[Object]
     constraints: tuple[Constraint, ...]
     unsupported: tuple[str, ...]
-    _results: dict[Device, matching.Result] = field(default_factory=dict)
+    _results: dict[PoolDevice, matching.Result] = field(default_factory=dict)
 
-    def evaluate(self, device: Device) -> matching.Result:
+    def evaluate(self, device: PoolDevice) -> matching.Result:
         if device not in self._results:
             self._results[device] = matching.evaluate(self.selectors, device.known)
         return self._results[device]
 
-    def select(self, devices: Iterable[Device]) -> list[Device]:
+    def select(self, devices: Iterable[PoolDevice]) -> list[PoolDevice]:
         return [one for one in devices if self.evaluate(one) is True]
 
 
@@ -78,11 +78,11 @@ def allocation_of(claim: Object) -> Object:
     return (claim.get("status") or {}).get("allocation") or {}
 
 
-def read_allocations(claim: Object) -> Iterator[Allocation]:
+def read_allocations(claim: Object) -> Iterator[DeviceUse]:
     """What the claim takes from others. Admin access takes nothing."""
     for one in (allocation_of(claim).get("devices") or {}).get("results") or ():
         if not one.get("adminAccess"):
-            yield Allocation(DeviceId(one["driver"], one["pool"], one["device"]), read_amounts(one.get("consumedCapacity")))
+            yield DeviceUse(DeviceId(one["driver"], one["pool"], one["device"]), read_amounts(one.get("consumedCapacity")))
 
 
 def _constraints(devices: Object, request: str) -> Iterator[Constraint]:

@@ -32,12 +32,12 @@ class Pool:
     """One generation of a pool. The scheduler ignores it while slices are missing."""
 
     missing_slices: int
-    devices: list[Device] = field(default_factory=list)
+    devices: list[PoolDevice] = field(default_factory=list)
     counters: dict[tuple[str, str], Decimal] = field(default_factory=dict)
 
 
 @dataclass(eq=False, slots=True, kw_only=True)
-class Device:
+class PoolDevice:
     """A published device. `node` is empty if its slice is not bound to one node. It consumes `counters` while it is in use."""
 
     id: DeviceId
@@ -47,14 +47,14 @@ class Device:
     capacities: Mapping[str, Capacity]
     counters: Counters
     taints: tuple[Object, ...]
-    known: matching.Device
+    known: matching.CelDevice
 
-    def overlaps(self, other: Device) -> bool:
+    def overlaps(self, other: PoolDevice) -> bool:
         """Whether allocating one can make the other unavailable."""
         return self is other or (self.pool is other.pool and not self.counters.keys().isdisjoint(other.counters))
 
 
-def read_devices(slices: Iterable[Object], taint_rules: Sequence[Object] = ()) -> dict[str, list[Device]]:
+def read_devices(slices: Iterable[Object], taint_rules: Sequence[Object] = ()) -> dict[str, list[PoolDevice]]:
     """The devices of each pool's newest generation, by node."""
     pools: defaultdict[tuple[str, str], dict[int, Pool]] = defaultdict(dict)
     for spec in (one["spec"] for one in slices):
@@ -63,17 +63,17 @@ def read_devices(slices: Iterable[Object], taint_rules: Sequence[Object] = ()) -
         pool.missing_slices -= 1
         pool.devices += [_device(spec, one, pool, taint_rules) for one in spec.get("devices") or ()]
         pool.counters.update(_counters(json.dumps(spec.get("sharedCounters")), "name"))
-    found: defaultdict[str, list[Device]] = defaultdict(list)
+    found: defaultdict[str, list[PoolDevice]] = defaultdict(list)
     for generations in pools.values():
         for device in generations[max(generations)].devices:
             found[device.node].append(device)
     return dict(sorted(found.items()))
 
 
-def _device(spec: Object, document: Object, pool: Pool, taint_rules: Sequence[Object]) -> Device:
+def _device(spec: Object, document: Object, pool: Pool, taint_rules: Sequence[Object]) -> PoolDevice:
     name = DeviceId(spec["driver"], spec["pool"]["name"], document["name"])
     ruled = [rule["spec"]["taint"] for rule in taint_rules if _selects(rule["spec"].get("deviceSelector"), name)]
-    return Device(
+    return PoolDevice(
         id=name,
         node=spec.get("nodeName", ""),
         pool=pool,

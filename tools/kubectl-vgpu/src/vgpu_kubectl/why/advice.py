@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from itertools import chain, islice
 
 from vgpu_kubectl.cluster import Object
-from vgpu_kubectl.why.placement import NOBODY, Names, Placement
+from vgpu_kubectl.why.placement import NOBODY, Names, Placement, allocations_on
 from vgpu_kubectl.why.shares import listed, shown_place
 from vgpu_kubectl.why.snapshot import Node, Pod
 
@@ -80,7 +80,8 @@ def _fewest_on(placement: Placement, node: Node, groups: Sequence[Sequence[Names
     if not everyone or not placement.fits(node, NOBODY.union(*everyone)):
         return NOBODY
     starts = [*([names] for names in chain(*groups)), *groups, everyone]
-    return min((_minimal(placement, node, one) for one in starts if placement.fits(node, NOBODY.union(*one))), key=len)
+    ways = (_minimal(placement, node, one) for one in starts if placement.fits(node, NOBODY.union(*one)))
+    return min(ways, key=lambda gone: (len(gone), -len(allocations_on(node, gone))))
 
 
 def _minimal(placement: Placement, node: Node, holders: Sequence[Names]) -> Names:

@@ -88,6 +88,7 @@ def _judge_requests(placement: Placement, pod: Object) -> Verdict | None:
 
 def _judge_room(placement: Placement, pod: Object, unchecked: Sequence[str], *, can_advise: bool) -> Verdict:
     unknown = f"cannot evaluate {' or '.join(unchecked)}"
+    placement.check_constraints()
     if any(map(placement.fits, placement.eligible)):
         return Verdict(reasons=[f"found no shortage of GPUs, but {unknown}"]) if unchecked else Verdict(fits=can_advise or None)
     if placement.excluded and not placement.eligible:

@@ -9,8 +9,8 @@ from vgpu_kube.extension import target_of_claim
 from vgpu_kube.requests.asked import Kind, common_kind
 from vgpu_kube.scheduling.allocator import allocate
 from vgpu_kube.scheduling.capacity import ZERO
-from vgpu_kube.scheduling.claims import Allocation, Claim, Request, allocation_of
-from vgpu_kube.scheduling.devices import Device
+from vgpu_kube.scheduling.claims import Claim, DeviceUse, Request, allocation_of
+from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import obstacle, selects_node
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.pod_parts import allocation_results
@@ -56,11 +56,18 @@ class Placement:
         """Whether the pod fits, apart from CPU, memory and the like."""
         return self.resources.keys().isdisjoint(self.lacking(node)) and self.allocate(node) is not None
 
-    def allocate(self, node: Node, gone: Names = NOBODY) -> list[Device] | None:
+    def allocate(self, node: Node, gone: Names = NOBODY) -> list[PoolDevice] | None:
         return self._allocate(self.claims_on(node), node, gone)
 
     def fits_alone(self, request: Request, node: Node) -> bool:
         return self._allocate([[[request]]], node, NOBODY) is not None
+
+    def check_constraints(self) -> None:
+        """Raises Undecided if allocationMode All violates a constraint on any node: that error also blocks the other nodes."""
+        for request in (one for one in self.requests if one.constraints and not one.asked.count):
+            for node in self.eligible:
+                self.fits_alone(request, node)
+                self.allocate(node)
 
     def claims_on(self, node: Node) -> list[Claim]:
         """DRA serves an extended resource only on nodes where no device plugin advertises it."""
@@ -86,7 +93,7 @@ class Placement:
         limited = [one for one in selected if one.capacities or not one.is_shared]
         return [[names for one, names in held if by_id[one.device].overlaps(device)] for device in limited]
 
-    def _allocate(self, claims: Sequence[Claim], node: Node, gone: Names) -> list[Device] | None:
+    def _allocate(self, claims: Sequence[Claim], node: Node, gone: Names) -> list[PoolDevice] | None:
         return allocate(claims, node.devices, allocations_on(node, gone), repeats_devices=self.snapshot.repeats_devices)
 
     def _claim_obstacles(self, claims: Sequence[Object], node: Node) -> Iterator[str]:
@@ -100,7 +107,7 @@ class Placement:
             yield WITHOUT_HOTPLUG
 
 
-def allocations_on(node: Node, gone: Names = NOBODY) -> list[Allocation]:
+def allocations_on(node: Node, gone: Names = NOBODY) -> list[DeviceUse]:
     return [one for holding in node.holdings if not holding.holders <= gone for one in holding.allocations]
 
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from vgpu_kube.cel.matching import class_selector
 from vgpu_kube.requests.asked import Asked, Kind, read_requests, selectors_of
-from vgpu_kube.requests.hardware import Device
+from vgpu_kube.requests.hardware import DeviceModel
 from vgpu_kube.requests.kinds import classify
 from vgpu_kube.scheduling.claims import Claim, read_claim
 from vgpu_kubectl.cluster import Object
@@ -43,7 +43,7 @@ def read_classes(documents: Iterable[Object]) -> Classes:
 
 
 def parse_requests(
-    claim: Object, classes: Classes = OURS, devices: frozenset[Device] = frozenset()
+    claim: Object, classes: Classes = OURS, devices: frozenset[DeviceModel] = frozenset()
 ) -> tuple[tuple[Asked, ...], ...]:
     """The requests of a ResourceClaim, each with its alternatives. `devices` help to classify unusual selectors."""
     return read_requests(

@@ -17,7 +17,7 @@ from vgpu_kube.requests.selectors import explain_selector, shown_value
 from vgpu_kube.scheduling.allocator import MAX_DEVICES, Usage
 from vgpu_kube.scheduling.capacity import consumption
 from vgpu_kube.scheduling.claims import Request
-from vgpu_kube.scheduling.devices import Device
+from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import untolerated
 from vgpu_kubectl.documents import gpu_number
 from vgpu_kubectl.why.placement import Placement, allocations_on
@@ -25,7 +25,7 @@ from vgpu_kubectl.why.snapshot import Node
 from vgpu_state import driver
 
 _MAX_NAMED = 5
-_ByNode = dict[Node, list[Device]]
+_ByNode = dict[Node, list[PoolDevice]]
 
 
 def explain_requests(placement: Placement) -> list[str]:
@@ -61,7 +61,7 @@ def explain_unavailable(placement: Placement) -> Iterator[str]:
         yield f"the ResourceSlices of {listed(sorted(incomplete))} are incomplete; if that lasts, run `kubectl vgpu doctor`"
 
 
-def explain_selectors(asked: Asked, devices: Sequence[Device]) -> list[str]:
+def explain_selectors(asked: Asked, devices: Sequence[PoolDevice]) -> list[str]:
     """What the request's own selectors require, and none of our devices among these has."""
     ours = [one for one in devices if one.id.driver == driver.NAME]
     values: defaultdict[str, set[str]] = defaultdict(set)
@@ -75,7 +75,7 @@ def explain_selectors(asked: Asked, devices: Sequence[Device]) -> list[str]:
     ]
 
 
-def shown_place(device: Device) -> str:
+def shown_place(device: PoolDevice) -> str:
     number = gpu_number(device.id.device) if device.id.driver == driver.NAME else None
     return f"{device.node}, device {device.id.device}" if number is None else f"{device.node}, GPU {number}"
 
@@ -109,7 +109,7 @@ def _explain(request: Request, placement: Placement) -> list[str]:
     return never or [f"{who} needs {_wish(asked)}{_shortage(request, matching, placement)}"]
 
 
-def _explain_unpublished(asked: Asked, devices: Sequence[Device]) -> str:
+def _explain_unpublished(asked: Asked, devices: Sequence[PoolDevice]) -> str:
     who = f"request {asked.request}"
     whole = [one for one in devices if one.id.driver == driver.NAME and one.known.attribute("type") == Kind.WHOLE]
     if asked.kind is Kind.SHARE and whole and not any(map(_memory_bytes, whole)):
@@ -172,11 +172,11 @@ def _shortage(request: Request, matching: _ByNode, placement: Placement) -> str:
     return f"; the least allocated GPU has {shown_gib(memory)} and {cores} % left ({shown_place(device)})"
 
 
-def _free(device: Device, usage: Usage) -> tuple[int, int]:
+def _free(device: PoolDevice, usage: Usage) -> tuple[int, int]:
     return usage.available(device, "memory"), usage.available(device, "cores")
 
 
-def _memory_bytes(device: Device) -> int:
+def _memory_bytes(device: PoolDevice) -> int:
     return int(device.capacities["memory"].maximum) if "memory" in device.capacities else 0
 
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 
 from vgpu_kube.extension import target_of_claim
 from vgpu_kube.scheduling.capacity import Amounts, read_amounts
-from vgpu_kube.scheduling.claims import Allocation, read_allocations
-from vgpu_kube.scheduling.devices import Device
+from vgpu_kube.scheduling.claims import DeviceUse, read_allocations
+from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.why.requests import Classes
@@ -20,7 +20,7 @@ class Holding:
 
     claim: str
     holders: frozenset[str]
-    allocations: tuple[Allocation, ...]
+    allocations: tuple[DeviceUse, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,7 +45,7 @@ class Node:
     document: Object
     allocatable: Amounts = field(default_factory=dict)
     capacity: Amounts = field(default_factory=dict)
-    devices: Sequence[Device] = ()
+    devices: Sequence[PoolDevice] = ()
     holdings: list[Holding] = field(default_factory=list)
     pods: list[Pod] = field(default_factory=list)
 
@@ -62,7 +62,7 @@ class Snapshot:
 
 
 def read_nodes(
-    devices: Mapping[str, Sequence[Device]], claims: Iterable[Object], nodes: Iterable[Object], pods: Iterable[Object]
+    devices: Mapping[str, Sequence[PoolDevice]], claims: Iterable[Object], nodes: Iterable[Object], pods: Iterable[Object]
 ) -> list[Node]:
     """The nodes, sorted by name. Each object is needed only until the next one comes."""
     found = {one["metadata"]["name"]: _node(one) for one in nodes}

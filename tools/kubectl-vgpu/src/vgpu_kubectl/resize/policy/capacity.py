@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 from vgpu_kube.cel.matching import evaluate
 from vgpu_kube.scheduling.allocator import Usage
-from vgpu_kube.scheduling.claims import Allocation, read_allocations
-from vgpu_kube.scheduling.devices import Device
+from vgpu_kube.scheduling.claims import DeviceUse, read_allocations
+from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import untolerated
 from vgpu_kubectl.cluster import WHOLE_PERCENT, Object
 from vgpu_kubectl.documents import gpu_number
@@ -48,13 +48,13 @@ def unsupported(node: str) -> Rejected:
     )
 
 
-def allocations_in(node: str, page: bytes) -> list[Allocation]:
+def allocations_in(node: str, page: bytes) -> list[DeviceUse]:
     """What a page of ResourceClaims holds on the node."""
     claims = parse_items(page) if f'"{node}"'.encode() in page else ()
     return [one for claim in claims for one in read_allocations(claim) if one.device.pool == node]
 
 
-def read_free(shares: Iterable[Share], devices: Iterable[Device], usage: Usage, classes: Classes) -> Free:
+def read_free(shares: Iterable[Share], devices: Iterable[PoolDevice], usage: Usage, classes: Classes) -> Free:
     """What the scheduler can allocate to an extension, which has the class and tolerations of the target's request."""
     requests = {one.gpu: one.request for one in shares}
     return {
@@ -93,7 +93,7 @@ def no_room_to_attach(node: str, gpu: int | None, needed: Size, free: Free | Non
     return f"{problem}; the largest sizes that fit: {', '.join(sizes) or 'none'}"
 
 
-def _free(device: Device, request: Object, usage: Usage, classes: Classes) -> Size:
+def _free(device: PoolDevice, request: Object, usage: Usage, classes: Classes) -> Size:
     device_class = request.get("deviceClassName", "vgpu-manager")
     if taints := untolerated(device.taints, request.get("tolerations") or ()):
         return Unavailable(0, 0, f"it has the taint {taints[0]['key']}")
