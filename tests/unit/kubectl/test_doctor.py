@@ -24,6 +24,12 @@ def healthy(terminal: Terminal) -> Terminal:
     terminal.objects["events"] = []
     names = [f"vgpu-manager-{name}" for name in ("events", "requests", "slices")]
     terminal.answers[POLICIES] = {"items": [{"metadata": {"name": name}} for name in names]}
+    specs = [{"policyName": name, "validationActions": ["Deny"]} for name in names]
+    terminal.objects["validatingadmissionpolicybindings"] = [{"spec": spec} for spec in specs]
+    terminal.objects |= {f"{kind}webhookconfigurations": [] for kind in ("mutating", "validating")}
+    terminal.objects |= {
+        name: [] for name in ("clusterroles", "configmaps", "daemonsets", "deployments", "endpointslices", "services")
+    }
     return terminal
 
 
@@ -76,7 +82,7 @@ def test_what_is_missing_or_left_over_is_found(healthy: Terminal) -> None:
         "weakens node isolation",
         "wrong: these claims were deleted, and still hold a GPU: default/gone",
         "wrong: these claims hold a GPU, and no pod uses them: default/unused",
-        "wrong: these nodes have the label manager.nvidia.com/vgpu, but no vgpu-manager pod: node-b",
+        "wrong: these GPU nodes have no vgpu-manager pod, so GPU pods cannot start there: node-b",
         "wrong: these GPUs are unschedulable (other-gpu-stack nvidia.com_gpu): node-a/3",
     ]
 
@@ -84,7 +90,7 @@ def test_what_is_missing_or_left_over_is_found(healthy: Terminal) -> None:
 def test_a_user_of_one_namespace_learns_what_was_not_checked(healthy: Terminal) -> None:
     healthy.objects["deviceclasses"] = None
 
-    found = _findings(healthy, expected=0, hidden=["nodes", "pods", "resourceslices", "events"])
+    found = _findings(healthy, expected=0, hidden=["nodes", "pods", "daemonsets", "resourceslices", "events"])
 
     assert found == [
         "note: device classes were not checked, because you lack permission to list them",

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 from argparse import Namespace
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager
 from functools import partial
 from socketserver import UnixStreamServer
 from tempfile import TemporaryDirectory
@@ -20,12 +20,18 @@ from vgpu_testkit.kubectl.terminal import Terminal
 
 def json_output(terminal: Terminal, command: Callable[[Namespace, Api], Answer], **options: str) -> Any:
     """What the command prints with `-o json` in the namespace `default`."""
+    with opened_api(terminal) as api:
+        return json.loads(command(Namespace(**options), api).encode("json"))
+
+
+@contextmanager
+def opened_api(terminal: Terminal) -> Iterator[Api]:
     handler = partial(ApiHandler, api=ApiServer({"objects": terminal.objects, "answers": terminal.answers}))
     with TemporaryDirectory() as folder, _Server(f"{folder}/api", handler) as server, ThreadPoolExecutor(1) as serving:
         serving.submit(server.serve_forever, 0.002)
         try:
             with ThreadPoolExecutor(32) as threads, closing(Api(f"{folder}/api", threads, lambda: "default")) as api:
-                return json.loads(command(Namespace(**options), api).encode("json"))
+                yield api
         finally:
             server.shutdown()
 

@@ -111,7 +111,7 @@ def _ask_monitors(api: Api, nodes: Sequence[str]) -> dict[str, NodeUse | str]:
         namespace = find_installation(api)
     except ApiFailed as failure:
         return dict.fromkeys(nodes, _FORBIDDEN if isinstance(failure, Forbidden) else str(failure))
-    found = api.at_once(partial(read_use, api, namespace=namespace), nodes, within_s=_TOGETHER_S)
+    found = api.at_once(partial(read_use, api, timeout_s=_TOGETHER_S, namespace=namespace), nodes, within_s=_TOGETHER_S)
     return {node: found.get(node, _LATE) for node in nodes}
 
 

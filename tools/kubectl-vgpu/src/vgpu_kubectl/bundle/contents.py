@@ -13,6 +13,7 @@ from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.devices import plugin_resources
 from vgpu_kubectl.errors import ApiFailed, Forbidden
 from vgpu_kubectl.installation.location import find_installation
+from vgpu_kubectl.installation.reading import on_node, read_controllers
 from vgpu_kubectl.installation.workloads import is_ours
 from vgpu_kubectl.services import http_endpoints, is_ready, pod_path
 from vgpu_state import usage
@@ -48,8 +49,7 @@ def collect(api: Api, node: str) -> Iterator[File]:
 def _services(api: Api, node: str) -> Iterator[File]:
     """Our pods with their Events, logs, readiness, metrics and use."""
     namespace = find_installation(api)
-    on_node = {"fieldSelector": f"spec.nodeName={node}"} if node else {}
-    pods = list(filter(is_ours, api.list_all("pods", namespace=namespace, **on_node)))
+    pods = list(filter(is_ours, api.list_all("pods", namespace=namespace, **on_node(node))))
     # The namespace may be shared, such as kube-system. The prefix also matches our controllers and deleted pods.
     ours = ("vgpu-", *(pod["metadata"]["name"] for pod in pods))
     events = [
@@ -63,6 +63,9 @@ def _services(api: Api, node: str) -> Iterator[File]:
     for name in paths:
         if text := found.get(name, b"no answer in time"):
             yield f"services/{name}", text
+    for resource in ("daemonsets", "deployments"):
+        if controllers := read_controllers(api, namespace, resource):
+            yield f"services/{resource}.json", _encode([clean(one) for one in controllers])
 
 
 def _sources(pod: Object) -> Iterator[tuple[str, str]]:

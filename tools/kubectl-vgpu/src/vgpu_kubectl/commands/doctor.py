@@ -4,29 +4,33 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import asdict
 from datetime import UTC, datetime
 
 from vgpu_kubectl.api import Api
-from vgpu_kubectl.cluster import Object, read_cluster
+from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.commands.answer import Answer
-from vgpu_kubectl.doctor import cluster_checks, node_checks, volume_checks
-from vgpu_kubectl.doctor.finding import Finding, Verdict, note
-from vgpu_kubectl.errors import Forbidden
-from vgpu_kubectl.installation.location import find_installation
-from vgpu_kubectl.installation.workloads import is_ours
-from vgpu_kubectl.services import is_ready, is_there, read_faults
+from vgpu_kubectl.doctor import cluster_checks, node_checks, workload_checks
+from vgpu_kubectl.doctor.finding import REINSTALL, Finding, Verdict, good, note, wrong
+from vgpu_kubectl.errors import Forbidden, NotFound
+from vgpu_kubectl.installation import nodes
+from vgpu_kubectl.installation.location import VARIABLE
+from vgpu_kubectl.installation.reading import ADMISSION, RBAC, find, items, read_installation
+from vgpu_kubectl.installation.webhook import examine_webhook
+from vgpu_kubectl.installation.workloads import PLUGINS, Installation
 from vgpu_kubectl.tables import new_table
-from vgpu_kubectl.why.told import container_troubles
+from vgpu_state import driver
 
-_POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
+_ASK = "ask an administrator to run this command"
 
 
 def doctor(options: argparse.Namespace, api: Api) -> Answer:
     """The findings, those that are wrong last, so that they are seen. `is_good` is False if one is wrong."""
-    findings = [*examine_nodes(api, options.node)]
-    if not options.node:
-        findings = [*examine_cluster(api), *findings]
+    installation = None
+    with suppress(Forbidden):
+        installation = read_installation(api, options.node)
+    findings = [*(() if options.node else examine_cluster(api, installation)), *examine_nodes(api, options.node, installation)]
     order = list(Verdict)
     findings.sort(key=lambda finding: order.index(finding.verdict))
     table = new_table("", "FINDING")
@@ -38,41 +42,93 @@ def doctor(options: argparse.Namespace, api: Api) -> Answer:
     return Answer(document={"findings": [asdict(finding) for finding in findings]}, shown=[table], is_good=is_good)
 
 
-def examine_cluster(api: Api) -> Iterator[Finding]:
-    """What all nodes share."""
-    yield cluster_checks.check_release(str(api.get("/version").get("gitVersion")))
-    yield from _if_allowed("device classes", lambda: [cluster_checks.check_classes(_names(api.list_all("deviceclasses")))])
-    yield from _if_allowed("admission policies", lambda: _examine_policies(api))
-    yield from cluster_checks.check_claims(api.list_everywhere("resourceclaims"), now=datetime.now(UTC))
+def examine_cluster(api: Api, installation: Installation | None = None) -> Iterator[Finding]:
+    """What all nodes share. `installation` is None if the user cannot see it."""
+    version = str(api.get("/version").get("gitVersion"))
+    classes = _class_names(api)
+    has_dra = bool(installation and "dra-plugin" in installation.services) or "vgpu-manager" in (classes or ())
+    yield cluster_checks.check_release(version) if has_dra else good(f"Kubernetes is {version}")
+    if classes is None:
+        yield _unchecked("device classes")
+    elif has_dra:
+        yield from _examine_classes(api, classes)
+    if has_dra:
+        yield from _if_allowed("admission policies", lambda: _examine_policies(api))
+    if has_dra or classes is None:
+        yield from cluster_checks.check_claims(api.list_everywhere("resourceclaims"), now=datetime.now(UTC))
+    if installation:
+        yield from workload_checks.check_daemon_sets(installation)
+        yield from _if_allowed("ConfigMaps", lambda: _examine_plugins(api, installation, has_dra=has_dra))
+        yield from _if_allowed("RBAC objects and RuntimeClasses", lambda: _examine_dependencies(api, installation))
+        yield from _if_allowed("the webhook's objects", lambda: examine_webhook(api, installation.namespace))
 
 
-def examine_nodes(api: Api, only: str = "") -> Iterator[Finding]:
+def examine_nodes(api: Api, only: str = "", installation: Installation | None = None) -> Iterator[Finding]:
     """What is wrong on the nodes, or on one of them."""
-    on_node = {"fieldSelector": f"spec.nodeName={only}"} if only else {}
-    yield from _if_allowed("vgpu-manager pods", lambda: _examine_pods(api, only, on_node))
+    if installation is None:
+        yield _unchecked("vgpu-manager pods", f"{_ASK}; if you can list them in their namespace, set {VARIABLE} to it")
+    else:
+        yield from _if_allowed("nodes", lambda: nodes.examine_coverage(api, installation, only))
+        yield from _if_allowed("Events of pods", lambda: nodes.examine_pods(api, installation))
+        yield from _if_allowed("GPUs", lambda: nodes.examine_gpus(api, installation, only))
     yield from _if_allowed("Events of nodes", lambda: _examine_events(api, only))
 
 
+def _class_names(api: Api) -> set[str] | None:
+    try:
+        return _names(api.list_all("deviceclasses"))
+    except NotFound:  # the cluster does not serve DRA
+        return set()
+    except Forbidden:
+        return None
+
+
+def _examine_classes(api: Api, names: set[str]) -> Iterator[Finding]:
+    yield cluster_checks.check_classes(names)
+    if driver.HOTPLUG_CLASS not in names:
+        yield from cluster_checks.check_without_hotplug_class(api.list_everywhere("resourceslices"))
+
+
 def _examine_policies(api: Api) -> Iterator[Finding]:
-    names = _names(api.get(_POLICIES)["items"])
+    names = _names(items(api, f"{ADMISSION}/validatingadmissionpolicies"))
     found = [cluster_checks.check_policies(names)]
     if cluster_checks.EXTENSION_POLICY not in names:
         found += cluster_checks.check_without_extension_policy(api.list_everywhere("resourceslices"))
+    bindings = f"{ADMISSION}/validatingadmissionpolicybindings"
+    found += _if_allowed("policy bindings", lambda: cluster_checks.check_bindings(names, items(api, bindings)))
     yield from [finding for finding in found if finding.verdict is Verdict.WRONG] or found
 
 
-def _examine_pods(api: Api, only: str, on_node: dict[str, str]) -> Iterator[Finding]:
-    namespace = find_installation(api)
-    pods = [pod for pod in api.list_all("pods", namespace=namespace, **on_node) if is_there(pod) and is_ours(pod)]
-    slices = api.list_all("resourceslices", **on_node)
-    services = node_checks.services_by_node(pods)
-    yield from _if_allowed("nodes", lambda: node_checks.check_services(services, _labelled(api, only)))
-    yield from node_checks.check_readiness(_faults(api, pods))
-    serving = [node for node, names in services.items() if "dra-plugin" in names]
-    yield from node_checks.check_gpus(read_cluster(slices, ()).gpus, serving)
-    if not all(map(is_ready, pods)):
-        events = api.list_all("events", namespace=namespace, fieldSelector="reason=FailedMount")
-        yield from volume_checks.check_volumes(pods, events)
+def _examine_plugins(api: Api, installation: Installation, *, has_dra: bool) -> Iterator[Finding]:
+    """Finds a deleted DaemonSet by the objects that were installed with it."""
+    services, namespace = installation.services, installation.namespace
+    if services & PLUGINS:
+        yield good(f"vgpu-manager is installed in the namespace {namespace}")
+    elif not has_dra:
+        yield wrong("neither dra-plugin nor device-plugin is installed, so no GPU is served", "see docs/operate/install.md")
+        return
+    advice = f"{REINSTALL}; if you removed it on purpose, also delete its"
+    if has_dra and "dra-plugin" not in services:
+        yield wrong(f"dra-plugin is missing, so {workload_checks.EFFECTS['dra-plugin']}", f"{advice} device classes")
+    if "device-plugin" not in services and find(api, f"/api/v1/namespaces/{namespace}/configmaps/vgpu-device-plugin"):
+        yield wrong(f"device-plugin is missing, so {workload_checks.EFFECTS['device-plugin']}", f"{advice} ConfigMap")
+
+
+def _examine_dependencies(api: Api, installation: Installation) -> Iterator[Finding]:
+    """Objects whose deletion leaves running pods ready."""
+    specs = [pod["spec"] for pod in installation.pods] + [
+        one["spec"]["template"]["spec"] for one in installation.daemon_sets or ()
+    ]
+    for name in sorted({spec["runtimeClassName"] for spec in specs if spec.get("runtimeClassName")}):
+        if not find(api, f"/apis/node.k8s.io/v1/runtimeclasses/{name}"):
+            advice = "create it, or install without it: docs/operate/install.md"
+            yield wrong(f"the RuntimeClass {name} is missing, so vgpu-manager pods cannot be created", advice)
+    roots = {"ServiceAccount": f"/api/v1/namespaces/{installation.namespace}", "ClusterRole": RBAC, "ClusterRoleBinding": RBAC}
+    accounts = {"vgpu-manager": "dra-plugin cannot prepare claims", "vgpu-webhook": "the webhook cannot read claims and budgets"}
+    for name in sorted(accounts.keys() & {spec.get("serviceAccountName") for spec in specs}):
+        for kind, root in roots.items():
+            if not find(api, f"{root}/{kind.lower()}s/{name}"):
+                yield wrong(f"the {kind} {name} is missing, so {accounts[name]}", REINSTALL)
 
 
 def _examine_events(api: Api, only: str) -> Iterator[Finding]:
@@ -82,34 +138,16 @@ def _examine_events(api: Api, only: str) -> Iterator[Finding]:
     return node_checks.tell_events(api.list_all("events", namespace="default", fieldSelector=selector))
 
 
-def _labelled(api: Api, only: str) -> list[str]:
-    if only:
-        node = api.get(f"/api/v1/nodes/{only}")
-        return [only] if (node["metadata"].get("labels") or {}).get(node_checks.LABEL) == "true" else []
-    return [node["metadata"]["name"] for node in api.list_all("nodes", labelSelector=f"{node_checks.LABEL}=true")]
-
-
-def _faults(api: Api, pods: Iterable[Object]) -> dict[tuple[str, str], str]:
-    """What is wrong with the containers of our pods, by node and container: by their own word, or by kubelet's."""
-    unready = {pod["metadata"]["name"]: pod for pod in pods if not is_ready(pod)}
-    found: dict[tuple[str, str], str] = {}
-    said = read_faults(api, unready.values())
-    for name, pod in unready.items():
-        node = pod["spec"].get("nodeName", "no node")
-        mine = {place.partition("/")[2]: fault for place, fault in said.items() if place.partition("/")[0] == name}
-        troubles = "; ".join(container_troubles(pod)) or "no reason reported; see its log"
-        found |= {(node, service): fault for service, fault in (mine or {f"the pod {name}": troubles}).items()}
-    return found
-
-
 def _if_allowed(what: str, check: Callable[[], Iterable[Finding]]) -> Iterator[Finding]:
     """The findings, or a note that the user may not see what the check needs."""
     try:
         yield from check()
     except Forbidden:
-        yield note(
-            f"{what} were not checked, because you lack permission to list them", "ask an administrator to run this command"
-        )
+        yield _unchecked(what)
+
+
+def _unchecked(what: str, advice: str = _ASK) -> Finding:
+    return note(f"{what} were not checked, because you lack permission to list them", advice)
 
 
 def _names(documents: Iterable[Object]) -> set[str]:

@@ -8,14 +8,15 @@ from datetime import UTC, datetime, timedelta
 
 from vgpu_kube.extension import target_of_claim
 from vgpu_kubectl.cluster import Object
-from vgpu_kubectl.doctor.finding import Finding, good, named, note, wrong
+from vgpu_kubectl.doctor.finding import REINSTALL, Finding, good, named, note, wrong
+from vgpu_kubectl.documents import has_hotplug_device
 from vgpu_state import driver
 
 DEVICE_CLASSES = ("gpu-manager", "mig-manager", "vgpu-manager")
 POLICIES = ("vgpu-manager-events", "vgpu-manager-requests", "vgpu-manager-slices")
 EXTENSION_POLICY = "vgpu-manager-extensions"
 _OLDEST, _BEST = (1, 34, 0), (1, 36, 2)  # docs/reference/compatibility.md
-_INSTALL = "apply the manifests of the release again"
+_PREFIX = "vgpu-manager-"
 _SOON = timedelta(minutes=5)
 
 
@@ -36,15 +37,31 @@ def check_release(version: str) -> Finding:
 def check_classes(found: Collection[str]) -> Finding:
     missing = [name for name in DEVICE_CLASSES if name not in found]
     if missing:
-        return wrong(f"the device classes {named(missing)} are missing, so claims cannot reference them", _INSTALL)
+        return wrong(f"the device classes {named(missing)} are missing, so claims cannot reference them", REINSTALL)
     return good(f"the device classes {named(list(DEVICE_CLASSES))} are installed")
 
 
 def check_policies(found: Collection[str]) -> Finding:
     missing = [name for name in POLICIES if name not in found]
     if missing:
-        return wrong(f"the admission policies {named(missing)} are missing, which weakens node isolation", _INSTALL)
+        return wrong(f"the admission policies {named(missing)} are missing, which weakens node isolation", REINSTALL)
     return good("the admission policies are installed")
+
+
+def check_bindings(policies: Collection[str], bindings: Iterable[Object]) -> Iterator[Finding]:
+    """A policy has no effect without a binding. A binding without its policy shows that a component's policy was deleted."""
+    specs = [one["spec"] for one in bindings if one["spec"]["policyName"].startswith(_PREFIX)]
+    enforced = {spec["policyName"] for spec in specs if "Deny" in spec["validationActions"]}
+    if unbound := sorted(name for name in policies if name.startswith(_PREFIX) and name not in enforced):
+        yield wrong(f"the admission policies {named(unbound)} have no binding that denies, so they are not enforced", REINSTALL)
+    if deleted := sorted(enforced.difference(policies, POLICIES, [EXTENSION_POLICY])):
+        yield wrong(f"the admission policies {named(deleted)} are missing, so their bindings enforce nothing", REINSTALL)
+
+
+def check_without_hotplug_class(slices: Iterable[Object]) -> Iterator[Finding]:
+    """For a cluster that lacks the DeviceClass of GPU hotplug."""
+    if any(map(has_hotplug_device, slices)):
+        yield wrong(f"the device class {driver.HOTPLUG_CLASS} is missing, so pods that opt in to attach stay Pending", REINSTALL)
 
 
 def check_without_extension_policy(slices: Iterable[Object]) -> Iterator[Finding]:
@@ -53,7 +70,7 @@ def check_without_extension_policy(slices: Iterable[Object]) -> Iterator[Finding
         device for one in slices if one["spec"].get("driver") == driver.NAME for device in one["spec"].get("devices") or ()
     )
     if any(driver.RESIZABLE in (device.get("attributes") or {}) for device in devices):
-        yield wrong(f"the admission policy {EXTENSION_POLICY} is missing, so users can resize pods they cannot patch", _INSTALL)
+        yield wrong(f"the admission policy {EXTENSION_POLICY} is missing, so users can resize pods they cannot patch", REINSTALL)
 
 
 def check_claims(claims: Iterable[Object], *, now: datetime) -> Iterator[Finding]:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
+REINSTALL = "apply the manifests of the release again, or run `helm upgrade`"
+
 
 class Verdict(StrEnum):
     """NOTE: nobody need act, or the user may not see enough to know."""

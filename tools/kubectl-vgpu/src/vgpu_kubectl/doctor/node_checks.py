@@ -7,9 +7,10 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from vgpu_kubectl.cluster import Gpu, Object
 from vgpu_kubectl.doctor.finding import Finding, good, named, note, wrong
+from vgpu_kubectl.documents import NodeResources
+from vgpu_kubectl.installation.workloads import PLUGINS, services_of
 
 LABEL = "manager.nvidia.com/vgpu"
-_GIVING = ("dra-plugin", "device-plugin")  # without one of them, a node offers no GPUs
 _MONITOR = "monitor"
 _TAINT_ADVICE = {
     "limits-not-kept": "install what the node lacks: docs/operate/enforcement-library.md",
@@ -22,27 +23,31 @@ def services_by_node(pods: Iterable[Object]) -> dict[str, set[str]]:
     """The containers of our pods on each node, such as "dra-plugin", whether they are ready or not."""
     found: defaultdict[str, set[str]] = defaultdict(set)
     for pod in pods:
-        found[pod["spec"].get("nodeName", "")] |= {container["name"] for container in pod["spec"]["containers"]}
+        found[pod["spec"].get("nodeName", "")] |= services_of(pod)
     return dict(found)
 
 
-def check_services(services: Mapping[str, Collection[str]], labelled: Collection[str]) -> Iterator[Finding]:
-    """Whether each node with our label has our services."""
-    if not labelled:
-        yield wrong(
-            f"no node has the label {LABEL}=true, so none shares its GPUs",
-            f"kubectl label node NODE {LABEL}=true, for each GPU node",
-        )
-        return
-    bare = [node for node in sorted(labelled) if not any(one in services.get(node, ()) for one in _GIVING)]
+def unselected(label: str, node: str) -> Finding:
+    """The finding if the DaemonSets select no node, or not the named one. `label` is empty if they select by other means."""
+    selector = f"the node selector {label}" if label else "the affinity and tolerations of the DaemonSets"
+    said = f"node {node} does not match {selector}" if node else f"no node matches {selector}"
+    advice = f"kubectl label node {node or 'NODE'} {label.partition(' or ')[0].replace(',', ' ')}, for each GPU node"
+    return wrong(f"{said}, so vgpu-manager serves no GPUs there", advice if label else "see `kubectl describe daemonset`")
+
+
+def check_services(
+    services: Mapping[str, Collection[str]], labelled: Collection[str], *, namespace: str = "vgpu-manager"
+) -> Iterator[Finding]:
+    """Whether each node that the DaemonSets select has our services."""
+    bare = [node for node in sorted(labelled) if PLUGINS.isdisjoint(services.get(node, ()))]
     if bare:
         yield wrong(
-            f"these nodes have the label {LABEL}, but no vgpu-manager pod: {named(bare)}",
-            "see `kubectl describe daemonset -n vgpu-manager`; with components/gpu-operator the node also needs the label "
+            f"these GPU nodes have no vgpu-manager pod, so GPU pods cannot start there: {named(bare)}",
+            f"see `kubectl describe daemonset -n {namespace}`; with components/gpu-operator the node also needs the label "
             "nvidia.com/gpu.deploy.client=true",
         )
     else:
-        yield good(f"each node with the label {LABEL} has a vgpu-manager pod ({len(labelled)})")
+        yield good(f"each GPU node has a vgpu-manager pod ({len(labelled)})")
     unwatched = [node for node in sorted(labelled) if _MONITOR not in services.get(node, ())]
     if unwatched:
         yield note(f"GPU usage is unknown on {named(unwatched)}", "add components/monitor to the installation")
@@ -58,6 +63,30 @@ def check_readiness(faults: Mapping[tuple[str, str], str]) -> Iterator[Finding]:
     for (service, fault), where in nodes.items():
         advice = "follow the message, or look it up in docs/operate/troubleshooting.md"
         yield wrong(f"{service} on {named(where)} is not ready: {fault}", advice)
+
+
+def explain_unready(pod: Object) -> str:
+    """The reason for a pod whose containers report none."""
+    status = pod.get("status") or {}
+    for one in status.get("conditions") or ():
+        if one["type"] == "PodScheduled" and one.get("message"):
+            return f"it is not scheduled: {one['message']}"
+    if "deletionTimestamp" in pod["metadata"]:
+        return "it is terminating"
+    return "it is Pending; see its Events" if status.get("phase") == "Pending" else "no reason reported; see its log"
+
+
+def check_resources(nodes: NodeResources, *, published: Collection[str]) -> Iterator[Finding]:
+    """Whether the nodes with device-plugin advertise healthy devices. On those in `published`, dra-plugin may have all GPUs."""
+    if silent := sorted(node for node, resources in nodes.items() if not resources and node not in published):
+        said = f"device-plugin advertises no GPU on {named(silent)}, so no GPU pod is scheduled there"
+        yield wrong(said, "check its log, its configuration and VGPU_DEVICE_PLUGIN_GPUS: docs/use/device-plugin.md")
+    rows = [(node, name, one) for node, resources in sorted(nodes.items()) for name, one in resources.items()]
+    if unhealthy := [f"{one.unhealthy} of {sum(one)} {name} on {node}" for node, name, one in rows if one.unhealthy]:
+        advice = "device-plugin's log has the reason; for a failed GPU see docs/operate/gpu-health.md"
+        yield wrong(f"these devices are unhealthy, and get no new pods: {named(unhealthy)}", advice)
+    elif rows:
+        yield good(f"all devices of device-plugin are healthy ({sum(one.healthy for _, _, one in rows)})")
 
 
 def check_gpus(gpus: Collection[Gpu], serving: Iterable[str]) -> Iterator[Finding]:

@@ -2,10 +2,27 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from vgpu_kubectl.transport.text import Object
 
 SELECTOR = "app.kubernetes.io/part-of=vgpu-manager"
+PLUGINS = frozenset({"dra-plugin", "device-plugin"})  # without one of these containers, a node offers no GPUs
 _NAMES = ("vgpu-manager", "vgpu-device-plugin", "vgpu-library", "vgpu-mps")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Installation:
+    """Our pods that have not terminated, and our DaemonSets. Those are None if the user cannot list them."""
+
+    namespace: str
+    pods: tuple[Object, ...]
+    daemon_sets: tuple[Object, ...] | None
+
+    @property
+    def services(self) -> set[str]:
+        """The names of the containers that run or should run."""
+        return {name for one in (*self.pods, *(self.daemon_sets or ())) for name in services_of(one)}
 
 
 def is_ours(workload: Object) -> bool:

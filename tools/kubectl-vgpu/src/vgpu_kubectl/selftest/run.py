@@ -12,6 +12,8 @@ from vgpu_kubectl.commands.why import why
 from vgpu_kubectl.doctor.node_checks import LABEL
 from vgpu_kubectl.errors import ApiFailed, Forbidden, NotFound
 from vgpu_kubectl.installation.location import find_installation
+from vgpu_kubectl.installation.reading import read_installation
+from vgpu_kubectl.installation.workloads import services_of
 from vgpu_kubectl.selftest.job import ProbeJob, poll
 from vgpu_kubectl.selftest.policy import cuda_checks, manifests, monitor_check, pod_check
 from vgpu_kubectl.selftest.policy.check import Check, failed, mib, passed, skipped
@@ -74,9 +76,15 @@ class Run:
         pods = self._api.list_all("pods", namespace=find_installation(self._api), labelSelector=_NODE_PODS, **self._on_node())
         best = max(pods, key=lambda pod: (services.is_ready(pod), pod["metadata"]["creationTimestamp"]), default=None)
         if best is None:
+            self._reject_device_plugin_node()
             remedy = f"install vgpu-manager, and label the GPU node {LABEL}=true: docs/operate/install.md"
             raise _NotRunning(failed("pod", f"no vgpu-manager pod runs on {self.node or 'any node'}", remedy))
         return dict(best["spec"])
+
+    def _reject_device_plugin_node(self) -> None:
+        if "device-plugin" in {name for pod in read_installation(self._api, self.node or "").pods for name in services_of(pod)}:
+            message = f"only device-plugin runs on {self.node or 'the GPU nodes'}, and it serves no shares to test"
+            raise _NotRunning(failed("pod", message, "check device-plugin with `kubectl vgpu doctor`"))
 
     def _wait_for_probe(self, last: ProbeStep = ProbeStep.END) -> tuple[Object, str]:
         """The running pod and its log, which is incomplete after a timeout."""

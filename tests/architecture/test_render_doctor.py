@@ -1,0 +1,226 @@
+"""`kubectl vgpu doctor` accepts what kustomize renders, and reports each outage of it.
+
+The statuses that controllers and kubelet add are simulated. tests/cluster/test_doctor_outages.py has the real ones.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import tempfile
+from collections.abc import Callable
+from copy import deepcopy
+from datetime import UTC, datetime, timedelta
+from functools import cache
+from pathlib import Path
+
+import pytest
+import yaml
+
+from vgpu_kubectl.commands.doctor import doctor
+from vgpu_testkit.kubectl.documents import Object, share_device, slice_of
+from vgpu_testkit.kubectl.in_process import json_output
+from vgpu_testkit.kubectl.terminal import Terminal
+from vgpu_testkit.messages import Mentions
+
+pytestmark = pytest.mark.render
+
+KUSTOMIZE = Path(__file__).parents[2] / "deploy/kustomize"
+NAMESPACE = "gpu-system"
+GPU = "nvidia.com/gpu"
+FULL = "overlays/production library-set old-names device-plugin mps gpu-hotplug reserved-nvidia-runtime"
+RESOURCES = (
+    "clusterrolebindings clusterroles configmaps daemonsets deployments deviceclasses endpointslices events "
+    "mutatingwebhookconfigurations pods resourceclaims resourceslices serviceaccounts services validatingadmissionpolicies "
+    "validatingadmissionpolicybindings validatingwebhookconfigurations"
+)
+
+
+@cache
+def render(parts: str) -> list[Object]:
+    """An overlay with components, in another namespace than the default."""
+    with tempfile.TemporaryDirectory() as folder:
+        root, (overlay, *components) = os.path.relpath(KUSTOMIZE, folder), parts.split()
+        listed = {"resources": [f"{root}/{overlay}"], "components": [f"{root}/components/{name}" for name in components]}
+        Path(folder, "kustomization.yaml").write_text(json.dumps({"namespace": NAMESPACE, **listed}))
+        text = subprocess.run([KUSTOMIZE.parent / "render.sh", folder], stdout=subprocess.PIPE, check=True).stdout
+    return list(yaml.load_all(text, yaml.CSafeLoader))
+
+
+class Installed(Terminal):
+    """A cluster with the one GPU node `node-a`, on which the rendered objects are healthy."""
+
+    def __init__(self, folder: Path, parts: str = FULL) -> None:
+        super().__init__(folder)
+        self.answers = {"/version": {"gitVersion": "v1.37.2"}}
+        self.node: Object = {"metadata": {"name": "node-a", "labels": {}}}
+        self.objects = {name: [] for name in RESOURCES.split()}
+        self.objects["nodes"] = [self.node, {"metadata": {"name": "cpu"}}]
+        self.objects["runtimeclasses"] = [{"metadata": {"name": "nvidia"}}]
+        for one in deepcopy(render(parts)):
+            resource = f"{one['kind'].lower()}s".replace("classs", "classes").replace("policys", "policies")
+            self.objects.setdefault(resource, []).append(one)
+            if resource in ("daemonsets", "deployments"):
+                self._start(one)
+        if "gpu-hotplug" in parts:
+            self.objects["resourceslices"].append(slice_of("node-a", {"name": "hotplug"}))
+
+    def get(self, reference: str) -> Object:
+        resource, name = reference.split("/")
+        return next(one for one in self.objects[resource] if one["metadata"]["name"] == name)
+
+    def delete(self, *references: str) -> None:
+        for reference in references:
+            self.objects[reference.partition("/")[0]].remove(self.get(reference))
+
+    def findings(self, verdict: str = "wrong", node: str = "") -> list[str]:
+        return [one["said"] for one in json_output(self, doctor, node=node)["findings"] if one["verdict"] == verdict]
+
+    def _start(self, controller: Object) -> None:
+        name, pod = controller["metadata"]["name"], deepcopy(controller["spec"]["template"])
+        controller["status"] = {"desiredNumberScheduled": 1, "currentNumberScheduled": 1, "readyReplicas": 1}
+        pod["metadata"] |= {"name": name, "namespace": NAMESPACE}
+        pod["spec"]["nodeName"] = "node-a"
+        self.objects["pods"].append(pod | {"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}})
+        self.node["metadata"]["labels"] |= pod["spec"].get("nodeSelector", {})
+        if name == "vgpu-device-plugin":
+            self.node["status"] = {"capacity": {GPU: "8"}, "allocatable": {GPU: "8"}}
+        elif name == "vgpu-manager" and "VGPU_DEVICE_PLUGIN_GPUS" not in json.dumps(pod):
+            self.objects["resourceslices"].append(slice_of("node-a", share_device(0)))
+        elif name == "vgpu-webhook":
+            metadata = pod["metadata"] | {"labels": {"kubernetes.io/service-name": name}}
+            endpoints = {"ports": [{"port": 9443}], "endpoints": [{"conditions": {"ready": True}}]}
+            self.objects["endpointslices"].append({"metadata": metadata, **endpoints})
+
+
+@pytest.mark.parametrize(
+    "parts",
+    [
+        "base",
+        *sorted(f"overlays/{path.name}" for path in (KUSTOMIZE / "overlays").iterdir()),
+        FULL,
+        "overlays/device-plugin-only monitor privileged-device-plugin mps gds gpu-labels",
+        "overlays/production without-nri cgroup-mode without-nvidia-runtime extended-resource nvidia-device-classes",
+        "overlays/production eager-claims shared-loads compute-only-shares monitor-virtual-memory default-nvidia-runtime",
+        "overlays/production network-policy prometheus grafana old-dashboards",
+    ],
+)
+def test_healthy_installation_has_no_failure(tmp_path: Path, parts: str) -> None:
+    installed = Installed(tmp_path, parts)
+
+    assert installed.findings() == installed.findings(node="node-a") == []
+    assert Mentions("installed", NAMESPACE) in installed.findings("ok")
+    assert Mentions("lack permission") not in installed.findings("note")
+
+
+def test_device_plugin_needs_no_dra(tmp_path: Path) -> None:
+    installed = Installed(tmp_path, "overlays/device-plugin-only")
+    missing = {"kind": "Status", "code": 404, "reason": "NotFound", "message": "the server could not find the requested resource"}
+    installed.answers = {"/version": {"gitVersion": "v1.28.0"}, "/apis/resource.k8s.io": missing}
+
+    assert installed.findings() == []
+
+
+@pytest.mark.parametrize(
+    ("deleted", "expected"),
+    [
+        ("validatingwebhookconfigurations/vgpu-manager", Mentions("ValidatingWebhookConfiguration", "budgets are not enforced")),
+        ("mutatingwebhookconfigurations/vgpu-manager", Mentions("MutatingWebhookConfiguration", "stay Pending")),
+        ("deployments/vgpu-webhook pods/vgpu-webhook", Mentions("Deployment", "not validated", "budget", "legacy")),
+        ("services/vgpu-webhook", Mentions("Service vgpu-webhook is missing", "not validated")),
+        ("endpointslices/vgpu-webhook", Mentions("no ready endpoint", "not validated")),
+        ("deviceclasses/vgpu-manager", Mentions("device classes vgpu-manager")),
+        ("deviceclasses/vgpu-hotplug", Mentions("vgpu-hotplug", "Pending")),
+        ("validatingadmissionpolicies/vgpu-manager-slices", Mentions("vgpu-manager-slices", "missing")),
+        ("validatingadmissionpolicies/vgpu-manager-nvidia-runtime", Mentions("vgpu-manager-nvidia-runtime", "missing")),
+        ("validatingadmissionpolicybindings/vgpu-manager-slices", Mentions("vgpu-manager-slices", "not enforced")),
+        ("daemonsets/vgpu-manager pods/vgpu-manager", Mentions("dra-plugin is missing", "cannot start")),
+        ("daemonsets/vgpu-device-plugin pods/vgpu-device-plugin", Mentions("device-plugin is missing", "cannot start")),
+        ("clusterrolebindings/vgpu-manager", Mentions("ClusterRoleBinding", "cannot prepare")),
+        ("clusterroles/vgpu-webhook", Mentions("ClusterRole vgpu-webhook")),
+        ("serviceaccounts/vgpu-manager", Mentions("ServiceAccount", "cannot prepare")),
+        ("runtimeclasses/nvidia", Mentions("RuntimeClass nvidia", "cannot be created")),
+    ],
+)
+def test_deleted_object_is_reported_with_its_effect(tmp_path: Path, deleted: str, expected: str) -> None:
+    installed = Installed(tmp_path)
+    installed.delete(*deleted.split())
+
+    assert expected in installed.findings()
+
+
+@pytest.mark.parametrize(
+    ("reference", "change", "expected"),
+    [
+        ("deployments/vgpu-webhook", lambda one: one["spec"].update(replicas=0), Mentions("scaled to 0", "not validated")),
+        ("deployments/vgpu-webhook", lambda one: one["status"].clear(), Mentions("no webhook pod is ready")),
+        ("daemonsets/vgpu-manager", lambda one: one["status"].clear(), Mentions("matches no node", "claims cannot start")),
+        (
+            "daemonsets/vgpu-library",
+            lambda one: one["status"].update(desiredNumberScheduled=3),
+            Mentions("2 of its 3", "enforcement"),
+        ),
+        ("nodes/node-a", lambda one: one["status"].clear(), Mentions("advertises no GPU on node-a")),
+        ("nodes/node-a", lambda one: one["status"].update(allocatable={GPU: "7"}), Mentions("unhealthy", f"1 of 8 {GPU}")),
+        ("pods/vgpu-manager", lambda one: one.update(status={"phase": "Pending"}), Mentions("vgpu-manager", "it is Pending")),
+        (
+            "mutatingwebhookconfigurations/vgpu-manager",
+            lambda one: one["webhooks"][0]["clientConfig"]["service"].update(namespace="elsewhere"),
+            Mentions("old-names", "Service or caBundle"),
+        ),
+    ],
+)
+def test_outage_is_reported_once(tmp_path: Path, reference: str, change: Callable[[Object], None], expected: str) -> None:
+    installed = Installed(tmp_path)
+    change(installed.get(reference))
+
+    assert installed.findings() == [expected]
+
+
+def test_check_of_one_node_notices_that_one_of_its_two_plugins_has_no_pod(tmp_path: Path) -> None:
+    installed = Installed(tmp_path)
+    installed.delete("pods/vgpu-manager")
+
+    assert installed.findings(node="node-a") == [Mentions("DaemonSet vgpu-manager", "node-a", "claims cannot start")]
+
+
+def test_nodes_are_expected_by_the_selector_of_the_site(tmp_path: Path) -> None:
+    installed = Installed(tmp_path, "base")
+    labels = installed.node["metadata"]["labels"] = {"nvidia.com/gpu.present": "true"}
+    installed.get("daemonsets/vgpu-manager")["spec"]["template"]["spec"]["nodeSelector"] = labels
+    assert installed.findings() == []
+
+    installed.objects["nodes"].append({"metadata": {"name": "node-b", "labels": labels}})
+
+    assert installed.findings() == [Mentions("no vgpu-manager pod", "node-b")]
+
+
+@pytest.mark.parametrize(("name", "restart"), [("vgpu-selftest", "Never"), ("vgpu-manager", "Never"), ("coredns", "Always")])
+def test_other_pods_of_the_namespace_are_ignored(tmp_path: Path, name: str, restart: str) -> None:
+    installed = Installed(tmp_path)
+    metadata = {"name": "other", "namespace": NAMESPACE, "labels": {"app.kubernetes.io/name": name}}
+    spec = {"restartPolicy": restart, "containers": [{"name": "main"}]}
+    installed.objects["pods"].append({"metadata": metadata, "spec": spec, "status": {"phase": "Pending"}})
+
+    assert installed.findings() == []
+
+
+@pytest.mark.parametrize(("years_ago", "expected"), [(0, []), (1, [Mentions("successor", "Pending")])])
+def test_rolling_update_fails_only_if_it_is_stuck(tmp_path: Path, years_ago: int, expected: list[str]) -> None:
+    installed, now = Installed(tmp_path), datetime.now(UTC)
+    successor = deepcopy(installed.get("pods/vgpu-manager")) | {"status": {"phase": "Pending"}}
+    successor["metadata"] |= {"name": "successor", "creationTimestamp": (now - timedelta(days=365 * years_ago)).isoformat()}
+    installed.objects["pods"].append(successor)
+
+    assert installed.findings() == expected
+
+
+@pytest.mark.parametrize(("served", "expected"), [(f"{GPU}.shared", []), (GPU, [Mentions("unhealthy", "8 of 8")])])
+def test_resource_of_an_earlier_configuration_is_not_unhealthy(tmp_path: Path, served: str, expected: list[str]) -> None:
+    installed = Installed(tmp_path)
+    installed.node["status"] = {"capacity": {GPU: "8", f"{GPU}.shared": "32"}, "allocatable": {GPU: "0", f"{GPU}.shared": "32"}}
+    metrics = f'vgpu_device_plugin_devices{{health="Healthy",resource="{served}"}} 0.0\n'
+    installed.answers[f"/api/v1/namespaces/{NAMESPACE}/pods/vgpu-device-plugin:9405/proxy/metrics"] = metrics
+
+    assert installed.findings() == expected

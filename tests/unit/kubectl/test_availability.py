@@ -1,0 +1,51 @@
+"""What the views call free, and what they show of device plugins and MIG without a monitor."""
+
+from __future__ import annotations
+
+import pytest
+
+from vgpu_kubectl.cluster import read_cluster
+from vgpu_kubectl.devices.mig import compute_percent
+from vgpu_kubectl.devices.plugin_resources import requested
+from vgpu_kubectl.summary import by_node
+from vgpu_testkit.kubectl.documents import claim, classic_pod, share_device, slice_of
+from vgpu_testkit.kubectl.terminal import Terminal
+from vgpu_testkit.messages import Mentions
+
+MIG = "nvidia.com/mig-1g.10gb"
+
+
+@pytest.mark.parametrize(("gib", "cores", "available"), [(8, 99, (72, 1)), (8, 100, (0, 0)), (80, 10, (0, 0))])
+def test_share_needs_both_memory_and_compute(gib: int, cores: int, available: tuple[int, int]) -> None:
+    (gpu,) = read_cluster([slice_of("node-a", share_device(0))], [claim("a", device="vgpu-0", gib=gib, cores=cores)]).gpus
+
+    assert (by_node([gpu])[0].largest_free_bytes >> 30, gpu.available_percent) == available
+
+
+def test_top_marks_memory_without_compute_as_unavailable(terminal: Terminal) -> None:
+    terminal.objects |= {"pods": [], "resourceclaims": [claim("a", "job", device="vgpu-3", gib=8, cores=100)]}
+
+    assert terminal.type("top").stdout == Mentions("▒×××××", "× unallocated but unavailable")
+
+
+def test_resources_are_counted_without_a_monitor(terminal: Terminal) -> None:
+    pod = classic_pod("job", 0, node="node-a")
+    pod["spec"]["containers"][0]["resources"]["limits"][MIG] = "2"
+    node = {"metadata": {"name": "node-a"}, "status": {"capacity": {MIG: "6"}, "allocatable": {MIG: "5"}}}
+    terminal.objects |= {"resourceslices": [], "resourceclaims": [], "nodes": [node], "pods": [pod]}
+
+    assert terminal.type("top").stdout == Mentions(f"{MIG} ALLOCATED", "▒▒×··· 2 of 6, 1 unhealthy", "default/job")
+    assert f"Container main: 2 × {MIG} of node-a" in terminal.type("describe", "job").stdout
+
+
+def test_legacy_names_are_not_devices() -> None:
+    limits = {"nvidia.com/gpumem": "4000", "nvidia.com/gpucores": "30", f"{MIG}.me": "1"}
+
+    assert requested({"spec": {"containers": [{"resources": {"limits": limits}}]}}) == {f"{MIG}.me": 1}
+
+
+@pytest.mark.parametrize(
+    ("profile", "model", "percent"), [("3g.40gb", "H100", 42), ("1c.3g.40gb", "H100", 14), ("2g.12gb", "A30", 50), ("new", "", 0)]
+)
+def test_compute_of_a_mig_device_follows_from_its_profile(profile: str, model: str, percent: int) -> None:
+    assert compute_percent(profile, model=f"NVIDIA {model}") == percent

@@ -1,0 +1,81 @@
+"""kubectl's conventions: references such as pod/NAME, -n, -A, and flags in any position."""
+
+from __future__ import annotations
+
+import json
+from argparse import ArgumentTypeError
+
+import pytest
+
+from vgpu_kubectl.arguments.order import normalize
+from vgpu_kubectl.arguments.references import parse_pod
+from vgpu_kubectl.commands.parser import cluster_parser
+from vgpu_testkit.kubectl.documents import claim, share_device, slice_of
+from vgpu_testkit.kubectl.terminal import NOTEBOOK, Terminal
+from vgpu_testkit.messages import Mentions
+
+
+@pytest.mark.parametrize(
+    ("typed", "plain"),
+    [
+        ("-n top --context who describe pod/a", "describe a -n top --context who"),
+        ("-ojson -A why pods/a", "why a -A -o json"),
+        ("describe pod -n team a", "describe a -n team"),
+        ("describe pod --kubec file", "describe pod --kubeconfig file"),
+        ("--dry-run resize po a --memory 1Gi", "resize a --memory 1Gi --dry-run"),
+        ("-o yaml doctor node/a", "doctor a -o yaml"),
+        ("bundle nodes a", "bundle a"),
+        ("quiet no/a", "quiet a"),
+        ("-n team selftest node/a", "selftest a -n team"),
+        ("top --al", "top --all"),
+    ],
+)
+def test_forms_are_equivalent(typed: str, plain: str) -> None:
+    parser = cluster_parser()
+
+    assert parser.parse_args(normalize(typed.split(), parser)) == parser.parse_args(plain.split())
+
+
+@pytest.mark.parametrize("text", ["node/a", "deploy/a", "deployment.apps/a", "pod/", "", "a?watch=1", "a/b/c"])
+def test_reference_to_anything_but_a_pod_is_rejected(text: str) -> None:
+    with pytest.raises(ArgumentTypeError):
+        parse_pod(text)
+
+
+@pytest.mark.parametrize("typed", ["describe -A notebook", "describe default/notebook", "-n default describe pod/notebook"])
+def test_pod_is_found_outside_the_namespace_of_the_context(terminal: Terminal, typed: str) -> None:
+    assert terminal.type(*typed.split(), namespace="team").stdout.startswith("Pod default/notebook on node-a")
+
+
+@pytest.mark.parametrize(
+    ("typed", "error"),
+    [("-A notebook", "default, team"), ("-A nobody", "no pod nobody"), ("team/notebook -n default", "omit -n")],
+)
+def test_pod_must_be_unambiguous(terminal: Terminal, typed: str, error: str) -> None:
+    terminal.objects["pods"].append(NOTEBOOK | {"metadata": {"namespace": "team", "name": "notebook"}})
+
+    shown = terminal.type("why", *typed.split())
+
+    assert (shown.returncode, shown.stderr) == (1, Mentions(error))
+
+
+def test_namespace_limits_the_named_pods_but_not_the_totals(terminal: Terminal) -> None:
+    theirs = claim("theirs", "job", device="vgpu-3", gib=4, cores=10)
+    theirs["metadata"]["namespace"] = "team"
+    terminal.objects["resourceclaims"].append(theirs)
+
+    top, who = terminal.type("top", "-n", "team").stdout, terminal.type("who", "node-a", "-n", "team").stdout
+
+    assert top == Mentions("12.0", "40 %", "team/job (1 in other namespaces)")
+    assert who == Mentions("team/job", "outside namespace team: 1")
+    assert "notebook" not in top + who
+    assert "default/notebook" in terminal.type("top", "pods", "-n", "team", "-A").stdout
+    assert len(json.loads(terminal.type("top", "-n", "team", "-o", "json").stdout)["gpus"][0]["holders"]) == 2
+
+
+def test_gpu_of_a_node_that_is_called_node_is_still_found(terminal: Terminal) -> None:
+    terminal.objects["resourceslices"].append(slice_of("node", share_device(1), share_device(2)))
+
+    (gpu,) = json.loads(terminal.type("who", "node/2", "-o", "json").stdout)["gpus"]
+
+    assert (gpu["node"], gpu["number"]) == ("node", 2)

@@ -1,0 +1,145 @@
+"""Finding the installation's namespace, and `kubectl vgpu version`."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from vgpu_kubectl.bundle.contents import collect
+from vgpu_kubectl.doctor.webhook_checks import Webhook, judge_probe
+from vgpu_kubectl.errors import ApiFailed
+from vgpu_kubectl.installation.location import find_installation
+from vgpu_kubectl.installation.version import version
+from vgpu_kubectl.services import read_use
+from vgpu_state import __version__
+from vgpu_testkit.kubectl.documents import Object, our_pod
+from vgpu_testkit.kubectl.in_process import json_output, opened_api
+from vgpu_testkit.kubectl.program import proxied
+from vgpu_testkit.kubectl.terminal import EVENT, NOTEBOOK, USE, Terminal
+from vgpu_testkit.messages import Mentions
+
+
+def pod_in(namespace: str, service: str = "monitor", *, image: str = "vgpu:1.0") -> Object:
+    pod = our_pod(service, node="node-a", port=9405)
+    pod["metadata"]["namespace"] = namespace
+    pod["metadata"]["labels"]["app.kubernetes.io/part-of"] = "vgpu-manager"
+    pod["spec"]["containers"][0]["image"] = image
+    return pod
+
+
+def namespace_of(terminal: Terminal) -> str:
+    with opened_api(terminal) as api:
+        return find_installation(api)
+
+
+@pytest.mark.parametrize(
+    ("with_pods", "bound", "expected"),
+    [
+        (["gpu"], [], "gpu"),
+        (["copy", "gpu"], ["gpu"], "gpu"),
+        (["copy", "vgpu-manager"], [], "vgpu-manager"),
+        (["gpu"], ["deleted"], "gpu"),
+        ([], ["gpu"], "gpu"),
+        ([], [], "vgpu-manager"),
+    ],
+)
+def test_namespace_is_found(terminal: Terminal, with_pods: list[str], bound: list[str], expected: str) -> None:
+    terminal.objects["pods"] = [pod_in(namespace) for namespace in with_pods]
+    subjects = [{"namespace": namespace} for namespace in bound]
+    terminal.objects["clusterrolebindings"] = [{"metadata": {"name": "vgpu-manager"}, "subjects": subjects}]
+
+    assert namespace_of(terminal) == expected
+
+
+def test_variable_resolves_an_ambiguity(terminal: Terminal, monkeypatch: pytest.MonkeyPatch) -> None:
+    terminal.objects["pods"] = [pod_in("a"), pod_in("b")]
+    with pytest.raises(ApiFailed, match=r"\(a, b\); set KUBECTL_VGPU_NAMESPACE"):
+        namespace_of(terminal)
+
+    monkeypatch.setenv("KUBECTL_VGPU_NAMESPACE", "b")
+    assert namespace_of(terminal) == "b"
+
+    monkeypatch.setenv("KUBECTL_VGPU_NAMESPACE", "a/b")
+    with pytest.raises(ApiFailed, match="KUBECTL_VGPU_NAMESPACE: 'a/b' is not a valid namespace"):
+        namespace_of(terminal)
+
+
+def test_shared_namespace_yields_usage_and_a_bundle_without_other_pods(terminal: Terminal) -> None:
+    terminal.objects |= {"pods": [pod_in("default"), NOTEBOOK], "events": [EVENT]}
+    path = proxied("monitor", 9405, "usage")
+    terminal.answers[path.replace("vgpu-manager", "default")] = terminal.answers.pop(path)
+
+    with opened_api(terminal) as api:
+        assert read_use(api, "node-a", timeout_s=600) == USE
+        files = dict(collect(api, ""))
+
+    assert [one["metadata"]["name"] for one in json.loads(files["services/pods.json"])] == ["monitor"]
+    assert files["services/events.json"] == b"[]"
+
+
+def test_user_of_one_namespace_finds_only_an_installation_there(terminal: Terminal) -> None:
+    terminal.objects["pods"] = [pod_in("default")]
+    assert terminal.type("version", hidden=["pods"]).stdout == Mentions("Namespace: default", "1.0 (image tag)", "node-a")
+
+    terminal.objects["pods"] = [pod_in("gpu")]
+    assert terminal.type("version", hidden=["pods"]).stderr == Mentions("cannot list", "KUBECTL_VGPU_NAMESPACE")
+
+
+def test_version_falls_back_to_the_image_tag(terminal: Terminal) -> None:
+    images = {"dra-plugin": "vgpu:latest", "monitor": "host:5000/vgpu:0.0.9@sha256:ab", "webhook": "host:5000/vgpu@sha256:ab"}
+    terminal.objects["pods"] = [pod_in("vgpu-manager", service, image=image) for service, image in images.items()]
+    terminal.answers[proxied("dra-plugin", 9405, "metrics")] = 'vgpu_ready 1.0\nvgpu_build_info{version="2.3.4"} 1.0\n'
+    terminal.answers[proxied("monitor", 9405, "metrics")] = "vgpu_ready 1.0\n"
+
+    found = [(one["service"], one["version"], one["source"]) for one in json_output(terminal, version)["services"]]
+
+    assert found == [("dra-plugin", "2.3.4", "metrics"), ("monitor", "0.0.9", "image"), ("webhook", None, "image")]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "output"),
+    [
+        ("--version", 0, f"kubectl vgpu {__version__}\n"),
+        ("version --client --context=unknown", 0, f"Client version: {__version__}\n"),
+        ("version --context=unknown -o json", 1, f'{{\n  "client": "{__version__}"\n}}\n'),
+    ],
+)
+def test_client_version_needs_no_cluster(terminal: Terminal, arguments: str, code: int, output: str) -> None:
+    shown = terminal.type(*arguments.split())
+
+    assert (shown.returncode, shown.stdout) == (code, output)
+
+
+def test_selftest_explains_that_device_plugin_serves_no_shares(terminal: Terminal) -> None:
+    terminal.objects["pods"] = [pod_in("gpu", "device-plugin")]
+
+    assert terminal.type("selftest").stdout == Mentions("FAIL", "only device-plugin", "kubectl vgpu doctor")
+
+
+def test_doctor_fails_without_an_installation(terminal: Terminal) -> None:
+    terminal.objects |= {"pods": [], "deviceclasses": []}
+
+    shown = terminal.type("doctor")
+
+    assert (shown.returncode, shown.stdout) == (1, Mentions("neither dra-plugin nor device-plugin", "install.md"))
+
+
+@pytest.mark.parametrize(
+    ("rejection", "verdict"),
+    [
+        (None, "wrong"),
+        ('admission webhook "claims.manager.nvidia.com" denied the request: invalid', "ok"),
+        ('failed calling webhook "memory-budget.manager.nvidia.com": Post "https://host/SECRET": tls: bad certificate', "wrong"),
+        ('admission webhook "policy.example.com" denied the request: no label', "note"),
+        ('resourceclaims is forbidden: User "jane" cannot create resource', "note"),
+    ],
+)
+def test_only_our_own_rejection_proves_that_the_webhook_works(rejection: str | None, verdict: str) -> None:
+    webhook = Webhook(
+        namespace="gpu", deployment={}, service={}, endpoint_slices=(), validating={}, mutating={}, has_legacy_role=False
+    )
+
+    finding = judge_probe(webhook, rejection)
+
+    assert (finding.verdict, "SECRET" in finding.said) == (verdict, False)

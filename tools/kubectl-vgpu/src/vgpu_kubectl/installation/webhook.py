@@ -1,0 +1,60 @@
+"""Examines the admission webhook for `doctor`: first its objects, then whether the API server really calls it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from copy import copy
+
+from vgpu_kubectl.api import Api
+from vgpu_kubectl.cluster import Object
+from vgpu_kubectl.doctor import webhook_checks
+from vgpu_kubectl.doctor.finding import Finding
+from vgpu_kubectl.doctor.webhook_checks import CONFIGURATION, NAME, Webhook
+from vgpu_kubectl.errors import ApiFailed, Forbidden
+from vgpu_kubectl.installation.reading import ADMISSION, RBAC, find, items, read_controllers
+
+
+def examine_webhook(api: Api, namespace: str) -> Iterator[Finding]:
+    """Nothing if the webhook is not installed.
+
+    Raises:
+        Forbidden: the user cannot read its objects.
+    """
+    slices = f"/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?labelSelector=kubernetes.io/service-name={NAME}"
+    webhook = Webhook(
+        namespace=namespace,
+        deployment=next(iter(read_controllers(api, namespace, "deployments")), None),
+        service=find(api, f"/api/v1/namespaces/{namespace}/services/{NAME}"),
+        endpoint_slices=items(api, slices),
+        validating=find(api, f"{ADMISSION}/validatingwebhookconfigurations/{CONFIGURATION}"),
+        mutating=find(api, f"{ADMISSION}/mutatingwebhookconfigurations/{CONFIGURATION}"),
+        has_legacy_role=find(api, f"{RBAC}/clusterroles/{NAME}-old-names") is not None,
+    )
+    if not webhook.is_installed:
+        return
+    failures = list(webhook_checks.check_objects(webhook))
+    yield from failures
+    if not failures and webhook.claims_entry:
+        yield webhook_checks.judge_probe(webhook, _probe(api, webhook.claims_entry))
+
+
+def _probe(api: Api, entry: Object) -> str | None:
+    """Why a dry run of an invalid claim failed. None if it was admitted."""
+    probing = copy(api)
+    try:
+        probing.namespace = _covered_namespace(api, entry)
+        probing.validate_mine("resourceclaims", webhook_checks.PROBE)
+    except ApiFailed as failure:
+        return str(failure)
+    return None
+
+
+def _covered_namespace(api: Api, entry: Object) -> str:
+    """A namespace whose claims the webhook validates; the user's own if possible."""
+    with suppress(Forbidden):
+        listed = api.list_all("namespaces", labelSelector=webhook_checks.namespace_selector(entry))
+        names = [one["metadata"]["name"] for one in listed if "deletionTimestamp" not in one["metadata"]]
+        if names:
+            return api.namespace if api.namespace in names else str(names[0])
+    raise ApiFailed("no namespace that it validates is visible to you")
