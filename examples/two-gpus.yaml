@@ -27,8 +27,20 @@ spec:
   terminationGracePeriodSeconds: 1
   containers:
     - name: main
-      image: debian:12-slim
-      command: [sleep, "100000"]
+      image: python:3.11-slim
+      # Allocates 2 GiB on each GPU through the CUDA driver API, and waits.
+      command:
+        - python
+        - -c
+        - |
+          import ctypes as c, signal
+          cuda, context, memory = c.CDLL("libcuda.so.1"), c.c_void_p(), c.c_uint64()
+          assert cuda.cuInit(0) == 0
+          for gpu in (0, 1):
+              assert cuda.cuDevicePrimaryCtxRetain(c.byref(context), gpu) == 0
+              assert cuda.cuCtxSetCurrent(context) == 0
+              assert cuda.cuMemAlloc_v2(c.byref(memory), c.c_size_t(2 << 30)) == 0
+          signal.pause()
       resources:
         claims:
           - name: gpus

@@ -1,4 +1,5 @@
-# What the playground installs: the product as it is, with the settings of production.
+# The production settings on a playground node whose own /usr and /dev have the mock driver, as in the cluster tests.
+# `make playground` installs deploy/kustomize/overlays/simulated.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

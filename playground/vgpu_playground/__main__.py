@@ -18,21 +18,18 @@ from vgpu_simulator.cluster.process import ClusterFailed
 from vgpu_simulator.cluster.vgpu import gpu_host, rollout
 from vgpu_simulator.cluster.vgpu.rollout import KubectlFailed, kubectl
 from vgpu_simulator.containerd.daemon import ContainerdFailed, find_containerds
-from vgpu_simulator.node.folders import build_node
+from vgpu_simulator.polling import NotSettled, wait_until
 
 _REPOSITORY = Path(__file__).parents[2]
 _NATIVE = _REPOSITORY / "build/native"
 _ENVIRONMENT = _REPOSITORY / "build/playground/env"
-# The last GPU is in MIG mode, and has a device of the profile 1g.10gb and one of 3g.40gb: profile id, first memory slice.
-_LAST_GPU = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000007"
-_MIG_DEVICES = ((19, 0), (9, 4))
+_OVERLAY = "deploy/kustomize/overlays/simulated"
 
 
 class Playground:
     """The cluster in a folder of its own, step by step. Each step says what it does."""
 
     def __init__(self, root: Path, *, stack: ExitStack, nodes: int) -> None:
-        self._root = root
         self._stack = stack
         self._names = [f"node-{letter}" for letter in "abcdefgh"[:nodes]]
         self._began = time.monotonic()
@@ -44,21 +41,29 @@ class Playground:
         self._say("starting Kubernetes")
         self.cluster.start()
         machines = [self.cluster.machine, *(self.cluster.add_node(name) for name in self._names[1:])]
-        self._say("setting up eight simulated GPUs and the images on each node")
+        self._say("importing the images on each node")
         for name, machine in zip(self._names, machines, strict=True):
             self._furnish(name, machine)
-        self._say("installing the vGPU node stack: kubectl apply -k playground")
-        rollout.install(self.cluster, rollout.PLAYGROUND)
+        self._say(f"installing the vGPU node stack and simulated GPUs: kubectl apply -k {_OVERLAY}")
+        rollout.install(self.cluster, _REPOSITORY / _OVERLAY)
+        for name in ("vgpu-simulator", "vgpu-monitor"):
+            kubectl(self.cluster, "rollout", "status", f"daemonset/{name}", "-n", rollout.NAMESPACE, "--timeout=120s")
+        wait_until(self._has_all_gpus, "all nodes publish their GPUs without taints", timeout_s=120)
         self._say("starting the examples: kubectl apply -f examples")
         kubectl(self.cluster, "apply", "-f", str(_REPOSITORY / "examples"))
         kubectl(self.cluster, "wait", "pods", "--all", "--for=condition=Ready", "--timeout=120s")
 
     def _furnish(self, name: str, machine: Machine) -> None:
-        node = build_node(self._root / f"gpus-{name}", native=_NATIVE)
-        node.partition_gpu(_LAST_GPU, *_MIG_DEVICES)
-        self._stack.enter_context(gpu_host.furnished(machine, node))
+        self._stack.enter_context(gpu_host.standard_paths(machine))
         rollout.import_images(machine, _NATIVE)
         kubectl(self.cluster, "label", "node", name, rollout.LABEL)
+
+    def _has_all_gpus(self) -> bool:
+        """Shares are tainted until dra-plugin finds the library, and the webhook rejects claims for unpublished devices."""
+        slices = [one["spec"] for one in self.cluster.api.get("/apis/resource.k8s.io/v1/resourceslices")["items"]]
+        expected = {one["nodeName"]: one["pool"]["resourceSliceCount"] for one in slices if one.get("devices")}
+        is_tainted = any(device.get("taints") for one in slices for device in one.get("devices") or ())
+        return sorted(expected) == self._names and len(slices) == sum(expected.values()) and not is_tainted
 
     def _say(self, what: str) -> None:
         print(f"{time.monotonic() - self._began:5.0f} s  {what}", flush=True)
@@ -94,7 +99,7 @@ def main() -> int:
             signal.pause()
     except KeyboardInterrupt:
         pass
-    except (ClusterFailed, ContainerdFailed, KubectlFailed, FileNotFoundError) as failure:
+    except (ClusterFailed, ContainerdFailed, KubectlFailed, NotSettled, FileNotFoundError) as failure:
         print(f"The playground cannot start. {failure}", file=sys.stderr)
         return 1
     finally:

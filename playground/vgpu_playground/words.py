@@ -12,7 +12,7 @@ FIRST_COMMANDS = (
     ("kubectl vgpu top", "GPU allocation and usage"),
     ("kubectl vgpu selftest", "checks through CUDA that the memory limit of a share is enforced"),
     ("kubectl get resourceslices", "what the nodes publish: one line for each GPU, and one for their sizes"),
-    ("kubectl get pods -n vgpu-manager", "the product itself: three pods on each node, and the webhook"),
+    ("kubectl get pods -n vgpu-manager", "two pods of the product and the simulator on each node, and the webhook"),
 )
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import shutil
 import signal
 import subprocess
 import sys
@@ -80,12 +79,12 @@ def test_each_command_that_the_playground_names_works(playground: tuple[subproce
         ("whole", "1/1", "Running"),
         ("worker", "2/2", "Running"),
     ]
-    assert "0MiB /   8192MiB" in printed["kubectl exec notebook -- nvidia-smi"]
+    assert "MiB /   8192MiB" in printed["kubectl exec notebook -- nvidia-smi"]
     assert printed["kubectl get pods -n vgpu-manager"].count("4/4") == 2
     assert "default/notebook" in printed["kubectl vgpu top"]
     assert re.sub("node-[ab]", "NODE", printed["kubectl vgpu selftest"]).splitlines() == [
         "PASS  pod             runs on NODE with a 2048 MiB share",
-        "PASS  cuda            created a context on NVIDIA H100 80GB HBM3",
+        "PASS  cuda            created a context on Simulated H100 80GB HBM3; no real GPU or enforcement library is tested",
         "PASS  memory-shown    CUDA reports 2048 MiB total, 1748 MiB free",
         "PASS  below-limit     allocated 256 MiB",
         "PASS  above-limit     with 256 MiB allocated, another 1794 MiB was rejected",
@@ -94,6 +93,24 @@ def test_each_command_that_the_playground_names_works(playground: tuple[subproce
         "PASS  cleanup         the Job, its pod and its claim are deleted",
     ]
     assert _selftest_objects() == ""
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.usefixtures("playground")
+def test_examples_use_memory_of_gpus_that_differ_between_nodes() -> None:
+    def are_all_counted() -> bool:
+        gpus = json.loads(_type("kubectl vgpu top -o json"))["gpus"]
+        assert len({gpu["uuid"] for gpu in gpus}) == 16
+        # 83 GiB, and 300 MiB for each of eight contexts.
+        return sum(holder["memory_used_bytes"] or 0 for gpu in gpus for holder in gpu["holders"]) == 87392 << 20
+
+    wait_until(are_all_counted, "the monitors report the memory of all examples")
+
+    table = _type("kubectl exec notebook -- nvidia-smi")
+    assert "3372MiB /   8192MiB" in table
+    assert re.search(r" 1 +C +python +3372MiB", table)
+    query = "--query-gpu=memory.used,memory.free --format=csv,noheader"
+    assert _type(f"kubectl exec trainer -- nvidia-smi {query}") == "2348 MiB, 1748 MiB\n" * 2
 
 
 @pytest.mark.timeout(300)
@@ -145,8 +162,11 @@ def test_selftest_needs_only_the_documented_permissions(tmp_path: Path) -> None:
 @pytest.mark.usefixtures("playground")
 def test_selftest_fails_with_a_library_that_enforces_nothing(native: Path) -> None:
     """The node is also tainted and cordoned, and the namespace is restricted: the pod must run anyway."""
-    library = _folder() / "gpus-node-b/etc/vgpu-manager/libvgpu-control.so"
-    Path(shutil.copy(native / "libvgpu-unenforced.so", library.parent)).rename(library)
+    pod = _type(
+        "kubectl get pods -n vgpu-manager -l app.kubernetes.io/component=node --field-selector spec.nodeName=node-b -o name"
+    )
+    replace = "cd /etc/vgpu-manager && cat >new && chmod 755 new && mv new libvgpu-control.so"
+    _type(f"kubectl exec -i -n vgpu-manager {pod.strip()} -- sh -c '{replace}' <{native}/libvgpu-unenforced.so")
     _type("kubectl taint node node-b team=ml:NoSchedule && kubectl cordon node-b")
     _type("kubectl create namespace strict && kubectl label namespace strict pod-security.kubernetes.io/enforce=restricted")
 

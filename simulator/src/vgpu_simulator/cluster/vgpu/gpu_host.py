@@ -12,7 +12,7 @@ import stat
 import subprocess
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -60,17 +60,29 @@ def without_driver(machine: Machine, node: Node, *, dev: Path) -> Iterator[None]
     places = {
         node.manager_dir: "/etc/vgpu-manager",
         node.run_dir: "/run/vgpu-manager",
-        machine.cdi_dir: "/run/cdi",
-        machine.containerd.nri_socket.parent: "/run/nri",
         dev: "/dev",
         node.proc_root / "driver": "/proc/driver",
+    }
+    for name in ("pts", "shm"):
+        run_on(machine, "mount", "--rbind", f"/dev/{name}", str(dev / name))
+    with standard_paths(machine), _mounted(machine, places):
+        yield
+
+
+def standard_paths(machine: Machine) -> AbstractContextManager[None]:
+    """In the block, the machine has what any node with containerd has, at the usual paths. It has nothing for GPUs."""
+    places = {
+        machine.cdi_dir: "/run/cdi",
+        machine.containerd.nri_socket.parent: "/run/nri",
         # A host's first process has the host's mounts.
         Path("/proc", machine.namespace.first_process): "/proc/1",
     }
-    made = [place for place in places.values() if place.startswith(("/etc/", "/run/"))]
-    run_on(machine, "mkdir", "-p", *made)
-    for name in ("pts", "shm"):
-        run_on(machine, "mount", "--rbind", f"/dev/{name}", str(dev / name))
+    return _mounted(machine, places)
+
+
+@contextmanager
+def _mounted(machine: Machine, places: dict[Path, str]) -> Iterator[None]:
+    run_on(machine, "mkdir", "-p", *places.values())
     for source, place in places.items():
         run_on(machine, "mount", "--rbind", str(source), place)
     try:

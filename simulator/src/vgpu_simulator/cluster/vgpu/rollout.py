@@ -23,7 +23,7 @@ PODS = "/api/v1/namespaces/vgpu-manager/pods?labelSelector=app.kubernetes.io/nam
 
 _REPOSITORY = Path(__file__).parents[5]
 PLAYGROUND = _REPOSITORY / "playground"
-"""What `make playground` installs: base, the settings of production, and a library."""
+"""What the cluster tests install on a node with the mock driver: base, the settings of production, and a library."""
 _IMAGES = _REPOSITORY / "build/images/images.tar"
 # The image that components/library-set names, with our stand-in for the library where that image has the real one.
 _LIBRARY_IMAGE = "ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest"

@@ -14,6 +14,7 @@ _NOT_COUNTED = (
     "the enforcement library does not count all memory of the container; check the log of the registry container, and the "
     "driver version: docs/reference/compatibility.md"
 )
+_SIMULATED = "; no real GPU or enforcement library is tested"
 _NO_RESULT = "the probe stopped responding"
 _DRIVER = "check nvidia-smi and the kernel log on the node, and that /dev/nvidia-uvm exists: docs/operate/driver.md"
 _REMEDIES = {
@@ -36,7 +37,8 @@ def judge_log(log: str, limit_bytes: int) -> Iterator[Check]:
     if start.error:
         yield _error("cuda", start)
         return
-    yield passed("cuda", f"created a context on {start.gpu}")
+    note = _SIMULATED if start.gpu.startswith("Simulated ") else ""  # as components/simulated-gpus names its models
+    yield passed("cuda", f"created a context on {start.gpu}{note}")
     shown = _memory_shown(start, limit_bytes)
     yield shown
     if below.error:
