@@ -1,0 +1,149 @@
+"""Real Helm installs and tests the chart, then upgrades, rolls back and uninstalls it under a running pod."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.vgpu.rollout import LABEL, PLAYGROUND, kubectl
+from vgpu_simulator.node.manifests import GIB
+from vgpu_simulator.polling import wait_until
+from vgpu_state import __version__
+from vgpu_testkit.cluster.vgpu import deployment
+from vgpu_testkit.cluster.vgpu.pod_daemons import pod_stack
+from vgpu_testkit.cluster.vgpu.pods import SCRIPT, Box, Namespace, claim_spec, pod, request, slices_in
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster
+from vgpu_testkit.containerd import vgpu_node
+from vgpu_testkit.containerd.vgpu_node import Slice
+from vgpu_testkit.helm import CHART, HelmFailed, helm
+
+NAMESPACE = "gpu-system"
+REGISTRY = "registry.example.com/gpu"
+PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
+ENFORCE = "pod-security.kubernetes.io/enforce"
+LIMITS = {Slice(memory_bytes=4 * GIB, cores_percent=20)}
+# As playground/simulated-driver.yaml: on the simulated node, only the node's own /proc shows its mounts and its driver.
+HOST_PROC = {
+    "extraEnv": [{"name": "VGPU_PROC_ROOT", "value": "/host-proc"}],
+    "extraVolumes": [{"name": "host-proc", "hostPath": {"path": "/proc"}}],
+    "extraVolumeMounts": [{"name": "host-proc", "mountPath": "/host-proc", "readOnly": True}],
+}
+VALUES = (f"--set=image.registry={REGISTRY}", f"--set-json=draPlugin={json.dumps(HOST_PROC)}")
+# Enough to unprepare a claim.
+MINIMAL = "--set=components.webhook=false,components.monitor=false,components.library-set=false"
+
+
+@pytest.fixture
+def workloads(cluster: Cluster, native: Path) -> Iterator[Namespace]:
+    """The default namespace, on a GPU node that has the images under the registry's names. Nothing is installed."""
+    deployment.uninstall(cluster)  # Helm does not adopt the RBAC objects and DeviceClasses that other modules leave
+    runtime_class = str(PLAYGROUND / "runtime-class.yaml")
+    with deployment.gpu_node(cluster, native) as node:
+        vgpu_node.import_demo_image(cluster.containerd, native, node.root / "image.tar")
+        for name in ("dra-plugin", "nri-plugin", "registry", "monitor", "webhook", "kubectl"):
+            cluster.containerd.tag_image(f"docker.io/library/vgpu-{name}:{__version__}", f"{REGISTRY}/vgpu-{name}:{__version__}")
+        kubectl(cluster, "apply", "-f", runtime_class)
+        namespace = Namespace(vgpu=VgpuCluster(cluster=cluster, stack=pod_stack(cluster, node)))
+        try:
+            yield namespace
+            namespace.clear()
+        finally:
+            _uninstall(cluster)
+            kubectl(cluster, "delete", "namespace", NAMESPACE, "--ignore-not-found")
+            kubectl(cluster, "delete", "-f", runtime_class)
+            kubectl(cluster, "label", "node", cluster.node_name, LABEL.replace("=true", "-"))
+
+
+@pytest.mark.timeout(1200)
+def test_a_running_pod_keeps_its_limit_through_the_life_of_a_release(cluster: Cluster, workloads: Namespace) -> None:
+    kubectl(cluster, "label", "--overwrite", "node", cluster.node_name, LABEL)
+    notes = _helm(cluster, "install", CHART, "--create-namespace", "--wait", *VALUES)
+    report = _helm(cluster, "test", "--logs")
+
+    assert "helm test vgpu --namespace gpu-system --logs" in notes
+    assert _passed(report) >= {"pod", "cuda", "above-limit", "monitor", "cleanup"}
+    assert cluster.api.get(f"/api/v1/namespaces/{NAMESPACE}")["metadata"]["labels"][ENFORCE] == "privileged"
+    name = workloads.run(pod(workloads.template(claim_spec(request("gpu", memory="4Gi", cores="20"))), Box()))
+    assert set(workloads.slices(name).values()) == LIMITS
+    wait_until(lambda: all("caBundle" in one for one in _written_by_webhook(cluster)["clients"]), "the webhook is trusted")
+    container, written = workloads.pod(name)["status"]["containerStatuses"][0]["containerID"], _written_by_webhook(cluster)
+
+    _helm(cluster, "upgrade", CHART, "--wait", "--reset-then-reuse-values", "--set=components.gpu-hotplug=true")
+
+    _wait_active(workloads, {"gpu", "vgpu", "hotplug"})
+    assert _limits_of_new_process(workloads, name) == LIMITS
+    assert _passed(_helm(cluster, "test", "--logs")) >= {"above-limit", "attach-limit"}
+
+    _helm(cluster, "rollback", "--wait")
+
+    _wait_active(workloads, {"gpu", "vgpu"})
+    assert _limits_of_new_process(workloads, name) == LIMITS
+    assert "vgpu-hotplug" not in kubectl(cluster, "get", "deviceclasses")
+    assert _written_by_webhook(cluster) == written
+
+    _uninstall(cluster)
+
+    assert set(workloads.slices_now(name).values()) == LIMITS
+    left = kubectl(cluster, "get", "all,secrets,serviceaccounts,roles,resourcequotas", "-n", NAMESPACE, "-o", "name")
+    assert left.split() == ["pod/vgpu-test", "serviceaccount/default"]
+    kinds = "clusterroles,clusterrolebindings,deviceclasses,validatingadmissionpolicies,validatingwebhookconfigurations"
+    assert kubectl(cluster, "get", kinds, "-l", "app.kubernetes.io/managed-by=Helm", "-o", "name") == ""
+
+    _helm(cluster, "install", CHART, "--wait", *VALUES, MINIMAL)
+
+    _wait_active(workloads, {"gpu", "vgpu"})
+    assert _limits_of_new_process(workloads, name) == LIMITS
+    assert workloads.pod(name)["status"]["containerStatuses"][0]["containerID"] == container
+
+
+def test_a_stricter_pod_security_level_is_reported_and_kept(cluster: Cluster) -> None:
+    cluster.api.create("/api/v1/namespaces", {"metadata": {"name": "helm-baseline", "labels": {ENFORCE: "baseline"}}})
+    try:
+        with pytest.raises(HelmFailed, match="namespace helm-baseline enforces the Pod Security level baseline"):
+            helm("install", "vgpu", CHART, "--namespace=helm-baseline", kubeconfig=cluster.admin_kubeconfig)
+    finally:
+        kubectl(cluster, "delete", "namespace", "helm-baseline")
+
+
+def _helm(cluster: Cluster, command: str, *arguments: str | Path) -> str:
+    return helm(command, "vgpu", *arguments, "--namespace", NAMESPACE, kubeconfig=cluster.admin_kubeconfig)
+
+
+def _uninstall(cluster: Cluster) -> None:
+    _helm(cluster, "uninstall", "--wait", "--ignore-not-found")
+    services = f"{PODS}?labelSelector=app.kubernetes.io/part-of=vgpu-manager"
+    wait_until(lambda: not cluster.api.get(services)["items"], "the release's pods are gone", timeout_s=120)
+
+
+def _passed(report: str) -> set[str]:
+    return {line.split()[1] for line in report.splitlines() if line.startswith("PASS ")}
+
+
+def _wait_active(workloads: Namespace, types: set[str]) -> None:
+    """The types of the published devices prove which revision is active."""
+    vgpu, pods = workloads.vgpu, f"{PODS}?labelSelector=app.kubernetes.io/component=node"
+    wait_until(lambda: {one["attributes"]["type"]["string"] for one in vgpu.devices()} == types, f"the node publishes {types}")
+    wait_until(lambda: len(vgpu.cluster.api.get(pods)["items"]) == 1, "the previous pod is gone")
+    vgpu.settle()
+
+
+def _limits_of_new_process(workloads: Namespace, name: str) -> set[Slice]:
+    known = workloads.recorded(name)
+    seen = json.loads(workloads.inside(name, "sh", "-c", f"{SCRIPT}true").splitlines()[-1])
+    assert set(seen["pids"]) - set(known)
+    return set(slices_in(seen).values())
+
+
+def _written_by_webhook(cluster: Cluster) -> Object:
+    """The generation would also reveal a field that Helm removed and the webhook restored."""
+    configuration = cluster.api.get("/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/vgpu-manager")
+    return {
+        "generation": configuration["metadata"]["generation"],
+        "clients": [one["clientConfig"] for one in configuration["webhooks"]],
+        "certificate": cluster.api.get(f"/api/v1/namespaces/{NAMESPACE}/secrets/vgpu-webhook")["data"],
+    }
