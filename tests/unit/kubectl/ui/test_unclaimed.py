@@ -59,6 +59,9 @@ def test_rejection_of_an_earlier_pod_with_the_same_name_is_not_shown(terminal: T
 
 
 def test_pod_with_a_template_of_another_driver_is_not_listed(terminal: Terminal) -> None:
+    spec = {"selectors": [{"cel": {"expression": "device.driver == 'network.example.com'"}}]}
+    terminal.objects["deviceclasses"].append({"metadata": {"name": "network.example.com"}, "spec": spec})
+
     assert waiting(terminal, pods=[pod("job", resourceClaimTemplateName="nic")], events=[rejection("exceeded quota")]) == {}
 
 
