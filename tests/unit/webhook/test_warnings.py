@@ -74,6 +74,10 @@ async def test_request_that_takes_more_than_it_names(bench: Bench, judge: PodJud
             "claim gpu of template gpus: no container references it, so its GPU is reserved but idle; add it to resources.claims "
             "of a container, or remove it",
         ),
+        (
+            pod(container(request="a")),
+            "claim lab/gpus: no container references request b, so its GPU is reserved but idle unless another pod uses it",
+        ),
         (pod(PLAIN), Mentions("claim lab/gpus", "unless another pod")),
         (pod(container(request="a"), resourceClaims=FROM_TEMPLATE), Mentions("no container references request b")),
         (

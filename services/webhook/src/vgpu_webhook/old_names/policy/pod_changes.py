@@ -141,4 +141,7 @@ def _of_converted(asking: _Asking, converted: Mapping[str, Document]) -> Iterato
         who, limits = container.text("name"), limits_of(container)
         for name in sorted(filter(limits.has, names.all)):
             if who in converted and converted[who].get(name) != str(limits.doc[name]):
-                yield f"container {who} already has its claim; {name}={limits.doc[name]} was added later and is ignored"
+                yield (
+                    f"container {who} already has its claim, so {name}={limits.doc[name]} is ignored; if a LimitRange added it, "
+                    "that LimitRange must have no min or max for this resource, because the conversion removes it"
+                )

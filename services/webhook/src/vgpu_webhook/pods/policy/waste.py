@@ -30,14 +30,15 @@ def explain_waste(pod: Document, claims: Sequence[UsedClaim]) -> Iterator[str]:
 
 def _unused(claim: UsedClaim) -> Iterator[str]:
     gpus = [one.request.partition("/")[0] for one in chain(*claim.requests) if one.kind in _GPUS and not one.has_admin_access]
-    unless = " unless another pod uses it" if "metadata" in claim.source.claim else ""  # a template's claim serves only this pod
+    can_be_shared = "metadata" in claim.source.claim  # a template's claim serves only this pod
+    idle = f"its GPU is reserved but idle{' unless another pod uses it' if can_be_shared else ''}"
     if gpus and not claim.user.containers:
-        yield f"no container references it, so its GPU is reserved but idle{unless}; {_ADVICE}"
+        yield f"no container references it, so {idle}; {_ADVICE}"
         return
     for request in dict.fromkeys(gpus):
         kinds = {one.kind for one in claim.user.containers if None in one.references or request in one.references}
         if not kinds:
-            yield f"no container references request {request}, so its GPU is reserved but idle{unless}; {_ADVICE}"
+            yield f"no container references request {request}, so {idle}" + ("" if can_be_shared else f"; {_ADVICE}")
         elif kinds == {ContainerKind.INIT}:
             yield (
                 f"only init containers use request {request}, but its GPU stays reserved until the pod terminates; an app "
