@@ -148,6 +148,7 @@ def test_deleted_object_is_reported_with_its_effect(tmp_path: Path, deleted: str
     installed.delete(*deleted.split())
 
     assert expected in installed.findings()
+    assert Mentions("services are ready") not in installed.findings("ok")
 
 
 @pytest.mark.parametrize(

@@ -14,6 +14,7 @@ from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, pod, request
+from vgpu_testkit.kubectl.live import wait_for_doctor
 
 _TEAM = "team"
 
@@ -40,7 +41,7 @@ def test_each_question_has_its_answer_in_one_command(namespace: Namespace, tmp_p
     assert "largest has 79.6 GiB" in kubectl_vgpu(cluster, "why", too_large)
     assert "at most 7" in kubectl_vgpu(cluster, "why", too_many)
     assert "requested 8.0 GiB 30 % request gpu of the claim allocated 8.0 GiB 30 %" in kubectl_vgpu(cluster, "describe", user)
-    assert "ok all vgpu-manager services are ready" in kubectl_vgpu(cluster, "doctor")
+    wait_for_doctor(cluster, "all vgpu-manager services are ready", is_good=True)
     assert "dra-plugin/metrics.txt" in kubectl_vgpu(cluster, "bundle", f"--file={tmp_path}/case.tar.gz")
     with tarfile.open(tmp_path / "case.tar.gz") as archive:
         texts = [file.read() for one in archive.getmembers() if (file := archive.extractfile(one))]

@@ -87,3 +87,10 @@ def test_fullness_compares_memory_and_compute_as_fractions() -> None:
     ascending = [replace(IDLE, memory_used_bytes=40), replace(IDLE, compute_used_percent=50), replace(IDLE, memory_used_bytes=60)]
 
     assert sorted(ascending, key=fullness, reverse=True) == ascending[::-1]
+
+
+@pytest.mark.parametrize(("unknown", "has_room"), [((), False), (("GPU usage is unknown",), True)])
+def test_gpu_without_readings_is_lost_unless_the_monitor_itself_fails(unknown: tuple[str, ...], has_room: bool) -> None:
+    silent = replace(USE.gpus[0], memory_used_bytes=None, compute_used_percent=None)
+
+    assert [gpu.has_room for gpu in gpus_of(replace(USE, gpus=(silent,), unknown=unknown))] == [has_room]

@@ -42,7 +42,7 @@ def gpus_of(use: NodeUse) -> tuple[Gpu, ...]:
             memory_bytes=gpu.mig_memory_bytes or gpu.memory_bytes,
             mig_devices=gpu.mig_devices,
             holders=_holders(use, gpu),
-            taints=gpu.faults,
+            taints=gpu.faults or _lost(gpu, use),
             memory_used_bytes=gpu.memory_used_bytes,
             compute_used_percent=gpu.compute_used_percent,
         )
@@ -54,6 +54,12 @@ def total(amounts: Iterable[int | None]) -> int | None:
     """The sum. None if a part of it is not known."""
     found = list(amounts)
     return None if None in found else sum(one or 0 for one in found)
+
+
+def _lost(gpu: GpuUse, use: NodeUse) -> tuple[str, ...]:
+    """The monitor keeps listing a GPU that has disappeared, without any reading."""
+    readings = {gpu.memory_used_bytes, gpu.compute_used_percent, gpu.temperature_celsius, gpu.power_watts}
+    return ("NVML no longer reports it",) if readings == {None} and not use.unknown else ()
 
 
 def _used(gpu: Gpu, use: NodeUse) -> Gpu:

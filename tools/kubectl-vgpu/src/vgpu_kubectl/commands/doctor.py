@@ -31,6 +31,9 @@ def doctor(options: argparse.Namespace, api: Api) -> Answer:
     with suppress(Forbidden):
         installation = read_installation(api, options.node)
     findings = [*(() if options.node else examine_cluster(api, installation)), *examine_nodes(api, options.node, installation)]
+    is_good = all(finding.verdict is not Verdict.WRONG for finding in findings)
+    # Readiness covers only the pods that exist, and would contradict a finding that some are missing.
+    findings = [finding for finding in findings if is_good or finding != node_checks.ALL_READY]
     order = list(Verdict)
     findings.sort(key=lambda finding: order.index(finding.verdict))
     table = new_table("", "FINDING")
@@ -38,7 +41,6 @@ def doctor(options: argparse.Namespace, api: Api) -> Answer:
         table.add_row(finding.verdict, finding.said)
         if finding.advice:
             table.add_row("", f"→ {finding.advice}")
-    is_good = all(finding.verdict is not Verdict.WRONG for finding in findings)
     return Answer(document={"findings": [asdict(finding) for finding in findings]}, shown=[table], is_good=is_good)
 
 

@@ -11,6 +11,7 @@ from vgpu_kubectl.documents import NodeResources
 from vgpu_kubectl.installation.workloads import PLUGINS, services_of
 
 LABEL = "manager.nvidia.com/vgpu"
+ALL_READY = good("all vgpu-manager services are ready")
 _MONITOR = "monitor"
 _TAINT_ADVICE = {
     "limits-not-kept": "install what the node lacks: docs/operate/enforcement-library.md",
@@ -56,7 +57,7 @@ def check_services(
 def check_readiness(faults: Mapping[tuple[str, str], str]) -> Iterator[Finding]:
     """What the services that are not ready say, by node and service. The same fault of many nodes is told once."""
     if not faults:
-        yield good("all vgpu-manager services are ready")
+        yield ALL_READY
     nodes: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
     for (node, service), fault in sorted(faults.items()):
         nodes[service, fault].append(node)

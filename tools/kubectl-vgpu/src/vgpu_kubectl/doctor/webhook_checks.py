@@ -67,7 +67,7 @@ def check_objects(webhook: Webhook) -> Iterator[Finding]:
     if webhook.has_legacy_role and not webhook.mutating:
         effect = "pods with legacy resource names are not converted, and stay Pending"
         yield wrong(f"the MutatingWebhookConfiguration {CONFIGURATION} is missing, so {effect}", REINSTALL)
-    if any("service" in entry["clientConfig"] for entry in webhook.entries):  # otherwise it runs outside of the cluster
+    if all("service" in entry["clientConfig"] for entry in webhook.entries):  # otherwise it runs outside of the cluster
         if cause := _backend_fault(webhook):
             yield wrong(f"{cause[0]}, so {_outage_effect(webhook)}", cause[1])
         else:
