@@ -218,6 +218,8 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         foreign |= {"--set", "--wait"}
     if name == "docs/quickstart.md":
         foreign |= {"--no-deps", "--report"}  # of pip and vgpu-demo
+    if name == "docs/use/kubectl-vgpu.md":
+        known |= {"--version"}  # of the program, not of a command
     if name == "docs/dev/vm.md":
         foreign |= {"--shell"}
     if name == "docs/reference/flags.md":

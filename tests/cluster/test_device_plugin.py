@@ -15,6 +15,7 @@ from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS, delete_pods
+from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.device_plugin import GPU, DeviceCluster, device_plugin, gpu_pod
 from vgpu_testkit.cluster.vgpu.monitor import usage_with
 
@@ -94,6 +95,7 @@ def test_a_mig_device_is_a_resource_of_its_own(devices: DeviceCluster) -> None:
 
         assert uuid.startswith("MIG-")
         assert len(log.split()) == 2  # what opens the GPU instance and the compute instance
+        assert f"{MIG_1G} ALLOCATED" in kubectl_vgpu(devices.cluster, "top")
     finally:
         devices.node.unite_gpu(GPU2)
         devices.configure(flags={"plugin": {"deviceListStrategy": "cdi-cri"}})

@@ -40,8 +40,8 @@ _HELD: dict[str, dict[int, tuple[int, int, int]]] = {
     "sidecar-and-app": {3: (6144, 30, 700)},
     "cache model": {4: (18432, 50, 800)},
     "whole": {5: (81559, 100, 900)},
-    "large-mig": {6: (40448, 50, 1000)},
-    "small-mig": {6: (9984, 50, 1100)},
+    "large-mig": {6: (40448, 42, 1000)},
+    "small-mig": {6: (9984, 14, 1100)},
     "classic": {7: (81559, 100, 1200)},
 }
 _MIG_INSTANCES = {"large-mig": 1, "small-mig": 11}
@@ -60,7 +60,7 @@ _ENFORCED: dict[str, dict[tuple[str, int], tuple[int, int]]] = {
 _REASONS = {
     "ended": ("Succeeded",),
     "too-large": ("200.0 GiB", "79.6 GiB (NODE, GPU 0)"),
-    "too-many": ("8 times 60.0 GiB and 40 %", "at most 4"),
+    "too-many": ("6 times 60.0 GiB and 40 %", "at most 4"),
     "no-room": (("67.6 GiB and 50 %", "NODE, GPU 0", "without default/share")),
     "no-mig": ("MIG device", "all 2"),
     "no-classic": ("0 of 1", "NODE", "default/classic"),
@@ -179,7 +179,7 @@ def _others(namespace: Namespace) -> dict[str, Object]:
     return {
         "ended": _pod(namespace, small, boxes=(Box(script="true"),)),
         "too-large": _pod(namespace, request("gpu", memory="200Gi", cores="30")),
-        "too-many": _pod(namespace, request("gpu", memory="60Gi", cores="40", count=8)),
+        "too-many": _pod(namespace, request("gpu", memory="60Gi", cores="40", count=6)),
         "no-room": _pod(namespace, request("gpu", memory="70Gi", cores="10")),
         "no-mig": _pod(namespace, _device("mig-manager")),
         "no-classic": gpu_pod(SLEEP, limits={GPU: 1}),

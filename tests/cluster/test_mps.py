@@ -8,7 +8,9 @@ import pytest
 
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.pods import run_pod
+from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.device_plugin import GPU, device_plugin, gpu_pod
+from vgpu_testkit.kubectl.live import wait_for_doctor
 
 
 @pytest.mark.timeout(300)
@@ -23,3 +25,5 @@ def test_pods_reach_the_daemon_that_shares_their_gpu(cluster: Cluster, native: P
 
         assert "control" in log
         assert "tmpfs" in log
+        assert "of 32" in kubectl_vgpu(cluster, "top")
+        wait_for_doctor(cluster, "device-plugin are healthy (32)", is_good=True, node=cluster.node_name)
