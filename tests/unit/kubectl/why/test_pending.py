@@ -27,7 +27,7 @@ SLICES = published("node-a", l4(0), l4(1))
 HELD = [claim(name, name, device=f"vgpu-{gpu}", gib=20, cores=10) for gpu, name in enumerate(("other", "old"))]
 FULL = snapshot_of(SLICES, HELD)
 SHARED = "nvidia.com/gpu.shared"
-REQUIRED = {"requiredDuringSchedulingIgnoredDuringExecution": [{"labelSelector": {}}]}
+REQUIRED: Object = {"requiredDuringSchedulingIgnoredDuringExecution": [{"labelSelector": {}}]}
 
 
 def of_workload(pod: Object, revision: str, kind: str = "ReplicaSet", name: str = "web") -> Object:
