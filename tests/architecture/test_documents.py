@@ -210,22 +210,19 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
     # Of any program, kube-apiserver, nvidia-ctk, kubectl and docker.
     foreign = {"--help", "--field-selector", "--runtime-config", "--create-all"}
     foreign |= {"--ignore-daemonsets", "--delete-emptydir-data", "--overwrite", "--build-arg", "--unix-socket", "--validate"}
-    if name == "docs/operate/distributions.md":
-        foreign |= {"--root-dir", "--data-dir", "--kubelet-root-dir"}
+    foreign |= {
+        "docs/dev/vm.md": {"--shell"},
+        "docs/migrate/from-vgpu-manager.md": {"--cdi-root", "--nvidia-driver-root", "--container-driver-root", "--http-endpoint"},
+        "docs/operate/distributions.md": {"--root-dir", "--data-dir", "--kubelet-root-dir"},
+        "docs/operate/helm.md": {"--set", "--wait"},
+        "docs/operate/upgrade.md": {"--set", "--wait"},
+        "docs/quickstart.md": {"--no-deps", "--report"},  # of pip and vgpu-demo
+        "docs/use/kubectl-vgpu.md": {"--version"},  # of the program, not of a command
+    }.get(name, set())
     if name == "docs/reference/performance.md":
         known |= set(re.findall(r"--[a-z]+", (ROOT / "benchmarks/pod_start.py").read_text()))
-    if name in ("docs/operate/helm.md", "docs/operate/upgrade.md"):
-        foreign |= {"--set", "--wait"}
-    if name == "docs/quickstart.md":
-        foreign |= {"--no-deps", "--report"}  # of pip and vgpu-demo
-    if name == "docs/use/kubectl-vgpu.md":
-        known |= {"--version"}  # of the program, not of a command
-    if name == "docs/dev/vm.md":
-        foreign |= {"--shell"}
     if name == "docs/reference/flags.md":
         known |= set(re.findall(r"--[a-z-]+", describe_flags()))
-    if name == "docs/migrate/from-vgpu-manager.md":
-        foreign |= {"--cdi-root", "--nvidia-driver-root", "--container-driver-root", "--http-endpoint"}
 
     # What a reader types is tried by tests/cluster/test_typed_commands.py.
     prose = re.sub(r"```sh\n.*?```", "", DOCUMENTS[name], flags=re.S)
