@@ -140,7 +140,18 @@ def _kustomize(
     for key, one in objects.items():
         if key.startswith(("DeviceClass", "ValidatingAdmissionPolicy")):  # kustomize takes these kinds for namespaced
             one["metadata"].pop("namespace", None)
+    if "DaemonSet/vgpu-device-plugin" in objects:
+        _add_device_plugin_account(objects)
     return _comparable(objects)
+
+
+def _add_device_plugin_account(objects: dict[str, Object]) -> None:
+    """The one intended difference: the chart grants nothing to the account `default`."""
+    name = "vgpu-device-plugin"
+    metadata = {"name": name, "namespace": "gpus"}
+    objects[f"ServiceAccount/{name}"] = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}
+    objects[f"ClusterRoleBinding/{name}-pools"]["subjects"] = [{"kind": "ServiceAccount", **metadata}]
+    objects[f"DaemonSet/{name}"]["spec"]["template"]["spec"]["serviceAccountName"] = name
 
 
 def _comparable(objects: dict[str, Object]) -> dict[str, Object]:

@@ -137,7 +137,7 @@ def test_device_plugin_is_added_beside_dra_plugin_which_leaves_it_the_gpus(overl
 def test_device_plugin_alone_asks_for_nothing_that_old_clusters_lack() -> None:
     objects = render(KUSTOMIZE / "overlays/device-plugin-only")
 
-    assert sorted(objects) == ["ConfigMap", "DaemonSet", "Namespace", "ResourceQuota"]
+    assert sorted(objects) == ["ClusterRole", "ClusterRoleBinding", "ConfigMap", "DaemonSet", "Namespace", "ResourceQuota"]
     assert _pod(objects)["priorityClassName"] in str(objects["ResourceQuota"])
     assert [c["name"] for c in _pod(objects)["containers"]] == ["device-plugin"]
     assert {m["name"] for m in _container(objects, "device-plugin")["volumeMounts"]} == {

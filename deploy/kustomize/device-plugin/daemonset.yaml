@@ -20,7 +20,6 @@ spec:
         app.kubernetes.io/name: vgpu-device-plugin
         app.kubernetes.io/component: node
     spec:
-      serviceAccountName: vgpu-device-plugin-pools
       automountServiceAccountToken: true
       enableServiceLinks: false
       nodeSelector:

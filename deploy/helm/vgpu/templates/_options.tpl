@@ -50,7 +50,17 @@
   {{- end }}
 {{- end }}
 
+{{/* The manifests grant device-plugin's permissions to the account `default`, but a release can share its namespace. */}}
+{{- define "vgpu.options.devicePluginAccount" }}
+  {{- $name := "vgpu-device-plugin" }}
+  {{- $account := dict "apiVersion" "v1" "kind" "ServiceAccount" "metadata" (dict "name" $name "namespace" .Release.Namespace) }}
+  {{- $_ := set .objects (print "ServiceAccount/" $name) $account }}
+  {{- $_ = set (first (get .objects "ClusterRoleBinding/vgpu-device-plugin-pools").subjects) "name" $name }}
+  {{- include "vgpu.patchPod" (list . "DaemonSet/vgpu-device-plugin" (dict "serviceAccountName" $name)) }}
+{{- end }}
+
 {{- define "vgpu.options.devicePlugin" }}
+  {{- include "vgpu.options.devicePluginAccount" . }}
   {{- $config := .Values.devicePlugin.config }}
   {{- $gpus := dict "VGPU_DEVICE_PLUGIN_GPUS" .Values.devicePlugin.gpus }}
   {{- $selection := dict "DEFAULT_CONFIG" $config.default "FALLBACK_STRATEGIES" (join "," $config.fallbackStrategies) }}
