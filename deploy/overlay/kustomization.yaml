@@ -17,5 +17,6 @@ components:
 #  - vgpu/components/device-plugin
 #  - vgpu/components/network-policy
 #  - vgpu/components/prometheus
+  # With device-plugin, mps, shared-loads or without-nri, keep overlays/production and list your platform's component here.
   # Applies site.yaml. Keep it last.
   - vgpu/components/site

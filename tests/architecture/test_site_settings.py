@@ -118,6 +118,29 @@ def test_namespace_alone_leaves_no_reference_to_the_default(overlay: Overlay) ->
     assert _values(objects, matching=in_text) == set()
 
 
+def test_a_namespace_that_is_managed_elsewhere_is_omitted_and_still_exempt(overlay: Overlay) -> None:
+    blocks = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/operate/site-settings.md").read_text(), re.S)
+    (documented,) = (yaml.safe_load(block) for block in blocks if "kind: Namespace" in block)
+
+    objects = overlay.render(["reserved-nvidia-runtime"], namespace="gpu-system", **documented)
+
+    assert "Namespace" not in {one["kind"] for one in objects}
+    assert _values(objects, at="namespaceSelector", matching="^v?gpu-") == {"gpu-system"}
+
+
+def test_pods_keep_the_service_accounts_that_hold_users_pull_secrets(overlay: Overlay) -> None:
+    objects = overlay.render(FEATURES, namespace="gpu-system")
+
+    subjects = {one["metadata"]["name"]: one["subjects"] for one in objects if one["kind"] == "ClusterRoleBinding"}
+    accounts = {name: pod.get("serviceAccountName", "default") for name, pod in _pods(objects).items()}
+    assert accounts == {
+        **dict.fromkeys(("vgpu-device-plugin", "vgpu-monitor", "vgpu-mps"), "default"),
+        **dict.fromkeys(("vgpu-library", "vgpu-manager"), "vgpu-manager"),
+        "vgpu-webhook": "vgpu-webhook",
+    }
+    assert subjects["vgpu-device-plugin-pools"] == [{"kind": "ServiceAccount", "name": "default", "namespace": "gpu-system"}]
+
+
 def test_all_our_images_come_from_the_registry_with_the_pull_secrets(changed: list[Object]) -> None:
     others = _values(changed, at=r"\.image$", matching=r"^(?!registry\.example\.com:5000/gpu/vgpu-[a-z-]+:1\.10$)")
 
@@ -173,6 +196,12 @@ def test_empty_values_remove_the_defaults(overlay: Overlay) -> None:
     assert len(_values(objects, at=r"validations\.expression", matching="runtimeClassName")) == 1
 
 
+def test_the_longest_kubelet_directory_is_accepted(overlay: Overlay) -> None:
+    directory = f"/{'a' * 42}"
+
+    assert f"{directory}/pod-resources" in _values(overlay.render(["site"], f"kubeletDir: {directory}"), at="hostPath")
+
+
 def test_omitted_settings_change_nothing(overlay: Overlay) -> None:
     components = [*FEATURES, "gpu-operator", "k0s"]
 
@@ -214,6 +243,8 @@ def test_patches_and_image_overrides_win_over_settings(overlay: Overlay) -> None
         ("spec: {kubeletDir: /data}", "unknown-site-settings.*spec"),
         ("  kubeletDir: /data", "site.yaml"),
         ("kubeletDir: data", "expected an absolute path.*kubeletDir"),
+        (f"kubeletDir: /{'a' * 43}", "at most 43 characters.*kubeletDir"),
+        ("kubeletDir: /data/", "without a trailing slash.*kubeletDir"),
         ("managerDir: /it's", "expected an absolute path.*managerDir"),
         ("driverRoot: /", "omit it for the root directory.*driverRoot"),
         ("imageRegistry: example.com/", "expected HOST/PATH.*imageRegistry"),

@@ -31,7 +31,7 @@ replacements:
           - invalid-site-setting.[imageTag=^("[\w.-]+"|[\w.-]*([A-Za-z_-]|\.\d+\.)[\w.-]*)$|$ expected a tag in quotes].imageTag
           - invalid-site-setting.[imagePullSecrets=^(unset$|\[\]|- name:)|$ expected a list of objects with a name].imagePullSecrets
           - invalid-site-setting.[driverRoot=^(unset|(/[\w.@+-]+)+)$|$ expected an absolute path without a trailing slash; omit it for the root directory].driverRoot
-          - invalid-site-setting.[kubeletDir=^(unset|(/[\w.@+-]+)+)$|$ expected an absolute path without a trailing slash].kubeletDir
+          - invalid-site-setting.[kubeletDir=^(unset|/[\w.@+/-]{0,41}[\w.@+-])$|$ expected an absolute path of at most 43 characters without a trailing slash].kubeletDir
           - invalid-site-setting.[managerDir=^(unset|(/[\w.@+-]+)+)$|$ expected an absolute path without a trailing slash].managerDir
           - invalid-site-setting.[runtimeClassName=^(""|[a-z0-9.-]+)$|$ expected a name or an empty string].runtimeClassName
           - invalid-site-setting.[nodeSelector=^(unset$|\S+:\s)|$ expected a map with at least one label].nodeSelector
