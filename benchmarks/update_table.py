@@ -27,6 +27,7 @@ from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu import rollout
 from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.polling import wait_until
+from vgpu_state import __version__
 from vgpu_testkit.cluster.pods import PODS, script_pod
 from vgpu_testkit.cluster.vgpu import deployment
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, pod, request
@@ -144,7 +145,7 @@ def _disturbances(vgpu: VgpuCluster) -> dict[str, Callable[[], object]]:
     def change_images() -> None:
         (current,) = cluster.api.get(rollout.PODS)["items"]
         images = {one["name"]: one["image"].partition(":") for one in current["spec"]["containers"]}
-        tags = {"0.1.0": _NEXT_TAG, _NEXT_TAG: "0.1.0"}
+        tags = {__version__: _NEXT_TAG, _NEXT_TAG: __version__}
         kubectl(
             cluster, "set", "image", *_DAEMON_SET, *(f"{name}={image}:{tags[tag]}" for name, (image, _, tag) in images.items())
         )
@@ -164,7 +165,9 @@ def _rows(cluster: Cluster, *, pods: int, only: str) -> Iterator[Row]:
     yield node.burst("without us", lambda: None, _plain, _PLAIN)
     with deployment.deployed(cluster, _NATIVE) as vgpu:
         for name in _SERVICES:
-            cluster.containerd.tag_image(f"docker.io/library/vgpu-{name}:0.1.0", f"docker.io/library/vgpu-{name}:{_NEXT_TAG}")
+            cluster.containerd.tag_image(
+                f"docker.io/library/vgpu-{name}:{__version__}", f"docker.io/library/vgpu-{name}:{_NEXT_TAG}"
+            )
         namespace = Namespace(vgpu=vgpu)
         for disturbance, disturb in _disturbances(vgpu).items():
             if only not in disturbance and disturbance != "nothing":

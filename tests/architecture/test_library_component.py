@@ -11,6 +11,8 @@ from typing import Any
 import pytest
 import yaml
 
+from vgpu_state import __version__
+
 pytestmark = pytest.mark.render
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
@@ -53,7 +55,11 @@ def test_each_name_of_the_image_can_be_overridden_and_only_the_installer_needs_i
     rendered = pods(write_overlay(tmp_path, images=[override]))
 
     assert images(rendered["vgpu-library"])[0] == image
-    assert set(images(rendered["vgpu-manager"])) == {"vgpu-dra-plugin:0.1.0", "vgpu-nri-plugin:0.1.0", "vgpu-registry:0.1.0"}
+    assert set(images(rendered["vgpu-manager"])) == {
+        f"vgpu-dra-plugin:{__version__}",
+        f"vgpu-nri-plugin:{__version__}",
+        f"vgpu-registry:{__version__}",
+    }
 
 
 def test_override_works_in_an_outer_overlay_that_renames_objects(tmp_path: Path) -> None:
@@ -73,7 +79,7 @@ def test_installer_follows_the_nodes_and_the_image_of_vgpu_manager(tmp_path: Pat
 
     installer = rendered["vgpu-library"]
     assert (installer["nodeSelector"], installer["tolerations"]) == ({"pool": "gpu"}, [{"operator": "Exists"}])
-    assert images(installer)[1:] == images(rendered["vgpu-manager"])[:2] == ["mine:0.1.0", "mine:0.1.0"]
+    assert images(installer)[1:] == images(rendered["vgpu-manager"])[:2] == [f"mine:{__version__}"] * 2
 
 
 def test_patches_of_the_init_container_of_vgpu_manager_still_render(tmp_path: Path) -> None:
@@ -84,7 +90,7 @@ def test_patches_of_the_init_container_of_vgpu_manager_still_render(tmp_path: Pa
 
     (container,) = pods(write_overlay(tmp_path, patches=patches))["vgpu-manager"]["initContainers"]
 
-    assert (container["image"], container["imagePullPolicy"]) == ("vgpu-dra-plugin:0.1.0", "Always")
+    assert (container["image"], container["imagePullPolicy"]) == (f"vgpu-dra-plugin:{__version__}", "Always")
     assert container["resources"] == {"limits": {"memory": "64Mi"}}
 
 

@@ -19,6 +19,7 @@ import pytest
 
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu import rollout
+from vgpu_state import __version__
 from vgpu_testkit.cluster.vgpu import deployment
 from vgpu_testkit.manual import NOT_RUN, PAGES, REGISTRY, steps_of
 
@@ -55,7 +56,7 @@ def reader(cluster: Cluster, native: Path, tmp_path: Path) -> Iterator[Callable[
         (tmp_path / name).symlink_to(native / file)
     (tmp_path / "registry/device-client").symlink_to(native / "device-client")
     names = [f"vgpu-{service}" for service in ("dra-plugin", "monitor", "nri-plugin", "registry", "webhook")]
-    for folder, tag in {"release": "0.1.0", "my-overlay": "0.1.1"}.items():
+    for folder, tag in {"release": __version__, "my-overlay": "next"}.items():
         images = [{"name": name, "newName": f"{REGISTRY}{name}", "newTag": tag} for name in names]
         deployment.overlay(tmp_path / folder, images=images)
     (tmp_path / "dist").mkdir()
@@ -78,8 +79,8 @@ def reader(cluster: Cluster, native: Path, tmp_path: Path) -> Iterator[Callable[
         return done.stdout.replace(cluster.node_name, "node-a")
 
     with deployment.gpu_node(cluster, native):
-        for name, tag in product(names, ("0.1.0", "0.1.1")):
-            cluster.containerd.tag_image(f"docker.io/library/{name}:0.1.0", f"{REGISTRY}{name}:{tag}")
+        for name, tag in product(names, (__version__, "next")):
+            cluster.containerd.tag_image(f"docker.io/library/{name}:{__version__}", f"{REGISTRY}{name}:{tag}")
         type_commands("kubectl delete --ignore-not-found -f dist")  # what other tests have installed
         type_commands("kubectl create namespace team-a")
         yield type_commands
