@@ -88,7 +88,7 @@ MACHINES = """
 import importlib, pathlib, sys
 importlib.import_module(sys.argv[1])
 files = [pathlib.Path("/usr/bin/python3"), *pathlib.Path("/opt").rglob("*.so*")]
-print({path.read_bytes()[18] for path in files if path.is_file()})
+print({path.read_bytes()[18] for path in files if path.is_file() and path.name != "ld.so.preload"})
 """
 
 
