@@ -174,7 +174,7 @@ helm:  ## a Helm binary into a cache folder, unless one is on PATH
 	bash deploy/install_helm.sh
 
 render: $(READY)  ## renders base, overlays and the Helm chart (after `make kustomize helm`)
-	$(BIN)/python -m pytest -m render tests/architecture
+	$(BIN)/python -m pytest -n 2 -m render tests/architecture
 
 PROMETHEUS := build/prometheus
 prometheus:  ## Debian's Prometheus into build/prometheus, without starting or configuring it (root, Debian 12)
