@@ -6,6 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
+from vgpu_state import __version__
+
 # Runs every import of our modules, also those that a function does when it is called.
 IMPORTS = """
 import ast, pathlib
@@ -33,7 +35,7 @@ print(*sorted(path.name for path in root.glob("vgpu_*")))
 def test_an_image_has_its_service_with_everything_that_it_imports_and_no_sibling(
     service: str, packages: str, docker: Callable[..., str]
 ) -> None:
-    shown = docker("run", "--rm", "--network", "none", "--entrypoint", "python", f"vgpu-{service}:0.1.0", "-c", IMPORTS)
+    shown = docker("run", "--rm", "--network", "none", "--entrypoint", "python", f"vgpu-{service}:{__version__}", "-c", IMPORTS)
 
     assert shown == f"{packages}\n"
 
@@ -54,7 +56,7 @@ print(len(records))
 
 @pytest.mark.parametrize("service", ["device-plugin", "dra-plugin", "monitor", "nri-plugin", "registry", "webhook"])
 def test_an_image_has_its_dependencies_unmodified(service: str, docker: Callable[..., str]) -> None:
-    shown = docker("run", "--rm", "--network", "none", "--entrypoint", "python", f"vgpu-{service}:0.1.0", "-c", MODIFIED)
+    shown = docker("run", "--rm", "--network", "none", "--entrypoint", "python", f"vgpu-{service}:{__version__}", "-c", MODIFIED)
 
     *modified, distributions = shown.splitlines()
     assert modified == []
@@ -66,6 +68,6 @@ def test_a_process_is_closed_to_others_of_its_user_from_the_start(docker: Callab
     is_dumpable = "import ctypes; print(ctypes.CDLL(None).prctl(3) == 1)"
 
     command = ("run", "--rm", "--network", "none", "--cap-drop", "ALL", "--entrypoint", "python")
-    assert [docker(*command, f"vgpu-{service}:0.1.0", "-c", is_dumpable) for service in ("dra-plugin", "registry")] == [
+    assert [docker(*command, f"vgpu-{service}:{__version__}", "-c", is_dumpable) for service in ("dra-plugin", "registry")] == [
         "False\n"
     ] * 2
