@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_simulator import polling
 from vgpu_simulator.kubelet.values import KubeletRefusal
 from vgpu_simulator.node.manifests import Manifest, Share
 from vgpu_state.files.vgpu_config import decode_limits
@@ -93,8 +94,12 @@ async def test_an_unknown_name_publishes_nothing_at_first_and_later_the_last_rat
     server.nodes.label(LABEL, "deb")
     bench.dra.start()
     await server.until(lambda: "VgpuConfigurationRejected" in [event["reason"] for event in server.events.of("Node")])
-    status, text = await bench.dra.answer("/readyz")
-    assert (status, "'deb'" in text, server.slices) == (503, True, [])
+
+    async def is_the_reason() -> bool:  # a slow first inventory is reported before it
+        return "'deb'" in (await bench.dra.answer("/readyz"))[1]
+
+    await polling.until(is_the_reason)
+    assert ((await bench.dra.answer("/readyz"))[0], server.slices) == (503, [])
     server.nodes.label(LABEL, "dev")
     await until_published(server, DOUBLE)
 

@@ -11,12 +11,21 @@ from vgpu_state.errors import MalformedInput
 from vgpu_state.ids import GpuUuid
 
 FLAGS = OfferRules(ratios=Ratios(cores_percent=300, memory_percent=120))
-STORED = b'{"cores_percent": 300, "memory_percent": 100, "pinned": {"GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000002": 200}}'
+STORED = (
+    b'{"cores_percent": 300, "memory_percent": 100, "pinned": {"GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000002": 200}, "schema": 1}'
+)
 
 
 @pytest.mark.parametrize(
     ("raw", "memory"),
-    [(b"# none", 120), (b"\xef\xbb\xbf---\r\ndeviceMemoryRatio: 150\r\n", 150), (b'{"deviceMemoryRatio": "90"}', 90)],
+    [
+        (b"# none", 120),
+        (b"\xef\xbb\xbf---\r\ndeviceMemoryRatio: 150\r\n", 150),
+        (b'{"deviceMemoryRatio": "90"}', 90),
+        (b"---", 120),
+        (b"null", 120),
+        (b"deviceMemoryRatio: 050", 50),
+    ],
 )
 def test_a_key_overrides_only_its_flag(raw: bytes, memory: int) -> None:
     assert parse_configuration(raw, flags=FLAGS).ratios == Ratios(cores_percent=300, memory_percent=memory)
@@ -31,7 +40,10 @@ def test_a_key_overrides_only_its_flag(raw: bytes, memory: int) -> None:
         (b"deviceCoresRatio: [1]", "deviceCoresRatio: expected keys with single values"),
         (b"150", "expected keys with single values"),
         (b"\na: b: c", "line 2: invalid YAML"),
-        (b"a: !!bool 7", "invalid YAML"),
+        (b"a: !!bool 7", "unknown key 'a'"),
+        (b"deviceMemoryRatio: 2:1", "deviceMemoryRatio is '2:1'"),
+        pytest.param(b"deviceMemoryRatio: 0x" + b"f" * 4000, "deviceMemoryRatio is '0xf", id="huge number"),
+        (rb'a: "\UFFFFFFFF"', "invalid YAML"),
         (b"\xff", "invalid YAML"),
     ],
 )
@@ -46,7 +58,9 @@ def test_stored_ratios_keep_their_format() -> None:
     assert (decode_ratios(STORED), encode_ratios(ratios)) == (ratios, STORED)
 
 
-@pytest.mark.parametrize("raw", [b"", b"[]", b"{}", STORED.replace(b"200", b"0"), STORED.replace(b"GPU-", b"")])
+@pytest.mark.parametrize(
+    "raw", [b"", b"[]", b"{}", STORED.replace(b"200", b"0"), STORED.replace(b"GPU-", b""), STORED.replace(b"1}", b"2}")]
+)
 def test_corrupt_ratios_are_rejected(raw: bytes) -> None:
     with pytest.raises(MalformedInput):
         decode_ratios(raw)

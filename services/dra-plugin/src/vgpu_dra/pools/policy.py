@@ -15,6 +15,7 @@ from vgpu_state.claims import ClaimRecord
 from vgpu_state.errors import MalformedInput
 from vgpu_state.ids import parse_gpu_uuid, shown
 
+SCHEMA = 1  # of ratios.json
 SELECTION = Selection(label=f"{driver.NAME}/dra-plugin.config", fallbacks=(Fallback.NAMED, Fallback.EMPTY))
 
 # How each key changes the rules that the flags give. Any field of OfferRules can have a key here.
@@ -34,11 +35,11 @@ def parse_configuration(raw: bytes, *, flags: OfferRules) -> OfferRules:
     rules = flags
     for key, value in _document(raw).items():
         if key not in _KEYS:
-            raise MalformedInput(f"unknown key {shown(str(key))}; expected {' or '.join(_KEYS)}")
-        if isinstance(value, list | dict):
+            raise MalformedInput(f"unknown key {shown(key)}; expected {' or '.join(_KEYS)}")
+        if not isinstance(value, str):
             raise MalformedInput(f"{key}: {_EXAMPLE}")
         try:
-            rules = _KEYS[key](rules, "" if value is None else str(value))
+            rules = _KEYS[key](rules, value)
         except MalformedInput as exc:
             raise MalformedInput(f"{key} is {exc}") from exc
     return rules
@@ -55,9 +56,9 @@ def plan_ratios(wanted: Ratios, *, current: Ratios, records: Iterable[ClaimRecor
 
 
 def encode_ratios(ratios: Ratios) -> bytes:
-    """A JSON object {cores_percent, memory_percent, pinned: {GPU UUID: memory percent}}."""
+    """A JSON object {schema, cores_percent, memory_percent, pinned: {GPU UUID: memory percent}}."""
     document = {"cores_percent": ratios.cores_percent, "memory_percent": ratios.memory_percent, "pinned": dict(ratios.pinned)}
-    return json.dumps(document, sort_keys=True).encode()
+    return json.dumps({"schema": SCHEMA, **document}, sort_keys=True).encode()
 
 
 def decode_ratios(raw: bytes) -> Ratios:
@@ -68,6 +69,8 @@ def decode_ratios(raw: bytes) -> Ratios:
     """
     try:
         document = jsonshape.mapping({"ratios": json.loads(raw)}, "ratios")
+        if (schema := jsonshape.whole(document, "schema")) != SCHEMA:
+            raise jsonshape.ShapeError(f"the schema is {schema}, but this version reads {SCHEMA}")
         pinned = jsonshape.mapping(document, "pinned")
         return Ratios(
             cores_percent=parse_ratio(str(document.get("cores_percent"))),
@@ -80,11 +83,13 @@ def decode_ratios(raw: bytes) -> Ratios:
 
 def _document(raw: bytes) -> Mapping[str, object]:
     try:
-        document = yaml.safe_load(raw)
-    except (yaml.YAMLError, RecursionError, ValueError, LookupError, AttributeError) as exc:  # the last three: a misused tag
+        document = yaml.load(raw, Loader=yaml.BaseLoader)  # scalars stay text, as in a flag: YAML reads 2:1 as 121
+    except (yaml.YAMLError, RecursionError, ValueError, OverflowError) as exc:  # the last two: an escape outside Unicode
         if isinstance(exc, yaml.MarkedYAMLError) and exc.problem_mark:
             raise MalformedInput(f"line {exc.problem_mark.line + 1}: invalid YAML: {exc.problem}") from exc
         raise MalformedInput(f"invalid YAML: {' '.join(str(exc).split())}") from exc
-    if document is not None and not isinstance(document, dict):
+    if document in (None, "", "~", "null"):
+        return {}
+    if not isinstance(document, dict):
         raise MalformedInput(_EXAMPLE)
-    return document or {}
+    return document
