@@ -154,14 +154,13 @@ def test_the_words_of_other_options_do_not_matter() -> None:
         ("flags:\n  migStrategy: singel", "line 2, flags.migStrategy: found 'singel'; expected none, single or mixed"),
         ("flags:\n  migStrategy: [none]", "line 2, flags.migStrategy: expected a single value"),
         ("flags:\n\n  gdsEnabled: maybe", "line 3, flags.gdsEnabled: found 'maybe'; expected true or false"),
-        ("flags:\n  nvidiaDriverRoot: run", "line 2, flags.nvidiaDriverRoot: found 'run'; expected an absolute path"),
         (
             "flags:\n  plugin:\n    deviceListStrategy: [envvar, cdi]",
             "line 3, flags.plugin.deviceListStrategy: found 'envvar, cdi'; expected envvar, volume-mounts, cdi-annotations or "
             "cdi-cri",
         ),
         (
-            "flags:\n  plugin:\n    deviceListStrategy: []",
+            "flags:\n  plugin:\n    deviceListStrategy: ''",
             "line 3, flags.plugin.deviceListStrategy: found ''; expected envvar, volume-mounts, cdi-annotations or cdi-cri",
         ),
         (
@@ -223,3 +222,26 @@ def test_cdi_hooks_can_be_disabled() -> None:
 
 def test_yaml_error_in_the_middle_of_the_file_has_its_line_number() -> None:
     assert "line 2:" in refusal("version: v1\nflags: a: b\nsharing: {}\nimex: {}\n")
+
+
+def test_an_empty_list_of_strategies_is_served_with_a_warning() -> None:
+    parsed = parse_settings([], {}, "flags: {plugin: {deviceListStrategy: []}}")
+
+    assert parsed.settings.list_strategies == ()
+    assert parsed.warnings == (
+        "line 1, flags.plugin.deviceListStrategy: the list is empty, so allocated GPUs are not passed to containers; use cdi-cri",
+    )
+
+
+def test_relative_roots_start_at_the_root_directory() -> None:
+    document = "flags: {nvidiaDriverRoot: run/driver, nvidiaDevRoot: ., mpsRoot: ./mps, plugin: {containerDriverRoot: driver}}"
+
+    settings = parse_settings([], {}, document).settings
+
+    roots = settings.driver_root, settings.dev_root, settings.mps_root, settings.container_driver_root
+    assert list(map(str, roots)) == ["/run/driver", "/", "/mps", "/driver"]
+
+
+def test_a_relative_configuration_file_is_rejected() -> None:
+    with pytest.raises(MalformedInput, match="CONFIG_FILE: found 'config'; expected an absolute path"):
+        parse_settings([], {"CONFIG_FILE": "config"})

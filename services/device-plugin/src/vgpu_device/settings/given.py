@@ -61,13 +61,17 @@ class Given:
             raise self._refusal("an absolute path")
         return PurePosixPath(text) if text else None
 
+    def root(self) -> PurePosixPath | None:
+        """Like `path`, but a relative path starts at `/`."""
+        return PurePosixPath("/", self.text()) if self.text() else None
+
     def choice(self, kind: type[_E]) -> _E:
         return self._choice(self.text(), kind)
 
     def choices(self, kind: type[_E]) -> tuple[_E, ...]:
-        """One or more of the kind, without repetitions and in the order of the kind."""
+        """Members of the kind, without repetitions and in its order. Only an empty list selects none."""
         chosen = {self._choice(word, kind) for word in self.words()}
-        if not chosen:
+        if self.texts and not chosen:
             raise self._refusal(_one_of(kind))
         return tuple(member for member in kind if member in chosen)
 

@@ -69,7 +69,7 @@ def parse_settings(argv: Sequence[str], environ: Mapping[str, str], document: st
     return Parsed(
         settings=settings,
         config_file=sources.of(flags.CONFIG_FILE).path() or _NO_FILE,
-        warnings=(*judge_keys(file), *warnings, *_without_effect(sources)),
+        warnings=(*judge_keys(file), *warnings, *_without_effect(sources), *_judge_list_strategies(sources)),
     )
 
 
@@ -115,13 +115,13 @@ class _Sources:
 
 
 def _settings(sources: _Sources, sharing: Sharing | None) -> Settings:
-    driver_root = sources.of(flags.DRIVER_ROOT).path() or _ROOT
+    driver_root = sources.of(flags.DRIVER_ROOT).root() or _ROOT
     return Settings(
         mig_strategy=sources.of(flags.MIG_STRATEGY).choice(MigStrategy),
         fail_on_init_error=sources.of(flags.FAIL_ON_INIT_ERROR).switch(),
         driver_root=driver_root,
-        dev_root=sources.of(flags.DEV_ROOT).path() or driver_root,
-        container_driver_root=sources.of(flags.CONTAINER_DRIVER_ROOT).path() or _ROOT,
+        dev_root=sources.of(flags.DEV_ROOT).root() or driver_root,
+        container_driver_root=sources.of(flags.CONTAINER_DRIVER_ROOT).root() or _ROOT,
         list_strategies=sources.of(flags.DEVICE_LIST_STRATEGY).choices(ListStrategy),
         id_strategy=sources.of(flags.DEVICE_ID_STRATEGY).choice(IdStrategy),
         passes_device_nodes=sources.of(flags.PASS_DEVICE_SPECS).switch(),
@@ -129,7 +129,7 @@ def _settings(sources: _Sources, sharing: Sharing | None) -> Settings:
         cdi_annotation_prefix=sources.of(flags.CDI_ANNOTATION_PREFIX).text(),
         shared_policy=sources.of(flags.SHARED_POLICY).choice(SharedPolicy),
         sharing=sharing,
-        mps_root=sources.of(flags.MPS_ROOT).path(),
+        mps_root=sources.of(flags.MPS_ROOT).root(),
         imex_channels=_channels(sources.of(flags.IMEX_CHANNELS)),
         requires_imex=sources.of(flags.IMEX_REQUIRED).switch(),
         disabled_hooks=frozenset(sources.of(flags.CDI_DISABLE_HOOKS).words()),
@@ -165,3 +165,10 @@ def _check_mps(settings: Settings, sources: _Sources) -> None:
 def _without_effect(sources: _Sources) -> list[str]:
     given = ((flag, sources.of(flag)) for flag in flags.FLAGS if flag.instead)
     return [f"{it.where}: has no effect; {flag.instead}" for flag, it in given if it.text() != flag.default]
+
+
+def _judge_list_strategies(sources: _Sources) -> list[str]:
+    given = sources.of(flags.DEVICE_LIST_STRATEGY)
+    if given.texts:
+        return []
+    return [f"{given.where}: the list is empty, so allocated GPUs are not passed to containers; use cdi-cri"]
