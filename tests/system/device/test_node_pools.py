@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_device.mps.plans import decode_plans
 from vgpu_simulator import polling
 from vgpu_testkit.api.environment import cluster_environment
 from vgpu_testkit.api.server import ApiServer
@@ -92,6 +93,8 @@ async def test_the_last_valid_configuration_survives_an_unknown_name_and_a_resta
     )
     bench.plugin.kill()
     await kubelet.has_healthy(GPU, 0)
+    for file in filter(Path.is_file, kubelet.directory.iterdir()):  # as an older kubelet does when it starts
+        file.unlink()
     api.nodes.allows_watch = allows_watch
     bench.plugin.start()
     await until_fault(bench, fault)
@@ -129,3 +132,51 @@ async def test_a_single_file_needs_no_api_server_until_a_second_one_is_added(
 
     write(configs / "training", "")
     await kubelet.has_healthy(GPU, 8)
+
+
+@pytest.mark.parametrize(("label", "allows_watch"), [("tesla-t4", True), ("README", True), ("training", False)])
+async def test_an_upgraded_node_serves_config_yaml_until_its_label_selects_a_valid_configuration(
+    bench: DeviceBench, kubelet: DeviceManager, api: ApiServer, label: str, allows_watch: bool
+) -> None:
+    single = Path(bench.plugin.environment["CONFIG_FILE"])
+    write(single, replicas(2))
+    write(single.with_name("README"), "Ask the platform team.")
+    api.nodes.label(LABEL, label)
+    api.nodes.allows_watch = allows_watch
+    bench.plugin.start()
+
+    await until_fault(bench, "configuration not applied")
+    assert "config.yaml is used instead" in (await bench.plugin.debug("state"))["settings_fault"]
+    await kubelet.has_healthy(GPU, 16)
+    await bench.plugin.ready()
+    if allows_watch:  # otherwise the retry delay would grow meanwhile
+        write(single, replicas(3))
+        await kubelet.has_healthy(GPU, 24)
+
+    api.nodes.allows_watch = True
+    api.nodes.label(LABEL, "training")
+    await kubelet.has_healthy(GPU, 8)
+    api.nodes.label(LABEL, "trainig")
+    await until_fault(bench, "the last valid one stays in effect")
+    assert kubelet.allocatable(GPU) == 8
+
+
+@pytest.mark.usefixtures("kubelet")
+async def test_mps_daemons_and_gpu_labels_follow_the_label(bench: DeviceBench, api: ApiServer, configs: Path) -> None:
+    async def until_shared(*expected: str) -> None:
+        keys = ("nvidia.com/gpu.sharing-strategy", "nvidia.com/gpu.replicas")
+        await api.until(lambda: tuple(map(api.nodes.labels.get, keys)) == expected)
+
+    plans = configs.parent / "daemons.json"
+    write(configs / "inference", replicas(2).replace("timeSlicing", "mps"))
+    bench.plugin.environment |= {"VGPU_LABELS": "node", "VGPU_MPS_DIR": str(plans.parent), "MPS_ROOT": str(plans.parent)}
+    bench.plugin.start()
+    await until_shared("time-slicing", "4")
+
+    api.nodes.label(LABEL, "inference")
+    await until_shared("mps", "2")
+    assert decode_plans(plans.read_bytes())[GPU].thread_percent == 50
+
+    api.nodes.label(LABEL, "training")
+    await until_shared("none", "1")
+    assert decode_plans(plans.read_bytes()) == {}

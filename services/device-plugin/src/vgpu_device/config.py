@@ -81,8 +81,11 @@ class Config:
 
     @property
     def saved_config(self) -> Path:
-        """In the only writable directory that survives a reboot. kubelet deletes only sockets there."""
-        return self.kubelet_sockets / "vgpu-last-config.yaml"
+        """Below the only writable directory that survives a reboot.
+
+        Older kubelets delete everything there but directories. kubelet counts each name without a leading dot as a checkpoint.
+        """
+        return self.kubelet_sockets / ".vgpu" / "last-config.yaml"
 
 
 def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:

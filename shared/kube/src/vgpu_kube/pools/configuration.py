@@ -28,8 +28,9 @@ LabelSource = Callable[[str], AsyncGenerator[str | VgpuError, None]]
 class PoolConfiguration(Generic[_T]):
     """`value` is what `parse` made of the selected configuration, and `name` is that configuration's name, if it is known.
 
-    After an error the last valid value stays in effect, also across restarts. Without one, `value` is None: the default might
-    share GPUs that the node's pool must not share. `on_change` is called on the event loop after `value` or `fault` was set.
+    After an error the last valid value stays in effect, also across restarts. Without one, the selection's single file is used:
+    an upgraded node was serving it. Without that too, `value` is None, because the default might share GPUs that the node's pool
+    must not share. `on_change` is called on the event loop after `value` or `fault` was set.
     """
 
     def __init__(
@@ -44,6 +45,7 @@ class PoolConfiguration(Generic[_T]):
         self._is_due = asyncio.Event()
         self._needs_label = asyncio.Event()
         self._fault = Fault()
+        self._is_provisional = False  # the single file stands in for the selected configuration, and is not saved
         self.value: _T | None = None
         self.name: str | None = None
 
@@ -94,11 +96,11 @@ class PoolConfiguration(Generic[_T]):
         try:
             name, value = await self._workers.run(lambda: self._read_and_save(names, label))
         except VgpuError as exc:
-            await self._reject(exc)
+            await self._reject(exc, names)
         else:
             if self._fault.end() or (name, value) != (self.name, self.value):
                 _log.info("configuration loaded", configuration=name)
-            self.name, self.value = name, value
+            self.name, self.value, self._is_provisional = name, value, False
         self._on_change()
 
     def _read_and_save(self, names: Collection[str], label: str | VgpuError) -> tuple[str | None, _T]:
@@ -118,17 +120,26 @@ class PoolConfiguration(Generic[_T]):
             _log.warning("failed to save the configuration", reason=str(exc))
         return name, value
 
-    async def _reject(self, error: VgpuError) -> None:
+    async def _reject(self, error: VgpuError, names: Collection[str]) -> None:
+        single = self._selection.single_file
         if self.value is None:
-            self.value = await self._workers.run(self._saved)
-        effect = "the node has no valid configuration yet" if self.value is None else "the last valid one stays in effect"
-        if self._fault.begins(f"configuration not applied, {effect}: {error}"):
+            self.value = await self._workers.run(lambda: self._fallback(self._files.read_saved))
+        if (self.value is None or self._is_provisional) and single in names and self._selection.reads_label(names):
+            value = await self._workers.run(lambda: self._fallback(lambda: self._files.read(single)))
+            if value is not None:
+                self.name, self.value, self._is_provisional = single, value, True
+        if self._fault.begins(f"configuration not applied, {self._effect()}: {error}"):
             _log.error("failed to load configuration file", reason=self.fault)
 
-    def _saved(self) -> _T | None:
+    def _fallback(self, read: Callable[[], bytes | None]) -> _T | None:
         try:
-            content = self._files.read_saved()
+            content = read()
             return None if content is None else self._parse(content)
         except VgpuError as exc:
-            _log.warning("saved configuration is unusable", reason=str(exc))
+            _log.warning("fallback configuration is unusable", reason=str(exc))
             return None
+
+    def _effect(self) -> str:
+        if self.value is None:
+            return "the node has no valid configuration yet"
+        return f"{self.name} is used instead" if self._is_provisional else "the last valid one stays in effect"

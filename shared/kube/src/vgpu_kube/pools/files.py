@@ -37,6 +37,7 @@ class ConfigFiles:
 
     def ensure_saved(self, content: bytes) -> None:
         if content != self.read_saved():
+            durable.make_directory(self.saved.parent, mode=0o700)
             temporary = self.saved.with_name(f".{self.saved.name}.{secrets.token_hex(4)}")  # both pods of an update may write
             durable.replace_file(self.saved, content, mode=0o600, temporary=temporary)
 
