@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from vgpu_device.mps.plans import DaemonPlan, decode_plans
+from vgpu_dra.pools import policy
 from vgpu_gpus.health import encoding
 from vgpu_nri.containers import Device, DeviceRule, Pod, VgpuContainer
 from vgpu_nri.ledger.files import ContainerFiles
@@ -44,6 +45,7 @@ def _read(node: Path, claim: Manifest, name: str) -> bytes:
         ("claim.json", records.READER),
         ("binding.json", bindings.READER),
         ("health.json", encoding.SCHEMA),
+        ("ratios.json", policy.SCHEMA),
         ("vgpu.config", vgpu_config._VERSION),
     ],
 )
@@ -151,6 +153,12 @@ def test_health_1_has_its_xid_and_loses_no_field(stored: Path, commit: str) -> N
     old, new = json.loads(raw), json.loads(encoding.encode_health(health))
     new["gpus"] = {uuid: {key: new["gpus"][uuid][key] for key in gpu} for uuid, gpu in old["gpus"].items()}
     assert {key: new[key] for key in old} == old
+
+
+def test_ratios_1_have_their_pinned_gpu(stored: Path) -> None:
+    ratios = policy.decode_ratios((stored / "799abef/etc/vgpu-manager/ratios.json").read_bytes())
+
+    assert (ratios.cores_percent, ratios.memory_percent, ratios.pinned) == (300, 200, ((f"{GPU}0", 100),))
 
 
 def test_limits_1_have_their_slots(stored: Path) -> None:

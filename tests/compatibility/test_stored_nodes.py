@@ -34,6 +34,7 @@ NODES = {
     "c4574b2": ([HOME, FURTHER, EAGER, CGROUP_MODE], [BOTH, WARM], []),
     "d070a8e": ([SHARE, MIXED, HOME, FURTHER, EAGER, CGROUP_MODE], [TRAIN, SERVE, BOTH, WARM], ["2"]),
     "22d84d3": ([SHARE, RESIZE, OPT_IN, ATTACH], [TRAIN, NOTEBOOK], []),
+    "799abef": ([SHARE], [TRAIN], []),
 }
 
 

@@ -64,6 +64,16 @@ session = Session.resumed(
 plan = DaemonPlan(gpus=("GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000000",), memory_mib=(20389,), thread_percent=25)
 (folder / "mps-plans").write_bytes(encode_plans({"nvidia.com/gpu": plan}))
 """
+# dra-plugin writes this file only with an API server.
+_RATIOS = """
+import sys
+from pathlib import Path
+from vgpu_dra.pools.policy import encode_ratios
+from vgpu_dra.rules import Ratios
+
+ratios = Ratios(cores_percent=300, memory_percent=200, pinned=(("GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000000", 100),))
+Path(sys.argv[1]).write_bytes(encode_ratios(ratios))
+"""
 
 
 def furnish(bench: DraBench) -> None:
@@ -121,7 +131,14 @@ async def _xid(bench: DraBench) -> None:
 
 
 async def _handover(bench: DraBench) -> None:
-    arguments = ("-c", _HANDOVER, bench.node.root / "handover")
+    await _python(bench, "-c", _HANDOVER, str(bench.node.root / "handover"))
+
+
+async def _ratios(bench: DraBench) -> None:
+    await _python(bench, "-c", _RATIOS, str(bench.node.manager_dir / "ratios.json"))
+
+
+async def _python(bench: DraBench, *arguments: str) -> None:
     process = await asyncio.create_subprocess_exec(sys.executable, *arguments, env=os.environ | bench.dra.environment)
     assert await process.wait() == 0
 
@@ -136,6 +153,7 @@ SCENARIOS = {
     "attach": _attach,
     "xid": _xid,
     "handover": _handover,
+    "ratios": _ratios,
 }
 
 
