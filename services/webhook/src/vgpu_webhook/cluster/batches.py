@@ -40,3 +40,5 @@ class Batches(Generic[_Item, _Verdict]):
             return own.verdict
         finally:
             self._waiting[namespace].remove(own)
+            if not self._waiting[namespace]:
+                del self._waiting[namespace], self._locks[namespace]
