@@ -215,3 +215,22 @@ async def test_status_uses_the_gpu_size_of_the_node_and_keeps_gpus_that_kubernet
     bench.server.failures.clear()
 
     assert await shown(bench) == {"limits.nvidia.com/gpumem": "11517", "requests.nvidia.com/gpu": "4"}
+
+
+async def test_astronomical_amounts_do_not_stop_the_status_updates(bench: Bench, replica: Replica) -> None:
+    set_quota(bench, {MEMORY: "4k", "limits.nvidia.com/gpumem": "1e1002"}, {MEMORY: "1e1002"})
+    await bench.put("pods", await replica.converted("a"))
+
+    assert await shown(bench) == {MEMORY: "3000", "limits.nvidia.com/gpumem": "3000"}
+    assert await replica.admit("b") == (Mentions(f"used: {MEMORY}=3000,"),)
+
+
+async def test_replica_does_not_overwrite_the_estimate_of_one_that_knows_other_gpus(bench: Bench, replica: Replica) -> None:
+    key = "limits.nvidia.com/gpumem"
+    set_quota(bench, {key: "99999"})
+    await bench.put("pods", await replica.converted("a", pod(box(gpucores=30))))
+    assert await shown(bench) == {key: "81559"}
+
+    set_quota(bench, {key: "99999"}, {key: "23034"})  # from a replica that started after the large node was removed
+
+    assert await shown(bench) == {key: "23034"}

@@ -23,7 +23,7 @@ from vgpu_webhook.admission import Document
 from vgpu_webhook.cluster.gone import GoneUids
 from vgpu_webhook.cluster.watched import Key, Watched
 from vgpu_webhook.old_names.policy.pod_edits import MARK
-from vgpu_webhook.old_names.quota.policy.charges import Charges
+from vgpu_webhook.old_names.quota.policy.charges import Charges, amount_in
 from vgpu_webhook.old_names.quota.usage import NOT_TERMINATED, QuotaUsage
 
 _log = structlog.get_logger()
@@ -93,10 +93,13 @@ class QuotaStatus:
 
     def _used(self, quota: Document) -> Mapping[str, int | None]:
         used = JsonObject(doc=quota).inner("status").inner("used")
-        return {key: int(used.exact_quantity(key)) if used.has(key) else None for _, key in self._usage.accounting.hard([quota])}
+        return {key: amount_in(used, key) for _, key in self._usage.accounting.hard([quota])}
 
     def _keep_quota(self, quota: Document) -> tuple[str, Mapping[str, int | None]]:
-        return quota["metadata"]["namespace"], self._used(quota)
+        # A new value of a `limits.` key triggers no update. Only replicas write it, and two that have seen different GPU sizes
+        # would overwrite each other forever.
+        used = {key: 0 if amount and key.startswith("limits.") else amount for key, amount in self._used(quota).items()}
+        return quota["metadata"]["namespace"], used
 
     def _note(self, key: Key, _before: object, _now: object) -> None:
         self._outdated.add(key[0])

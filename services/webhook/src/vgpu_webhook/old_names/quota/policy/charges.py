@@ -24,6 +24,8 @@ from vgpu_webhook.old_names.quota.policy.scopes import is_in_scope
 Charges = Counter[tuple[str, str]]
 """Amounts by the name of a quota and a key of its `spec.hard`."""
 
+_UNLIMITED = 1 << 63
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Accounting:
@@ -38,7 +40,8 @@ class Accounting:
         hami = self.settings.hami
         keys = [f"limits.{hami.cores}", f"limits.{hami.memory}", *sorted(f"requests.{name}" for name in self.settings.resources)]
         limits = {quota["metadata"]["name"]: JsonObject(doc=quota).inner("spec").inner("hard") for quota in quotas}
-        return {(name, key): int(hard.exact_quantity(key)) for name, hard in limits.items() for key in filter(hard.has, keys)}
+        amounts = {(name, key): amount_in(hard, key) for name, hard in limits.items() for key in filter(hard.has, keys)}
+        return {limit: _UNLIMITED if amount is None else amount for limit, amount in amounts.items()}
 
     def charges(self, pod: Document, quotas: Sequence[Document]) -> Charges:
         """What the pod uses of these quotas."""
@@ -75,6 +78,14 @@ class Accounting:
             usage[f"limits.{names.memory}"] = -(-total_mib // self.unit_mib)
             usage[f"limits.{names.cores}"] = ask.count * (ask.cores_percent or 0)
         return usage
+
+
+def amount_in(amounts: JsonObject, key: str) -> int | None:
+    """A value of a quota's `hard` or `used`. None if it is missing or too large to read, such as 1e1002."""
+    try:
+        return int(amounts.exact_quantity(key))
+    except MalformedInput:
+        return None
 
 
 def _peak(containers: Iterable[tuple[ContainerKind, Counter[str]]]) -> Counter[str]:
