@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
+import yaml
 
 from vgpu_kube.extension import config_entry
 from vgpu_testkit.messages import Mentions
@@ -17,6 +20,7 @@ from vgpu_webhook.old_names.judge import OldNames
 from vgpu_webhook.pods.found import Finder
 from vgpu_webhook.pods.judge import PodJudge
 
+EXAMPLES = {path.name: path.read_text() for path in (Path(__file__).parents[3] / "examples").glob("*.yaml")}
 FROM_TEMPLATE = [{"name": "gpu", "resourceClaimTemplateName": "gpus"}]
 PLAIN = {"name": "main"}
 
@@ -74,10 +78,7 @@ async def test_request_that_takes_more_than_it_names(bench: Bench, judge: PodJud
             "claim gpu of template gpus: no container references it, so its GPU is reserved but idle; add it to resources.claims "
             "of a container, or remove it",
         ),
-        (
-            pod(container(request="a")),
-            "claim lab/gpus: no container references request b, so its GPU is reserved but idle unless another pod uses it",
-        ),
+        (pod(container(request="a")), None),
         (pod(PLAIN), Mentions("claim lab/gpus", "unless another pod")),
         (pod(container(request="a"), resourceClaims=FROM_TEMPLATE), Mentions("no container references request b")),
         (
@@ -127,10 +128,21 @@ async def test_workload_is_admitted_with_the_errors_of_its_pods_as_warnings(benc
 @pytest.mark.usefixtures("judge")
 async def test_legacy_workload_is_not_changed_and_hears_that_opt_out_labels_have_no_effect(bench: Bench) -> None:
     await bench.put("namespaces", {"metadata": {"name": "lab", "labels": {"hami.io/webhook": "ignore"}}})
-    document = legacy.pod(legacy.box(gpumem=3000)) | {"metadata": {"labels": {"vgpu-manager.io/ignore-webhook": "true"}}}
+    document = legacy.pod(legacy.box(gpucores=30)) | {"metadata": {"labels": {"vgpu-manager.io/ignore-webhook": "true"}}}
 
     answer = await OldNames(bench.api, bench.view, unit_mib=1).judge_workload(deployment(document))
 
     assert answer.warnings == (Mentions("vgpu-manager.io/ignore-webhook"), Mentions("hami.io/webhook", "webhook=off"))
     assert answer == Answer(warnings=answer.warnings)
     assert bench.server.names("resourceclaimtemplates") == []
+
+
+@pytest.mark.parametrize("example", sorted(EXAMPLES))
+async def test_shipped_example_gets_no_warning(bench: Bench, judge: PodJudge, example: str) -> None:
+    of_claims = ClaimJudge(bench.view, larger_gpus_may_come=False)
+    for document in yaml.safe_load_all(EXAMPLES[example]):
+        resource = f"{document['kind'].lower()}s"
+        document["metadata"] |= metadata(document["metadata"]["name"])
+
+        assert await (judge.judge_new_pod if resource == "pods" else of_claims)(creation(resource, document)) == Answer()
+        await bench.put(resource, document)

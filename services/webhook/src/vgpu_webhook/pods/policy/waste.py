@@ -37,8 +37,8 @@ def _unused(claim: UsedClaim) -> Iterator[str]:
         return
     for request in dict.fromkeys(gpus):
         kinds = {one.kind for one in claim.user.containers if None in one.references or request in one.references}
-        if not kinds:
-            yield f"no container references request {request}, so {idle}" + ("" if can_be_shared else f"; {_ADVICE}")
+        if not kinds and not can_be_shared:  # pods share a claim by using one request each
+            yield f"no container references request {request}, so {idle}; {_ADVICE}"
         elif kinds == {ContainerKind.INIT}:
             yield (
                 f"only init containers use request {request}, but its GPU stays reserved until the pod terminates; an app "
