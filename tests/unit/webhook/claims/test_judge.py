@@ -133,3 +133,18 @@ async def test_unsupported_configuration_is_reported_once_for_all_requests(bench
     (message,) = (await create(bench, configured(whole, "GpuConfig", sharing={"strategy": "MPS"}))).refusals
 
     assert "MPS" in message
+
+
+async def test_more_shares_than_a_node_has_gpus_get_a_warning(bench: Bench) -> None:
+    one = devices(memory="1Gi", cores="10")
+    two = one | {"count": 2}
+    warning = (
+        "request a needs 2 GPUs on one node, but no node has more than 1: since Kubernetes 1.36, the shares of a request are on "
+        "different GPUs; use one request per share"
+    )
+    assert await create(bench, claim(a=two)) == Answer(warnings=(warning,))
+    assert await create(bench, claim(a=[two, one])) == await create(bench, claim(a=one, b=one)) == Answer()
+
+    await bench.put("resourceslices", slice_of("node-b", gpu(0), gpu(1)))
+
+    assert await create(bench, claim(a=two)) == Answer()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import chain
 
 from vgpu_kube.device_config import NVIDIA_CLASSES
@@ -48,6 +49,7 @@ class ClaimJudge:
             (waiting if self._larger_gpus_may_come else wrong).extend(impossible)
         if not wrong:
             waiting += chain.from_iterable(map(explain_oversized, chain(*requests)))
+            waiting += chain.from_iterable(map(self._explain_too_few_gpus, requests))
         return Answer(refusals=tuple(dict.fromkeys(wrong)), warnings=tuple(dict.fromkeys(waiting)))
 
     async def _explain_class(self, asked: Asked) -> list[str]:
@@ -65,6 +67,15 @@ class ClaimJudge:
                 return []
             found += sentences
         return found
+
+    def _explain_too_few_gpus(self, alternatives: Sequence[Asked]) -> list[str]:
+        """Warnings if the request fits only with several shares on one GPU, which older schedulers allow."""
+        if any(one.count == 1 for one in alternatives) or self._explain_impossible(alternatives):
+            return []
+        return [
+            f"{sentence}: since Kubernetes 1.36, the shares of a request are on different GPUs; use one request per share"
+            for sentence in self._explain_impossible([replace(one, is_distinct=True) for one in alternatives])
+        ]
 
     def _explain_by_gpus(self, asked: Asked) -> list[str]:
         cluster = self._cluster
