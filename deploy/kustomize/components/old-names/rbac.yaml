@@ -14,6 +14,10 @@ rules:
   - apiGroups: [""]
     resources: [resourcequotas/status]
     verbs: [update]
+  # To explain why a LimitRange rejects converted pods.
+  - apiGroups: [""]
+    resources: [limitranges]
+    verbs: [list]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

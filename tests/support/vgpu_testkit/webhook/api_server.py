@@ -23,7 +23,7 @@ from vgpu_kube.connection import KubeApi
 Object = dict[str, Any]
 
 _RESOURCES = {
-    "/api/v1": ("namespaces", "pods", "resourcequotas", "secrets"),
+    "/api/v1": ("limitranges", "namespaces", "pods", "resourcequotas", "secrets"),
     "/apis/admissionregistration.k8s.io/v1": ("mutatingwebhookconfigurations", "validatingwebhookconfigurations"),
     "/apis/coordination.k8s.io/v1": ("leases",),
     "/apis/node.k8s.io/v1": ("runtimeclasses",),

@@ -150,3 +150,30 @@ async def test_topology_preference_fits_the_largest_gpu_sizes_into_eight_alterna
         "4000Mi",
         "5000Mi",
     ] * 2
+
+
+def set_limit_range(bench: Bench, **rule: object) -> None:
+    bench.server.put("limitranges", {"metadata": metadata("sizes"), "spec": {"limits": [{"type": "Container", **rule}]}})
+
+
+@pytest.mark.parametrize("bound", ["min", "max", "maxLimitRequestRatio"])
+async def test_limit_range_that_requires_a_legacy_name_is_named(bench: Bench, mutator: OldNames, bound: str) -> None:
+    set_limit_range(bench, **{bound: {"nvidia.com/gpumem": "4"}})
+
+    answer = await mutator.judge(creation("pods", legacy_pod()))
+
+    assert answer.refusals == (
+        f"LimitRange sizes has a {bound} for nvidia.com/gpumem, which no pod can meet after its conversion to claims; remove it "
+        "from the LimitRange, and use a ResourceQuota or a GPU budget instead",
+    )
+    assert bench.server.names(TEMPLATES) == []
+
+
+@pytest.mark.parametrize("failures", [{}, {"list limitranges": 403}, {"list limitranges": 503}])
+async def test_other_and_unreadable_limit_ranges_reject_nothing(bench: Bench, mutator: OldNames, failures: Object) -> None:
+    set_limit_range(bench, max={"cpu": "4"}, default={"nvidia.com/gpumem": "4"})
+    bench.server.failures |= failures
+
+    answer = await mutator.judge(creation("pods", legacy_pod()))
+
+    assert (answer.refusals, len(answer.patch)) == ((), 3)

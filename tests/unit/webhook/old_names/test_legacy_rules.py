@@ -45,6 +45,11 @@ def claims(found: Changes) -> list[str]:
     return ["{count} {memory} {cores}".format_map({"memory": "all", **one, **one["capacity"]["requests"]}) for one in used]
 
 
+def other_warnings(found: Changes) -> tuple[str, ...]:
+    """The warnings except that for omitted cores, which has its own test."""
+    return tuple(one for one in found.remarks if "sets no cores" not in one)
+
+
 def selectors(found: Changes) -> list[str]:
     request = found.templates[0]["spec"]["spec"]["devices"]["requests"][0]["exactly"]
     return [one["cel"]["expression"].replace("device.attributes['manager.nvidia.com'].", "") for one in request["selectors"]]
@@ -100,7 +105,7 @@ def test_domain_renames_the_resources_and_annotations_of_vgpu_manager() -> None:
 
     assert claims(found) == ["2 all 100"]
     assert selectors(found) == ['["l4"].exists(word, productName.lowerAscii().contains(word))']
-    assert found.remarks == (Mentions("corp.example/node-scheduler-policy"),)
+    assert other_warnings(found) == (Mentions("corp.example/node-scheduler-policy"),)
 
 
 @pytest.mark.parametrize(
@@ -132,7 +137,7 @@ def test_container_without_a_count_runs_without_a_gpu(container: Object, setting
     found = convert(pod(container), settings)
 
     assert found.patch[-1]["value"]["containers"][0]["resources"] == {"limits": {"cpu": "2"}, "requests": {"cpu": "1"}}
-    assert found.remarks == ("container main gets no GPU, because nvidia.com/gpu is 0 or missing",)
+    assert other_warnings(found) == ("container main gets no GPU, because nvidia.com/gpu is 0 or missing",)
 
 
 @pytest.mark.parametrize(
@@ -175,7 +180,7 @@ def test_init_containers_do_not_add_to_the_claims(inits: Any, apps: Any, expecte
     found = convert(pod(*apps, initContainers=inits))
 
     assert claims(found) == expected
-    assert found.remarks == ((Mentions(warning),) if warning else ())
+    assert other_warnings(found) == ((Mentions(warning),) if warning else ())
     assert [len(one["resources"]["claims"]) for one in found.patch[-1]["value"]["initContainers"]] == [1] * len(inits)
 
 
@@ -204,7 +209,7 @@ def test_init_containers_do_not_add_to_the_claims(inits: Any, apps: Any, expecte
     ],
 )
 def test_changed_meaning_gets_one_warning(document: Object, fact: str) -> None:
-    assert convert(document).remarks == (Mentions(fact),)
+    assert other_warnings(convert(document)) == (Mentions(fact),)
 
 
 @pytest.mark.parametrize(
@@ -217,11 +222,33 @@ def test_changed_meaning_gets_one_warning(document: Object, fact: str) -> None:
     ],
 )
 def test_unchanged_meaning_gets_no_warning(document: Object) -> None:
-    assert convert(document).remarks == ()
+    assert other_warnings(convert(document)) == ()
+
+
+@pytest.mark.parametrize(
+    ("document", "settings", "percents"),
+    [
+        (pod(SMALL), "", [10]),
+        (pod(box(gpumem=3000, gpucores=0)), "deviceSplitCount=20", [5]),
+        (pod(box(vgpu_memory=3000), initContainers=[box("i", vgpu_memory=1000)]), "", [10]),
+        (pod(SMALL), "defaultCores=10", []),
+        (pod(box(gpumem=3000, gpucores=10)), "", []),
+        (pod(box(vgpu_number=1)), "", []),
+        (pod(SMALL, annotations={"nvidia.com/vgpu-mode": "mig"}), "", []),
+    ],
+)
+def test_share_without_cores_warns_that_it_reserves_some(document: Object, settings: str, percents: list[int]) -> None:
+    assert [one for one in convert(document, settings).remarks if one.startswith("container")] == [
+        f"container main sets no cores, but a share needs some: it reserves {percent} % of a GPU's compute, and may use idle "
+        "compute; set cores to choose the amount"
+        for percent in percents
+    ]
 
 
 def test_percentage_warns_if_some_gpu_sizes_are_left_out() -> None:
-    assert convert(pod(box(gpumem_percentage=50)), gpus_mib=tuple(range(1000, 10000, 1000))).remarks == (Mentions("8 largest"),)
+    assert other_warnings(convert(pod(box(gpumem_percentage=50)), gpus_mib=tuple(range(1000, 10000, 1000)))) == (
+        Mentions("8 largest"),
+    )
 
 
 @pytest.mark.parametrize(
@@ -292,4 +319,4 @@ def test_reinvocation_converts_only_new_containers() -> None:
         "main": {"nvidia.com/gpumem": "3000"},
         "injected": {"nvidia.com/gpumem": "1000"},
     }
-    assert convert(document).remarks == (Mentions("nvidia.com/gpumem=500", "ignored"),)
+    assert other_warnings(convert(document)) == (Mentions("nvidia.com/gpumem=500", "ignored"),)

@@ -218,7 +218,7 @@ def test_a_pod_that_wants_a_mig_device_gets_one_with_enough_memory() -> None:
 def test_what_has_no_counterpart_is_named() -> None:
     annotations = {"hami.io/gpu-scheduler-policy": "binpack", "nvidia.com/device-topology-mode": "link-strict"}
 
-    found = changes(pod(box(gpu=1, gpumem=3000, priority=0), annotations=annotations))
+    found = changes(pod(box(gpu=1, gpumem=3000, gpucores=30, priority=0), annotations=annotations))
 
     assert found.remarks == (
         "annotation hami.io/gpu-scheduler-policy has no equivalent: the scheduler takes the first GPUs that fit",

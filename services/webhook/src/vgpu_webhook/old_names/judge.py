@@ -12,7 +12,7 @@ from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Answer, Review
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.cluster.workloads import as_warnings, pod_of
-from vgpu_webhook.old_names.policy.differences import explain_opt_outs
+from vgpu_webhook.old_names.policy.differences import explain_limit_range, explain_opt_outs
 from vgpu_webhook.old_names.policy.pod_changes import Circumstances, plan_changes
 from vgpu_webhook.old_names.policy.pod_edits import plan_repetition
 from vgpu_webhook.old_names.policy.settings import DEFAULTS, Settings
@@ -23,6 +23,7 @@ class OldNames:
     """`unit_mib` is how many MiB the old names mean by 1."""
 
     def __init__(self, api: KubeApi, cluster: ClusterView, *, unit_mib: int, settings: Settings = DEFAULTS) -> None:
+        self._api = api
         self._settings = settings
         self._namespaces = cluster.namespaces
         self._unit_mib = unit_mib
@@ -33,10 +34,23 @@ class OldNames:
         """The pod with claims. A pod that names nothing old, such as one that was changed already, stays as it is."""
         if review.operation == "UPDATE":
             return Answer(patch=plan_repetition(review.object, review.old_object, self._settings))
+        return await self._convert(review)
+
+    async def judge_workload(self, review: Review) -> Answer:
+        """Warnings about the conversion of a workload's pods. Changes nothing."""
+        return as_warnings(await self.judge(replace(review, operation="CREATE", object=pod_of(review.object), is_dry_run=True)))
+
+    async def serve(self) -> None:
+        """Deletes the templates that no pod needs any more, until cancelled."""
+        await self._templates.serve()
+
+    async def _convert(self, review: Review) -> Answer:
         try:
             changes = plan_changes(review.object, review.namespace, self._circumstances())
             if changes is None:
                 return Answer()
+            if conflicts := await self._limit_range_errors(review.namespace, changes.removed):
+                return Answer(refusals=conflicts)
             for template in changes.templates:
                 await self._templates.ensure(template, is_dry_run=review.is_dry_run)
         except MalformedInput as exc:
@@ -47,13 +61,12 @@ class OldNames:
             return Answer(refusals=(f"cannot create a claim for the pod's GPUs yet, try again: {exc}",))
         return Answer(patch=changes.patch, warnings=(*changes.remarks, *self._opt_outs(review)))
 
-    async def judge_workload(self, review: Review) -> Answer:
-        """Warnings about the conversion of a workload's pods. Changes nothing."""
-        return as_warnings(await self.judge(replace(review, operation="CREATE", object=pod_of(review.object), is_dry_run=True)))
-
-    async def serve(self) -> None:
-        """Deletes the templates that no pod needs any more, until cancelled."""
-        await self._templates.serve()
+    async def _limit_range_errors(self, namespace: str, removed: frozenset[str]) -> tuple[str, ...]:
+        try:
+            found = await self._api.request("GET", f"/api/v1/namespaces/{namespace}/limitranges")
+        except (ApiAway, ApiRefused):
+            return ()  # the API server rejects such a pod anyway, but says only that it has no limit
+        return tuple(error for one in found["items"] for error in explain_limit_range(one, removed))
 
     def _opt_outs(self, review: Review) -> list[str]:
         labelled = (review.object, self._namespaces.get("", review.namespace) or {})

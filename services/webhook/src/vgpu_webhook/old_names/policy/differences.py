@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.pods.legacy_names import Names
@@ -48,6 +48,20 @@ def explain_opt_outs(labels: Mapping[str, str]) -> Iterator[str]:
     for label, value in _OPT_OUTS.items():
         if labels.get(label) == value:
             yield f"the label {label}={value} does not prevent the conversion; label the namespace {driver.NAME}/webhook=off"
+
+
+def explain_limit_range(limit_range: Document, removed: Collection[str]) -> Iterator[str]:
+    """Errors for bounds on the `removed` resources. The API server checks them after the conversion, and requires a value.
+
+    Source: kubernetes plugin/pkg/admission/limitranger/admission.go.
+    """
+    rules = JsonObject(doc=limit_range).inner("spec").entries("limits")
+    for bound in ("min", "max", "maxLimitRequestRatio"):
+        for name in sorted({name for rule in rules for name in rule.inner(bound).doc if name in removed}):
+            yield (
+                f"LimitRange {limit_range['metadata']['name']} has a {bound} for {name}, which no pod can meet after its "
+                "conversion to claims; remove it from the LimitRange, and use a ResourceQuota or a GPU budget instead"
+            )
 
 
 def _of_resources(limits: JsonObject, names: Names) -> Iterator[str]:

@@ -37,11 +37,12 @@ class Circumstances:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Changes:
-    """What the pod needs. `templates` must exist before it does."""
+    """What the pod needs. `templates` must exist before it does. `removed` has the resource names that the pod loses."""
 
     templates: tuple[Document, ...]
     patch: tuple[Document, ...]
     remarks: tuple[str, ...]
+    removed: frozenset[str] = frozenset()
 
 
 def plan_changes(pod: Document, namespace: str, given: Circumstances) -> Changes | None:
@@ -64,7 +65,7 @@ def plan_changes(pod: Document, namespace: str, given: Circumstances) -> Changes
     remarks = [*placement.remarks, *_of_containers(new, users, settings), *differences.explain_scheduling(spec)]
     remarks += _of_converted(asking, converted)
     for claim in claims:
-        remarks += (*explain_claim(claim), *explain_sizes(claim.ask, placement, given.gpu_memories))
+        remarks += (*explain_claim(claim), *_of_cores(claim, placement), *explain_sizes(claim.ask, placement, given.gpu_memories))
     return Changes(
         templates=tuple({one["metadata"]["name"]: one for one in templates}.values()),
         patch=(
@@ -73,6 +74,7 @@ def plan_changes(pod: Document, namespace: str, given: Circumstances) -> Changes
             {"op": "replace", "path": "/spec", "value": spec},
         ),
         remarks=tuple(dict.fromkeys(remarks)),
+        removed=frozenset(name for container, names in asking for name in filter(limits_of(container).has, names.all)),
     )
 
 
@@ -136,12 +138,21 @@ def _of_containers(asking: _Asking, users: Sequence[User], settings: Settings) -
             yield f"container {container.text('name')} gets no GPU, because {names.count} is 0 or missing"
 
 
+def _of_cores(claim: Claim, placement: Placement) -> Iterator[str]:
+    """The legacy stacks reserve no compute for a container without cores, so more of them fit beside other containers."""
+    if claim.ask.cores_percent is None and not placement.is_mig:
+        yield (
+            f"container {claim.owner.name} sets no cores, but a share needs some: it reserves {claim.ask.reserved_percent} % of "
+            "a GPU's compute, and may use idle compute; set cores to choose the amount"
+        )
+
+
 def _of_converted(asking: _Asking, converted: Mapping[str, Document]) -> Iterator[str]:
     for container, names in asking:
         who, limits = container.text("name"), limits_of(container)
         for name in sorted(filter(limits.has, names.all)):
             if who in converted and converted[who].get(name) != str(limits.doc[name]):
                 yield (
-                    f"container {who} already has its claim, so {name}={limits.doc[name]} is ignored; if a LimitRange added it, "
-                    "that LimitRange must have no min or max for this resource, because the conversion removes it"
+                    f"container {who} already has its claim, so {name}={limits.doc[name]}, which a LimitRange or another webhook "
+                    "may have added, is ignored"
                 )
