@@ -24,6 +24,8 @@ from vgpu_testkit.cluster.vgpu.webhook import two_webhooks
 
 _ROOT = Path(__file__).parents[2]
 _MUTATING = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/vgpu-manager"
+# The API server reads quotas from a cache, which can lack their first status or the webhook's latest update.
+_TRANSIENT = ("failed calling webhook", "status unknown for quota", "Operation cannot be fulfilled on resourcequotas")
 
 
 def _documented_overlay(cluster: Cluster, folder: Path) -> dict[str, Object]:
@@ -72,14 +74,14 @@ def _pod(name: str, **resources: int) -> Object:
 
 
 def _created(cluster: Cluster, path: str, document: Object) -> Object:
-    """The created pod. Retries like a controller if the webhook times out."""
+    """The created pod. Retries like a controller after a transient error."""
     pod: Object = {}
 
     def attempt() -> bool:
         try:
             pod.update(cluster.api.create(path, document))
         except ApiError as error:
-            if "failed calling webhook" not in str(error):
+            if not any(one in str(error) for one in _TRANSIENT):
                 raise
         return bool(pod)
 
