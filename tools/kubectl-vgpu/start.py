@@ -23,18 +23,38 @@ def unpacked(program: str) -> str:
         file.seek(max(os.path.getsize(program) - (1 << 20), 0))  # the end of a ZIP file has the checksums of all its members
         folder = os.path.join(caches, hashlib.file_digest(file, "sha256").hexdigest()[:16])
     try:
-        if os.stat(home).st_uid != os.geteuid():  # as with sudo: its owner could change what root runs
+        if not is_private(home):
             return program
+        for parent in (os.path.dirname(caches), caches):
+            os.makedirs(parent, mode=0o700, exist_ok=True)
+            if not is_private(parent):
+                return program
         with zipfile.ZipFile(program) as archive:
             if not is_complete(folder, archive):
-                os.makedirs(caches, mode=0o700, exist_ok=True)
-                shutil.rmtree(folder, ignore_errors=True)
-                with tempfile.TemporaryDirectory(dir=caches) as begun:
-                    archive.extractall(os.path.join(begun, "files"))
-                    os.rename(os.path.join(begun, "files"), folder)
+                unpack(archive, folder)
         return folder
     except OSError:
         return program
+
+
+def is_private(folder: str) -> bool:
+    """Whether no other user can replace the code in it, as they could with sudo or HOME=/tmp."""
+    status = os.stat(folder)
+    writable_by_others = 0o002 if status.st_gid == os.getegid() else 0o022  # umask 002 goes with a group for each user
+    return status.st_uid == os.geteuid() and not status.st_mode & writable_by_others
+
+
+def unpack(archive: zipfile.ZipFile, folder: str) -> None:
+    """Leaves the folder alone if a concurrent start has completed it: that process is running from it."""
+    with tempfile.TemporaryDirectory(dir=os.path.dirname(folder)) as begun:
+        files = os.path.join(begun, "files")
+        archive.extractall(files)
+        try:
+            os.rename(files, folder)
+        except OSError:
+            if not is_complete(folder, archive):
+                shutil.rmtree(folder)
+                os.rename(files, folder)
 
 
 def is_complete(folder: str, archive: zipfile.ZipFile) -> bool:

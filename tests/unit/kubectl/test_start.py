@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 import zipapp
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -60,3 +61,25 @@ def test_what_somebody_has_cleaned_away_is_there_again(program: Path, tmp_path: 
 
 def test_it_runs_where_nothing_can_be_unpacked(program: Path) -> None:
     assert _help(program, Path("/dev/null")).startswith("usage: kubectl vgpu ")
+
+
+@pytest.mark.parametrize("shared", [".", ".cache", ".cache/kubectl-vgpu"])
+def test_cache_that_other_users_can_replace_is_not_run(program: Path, tmp_path: Path, shared: str) -> None:
+    _help(program, tmp_path)
+    (file,) = (tmp_path / ".cache/kubectl-vgpu").glob("*/vgpu_kubectl/app.py")
+    file.write_text("main = print".ljust(file.stat().st_size))
+    shutil.rmtree(file.parent / "__pycache__")
+    (tmp_path / shared).chmod(0o1777)
+
+    assert _help(program, tmp_path).startswith("usage: kubectl vgpu ")
+
+
+def test_concurrent_first_starts_all_run_unpacked(program: Path, tmp_path: Path) -> None:
+    """Python cannot load the CEL library from the archive."""
+    (tmp_path / "packages/vgpu_kubectl/app.py").write_text("def main(): print(__file__)")
+    zipapp.create_archive(tmp_path / "packages", program)
+
+    with ThreadPoolExecutor(4) as threads:
+        (source,) = set(threads.map(_help, [program] * 4, [tmp_path] * 4))
+
+    assert source.startswith(f"{tmp_path}/.cache/kubectl-vgpu/")
