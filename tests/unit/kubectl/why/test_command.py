@@ -178,3 +178,17 @@ def test_advice_on_legacy_names_depends_on_the_installation(terminal: Terminal, 
     container = {"name": "main", "resources": {"limits": {"nvidia.com/gpu": "1", "nvidia.com/gpumem": "3k"}}}
 
     assert reasons(terminal, classic_pod("new", 1), containers=[container]) == [Mentions("nvidia.com/gpumem", fact)]
+
+
+@pytest.mark.parametrize(("uid", "fact"), [("new", "FailedScheduling"), ("old", "nothing is known")])
+def test_events_of_an_earlier_pod_with_the_same_name_are_ignored(terminal: Terminal, uid: str, fact: str) -> None:
+    terminal.objects["resourceclaims"][1] = waiting_claim(memory="1Gi", cores="10")
+    pod = {**PENDING, "metadata": {"namespace": "default", "name": "trainer", "uid": "new"}}
+
+    assert reasons(terminal, pod, {**EVENT, "involvedObject": {"kind": "Pod", "name": "trainer", "uid": uid}}) == [Mentions(fact)]
+
+
+def test_failed_scheduling_is_no_reason_once_the_pod_has_a_node(terminal: Terminal) -> None:
+    event = {**EVENT, "involvedObject": {"kind": "Pod", "name": "notebook"}}
+
+    assert reasons(terminal, STARTING, event, resourceClaims=[]) == [Mentions("scheduled to node-a")]

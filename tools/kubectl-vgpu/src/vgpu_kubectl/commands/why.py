@@ -17,7 +17,7 @@ from vgpu_kubectl.why.extensions import explain_release
 from vgpu_kubectl.why.pending import Verdict, judge_pending
 from vgpu_kubectl.why.reading import find_snapshot
 from vgpu_kubectl.why.snapshot import full_name
-from vgpu_kubectl.why.told import container_troubles, latest_warnings, meanings, scheduling_condition
+from vgpu_kubectl.why.told import container_troubles, current_events, latest_warnings, meanings, scheduling_condition
 
 
 def why(options: argparse.Namespace, api: Api) -> Answer:
@@ -58,7 +58,7 @@ def _not_started(pod: Object, events: Sequence[Object], api: Api) -> list[str]:
     if pod["status"].get("phase") == "Running" and not troubles:
         return [f"it is not pending: it is running on {pod['spec']['nodeName']}"]
     of_claims = [event for claim in claim_names(pod).values() if claim for event in _events_of(claim, api)]
-    told = [f"Kubernetes reports: {warning}" for warning in latest_warnings([*events, *of_claims])]
+    told = [f"Kubernetes reports: {warning}" for warning in latest_warnings(current_events(pod, [*events, *of_claims]))]
     faults = list(_service_faults(api, pod["spec"]["nodeName"])) if claim_names(pod) else []
     found = [*troubles, *told, *meanings([*troubles, *told]), *faults]
     return found or [f"it is scheduled to {pod['spec']['nodeName']}, and nothing is known to block it; it may start any moment"]
@@ -77,7 +77,7 @@ def _bypassed_scheduler(pod: Object, claims: Sequence[Object]) -> list[str]:
 def _not_scheduled(pod: Object, events: Sequence[Object], verdict: Verdict, missing: Sequence[str]) -> list[str]:
     """Events expire, but the pod's condition keeps the scheduler's message."""
     condition = scheduling_condition(pod) or {}
-    told = latest_warnings(events) or ([condition["message"]] if condition.get("message") else [])
+    told = latest_warnings(current_events(pod, events)) or ([condition["message"]] if condition.get("message") else [])
     found = [*verdict.reasons, *missing, *(f"Kubernetes reports: {one}" for one in told)]
     return found or ["nothing is known to block it; if it stays Pending, check that kube-scheduler is running"]
 

@@ -16,7 +16,7 @@ from vgpu_kubectl.why.pending import judge_pending, placed_meanwhile
 from vgpu_kubectl.why.requests import Classes, parse_requests
 from vgpu_kubectl.why.resources import NVIDIA
 from vgpu_kubectl.why.snapshot import Snapshot, full_name, read_pod
-from vgpu_kubectl.why.told import container_troubles, latest_warnings, meanings, scheduling_condition
+from vgpu_kubectl.why.told import container_troubles, current_events, latest_warnings, meanings, scheduling_condition
 from vgpu_kubectl.why.unknowns import unchecked_in_spec
 
 Name = tuple[str, str]
@@ -56,7 +56,8 @@ def explain_waiting(
         own = [claims[name] for name in _claim_names(pod) if name in claims]
         if _requests_gpu(pod, own, classes):
             lacking = () if pod["spec"].get("nodeName") else explainer.explain(pod, own)
-            told = [*container_troubles(pod), *(f"Kubernetes reports: {one}" for one in latest_warnings(warnings[_name(pod)]))]
+            reported = latest_warnings(current_events(pod, warnings[_name(pod)]))
+            told = [*container_troubles(pod), *(f"Kubernetes reports: {one}" for one in reported)]
             reasons = [*lacking, *told, *meanings(told)]
             found += [{"pod": full_name(pod), "reasons": reasons}] if reasons else []
     return found

@@ -30,6 +30,16 @@ def container_troubles(pod: Object) -> Iterator[str]:
             yield f"container {one['name']} exited with code {ended['exitCode']}{hint}"
 
 
+def current_events(pod: Object, events: Iterable[Object]) -> Iterator[Object]:
+    """Omits the Events of an earlier pod with the same name, and failed scheduling attempts once the pod has a node."""
+    uid = pod["metadata"].get("uid")
+    for event in events:
+        about = event["involvedObject"]
+        is_of_another = about.get("kind") == "Pod" and about.get("uid", uid) != uid
+        if not is_of_another and not (pod["spec"].get("nodeName") and event.get("reason") == "FailedScheduling"):
+            yield event
+
+
 def latest_warnings(events: Iterable[Object]) -> list[str]:
     """The newest warnings of each reason, the newest first."""
     newest: dict[str, Object] = {}
