@@ -1,4 +1,7 @@
-"""The compute of a MIG device, which a ResourceSlice has only in the profile's name. Pure."""
+"""The compute of a MIG device, which a ResourceSlice has only in the profile's name. Pure.
+
+Source: NVIDIA's MIG User Guide (r610), "Supported GPUs", the maximum number of instances.
+"""
 
 from __future__ import annotations
 

@@ -6,6 +6,7 @@ import re
 from collections import Counter
 from typing import NamedTuple
 
+from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kubectl.amounts import quantity
 from vgpu_kubectl.transport.text import Object
 
@@ -28,14 +29,8 @@ def advertised(node: Object) -> dict[str, Advertised]:
 
 
 def requested(pod: Object) -> dict[str, int]:
-    """The pod's requests by resource. Init containers run one at a time, but sidecars keep running."""
-    spec = pod.get("spec", {})
-    sidecars, peak = Counter[str](), Counter[str]()
-    for one in spec.get("initContainers") or ():
-        peak |= sidecars + limits(one)
-        if one.get("restartPolicy") == "Always":
-            sidecars += limits(one)
-    return dict(peak | sum(map(limits, spec.get("containers") or ()), sidecars))
+    """The pod's requests by resource, as the scheduler counts them."""
+    return {name: int(count) for name, count in pod_requests(pod).items() if NAME.fullmatch(name)}
 
 
 def held(pod: Object) -> dict[str, int]:
