@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from typing import Any
+
 import pytest
 
 from vgpu_kubectl.cluster import read_cluster
+from vgpu_kubectl.commands.source import ApiSource
 from vgpu_kubectl.devices.mig import compute_percent
 from vgpu_kubectl.devices.plugin_resources import requested
+from vgpu_kubectl.devices.taint_rules import with_taint_rules
 from vgpu_kubectl.summary import by_node
-from vgpu_testkit.kubectl.documents import claim, classic_pod, share_device, slice_of
-from vgpu_testkit.kubectl.terminal import Terminal
+from vgpu_kubectl.ui.reading import Reading
+from vgpu_kubectl.use import with_use
+from vgpu_testkit.kubectl.documents import claim, classic_node, classic_pod, share_device, slice_of
+from vgpu_testkit.kubectl.in_process import opened_api
+from vgpu_testkit.kubectl.terminal import USE, Terminal
 from vgpu_testkit.messages import Mentions
 
 MIG = "nvidia.com/mig-1g.10gb"
@@ -49,3 +57,46 @@ def test_legacy_names_are_not_devices() -> None:
 )
 def test_compute_of_a_mig_device_follows_from_its_profile(profile: str, model: str, percent: int) -> None:
     assert compute_percent(profile, model=f"NVIDIA {model}") == percent
+
+
+@pytest.mark.parametrize(
+    ("selector", "effect", "tainted"),
+    [
+        ({}, "NoExecute", [3, 4]),
+        ({"driver": "manager.nvidia.com", "pool": "node-a", "device": "vgpu-4"}, "NoSchedule", [4]),
+        ({"device": "gpu-4"}, "NoSchedule", []),
+        ({"pool": "node-b"}, "NoSchedule", []),
+        ({"driver": "gpu.nvidia.com"}, "NoSchedule", []),
+        ({}, "None", []),
+        (None, "NoSchedule", []),
+    ],
+)
+def test_device_taint_rule_makes_a_gpu_unavailable(terminal: Terminal, selector: object, effect: str, tainted: list[int]) -> None:
+    rule = {"metadata": {"name": "repair"}, "spec": {"deviceSelector": selector, "taint": {"key": "drain", "effect": effect}}}
+    slices = [slice_of("node-a", share_device(3), share_device(4))]
+    terminal.objects |= {"devicetaintrules": [rule], "resourceslices": slices, "pods": []}
+
+    with opened_api(terminal) as api:
+        assert [gpu.number for gpu in ApiSource(api).read().gpus if not gpu.has_room] == tainted
+        assert [gpu["number"] for gpu in Reading(api).read(())["nodes"][0]["gpus"] if not gpu["has_room"]] == tainted
+
+
+@pytest.mark.parametrize(
+    ("reported", "has_room"),
+    [({}, True), ({"memory_used_bytes": None, "compute_used_percent": None}, False)],
+    ids=["present", "removed"],
+)
+def test_removed_gpu_of_a_device_plugin_is_not_free(reported: dict[str, Any], has_room: bool) -> None:
+    use = replace(USE, gpus=(replace(USE.gpus[0], **reported),), containers=())
+
+    assert with_use(read_cluster([], [], [classic_node("node-a", 1)]), [use]).gpus[0].has_room == has_room
+
+
+@pytest.mark.parametrize(("drained", "has_room"), [(1, True), (2, False)])
+def test_mig_gpu_is_unavailable_once_all_its_devices_are_drained(drained: int, has_room: bool) -> None:
+    names = ["gpu-0-mig-9-0-4", "gpu-0-mig-9-4-4"]
+    cluster = read_cluster([slice_of("node-a", *(share_device(0) | {"name": name} for name in names))], [])
+    taint = {"key": "drain", "effect": "NoExecute"}
+    rules = [{"metadata": {"name": name}, "spec": {"deviceSelector": {"device": name}, "taint": taint}} for name in names]
+
+    assert with_taint_rules(cluster, rules[:drained]).gpus[0].has_room == has_room

@@ -9,7 +9,8 @@ import pytest
 
 from vgpu_testkit.kubectl import program
 from vgpu_testkit.kubectl.documents import claim, our_pod, share_device, slice_of
-from vgpu_testkit.kubectl.terminal import Terminal
+from vgpu_testkit.kubectl.terminal import EVENT, Terminal
+from vgpu_testkit.messages import Mentions
 
 LABEL = {"manager.nvidia.com/vgpu": "true"}
 POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
@@ -96,3 +97,38 @@ def test_a_user_of_one_namespace_learns_what_was_not_checked(healthy: Terminal) 
         "note: device classes were not checked, because you lack permission to list them",
         "note: vgpu-manager pods were not checked, because you lack permission to list them",
     ]
+
+
+def test_event_about_limits_is_reported_only_while_the_node_offers_no_shares(healthy: Terminal) -> None:
+    ours = {"involvedObject": {"kind": "Node", "name": "node-a"}, "reportingComponent": "vgpu-dra-plugin"}
+    healthy.objects["events"] = [{**EVENT, **ours, "reason": "VgpuLimitsNotKept", "message": "add components/library-set"}]
+    assert _findings(healthy, expected=0) == []
+
+    taint = {"key": "manager.nvidia.com/limits-not-kept", "effect": "NoSchedule"}
+    healthy.objects["resourceslices"] = [slice_of("node-a", share_device(3, taints=(taint,)))]
+    assert _findings(healthy, expected=1)[0] == Mentions("components/library-set")
+
+    # On a cluster without device taints, dra-plugin publishes only the whole GPU.
+    healthy.objects["resourceslices"] = [slice_of("node-a", {"name": "gpu-3"}), slice_of("node-b", share_device(3))]
+    assert _findings(healthy, expected=0) == [Mentions("components/library-set")]
+
+
+def test_gpu_that_a_device_taint_rule_selects_is_unschedulable(healthy: Terminal) -> None:
+    spec = {"deviceSelector": {"pool": "node-a"}, "taint": {"key": "example.com/drain", "effect": "NoSchedule"}}
+    healthy.objects["devicetaintrules"] = [{"metadata": {"name": "repair"}, "spec": spec}]
+
+    shown = healthy.type("doctor")
+
+    assert (shown.returncode, shown.stdout) == (1, Mentions("DeviceTaintRule repair", "node-a/3", "delete the rule"))
+
+
+@pytest.mark.parametrize("forbidden", ["clusterroles", "validatingwebhookconfigurations", "endpointslices"])
+@pytest.mark.parametrize(("replicas", "failures"), [(0, [Mentions("scaled to 0", "not validated")]), (2, [])])
+def test_stopped_webhook_is_found_by_its_deployment_alone(
+    healthy: Terminal, forbidden: str, replicas: int, failures: list[str]
+) -> None:
+    pod = our_pod("webhook", node="node-a", port=9406)
+    spec, status = {"replicas": replicas, "template": pod}, {"readyReplicas": replicas}
+    healthy.objects |= {"deployments": [{"metadata": pod["metadata"], "spec": spec, "status": status}], forbidden: None}
+
+    assert _findings(healthy, expected=len(failures)) == [Mentions("webhook", "permission"), *failures]

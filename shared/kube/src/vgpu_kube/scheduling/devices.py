@@ -72,7 +72,7 @@ def read_devices(slices: Iterable[Object], taint_rules: Sequence[Object] = ()) -
 
 def _device(spec: Object, document: Object, pool: Pool, taint_rules: Sequence[Object]) -> PoolDevice:
     name = DeviceId(spec["driver"], spec["pool"]["name"], document["name"])
-    ruled = [rule["spec"]["taint"] for rule in taint_rules if _selects(rule["spec"].get("deviceSelector"), name)]
+    ruled = [rule["spec"]["taint"] for rule in taint_rules if selects_device(rule["spec"].get("deviceSelector"), name)]
     return PoolDevice(
         id=name,
         node=spec.get("nodeName", ""),
@@ -85,7 +85,8 @@ def _device(spec: Object, document: Object, pool: Pool, taint_rules: Sequence[Ob
     )
 
 
-def _selects(selector: Object | None, name: DeviceId) -> bool:
+def selects_device(selector: Object | None, name: DeviceId) -> bool:
+    """Whether the deviceSelector of a DeviceTaintRule matches. None matches nothing."""
     return selector is not None and all(selector.get(key, value) == value for key, value in name._asdict().items())
 
 

@@ -73,7 +73,7 @@ def examine_nodes(api: Api, only: str = "", installation: Installation | None = 
         yield from _if_allowed("nodes", lambda: nodes.examine_coverage(api, installation, only))
         yield from _if_allowed("Events of pods", lambda: nodes.examine_pods(api, installation))
         yield from _if_allowed("GPUs", lambda: nodes.examine_gpus(api, installation, only))
-    yield from _if_allowed("Events of nodes", lambda: _examine_events(api, only))
+    yield from _if_allowed("Events of nodes", lambda: nodes.examine_events(api, only))
 
 
 def _class_names(api: Api) -> set[str] | None:
@@ -131,13 +131,6 @@ def _examine_dependencies(api: Api, installation: Installation) -> Iterator[Find
         for kind, root in roots.items():
             if not find(api, f"{root}/{kind.lower()}s/{name}"):
                 yield wrong(f"the {kind} {name} is missing, so {accounts[name]}", REINSTALL)
-
-
-def _examine_events(api: Api, only: str) -> Iterator[Finding]:
-    selector = "involvedObject.kind=Node,type=Warning,reportingComponent=vgpu-dra-plugin"
-    if only:
-        selector += f",involvedObject.name={only}"
-    return node_checks.tell_events(api.list_all("events", namespace="default", fieldSelector=selector))
 
 
 def _if_allowed(what: str, check: Callable[[], Iterable[Finding]]) -> Iterator[Finding]:

@@ -13,6 +13,7 @@ from vgpu_kube.extension import target_of_claim
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Cluster, Object, join_parts
 from vgpu_kubectl.devices import plugin_resources
+from vgpu_kubectl.devices.taint_rules import with_taint_rules
 from vgpu_kubectl.documents import claims_in, nodes_in, slices_in
 from vgpu_kubectl.errors import Forbidden, NotFound
 from vgpu_kubectl.pod_parts import (
@@ -29,6 +30,7 @@ from vgpu_kubectl.pod_parts import with_use as parts_with_use
 from vgpu_kubectl.services import read_uses
 from vgpu_kubectl.use import with_use
 from vgpu_kubectl.why.budgets import BudgetUse, parse_budgets, sum_budgets
+from vgpu_kubectl.why.reading import find_taint_rules
 from vgpu_kubectl.why.requests import OURS, Classes, read_classes
 
 
@@ -72,7 +74,8 @@ class ApiSource:
         slices = self._api.read_everywhere("resourceslices", slices_in)
         claims = self._api.read_everywhere("resourceclaims", claims_in)
         nodes = self._api.read_everywhere("nodes", nodes_in)
-        return join_parts(slices.result(), claims.result(), nodes.result(), self._pods())
+        rules = find_taint_rules(self._api)
+        return with_taint_rules(join_parts(slices.result(), claims.result(), nodes.result(), self._pods()), rules)
 
     def add_use(self, cluster: Cluster, nodes: Iterable[str]) -> tuple[Cluster, list[str]]:
         uses, notes = read_uses(self._api, nodes)

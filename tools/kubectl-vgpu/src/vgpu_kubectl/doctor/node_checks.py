@@ -6,9 +6,11 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from vgpu_kubectl.cluster import Gpu, Object
+from vgpu_kubectl.devices import taint_rules
 from vgpu_kubectl.doctor.finding import Finding, good, named, note, wrong
 from vgpu_kubectl.documents import NodeResources
 from vgpu_kubectl.installation.workloads import PLUGINS, services_of
+from vgpu_state import driver
 
 LABEL = "manager.nvidia.com/vgpu"
 ALL_READY = good("all vgpu-manager services are ready")
@@ -16,6 +18,7 @@ _MONITOR = "monitor"
 _TAINT_ADVICE = {
     "limits-not-kept": "install what the node lacks: docs/operate/enforcement-library.md",
     "other-gpu-stack": "remove the other GPU stack from the node, or give it other GPUs: docs/migrate/coexistence.md",
+    taint_rules.KIND: "delete the rule when the maintenance is finished: docs/operate/gpu-health.md#drain-a-gpu",
 }
 _ILL = "reset or replace the GPU: docs/operate/gpu-health.md"
 
@@ -104,6 +107,17 @@ def check_gpus(gpus: Collection[Gpu], serving: Iterable[str]) -> Iterator[Findin
         yield wrong(f"these GPUs are unschedulable ({taint}): {named(places)}", _TAINT_ADVICE.get(taint.partition(" ")[0], _ILL))
     if gpus and not tainted:
         yield good(f"all GPUs are schedulable ({len(gpus)}), and no other GPU stack advertises them")
+
+
+def nodes_with_shares(slices: Iterable[Object]) -> set[str]:
+    """The nodes that can enforce limits now. The others taint their shares, or do not publish them."""
+    return {
+        spec.get("nodeName", "")
+        for spec in (one["spec"] for one in slices if one["spec"].get("driver") == driver.NAME)
+        for device in spec.get("devices") or ()
+        if device["name"].startswith("vgpu-")
+        and all(taint["key"] != f"{driver.NAME}/limits-not-kept" for taint in device.get("taints") or ())
+    }
 
 
 def tell_events(events: Iterable[Object]) -> Iterator[Finding]:

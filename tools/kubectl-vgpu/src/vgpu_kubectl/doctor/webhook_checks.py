@@ -74,6 +74,12 @@ def check_objects(webhook: Webhook) -> Iterator[Finding]:
             yield from _check_entries(webhook)
 
 
+def check_deployment(deployment: Object | None, namespace: str) -> Iterator[Finding]:
+    """The failures that the Deployment alone shows, for a user who cannot read the other objects."""
+    if deployment and (cause := _deployment_fault(deployment, namespace)):
+        yield wrong(f"{cause[0]}, so {_UNVALIDATED}, and some may be rejected", cause[1])
+
+
 def judge_probe(webhook: Webhook, rejection: str | None) -> Finding:
     """The verdict on a dry run of PROBE. `rejection` is None if it was admitted."""
     if rejection is None or re.search(f"failed calling {_OURS}", rejection):
@@ -100,15 +106,22 @@ def _backend_fault(webhook: Webhook) -> tuple[str, str] | None:
     where = f"{NAME} -n {webhook.namespace}"
     if webhook.deployment is None:
         return f"the Deployment {NAME} is missing", REINSTALL
-    if webhook.deployment["spec"].get("replicas") == 0:
-        return "the webhook is scaled to 0", f"kubectl scale deployment/{where} --replicas=2"
-    if not (webhook.deployment.get("status") or {}).get("readyReplicas"):
-        return "no webhook pod is ready", f"see `kubectl describe deployment/{where}`"
+    if cause := _deployment_fault(webhook.deployment, webhook.namespace):
+        return cause
     if webhook.service is None:
         return f"the Service {NAME} is missing", REINSTALL
     endpoints = [endpoint for one in webhook.endpoint_slices if one.get("ports") for endpoint in one.get("endpoints") or ()]
     if not any((endpoint.get("conditions") or {}).get("ready", True) for endpoint in endpoints):
         return f"the Service {NAME} has no ready endpoint", f"check its selector and port: `kubectl describe service/{where}`"
+    return None
+
+
+def _deployment_fault(deployment: Object, namespace: str) -> tuple[str, str] | None:
+    where = f"{NAME} -n {namespace}"
+    if deployment["spec"].get("replicas") == 0:
+        return "the webhook is scaled to 0", f"kubectl scale deployment/{where} --replicas=2"
+    if not (deployment.get("status") or {}).get("readyReplicas"):
+        return "no webhook pod is ready", f"see `kubectl describe deployment/{where}`"
     return None
 
 

@@ -9,15 +9,18 @@ from datetime import UTC, datetime
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object, read_cluster
 from vgpu_kubectl.devices.plugin_resources import Advertised, advertised
+from vgpu_kubectl.devices.taint_rules import with_taint_rules
 from vgpu_kubectl.doctor import node_checks, volume_checks, workload_checks
 from vgpu_kubectl.doctor.finding import Finding, named, note
-from vgpu_kubectl.errors import ApiFailed, NotFound
+from vgpu_kubectl.errors import ApiFailed, Forbidden, NotFound
 from vgpu_kubectl.installation.reading import on_node
 from vgpu_kubectl.installation.workloads import PLUGINS, Installation
 from vgpu_kubectl.services import http_endpoints, is_ready, read_faults
+from vgpu_kubectl.why.reading import find_taint_rules
 from vgpu_kubectl.why.told import container_troubles
 
 _TIMEOUT_S = 5.0
+_NO_LIMITS = "VgpuLimitsNotKept"
 
 
 def examine_coverage(api: Api, installation: Installation, only: str) -> Iterator[Finding]:
@@ -54,13 +57,26 @@ def examine_gpus(api: Api, installation: Installation, only: str) -> Iterator[Fi
     """Whether each node offers healthy GPUs. Where both plugins run, one of them may have all GPUs."""
     services = node_checks.services_by_node(pod for pod in installation.pods if pod["spec"].get("nodeName"))
     with_dra, with_plugin = ({node for node in services if name in services[node]} for name in ("dra-plugin", "device-plugin"))
-    gpus = read_cluster(_slices(api, only) if with_dra else (), ()).gpus
+    gpus = with_taint_rules(read_cluster(_slices(api, only), ()), find_taint_rules(api)).gpus if with_dra else ()
     yield from node_checks.check_gpus(gpus, with_dra - with_plugin)
     if with_plugin:
         nodes = [api.get(f"/api/v1/nodes/{only}")] if only else api.list_all("nodes")
         found = {name: advertised(node) for node in nodes if (name := node["metadata"]["name"]) in with_plugin}
         found |= api.at_once(lambda node: _current(api, installation, node, found[node]), found, within_s=2 * _TIMEOUT_S)
         yield from node_checks.check_resources(found, published={gpu.node for gpu in gpus})
+
+
+def examine_events(api: Api, only: str) -> Iterator[Finding]:
+    """The warnings of dra-plugin about nodes. On a new node, it can start before the enforcement library is installed."""
+    selector = "involvedObject.kind=Node,type=Warning,reportingComponent=vgpu-dra-plugin"
+    if only:
+        selector += f",involvedObject.name={only}"
+    events = list(api.list_all("events", namespace="default", fieldSelector=selector))
+    if any(one["reason"] == _NO_LIMITS for one in events):
+        with suppress(Forbidden):
+            recovered = node_checks.nodes_with_shares(_slices(api, only))
+            events = [one for one in events if one["reason"] != _NO_LIMITS or one["involvedObject"]["name"] not in recovered]
+    return node_checks.tell_events(events)
 
 
 def _slices(api: Api, only: str) -> Iterable[Object]:

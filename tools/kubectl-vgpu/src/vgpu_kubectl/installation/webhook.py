@@ -21,22 +21,31 @@ def examine_webhook(api: Api, namespace: str) -> Iterator[Finding]:
     Raises:
         Forbidden: the user cannot read its objects.
     """
-    slices = f"/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?labelSelector=kubernetes.io/service-name={NAME}"
-    webhook = Webhook(
-        namespace=namespace,
-        deployment=next(iter(read_controllers(api, namespace, "deployments")), None),
-        service=find(api, f"/api/v1/namespaces/{namespace}/services/{NAME}"),
-        endpoint_slices=items(api, slices),
-        validating=find(api, f"{ADMISSION}/validatingwebhookconfigurations/{CONFIGURATION}"),
-        mutating=find(api, f"{ADMISSION}/mutatingwebhookconfigurations/{CONFIGURATION}"),
-        has_legacy_role=find(api, f"{RBAC}/clusterroles/{NAME}-old-names") is not None,
-    )
+    deployment = next(iter(read_controllers(api, namespace, "deployments")), None)
+    try:
+        webhook = _read_webhook(api, namespace, deployment)
+    except Forbidden:
+        yield from webhook_checks.check_deployment(deployment, namespace)
+        raise
     if not webhook.is_installed:
         return
     failures = list(webhook_checks.check_objects(webhook))
     yield from failures
     if not failures and webhook.claims_entry:
         yield webhook_checks.judge_probe(webhook, _probe(api, webhook.claims_entry))
+
+
+def _read_webhook(api: Api, namespace: str, deployment: Object | None) -> Webhook:
+    slices = f"/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?labelSelector=kubernetes.io/service-name={NAME}"
+    return Webhook(
+        namespace=namespace,
+        deployment=deployment,
+        service=find(api, f"/api/v1/namespaces/{namespace}/services/{NAME}"),
+        endpoint_slices=items(api, slices),
+        validating=find(api, f"{ADMISSION}/validatingwebhookconfigurations/{CONFIGURATION}"),
+        mutating=find(api, f"{ADMISSION}/mutatingwebhookconfigurations/{CONFIGURATION}"),
+        has_legacy_role=find(api, f"{RBAC}/clusterroles/{NAME}-old-names") is not None,
+    )
 
 
 def _probe(api: Api, entry: Object) -> str | None:

@@ -6,12 +6,13 @@ from collections.abc import Collection, Iterator
 
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Cluster, Object, read_cluster
+from vgpu_kubectl.devices.taint_rules import with_taint_rules
 from vgpu_kubectl.services import read_uses
 from vgpu_kubectl.ui.document import Document, describe_cluster, in_natural_order
 from vgpu_kubectl.ui.unclaimed import note_names, templates_of_other_drivers, with_unclaimed
 from vgpu_kubectl.ui.waiting import Name, explain_waiting, note_claims
 from vgpu_kubectl.use import with_use
-from vgpu_kubectl.why.reading import find_classes, find_snapshot
+from vgpu_kubectl.why.reading import find_classes, find_snapshot, find_taint_rules
 from vgpu_state.usage import NodeUse
 
 _FIRST_NODES = 32
@@ -45,7 +46,7 @@ class Reading:
         others = templates_of_other_drivers(api.list_everywhere("resourceclaimtemplates") if pending else (), classes)
         known = None if "resourceclaims" in api.hidden else existing
         waiting = with_unclaimed(waiting, pending, warnings, claims=known, other_templates=others)
-        cluster, notes = self._with_use(cluster, near)
+        cluster, notes = self._with_use(with_taint_rules(cluster, find_taint_rules(api)), near)
         hidden = sorted(api.hidden - {"deviceclasses", "resourceclaimtemplates"})
         if hidden:
             notes.append(f"You lack permission to list all {', '.join(hidden)}, so this page may be incomplete.")

@@ -1,0 +1,42 @@
+"""Applies DeviceTaintRules to the GPUs of the views. Their taints are not in the ResourceSlices. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+
+from vgpu_kube.scheduling.devices import DeviceId, selects_device
+from vgpu_kube.scheduling.nodes import untolerated
+from vgpu_kubectl.cluster import Cluster, Gpu, Object
+from vgpu_state import driver
+
+KIND = "DeviceTaintRule"
+
+
+def with_taint_rules(cluster: Cluster, rules: Iterable[Object] | None) -> Cluster:
+    """Taints each GPU whose shares the rules exclude, or all of whose MIG devices. `rules` is None if they are unknown."""
+    by_pool: defaultdict[str | None, list[Object]] = defaultdict(list)
+    for rule in rules or ():
+        if untolerated([rule["spec"]["taint"]], ()):
+            by_pool[_selector(rule).get("pool")].append(rule)
+    if not by_pool:
+        return cluster
+    return replace(cluster, gpus=tuple(_tainted(gpu, by_pool[None] + by_pool[gpu.node]) for gpu in cluster.gpus))
+
+
+def _tainted(gpu: Gpu, rules: Sequence[Object]) -> Gpu:
+    def names(device: str) -> set[str]:
+        device_id = DeviceId(driver.NAME, gpu.node, device)
+        return {rule["metadata"]["name"] for rule in rules if selects_device(rule["spec"].get("deviceSelector"), device_id)}
+
+    found = names("" if gpu.mig_devices else f"vgpu-{gpu.number}")  # only a rule without a device selects ""
+    devices = {_selector(rule).get("device", "") for rule in rules}
+    of_migs = [some for one in devices if one.startswith(f"gpu-{gpu.number}-mig-") and (some := names(one))]
+    if 0 < gpu.mig_devices <= len(of_migs):
+        found.update(*of_migs)
+    return replace(gpu, taints=(*gpu.taints, *(f"{KIND} {name}" for name in sorted(found)))) if found else gpu
+
+
+def _selector(rule: Object) -> Object:
+    return rule["spec"].get("deviceSelector") or {}
