@@ -112,6 +112,7 @@ async def allocate_claim(mode: Mode, bench: DraBench, server: ApiServer) -> Obje
 def allocate_resource(mode: Mode, bench: DraBench, uuid: str) -> Object:
     assert bench.kubelet
     held = {POD: f"{uuid}::0", "other": f"{uuid}::1"} if mode.is_replica else {POD: uuid}
+    bench.kubelet.pod_resources.allocatable = {mode.resource: tuple(held.values()), "example.com/nic": ("eth1",)}
     for name, one in held.items():
         pod = KubeletPod(namespace=NAMESPACE, name=name, containers={"main": ()}, plugin_devices={mode.resource: (one,)})
         bench.kubelet.pod_resources.note(pod)
@@ -136,6 +137,7 @@ async def usage_document(monitor: Daemon) -> str:
         documents.append((await monitor.answer("/usage"))[1])
         usage = decode_usage(documents[-1].encode())
         is_read = len(usage.gpus) == 8 and usage.gpus[5].memory_given_bytes is not None and not usage.unknown
+        is_read = is_read and usage.gpus[5].advertised_devices is not None
         return is_read and any(part.processes for one in usage.containers for part in one.parts)
 
     await polling.until(is_complete)
@@ -170,6 +172,7 @@ def check_cluster(mode: Mode, terminal: Terminal) -> None:
         cluster = check_views(mode, ApiSource(api))
         counts = [] if mode.device else [(mode.resource, 2 if mode.is_replica else 3)]
         assert [(one.resource, one.free) for one in cluster.classic] == counts
+        assert cluster.gpus[0].has_room == bool(mode.device or mode.has_dra)  # device-plugin advertises only GPU 5
         assert POD.encode() in dict(collect(api, ""))["pods.json"]
         if not mode.device.startswith("vgpu-"):
             with pytest.raises(Rejected, match=mode.resource or ("MIG device" if mode.is_mig else "whole GPU")):

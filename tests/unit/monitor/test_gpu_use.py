@@ -109,3 +109,12 @@ def test_mig_devices_of_a_lost_gpu_keep_their_size_but_not_their_processes() -> 
 
 def test_gpus_are_shown_before_their_health_is_known() -> None:
     assert [one.faults for one in gpus_in_use(facts(gpu(0), health=None))] == [()]
+
+
+def test_advertised_devices_are_unknown_if_an_id_names_no_known_device() -> None:
+    def counts(advertised: dict[str, int] | None) -> list[int | None]:
+        return [one.advertised_devices for one in gpus_in_use(facts(gpu(0), gpu(1), advertised=advertised))]
+
+    assert counts({gpu_uuid(1): 4}) == [0, 4]
+    assert counts({}) == [0, 0]
+    assert counts({gpu_uuid(1): 4, "nvidia0": 1}) == counts(None) == [None, None]

@@ -20,13 +20,14 @@ from vgpu_gpus.health.values import NodeHealth
 from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_gpus.nvml.use import UseReader
 from vgpu_kube.kubelet.device_lists import ContainerDevices
-from vgpu_kube.kubelet.pod_resources import SOCKET, list_containers
+from vgpu_kube.kubelet.pod_resources import SOCKET, list_advertised, list_containers
 from vgpu_monitor import config
 from vgpu_monitor.config import Config
 from vgpu_monitor.metrics import make_registry
 from vgpu_monitor.policy.container_use import containers_in_use
 from vgpu_monitor.policy.facts import ClaimFacts, Facts, GpuFacts, NamedContainer, VirtualMemory
 from vgpu_monitor.policy.gpu_use import gpus_in_use, with_lost
+from vgpu_monitor.policy.holdings import count_by_uuid
 from vgpu_monitor.policy.limit_clock import LimitClock
 from vgpu_monitor.shared_loads import SharedLoads
 from vgpu_monitor.sources.claims import ClaimsTree
@@ -36,6 +37,7 @@ from vgpu_monitor.sources.health import SavedHealth
 from vgpu_monitor.sources.source import PATIENCE_S, Source, threaded
 from vgpu_monitor.sources.virtual_memory import VirtualMemoryLedgers
 from vgpu_state import usage
+from vgpu_state.errors import VgpuError
 from vgpu_state.ids import RuntimeId
 from vgpu_state.usage import NodeUse
 
@@ -65,6 +67,7 @@ class App:
         self._sources = self._make_sources()
         self._has_news = asyncio.Event()
         self._known_gpus = GpuFacts(gpus=())
+        self._advertised: Mapping[str, int] | None = None
         self._limit_clock = LimitClock(time.monotonic())
         self._usage = NodeUse(node=settings.node, gpus=(), containers=())
 
@@ -119,7 +122,12 @@ class App:
         return {**reading, "usage": self._keep_current()}
 
     async def _ask_kubelet(self) -> tuple[ContainerDevices, ...]:
-        return await list_containers(self._kubelet, deadline_s=PATIENCE_S)
+        containers = await list_containers(self._kubelet, deadline_s=PATIENCE_S)
+        try:
+            self._advertised = count_by_uuid(await list_advertised(self._kubelet, deadline_s=PATIENCE_S / 2))
+        except VgpuError:  # the allocations are still valid
+            self._advertised = None
+        return containers
 
     def _readiness(self) -> str | None:
         # A source that fails is no reason to be not ready: the others are worth showing.
@@ -145,6 +153,7 @@ class App:
             listed=known.listed.value,
             names=known.names.value,
             virtual_memory=known.virtual_memory.value,
+            advertised=None if known.listed.value is None else self._advertised,
         )
         self._usage = NodeUse(
             node=self._config.node,

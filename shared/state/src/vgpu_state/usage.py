@@ -22,7 +22,8 @@ class GpuUse:
 
     What is given is what claims and pods have of it, also while nothing of them runs. `memory_used_bytes` is all that is in use,
     also by processes that are in no container. `memory_bytes` is the total, and 0 if NVML reports none, as for unified memory.
-    `mig_memory_bytes` is the total of its `mig_devices`.
+    `mig_memory_bytes` is the total of its `mig_devices`. `advertised_devices` is how many healthy devices or replicas of it
+    device plugins advertise to kubelet.
     """
 
     index: int
@@ -39,6 +40,7 @@ class GpuUse:
     faults: tuple[str, ...] = ()
     mig_devices: int = 0
     mig_memory_bytes: int = 0
+    advertised_devices: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -130,6 +132,7 @@ def _gpu(doc: Mapping[str, Any]) -> GpuUse:
         faults=tuple(jsonshape.texts(doc, "faults")),
         mig_devices=_known(doc, "mig_devices") or 0,
         mig_memory_bytes=_known(doc, "mig_memory_bytes") or 0,
+        advertised_devices=_known(doc, "advertised_devices"),
     )
 
 

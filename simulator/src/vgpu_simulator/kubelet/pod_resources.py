@@ -77,6 +77,7 @@ class PodResources:
         self.is_hung = False
         self.fails_with = Status.OK
         self.calls = 0
+        self.allocatable: dict[str, tuple[str, ...]] = {}  # the ids of the healthy devices of device plugins, by resource
         self._claims = claims
         self._minor = int(release.partition(".")[2])
         self._pods: dict[tuple[str, str], KubeletPod] = {}
@@ -108,6 +109,12 @@ class PodResources:
         return {
             "/v1.PodResourcesLister/Get": Handler(self._get, Cardinality.UNARY_UNARY, request, response),
             "/v1.PodResourcesLister/List": Handler(self._list, Cardinality.UNARY_UNARY, all_request, all_response),
+            "/v1.PodResourcesLister/GetAllocatableResources": Handler(
+                self._get_allocatable,
+                Cardinality.UNARY_UNARY,
+                podresources.AllocatableResourcesRequest,
+                podresources.AllocatableResourcesResponse,
+            ),
         }
 
     async def _get(self, stream: Any) -> None:
@@ -126,6 +133,12 @@ class PodResources:
         self._limit()
         pods = [self._resources(pod) for pod in self._pods.values()]
         await stream.send_message(podresources.ListPodResourcesResponse(pod_resources=pods))
+
+    async def _get_allocatable(self, stream: Any) -> None:
+        await stream.recv_message()
+        self._limit()
+        devices = [podresources.ContainerDevices(resource_name=name, device_ids=ids) for name, ids in self.allocatable.items()]
+        await stream.send_message(podresources.AllocatableResourcesResponse(devices=devices))
 
     def _answer(self, request: podresources.GetPodResourcesRequest) -> podresources.GetPodResourcesResponse:
         self._limit()

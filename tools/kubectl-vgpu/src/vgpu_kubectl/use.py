@@ -25,7 +25,7 @@ def with_use(cluster: Cluster, uses: Iterable[NodeUse]) -> Cluster:
     gpus = {(gpu.node, gpu.number): _used(gpu, by_node[gpu.node]) if gpu.node in by_node else gpu for gpu in cluster.gpus}
     for monitored in (gpu for node in seen.keys() & by_node.keys() for gpu in gpus_of(by_node[node])):
         place = monitored.node, monitored.number
-        gpu = gpus.get(place) or replace(monitored, holders=())
+        gpu = gpus.get(place) or replace(monitored, holders=(), taints=monitored.taints or _unadvertised(monitored, by_node))
         visible = [one for one in monitored.holders if not one.claim and seen[gpu.node].issuperset(one.names)]
         gpus[place] = replace(gpu, holders=(*gpu.holders, *visible))
     return replace(cluster, gpus=tuple(gpus[place] for place in sorted(gpus)))
@@ -54,6 +54,12 @@ def total(amounts: Iterable[int | None]) -> int | None:
     """The sum. None if a part of it is not known."""
     found = list(amounts)
     return None if None in found else sum(one or 0 for one in found)
+
+
+def _unadvertised(gpu: Gpu, by_node: dict[str, NodeUse]) -> tuple[str, ...]:
+    """The monitor also lists the GPUs that the device plugin's configuration excludes."""
+    counts = {one.uuid: one.advertised_devices for one in by_node[gpu.node].gpus}
+    return ("no device plugin advertises it",) if counts[gpu.uuid] == 0 else ()
 
 
 def _lost(gpu: GpuUse, use: NodeUse) -> tuple[str, ...]:

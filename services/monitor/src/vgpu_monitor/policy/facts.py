@@ -58,3 +58,4 @@ class Facts:
     listed: tuple[ContainerDevices, ...] | None
     names: Mapping[RuntimeId, NamedContainer] | None
     virtual_memory: VirtualMemory | None
+    advertised: Mapping[str, int] | None = None  # how many ids device plugins advertise, by UUID

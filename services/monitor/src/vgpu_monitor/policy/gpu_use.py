@@ -47,6 +47,7 @@ def _gpu_in_use(gpu: GpuNow, facts: Facts) -> GpuUse:
         faults=_faults(gpu.use, facts.health),
         mig_devices=len(gpu.migs),
         mig_memory_bytes=sum(mig.memory_bytes for mig in gpu.migs),
+        advertised_devices=_advertised(gpu, facts),
     )
     if facts.claims is None or facts.listed is None:
         return use
@@ -57,6 +58,13 @@ def _gpu_in_use(gpu: GpuNow, facts: Facts) -> GpuUse:
         memory_given_bytes=None if None in given else sum(memory for memory, _ in filter(None, given)),
         compute_given_percent=None if None in given else sum(cores for _, cores in filter(None, given)),
     )
+
+
+def _advertised(gpu: GpuNow, facts: Facts) -> int | None:
+    """None if an id could belong to any GPU: NVML can hide MIG devices, and other plugins do not use UUIDs."""
+    if facts.advertised is None or facts.advertised.keys() - {uuid for one in facts.gpus.gpus for uuid in _sizes(one)}:
+        return None
+    return sum(facts.advertised.get(uuid, 0) for uuid in _sizes(gpu))
 
 
 def _faults(gpu: GpuUse, health: NodeHealth | None) -> tuple[str, ...]:

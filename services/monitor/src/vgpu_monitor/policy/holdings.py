@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
@@ -56,6 +57,11 @@ def holdings(facts: Facts) -> Iterator[Holding]:
 def plugin_uuids(container: ContainerDevices) -> frozenset[str]:
     """The GPUs and MIG devices that device plugins gave the container. Other devices have other ids."""
     return frozenset(one.partition(_REPLICA)[0] for ids in container.plugin_devices.values() for one in ids)
+
+
+def count_by_uuid(plugin_ids: frozenset[str]) -> Counter[str]:
+    """How many of these ids belong to each GPU or MIG device."""
+    return Counter(one.partition(_REPLICA)[0] for one in plugin_ids)
 
 
 def _bound(claim: ClaimFacts, names: Mapping[RuntimeId, NamedContainer]) -> Iterator[Holding]:

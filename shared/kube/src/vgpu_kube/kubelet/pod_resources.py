@@ -17,6 +17,7 @@ from vgpu_state.errors import NotReady
 SOCKET: Final = "pod-resources/kubelet.sock"  # below kubelet's root directory
 
 _LIST: Final = "/v1.PodResourcesLister/List"
+_ALLOCATABLE: Final = "/v1.PodResourcesLister/GetAllocatableResources"
 
 
 async def list_containers(kubelet: PeerSocket, *, deadline_s: float) -> tuple[ContainerDevices, ...]:
@@ -41,6 +42,20 @@ async def list_containers(kubelet: PeerSocket, *, deadline_s: float) -> tuple[Co
         for pod in answer.pod_resources
         for container in pod.containers
     )
+
+
+async def list_advertised(kubelet: PeerSocket, *, deadline_s: float) -> frozenset[str]:
+    """The ids of the healthy devices that device plugins advertise as nvidia.com resources.
+
+    Raises:
+        VgpuError: kubelet is unavailable, timed out, or rejected the call.
+    """
+    request, answer_type = podresources.AllocatableResourcesRequest(), podresources.AllocatableResourcesResponse
+    try:
+        answer = await kubelet.call(_ALLOCATABLE, request, answer_type, deadline_s=deadline_s)
+    except DecodeError as exc:
+        raise NotReady("cannot parse kubelet's response") from exc
+    return frozenset(one for some in answer.devices if some.resource_name.startswith("nvidia.com/") for one in some.device_ids)
 
 
 def claimed_devices(container: podresources.ContainerResources) -> frozenset[ListedDevice]:

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x12podresources.proto\x12\x02v1\"\x19\n\x17ListPodResourcesRequest\"C\n\x18ListPodResourcesResponse\x12\'\n\rpod_resources\x18\x01 \x03(\x0b\x32\x10.v1.PodResources\"A\n\x16GetPodResourcesRequest\x12\x10\n\x08pod_name\x18\x01 \x01(\t\x12\x15\n\rpod_namespace\x18\x02 \x01(\t\"B\n\x17GetPodResourcesResponse\x12\'\n\rpod_resources\x18\x01 \x01(\x0b\x32\x10.v1.PodResources\"[\n\x0cPodResources\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12*\n\ncontainers\x18\x03 \x03(\x0b\x32\x16.v1.ContainerResources\"y\n\x12\x43ontainerResources\x12\x0c\n\x04name\x18\x01 \x01(\t\x12%\n\x07\x64\x65vices\x18\x02 \x03(\x0b\x32\x14.v1.ContainerDevices\x12.\n\x11\x64ynamic_resources\x18\x05 \x03(\x0b\x32\x13.v1.DynamicResource\"=\n\x10\x43ontainerDevices\x12\x15\n\rresource_name\x18\x01 \x01(\t\x12\x12\n\ndevice_ids\x18\x02 \x03(\t\"j\n\x0f\x44ynamicResource\x12\x12\n\nclaim_name\x18\x02 \x01(\t\x12\x17\n\x0f\x63laim_namespace\x18\x03 \x01(\t\x12*\n\x0f\x63laim_resources\x18\x04 \x03(\x0b\x32\x11.v1.ClaimResource\"\x94\x01\n\rClaimResource\x12\"\n\x0b\x63\x64i_devices\x18\x01 \x03(\x0b\x32\r.v1.CDIDevice\x12\x13\n\x0b\x64river_name\x18\x02 \x01(\t\x12\x11\n\tpool_name\x18\x03 \x01(\t\x12\x13\n\x0b\x64\x65vice_name\x18\x04 \x01(\t\x12\x15\n\x08share_id\x18\x05 \x01(\tH\x00\x88\x01\x01\x42\x0b\n\t_share_id\"\x19\n\tCDIDevice\x12\x0c\n\x04name\x18\x01 \x01(\t2\x97\x01\n\x12PodResourcesLister\x12\x41\n\x04List\x12\x1b.v1.ListPodResourcesRequest\x1a\x1c.v1.ListPodResourcesResponse\x12>\n\x03Get\x12\x1a.v1.GetPodResourcesRequest\x1a\x1b.v1.GetPodResourcesResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x12podresources.proto\x12\x02v1\"\x19\n\x17ListPodResourcesRequest\"C\n\x18ListPodResourcesResponse\x12\'\n\rpod_resources\x18\x01 \x03(\x0b\x32\x10.v1.PodResources\"\x1d\n\x1b\x41llocatableResourcesRequest\"E\n\x1c\x41llocatableResourcesResponse\x12%\n\x07\x64\x65vices\x18\x01 \x03(\x0b\x32\x14.v1.ContainerDevices\"A\n\x16GetPodResourcesRequest\x12\x10\n\x08pod_name\x18\x01 \x01(\t\x12\x15\n\rpod_namespace\x18\x02 \x01(\t\"B\n\x17GetPodResourcesResponse\x12\'\n\rpod_resources\x18\x01 \x01(\x0b\x32\x10.v1.PodResources\"[\n\x0cPodResources\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12*\n\ncontainers\x18\x03 \x03(\x0b\x32\x16.v1.ContainerResources\"y\n\x12\x43ontainerResources\x12\x0c\n\x04name\x18\x01 \x01(\t\x12%\n\x07\x64\x65vices\x18\x02 \x03(\x0b\x32\x14.v1.ContainerDevices\x12.\n\x11\x64ynamic_resources\x18\x05 \x03(\x0b\x32\x13.v1.DynamicResource\"=\n\x10\x43ontainerDevices\x12\x15\n\rresource_name\x18\x01 \x01(\t\x12\x12\n\ndevice_ids\x18\x02 \x03(\t\"j\n\x0f\x44ynamicResource\x12\x12\n\nclaim_name\x18\x02 \x01(\t\x12\x17\n\x0f\x63laim_namespace\x18\x03 \x01(\t\x12*\n\x0f\x63laim_resources\x18\x04 \x03(\x0b\x32\x11.v1.ClaimResource\"\x94\x01\n\rClaimResource\x12\"\n\x0b\x63\x64i_devices\x18\x01 \x03(\x0b\x32\r.v1.CDIDevice\x12\x13\n\x0b\x64river_name\x18\x02 \x01(\t\x12\x11\n\tpool_name\x18\x03 \x01(\t\x12\x13\n\x0b\x64\x65vice_name\x18\x04 \x01(\t\x12\x15\n\x08share_id\x18\x05 \x01(\tH\x00\x88\x01\x01\x42\x0b\n\t_share_id\"\x19\n\tCDIDevice\x12\x0c\n\x04name\x18\x01 \x01(\t2\xf5\x01\n\x12PodResourcesLister\x12\x41\n\x04List\x12\x1b.v1.ListPodResourcesRequest\x1a\x1c.v1.ListPodResourcesResponse\x12\\\n\x17GetAllocatableResources\x12\x1f.v1.AllocatableResourcesRequest\x1a .v1.AllocatableResourcesResponse\x12>\n\x03Get\x12\x1a.v1.GetPodResourcesRequest\x1a\x1b.v1.GetPodResourcesResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,22 +35,26 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LISTPODRESOURCESREQUEST']._serialized_end=51
   _globals['_LISTPODRESOURCESRESPONSE']._serialized_start=53
   _globals['_LISTPODRESOURCESRESPONSE']._serialized_end=120
-  _globals['_GETPODRESOURCESREQUEST']._serialized_start=122
-  _globals['_GETPODRESOURCESREQUEST']._serialized_end=187
-  _globals['_GETPODRESOURCESRESPONSE']._serialized_start=189
-  _globals['_GETPODRESOURCESRESPONSE']._serialized_end=255
-  _globals['_PODRESOURCES']._serialized_start=257
-  _globals['_PODRESOURCES']._serialized_end=348
-  _globals['_CONTAINERRESOURCES']._serialized_start=350
-  _globals['_CONTAINERRESOURCES']._serialized_end=471
-  _globals['_CONTAINERDEVICES']._serialized_start=473
-  _globals['_CONTAINERDEVICES']._serialized_end=534
-  _globals['_DYNAMICRESOURCE']._serialized_start=536
-  _globals['_DYNAMICRESOURCE']._serialized_end=642
-  _globals['_CLAIMRESOURCE']._serialized_start=645
-  _globals['_CLAIMRESOURCE']._serialized_end=793
-  _globals['_CDIDEVICE']._serialized_start=795
-  _globals['_CDIDEVICE']._serialized_end=820
-  _globals['_PODRESOURCESLISTER']._serialized_start=823
-  _globals['_PODRESOURCESLISTER']._serialized_end=974
+  _globals['_ALLOCATABLERESOURCESREQUEST']._serialized_start=122
+  _globals['_ALLOCATABLERESOURCESREQUEST']._serialized_end=151
+  _globals['_ALLOCATABLERESOURCESRESPONSE']._serialized_start=153
+  _globals['_ALLOCATABLERESOURCESRESPONSE']._serialized_end=222
+  _globals['_GETPODRESOURCESREQUEST']._serialized_start=224
+  _globals['_GETPODRESOURCESREQUEST']._serialized_end=289
+  _globals['_GETPODRESOURCESRESPONSE']._serialized_start=291
+  _globals['_GETPODRESOURCESRESPONSE']._serialized_end=357
+  _globals['_PODRESOURCES']._serialized_start=359
+  _globals['_PODRESOURCES']._serialized_end=450
+  _globals['_CONTAINERRESOURCES']._serialized_start=452
+  _globals['_CONTAINERRESOURCES']._serialized_end=573
+  _globals['_CONTAINERDEVICES']._serialized_start=575
+  _globals['_CONTAINERDEVICES']._serialized_end=636
+  _globals['_DYNAMICRESOURCE']._serialized_start=638
+  _globals['_DYNAMICRESOURCE']._serialized_end=744
+  _globals['_CLAIMRESOURCE']._serialized_start=747
+  _globals['_CLAIMRESOURCE']._serialized_end=895
+  _globals['_CDIDEVICE']._serialized_start=897
+  _globals['_CDIDEVICE']._serialized_end=922
+  _globals['_PODRESOURCESLISTER']._serialized_start=925
+  _globals['_PODRESOURCESLISTER']._serialized_end=1170
 # @@protoc_insertion_point(module_scope)
