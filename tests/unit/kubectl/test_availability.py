@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from vgpu_kube.budgets import MEMORY_LABEL
 from vgpu_kubectl.cluster import read_cluster
 from vgpu_kubectl.commands.source import ApiSource
 from vgpu_kubectl.devices.mig import compute_percent
@@ -100,3 +101,13 @@ def test_mig_gpu_is_unavailable_once_all_its_devices_are_drained(drained: int, h
     rules = [{"metadata": {"name": name}, "spec": {"deviceSelector": {"device": name}, "taint": taint}} for name in names]
 
     assert with_taint_rules(cluster, rules[:drained]).gpus[0].has_room == has_room
+
+
+def test_top_omits_a_budget_whose_claims_are_forbidden(terminal: Terminal) -> None:
+    namespace = {"metadata": {"name": "default", "labels": {MEMORY_LABEL: "100Gi"}}}
+    terminal.objects |= {"namespaces": [namespace], "resourceclaims": None}
+
+    shown = terminal.type("top").stdout
+
+    assert shown == Mentions("node-a", "permission", "resourceclaims")
+    assert "BUDGET" not in shown

@@ -90,7 +90,9 @@ class ApiSource:
         if not budgets:
             return ()
         claims = [self._api.list_all("resourceclaims", namespace=name) for name in budgets]
-        return sum_budgets(budgets.values(), chain(*claims), cluster.gpus, self._classes(), self._slices())
+        with suppress(Forbidden):
+            return sum_budgets(budgets.values(), chain(*claims), cluster.gpus, self._classes(), self._slices())
+        return ()
 
     def describe(self, pod: str) -> Description:
         document = self._api.get_mine("pods", pod)
