@@ -136,10 +136,10 @@ def starting(facts: ContainerFacts, **env: str) -> Refuse:
     return lambda: start_check.check_final_spec(spec, held, rules=RULES, inventory=INVENTORY)
 
 
-def reading(status: Mapping[str, Any], *, uid: ClaimUid = CLAIM_UID) -> Refuse:
+def reading(status: Mapping[str, Any], *, uid: ClaimUid = CLAIM_UID, **fields: Any) -> Refuse:
     """Reads the claim with this status."""
     metadata = {"namespace": CLAIM.namespace, "name": CLAIM.name, "uid": str(uid)}
-    return lambda: allocation.parse_allocation({"metadata": metadata, "status": status}, expected_uid=CLAIM_UID)
+    return lambda: allocation.parse_allocation({"metadata": metadata, "status": status, **fields}, expected_uid=CLAIM_UID)
 
 
 def allocated(**devices: Any) -> Mapping[str, Any]:
@@ -313,6 +313,14 @@ CLAIMS: Mapping[str, tuple[Refuse, str]] = {
     "a configuration that is misspelt": (
         reading(allocated(config=[{"opaque": {"driver": "manager.nvidia.com", "parameters": {"kind": "GpuConfig"}}}])),
         f"{CONFIG}.opaque.parameters.apiVersion is missing; expected resource.nvidia.com/v1beta1",
+    ),
+    "a configuration for NVIDIA's driver on an alias class": (
+        reading(
+            allocated(config=[{"opaque": {"driver": "gpu.nvidia.com", "parameters": {"kind": "Other"}}}]),
+            spec={"devices": {"requests": [{"name": "gpu", "exactly": {"deviceClassName": "gpu.nvidia.com"}}]}},
+        ),
+        f"{CONFIG} configures unknown parameters for the driver gpu.nvidia.com, but manager.nvidia.com serves request gpu "
+        "and cannot apply it; remove the entry, see docs/migrate/from-nvidia-dra-driver.md",
     ),
     "a claim that no scheduler saw": (
         reading({}),

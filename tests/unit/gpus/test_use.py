@@ -77,6 +77,9 @@ def test_a_gpu_has_its_readings_and_its_processes(node: Node, look: Program) -> 
             "temperature_celsius": 55,
             "power_watts": 313,
             "faults": [],
+            "mig_devices": 0,
+            "mig_memory_bytes": 0,
+            "advertised_devices": None,
         },
         "processes": [
             {"pid": 4711, "memory_bytes": 2000 * MIB, "compute_percent": 57},
