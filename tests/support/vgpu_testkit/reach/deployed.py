@@ -70,7 +70,7 @@ def _mount(mount: Mapping[str, Any], source: Path) -> Mount:
 
 def _source(volume: Mapping[str, Any], node_root: Path) -> Path:
     """Where a volume is on the host. A projected volume has a token, as kubelet writes it."""
-    if "emptyDir" in volume:
+    if "emptyDir" in volume or volume.get("configMap", {}).get("optional"):
         empty: Path = node_root / "empty" / volume["name"]
         empty.mkdir(parents=True, exist_ok=True)
         return empty
