@@ -179,6 +179,15 @@ def test_outage_is_reported_once(tmp_path: Path, reference: str, change: Callabl
     assert installed.findings() == [expected]
 
 
+@pytest.mark.parametrize("entry", ["claims", "pods", "reservations", "memory-budget", "cores-budget"])
+def test_deleted_webhook_entry_is_reported(tmp_path: Path, entry: str) -> None:
+    installed, name = Installed(tmp_path), f"{entry}.manager.nvidia.com"
+    configuration = installed.get("validatingwebhookconfigurations/vgpu-manager")
+    configuration["webhooks"] = [one for one in configuration["webhooks"] if one["name"] != name]
+
+    assert installed.findings() == [Mentions("lacks the entry", name)]
+
+
 def test_check_of_one_node_notices_that_one_of_its_two_plugins_has_no_pod(tmp_path: Path) -> None:
     installed = Installed(tmp_path)
     installed.delete("pods/vgpu-manager")

@@ -26,6 +26,14 @@ PROBE: Object = {
 """A claim that only the webhook rejects: the API server and the admission policies accept any opaque parameters."""
 
 _CLAIMS = f"claims.{driver.NAME}"
+# The entries that every release has, and the effect of their absence.
+_REQUIRED_ENTRIES = {
+    _CLAIMS: "claims are not validated",
+    f"pods.{driver.NAME}": "pods are not validated",
+    f"reservations.{driver.NAME}": "pods can be scheduled with claims that the node rejects",
+    f"memory-budget.{driver.NAME}": "GPU memory budgets are not enforced",
+    f"cores-budget.{driver.NAME}": "GPU compute budgets are not enforced",
+}
 _OURS = rf'webhook "[\w-]+\.{re.escape(driver.NAME)}"'
 _CERTIFICATE = re.compile(rb"-----BEGINCERTIFICATE-----([^-]+)")
 _TERMS = {"In": "{} in ({})", "NotIn": "{} notin ({})", "Exists": "{}", "DoesNotExist": "!{}"}
@@ -60,10 +68,7 @@ class Webhook:
 
 def check_objects(webhook: Webhook) -> Iterator[Finding]:
     """The failures that the objects show."""
-    if not webhook.claims_entry:
-        fault = f"lacks the entry {_CLAIMS}" if webhook.validating else "is missing"
-        effect = "claims are not validated" if webhook.validating else f"{_UNVALIDATED}, and GPU budgets are not enforced"
-        yield wrong(f"the ValidatingWebhookConfiguration {CONFIGURATION} {fault}, so {effect}", REINSTALL)
+    yield from _check_configuration(webhook)
     if webhook.has_legacy_role and not webhook.mutating:
         effect = "pods with legacy resource names are not converted, and stay Pending"
         yield wrong(f"the MutatingWebhookConfiguration {CONFIGURATION} is missing, so {effect}", REINSTALL)
@@ -99,6 +104,17 @@ def namespace_selector(entry: Object) -> str:
     expressions = selector.get("matchExpressions") or ()
     terms += [_TERMS[one["operator"]].format(one["key"], ",".join(one.get("values") or ())) for one in expressions]
     return ",".join(terms)
+
+
+def _check_configuration(webhook: Webhook) -> Iterator[Finding]:
+    subject = f"the ValidatingWebhookConfiguration {CONFIGURATION}"
+    if not webhook.validating:
+        yield wrong(f"{subject} is missing, so {_UNVALIDATED}, and GPU budgets are not enforced", REINSTALL)
+        return
+    present = {entry["name"] for entry in webhook.entries}
+    for name, effect in _REQUIRED_ENTRIES.items():
+        if name not in present:
+            yield wrong(f"{subject} lacks the entry {name}, so {effect}", REINSTALL)
 
 
 def _backend_fault(webhook: Webhook) -> tuple[str, str] | None:
