@@ -32,22 +32,17 @@ from vgpu_testkit.host.tmpfs import mounted_tmpfs
 
 _HERE = Path(__file__).parent
 
-# With `--dist loadgroup`, one process runs the modules of a group in this order. It affects only the duration: a module that
-# discards the shared installation follows those that keep it, and long groups start first. Other modules run last.
+# With `--dist loadgroup`, each of the four processes runs one group in this order, so a module follows the same modules in every
+# run. The groups take about equally long. A module that discards the shared installation follows those that keep it.
 _GROUPS = {
+    "device-plugin": "gpu_owners every_kind_of_pod device_plugin mps resize admission claim_consumers cluster health idle "
+    "slice_rules webhook_migration webhook_old_names_without_nodes webhook_warnings why_oracle "
+    "without_counters",
     "workloads": "vgpu podresources kubectl_vgpu monitor drain devices examples documented_manifests requests events "
-    "other_stacks library removal",
-    "device-plugin": "gpu_owners every_kind_of_pod device_plugin mps",
-    "rollouts": "deployment components typed_commands",
-    "processes": "assignment_modes rolling vgpu_kills",
-    "helm": "helm",
-    "playground": "playground",
-    "gpu-operator": "gpu_operator",
-    "resize": "resize",
-    "without-nri": "without_nri",
-    "webhook": "webhook_deployment",
-    "upgrade": "upgrade",
-    "token": "token",
+    "other_stacks library removal without_nri doctor_outages extension_admission webhook_claims "
+    "webhook_old_names",
+    "rollouts": "deployment components typed_commands helm gpu_operator webhook_deployment site webhook_pods",
+    "processes": "assignment_modes rolling vgpu_kills playground upgrade token webhook_budgets",
 }
 _GROUP_OF = {f"test_{module}": group for group, modules in _GROUPS.items() for module in modules.split()}
 
