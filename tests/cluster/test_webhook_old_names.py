@@ -89,7 +89,8 @@ def test_containers_have_their_own_shares_and_an_init_container_that_of_its_succ
 def test_smaller_init_container_runs_on_the_claim_of_the_app_on_the_named_node(namespace: Namespace) -> None:
     api = namespace.vgpu.cluster.api
     first = asking("prepare", gpumem=12000) | {"command": ["true"]}
-    node = namespace.pod(namespace.run(pod(asking(gpu=0, gpumem=1000))))["spec"]["nodeName"]
+    without_gpu = asking(gpu=0, gpumem=1000) | {"command": ["/bin/sh", "-c", "sleep 3600"]}
+    node = namespace.pod(namespace.run(pod(without_gpu)))["spec"]["nodeName"]
 
     name = namespace.run(pod(asking(gpumem=16000), initContainers=[first], nodeName=node))
 

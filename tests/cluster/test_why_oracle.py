@@ -22,7 +22,7 @@ from vgpu_kubectl.api import Api, open_api
 from vgpu_kubectl.commands.why import why
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
-from vgpu_testkit.kubectl.documents import CLASSES
+from vgpu_testkit.cluster.vgpu import account
 from vgpu_testkit.kubectl.random_workloads import random_node, random_pod, random_slices
 from vgpu_testkit.kubectl.scheduling import claim_for, l4, pod_for, published, share
 from vgpu_testkit.messages import Mentions
@@ -131,17 +131,13 @@ def _was_tried(pod: Object) -> bool:
 @pytest.fixture(scope="module")
 def prepared(running_cluster: Cluster) -> Iterator[None]:
     api, path = running_cluster.api, f"/api/v1/namespaces/{_NAME}"
-    with ExitStack() as stack:
-        for one in CLASSES:
-            if not api.exists(known := f"{_DRA}/deviceclasses/{one['metadata']['name']}"):
-                api.create(f"{_DRA}/deviceclasses", one)
-                stack.callback(api.delete, known)
-        api.create("/api/v1/namespaces", {"metadata": {"name": _NAME, "labels": {"resource.kubernetes.io/admin-access": "true"}}})
-        yield
-        api.delete(path)
-        api.wait_for(
-            f"/api/v1/namespaces?fieldSelector=metadata.name={_NAME}", lambda found: not found["items"], timeout_s=_TIMEOUT_S
-        )
+    account.install(running_cluster)
+    api.create("/api/v1/namespaces", {"metadata": {"name": _NAME, "labels": {"resource.kubernetes.io/admin-access": "true"}}})
+    yield
+    api.delete(path)
+    api.wait_for(
+        f"/api/v1/namespaces?fieldSelector=metadata.name={_NAME}", lambda found: not found["items"], timeout_s=_TIMEOUT_S
+    )
 
 
 @pytest.fixture

@@ -68,7 +68,7 @@ def _request(random: Random) -> Object:
     selectors = random.sample(_SELECTORS, random.choice([0, 0, 1]))
     kinds = [
         share(random.choice([1, 8, 11, 20, 39]), random.choice([10, 30, 50, 70]), *selectors),
-        request("vgpu-manager", *selectors, capacity={"requests": random.choice([{"memory": "5G"}, {"cores": "30500m"}])}),
+        request("vgpu-manager", *selectors, capacity={"requests": random.choice([{"memory": "5G"}, {"cores": "31000m"}])}),
         request("gpu-manager", *selectors) | _rarely(random, capacity={"requests": {"memory": "40Gi"}}),
         request("mig-manager", *selectors),
     ]
