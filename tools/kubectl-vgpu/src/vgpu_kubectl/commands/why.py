@@ -13,11 +13,17 @@ from vgpu_kubectl.commands.answer import Answer
 from vgpu_kubectl.errors import ApiFailed, NotFound
 from vgpu_kubectl.pod_parts import claim_names
 from vgpu_kubectl.services import pods_on, read_faults
-from vgpu_kubectl.why.extensions import explain_release
 from vgpu_kubectl.why.pending import Verdict, judge_pending
 from vgpu_kubectl.why.reading import find_snapshot
 from vgpu_kubectl.why.snapshot import full_name
-from vgpu_kubectl.why.told import container_troubles, current_events, latest_warnings, meanings, scheduling_condition
+from vgpu_kubectl.why.told import (
+    container_troubles,
+    current_events,
+    explain_release,
+    latest_warnings,
+    meanings,
+    scheduling_condition,
+)
 
 
 def why(options: argparse.Namespace, api: Api) -> Answer:

@@ -14,7 +14,6 @@ from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import obstacle, selects_node
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.pod_parts import allocation_results
-from vgpu_kubectl.why.extensions import WITHOUT_HOTPLUG
 from vgpu_kubectl.why.requests import extended_claim, parse_claim
 from vgpu_kubectl.why.snapshot import Node, Snapshot, holders_of, read_pod
 from vgpu_state import driver
@@ -104,7 +103,7 @@ class Placement:
                 yield f"its claim {claim['metadata']['name']} is allocated on another node"
         kinds = (common_kind(one.asked for one in request) for claim in self.claims for request in claim)
         if Kind.HOTPLUG in kinds and not any(one.id.device == driver.HOTPLUG_DEVICE for one in node.devices):
-            yield WITHOUT_HOTPLUG
+            yield "it does not publish the hotplug device; add components/gpu-hotplug"
 
 
 def allocations_on(node: Node, gone: Names = NOBODY) -> list[DeviceUse]:

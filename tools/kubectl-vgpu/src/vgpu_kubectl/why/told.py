@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
+from vgpu_kube.extension import REASON_SHRINK_PENDING
 from vgpu_kubectl.cluster import Object
 
 _MOST = 3
@@ -47,6 +48,16 @@ def latest_warnings(events: Iterable[Object]) -> list[str]:
         newest[str(event.get("reason"))] = event
     last = sorted(newest.values(), key=_when, reverse=True)[:_MOST]
     return [f"{event.get('reason')}: {(event.get('message') or '').strip()}" for event in last]
+
+
+def explain_release(claim: str, events: Iterable[Object]) -> list[str]:
+    """Why a deleted companion still holds its claim ("namespace/name"). `events` are those of the target pod."""
+    shrinks = (one for one in events if one.get("reason") == REASON_SHRINK_PENDING)
+    pending = [one for one in shrinks if one.get("message", "").startswith(f"claim {claim} ")]
+    return [
+        "it stays Terminating until that container's usage fits without this share; free GPU memory there",
+        *(f"Kubernetes reports: {warning}" for warning in latest_warnings(pending)),
+    ]
 
 
 def scheduling_condition(pod: Object) -> Object | None:
