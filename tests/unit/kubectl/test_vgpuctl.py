@@ -35,6 +35,15 @@ def test_top_shows_who_has_something_of_the_gpus(terminal: Terminal, node: list[
     assert "No such file or directory" in lines[-1]
 
 
+def test_top_does_not_call_capacity_free_because_a_node_cannot_see_a_drain(terminal: Terminal, node: list[str]) -> None:
+    lines = terminal.type("top", *node, program="vgpuctl").stdout.splitlines()
+
+    assert lines[3:5] == [
+        "█ used  ▒ allocated but unused  · unallocated",
+        "An unallocated GPU may be drained: vgpuctl cannot see DeviceTaintRules or a cordon. `kubectl vgpu top` shows the rules.",
+    ]
+
+
 def test_who_and_describe_know_the_pods_share(terminal: Terminal, node: list[str]) -> None:
     shown = terminal.type("describe", "two-workers-0", *node, program="vgpuctl").stdout
 

@@ -69,6 +69,12 @@ class ControlPlane:
         """
         return self._publisher.fault or (self._pool.why_unready if self._pool else None)
 
+    def published_devices(self) -> dict[str, object] | None:
+        """For /debug/state: the taints of each device in our ResourceSlices. None until this process has published them."""
+        if (offer := self._publisher.published) is None:
+            return None
+        return {device["name"]: device.get("taints", []) for devices in offer.gpus for device in devices}
+
     def offer_changed(self) -> None:
         """Has the ResourceSlices compared with the GPUs and their taints at once. Call it on the event loop."""
         self._publisher.offer_changed()

@@ -26,6 +26,7 @@ _MOST_ROWS = 200
 _NO_LIMIT = "-"
 
 LEGEND = f"{_USED} used  {_GIVEN} allocated but unused  {_FREE} free"
+NODE_LEGEND = LEGEND.replace("free", "unallocated")  # a node cannot tell whether a GPU is drained
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,9 +52,9 @@ class GpuTable:
         yield table
 
 
-def legend(gpus: Iterable[Gpu]) -> str:
+def legend(gpus: Iterable[Gpu], symbols: str = LEGEND) -> str:
     """Explains the bars of these GPUs."""
-    return f"{LEGEND}  {_UNAVAILABLE} unallocated but unavailable" if any(_unavailable(gpus)) else LEGEND
+    return f"{symbols}  {_UNAVAILABLE} unallocated but unavailable" if any(_unavailable(gpus)) else symbols
 
 
 def node_table(nodes: Sequence[Group]) -> Table:

@@ -72,7 +72,8 @@ class SlicePublisher:
     """Publishes one pool of devices, named after the node. `fault` says what a person must repair. None while all is well.
 
     `offer` returns the devices for an API server with the given features. It is also told of the Node, and of the slices that
-    other drivers have there. It raises NotReady while the GPUs are not known.
+    other drivers have there. It raises NotReady while the GPUs are not known. `published` is the last offer that the API server
+    has stored, and None before the first.
     """
 
     def __init__(
@@ -99,6 +100,7 @@ class SlicePublisher:
         self._is_stale = False
         self._patience: asyncio.Timeout | None = None
         self.fault: str | None = None
+        self.published: Offer | None = None
 
     def offer_changed(self) -> None:
         """Makes the loop compare at once, because the devices or their taints changed. Must be called on the event loop."""
@@ -152,6 +154,7 @@ class SlicePublisher:
         self._note_withheld(offer.withheld)
         owner = pool.PoolOwner(node=self._node, node_uid=node.uid)
         wrote = await self._publish(pool.contents(offer.gpus, offer.counter_sets), listed, owner)
+        self.published = offer
         self._metrics.published_devices.set(offer.device_count)
         return listed.resource_version, wrote
 

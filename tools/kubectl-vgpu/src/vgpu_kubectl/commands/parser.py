@@ -62,6 +62,7 @@ def cluster_parser() -> argparse.ArgumentParser:
 def node_parser() -> argparse.ArgumentParser:
     """`vgpuctl`."""
     parser = argparse.ArgumentParser(prog="vgpuctl", description=_NODE_MEANING)
+    parser.set_defaults(is_on_node=True)
     shared = argparse.ArgumentParser(add_help=False)
     _add_namespaces(shared)
     shared.add_argument("--manager-dir", default="/etc/vgpu-manager", help="same as for dra-plugin")

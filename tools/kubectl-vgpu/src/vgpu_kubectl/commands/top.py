@@ -17,6 +17,9 @@ from vgpu_kubectl.commands.source import Source
 
 _MOST_GPUS = 64
 _MOST_NODES = 30
+_DRAINS_UNKNOWN = (
+    "An unallocated GPU may be drained: vgpuctl cannot see DeviceTaintRules or a cordon. `kubectl vgpu top` shows the rules."
+)
 
 
 def top(options: argparse.Namespace, source: Source) -> Answer:
@@ -34,11 +37,14 @@ def top(options: argparse.Namespace, source: Source) -> Answer:
         nodes = {*(gpu.node for gpu in cluster.gpus), *(node.node for node in cluster.classic)}
         cluster, notes = source.add_use(cluster, sorted(nodes))
     gpus = sorted(cluster.gpus, key=summary.fullness, reverse=True)
+    symbols = tables.LEGEND
+    if getattr(options, "is_on_node", False):
+        symbols, notes = tables.NODE_LEGEND, [_DRAINS_UNKNOWN, *notes]
     shown: list[RenderableType] = []
     if gpus and reference in POD:
         shown.append(tables.holder_table(gpus, namespace))
     elif gpus:
-        shown += [tables.GpuTable(gpus, namespace), tables.legend(gpus)]
+        shown += [tables.GpuTable(gpus, namespace), tables.legend(gpus, symbols)]
     if cluster.classic:
         shown.append(tables.classic_table(cluster.classic, namespace))
     shown = shown or ["No node has GPUs that are visible to you."]

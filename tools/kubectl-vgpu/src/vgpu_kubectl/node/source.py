@@ -1,8 +1,10 @@
-"""Where `vgpuctl` looks up GPUs: the monitor's debug socket and the claims/ tree of this node."""
+"""Where `vgpuctl` looks up GPUs: the debug sockets of the monitor and dra-plugin, and the claims/ tree of this node."""
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable
+from contextlib import closing
 from http.client import HTTPException
 from pathlib import Path, PurePosixPath
 
@@ -11,6 +13,7 @@ from vgpu_kubectl.arguments.references import POD, without_kind
 from vgpu_kubectl.cluster import Cluster
 from vgpu_kubectl.commands.source import Description
 from vgpu_kubectl.errors import NotFound
+from vgpu_kubectl.node.availability import DraState, read_dra_state, with_unavailable
 from vgpu_kubectl.node.claims_tree import cluster_of, parts_in, read_claims, with_holders
 from vgpu_kubectl.pod_parts import with_use
 from vgpu_kubectl.use import gpus_of
@@ -20,6 +23,7 @@ from vgpu_state.jsonshape import ShapeError
 from vgpu_state.usage import NodeUse
 
 MONITOR_SOCKET = "monitor/monitor.sock"
+_DRA_SOCKET = "debug/dra.sock"
 _PATIENCE_S = 2.0
 
 
@@ -30,16 +34,18 @@ class NodeSource:
         self._namespace = namespace
         self._manager_dir = PurePosixPath(manager_dir)
         self._socket = Path(run_dir, MONITOR_SOCKET)
+        self._dra_socket = Path(run_dir, _DRA_SOCKET)
         self._notes: list[str] = []
 
     def read(self) -> Cluster:
         claims, faults = read_claims(self._manager_dir)
-        use = self._ask_monitor()
+        use, dra = self._ask_monitor(), self._ask_dra_plugin()
         if isinstance(use, NodeUse):
             self._notes = [*(f"{sentence}." for sentence in use.unknown), *faults]
-            return with_holders(gpus_of(use), cluster_of(claims))
+            advertised = {gpu.uuid: gpu.advertised_devices for gpu in use.gpus}
+            return with_unavailable(with_holders(gpus_of(use), cluster_of(claims)), dra, advertised)
         self._notes = [f"Based on the claim records, so GPUs without claims are not shown: {use}.", *faults]
-        return cluster_of(claims)
+        return with_unavailable(cluster_of(claims), dra, {})
 
     def add_use(self, cluster: Cluster, nodes: Iterable[str]) -> tuple[Cluster, list[str]]:
         """The cluster as it is: `read` has told all that is known."""
@@ -69,17 +75,24 @@ class NodeSource:
 
     def _ask_monitor(self) -> NodeUse | str:
         """What the monitor says, or why it does not."""
-        connection = UnixConnection(str(self._socket), _PATIENCE_S)
         try:
-            connection.request("GET", usage.PATH)
-            answer = connection.getresponse()
-            return usage.decode_usage(answer.read())
+            return usage.decode_usage(_get(self._socket, usage.PATH))
         except OSError as exc:
             return f"the monitor is not responding at {self._socket} ({exc.strerror or 'timed out'})"
         except (HTTPException, ShapeError) as exc:
             return f"the monitor at {self._socket} returned an invalid response ({exc})"
-        finally:
-            connection.close()
+
+    def _ask_dra_plugin(self) -> DraState | None:
+        try:
+            return read_dra_state(json.loads(_get(self._dra_socket, "/debug/state")))
+        except (OSError, HTTPException, ValueError):
+            return None
+
+
+def _get(socket: Path, path: str) -> bytes:
+    with closing(UnixConnection(str(socket), _PATIENCE_S)) as connection:
+        connection.request("GET", path)
+        return connection.getresponse().read()
 
 
 def _matching(names: Iterable[str], pod: str) -> list[str]:
