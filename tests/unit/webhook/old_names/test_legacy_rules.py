@@ -162,17 +162,18 @@ def test_invalid_resources_are_rejected(container: Object, fact: str) -> None:
 @pytest.mark.parametrize(
     ("inits", "apps", "expected", "warning"),
     [
-        ([box("i", gpumem=12000)], [box(gpumem=16000)], ["1 16000Mi 10"], None),
-        ([box("i", vgpu_memory=900), box("j", vgpu_memory=2000)], [box(vgpu_memory=3000)], ["1 3000Mi 10"], None),
-        ([box("i", gpumem=5000)], [SMALL, box("b", gpumem=6000)], ["1 3000Mi 10", "1 6000Mi 10"], None),
+        ([box("i", gpumem=12000)], [box(gpumem=16000)], ["1 16000Mi 10"], "init container i requests 12000 MiB"),
+        ([box("i", gpumem=3000)], [SMALL], ["1 3000Mi 10"], None),
+        ([box("i", vgpu_memory=900), box("j", vgpu_memory=3000)], [box(vgpu_memory=3000)], ["1 3000Mi 10"], "i requests 900"),
+        ([box("i", gpumem=5000)], [SMALL, box("b", gpumem=6000)], ["1 3000Mi 10", "1 6000Mi 10"], "container b and gets 6000"),
         ([box("i", gpumem=16000)], [box(gpumem=12000)], ["1 16000Mi 10"], "container main gets 16000 MiB and 10 %"),
-        ([box("i", gpumem=1000, gpucores=80)], [SMALL], ["1 3000Mi 80"], "80 % of the compute"),
+        ([box("i", gpumem=1000, gpucores=80)], [SMALL], ["1 3000Mi 80"], "80 % of the compute|i requests 1000 MiB and 80 %"),
         ([box("i", gpu=1)], [SMALL], ["1 all 100"], "all memory"),
-        ([box("i", gpumem_percentage=50)], [SMALL], ["1 40000Mi 10"], "50 % of the memory"),
-        ([box("i", gpumem=1000)], [box(gpu=2, gpumem=3000)], ["2 3000Mi 10"], "init container i uses"),
+        ([box("i", gpumem_percentage=50)], [SMALL], ["1 40000Mi 10"], "50 % of the memory|gets 3000 MiB or 50 %"),
+        ([box("i", gpumem=1000)], [box(gpu=2, gpumem=3000)], ["2 3000Mi 10"], "of each of 2 GPUs"),
         ([box("i", gpu=4, gpumem=500)], [SMALL], ["1 3000Mi 10", "4 500Mi 10"], "stays reserved"),
-        ([box("i", gpumem=1000), box("j", gpumem=2000)], [box()], ["1 2000Mi 10"], "stays reserved"),
-        ([box("i", gpumem=1000), box("s", restart="Always", gpumem=2000)], [box()], ["1 2000Mi 10"], None),
+        ([box("i", gpumem=1000), box("j", gpumem=2000)], [box()], ["1 2000Mi 10"], "stays reserved|i requests 1000"),
+        ([box("i", gpumem=1000), box("s", restart="Always", gpumem=2000)], [box()], ["1 2000Mi 10"], "container s and gets 2000"),
         ([box("s", restart="Always", gpumem=900), box("i", gpumem=500)], [box()], ["1 900Mi 10", "1 500Mi 10"], "stays reserved"),
     ],
 )
@@ -180,8 +181,25 @@ def test_init_containers_do_not_add_to_the_claims(inits: Any, apps: Any, expecte
     found = convert(pod(*apps, initContainers=inits))
 
     assert claims(found) == expected
-    assert other_warnings(found) == ((Mentions(warning),) if warning else ())
+    assert other_warnings(found) == (tuple(map(Mentions, warning.split("|"))) if warning else ())
     assert [len(one["resources"]["claims"]) for one in found.patch[-1]["value"]["initContainers"]] == [1] * len(inits)
+
+
+@pytest.mark.parametrize(
+    ("init", "requested"),
+    [
+        (box("warm", vgpu_memory=12000, vgpu_cores=30), "12000 MiB and 30 % of the compute of 1 GPU"),
+        (box("warm", vgpu_memory=16000, vgpu_cores=20), "16000 MiB and 20 % of the compute of 1 GPU"),
+        (box("warm", vgpu_memory=16000), "16000 MiB of 1 GPU"),
+    ],
+)
+def test_smaller_init_container_is_told_what_it_requests_and_gets(init: Object, requested: str) -> None:
+    found = convert(pod(box(vgpu_memory=16000, vgpu_cores=30), initContainers=[init]))
+
+    assert found.remarks == (
+        f"init container warm requests {requested}, but uses the claim of container main and gets 16000 MiB and 30 % of the "
+        "compute of 1 GPU, with the compute policy fixed",
+    )
 
 
 @pytest.mark.parametrize(
@@ -197,6 +215,10 @@ def test_init_containers_do_not_add_to_the_claims(inits: Any, apps: Any, expecte
         (pod(SMALL | {"env": [{"name": "GPU_CORE_UTILIZATION_POLICY", "valueFrom": {}}]}), "valueFrom"),
         (pod(SMALL | {"securityContext": {"privileged": True}}), "privileged"),
         (pod(SMALL, schedulerName="volcano"), "volcano is kept"),
+        (pod(SMALL, nodeName="node-a"), "nodeName node-a becomes a node affinity"),
+        (pod(SMALL, nodeSelector={"gpu": "on", "zone": "b"}), "node label gpu is removed"),
+        (pod(SMALL, affinity=affinity({"matchExpressions": [GPU_ON]}, {"matchExpressions": [ZONE]})), "label gpu is removed"),
+        (pod(box(vgpu_number=1), nodeSelector={"vgpu-manager": "device-plugin"}), "node label vgpu-manager is removed"),
         (pod(SMALL, priorityClassName="high", priority=1000), "does not preempt"),
         (pod(SMALL, nodeSelector={"nvidia.com/node-cuda-major": "12"}), "cudaDriverVersion"),
         (pod(SMALL, annotations={"hami.io/gpu-scheduler-policy": "mutex,spread"}), "100 cores"),
@@ -216,6 +238,7 @@ def test_changed_meaning_gets_one_warning(document: Object, fact: str) -> None:
     "document",
     [
         pod(box(gpumem=3000, hostdev=1, env={"CUDA_DISABLE_CONTROL": "false"})),
+        pod(SMALL, nodeSelector={"gpu": "a100"}, affinity=affinity({"matchExpressions": [ZONE]})),
         pod(SMALL, priorityClassName="low", priority=-1),
         pod(SMALL, priorityClassName="high", priority=1000, preemptionPolicy="Never"),
         pod(SMALL, annotations={"nvidia.com/vgpu-mode": "hami-core", "nvidia.com/use-gpuuuid": ""}),

@@ -6,7 +6,7 @@ Source: vgpu-manager pkg/webhook/pod/mutate and pkg/device/allocator; HAMi pkg/d
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain
 
 from vgpu_kube import share_size
@@ -63,10 +63,17 @@ class Ask:
 
     @property
     def words(self) -> str:
+        """What a claim for it reserves."""
+        return replace(self, cores_percent=self.reserved_percent).requested_words
+
+    @property
+    def requested_words(self) -> str:
+        """What the container requests, without the compute that is reserved for one that sets no cores."""
         amounts = [f"{self.memory_bytes // _MIB} MiB"] if self.memory_bytes else []
         amounts += [f"{self.memory_percent} % of the memory"] if self.memory_percent else []
+        compute = f" and {self.cores_percent} % of the compute" if self.cores_percent else ""
         gpus = "1 GPU" if self.count == 1 else f"each of {self.count} GPUs"
-        return f"{' or '.join(amounts) or 'all memory'} and {self.reserved_percent} % of the compute of {gpus}"
+        return f"{' or '.join(amounts) or 'all memory'}{compute} of {gpus}"
 
     def bytes_on(self, gpu_bytes: int) -> int:
         """The memory on one GPU of this size."""

@@ -13,7 +13,7 @@ from vgpu_kube.pods.legacy_names import Names
 from vgpu_state import driver
 from vgpu_webhook.admission import Document
 from vgpu_webhook.old_names.policy.asks import HAMI_POLICY, WHOLE_PERCENT, core_policy, limits_of
-from vgpu_webhook.old_names.policy.node_choice import required_labels
+from vgpu_webhook.old_names.policy.node_choice import legacy_labels, required_labels
 from vgpu_webhook.old_names.policy.settings import Settings
 
 _OPT_OUTS = {"hami.io/webhook": "ignore", "vgpu-manager.io/ignore-webhook": "true"}
@@ -41,6 +41,14 @@ def explain_scheduling(spec: Document) -> Iterator[str]:
         yield f"priorityClassName {spec['priorityClassName']} frees no GPU: Kubernetes does not preempt pods for DRA devices"
     for label in sorted(filter(_VERSION_LABEL.fullmatch, required_labels(spec))):
         yield f"the node label {label} is no longer maintained; select driverVersion or cudaDriverVersion in a claim"
+
+
+def explain_node_choice(written: Document, converted: Document) -> Iterator[str]:
+    """Warnings for the node constraints that the conversion of a pod spec has replaced or removed."""
+    if (node := written.get("nodeName")) and not converted.get("nodeName"):
+        yield f"nodeName {node} becomes a node affinity, so a cordon or an untolerated taint keeps the pod Pending"
+    for label in sorted(legacy_labels(written)):
+        yield f"the requirement for the node label {label} is removed, because migrated nodes do not have that label"
 
 
 def explain_opt_outs(labels: Mapping[str, str]) -> Iterator[str]:

@@ -53,7 +53,7 @@ def plan_claims(users: Sequence[User], *, gpu_bytes: int) -> list[Claim]:
 
 
 def explain_claim(claim: Claim) -> Iterator[str]:
-    """Warnings where sharing the claim changes what a container gets, other than a higher limit for an init container."""
+    """Warnings where sharing the claim changes what a container gets."""
     owner = claim.owner
     if owner.kind is ContainerKind.INIT:
         yield f"init container {owner.name}: its GPU share stays reserved until the pod terminates"
@@ -63,10 +63,10 @@ def explain_claim(claim: Claim) -> Iterator[str]:
             "a claim keeps its size until the pod terminates"
         )
     for guest in claim.guests:
-        if guest.ask.count != claim.ask.count or guest.policy is not owner.policy:
+        if guest.ask != claim.ask or guest.policy is not owner.policy:
             yield (
-                f"init container {guest.name} uses the claim of container {owner.name}: {claim.ask.words}, with the compute "
-                f"policy {owner.policy}"
+                f"init container {guest.name} requests {guest.ask.requested_words}, but uses the claim of container "
+                f"{owner.name} and gets {claim.ask.words}, with the compute policy {owner.policy}"
             )
 
 

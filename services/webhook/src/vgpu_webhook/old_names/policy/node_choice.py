@@ -44,6 +44,12 @@ def required_labels(spec: Document) -> set[str]:
     return {*(spec.get("nodeSelector") or ()), *(one["key"] for term in _terms(spec) for one in term.get("matchExpressions", ()))}
 
 
+def legacy_labels(spec: Document) -> set[str]:
+    """The keys of the node labels whose requirements `without_legacy_labels` removes."""
+    selected = {label for label, value in (spec.get("nodeSelector") or {}).items() if (label, value) in _NODE_LABELS}
+    return selected | {one["key"] for term in _terms(spec) for one in term.get("matchExpressions", ()) if _is_legacy(one)}
+
+
 def _terms(spec: Document) -> list[Document]:
     required = JsonObject(doc=spec).inner("affinity").inner("nodeAffinity").inner(_REQUIRED)
     return [term.doc for term in required.entries("nodeSelectorTerms") if term.doc]

@@ -63,7 +63,7 @@ def plan_changes(pod: Document, namespace: str, given: Circumstances) -> Changes
     templates = [_template(claim, placement, namespace, given) for claim in claims]
     spec = _with_claims(pod_edits.spec_without_old_names(root, settings), claims, templates)
     remarks = [*placement.remarks, *_of_containers(new, users, settings), *differences.explain_scheduling(spec)]
-    remarks += _of_converted(asking, converted)
+    remarks += (*differences.explain_node_choice(root.inner("spec").doc, spec), *_of_converted(asking, converted))
     for claim in claims:
         remarks += (*explain_claim(claim), *_of_cores(claim, placement), *explain_sizes(claim.ask, placement, given.gpu_memories))
     return Changes(
