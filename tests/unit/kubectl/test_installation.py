@@ -28,6 +28,11 @@ def pod_in(namespace: str, service: str = "monitor", *, image: str = "vgpu:1.0")
     return pod
 
 
+def daemon_set_of(service: str) -> Object:
+    template = pod_in("gpu", service)
+    return {"metadata": template["metadata"], "spec": {"template": template}}
+
+
 def namespace_of(terminal: Terminal) -> str:
     with opened_api(terminal) as api:
         return find_installation(api)
@@ -112,7 +117,18 @@ def test_client_version_needs_no_cluster(terminal: Terminal, arguments: str, cod
 
 
 def test_selftest_explains_that_device_plugin_serves_no_shares(terminal: Terminal) -> None:
-    terminal.objects["pods"] = [pod_in("gpu", "device-plugin")]
+    terminal.objects |= {"pods": [pod_in("gpu", "device-plugin")], "daemonsets": [daemon_set_of("device-plugin")]}
+
+    shown = terminal.type("selftest")
+
+    lines = [" ".join(line.split()) for line in shown.stdout.splitlines()]
+    assert (shown.returncode, "FAIL" in shown.stdout) == (0, False)
+    assert lines[0] == "SKIP pod there is no share to test: this installation has only device-plugin, which serves no shares"
+    assert lines[-1] == "→ run `kubectl vgpu doctor` to check device-plugin, and a pod that requests nvidia.com/gpu to test CUDA"
+
+
+def test_selftest_fails_if_dra_plugin_is_installed_but_does_not_run(terminal: Terminal) -> None:
+    terminal.objects |= {"pods": [pod_in("gpu", "device-plugin")], "daemonsets": [daemon_set_of("dra-plugin")]}
 
     assert terminal.type("selftest").stdout == Mentions("FAIL", "only device-plugin", "kubectl vgpu doctor")
 

@@ -22,6 +22,7 @@ from vgpu_state.files.selftest_log import ProbeStep, decode_results
 _NODE_PODS = "app.kubernetes.io/name=vgpu-manager,app.kubernetes.io/component=node"
 _BLOCKED_S = 15  # longer than the scheduler's backoff: the pod can be unschedulable only because it is older than its claim
 _MONITOR_TIMEOUT_S = 5
+_WITHOUT_SHARES = "run `kubectl vgpu doctor` to check device-plugin, and a pod that requests nvidia.com/gpu to test CUDA"
 _PERMISSIONS = "ask an administrator to run this command, or for the permissions in docs/use/selftest.md#permissions"
 
 
@@ -82,9 +83,14 @@ class Run:
         return dict(best["spec"])
 
     def _reject_device_plugin_node(self) -> None:
-        if "device-plugin" in {name for pod in read_installation(self._api, self.node or "").pods for name in services_of(pod)}:
-            message = f"only device-plugin runs on {self.node or 'the GPU nodes'}, and it serves no shares to test"
-            raise _NotRunning(failed("pod", message, "check device-plugin with `kubectl vgpu doctor`"))
+        installation = read_installation(self._api, self.node or "")
+        if "device-plugin" not in {name for pod in installation.pods for name in services_of(pod)}:
+            return
+        if installation.daemon_sets is not None and "dra-plugin" not in installation.services:
+            message = "there is no share to test: this installation has only device-plugin, which serves no shares"
+            raise _NotRunning(skipped("pod", message, _WITHOUT_SHARES))
+        message = f"only device-plugin runs on {self.node or 'the GPU nodes'}, and it serves no shares to test"
+        raise _NotRunning(failed("pod", message, "name a node on which dra-plugin runs, or run `kubectl vgpu doctor`"))
 
     def _wait_for_probe(self, last: ProbeStep = ProbeStep.END) -> tuple[Object, str]:
         """The running pod and its log, which is incomplete after a timeout."""

@@ -28,8 +28,8 @@ def failed(name: str, message: str, remedy: str) -> Check:
     return Check(name=name, result="fail", message=message, remedy=remedy)
 
 
-def skipped(name: str, message: str) -> Check:
-    return Check(name=name, result="skip", message=message)
+def skipped(name: str, message: str, remedy: str = "") -> Check:
+    return Check(name=name, result="skip", message=message, remedy=remedy)
 
 
 def with_skipped(checks: Iterable[Check]) -> list[Check]:
