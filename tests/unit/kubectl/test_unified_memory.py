@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from vgpu_kubectl.ui.waiting import explain_waiting
+from vgpu_kubectl.ui.waiting import explain_pending
 from vgpu_kubectl.why.requests import OURS
 from vgpu_testkit.kubectl.documents import claim, slice_of, waiting_claim
 from vgpu_testkit.kubectl.scheduling import snapshot_of
@@ -38,6 +38,6 @@ def test_why_explains_that_unified_memory_has_no_shares(spark: Terminal) -> None
 def test_the_page_explains_that_unified_memory_has_no_shares() -> None:
     cluster = snapshot_of([slice_of("node-a", GB10)], [])
 
-    found = explain_waiting([PENDING], [], {("default", "waiting"): waiting_claim(cores="10")}, OURS, lambda: cluster)
+    found = explain_pending([PENDING], [], {("default", "waiting"): waiting_claim(cores="10")}, OURS, lambda: cluster)
 
     assert found == [{"pod": "default/trainer", "reasons": [NO_SHARES]}]

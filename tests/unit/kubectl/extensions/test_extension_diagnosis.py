@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 import pytest
 
 from vgpu_kubectl.doctor.cluster_checks import check_claims
-from vgpu_kubectl.ui.waiting import explain_waiting
+from vgpu_kubectl.ui.waiting import explain_pending
 from vgpu_kubectl.why.requests import read_classes
 from vgpu_testkit.kubectl.documents import Object, claim, share_device, slice_of, waiting_claim
 from vgpu_testkit.kubectl.extended import HOTPLUG_CLASS, HOTPLUG_DEVICE, extension_claim, pod_with
@@ -79,7 +79,7 @@ def test_the_page_lists_companions_and_opted_in_pods_that_the_node_rejects() -> 
     claims = {("default", "more"): extension_claim("more"), ("default", "plug"): opt_in}
     pods, events = zip(*((pod_with(name, name), _warning(name, "Failed", "no")) for name in ("more", "plug")), strict=True)
 
-    assert explain_waiting(pods, events, claims, read_classes([HOTPLUG_CLASS]), lambda: snapshot_of(SLICES)) == [
+    assert explain_pending(pods, events, claims, read_classes([HOTPLUG_CLASS]), lambda: snapshot_of(SLICES)) == [
         {"pod": "default/more", "reasons": ["Kubernetes reports: Failed: no"]},
         {"pod": "default/plug", "reasons": ["Kubernetes reports: Failed: no"]},
     ]

@@ -13,7 +13,7 @@ from vgpu_kubectl.cluster import join_parts, read_cluster
 from vgpu_kubectl.documents import claims_in, slices_in
 from vgpu_kubectl.ui.document import describe_cluster
 from vgpu_kubectl.use import with_use
-from vgpu_kubectl.why.budgets import sum_budgets
+from vgpu_kubectl.why.budgets import sum_charges
 from vgpu_kubectl.why.requests import read_classes
 from vgpu_state.usage import encode_usage
 from vgpu_testkit.kubectl import program
@@ -137,7 +137,7 @@ def test_the_web_page_gets_one_piece_from_claims_on_different_pages() -> None:
 def test_a_budget_counts_extensions_and_no_hotplug_claim() -> None:
     claims = [OWN, MORE, ATTACHED, OPT_IN, waiting_claim(device_class="vgpu-hotplug")]
 
-    (use,) = sum_budgets(
+    (use,) = sum_charges(
         [GpuBudget(namespace="default")], claims, read_cluster(SLICES, claims).gpus, read_classes([HOTPLUG_CLASS]), SLICES
     )
 

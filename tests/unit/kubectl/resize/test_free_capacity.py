@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from vgpu_kube.scheduling.allocator import Usage
 from vgpu_kube.scheduling.claims import read_allocations
 from vgpu_kube.scheduling.devices import read_devices
 from vgpu_kubectl.resize.policy.capacity import no_room_to_attach, no_room_to_resize, read_free
 from vgpu_kubectl.resize.policy.size import MINIMUM, Size
 from vgpu_kubectl.resize.policy.target import Share
-from vgpu_kubectl.why.requests import OURS
+from vgpu_kubectl.why.requests import OURS, Classes
 from vgpu_testkit.kubectl.documents import claim
 from vgpu_testkit.kubectl.scheduling import ATTRIBUTES, l4, published
 from vgpu_testkit.messages import Mentions
@@ -19,7 +17,7 @@ DEVICES = read_devices(published("node-a", *map(l4, range(4)), tainted=[l4(0)]))
 
 
 def test_attach_skips_gpus_that_are_tainted_deselected_or_allocated_whole() -> None:
-    classes = replace(OURS, selectors={"vgpu-manager": (f"{ATTRIBUTES}.minor < 3",)})
+    classes = Classes(selectors={"vgpu-manager": (f"{ATTRIBUTES}.minor < 3",)}, extended={})
 
     free = read_free((), DEVICES, Usage(read_allocations(claim("a", device="gpu-1"))), classes)
 

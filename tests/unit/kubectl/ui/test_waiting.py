@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from vgpu_kubectl.ui.waiting import explain_waiting, note_claims
+from vgpu_kubectl.ui.waiting import explain_pending, note_claims
 from vgpu_kubectl.why.requests import OURS
 from vgpu_testkit.dra.values import h100
 from vgpu_testkit.kubectl.documents import (
@@ -50,7 +50,7 @@ def shown(*pods: Object, events: tuple[Object, ...] = ()) -> dict[str, list[str]
     noted: dict[tuple[str, str], Object] = {}
     claims = note_claims(CLAIMS, pods, noted)
     cluster = snapshot_of([slice_of("node-a", share_device(0))], claims, [classic_node("node-b", 2)])
-    return {one["pod"]: one["reasons"] for one in explain_waiting(pods, events, noted, OURS, lambda: cluster)}
+    return {one["pod"]: one["reasons"] for one in explain_pending(pods, events, noted, OURS, lambda: cluster)}
 
 
 def test_the_oldest_pod_comes_first() -> None:
@@ -102,6 +102,6 @@ def test_extended_resource_is_explained_only_before_scheduling() -> None:
     full = snapshot_of(published("node-a", h100(0)), [claim("a", "holder", device="gpu-0")], classes=classes)
     pods = [classic_pod("new", 1), classic_pod("scheduled", 1, node="node-a")]
 
-    (found,) = explain_waiting(pods, (), {}, classes, lambda: full)
+    (found,) = explain_pending(pods, (), {}, classes, lambda: full)
 
     assert (found["pod"], ["default/holder" in one for one in found["reasons"]]) == ("default/new", [True])

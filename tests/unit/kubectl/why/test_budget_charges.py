@@ -6,7 +6,7 @@ import pytest
 
 from vgpu_kube.budgets import Amount, GpuBudget
 from vgpu_kubectl.cluster import read_cluster
-from vgpu_kubectl.why.budgets import BudgetUse, sum_budgets
+from vgpu_kubectl.why.budgets import BudgetUse, sum_charges
 from vgpu_kubectl.why.requests import read_classes
 from vgpu_testkit.dra.values import gpu_uuid, h100
 from vgpu_testkit.kubectl.documents import CLASSES, Object, claim, device_class
@@ -26,7 +26,7 @@ IS_L4 = f"{ATTRIBUTES}.productName == 'NVIDIA L4'"
 
 def charged(document: Object) -> BudgetUse:
     classes = read_classes([*CLASSES, device_class("gpu.nvidia.com", "gpu")])
-    return sum_budgets([GpuBudget(namespace="default")], [document], read_cluster(SLICES, ()).gpus, classes, SLICES)[0]
+    return sum_charges([GpuBudget(namespace="default")], [document], read_cluster(SLICES, ()).gpus, classes, SLICES)[0]
 
 
 @pytest.mark.parametrize(

@@ -18,6 +18,8 @@ from vgpu_state.jsonshape import ShapeError
 from vgpu_state.usage import NodeUse
 
 NAMESPACE = DEFAULT_NAMESPACE
+PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
+"""Deprecated: use `pods_on` and `pod_path`, which also work in another namespace."""
 _MONITORS = "app.kubernetes.io/name=vgpu-manager,app.kubernetes.io/component=monitor"
 _TOGETHER_S = 1.0
 _MOST_NAMED = 5

@@ -6,18 +6,31 @@ overlook a reason, but does not invent one.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from difflib import get_close_matches
+from typing import Any
 
 from vgpu_kube.cel import matching, syntax
 from vgpu_kube.quantity import parse_quantity, shown_gib
 from vgpu_state import driver
 from vgpu_state.errors import MalformedInput
 
+Document = dict[str, Any]  # Any: JSON
 Attributes = Mapping[str, Collection[str]]
 """Which values the attributes of our devices have, by their names."""
 
 _MOST_VALUES = 5
+
+
+def note_attributes(slices: Iterable[Document], found: defaultdict[str, set[str]]) -> Iterator[Document]:
+    """Passes the ResourceSlices on, and notes which values the attributes of our devices have."""
+    for one in slices:
+        if one["spec"].get("driver") == driver.NAME:
+            for device in one["spec"].get("devices") or ():
+                for name, value in (device.get("attributes") or {}).items():
+                    found[name] |= {shown_value(some) for some in value.values()}
+        yield one
 
 
 def explain_selector(expression: str, attributes: Attributes, *, largest_bytes: int) -> Iterator[str]:

@@ -29,9 +29,9 @@ from vgpu_kubectl.pod_parts import (
 from vgpu_kubectl.pod_parts import with_use as parts_with_use
 from vgpu_kubectl.services import read_uses
 from vgpu_kubectl.use import with_use
-from vgpu_kubectl.why.budgets import BudgetUse, parse_budgets, sum_budgets
+from vgpu_kubectl.why.budgets import BudgetUse, parse_budgets, sum_charges
 from vgpu_kubectl.why.reading import find_taint_rules
-from vgpu_kubectl.why.requests import OURS, Classes, read_classes
+from vgpu_kubectl.why.requests import OURS, Classes, read_listed_classes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -91,7 +91,7 @@ class ApiSource:
             return ()
         claims = [self._api.list_all("resourceclaims", namespace=name) for name in budgets]
         with suppress(Forbidden):
-            return sum_budgets(budgets.values(), chain(*claims), cluster.gpus, self._classes(), self._slices())
+            return sum_charges(budgets.values(), chain(*claims), cluster.gpus, self._classes(), self._slices())
         return ()
 
     def describe(self, pod: str) -> Description:
@@ -141,7 +141,7 @@ class ApiSource:
 
     def _classes(self) -> Classes:
         with suppress(Forbidden):
-            return read_classes(self._api.list_all("deviceclasses"))
+            return read_listed_classes(self._api.list_all("deviceclasses"))
         return OURS
 
     def _slices(self) -> Iterator[Object]:

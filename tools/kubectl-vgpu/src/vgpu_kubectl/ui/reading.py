@@ -10,7 +10,7 @@ from vgpu_kubectl.devices.taint_rules import with_taint_rules
 from vgpu_kubectl.services import read_uses
 from vgpu_kubectl.ui.document import Document, describe_cluster, in_natural_order
 from vgpu_kubectl.ui.unclaimed import note_names, templates_of_other_drivers, with_unclaimed
-from vgpu_kubectl.ui.waiting import Name, explain_waiting, note_claims
+from vgpu_kubectl.ui.waiting import Name, explain_pending, note_claims
 from vgpu_kubectl.use import with_use
 from vgpu_kubectl.why.reading import find_classes, find_snapshot, find_taint_rules
 from vgpu_state.usage import NodeUse
@@ -42,7 +42,7 @@ class Reading:
         of_pending: dict[Name, Object] = {}
         existing: set[str] = set()
         cluster = read_cluster(slices, note_claims(note_names(claims, existing), pending, of_pending), nodes, self._pods())
-        waiting = explain_waiting(pending, warnings, of_pending, classes, lambda: find_snapshot(api))
+        waiting = explain_pending(pending, warnings, of_pending, classes, lambda: find_snapshot(api))
         others = templates_of_other_drivers(api.list_everywhere("resourceclaimtemplates") if pending else (), classes)
         known = None if "resourceclaims" in api.hidden else existing
         waiting = with_unclaimed(waiting, pending, warnings, claims=known, other_templates=others)

@@ -9,7 +9,7 @@ from functools import cache, cached_property
 
 from vgpu_kube.requests.asked import Kind
 from vgpu_kube.scheduling.resources import pod_requests
-from vgpu_kubectl.cluster import Object
+from vgpu_kubectl.cluster import Cluster, Object
 from vgpu_kubectl.pod_parts import allocation_results, claim_names
 from vgpu_kubectl.ui.document import Document
 from vgpu_kubectl.why.pending import judge_pending, placed_meanwhile
@@ -36,7 +36,7 @@ def note_claims(claims: Iterable[Object], pods: Iterable[Object], found: dict[Na
         yield claim
 
 
-def explain_waiting(
+def explain_pending(
     pods: Iterable[Object],
     events: Iterable[Object],
     claims: Mapping[Name, Object],
@@ -61,6 +61,23 @@ def explain_waiting(
             reasons = [*lacking, *told, *meanings(told)]
             found += [{"pod": full_name(pod), "reasons": reasons}] if reasons else []
     return found
+
+
+def note_unserved(claims: Iterable[Object], found: dict[Name, Object]) -> Iterator[Object]:
+    """Deprecated: use `note_claims`. Passes the claims on, and notes the unallocated ones."""
+    for claim in claims:
+        if not (claim.get("status") or {}).get("allocation"):
+            found[_name(claim)] = claim
+        yield claim
+
+
+def explain_waiting(
+    pods: Iterable[Object], events: Iterable[Object], unserved: Mapping[Name, Object], cluster: Cluster, classes: Classes
+) -> list[Document]:
+    """Deprecated: use `explain_pending`."""
+    from vgpu_kubectl.deprecated import waiting
+
+    return waiting.explain_waiting(pods, events, unserved, cluster, classes)
 
 
 def _requests_gpu(pod: Object, claims: Sequence[Object], classes: Classes) -> bool:

@@ -38,7 +38,7 @@ def parse_budgets(namespaces: Iterable[Object]) -> Iterator[GpuBudget]:
             yield budget
 
 
-def sum_budgets(
+def sum_charges(
     budgets: Iterable[GpuBudget], claims: Iterable[Object], gpus: Sequence[Gpu], classes: Classes, slices: Iterable[Object]
 ) -> tuple[BudgetUse, ...]:
     """What the webhook charges, by namespace. `claims` are all claims of these namespaces. `slices` are read only if needed."""
@@ -52,6 +52,19 @@ def sum_budgets(
             notes[namespace] = f"The charge for claim {namespace}/{claim['metadata']['name']} is {known.doubt}."
     ordered = sorted(budgets, key=lambda one: one.namespace)
     return tuple(BudgetUse(budget=one, taken=taken[one.namespace], note=notes.get(one.namespace, "")) for one in ordered)
+
+
+def sum_budgets(
+    budgets: Iterable[GpuBudget], claims: Iterable[Object], gpus: Sequence[Gpu], classes: Classes
+) -> tuple[BudgetUse, ...]:
+    """Deprecated: use `sum_charges`, which evaluates selectors."""
+    from vgpu_kubectl.deprecated.budgets import EstimatedSizes
+
+    taken: defaultdict[str, Amount] = defaultdict(Amount)
+    known = EstimatedSizes(gpus, classes)
+    for claim in claims:
+        taken[claim["metadata"]["namespace"]] += claim_amount(claim, known)
+    return tuple(BudgetUse(budget=one, taken=taken[one.namespace]) for one in sorted(budgets, key=lambda one: one.namespace))
 
 
 class _Known:

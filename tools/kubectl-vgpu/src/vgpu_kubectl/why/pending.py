@@ -115,7 +115,7 @@ def _explain_shortage(placement: Placement) -> list[str]:
     named = shares.listed([f"{node}: {', '.join(names)}" for node, names in others.items() if names], "; ")
     if roomy:
         return [f"the nodes with free GPUs have too little of other resources ({named})"]
-    found = [*resources.explain_resources(placement), *shares.explain_requests(placement)]
+    found = [*resources.explain_resources(placement), *shares.explain_placement(placement)]
     found = found or [f"no single node has room for {', '.join(placement.resources)} and the pod's other requests"]
     return [*found, f"some nodes also have too little of other resources ({named})"] if named else found
 

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from decimal import Decimal
 
 from vgpu_kube.extension import target_of_claim
-from vgpu_kube.requests.asked import Kind, common_kind
+from vgpu_kube.requests.asked import Asked, Kind, common_kind
 from vgpu_kube.scheduling.allocator import allocate
 from vgpu_kube.scheduling.capacity import ZERO
 from vgpu_kube.scheduling.claims import Claim, DeviceUse, Request, allocation_of
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import obstacle, selects_node
-from vgpu_kubectl.cluster import Object
+from vgpu_kubectl.cluster import Gpu, Object
 from vgpu_kubectl.pod_parts import allocation_results
 from vgpu_kubectl.why.requests import extended_claim, parse_claim
 from vgpu_kubectl.why.snapshot import Node, Snapshot, holders_of, read_pod
@@ -113,3 +113,31 @@ def allocations_on(node: Node, gone: Names = NOBODY) -> list[DeviceUse]:
 def free_amount(node: Node, resource: str, gone: Names = NOBODY) -> Decimal:
     used = sum(one.requests.get(resource, ZERO) for one in node.pods if one.name not in gone)
     return max(node.allocatable.get(resource, ZERO) - used, ZERO)
+
+
+def by_node(gpus: Iterable[Gpu]) -> dict[str, list[Gpu]]:
+    """Deprecated: use `Snapshot.nodes`."""
+    from vgpu_kubectl.deprecated import placement
+
+    return placement.by_node(gpus)
+
+
+def fits(asked: Asked, gpu: Gpu) -> bool:
+    """Deprecated: use `Placement.fits_alone`."""
+    from vgpu_kubectl.deprecated import placement
+
+    return placement.fits(asked, gpu)
+
+
+def room(asked: Asked, gpus: Sequence[Gpu]) -> int:
+    """Deprecated: use `Placement.fits_alone`."""
+    from vgpu_kubectl.deprecated import placement
+
+    return placement.room(asked, gpus)
+
+
+def fit_together(requests: Sequence[Sequence[Asked]], gpus: Sequence[Gpu]) -> bool:
+    """Deprecated: use `Placement.allocate`."""
+    from vgpu_kubectl.deprecated import placement
+
+    return placement.fit_together(requests, gpus)

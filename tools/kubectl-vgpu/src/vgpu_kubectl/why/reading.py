@@ -9,7 +9,7 @@ from vgpu_kube.scheduling.devices import read_devices
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.errors import Forbidden, NotFound
-from vgpu_kubectl.why.requests import OURS, Classes, read_classes
+from vgpu_kubectl.why.requests import OURS, Classes, read_listed_classes
 from vgpu_kubectl.why.snapshot import Snapshot, read_nodes
 
 _MUTATOR = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/vgpu-manager"
@@ -31,7 +31,7 @@ def find_snapshot(api: Api) -> Snapshot:
 
 def find_classes(api: Api) -> Classes:
     """The cluster's classes, or those that we install if the user cannot list them."""
-    classes = read_classes(api.list_everywhere("deviceclasses"))
+    classes = read_listed_classes(api.list_everywhere("deviceclasses"))
     return OURS if "deviceclasses" in api.hidden else classes
 
 

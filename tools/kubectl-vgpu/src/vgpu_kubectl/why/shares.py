@@ -19,8 +19,10 @@ from vgpu_kube.scheduling.capacity import consumption
 from vgpu_kube.scheduling.claims import Request
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import untolerated
+from vgpu_kubectl.cluster import Cluster, Gpu, Object
 from vgpu_kubectl.documents import gpu_number
 from vgpu_kubectl.why.placement import Placement, allocations_on
+from vgpu_kubectl.why.requests import OURS, Classes
 from vgpu_kubectl.why.snapshot import Node
 from vgpu_state import driver
 
@@ -28,7 +30,7 @@ _MAX_NAMED = 5
 _ByNode = dict[Node, list[PoolDevice]]
 
 
-def explain_requests(placement: Placement) -> list[str]:
+def explain_placement(placement: Placement) -> list[str]:
     """A message for each request that fits on no eligible node, or one if the requests fit only separately."""
     nodes = placement.eligible
     by_dra = [
@@ -82,6 +84,27 @@ def shown_place(device: PoolDevice) -> str:
 
 def listed(names: Sequence[str], separator: str = ", ") -> str:
     return separator.join(names[:_MAX_NAMED]) + (f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else "")
+
+
+def explain_requests(requests: Sequence[Sequence[Asked]], gpus: Sequence[Gpu], classes: Classes = OURS) -> list[str]:
+    """Deprecated: use `explain_placement`."""
+    from vgpu_kubectl.deprecated import shares
+
+    return shares.explain_requests(requests, gpus, classes)
+
+
+def explain_words(requests: Sequence[Sequence[Asked]], classes: Classes = OURS) -> list[str]:
+    """Deprecated: use `vgpu_kubectl.why.pending.judge_pending`."""
+    from vgpu_kubectl.deprecated import shares
+
+    return shares.explain_words(requests, classes)
+
+
+def explain_classic(pod: Object, cluster: Cluster) -> str | None:
+    """Deprecated: use `vgpu_kubectl.why.resources.explain_resources`."""
+    from vgpu_kubectl.deprecated import shares
+
+    return shares.explain_classic(pod, cluster)
 
 
 def _explain(request: Request, placement: Placement) -> list[str]:
