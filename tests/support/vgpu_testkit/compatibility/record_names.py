@@ -1,0 +1,32 @@
+"""Saves the public Python names of a release as tests/compatibility/python/COMMIT.txt."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import tempfile
+from pathlib import Path
+
+from vgpu_testkit.compatibility import commits
+from vgpu_testkit.surface import python_names
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("commit")
+    commit = parser.parse_args().commit
+    with tempfile.TemporaryDirectory() as folder:
+        try:
+            commits.unpack(commit, Path(folder))
+        except commits.CommitUnavailable as exc:
+            parser.error(str(exc))
+        sources = sorted([*Path(folder).glob("*/src"), *Path(folder).glob("*/*/src")])
+        sys.path[:0] = map(str, sources)
+        lines = sorted(line for source in sources for line in python_names.describe(source))
+    file = python_names.FOLDER / f"{commit}.txt"
+    file.write_text("".join(f"{line}\n" for line in (f"# The public Python names of {commit}. Do not edit.", *lines)))
+    print(f"wrote {file}")
+
+
+if __name__ == "__main__":
+    main()
