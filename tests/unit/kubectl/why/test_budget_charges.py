@@ -37,7 +37,7 @@ def charged(document: Object) -> BudgetUse:
         (claim_for(request("gpu.nvidia.com", IS_L4)), 23034, 100),
         (claim_for(request("gpu-manager", IS_L4, allocationMode="All")), 46068, 200),
         (claim_for(request("gpu-manager", f"{ATTRIBUTES}.uuid == '{gpu_uuid(5).lower()}'")), 23034, 100),
-        (claim_for(request("gpu-manager", f"{ATTRIBUTES}.uuid in ['{gpu_uuid(5).lower()}', 'gpu-future']")), 81559, 100),
+        (claim_for(request("gpu-manager", f"{ATTRIBUTES}.uuid in {[gpu_uuid(0).lower(), gpu_uuid(5).lower()]}")), 81559, 100),
         (claim_for(request("gpu-manager", f"{IS_L4} && {ATTRIBUTES}.uuid != 'gpu-1'")), 23034, 100),
         (claim_for(request("mig-manager")), 40192, 42),
         (claim_for(request("mig-manager", f"{ATTRIBUTES}.profile == '1g.10gb'")), 9856, 14),
@@ -55,3 +55,24 @@ def test_selector_that_cannot_be_evaluated_gives_an_upper_bound() -> None:
     found = charged(claim_for(request("gpu-manager", "ip('10.0.0.1').family() == 4")))
 
     assert (found.taken.memory_bytes >> 20, found.note) == (81559, Mentions("default/waiting", "upper bound"))
+
+
+@pytest.mark.parametrize(
+    ("selector", "fields", "mib"),
+    [
+        (f"{ATTRIBUTES}.uuid.endsWith('5')", {}, 81559),
+        (f"{ATTRIBUTES}.uuid != '{gpu_uuid(0).lower()}'", {}, 81559),
+        (f"{ATTRIBUTES}.uuid in ['{gpu_uuid(5).lower()}', 'gpu-future']", {}, 81559),
+        (f"['{gpu_uuid(5).lower()}'].exists(word, {ATTRIBUTES}.uuid.lowerAscii() == word)", {}, 81559),
+        ("device.attributes['resource.kubernetes.io'].pciBusID.startsWith('0000:9')", {}, 81559),
+        (f"{IS_L4} && {ATTRIBUTES}.uuid.endsWith('5')", {"allocationMode": "All"}, 46068),
+    ],
+)
+def test_selector_on_a_uuid_that_does_not_narrow_the_charge_gives_an_upper_bound(selector: str, fields: Object, mib: int) -> None:
+    found = charged(claim_for(request("gpu-manager", selector, **fields)))
+
+    assert found.taken.memory_bytes >> 20 == mib
+    assert found.note == (
+        "The charge for claim default/waiting is an upper bound, because a selector on a UUID or PCI address narrows it only "
+        "with `==` or `in` and known values."
+    )

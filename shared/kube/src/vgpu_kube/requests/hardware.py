@@ -113,10 +113,15 @@ class Hardware:
         """The devices that remain if the selectors require known UUIDs or PCI addresses. Otherwise all."""
         found = self.devices
         for domain, name, values in (one for selector in selectors for one in syntax.required_values(matching.tree_of(selector))):
-            known = self.own.get(name if domain == driver.NAME else f"{domain}/{name}", {})
+            known = self._own_values(domain, name)
             if all(value in known for value in values):
                 found &= frozenset().union(*(known[str(value)] for value in values))
         return found
+
+    def ignores_part_of(self, selectors: Iterable[str]) -> bool:
+        """Whether the selectors have a condition on a UUID or PCI address that `pinned` does not apply."""
+        conditions = (one for selector in selectors for one in syntax.conditions(matching.tree_of(selector)))
+        return any(_names_own_attribute(one) and not self._pins(one) for one in conditions)
 
     def note(self, _key: object, before: SliceDevices | None, now: SliceDevices | None) -> None:
         """Takes up a change of a slice. None stands for a slice that is not there."""
@@ -132,6 +137,13 @@ class Hardware:
                 del self._slices[before.node]
                 self._past[frozenset(self._nodes.pop(before.node).values())] = before.node
 
+    def _pins(self, condition: syntax.Expr) -> bool:
+        required = syntax.required_values(condition)
+        return any(all(value in self._own_values(domain, name) for value in values) for domain, name, values in required)
+
+    def _own_values(self, domain: str, name: str) -> Mapping[str, frozenset[DeviceModel]]:
+        return self.own.get(name if domain == driver.NAME else f"{domain}/{name}", {})
+
     def _sum_up(self) -> None:
         """Thousands of slices may come at once, so this is done when somebody asks."""
         if self._has_changed:
@@ -143,9 +155,13 @@ class Hardware:
 @lru_cache(maxsize=1024)
 def _tests_presence(selector: str) -> bool:
     """Whether the selector may be like `has(….uuid)`, which is false for what is known here, and true for each GPU."""
-    nodes = list(matching.tree_of(selector).walk())
-    names_one = any(one.form == "constant" and one.value in _SHORT_NAMES for one in nodes)
-    return names_one and any(one.form == "loop" or one.calls("has", "@in", "_?._", "_[?_]") for one in nodes)
+    tree = matching.tree_of(selector)
+    may_test = any(one.form == "loop" or one.calls("has", "@in", "_?._", "_[?_]") for one in tree.walk())
+    return may_test and _names_own_attribute(tree)
+
+
+def _names_own_attribute(tree: syntax.Expr) -> bool:
+    return any(one.form == "constant" and one.value in _SHORT_NAMES for one in tree.walk())
 
 
 @lru_cache(maxsize=_MOST_KEPT)  # so that equal GPUs share one set

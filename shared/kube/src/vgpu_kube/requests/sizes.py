@@ -24,6 +24,14 @@ def largest(kind: Kind, selectors: tuple[str, ...], hardware: Hardware) -> tuple
     return found if found[1] or kind is not Kind.MIG else _largest((), Kind.WHOLE, nodes, hardware.devices)
 
 
+def may_overestimate(asked: Asked, selectors: tuple[str, ...], hardware: Hardware) -> bool:
+    """Whether `largest` may count a device that a selector on a UUID or PCI address excludes, and that changes the charge."""
+    if not hardware.ignores_part_of(selectors):
+        return False
+    candidates = (one for one in hardware.pinned(selectors) if asked.kind in (one.kind, Kind.UNKNOWN))
+    return asked.count == 0 or len({size_of(one) for one in candidates if one.may_match(selectors)}) > 1
+
+
 def has_fixed_size(asked: Asked) -> bool:
     """Whether the request takes the same of whichever GPU it gets."""
     return asked.kind is Kind.SHARE and asked.count > 0 and asked.memory is not None and asked.cores is not None

@@ -90,6 +90,10 @@ class _Known:
             self.doubt = "incomplete, because no GPU sizes are visible"
         elif not self._classes.is_complete and asked.device_class not in self._classes.selectors:
             self.doubt = "an upper bound, because you lack permission to list DeviceClasses"
+        elif sizes.may_overestimate(asked, selectors, self._hardware):
+            self.doubt = (
+                "an upper bound, because a selector on a UUID or PCI address narrows it only with `==` or `in` and known values"
+            )
         for result in (matching.evaluate(selectors, one.known) for one in devices):
             if isinstance(result, matching.Unknown):
                 self.doubt = f"an upper bound, because a selector cannot be evaluated: {result.reason}"
