@@ -70,6 +70,8 @@ def vgpu(node: VgpuCluster, way: Way) -> VgpuCluster:
 @pytest.mark.timeout(300)
 def test_pods_of_every_shape_run_with_their_limits(namespace: Namespace, way: Way) -> None:
     vgpu = namespace.vgpu
+    resizable = sum("resizable" in device["attributes"] for device in vgpu.devices())
+    assert resizable == (0 if way.reason == "nri_disabled" else 8)
     with running_shapes(namespace, registers=way.registers) as names:
         shown = seen(namespace, names, registers=way.registers)
 

@@ -272,7 +272,7 @@ def opened(vgpu: VgpuCluster) -> Iterator[Namespace]:
     yield namespace
     namespace.clear()
     # Where kubelet was killed, it has wiped the slices at its start.
-    wait_until(lambda: vgpu.devices() == devices, "the node's devices are published as they were")
+    vgpu.wait_devices(devices)
 
 
 def slices_in(limits: Object) -> dict[int, Slice]:

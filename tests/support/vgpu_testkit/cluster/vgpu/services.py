@@ -13,19 +13,23 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from difflib import unified_diff
 from pathlib import Path
+
+import yaml
 
 from vgpu_dra.events.documents import COMPONENT
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.gpu_host import simulated_node
 from vgpu_simulator.node.daemons import Daemon, Stack, StackPaths, make_stack
-from vgpu_simulator.polling import wait_until
+from vgpu_simulator.polling import NotSettled, wait_until
 from vgpu_testkit.cluster.vgpu import account
 from vgpu_testkit.containerd import vgpu_node
 
 SLICES = f"{account.RESOURCES}/resourceslices"
 
+_NO_LIBRARY = f"{vgpu_node.DRIVER}/limits-not-kept"
 _READY_S = 60.0
 _POLL_S = 0.1
 
@@ -46,7 +50,29 @@ class VgpuCluster:
         for daemon in self.stack.daemons:
             asyncio.run(daemon.ready(timeout_s=_READY_S))
         wait_until(self._is_synchronized, "nri-plugin's session is known to dra-plugin")
-        wait_until(lambda: self._vgpus() == 8, "the node's eight vGPUs are published")
+        self.wait_published()
+        wait_until(lambda: self._vgpus() == 8, "the node's eight vGPUs are published, and can enforce limits")
+
+    def wait_published(self) -> None:
+        """Returns when the ResourceSlices are those of the running dra-plugin. It is ready before it replaces its predecessor's.
+
+        Raises:
+            NotSettled: they are not within a minute.
+        """
+        wait_until(self._has_published, "dra-plugin has published its devices")
+
+    def wait_devices(self, expected: list[Object]) -> None:
+        """Returns when exactly these devices are published.
+
+        Raises:
+            NotSettled: they are not within a minute; with the difference.
+        """
+        try:
+            wait_until(lambda: self.devices() == expected, "the node's devices are published as they were")
+        except NotSettled as failure:
+            before, now = (yaml.safe_dump(some).splitlines() for some in (expected, self.devices()))
+            failure.add_note("\n".join(unified_diff(before, now, "expected", "published", lineterm="")))
+            raise
 
     def wait_nri_away(self) -> None:
         """Returns when dra-plugin has not heard of nri-plugin for so long that new claims may be prepared without it.
@@ -127,9 +153,17 @@ class VgpuCluster:
         dra.kill()
         dra.start()
         asyncio.run(dra.ready(timeout_s=_READY_S))
+        self.wait_published()
+
+    def _has_published(self) -> bool:
+        with suppress(OSError):
+            return bool(asyncio.run(self.stack.dra.metrics()).get("vgpu_dra_published_devices"))
+        return False
 
     def _vgpus(self) -> int:
-        return sum(device["name"].startswith("vgpu-") for device in self.devices())
+        """Shares are tainted until dra-plugin has noticed a library that was installed after its start."""
+        shares = [one for one in self.devices() if one["name"].startswith("vgpu-")]
+        return sum(all(taint["key"] != _NO_LIBRARY for taint in one.get("taints", [])) for one in shares)
 
     def _is_synchronized(self) -> bool:
         with suppress(OSError):
