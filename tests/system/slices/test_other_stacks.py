@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 from typing import Any
 
+import pytest
 from grpclib.const import Status
 
 from vgpu_simulator.kubelet.pod_resources import KubeletPod
@@ -97,6 +98,25 @@ async def test_a_gpu_stays_with_its_pod_also_while_kubelet_has_no_time_to_tell(b
     bench.kubelet.pod_resources.fails_with = Status.RESOURCE_EXHAUSTED
 
     assert "uses it as nvidia.com/gpu" in await refusal(bench, EARLIER)
+
+
+@pytest.mark.parametrize("unavailable", ["kubelet", "API server"])
+async def test_a_gpu_that_a_pod_holds_is_tainted_after_a_failed_check_at_startup(
+    bench: DraBench, server: ApiServer, unavailable: str
+) -> None:
+    assert bench.kubelet is not None
+    kubelet, devices = bench.kubelet.pod_resources, {"nvidia.com/gpu": (GPU5,)}
+    kubelet.note(KubeletPod(namespace="a", name="a", containers={"train": ()}, plugin_devices=devices))
+    server.nodes.capacity["nvidia.com/gpu"] = "0"
+    if unavailable == "kubelet":
+        kubelet.fails_with = Status.UNAVAILABLE
+    else:
+        server.fail_next("get", 503, times=2)
+    await start(bench, server)
+
+    kubelet.fails_with = Status.OK
+
+    await server.until(lambda: tainted(server) == dict.fromkeys(("vgpu-5", "gpu-5"), "nvidia.com_gpu:NoSchedule"))
 
 
 async def test_another_dra_driver_has_its_gpus_to_itself_until_it_leaves(idle_bench: DraBench, server: ApiServer) -> None:

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from functools import partial
 
+from vgpu_daemon import backoff
 from vgpu_daemon.faults import Faults
 from vgpu_dra.claims.api import ApiClaims, ApiPods
 from vgpu_dra.events.api import ApiEvents
@@ -57,6 +58,8 @@ class ControlPlane:
         self._publisher = SlicePublisher(self._slices, offer.devices, metrics, node=node)
         self._looking = asyncio.Lock()
         self._looked_at_s = float("-inf")
+        self._knows_plugin_devices = False
+        self._has_looked = asyncio.Event()
         self.claims = ApiClaims(self._api)
         self.pods = ApiPods(self._api)
         self.recorder = EventRecorder(ApiEvents(self._api), metrics, node=node)
@@ -96,7 +99,7 @@ class ControlPlane:
         """Publishes ResourceSlices and writes Events until cancelled, then closes the connection."""
         try:
             async with asyncio.TaskGroup() as running:
-                running.create_task(self._publisher.serve(), name="slices")
+                running.create_task(self._publish(), name="slices")
                 running.create_task(self.recorder.serve(), name="events")
                 running.create_task(self._await_end_of_other_stacks(), name="other stacks")
                 running.create_task(self._tell_faults(), name="faults")
@@ -105,6 +108,11 @@ class ControlPlane:
                     running.create_task(self._pool.serve(self._labels, on_change=self.offer_changed), name="node pool")
         finally:
             await self._api.close()
+
+    async def _publish(self) -> None:
+        """Waits for the first check of device plugins, so that a GPU which a pod still holds is published with its taint."""
+        await self._has_looked.wait()
+        await self._publisher.serve()
 
     async def _tell_faults(self) -> None:
         told: Faults[Reason] = Faults()
@@ -127,8 +135,13 @@ class ControlPlane:
                 self.offer_changed()
 
     async def _await_end_of_other_stacks(self) -> None:
-        """Without another stack this asks only once. The publisher notices one that comes, within ten minutes."""
+        """Without another stack this stops at the first complete answer. The publisher notices a new one within ten minutes."""
         await self._look_at_node()
+        self._has_looked.set()
+        delays_s = backoff.delays_s(longest_s=_STACKS_S)
+        while not self._knows_plugin_devices:
+            await asyncio.sleep(next(delays_s))
+            await self._look_at_node()
         while True:
             await asyncio.sleep(_STACKS_S)
             if self._offer.fault is not None:
@@ -152,6 +165,7 @@ class ControlPlane:
                     devices = await self._plugin_devices() if node.had_device_plugin else {}
                     if devices is not None:  # else the pods that had a GPU before may still have it
                         self._offer.note_plugin_devices(devices)
+                        self._knows_plugin_devices = True
                     self._offer.look_for_stacks(node)
             if self._offer.fault != before:
                 self.offer_changed()
