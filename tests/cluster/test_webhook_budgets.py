@@ -11,6 +11,8 @@ import pytest
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import kubectl
+from vgpu_simulator.polling import wait_until
+from vgpu_testkit.cluster.retries import WEBHOOK_TIMEOUT, create_retrying
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, claim_spec, pod, request
@@ -41,30 +43,46 @@ def team(cluster: Cluster) -> Iterator[Cluster]:
     cluster.api.wait_for(f"{_SPACE}/serviceaccounts/default", lambda _: True)
     yield cluster
     kubectl(cluster, "delete", "namespace", _TEAM)
+    wait_until(lambda: not _budget_leases(cluster), "the garbage collector has deleted the namespace's Lease")
+
+
+def _budget_leases(cluster: Cluster) -> list[Object]:
+    return [one for one in cluster.api.get(_LEASES)["items"] if one["metadata"]["name"].startswith("gpu-budget-")]
 
 
 def _claim(name: str, memory: str, cores: str = "10") -> Object:
     return {"metadata": {"name": name}, "spec": claim_spec(request("gpu", memory=memory, cores=cores))}
 
 
-def _create_all(cluster: Cluster, claims: list[Object]) -> list[str]:
-    """The names of those that are created, if all are asked for at once."""
+def _create_all(cluster: Cluster, names: list[str], timed_out: set[str]) -> list[str]:
+    """Requests claims of 10Gi concurrently, and returns the names of those admitted. Notes and retries reviews that time out."""
 
-    def create(claim: Object) -> str:
+    def create(name: str) -> str:
         try:
-            return str(cluster.api.create(_CLAIMS, claim)["metadata"]["name"])
+            try:
+                cluster.api.create(_CLAIMS, _claim(name, "10Gi"))
+            except ApiError as error:
+                if WEBHOOK_TIMEOUT not in str(error):
+                    raise
+                timed_out.add(name)
+                create_retrying(cluster.api, _CLAIMS, _claim(name, "10Gi"))
         except ApiError as error:
             if "is limited to 100 GiB of GPU memory" in str(error):
                 return ""
             raise
+        return name
 
-    with ThreadPoolExecutor(len(claims)) as threads:
-        return [name for name in threads.map(create, claims) if name]
+    with ThreadPoolExecutor(len(names)) as threads:
+        return [name for name in threads.map(create, names) if name]
 
 
 def test_of_fifty_claims_at_once_as_many_are_created_as_fit_and_again_when_they_are_gone(team: Cluster) -> None:
+    # A review that timed out can leave a reservation for its name. Only a claim of that name can use it.
+    timed_out: set[str] = set()
     for turn in range(3):
-        created = _create_all(team, [_claim(f"c{turn}-{number}", "10Gi") for number in range(50)])
+        names = [*timed_out, *(f"c{turn}-{number}" for number in range(50 - len(timed_out)))]
+
+        created = _create_all(team, names, timed_out)
 
         assert len(created) == 10
         for name in created:

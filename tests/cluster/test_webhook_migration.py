@@ -19,13 +19,12 @@ from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.polling import wait_until
+from vgpu_testkit.cluster.retries import create_retrying
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.webhook import two_webhooks
 
 _ROOT = Path(__file__).parents[2]
 _MUTATING = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/vgpu-manager"
-# The API server reads quotas from a cache, which can lack their first status or the webhook's latest update.
-_TRANSIENT = ("failed calling webhook", "status unknown for quota", "Operation cannot be fulfilled on resourcequotas")
 
 
 def _documented_overlay(cluster: Cluster, folder: Path) -> dict[str, Object]:
@@ -73,25 +72,9 @@ def _pod(name: str, **resources: int) -> Object:
     return {"metadata": {"name": name}, "spec": {"containers": [container], "schedulingGates": [{"name": "test"}]}}
 
 
-def _created(cluster: Cluster, path: str, document: Object) -> Object:
-    """The created pod. Retries like a controller after a transient error."""
-    pod: Object = {}
-
-    def attempt() -> bool:
-        try:
-            pod.update(cluster.api.create(path, document))
-        except ApiError as error:
-            if not any(one in str(error) for one in _TRANSIENT):
-                raise
-        return bool(pod)
-
-    wait_until(attempt, "the webhook decides")
-    return pod
-
-
 def _is_admitted(cluster: Cluster, path: str, document: Object) -> bool:
     try:
-        return bool(_created(cluster, path, document))
+        return bool(create_retrying(cluster.api, path, document))
     except ApiError as error:
         if "exceeded quota: gpus" in str(error):
             return False
@@ -147,9 +130,11 @@ def test_quota_limits_concurrent_pods_and_shows_their_usage(cluster: Cluster, te
 
 def test_renamed_count_is_converted_without_any_default_name(cluster: Cluster, team: str) -> None:
     pods, document = f"/api/v1/namespaces/{team}/pods", _pod("two", vgpu=2)
-    wait_until(lambda: "resourceClaims" in _created(cluster, f"{pods}?dryRun=All", document)["spec"], "the new names match")
+    wait_until(
+        lambda: "resourceClaims" in create_retrying(cluster.api, f"{pods}?dryRun=All", document)["spec"], "the new names match"
+    )
 
-    (claim,) = _created(cluster, pods, document)["spec"]["resourceClaims"]
+    (claim,) = create_retrying(cluster.api, pods, document)["spec"]["resourceClaims"]
 
     template = cluster.api.get(f"{RESOURCES}/namespaces/{team}/resourceclaimtemplates/{claim['resourceClaimTemplateName']}")
     request = template["spec"]["spec"]["devices"]["requests"][0]["exactly"]
@@ -160,7 +145,7 @@ def test_default_of_a_limit_range_results_in_one_claim(cluster: Cluster, team: s
     limits = [{"type": "Container", "default": {"nvidia.com/gpumem": 2000}}]
     cluster.api.create(f"/api/v1/namespaces/{team}/limitranges", {"metadata": {"name": "gpus"}, "spec": {"limits": limits}})
 
-    spec = _created(cluster, f"/api/v1/namespaces/{team}/pods?dryRun=All", _pod("plain"))["spec"]
+    spec = create_retrying(cluster.api, f"/api/v1/namespaces/{team}/pods?dryRun=All", _pod("plain"))["spec"]
 
     assert spec["containers"][0]["resources"] == {"claims": [{"name": "main"}]}
 

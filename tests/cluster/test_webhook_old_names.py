@@ -15,6 +15,7 @@ from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
+from vgpu_testkit.cluster.retries import create_retrying
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, STAY, TEMPLATES, Namespace, claim_spec
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.cluster.vgpu.webhook import webhook
@@ -135,7 +136,7 @@ def test_a_pod_that_is_refused_later_leaves_no_claim(namespace: Namespace) -> No
     api = namespace.vgpu.cluster.api
 
     with pytest.raises(ApiError, match="Unsupported value"):
-        api.create(PODS, pod(asking(vgpu_number=1), restartPolicy="Sometimes"))
+        namespace.create(pod(asking(vgpu_number=1), restartPolicy="Sometimes"))
 
     assert api.get(CLAIMS)["items"] == []
 
@@ -143,7 +144,7 @@ def test_a_pod_that_is_refused_later_leaves_no_claim(namespace: Namespace) -> No
 def test_a_dry_run_leaves_nothing(namespace: Namespace) -> None:
     api = namespace.vgpu.cluster.api
 
-    made = api.create(f"{PODS}?dryRun=All", pod(asking(vgpu_number=1, vgpu_cores=17)))
+    made = create_retrying(api, f"{PODS}?dryRun=All", pod(asking(vgpu_number=1, vgpu_cores=17)))
 
     assert made["spec"]["resourceClaims"][0]["name"] == "main"
     assert api.get(TEMPLATES)["items"] == []

@@ -20,6 +20,7 @@ from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.containerd.cri import Cri
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS, container_ids, delete_pods
+from vgpu_testkit.cluster.retries import create_retrying
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.containerd import vgpu_node
@@ -114,7 +115,7 @@ class Namespace:
 
     def create(self, document: Object) -> str:
         """Creates a pod; its name."""
-        name: str = self.vgpu.cluster.api.create(PODS, document)["metadata"]["name"]
+        name: str = create_retrying(self.vgpu.cluster.api, PODS, document)["metadata"]["name"]
         return name
 
     def run(self, document: Object) -> str:
@@ -170,7 +171,7 @@ class Namespace:
         """Creates what a manifest of claims, templates and pods has, unchanged."""
         collections = {"Pod": PODS, "ResourceClaim": CLAIMS, "ResourceClaimTemplate": TEMPLATES}
         for document in yaml.safe_load_all(manifest.read_text()):
-            self.vgpu.cluster.api.create(collections[document["kind"]], document)
+            create_retrying(self.vgpu.cluster.api, collections[document["kind"]], document)
 
     def inside(self, name: str, *command: str, container: str = "main") -> str:
         """What a program that succeeds prints in a running container of the pod, asked of the runtime as kubelet asks.
