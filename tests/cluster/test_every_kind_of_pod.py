@@ -88,6 +88,7 @@ def everyone(vgpu: VgpuCluster, tmp_path_factory: pytest.TempPathFactory) -> Ite
             namespace.wait_running(*(name for pods in _HELD for name in pods.split()))
             _create(namespace, _others(namespace))
             wait_until(lambda: namespace.pod("ended")["status"]["phase"] == "Succeeded", "a pod has ended")
+            wait_until(lambda: not any(one[0].startswith("ended-") for one in _allocated(namespace)), "its claim is deallocated")
             _use_memory(namespace)
             yield namespace
 

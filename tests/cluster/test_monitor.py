@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from vgpu_simulator.cluster.vgpu.rollout import NAMESPACE, kubectl
-from vgpu_testkit.cluster.vgpu.monitor import usage_with
+from vgpu_simulator.polling import wait_until
+from vgpu_testkit.cluster.vgpu.monitor import usage, usage_with
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, pod, request
 
 GIB = 1 << 30
@@ -21,11 +22,10 @@ def test_a_container_with_a_share_is_shown_with_what_it_uses(namespace: Namespac
     (pid,) = namespace.processes(name)
     number = int(allocated["device"].removeprefix("vgpu-"))
 
-    def compute(state: dict[str, Any]) -> None:
-        state["gpus"][number] |= {"used_mib": 4096, "gpu_percent": 25}
-        state["gpus"][number]["processes"] = [{"pid": pid, "used_mib": 3072, "sm_percent": 20}]
-
-    node.update_nvml(compute)
+    # One poll reads the totals before the processes, so it could see only half of a single update.
+    node.update_nvml(lambda state: state["gpus"][number].update(used_mib=4096, gpu_percent=25))
+    wait_until(lambda: usage(cluster).gpus[number].memory_used_bytes == 4 * GIB, "the monitor has read the GPU's totals")
+    node.update_nvml(lambda state: state["gpus"][number].update(processes=[{"pid": pid, "used_mib": 3072, "sm_percent": 20}]))
 
     found = usage_with(cluster, name, processes=1)
 

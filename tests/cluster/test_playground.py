@@ -119,6 +119,7 @@ def test_selftest_leaves_nothing_when_it_is_killed_interrupted_or_blocked() -> N
     """The other cases run while the Job of the killed client expires."""
     assert _interrupt_selftest("killed", signal.SIGKILL, "--timeout 10s") == -9
     _type("kubectl create namespace full && kubectl create quota no-pods -n full --hard=pods=0")
+    _type("kubectl wait -n full quota/no-pods --for=jsonpath={.status.hard.pods}=0")
     with ThreadPoolExecutor() as threads:
         no_room = threads.submit(_type, "kubectl vgpu selftest node-a --memory 900Gi", expected=1)
         no_quota = threads.submit(_type, "kubectl vgpu selftest -n full", expected=1)

@@ -20,6 +20,7 @@ from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import wait_until
 from vgpu_state import ids
+from vgpu_testkit.cluster.slice_cleanup import cancel_slice_cleanup
 from vgpu_testkit.cluster.vgpu import account
 from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.services import SLICES, VgpuCluster
@@ -96,6 +97,7 @@ class Token:
 @pytest.fixture(scope="module")
 def token(running_cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Token:
     """As a pod on the cluster's node has it."""
+    cancel_slice_cleanup(running_cluster)
     account.install(running_cluster)
     folder = tmp_path_factory.mktemp("token")
     found = Token(account.kubeconfig(running_cluster, folder, account.token_of_pod(running_cluster)))
@@ -241,9 +243,10 @@ def test_token_of_no_pod_writes_nothing(cluster: Cluster, tmp_path: Path, path: 
 @pytest.mark.usefixtures("token")
 def test_api_server_finds_no_fault_in_the_policies(cluster: Cluster) -> None:
     names = ("slices", "events", "requests")
-    checked = [cluster.api.wait_for(f"{_POLICIES}/vgpu-manager-{of}", lambda one: "status" in one) for of in names]
+    paths = [f"{_POLICIES}/vgpu-manager-{of}" for of in names]
+    checked = [cluster.api.wait_for(path, lambda one: "typeChecking" in one.get("status", {})) for path in paths]
 
-    assert [one["status"].get("typeChecking", {}) for one in checked] == [{}, {}, {}]
+    assert [one["status"]["typeChecking"] for one in checked] == [{}, {}, {}]
 
 
 @pytest.mark.timeout(300)

@@ -121,7 +121,7 @@ def _set_failure_policy(cluster: Cluster, policy: str) -> None:
 def _keepers(cluster: Cluster) -> list[int]:
     """The first process of each replica's container."""
     state = cluster.root / "c/state/io.containerd.runtime.v2.task/k8s.io"
-    statuses = [status for pod in cluster.api.get(_REPLICAS)["items"] for status in pod["status"]["containerStatuses"]]
+    statuses = [status for pod in _replicas(cluster) for status in pod["status"]["containerStatuses"]]
     names = [status["containerID"].removeprefix("containerd://") for status in statuses]
     return [int((state / name / "init.pid").read_text()) for name in names]
 
@@ -171,10 +171,14 @@ def _paths(cluster: Cluster) -> dict[str, str]:
     return {one["name"]: one["clientConfig"]["service"].get("path", "") for one in entries}
 
 
+def _replicas(cluster: Cluster) -> list[Object]:
+    """The webhook's pods. A terminating one is still listed after its process has exited."""
+    return [pod for pod in cluster.api.get(_REPLICAS)["items"] if "deletionTimestamp" not in pod["metadata"]]
+
+
 def _ends(cluster: Cluster) -> set[str]:
     """When the certificates end that the replicas show."""
-    pods = [pod["metadata"] for pod in cluster.api.get(_REPLICAS)["items"]]
-    names = [pod["name"] for pod in pods if "deletionTimestamp" not in pod]  # others may have ended already
+    names = [pod["metadata"]["name"] for pod in _replicas(cluster)]
     pages = [cluster.api.call("GET", f"{_OURS}/pods/{name}:9406/proxy/metrics") for name in names]
     return {line for page in pages for line in page.splitlines() if line.startswith("vgpu_webhook_certificate_end_seconds")}
 
@@ -208,7 +212,7 @@ def test_api_server_always_gets_an_answer_while_the_webhook_is_replaced(
 
 def test_only_the_api_server_gets_an_answer(installed: Cluster) -> None:
     """Every pod can reach the webhook. If it answered them, they could use up the budgets of others."""
-    (address, *_) = [pod["status"]["podIP"] for pod in installed.api.get(_REPLICAS)["items"]]
+    (address, *_) = [pod["status"]["podIP"] for pod in _replicas(installed)]
     claim = {"metadata": {"name": "forged"}, "spec": claim_spec(request("gpu", memory="8Gi", cores="30"))}
     asked = {"uid": "7", "resource": {"resource": "resourceclaims"}, "operation": "CREATE", "namespace": "shop", "object": claim}
 

@@ -93,15 +93,17 @@ class Burst:
         if status["phase"] == "Succeeded" or (status["phase"] == "Running" and all("running" in state for state in states)):
             return "running"
         # What keeps trying is waited for; a pod has failed for good where it is not restarted.
-        return "failed" if status["phase"] == "Failed" and _is_told(self._namespace.story(name)) else "stuck"
+        return "failed" if status["phase"] == "Failed" and _is_told(status, self._namespace.story(name)[1:]) else "stuck"
 
     def _story(self, name: str, kind: Kind) -> str:
         return "" if kind == "running" else "\n".join(self._namespace.story(name))
 
 
-def _is_told(story: list[str]) -> bool:
-    """Whether an event, or the program itself, says why the pod failed."""
-    return any(" Failed: " in line for line in story) or "device-client: " in story[-1]
+def _is_told(status: Object, events_and_log: list[str]) -> bool:
+    """Whether the pod's status, an Event or the program itself says why the pod failed."""
+    terminated = (one["state"].get("terminated", {}) for one in status.get("containerStatuses", ()))
+    has_message = any(one.get("message") for one in (status, *terminated))
+    return has_message or any(" Failed: " in line for line in events_and_log) or "device-client: " in events_and_log[-1]
 
 
 def _request(share: Slice) -> Object:
