@@ -59,7 +59,6 @@ class ControlPlane:
         self._looking = asyncio.Lock()
         self._looked_at_s = float("-inf")
         self._knows_plugin_devices = False
-        self._has_looked = asyncio.Event()
         self.claims = ApiClaims(self._api)
         self.pods = ApiPods(self._api)
         self.recorder = EventRecorder(ApiEvents(self._api), metrics, node=node)
@@ -99,20 +98,17 @@ class ControlPlane:
         """Publishes ResourceSlices and writes Events until cancelled, then closes the connection."""
         try:
             async with asyncio.TaskGroup() as running:
-                running.create_task(self._publish(), name="slices")
                 running.create_task(self.recorder.serve(), name="events")
-                running.create_task(self._await_end_of_other_stacks(), name="other stacks")
                 running.create_task(self._tell_faults(), name="faults")
                 running.create_task(self._follow_claims(), name="claims in use")
                 if self._pool is not None:
                     running.create_task(self._pool.serve(self._labels, on_change=self.offer_changed), name="node pool")
+                # Before the publisher starts, so that a GPU which a pod holds through a device plugin is tainted at once.
+                await self._look_at_node()
+                running.create_task(self._publisher.serve(), name="slices")
+                running.create_task(self._await_end_of_other_stacks(), name="other stacks")
         finally:
             await self._api.close()
-
-    async def _publish(self) -> None:
-        """Waits for the first check of device plugins, so that a GPU which a pod still holds is published with its taint."""
-        await self._has_looked.wait()
-        await self._publisher.serve()
 
     async def _tell_faults(self) -> None:
         told: Faults[Reason] = Faults()
@@ -136,8 +132,6 @@ class ControlPlane:
 
     async def _await_end_of_other_stacks(self) -> None:
         """Without another stack this stops at the first complete answer. The publisher notices a new one within ten minutes."""
-        await self._look_at_node()
-        self._has_looked.set()
         delays_s = backoff.delays_s(longest_s=_STACKS_S)
         while not self._knows_plugin_devices:
             await asyncio.sleep(next(delays_s))
