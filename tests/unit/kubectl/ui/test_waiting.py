@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from vgpu_kubectl.ui.waiting import explain_pending, note_claims
+import pytest
+
+from vgpu_kubectl.cluster import read_cluster
+from vgpu_kubectl.ui.waiting import explain_pending, explain_waiting, note_claims, note_unserved
 from vgpu_kubectl.why.requests import OURS
 from vgpu_testkit.dra.values import h100
 from vgpu_testkit.kubectl.documents import (
@@ -53,14 +56,26 @@ def shown(*pods: Object, events: tuple[Object, ...] = ()) -> dict[str, list[str]
     return {one["pod"]: one["reasons"] for one in explain_pending(pods, events, noted, OURS, lambda: cluster)}
 
 
-def test_the_oldest_pod_comes_first() -> None:
+def shown_by_deprecated(*pods: Object, events: tuple[Object, ...] = ()) -> dict[str, list[str]]:
+    unserved: dict[tuple[str, str], Object] = {}
+    claims = note_unserved(CLAIMS, unserved)
+    cluster = read_cluster([slice_of("node-a", share_device(0))], claims, [classic_node("node-b", 2)])
+    return {one["pod"]: one["reasons"] for one in explain_waiting(pods, events, unserved, cluster, OURS)}
+
+
+BOTH = pytest.mark.parametrize("shown", [shown, shown_by_deprecated])
+
+
+@BOTH
+def test_the_oldest_pod_comes_first(shown) -> None:
     young = pending("a", claim="waiting", created="2026-12-22T11:00:00Z")
     old = pending("b", claim="waiting", created="2026-12-22T10:00:00Z")
 
     assert list(shown(young, old)) == ["default/b", "default/a"]
 
 
-def test_a_pod_waits_for_a_claim_or_for_a_resource() -> None:
+@BOTH
+def test_a_pod_waits_for_a_claim_or_for_a_resource(shown) -> None:
     found = shown(pending("claims", claim="waiting"), classic_pod("classic", 8))
 
     assert {pod: reasons[0].partition(",")[0] for pod, reasons in found.items()} == {
@@ -69,11 +84,13 @@ def test_a_pod_waits_for_a_claim_or_for_a_resource() -> None:
     }
 
 
-def test_a_pod_that_asks_for_no_gpu_is_not_shown() -> None:
+@BOTH
+def test_a_pod_that_asks_for_no_gpu_is_not_shown(shown) -> None:
     assert shown(pending("other"), events=(warning("other", "no such image"),)) == {}
 
 
-def test_a_pod_that_has_its_gpu_is_shown_only_if_something_keeps_it_from_starting() -> None:
+@BOTH
+def test_a_pod_that_has_its_gpu_is_shown_only_if_something_keeps_it_from_starting(shown) -> None:
     starting = pending("starting", claim="small", node="node-a")
 
     assert shown(starting) == {}
