@@ -107,7 +107,7 @@ def compose(config: Config) -> Parts:
     batches = Batches(index=index, processes=processes, dra=client)
     service = RegistryService(processes=processes, batches=batches, metrics=metrics, clock=time.monotonic)
     server = GrpcServer([service], name="registry", limits=_LIMITS)
-    sockets = RegistrationSockets(server, config.handover_socket)
+    sockets = RegistrationSockets(server, config.handover_socket, tenants=index.tenants)
     metrics.indexed.set_function(lambda: len(index.partition_by_id))
     endpoint = Endpoint(
         live=lambda: None,

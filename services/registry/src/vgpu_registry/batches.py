@@ -40,6 +40,7 @@ class Call:
     peer_pid: int
     since_s: float
     op_id: str
+    tenant: str = ""
     reason: str = "not validated yet"
     attempts: int = 0
     container: ContainerName | None = None
@@ -90,6 +91,11 @@ class _Lane:
     container_id: RuntimeId
     members: list[_Member] = field(default_factory=list)
     joined: asyncio.Event = field(default_factory=asyncio.Event)
+
+    @property
+    def tenants(self) -> set[str]:
+        """The tenants of the calls' sockets, and the callers' pod: a call on the shared socket has no other hint."""
+        return {tenant for member in self.members for tenant in (member.call.tenant, member.caller.pod_uid)}
 
     def asking(self, question: Question) -> list[_Member]:
         return [member for member in self.members if member.question == question]
@@ -182,7 +188,7 @@ class Batches:
                 member.fail(exc)
 
     async def _judge(self, lane: _Lane) -> None:
-        holding = await self._index.find(lane.container_id)
+        holding = await self._index.find(lane.container_id, tenants=lane.tenants)
         if holding is None or holding.awaits_start:
             holding = await self._bind(lane) or holding
         async with self.exclusive(lane.container_id):

@@ -18,6 +18,7 @@ from vgpu_daemon.grpc.client import REDIAL_PAUSE_S
 from vgpu_daemon.grpc.doors import Door
 from vgpu_daemon.grpc.server import GrpcServer
 from vgpu_daemon.handover import Complete, Opened, Withdrawn
+from vgpu_registry.containers.tenants import Tenants, tenant_of
 
 _log = structlog.get_logger()
 
@@ -25,10 +26,11 @@ _LAST_CLIENTS_S = 1.0  # for the clients that wait on a socket which has been re
 
 
 class RegistrationSockets:
-    """The sockets on which `server` listens now. `path` is where dra-plugin hands them over."""
+    """The sockets on which `server` listens now. `path` is where dra-plugin hands them over. `tenants` learns of each."""
 
-    def __init__(self, server: GrpcServer, path: Path) -> None:
+    def __init__(self, server: GrpcServer, path: Path, *, tenants: Tenants | None = None) -> None:
         self._server = server
+        self._tenants = tenants or Tenants()
         self._path = os.fspath(path)
         self._doors: dict[str, Door] = {}
         self._away = Fault()
@@ -68,17 +70,10 @@ class RegistrationSockets:
     def _open(self, name: str, listener: socket.socket) -> None:
         if (replaced := self._doors.pop(name, None)) is not None:
             asyncio.get_running_loop().call_later(_LAST_CLIENTS_S, self._server.ignore, replaced)
-        self._doors[name] = self._server.listen(listener, name=_tenant_of(name))
+        self._tenants.add(name)
+        self._doors[name] = self._server.listen(listener, name=tenant_of(name))
 
     def _close(self, name: str) -> None:
         if (door := self._doors.pop(name, None)) is not None:
+            self._tenants.discard(name)
             self._server.ignore(door)
-
-
-def _tenant_of(name: str) -> str:
-    """The pod of a partition, whose containers share their limits. The claim, where the partition was made at Prepare: it has one
-    pod.
-    """
-    claim_uid, _, partition = name.partition("/")
-    pod_uid, _, container = partition.partition("_")
-    return pod_uid if container else claim_uid

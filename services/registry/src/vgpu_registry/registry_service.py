@@ -67,7 +67,9 @@ class RegistryService:
         return self._history.entries()
 
     async def _serve(self, stream: Stream[ContainerDeviceRequest, ContainerDeviceResponse]) -> None:
-        call = Call(peer_pid=context.peer.get().pid, since_s=self._clock(), op_id=context.op_id.get())
+        call = Call(
+            peer_pid=context.peer.get().pid, since_s=self._clock(), op_id=context.op_id.get(), tenant=context.tenant.get()
+        )
         verdict = "failed"
         try:
             verdict = await self._answer(call, stream)
@@ -157,7 +159,7 @@ class RegistryService:
         self._metrics.registrations.labels(verdict).inc()
         self._metrics.duration_s.labels(verdict).observe(duration_s)
         facts = _facts(call) | {
-            "tenant": context.tenant.get(),
+            "tenant": call.tenant,
             "verdict": verdict,
             "reason": call.reason,
             "attempts": call.attempts,

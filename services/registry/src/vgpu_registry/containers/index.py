@@ -1,8 +1,8 @@
 """Finds the partition that a container holds, by the container's runtime id.
 
-The index only says where to look: the binding file is read again for each answer. If the index does not know the id, it first
-reads what has changed in the claims/ tree. One thread does all the reading, so that a slow disk delays registrations and nothing
-else.
+The index only says where to look: the binding file is read again for each answer. If the index does not know the id, it
+reads the bindings of the caller's tenant, and only then what has changed in the whole claims/ tree. One thread does all the
+reading, so that a slow disk delays registrations and nothing else.
 """
 
 from __future__ import annotations
@@ -10,11 +10,12 @@ from __future__ import annotations
 import asyncio
 import functools
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
 from vgpu_registry.containers.bindings_tree import BindingsTree
+from vgpu_registry.containers.tenants import Tenants
 from vgpu_registry.policy import Holding, PartitionRef
 from vgpu_state.errors import NotReady, StorageFailed
 from vgpu_state.files import pids as pid_list
@@ -37,6 +38,7 @@ class Index:
         self._tree = BindingsTree(layout)
         self._scan_began_ns = 0
         self.is_built = False
+        self.tenants = Tenants()
 
     @property
     def partition_by_id(self) -> Mapping[RuntimeId, PartitionRef]:
@@ -55,8 +57,10 @@ class Index:
     def close(self) -> None:
         self._executor.shutdown(wait=False, cancel_futures=True)
 
-    async def find(self, runtime_id: RuntimeId) -> Holding | None:
+    async def find(self, runtime_id: RuntimeId, *, tenants: Iterable[str] = ()) -> Holding | None:
         """The partition that `runtime_id` holds now, by the binding on disk. None when it holds none.
+
+        The partitions of `tenants` are read first. That saves a scan, and does not change the answer.
 
         Raises:
             NotReady: the index is being built.
@@ -64,7 +68,8 @@ class Index:
         """
         if not self.is_built:
             raise NotReady("the index of containers is being built")
-        return await self._in_thread(functools.partial(self._find, runtime_id, asked_ns=time.monotonic_ns()))
+        likely = self.tenants.partitions_of(tenants)
+        return await self._in_thread(functools.partial(self._find, runtime_id, likely=likely, asked_ns=time.monotonic_ns()))
 
     async def find_in(self, partition: PartitionRef, runtime_id: RuntimeId) -> Holding | None:
         """The given partition, if `runtime_id` holds it now. None otherwise. Reads only this partition's binding."""
@@ -91,8 +96,8 @@ class Index:
     async def _in_thread(self, look: Callable[[], _T]) -> _T:
         return await asyncio.get_running_loop().run_in_executor(self._executor, look)
 
-    def _find(self, runtime_id: RuntimeId, *, asked_ns: int) -> Holding | None:
-        holding = self._look_up(runtime_id)
+    def _find(self, runtime_id: RuntimeId, *, likely: Sequence[PartitionRef], asked_ns: int) -> Holding | None:
+        holding = self._look_up(runtime_id) or next(filter(None, (self._held(one, runtime_id) for one in likely)), None)
         if holding is None and self._scan_began_ns < asked_ns:  # otherwise a scan for another call was made since
             self._scan()
             holding = self._look_up(runtime_id)
