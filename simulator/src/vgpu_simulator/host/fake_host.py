@@ -107,12 +107,14 @@ def _replace(path: Path, text: str) -> None:
 
 def _container_table(mounts: Mapping[str, str]) -> list[str]:
     lines = [_line(1, 0, _DISK, "/image", "/")]
+    table = list(mountinfo.parse_mountinfo(lines[0]))
     for number, (destination, source) in enumerate(sorted(mounts.items()), start=2):
-        parent = mountinfo.visible_mount(mountinfo.parse_mountinfo("".join(lines)), destination)
+        parent = mountinfo.visible_mount(table, destination)
         assert parent is not None
         device, root = (f"{_TMPFS}{number}", "/") if source == "tmpfs" else (_DISK, os.path.realpath(source))
         kind, options = ("tmpfs", "rw") if source == "tmpfs" else ("ext4", "ro")
         lines.append(_line(number, parent.mount_id, device, root, destination, kind=kind, options=options))
+        table += mountinfo.parse_mountinfo(lines[-1])
     return lines
 
 
