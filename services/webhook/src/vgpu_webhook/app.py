@@ -34,6 +34,7 @@ from vgpu_webhook.old_names.judge import OldNames
 from vgpu_webhook.old_names.quota.judge import QuotaJudge
 from vgpu_webhook.old_names.quota.status import QuotaStatus
 from vgpu_webhook.old_names.quota.usage import QuotaUsage
+from vgpu_webhook.packing.pods import PodSteering
 from vgpu_webhook.pods.found import Finder
 from vgpu_webhook.pods.judge import PodJudge
 from vgpu_webhook.serving.listener import open_listener
@@ -54,11 +55,12 @@ class App:
         self._old_names = OldNames(self._api, self._cluster, unit_mib=settings.old_memory_unit_mib, settings=settings.old_names)
         self._quota_usage = QuotaUsage(self._api, self._cluster, settings.old_names, unit_mib=settings.old_memory_unit_mib)
         self._quota_status = QuotaStatus(self._api, self._quota_usage, partial(self._entries.has_subject, "old-names"))
+        self._steering = PodSteering(self._api, self._cluster, settings.node_policy, legacy_domain=settings.old_names.domain)
         self._known = asyncio.Event()
         self._server = AdmissionServer(self._judges(), self._entries.subject_at, self._metrics, self._known)
 
     def _judges(self) -> Mapping[str, Judge]:
-        """Who answers, by the first part of the entry's name in `components/webhook` and `components/old-names`."""
+        """Who answers, by the first part of the entry's name in the components `webhook`, `old-names` and `packing`."""
         claims = ClaimJudge(self._cluster, larger_gpus_may_come=self._config.larger_gpus_may_come)
         pods = PodJudge(Finder(self._api, self._cluster), self._cluster, self._config.containers)
         amount_of = partial(claim_amount, gpus=KnownGpus(self._cluster))
@@ -74,6 +76,8 @@ class App:
             "old-names": self._old_names.judge,
             "old-names-workloads": self._old_names.judge_workload,
             "old-names-quota": QuotaJudge(self._api, self._quota_usage, self._quota_status, self._config.namespace),
+            "packing": self._steering.judge,
+            "packing-workloads": self._steering.judge_workload,
         }
 
     async def serve(self, stop: asyncio.Event) -> None:
@@ -92,6 +96,7 @@ class App:
             memory.keep_what_lives()
             work = {**self._cluster.background(), "known": self._get_known(), **self._entries.background(), **self._certificate()}
             work |= {"old names": self._old_names.serve(), "quotas": self._report_quotas(), "reviews": self._answer(listener)}
+            work |= {"packing": self._steering.serve()}
             async with run.beside(work):
                 await stop.wait()
                 await self._server.drain()

@@ -13,6 +13,7 @@ from vgpu_kube.pods import container_rules
 from vgpu_kube.pods.container_rules import ContainerRules
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.old_names.policy.settings import DEFAULTS, Settings, parse_settings
+from vgpu_webhook.packing.policy.choice import NodePolicy, TopologyPolicy
 
 PROG = "vgpu-webhook"
 _OPTIONS = (
@@ -23,6 +24,8 @@ _OPTIONS = (
     options.OLD_MEMORY_UNIT,
     options.OLD_NAMES_SETTINGS,
     options.LARGER_GPUS_MAY_COME,
+    options.NODE_POLICY,
+    options.TOPOLOGY_POLICY,
     options.RUNTIME_HANDLERS,
     options.ALLOW_PRIVILEGED,
     options.HTTP_LISTEN,
@@ -55,6 +58,8 @@ class Config:
     http_listen: str
     deposit: Deposit | None
     old_names: Settings = DEFAULTS
+    node_policy: NodePolicy = NodePolicy.BINPACK
+    topology_policy: TopologyPolicy = TopologyPolicy.PREFER
 
     @property
     def debug_socket(self) -> Path:
@@ -76,6 +81,8 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         old_memory_unit_mib=_unit(given[options.OLD_MEMORY_UNIT.name]),
         old_names=_old_names(given[options.OLD_NAMES_SETTINGS.name]),
         larger_gpus_may_come=options.flag(given, options.LARGER_GPUS_MAY_COME),
+        node_policy=NodePolicy(options.choice(given, options.NODE_POLICY, tuple(NodePolicy))),
+        topology_policy=TopologyPolicy(options.choice(given, options.TOPOLOGY_POLICY, tuple(TopologyPolicy))),
         containers=ContainerRules(
             private_paths=_PRIVATE_PATHS,
             runtime_handlers=options.patterns(given, options.RUNTIME_HANDLERS),

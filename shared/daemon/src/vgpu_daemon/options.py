@@ -170,6 +170,18 @@ LARGER_GPUS_MAY_COME = Option(
     "`true` or `false`: warn about a claim that no existing GPU can satisfy instead of rejecting it; for clusters whose "
     "autoscaler can add other GPU types",
 )
+NODE_POLICY = Option(
+    "node-policy",
+    "binpack",
+    "`binpack`, `spread` or `none`: with components/packing, whether GPU pods prefer the nodes with the most or the fewest GPU "
+    "pods; a namespace or pod can override it",
+)
+TOPOLOGY_POLICY = Option(
+    "topology-policy",
+    "prefer",
+    "`prefer` or `none`: with components/packing, whether a request for several GPUs prefers one NVLink group and NUMA node; a "
+    "namespace or claim can override it",
+)
 HOST_ROOT = Option("host-root", "", "deprecated and ignored: the host's mounts are read below --proc-root")
 LIBRARY_VERSION = Option(
     "library-version", "", "deprecated and ignored: the enforcement library is always libvgpu-control.so in --manager-dir"

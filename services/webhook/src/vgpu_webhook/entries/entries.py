@@ -1,4 +1,4 @@
-"""Keeps our entries right in both webhook configurations of the cluster, whatever `kubectl apply` has made of them."""
+"""Keeps our entries right in the cluster's webhook configurations, whatever `kubectl apply` has made of them."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import secrets
 from collections import deque
 from collections.abc import Coroutine, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any
@@ -25,12 +26,30 @@ from vgpu_webhook.entries.policy.trust import with_trust
 _log = structlog.get_logger()
 
 CONFIGURATION = "vgpu-manager"
-"""The name of both our webhook configurations."""
-_COLLECTIONS = tuple(f"/apis/admissionregistration.k8s.io/v1/{kind}webhookconfigurations" for kind in ("validating", "mutating"))
-_OURS = {"fieldSelector": f"metadata.name={CONFIGURATION}"}
+"""The name of our validating configuration, and of the mutating one of components/old-names."""
 _LOOK_S = 5.0
 _LATE_S = 1.0  # a change may come here later than to the API server that asks
 _KNOWN = 3  # generations of paths: the newest, the one before, and one that somebody else has written meanwhile
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Configuration:
+    kind: str
+    name: str
+
+    @property
+    def collection(self) -> str:
+        return f"/apis/admissionregistration.k8s.io/v1/{self.kind}webhookconfigurations"
+
+    @property
+    def selector(self) -> str:
+        """RBAC permits a list only by name."""
+        return f"metadata.name={self.name}"
+
+
+_REQUIRED = (_Configuration(kind="validating", name=CONFIGURATION), _Configuration(kind="mutating", name=CONFIGURATION))
+# The ClusterRole of an earlier release does not permit this one. The webhook must work without it.
+_PACKING = _Configuration(kind="mutating", name=f"{CONFIGURATION}-packing")
 
 
 class Entries:
@@ -43,13 +62,12 @@ class Entries:
         self._settling = asyncio.Lock()
         self._next_change = asyncio.Event()  # of a configuration. Then there is a new event for the one after that
         self._fault = Fault()
+        self._packing_fault = Fault()
         # An API server may not have heard yet that its paths were replaced, so those before are still good.
-        self._paths = {collection: deque[Mapping[str, str]](maxlen=_KNOWN) for collection in _COLLECTIONS}
+        self._paths = {one: deque[Mapping[str, str]](maxlen=_KNOWN) for one in (*_REQUIRED, _PACKING)}
         self._configurations = {
-            collection: Watched[Document](
-                api, collection, dict, fields=_OURS["fieldSelector"], on_change=partial(self._changed, collection)
-            )
-            for collection in _COLLECTIONS
+            one: Watched[Document](api, one.collection, dict, fields=one.selector, on_change=partial(self._changed, one))
+            for one in self._paths
         }
 
     @property
@@ -62,7 +80,7 @@ class Entries:
         """Why the API server does not know where to ask. Once it does, it goes on to know it."""
         if self._has_settled:
             return None
-        unread = (one.fault for one in self._configurations.values() if one.fault is not None)
+        unread = (fault for one in _REQUIRED if (fault := self._configurations[one].fault) is not None)
         return self._fault.reason or next(unread, "the webhook configurations have not been updated yet")
 
     def has_subject(self, subject: str) -> bool:
@@ -72,7 +90,8 @@ class Entries:
 
     def background(self) -> Mapping[str, Coroutine[Any, Any, None]]:
         """What keeps the entries right. Runs until cancelled."""
-        return {"entries": self._serve()} | {path: one.serve() for path, one in self._configurations.items()}
+        watches = {f"{one.collection}/{one.name}": watched.serve() for one, watched in self._configurations.items()}
+        return {"entries": self._serve()} | watches
 
     async def have_trusted(self, authority: bytes) -> None:
         """Returns when each entry trusts the authority. From then on this is kept so.
@@ -95,15 +114,15 @@ class Entries:
     def _subject(self, path: str) -> str | None:
         return next((paths[path] for recent in self._paths.values() for paths in recent if path in paths), None)
 
-    def _changed(self, collection: str, _key: Key, _before: Document | None, now: Document | None) -> None:
-        self._note(collection, now or {})
+    def _changed(self, which: _Configuration, _key: Key, _before: Document | None, now: Document | None) -> None:
+        self._note(which, now or {})
         self._notify()
 
-    def _note(self, collection: str, configuration: Document) -> None:
+    def _note(self, which: _Configuration, configuration: Document) -> None:
         """Takes up the paths at which the API server asks from now on."""
         paths = secret_paths(configuration)
-        if paths and paths not in self._paths[collection]:
-            self._paths[collection].append(paths)
+        if paths and paths not in self._paths[which]:
+            self._paths[which].append(paths)
             # Only for new paths. Otherwise each conflict would trigger the next update for as long as the watch is silent.
             self._notify()
 
@@ -126,26 +145,35 @@ class Entries:
     async def _settle(self) -> None:
         """Returns when all entries are right."""
         async with self._settling:
-            for collection, watched in self._configurations.items():
-                await watched.wait_listed()
-                current = watched.get("", CONFIGURATION)
-                while current is not None and (wanted := self._right(current)) != current:
-                    current = await self._write(collection, wanted)
+            for one in _REQUIRED:
+                await self._configurations[one].wait_listed()
+                await self._ensure(one)
+            try:
+                await self._ensure(_PACKING)
+                self._packing_fault.end()
+            except ApiRefused as exc:
+                if self._packing_fault.begins(str(exc)):
+                    _log.error("failed to update webhook configurations", reason=str(exc))
+
+    async def _ensure(self, which: _Configuration) -> None:
+        current = self._configurations[which].get("", which.name)
+        while current is not None and (wanted := self._right(current)) != current:
+            current = await self._write(which, wanted)
 
     def _right(self, configuration: Document) -> Document:
         now = datetime.now(UTC)
         trusting = with_trust(configuration, self._authority, now) if self._authority else configuration
         return with_secret_paths(trusting, now, secrets.token_hex(16))
 
-    async def _write(self, collection: str, wanted: Document) -> Document | None:
+    async def _write(self, which: _Configuration, wanted: Document) -> Document | None:
         """Replaces the configuration. Returns what the API server has now, which may be what another replica has written."""
         try:
-            current = await self._api.request("PUT", f"{collection}/{CONFIGURATION}", body=wanted)
-            _log.info("CA bundle and paths of webhook configurations updated", resource=collection)
+            current = await self._api.request("PUT", f"{which.collection}/{which.name}", body=wanted)
+            _log.info("CA bundle and paths of webhook configurations updated", resource=which.collection)
         except ApiConflict:  # the watch is late, or even silent, if the API server at its end has died
-            found = (await self._api.request("GET", collection, query=_OURS))["items"]
+            found = (await self._api.request("GET", which.collection, query={"fieldSelector": which.selector}))["items"]
             if not found:
                 return None
             current = found[0]
-        self._note(collection, current)
+        self._note(which, current)
         return current

@@ -1,0 +1,63 @@
+# The API server calls configurations in the order of their names, so components/old-names has already converted a legacy pod.
+# These webhooks only add preferences. If they are unavailable, pods and claims are created as written.
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingWebhookConfiguration
+metadata:
+  name: vgpu-manager-packing
+webhooks:
+  - name: packing.manager.nvidia.com
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Ignore
+    # A later webhook may add claims, or preferences that must win.
+    reinvocationPolicy: IfNeeded
+    timeoutSeconds: 3
+    clientConfig:
+      service: {name: vgpu-webhook, namespace: vgpu-manager}
+    namespaceSelector: &not-the-system
+      matchExpressions:
+        - {key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, vgpu-manager]}
+        - {key: manager.nvidia.com/webhook, operator: NotIn, values: ["off"]}
+    matchConditions:
+      # A manifest that is applied again can drop the preferences, which are immutable. The webhook restores them.
+      - name: is-new-or-loses-preferences
+        expression: >-
+          request.operation == 'CREATE' || 'manager.nvidia.com/packing' in oldObject.metadata.?labels.orValue({}) &&
+          (object.spec.?affinity != oldObject.spec.?affinity ||
+          object.spec.?topologySpreadConstraints != oldObject.spec.?topologySpreadConstraints)
+      # The scheduler creates a claim for an extended resource that a DeviceClass provides: components/extended-resource.
+      - name: has-claims
+        expression: >-
+          object.spec.?resourceClaims.orValue([]).size() > 0 ||
+          (object.spec.?containers.orValue([]) + object.spec.?initContainers.orValue([])).exists(container,
+          container.?resources.?limits.orValue({}).exists(name,
+          name == 'nvidia.com/gpu' || name.startsWith('deviceclass.resource.kubernetes.io/')))
+    rules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [pods]
+        operations: [CREATE, UPDATE]
+  # Changes nothing. Shows the author of a workload the warnings about its node policy.
+  - name: packing-workloads.manager.nvidia.com
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Ignore
+    timeoutSeconds: 3
+    clientConfig:
+      service: {name: vgpu-webhook, namespace: vgpu-manager}
+    namespaceSelector: *not-the-system
+    matchConditions:
+      - name: has-no-controller
+        expression: "!object.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))"
+      - name: has-new-spec
+        expression: request.operation == 'CREATE' || object.spec != oldObject.spec
+      - name: has-claims-or-a-policy
+        expression: >-
+          [object.spec.?jobTemplate.orValue(object).spec.?template.orValue(object)].exists(pod,
+          pod.spec.?resourceClaims.orValue([]).size() > 0 ||
+          [pod.?metadata.?annotations.orValue({}), pod.?metadata.?labels.orValue({})].exists(keys,
+          keys.exists(key, key == 'manager.nvidia.com/node-policy' || key.endsWith('/node-scheduler-policy'))))
+    rules:
+      - {apiGroups: [apps], apiVersions: [v1], resources: [deployments, replicasets, statefulsets], operations: [CREATE, UPDATE]}
+      - {apiGroups: [batch], apiVersions: [v1], resources: [cronjobs, jobs], operations: [CREATE, UPDATE]}
+      - {apiGroups: [""], apiVersions: [v1], resources: [replicationcontrollers], operations: [CREATE, UPDATE]}

@@ -1,0 +1,130 @@
+"""Steers GPU pods to nodes by their node policy. It never rejects a pod."""
+
+from __future__ import annotations
+
+import asyncio
+from itertools import islice
+
+from vgpu_daemon import run
+from vgpu_kube.connection import KubeApi
+from vgpu_kube.requests.asked import Asked, Kind
+from vgpu_webhook.admission import Answer, Document, Review
+from vgpu_webhook.cluster.kept import has_extension
+from vgpu_webhook.cluster.view import ClusterView
+from vgpu_webhook.cluster.watched import Watched
+from vgpu_webhook.cluster.workloads import pod_of
+from vgpu_webhook.packing.policy.choice import Choice, NodePolicy, choose_node_policy
+from vgpu_webhook.packing.policy.steering import own_preferences, plan_restoration, plan_steering
+
+_MOST_CLAIMS = 64  # each may take a request to the API server
+_FIRST_LIST_S = 0.5
+_CLASS_RESOURCE = "deviceclass.resource.kubernetes.io/"
+_CROSS_NAMESPACE = "CrossNamespacePodAffinity"
+
+
+class PodSteering:
+    """`default` is the cluster's policy. `legacy_domain` is the prefix of vgpu-manager's annotations."""
+
+    def __init__(self, api: KubeApi, cluster: ClusterView, default: NodePolicy, *, legacy_domain: str) -> None:
+        self._cluster = cluster
+        self._default = default
+        self._legacy_domain = legacy_domain
+        self._is_needed = asyncio.Event()
+        self._has_waited = asyncio.Event()
+        self._quotas = Watched(api, "/api/v1/resourcequotas", _limited_namespace, on_change=self._note_quota)
+        self._limited: dict[tuple[str, str], str] = {}
+        self._classes = Watched(api, "/apis/resource.k8s.io/v1/deviceclasses", _extended_resource)
+
+    async def judge(self, review: Review) -> Answer:
+        """The pod with the label and the preferences of its policy. A pod without our GPUs stays as it is."""
+        if review.operation == "UPDATE":
+            return Answer(patch=plan_restoration(review.object, review.old_object))
+        self._is_needed.set()
+        await self._has_waited.wait()
+        if not await self._has_gpus(review.namespace, review.object["spec"]):
+            return Answer()
+        choice = self._choice(review.namespace, review.object)
+        # Such a quota can reject a pod whose affinity selects other namespaces.
+        is_limited = self._quotas.fault is not None or review.namespace in self._limited.values()
+        patch = plan_steering(review.object, choice.policy, namespaces=None if is_limited else {})
+        return Answer(patch=patch, warnings=_warnings(review.object, choice))
+
+    async def judge_workload(self, review: Review) -> Answer:
+        """The warnings that a workload's pods will get. Changes nothing."""
+        pod = pod_of(review.object)
+        return Answer(warnings=_warnings(pod, self._choice(review.namespace, pod)))
+
+    async def serve(self) -> None:
+        """Watches from the first pod on, until cancelled. Without components/packing, the webhook may not list quotas."""
+        await self._is_needed.wait()
+        async with run.beside({"packing quotas": self._quotas.serve(), "packing classes": self._classes.serve()}):
+            try:
+                async with asyncio.timeout(_FIRST_LIST_S):
+                    await self._quotas.wait_listed()
+                    await self._classes.wait_listed()
+            except TimeoutError:
+                pass  # pods are steered within their namespace until the quotas are known
+            self._has_waited.set()
+            await asyncio.Future()
+
+    def _note_quota(self, key: tuple[str, str], _before: str | None, now: str | None) -> None:
+        self._limited.pop(key, None)
+        if now:
+            self._limited[key] = now
+
+    def _choice(self, namespace: str, pod: Document) -> Choice[NodePolicy]:
+        found = self._cluster.namespaces.get("", namespace) or {}
+        return choose_node_policy(pod, found, self._default, legacy_domain=self._legacy_domain)
+
+    async def _has_gpus(self, namespace: str, spec: Document) -> bool:
+        if self._takes_gpus({"devices": {"requests": self._extended_requests(spec)}}):
+            return True
+        for entry in islice(spec.get("resourceClaims") or (), _MOST_CLAIMS):
+            claim = await self._claim_spec(namespace, entry)
+            # Helm creates a workload before its ResourceClaimTemplate, so a missing one counts as a request for GPUs.
+            if claim is None or self._takes_gpus(claim):
+                return True
+        return False
+
+    def _extended_requests(self, spec: Document) -> list[Document]:
+        """The requests of the claim that the scheduler will create for the pod's extended resources."""
+        containers = (*(spec.get("initContainers") or ()), *(spec.get("containers") or ()))
+        limits = ((one.get("resources") or {}).get("limits") or {} for one in containers)
+        names = {name for one in limits for name, amount in one.items() if amount != "0"}
+        classes = (name for name, resource in self._classes if {resource, _CLASS_RESOURCE + name} & names)
+        return [{"name": name, "exactly": {"deviceClassName": name}} for name in classes]
+
+    async def _claim_spec(self, namespace: str, entry: Document) -> Document | None:
+        if name := entry.get("resourceClaimName"):
+            claim = await self._cluster.claims.find(namespace, name)
+            return claim["spec"] if claim else None
+        name = entry.get("resourceClaimTemplateName")
+        template = await self._cluster.templates.find(namespace, name) if name else None
+        return template["spec"]["spec"] if template else None
+
+    def _takes_gpus(self, claim_spec: Document) -> bool:
+        """An extension belongs to a running pod, which is counted already."""
+        requests = self._cluster.read_requests(claim_spec)
+        return not has_extension(claim_spec) and any(_takes_gpu(one) for alternatives in requests for one in alternatives)
+
+
+def _takes_gpu(asked: Asked) -> bool:
+    return asked.kind not in (Kind.OTHER, Kind.HOTPLUG) and not asked.has_admin_access
+
+
+def _warnings(pod: Document, choice: Choice[NodePolicy]) -> tuple[str, ...]:
+    own = own_preferences(pod)
+    if not (own and choice.own_source) or choice.policy is NodePolicy.NONE:
+        return choice.warnings
+    return (*choice.warnings, f"{choice.own_source} has no effect, because the pod has its own {' and '.join(own)}")
+
+
+def _limited_namespace(quota: Document) -> str:
+    """The namespace of a quota on cross-namespace pod affinity. "" for any other quota."""
+    spec = quota.get("spec") or {}
+    selected = (one["scopeName"] for one in (spec.get("scopeSelector") or {}).get("matchExpressions") or ())
+    return quota["metadata"]["namespace"] if _CROSS_NAMESPACE in (*(spec.get("scopes") or ()), *selected) else ""
+
+
+def _extended_resource(device_class: Document) -> tuple[str, str]:
+    return device_class["metadata"]["name"], device_class["spec"].get("extendedResourceName") or ""

@@ -1,0 +1,75 @@
+"""Which policy applies to a pod or claim: its own, else its namespace's, else the cluster's. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Generic, TypeVar
+
+from vgpu_state import driver, ids
+from vgpu_webhook.admission import Document
+
+NODE_POLICY = f"{driver.NAME}/node-policy"
+TOPOLOGY_POLICY = f"{driver.NAME}/topology-policy"
+
+_LEGACY_NODE_POLICIES = ("hami.io/node-scheduler-policy", "nvidia.com/node-scheduler-policy")
+
+_P = TypeVar("_P", bound=StrEnum)
+
+
+class NodePolicy(StrEnum):
+    """Whether a GPU pod prefers the nodes with the most GPU pods, those with the fewest, or neither."""
+
+    BINPACK = "binpack"
+    SPREAD = "spread"
+    NONE = "none"
+
+
+class TopologyPolicy(StrEnum):
+    """Whether a request for several GPUs prefers one NVLink group and NUMA node."""
+
+    PREFER = "prefer"
+    NONE = "none"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Choice(Generic[_P]):
+    """`own_source` names the object's annotation or label that set the policy. It is "" if the policy is inherited."""
+
+    policy: _P
+    own_source: str = ""
+    warnings: tuple[str, ...] = ()
+
+
+def choose_node_policy(pod: Document, namespace: Document, default: NodePolicy, *, legacy_domain: str) -> Choice[NodePolicy]:
+    """The policy of a pod. `legacy_domain` is the prefix of vgpu-manager's annotations at this site."""
+    legacy = tuple(dict.fromkeys((f"{legacy_domain}/node-scheduler-policy", *_LEGACY_NODE_POLICIES)))
+    own = [*_values(pod, "annotation", (NODE_POLICY,)), *_values(pod, "label", (NODE_POLICY,))]
+    return _choose([*own, *_values(pod, "annotation", legacy)], _of_namespace(namespace, NODE_POLICY), default)
+
+
+def choose_topology_policy(claim: Document, namespace: Document, default: TopologyPolicy) -> Choice[TopologyPolicy]:
+    """The policy of a ResourceClaim."""
+    own = [*_values(claim, "annotation", (TOPOLOGY_POLICY,)), *_values(claim, "label", (TOPOLOGY_POLICY,))]
+    return _choose(own, _of_namespace(namespace, TOPOLOGY_POLICY), default)
+
+
+def _values(document: Document, kind: str, keys: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """The source and value of each of these labels or annotations. An empty value counts as unset."""
+    found = (document.get("metadata") or {}).get(f"{kind}s") or {}
+    return ((f"{kind} {key}", found[key]) for key in keys if found.get(key))
+
+
+def _of_namespace(namespace: Document, key: str) -> list[tuple[str, str]]:
+    return [(f"the namespace's {source}", value) for source, value in _values(namespace, "label", (key,))]
+
+
+def _choose(own: Sequence[tuple[str, str]], inherited: Sequence[tuple[str, str]], default: _P) -> Choice[_P]:
+    policies = {one.value: one for one in type(default)}
+    warnings: list[str] = []
+    for source, value in (*own, *inherited):
+        if policy := policies.get(value.strip().lower()):
+            return Choice(policy=policy, own_source=source if (source, value) in own else "", warnings=tuple(warnings))
+        warnings.append(f"{source} is {ids.shown(value)} and is ignored; expected one of {', '.join(policies)}")
+    return Choice(policy=default, warnings=tuple(warnings))
