@@ -11,8 +11,8 @@ import select
 import ssl
 import time
 import weakref
-from collections.abc import Callable, Iterator
-from contextlib import suppress
+from collections.abc import Callable, Generator, Iterator
+from contextlib import closing, suppress
 from typing import Any
 
 Object = dict[str, Any]
@@ -123,6 +123,27 @@ class Api:
             if time.monotonic() > deadline:
                 raise TimeoutError(f"{path} is not as expected after {timeout_s:g} s: {json.dumps(found.get('status'))}")
             time.sleep(_POLL_S)
+
+    def watch(self, path: str, *, since: str, timeout_s: float = _CALL_S) -> Generator[Object, None, None]:
+        """The watch events of the collection at `path` after the resource version `since`. Reconnects when a watch expires.
+
+        Raises:
+            ApiError: the API server rejects the watch, or no longer has that version.
+            TimeoutError: there was no event within `timeout_s`.
+        """
+        while True:
+            with closing(
+                http.client.HTTPSConnection("127.0.0.1", self._port, context=self._context, timeout=timeout_s)
+            ) as stream:
+                stream.request("GET", f"{path}?watch=true&resourceVersion={since}")
+                response = stream.getresponse()
+                if response.status != http.HTTPStatus.OK:
+                    raise ApiError(response.status, response.read().decode())
+                for event in map(json.loads, response):
+                    if event["type"] == "ERROR":
+                        raise ApiError(event["object"]["code"], json.dumps(event["object"]))
+                    since = event["object"]["metadata"]["resourceVersion"]
+                    yield event
 
     def events(self, namespace: str) -> Iterator[str]:
         """The events of a namespace as lines, the oldest first."""

@@ -9,9 +9,9 @@ import subprocess
 import time
 import urllib.request
 from pathlib import Path
+from typing import Protocol
 
 from vgpu_simulator.cluster.components import Component
-from vgpu_simulator.cluster.namespace import Namespace
 
 _HEALTHY_S = 60.0
 # kube-apiserver waits a minute for its watchers to go, and they do not.
@@ -24,10 +24,21 @@ class ClusterFailed(Exception):
     """Raised when a cluster does not do what a test cannot go on without; says what the component wrote last."""
 
 
+class Place(Protocol):
+    """Where a process runs, such as a `Namespace`."""
+
+    @property
+    def prefix(self) -> tuple[str, ...]:
+        """The command that runs a program there."""
+
+    def host_port(self, port: int) -> int:
+        """The port of this host's 127.0.0.1 that leads to a port there."""
+
+
 class ClusterProcess:
     """A component inside the cluster's namespaces; its output is appended to its log."""
 
-    def __init__(self, component: Component, *, program: Path, log: Path, namespace: Namespace) -> None:
+    def __init__(self, component: Component, *, program: Path, log: Path, namespace: Place) -> None:
         self._component = component
         self._program = program
         self._log = log

@@ -1,0 +1,196 @@
+"""etcd, kube-apiserver, kube-controller-manager and kube-scheduler on free ports of 127.0.0.1. Needs no root.
+
+There is no kubelet: a node is a Node object, and a scheduled pod stays Pending on it.
+"""
+
+from __future__ import annotations
+
+import base64
+import http.client
+import json
+import socket
+import sys
+import tempfile
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
+from itertools import islice
+from pathlib import Path
+
+from vgpu_simulator.cluster import config
+from vgpu_simulator.cluster.api import Api, Object
+from vgpu_simulator.cluster.certificates import Certificates, Identity
+from vgpu_simulator.cluster.components import Component
+from vgpu_simulator.cluster.process import ClusterFailed, ClusterProcess
+from vgpu_simulator.cluster.programs import Programs
+
+_LOCAL = ("IP:127.0.0.1",)
+_IDENTITIES = (
+    Identity(name="tls", user="server", alternatives=_LOCAL),
+    Identity(name="admin", user="kubernetes-admin", groups=("system:masters",)),
+    Identity(name="kube-scheduler", user="system:kube-scheduler"),
+)
+# Without the node lifecycle controller, which would taint the nodes because no kubelet reports for them.
+_CONTROLLERS = "deployment-controller,replicaset-controller,resourceclaim-controller,serviceaccount-controller"
+# With the default limits, the clients and not the scheduler would set the pace.
+_CLIENT_LIMITS = ("--kube-api-qps=500", "--kube-api-burst=1000")
+# Source: kubernetes pkg/kubeapiserver/default_storage_factory_builder.go.
+_ETCD_FOLDERS = {"Node": "minions", "Pod": "pods", "ResourceClaim": "resourceclaims", "ResourceSlice": "resourceslices"}
+_PUTS_PER_TRANSACTION = 100  # etcd allows 128
+
+
+class _Host:
+    """Where the processes run: on this machine, in no namespaces of their own."""
+
+    prefix = ()
+
+    def host_port(self, port: int) -> int:
+        return port
+
+
+class ControlPlane:
+    """The running processes of one cluster."""
+
+    def __init__(self, root: Path, programs: Programs, stack: ExitStack) -> None:
+        self.root = root
+        self.certificates = certificates = Certificates(root / "pki")
+        certificates.make(_IDENTITIES)
+        self._programs, self._stack = programs, stack
+        self._processes: dict[str, ClusterProcess] = {}
+        self._api_port = free_port()
+        for name in ("admin", "kube-scheduler"):
+            self.kubeconfig(name).write_text(config.kubeconfig(certificates, name, f"https://127.0.0.1:{self._api_port}"))
+        self.api = Api(
+            self._api_port,
+            authority=str(certificates.authority),
+            certificate=str(certificates.certificate("admin")),
+            key=str(certificates.key("admin")),
+        )
+
+    def kubeconfig(self, name: str) -> Path:
+        return self.root / f"{name}.kubeconfig"
+
+    def pid(self, name: str) -> int:
+        """The process of a component.
+
+        Raises:
+            ClusterFailed: it has exited.
+        """
+        process = self._processes[name]
+        if (pid := process.pid) is None:
+            raise ClusterFailed(f"{name} has exited\n{process.log_tail()}")
+        return pid
+
+    def start(self, stored: Iterable[Object]) -> None:
+        """Returns when pods can be created."""
+        etcd = self._etcd()
+        self._run(etcd)
+        _store(etcd.port, stored)
+        self._run(self._api_server(etcd.port))
+        self._run(
+            self._client("kube-controller-manager", "admin", f"--controllers={_CONTROLLERS}"),
+            # /readyz waits for the scheduler's caches.
+            self._client("kube-scheduler", "kube-scheduler", path="/readyz"),
+        )
+        self.api.wait_for("/api/v1/namespaces/default/serviceaccounts/default", bool, timeout_s=120)
+
+    def run_module(self, component: Component) -> None:
+        """Runs Python with the component's arguments as the cluster's administrator, until the cluster is stopped."""
+        arguments = (f"KUBECONFIG={self.kubeconfig('admin')}", sys.executable, *component.arguments)
+        self._launch(replace(component, arguments=arguments), Path("/usr/bin/env")).wait_healthy()
+
+    def _run(self, *components: Component) -> None:
+        for process in [self._launch(one, self._programs.folder / one.name) for one in components]:
+            process.wait_healthy()
+
+    def _launch(self, component: Component, program: Path) -> ClusterProcess:
+        process = ClusterProcess(component, program=program, log=self.root / f"{component.name}.log", namespace=_Host())
+        self._processes[component.name] = process
+        self._stack.callback(process.kill)
+        process.launch()
+        return process
+
+    def _etcd(self) -> Component:
+        port = free_port()
+        client, peer = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{free_port()}"
+        arguments = (
+            f"--data-dir={self.root / 'etcd'}",
+            f"--listen-client-urls={client}",
+            f"--advertise-client-urls={client}",
+            f"--listen-peer-urls={peer}",
+            f"--initial-advertise-peer-urls={peer}",
+            f"--initial-cluster=default={peer}",
+            "--unsafe-no-fsync",
+            "--log-level=warn",
+        )
+        return Component(name="etcd", arguments=arguments, port=port, scheme="http", path="/health")
+
+    def _api_server(self, etcd_port: int) -> Component:
+        arguments = (
+            *self._serving(self._api_port),
+            f"--etcd-servers=http://127.0.0.1:{etcd_port}",
+            "--advertise-address=127.0.0.1",
+            "--endpoint-reconciler-type=none",
+            "--service-cluster-ip-range=10.96.0.0/24",
+            "--authorization-mode=RBAC",
+            # It taints a new node as not ready, and only the node lifecycle controller removes that.
+            "--disable-admission-plugins=TaintNodesByCondition",
+            "--service-account-issuer=https://kubernetes.default.svc",
+            f"--service-account-signing-key-file={self.certificates.service_account_key}",
+            f"--service-account-key-file={self.certificates.service_account_public_key}",
+            *(f"--runtime-config={one}" for one in self._programs.runtime_config),
+        )
+        return Component(name="kube-apiserver", arguments=arguments, port=self._api_port, scheme="https", path="/readyz")
+
+    def _client(self, name: str, user: str, *more: str, path: str = "/healthz") -> Component:
+        port = free_port()
+        arguments = (*self._serving(port), f"--kubeconfig={self.kubeconfig(user)}", "--leader-elect=false", *_CLIENT_LIMITS)
+        return Component(name=name, arguments=(*arguments, *more), port=port, scheme="https", path=path)
+
+    def _serving(self, port: int) -> tuple[str, ...]:
+        return (
+            "--bind-address=127.0.0.1",
+            f"--secure-port={port}",
+            f"--client-ca-file={self.certificates.authority}",
+            f"--tls-cert-file={self.certificates.certificate('tls')}",
+            f"--tls-private-key-file={self.certificates.key('tls')}",
+            "--feature-gates=" + ",".join(f"{name}=true" for name in self._programs.feature_gates),
+        )
+
+
+@contextmanager
+def control_plane(programs: Programs, stored: Iterable[Object] = ()) -> Iterator[ControlPlane]:
+    """A new cluster, which is removed after the block.
+
+    `stored` are objects with their status, as an API server has returned them. They are written directly into etcd: through the
+    API server, a large cluster takes minutes to fill.
+    """
+    with ExitStack() as stack:
+        plane = ControlPlane(Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="vgpu-placement-"))), programs, stack)
+        plane.start(stored)
+        yield plane
+
+
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return int(listener.getsockname()[1])
+
+
+def _store(etcd_port: int, objects: Iterable[Object]) -> None:
+    puts = ({"requestPut": {"key": _base64(_etcd_key(one)), "value": _base64(json.dumps(one))}} for one in objects)
+    with closing(http.client.HTTPConnection("127.0.0.1", etcd_port, timeout=60)) as connection:
+        while batch := list(islice(puts, _PUTS_PER_TRANSACTION)):
+            connection.request("POST", "/v3/kv/txn", json.dumps({"success": batch}))
+            response = connection.getresponse()
+            text = response.read().decode()
+            if response.status != http.HTTPStatus.OK:
+                raise ClusterFailed(f"etcd rejected the objects of the filled cluster: {text}")
+
+
+def _etcd_key(document: Object) -> str:
+    metadata = document["metadata"]
+    return "/".join(filter(None, ("/registry", _ETCD_FOLDERS[document["kind"]], metadata.get("namespace"), metadata["name"])))
+
+
+def _base64(text: str) -> str:
+    return base64.b64encode(text.encode()).decode()

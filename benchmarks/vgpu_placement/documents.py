@@ -1,0 +1,89 @@
+"""The Kubernetes objects of the benchmark: nodes with dra-plugin's ResourceSlices, pods and their claim templates. Pure."""
+
+from __future__ import annotations
+
+import json
+import uuid
+from collections.abc import Iterator, Sequence
+
+from vgpu_dra.rules import OfferRules
+from vgpu_dra.slices.policy import devices, pool
+from vgpu_dra.slices.policy.features import Features
+from vgpu_dra.slices.policy.slice_documents import CreateSlice
+from vgpu_placement.trace import Pod, Size
+from vgpu_simulator.cluster.api import Object
+from vgpu_state.ids import NodeName
+from vgpu_testkit.dra.values import INVENTORY
+
+_FEATURES = Features(has_counters=True, has_taints=True, has_informing_taints=True)
+DEFAULT_OFFER = devices.offer(INVENTORY, rules=OfferRules(), features=_FEATURES, taints={})
+SHARES_ONLY = devices.offer(
+    INVENTORY, rules=OfferRules(), features=Features(has_counters=False, has_taints=True, has_informing_taints=True), taints={}
+)
+
+_GPU_MIB = INVENTORY.gpus[0].allocatable_bytes >> 20
+
+
+def node_name(number: int) -> str:
+    return f"node-{number:05}"
+
+
+def node(name: str, size: Size) -> Object:
+    """A Ready node with the labels that kubelet sets, and without a zone."""
+    labels = {"kubernetes.io/hostname": name, "kubernetes.io/os": "linux", "kubernetes.io/arch": "amd64"}
+    resources = {**_resources(size), "pods": "110"}
+    status = {"capacity": resources, "allocatable": resources, "conditions": [{"type": "Ready", "status": "True"}]}
+    return {"metadata": {"name": name, "labels": labels}, "status": status}
+
+
+def slices(created_node: Object, offer: devices.Offer) -> list[Object]:
+    """The ResourceSlices that dra-plugin publishes on this node."""
+    owner = pool.PoolOwner(node=NodeName(created_node["metadata"]["name"]), node_uid=created_node["metadata"]["uid"])
+    plan = pool.plan_pool(pool.contents(offer.gpus, offer.counter_sets), stored=(), owner=owner)
+    return [dict(one.document) for one in plan.writes if isinstance(one, CreateSlice)]
+
+
+def claim_template(gpu_percent: int) -> Object:
+    """Whole GPUs, or a share with the same percentage of compute and memory."""
+    if gpu_percent >= 100:
+        request: Object = {"deviceClassName": "gpu-manager", "count": gpu_percent // 100}
+    else:
+        amounts = {"cores": str(gpu_percent), "memory": f"{_GPU_MIB * gpu_percent // 100}Mi"}
+        request = {"deviceClassName": "vgpu-manager", "capacity": {"requests": amounts}}
+    claim = {"devices": {"requests": [{"name": "gpu", "exactly": request}]}}
+    return {"metadata": {"name": _template_name(gpu_percent)}, "spec": {"spec": claim}}
+
+
+def pod_spec(pod: Pod) -> Object:
+    resources = {"requests": _resources(pod.size), "claims": [{"name": "gpu"}]}
+    return {
+        "containers": [{"name": "main", "image": "never-pulled", "resources": resources}],
+        "resourceClaims": [{"name": "gpu", "resourceClaimTemplateName": _template_name(pod.gpu_percent)}],
+    }
+
+
+def deployment(pod: Pod, *, replicas: int) -> Object:
+    labels = {"app": "replicas"}
+    template = {"metadata": {"labels": labels}, "spec": pod_spec(pod)}
+    return {
+        "metadata": {"name": "replicas"},
+        "spec": {"replicas": replicas, "selector": {"matchLabels": labels}, "template": template},
+    }
+
+
+def copies(objects: Sequence[Object], *, nodes: int) -> Iterator[Object]:
+    """The objects of node 0 for each of that many nodes, with their own names and UIDs. Each name must contain the node's."""
+    text = json.dumps([{**one, "metadata": {**one["metadata"], "resourceVersion": ""}} for one in objects])
+    for number in range(nodes):
+        copy = text.replace(node_name(0), node_name(number))
+        for one in objects:
+            copy = copy.replace(one["metadata"]["uid"], str(uuid.uuid5(uuid.UUID(one["metadata"]["uid"]), str(number))))
+        yield from json.loads(copy)
+
+
+def _template_name(gpu_percent: int) -> str:
+    return f"gpu-{gpu_percent}"
+
+
+def _resources(size: Size) -> Object:
+    return {"cpu": f"{size.cpu_milli}m", "memory": f"{size.memory_mib}Mi"}
