@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+import os
 import time
+from collections import Counter
 from collections.abc import AsyncIterator
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 from grpclib.const import Status
@@ -22,6 +26,7 @@ from vgpu_registry.reread import Reread
 from vgpu_state.claims import HolderState
 from vgpu_state.ids import ContainerName, PartitionName
 from vgpu_testkit.host import deep_cgroups
+from vgpu_testkit.registry import file_reads
 from vgpu_testkit.registry.dra_plugin import DraStandIn
 from vgpu_testkit.registry.node import RegistryNode, node_container
 
@@ -227,3 +232,41 @@ async def test_cgroups_nested_too_deep_for_a_path_are_read(node: RegistryNode, r
         await reread.look_again()
 
     assert node.recorded(ONE) == (4, 50)
+
+
+@pytest.mark.usefixtures("dra")
+async def test_a_round_without_changes_opens_no_binding_and_needs_few_thread_calls(
+    node: RegistryNode, reread: Reread, metrics: Metrics, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for container in map(node_container, range(1, 71)):
+        node.bind(container)
+        node.populate(container.cgroup, [4])
+    await reread.look_again()
+    for folder, _, _ in os.walk(node.layout.claims):
+        os.utime(folder, (1_600_000_000, 1_600_000_000))  # a recent mtime proves nothing
+    await reread.look_again()
+    reads = file_reads.watch(monkeypatch, node.layout.claims)
+    thread_calls: list[object] = []
+    loop = asyncio.get_running_loop()
+    run = loop.run_in_executor
+    monkeypatch.setattr(loop, "run_in_executor", lambda *call: thread_calls.append(call) or run(*call))
+
+    await reread.look_again()
+
+    assert Counter(Path(path).name for function, path in reads if function != "lstat") == {"pids.config": 70}
+    assert len(thread_calls) == 5  # the scan, and the lists and the cgroups of two groups
+    assert _count(metrics, "same") == 140.0
+
+
+async def test_a_list_that_was_lost_is_recorded_again_though_the_processes_are_the_same(
+    node: RegistryNode, dra: DraStandIn, reread: Reread
+) -> None:
+    dra.own_pids = {4: 1}
+    node.bind(ONE)
+    node.populate(ONE.cgroup, [4])
+    await reread.look_again()
+    os.unlink(node.layout.pids(ONE.claim_uid, ONE.partition))
+
+    await reread.look_again()
+
+    assert node.recorded(ONE) == (1, 4)

@@ -6,6 +6,8 @@ A process registers when it first uses the GPU. This check finds the processes t
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
 
 import structlog
 
@@ -23,6 +25,9 @@ _log = structlog.get_logger()
 
 PERIOD_S = 10.0
 _AWAY_IN_A_ROW = 3
+# Containers that are read in one call on a thread. A switch of threads costs more than reading one container, but a registration
+# must not wait for all files of the node.
+_GROUP = 64
 
 
 class Reread:
@@ -62,15 +67,37 @@ class Reread:
         self._failing.keep(live)
         self._cut.keep(live)
         self._written = {of: written for of, written in self._written.items() if of in live}
+        unchanged = await self._unchanged(holdings)
+        self._metrics.rereads.labels("same").inc(len(unchanged))
         in_a_row = 0
         for holding in holdings:
-            refusal = await self._look(holding)
+            refusal = None if holding.partition in unchanged else await self._look(holding)
             in_a_row = 0 if refusal is None else in_a_row + 1
             if refusal is not None and in_a_row == _AWAY_IN_A_ROW:
                 self._note_stall(str(refusal))
                 return
         if self._stall.end():
             _log.info("PID list updates resumed")
+
+    async def _unchanged(self, holdings: Sequence[Holding]) -> set[PartitionRef]:
+        """The partitions whose lists are up to date. This only reads, so it need not take turns with registrations."""
+        troubled = {*self._failing, *self._cut}
+        usual = [holding for holding in holdings if holding.partition not in troubled]
+        unchanged: set[PartitionRef] = set()
+        for first in range(0, len(usual), _GROUP):
+            group = usual[first : first + _GROUP]
+            with suppress(Exception):  # `_look` then checks each container of the group, and reports the one that fails
+                lists = await self._index.recorded_pids_of_each([holding.partition for holding in group])
+                expected = {h: self._processes_of(h, recorded) for h, recorded in zip(group, lists, strict=True) if recorded}
+                answers = await self._processes.have_exactly([(h.binding, pids) for h, pids in expected.items()])
+                unchanged.update(h.partition for h, is_same in zip(expected, answers, strict=True) if is_same)
+        return unchanged
+
+    def _processes_of(self, holding: Holding, recorded: tuple[int, ...]) -> tuple[int, ...]:
+        """The processes for which the list `recorded` is up to date."""
+        pids, written = self._written.get(holding.partition, ((), None))
+        # A list that leaves processes out is sent again: others may use a GPU by now.
+        return pids if written == recorded and set(pids) <= set(recorded) else recorded
 
     async def _look(self, holding: Holding) -> NotReady | None:
         """Checks one container. Returns the error if dra-plugin was not ready; None after any other outcome."""
@@ -107,8 +134,7 @@ class Reread:
             return "empty"  # all processes have ended: keep the list as it is
         self._note_length(holding, len(pids))
         recorded = await self._index.recorded_pids(holding.partition)
-        # A list that leaves processes out is sent again: others may use a GPU by now.
-        if pids == recorded or (self._written.get(holding.partition) == (pids, recorded) and set(pids) <= set(recorded)):
+        if pids in (recorded, self._processes_of(holding, recorded)):
             return "same"
         has_changed = await self._dra.record_pids(holding.partition, runtime_id=holding.binding.runtime_id, pids=pids)
         self._written[holding.partition] = (pids, await self._index.recorded_pids(holding.partition))

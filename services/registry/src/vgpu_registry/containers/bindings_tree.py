@@ -25,7 +25,8 @@ _log = structlog.get_logger()
 class BindingsTree:
     """The bindings below one manager directory. `clock` gives the wall-clock time in ns, as file systems use it.
 
-    `partition_by_id` is always replaced, never changed, so that another thread may read it at any time.
+    `partition_by_id` and `holdings` are as of the last scan. They are always replaced, never changed, so that another thread may
+    read them at any time.
     """
 
     def __init__(self, layout: Layout, *, clock: Callable[[], int] = time.time_ns) -> None:
@@ -36,9 +37,10 @@ class BindingsTree:
         self._claims: dict[ClaimUid, _Claim] = {}
         self._unusable = Faults[ClaimUid | PartitionRef]()
         self.partition_by_id: Mapping[RuntimeId, PartitionRef] = {}
+        self.holdings: tuple[Holding, ...] = ()
 
     def scan(self) -> None:
-        """Brings `partition_by_id` up to date.
+        """Brings `partition_by_id` and `holdings` up to date.
 
         Raises:
             StorageFailed: claims/ cannot be listed.
@@ -51,12 +53,14 @@ class BindingsTree:
         if has_changed:
             # In descending order, so that the claim with the lowest uid wins if two name the same container.
             claims = [claim for _, claim in sorted(self._claims.items(), reverse=True)]
-            self.partition_by_id = {
-                held.content: PartitionRef(claim.uid, name)
+            holding_by_id = {
+                held.content.binding.runtime_id: held.content
                 for claim in claims
-                for name, held in claim.holder_by_partition.items()
+                for held in claim.holder_by_partition.values()
                 if held.content is not None
             }
+            self.holdings = tuple(holding_by_id.values())
+            self.partition_by_id = {runtime_id: holding.partition for runtime_id, holding in holding_by_id.items()}
 
     def read(self, partition: PartitionRef) -> Holding | None:
         """The partition and its holder, from the binding file as it is now.
@@ -93,12 +97,9 @@ class BindingsTree:
                 has_changed = True
         return has_changed
 
-    def _holder(self, partition: PartitionRef) -> Remembered[RuntimeId]:
-        def read() -> RuntimeId | None:
-            holding = self._read(partition)
-            return None if holding is None else holding.binding.runtime_id
-
-        return Remembered(self._layout.partition(partition.claim_uid, partition.name), read=read, clock=self._clock)
+    def _holder(self, partition: PartitionRef) -> Remembered[Holding]:
+        folder = self._layout.partition(partition.claim_uid, partition.name)
+        return Remembered(folder, read=lambda: self._read(partition), clock=self._clock)
 
     def _read(self, partition: PartitionRef) -> Holding | None:
         try:
@@ -116,12 +117,12 @@ class BindingsTree:
 
 
 class _Claim:
-    """A claim's partitions: their names, and the runtime id that holds each."""
+    """A claim's partitions: their names, and who holds each."""
 
     def __init__(self, uid: ClaimUid, names: Remembered[list[PartitionName]]) -> None:
         self.uid = uid
         self.names = names
-        self.holder_by_partition: dict[PartitionName, Remembered[RuntimeId]] = {}
+        self.holder_by_partition: dict[PartitionName, Remembered[Holding]] = {}
 
 
 def _claim_of(what: ClaimUid | PartitionRef) -> ClaimUid:

@@ -25,7 +25,6 @@ from vgpu_state.reader import read_file
 
 _T = TypeVar("_T")
 _MAX_LIST_BYTES = 64 << 10
-_PER_JOB = 64
 
 
 class Index:
@@ -33,7 +32,7 @@ class Index:
 
     def __init__(self, layout: Layout) -> None:
         self._layout = layout
-        # Only this thread uses `_tree`. The event loop just reads its `partition_by_id`.
+        # Only this thread uses `_tree`. The event loop just reads its `partition_by_id` and `holdings`.
         self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="claims")
         self._tree = BindingsTree(layout)
         self._scan_began_ns = 0
@@ -82,16 +81,15 @@ class Index:
             StorageFailed: the tree cannot be listed.
         """
         await self._in_thread(self._scan)
-        known = list(self.partition_by_id)
-        found: list[Holding] = []
-        for first in range(0, len(known), _PER_JOB):  # in parts, so that a registration does not wait for all files of the node
-            some = known[first : first + _PER_JOB]
-            found += await self._in_thread(functools.partial(self._look_up_all, some))
-        return tuple(found)
+        return self._tree.holdings
 
     async def recorded_pids(self, partition: PartitionRef) -> tuple[int, ...]:
         """The PIDs in the partition's pids.config. () when it cannot be read."""
         return await self._in_thread(functools.partial(self._recorded_pids, partition))
+
+    async def recorded_pids_of_each(self, partitions: Sequence[PartitionRef]) -> list[tuple[int, ...]]:
+        """`recorded_pids` of each partition, with one switch of threads for all."""
+        return await self._in_thread(lambda: [self._recorded_pids(partition) for partition in partitions])
 
     async def _in_thread(self, look: Callable[[], _T]) -> _T:
         return await asyncio.get_running_loop().run_in_executor(self._executor, look)
@@ -102,9 +100,6 @@ class Index:
             self._scan()
             holding = self._look_up(runtime_id)
         return holding
-
-    def _look_up_all(self, runtime_ids: Sequence[RuntimeId]) -> list[Holding]:
-        return [holding for runtime_id in runtime_ids if (holding := self._look_up(runtime_id)) is not None]
 
     def _recorded_pids(self, partition: PartitionRef) -> tuple[int, ...]:
         try:

@@ -59,6 +59,11 @@ class Processes:
         """Ascending host PIDs of the container's cgroup and those below it. () when it is empty or gone."""
         return await self._in_thread(lambda: self._procfs.cgroup_pids(binding.cgroup, binding.runtime_id))
 
+    async def have_exactly(self, expected: Sequence[tuple[Binding, tuple[int, ...]]]) -> list[bool]:
+        """Whether `container_pids` of each binding equals the PIDs beside it, with one switch of threads for all."""
+        read = self._procfs.cgroup_pids
+        return await self._in_thread(lambda: [read(binding.cgroup, binding.runtime_id) == pids for binding, pids in expected])
+
     async def started_ticks(self, pids: Sequence[int]) -> tuple[int | None, ...]:
         """The start time of each process in clock ticks since boot. None for a process that has ended."""
         return await self._in_thread(lambda: tuple(self._ticks(pid) for pid in pids))
