@@ -71,7 +71,7 @@ webhooks:
     timeoutSeconds: 5
     clientConfig: &budgets
       service: {name: vgpu-webhook, namespace: vgpu-manager}
-    namespaceSelector:
+    namespaceSelector: &memory-budget
       matchExpressions:
         - {key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, vgpu-manager]}
         - {key: manager.nvidia.com/webhook, operator: NotIn, values: ["off"]}
@@ -87,7 +87,7 @@ webhooks:
     failurePolicy: Fail
     timeoutSeconds: 5
     clientConfig: *budgets
-    namespaceSelector:
+    namespaceSelector: &only-cores-budget
       matchExpressions:
         - {key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, vgpu-manager]}
         - {key: manager.nvidia.com/webhook, operator: NotIn, values: ["off"]}
@@ -131,3 +131,33 @@ webhooks:
         apiVersions: [v1]
         resources: [pods]
         operations: [CREATE]
+  # The claims of pods with a scheduling gate are charged when the scheduler allocates them. A tenant can make any claim look like
+  # one of those, so every allocation of our GPUs is validated. Other status updates, such as a deallocation, never match.
+  - name: memory-budget.allocations.manager.nvidia.com
+    admissionReviewVersions: [v1]
+    sideEffects: NoneOnDryRun
+    failurePolicy: Fail
+    timeoutSeconds: 5
+    clientConfig: *budgets
+    namespaceSelector: *memory-budget
+    matchConditions: &allocates-our-gpus
+      - name: was-not-allocated
+        expression: "!oldObject.?status.allocation.hasValue()"
+      - name: has-our-gpus
+        expression: >-
+          object.?status.allocation.devices.results.orValue([]).exists(r,
+          r.driver == 'manager.nvidia.com' && r.device != 'hotplug' && !r.?adminAccess.orValue(false))
+    rules: &claim-status
+      - apiGroups: [resource.k8s.io]
+        apiVersions: [v1]
+        resources: [resourceclaims/status]
+        operations: [UPDATE]
+  - name: cores-budget.allocations.manager.nvidia.com
+    admissionReviewVersions: [v1]
+    sideEffects: NoneOnDryRun
+    failurePolicy: Fail
+    timeoutSeconds: 5
+    clientConfig: *budgets
+    namespaceSelector: *only-cores-budget
+    matchConditions: *allocates-our-gpus
+    rules: *claim-status

@@ -1,10 +1,12 @@
 """The budget of a namespace for GPU memory and compute, and how much of it a claim takes. Pure.
 
 A claim that has its devices takes what it was given. Until then it takes what it asks for, and never less than it can get.
+A deferred claim, such as that of a pod with a scheduling gate, takes nothing until it is allocated.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
@@ -16,6 +18,9 @@ from vgpu_state import driver
 
 MEMORY_LABEL = f"{driver.NAME}/gpu-memory-budget"
 CORES_LABEL = f"{driver.NAME}/gpu-cores-budget"
+UNSCHEDULED_PODS = "spec.nodeName=,status.phase=Pending"
+"""The field selector for the pods that `Deferrals` needs."""
+_ENTRY_ANNOTATION = "resource.kubernetes.io/pod-claim-name"
 _MIB = 1 << 20
 
 Document = Mapping[str, Any]  # Any: JSON
@@ -71,6 +76,102 @@ class GpuSizes(Protocol):
         """All of a device. None if it is not known, such as that of a node that is gone."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UnscheduledPod:
+    """A pod without a node. `claims` are the names of its claims. `unresolved` are its template entries that name none yet."""
+
+    uid: str
+    was_gated: bool
+    claims: frozenset[str]
+    unresolved: frozenset[str]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClaimOrigin:
+    """`owner` is the UID of the pod that controls the claim, and `entry` the pod's template entry for it. Either can be ""."""
+
+    name: str
+    owner: str = ""
+    entry: str = ""
+
+
+class Deferrals:
+    """Which unallocated claims of a namespace are charged only at their allocation. `claims` are all of its claims.
+
+    Tenants can forge everything that this reads. That gains them nothing, because every allocation is validated.
+    """
+
+    def __init__(self, claims: Iterable[ClaimOrigin], pods: Iterable[UnscheduledPod]) -> None:
+        self._pods = {pod.uid: pod for pod in pods}
+        self._users: defaultdict[str, list[UnscheduledPod]] = defaultdict(list)
+        self._owned: defaultdict[str, list[ClaimOrigin]] = defaultdict(list)
+        for pod in self._pods.values():
+            for name in pod.claims:
+                self._users[name].append(pod)
+        for claim in claims:
+            self._owned[claim.owner].append(claim)
+
+    def is_deferred(self, claim: ClaimOrigin) -> bool:
+        """Whether an existing, unallocated claim takes nothing."""
+        pods = self._pods_of(claim)
+        if not claim.entry or any(pod.uid != claim.owner for pod in pods):
+            return self.is_gated(claim)
+        # Without an unscheduled owner, a generated claim only awaits its deletion. And two pods that each held the room for
+        # some of their claims would wait for each other forever.
+        return all(pod.was_gated or self._lacks_claims(pod) for pod in pods)
+
+    def is_gated(self, claim: ClaimOrigin) -> bool:
+        """Whether pods wait for the claim, and all of them have or had a scheduling gate."""
+        pods = self._pods_of(claim)
+        return bool(pods) and all(pod.was_gated for pod in pods)
+
+    def claims_of(self, pod_uid: str) -> frozenset[str]:
+        """The names of the claims of an unscheduled pod. Empty for any other UID."""
+        pod = self._pods.get(pod_uid)
+        return frozenset() if pod is None else pod.claims | {claim.name for claim in self._owned[pod_uid]}
+
+    def _pods_of(self, claim: ClaimOrigin) -> list[UnscheduledPod]:
+        owners = [self._pods[claim.owner]] if claim.owner in self._pods else []
+        return [*owners, *self._users.get(claim.name, ())]
+
+    def _lacks_claims(self, pod: UnscheduledPod) -> bool:
+        return bool(pod.unresolved - {claim.entry for claim in self._owned[pod.uid]})
+
+
+def read_unscheduled_pod(pod: Document) -> UnscheduledPod:
+    """A removed gate leaves no trace but the generation, so any change of the spec counts as one.
+
+    Source: kubernetes, pkg/registry/core/pod/strategy.go
+    """
+    metadata, spec, statuses = pod["metadata"], pod["spec"], (pod.get("status") or {}).get("resourceClaimStatuses") or ()
+    names = {one["name"]: one.get("resourceClaimName") for one in (*(spec.get("resourceClaims") or ()), *statuses)}
+    return UnscheduledPod(
+        uid=metadata["uid"],
+        was_gated=bool(spec.get("schedulingGates")) or metadata.get("generation", 1) > 1,
+        claims=frozenset(filter(None, names.values())),
+        unresolved=frozenset(entry for entry, name in names.items() if not name) - {one["name"] for one in statuses},
+    )
+
+
+def read_origin(claim: Document) -> ClaimOrigin:
+    """Source: kubernetes, pkg/controller/resourceclaim/controller.go"""
+    metadata, owner = claim["metadata"], owning_pod(claim)
+    if owner is None:
+        return ClaimOrigin(name=metadata["name"])
+    entry = (metadata.get("annotations") or {}).get(_ENTRY_ANNOTATION, "")
+    return ClaimOrigin(name=metadata["name"], owner=owner["uid"], entry=entry)
+
+
+def owning_pod(claim: Document) -> Document | None:
+    """The owner reference to the pod that controls the claim."""
+    owners = claim["metadata"].get("ownerReferences") or ()
+    return next((one for one in owners if one.get("controller") and (one["apiVersion"], one["kind"]) == ("v1", "Pod")), None)
+
+
+def is_allocated(claim: Document) -> bool:
+    return (claim.get("status") or {}).get("allocation") is not None
+
+
 def parse_budget(namespace: Document) -> GpuBudget | None:
     """The budget in the labels of a namespace. None if it has none.
 
@@ -89,7 +190,7 @@ def parse_budget(namespace: Document) -> GpuBudget | None:
 
 
 def claim_amount(claim: Document, gpus: GpuSizes) -> Amount:
-    """What a claim takes of the budget of its namespace."""
+    """What a claim takes of the budget of its namespace, unless it is deferred."""
     allocation = (claim.get("status") or {}).get("allocation")
     given = [_given(result, gpus) for result in _results(allocation)] if allocation else [None]
     known = [one for one in given if one is not None]

@@ -14,7 +14,7 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from copy import deepcopy
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Self
 
 from vgpu_daemon.waiting import is_set_within
@@ -37,11 +37,15 @@ _BY_NAME_ONLY = ("secrets", "mutatingwebhookconfigurations", "validatingwebhookc
 
 
 class ApiServer:
-    """`failures` has the status with which requests such as "list pods" fail, until the test removes it."""
+    """`failures` has the status with which requests such as "list pods" fail, until the test removes it.
+
+    A 429 asks the client to wait for `retry_after_s`.
+    """
 
     def __init__(self) -> None:
         self.requests: list[str] = []
         self.failures: dict[str, int] = {}
+        self.retry_after_s = 1
         self._objects: defaultdict[str, dict[tuple[str, str], Object]] = defaultdict(dict)
         self._history: list[tuple[str, Object]] = []  # the resource version is the length
         self._oldest_version = 0
@@ -105,7 +109,9 @@ class ApiServer:
         # A client in a busy loop would stop the virtual clock, and the test would hang.
         assert len(self.requests) < _MOST_REQUESTS, f"the client floods the API server: {self.requests[-4:]}"
         if request in self.failures:
-            return _failure(self.failures[request], f"cannot {request}")
+            failure = _failure(self.failures[request], f"cannot {request}")
+            failure.headers = {"Retry-After": str(self.retry_after_s)} if failure.status == 429 else {}
+            return failure
         if verb in ("list", "watch"):
             return self._read_collection(verb, target)
         return self._create(target, body) if verb == "create" else self._access(verb, target, body)
@@ -182,8 +188,8 @@ class _Target:
     def selects(self, document: Object) -> bool:
         """Supports field selectors such as `part.field=value` or `!=`, and one label selector that tests for existence."""
         metadata = document["metadata"]
-        for part, field, negation, value in re.findall(r"(\w+)\.(\w+)(!?)=([^,]*)", self.query.get("fieldSelector", "")):
-            if (document.get(part, {}).get(field) == value) == bool(negation):
+        for part, key, negation, value in re.findall(r"(\w+)\.(\w+)(!?)=([^,]*)", self.query.get("fieldSelector", "")):
+            if (document.get(part, {}).get(key, "") == value) == bool(negation):
                 return False
         label = self.query.get("labelSelector")
         return self.namespace in ("", metadata.get("namespace")) and (not label or label in metadata.get("labels", {}))
@@ -195,6 +201,7 @@ class _Response:
 
     status: int
     body: Object | AsyncIterator[bytes]
+    headers: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def content(self) -> Self:

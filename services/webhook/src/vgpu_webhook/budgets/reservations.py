@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from vgpu_kube.budgets import Amount
@@ -14,6 +14,8 @@ from vgpu_webhook.cluster.leases import Lease, Leases
 
 # A request to the API server ends after a minute. The rest is for clocks that differ.
 _LASTS_S = 90.0
+# An older replica drops a reservation whose key is the UID of a stored claim. With this suffix it keeps and counts it.
+_ALLOCATION = "/allocation"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,15 +35,24 @@ class Reservations:
     async def read(self, place: Document) -> Record:
         """The reservations of a namespace, which is given as its document."""
         lease, stored = await self._leases.read(place)
-        reservations, now_s = [_decode(uid, fields) for uid, fields in stored.items()], self._clock()
+        reservations, now_s = [_decode(key, fields) for key, fields in stored.items()], self._clock()
         lasting = tuple(one for one in reservations if one.end_s > now_s)
         return Record(name=lease.name, owner=lease.owner, version=lease.version, reservations=lasting)
 
     async def replace(self, record: Record, kept: Sequence[Reservation], new: Iterable[Claim]) -> bool:
         """Keeps some of those that were read, and adds new ones. False, and no change, if another webhook was faster."""
         end_s = self._clock() + _LASTS_S
-        reservations = [*kept, *(Reservation(claim=claim, end_s=end_s) for claim in new)]
-        return await self._leases.replace(record, {one.claim.uid: _encode(one) for one in reservations})
+        reservations = {_key(one.claim): one for one in kept}
+        for claim in new:
+            # Two allocations of one claim can be in flight, and either can be the one that is stored.
+            earlier = reservations.get(_key(claim))
+            amount = claim.amount.or_more(earlier.claim.amount) if earlier else claim.amount
+            reservations[_key(claim)] = Reservation(claim=replace(claim, amount=amount), end_s=end_s)
+        return await self._leases.replace(record, {key: _encode(one) for key, one in reservations.items()})
+
+
+def _key(claim: Claim) -> str:
+    return claim.uid + _ALLOCATION if claim.is_allocated else claim.uid
 
 
 def _encode(one: Reservation) -> dict[str, Any]:
@@ -49,6 +60,7 @@ def _encode(one: Reservation) -> dict[str, Any]:
     return {"name": one.claim.name, "memory": amount.memory_bytes, "cores": amount.cores_percent, "end": one.end_s}
 
 
-def _decode(uid: str, fields: Document) -> Reservation:
+def _decode(key: str, fields: Document) -> Reservation:
     amount = Amount(memory_bytes=fields["memory"], cores_percent=fields["cores"])
-    return Reservation(claim=Claim(uid=uid, name=fields["name"], amount=amount), end_s=fields["end"])
+    claim = Claim(uid=key.removesuffix(_ALLOCATION), name=fields["name"], amount=amount, is_allocated=key.endswith(_ALLOCATION))
+    return Reservation(claim=claim, end_s=fields["end"])

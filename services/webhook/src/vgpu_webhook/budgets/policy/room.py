@@ -1,11 +1,11 @@
 """Which claims still have room in the budget of their namespace. Pure.
 
-A claim that was let through is stored a moment later, or never. Until that is known, its reservation counts instead of it.
+An admitted claim or allocation is stored a moment later, or never. Until that is known, its reservation counts instead of it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from vgpu_kube.budgets import Amount, GpuBudget
@@ -19,6 +19,20 @@ class Claim:
     uid: str
     name: str
     amount: Amount
+    is_allocated: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Demand:
+    """Claims that get room together or not at all, as they will be stored.
+
+    Claims that are charged already compete only with allocations. Pending claims can exceed a budget, for example a lowered
+    one, and would otherwise block each other forever.
+    """
+
+    claims: tuple[Claim, ...]
+    is_charged: bool = False
+    is_dry_run: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,25 +54,33 @@ class Verdict:
 def open_reservations(
     reserved: Iterable[Reservation], *, stored: Iterable[Claim], gone: Container[str]
 ) -> tuple[Reservation, ...]:
-    """The reservations of claims that may still be on their way. `gone` has the uids of claims that were stored and deleted."""
-    known = {claim.uid for claim in stored}
-    return tuple(one for one in reserved if one.claim.uid not in known and one.claim.uid not in gone)
+    """The reservations whose write may still be in flight. `gone` has the uids of claims that were stored and deleted."""
+    done = {(claim.uid, is_allocation) for claim in stored for is_allocation in (False, claim.is_allocated)}
+    return tuple(one for one in reserved if (one.claim.uid, one.claim.is_allocated) not in done and one.claim.uid not in gone)
+
+
+def judge_demands(
+    demands: Iterable[Demand], budget: GpuBudget, *, stored: Sequence[Claim], reserved: Iterable[Reservation]
+) -> Iterator[Verdict]:
+    """A verdict for each demand, in their order. `stored` has no deferred claims."""
+    sure = _Account(budget, stored)
+    account = _Account(budget, [*stored, *(one.claim for one in reserved)])
+    for demand in demands:
+        if not demand.claims:
+            yield Verdict()
+        elif refusals := account.explain_excess(demand):
+            yield Verdict(refusals=refusals, is_final=bool(sure.explain_excess(demand)))
+        else:
+            account.add(() if demand.is_dry_run else demand.claims)
+            yield Verdict()
 
 
 def judge_claims(
     asked: Sequence[tuple[Claim, bool]], budget: GpuBudget, *, stored: Sequence[Claim], reserved: Iterable[Reservation]
 ) -> Iterator[Verdict]:
-    """A verdict for each claim, in their order. Those with False are a dry run, and take nothing from the ones after them."""
-    sure = _Account(budget, stored)
-    account = _Account(budget, [*stored, *(one.claim for one in reserved)])
-    for claim, is_real in asked:
-        if not account.has_room(claim):
-            sentences = explain_refusal(claim.amount, budget, account.taken)
-            yield Verdict(refusals=sentences, is_final=not sure.has_room(claim))
-            continue
-        if is_real:
-            account.add(claim)
-        yield Verdict()
+    """Deprecated: use `judge_demands`. A claim with False is a dry run."""
+    demands = [Demand(claims=(claim,), is_dry_run=not is_real) for claim, is_real in asked]
+    return judge_demands(demands, budget, stored=stored, reserved=reserved)
 
 
 class _Account:
@@ -70,23 +92,17 @@ class _Account:
 
     def __init__(self, budget: GpuBudget, claims: Iterable[Claim]) -> None:
         self._budget = budget
-        self._total = Amount()
-        self._taken: dict[str, Amount] = {}
+        self._charged: dict[str, Amount] = {}
+        self._allocated: dict[str, Amount] = {}
+        self.add(claims)
+
+    def add(self, claims: Iterable[Claim]) -> None:
         for claim in claims:
-            self.add(claim)
+            for taken in (self._charged, self._allocated) if claim.is_allocated else (self._charged,):
+                taken[claim.name] = claim.amount.or_more(taken.get(claim.name, Amount()))
 
-    @property
-    def taken(self) -> Mapping[str, Amount]:
-        return self._taken
-
-    def has_room(self, claim: Claim) -> bool:
-        return self._budget.allows(self._total + self._more(claim))
-
-    def add(self, claim: Claim) -> None:
-        more = self._more(claim)
-        self._total += more
-        self._taken[claim.name] = self._taken.get(claim.name, Amount()) + more
-
-    def _more(self, claim: Claim) -> Amount:
-        before = self._taken.get(claim.name, Amount())
-        return before.or_more(claim.amount) - before
+    def explain_excess(self, demand: Demand) -> tuple[str, ...]:
+        """Empty if the demand fits."""
+        others = dict(self._allocated if demand.is_charged else self._charged)
+        asked = sum((claim.amount.or_more(others.pop(claim.name, Amount())) for claim in demand.claims), Amount())
+        return explain_refusal(asked, self._budget, others, claims=len(demand.claims))

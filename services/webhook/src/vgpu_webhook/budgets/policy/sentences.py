@@ -13,15 +13,22 @@ _GIB = 1 << 30
 _MOST_NAMED = 3
 
 
-def explain_refusal(asked: Amount, budget: GpuBudget, taken: Mapping[str, Amount]) -> tuple[str, ...]:
-    """A sentence for the memory, for the compute, or for both. `taken` has what other claims have, by their names."""
+def explain_refusal(asked: Amount, budget: GpuBudget, taken: Mapping[str, Amount], *, claims: int = 1) -> tuple[str, ...]:
+    """A sentence for the memory, for the compute, or for both. `taken` has what other claims have, by their names.
+
+    `asked` is the sum of so many `claims` of one pod.
+    """
     memory = {name: amount.memory_bytes for name, amount in taken.items()}
     cores = {name: amount.cores_percent for name, amount in taken.items()}
     found = chain(
-        _explain(_MEMORY, asked.memory_bytes, budget.memory_bytes, memory),
-        _explain(_COMPUTE, asked.cores_percent, budget.cores_percent, cores),
+        _explain(_MEMORY, asked.memory_bytes, budget.memory_bytes, memory, claims),
+        _explain(_COMPUTE, asked.cores_percent, budget.cores_percent, cores, claims),
     )
     return tuple(f"namespace {budget.namespace} {one}" for one in found)
+
+
+def explain_failure(namespace: str, cause: Exception) -> str:
+    return f"the GPU budget of namespace {namespace} cannot be evaluated: {cause}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,16 +49,18 @@ _MEMORY = _Resource(name="GPU memory", least=LEAST_MEMORY_BYTES, shown=_shown_gi
 _COMPUTE = _Resource(name="GPU compute", least=1, shown="{} %".format)
 
 
-def _explain(resource: _Resource, asked: int, most: int | None, taken: Mapping[str, int]) -> Iterator[str]:
+def _explain(resource: _Resource, asked: int, most: int | None, taken: Mapping[str, int], claims: int) -> Iterator[str]:
     """What follows the namespace's name in the sentence, if the claim has no room."""
     used, shown = sum(taken.values()), resource.shown
     if most is None or used + asked <= most:
         return
     advice = [f"request at most {shown(most - used)}"] if most - used >= resource.least else []
     if asked > most:
-        story = f", and this claim alone requests {shown(asked)}"
+        who = "this claim alone requests" if claims == 1 else f"the {claims} claims of this pod alone request"
+        story = f", and {who} {shown(asked)}"
     else:
-        story = f"; its claims have {shown(used)} ({_largest(taken, shown)}), and this one requests {shown(asked)}"
+        who = "this one requests" if claims == 1 else f"the {claims} claims of this pod request"
+        story = f"; its claims have {shown(used)} ({_largest(taken, shown)}), and {who} {shown(asked)}"
         advice.insert(0, "delete one")
     yield f"is limited to {shown(most)} of {resource.name}{story}{'; ' if advice else ''}{', or '.join(advice)}"
 

@@ -1,0 +1,98 @@
+"""What the creation or the allocation of a claim demands of a budget, given the other claims and the pods. Pure.
+
+The claims of a pod are created and allocated one by one, and nothing undoes the first if the second is rejected. So each is
+validated together with the pod's remaining ones.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+
+from vgpu_kube.budgets import Amount, ClaimOrigin, Deferrals, GpuBudget, UnscheduledPod
+from vgpu_state.errors import NotReady
+from vgpu_webhook.budgets.policy.room import Claim, Demand, Reservation, Verdict, judge_demands
+from vgpu_webhook.budgets.policy.sentences import explain_failure
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ObservedClaim:
+    """A claim in a review or a list. If its size is not known, `unknown` says why, and the amount is zero."""
+
+    claim: Claim
+    origin: ClaimOrigin
+    unknown: str = ""
+
+    def sized(self) -> Claim:
+        """Raises NotReady if the size is not known."""
+        if self.unknown:
+            raise NotReady(f"claim {self.claim.name}: {self.unknown}")
+        return self.claim
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Write:
+    """The creation of a claim, or its allocation for `consumers`, which are UIDs."""
+
+    observed: ObservedClaim
+    consumers: tuple[str, ...] = ()
+    is_dry_run: bool = False
+
+
+class Demands:
+    """The claims of a namespace and its unscheduled pods. With None for the pods, no claim is deferred."""
+
+    def __init__(self, stored: Sequence[ObservedClaim], pods: Iterable[UnscheduledPod] | None) -> None:
+        self._stored = {one.claim.name: one for one in stored}
+        self._deferrals = Deferrals((one.origin for one in stored), pods or ())
+        pending = () if pods is None else (one for one in stored if not one.claim.is_allocated)
+        self._deferred = {one.claim.name for one in pending if self._deferrals.is_deferred(one.origin)}
+        self._unsized = [one for one in stored if one.unknown and one.claim.name not in self._deferred]
+
+    def charged(self) -> list[Claim]:
+        """The stored claims that are not deferred. `plan_demand` raises if one of unknown size matters."""
+        return [one.claim for name, one in self._stored.items() if name not in self._deferred]
+
+    def plan_demand(self, write: Write) -> Demand:
+        """Raises NotReady if the verdict depends on a claim of unknown size."""
+        demand = self._plan_allocation(write) if write.observed.claim.is_allocated else self._plan_creation(write)
+        for other in self._unsized if demand.claims else ():
+            if other.claim.is_allocated or not demand.is_charged:
+                other.sized()
+        return demand
+
+    def _plan_allocation(self, write: Write) -> Demand:
+        own = write.observed.sized()
+        names = {name for uid in write.consumers for name in self._deferrals.claims_of(uid)} - {own.name}
+        claims = (own, *(replace(one, is_allocated=True) for one in self._pending(names)))
+        return Demand(
+            claims=claims, is_charged=self._deferred.isdisjoint(one.name for one in claims), is_dry_run=write.is_dry_run
+        )
+
+    def _plan_creation(self, write: Write) -> Demand:
+        origin = write.observed.origin
+        if self._deferrals.is_gated(origin):
+            return Demand(claims=())
+        siblings = (self._deferrals.claims_of(origin.owner) & self._deferred) - {origin.name}
+        return Demand(claims=(write.observed.sized(), *self._pending(siblings)), is_dry_run=write.is_dry_run)
+
+    def _pending(self, names: Iterable[str]) -> list[Claim]:
+        found = (self._stored[name].sized() for name in sorted(names) if name in self._stored)
+        return [one for one in found if not one.is_allocated and one.amount != Amount()]
+
+
+def judge_writes(
+    writes: Sequence[Write], budget: GpuBudget, namespace: Demands, reserved: Iterable[Reservation]
+) -> tuple[list[Verdict], list[Claim]]:
+    """A verdict for each write, and the claims that need a reservation for the verdicts to hold."""
+    demands, failures = [], {}
+    for index, write in enumerate(writes):
+        try:
+            demands.append(namespace.plan_demand(write))
+        except NotReady as exc:
+            demands.append(Demand(claims=()))
+            failures[index] = Verdict(refusals=(explain_failure(budget.namespace, exc),))
+    judged = judge_demands(demands, budget, stored=namespace.charged(), reserved=reserved)
+    verdicts = [failures.get(index, verdict) for index, verdict in enumerate(judged)]
+    admitted = (one for one, verdict in zip(demands, verdicts, strict=True) if not verdict.refusals and not one.is_dry_run)
+    return verdicts, [claim for demand in admitted for claim in demand.claims]

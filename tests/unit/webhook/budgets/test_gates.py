@@ -1,0 +1,260 @@
+"""Claims of pods with a scheduling gate are charged at their allocation. `test_gate_races` has random sequences."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+
+from vgpu_kube.budgets import claim_amount
+from vgpu_testkit.messages import Mentions
+from vgpu_testkit.webhook.bench import Bench
+from vgpu_testkit.webhook.objects import claim, creation, devices, metadata, update
+from vgpu_testkit.webhook.queues import allocated_to, budget_namespace, gated, generated, pending_pod, released, share
+from vgpu_testkit.webhook.slices import Object
+from vgpu_webhook.budgets.gpus import KnownGpus
+from vgpu_webhook.budgets.judge import BudgetJudge
+from vgpu_webhook.budgets.reservations import Reservations
+
+
+class Lab:
+    """A namespace with a budget of 100 GiB. Writes return the rejections, and are stored if there are none."""
+
+    def __init__(self, bench: Bench) -> None:
+        self.server = bench.server
+        self.has_allocation_entries = True
+        self._judge = BudgetJudge(
+            bench.api,
+            Reservations(bench.api, "vgpu-manager", lambda: bench.time.now_s),
+            partial(claim_amount, gpus=KnownGpus(bench.view)),
+            bench.view.gone_claims,
+            sees_allocations=lambda: self.has_allocation_entries,
+        )
+
+    async def create(self, document: Object) -> tuple[str, ...]:
+        refusals = (await self._judge(creation("resourceclaims", document))).refusals
+        if not refusals:
+            self.server.put("resourceclaims", document)
+        return refusals
+
+    async def review_allocation(self, document: Object, pod: str) -> tuple[str, ...]:
+        return (await self._judge(update("resourceclaims/status", document, allocated_to(document, pod)))).refusals
+
+    async def allocate(self, name: str, pod: str) -> tuple[str, ...]:
+        document = self.server.get("resourceclaims", name, "lab")
+        refusals = await self.review_allocation(document, pod)
+        if not refusals:
+            self.server.put("resourceclaims", allocated_to(document, pod))
+        return refusals
+
+    async def queue(self, pod: str, **gib: int) -> None:
+        """Creates a gated pod and its claims."""
+        self.server.put("pods", gated(pending_pod(pod, *gib)))
+        for entry, size in gib.items():
+            assert await self.create(generated(pod, entry, size)) == ()
+
+    def open_gates(self, *pods: str) -> None:
+        for pod in pods:
+            self.server.put("pods", released(self.server.get("pods", pod, "lab")))
+
+
+@pytest.fixture
+async def lab(bench: Bench) -> Lab:
+    bench.server.put("namespaces", budget_namespace(100))
+    await bench.start_view()
+    return Lab(bench)
+
+
+async def test_gated_pods_leave_the_whole_budget_to_an_ungated_pod(lab: Lab) -> None:
+    for name in ("a", "b", "c"):
+        await lab.queue(name, gpu=60)
+    lab.server.put("pods", pending_pod("direct", "gpu"))
+
+    assert await lab.create(generated("direct", "gpu", 100)) == ()
+    assert await lab.allocate("direct-gpu", "direct") == ()
+
+
+async def test_claim_of_a_gated_pod_costs_one_request_and_is_admitted_into_a_full_budget(lab: Lab) -> None:
+    await lab.create(share("full", 100))
+    lab.server.requests.clear()
+
+    await lab.queue("a", gpu=60)
+
+    assert lab.server.requests == ["get pods"]
+
+
+async def test_claim_is_admitted_if_the_gate_opens_before_it_is_created(lab: Lab) -> None:
+    """The scheduler then retries within seconds. kube-controller-manager would back off for minutes."""
+    await lab.create(share("full", 100))
+    lab.server.put("pods", released(pending_pod("a", "gpu")))
+
+    assert await lab.create(generated("a", "gpu", 60)) == ()
+    assert await lab.allocate("a-gpu", "a")
+
+
+async def test_released_pod_waits_for_allocations_but_not_for_other_released_pods(lab: Lab) -> None:
+    await lab.queue("a", gpu=60)
+    await lab.queue("b", gpu=60)
+    lab.open_gates("a", "b")
+
+    assert await lab.allocate("b-gpu", "b") == ()
+    assert await lab.allocate("a-gpu", "a") == (Mentions("100 GiB", "b-gpu 60 GiB", "this one requests 60 GiB"),)
+
+    lab.server.delete("resourceclaims", "b-gpu", "lab")
+    assert await lab.allocate("a-gpu", "a") == ()
+
+
+async def test_pending_claim_of_an_ungated_pod_keeps_its_room(lab: Lab) -> None:
+    await lab.queue("a", gpu=60)
+    lab.server.put("pods", pending_pod("direct", "gpu"))
+    await lab.create(generated("direct", "gpu", 60))
+    lab.open_gates("a")
+
+    assert await lab.allocate("a-gpu", "a") == (Mentions("direct-gpu 60 GiB"),)
+    assert await lab.create(share("more", 41))
+    assert await lab.allocate("direct-gpu", "direct") == ()
+
+
+async def test_allocation_in_flight_counts_until_it_expires(bench: Bench, lab: Lab) -> None:
+    await lab.queue("a", gpu=60)
+    await lab.queue("b", gpu=60)
+    lab.open_gates("a", "b")
+
+    assert await lab.review_allocation(generated("a", "gpu", 60), "a") == ()
+    assert await lab.create(share("small", 1)) == ()  # rewrites the Lease
+    assert await lab.allocate("b-gpu", "b")
+    await bench.time.advance(91)
+    assert await lab.allocate("b-gpu", "b") == ()
+
+
+async def test_larger_of_two_allocations_of_one_claim_in_flight_counts(lab: Lab) -> None:
+    await lab.queue("a", gpu=60)
+    lab.open_gates("a")
+
+    await lab.review_allocation(generated("a", "gpu", 60), "a")
+    await lab.review_allocation(generated("a", "gpu", 10), "a")
+
+    assert await lab.create(share("more", 41))
+
+
+async def test_claims_of_a_pod_are_allocated_together_or_not_at_all(lab: Lab) -> None:
+    await lab.queue("a", x=40, y=40)
+    await lab.queue("b", x=40, y=40)
+    lab.open_gates("a", "b")
+
+    assert await lab.allocate("a-x", "a") == ()
+    assert await lab.allocate("b-x", "b") == (
+        "namespace lab is limited to 100 GiB of GPU memory; its claims have 80 GiB (a-x 40 GiB, a-y 40 GiB), and the 2 claims of "
+        "this pod request 80 GiB; delete one, or request at most 20 GiB",
+    )
+    assert await lab.allocate("a-y", "a") == ()
+
+
+async def test_pod_whose_claims_together_exceed_the_budget_gets_none(lab: Lab) -> None:
+    await lab.queue("a", x=60, y=60)
+    lab.open_gates("a")
+
+    assert await lab.allocate("a-x", "a") == (Mentions("the 2 claims of this pod alone request 120 GiB"),)
+
+
+async def test_ungated_pods_do_not_deadlock_with_one_of_two_claims_each(lab: Lab) -> None:
+    for name in ("a", "b"):
+        lab.server.put("pods", pending_pod(name, "x", "y"))
+        assert await lab.create(generated(name, "x", 40)) == ()
+
+    assert await lab.create(generated("a", "y", 40)) == ()
+    assert await lab.create(generated("b", "y", 10))
+
+
+async def test_pending_claims_above_a_lowered_budget_are_allocated_in_turn(lab: Lab) -> None:
+    for name in ("a", "b"):
+        lab.server.put("pods", pending_pod(name, "gpu"))
+        await lab.create(generated(name, "gpu", 50))
+    lab.server.put("namespaces", budget_namespace(60))
+
+    assert await lab.allocate("a-gpu", "a") == ()
+    assert await lab.allocate("b-gpu", "b")
+
+
+async def test_named_claim_is_deferred_while_only_gated_pods_use_it(lab: Lab) -> None:
+    await lab.create(share("named", 60))
+    assert await lab.create(share("other", 60))
+
+    lab.server.put("pods", gated(pending_pod("a", uses="named")))
+    assert await lab.create(share("other", 60)) == ()
+
+    lab.server.put("pods", pending_pod("direct", uses="named"))
+    assert await lab.create(share("small", 1))
+
+
+async def test_named_claim_of_an_existing_gated_pod_is_admitted_into_a_full_budget(lab: Lab) -> None:
+    await lab.create(share("full", 100))
+    lab.server.put("pods", gated(pending_pod("a", uses="named")))
+
+    assert await lab.create(share("named", 60)) == ()
+
+
+@pytest.mark.parametrize("keeps_owner", [True, False])
+async def test_claim_of_a_gated_pod_is_charged_when_another_pod_uses_it(lab: Lab, keeps_owner: bool) -> None:
+    await lab.create(share("train", 60))
+    await lab.allocate("train", "trainer")
+    await lab.queue("decoy", gpu=60)
+    lab.server.put("pods", pending_pod("direct", uses="decoy-gpu"))
+    if not keeps_owner:
+        lab.server.put("resourceclaims", share("decoy-gpu", 60))
+
+    assert await lab.allocate("decoy-gpu", "direct") == (Mentions("train 60 GiB"),)
+
+
+@pytest.mark.parametrize("owner", ["missing", "recreated", "scheduled"])
+async def test_new_claim_is_not_deferred_for_an_owner_that_is_not_queued(lab: Lab, owner: str) -> None:
+    await lab.create(share("full", 100))
+    pod = released(pending_pod("a", "gpu"))
+    if owner == "recreated":
+        lab.server.put("pods", {**pod, "metadata": {**pod["metadata"], "uid": "another"}})
+    if owner == "scheduled":
+        lab.server.put("pods", {**pod, "spec": {"nodeName": "node-a"}})
+
+    assert await lab.create(generated("a", "gpu", 60)) == (Mentions("full 100 GiB"),)
+
+
+async def test_claims_of_a_deleted_queue_take_nothing_until_they_are_collected(lab: Lab) -> None:
+    await lab.queue("a", gpu=60)
+    lab.server.delete("pods", "a", "lab")
+
+    assert await lab.create(share("next", 100)) == ()
+
+
+async def test_deferred_claim_of_unknown_size_blocks_nobody(lab: Lab) -> None:
+    lab.server.put("pods", gated(pending_pod("a", "gpu")))
+    whole = {**generated("a", "gpu", 1), "spec": claim(gpu=devices("gpu-manager"))["spec"]}
+
+    assert await lab.create(whole) == ()
+    assert await lab.create(share("next", 100)) == ()
+
+
+async def test_nothing_is_deferred_with_manifests_that_send_no_allocations(lab: Lab) -> None:
+    lab.has_allocation_entries = False
+    await lab.queue("a", gpu=60)
+    lab.server.put("pods", gated(pending_pod("b", "gpu")))
+
+    assert await lab.create(generated("b", "gpu", 60)) == (Mentions("a-gpu 60 GiB"),)
+    assert not [one for one in lab.server.requests if one.endswith("pods")]
+
+
+async def test_reservation_of_an_allocation_is_not_keyed_by_the_uid_that_older_replicas_drop(lab: Lab) -> None:
+    await lab.queue("a", gpu=60)
+    await lab.allocate("a-gpu", "a")
+
+    lease = lab.server.get("leases", "gpu-budget-lab-uid", "vgpu-manager")
+
+    expected = f'{{"{metadata("a-gpu")["uid"]}/allocation": {{"name": "a-gpu", "memory": 64424509440, "cores": 1, "end": '
+    assert lease["metadata"]["annotations"]["manager.nvidia.com/reservations"].startswith(expected)
+
+
+@pytest.mark.parametrize("failing", ["get namespaces", "get leases", "list resourceclaims", "list pods", "create leases"])
+async def test_allocation_fails_closed(lab: Lab, failing: str) -> None:
+    await lab.queue("a", gpu=60)
+    lab.server.failures[failing] = 503
+
+    assert await lab.allocate("a-gpu", "a") == (Mentions("namespace lab cannot be evaluated", f"cannot {failing}"),)
