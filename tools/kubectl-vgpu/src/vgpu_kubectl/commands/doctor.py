@@ -7,11 +7,12 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import asdict
 from datetime import UTC, datetime
+from itertools import islice
 
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.commands.answer import Answer
-from vgpu_kubectl.doctor import cluster_checks, node_checks, workload_checks
+from vgpu_kubectl.doctor import cluster_checks, node_checks, scheduler_checks, workload_checks
 from vgpu_kubectl.doctor.finding import REINSTALL, Finding, Verdict, good, note, wrong
 from vgpu_kubectl.errors import Forbidden, NotFound
 from vgpu_kubectl.installation import nodes
@@ -20,9 +21,12 @@ from vgpu_kubectl.installation.reading import ADMISSION, RBAC, find, items, read
 from vgpu_kubectl.installation.webhook import examine_webhook
 from vgpu_kubectl.installation.workloads import PLUGINS, Installation
 from vgpu_kubectl.tables import new_table
+from vgpu_kubectl.why.snapshot import full_name
 from vgpu_state import driver
 
 _ASK = "ask an administrator to run this command"
+_OF_SECOND_SCHEDULERS = "spec.schedulerName!=default-scheduler,status.phase!=Succeeded,status.phase!=Failed"
+_MAX_PODS = 5000  # in some clusters, a second scheduler has all pods
 
 
 def doctor(options: argparse.Namespace, api: Api) -> Answer:
@@ -57,7 +61,7 @@ def examine_cluster(api: Api, installation: Installation | None = None) -> Itera
     if has_dra:
         yield from _if_allowed("admission policies", lambda: _examine_policies(api))
     if has_dra or classes is None:
-        yield from cluster_checks.check_claims(api.list_everywhere("resourceclaims"), now=datetime.now(UTC))
+        yield from _examine_claims(api, version)
     if installation:
         yield from workload_checks.check_daemon_sets(installation)
         yield from _if_allowed("ConfigMaps", lambda: _examine_plugins(api, installation, has_dra=has_dra))
@@ -99,6 +103,24 @@ def _examine_policies(api: Api) -> Iterator[Finding]:
     bindings = f"{ADMISSION}/validatingadmissionpolicybindings"
     found += _if_allowed("policy bindings", lambda: cluster_checks.check_bindings(names, items(api, bindings)))
     yield from [finding for finding in found if finding.verdict is Verdict.WRONG] or found
+
+
+def _examine_claims(api: Api, version: str) -> Iterator[Finding]:
+    """Leftover claims, and the schedulers that may allocate ours. The claims of a large cluster are read once, and not kept."""
+    ours: set[str] = set()
+
+    def read_claims() -> Iterator[Object]:
+        for claim in api.list_everywhere("resourceclaims"):
+            if scheduler_checks.is_our_claim(claim):
+                ours.add(full_name(claim))
+            yield claim
+
+    yield from cluster_checks.check_claims(read_claims(), now=datetime.now(UTC))
+    schedulers = list(scheduler_checks.read_schedulers(api.list_everywhere("deployments")))
+    pods = islice(api.list_everywhere("pods", fieldSelector=_OF_SECOND_SCHEDULERS), _MAX_PODS) if ours else ()
+    yield from scheduler_checks.check_schedulers(schedulers, scheduler_checks.group_pods(pods, ours), version)
+    if "deployments" in api.hidden:
+        yield _unchecked("the Deployments of second schedulers")
 
 
 def _examine_plugins(api: Api, installation: Installation, *, has_dra: bool) -> Iterator[Finding]:

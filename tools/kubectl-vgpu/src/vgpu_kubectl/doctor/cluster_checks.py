@@ -15,18 +15,25 @@ from vgpu_state import driver
 DEVICE_CLASSES = ("gpu-manager", "mig-manager", "vgpu-manager")
 POLICIES = ("vgpu-manager-events", "vgpu-manager-requests", "vgpu-manager-slices")
 EXTENSION_POLICY = "vgpu-manager-extensions"
-_OLDEST, _BEST = (1, 34, 0), (1, 36, 2)  # docs/reference/compatibility.md
+OLDEST, FULL_SUPPORT = (1, 34, 0), (1, 36, 2)  # docs/reference/compatibility.md
 _PREFIX = "vgpu-manager-"
 _SOON = timedelta(minutes=5)
+
+Release = tuple[int, int, int]
+
+
+def parse_release(version: str) -> Release | None:
+    """The numbers of a version such as "v1.37.2-gke.1". None if it is not a version."""
+    numbers = re.match(r"v?(\d+)\.(\d+)\.(\d+)", version)
+    return (int(numbers[1]), int(numbers[2]), int(numbers[3])) if numbers else None
 
 
 def check_release(version: str) -> Finding:
     """Whether this release of Kubernetes, such as "v1.37.2", has what the stack needs."""
-    numbers = re.match(r"v?(\d+)\.(\d+)\.(\d+)", version)
-    found = tuple(int(number) for number in numbers.groups()) if numbers else (0, 0, 0)
-    if found >= _BEST:
+    found = parse_release(version) or (0, 0, 0)
+    if found >= FULL_SUPPORT:
         return good(f"Kubernetes is {version}")
-    if found >= _OLDEST:
+    if found >= OLDEST:
         return note(
             f"Kubernetes is {version}; some features require 1.36.2",
             "see docs/reference/compatibility.md, and upgrade if you can",
