@@ -84,7 +84,7 @@ def test_terminating_holder_is_preferred() -> None:
 @pytest.mark.parametrize(
     ("spec", "more"),
     [
-        ({"priority": 9}, [Mentions("no preemption", "KEP-5690")]),
+        ({"priority": 9}, [Mentions("no preemption", "KEP-5690", "docs/operate/queues.md")]),
         ({"priority": 5}, []),
         ({"priority": 9, "preemptionPolicy": "Never"}, []),
     ],
@@ -93,6 +93,18 @@ def test_higher_priority_does_not_preempt(spec: Object, more: list[str]) -> None
     cluster = snapshot_of(SLICES, HELD, pods=[running("old", priority=5), running("no-gpu")])
 
     assert verdict(cluster, WANTED, **spec).reasons[1:] == more
+
+
+def test_gates_of_kueue_are_explained_together_and_name_the_queue() -> None:
+    gates = ("kueue.x-k8s.io/admission", "example.com/approval", "kueue.x-k8s.io/topology")
+    pod = pod_for("new", WANTED, schedulingGates=[{"name": one} for one in gates])
+    pod["metadata"]["labels"] = {"kueue.x-k8s.io/queue-name": "gpus"}
+
+    assert judge_pending(pod, [WANTED], snapshot_of(SLICES)).reasons == [
+        "it waits for Kueue in the queue gpus (scheduling gate kueue.x-k8s.io/admission, kueue.x-k8s.io/topology); "
+        "`kubectl describe workloads -n default` shows the reason: docs/operate/queues.md",
+        "it has the scheduling gate example.com/approval, which its controller must remove first",
+    ]
 
 
 @pytest.mark.parametrize(("reasons", "is_absent"), [([], True), (["SchedulingGated"], True), (["Unschedulable"], False)])

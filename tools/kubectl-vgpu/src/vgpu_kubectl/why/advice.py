@@ -50,7 +50,7 @@ def explain_priority(placement: Placement, pod: Object) -> Iterator[str]:
         if lower and not all(map(lower.isdisjoint, chain(*placement.holders_by_device(node)))):
             yield (
                 f"its priority {placement.pod.priority} is higher than that of pods on these GPUs, but Kubernetes has no "
-                "preemption for DRA devices (KEP-5690)"
+                "preemption for DRA devices (KEP-5690); Kueue can preempt them: docs/operate/queues.md"
             )
             return
 

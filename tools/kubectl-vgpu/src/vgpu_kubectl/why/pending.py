@@ -17,6 +17,8 @@ from vgpu_kubectl.why.placement import Placement
 from vgpu_kubectl.why.snapshot import Snapshot, full_name
 from vgpu_kubectl.why.told import scheduling_condition
 
+_KUEUE = "kueue.x-k8s.io/"
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
@@ -54,8 +56,7 @@ def placed_meanwhile(pod: Object, claims: Sequence[Object], snapshot: Snapshot) 
 def _explain_held_back(pod: Object, claims: Sequence[Object]) -> Iterator[str]:
     """Why no scheduler looks for a node."""
     gates, scheduler = pod["spec"].get("schedulingGates") or (), unknowns.scheduler_of(pod)
-    for one in gates:
-        yield f"it has the scheduling gate {one['name']}, which its controller must remove first"
+    yield from _explain_gates(pod, [one["name"] for one in gates])
     if scheduler != unknowns.DEFAULT_SCHEDULER and not gates and scheduling_condition(pod) is None:
         legacy = "; components/old-names does that for pods with legacy resource names" if scheduler in LEGACY_SCHEDULERS else ""
         yield (
@@ -65,6 +66,18 @@ def _explain_held_back(pod: Object, claims: Sequence[Object]) -> Iterator[str]:
     for metadata in (one.get("metadata") or {} for one in claims):
         if "deletionTimestamp" in metadata:
             yield f"its ResourceClaim {metadata['name']} is being deleted, so no further pod can use it"
+
+
+def _explain_gates(pod: Object, gates: Sequence[str]) -> Iterator[str]:
+    if of_kueue := [one for one in gates if one.startswith(_KUEUE)]:
+        queue = (pod["metadata"].get("labels") or {}).get(f"{_KUEUE}queue-name")
+        yield (
+            f"it waits for Kueue{f' in the queue {queue}' if queue else ''} (scheduling gate {', '.join(of_kueue)}); "
+            f"`kubectl describe workloads -n {pod['metadata']['namespace']}` shows the reason: docs/operate/queues.md"
+        )
+    for one in gates:
+        if one not in of_kueue:
+            yield f"it has the scheduling gate {one}, which its controller must remove first"
 
 
 def _judge_requests(placement: Placement, pod: Object) -> Verdict | None:
