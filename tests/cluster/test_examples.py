@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.pods import Namespace
 from vgpu_testkit.containerd.vgpu_node import Slice
+from vgpu_testkit.node.topologies import PCIE_TWO_SOCKETS
 
 _EXAMPLES = Path(__file__).parents[2] / "examples"
 _GPU7 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000007"
@@ -36,10 +38,11 @@ _WHOLE = {
     "whole-gpu.yaml": ("whole", {"type": {"string": "gpu"}}),
     "mig-device.yaml": ("mig-1g", {"type": {"string": "mig"}, "profile": {"string": "1g.10gb"}}),
 }
+_LINKED = "topology/nvlink-group.yaml"
 
 
 def test_every_example_is_tried() -> None:
-    assert sorted(path.name for path in _EXAMPLES.iterdir()) == sorted([*_GIVEN, *_WHOLE])
+    assert sorted(str(path.relative_to(_EXAMPLES)) for path in _EXAMPLES.rglob("*.*")) == sorted([*_GIVEN, *_WHOLE, _LINKED])
 
 
 @pytest.mark.parametrize("file", _GIVEN)
@@ -70,6 +73,23 @@ def test_pods_of_an_example_are_given_the_one_device_that_it_asks_for(namespace:
         assert device["attributes"].items() >= attributes.items()
     finally:
         namespace.delete(name)
+        vgpu.stack.node.unite_gpu(_GPU7)
+
+
+def test_the_nvlink_example_gets_a_bridged_pair(namespace: Namespace) -> None:
+    vgpu = namespace.vgpu
+    vgpu.stack.node.update_nvml(replace(PCIE_TWO_SOCKETS, nvlinks={(2, 5): 12}).connect)
+    vgpu.stack.node.partition_gpu(_GPU7)  # a change of MIG mode makes dra-plugin read all links at its next poll
+    try:
+        wait_until(lambda: sum("nvlinkGroup" in d["attributes"] for d in vgpu.devices()) == 4, "the pair is published")
+
+        namespace.apply(_EXAMPLES / _LINKED)
+
+        wait_until(lambda: _is_scheduled(namespace, "linked"), "the pod has a node")
+        results = namespace.claim_of("linked")["status"]["allocation"]["devices"]["results"]
+        assert [result["device"] for result in results] == ["gpu-2", "gpu-5"]
+    finally:
+        vgpu.stack.node.update_nvml(PCIE_TWO_SOCKETS.connect)
         vgpu.stack.node.unite_gpu(_GPU7)
 
 

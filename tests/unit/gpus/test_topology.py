@@ -68,7 +68,7 @@ def test_scores_of_a_dgx1_are_read_from_nvml(node: Node) -> None:
 def test_links_to_a_switch_and_links_that_are_down_do_not_count(node: Node) -> None:
     def connect(state: dict[str, Any]) -> None:
         for gpu in state["gpus"]:
-            gpu.update(ancestors=[40] * 8, nvlinks=["0000:FE:00.0", None])
+            gpu.update(ancestors=[40] * 8, nvlinks=["switch", None])
 
     node.update_nvml(connect)
 

@@ -65,6 +65,7 @@ class Gpu:
 
     `is_mig`: the GPU is in MIG mode. Nothing can run on the whole GPU then, only on its `mig_devices`. `has_mig_mode`: it can be.
     `fabric`: the cluster's UUID and the clique of GPUs that the GPU is joined to by NVLink over several nodes. None without that.
+    `nvlink_group` is shared by GPUs of this node that all reach each other over NVLink. None for a GPU in no such group.
 
     `name` is empty if NVML does not report it. `memory_bytes` is the total, and 0 if NVML reports no size, as for unified memory
     (GB10). `reserved_bytes` is the part that the driver and firmware reserve, None if it is unknown.
@@ -81,6 +82,7 @@ class Gpu:
     has_mig_mode: bool = False
     fabric: tuple[str, int] | None = None
     reserved_bytes: int | None = None
+    nvlink_group: int | None = None
 
     @property
     def allocatable_bytes(self) -> int:

@@ -1,12 +1,13 @@
-"""How well two GPUs are connected, as a score: by the way between them on the PCIe bus, and by their NVLinks.
+"""How GPUs are connected: a score for each pair, by PCIe path and NVLinks, and the NVLink groups. Pure.
 
-Source: go-gpuallocator, gpuallocator/besteffort_policy.go.
+Source of the scores: go-gpuallocator, gpuallocator/besteffort_policy.go.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from itertools import combinations
 
 from vgpu_state.ids import GpuUuid
 
@@ -42,3 +43,42 @@ class PairScores:
     def of(self, one: GpuUuid, other: GpuUuid) -> int:
         """The score of two GPUs. 0 if it is not known, and for a GPU with itself."""
         return self.by_pair.get(frozenset((one, other)), 0)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Nvlinks:
+    """The active NVLinks of the GPU at the PCI address `address`. `direct` counts them by the address at the far end."""
+
+    address: str | None
+    direct: Mapping[str, int] = field(default_factory=dict)
+    has_switch: bool = False
+
+    def count_to(self, other: Nvlinks) -> int:
+        """The direct links between two GPUs. One end is enough to know them."""
+        return max(self.direct.get(other.address or "", 0), other.direct.get(self.address or "", 0))
+
+
+def nvlink_groups(links: Mapping[int, Nvlinks]) -> dict[int, int]:
+    """The group of each GPU that has one, both by minor. Every two GPUs of a group are linked, directly or through NVSwitches.
+
+    CUDA does not route peer access through a third GPU, so a cube mesh is two groups of four. A group has the number of its
+    lowest minor. The NVSwitch group has the lowest minor outside the other groups, so it keeps its number when a GPU leaves it.
+    """
+    groups: dict[int, int] = {}
+    unswitched = {minor: one for minor, one in links.items() if not one.has_switch}
+    while clique := _best_clique({minor: one for minor, one in unswitched.items() if minor not in groups}):
+        groups |= dict.fromkeys(clique, clique[0])
+    switched = links.keys() - unswitched.keys()
+    if len(switched) > 1:
+        groups |= dict.fromkeys(switched, min(links.keys() - groups.keys()))
+    return groups
+
+
+def _best_clique(links: Mapping[int, Nvlinks]) -> tuple[int, ...]:
+    """The largest set of pairwise linked GPUs, in ascending order. Ties go to the most links, then to the lowest minors."""
+    minors = sorted(links)
+    counts = {(one, other): count for one, other in combinations(minors, 2) if (count := links[one].count_to(links[other]))}
+    cliques: list[tuple[int, ...]] = list(counts)
+    while larger := [(*clique, new) for clique in cliques for new in minors if all((old, new) in counts for old in clique)]:
+        cliques = larger
+    return max(cliques, key=lambda clique: sum(counts[pair] for pair in combinations(clique, 2)), default=())

@@ -7,7 +7,8 @@ GPUs, no link leads from one GPU to another.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from itertools import combinations
 from typing import Any
 
 ON_ONE_SWITCH, ON_SWITCHES, ON_HOST_BRIDGE, ON_NUMA_NODE, ACROSS_SOCKETS = 10, 20, 30, 40, 50
@@ -16,11 +17,15 @@ ON_ONE_SWITCH, ON_SWITCHES, ON_HOST_BRIDGE, ON_NUMA_NODE, ACROSS_SOCKETS = 10, 2
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Machine:
-    """`levels` has a row for each GPU, `nvlinks` the links between two GPUs, the lower index first."""
+    """`levels` has a row for each GPU, `nvlinks` the links between two GPUs, the lower index first.
+
+    `switch_links` is the number of links from each GPU to the NVSwitches.
+    """
 
     numa_nodes: tuple[int, ...]
     levels: tuple[tuple[int, ...], ...]
     nvlinks: Mapping[tuple[int, int], int] = field(default_factory=dict)
+    switch_links: int = 0
 
     def connect(self, state: dict[str, Any]) -> None:
         """Connects the first GPUs in the state of the NVML mock like those of this machine."""
@@ -31,7 +36,7 @@ class Machine:
                 for (one, two), count in self.nvlinks.items()
                 if index in (one, two)
                 for _ in range(count)
-            ]
+            ] + ["switch"] * self.switch_links
 
 
 def _tree(count: int, *branches: tuple[int, int]) -> tuple[tuple[int, ...], ...]:
@@ -53,9 +58,13 @@ DGX1_VOLTA = Machine(
     levels=_tree(8, (2, ON_ONE_SWITCH), (4, ON_HOST_BRIDGE)),
     nvlinks=dict.fromkeys(_DOUBLE, 2) | dict.fromkeys(_SINGLE, 1),
 )
-DGX2 = Machine(numa_nodes=(0,) * 8 + (1,) * 8, levels=_tree(16, (2, ON_ONE_SWITCH), (4, ON_SWITCHES), (8, ON_NUMA_NODE)))
-HGX_H100 = Machine(numa_nodes=(0, 0, 0, 0, 1, 1, 1, 1), levels=_tree(8, (4, ON_NUMA_NODE)))
+DGX2 = Machine(
+    numa_nodes=(0,) * 8 + (1,) * 8, levels=_tree(16, (2, ON_ONE_SWITCH), (4, ON_SWITCHES), (8, ON_NUMA_NODE)), switch_links=6
+)
+HGX_H100 = Machine(numa_nodes=(0, 0, 0, 0, 1, 1, 1, 1), levels=_tree(8, (4, ON_NUMA_NODE)), switch_links=18)
 PCIE_TWO_SOCKETS = Machine(numa_nodes=(0, 0, 0, 0, 1, 1, 1, 1), levels=_tree(8, (2, ON_ONE_SWITCH), (4, ON_NUMA_NODE)))
+BRIDGED_PAIRS = replace(PCIE_TWO_SOCKETS, nvlinks={(first, first + 1): 12 for first in (0, 2, 4, 6)})
+BRIDGED_QUADS = replace(PCIE_TWO_SOCKETS, nvlinks={pair: 6 for quad in (range(4), range(4, 8)) for pair in combinations(quad, 2)})
 # A workstation that has grown: bridges over pairs in odd slots, three GPUs at one socket and four at the other.
 ASYMMETRIC = Machine(
     numa_nodes=(0, 0, 0, 1, 1, 1, 1),

@@ -34,7 +34,8 @@ class Row:
 
 
 _LOST = "UNINITIALIZED GPU_IS_LOST"
-_NO_GPU0 = "-inventory.gpu0 inventory.users=[] inventory.errors=1"
+_NO_GPU0 = "-inventory.gpu0 inventory.users=[] inventory.errors=1 inventory.gpu2.nvlink_group=None"
+_NO_GROUP = "inventory.gpu0.nvlink_group=None inventory.gpu2.nvlink_group=None"
 _NO_GPU1 = "-inventory.gpu1 inventory.errors=1"
 _NO_MIG = "inventory.gpu1.mig_devices=[] inventory.errors=1"
 _NO_EVENTS = "-events.gpu0 -events.gpu1 -events.gpu2 events.xids=[]"
@@ -127,8 +128,11 @@ CALLS = {
     "nvmlGpuInstanceGetInfo": Row(_NO_MIG, {_LOST: _NO_GPU1}, gpu=1),
     # Topology. gpu0 and gpu2 have one NVLink, which scores 100, and are on different sockets, which scores 10.
     "nvmlDeviceGetTopologyCommonAncestor": Row("-topology.0-1 topology.0-2=100"),
-    "nvmlDeviceGetNvLinkState": Row("topology.0-2=10", gpu=None),
-    "nvmlDeviceGetNvLinkRemotePciInfo_v2": Row("topology.0-2=10", gpu=None),
+    "nvmlDeviceGetNvLinkState": Row(f"topology.0-2=10 {_NO_GROUP}", gpu=None),
+    "nvmlDeviceGetNvLinkRemoteDeviceType": Row(
+        f"topology.0-2=10 {_NO_GROUP}", {"NOT_SUPPORTED FUNCTION_NOT_FOUND": ""}, also="GPU_IS_LOST", gpu=None
+    ),
+    "nvmlDeviceGetNvLinkRemotePciInfo_v2": Row(f"topology.0-2=10 {_NO_GROUP}", gpu=None),
     # The compute mode, for MPS
     "nvmlDeviceGetHandleByUUID": Row(
         f"{_NO_PAIRS} {_NO_MPS}",

@@ -167,3 +167,14 @@ def test_what_the_driver_does_not_say_is_left_out() -> None:
 )
 def test_a_drivers_version_becomes_semver_or_nothing(version: str, expected: str | None) -> None:
     assert device_documents.semver(version) == expected
+
+
+@pytest.mark.parametrize(("group", "attribute"), [(0, {"int": 0}), (4, {"int": 4}), (None, None)])
+def test_shares_and_the_whole_gpu_have_the_nvlink_group(group: int | None, attribute: Any) -> None:
+    gpu = replace(h100(5), nvlink_group=group)
+
+    devices = [device_documents.vgpu(gpu, INVENTORY, ratios=Ratios(), needs_nri=False, is_resizable=True)]
+    devices.append(device_documents.whole(gpu, INVENTORY))
+
+    assert [device["attributes"].get("nvlinkGroup") for device in devices] == [attribute, attribute]
+    assert refusals(*devices) == []

@@ -11,6 +11,7 @@ from vgpu_gpus.inventory import Gpu, Inventory, Traits
 from vgpu_gpus.nvml import fabric, health, mig, pci
 from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, known, text
 from vgpu_gpus.nvml.search import Search
+from vgpu_gpus.nvml.topology import NvlinkGroups
 from vgpu_gpus.process_view import read_view
 from vgpu_gpus.readings import Look, Reading
 from vgpu_state import ids
@@ -57,9 +58,18 @@ class NvmlReader:
     """Looks at all GPUs of the node. Opens the library's session, and opens a new one after the driver was replaced.
 
     NVML counts the GPUs only when a session is opened. If some are missing, `Search` looks for them beside the session.
+    Without `has_nvlink_groups` the links are not read, and no GPU has a group.
     """
 
-    def __init__(self, library: NvmlLibrary, *, sys_root: Path = Path("/sys"), proc_root: Path = Path("/proc")) -> None:
+    def __init__(
+        self,
+        library: NvmlLibrary,
+        *,
+        sys_root: Path = Path("/sys"),
+        proc_root: Path = Path("/proc"),
+        has_nvlink_groups: bool = True,
+    ) -> None:
+        self._groups = NvlinkGroups() if has_nvlink_groups else None
         self._library = library
         self._sys_root = sys_root
         self._proc_root = proc_root
@@ -116,7 +126,7 @@ class NvmlReader:
             raise NotReady(f"NVML error: {'; '.join(unreadable)}" if unreadable else shortfall)
         return Look(
             inventory=Inventory(
-                gpus=tuple(gpus),
+                gpus=tuple(gpus) if self._groups is None else self._groups.assign(gpus),
                 unreadable=tuple(unreadable),
                 driver_version=text(pynvml.nvmlSystemGetDriverVersion()),
                 cuda_version=(cuda // 1000, cuda % 1000 // 10) if cuda else None,

@@ -27,6 +27,8 @@ typedef enum {
     NVML_ERROR_UNKNOWN = 999,
 } nvmlReturn_t;
 
+enum { NVML_NVLINK_DEVICE_TYPE_GPU = 0, NVML_NVLINK_DEVICE_TYPE_IBMNPU = 1, NVML_NVLINK_DEVICE_TYPE_SWITCH = 2 };
+
 typedef struct nvml_handle *nvmlDevice_t;
 typedef struct nvml_handle *nvmlGpuInstance_t;
 typedef struct nvml_event_set *nvmlEventSet_t;

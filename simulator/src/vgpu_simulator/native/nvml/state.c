@@ -41,6 +41,15 @@ static bool read_process(const struct json *node, struct gpu *gpu, struct proble
     return true;
 }
 
+static bool parse_far_end(const char *text, struct nvlink *link)
+{
+    link->remote = (struct bus_address){.domain = 0xFFFFFFFF, .bus = 0xFF, .device = 0xFF};
+    link->remote_type = strcmp(text, "switch") == 0 ? NVML_NVLINK_DEVICE_TYPE_SWITCH
+                        : strcmp(text, "cpu") == 0  ? NVML_NVLINK_DEVICE_TYPE_IBMNPU
+                                                    : NVML_NVLINK_DEVICE_TYPE_GPU;
+    return link->remote_type != NVML_NVLINK_DEVICE_TYPE_GPU || parse_bus_id(text, &link->remote);
+}
+
 static bool read_topology(const struct json *node, struct gpu *gpu, struct problem *why)
 {
     for (const struct json *item = elements(node, "ancestors", why); item != NULL; item = item->next)
@@ -51,7 +60,7 @@ static bool read_topology(const struct json *node, struct gpu *gpu, struct probl
             return complain(why, "nvlinks", "too many");
         struct nvlink *link = &gpu->nvlinks[gpu->nvlink_count++];
         link->is_active = item->kind != JSON_NULL;
-        if (link->is_active && !(item->kind == JSON_STRING && parse_bus_id(item->string, &link->remote)))
+        if (link->is_active && !(item->kind == JSON_STRING && parse_far_end(item->string, link)))
             return complain(why, "nvlinks", "no PCI address");
     }
     return why->text[0] == '\0';

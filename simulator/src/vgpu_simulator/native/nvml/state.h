@@ -10,7 +10,8 @@
  * board, whose profiles the file lists. "profile" is NVML's number for a shape, "id" the board's.
  *
  * A GPU may have "ancestors": [0, 10, 50], the level of what it has in common with each GPU by index, and "nvlinks":
- * ["0000:0F:00.0", null], the address at the far end of each link, null where the link is down.
+ * ["0000:0F:00.0", "switch", "cpu", null], the far end of each link: the address of a GPU, an NVSwitch that does not show its
+ * address, the NPU of a POWER processor, or null where the link is down.
  *
  * A GPU may have "processes": [{"pid": 4711, "used_mib": 1024, "sm_percent": 30}], each a compute process. One on a MIG
  * device has its "gpu_instance" and "compute_instance".
@@ -36,6 +37,7 @@ struct bus_address {
 
 struct nvlink {
     bool is_active;
+    unsigned remote_type;
     struct bus_address remote;
 };
 

@@ -49,3 +49,15 @@ EXPORT nvmlReturn_t nvmlDeviceGetNvLinkRemotePciInfo_v2(nvmlDevice_t device, uns
     put_bus(&link.remote, pci);
     return NVML_SUCCESS;
 }
+
+EXPORT nvmlReturn_t nvmlDeviceGetNvLinkRemoteDeviceType(nvmlDevice_t device, unsigned number, unsigned *type)
+{
+    struct nvlink link;
+    nvmlReturn_t status = find_link(__func__, device, number, type, &link);
+    if (status != NVML_SUCCESS)
+        return status;
+    if (!link.is_active)
+        return NVML_ERROR_NOT_SUPPORTED;
+    *type = link.remote_type;
+    return NVML_SUCCESS;
+}

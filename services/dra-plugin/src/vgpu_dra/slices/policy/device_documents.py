@@ -1,8 +1,8 @@
 """A device of a GPU as the API describes it: name, attributes, capacities. Pure.
 
-All of them are the same as upstream's, except for `worksWithoutNri`, `resizable`, the hotplug device, the least share, and the
-memory of shares, which excludes the driver's reserve. Upstream also allocates 0 percent of the compute, which the enforcement
-library takes as "no limit", and 1 MiB of memory, in which no program can run.
+All of them are the same as upstream's, except for `worksWithoutNri`, `resizable`, `nvlinkGroup`, the hotplug device, the least
+share, and the memory of shares, which excludes the driver's reserve. Upstream also allocates 0 percent of the compute, which the
+enforcement library takes as "no limit", and 1 MiB of memory, in which no program can run.
 
 Source: vgpu-manager pkg/kubeletplugin/{vgpu,deviceinfo}.go.
 """
@@ -132,6 +132,7 @@ def _attributes(gpu: Gpu, inventory: Inventory) -> dict[str, Document]:
         f"{_STANDARD}/pciBusID": _text(traits.pci_bus_id),
         f"{_STANDARD}/pcieRoot": _text(traits.pcie_root),
         f"{_STANDARD}/numaNode": _whole(traits.numa_node),
+        "nvlinkGroup": _whole(gpu.nvlink_group),
     }
     return {name: value for name, value in found.items() if value is not None}
 
