@@ -17,3 +17,17 @@ def test_old_names_count_memory_in_mib_unless_told_otherwise() -> None:
 def test_a_unit_of_memory_that_no_stack_has_is_refused(text: str) -> None:
     with pytest.raises(BadUsage, match="--old-memory-unit is"):
         parse_config([f"--old-memory-unit={text}"], {})
+
+
+def test_packing_policies_default_to_binpack_and_prefer() -> None:
+    default, other = parse_config([], {}), parse_config(["--node-policy=spread"], {"VGPU_TOPOLOGY_POLICY": "none"})
+
+    assert [(one.node_policy.value, one.topology_policy.value) for one in (default, other)] == [
+        ("binpack", "prefer"),
+        ("spread", "none"),
+    ]
+
+
+def test_unknown_node_policy_is_rejected() -> None:
+    with pytest.raises(BadUsage, match="--node-policy is 'pack'; expected binpack or spread or none"):
+        parse_config(["--node-policy=pack"], {})

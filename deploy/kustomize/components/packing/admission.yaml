@@ -61,3 +61,22 @@ webhooks:
       - {apiGroups: [apps], apiVersions: [v1], resources: [deployments, replicasets, statefulsets], operations: [CREATE, UPDATE]}
       - {apiGroups: [batch], apiVersions: [v1], resources: [cronjobs, jobs], operations: [CREATE, UPDATE]}
       - {apiGroups: [""], apiVersions: [v1], resources: [replicationcontrollers], operations: [CREATE, UPDATE]}
+  - name: topology.manager.nvidia.com
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Ignore
+    timeoutSeconds: 3
+    clientConfig:
+      service: {name: vgpu-webhook, namespace: vgpu-manager}
+    namespaceSelector: *not-the-system
+    matchConditions:
+      - name: requests-several-devices
+        expression: object.spec.?devices.?requests.orValue([]).exists(r, r.?exactly.?count.orValue(1) > 1)
+      # A manifest that is applied again has the original request. The spec is immutable, so the webhook restores the stored one.
+      - name: has-new-spec
+        expression: request.operation == 'CREATE' || object.spec != oldObject.spec
+    rules:
+      - apiGroups: [resource.k8s.io]
+        apiVersions: [v1]
+        resources: [resourceclaims]
+        operations: [CREATE, UPDATE]

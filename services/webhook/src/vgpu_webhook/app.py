@@ -34,6 +34,7 @@ from vgpu_webhook.old_names.judge import OldNames
 from vgpu_webhook.old_names.quota.judge import QuotaJudge
 from vgpu_webhook.old_names.quota.status import QuotaStatus
 from vgpu_webhook.old_names.quota.usage import QuotaUsage
+from vgpu_webhook.packing.claims import ClaimGrouping
 from vgpu_webhook.packing.pods import PodSteering
 from vgpu_webhook.pods.found import Finder
 from vgpu_webhook.pods.judge import PodJudge
@@ -52,7 +53,13 @@ class App:
         self._metrics.is_up_to_date.set_function(lambda: self._cluster.fault is None)
         self._entries = Entries(self._api)
         self._certificates = Certificates(self._entries, self._metrics)
-        self._old_names = OldNames(self._api, self._cluster, unit_mib=settings.old_memory_unit_mib, settings=settings.old_names)
+        self._old_names = OldNames(
+            self._api,
+            self._cluster,
+            unit_mib=settings.old_memory_unit_mib,
+            settings=settings.old_names,
+            has_packing=partial(self._entries.has_subject, "packing"),
+        )
         self._quota_usage = QuotaUsage(self._api, self._cluster, settings.old_names, unit_mib=settings.old_memory_unit_mib)
         self._quota_status = QuotaStatus(self._api, self._quota_usage, partial(self._entries.has_subject, "old-names"))
         self._steering = PodSteering(self._api, self._cluster, settings.node_policy, legacy_domain=settings.old_names.domain)
@@ -78,6 +85,7 @@ class App:
             "old-names-quota": QuotaJudge(self._api, self._quota_usage, self._quota_status, self._config.namespace),
             "packing": self._steering.judge,
             "packing-workloads": self._steering.judge_workload,
+            "topology": ClaimGrouping(self._cluster, self._config.topology_policy),
         }
 
     async def serve(self, stop: asyncio.Event) -> None:

@@ -1,12 +1,16 @@
-"""`Entries` maintains the CA bundle and the secret paths in both webhook configurations."""
+"""`Entries` maintains the CA bundle and the secret paths in our webhook configurations."""
 
 from __future__ import annotations
 
 import asyncio
 import base64
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
+from vgpu_kube.connection import KubeApi
+from vgpu_testkit.webhook.api_server import ApiServer
 from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.objects import webhook_configuration
 from vgpu_testkit.webhook.served import new_pair
@@ -49,6 +53,44 @@ async def test_every_webhook_gets_the_ca_bundle_and_a_path_that_all_replicas_ser
         assert [await replica.subject_at(one["service"]["path"]) for one in found] == ["pods", "claims", "old-names"]
         assert (replica.fault, replica.refusal) == (None, "")
     assert bench.server.get(VALIDATING, "gatekeeper") == foreign
+
+
+async def test_packing_configuration_is_maintained_beside_that_for_legacy_names(bench: Bench) -> None:
+    bench.server.put(MUTATING, webhook_configuration("old-names"))
+    entries = await start(bench)
+    await entries.have_trusted(AUTHORITY)
+    assert not entries.has_subject("packing")
+
+    await bench.put(MUTATING, webhook_configuration("packing", name="vgpu-manager-packing"))
+
+    (client,) = (one["clientConfig"] for one in bench.server.get(MUTATING, "vgpu-manager-packing")["webhooks"])
+    assert base64.b64decode(client["caBundle"]) == AUTHORITY
+    assert await entries.subject_at(client["service"]["path"]) == "packing"
+    assert await entries.subject_at(clients(bench, MUTATING)[0]["service"]["path"]) == "old-names"
+    assert entries.has_subject("packing")
+
+
+@pytest.mark.parametrize("verbs", [("list", "watch", "update"), ("update",)])
+async def test_webhook_without_permissions_for_the_packing_configuration_is_ready(bench: Bench, verbs: tuple[str, ...]) -> None:
+    denying = ApiServer()
+    denying.put(MUTATING, webhook_configuration("packing", name="vgpu-manager-packing"))
+    denying.failures |= {f"{verb} {MUTATING}": 403 for verb in verbs}
+
+    async def call_api(path: str, method: str, **options: Any) -> Any:
+        is_packing = "vgpu-manager-packing" in f"{path} {options['query_params']}"
+        return await (denying if is_packing else bench.server).call_api(path, method, **options)
+
+    async def connect() -> Any:
+        return SimpleNamespace(call_api=call_api)
+
+    entries = Entries(KubeApi(connect))
+    await bench.start(entries.background())
+
+    await entries.have_trusted(AUTHORITY)
+
+    assert (entries.fault, entries.refusal) == (None, "")
+    assert base64.b64decode(clients(bench)[0]["caBundle"]) == AUTHORITY
+    assert f"{verbs[0]} {MUTATING}" in denying.requests
 
 
 async def test_correct_configuration_is_not_rewritten(bench: Bench) -> None:

@@ -80,6 +80,22 @@ async def test_other_pods_and_their_updates_are_left_alone(bench: Bench, mutator
     assert bench.server.names(TEMPLATES) == []
 
 
+@pytest.mark.parametrize(("has_packing", "expected"), [(False, 2), (True, 0)])
+async def test_scheduler_policies_get_a_warning_only_without_packing(bench: Bench, has_packing: bool, expected: int) -> None:
+    await bench.start_view()
+    document = legacy_pod()
+    document["metadata"]["annotations"] = {
+        "hami.io/node-scheduler-policy": "spread",
+        "hami.io/gpu-scheduler-policy": "topology-aware",
+    }
+
+    answer = await OldNames(bench.api, bench.view, unit_mib=1024, has_packing=lambda: has_packing).judge(
+        creation("pods", document)
+    )
+
+    assert sum("scheduler-policy" in one for one in answer.warnings) == expected
+
+
 async def test_invalid_amount_is_rejected(mutator: OldNames) -> None:
     (message,) = (await mutator.judge(creation("pods", legacy_pod("lots")))).refusals
 

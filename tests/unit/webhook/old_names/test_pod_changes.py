@@ -166,6 +166,17 @@ def test_a_preferred_topology_is_given_up_where_no_node_has_it() -> None:
     ]
 
 
+def test_link_topology_prefers_an_nvlink_group_and_then_a_pcie_root() -> None:
+    (template,) = changes(pod(box(vgpu_number=2), annotations={"nvidia.com/device-topology-mode": "link"})).templates
+
+    devices = template["spec"]["spec"]["devices"]
+    assert [one["name"] for one in devices["requests"][0]["firstAvailable"]] == ["wish-0", "wish-1", "wish-2"]
+    assert devices["constraints"][1:] == [
+        {"requests": ["vgpu/wish-0"], "matchAttribute": "manager.nvidia.com/nvlinkGroup"},
+        {"requests": ["vgpu/wish-1"], "matchAttribute": "resource.kubernetes.io/pcieRoot"},
+    ]
+
+
 def test_a_percentage_of_the_memory_is_another_amount_on_each_size_of_gpu() -> None:
     wishes = request(pod(box(gpu=1, gpumem_percentage=50, gpucores=30)), gpus=(80 * _GIB, 24 * _GIB, 80 * _GIB))["firstAvailable"]
 
@@ -222,7 +233,7 @@ def test_what_has_no_counterpart_is_named() -> None:
 
     assert found.remarks == (
         "annotation hami.io/gpu-scheduler-policy has no equivalent: the scheduler takes the first GPUs that fit",
-        "annotation nvidia.com/device-topology-mode: GPUs of one PCIe root are preferred; the scheduler is not aware of NVLink",
+        "annotation nvidia.com/device-topology-mode: GPUs of one NVLink group or PCIe root are preferred, but not required",
         "container main: nvidia.com/priority has no equivalent and is dropped",
     )
 

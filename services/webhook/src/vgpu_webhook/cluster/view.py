@@ -10,6 +10,7 @@ from vgpu_kube.errors import ApiAway, ApiNotFound, ApiRefused
 from vgpu_kube.requests.asked import Asked, selectors_of
 from vgpu_kube.requests.hardware import Hardware, read_slice
 from vgpu_kube.requests.kinds import read_kinds
+from vgpu_kube.requests.topology import as_written
 from vgpu_state import driver
 from vgpu_webhook.admission import Document
 from vgpu_webhook.cluster.gone import GoneUids
@@ -64,9 +65,10 @@ class ClusterView:
     def read_requests(self, spec: Document) -> tuple[tuple[Asked, ...], ...]:
         """What the spec of a claim asks for: its requests, each with its alternatives, of which it gets one.
 
-        `common_kind` of the alternatives says what a request is.
+        `common_kind` of the alternatives says what a request is. Those that components/packing has added count as the
+        original request.
         """
-        return read_kinds(judged_spec(spec), lambda name: self.classes.get("", name), self.hardware.devices)
+        return read_kinds(judged_spec(as_written(spec)), lambda name: self.classes.get("", name), self.hardware.devices)
 
     def selectors(self, asked: Asked) -> tuple[str, ...]:
         """The CEL expressions that a device must match for the request: those of its class, if that exists, and its own."""

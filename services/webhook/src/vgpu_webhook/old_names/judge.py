@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -20,9 +21,18 @@ from vgpu_webhook.old_names.template_store import TemplateStore
 
 
 class OldNames:
-    """`unit_mib` is how many MiB the old names mean by 1."""
+    """`unit_mib` is how many MiB the old names mean by 1. `has_packing` tells whether components/packing is installed."""
 
-    def __init__(self, api: KubeApi, cluster: ClusterView, *, unit_mib: int, settings: Settings = DEFAULTS) -> None:
+    def __init__(
+        self,
+        api: KubeApi,
+        cluster: ClusterView,
+        *,
+        unit_mib: int,
+        settings: Settings = DEFAULTS,
+        has_packing: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self._has_packing = has_packing
         self._api = api
         self._settings = settings
         self._namespaces = cluster.namespaces
@@ -75,5 +85,9 @@ class OldNames:
     def _circumstances(self) -> Circumstances:
         memories = {device.memory_bytes for device in self._hardware.devices if device.kind is Kind.SHARE}
         return Circumstances(
-            day=datetime.now(UTC).date(), gpu_memories=memories, unit_mib=self._unit_mib, settings=self._settings
+            day=datetime.now(UTC).date(),
+            gpu_memories=memories,
+            unit_mib=self._unit_mib,
+            settings=self._settings,
+            has_packing=self._has_packing(),
         )

@@ -10,6 +10,7 @@ from vgpu_kube.cel.matching import class_selector
 from vgpu_kube.requests.asked import Asked, Kind, read_requests, selectors_of
 from vgpu_kube.requests.hardware import DeviceModel
 from vgpu_kube.requests.kinds import classify
+from vgpu_kube.requests.topology import as_written
 from vgpu_kube.scheduling.claims import Claim, read_claim
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.documents import CLASSIC, asked_classic
@@ -90,15 +91,19 @@ def read_listed_classes(documents: Iterable[Object]) -> Classes:
 def parse_requests(
     claim: Object, classes: Classes = OURS, devices: frozenset[DeviceModel] = frozenset()
 ) -> tuple[tuple[Asked, ...], ...]:
-    """The requests of a ResourceClaim, each with its alternatives. `devices` help to classify unusual selectors."""
+    """The requests of a ResourceClaim, each with its alternatives. `devices` help to classify unusual selectors.
+
+    The alternatives that components/packing has added count as the original request.
+    """
     return read_requests(
-        claim["spec"], lambda one: classify(classes.selectors.get(one.get("deviceClassName", ""), ()), selectors_of(one), devices)
+        as_written(claim["spec"]),
+        lambda one: classify(classes.selectors.get(one.get("deviceClassName", ""), ()), selectors_of(one), devices),
     )
 
 
 def parse_claim(claim: Object, classes: Classes) -> Claim:
     """The same for the allocator."""
-    return read_claim(claim["spec"], parse_requests(claim, classes), classes.selectors)
+    return read_claim(as_written(claim["spec"]), parse_requests(claim, classes), classes.selectors)
 
 
 def extended_claim(resource: str, count: int, classes: Classes) -> Claim:

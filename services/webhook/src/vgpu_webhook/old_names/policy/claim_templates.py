@@ -14,6 +14,7 @@ from datetime import date
 from typing import Any
 
 from vgpu_kube.compute_policy import POLICY_ANNOTATION
+from vgpu_kube.requests.topology import NVLINK_GROUP
 from vgpu_kube.share_size import LEAST_MEMORY_BYTES
 from vgpu_state import driver
 from vgpu_state.claims import ComputePolicy
@@ -41,12 +42,12 @@ def claim_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int]) ->
     constraints: list[Document] = [{"requests": [_REQUEST], "distinctAttribute": f"{driver.NAME}/uuid"}]
     if placement.same:
         constraints.append({"requests": [_REQUEST], "matchAttribute": placement.same})
-    elif placement.preferably_same:
-        # The scheduler grants the first wish that it can. So each is there twice, and only the first ones have the constraint.
-        near = [f"{_REQUEST}/{_wish_name(i)}" for i in range(len(wishes))]
-        constraints.append({"requests": near, "matchAttribute": placement.preferably_same})
-        wishes = [*wishes, *wishes]
-    return {"devices": {"requests": [_request(wishes)], "constraints": constraints}}
+    # The scheduler takes the first alternative that fits. So they are repeated for each preference, and once without any.
+    preferred = _preferred(ask, placement)
+    for rank, attribute in enumerate(preferred):
+        near = [f"{_REQUEST}/{_wish_name(rank * len(wishes) + i)}" for i in range(len(wishes))]
+        constraints.append({"requests": near, "matchAttribute": attribute})
+    return {"devices": {"requests": [_request(wishes * (len(preferred) + 1))], "constraints": constraints}}
 
 
 def explain_sizes(ask: Ask, placement: Placement, gpu_memories: Collection[int]) -> Iterator[str]:
@@ -69,7 +70,14 @@ def claim_template(spec: Document, policy: ComputePolicy, *, namespace: str, day
 
 
 def _most_sizes(ask: Ask, placement: Placement) -> int:
-    return _MOST_WISHES // 2 if ask.count > 1 and placement.preferably_same and not placement.same else _MOST_WISHES
+    return _MOST_WISHES // (len(_preferred(ask, placement)) + 1)
+
+
+def _preferred(ask: Ask, placement: Placement) -> tuple[str, ...]:
+    """The attributes in which the GPUs should be equal, best first."""
+    if ask.count == 1 or placement.same or not placement.preferably_same:
+        return ()
+    return (NVLINK_GROUP, placement.preferably_same) if placement.prefers_nvlink else (placement.preferably_same,)
 
 
 def _request(wishes: Sequence[Document]) -> Document:

@@ -36,12 +36,13 @@ _EXACT = ("nvidia.com/use-gpuuuid", "nvidia.com/nouse-gpuuuid")  # HAMi compares
 _TOPOLOGY, _NUMA_BIND = "nvidia.com/device-topology-mode", "nvidia.com/numa-bind"
 _MEMORY, _MODE = "nvidia.com/memory-scheduler-policy", "nvidia.com/vgpu-mode"
 _STUCK = "nvidia.com/stuck-grace-period"
+_NODE_POLICIES = ("nvidia.com/node-scheduler-policy", "hami.io/node-scheduler-policy")
+_GPU_POLICY, _TOPOLOGY_AWARE = "hami.io/gpu-scheduler-policy", "topology-aware"
+_NEEDS_PACKING = " has no effect without components/packing; see docs/operate/placement.md"
 _WITHOUT_COUNTERPART = (
-    "nvidia.com/node-scheduler-policy",
     "nvidia.com/device-scheduler-policy",
     "nvidia.com/cross-pod-topology",
-    "hami.io/node-scheduler-policy",
-    "hami.io/gpu-scheduler-policy",
+    _GPU_POLICY,
     "hami.io/device-scoring-weights",
 )
 
@@ -51,19 +52,22 @@ class Placement:
     """What the pod says of its GPUs.
 
     `selectors` are CEL expressions. The GPUs of a container must be equal in the attribute `same`, and should be equal in
-    `preferably_same`. `remarks` say what has no counterpart.
+    `preferably_same`. With `prefers_nvlink`, one NVLink group is better still. `remarks` say what has no counterpart.
     """
 
     selectors: tuple[str, ...] = ()
     same: str | None = None
     preferably_same: str | None = None
+    prefers_nvlink: bool = False
     is_mig: bool = False
     policy: ComputePolicy = ComputePolicy.FIXED
     remarks: tuple[str, ...] = ()
 
 
-def read_placement(metadata: JsonObject, domain: str = DEFAULT_DOMAIN) -> Placement:
+def read_placement(metadata: JsonObject, domain: str = DEFAULT_DOMAIN, *, has_packing: bool = False) -> Placement:
     """What the annotations of a pod say. vgpu-manager's annotations can be in `domain`.
+
+    `has_packing`: components/packing is installed, and applies the node policy.
 
     Raises:
         MalformedDocument: an annotation is no text.
@@ -74,15 +78,17 @@ def read_placement(metadata: JsonObject, domain: str = DEFAULT_DOMAIN) -> Placem
     written = {DEFAULT_DOMAIN + name.removeprefix(domain): name for name in said if name.startswith(f"{domain}/")}
     said |= {name: said[renamed] for name, renamed in written.items() if name not in HAMI_ANNOTATIONS}
     topology = said.get(_TOPOLOGY, "")
+    differences = (*(() if has_packing else _without_packing(said)), *_differences(said))
     return Placement(
         selectors=tuple(_selectors(said)),
         same=_NUMA if topology == "numa-strict" or said.get(_NUMA_BIND) in ("true", "t", "1") else None,
         preferably_same={"numa": _NUMA, "link": _PCIE, "link-strict": _PCIE}.get(topology),
+        prefers_nvlink=topology in ("link", "link-strict"),
         is_mig=_is_mig(said),
         policy=policy,
         remarks=(
             *remarks,
-            *(f"annotation {written.get(name, name)}{text}" for name, text in _differences(said)),
+            *(f"annotation {written.get(name, name)}{text}" for name, text in differences),
             *_of_policy(policy),
         ),
     )
@@ -116,15 +122,23 @@ def _has_one_of(attribute: str, words: list[str], test: str) -> str:
     return f"{listed}.exists(word, {_ATTRIBUTES}.{attribute}.lowerAscii(){test})"
 
 
+def _without_packing(said: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    for annotation in _NODE_POLICIES:
+        if said.get(annotation, "") not in ("", "none"):
+            yield annotation, _NEEDS_PACKING
+    if said.get(_GPU_POLICY) == _TOPOLOGY_AWARE:
+        yield _GPU_POLICY, _NEEDS_PACKING
+
+
 def _differences(said: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     """Each annotation that changes its meaning, with the rest of the warning."""
     for annotation in filter(said.__contains__, _WITHOUT_COUNTERPART):
         if "mutex" in said[annotation]:
             yield annotation, ": mutex has no equivalent, so the GPU may be in use; request 100 cores for an exclusive GPU"
-        else:
+        elif (annotation, said[annotation]) != (_GPU_POLICY, _TOPOLOGY_AWARE):
             yield annotation, " has no equivalent: the scheduler takes the first GPUs that fit"
-    if said.get(_TOPOLOGY) in ("link", "link-strict"):
-        yield _TOPOLOGY, ": GPUs of one PCIe root are preferred; the scheduler is not aware of NVLink"
+    if said.get(_TOPOLOGY) == "link-strict":
+        yield _TOPOLOGY, ": GPUs of one NVLink group or PCIe root are preferred, but not required"
     if _is_mig(said):
         yield _MODE, ": the container gets all of an existing MIG device with enough memory, which may not be the smallest"
     elif said.get(_MODE, "hami-core") != "hami-core":

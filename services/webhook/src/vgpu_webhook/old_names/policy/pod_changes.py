@@ -33,6 +33,7 @@ class Circumstances:
     gpu_memories: Collection[int]
     unit_mib: int
     settings: Settings = DEFAULTS
+    has_packing: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,7 +54,8 @@ def plan_changes(pod: Document, namespace: str, given: Circumstances) -> Changes
     """
     root, settings = JsonObject(doc=pod), given.settings
     metadata, asking = root.inner("metadata"), pod_edits.find_asking(root, settings)
-    placement, converted = read_placement(metadata, settings.domain), pod_edits.converted_limits(root)
+    placement = read_placement(metadata, settings.domain, has_packing=given.has_packing)
+    converted = pod_edits.converted_limits(root)
     new = [(container, names) for container, names in asking if container.text("name") not in converted]
     users = list(_users(new, placement, given))
     has_amounts = any(_has_amounts(*one) for one in asking)

@@ -1,0 +1,68 @@
+"""Which claims get the topology preferences of `vgpu_kube.requests.topology`, and keep them in an update. Pure."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+
+from vgpu_kube.requests import topology
+from vgpu_kube.requests.asked import Asked, Kind
+from vgpu_state import driver
+from vgpu_webhook.admission import Document
+
+# The scheduler creates such a claim after it has allocated the devices under the original request names.
+_OF_THE_SCHEDULER = "resource.kubernetes.io/extended-resource-claim"
+_DISTINCT_GPUS = f"{driver.NAME}/uuid"
+_KNOWN_FIELDS = {"deviceClassName", "selectors", "allocationMode", "count", "tolerations", "capacity", "adminAccess"}
+_MOST_CONSTRAINTS = 30  # the API permits 32
+_MOST_REQUEST_BYTES = 16 << 10  # the request is stored four times
+
+
+def plan_grouping(claim: Document, requests: Sequence[Sequence[Asked]]) -> tuple[Document, ...]:
+    """The JSON Patch for a new claim with these requests. Empty unless exactly one of them is for several of our GPUs.
+
+    The scheduler searches all combinations of alternatives, so each further request would multiply its work by four.
+    """
+    spec = claim["spec"]
+    several = [asked for alternatives in requests for asked in alternatives if asked.count != 1]
+    if len(several) != 1 or _OF_THE_SCHEDULER in (claim["metadata"].get("annotations") or {}):
+        return ()
+    (asked,) = several
+    if asked.kind not in (Kind.SHARE, Kind.WHOLE) or asked.count == 0 or asked.has_admin_access:
+        return ()
+    if not _is_plain(spec, asked.request):
+        return ()
+    return (_replacement(topology.with_preferences(spec, asked.request)),)
+
+
+def plan_regrouping(claim: Document, stored: Document) -> tuple[Document, ...]:
+    """The JSON Patch for an update that has the claim's original request again, because its manifest was applied once more.
+
+    Empty if the manifest has changed. The API server then reports that the spec is immutable.
+    """
+    name = topology.preferring_request(stored["spec"])
+    if name is None:
+        return ()
+    written = topology.without_preferences(claim["spec"], name)
+    is_exact = any(one["name"] == name and "exactly" in one for one in claim["spec"].get("devices", {}).get("requests") or ())
+    is_unchanged = is_exact and _is_plain(written, name) and topology.with_preferences(written, name) == stored["spec"]
+    return (_replacement(stored["spec"]),) if is_unchanged else ()
+
+
+def _is_plain(spec: Document, name: str) -> bool:
+    """Whether the claim has no alternatives or topology of its own, and the alternatives can express all of the request."""
+    requests, constraints = spec["devices"]["requests"], spec["devices"].get("constraints") or ()
+    if any("exactly" not in one for one in requests):
+        return False
+    request = next(one["exactly"] for one in requests if one["name"] == name)
+    return (
+        request.keys() <= _KNOWN_FIELDS
+        and not request.get("adminAccess")
+        and len(json.dumps(request)) <= _MOST_REQUEST_BYTES
+        and len(constraints) <= _MOST_CONSTRAINTS
+        and all(one.get("distinctAttribute") == _DISTINCT_GPUS for one in constraints)
+    )
+
+
+def _replacement(spec: Document) -> Document:
+    return {"op": "replace", "path": "/spec", "value": spec}

@@ -1,0 +1,76 @@
+"""A request for several GPUs as alternatives that prefer one NVLink group and NUMA node, and the way back. Pure.
+
+The last alternative has no constraint, so the claim fits wherever it did before.
+
+Source: resource.k8s.io/v1, DeviceRequest.firstAvailable and DeviceConstraint.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from vgpu_kube.requests.asked import Object
+from vgpu_state import driver
+
+NVLINK_GROUP = f"{driver.NAME}/nvlinkGroup"
+NUMA_NODE = "resource.kubernetes.io/numaNode"
+
+# All GPUs of an NVSwitch board are one group, so the group alone does not keep a request within a NUMA node.
+_ALTERNATIVES = {"nvlink-numa": (NVLINK_GROUP, NUMA_NODE), "nvlink": (NVLINK_GROUP,), "numa": (NUMA_NODE,), "any": ()}
+
+
+def with_preferences(spec: Object, name: str) -> Object:
+    """The claim spec in which the `exactly` request of this name has become the alternatives."""
+    devices = spec["devices"]
+    requests = [_as_alternatives(one) if one["name"] == name else one for one in devices["requests"]]
+    return _with(spec, requests, [*(devices.get("constraints") or ()), *_constraints(name)])
+
+
+def preferring_request(spec: Object) -> str | None:
+    """The name of the request that `with_preferences` has changed. None if there is none."""
+    devices = spec.get("devices") or {}
+    for request in devices.get("requests") or ():
+        is_ours = request.get("firstAvailable") and _as_alternatives(_as_exact(request)) == request
+        if is_ours and all(one in (devices.get("constraints") or ()) for one in _constraints(request["name"])):
+            return str(request["name"])
+    return None
+
+
+def as_written(spec: Object) -> Object:
+    """The claim spec before `with_preferences`. It fits on the same nodes, and messages about it use its author's names."""
+    name = preferring_request(spec)
+    return spec if name is None else without_preferences(spec, name)
+
+
+def without_preferences(spec: Object, name: str) -> Object:
+    """The claim spec without whatever remains of `with_preferences` for this request."""
+    devices, ours = spec.get("devices") or {}, _constraints(name)
+    requests = [
+        _as_exact(one) if one["name"] == name and one.get("firstAvailable") else one for one in devices.get("requests") or ()
+    ]
+    return _with(spec, requests, [one for one in devices.get("constraints") or () if one not in ours])
+
+
+def _as_alternatives(request: Object) -> Object:
+    fields = {field: value for field, value in request["exactly"].items() if field != "adminAccess"}
+    return {"name": request["name"], "firstAvailable": [{"name": name, **fields} for name in _ALTERNATIVES]}
+
+
+def _as_exact(request: Object) -> Object:
+    fields = {field: value for field, value in request["firstAvailable"][-1].items() if field != "name"}
+    return {"name": request["name"], "exactly": fields}
+
+
+def _constraints(request: str) -> list[Object]:
+    return [
+        {
+            "requests": [f"{request}/{name}" for name, same in _ALTERNATIVES.items() if attribute in same],
+            "matchAttribute": attribute,
+        }
+        for attribute in (NVLINK_GROUP, NUMA_NODE)
+    ]
+
+
+def _with(spec: Object, requests: Sequence[Object], constraints: Sequence[Object]) -> Object:
+    devices = {**(spec.get("devices") or {}), "requests": requests, "constraints": constraints}
+    return {**spec, "devices": {field: value for field, value in devices.items() if value}}

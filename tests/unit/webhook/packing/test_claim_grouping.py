@@ -1,0 +1,150 @@
+"""`ClaimGrouping` turns a request for several GPUs into alternatives, and the validators treat the claim as it was written."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from vgpu_testkit.messages import Mentions
+from vgpu_testkit.webhook.bench import Bench
+from vgpu_testkit.webhook.objects import claim, creation, devices, update
+from vgpu_testkit.webhook.slices import DRIVER, Object, gpu, slice_of
+from vgpu_webhook.admission import Answer
+from vgpu_webhook.claims.judge import ClaimJudge
+from vgpu_webhook.packing.claims import ClaimGrouping
+from vgpu_webhook.packing.policy.choice import TopologyPolicy
+
+POLICY = "manager.nvidia.com/topology-policy"
+FOUR = devices("gpu-manager", count=4)
+DISTINCT = {"requests": ["gpu"], "distinctAttribute": "manager.nvidia.com/uuid"}
+OURS = [
+    {"requests": ["gpu/nvlink-numa", "gpu/nvlink"], "matchAttribute": "manager.nvidia.com/nvlinkGroup"},
+    {"requests": ["gpu/nvlink-numa", "gpu/numa"], "matchAttribute": "resource.kubernetes.io/numaNode"},
+]
+
+
+@pytest.fixture
+async def grouping(bench: Bench) -> ClaimGrouping:
+    selectors = [{"cel": {"expression": "device.driver == 'nic.example'"}}]
+    bench.server.put("deviceclasses", {"metadata": {"name": "nic"}, "spec": {"selectors": selectors}})
+    await bench.start_view()
+    return ClaimGrouping(bench.view, TopologyPolicy.PREFER)
+
+
+def having(document: Object, **fields: Any) -> Object:
+    return {**document, "spec": {"devices": document["spec"]["devices"] | fields}}
+
+
+def annotated(document: Object, annotations: Object) -> Object:
+    return {**document, "metadata": document["metadata"] | {"annotations": annotations}}
+
+
+async def created(grouping: ClaimGrouping, document: Object) -> Object:
+    (operation,) = (await grouping(creation("resourceclaims", document))).patch
+    assert (operation["op"], operation["path"]) == ("replace", "/spec")
+    return {**document, "spec": operation["value"]}
+
+
+async def test_request_becomes_alternatives_of_which_the_last_is_unconstrained(grouping: ClaimGrouping) -> None:
+    wanted = devices(count=2, selector="true", memory="4Gi") | {"tolerations": [{"key": "xid"}]}
+    config = [{"requests": ["gpu"], "opaque": {"driver": DRIVER, "parameters": {}}}]
+    written = having(claim(gpu=wanted | {"adminAccess": False}, nic=devices("nic")), constraints=[DISTINCT], config=config)
+
+    found = await created(grouping, written)
+
+    assert found["spec"]["devices"] == {
+        "requests": [
+            {"name": "gpu", "firstAvailable": [{"name": name, **wanted} for name in ("nvlink-numa", "nvlink", "numa", "any")]},
+            {"name": "nic", "exactly": devices("nic")},
+        ],
+        "constraints": [DISTINCT, *OURS],
+        "config": config,
+    }
+    assert await grouping(creation("resourceclaims", found)) == Answer()
+
+
+@pytest.mark.parametrize(
+    "document",
+    [
+        claim(gpu=devices("gpu-manager")),
+        claim(gpu=devices("nic", count=4)),
+        claim(gpu=devices("missing", count=4)),
+        claim(gpu=devices("mig-manager", count=4)),
+        claim(gpu=FOUR | {"adminAccess": True}),
+        claim(gpu={"deviceClassName": "gpu-manager", "allocationMode": "All"}),
+        claim(gpu=FOUR | {"derivedAttributes": []}),
+        claim(gpu=devices("gpu-manager", count=4, selector="true" + " " * 17_000)),
+        claim(gpu=[FOUR]),
+        claim(gpu=FOUR, other=[devices(), devices("gpu-manager")]),
+        claim(gpu=FOUR, other=FOUR),
+        having(claim(gpu=FOUR), constraints=[{"matchAttribute": "resource.kubernetes.io/pcieRoot"}]),
+        having(claim(gpu=FOUR), constraints=[{"distinctAttribute": "resource.kubernetes.io/numaNode"}]),
+        having(claim(gpu=FOUR), constraints=[DISTINCT] * 31),
+        having(claim(gpu=devices(count=2)), config=[{"opaque": {"driver": DRIVER, "parameters": {"kind": "Extension"}}}]),
+        annotated(claim(gpu=FOUR), {"resource.kubernetes.io/extended-resource-claim": "true"}),
+        annotated(claim(gpu=FOUR), {POLICY: "none"}),
+    ],
+)
+async def test_other_claims_are_unchanged(grouping: ClaimGrouping, document: Object) -> None:
+    assert await grouping(creation("resourceclaims", document)) == Answer()
+
+
+@pytest.mark.usefixtures("grouping")
+@pytest.mark.parametrize(
+    ("default", "of_namespace", "own", "expected"),
+    [("none", "", "", False), ("none", "prefer", "", True), ("prefer", "none", "", False), ("none", "none", "prefer", True)],
+)
+async def test_claim_overrides_namespace_which_overrides_cluster(
+    bench: Bench, default: str, of_namespace: str, own: str, expected: bool
+) -> None:
+    await bench.put("namespaces", {"metadata": {"name": "lab", "labels": {POLICY: of_namespace}}})
+    review = creation("resourceclaims", annotated(claim(gpu=FOUR), {POLICY: own}))
+
+    assert bool((await ClaimGrouping(bench.view, TopologyPolicy(default))(review)).patch) == expected
+
+
+async def test_invalid_policy_is_ignored_with_a_warning(grouping: ClaimGrouping) -> None:
+    answer = await grouping(creation("resourceclaims", annotated(claim(gpu=FOUR), {POLICY: "off"})))
+
+    assert (len(answer.patch), answer.warnings) == (1, (Mentions(POLICY, "'off'", "prefer, none"),))
+
+
+@pytest.mark.parametrize(("own", "applied"), [([], []), ([], OURS), ([DISTINCT], [DISTINCT])])
+async def test_same_manifest_gets_the_stored_spec_whatever_the_policy_is_now(
+    bench: Bench, grouping: ClaimGrouping, own: list[Object], applied: list[Object]
+) -> None:
+    stored = await created(grouping, having(claim(gpu=FOUR), constraints=own))
+    review = update("resourceclaims", stored, having(claim(gpu=FOUR), constraints=applied))
+
+    answer = await ClaimGrouping(bench.view, TopologyPolicy.NONE)(review)
+
+    assert answer.patch == ({"op": "replace", "path": "/spec", "value": stored["spec"]},)
+
+
+@pytest.mark.parametrize(
+    "changed",
+    [
+        claim(gpu=FOUR | {"count": 3}),
+        claim(gpu=FOUR | {"adminAccess": True}),
+        claim(renamed=FOUR),
+        having(claim(gpu=FOUR), constraints=[DISTINCT]),
+    ],
+)
+async def test_changed_manifest_is_left_to_the_api_server(grouping: ClaimGrouping, changed: Object) -> None:
+    stored = await created(grouping, claim(gpu=FOUR))
+
+    assert await grouping(update("resourceclaims", stored, changed)) == Answer()
+    assert await grouping(update("resourceclaims", claim(gpu=FOUR), changed)) == Answer()
+
+
+@pytest.mark.parametrize("wanted", [FOUR, devices(count=2, memory="200Gi", cores="30"), devices(count=2, memory="4Gi")])
+async def test_validator_reports_each_problem_once_by_the_original_name(
+    bench: Bench, grouping: ClaimGrouping, wanted: Object
+) -> None:
+    await bench.put("resourceslices", slice_of("node-a", gpu(0), gpu(1)))
+    validate = ClaimJudge(bench.view, larger_gpus_may_come=False)
+
+    answer = await validate(creation("resourceclaims", await created(grouping, claim(gpu=wanted))))
+
+    assert [one.split()[:2] for one in (*answer.refusals, *answer.warnings)] == [["request", "gpu"]]
