@@ -16,6 +16,7 @@ components:
   - vgpu/components/library-set
 #  - vgpu/components/device-plugin
 #  - vgpu/components/network-policy
+#  - vgpu/components/packing
 #  - vgpu/components/prometheus
   # With device-plugin, mps, shared-loads or without-nri, keep overlays/production and list your platform's component here.
   # Applies site.yaml. Keep it last.

@@ -22,7 +22,7 @@ DEFAULT = ("resources", "monitor", "webhook", "library-set")
 ENABLED_BY_SETTINGS = {"site", "driver-root", "kubelet-dir", "manager-dir", "old-names-settings"}
 PLATFORMS = ("gpu-operator", "simulated-gpus", "k0s", "microk8s", "talos", "gke-cos", "default-nvidia-runtime")
 # Each adds something that a platform or a setting must change.
-ADDITIONS = ("device-plugin", "mps", "shared-loads", "without-nri", "old-names", "reserved-nvidia-runtime")
+ADDITIONS = ("device-plugin", "mps", "shared-loads", "without-nri", "old-names", "packing", "reserved-nvidia-runtime")
 SITE = {
     "imageRegistry": "registry.example.com:5000/gpu",
     "imageTag": "1.10",
@@ -95,6 +95,17 @@ def test_the_device_plugin_alone_renders_the_same(tmp_path: Path, components: tu
     expected = _kustomize(tmp_path, components, on="overlays/device-plugin-only", site=site)
 
     assert _comparable(template({"devicePluginOnly": True} | enabled(*components) | _values(site))) == expected
+
+
+def test_packing_policies_render_the_same(tmp_path: Path) -> None:
+    env = [{"name": "VGPU_NODE_POLICY", "value": "spread"}, {"name": "VGPU_TOPOLOGY_POLICY", "value": "none"}]
+    pod = {"spec": {"containers": [{"name": "webhook", "env": env}]}}
+    patch = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "vgpu-webhook"}, "spec": {"template": pod}}
+    patches = [{"patch": json.dumps(patch), "target": {"kind": "Deployment", "name": "vgpu-webhook"}}]
+
+    rendered = template({"packing": {"enabled": True, "nodePolicy": "spread", "topologyPolicy": "none"}})
+
+    assert _comparable(rendered) == _kustomize(tmp_path, ["library-set", "packing"], patches=patches)
 
 
 def test_settings_for_legacy_names_render_the_same(tmp_path: Path) -> None:

@@ -132,6 +132,7 @@ def test_there_is_one_kustomization_for_each_thing_that_can_be_chosen() -> None:
         "components/old-dashboards",
         "components/old-names",
         "components/old-names-settings",
+        "components/packing",
         "components/privileged-device-plugin",
         "components/prometheus",
         "components/reserved-nvidia-runtime",
@@ -360,7 +361,7 @@ def test_the_api_token_is_mounted_into_dra_plugin_alone_which_reads_claims_keeps
     assert pod["automountServiceAccountToken"] is False
     assert rbac["ServiceAccount"]["automountServiceAccountToken"] is False
     assert rbac["ClusterRole"]["rules"] == [
-        {"apiGroups": ["resource.k8s.io"], "resources": ["resourceclaims"], "verbs": ["get"]},
+        {"apiGroups": ["resource.k8s.io"], "resources": ["resourceclaims"], "verbs": ["get", "list"]},
         {
             "apiGroups": ["resource.k8s.io"],
             "resources": ["resourceslices"],
@@ -444,9 +445,26 @@ def test_the_webhook_may_write_only_its_own_objects_and_what_has_the_api_server_
             "resourceNames": [entries.CONFIGURATION],
             "verbs": ["list", "watch", "update"],
         },
+        {
+            "apiGroups": ["admissionregistration.k8s.io"],
+            "resources": ["mutatingwebhookconfigurations"],
+            "resourceNames": ["vgpu-manager-packing"],
+            "verbs": ["list", "watch", "update"],
+        },
         {"apiGroups": [""], "resources": ["secrets"], "resourceNames": [shared.NAME], "verbs": ["list", "watch", "update"]},
         {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["get", "create", "update"]},
     ]
+
+
+def test_packing_fails_open_and_follows_the_conversion_of_legacy_names() -> None:
+    (packing,) = _documents(WEBHOOK.parent / "packing/admission.yaml")
+    (legacy,) = _documents(WEBHOOK.parent / "old-names/admission.yaml")
+
+    assert legacy["metadata"]["name"] < packing["metadata"]["name"]
+    for entry in packing["webhooks"]:
+        assert (entry["failurePolicy"], entry["timeoutSeconds"], entry["sideEffects"]) == ("Ignore", 3, "None")
+        assert entry["namespaceSelector"] == legacy["webhooks"][0]["namespaceSelector"]
+        assert entry["clientConfig"] == legacy["webhooks"][0]["clientConfig"]
 
 
 def test_the_api_server_asks_the_webhook_by_its_service_and_never_about_the_system() -> None:

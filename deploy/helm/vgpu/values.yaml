@@ -47,6 +47,8 @@ components:
   shared-loads: false
   without-nri: false
   without-nvidia-runtime: false
+  # Scheduling
+  packing: false
   # Platforms
   default-nvidia-runtime: false  # EKS, AKS
   gke-cos: false
@@ -115,6 +117,12 @@ librarySet:
   version: ""
 # Your settings of HAMi or vgpu-manager, such as {resourceCountName: nvidia.com/vgpu}. See docs/migrate/legacy-names.md.
 oldNamesSettings: {}
+# See docs/operate/placement.md.
+packing:
+  # The same as components.packing.
+  enabled: false
+  nodePolicy: ""  # binpack (default), spread or none
+  topologyPolicy: ""  # prefer (default) or none
 prometheus:
   # For the PodMonitor and the PrometheusRules, such as {release: kube-prometheus-stack}.
   labels: {}

@@ -12,6 +12,7 @@
 - {name: extended-resource, dra: true, conflicts: [device-plugin]}
 - {name: nvidia-device-classes, dra: true}
 - {name: old-names, dra: true, requires: [webhook]}
+- {name: packing, dra: true, requires: [webhook]}
 - {name: eager-claims, dra: true}
 - {name: without-nri, dra: true}
 - {name: cgroup-mode, dra: true}

@@ -11,6 +11,7 @@ of their replacements. tests/architecture/test_chart.py compares the result with
     {{- $_ := set $enabled .name (kindIs "bool" $value | ternary $value (and (hasKey . "default") (not $.Values.devicePluginOnly))) }}
   {{- end }}
   {{- if .Values.devicePluginOnly }}{{ $_ := set $enabled "device-plugin" true }}{{ end }}
+  {{- if (.Values.packing).enabled }}{{ $_ := set $enabled "packing" true }}{{ end }}
   {{- toYaml $enabled }}
 {{- end }}
 

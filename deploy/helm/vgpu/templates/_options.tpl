@@ -80,6 +80,12 @@
   {{- /* The budget would block every drain of the only replica's node. */}}
   {{- if eq (int .Values.webhook.replicas) 1 }}{{ $_ = unset .objects "PodDisruptionBudget/vgpu-webhook" }}{{ end }}
   {{- with .Values.webhook.nodeSelector }}{{ include "vgpu.patchPod" (list $ "Deployment/vgpu-webhook" (dict "nodeSelector" .)) }}{{ end }}
+  {{- /* `helm upgrade --reuse-values` from an earlier chart has no `packing`. */}}
+  {{- range $name, $value := dict "VGPU_NODE_POLICY" (.Values.packing).nodePolicy "VGPU_TOPOLOGY_POLICY" (.Values.packing).topologyPolicy }}
+    {{- with $value }}
+      {{- include "vgpu.patchContainers" (list $ "Deployment/vgpu-webhook" "webhook" (dict "env" (list (dict "name" $name "value" .)))) }}
+    {{- end }}
+  {{- end }}
 {{- end }}
 
 {{/* As components/old-names-settings. The schema allows no quotes or separators in the settings. */}}

@@ -14,6 +14,11 @@
   {{- if and .Values.oldNamesSettings (not (get .enabled "old-names")) }}
     {{- fail "oldNamesSettings requires old-names: set components.old-names=true" }}
   {{- end }}
+  {{- range list "nodePolicy" "topologyPolicy" }}
+    {{- if and (get ($.Values.packing | default dict) .) (not $.enabled.packing) }}
+      {{- fail (printf "packing.%s requires packing: set packing.enabled=true" .) }}
+    {{- end }}
+  {{- end }}
   {{- include "vgpu.validate.components" . }}
   {{- include "vgpu.validate.devicePlugin" . }}
   {{- with .Values.simulatedGpus }}
