@@ -20,7 +20,7 @@ from vgpu_kube.connection import KubeApi, connect
 from vgpu_webhook import config
 from vgpu_webhook.admission import Judge
 from vgpu_webhook.budgets.gpus import KnownGpus
-from vgpu_webhook.budgets.judge import BudgetJudge
+from vgpu_webhook.budgets.judge import ALLOCATION_SUBJECTS, BudgetJudge
 from vgpu_webhook.budgets.reservations import Reservations
 from vgpu_webhook.certificates.mounted import MountedCertificate
 from vgpu_webhook.certificates.shared import SharedCertificate
@@ -72,7 +72,13 @@ class App:
         pods = PodJudge(Finder(self._api, self._cluster), self._cluster, self._config.containers)
         amount_of = partial(claim_amount, gpus=KnownGpus(self._cluster))
         reservations = Reservations(self._api, self._config.namespace)
-        budgets = BudgetJudge(self._api, reservations, amount_of, self._cluster.gone_claims)
+        budgets = BudgetJudge(
+            self._api,
+            reservations,
+            amount_of,
+            self._cluster.gone_claims,
+            sees_allocations=lambda: all(map(self._entries.has_subject, ALLOCATION_SUBJECTS)),
+        )
         return {
             "claims": claims,
             "memory-budget": budgets,
