@@ -25,6 +25,7 @@ from vgpu_testkit.cluster.vgpu import account
 
 _COMPONENTS = Path(__file__).parents[5] / "deploy/kustomize/components"
 _MANIFESTS = (_COMPONENTS / "webhook/admission.yaml", _COMPONENTS / "old-names/admission.yaml")
+_PACKING = _COMPONENTS / "packing/admission.yaml"
 _API = "/apis/admissionregistration.k8s.io/v1"
 _COLLECTIONS = {
     "ValidatingWebhookConfiguration": f"{_API}/validatingwebhookconfigurations",
@@ -49,6 +50,14 @@ def two_webhooks(cluster: Cluster, *arguments: str) -> Iterator[None]:
         yield
 
 
+@contextmanager
+def packing_webhook(cluster: Cluster, *arguments: str) -> Iterator[subprocess.Popen[bytes]]:
+    """Like `webhook`, with `components/packing` too."""
+    with _running(cluster, 0, arguments) as process, _asked(cluster, ("true",), (_PACKING, *_MANIFESTS)):
+        wait_until(lambda: _steers_pods(cluster), "the API server calls the packing webhook")
+        yield process
+
+
 def changes_old_names(cluster: Cluster) -> bool:
     """Whether the API server asks the webhook about a pod with old resource names, and trusts it."""
     container = {"name": "main", "image": "none", "resources": {"limits": {"nvidia.com/vgpu-number": 1}}}
@@ -57,6 +66,12 @@ def changes_old_names(cluster: Cluster) -> bool:
         return "resourceClaims" in cluster.api.create(f"{PODS}?dryRun=All", document)["spec"]
     except ApiError:
         return False
+
+
+def _steers_pods(cluster: Cluster) -> bool:
+    metadata = {"generateName": "asked-", "annotations": {"manager.nvidia.com/node-policy": "binpack"}}
+    spec = {"containers": [{"name": "main", "image": "none"}], "resourceClaims": [{"name": "gpu", "resourceClaimName": "none"}]}
+    return "affinity" in cluster.api.create(f"{PODS}?dryRun=All", {"metadata": metadata, "spec": spec})["spec"]
 
 
 @contextmanager
@@ -98,9 +113,9 @@ def _is_ready(cluster: Cluster, process: subprocess.Popen[bytes], probes: str, l
 
 
 @contextmanager
-def _asked(cluster: Cluster, turns: Sequence[str]) -> Iterator[None]:
+def _asked(cluster: Cluster, turns: Sequence[str], manifests: Sequence[Path] = _MANIFESTS) -> Iterator[None]:
     """In the block, the API server asks each webhook about the objects for which its expression is true."""
-    documents = [document for path in _MANIFESTS for document in yaml.safe_load_all(path.read_text())]
+    documents = [document for path in manifests for document in yaml.safe_load_all(path.read_text())]
     try:
         for document in documents:
             entries = [_entry(cluster, one, number, turn) for number, turn in enumerate(turns) for one in document["webhooks"]]
