@@ -49,7 +49,7 @@ USE = NodeUse(
     ),
 )
 PENDING = {
-    "metadata": {"namespace": "default", "name": "trainer"},
+    "metadata": {"namespace": "default", "name": "trainer", "uid": "trainer"},
     "spec": {"resourceClaims": [{"name": "gpu", "resourceClaimName": "waiting"}], "containers": []},
     "status": {"phase": "Pending"},
 }

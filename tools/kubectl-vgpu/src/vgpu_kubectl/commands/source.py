@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from itertools import chain
 from typing import Protocol
 
-from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL
+from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL, UNSCHEDULED_PODS
 from vgpu_kube.extension import target_of_claim
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Cluster, Object, join_parts
@@ -29,7 +30,7 @@ from vgpu_kubectl.pod_parts import (
 from vgpu_kubectl.pod_parts import with_use as parts_with_use
 from vgpu_kubectl.services import read_uses
 from vgpu_kubectl.use import with_use
-from vgpu_kubectl.why.budgets import BudgetUse, parse_budgets, sum_charges
+from vgpu_kubectl.why.budgets import BudgetUse, charged_claims, parse_budgets, sum_charges
 from vgpu_kubectl.why.reading import find_taint_rules
 from vgpu_kubectl.why.requests import OURS, Classes, read_listed_classes
 
@@ -89,9 +90,13 @@ class ApiSource:
         budgets = {budget.namespace: budget for budget in parse_budgets(self._namespaces_with_budgets())}
         if not budgets:
             return ()
-        claims = [self._api.list_all("resourceclaims", namespace=name) for name in budgets]
+        # In full, because the owner of a claim decides whether it is deferred.
+        lists = {name: self._api.in_full().list_all("resourceclaims", namespace=name) for name in budgets}
         with suppress(Forbidden):
-            return sum_charges(budgets.values(), chain(*claims), cluster.gpus, self._classes(), self._slices())
+            found = {name: self._charged(name, list(claims)) for name, claims in lists.items()}
+            charged = chain.from_iterable(claims for claims, _ in found.values())
+            uses = sum_charges(budgets.values(), charged, cluster.gpus, self._classes(), self._slices())
+            return tuple(replace(one, note=one.note or found[one.budget.namespace][1]) for one in uses)
         return ()
 
     def describe(self, pod: str) -> Description:
@@ -128,6 +133,17 @@ class ApiSource:
                 if name:
                     found[entry] = self._api.get_mine("resourceclaims", name)
         return found
+
+    def _charged(self, namespace: str, claims: Sequence[Object]) -> tuple[Sequence[Object], str]:
+        """The claims that count against the budget, and a note if that is not known."""
+        pods = partial(self._api.list_all, "pods", namespace=namespace, fieldSelector=UNSCHEDULED_PODS)
+        try:
+            return charged_claims(claims, pods), ""
+        except Forbidden:
+            return (
+                claims,
+                f"The charge for namespace {namespace} is an upper bound, because you lack permission to list its pods.",
+            )
 
     def _namespaces_with_budgets(self) -> list[Object]:
         """Those of which the user sees all claims."""

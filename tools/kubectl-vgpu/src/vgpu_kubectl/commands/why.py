@@ -84,7 +84,7 @@ def _not_scheduled(pod: Object, events: Sequence[Object], verdict: Verdict, miss
     """Events expire, but the pod's condition keeps the scheduler's message."""
     condition = scheduling_condition(pod) or {}
     told = latest_warnings(current_events(pod, events)) or ([condition["message"]] if condition.get("message") else [])
-    found = [*verdict.reasons, *missing, *(f"Kubernetes reports: {one}" for one in told)]
+    found = [*verdict.reasons, *missing, *meanings(told), *(f"Kubernetes reports: {one}" for one in told)]
     return found or ["nothing is known to block it; if it stays Pending, check that kube-scheduler is running"]
 
 

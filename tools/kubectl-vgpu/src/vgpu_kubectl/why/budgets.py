@@ -3,11 +3,21 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from vgpu_kube.budgets import Amount, Document, GpuBudget, claim_amount, parse_budget
+from vgpu_kube.budgets import (
+    Amount,
+    Deferrals,
+    Document,
+    GpuBudget,
+    claim_amount,
+    is_allocated,
+    parse_budget,
+    read_origin,
+    read_unscheduled_pod,
+)
 from vgpu_kube.cel import matching
 from vgpu_kube.requests import sizes
 from vgpu_kube.requests.asked import Asked
@@ -38,10 +48,18 @@ def parse_budgets(namespaces: Iterable[Object]) -> Iterator[GpuBudget]:
             yield budget
 
 
+def charged_claims(claims: Sequence[Object], find_unscheduled_pods: Callable[[], Iterable[Object]]) -> Sequence[Object]:
+    """The claims of one namespace, without the deferred ones. Its pods are read only if a claim is pending."""
+    if all(map(is_allocated, claims)):
+        return claims
+    deferrals = Deferrals(map(read_origin, claims), map(read_unscheduled_pod, find_unscheduled_pods()))
+    return [one for one in claims if is_allocated(one) or not deferrals.is_deferred(read_origin(one))]
+
+
 def sum_charges(
     budgets: Iterable[GpuBudget], claims: Iterable[Object], gpus: Sequence[Gpu], classes: Classes, slices: Iterable[Object]
 ) -> tuple[BudgetUse, ...]:
-    """What the webhook charges, by namespace. `claims` are all claims of these namespaces. `slices` are read only if needed."""
+    """What the webhook charges, by namespace. `claims` are the `charged_claims` of each. `slices` are read only if needed."""
     taken: defaultdict[str, Amount] = defaultdict(Amount)
     notes: dict[str, str] = {}
     known = _Known(gpus, classes, slices)

@@ -14,6 +14,9 @@ _MEANINGS = {
     "unresolvable CDI devices": "the container runtime does not read CDI files; enable CDI in its configuration",
     "failed to find plugin manager.nvidia.com": "dra-plugin is not registered with kubelet on this node",
     "DRA driver manager.nvidia.com is not registered": "dra-plugin is not registered with kubelet on this node",
+    'allocations.manager.nvidia.com" denied': (
+        "it waits for the GPU budget of its namespace, and the scheduler retries by itself; `kubectl vgpu top` shows the budget"
+    ),
 }
 _NORMAL = ("ContainerCreating", "PodInitializing")
 
