@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+import yaml
 
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
@@ -17,13 +18,16 @@ from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.webhook import two_webhooks
+from vgpu_testkit.webhook.slices import gpu, slice_of
 
 _POLICY = Path(__file__).parents[2] / "deploy/kustomize/components/webhook/budgets.yaml"
 _TEAM = "team-a"
 _SPACE = f"/api/v1/namespaces/{_TEAM}"
 _CLAIMS = f"{RESOURCES}/namespaces/{_TEAM}/resourceclaims"
 _TEMPLATES = f"{RESOURCES}/namespaces/{_TEAM}/resourceclaimtemplates"
+_PODS = f"{_SPACE}/pods"
 _MEMORY, _CORES = "manager.nvidia.com/gpu-memory-budget", "manager.nvidia.com/gpu-cores-budget"
+_CONFIGURATIONS = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
 _LEASES = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
 
 
@@ -144,6 +148,109 @@ def _says_why(event: Object, pod: str) -> bool:
         event["involvedObject"]["name"] == pod
         and "is limited to 100 GiB of GPU memory; its claims have 60 GiB" in event["message"]
     )
+
+
+@pytest.fixture
+def gpus(team: Cluster) -> Iterator[Cluster]:
+    """The same, with eight GPUs that the scheduler can allocate. No driver prepares them, so no container starts."""
+    document = slice_of("tray", *(gpu(number)[:1] for number in range(8)))
+    del document["spec"]["nodeName"]
+    document["spec"]["allNodes"] = True
+    team.api.create(f"{RESOURCES}/resourceslices", document)
+    for memory in ("30Gi", "40Gi"):
+        spec = claim_spec(request("gpu", memory=memory, cores="10"))
+        create_retrying(team.api, _TEMPLATES, {"metadata": {"name": memory.lower()}, "spec": {"spec": spec}})
+    yield team
+    team.api.delete(f"{RESOURCES}/resourceslices/tray-slice")
+
+
+def _create_pod(cluster: Cluster, name: str, *templates: str, gates: tuple[str, ...] = ("example.com/queue",)) -> None:
+    claims = [{"name": f"gpu{number}", "resourceClaimTemplateName": one} for number, one in enumerate(templates)]
+    spec = {
+        "containers": [{"name": "main", "image": "none", "resources": {"claims": [{"name": one["name"]} for one in claims]}}],
+        "resourceClaims": claims,
+        "schedulingGates": [{"name": one} for one in gates],
+        "terminationGracePeriodSeconds": 0,
+    }
+    cluster.api.create(_PODS, {"metadata": {"name": name}, "spec": spec})
+
+
+def _open_gate(cluster: Cluster, name: str) -> None:
+    cluster.api.patch(f"{_PODS}/{name}", {"spec": {"schedulingGates": None}})
+
+
+def _wait_settled(cluster: Cluster, *, scheduled: int, rejected: int) -> tuple[list[str], list[str]]:
+    """Waits until so many pods have a node, and so many were rejected by the budget. Returns the names of both."""
+
+    def split(pods: Object) -> tuple[list[str], list[str]]:
+        bound = [one["metadata"]["name"] for one in pods["items"] if one["spec"].get("nodeName")]
+        return bound, [one["metadata"]["name"] for one in pods["items"] if "is limited to" in str(one["status"])]
+
+    return split(cluster.api.wait_for(_PODS, lambda pods: tuple(map(len, split(pods))) == (scheduled, rejected)))
+
+
+def _allocated_claims(cluster: Cluster) -> int:
+    return sum("allocation" in one["status"] for one in cluster.api.get(_CLAIMS)["items"])
+
+
+def test_gated_pods_leave_the_budget_to_others_and_it_holds_when_all_gates_open(gpus: Cluster) -> None:
+    queued = [f"queued-{number}" for number in range(8)]
+    for name in queued:
+        _create_pod(gpus, name, "30gi")
+    gpus.api.wait_for(_CLAIMS, lambda claims: len(claims["items"]) == 8)
+
+    _create_pod(gpus, "direct", "40gi", gates=())
+    _wait_settled(gpus, scheduled=1, rejected=0)
+    assert "40.0 GiB 100.0 GiB" in kubectl_vgpu(gpus, "top")
+
+    with ThreadPoolExecutor(len(queued)) as threads:
+        list(threads.map(lambda name: _open_gate(gpus, name), queued))
+    _, waiting = _wait_settled(gpus, scheduled=3, rejected=6)
+    assert _allocated_claims(gpus) == 3
+    assert "100.0 GiB 100.0 GiB" in kubectl_vgpu(gpus, "top")
+    assert "it waits for the GPU budget" in kubectl_vgpu(gpus, "why", waiting[0], f"--namespace={_TEAM}")
+
+    gpus.api.delete(f"{_PODS}/direct")
+    _wait_settled(gpus, scheduled=3, rejected=5)
+
+
+def test_pods_with_two_claims_get_both_or_neither(gpus: Cluster) -> None:
+    for name in ("pair-0", "pair-1"):
+        _create_pod(gpus, name, "40gi", "40gi")
+    gpus.api.wait_for(_CLAIMS, lambda claims: len(claims["items"]) == 4)
+
+    for name in ("pair-0", "pair-1"):
+        _open_gate(gpus, name)
+
+    _wait_settled(gpus, scheduled=1, rejected=1)
+    assert _allocated_claims(gpus) == 2
+
+
+def test_an_unavailable_webhook_blocks_allocations_but_not_their_release(gpus: Cluster) -> None:
+    _create_pod(gpus, "first", "30gi", gates=())
+    _create_pod(gpus, "second", "30gi")
+    _wait_settled(gpus, scheduled=1, rejected=0)
+    claims = gpus.api.wait_for(_CLAIMS, lambda claims: len(claims["items"]) == 2)["items"]
+    allocated, pending = sorted(claims, key=lambda one: one["metadata"]["name"])
+    # The entries as they are shipped. Their Service does not exist in this cluster.
+    configuration = yaml.safe_load(_POLICY.with_name("admission.yaml").read_text())
+    configuration["metadata"]["name"] = "unavailable"
+    gpus.api.create(_CONFIGURATIONS, configuration)
+
+    def blocks_allocation() -> bool:
+        try:
+            gpus.api.patch(f"{_CLAIMS}/{pending['metadata']['name']}/status?dryRun=All", {"status": allocated["status"]})
+        except ApiError as error:
+            return 'failed calling webhook "memory-budget.allocations.manager.nvidia.com"' in str(error)
+        return False
+
+    try:
+        wait_until(blocks_allocation, "an allocation fails closed")
+        gpus.api.delete(f"{_PODS}/first")
+        gpus.api.wait_for(_CLAIMS, lambda claims: len(claims["items"]) == 1)
+    finally:
+        gpus.api.delete(f"{_CONFIGURATIONS}/unavailable")
+        wait_until(lambda: not blocks_allocation(), "the API server no longer calls the unavailable webhook")
 
 
 @pytest.mark.parametrize(

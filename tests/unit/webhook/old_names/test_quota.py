@@ -154,6 +154,13 @@ async def test_reservation_allows_a_retry_and_expires_if_the_pod_is_never_stored
     assert await replica.admit("b") == ()
 
 
+async def test_gated_pod_counts_as_in_a_native_quota(bench: Bench, replica: Replica) -> None:
+    queued = await replica.converted("a")
+    await bench.put("pods", {**queued, "spec": {**queued["spec"], "schedulingGates": [{"name": "example.com/queue"}]}})
+
+    assert await replica.admit("b")
+
+
 async def test_deleted_pod_frees_its_quota_at_once(bench: Bench, replica: Replica) -> None:
     await replica.admit("a")
     await bench.put("pods", await replica.converted("a"))
