@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Self, TypeVar, cast
 
 from grpclib.client import Channel, UnaryUnaryMethod
 from grpclib.const import Status
@@ -19,6 +19,7 @@ from grpclib.protocol import H2Protocol
 
 from vgpu_daemon.grpc import context, status
 from vgpu_daemon.grpc.apart import run_apart
+from vgpu_daemon.grpc.batching import BatchingTransport
 from vgpu_daemon.waiting import is_set_within
 from vgpu_state.errors import NotReady
 
@@ -39,6 +40,11 @@ class _Connection(H2Protocol):
     def __init__(self, plain: H2Protocol, ended: asyncio.Event) -> None:
         super().__init__(plain.handler, plain.config, plain.h2_config)
         self._ended = ended
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        batching = BatchingTransport(cast(asyncio.Transport, transport))
+        super().connection_made(batching)
+        batching.flush()  # the preface: a peer that has hung up shows before a call begins
 
     def connection_lost(self, exc: BaseException | None) -> None:
         super().connection_lost(exc)

@@ -15,6 +15,7 @@ import structlog
 from grpclib.protocol import H2Protocol
 
 from vgpu_daemon.grpc import context
+from vgpu_daemon.grpc.batching import BatchingTransport
 from vgpu_daemon.grpc.doors import Door
 from vgpu_daemon.grpc.limits.budget import Budget, Spending
 from vgpu_daemon.grpc.limits.crowd import Bound, Crowd
@@ -73,7 +74,7 @@ class Connection(H2Protocol):
             cast(asyncio.Transport, transport).abort()
             return
         self._is_closed = False
-        super().connection_made(transport)
+        super().connection_made(BatchingTransport(cast(asyncio.Transport, transport)))
         self.processor = BoundedProcessor(
             self.handler,
             self.connection,
