@@ -12,7 +12,7 @@ from __future__ import annotations
 import logging
 import sys
 import time
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -53,14 +53,17 @@ class Recent:
 
     def __init__(self, size: int) -> None:
         self._size = size
-        self._entries: deque[Mapping[str, Any]] = deque(maxlen=size)  # Any: what JSON can hold
+        self._entries: list[Mapping[str, Any]] = []  # Any: what JSON can hold
+        self._owners: list[str | None] = []  # the container or tenant of each entry
 
     def add(self, entry: Mapping[str, Any]) -> None:
         who = entry.get("container_id") or entry.get("tenant")
-        same = [other for other in self._entries if who in (other.get("container_id"), other.get("tenant"))]
-        if who is not None and len(same) >= self._size // 10:
-            self._entries.remove(same[0])
+        has_full_share = who is not None and self._owners.count(who) >= max(1, self._size // 10)
+        if has_full_share or len(self._entries) == self._size:
+            oldest = self._owners.index(who) if has_full_share else 0
+            del self._entries[oldest], self._owners[oldest]
         self._entries.append(entry)
+        self._owners.append(who)
 
     def entries(self) -> list[Mapping[str, Any]]:
         return list(self._entries)

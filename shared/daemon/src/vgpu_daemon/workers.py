@@ -46,10 +46,14 @@ class Workers:
             for name in sorted(set(queues)):  # always in this order, so that two callers never wait for each other
                 await self._take_turn(name, turns)
             job = self._executor.submit(contextvars.copy_context().run, work)
-            # Not when the caller is cancelled: the work still has its thread then.
             loop, end_turns = asyncio.get_running_loop(), turns.pop_all().close
-        job.add_done_callback(lambda _: _call_soon(loop, end_turns))
-        return await asyncio.wrap_future(job)
+        try:
+            return await asyncio.wrap_future(job)
+        finally:
+            if job.done():
+                end_turns()
+            else:  # the caller is cancelled, and the work still has its thread
+                job.add_done_callback(lambda _: _call_soon(loop, end_turns))
 
     async def _take_turn(self, name: str, turns: ExitStack) -> None:
         queue = self._queues.setdefault(name, _Queue())
