@@ -12,7 +12,7 @@ import os
 import platform
 import re
 import stat
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -71,15 +71,22 @@ def why_no_driver(driver_root: Path) -> str:
 
 
 def find_node_files(
-    inventory: Inventory, paths: NodePaths, capabilities: Capabilities = WHOLE_DRIVER, *, cached_dirs: Sequence[str] = ()
+    inventory: Inventory,
+    paths: NodePaths,
+    capabilities: Capabilities = WHOLE_DRIVER,
+    *,
+    cached_dirs: Sequence[str] = (),
+    root_at: Callable[[Path], DriverRoot] = DriverRoot,
 ) -> NodeFiles:
     """The device nodes, files and hooks that exist now. A GPU or a MIG device without its device nodes is left out.
 
-    `cached_dirs` are directories in the container that the loader's cache lists before the driver's.
+    `cached_dirs` are directories in the container that the loader's cache lists before the driver's. With `DriverRoots.at`
+    as `root_at`, earlier searches are reused.
     """
     # The host's ICD files describe the host's driver, not one below another root.
-    icd_root = DriverRoot(paths.icd_root) if paths.host_driver_root == Path("/") else None
-    toolkit = find_toolkit(paths.toolkit, driver_root=paths.driver_root, host_driver_root=paths.host_driver_root)
+    icd_root = root_at(paths.icd_root) if paths.host_driver_root == Path("/") else None
+    root = root_at(paths.driver_root)
+    toolkit = find_toolkit(paths.toolkit, root, driver_root=paths.driver_root, host_driver_root=paths.host_driver_root)
     dev_root = paths.dev_root
     return NodeFiles(
         control_nodes=tuple(paths.device_node(name) for name in _CONTROL if os.path.exists(os.path.join(dev_root, name))),
@@ -92,22 +99,16 @@ def find_node_files(
             mig.uuid: nodes for gpu in inventory.gpus for mig in gpu.mig_devices if (nodes := _capability_nodes(gpu, mig, paths))
         },
         graphics_by_gpu={gpu.uuid: nodes for gpu in inventory.gpus if (nodes := _graphics_nodes(gpu, paths, capabilities))},
-        libraries=find_mounts(
-            DriverRoot(paths.driver_root),
-            inventory.driver_version,
-            capabilities,
-            host_root=paths.host_driver_root,
-            icd_root=icd_root,
-        ),
+        libraries=find_mounts(root, inventory.driver_version, capabilities, host_root=paths.host_driver_root, icd_root=icd_root),
         hooks=() if toolkit is None else toolkit.hooks(inventory, (*cached_dirs, LIBRARY_DIRS[0])),
     )
 
 
-def why_cuda_fails(version: str, paths: NodePaths) -> str | None:
+def why_cuda_fails(version: str, paths: NodePaths, *, root_at: Callable[[Path], DriverRoot] = DriverRoot) -> str | None:
     """Why no program for CUDA can start on this node, and what to do. None if it has all files that each of them needs."""
     if why := why_nodes_missing(paths):
         return why
-    root = DriverRoot(paths.driver_root)
+    root = root_at(paths.driver_root)
     if all(root.find_library(f"{name}.{version}") for name in _NEEDED_LIBRARIES):
         return None
     return (

@@ -23,7 +23,8 @@ from vgpu_state.layout import Layout
 _T = TypeVar("_T")
 # The clock of a file system may stand still for some milliseconds, so a change right after a read can leave the mtime as it was.
 # So an equal mtime proves nothing unless it was already this old when the directory was read.
-_SETTLED_NS = 1_000_000_000
+SETTLED_NS = 1_000_000_000
+_READ_BYTES = 64 << 10
 
 
 class Stamp(NamedTuple):
@@ -112,7 +113,7 @@ class Remembered(Generic[_T]):
         if is_settled and stamp == self._stamp:
             self._is_settled = True
             return False
-        was_old = stamp is None or abs(self._clock() - stamp.changed_ns) > _SETTLED_NS
+        was_old = stamp is None or abs(self._clock() - stamp.changed_ns) > SETTLED_NS
         self._stamp, self.content = stamp, None
         self.content = self._read()
         self._is_settled = was_old
@@ -150,8 +151,10 @@ def read_file(path: PurePosixPath, *, limit: int) -> bytes | None:
         status = os.fstat(fd)
         if not stat.S_ISREG(status.st_mode) or status.st_size > limit:
             raise OSError(errno.EINVAL, f"not a regular file of at most {limit} bytes")
-        with os.fdopen(os.dup(fd), "rb") as file:
-            return file.read(limit + 1)
+        content = b""
+        while len(content) <= limit and (more := os.read(fd, min(limit + 1 - len(content), _READ_BYTES))):
+            content += more
+        return content
     except OSError as exc:
         raise StorageFailed(action="read", path=str(path), error=exc) from exc
     finally:

@@ -174,7 +174,8 @@ class PartitionHolders:
             raise NotReady(f"{who}: process {pid} has exited; its mounts cannot be checked")
         own = self._procfs.mounts("self")
         mounts = share_edits.container_mounts(granted, adjustment, rules=self._node.rules)
-        expected = start_check.expect({m: self._node.agent_path(m.source) for m in mounts}, own_mounts=own)
+        sources = self._node.agent_paths(mount.source for mount in mounts)
+        expected = start_check.expect(dict(zip(mounts, sources, strict=True)), own_mounts=own)
         private = start_check.private_contents(own, self._node.private_paths())
         start_check.check_mount_table(found, expected, private=private, who=str(who))
         if any(g.record.is_hotplug for g in granted):

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import os
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from vgpu_dra.partitions.policy import share_edits
 from vgpu_dra.rules import NodeRules
 from vgpu_dra.tree import cdi_file
 from vgpu_dra.tree.shared_lock import SharedLock
+from vgpu_gpus.driver.root import DriverRoots
 from vgpu_gpus.driver_files import NodePaths, find_node_files, why_cuda_fails
 from vgpu_gpus.edits import NodeFiles
 from vgpu_gpus.inventory import Gpu, Inventory
@@ -33,7 +35,7 @@ class CudaMissing(PreconditionFailed):
 
 
 class Node:
-    """Reads the disk at every call. Only the list of GPUs comes from the function `inventory`."""
+    """Sees the disk as it is at each call. Only the list of GPUs comes from the function `inventory`."""
 
     def __init__(  # noqa: PLR0913 - all are keyword-only
         self,
@@ -49,6 +51,7 @@ class Node:
         self.rules = rules
         self.rules_lock = SharedLock()  # the ratios must not change between planning a claim and recording it
         self._paths = paths
+        self._roots = DriverRoots()
         self.boot_id = boot_id
         self._inventory = inventory
         self.gpu_processes = gpu_processes
@@ -71,13 +74,15 @@ class Node:
         """
         if record.extension is not None:
             return cdi_file.encode_companion_spec(record, host=self.rules.host)
+        self._roots.drop_outdated()
+        root_at = self._roots.at
         share_files = self._share_files(inventory) if record.vgpus else None
         has_only_shares = len(record.vgpus) == len(record.results)
-        files = share_files if share_files and has_only_shares else find_node_files(inventory, self._paths)
+        files = share_files if share_files and has_only_shares else find_node_files(inventory, self._paths, root_at=root_at)
         for result in record.results:
             for device in _per_gpu(result, inventory):
                 self._check_nodes(device, files, inventory, who=f"claim {record.claim}")
-        if why := why_cuda_fails(inventory.driver_version, self._paths):
+        if why := why_cuda_fails(inventory.driver_version, self._paths, root_at=root_at):
             raise CudaMissing(f"claim {record.claim}: {why}")
         edits = {r.grant.key: share_edits.device_edits(record, r, rules=self.rules) for r in record.vgpus}
         return cdi_file.encode_spec(record, files=files, edits=edits, share_files=share_files)
@@ -122,8 +127,8 @@ class Node:
         library_set.check(self._agent)
 
     def _share_files(self, inventory: Inventory) -> NodeFiles:
-        capabilities = self.rules.share_capabilities
-        files = find_node_files(inventory, self._paths, capabilities, cached_dirs=[cuda_forwarder.CONTAINER_DIR])
+        capabilities, cached_dirs = self.rules.share_capabilities, [cuda_forwarder.CONTAINER_DIR]
+        files = find_node_files(inventory, self._paths, capabilities, cached_dirs=cached_dirs, root_at=self._roots.at)
         if files.hooks:
             cuda_forwarder.ensure_forwarder(self._agent, inventory.driver_version)
         return files
@@ -149,12 +154,16 @@ class Node:
     def private_paths(self) -> tuple[str, ...]:
         """The directories that no vGPU container may see, as this process sees them, without links."""
         host = str(self.rules.host.root)
-        return tuple(self.agent_path(p) if p == host else str(Path(p).resolve()) for p in self.rules.private_paths)
+        return _without_links(str(self._agent.root) if path == host else path for path in self.rules.private_paths)
 
     def agent_path(self, host_path: str) -> str:
         """Translates a path below the manager directory from the runtime's view to that of this process. Resolves links."""
-        below = host_path.removeprefix(str(self.rules.host.root))
-        return str(Path(f"{self._agent.root}{below}").resolve())
+        return self.agent_paths([host_path])[0]
+
+    def agent_paths(self, host_paths: Iterable[str]) -> tuple[str, ...]:
+        """`agent_path` of each path."""
+        agent, host = str(self._agent.root), str(self.rules.host.root)
+        return _without_links(agent + path.removeprefix(host) for path in host_paths)
 
 
 def _per_gpu(result: PreparedResult, inventory: Inventory) -> list[PreparedResult]:
@@ -162,3 +171,20 @@ def _per_gpu(result: PreparedResult, inventory: Inventory) -> list[PreparedResul
     if isinstance(result, PreparedHotplug):
         return [replace(result, gpu_uuid=gpu.uuid) for gpu in inventory.gpus if gpu.uuid in result.gpus]
     return [result]
+
+
+def _without_links(paths: Iterable[str]) -> tuple[str, ...]:
+    """The real path of each. A directory that they have in common is examined once."""
+    known: dict[str, str] = {}
+    return tuple(_real_path(path, known) for path in paths)
+
+
+def _real_path(path: str, known: dict[str, str]) -> str:
+    if path not in known:
+        parent, _, name = path.rpartition("/")
+        if not parent or name in ("", ".", ".."):
+            known[path] = os.path.realpath(path)
+        else:
+            found = f"{_real_path(parent, known).rstrip('/')}/{name}"
+            known[path] = os.path.realpath(found) if os.path.islink(found) else found
+    return known[path]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from functools import lru_cache
 from pathlib import Path
 
 from vgpu_gpus.driver import catalog
@@ -13,6 +14,7 @@ from vgpu_gpus.edits import LIBRARY_DIRS
 from vgpu_state.container_abi import Mount
 
 
+@lru_cache(maxsize=4)  # by the identity of the roots, which are reused only while they are current
 def find_mounts(
     root: DriverRoot, version: str, capabilities: Capabilities, *, host_root: Path, icd_root: DriverRoot | None
 ) -> tuple[Mount, ...]:

@@ -84,14 +84,13 @@ def parse_toolkit_dir(text: str, *, disabled_hooks: str = "") -> ToolkitSettings
     )
 
 
-def find_toolkit(settings: ToolkitSettings, *, driver_root: Path, host_driver_root: Path) -> Toolkit | None:
-    """The installed toolkit. None if it is missing, disabled, or older than 1.17.8.
+def find_toolkit(settings: ToolkitSettings, root: DriverRoot, *, driver_root: Path, host_driver_root: Path) -> Toolkit | None:
+    """The installed toolkit. None if it is missing, disabled, or older than 1.17.8. `root` searches `driver_root`.
 
     Hooks run as root on the files of a tenant's image, and older ones can be made to write to the host (CVE-2025-23267).
     """
     if ALL_HOOKS in settings.disabled_hooks:
         return None
-    root = DriverRoot(driver_root)
     found = (path for directory in _SEARCH if (path := root.resolve(f"{directory}/{_PROGRAM}")))
     candidates = [(driver_root / path, host_driver_root / path) for path in found]
     if settings.directory is not None:
