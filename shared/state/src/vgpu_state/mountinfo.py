@@ -115,4 +115,4 @@ def _parse_line(line: str) -> MountEntry | None:
 
 
 def _unescape(text: str) -> str:
-    return _OCTAL.sub(lambda m: chr(int(m.group(1), 8)), text)
+    return _OCTAL.sub(lambda m: chr(int(m.group(1), 8)), text) if "\\" in text else text

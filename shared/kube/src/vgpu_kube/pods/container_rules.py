@@ -9,7 +9,7 @@ import fnmatch
 import posixpath
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
-from functools import partial
+from functools import lru_cache, partial
 
 from vgpu_kube.pods.claims import ConsumerContainer
 from vgpu_state import container_abi
@@ -136,20 +136,20 @@ def _check_destination(who: object, mount: Mount) -> None:
                 f"{who} mounts a read-only volume at /tmp, where the enforcement library writes; make the volume writable"
             )
         return
-    for ours in OUR_DESTINATIONS:
-        if overlap(place, ours):
-            raise PreconditionFailed(
-                f"{who} has a mount at {mount.destination!r}, which would hide or replace the vGPU mount at {ours}; "
-                "choose another mountPath"
-            )
+    if overlaps_any(place, OUR_DESTINATIONS):
+        ours = next(ours for ours in OUR_DESTINATIONS if overlap(place, ours))
+        raise PreconditionFailed(
+            f"{who} has a mount at {mount.destination!r}, which would hide or replace the vGPU mount at {ours}; "
+            "choose another mountPath"
+        )
 
 
 def _check_source(who: object, mount: Mount, private: Collection[tuple[str, str]]) -> None:
     if not mount.source.startswith("/") or not _is_bind(mount):
         return
-    sources = _spellings(mount.source)
-    for spelling, path in private:
-        if any(overlap(source, spelling) for source in sources):
+    for source in _spellings(mount.source):
+        if overlaps_any(source, tuple(dict(private))):
+            path = next(path for spelling, path in private if overlap(source, spelling))
             raise PreconditionFailed(
                 f"{who} mounts host path {mount.source!r}, which exposes {path}: no container may access the node's vGPU, CDI or "
                 "kubelet plugin files; remove the volume"
@@ -159,7 +159,7 @@ def _check_source(who: object, mount: Mount, private: Collection[tuple[str, str]
 def _spellings(path: str) -> tuple[str, ...]:
     """The clean path. For a path below /var/run also the one below /run, to which /var/run is a link (FHS 3.0, 5.13)."""
     found = clean(path)
-    if found == "/var/run" or is_below(found, "/var/run"):
+    if f"{found}/".startswith("/var/run/"):
         return found, found.removeprefix("/var")
     return (found,)
 
@@ -185,3 +185,16 @@ def is_below(path: str, parent: str) -> bool:
 def overlap(one: str, other: str) -> bool:
     """Whether two clean absolute paths are equal, or one lies below the other."""
     return one == other or is_below(one, other) or is_below(other, one)
+
+
+def overlaps_any(path: str, others: tuple[str, ...]) -> bool:
+    """Whether `path` overlaps one of `others`, without a loop over them: the driver alone has some 150 mounts to check."""
+    prefixes, at_or_above = _index(others)
+    return path.startswith(prefixes) or path.rstrip("/") in at_or_above
+
+
+@lru_cache(maxsize=16)
+def _index(paths: tuple[str, ...]) -> tuple[tuple[str, ...], frozenset[str]]:
+    """The prefixes of everything below the paths, and the paths with all their parents. "" stands for the root."""
+    prefixes = tuple(path.rstrip("/") + "/" for path in paths)
+    return prefixes, frozenset(prefix[:end] for prefix in prefixes for end, letter in enumerate(prefix) if letter == "/")

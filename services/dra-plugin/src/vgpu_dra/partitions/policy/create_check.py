@@ -147,8 +147,10 @@ def _check_mounts(facts: ContainerFacts, granted: Sequence[Granted], rules: Node
     # own, whose mount takes the place of this one.
     ours.add((container_abi.REGISTRY_DIR, str(rules.host.registry), True))
     private = container_rules.private_spellings(rules)
+    our_sources = {source for _, source, _ in ours}
     for mount in facts.mounts:
-        if (clean(mount.destination), mount.source, is_read_only(mount)) not in ours and not _is_versioned_library(mount, rules):
+        is_ours = mount.source in our_sources and (clean(mount.destination), mount.source, is_read_only(mount)) in ours
+        if not is_ours and not _is_versioned_library(mount, rules):
             container_rules.check_mount(facts, mount, private)
 
 

@@ -17,7 +17,7 @@ from vgpu_dra.partitions.policy import create_check
 from vgpu_dra.partitions.policy.assigner import Granted
 from vgpu_dra.rules import NodeRules
 from vgpu_gpus.inventory import Inventory
-from vgpu_kube.pods.container_rules import OUR_DESTINATIONS, is_below, overlap
+from vgpu_kube.pods.container_rules import OUR_DESTINATIONS, is_below, overlaps_any
 from vgpu_state import container_abi, mountinfo
 from vgpu_state.container_abi import Mount
 from vgpu_state.errors import PermissionRefused, PreconditionFailed
@@ -26,6 +26,7 @@ from vgpu_state.mountinfo import MountEntry, visible_mounts
 
 _MAX_TABLE_MIB = 4  # 2 KiB for each of the mounts that a container may have
 _INSTALLED = (container_abi.LIBRARY, container_abi.PRELOAD_LIST, container_abi.DEVICE_CLIENT)
+_OUR_PREFIXES = tuple(f"{destination}/" for destination in OUR_DESTINATIONS)
 READ_BYTES = (_MAX_TABLE_MIB << 20) + 1  # how much of a mount table to read: enough to see that it is too large
 _OTHER_PLUGIN = "Another NRI plugin has edited this container: exclude the pod from it (docs/operate/nri-plugins.md)"
 
@@ -134,11 +135,13 @@ def check_mount_table(
     visible = visible_mounts(entries, {e.destination for e in expected})
     for item in [item for item in expected if not item.is_covered]:
         _check_expected(visible.get(item.destination), item, who=who)
-    others = [entry for entry in entries if not any(_fits(entry, item) for item in expected)]
+    places = {item.destination for item in expected}
+    others = [e for e in entries if e.mount_point not in places or not any(_fits(e, item) for item in expected)]
+    private_roots = {device: tuple(root for on, root in private if on == device) for device, _ in private}
     for entry in others:
         if _is_in_ours(entry.mount_point) and visible.get(entry.mount_point) == entry:
             raise PreconditionFailed(f"{who}: unexpected mount at {entry.mount_point}: {_shown(entry)}; remove the volume")
-        if _reaches(entry, private):
+        if overlaps_any(entry.root, private_roots.get(entry.device, ())):
             raise PreconditionFailed(
                 f"{who}: {_shown(entry)} exposes the node's vGPU, CDI or kubelet plugin files, which no container may access; "
                 "remove the volume"
@@ -182,10 +185,6 @@ def _check_expected(seen: MountEntry | None, item: Expected, *, who: str) -> Non
         raise PreconditionFailed(f"{who}: a volume makes the vGPU files at {item.destination} writable; remove the volume")
 
 
-def _reaches(entry: MountEntry, private: Collection[Content]) -> bool:
-    return any(entry.device == device and overlap(entry.root, root) for device, root in private)
-
-
 def _expected(mount: Mount, content: Content | None) -> Expected:
     if mount.type == "tmpfs":
         return Expected(destination=mount.destination.rstrip("/"), content=None, is_writable=True)
@@ -218,7 +217,7 @@ def _fits(seen: MountEntry, item: Expected) -> bool:
 
 
 def _is_in_ours(path: str) -> bool:
-    return any(path == ours or is_below(path, ours) for ours in OUR_DESTINATIONS)
+    return f"{path}/".startswith(_OUR_PREFIXES)
 
 
 def _shown(entry: MountEntry | None) -> str:
