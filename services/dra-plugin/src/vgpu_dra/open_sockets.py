@@ -12,7 +12,7 @@ import threading
 import weakref
 from collections.abc import Callable
 from contextlib import suppress
-from pathlib import Path
+from pathlib import Path, PurePath
 
 from vgpu_daemon import sockets
 from vgpu_daemon.keeper import Deposit
@@ -48,7 +48,7 @@ class OpenSockets:
             self._open[name] = listener
         self.on_change()
 
-    def is_kept(self, name: str, path: Path) -> bool:
+    def is_kept(self, name: str, path: PurePath) -> bool:
         """Whether clients that find a socket at `path` come to the one that is kept under this name."""
         listener = self._open.get(name)
         try:

@@ -5,6 +5,7 @@ Source: vgpu-manager, library/src/loader.c and pkg/util/consts.go.
 
 from __future__ import annotations
 
+import posixpath
 from dataclasses import dataclass
 from enum import IntEnum
 from pathlib import PurePosixPath
@@ -128,7 +129,7 @@ def scratch_mounts(templates: PurePosixPath) -> tuple[Mount, ...]:
         mount
         for place in SCRATCH_DIRS
         for mount in (
-            Mount(destination=place, source=str(templates / PurePosixPath(place).name)),
+            Mount(destination=place, source=f"{templates}/{posixpath.basename(place)}"),
             Mount(destination=f"{place}/", source="tmpfs", type="tmpfs", options=SCRATCH_TMPFS),
         )
     )

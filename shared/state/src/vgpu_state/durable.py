@@ -12,7 +12,7 @@ import stat
 import struct
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from pathlib import Path
+from pathlib import PurePath
 
 from vgpu_state.errors import StorageFailed
 from vgpu_state.layout import TEMPORARY_PREFIX
@@ -21,7 +21,7 @@ _WRITE = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 @contextmanager
-def storage(action: str, path: Path) -> Iterator[None]:
+def storage(action: str, path: PurePath) -> Iterator[None]:
     """Turns an OSError in the block into StorageFailed, which names the path and the errno."""
     try:
         yield
@@ -29,12 +29,12 @@ def storage(action: str, path: Path) -> Iterator[None]:
         raise StorageFailed(action=action, path=str(path), error=exc) from exc
 
 
-def replace_file(path: Path, content: bytes, *, mode: int, temporary: Path | None = None) -> None:
+def replace_file(path: PurePath, content: bytes, *, mode: int, temporary: PurePath | None = None) -> None:
     """Writes the file so that it survives a power cut: temporary file, fsync, rename, fsync of the directory."""
     _replace(path, content, mode=mode, temporary=temporary, is_durable=True)
 
 
-def replace_file_unsynced(path: Path, content: bytes, *, mode: int, temporary: Path | None = None) -> None:
+def replace_file_unsynced(path: PurePath, content: bytes, *, mode: int, temporary: PurePath | None = None) -> None:
     """Writes the file at once for all readers. A power cut may undo it, or leave an empty file.
 
     An fsync takes seconds while the node pulls an image. So only what must outlive the boot is worth one.
@@ -42,13 +42,13 @@ def replace_file_unsynced(path: Path, content: bytes, *, mode: int, temporary: P
     _replace(path, content, mode=mode, temporary=temporary, is_durable=False)
 
 
-def write_new_file(path: Path, content: bytes, *, mode: int) -> None:
+def write_new_file(path: PurePath, content: bytes, *, mode: int) -> None:
     """Writes a file in a directory that nobody reads yet."""
     with storage("write", path):
         _write(path, content, mode=mode, is_durable=False)
 
 
-def write_in_place(path: Path, writes: Sequence[tuple[int, bytes]]) -> None:
+def write_in_place(path: PurePath, writes: Sequence[tuple[int, bytes]]) -> None:
     """Writes bytes at these offsets, in order, into a file that others have mapped. A crash may leave only the first writes.
 
     Readers can wait for the end with a lock on the first byte written.
@@ -66,13 +66,13 @@ def write_in_place(path: Path, writes: Sequence[tuple[int, bytes]]) -> None:
             os.close(fd)
 
 
-def touch(path: Path) -> None:
+def touch(path: PurePath) -> None:
     """Sets the modification time to now."""
     with storage("touch", path):
         os.utime(path)
 
 
-def copy_device_node(source: Path, path: Path) -> None:
+def copy_device_node(source: PurePath, path: PurePath) -> None:
     """Creates a node with mode 000 for the same device, which requires CAP_MKNOD. An existing node stays as it is."""
     with storage("stat", source):
         status = os.stat(source)
@@ -80,24 +80,24 @@ def copy_device_node(source: Path, path: Path) -> None:
         os.mknod(path, stat.S_IFMT(status.st_mode), status.st_rdev)
 
 
-def make_directory(path: Path, *, mode: int) -> None:
+def make_directory(path: PurePath, *, mode: int) -> None:
     """Makes the directory with this mode, if the umask is 022. An existing directory stays as it is."""
     with storage("create directory", path):
         try:
             os.mkdir(path, mode)
         except FileExistsError:
-            if not path.is_dir():
+            if not os.path.isdir(path):
                 raise
 
 
-def set_mode(path: Path, mode: int) -> None:
+def set_mode(path: PurePath, mode: int) -> None:
     """Gives the file or directory this mode, if there is one. Writes nothing if it has the mode already."""
     with storage("change the mode of", path), suppress(FileNotFoundError):
         if stat.S_IMODE(os.stat(path).st_mode) != mode:
             os.chmod(path, mode)
 
 
-def _sync_directory(path: Path) -> None:
+def _sync_directory(path: PurePath) -> None:
     """Makes all earlier changes of the directory's entries survive a power cut."""
     with storage("sync directory", path):
         fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
@@ -107,12 +107,12 @@ def _sync_directory(path: Path) -> None:
             os.close(fd)
 
 
-def rename(source: Path, destination: Path) -> None:
+def rename(source: PurePath, destination: PurePath) -> None:
     with storage("rename", source):
         os.rename(source, destination)
 
 
-def remove_file(path: Path) -> bool:
+def remove_file(path: PurePath) -> bool:
     """Removes the file. Returns whether there was one."""
     with storage("remove", path):
         try:
@@ -122,7 +122,7 @@ def remove_file(path: Path) -> bool:
     return True
 
 
-def remove_tree(path: Path) -> None:
+def remove_tree(path: PurePath) -> None:
     """Removes the directory and everything in it. Follows no link. Another thread may remove it at the same time."""
     with storage("remove", path), suppress(FileNotFoundError):
         for _, directories, files, fd in os.fwalk(path, topdown=False):
@@ -142,7 +142,7 @@ def _remove_directory(name: str, fd: int | None) -> None:
             os.unlink(name, dir_fd=fd)
 
 
-def _replace(path: Path, content: bytes, *, mode: int, temporary: Path | None, is_durable: bool) -> None:
+def _replace(path: PurePath, content: bytes, *, mode: int, temporary: PurePath | None, is_durable: bool) -> None:
     temporary = temporary or path.with_name(TEMPORARY_PREFIX + path.name)
     with storage("write", path):
         try:
@@ -157,7 +157,7 @@ def _replace(path: Path, content: bytes, *, mode: int, temporary: Path | None, i
         _sync_directory(path.parent)
 
 
-def _write(path: Path, content: bytes, *, mode: int, is_durable: bool) -> None:
+def _write(path: PurePath, content: bytes, *, mode: int, is_durable: bool) -> None:
     fd = os.open(path, _WRITE, mode)
     try:
         view = memoryview(content)

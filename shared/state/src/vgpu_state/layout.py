@@ -8,6 +8,7 @@ same directory.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import lru_cache
 from pathlib import PurePosixPath
 
 from vgpu_state.ids import ClaimUid, PartitionName
@@ -34,34 +35,34 @@ class Layout:
 
     @property
     def claims(self) -> PurePosixPath:
-        return self.root / "claims"
+        return _join(self.root, "claims")
 
     @property
     def writer_lock(self) -> PurePosixPath:
-        return self.claims / WRITER_LOCK
+        return _join(self.claims, WRITER_LOCK)
 
     @property
     def boot(self) -> PurePosixPath:
         """The file with the boot id of dra-plugin's last start."""
-        return self.root / "boot-id"
+        return _join(self.root, "boot-id")
 
     @property
     def trash(self) -> PurePosixPath:
-        return self.claims / TRASH
+        return _join(self.claims, TRASH)
 
     @property
     def skeleton(self) -> PurePosixPath:
-        return self.root / "skeleton"
+        return _join(self.root, "skeleton")
 
     @property
     def scratch(self) -> PurePosixPath:
         """The files with which the scratch directories of a container begin."""
-        return self.root / "scratch"
+        return _join(self.root, "scratch")
 
     @property
     def health(self) -> PurePosixPath:
         """The file in which dra-plugin remembers faults of the GPUs."""
-        return self.root / "health.json"
+        return _join(self.root, "health.json")
 
     @property
     def registry(self) -> PurePosixPath:
@@ -69,58 +70,64 @@ class Layout:
 
         Containers of an earlier version have it mounted, with one socket for all of them.
         """
-        return self.root / REGISTRY
+        return _join(self.root, REGISTRY)
 
     @property
     def registry_socket(self) -> PurePosixPath:
-        return self.registry / SOCKET
+        return _join(self.registry, SOCKET)
 
     @property
     def device_client(self) -> PurePosixPath:
-        return self.registry / DEVICE_CLIENT
+        return _join(self.registry, DEVICE_CLIENT)
 
     @property
     def preload_list(self) -> PurePosixPath:
-        return self.root / "ld.so.preload"
+        return _join(self.root, "ld.so.preload")
 
     @property
     def library(self) -> PurePosixPath:
         """The enforcement library for new containers. An update replaces it by a rename, so that running ones keep theirs."""
-        return self.root / "libvgpu-control.so"
+        return _join(self.root, "libvgpu-control.so")
 
     def claim(self, uid: ClaimUid) -> PurePosixPath:
-        return self.claims / uid
+        return _join(self.claims, uid)
 
     def record(self, uid: ClaimUid) -> PurePosixPath:
-        return self.claim(uid) / RECORD
+        return _join(self.claim(uid), RECORD)
 
     def poison(self, uid: ClaimUid) -> PurePosixPath:
         """The source of the poison mount. It never exists, so that a container that got no partition through NRI cannot start."""
-        return self.claim(uid) / POISON
+        return _join(self.claim(uid), POISON)
 
     def companion(self, uid: ClaimUid) -> PurePosixPath:
         """The directory that the companion pod of an extension mounts."""
-        return self.claim(uid) / "companion"
+        return _join(self.claim(uid), "companion")
 
     def partition(self, uid: ClaimUid, name: PartitionName) -> PurePosixPath:
-        return self.claim(uid) / name
+        return _join(self.claim(uid), name)
 
     def binding(self, uid: ClaimUid, name: PartitionName) -> PurePosixPath:
-        return self.partition(uid, name) / BINDING
+        return _join(self.partition(uid, name), BINDING)
 
     def config(self, uid: ClaimUid, name: PartitionName) -> PurePosixPath:
-        return self.partition(uid, name) / CONFIG
+        return _join(self.partition(uid, name), CONFIG)
 
     def registration(self, uid: ClaimUid, name: PartitionName) -> PurePosixPath:
         """The directory with the partition's registration socket. Containers see it as their registry directory."""
-        return self.partition(uid, name) / REGISTRY
+        return _join(self.partition(uid, name), REGISTRY)
 
     def limits(self, uid: ClaimUid, name: PartitionName) -> PurePosixPath:
-        return self.config(uid, name) / LIMITS
+        return _join(self.config(uid, name), LIMITS)
 
     def gate(self, uid: ClaimUid, name: PartitionName, minor: int) -> PurePosixPath:
         """The container's own device node for a GPU that can be attached to it."""
-        return self.partition(uid, name) / "gates" / f"nvidia{minor}"
+        return _join(self.partition(uid, name), "gates", f"nvidia{minor}")
 
     def pids(self, uid: ClaimUid, name: PartitionName) -> PurePosixPath:
-        return self.config(uid, name) / PIDS
+        return _join(self.config(uid, name), PIDS)
+
+
+@lru_cache(maxsize=128, typed=True)
+def _join(directory: PurePosixPath, *names: str) -> PurePosixPath:
+    """Cached, because each call about a container needs the same few paths, and building one costs more than a system call."""
+    return directory.joinpath(*names)

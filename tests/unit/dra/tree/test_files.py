@@ -85,6 +85,31 @@ def test_what_was_thrown_away_is_deleted_and_emptying_bears_repetition(node: Dra
     assert os.listdir(node.agent.trash) == []
 
 
+def test_trash_is_known_to_be_empty_only_after_a_pass_that_left_nothing(node: DraTree) -> None:
+    node.claims.prepare(ALLOCATION, asked_at_s=1000.0)
+    node.tree.make_partition(CLAIM_UID, PARTITION, limits=b"x", binding=BINDING)
+    assert not node.tree.is_trash_known_empty  # an earlier process may have left something
+
+    node.tree.empty_trash(is_inhabited=lambda _: False)
+    assert node.tree.is_trash_known_empty
+    node.tree.discard_partition(CLAIM_UID, PARTITION)
+    assert not node.tree.is_trash_known_empty
+    node.tree.empty_trash(is_inhabited=lambda _: True)
+    assert not node.tree.is_trash_known_empty
+    node.tree.empty_trash(is_inhabited=lambda _: False)
+    assert node.tree.is_trash_known_empty
+
+
+def test_what_is_discarded_during_a_pass_is_left_for_the_next(node: DraTree) -> None:
+    node.claims.prepare(ALLOCATION, asked_at_s=1000.0)
+    node.tree.make_partition(CLAIM_UID, PARTITION, limits=b"x", binding=BINDING)
+    node.tree.discard_partition(CLAIM_UID, PARTITION)
+
+    node.tree.empty_trash(is_inhabited=lambda _: node.claims.unprepare(CLAIM_UID))
+
+    assert (len(os.listdir(node.agent.trash)), node.tree.is_trash_known_empty) == (1, False)
+
+
 def test_entry_of_the_trash_that_stays_keeps_no_other(node: DraTree) -> None:
     trash = Path(node.agent.trash)
     deep = trash / "deep.00112233"
@@ -100,6 +125,7 @@ def test_entry_of_the_trash_that_stays_keeps_no_other(node: DraTree) -> None:
 
     assert list(failed) == ["deep.00112233"]
     assert os.listdir(trash) == ["deep.00112233"]
+    assert not node.tree.is_trash_known_empty
 
 
 @pytest.mark.parametrize("whole_claim", [False, True])

@@ -38,7 +38,8 @@ class Housekeeping:
 
     def empty_trash_soon(self) -> None:
         """Starts to empty the trash, and returns at once."""
-        self._emptying.ask()
+        if not self._trash.is_trash_known_empty:
+            self._emptying.ask()
 
     def restore_specs_soon(self) -> None:
         """Starts to restore the files of all claims, and returns at once.

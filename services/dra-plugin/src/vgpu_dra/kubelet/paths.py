@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import os
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -68,9 +69,14 @@ class KubeletPaths:
 
 
 def _uids(folder: Path, *, before: str, after: str) -> Iterator[PodUid]:
-    for path in folder.glob(f"{before}*{after}"):
-        with suppress(MalformedInput):  # another driver's file, or a hash
-            yield ids.parse_pod_uid(path.name.removeprefix(before).removesuffix(after))
+    try:
+        names = os.listdir(folder)  # not glob(), which takes several times as long, and every Prepare comes here
+    except (FileNotFoundError, NotADirectoryError, PermissionError):
+        return
+    for name in names:
+        if name.startswith(before) and name.endswith(after):
+            with suppress(MalformedInput):  # another driver's file, or a hash
+                yield ids.parse_pod_uid(name.removeprefix(before).removesuffix(after))
 
 
 def _service_path(folder: Path, pod_uid: PodUid | None) -> Path:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import time
-from pathlib import Path
+from pathlib import Path, PurePath
 
 from vgpu_dra.library.probe import probe_library
 from vgpu_dra.library.verdicts import Verdicts
@@ -26,20 +27,20 @@ def check(agent: Layout) -> None:
         PreconditionFailed: not so. The message names the file, and the library that this node needs.
         StorageFailed: a file cannot be read.
     """
-    library, preload_list = Path(agent.library), Path(agent.preload_list)
+    library, preload_list = agent.library, agent.preload_list
     _check_access(library, for_others=0o004)
     _check_access(preload_list, for_others=0o004)
-    _check_access(Path(agent.device_client), for_others=0o001)
+    _check_access(agent.device_client, for_others=0o001)
     if fault := judge_preload_list(_read(preload_list)):
         raise PreconditionFailed(f"{preload_list} {fault}; {_INSTALL}")
-    if fault := _VERDICTS.fault_of(library):
+    if fault := _VERDICTS.fault_of(Path(library)):
         raise PreconditionFailed(f"{library} {fault}; {_INSTALL}")
 
 
-def _check_access(path: Path, *, for_others: int) -> None:
+def _check_access(path: PurePath, *, for_others: int) -> None:
     """Returns if the file exists, and other users than root may use it."""
     try:
-        status = path.stat()
+        status = os.stat(path)
     except FileNotFoundError as exc:
         raise PreconditionFailed(f"{path} is missing: the enforcement library is not installed on this node; {_INSTALL}") from exc
     except OSError as exc:
@@ -48,8 +49,9 @@ def _check_access(path: Path, *, for_others: int) -> None:
         raise PreconditionFailed(f"{path} is not accessible to non-root users; run on this node: chmod 0755 {path}")
 
 
-def _read(path: Path) -> bytes:
+def _read(path: PurePath) -> bytes:
     try:
-        return path.read_bytes()
+        with open(path, "rb", buffering=0) as file:
+            return file.read()
     except OSError as exc:
         raise StorageFailed(action="read", path=str(path), error=exc) from exc

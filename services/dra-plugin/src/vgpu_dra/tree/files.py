@@ -1,4 +1,4 @@
-"""Writes the claims/ tree and the CDI files. No other module changes them, except its part `live_files`.
+"""Writes the claims/ tree and the CDI files. No other module changes them, except its parts `live_files` and `trash`.
 
 Knows the layout of the files and the order of the steps, and decides nothing. What a crash may leave is judged by
 `claims.policy.recovery`.
@@ -7,8 +7,7 @@ Knows the layout of the files and the order of the steps, and decides nothing. W
 from __future__ import annotations
 
 import os
-import secrets
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
@@ -16,13 +15,12 @@ from vgpu_dra.open_sockets import Listener, OpenSockets
 from vgpu_dra.tree import registration_sockets
 from vgpu_dra.tree.live_files import LiveFiles
 from vgpu_dra.tree.registration_sockets import name_of
+from vgpu_dra.tree.trash import Trash
 from vgpu_gpus import claim_file
 from vgpu_state import container_abi, durable, layout
-from vgpu_state.claims import Binding, ClaimRecord, ClaimState, PodRef
+from vgpu_state.claims import Binding, ClaimRecord, PodRef
 from vgpu_state.errors import StorageFailed
 from vgpu_state.files import bindings, records
-from vgpu_state.files.bindings import BindingUnusable
-from vgpu_state.files.records import RecordUnusable
 from vgpu_state.ids import ClaimUid, PartitionName
 from vgpu_state.layout import Layout
 from vgpu_state.reader import read_file
@@ -44,6 +42,7 @@ class ClaimsTree:
         self._agent = agent
         self._cdi_dir = cdi_dir
         self.sockets = OpenSockets()
+        self._trash = Trash(agent.trash)
         self.live = LiveFiles(agent)
 
     def make_skeleton(self) -> None:
@@ -88,15 +87,15 @@ class ClaimsTree:
         """Notes in which boot of the node dra-plugin runs. Returns whether the last one that noted it ran in another boot."""
         noted = read_file(self._agent.boot, limit=1 << 10)
         if noted != boot_id.encode():
-            durable.replace_file_unsynced(Path(self._agent.boot), boot_id.encode(), mode=_PRIVATE_MODE)
+            durable.replace_file_unsynced(self._agent.boot, boot_id.encode(), mode=_PRIVATE_MODE)
         return noted not in (None, boot_id.encode())  # an earlier version noted nothing
 
     def write_record(self, record: ClaimRecord) -> None:
         """Writes the claim's record, and its directory if there is none."""
-        directory = Path(self._agent.claim(record.claim.uid))
-        if not directory.is_dir():
+        directory = self._agent.claim(record.claim.uid)
+        if not os.path.isdir(directory):
             durable.make_directory(directory, mode=_CLAIM_MODE)
-        durable.replace_file_unsynced(directory / layout.RECORD, records.encode_record(record), mode=_PRIVATE_MODE)
+        durable.replace_file_unsynced(self._agent.record(record.claim.uid), records.encode_record(record), mode=_PRIVATE_MODE)
 
     def restore_record(self, record: ClaimRecord) -> bool:
         """Writes the claim's record if somebody removed it, with the directories above it. Returns whether it was written."""
@@ -108,8 +107,8 @@ class ClaimsTree:
 
     def write_spec(self, uid: ClaimUid, spec: bytes) -> bool:
         """Writes the claim's CDI file if it is missing or differs. Returns whether it was written."""
-        path = Path(claim_file.spec_path(PurePosixPath(self._cdi_dir), uid))
-        if read_file(PurePosixPath(path), limit=claim_file.MAX_BYTES) == spec:
+        path = self._spec_path(uid)
+        if read_file(path, limit=claim_file.MAX_BYTES) == spec:
             return False
         # In the same directory, so that the runtime notices the rename. With a leading dot and without .json, so that the runtime
         # does not read an unfinished file.
@@ -118,10 +117,10 @@ class ClaimsTree:
 
     def remove_claim(self, uid: ClaimUid) -> None:
         """Removes the claim's CDI file and moves its directory to the trash."""
-        durable.remove_file(Path(claim_file.spec_path(PurePosixPath(self._cdi_dir), uid)))
-        directory = Path(self._agent.claim(uid))
-        if directory.is_dir():
-            self._discard(directory)
+        durable.remove_file(self._spec_path(uid))
+        directory = self._agent.claim(uid)
+        if Path(directory).is_dir():
+            self._trash.add(directory)
         self.sockets.forget(lambda name: name.startswith(f"{uid}/"))
 
     def make_partition(self, uid: ClaimUid, name: PartitionName, *, limits: bytes | None, binding: Binding | None) -> None:
@@ -129,15 +128,15 @@ class ClaimsTree:
 
         `limits` is None for a reference to a partition in another claim. `binding` is None if nobody holds the partition yet.
         """
-        final = Path(self._agent.partition(uid, name))
+        final = self._agent.partition(uid, name)
         staged = final.with_name(layout.TEMPORARY_PREFIX + name)
-        if staged.exists():
-            self._discard(staged)
+        if Path(staged).exists():
+            self._trash.add(staged)
         try:
             self._fill_partition(staged, limits=limits, binding=binding)
             listener = None if limits is None else _open_registration(staged)
-            if final.exists():
-                self._discard(final)
+            if Path(final).exists():
+                self._trash.add(final)
             durable.rename(staged, final)
             if listener is not None:
                 self.sockets.keep(name_of(uid, name), listener)
@@ -146,7 +145,7 @@ class ClaimsTree:
                 durable.remove_tree(staged)
             raise
 
-    def _fill_partition(self, directory: Path, *, limits: bytes | None, binding: Binding | None) -> None:
+    def _fill_partition(self, directory: PurePosixPath, *, limits: bytes | None, binding: Binding | None) -> None:
         durable.make_directory(directory, mode=_CLAIM_MODE)
         if limits is not None:
             durable.make_directory(directory / layout.CONFIG, mode=_CONFIG_MODE)
@@ -157,29 +156,29 @@ class ClaimsTree:
     def open_registrations(self, uid: ClaimUid, names: Iterable[PartitionName]) -> None:
         """Makes the registration sockets of a claim's partitions, except those that this process has open already."""
         for name in names:
-            partition, key = Path(self._agent.partition(uid, name)), name_of(uid, name)
+            partition, key = self._agent.partition(uid, name), name_of(uid, name)
             if not self.sockets.is_kept(key, partition / layout.REGISTRY / layout.SOCKET):
                 self.sockets.keep(key, _open_registration(partition))
 
     def let_registry_read(self, uid: ClaimUid, names: Iterable[PartitionName]) -> None:
         """Gives the directories and bindings of a claim the modes that they have now. An earlier version may have made them."""
-        durable.set_mode(Path(self._agent.claim(uid)), _CLAIM_MODE)
+        durable.set_mode(self._agent.claim(uid), _CLAIM_MODE)
         for name in names:
-            durable.set_mode(Path(self._agent.partition(uid, name)), _CLAIM_MODE)
-            durable.set_mode(Path(self._agent.binding(uid, name)), _BINDING_MODE)
+            durable.set_mode(self._agent.partition(uid, name), _CLAIM_MODE)
+            durable.set_mode(self._agent.binding(uid, name), _BINDING_MODE)
 
     def open_shared_registration(self) -> None:
         """Makes the socket that all containers of an earlier version have mounted, unless this process has it open already."""
-        directory = Path(self._agent.registry)
+        directory = self._agent.registry
         if not self.sockets.is_kept(layout.REGISTRY, directory / layout.SOCKET):
             self.sockets.keep(layout.REGISTRY, registration_sockets.make(directory))
 
     def write_limits(self, uid: ClaimUid, name: PartitionName, limits: bytes) -> None:
         """Replaces the limits of an existing partition, by a rename in the directory that its containers have mounted."""
-        durable.replace_file_unsynced(Path(self._agent.limits(uid, name)), limits, mode=_CONFIG_FILE_MODE)
+        durable.replace_file_unsynced(self._agent.limits(uid, name), limits, mode=_CONFIG_FILE_MODE)
 
     def write_binding(self, uid: ClaimUid, name: PartitionName, binding: Binding) -> None:
-        path = Path(self._agent.binding(uid, name))
+        path = self._agent.binding(uid, name)
         durable.replace_file_unsynced(path, bindings.encode_binding(binding), mode=_BINDING_MODE)
 
     def write_pids(self, uid: ClaimUid, name: PartitionName, pids: bytes) -> bool:
@@ -187,7 +186,7 @@ class ClaimsTree:
         path = self._agent.pids(uid, name)
         if read_file(path, limit=64 << 10) == pids:
             return False
-        durable.replace_file_unsynced(Path(path), pids, mode=_CONFIG_FILE_MODE)
+        durable.replace_file_unsynced(path, pids, mode=_CONFIG_FILE_MODE)
         return True
 
     def read_limits(self, uid: ClaimUid, name: PartitionName) -> bytes | None:
@@ -196,14 +195,14 @@ class ClaimsTree:
     def vacate_partition(self, uid: ClaimUid, name: PartitionName) -> None:
         """Removes the partition's binding and PID list. Its directory and limits stay for the next holder."""
         # The binding last: while it exists, a repeated call finds the partition again.
-        durable.remove_file(Path(self._agent.pids(uid, name)))
-        durable.remove_file(Path(self._agent.binding(uid, name)))
+        durable.remove_file(self._agent.pids(uid, name))
+        durable.remove_file(self._agent.binding(uid, name))
 
     def discard_partition(self, uid: ClaimUid, name: PartitionName) -> None:
         """Moves the partition's directory to the trash."""
-        path = Path(self._agent.claim(uid)) / name
-        if path.exists():
-            self._discard(path)
+        path = self._agent.claim(uid) / name
+        if Path(path).exists():
+            self._trash.add(path)
         self.sockets.forget(name_of(uid, name).__eq__)
 
     def empty_trash(self, *, is_inhabited: Callable[[Binding | PodRef], bool]) -> dict[str, StorageFailed]:
@@ -218,22 +217,19 @@ class ClaimsTree:
         Raises:
             StorageFailed: the trash cannot be listed.
         """
-        failed: dict[str, StorageFailed] = {}
-        for name in _listed(Path(self._agent.trash)):
-            entry = Path(self._agent.trash) / name
-            if not any(map(is_inhabited, _bindings_in(entry))) and not any(map(is_inhabited, _pods_in(entry))):
-                try:
-                    durable.remove_tree(entry)
-                except StorageFailed as exc:
-                    failed[name] = exc
-        return failed
+        return self._trash.empty(is_inhabited=is_inhabited)
+
+    @property
+    def is_trash_known_empty(self) -> bool:
+        """Whether `empty_trash` would have nothing to do. Does no I/O."""
+        return self._trash.is_known_empty
 
     def remove_leftovers(self) -> list[str]:
         """Removes what interrupted writes have left. Returns the paths."""
         removed: list[str] = []
         for folder, directories, files in os.walk(self._agent.claims):
             for name in [d for d in directories if d.startswith(layout.TEMPORARY_PREFIX)]:
-                self._discard(Path(folder, name))
+                self._trash.add(PurePosixPath(folder, name))
                 removed.append(f"{folder}/{name}")
             directories[:] = [d for d in directories if not d.startswith(".")]
             for name in [f for f in files if f.startswith(layout.TEMPORARY_PREFIX)]:
@@ -255,39 +251,17 @@ class ClaimsTree:
     def remove_spec(self, uid: str) -> None:
         durable.remove_file(self._cdi_dir / claim_file.file_name(ClaimUid(uid)))
 
-    def _discard(self, path: Path) -> None:
-        durable.rename(path, Path(self._agent.trash) / f"{path.name}.{secrets.token_hex(4)}")
+    def _spec_path(self, uid: ClaimUid) -> PurePosixPath:
+        return claim_file.spec_path(PurePosixPath(self._cdi_dir), uid)
 
 
-def _open_registration(partition: Path) -> Listener:
+def _open_registration(partition: PurePosixPath) -> Listener:
     directory = partition / layout.REGISTRY
     durable.make_directory(directory, mode=_REGISTRY_MODE)
     mount_point = directory / layout.DEVICE_CLIENT
-    if not mount_point.exists():
+    if not Path(mount_point).exists():
         durable.write_new_file(mount_point, b"", mode=_CONFIG_FILE_MODE)
     return registration_sockets.make(directory)
-
-
-def _listed(path: Path) -> list[str]:
-    with durable.storage("list", path):
-        return os.listdir(path)
-
-
-def _bindings_in(entry: Path) -> Iterator[Binding]:
-    """The bindings in a partition's directory, or in those of a claim. Files that cannot be read are left out."""
-    for folder in (entry, *(entry / name for name in _names(entry))):
-        with suppress(BindingUnusable, StorageFailed):
-            raw = read_file(PurePosixPath(folder / layout.BINDING), limit=bindings.MAX_BYTES)
-            if raw is not None:
-                yield bindings.decode_binding(raw)
-
-
-def _pods_in(entry: Path) -> Iterator[PodRef]:
-    with suppress(RecordUnusable, StorageFailed):
-        raw = read_file(PurePosixPath(entry / layout.RECORD), limit=records.MAX_BYTES)
-        record = None if raw is None else records.decode_record(raw)
-        if record is not None and record.eager_pod is not None and record.state is ClaimState.PREPARED:  # else never mounted
-            yield record.eager_pod
 
 
 def _names(path: Path) -> list[str]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import socket
 from contextlib import suppress
-from pathlib import Path
+from pathlib import PurePath
 
 from vgpu_dra.open_sockets import Listener
 from vgpu_state import durable, layout
@@ -25,7 +25,7 @@ def name_of(uid: ClaimUid, partition: PartitionName) -> str:
     return f"{uid}/{partition}"
 
 
-def make(directory: Path) -> Listener:
+def make(directory: PurePath) -> Listener:
     """A listening socket in `directory`, which replaces an earlier one. `directory` may have a path of any length.
 
     Raises:
@@ -35,22 +35,22 @@ def make(directory: Path) -> Listener:
         fd = os.open(directory, _DIRECTORY)
         try:
             # By the descriptor, since the name of a socket must not be longer than 107 bytes.
-            return _listen(Path(f"/proc/self/fd/{fd}"))
+            return _listen(f"/proc/self/fd/{fd}")
         finally:
             os.close(fd)
 
 
-def _listen(directory: Path) -> Listener:
-    staged = directory / (layout.TEMPORARY_PREFIX + layout.SOCKET)
+def _listen(directory: str) -> Listener:
+    staged = f"{directory}/{layout.TEMPORARY_PREFIX}{layout.SOCKET}"
     with suppress(FileNotFoundError):
         os.unlink(staged)
     opened = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     try:
-        opened.bind(os.fspath(staged))
+        opened.bind(staged)
         os.chmod(staged, _EVERYBODY)
         opened.listen(_BACKLOG)
         inode = os.lstat(staged).st_ino
-        os.rename(staged, directory / layout.SOCKET)
+        os.rename(staged, f"{directory}/{layout.SOCKET}")
     except OSError:
         opened.close()
         raise

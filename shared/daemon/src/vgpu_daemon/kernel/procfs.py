@@ -49,7 +49,7 @@ class Procfs:
 
     def __init__(self, *, proc_root: Path, cgroup_root: Path) -> None:
         self._proc = proc_root
-        self._cgroups = cgroup_root
+        self._roots = [cgroup_root, *(cgroup_root / name for name in _V1_FIRST)]
         self._found: dict[RuntimeId, Path] = {}
 
     def identify(self, pid: int) -> ProcessIdentity | None:
@@ -125,7 +125,7 @@ class Procfs:
     def pod_has_processes(self, pod_uid: PodUid) -> bool:
         """Whether a pod may still have a process. False only when all its cgroups were read and are empty."""
         is_certain = True
-        for root in [self._cgroups, *(self._cgroups / name for name in _V1_FIRST)]:
+        for root in self._roots:
             if not (root / "cgroup.procs").exists():
                 continue
             found, is_complete = _find_pods(root, pod_uid)
@@ -137,13 +137,12 @@ class Procfs:
         return not is_certain
 
     def _cgroup_directory(self, path: str, container_id: RuntimeId) -> _Place:
-        roots = [self._cgroups, *(self._cgroups / name for name in _V1_FIRST)]
         if path and ".." not in path.split("/"):
-            return _first_directory(root / path.lstrip("/") for root in roots)
+            return _first_directory(f"{root}/{path.lstrip('/')}" for root in self._roots)
         known = self._found.pop(container_id, None)
         place = _Place(None) if known is None else _first_directory([known])
         is_certain = True
-        for root in roots:
+        for root in self._roots:
             if place.directory is not None:
                 break
             if (root / "cgroup.procs").exists():
@@ -169,7 +168,7 @@ class Procfs:
 
     def _read_bytes(self, pid: int | str, name: str, *, at_most: int = -1) -> bytes | None:
         try:
-            with open(self._proc / str(pid) / name, "rb") as file:
+            with open(f"{self._proc}/{pid}/{name}", "rb") as file:
                 return file.read(at_most)
         except OSError:
             return None
@@ -185,12 +184,12 @@ def has_only_cgroup_v2(cgroup_root: Path) -> bool:
     return (cgroup_root / "cgroup.controllers").is_file()
 
 
-def _first_directory(candidates: Iterable[Path]) -> _Place:
+def _first_directory(candidates: Iterable[Path | str]) -> _Place:
     is_certain = True
     for candidate in candidates:
         try:
-            if stat.S_ISDIR(candidate.stat().st_mode):
-                return _Place(candidate)
+            if stat.S_ISDIR(os.stat(candidate).st_mode):
+                return _Place(Path(candidate))
         except OSError as exc:
             is_certain &= exc.errno in {*cgroup_walk.GONE, errno.ENOTDIR}
     return _Place(None, is_certain)
