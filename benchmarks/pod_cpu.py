@@ -18,7 +18,6 @@ from pathlib import Path
 
 from vgpu_benchmark import samples
 from vgpu_benchmark.node import BenchmarkNode
-
 from vgpu_testkit.compatibility import commits, release
 from vgpu_testkit.nvidia import real_driver
 

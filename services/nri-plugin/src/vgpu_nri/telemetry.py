@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, fields
 from typing import Any
 
 import structlog
@@ -40,6 +40,9 @@ class HookCall:
     container: str = ""
     op_id: str = ""
     reason: str = ""
+
+
+_KEYS = tuple(field.name for field in fields(HookCall))  # asdict() would copy each value
 
 
 class Telemetry:
@@ -88,7 +91,7 @@ class Telemetry:
         if call.outcome == NOT_OURS:
             _log.debug("non-vGPU container ignored", hook=call.hook, container_id=call.container_id)
             return
-        said = {key: value for key, value in asdict(call).items() if value != ""}
+        said = {key: value for key in _KEYS if (value := getattr(call, key)) != ""}
         if call.outcome == OK:
             _log.info("hook handled", **said)
         else:

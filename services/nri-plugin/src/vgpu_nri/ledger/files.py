@@ -77,11 +77,11 @@ class ContainerFiles:
 
     def _write(self, runtime_id: str, ending: str, content: bytes = b"") -> None:
         """Replaces the file of the container."""
-        staged = self._folder / f".{runtime_id}"
+        staged = f"{self._folder}/.{runtime_id}"
         try:
             with open(os.open(staged, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600), "wb") as file:
                 file.write(content)
-            staged.rename(self._folder / f"{runtime_id}{ending}")
+            os.rename(staged, f"{self._folder}/{runtime_id}{ending}")
         except OSError as exc:
             _log.warning("failed to save container record", container_id=runtime_id, reason=str(exc))
         self._delete(runtime_id, but=ending)
@@ -90,4 +90,4 @@ class ContainerFiles:
         for ending in _ENDINGS:
             if ending != but:
                 with suppress(OSError):
-                    (self._folder / f"{runtime_id}{ending}").unlink()
+                    os.unlink(f"{self._folder}/{runtime_id}{ending}")

@@ -30,6 +30,7 @@ class Stream:
         self._unsettled = 0
         self._unsent = bytearray()
         self._is_closing = False
+        self._is_blocked = False
         # The event loop would report a socket with bytes in it again and again. This one reports only new bytes.
         self._news = select.epoll()
         self._news.register(sock, select.EPOLLIN | select.EPOLLRDHUP | select.EPOLLET)
@@ -112,12 +113,15 @@ class Stream:
                 del self._unsent[: self._socket.send(self._unsent)]
         except BlockingIOError:
             self._loop.add_writer(self._socket, self._send)
+            self._is_blocked = True
             return
         except OSError as exc:
             self._unsent.clear()
             self._end(f"connection lost: {exc.strerror}")
             return
-        self._loop.remove_writer(self._socket)
+        if self._is_blocked:  # without a writer, asyncio formats and catches a KeyError, which costs more than sending
+            self._loop.remove_writer(self._socket)
+            self._is_blocked = False
         if self._is_closing:
             self.abort()
 
