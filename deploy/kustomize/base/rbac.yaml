@@ -14,9 +14,10 @@ kind: ClusterRole
 metadata:
   name: vgpu-manager
 rules:
+  # A node lists the claims only when its device kind changes, to find those that are allocated but not yet prepared.
   - apiGroups: [resource.k8s.io]
     resources: [resourceclaims]
-    verbs: [get]
+    verbs: [get, list]
   - apiGroups: [resource.k8s.io]
     resources: [resourceslices]
     verbs: [list, watch, create, update, delete]

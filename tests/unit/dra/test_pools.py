@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from vgpu_dra.pools.policy import decode_ratios, encode_ratios, parse_configuration
+from vgpu_dra.pools.policy import BOTH_KINDS, decode_kinds, decode_ratios, encode_kinds, encode_ratios, parse_configuration
 from vgpu_dra.rules import OfferRules, Ratios
 from vgpu_dra.tree.shared_lock import SharedLock
 from vgpu_state.errors import MalformedInput
@@ -34,7 +34,10 @@ def test_a_key_overrides_only_its_flag(raw: bytes, memory: int) -> None:
 @pytest.mark.parametrize(
     ("raw", "message"),
     [
-        (b"memoryRatio: 150", "unknown key 'memoryRatio'; expected deviceCoresRatio or deviceMemoryRatio"),
+        (b"memoryRatio: 150", "unknown key 'memoryRatio'; expected one of deviceCoresRatio, deviceMemoryRatio, deviceKind"),
+        (b"deviceKind: shares", r"deviceKind is 'shares'; expected vgpu \(shares only\), gpu \(whole GPUs only\) or both"),
+        (b"deviceKind: mig", "deviceKind is 'mig'"),
+        (b"deviceKind:", "deviceKind is ''"),
         (b"deviceMemoryRatio: 1.5", "deviceMemoryRatio is '1.5'; expected an integer percentage"),
         (b"deviceCoresRatio:", "deviceCoresRatio is ''"),
         (b"deviceCoresRatio: [1]", "deviceCoresRatio: expected keys with single values"),
@@ -50,6 +53,30 @@ def test_a_key_overrides_only_its_flag(raw: bytes, memory: int) -> None:
 def test_an_invalid_configuration_is_rejected_with_the_reason(raw: bytes, message: str) -> None:
     with pytest.raises(MalformedInput, match=message):
         parse_configuration(raw, flags=FLAGS)
+
+
+@pytest.mark.parametrize(
+    ("raw", "kind"), [(b"", None), (b"deviceKind: both", None), (b"deviceKind: vgpu", "vgpu"), (b"deviceKind: 'gpu'\r\n", "gpu")]
+)
+def test_device_kind_restricts_the_node_to_one_kind(raw: bytes, kind: str | None) -> None:
+    assert parse_configuration(raw, flags=FLAGS).kind == kind
+
+
+def test_shares_only_is_rejected_on_a_node_without_shares() -> None:
+    with pytest.raises(MalformedInput, match="deviceKind is 'vgpu', but the feature gate VGPUSupport is disabled"):
+        parse_configuration(b"deviceKind: vgpu", flags=OfferRules(has_shares=False))
+
+
+def test_stored_kinds_keep_their_format() -> None:
+    stored = b'{"kinds": ["gpu", "vgpu"], "schema": 1}'
+
+    assert (decode_kinds(stored), encode_kinds(BOTH_KINDS)) == ({"gpu", "vgpu"}, stored)
+
+
+@pytest.mark.parametrize("raw", [b"", b"[]", b'{"kinds": [], "schema": 1}', b'{"kinds": ["gpu"], "schema": 2}'])
+def test_corrupt_kinds_are_rejected(raw: bytes) -> None:
+    with pytest.raises(MalformedInput):
+        decode_kinds(raw)
 
 
 def test_stored_ratios_keep_their_format() -> None:

@@ -10,13 +10,14 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from functools import partial
 
-from vgpu_daemon import backoff
+from vgpu_daemon import backoff, waiting
 from vgpu_daemon.faults import Faults
 from vgpu_dra.claims.api import ApiClaims, ApiPods
 from vgpu_dra.events.api import ApiEvents
 from vgpu_dra.events.documents import COMPONENT, Reason
 from vgpu_dra.events.recorder import EventRecorder
 from vgpu_dra.metrics import Metrics
+from vgpu_dra.pools.allocations import ApiAllocations
 from vgpu_dra.pools.node_pool import NodePool
 from vgpu_dra.slices.api import ApiSlices
 from vgpu_dra.slices.node_offer import NodeOffer
@@ -54,6 +55,7 @@ class ControlPlane:
         self._api = KubeApi(partial(connect, user_agent=COMPONENT))
         self._labels = partial(watch_label, self._api, node)
         self._slices = ApiSlices(self._api, node)
+        self._allocations = ApiAllocations(self._api, node)
         self._offer = offer
         self._publisher = SlicePublisher(self._slices, offer.devices, metrics, node=node)
         self._looking = asyncio.Lock()
@@ -103,6 +105,10 @@ class ControlPlane:
                 running.create_task(self._follow_claims(), name="claims in use")
                 if self._pool is not None:
                     running.create_task(self._pool.serve(self._labels, on_change=self.offer_changed), name="node pool")
+                    switch = self._pool.switch.serve(
+                        self._allocations, published=lambda: self._publisher.published, on_change=self.offer_changed
+                    )
+                    running.create_task(switch, name="device kind")
                 # Before the publisher starts, so that a GPU which a pod holds through a device plugin is tainted at once.
                 await self._look_at_node()
                 running.create_task(self._publisher.serve(), name="slices")
@@ -154,7 +160,7 @@ class ControlPlane:
             self._looked_at_s = loop.time()
             before = self._offer.fault
             with suppress(ApiAway, ApiRefused, NotReady, TimeoutError):  # the publisher reports it
-                async with asyncio.timeout(_ANSWER_S):
+                async with waiting.deadline(_ANSWER_S):
                     node = await self._slices.node()
                     devices = await self._plugin_devices() if node.had_device_plugin else {}
                     if devices is not None:  # else the pods that had a GPU before may still have it

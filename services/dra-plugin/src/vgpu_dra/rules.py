@@ -11,7 +11,7 @@ from vgpu_kube.pods.container_rules import ContainerRules
 from vgpu_state.claims import ComputePolicy, DeviceKind
 from vgpu_state.container_abi import CompatibilityMode
 from vgpu_state.errors import MalformedInput
-from vgpu_state.ids import GpuUuid, shown
+from vgpu_state.ids import DeviceName, GpuUuid, shown
 from vgpu_state.layout import Layout
 
 _MIB = 1 << 20
@@ -57,6 +57,9 @@ class OfferRules:
     A scheduler without shared counters cannot see that the two forms exclude each other. It is offered `kind_without_counters`
     only. Without `has_shares` a GPU is offered as a whole only. Without `keeps_limits`, which says how the node is now, shares
     are offered with a taint. `needs_nri`: claims with shares are never prepared without NRI.
+
+    `kind` restricts the node to one form, without counters. Claims may still hold the other form: of any GPU while
+    `is_switching`, and afterwards the devices in `allocated`.
     """
 
     owners: Owners = field(default_factory=Owners)
@@ -67,6 +70,9 @@ class OfferRules:
     needs_nri: bool = True
     is_resizable: bool = True
     has_hotplug: bool = False
+    kind: DeviceKind | None = None
+    is_switching: bool = False
+    allocated: frozenset[DeviceName] = frozenset()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,3 +12,5 @@ RESIZABLE: Final = "resizable"
 # The name and the type of the device by which a container opts in to attached GPUs, and its DeviceClass.
 HOTPLUG_DEVICE: Final = "hotplug"
 HOTPLUG_CLASS: Final = "vgpu-hotplug"
+# The taint of a device whose kind the node's pool no longer has. The device stays published for the claims that hold it.
+RETIRED_KIND_TAINT: Final = f"{NAME}/retired-kind"

@@ -64,7 +64,7 @@ session = Session.resumed(
 plan = DaemonPlan(gpus=("GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000000",), memory_mib=(20389,), thread_percent=25)
 (folder / "mps-plans").write_bytes(encode_plans({"nvidia.com/gpu": plan}))
 """
-# dra-plugin writes this file only with an API server.
+# dra-plugin writes these files only with an API server.
 _RATIOS = """
 import sys
 from pathlib import Path
@@ -73,6 +73,13 @@ from vgpu_dra.rules import Ratios
 
 ratios = Ratios(cores_percent=300, memory_percent=200, pinned=(("GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000000", 100),))
 Path(sys.argv[1]).write_bytes(encode_ratios(ratios))
+"""
+_KINDS = """
+import sys
+from pathlib import Path
+from vgpu_dra.pools.policy import encode_kinds
+
+Path(sys.argv[1]).write_bytes(encode_kinds(frozenset({"vgpu"})))
 """
 
 
@@ -138,6 +145,10 @@ async def _ratios(bench: DraBench) -> None:
     await _python(bench, "-c", _RATIOS, str(bench.node.manager_dir / "ratios.json"))
 
 
+async def _kinds(bench: DraBench) -> None:
+    await _python(bench, "-c", _KINDS, str(bench.node.manager_dir / "device-kinds.json"))
+
+
 async def _python(bench: DraBench, *arguments: str) -> None:
     process = await asyncio.create_subprocess_exec(sys.executable, *arguments, env=os.environ | bench.dra.environment)
     assert await process.wait() == 0
@@ -154,6 +165,7 @@ SCENARIOS = {
     "xid": _xid,
     "handover": _handover,
     "ratios": _ratios,
+    "kinds": _kinds,
 }
 
 

@@ -285,3 +285,28 @@ def test_every_pool_is_one_that_the_api_takes_and_the_scheduler_uses(
     assert slice_rules.pool_faults(stored) == []
     # One slice for each GPU, so that what becomes of it changes one slice.
     assert len(contents) == (-(-len(inventory.gpus) // 8) if has_counters else 0) + max(len(inventory.gpus), 1)
+
+
+@pytest.mark.parametrize(("kind", "first"), [(DeviceKind.VGPU, "vgpu-0"), (DeviceKind.GPU, "gpu-0")])
+def test_a_pool_of_one_kind_is_one_slice_without_counters_and_keeps_gpus_that_have_one_form(kind: DeviceKind, first: str) -> None:
+    found = offer(h100(0), partitioned(1, mig(19, 0, 1)), replace(h100(2), memory_bytes=0), rules=OfferRules(kind=kind))
+
+    (only,) = slices.contents(found.gpus, found.counter_sets)
+    assert [device["name"] for device in only["devices"]] == [first, "gpu-1-mig-19-0-1", "gpu-2"]
+    assert all("consumesCounters" not in device for device in only["devices"])
+
+
+@pytest.mark.parametrize(("kind", "has_hotplug"), [(DeviceKind.VGPU, True), (DeviceKind.GPU, False)])
+def test_only_a_pool_with_shares_has_the_hotplug_device(kind: DeviceKind, has_hotplug: bool) -> None:
+    found = offer(h100(0), rules=OfferRules(kind=kind, has_hotplug=True, is_switching=True))
+
+    assert ("hotplug" in names(found)[0]) is has_hotplug
+
+
+def test_a_retired_device_keeps_the_taints_of_its_gpu() -> None:
+    found = offer(h100(0), rules=OfferRules(kind=DeviceKind.VGPU, is_switching=True), taints={gpu_uuid(0): (XID,)})
+
+    assert [[taint["key"] for taint in device["taints"]] for device in found.gpus[0]] == [
+        ["manager.nvidia.com/xid"],
+        ["manager.nvidia.com/xid", "manager.nvidia.com/retired-kind"],
+    ]

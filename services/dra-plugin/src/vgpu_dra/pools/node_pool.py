@@ -14,14 +14,18 @@ import structlog
 from vgpu_daemon.faults import Fault
 from vgpu_daemon.waiting import is_set_within
 from vgpu_daemon.workers import Workers
+from vgpu_dra.claims.policy import occupancy
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.pools import policy
+from vgpu_dra.pools.kind_switch import Holdings, KindSwitch
 from vgpu_dra.rules import OfferRules, Ratios
+from vgpu_dra.slices.policy.features import Features
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_kube.pools.configuration import LabelSource, PoolConfiguration
 from vgpu_kube.pools.files import ConfigFiles
 from vgpu_state import durable
 from vgpu_state.errors import NotReady, VgpuError
+from vgpu_state.ids import DeviceName
 from vgpu_state.layout import Layout
 
 _log = structlog.get_logger()
@@ -36,6 +40,7 @@ class NodePool:
         self._node = node
         self._ledger = ledger
         self._path = Path(agent.root) / "ratios.json"
+        self.switch = KindSwitch(self._path.with_name("device-kinds.json"), prepared=self._prepared, inventory=node.inventory)
         self._stored: Ratios | None = None
         self._is_due = asyncio.Event()
         self._unsaved = Fault()
@@ -50,21 +55,21 @@ class NodePool:
     @property
     def fault(self) -> str | None:
         """Why the selected configuration is not in effect."""
-        return None if self._configuration is None else self._configuration.fault or self._unsaved.reason or None
+        return None if self._configuration is None else self._configuration.fault or self._unsaved.reason or self.switch.fault
 
     @property
     def why_unready(self) -> str | None:
         return self.fault if self._rules is None else None
 
-    def rules(self) -> OfferRules:
-        """What to publish.
+    def rules(self, features: Features) -> OfferRules:
+        """What to publish at an API server with these features.
 
         Raises:
-            NotReady: the node has no configuration yet.
+            NotReady: the node has no configuration yet, or does not know yet what it has published before.
         """
         if self._rules is None:
             raise NotReady("the configuration of this node is not known yet")
-        return self._rules
+        return self._rules if self._configuration is None else self.switch.follow(self._rules, features)
 
     def show(self) -> dict[str, Any]:
         """For /debug/state."""
@@ -72,10 +77,12 @@ class NodePool:
             "configuration": None if self._configuration is None else self._configuration.name,
             "configuration_fault": self.fault,
             "pinned_memory_ratios": dict(self._node.rules.ratios.pinned),
+            **self.switch.show(),
         }
 
     def recover(self) -> None:
-        """Restores the ratios under which the claims were prepared. Blocks. Call it with the writer lock, before serving."""
+        """Restores the ratios and kinds under which claims were made. Blocks. Call it with the writer lock, before serving."""
+        self.switch.recover()
         if self._configuration is None or not self._path.exists():
             return
         try:
@@ -102,6 +109,13 @@ class NodePool:
                     on_change()
                 is_settled = self._rules == wanted and not self._unsaved.reason
                 await is_set_within(self._is_due, None if is_settled else _RETRY_S)
+
+    def _prepared(self) -> Holdings:
+        found: dict[str, frozenset[DeviceName]] = {}
+        for record in list(self._ledger.records.values()):
+            name = f"{record.claim.namespace}/{record.claim.name}"  # a recreated claim has the name of its predecessor
+            found[name] = found.get(name, frozenset()) | occupancy.devices_in_use([record])
+        return found
 
     def _apply(self, wanted: OfferRules) -> OfferRules | None:
         """The rules that are in effect afterwards. None if a Prepare is in the way."""

@@ -11,17 +11,21 @@ import yaml
 from vgpu_dra.rules import OfferRules, Ratios, parse_ratio
 from vgpu_kube.pools.selection import Fallback, Selection
 from vgpu_state import driver, jsonshape
-from vgpu_state.claims import ClaimRecord
+from vgpu_state.claims import ClaimRecord, DeviceKind
 from vgpu_state.errors import MalformedInput
 from vgpu_state.ids import parse_gpu_uuid, shown
 
 SCHEMA = 1  # of ratios.json
+KINDS_SCHEMA = 1  # of device-kinds.json
+BOTH = "both"
+BOTH_KINDS = frozenset({DeviceKind.VGPU, DeviceKind.GPU})
 SELECTION = Selection(label=f"{driver.NAME}/dra-plugin.config", fallbacks=(Fallback.NAMED, Fallback.EMPTY))
 
 # How each key changes the rules that the flags give. Any field of OfferRules can have a key here.
 _KEYS: Mapping[str, Callable[[OfferRules, str], OfferRules]] = {
     "deviceCoresRatio": lambda rules, text: replace(rules, ratios=replace(rules.ratios, cores_percent=parse_ratio(text))),
     "deviceMemoryRatio": lambda rules, text: replace(rules, ratios=replace(rules.ratios, memory_percent=parse_ratio(text))),
+    "deviceKind": lambda rules, text: replace(rules, kind=_parse_kind(text, has_shares=rules.has_shares)),
 }
 _EXAMPLE = "expected keys with single values, such as `deviceMemoryRatio: 150`"
 
@@ -35,7 +39,7 @@ def parse_configuration(raw: bytes, *, flags: OfferRules) -> OfferRules:
     rules = flags
     for key, value in _document(raw).items():
         if key not in _KEYS:
-            raise MalformedInput(f"unknown key {shown(key)}; expected {' or '.join(_KEYS)}")
+            raise MalformedInput(f"unknown key {shown(key)}; expected one of {', '.join(_KEYS)}")
         if not isinstance(value, str):
             raise MalformedInput(f"{key}: {_EXAMPLE}")
         try:
@@ -79,6 +83,38 @@ def decode_ratios(raw: bytes) -> Ratios:
         )
     except (ValueError, jsonshape.ShapeError) as exc:
         raise MalformedInput(f"invalid ratios: {exc}") from exc
+
+
+def encode_kinds(kinds: frozenset[DeviceKind]) -> bytes:
+    """A JSON object {schema, kinds: [the kinds in which claims may hold this node's GPUs]}."""
+    return json.dumps({"schema": KINDS_SCHEMA, "kinds": sorted(kinds)}, sort_keys=True).encode()
+
+
+def decode_kinds(raw: bytes) -> frozenset[DeviceKind]:
+    """The kinds that `encode_kinds` wrote.
+
+    Raises:
+        MalformedInput: the bytes are something else.
+    """
+    try:
+        document = jsonshape.mapping({"kinds": json.loads(raw)}, "kinds")
+        if (schema := jsonshape.whole(document, "schema")) != KINDS_SCHEMA:
+            raise jsonshape.ShapeError(f"the schema is {schema}, but this version reads {KINDS_SCHEMA}")
+        if document.get("kinds") not in (["gpu"], ["vgpu"], ["gpu", "vgpu"]):
+            raise jsonshape.ShapeError("kinds must list gpu, vgpu or both")
+    except (ValueError, jsonshape.ShapeError) as exc:
+        raise MalformedInput(f"invalid device kinds: {exc}") from exc
+    return frozenset(DeviceKind(kind) for kind in document["kinds"])
+
+
+def _parse_kind(text: str, *, has_shares: bool) -> DeviceKind | None:
+    if text == BOTH:
+        return None
+    if text not in BOTH_KINDS:
+        raise MalformedInput(f"{shown(text)}; expected vgpu (shares only), gpu (whole GPUs only) or both")
+    if text == DeviceKind.VGPU and not has_shares:
+        raise MalformedInput(f"{shown(text)}, but the feature gate VGPUSupport is disabled; enable it, or use gpu")
+    return DeviceKind(text)
 
 
 def _document(raw: bytes) -> Mapping[str, object]:

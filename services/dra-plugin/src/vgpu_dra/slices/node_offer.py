@@ -34,7 +34,7 @@ class NodeView:
 
     `inventory` returns its GPUs, `taints` those of the ill ones, and `used` the devices that claims have. `limits_fault` returns
     why the node cannot keep containers within their limits, `namesake` the socket of another DRA driver with our name, or None.
-    `pool_rules` returns the rules of the node's pool, which replace those of the flags.
+    `pool_rules` returns the rules of the node's pool for an API server with the given features. They replace those of the flags.
     """
 
     inventory: Callable[[], Inventory]
@@ -42,7 +42,7 @@ class NodeView:
     used: Callable[[], Collection[DeviceName]]
     limits_fault: Callable[[], str | None]
     namesake: Callable[[], Path | None]
-    pool_rules: Callable[[], OfferRules] | None = None
+    pool_rules: Callable[[Features], OfferRules] | None = None
 
 
 class NodeOffer:
@@ -79,7 +79,7 @@ class NodeOffer:
         self.look_for_stacks(node)
         taints = other_stacks.with_taints(self._view.taints(), self._stacks)
         inventory = self._view.inventory()
-        configured = self._rules if self._view.pool_rules is None else self._view.pool_rules()
+        configured = self._rules if self._view.pool_rules is None else self._view.pool_rules(features)
         rules = replace(configured, keeps_limits=self.limits_fault is None)
 
         def offer_beside(used: Collection[DeviceName]) -> Offer:

@@ -6,8 +6,9 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 
 from vgpu_dra.rules import OfferRules
-from vgpu_dra.slices.policy import device_documents
+from vgpu_dra.slices.policy import device_documents, kinds
 from vgpu_dra.slices.policy.features import Features
+from vgpu_dra.slices.policy.kinds import Forms
 from vgpu_dra.slices.policy.slice_documents import Document
 from vgpu_gpus.health.taints import Taint, TaintEffect, Taints, join, keeping_away
 from vgpu_gpus.inventory import Gpu, Inventory, names_share
@@ -25,19 +26,22 @@ _MOST_TAINTS = 16  # the API's limit for a device
 # The shares are not just left out: the scheduler forgets that a device is in use when the slices do not have it. It would then
 # give away the whole GPU over the shares that run on it.
 _NO_LIMITS = Taint(key=f"{driver.NAME}/limits-not-kept", value="", effect=TaintEffect.NO_SCHEDULE)
+_RETIRED = Taint(key=driver.RETIRED_KIND_TAINT, value="", effect=TaintEffect.NO_SCHEDULE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Offer:
     """What this node offers.
 
-    `gpus` has the devices of each GPU, in the order in which the scheduler should try them. `counter_sets` has what each GPU has
-    to give; every device consumes a part of it. `withheld` has a sentence for each device that exists but is not offered.
+    `gpus` has the devices of each GPU, in the order in which the scheduler should try them. A pool of one kind has them all in
+    one group. `counter_sets` has what each GPU has to give; every device consumes a part of it. `withheld` has a sentence for
+    each device that exists but is not offered. `switching_to` is set while the other kind is being closed on all GPUs.
     """
 
     gpus: tuple[tuple[Document, ...], ...]
     counter_sets: tuple[Document, ...]
     withheld: tuple[str, ...]
+    switching_to: DeviceKind | None = None
 
     @property
     def device_count(self) -> int:
@@ -58,15 +62,20 @@ def offer(
     `used` are the devices that claims have now. The form in which GPUs are offered may have changed since these claims were made.
     """
     gpus: list[tuple[Document, ...]] = []
+    counter_sets: list[Document] = []
     withheld: list[str] = []
     for gpu in inventory.gpus:
-        if rules.owners.owner_of(gpu) is not Owner.DRA_PLUGIN:
+        forms = kinds.plan_forms(gpu, rules=rules, features=features, used=used)
+        is_ours = rules.owners.owner_of(gpu) is Owner.DRA_PLUGIN
+        if forms.has_counters and (is_ours or rules.kind is None):
+            counter_sets.append(_counter_set(gpu))
+        if not is_ours:
             gpus.append(())  # the slices of the other GPUs keep their places
             continue
-        found = list(_devices(gpu, inventory, rules=rules, features=features))
+        found = list(_devices(gpu, inventory, rules=rules, forms=forms))
         withheld += [reason for reason in found if isinstance(reason, str)]
         devices = tuple(device for device in found if not isinstance(device, str))
-        if unseen := _unseen_uses(gpu, used, devices):
+        if unseen := _unseen_uses(gpu, {*used, *rules.allocated}, devices):
             withheld.append(
                 f"GPU {gpu.uuid}: claims use it as {', '.join(unseen)}, which is no longer published; the GPU is published again "
                 "when they are released"
@@ -74,35 +83,41 @@ def offer(
             devices = ()
         of_gpu = taints.get(gpu.uuid, ())
         of_migs = {gpu.mig_device(mig): join(of_gpu, taints[mig.uuid]) for mig in gpu.mig_devices if mig.uuid in taints}
-        tainted = [
-            (device, _taints_of(device, of_migs.get(device["name"], of_gpu), keeps_limits=rules.keeps_limits))
-            for device in devices
-        ]
+        tainted = [(device, _taints_of(device, of_migs.get(device["name"], of_gpu), rules, forms)) for device in devices]
         if not features.has_taints:
             tainted, reasons = _without_tainted(gpu, of_gpu, tainted, used)
             withheld += reasons
         gpus.append(tuple(_tainted(device, found, features) for device, found in tainted))
-    if rules.has_hotplug:
-        can_share = rules.keeps_limits and any(names_share(device["name"]) for devices in gpus for device in devices)
-        gpus.append((device_documents.hotplug(),) if can_share else ())
     return Offer(
-        gpus=tuple(gpus),
-        counter_sets=tuple(_counter_set(gpu) for gpu in inventory.gpus) if features.has_counters else (),
+        gpus=_grouped(gpus, rules, features),
+        counter_sets=tuple(counter_sets),
         withheld=tuple(withheld),
+        switching_to=kinds.single_kind(rules, features) if rules.is_switching else None,
     )
 
 
-def _devices(gpu: Gpu, inventory: Inventory, *, rules: OfferRules, features: Features) -> Iterator[Document | str]:
+def _grouped(gpus: list[tuple[Document, ...]], rules: OfferRules, features: Features) -> tuple[tuple[Document, ...], ...]:
+    """The groups of devices, with the hotplug device. One device for each GPU is little enough for one slice."""
+    if rules.has_hotplug:
+        has_shares = any(names_share(device["name"]) for devices in gpus for device in devices)
+        can_share = rules.keeps_limits and has_shares and kinds.single_kind(rules, features) is not DeviceKind.GPU
+        gpus = [*gpus, (device_documents.hotplug(),) if can_share else ()]
+    return tuple(gpus) if rules.kind is None else (tuple(device for devices in gpus for device in devices),)
+
+
+def _devices(gpu: Gpu, inventory: Inventory, *, rules: OfferRules, forms: Forms) -> Iterator[Document | str]:
     """The devices of one GPU. In the place of a device that cannot be offered there is a sentence that says why."""
     if gpu.is_mig:
         # Nothing can run on the whole GPU in MIG mode, so neither the GPU nor shares of it are offered. MIG devices that exist
         # never compete for counters. They have them all the same, so that one rule holds for every device.
         for mig in gpu.mig_devices:
             device = device_documents.mig(mig, gpu, inventory)
-            yield {**device, **_price(gpu, range(mig.start, mig.start + mig.size), features)}
+            yield {**device, **_price(gpu, range(mig.start, mig.start + mig.size), forms)}
         return
-    price = _price(gpu, range(_MEMORY_SLICES), features)
-    for kind in _kinds(gpu, rules, features):
+    if forms.withheld:
+        yield forms.withheld
+    price = _price(gpu, range(_MEMORY_SLICES), forms)
+    for kind in forms.kinds:
         if kind is DeviceKind.GPU:
             yield {**device_documents.whole(gpu, inventory), **price}
         else:
@@ -120,14 +135,6 @@ def _unseen_uses(gpu: Gpu, used: Collection[DeviceName], offered: Collection[Doc
         return []  # its MIG devices never overlap
     names = {device["name"] for device in offered}
     return sorted(name for name in used if gpu.is_name_of_device(name) and name not in names)
-
-
-def _kinds(gpu: Gpu, rules: OfferRules, features: Features) -> tuple[DeviceKind, ...]:
-    """Shares and the whole GPU, where counters stop the scheduler from using both. Else the kind that the operator chose."""
-    if not rules.has_shares:
-        return (DeviceKind.GPU,)
-    # A GPU without a memory size has no shares that could conflict with the whole GPU.
-    return (DeviceKind.VGPU, DeviceKind.GPU) if features.has_counters or not gpu.memory_bytes else (rules.kind_without_counters,)
 
 
 def _reason_not_to_share(gpu: Gpu, rules: OfferRules) -> str | None:
@@ -154,8 +161,8 @@ def _counter_set(gpu: Gpu) -> Document:
     return {"name": _counter_set_name(gpu), "counters": _counters(range(_MEMORY_SLICES))}
 
 
-def _price(gpu: Gpu, slices: range, features: Features) -> Mapping[str, object]:
-    if not features.has_counters:
+def _price(gpu: Gpu, slices: range, forms: Forms) -> Mapping[str, object]:
+    if not forms.has_counters:
         return {}
     return {"consumesCounters": [{"counterSet": _counter_set_name(gpu), "counters": _counters(slices)}]}
 
@@ -182,8 +189,9 @@ def _taint(taint: Taint) -> Document:
     return {"key": taint.key, "effect": str(taint.effect)} | ({"value": taint.value} if taint.value else {})
 
 
-def _taints_of(device: Document, of_health: tuple[Taint, ...], *, keeps_limits: bool) -> tuple[Taint, ...]:
-    return of_health if keeps_limits or not names_share(device["name"]) else (*of_health, _NO_LIMITS)
+def _taints_of(device: Document, of_health: tuple[Taint, ...], rules: OfferRules, forms: Forms) -> tuple[Taint, ...]:
+    found = of_health if rules.keeps_limits or not names_share(device["name"]) else (*of_health, _NO_LIMITS)
+    return (*found, _RETIRED) if device["name"] == forms.retired else found
 
 
 def _without_tainted(

@@ -1,0 +1,60 @@
+"""Reads which devices of this node the scheduler can see, and which it has allocated. kubelet reports a claim only at Prepare."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from contextlib import aclosing
+from urllib.parse import quote
+
+from vgpu_dra.slices.api import ApiSlices
+from vgpu_kube.connection import Document, KubeApi
+from vgpu_kube.errors import ApiNotFound
+from vgpu_state import driver
+from vgpu_state.ids import DeviceName, NodeName
+
+_API = "/apis/resource.k8s.io/v1"
+# The API server cannot select claims by node. The nodes of a pool switch together, so they spread their lists over this time.
+_SPREAD_PER_CLAIM_S = 0.02
+
+
+class ApiAllocations:
+    """A claim is named `namespace/name`. Every method raises ApiAway or ApiRefused, as `KubeApi` does."""
+
+    def __init__(self, api: KubeApi, node: NodeName) -> None:
+        self._api = api
+        self._node = node
+
+    async def published(self) -> frozenset[DeviceName]:
+        """The devices in this node's ResourceSlices."""
+        listed = await ApiSlices(self._api, self._node).list()
+        return frozenset(device["name"] for one in listed.slices for device in one.spec.get("devices") or ())
+
+    async def by_claim(self) -> dict[str, frozenset[DeviceName]]:
+        """The claims that occupy devices of this node. Lists all claims of the cluster, after a random delay."""
+        first = await self._api.request("GET", f"{_API}/resourceclaims", query={"limit": "1"})
+        await asyncio.sleep(random.random() * _SPREAD_PER_CLAIM_S * first.get("metadata", {}).get("remainingItemCount", 0))
+        found = {}
+        async with aclosing(self._api.pages(f"{_API}/resourceclaims")) as pages:
+            async for page in pages:
+                for claim in page.get("items") or ():
+                    if devices := self._devices(claim):
+                        found[f"{claim['metadata']['namespace']}/{claim['metadata']['name']}"] = devices
+        return found
+
+    async def of_claim(self, claim: str) -> frozenset[DeviceName]:
+        """The devices of this node that one claim occupies."""
+        namespace, _, name = claim.partition("/")
+        path = f"{_API}/namespaces/{quote(namespace, safe='')}/resourceclaims/{quote(name, safe='')}"
+        try:
+            return self._devices(await self._api.request("GET", path))
+        except ApiNotFound as exc:
+            if f'"{name}" not found' not in exc.reason:  # a server that does not serve the API answers 404 too
+                raise
+            return frozenset()
+
+    def _devices(self, claim: Document) -> frozenset[DeviceName]:
+        allocation = (claim.get("status") or {}).get("allocation") or {}
+        results = (allocation.get("devices") or {}).get("results") or ()
+        ours = (one for one in results if (one["driver"], one["pool"]) == (driver.NAME, self._node))
+        return frozenset(one["device"] for one in ours if not one.get("adminAccess"))

@@ -1,0 +1,207 @@
+"""Finds the claims that still hold a GPU in the other kind, after the node was restricted to shares or to whole GPUs.
+
+First the other kind is closed to new claims. Then all claims are listed once, and those found are followed until they are
+released. What is published meanwhile is decided in `slices.policy.kinds`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+from enum import Enum, auto
+from http import HTTPStatus
+from pathlib import Path
+from typing import Any, Protocol
+
+import structlog
+
+from vgpu_daemon import backoff
+from vgpu_daemon.faults import Fault
+from vgpu_daemon.waiting import is_set_within
+from vgpu_daemon.workers import Workers
+from vgpu_dra.pools import policy
+from vgpu_dra.rules import OfferRules
+from vgpu_dra.slices.policy import kinds
+from vgpu_dra.slices.policy.devices import Offer
+from vgpu_dra.slices.policy.features import Features
+from vgpu_gpus.inventory import Inventory
+from vgpu_kube.errors import ApiAway, ApiRefused
+from vgpu_state import durable
+from vgpu_state.claims import DeviceKind
+from vgpu_state.errors import NotReady, VgpuError
+from vgpu_state.ids import DeviceName
+
+_log = structlog.get_logger()
+
+# The scheduler may allocate from slices that it read earlier, and stores an allocation only after it has bound the pod's volumes.
+_IN_FLIGHT_S = 60.0
+_PUBLISHED_S = 1.0
+_POLL_S = 10.0
+_LONGEST_RETRY_S = 300.0
+
+Holdings = Mapping[str, frozenset[DeviceName]]
+"""Devices by claim, which is named `namespace/name`."""
+
+
+class Allocations(Protocol):
+    """What `allocations.ApiAllocations` reads."""
+
+    async def published(self) -> frozenset[DeviceName]: ...
+    async def by_claim(self) -> Holdings: ...
+    async def of_claim(self, claim: str) -> frozenset[DeviceName]: ...
+
+
+class _Phase(Enum):
+    STARTING = auto()  # what the previous process published is not known yet
+    CLOSING = auto()  # any GPU may have claims of the other kind
+    LISTED = auto()
+
+
+@dataclass(slots=True, kw_only=True)
+class _Switch:
+    """The progress towards one kind. None is both kinds, which needs no waiting."""
+
+    kind: DeviceKind | None
+    phase: _Phase
+    claims: dict[str, frozenset[DeviceName]] = field(default_factory=dict)
+
+    @property
+    def is_finished(self) -> bool:
+        return self.phase is _Phase.LISTED and not self.claims
+
+
+class KindSwitch:
+    """`file` records the kind of a finished switch, because kubelet may delete the ResourceSlices while claims stay allocated."""
+
+    def __init__(self, file: Path, *, prepared: Callable[[], Holdings], inventory: Callable[[], Inventory]) -> None:
+        self._file = file
+        self._prepared = prepared
+        self._inventory = inventory
+        self._saved: frozenset[DeviceKind] = frozenset()  # the kinds that claims may have
+        self._switch: _Switch | None = None
+        self._is_due = asyncio.Event()
+        self._workers = Workers()
+        self._failure = Fault()
+        self.fault: str | None = None
+
+    def recover(self) -> None:
+        """Reads what the previous process recorded. Blocks."""
+        try:
+            with durable.storage("read", self._file):
+                self._saved = policy.decode_kinds(self._file.read_bytes()) if self._file.exists() else frozenset()
+        except VgpuError as exc:
+            _log.error("saved device kinds are unusable", reason=f"{self._file}: {exc}")
+            self._saved = policy.BOTH_KINDS
+
+    def follow(self, rules: OfferRules, features: Features) -> OfferRules:
+        """The rules with the progress of the switch, which begins if they have a new kind. The caller publishes by them.
+
+        Raises:
+            NotReady: the previous process's ResourceSlices have not been read yet.
+        """
+        kind, switch = kinds.single_kind(rules, features), self._switch
+        if switch is None or switch.kind is not kind:
+            phase = _Phase.LISTED if kind is None else _Phase.STARTING if switch is None else _Phase.CLOSING
+            self._switch = switch = _Switch(kind=kind, phase=phase)
+            self._is_due.set()
+        if switch.phase is _Phase.STARTING:
+            raise NotReady("the device kinds that this node has published are not known yet")
+        prepared = self._conflicting(switch, self._prepared())
+        if switch.is_finished and prepared:
+            self._is_due.set()
+        switch.claims |= prepared
+        return replace(rules, is_switching=switch.phase is _Phase.CLOSING, allocated=frozenset().union(*switch.claims.values()))
+
+    def show(self) -> dict[str, Any]:
+        """For /debug/state."""
+        switch = self._switch
+        if switch is None:
+            return {"device_kind": None, "device_kind_switch": None}
+        progress = {"are_claims_listed": switch.phase is _Phase.LISTED, "waiting_for": _shown(switch.claims)}
+        return {"device_kind": switch.kind or policy.BOTH, "device_kind_switch": None if switch.is_finished else progress}
+
+    async def serve(self, api: Allocations, *, published: Callable[[], Offer | None], on_change: Callable[[], None]) -> None:
+        """Advances each switch until cancelled. `published` returns the stored offer. `on_change` is called after progress."""
+        retries = backoff.delays_s(longest_s=_LONGEST_RETRY_S)
+        await self._is_due.wait()
+        while switch := self._switch:
+            self._is_due.clear()
+            before = switch.phase, dict(switch.claims)
+            try:
+                await self._advance(switch, api, published)
+            except (ApiAway, ApiRefused) as exc:
+                self._note_failure(exc)
+                await is_set_within(self._is_due, next(retries))
+                continue
+            self.fault, retries = None, backoff.delays_s(longest_s=_LONGEST_RETRY_S)
+            self._failure.end()
+            if before != (switch.phase, switch.claims):
+                _log_progress(switch, is_new=before[0] is _Phase.STARTING)
+                on_change()
+            elif switch.phase is _Phase.LISTED:
+                await is_set_within(self._is_due, None if switch.is_finished else _POLL_S)
+
+    async def _advance(self, switch: _Switch, api: Allocations, published: Callable[[], Offer | None]) -> None:
+        if switch.phase is _Phase.STARTING:
+            # A release that does not write the file may have run since.
+            found = {"": await api.published(), **self._prepared()}
+            is_clean = self._saved <= {switch.kind} and not self._conflicting(switch, found)
+            switch.phase = _Phase.LISTED if is_clean else _Phase.CLOSING
+            return
+        await self._save(frozenset({switch.kind}) if switch.kind and switch.is_finished else policy.BOTH_KINDS)
+        if switch.phase is _Phase.LISTED:
+            await self._drop_released(switch, api)
+        elif await self._is_closed(switch, published):
+            found = await api.by_claim()
+            switch.claims |= self._conflicting(switch, found)
+            switch.phase = _Phase.LISTED
+
+    async def _is_closed(self, switch: _Switch, published: Callable[[], Offer | None]) -> bool:
+        """Waits until the scheduler has stored all its allocations of the other kind. False if a new switch has begun."""
+        _log.info("switching device kind", kind=switch.kind, reason="waiting for the scheduler's pending allocations")
+        while (offer := published()) is None or offer.switching_to is not switch.kind:
+            if await is_set_within(self._is_due, _PUBLISHED_S):
+                return False
+        return not await is_set_within(self._is_due, _IN_FLIGHT_S)
+
+    async def _drop_released(self, switch: _Switch, api: Allocations) -> None:
+        """An unprepared claim may stay allocated, for example for another pod, so only the API server knows."""
+        for claim in switch.claims.keys() - self._conflicting(switch, self._prepared()).keys():
+            held = self._conflicting(switch, {claim: await api.of_claim(claim)})
+            del switch.claims[claim]
+            switch.claims |= held
+
+    def _conflicting(self, switch: _Switch, holdings: Holdings) -> dict[str, frozenset[DeviceName]]:
+        if switch.kind is None:
+            return {}
+        gpus = self._inventory().gpus
+        others = {device for device in frozenset().union(*holdings.values()) if kinds.conflicts(device, switch.kind, gpus)}
+        return {claim: found for claim, devices in holdings.items() if (found := devices & others)}
+
+    async def _save(self, possible: frozenset[DeviceKind]) -> None:
+        if possible == self._saved:
+            return
+        try:
+            await self._workers.run(lambda: durable.replace_file(self._file, policy.encode_kinds(possible), mode=0o600))
+        except VgpuError as exc:
+            _log.warning("failed to save the device kinds", reason=str(exc))  # the next process still has the ResourceSlices
+        else:
+            self._saved = possible
+
+    def _note_failure(self, failure: ApiAway | ApiRefused) -> None:
+        if isinstance(failure, ApiRefused) and failure.status == HTTPStatus.FORBIDDEN:
+            self.fault = f"the switch of deviceKind cannot finish: {failure}; dra-plugin must get and list ResourceClaims"
+        if self._failure.begins(str(failure)):
+            _log.warning("device kind switch delayed", reason=str(failure))
+
+
+def _log_progress(switch: _Switch, *, is_new: bool) -> None:
+    if switch.is_finished and not is_new:
+        _log.info("device kind switched", kind=switch.kind)
+    elif switch.claims:
+        _log.info("switching device kind", kind=switch.kind, reason="claims hold the other kind", claims=_shown(switch.claims))
+
+
+def _shown(claims: Holdings) -> dict[str, list[DeviceName]]:
+    return {claim: sorted(devices) for claim, devices in sorted(claims.items())}

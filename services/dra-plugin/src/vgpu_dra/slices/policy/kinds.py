@@ -1,0 +1,66 @@
+"""Whether a GPU is published for shares, whole or both, also while claims may still hold it in the other kind. Pure.
+
+The scheduler sees a conflict between `vgpu-N` and `gpu-N` only if both are published with counters. It charges nothing for an
+allocated device that is no longer published (kubernetes#140806).
+
+Source: k8s.io/dynamic-resource-allocation, structured/internal/incubating/allocator_incubating.go, checkAvailableCounters.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+
+from vgpu_dra.rules import OfferRules
+from vgpu_dra.slices.policy.features import Features
+from vgpu_gpus.inventory import Gpu, names_share
+from vgpu_state.claims import DeviceKind
+from vgpu_state.ids import DeviceName
+
+_BOTH = (DeviceKind.VGPU, DeviceKind.GPU)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Forms:
+    """How one GPU is published. The device `retired` gets no new claims. `withheld` says why the pool's kind is missing."""
+
+    kinds: tuple[DeviceKind, ...]
+    has_counters: bool
+    retired: DeviceName | None = None
+    withheld: str | None = None
+
+
+def single_kind(rules: OfferRules, features: Features) -> DeviceKind | None:
+    """The one kind that the pool or a cluster without counters restricts the node to. None if there is no such restriction."""
+    if rules.kind is None and rules.has_shares and not features.has_counters:
+        return rules.kind_without_counters
+    return rules.kind
+
+
+def conflicts(device: DeviceName, kind: DeviceKind, gpus: Collection[Gpu]) -> bool:
+    """Whether the device is of the other kind. Its GPU may be missing. A GPU without a memory size is always published whole."""
+    if kind is DeviceKind.GPU:
+        return names_share(device)
+    return device.removeprefix("gpu-").isdigit() and all(gpu.memory_bytes for gpu in gpus if gpu.whole_device == device)
+
+
+def plan_forms(gpu: Gpu, *, rules: OfferRules, features: Features, used: Collection[DeviceName]) -> Forms:
+    """The forms of a GPU. `used` are the devices of prepared claims."""
+    kind = single_kind(rules, features)
+    if kind is None:
+        return Forms(kinds=_BOTH if rules.has_shares else (DeviceKind.GPU,), has_counters=features.has_counters)
+    if not gpu.memory_bytes:  # it has no shares that could conflict with the whole GPU
+        return Forms(kinds=_BOTH if kind is DeviceKind.VGPU else (kind,), has_counters=False)
+    other = gpu.whole_device if kind is DeviceKind.VGPU else gpu.vgpu_device
+    if gpu.is_mig or not (rules.is_switching or other in rules.allocated):
+        return Forms(kinds=(kind,), has_counters=False)
+    if features.has_counters and features.has_taints:
+        return Forms(kinds=_BOTH, has_counters=True, retired=other)
+    is_held = other in rules.allocated or other in used
+    until = f"the claims on {other} are released" if is_held else f"the node has checked that no claim holds {other}"
+    return Forms(
+        kinds=tuple(one for one in _BOTH if one is not kind) if is_held and features.has_taints else (),
+        has_counters=False,
+        retired=other,
+        withheld=f"GPU {gpu.uuid}: it is published as {kind} when {until}",
+    )

@@ -1,0 +1,228 @@
+"""A node switches between shares only, whole GPUs only and both, and the scheduler never allocates a GPU in both kinds."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from vgpu_kube.errors import ApiAway, ApiRefused
+from vgpu_state.claims import DeviceKind
+from vgpu_state.ids import DeviceName
+from vgpu_testkit.dra.kind_bench import ALL_FEATURES, BINDING_S, STALE_S, Claim, KindBench
+from vgpu_testkit.messages import Mentions
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
+VGPU, GPU = DeviceKind.VGPU, DeviceKind.GPU
+SHARES, WHOLE = "vgpu-0 vgpu-1 vgpu-2", "gpu-0 gpu-1 gpu-2"
+BOTH = "vgpu-0+ gpu-0+ vgpu-1+ gpu-1+ vgpu-2+ gpu-2+"
+CLOSING_SHARES = "vgpu-0+! gpu-0+ vgpu-1+! gpu-1+ vgpu-2+! gpu-2+"
+ONE_SHARED = "vgpu-0+! gpu-0+ gpu-1 gpu-2"
+NO_COUNTERS = replace(ALL_FEATURES, has_counters=False)
+NO_TAINTS = replace(ALL_FEATURES, has_taints=False, has_informing_taints=False)
+CLUSTERS = {
+    "all": ALL_FEATURES,
+    "no counters": NO_COUNTERS,
+    "no taints": NO_TAINTS,
+    "neither": replace(NO_TAINTS, has_counters=False),
+}
+
+
+@pytest.fixture
+async def bench(tmp_path: Path) -> AsyncIterator[KindBench]:
+    found = KindBench(tmp_path)
+    yield found
+    await found.stop()
+
+
+async def after(bench: KindBench, seconds: float) -> str:
+    await asyncio.sleep(seconds)
+    return bench.shown()
+
+
+async def start(bench: KindBench, kind: DeviceKind | None) -> str:
+    await bench.stop()
+    bench.kind = kind
+    bench.start()
+    return await after(bench, 5)
+
+
+@pytest.mark.parametrize(("kind", "expected"), [(VGPU, SHARES), (GPU, WHOLE), (None, BOTH)])
+async def test_a_new_node_and_a_restart_list_no_claims(bench: KindBench, kind: DeviceKind | None, expected: str) -> None:
+    assert await start(bench, kind) == expected
+    assert await start(bench, kind) == expected
+    bench.wipe()
+    assert await start(bench, kind) == expected
+
+    assert (await after(bench, 600), bench.lists, bench.switch.show()["device_kind_switch"]) == (expected, 0, None)
+
+
+@pytest.mark.parametrize("before", [VGPU, None])
+@pytest.mark.parametrize("is_prepared", [True, False])
+async def test_only_a_gpu_that_is_held_in_the_other_kind_keeps_counters_until_it_is_released(
+    bench: KindBench, before: DeviceKind | None, is_prepared: bool
+) -> None:
+    await start(bench, before)
+    claim = bench.allocate("vgpu")
+    assert claim is not None
+    bench.claims[claim].is_prepared = is_prepared
+
+    bench.configure(GPU)
+
+    assert await after(bench, 55) == CLOSING_SHARES
+    assert await after(bench, 600) == ONE_SHARED
+    progress = {"are_claims_listed": True, "waiting_for": {"default/claim-1": ["vgpu-0"]}}
+    assert bench.switch.show() == {"device_kind": "gpu", "device_kind_switch": progress}
+    del bench.claims[claim]
+    assert (await after(bench, 15), bench.lists) == (WHOLE, 1)
+    assert bench.switch.show() == {"device_kind": "gpu", "device_kind_switch": None}
+
+
+async def test_free_gpus_are_available_in_the_new_kind_at_once(bench: KindBench) -> None:
+    await start(bench, GPU)
+    bench.allocate("gpu")
+
+    bench.configure(VGPU)
+    await asyncio.sleep(2)
+
+    assert bench.allocate("gpu") is None
+    assert bench.claims[bench.allocate("vgpu") or ""].device == "vgpu-1"
+
+
+async def test_both_kinds_need_no_waiting(bench: KindBench) -> None:
+    await start(bench, VGPU)
+    bench.allocate("vgpu")
+
+    bench.configure(None)
+
+    assert (await after(bench, 2), bench.lists) == (BOTH, 0)
+    assert bench.claims[bench.allocate("gpu") or ""].device == "gpu-1"
+
+
+async def test_an_allocation_from_stale_slices_is_found(bench: KindBench) -> None:
+    await start(bench, VGPU)
+    await asyncio.sleep(STALE_S)
+    bench.configure(GPU)
+    await asyncio.sleep(STALE_S - 1)
+
+    assert bench.allocate("vgpu", stale_s=STALE_S, binding_s=BINDING_S) is not None
+    assert await after(bench, 600) == ONE_SHARED
+
+
+async def test_an_unprepared_claim_that_stays_allocated_keeps_its_gpu(bench: KindBench) -> None:
+    await start(bench, VGPU)
+    bench.prepare(bench.allocate("vgpu"))
+    bench.configure(GPU)
+    await asyncio.sleep(100)
+
+    bench.claims["default/claim-1"].is_prepared = False
+
+    assert await after(bench, 600) == ONE_SHARED
+
+
+@pytest.mark.parametrize("before", [VGPU, None])
+@pytest.mark.parametrize("lost", ["slices", "file", "file content"])
+async def test_a_switch_while_dra_plugin_is_down_is_noticed(bench: KindBench, before: DeviceKind | None, lost: str) -> None:
+    await start(bench, before)
+    bench.allocate("vgpu")
+    await bench.stop()
+    {"slices": bench.wipe, "file": bench.file.unlink, "file content": lambda: (bench.wipe(), bench.file.write_text("{"))}[lost]()
+
+    assert await start(bench, GPU) == CLOSING_SHARES
+    assert await after(bench, 100) == ONE_SHARED
+
+
+async def test_a_claim_that_is_prepared_after_the_switch_gets_the_counters_back(bench: KindBench) -> None:
+    await start(bench, GPU)
+
+    bench.claims["default/late"] = Claim(device=DeviceName("vgpu-0"), stored_at_s=0, is_prepared=True)
+
+    assert await after(bench, 10) == ONE_SHARED
+    bench.claims.clear()
+    assert await after(bench, 15) == WHOLE
+
+
+@pytest.mark.parametrize(
+    ("failure", "fault"),
+    [(ApiAway("timed out"), None), (ApiRefused("GET", status=403, reason="denied"), Mentions("deviceKind", "denied", "list"))],
+)
+async def test_the_counters_stay_while_claims_cannot_be_listed(bench: KindBench, failure: Exception, fault: object) -> None:
+    await start(bench, VGPU)
+    bench.failure = failure
+
+    bench.configure(GPU)
+
+    assert (await after(bench, 600), bench.switch.fault) == (CLOSING_SHARES, fault)
+    bench.failure = None
+    assert (await after(bench, 600), bench.switch.fault) == (WHOLE, None)
+
+
+@pytest.mark.parametrize(("cluster", "held"), [("no counters", "vgpu-0!"), ("no taints", ""), ("neither", "")])
+async def test_without_counters_or_taints_the_new_kind_waits_for_the_list(bench: KindBench, cluster: str, held: str) -> None:
+    bench.features = CLUSTERS[cluster]
+    await start(bench, VGPU)
+    bench.prepare(bench.allocate("vgpu"))
+
+    bench.configure(GPU)
+
+    assert await after(bench, 55) == held
+    assert bench.offer is not None
+    assert bench.offer.withheld[-1] == Mentions("000000000002", "published as gpu when", "no claim holds vgpu-2")
+    assert await after(bench, 15) == f"{held} gpu-1 gpu-2".strip()
+    bench.claims.clear()
+    assert await after(bench, 15) == WHOLE
+
+
+async def test_a_whole_gpu_without_memory_is_no_reason_to_switch(bench: KindBench) -> None:
+    bench.inventory = replace(bench.inventory, gpus=(replace(bench.inventory.gpus[0], memory_bytes=0),))
+    await start(bench, VGPU)
+    bench.prepare(bench.allocate("gpu"))
+
+    assert (await start(bench, VGPU), bench.switch.show()["device_kind_switch"]) == ("gpu-0", None)
+
+
+async def random_step(bench: KindBench, random: Random) -> None:
+    claim = random.choice([*bench.claims, None])
+    match random.choices(["configure", "allocate", "prepare", "release", "restart", "outage"], [2, 12, 3, 6, 1, 1])[0]:
+        case "configure":
+            bench.configure(random.choice([VGPU, GPU, None]))
+        case "allocate":
+            prefix = random.choice(["vgpu", "gpu"])
+            bench.allocate(prefix, stale_s=random.choice([0, STALE_S]), binding_s=random.choice([0, BINDING_S]))
+        case "prepare" if claim:
+            bench.prepare(claim)
+        case "release" if claim:
+            del bench.claims[claim]
+        case "restart":
+            await bench.stop()
+            if random.random() < 0.5:
+                await asyncio.sleep(30)
+                bench.wipe()
+            bench.kind = random.choice([bench.kind, VGPU, GPU, None])
+            bench.start()
+        case "outage":
+            bench.failure = random.choice([ApiAway("timed out"), None, None])
+    await asyncio.sleep(random.choice([0.125, 0.375, 1, 4, 35]))
+
+
+@pytest.mark.parametrize("cluster", CLUSTERS)
+@pytest.mark.parametrize("seed", range(3))
+async def test_no_sequence_of_switches_allocates_a_gpu_in_both_kinds(bench: KindBench, cluster: str, seed: int) -> None:
+    random = Random(seed)
+    bench.features = CLUSTERS[cluster]
+    await start(bench, None)
+
+    for _ in range(250):
+        await random_step(bench, random)
+        held = {claim.device for claim in bench.claims.values()}
+        assert not [device for device in held if f"v{device}" in held]
+
+    bench.failure = None
+    bench.claims.clear()
+    bench.configure(GPU)
+    assert await after(bench, 400) == WHOLE
