@@ -16,6 +16,7 @@ import pytest
 
 from vgpu_testkit.host import denied_signals
 
+_AFTER_FORK = "IMPORT_AFTER_FORK = True"
 _SERVICE = """
     import asyncio, os, sys
     from vgpu_daemon import run
@@ -31,13 +32,22 @@ _SERVICE = """
 """
 
 
-@pytest.fixture(params=[(sys.executable,), denied_signals.PYTHON], ids=["signals allowed", "signals denied"])
+def _write_package(folder: Path, package: str, app: str) -> None:
+    (folder / "kept").mkdir()
+    (folder / "kept/__init__.py").write_text(package)
+    (folder / "kept/app.py").write_text(textwrap.dedent(app))
+
+
+@pytest.fixture(
+    params=[((sys.executable,), ""), (denied_signals.PYTHON, ""), (denied_signals.PYTHON, _AFTER_FORK)],
+    ids=["signals allowed", "signals denied", "signals denied, import after the fork"],
+)
 def keeper(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
     """The keeper of a service that says its PID and options."""
-    (tmp_path / "kept").mkdir()
-    (tmp_path / "kept/app.py").write_text(textwrap.dedent(_SERVICE))
+    python, package = request.param
+    _write_package(tmp_path, package, _SERVICE)
     environment = {**os.environ, "PYTHONPATH": str(tmp_path)}
-    command = [*request.param, "-m", "vgpu_daemon.keeper", "kept", "--fast"]
+    command = [*python, "-m", "vgpu_daemon.keeper", "kept", "--fast"]
     with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True, start_new_session=True) as process:
         yield process
         process.kill()
@@ -98,3 +108,34 @@ def test_service_without_a_signal_handler_is_stopped_where_signals_are_denied(tm
         _line(keeper)
         keeper.terminate()
         assert keeper.wait(timeout=30) == 143
+
+
+def test_supervisor_of_the_monitor_loads_neither_the_service_nor_its_libraries(tmp_path: Path) -> None:
+    (tmp_path / "sitecustomize.py").write_text(
+        "import os, sys\nos.register_at_fork(before=lambda: print(*sorted(sys.modules), flush=True))\n"
+    )
+    command = [sys.executable, "-m", "vgpu_daemon.keeper", "vgpu_monitor", "--help"]
+
+    shown = subprocess.run(command, env={**os.environ, "PYTHONPATH": str(tmp_path)}, capture_output=True, text=True, check=True)
+
+    at_fork, usage = shown.stdout.splitlines()[:2]
+    assert {"asyncio", "structlog", "vgpu_monitor", "vgpu_monitor.app"} & set(at_fork.split()) == {"vgpu_monitor"}
+    assert usage.startswith("usage: vgpu-monitor")
+
+
+@pytest.mark.parametrize(("package", "imports"), [("", 1), (_AFTER_FORK, 3)], ids=["before the fork", "after the fork"])
+def test_restart_imports_the_service_again_only_if_its_package_opts_in(tmp_path: Path, package: str, imports: int) -> None:
+    _write_package(tmp_path, package, "import os\nprint('imported', flush=True)\ndef main():\n    os.kill(os.getpid(), 9)\n")
+
+    shown = subprocess.run([sys.executable, "-m", "vgpu_daemon.keeper", "kept"], cwd=tmp_path, capture_output=True, text=True)
+
+    assert (shown.stdout.count("imported"), shown.returncode) == (imports, 137)
+
+
+@pytest.mark.parametrize("package", ["", _AFTER_FORK], ids=["before the fork", "after the fork"])
+def test_service_that_cannot_be_imported_is_reported_once_and_not_restarted(tmp_path: Path, package: str) -> None:
+    _write_package(tmp_path, package, "import missing_library\n")
+
+    shown = subprocess.run([sys.executable, "-m", "vgpu_daemon.keeper", "kept"], cwd=tmp_path, capture_output=True, text=True)
+
+    assert (shown.stderr.count("No module named 'missing_library'"), shown.returncode) == (1, 1)

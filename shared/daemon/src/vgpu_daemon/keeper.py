@@ -4,6 +4,10 @@ kubelet needs two to four seconds to start a container again, in which pods wait
 service already, so the next process begins where the last one did. It does nothing else, and shares its memory with the
 service. The images start each service by it.
 
+The service still copies each shared page that it writes to, and Python writes to an object whenever it uses it. A package whose
+restart delays no pod saves those copies with `IMPORT_AFTER_FORK = True` in its `__init__`. So this module imports asyncio and
+libraries only together with the service.
+
 A service that ends by itself ends the keeper too. The reason may be that a directory was replaced on the host, and only a new
 container has the new one.
 
@@ -14,7 +18,7 @@ signal's number to a pipe, and a thread of the service acts on it.
 from __future__ import annotations
 
 import _thread
-import ctypes
+import functools
 import gc
 import importlib
 import os
@@ -27,17 +31,13 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from typing import NoReturn
 
-import structlog
-
-from vgpu_daemon import logs, memory, run
-
-_log = structlog.get_logger()
+from vgpu_daemon import memory
+from vgpu_daemon.kernel import own_process
 
 # A service that is killed so often needs somebody's attention. kubelet then starts the container, counts that, and waits longer
 # each time.
 _MOST_KILLS, _WITHIN_S = 3, 600.0
 _AWAITED = (signal.SIGTERM, signal.SIGINT, signal.SIGCHLD)
-_PR_SET_PDEATHSIG = 1  # include/uapi/linux/prctl.h
 _DEPOSIT = "VGPU_KEEPER_SOCKETS"
 _MAX_NAME_BYTES = 4096
 
@@ -80,24 +80,46 @@ class Deposit:
 def main() -> NoReturn:
     """`python -m vgpu_daemon.keeper PACKAGE [OPTION…]`"""
     package = sys.argv.pop(1)
-    gc.disable()  # until `keep_what_lives`: collections during the imports take a tenth of the start, and find next to nothing
-    service: Callable[[], NoReturn] = importlib.import_module(f"{package}.app").main
-    logs.configure(service=package)
-    run.keep_others_out()
-    memory.keep_what_lives()
+    own_process.keep_others_out()
+    if not getattr(importlib.import_module(package), "IMPORT_AFTER_FORK", False):
+        _load(package)
     ends = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK)
     os.environ[_DEPOSIT] = " ".join(str(end.fileno()) for end in ends)
     signal.pthread_sigmask(signal.SIG_BLOCK, _AWAITED)
     kills_s: deque[float] = deque(maxlen=_MOST_KILLS)
+    killed_by = None
     while True:
         reader, writer = os.pipe()
+        service = functools.partial(_serve, package, killed_by=killed_by)
         code = _await_end(_start(service, reader=reader, writer=writer), writer=writer)
         os.close(reader)  # only now: without a reader, a write would fail when the service has just exited
         os.close(writer)
         kills_s.append(time.monotonic())
         if code >= 0 or (len(kills_s) == _MOST_KILLS and kills_s[-1] - kills_s[0] < _WITHIN_S):
-            run.leave(code if code >= 0 else 128 - code)  # as a shell says it
-        _log.warning("service killed, restarting", reason=signal.Signals(-code).name)
+            own_process.leave(code if code >= 0 else 128 - code)  # as a shell says it
+        killed_by = signal.Signals(-code)
+
+
+@functools.cache
+def _load(package: str) -> Callable[[], NoReturn]:
+    """The service's main function. A child finds it loaded if the supervisor has called this."""
+    gc.disable()  # until `keep_what_lives`: collections during the imports take a tenth of the start, and find next to nothing
+    from vgpu_daemon import logs
+
+    service: Callable[[], NoReturn] = importlib.import_module(f"{package}.app").main
+    logs.configure(service=package)
+    memory.keep_what_lives()
+    return service
+
+
+def _serve(package: str, *, killed_by: signal.Signals | None) -> NoReturn:
+    """Runs the service in the child. `killed_by` is the signal that killed the previous child."""
+    service = _load(package)
+    if killed_by is not None:
+        import structlog
+
+        structlog.get_logger().warning("service killed, restarting", reason=killed_by.name)
+    service()
 
 
 def _start(service: Callable[[], NoReturn], *, reader: int, writer: int) -> int:
@@ -105,7 +127,7 @@ def _start(service: Callable[[], NoReturn], *, reader: int, writer: int) -> int:
     child = os.fork()
     if child == 0:
         os.setpgid(0, 0)  # a terminal's Ctrl-C would reach it twice, and the second one ends it at once
-        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+        own_process.die_with_parent()
         os.close(writer)
         threading.Thread(target=_follow_keeper, args=(reader,), name="keeper", daemon=True).start()
         signal.pthread_sigmask(signal.SIG_UNBLOCK, _AWAITED)

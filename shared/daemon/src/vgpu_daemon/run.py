@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import ctypes
-import os
 import resource
 import signal
 import sys
@@ -13,6 +11,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Mapp
 from contextlib import asynccontextmanager
 from typing import Any, NoReturn
 
+from vgpu_daemon.kernel.own_process import keep_others_out, leave
 from vgpu_state.errors import VgpuError
 
 
@@ -28,7 +27,6 @@ EXIT_OK = 0
 EXIT_FAULT = 1
 EXIT_USAGE = 2
 _OPEN_FILES = 65536  # dra-plugin and registry have a socket open for each partition, and registry has thousands of clients
-_PR_SET_DUMPABLE = 4  # include/uapi/linux/prctl.h
 
 
 def run(main: Callable[[asyncio.Event], Awaitable[None]], *, prog: str) -> NoReturn:
@@ -64,27 +62,12 @@ async def beside(work: Mapping[str, Coroutine[Any, Any, None]]) -> AsyncGenerato
             task.cancel()
 
 
-def keep_others_out() -> None:
-    """Keeps containers out of this process's /proc/<pid>/root, fd and environ, through which they could reach the node's files.
-
-    A container may have the host's /proc mounted. If it runs as root, it has no fewer capabilities than this process, and the
-    kernel would let it in.
-    """
-    ctypes.CDLL(None).prctl(_PR_SET_DUMPABLE, 0, 0, 0, 0)
-
-
 def _allow_open_files() -> None:
     """Raises the limit of open files, which container runtimes set to 1024, as far as this process may."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = _OPEN_FILES if hard == resource.RLIM_INFINITY else min(_OPEN_FILES, hard)
     if soft != resource.RLIM_INFINITY and soft < wanted:
         resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-
-
-def leave(code: int) -> NoReturn:
-    sys.stdout.flush()
-    sys.stderr.flush()
-    os._exit(code)
 
 
 def _first(error: BaseException) -> BaseException:

@@ -1,0 +1,32 @@
+"""What this process tells the kernel about itself. The supervisor uses it, so it imports neither asyncio nor any library."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import signal
+import sys
+from typing import NoReturn
+
+_PR_SET_PDEATHSIG, _PR_SET_DUMPABLE = 1, 4  # include/uapi/linux/prctl.h
+
+
+def keep_others_out() -> None:
+    """Keeps containers out of this process's /proc/<pid>/root, fd and environ, through which they could reach the node's files.
+
+    A container may have the host's /proc mounted. If it runs as root, it has no fewer capabilities than this process, and the
+    kernel would let it in.
+    """
+    ctypes.CDLL(None).prctl(_PR_SET_DUMPABLE, 0, 0, 0, 0)
+
+
+def die_with_parent() -> None:
+    """Has the kernel kill this process when its parent exits."""
+    ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+
+
+def leave(code: int) -> NoReturn:
+    """Exits at once, without waiting for threads."""
+    sys.stdout.flush()
+    sys.stderr.flush()
+    os._exit(code)
