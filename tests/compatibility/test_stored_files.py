@@ -46,6 +46,7 @@ def _read(node: Path, claim: Manifest, name: str) -> bytes:
         ("binding.json", bindings.READER),
         ("health.json", encoding.SCHEMA),
         ("ratios.json", policy.SCHEMA),
+        ("device-kinds.json", policy.KINDS_SCHEMA),
         ("vgpu.config", vgpu_config._VERSION),
     ],
 )
@@ -159,6 +160,10 @@ def test_ratios_1_have_their_pinned_gpu(stored: Path) -> None:
     ratios = policy.decode_ratios((stored / "799abef/etc/vgpu-manager/ratios.json").read_bytes())
 
     assert (ratios.cores_percent, ratios.memory_percent, ratios.pinned) == (300, 200, ((f"{GPU}0", 100),))
+
+
+def test_device_kinds_1_have_their_kind(stored: Path) -> None:
+    assert policy.decode_kinds((stored / "100a7d2/etc/vgpu-manager/device-kinds.json").read_bytes()) == {"vgpu"}
 
 
 def test_limits_1_have_their_slots(stored: Path) -> None:

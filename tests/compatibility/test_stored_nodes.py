@@ -35,6 +35,7 @@ NODES = {
     "d070a8e": ([SHARE, MIXED, HOME, FURTHER, EAGER, CGROUP_MODE], [TRAIN, SERVE, BOTH, WARM], ["2"]),
     "22d84d3": ([SHARE, RESIZE, OPT_IN, ATTACH], [TRAIN, NOTEBOOK], []),
     "799abef": ([SHARE], [TRAIN], []),
+    "100a7d2": ([SHARE], [TRAIN], []),
 }
 
 
