@@ -11,8 +11,10 @@ from vgpu_dra.rules import OfferRules
 from vgpu_dra.slices.policy import devices, pool
 from vgpu_dra.slices.policy.features import Features
 from vgpu_kubectl.documents import Given, Offered, claims_in, slices_in
+from vgpu_state.claims import DeviceKind
 from vgpu_testkit.dra.values import INVENTORY
 from vgpu_testkit.kubectl.documents import claim, share_device, slice_of
+from vgpu_testkit.kubectl.scheduling import published
 
 GIB = 1 << 30
 # As an API server writes it, and as a person would.
@@ -80,3 +82,11 @@ def test_the_shares_that_a_claim_has_of_a_gpu_are_added_up(data: Any) -> None:
             Given("default", "other", (), "vgpu-1", 1 * GIB, 1, has_admin_access=False),
         ]
     }
+
+
+@pytest.mark.parametrize("is_switching", [False, True])
+@pytest.mark.parametrize("kind", [DeviceKind.VGPU, DeviceKind.GPU])
+def test_gpus_of_a_pool_with_one_kind_are_schedulable(kind: DeviceKind, is_switching: bool) -> None:
+    slices = published("node-a", *INVENTORY.gpus, rules=OfferRules(kind=kind, is_switching=is_switching))
+
+    assert [gpu.taints for gpu in slices_in(page(*slices)).values()] == [()] * 8

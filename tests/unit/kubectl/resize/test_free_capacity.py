@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from vgpu_dra.rules import OfferRules
 from vgpu_kube.scheduling.allocator import Usage
 from vgpu_kube.scheduling.claims import read_allocations
 from vgpu_kube.scheduling.devices import read_devices
@@ -9,6 +10,7 @@ from vgpu_kubectl.resize.policy.capacity import no_room_to_attach, no_room_to_re
 from vgpu_kubectl.resize.policy.size import MINIMUM, Size
 from vgpu_kubectl.resize.policy.target import Share
 from vgpu_kubectl.why.requests import OURS, Classes
+from vgpu_state.claims import DeviceKind
 from vgpu_testkit.kubectl.documents import claim
 from vgpu_testkit.kubectl.scheduling import ATTRIBUTES, l4, published
 from vgpu_testkit.messages import Mentions
@@ -32,3 +34,13 @@ def test_share_of_a_tainted_gpu_grows_only_with_a_toleration() -> None:
 
     assert no_room_to_resize(plain, MINIMUM, read_free([plain], DEVICES, Usage(()), OURS)[0]) == Mentions("taint", "xid")
     assert read_free([tolerant], DEVICES, Usage(()), OURS)[0] == Size(23034 << 20, 100)
+
+
+def test_retired_shares_can_grow_but_not_be_attached() -> None:
+    rules = OfferRules(kind=DeviceKind.GPU, is_switching=True)
+    devices = read_devices(published("node-a", l4(0), l4(1), rules=rules))["node-a"]
+
+    free = read_free([Share(gpu=0)], devices, Usage(()), OURS)
+
+    assert free[0] == Size(23034 << 20, 100)
+    assert no_room_to_attach("node-a", 1, MINIMUM, {1: free[1]}) == Mentions("taint", "retired-kind")

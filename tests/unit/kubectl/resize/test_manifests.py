@@ -12,9 +12,13 @@ from vgpu_testkit.kubectl.documents import Object, claim
 from vgpu_testkit.kubectl.resizing import notebook
 
 _OWN = {"deviceClassName": "team-shares", "tolerations": [{"key": "reserved", "operator": "Exists"}]}
+_RETIRED = {"key": "manager.nvidia.com/retired-kind", "operator": "Exists", "effect": "NoSchedule"}
+_ON_OWN_GPU = {"deviceClassName": "team-shares", "tolerations": [{"key": "reserved", "operator": "Exists"}, _RETIRED]}
 
 
-@pytest.mark.parametrize(("gpu", "term", "inherited"), [(3, "== 3", _OWN), (None, "!= 3", {"deviceClassName": "vgpu-manager"})])
+@pytest.mark.parametrize(
+    ("gpu", "term", "inherited"), [(3, "== 3", _ON_OWN_GPU), (None, "!= 3", {"deviceClassName": "vgpu-manager"})]
+)
 def test_claim_selects_the_own_gpu_or_any_other(gpu: int | None, term: str, inherited: Object) -> None:
     own = claim("small", device="vgpu-3", gib=4, cores=20) | {
         "spec": {"devices": {"requests": [{"name": "gpu", "exactly": _OWN}]}}

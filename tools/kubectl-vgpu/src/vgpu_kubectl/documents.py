@@ -203,13 +203,18 @@ def _offered(device: Object) -> Offered:
         mig_bytes=((name, memory),) if _MIG in name else (),
         mig_percent=((name, mig.compute_percent(profile, model=model)),) if profile else (),
         whole_bytes=memory if is_whole_gpu(name) else 0,
-        taints=tuple(sorted({_shown_taint(taint) for taint in device.get("taints") or () if taint.get("effect") != "None"})),
+        taints=tuple(sorted({_shown_taint(taint) for taint in device.get("taints") or () if _closes_gpu(taint)})),
     )
 
 
 def _capacity(device: Object, name: str) -> int:
     found = (device.get("capacity") or {}).get(name)
     return quantity(found["value"]) if found else 0
+
+
+def _closes_gpu(taint: Object) -> bool:
+    """A GPU whose one kind is retired stays available in the other kind."""
+    return taint.get("effect") != "None" and taint.get("key") != driver.RETIRED_KIND_TAINT
 
 
 def _shown_taint(taint: Object) -> str:

@@ -15,7 +15,7 @@ from vgpu_kubectl.documents import gpu_number
 from vgpu_kubectl.errors import Rejected
 from vgpu_kubectl.resize.policy.size import MINIMUM, Size
 from vgpu_kubectl.resize.policy.steps import smaller_sizes
-from vgpu_kubectl.resize.policy.target import Share
+from vgpu_kubectl.resize.policy.target import Share, inherited_request
 from vgpu_kubectl.transport.text import parse_items
 from vgpu_kubectl.why.requests import Classes
 from vgpu_state import driver
@@ -56,7 +56,7 @@ def allocations_in(node: str, page: bytes) -> list[DeviceUse]:
 
 def read_free(shares: Iterable[Share], devices: Iterable[PoolDevice], usage: Usage, classes: Classes) -> Free:
     """What the scheduler can allocate to an extension, which has the class and tolerations of the target's request."""
-    requests = {one.gpu: one.request for one in shares}
+    requests = {one.gpu: inherited_request(one) for one in shares}
     return {
         number: _free(one, requests.get(number, {}), usage, classes)
         for one in devices

@@ -11,7 +11,7 @@ from vgpu_kube.quantity import parse_exactly
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.resize.policy.plan import Addition
 from vgpu_kubectl.resize.policy.size import memory_quantity
-from vgpu_kubectl.resize.policy.target import Target, containers_of
+from vgpu_kubectl.resize.policy.target import Target, containers_of, inherited_request
 
 _ENTRY = "extension"
 _LABELS = {"app.kubernetes.io/name": "vgpu-extension"}
@@ -27,7 +27,7 @@ def plan_name(target: Target, suffix: str) -> str:
 
 def plan_claim(name: str, target: Target, addition: Addition) -> Object:
     """Selects the GPU by number, because its UUID is only in ResourceSlices, which most users cannot read."""
-    own = next((one.request for one in target.shares if one.gpu == addition.gpu), {})
+    own = next((inherited_request(one) for one in target.shares if one.gpu == addition.gpu), {})
     amounts = {"memory": memory_quantity(addition.size.memory_bytes), "cores": str(addition.size.cores_percent)}
     terms = [("!=", one.gpu) for one in target.shares] if addition.gpu is None else [("==", addition.gpu)]
     request = {

@@ -88,6 +88,12 @@ class Target:
         return tuple(one for one in self.extensions if one.phase is phase)
 
 
+def inherited_request(share: Share) -> Object:
+    """The request that an extension on the share's GPU follows. A share can still grow after its pool has retired shares."""
+    retired = {"key": driver.RETIRED_KIND_TAINT, "operator": "Exists", "effect": "NoSchedule"}
+    return {**share.request, "tolerations": [*(share.request.get("tolerations") or ()), retired]}
+
+
 def read_target(pod: Object, container: str | None, *, claims: Sequence[Object], pods: Sequence[Object]) -> Target:
     """The named container, or else the pod's only or default container with a GPU. `pods` includes the companions.
 
