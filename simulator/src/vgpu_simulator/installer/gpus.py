@@ -38,7 +38,8 @@ def read_state(environment: Mapping[str, str]) -> State:
     mig_count = _parse_count(environment, "MIG_GPU_COUNT", range(count + 1))
     if mig_count and "mig_profiles" not in state:
         raise InstallFailed(f"MIG_GPU_COUNT is {mig_count}, but the model {model} does not support MIG; set it to 0")
-    gpus = [_gpu(state["gpus"][0], node, index) for index in range(count)]
+    links = {} if fixture == _FIXTURE_OF["t4"] else {"nvlinks": ["switch"]}  # the other models are on an NVSwitch board
+    gpus = [_gpu(state["gpus"][0] | links, node, index) for index in range(count)]
     for gpu in gpus[count - mig_count :]:
         devices = [mig.device(gpu["uuid"], profile_id=profile, start=start) for profile, start in _MIG_DEVICES]
         gpu.update(mig_mode=1, mig_devices=devices)
