@@ -218,6 +218,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         "docs/operate/upgrade.md": {"--set", "--wait"},
         "docs/quickstart.md": {"--no-deps", "--report"},  # of pip and vgpu-demo
         "docs/use/kubectl-vgpu.md": {"--version"},  # of the program, not of a command
+        "docs/use/recipes.md": {"--gpu-memory-utilization"},  # of vLLM
     }.get(name, set())
     if name == "docs/reference/performance.md":
         known |= set(re.findall(r"--[a-z]+", (ROOT / "benchmarks/pod_start.py").read_text()))
