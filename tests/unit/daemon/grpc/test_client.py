@@ -99,6 +99,21 @@ async def test_hung_peer_is_not_ready_at_the_deadline(serving: Serving, peer: Pe
             assert await refusal(peer, deadline_s=0.05) == f"dra-plugin did not respond within 0.05 s ({socket_path})"
 
 
+async def test_handler_of_the_peer_is_cancelled_at_the_deadline(serving: Serving, peer: PeerSocket) -> None:
+    has_ended = asyncio.Event()
+
+    async def hang(_: Request) -> Response:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            has_ended.set()
+        return Response()
+
+    async with serving(hang), asyncio.timeout(5):
+        await refusal(peer, deadline_s=0.05)
+        assert await has_ended.wait()
+
+
 async def test_peer_that_never_reads_is_not_ready_at_the_deadline(peer: PeerSocket, socket_path: Path) -> None:
     with socket.socket(socket.AF_UNIX) as stopped:
         stopped.bind(str(socket_path))

@@ -114,12 +114,10 @@ class PeerSocket:
         method: UnaryUnaryMethod[Any, Any] = UnaryUnaryMethod(self._channel, route, type(request), response_type)
         op_id = context.op_id.get() or context.new_op_id()
         try:
-            # A timeout of our own as well: grpclib's deadline begins only when the connection is made.
-            answer: _ResponseT = await run_apart(
-                method(request, timeout=deadline_s, metadata={context.OP_ID_METADATA: op_id}), timeout_s=deadline_s
-            )
+            # Not grpclib's timeout, which begins only when the connection is made, and costs a header and two timers per call.
+            # At the deadline the stream is reset, which cancels the peer's handler.
+            answer: _ResponseT = await run_apart(method(request, metadata={context.OP_ID_METADATA: op_id}), timeout_s=deadline_s)
         except (GRPCError, TimeoutError) as exc:
-            # The peer's copy of the deadline is rounded down, so it may expire first.
             if isinstance(exc, GRPCError) and exc.status is not Status.DEADLINE_EXCEEDED:
                 raise status.from_grpc(exc) from exc
             raise NotReady(f"{self._peer} did not respond within {deadline_s:g} s ({self._path})") from exc
