@@ -14,9 +14,12 @@ from aiohttp import test_utils, web
 from vgpu_dra.driver_upgrade import policy
 from vgpu_dra.driver_upgrade.hook import Departure
 from vgpu_kube.connection import KubeApi, connect
+from vgpu_kube.errors import ApiAway
 from vgpu_state.errors import NotReady
 from vgpu_state.ids import NodeName
+from vgpu_testkit.api.objects import too_many_requests
 from vgpu_testkit.kubectl.extended import extension_claim
+from vgpu_testkit.virtual_time import VirtualTime
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 
@@ -105,15 +108,28 @@ def test_every_kind_of_claim_counts_until_the_pod_has_finished(phase: str, names
 
 @dataclass
 class Server:
-    """An API server on which a claim is named after its driver. `outages` lists of pods fail first."""
+    """An API server on which a claim is named after its driver. `outages` lists of pods fail first.
+
+    `throttled` has the last path segment of each request that gets a 429 first. The pod "protected" has a disruption budget.
+    """
 
     node: Object = field(default_factory=_node)
     outages: int = 0
+    throttled: list[str] = field(default_factory=list)
     events: list[str] = field(default_factory=list)
     evicted: list[str] = field(default_factory=list)
     tenants: dict[str, str] = field(default_factory=lambda: {"ours": "manager.nvidia.com", "other": "nic.example.com"})
 
     async def respond(self, request: web.Request) -> web.Response:
+        if request.url.name in self.throttled:
+            self.throttled.remove(request.url.name)
+            return too_many_requests(4)
+        if request.path.endswith("/protected/eviction"):
+            status = {"message": "Cannot evict pod", "details": {"causes": [{"reason": "DisruptionBudget"}]}}
+            return web.json_response(status, status=429, headers={"Retry-After": "10"})
+        return await self._serve(request)
+
+    async def _serve(self, request: web.Request) -> web.Response:
         match request.path.split("/"):
             case [*_, "nodes", "a"]:
                 return web.json_response(self.node)
@@ -191,3 +207,29 @@ def test_a_pending_shrink_is_awaited_only_if_the_driver_will_be_unloaded(digest:
     plan = policy.plan_departure(_node(), pods=pods, tenants=[], companions=[companion], loaded_digest="old")
 
     assert (len(plan.awaited), plan.evictions) == (awaited, ())
+
+
+async def test_disruption_budget_delays_no_other_eviction(tmp_path: Path) -> None:
+    server = Server(tenants={"protected": "manager.nvidia.com", "ours": "manager.nvidia.com"})
+
+    with pytest.raises(NotReady, match=r"n/protected$"):
+        await server.run_hook(tmp_path, timeout_s=0.05)
+
+    assert server.evicted == ["ours"]
+
+
+async def test_throttled_hook_evicts_without_reporting_an_obstacle(tmp_path: Path) -> None:
+    server = Server(throttled=["a", "pods", "eviction"])
+
+    await server.run_hook(tmp_path)
+
+    assert (server.evicted, server.events) == (["ours"], ["VgpuEvictedForDriverUpgrade"])
+
+
+async def test_throttling_delays_the_termination_by_at_most_ten_seconds(tmp_path: Path, virtual_time: VirtualTime) -> None:
+    server = Server(throttled=["a"] * 11)
+
+    with pytest.raises(ApiAway, match="429"):
+        await server.run_hook(tmp_path)
+
+    assert round(virtual_time.now_s) == 8

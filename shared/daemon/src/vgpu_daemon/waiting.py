@@ -1,8 +1,14 @@
-"""Waiting for an event or for a time, whichever comes first."""
+"""Waiting for an event or for a time, whichever comes first, and deadlines that the called code can see."""
 
 from __future__ import annotations
 
 import asyncio
+import math
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from contextvars import ContextVar
+
+_deadline_s: ContextVar[float] = ContextVar("deadline_s", default=math.inf)
 
 
 async def is_set_within(event: asyncio.Event, seconds: float | None) -> bool:
@@ -13,3 +19,22 @@ async def is_set_within(event: asyncio.Event, seconds: float | None) -> bool:
     except TimeoutError:
         return event.is_set()
     return True
+
+
+@asynccontextmanager
+async def deadline(seconds: float) -> AsyncIterator[None]:
+    """`asyncio.timeout` that `time_left_s` reports, so that the called code can fail instead of starting a wait that is too long.
+
+    A task that is created within the block inherits the deadline.
+    """
+    token = _deadline_s.set(min(_deadline_s.get(), asyncio.get_running_loop().time() + seconds))
+    try:
+        async with asyncio.timeout(seconds):
+            yield
+    finally:
+        _deadline_s.reset(token)
+
+
+def time_left_s() -> float:
+    """The time until the earliest enclosing `deadline`. Infinite without one."""
+    return _deadline_s.get() - asyncio.get_running_loop().time()

@@ -13,15 +13,21 @@ import json
 import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import aclosing, suppress
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 from urllib import request
 from urllib.parse import urlsplit
 
 import aiohttp
+import structlog
 
-from vgpu_daemon import memory
+from vgpu_daemon import memory, waiting
 from vgpu_kube.errors import ApiAway, ApiConflict, ApiExpired, ApiNotFound, ApiRefused, ApiTooLong
+from vgpu_kube.throttling.retry_after import MAX_RETRIES, TOO_MANY_REQUESTS, plan_retry_s
+
+_log = structlog.get_logger()
+_T = TypeVar("_T")
 
 _REQUEST_S = 10.0
 _MOST_BYTES = 10 << 20  # etcd takes an object of 1.5 MiB, and JSON may write each byte of it with six
@@ -29,7 +35,6 @@ _PAGE = 100
 _MOST_LEVELS = 100
 _STRING_OR_BRACKET = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|[\[{\]}]')
 _REACTIONS: Mapping[int, type[ApiRefused]] = {404: ApiNotFound, 409: ApiConflict, 410: ApiExpired}
-_OVERLOADED = 429
 _CONTENT_TYPES: Mapping[str, str] = {"PATCH": "application/merge-patch+json"}
 
 Document = Mapping[str, Any]  # Any: JSON
@@ -82,7 +87,10 @@ def _close_to_the_environment(rest: Any) -> None:
 
 
 class KubeApi:
-    """Requests to one API server. The client is made by `partial(connect, user_agent="…")` when it is first needed."""
+    """Requests to one API server. The client is made by `partial(connect, user_agent="…")` when it is first needed.
+
+    A throttled request is repeated after `Retry-After`, unless that would outlast the caller's `waiting.deadline`.
+    """
 
     def __init__(self, connect: Callable[[], Awaitable[Any]]) -> None:
         self._connect = connect
@@ -106,16 +114,11 @@ class KubeApi:
         """
         what = f"{method} {path}"
         try:
-            async with asyncio.timeout(_REQUEST_S):
-                response = await self._send(method, path, query=query, body=body)
-                async with response:
-                    text = await _text(response.content, what=what)
+            return _decoded(await _repeated(partial(self._read, method, path, query=query, body=body)), what=what)
         except TimeoutError as exc:
             raise ApiAway(f"API server unreachable: {what} timed out after {_REQUEST_S:g}s") from exc
         except (OSError, aiohttp.ClientError) as exc:
             raise ApiAway(f"API server unreachable: {str(exc) or type(exc).__name__}") from exc
-        _check(response.status, text, what=what)
-        return _decoded(text, what=what)
 
     async def pages(self, path: str, *, query: Mapping[str, str] | None = None) -> AsyncGenerator[Document, None]:
         """All objects at `path` as they were at one moment, in several lists. The longer the objects, the fewer are in a list.
@@ -151,15 +154,13 @@ class KubeApi:
         limit = aiohttp.ClientTimeout(total=timeout_s + _REQUEST_S, sock_connect=_REQUEST_S)
         asked = {**query, "watch": "true", "timeoutSeconds": str(int(timeout_s))}
         try:
-            response = await self._send("GET", path, query=asked, body=None, limit=limit)
+            response = await _repeated(partial(self._send, "GET", path, query=asked, body=None, limit=limit))
             async with response, aclosing(_lines(response.content)) as lines:
-                if response.status >= 300:
-                    _check(response.status, await _text(response.content, what=what), what=what)
                 async for line in lines:
                     event = _decoded(line.decode(errors="replace"), what=what)
                     if event.get("type") == "ERROR":
                         status = event.get("object") or {}
-                        _check(int(status.get("code") or 500), json.dumps(status), what=what)
+                        raise _error(int(status.get("code") or 500), json.dumps(status), what=what)
                     yield event
         except TimeoutError as exc:
             raise ApiAway(f"watch interrupted: {path} timed out") from exc
@@ -169,6 +170,10 @@ class KubeApi:
     async def close(self) -> None:
         if self._client is not None:
             await self._client.close()
+
+    async def _read(self, method: str, path: str, *, query: Mapping[str, str] | None, body: Document | None) -> str:
+        async with asyncio.timeout(_REQUEST_S), await self._send(method, path, query=query, body=body) as response:
+            return await _text(response.content, what=f"{method} {path}")
 
     async def _send(
         self,
@@ -190,7 +195,15 @@ class KubeApi:
             _preload_content=False,
             _request_timeout=limit,
         )
-        return response
+        if response.status < 300:
+            return response
+        what = f"{'watch' if 'watch' in (query or ()) else method} {path}"
+        async with response:
+            text = await _text(response.content, what=what)
+        error = _error(response.status, text, what=what)
+        if isinstance(error, ApiAway):
+            error.retry_after_s = plan_retry_s(method, response.status, header=response.headers.get("Retry-After"), body=text)
+        raise error
 
     async def _connected(self) -> Any:
         async with self._connecting:
@@ -199,13 +212,24 @@ class KubeApi:
         return self._client
 
 
-def _check(status: int, text: str, *, what: str) -> None:
-    if status < 300:
-        return
+async def _repeated(attempt: Callable[[], Awaitable[_T]]) -> _T:
+    for retries in range(MAX_RETRIES):
+        try:
+            return await attempt()
+        except ApiAway as exc:
+            if exc.retry_after_s is None or exc.retry_after_s >= waiting.time_left_s():
+                raise
+            if not retries:
+                _log.info("API server is throttling requests", reason=str(exc))
+            await asyncio.sleep(exc.retry_after_s)
+    return await attempt()
+
+
+def _error(status: int, text: str, *, what: str) -> ApiAway | ApiRefused:
     message = _message(text)
-    if status >= 500 or status == _OVERLOADED:
-        raise ApiAway(f"API server failed to serve {what}: {status} {message}")
-    raise _REACTIONS.get(status, ApiRefused)(what, status=status, reason=message)
+    if status >= 500 or status == TOO_MANY_REQUESTS:
+        return ApiAway(f"API server failed to serve {what}: {status} {message}")
+    return _REACTIONS.get(status, ApiRefused)(what, status=status, reason=message)
 
 
 def _message(text: str) -> str:
@@ -213,7 +237,7 @@ def _message(text: str) -> str:
     try:
         return str(json.loads(text)["message"])
     except (ValueError, KeyError, TypeError, RecursionError):
-        return text[:200]
+        return text[:200].strip()
 
 
 async def _text(content: aiohttp.StreamReader, *, what: str) -> str:

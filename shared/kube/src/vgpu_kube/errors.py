@@ -6,7 +6,12 @@ from vgpu_state.errors import VgpuError
 
 
 class ApiAway(VgpuError):
-    """Raised when the API server cannot be reached, is overloaded or broke off. Try again later."""
+    """Raised when the API server cannot be reached, is overloaded or broke off. Try again later.
+
+    `retry_after_s` is set if the API server has asked for the same request again, after so many seconds.
+    """
+
+    retry_after_s: int | None = None
 
 
 class ApiTooLong(ApiAway):

@@ -116,6 +116,15 @@ def refusal(code: int, message: str) -> web.Response:
     return web.json_response({"kind": "Status", "apiVersion": "v1", "code": code, "message": message}, status=code)
 
 
+def too_many_requests(retry_after_s: int = 1) -> web.Response:
+    """The response of API Priority and Fairness, which is plain text.
+
+    Source: apiserver pkg/server/filters/priority-and-fairness.go.
+    """
+    text = "Too many requests, please try again later.\n"
+    return web.Response(status=429, text=text, headers={"Retry-After": str(retry_after_s)})
+
+
 def _event_refusals(namespace: str, event: dict[str, Any]) -> list[str]:
     about = event.get("involvedObject") or {}
     expected = "default" if about.get("kind") in _CLUSTER_SCOPED else about.get("namespace")

@@ -23,7 +23,7 @@ from aiohttp import web
 from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.api import slice_rules
 from vgpu_testkit.api.nodes import NodeStore
-from vgpu_testkit.api.objects import EventStore, Route, claim_store, pod_store, refusal
+from vgpu_testkit.api.objects import EventStore, Route, claim_store, pod_store, refusal, too_many_requests
 from vgpu_testkit.api.slice_gates import Gates
 
 SLICES = "/apis/resource.k8s.io/v1/resourceslices"
@@ -103,7 +103,7 @@ class ApiServer:
         self._wake()
 
     def fail_next(self, verb: str, status: int, *, times: int = 1) -> None:
-        """Answers the next requests of this verb with an error; 0 closes the connection without an answer."""
+        """Answers the next requests of this verb with an error; 0 closes the connection, and 429 has `Retry-After: 1`."""
         self._faults += [(verb, status)] * times
 
     def heal(self) -> None:
@@ -155,7 +155,7 @@ class ApiServer:
             assert request.transport is not None
             request.transport.abort()
             status = 503
-        return refusal(status, "an error that the test wanted")
+        return too_many_requests() if status == 429 else refusal(status, "an error that the test wanted")
 
     def _get_version(self, _: web.Request, __: Any) -> web.Response:
         major, minor, patch = self.gates.release

@@ -142,7 +142,7 @@ async def test_slices_of_other_drivers_and_nodes_are_left_alone(server: ApiServe
 
 @pytest.mark.parametrize(
     ("verb", "status", "reason"),
-    [("create", 0, "away"), ("create", 503, "away"), ("create", 429, "away"), ("list", 500, "away"), ("get", 503, "away")],
+    [("create", 0, "away"), ("create", 503, "away"), ("list", 500, "away"), ("get", 503, "away")],
 )
 async def test_a_fault_of_the_server_is_tried_again_and_no_fault_of_ours(
     server: ApiServer, verb: str, status: int, reason: str
@@ -155,6 +155,18 @@ async def test_a_fault_of_the_server_is_tried_again_and_no_fault_of_ours(
 
     assert bench.sample("vgpu_dra_slice_failures_total", reason=reason) == 3
     assert bench.fault is None
+
+
+@pytest.mark.parametrize("verb", ["version", "rehearse", "get", "list", "create"])
+async def test_throttled_request_is_repeated_without_starting_again(server: ApiServer, verb: str) -> None:
+    server.fail_next(verb, 429, times=3)
+
+    async with publishing(server) as bench:
+        await server.until(lambda: server.watches == 1)
+
+    served = [request.verb for request in server.requests if request.status != 429]
+    assert served[:7] == ["version", "rehearse", "get", "list", "create", "create", "watch"]
+    assert bench.sample("vgpu_dra_slice_failures_total", reason="away") == 0
 
 
 @pytest.mark.parametrize(("verb", "status"), [("create", 422), ("create", 403), ("list", 403), ("get", 404)])

@@ -93,7 +93,7 @@ async def test_cache_is_kept_and_reported_as_stale_during_an_outage(bench: Bench
     bench.server.failures["list pods"] = status
     bench.server.put("pods", pod("one", "b"))
     bench.server.compact()
-    await bench.time.advance(10)
+    await bench.time.advance(11)
     assert list(watched) == ["a"]
     assert "cannot list pods" in str(watched.fault)
     assert bench.server.requests.count("list pods") < 15  # retries back off
@@ -113,3 +113,16 @@ async def test_find_queries_the_api_server_only_for_what_the_cache_lacks(bench: 
         assert bench.server.requests.count("get pods") == 2
         bench.server.failures["get pods"] = 503
         assert await watched.find("lab", "new") is None
+
+
+async def test_throttled_watch_resumes_without_another_list(bench: Bench) -> None:
+    bench.server.failures["watch pods"] = 429
+    watched, _ = await watch_pods(bench)
+
+    await bench.time.advance(30)
+    assert "429 cannot watch pods" in str(watched.fault)
+    bench.server.failures.clear()
+    bench.server.put("pods", pod("one", "a"))
+    await bench.time.advance(2)
+
+    assert (list(watched), watched.fault, bench.server.requests.count("list pods")) == (["a"], None, 1)

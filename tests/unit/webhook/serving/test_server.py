@@ -9,8 +9,10 @@ from pathlib import Path
 import aiohttp
 import pytest
 
+from vgpu_testkit.webhook.api_server import ApiServer
 from vgpu_testkit.webhook.served import REVIEW, Served, served
 from vgpu_webhook.admission import Answer, Review
+from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.serving.server import Limits
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
@@ -93,3 +95,19 @@ async def test_client_with_the_most_connections_loses_its_oldest_for_a_new_one(t
         assert len(server.connected) == 1
         for _, writer in crowding:
             writer.close()
+
+
+@pytest.mark.parametrize(("retry_after_s", "attempts"), [(1, 2), (4, 1)])
+async def test_throttled_lookup_is_retried_only_while_the_review_can_still_be_answered(
+    tmp_path: Path, retry_after_s: int, attempts: int
+) -> None:
+    api_server = ApiServer()
+    api_server.failures["get deviceclasses"], api_server.retry_after_s = 429, retry_after_s
+
+    async def judge(_: Review) -> Answer:
+        return Answer(refusals=() if await ClusterView(api_server.client()).has_class("new") else ("no such class",))
+
+    async with served(tmp_path, {"claims": judge}, Limits()) as server:
+        assert await server.ask("/claims") == (200, {"uid": "7", "allowed": True})
+
+    assert len(api_server.requests) == attempts

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
-from vgpu_daemon import options, run
+from vgpu_daemon import options, run, waiting
 from vgpu_dra.driver_upgrade import policy
 from vgpu_dra.driver_upgrade.policy import Object
 from vgpu_dra.events import documents
@@ -31,6 +31,7 @@ PROG = "vgpu-driver-upgrade"
 _STATE_FILE = Path("/run/nvidia/nvidia-driver.state")
 _TIMEOUT_S = 240.0  # within the grace period in components/gpu-operator
 _POLL_S = 2.0
+_FIRST_READ_S = 10.0
 
 
 def main() -> NoReturn:
@@ -61,10 +62,10 @@ class Departure:
 
         Raises:
             NotReady: some still do after `timeout_s`. k8s-driver-manager then fails, restarts our pods, and retries.
-            ApiAway: the node cannot be read. There is no retry, which would delay every other kind of termination.
+            ApiAway: the node cannot be read within 10 s. Longer retries would delay every other kind of termination.
             ApiRefused: a permission is missing.
         """
-        if not policy.is_paused(await self._read_node()):
+        if not await self._is_upgrading():
             return
         reason = "the API server does not respond"
         with suppress(TimeoutError):
@@ -74,6 +75,13 @@ class Departure:
                 return
         await self._report_obstacle(f"gave up after {timeout_s:g} s: {reason}")
         raise NotReady(reason)
+
+    async def _is_upgrading(self) -> bool:
+        try:
+            async with waiting.deadline(_FIRST_READ_S):
+                return policy.is_paused(await self._read_node())
+        except TimeoutError as exc:
+            raise ApiAway(f"the API server did not return Node {self._node} within {_FIRST_READ_S:g}s") from exc
 
     async def _poll(self) -> str:
         """Evicts what can be evicted. Returns why dra-plugin must stay, or nothing."""

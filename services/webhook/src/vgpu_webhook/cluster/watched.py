@@ -96,8 +96,7 @@ class Watched(Generic[T]):
             except ApiExpired:
                 pass  # nothing changed for long, or too much at once: all objects are read again
             except (ApiAway, ApiRefused) as exc:
-                if self._fault.begins(str(exc)):
-                    _log.warning("objects cannot be read", path=self._path, reason=str(exc))
+                self._note_fault(exc)
             await asyncio.sleep(next(pauses_s))
 
     async def _list(self) -> str:
@@ -118,12 +117,26 @@ class Watched(Generic[T]):
         """Takes up changes until the API server no longer has them, or is away."""
         while True:
             query = {**self._fields, "resourceVersion": version, "allowWatchBookmarks": "true"}
-            async with aclosing(self._api.watch(self._path, query=query, timeout_s=_WATCH_S)) as events:
-                async for event in events:
-                    document = event["object"]
-                    version = document["metadata"]["resourceVersion"]
-                    if event["type"] != "BOOKMARK":
-                        self._put(_key(document), None if event["type"] == "DELETED" else self._keep(document))
+            try:
+                async with aclosing(self._api.watch(self._path, query=query, timeout_s=_WATCH_S)) as events:
+                    async for event in events:
+                        version = self._apply(event)
+            except ApiAway as exc:
+                if exc.retry_after_s is None:
+                    raise
+                self._note_fault(exc)  # a new list would add to the overload
+                await asyncio.sleep(max(exc.retry_after_s, _FIRST_RETRY_S))
+
+    def _apply(self, event: Document) -> str:
+        document = event["object"]
+        self._fault.end()
+        if event["type"] != "BOOKMARK":
+            self._put(_key(document), None if event["type"] == "DELETED" else self._keep(document))
+        return str(document["metadata"]["resourceVersion"])
+
+    def _note_fault(self, failure: Exception) -> None:
+        if self._fault.begins(str(failure)):
+            _log.warning("objects cannot be read", path=self._path, reason=str(failure))
 
     def _put(self, key: Key, now: T | None) -> None:
         before = self._objects.pop(key, None)

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 import structlog
 from aiohttp import web
 
+from vgpu_daemon import waiting
 from vgpu_kube.documents import MalformedDocument
 from vgpu_webhook.admission import Answer, Judge, Review, decode_review, encode_answer
 from vgpu_webhook.metrics import Metrics
@@ -131,7 +132,7 @@ class AdmissionServer:
     async def _judged(self, judge: Judge, review: Review) -> Answer | None:
         """None if the judge has no answer."""
         try:
-            async with asyncio.timeout(self._limits.judge_s):
+            async with waiting.deadline(self._limits.judge_s):
                 await self._known.wait()
                 return await judge(review)
         except TimeoutError:

@@ -7,7 +7,7 @@ import random
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
-from vgpu_daemon import backoff
+from vgpu_daemon import backoff, waiting
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.errors import ApiAway
@@ -27,7 +27,7 @@ async def watch_label(api: KubeApi, node: NodeName, label: str) -> AsyncGenerato
         try:
             await api.prepare()
             async with aclosing(api.watch("/api/v1/nodes", query=query, timeout_s=timeout_s)) as events:
-                async with asyncio.timeout(_FIRST_EVENT_S):
+                async with waiting.deadline(_FIRST_EVENT_S):
                     event = await anext(events, None)
                 while event is not None:
                     if event.get("type") in ("ADDED", "MODIFIED"):  # the pods of a deleted Node keep their configuration
@@ -36,6 +36,9 @@ async def watch_label(api: KubeApi, node: NodeName, label: str) -> AsyncGenerato
                     event = await anext(events, None)
         except TimeoutError:
             yield ApiAway(f"the API server did not return Node {node} within {_FIRST_EVENT_S:g}s")
+        except ApiAway as exc:
+            yield exc
+            await asyncio.sleep(exc.retry_after_s or 0)
         except VgpuError as exc:
             yield exc
         await asyncio.sleep(backoff.jittered_s(next(delays), chance=random.random()))

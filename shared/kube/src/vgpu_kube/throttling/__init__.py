@@ -1,0 +1,1 @@
+"""What a client does when the API server asks it to retry later."""
