@@ -20,7 +20,7 @@ Object = dict[str, Any]
 
 _VERSIONS = {"resource.k8s.io": "v1"}
 _SELECTABLE = {
-    "pods": ("spec.nodeName", "status.phase"),
+    "pods": ("spec.nodeName", "spec.schedulerName", "status.phase"),
     "events": ("involvedObject.name", "involvedObject.kind", "reason", "type", "reportingComponent"),
     "resourceslices": ("spec.nodeName", "spec.driver"),
 }
@@ -137,6 +137,8 @@ class ApiHandler(BaseHTTPRequestHandler):
         else:
             code, body, is_compressed = *self._api.answer(self.path), False
         self.send_response(code)
+        if code == 429:
+            self.send_header("Retry-After", "1")
         if is_compressed:
             self.send_header("Content-Encoding", "gzip")
         self.send_header("Content-Length", str(len(body)))
@@ -156,10 +158,11 @@ def _one(objects: list[Object], resource: str, name: str) -> Object:
 
 def _selected(objects: list[Object], resource: str, query: dict[str, str]) -> list[Object]:
     for term in filter(None, query.get("fieldSelector", "").split(",")):
-        field, _, value = term.partition("=")
+        left, _, value = term.partition("=")
+        field, is_equal = left.removesuffix("!"), not left.endswith("!")
         if field not in ("metadata.name", *_SELECTABLE.get(resource, ())):
             raise Refused(400, "BadRequest", f'field label not supported: "{field}"')
-        objects = [one for one in objects if _field(one, field) == value]
+        objects = [one for one in objects if (_field(one, field) == value) == is_equal]
     for term in filter(None, query.get("labelSelector", "").split(",")):
         label, has_value, value = term.partition("=")
         labelled = [one for one in objects if label in (one["metadata"].get("labels") or {})]

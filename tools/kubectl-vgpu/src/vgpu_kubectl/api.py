@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import closing, contextmanager
@@ -34,9 +33,6 @@ _MOST_BYTES = _PAGE * (3 << 19)  # etcd takes objects of 1.5 MiB
 _MOST_BYTES_OF_POD = 8 << 20
 _PATIENCE_S = 30.0
 _AT_ONCE = 32
-_OVERLOADED = 429
-_REST_S = 1.0
-_MOST_RETRIES = 5
 
 
 @contextmanager
@@ -89,7 +85,8 @@ class Api:
         return full
 
     def close(self) -> None:
-        """Ends the processes that read long lists."""
+        """Ends the processes that read long lists, and the waits of throttled requests."""
+        self._http.closed.set()
         self._readers.close()
 
     @cached_property
@@ -236,11 +233,6 @@ class Api:
 
     def _read_page(self, path: str, method: str = "GET", sent: Object | None = None) -> Page:
         status, page = self._http.request(path, _PATIENCE_S, _MOST_BYTES, method, sent)
-        for _ in range(_MOST_RETRIES):
-            if status != _OVERLOADED:
-                break
-            time.sleep(_REST_S)  # what an API server asks for when it has too many requests
-            status, page = self._http.request(path, _PATIENCE_S, _MOST_BYTES, method, sent)
         if status not in (200, 201, 202):
             raise response_error(status, page.text)
         return page

@@ -1,4 +1,4 @@
-"""Sends one request to the API server, and turns each kind of failure into an error for the user."""
+"""Sends one request to the API server, repeats it while it is throttled, and turns each failure into an error for the user."""
 
 from __future__ import annotations
 
@@ -6,10 +6,12 @@ import json
 import re
 import socket
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from http.client import HTTPConnection, HTTPException, IncompleteRead
+from threading import Event
 from typing import Protocol
 
+from vgpu_kube.throttling.retry_after import MAX_RETRIES, TOO_MANY_REQUESTS, plan_retry_s
 from vgpu_kubectl.errors import ApiFailed, Expired, Forbidden, NotFound
 from vgpu_kubectl.transport.pages import Page
 from vgpu_kubectl.transport.text import Object, parse_object
@@ -57,12 +59,31 @@ class ProxyRoute:
 
 @dataclass(frozen=True, slots=True)
 class HttpClient:
+    """Threads may share it. Set `closed` to end their waits for a retry."""
+
     route: Route
+    closed: Event = field(default_factory=Event)
 
     def request(
         self, path: str, timeout_s: float, most_bytes: int, method: str = "GET", sent: Object | None = None
     ) -> tuple[int, Page]:
-        """The status and body of the response. Raises ApiFailed if there is none."""
+        """The status and body of the last response. Raises ApiFailed if there is none.
+
+        `timeout_s` limits each attempt, and also the sum of the waits between them.
+        """
+        retries = waited_s = 0
+        while True:
+            status, header, page = self._send(path, timeout_s, most_bytes, method, sent)
+            if status == TOO_MANY_REQUESTS and header is None:
+                header = "1"  # a gateway may send none, and unlike a service, a command has no retry loop of its own
+            delay_s = plan_retry_s(method, status, header=header, body=page.body)
+            if delay_s is None or retries == MAX_RETRIES or waited_s + delay_s >= timeout_s or self.closed.wait(delay_s):
+                return status, page
+            retries, waited_s = retries + 1, waited_s + delay_s
+
+    def _send(
+        self, path: str, timeout_s: float, most_bytes: int, method: str, sent: Object | None
+    ) -> tuple[int, str | None, Page]:
         # The API server compares opaque parameters byte by byte. In any other form, a patch of their claim is rejected.
         encoded = json.dumps(sent, sort_keys=True, separators=(",", ":")) if sent else None
         headers = {**(_PATCH_HEADERS if method == "PATCH" else _HEADERS), **self.route.headers()}
@@ -73,7 +94,8 @@ class HttpClient:
             body = answer.read(most_bytes + 1)
             if answer.length and len(body) <= most_bytes:
                 raise IncompleteRead(body, answer.length)
-            return answer.status, Page(body, answer.headers["Content-Encoding"] == "gzip", most_bytes)
+            page = Page(body, answer.headers["Content-Encoding"] == "gzip", most_bytes)
+            return answer.status, answer.headers["Retry-After"], page
         except TimeoutError as exc:
             raise ApiFailed(f"{_TIMED_OUT} after {timeout_s:g} s; {_ADVICE}") from exc
         except (BrokenPipeError, ConnectionResetError, HTTPException) as exc:
@@ -99,6 +121,8 @@ def response_error(status: int, body: bytes) -> ApiFailed:
             return Forbidden(message)
         case 404:
             return NotFound(message)
+        case 429:
+            return ApiFailed(f"the API server is overloaded ({message}); try again later")
         case 410 if isinstance(metadata, dict) and (token := metadata.get("continue")):
             return Expired(message, token)
         case _:
@@ -107,6 +131,8 @@ def response_error(status: int, body: bytes) -> ApiFailed:
 
 def _proxy_message(status: int, text: str) -> str:
     reason = text or f"HTTP status {status}"
+    if status == TOO_MANY_REQUESTS:
+        return reason
     if status in (408, 504) or _GO_TIMEOUT.search(text):
         return f"{_TIMED_OUT} ({reason}); {_ADVICE}"
     if status == 502 and not text:  # Go's reverse proxy reports every failure like this by default
