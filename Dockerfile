@@ -27,6 +27,8 @@ COPY tools/kubectl-vgpu/requirements.lock tools/kubectl-vgpu/
 RUN sh pip_install.sh packages/kubectl tools/kubectl-vgpu/requirements.lock
 # unchecked-hash: Python uses the byte code without comparing file times, which COPY may change.
 RUN python -m compileall -q --invalidation-mode unchecked-hash packages
+COPY deploy/compile_stdlib.py .
+RUN --mount=from=base,target=/base python compile_stdlib.py /base stdlib
 COPY shared shared
 COPY services services
 COPY tools tools
@@ -38,6 +40,7 @@ FROM base AS service
 # MALLOC_ARENA_MAX: without it, glibc gives many threads a heap of their own.
 ENV PYTHONPATH=/opt/vgpu PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1 PYTHONSAFEPATH=1 MALLOC_ARENA_MAX=2
 COPY --from=build /build/unreadable /
+COPY --from=build /build/stdlib /
 # All code is owned by the user nobody. So no service can change it, also not as root, because the pod drops CAP_DAC_OVERRIDE.
 COPY --from=build --chown=65534:65534 /build/packages/common /opt/vgpu/
 COPY --from=build --chown=65534:65534 /build/shared/state/src /build/shared/daemon/src /build/shared/proto/src /opt/vgpu/

@@ -74,3 +74,26 @@ def test_a_process_is_closed_to_others_of_its_user_from_the_start(docker: Callab
     assert [docker(*command, f"vgpu-{service}:{__version__}", "-c", is_dumpable) for service in ("dra-plugin", "registry")] == [
         "False\n"
     ] * 2
+
+
+# Prints the standard modules of a service that lack the byte code of our build. The tests' base image has Debian's, which is
+# based on file times. Docker Hub's has none.
+UNCOMPILED = """
+import importlib.util, pathlib, sys, sysconfig, vgpu_dra.app, kubernetes_asyncio
+for module in list(sys.modules.values()):
+    source = pathlib.Path(getattr(module, "__file__", None) or "")
+    if source.suffix == ".py" and source.is_relative_to(sysconfig.get_path("stdlib")) and not source.is_symlink():
+        cached = pathlib.Path(importlib.util.cache_from_source(source))
+        expected = importlib.util.MAGIC_NUMBER + bytes([3, 0, 0, 0]) + importlib.util.source_hash(source.read_bytes())
+        if not cached.exists() or not cached.read_bytes().startswith(expected):
+            print(module.__name__)
+print("checked")
+"""
+
+
+def test_an_image_has_byte_code_for_the_standard_library(docker: Callable[..., str]) -> None:
+    shown = docker(
+        "run", "--rm", "--network", "none", "--entrypoint", "python", f"vgpu-dra-plugin:{__version__}", "-c", UNCOMPILED
+    )
+
+    assert shown == "checked\n"
