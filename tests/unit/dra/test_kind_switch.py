@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
@@ -15,8 +14,7 @@ from vgpu_state.claims import DeviceKind
 from vgpu_state.ids import DeviceName
 from vgpu_testkit.dra.kind_bench import ALL_FEATURES, BINDING_S, STALE_S, Claim, KindBench
 from vgpu_testkit.messages import Mentions
-
-pytestmark = pytest.mark.usefixtures("virtual_time")
+from vgpu_testkit.virtual_time import VirtualTime
 
 VGPU, GPU = DeviceKind.VGPU, DeviceKind.GPU
 SHARES, WHOLE = "vgpu-0 vgpu-1 vgpu-2", "gpu-0 gpu-1 gpu-2"
@@ -34,14 +32,14 @@ CLUSTERS = {
 
 
 @pytest.fixture
-async def bench(tmp_path: Path) -> AsyncIterator[KindBench]:
-    found = KindBench(tmp_path)
+async def bench(tmp_path: Path, virtual_time: VirtualTime) -> AsyncIterator[KindBench]:
+    found = KindBench(tmp_path, virtual_time)
     yield found
     await found.stop()
 
 
 async def after(bench: KindBench, seconds: float) -> str:
-    await asyncio.sleep(seconds)
+    await bench.time.advance(seconds)
     return bench.shown()
 
 
@@ -88,7 +86,7 @@ async def test_free_gpus_are_available_in_the_new_kind_at_once(bench: KindBench)
     bench.allocate("gpu")
 
     bench.configure(VGPU)
-    await asyncio.sleep(2)
+    await bench.time.advance(2)
 
     assert bench.allocate("gpu") is None
     assert bench.claims[bench.allocate("vgpu") or ""].device == "vgpu-1"
@@ -106,9 +104,9 @@ async def test_both_kinds_need_no_waiting(bench: KindBench) -> None:
 
 async def test_an_allocation_from_stale_slices_is_found(bench: KindBench) -> None:
     await start(bench, VGPU)
-    await asyncio.sleep(STALE_S)
+    await bench.time.advance(STALE_S)
     bench.configure(GPU)
-    await asyncio.sleep(STALE_S - 1)
+    await bench.time.advance(STALE_S - 1)
 
     assert bench.allocate("vgpu", stale_s=STALE_S, binding_s=BINDING_S) is not None
     assert await after(bench, 600) == ONE_SHARED
@@ -118,7 +116,7 @@ async def test_an_unprepared_claim_that_stays_allocated_keeps_its_gpu(bench: Kin
     await start(bench, VGPU)
     bench.prepare(bench.allocate("vgpu"))
     bench.configure(GPU)
-    await asyncio.sleep(100)
+    await bench.time.advance(100)
 
     bench.claims["default/claim-1"].is_prepared = False
 
@@ -126,12 +124,17 @@ async def test_an_unprepared_claim_that_stays_allocated_keeps_its_gpu(bench: Kin
 
 
 @pytest.mark.parametrize("before", [VGPU, None])
-@pytest.mark.parametrize("lost", ["slices", "file", "file content"])
+@pytest.mark.parametrize("lost", ["slices", "file", "slices and file content"])
 async def test_a_switch_while_dra_plugin_is_down_is_noticed(bench: KindBench, before: DeviceKind | None, lost: str) -> None:
     await start(bench, before)
     bench.allocate("vgpu")
     await bench.stop()
-    {"slices": bench.wipe, "file": bench.file.unlink, "file content": lambda: (bench.wipe(), bench.file.write_text("{"))}[lost]()
+    if lost == "file":
+        bench.file.unlink()
+    else:
+        bench.wipe()
+    if lost == "slices and file content":
+        bench.file.write_text("{")
 
     assert await start(bench, GPU) == CLOSING_SHARES
     assert await after(bench, 100) == ONE_SHARED
@@ -201,13 +204,13 @@ async def random_step(bench: KindBench, random: Random) -> None:
         case "restart":
             await bench.stop()
             if random.random() < 0.5:
-                await asyncio.sleep(30)
+                await bench.time.advance(30)
                 bench.wipe()
             bench.kind = random.choice([bench.kind, VGPU, GPU, None])
             bench.start()
         case "outage":
             bench.failure = random.choice([ApiAway("timed out"), None, None])
-    await asyncio.sleep(random.choice([0.125, 0.375, 1, 4, 35]))
+    await bench.time.advance(random.choice([0.125, 0.375, 1, 4, 35]))
 
 
 @pytest.mark.parametrize("cluster", CLUSTERS)

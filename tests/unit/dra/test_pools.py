@@ -70,7 +70,7 @@ def test_shares_only_is_rejected_on_a_node_without_shares() -> None:
 def test_stored_kinds_keep_their_format() -> None:
     stored = b'{"kinds": ["gpu", "vgpu"], "schema": 1}'
 
-    assert (decode_kinds(stored), encode_kinds(BOTH_KINDS)) == ({"gpu", "vgpu"}, stored)
+    assert (sorted(map(str, decode_kinds(stored))), encode_kinds(BOTH_KINDS)) == (["gpu", "vgpu"], stored)
 
 
 @pytest.mark.parametrize("raw", [b"", b"[]", b'{"kinds": [], "schema": 1}', b'{"kinds": ["gpu"], "schema": 2}'])

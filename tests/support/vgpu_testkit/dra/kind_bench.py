@@ -1,4 +1,4 @@
-"""A node's real KindSwitch, offer and slice plan, beside an API server and a scheduler in memory. Needs `virtual_time`.
+"""A node's real KindSwitch, offer and slice plan, beside an API server and a scheduler in memory.
 
 The scheduler is the model of `vgpu_kube.scheduling`. Its view of the slices lags by up to `STALE_S` seconds, and it
 stores an allocation up to `BINDING_S` later. Like the real one, it counts its own pending allocations.
@@ -26,6 +26,7 @@ from vgpu_state.claims import DeviceKind
 from vgpu_state.errors import NotReady
 from vgpu_state.ids import DeviceName, NodeName
 from vgpu_testkit.dra.values import INVENTORY, h100
+from vgpu_testkit.virtual_time import VirtualTime
 
 ALL_FEATURES = Features(has_counters=True, has_taints=True, has_informing_taints=True)
 STALE_S, BINDING_S = 10.0, 40.0
@@ -44,9 +45,10 @@ class Claim:
 class KindBench:
     """A node with three GPUs. `claims` are all that the scheduler has allocated. `failure` is raised by each read of claims."""
 
-    def __init__(self, folder: Path, features: Features = ALL_FEATURES) -> None:
+    def __init__(self, folder: Path, time: VirtualTime) -> None:
+        self.time = time
         self.file = folder / "device-kinds.json"
-        self.features = features
+        self.features = ALL_FEATURES
         self.inventory = replace(INVENTORY, gpus=tuple(h100(index) for index in range(3)))
         self.kind: DeviceKind | None = None
         self.claims: dict[str, Claim] = {}
@@ -144,7 +146,7 @@ class KindBench:
     async def _write(self, offer: devices.Offer) -> None:
         stored = [parse_slice(JsonObject(doc=one)) for one in self._slices.values()]
         for write in pool.plan_pool(pool.contents(offer.gpus, offer.counter_sets), stored=stored, owner=_OWNER).writes:
-            await asyncio.sleep(0.25)
+            await self.time.advance(0.25)
             if isinstance(write, DeleteSlice):
                 del self._slices[write.stored.name]
             else:

@@ -153,8 +153,8 @@ class KindSwitch:
         if switch.phase is _Phase.LISTED:
             await self._drop_released(switch, api)
         elif await self._is_closed(switch, published):
-            found = await api.by_claim()
-            switch.claims |= self._conflicting(switch, found)
+            listed = await api.by_claim()
+            switch.claims |= self._conflicting(switch, listed)
             switch.phase = _Phase.LISTED
 
     async def _is_closed(self, switch: _Switch, published: Callable[[], Offer | None]) -> bool:
