@@ -20,7 +20,6 @@ from matplotlib.figure import Figure
 
 _REPLAYS = {"sequential": "one pod at a time", "burst": "pods created in bursts"}
 _COLORS = {"off": "C1", "on": "C0"}
-_LAST_DEMAND_PERCENT = 110
 
 
 def draw(results: Mapping[str, Any], replays: Sequence[str]) -> Figure:
@@ -33,13 +32,14 @@ def draw(results: Mapping[str, Any], replays: Sequence[str]) -> Figure:
             _draw_setting(allocated, empty, packing, results[packing][name])
         empty.set_xlabel("demand, % of the GPUs")
         for axes in (allocated, empty):
-            axes.set_xlim(0, _LAST_DEMAND_PERCENT)
+            axes.margins(x=0)
             axes.grid(alpha=0.3)
             axes.legend(fontsize=8, loc="upper left", framealpha=1)
     grid[0][0].set(ylabel="allocated, % of the GPUs", ylim=(0, 102))
-    grid[1][0].set(ylabel="nodes with room for an 8-GPU pod", ylim=(0, results["nodes"] * 1.35))
+    grid[1][0].set(ylabel="nodes with 8 free GPUs", ylim=(0, results["nodes"] * 1.35))
     seeds = len(results["on"][replays[0]])
-    figure.suptitle(f"Nodes of 8 GPUs: {results['nodes']}. Trace: {results['trace']}. Seeds: {seeds}", fontsize=10)
+    node = f"8 GPUs and {results['node']['cpu_milli'] / 1000:g} CPUs"
+    figure.suptitle(f"{results['nodes']} nodes with {node}. Trace: {results['trace']}. Seeds: {seeds}", fontsize=10)
     return figure
 
 
@@ -52,7 +52,9 @@ def _draw_setting(allocated: Axes, empty: Axes, packing: str, runs: Sequence[Map
     share, room = (statistics.fmean(run[key] for run in runs) for key in ("allocated_percent", "room_until_percent"))
     allocated.plot(100, share, "o", color=color, markersize=5, label=f"packing {packing}: {share:.1f} % at 100 % demand")
     allocated.axvline(room, color=color, linestyle="--", linewidth=0.9)
-    empty.axvline(room, color=color, linestyle="--", linewidth=0.9, label=f"packing {packing}: room until {room:.1f} %")
+    empty.axvline(
+        room, color=color, linestyle="--", linewidth=0.9, label=f"packing {packing}: room for 8 GPUs until {room:.1f} %"
+    )
 
 
 def main() -> None:

@@ -10,12 +10,12 @@ import json
 import os
 import signal
 import sys
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 
 from vgpu_placement import documents, report
 from vgpu_placement.scenarios import BURST, REPLICAS, Scenarios
-from vgpu_placement.trace import BadTrace, Trace, generate_trace, read_trace
+from vgpu_placement.trace import BadTrace, Size, Trace, generate_trace, read_trace
 from vgpu_simulator.cluster.api import ApiError
 from vgpu_simulator.cluster.process import ClusterFailed
 from vgpu_simulator.cluster.programs import DEFAULT_RELEASE, Programs, find_programs
@@ -33,23 +33,12 @@ def main() -> None:
     options = _parser().parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the cluster is stopped
     try:
-        trace = read_trace(options.trace) if options.trace else generate_trace(0)
-        programs = find_programs().get(options.release)
-        if programs is None:
-            raise ClusterFailed(f"Kubernetes {options.release} is not built: run make cluster K8S={options.release}")
-        options.output.mkdir(parents=True, exist_ok=True)
-        results = _measure(options, trace, programs)
+        results = _measure(options, _trace(options), _programs(options.release))
     except (BadTrace, ClusterFailed, ApiError, NotSettled, OSError) as error:
         sys.exit(f"error: {error}")
     except KeyboardInterrupt:
         sys.exit("interrupted")
-    text = (
-        f"Kubernetes {results.kubernetes} on {os.cpu_count()} CPUs. Trace: {results.trace}. "
-        f"Nodes: {results.nodes}. Seeds: {options.seeds}.\n\n{report.table(results)}"
-    )
-    (options.output / "results.json").write_text(json.dumps(asdict(results)))
-    (options.output / "results.md").write_text(text)
-    print(text, end="")
+    print(report.report(results), end="")
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -60,6 +49,8 @@ def _parser() -> argparse.ArgumentParser:
     add("--scenarios", nargs="+", choices=_SCENARIOS, default=_SCENARIOS, metavar="NAME", help=f"{meanings} (default: all)")
     add("--seeds", type=_parse_count, default=3, help="orders of the trace, with the seeds 0, 1 and so on (default: %(default)s)")
     add("--nodes", type=_parse_count, default=report.NODES, help="nodes, except for throughput (default: %(default)s)")
+    size = "size of a node in the replays (default: the trace's most common node with 8 GPUs, or 96 384)"
+    add("--node-size", type=_parse_count, nargs=2, metavar=("CPUS", "GIB"), help=size)
     add("--large-nodes", type=_parse_count, default=report.LARGE_NODES, help="nodes for throughput (default: %(default)s)")
     add("--pods", type=_parse_count, default=100, help="pods that throughput schedules (default: %(default)s)")
     add("--release", default=DEFAULT_RELEASE, help="Kubernetes release (default: %(default)s)")
@@ -73,17 +64,38 @@ def _parse_count(text: str) -> int:
     return int(text)
 
 
+def _trace(options: argparse.Namespace) -> Trace:
+    trace = read_trace(options.trace) if options.trace else generate_trace(0)
+    if options.node_size is None:
+        return trace
+    cpus, gib = options.node_size
+    return replace(trace, node=Size(cpu_milli=cpus * 1000, memory_mib=gib << 10))
+
+
+def _programs(release: str) -> Programs:
+    programs = find_programs().get(release)
+    if programs is None:
+        raise ClusterFailed(f"Kubernetes {release} is not built: run make cluster K8S={release}")
+    return programs
+
+
 def _measure(options: argparse.Namespace, trace: Trace, programs: Programs) -> report.Results:
+    """Saves the results after each scenario, so that a later failure does not lose them."""
     results = report.Results(
         trace=options.trace.resolve().name if options.trace else "generated",
         kubernetes=programs.version,
+        machine_cpus=os.cpu_count() or 1,
+        node=trace.node,
         nodes=options.nodes,
         large_nodes=options.large_nodes,
     )
+    options.output.mkdir(parents=True, exist_ok=True)
     for name in (one for one in _SCENARIOS if one in options.scenarios):
         for measured, has_packing in ((results.off, False), (results.on, True)):
             print(f"{name}, packing {'on' if has_packing else 'off'} …", file=sys.stderr, flush=True)
             _run(name, Scenarios(programs=programs, has_packing=has_packing), options, trace, into=measured)
+        (options.output / "results.json").write_text(json.dumps(asdict(results)))
+        (options.output / "results.md").write_text(report.report(results))
     return results
 
 

@@ -12,14 +12,13 @@ from vgpu_dra.slices.policy.features import Features
 from vgpu_dra.slices.policy.slice_documents import CreateSlice
 from vgpu_placement.trace import Pod, Size
 from vgpu_simulator.cluster.api import Object
+from vgpu_state.claims import DeviceKind
 from vgpu_state.ids import NodeName
 from vgpu_testkit.dra.values import INVENTORY
 
 _FEATURES = Features(has_counters=True, has_taints=True, has_informing_taints=True)
 DEFAULT_OFFER = devices.offer(INVENTORY, rules=OfferRules(), features=_FEATURES, taints={})
-SHARES_ONLY = devices.offer(
-    INVENTORY, rules=OfferRules(), features=Features(has_counters=False, has_taints=True, has_informing_taints=True), taints={}
-)
+SHARES_ONLY = devices.offer(INVENTORY, rules=OfferRules(kind=DeviceKind.VGPU), features=_FEATURES, taints={})
 
 _GPU_MIB = INVENTORY.gpus[0].allocatable_bytes >> 20
 

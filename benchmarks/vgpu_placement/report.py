@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from statistics import fmean
 
 from vgpu_placement.scenarios import BURST, REPLICAS, Replay, Throughput
+from vgpu_placement.trace import Size
 
 NODES = 32
 LARGE_NODES = 1000
@@ -33,14 +34,25 @@ class Measured:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Results:
-    """A run. `off` and `on` are the settings of packing; `trace` is a name to show."""
+    """A run. `off` and `on` are the settings of packing; `trace` is a name to show; `node` is that of the replays."""
 
     trace: str
     kubernetes: str
+    machine_cpus: int
+    node: Size
     nodes: int
     large_nodes: int
     off: Measured = field(default_factory=Measured)
     on: Measured = field(default_factory=Measured)
+
+
+def report(results: Results) -> str:
+    """The conditions of the run, and its table."""
+    text = f"Kubernetes {results.kubernetes} on {results.machine_cpus} CPUs."
+    if replays := results.on.sequential or results.on.burst:
+        node = f"8 GPUs, {results.node.cpu_milli / 1000:g} CPUs and {results.node.memory_mib / 1024:g} GiB"
+        text += f" Trace: {results.trace}. Seeds: {len(replays)}. Nodes: {results.nodes}, each with {node}."
+    return f"{text}\n\n{table(results)}"
 
 
 def table(results: Results) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from vgpu_placement.figures import Decision, Point, allocated_at, curve, room_until
 from vgpu_placement.report import Measured, Results, table
 from vgpu_placement.scenarios import Replay, Throughput
+from vgpu_placement.trace import DEFAULT_NODE
 
 
 def _curve(*decisions: tuple[int, str | None]) -> list[Point]:
@@ -16,8 +17,8 @@ def _replay(allocated_percent: float, room_until_percent: float) -> Replay:
 
 
 def _rows(off: Measured, on: Measured, *, nodes: int = 32) -> list[list[str]]:
-    text = table(Results(trace="generated", kubernetes="v1.37.2", nodes=nodes, large_nodes=1000, off=off, on=on))
-    return [[cell.strip() for cell in line.split("|")[2:-1]] for line in text.splitlines()[2:]]
+    results = Results(trace="", kubernetes="", machine_cpus=2, node=DEFAULT_NODE, nodes=nodes, large_nodes=1000, off=off, on=on)
+    return [[cell.strip() for cell in line.split("|")[2:-1]] for line in table(results).splitlines()[2:]]
 
 
 def test_unschedulable_pod_counts_as_demand_only() -> None:
