@@ -235,7 +235,7 @@ class App:
         if self._settings.gates.is_on(Gate.NRI_SUPPORT):  # else nobody misses nri-plugin
             work["session watch"] = self._session_watch.serve()
         if self._control_plane is not None:
-            work |= self._state.collectors(self._control_plane.claims, self._calls)
+            work |= self._state.collectors(self._control_plane.claims, self._calls, self._pod_resources)
             work["control plane"] = self._control_plane.serve()
         return work
 

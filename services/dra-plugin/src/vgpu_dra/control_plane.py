@@ -41,7 +41,7 @@ class ControlPlane:
     not tell.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - the last three are keyword-only
         self,
         node: NodeName,
         offer: NodeOffer,
@@ -49,10 +49,11 @@ class ControlPlane:
         *,
         plugin_devices: Callable[[], Awaitable[Mapping[str, Collection[str]] | None]],
         pool: NodePool | None = None,
+        api: KubeApi | None = None,
     ) -> None:
         self._pool = pool
         self._plugin_devices = plugin_devices
-        self._api = KubeApi(partial(connect, user_agent=COMPONENT))
+        self._api = api or KubeApi(partial(connect, user_agent=COMPONENT))
         self._labels = partial(watch_label, self._api, node)
         self._slices = ApiSlices(self._api, node)
         self._allocations = ApiAllocations(self._api, node)

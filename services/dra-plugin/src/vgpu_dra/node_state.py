@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
+from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_daemon.kernel import boottime
 from vgpu_daemon.kernel.procfs import Procfs, has_only_cgroup_v2
 from vgpu_dra.calls import Calls
@@ -14,7 +16,7 @@ from vgpu_dra.claims.orphans import OrphanedExtensions
 from vgpu_dra.claims.policy import occupancy
 from vgpu_dra.claims.prepared import PreparedClaims
 from vgpu_dra.claims.upkeep import Housekeeping
-from vgpu_dra.claims.vanished import VanishedClaims, tell_removed
+from vgpu_dra.claims.vanished import LocalUsers, VanishedClaims, tell_removed
 from vgpu_dra.config import Config
 from vgpu_dra.feature_gates import compatibility_mode
 from vgpu_dra.partitions.holders import PartitionHolders
@@ -25,8 +27,11 @@ from vgpu_dra.partitions.synchronization import Synchronization
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_gpus.inventory import Inventory
+from vgpu_kube.kubelet.pod_resources import list_containers
 from vgpu_state.claims import ClaimRef
 from vgpu_state.ids import DeviceName
+
+_LIST_S = 10.0
 
 
 class NodeState:
@@ -44,14 +49,17 @@ class NodeState:
         self.claims = PreparedClaims(ledger=ledger, files=tree, node=node, holders=holders, clock=clock)
         self.housekeeping = Housekeeping(trash=tree, ledger=ledger, claims=self.claims, is_inhabited=holders.is_inhabited)
 
-    def collectors(self, api: ApiClaims, calls: Calls) -> dict[str, Coroutine[Any, Any, None]]:
-        """The background tasks that release what the API server no longer has, by name."""
+    def collectors(self, api: ApiClaims, calls: Calls, kubelet: PeerSocket) -> dict[str, Coroutine[Any, Any, None]]:
+        """The background tasks that release what the API server no longer has, by name. `kubelet` serves PodResources."""
 
         def on_removed(claim: ClaimRef) -> None:
             tell_removed(claim, calls.recorder, calls.metrics)
             self.housekeeping.empty_trash_soon()
 
-        vanished = VanishedClaims(api, self.claims, self.ledger, calls.workers, on_removed=on_removed, recorder=calls.recorder)
+        users = LocalUsers(list_containers=partial(list_containers, kubelet, deadline_s=_LIST_S), who_runs=self.holders.who_runs)
+        vanished = VanishedClaims(
+            api, self.claims, self.ledger, calls.workers, on_removed=on_removed, recorder=calls.recorder, users=users
+        )
         orphaned = OrphanedExtensions(api, self.claims.extensions, self.ledger, calls.workers)
         return {"vanished claims": vanished.serve(), "orphaned extensions": orphaned.serve()}
 

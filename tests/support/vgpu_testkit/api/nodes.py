@@ -10,6 +10,7 @@ import json
 import re
 import uuid
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any
 
 from aiohttp import web
@@ -46,13 +47,15 @@ class NodeStore:
         name, kind = request.query["fieldSelector"].removeprefix("metadata.name="), "ADDED"
         response = web.StreamResponse(headers={"Content-Type": "application/json"})
         await response.prepare(request)
-        while self.allows_watch:
-            changed = self._changed
-            if name in self.uids:
-                node = {"kind": "Node", "metadata": {"name": name, "labels": self.labels}}
-                await response.write(json.dumps({"type": kind, "object": node}).encode() + b"\n")
-                kind = "MODIFIED"
-            await changed.wait()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(int(request.query["timeoutSeconds"])):
+                while self.allows_watch:
+                    changed = self._changed
+                    if name in self.uids:
+                        node = {"kind": "Node", "metadata": {"name": name, "labels": self.labels}}
+                        await response.write(json.dumps({"type": kind, "object": node}).encode() + b"\n")
+                        kind = "MODIFIED"
+                    await changed.wait()
         return response
 
     def routes(self) -> Iterator[Route]:

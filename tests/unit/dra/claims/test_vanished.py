@@ -11,11 +11,12 @@ from kubernetes_asyncio import client
 
 from vgpu_daemon.workers import Workers
 from vgpu_dra.claims.api import ApiClaims
-from vgpu_dra.claims.vanished import LookPace, VanishedClaims
+from vgpu_dra.claims.vanished import LocalUsers, LookPace, VanishedClaims
 from vgpu_kube.allocation import AllocatedResult, Allocation
 from vgpu_kube.connection import KubeApi
+from vgpu_kube.kubelet.device_lists import ContainerDevices, ListedDevice
 from vgpu_state.claims import ClaimRef
-from vgpu_state.errors import Superseded
+from vgpu_state.errors import NotReady, Superseded
 from vgpu_state.ids import ClaimUid, DeviceName, PoolName, RequestName, ShareId
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.tree import ALLOCATION, DraTree
@@ -56,9 +57,27 @@ class Bench:
         self.server = server
         self.api = InterruptedClaims(api)
         self.removed: list[ClaimRef] = []
-        self.vanished = VanishedClaims(self.api, node.claims, node.ledger, Workers(), on_removed=self.removed.append)
+        self.listed: list[ContainerDevices] | None = []  # None: kubelet is unavailable
+        users = LocalUsers(list_containers=self._list_containers, who_runs=node.holders.who_runs)
+        self.vanished = VanishedClaims(self.api, node.claims, node.ledger, Workers(), on_removed=self.removed.append, users=users)
         node.claims.prepare(ALLOCATION, asked_at_s=node.now_s)
         node.now_s += 1
+
+    async def _list_containers(self) -> list[ContainerDevices]:
+        if self.listed is None:
+            raise NotReady("kubelet is unavailable")
+        return self.listed
+
+    def kubelet_lists(self, claim: ClaimRef, *, driver: str = "manager.nvidia.com") -> None:
+        device = ListedDevice(
+            claim_namespace=claim.namespace, claim_name=claim.name, driver=driver, pool="node-a", device="gpu-7", share_id=None
+        )
+        self.listed = [
+            ContainerDevices(namespace=claim.namespace, pod="p", container="c", claimed=frozenset([device]), plugin_devices={})
+        ]
+
+    def asked(self) -> list[str]:
+        return [request.path.rpartition("/")[2] for request in self.server.requests]
 
     def have(self, *claims: ClaimRef) -> None:
         self.server.claims.stored.clear()
@@ -179,3 +198,56 @@ async def test_api_server_that_goes_away_ends_the_look(bench: Bench) -> None:
     await bench.look()
 
     assert ([r.status for r in bench.server.requests], bench.removed) == ([503], [])
+
+
+async def test_claim_is_checked_as_soon_as_kubelet_no_longer_lists_it(bench: Bench) -> None:
+    bench.kubelet_lists(CLAIM)
+    await bench.look()
+    assert (bench.asked(), bench.removed) == ([], [])
+
+    bench.listed = []
+    await bench.look()
+    assert bench.removed == [CLAIM]
+
+
+async def test_vanished_claim_is_removed_while_kubelet_is_unavailable(bench: Bench) -> None:
+    bench.listed = None
+
+    await bench.look()
+
+    assert bench.removed == [CLAIM]
+
+
+@pytest.mark.parametrize(("namespace", "driver"), [("elsewhere", "manager.nvidia.com"), (CLAIM.namespace, "nic.example.com")])
+async def test_listed_claim_of_another_namespace_or_driver_protects_no_claim(bench: Bench, namespace: str, driver: str) -> None:
+    bench.kubelet_lists(replace(CLAIM, namespace=namespace), driver=driver)
+
+    await bench.look()
+
+    assert bench.removed == [CLAIM]
+
+
+async def test_vanished_claim_is_removed_although_kubelet_lists_its_successor_of_the_same_name(bench: Bench) -> None:
+    successor = replace(CLAIM, uid=OTHER.uid)
+    bench.node.claims.prepare(replace(WHOLE_GPU, claim=successor), asked_at_s=bench.node.now_s)
+    bench.have(successor)
+    bench.kubelet_lists(successor)
+
+    await bench.look()
+
+    assert (bench.removed, bench.known()) == ([CLAIM], {OTHER.uid})
+
+
+async def test_unlisted_claims_with_running_containers_take_turns(bench: Bench) -> None:
+    bench.node.claims.prepare(WHOLE_GPU, asked_at_s=bench.node.now_s)
+    bench.have(CLAIM, OTHER)
+    bench.node.run_container(RUNTIME_ID, POD, [41])
+    binding = replace(BINDING, cgroup=f"/kubepods/burstable/pod{POD.uid}/{RUNTIME_ID}")
+    for uid in (CLAIM_UID, OTHER.uid):
+        bench.node.ledger.bind(uid, PARTITION, binding, now_s=1.0)
+    bench.listed = None
+
+    for _ in range(3):
+        await bench.look()
+
+    assert bench.asked() == ["whole", CLAIM.name, "whole"]

@@ -2,14 +2,17 @@
 
 This happens if kubelet has lost its own record of the claim. A claim is removed only if the API server says that this very claim
 does not exist. An API server that is away, or does not serve ResourceClaims, causes no removal.
+
+The API server is not asked about a claim that kubelet still lists, so an idle node costs it no request for each claim.
 """
 
 from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 import structlog
 
@@ -18,12 +21,14 @@ from vgpu_daemon.faults import Fault, Faults
 from vgpu_daemon.workers import Workers
 from vgpu_dra.claims.api import ApiClaims
 from vgpu_dra.claims.policy.extending import ShrinkPending
+from vgpu_dra.claims.policy.vanishing import unknown_to_kubelet
 from vgpu_dra.claims.prepared import PreparedClaims, Removal
 from vgpu_dra.events.documents import Reason, Severity
 from vgpu_dra.events.recorder import NoRecorder, Recorder
 from vgpu_dra.metrics import Metrics
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_kube.errors import ApiAway, ApiRefused
+from vgpu_kube.kubelet.device_lists import ContainerDevices
 from vgpu_state.claims import ClaimRef
 from vgpu_state.errors import VgpuError
 from vgpu_state.ids import ClaimUid
@@ -46,10 +51,21 @@ class LookPace:
     chance: Callable[[], float] = random.random
 
 
-class VanishedClaims:
-    """Asks the API server about every claim of this node whose name is known."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LocalUsers:
+    """What the node itself knows of the users of its claims.
 
-    def __init__(  # noqa: PLR0913 - the last two are keyword-only
+    `list_containers` asks kubelet, and raises VgpuError. `who_runs` blocks, and names a running container of a claim.
+    """
+
+    list_containers: Callable[[], Awaitable[Sequence[ContainerDevices]]]
+    who_runs: Callable[[ClaimUid], str | None]
+
+
+class VanishedClaims:
+    """Asks the API server about the claims that have no user on this node. Without `users`, that is every claim."""
+
+    def __init__(  # noqa: PLR0913 - the last three are keyword-only
         self,
         api: ApiClaims,
         claims: PreparedClaims,
@@ -58,7 +74,10 @@ class VanishedClaims:
         *,
         on_removed: Callable[[ClaimRef], None],
         recorder: Recorder | None = None,
+        users: LocalUsers | None = None,
     ) -> None:
+        self._users = users
+        self._turn = 0
         self._api = api
         self._claims = claims
         self._ledger = ledger
@@ -76,12 +95,14 @@ class VanishedClaims:
             await asyncio.sleep(backoff.jittered_s(pace.every_s, chance=pace.chance()))
 
     async def look(self, pace: LookPace = LookPace()) -> None:
-        """One round: asks about each claim once. Ends at the first request that the API server does not answer."""
+        """One round: asks about each candidate once. Ends at the first request that the API server does not answer."""
         claims = self._ledger.claims()
+        if claims and self._users is not None:
+            claims = await self._unlisted(claims, self._users)
         known = {claim.uid for claim in claims}
         self._seen_vanished = {uid: at for uid, at in self._seen_vanished.items() if uid in known}
         self._left.keep(known)
-        for claim in claims:
+        for claim in await self._candidates(claims):
             await asyncio.sleep(backoff.jittered_s(pace.gap_s, chance=pace.chance()))
             try:
                 await self._look_at(claim, pace)
@@ -90,6 +111,26 @@ class VanishedClaims:
                     _log.warning("cannot check for orphaned claims", reason=str(exc))
                 return
         self._fault.end()
+
+    async def _unlisted(self, claims: list[ClaimRef], users: LocalUsers) -> list[ClaimRef]:
+        try:
+            return unknown_to_kubelet(claims, await users.list_containers())
+        except VgpuError as exc:
+            _log.info("cannot list the claims that kubelet knows", reason=str(exc))
+            return claims
+
+    async def _candidates(self, claims: list[ClaimRef]) -> list[ClaimRef]:
+        """Those without a running container. The others cannot be removed, only reported, so they take turns: one a round."""
+        running = [claim for claim in claims if await self._is_running(claim.uid)]
+        self._turn += 1
+        skipped = {claim.uid for place, claim in enumerate(running) if place != self._turn % len(running)}
+        return [claim for claim in claims if claim.uid not in skipped]
+
+    async def _is_running(self, uid: ClaimUid) -> bool:
+        try:
+            return self._users is not None and await self._workers.run(partial(self._users.who_runs, uid)) is not None
+        except VgpuError:  # the removal checks again, and reports the error
+            return False
 
     async def _look_at(self, claim: ClaimRef, pace: LookPace) -> None:
         asked_at = self._claims.now_s()

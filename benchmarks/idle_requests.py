@@ -1,0 +1,41 @@
+"""Counts the API requests of an idle node, watch renewals included, on a virtual clock.
+
+    python idle_requests.py [--claims 24 500] [--hours 6]
+
+See `vgpu_testkit.api.idle_node` for what is real. An hour takes about ten seconds.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import tempfile
+from pathlib import Path
+
+from structlog.testing import capture_logs
+
+from vgpu_testkit.api.idle_node import Requests, count_requests
+from vgpu_testkit.virtual_time import VirtualTime
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--claims", type=int, nargs="+", default=[24, 500])
+    parser.add_argument("--hours", type=float, default=6)
+    options = parser.parse_args()
+    minutes = 60 * options.hours
+    for claims in options.claims:
+        requests = asyncio.run(_count(claims, idle_s=60 * minutes))
+        verbs = ", ".join(f"{verb} {count / minutes:.2f}" for verb, count in requests.idle.most_common())
+        idle = requests.idle.total() / minutes
+        print(f"{claims} claims: {requests.startup.total()} requests at startup, then {idle:.2f} a minute ({verbs})", flush=True)
+
+
+async def _count(claims: int, *, idle_s: float) -> Requests:
+    time = VirtualTime()
+    with tempfile.TemporaryDirectory() as folder, time.installed(asyncio.get_running_loop()), capture_logs():
+        return await count_requests(Path(folder), time, claims=claims, idle_s=idle_s)
+
+
+if __name__ == "__main__":
+    main()

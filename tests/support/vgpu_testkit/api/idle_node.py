@@ -1,0 +1,125 @@
+"""The API requests of an idle node, on a virtual clock.
+
+dra-plugin's control plane and background tasks run in this process with the shipped timers, as `vgpu_dra.app` wires them. The API
+server and kubelet's PodResources service are the simulated ones. The other containers of the pod have no API client.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import uuid
+from collections import Counter
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from kubernetes_asyncio import client
+
+from vgpu_daemon import run
+from vgpu_daemon.grpc.client import PeerSocket
+from vgpu_daemon.workers import Workers
+from vgpu_dra.calls import Calls
+from vgpu_dra.control_plane import ControlPlane
+from vgpu_dra.metrics import Metrics
+from vgpu_dra.node_state import NodeState
+from vgpu_dra.partitions.pod_resources_client import PodResourcesClient
+from vgpu_dra.pools.node_pool import NodePool
+from vgpu_dra.rules import OfferRules
+from vgpu_dra.slices.node_offer import NodeOffer, NodeView
+from vgpu_kube.allocation import AllocatedResult, Allocation
+from vgpu_kube.connection import KubeApi
+from vgpu_simulator.kubelet.pod_resources import KubeletPod, PodResources
+from vgpu_simulator.kubelet.values import Device
+from vgpu_state import driver
+from vgpu_state.claims import ClaimRef
+from vgpu_state.ids import ClaimUid, DeviceName, NodeName, PoolName, RequestName, ShareId
+from vgpu_testkit.api.server import ApiServer
+from vgpu_testkit.dra.tree import DraTree
+from vgpu_testkit.virtual_time import VirtualTime
+
+_NODE = NodeName("node-a")
+_STARTUP_S = 120.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Requests:
+    """Counts by verb: of the first two minutes, and of the idle time after them."""
+
+    startup: Counter[str]
+    idle: Counter[str]
+
+
+async def count_requests(root: Path, time: VirtualTime, *, claims: int, idle_s: float) -> Requests:
+    """Starts on a node with so many prepared shares, each used by a pod. `root` must be short enough for sockets."""
+    server, tree, cache = ApiServer(node=_NODE), DraTree(root=root / "node"), _PreparedDevices()
+    kubelet = PodResources(root, cache, release="1.36", clock=lambda: time.now_s)  # type: ignore[arg-type]
+    for number in range(claims):
+        allocation = _allocation(number)
+        claim, (result,) = allocation.claim, allocation.results
+        tree.claims.prepare(allocation, asked_at_s=tree.now_s)
+        server.claims.put({"metadata": {"namespace": claim.namespace, "name": claim.name, "uid": claim.uid}})
+        cache[claim.name] = Device(
+            request_names=("gpu",), pool_name=_NODE, device_name=result.device, cdi_device_ids=(), share_id=result.share_id
+        )
+        kubelet.note(KubeletPod(namespace=claim.namespace, name=f"pod-{number}", containers={"main": (claim.name,)}))
+    await kubelet.start()
+    try:
+        async with server.serve() as address, _running(root, tree, address, kubelet.socket):
+            await time.advance(_STARTUP_S)
+            startup = _counts(server)
+            await time.advance(idle_s)
+            return Requests(startup=startup, idle=_counts(server) - startup)
+    finally:
+        await kubelet.stop()
+
+
+class _PreparedDevices(dict[str, Device]):
+    """What PodResources reads of kubelet's claim cache."""
+
+    def devices_by_driver(self, _namespace: str, name: str) -> dict[str, tuple[Device, ...]]:
+        return {driver.NAME: (self[name],)}
+
+
+def _allocation(number: int) -> Allocation:
+    result = AllocatedResult(
+        request=RequestName("gpu"),
+        pool=PoolName(_NODE),
+        device=DeviceName(f"vgpu-{number % 8}"),
+        share_id=ShareId(str(uuid.uuid4())),
+        cores_percent=1,
+        memory_bytes=1 << 30,
+    )
+    claim = ClaimRef(namespace="research", name=f"claim-{number}", uid=ClaimUid(str(uuid.uuid4())))
+    return Allocation(claim=claim, results=(result,))
+
+
+@asynccontextmanager
+async def _running(root: Path, tree: DraTree, address: str, socket: Path) -> AsyncIterator[None]:
+    clock, metrics = asyncio.get_running_loop().time, Metrics()
+    state = NodeState(tree.node, tree.tree, tree.procfs, tree.ledger, clock=clock)
+    (root / "pools").mkdir()
+    pool = NodePool(tree.node, tree.ledger, flags=OfferRules(), config_dir=root / "pools", agent=tree.agent)
+    view = NodeView(
+        inventory=lambda: tree.inventory,
+        taints=dict,
+        used=state.devices_in_use,
+        limits_fault=lambda: None,
+        namesake=lambda: None,
+        pool_rules=pool.rules,
+    )
+
+    async def connect() -> client.ApiClient:
+        return client.ApiClient(client.Configuration(host=address))
+
+    async with PeerSocket(str(socket), peer="kubelet", clock=clock) as kubelet:
+        devices = PodResourcesClient(kubelet, clock=clock).plugin_devices
+        offer = NodeOffer(view, OfferRules(), metrics)
+        plane = ControlPlane(_NODE, offer, metrics, plugin_devices=devices, pool=pool, api=KubeApi(connect))
+        work = state.collectors(plane.claims, Calls(Workers(), metrics, plane.recorder), kubelet)
+        async with run.beside({**work, "control plane": plane.serve()}):
+            yield
+
+
+def _counts(server: ApiServer) -> Counter[str]:
+    return Counter(request.verb for request in server.requests) + Counter({"watch node": server.nodes.watches_started})
