@@ -76,14 +76,13 @@ def main() -> None:
     parser.add_argument("--seconds", type=int, default=30)
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
-        config = Path(folder, "config")
-        entries = with_secret_paths(_ENTRIES, datetime.now(UTC), secrets.token_hex(16))
+        config, entries = Path(folder, "config"), make_entries()
         of_server = (options.nodes, entries, config)
         serving = multiprocessing.get_context("spawn").Process(target=_serve, args=of_server, daemon=True)
         serving.start()
         while not config.exists():
             time.sleep(0.1)
-        webhook = _webhook(Path(folder), config)
+        webhook = start_webhook(Path(folder), config)
         try:
             asyncio.run(_measure(entries, options.rate, options.seconds))
         finally:
@@ -92,21 +91,31 @@ def main() -> None:
             serving.kill()
 
 
-def _serve(nodes: int, entries: Document, config: Path) -> None:
+def make_entries() -> Document:
+    """The webhook configuration, with new secret paths."""
+    return with_secret_paths(_ENTRIES, datetime.now(UTC), secrets.token_hex(16))
+
+
+def webhook_documents(nodes: int, entries: Document) -> Object:
+    """The objects of a cluster of this size, with all kinds that the webhook watches."""
     known = documents(nodes)
     known["objects"] |= {resource: [] for resource in ("namespaces", "runtimeclasses", "mutatingwebhookconfigurations")}
     known["objects"]["validatingwebhookconfigurations"] = [entries]
     template = {"metadata": {"namespace": "default", "name": "small-gpu"}, "spec": {"spec": _SMALL}}
     known["objects"]["resourceclaimtemplates"] = [template]
     known["objects"]["deviceclasses"] = list(yaml.safe_load_all(_CLASSES.read_text()))
-    with SimulatedServer(("127.0.0.1", 0), partial(_Watched, api=ApiServer(known))) as server:
+    return known
+
+
+def _serve(nodes: int, entries: Document, config: Path) -> None:
+    with SimulatedServer(("127.0.0.1", 0), partial(_Watched, api=ApiServer(webhook_documents(nodes, entries)))) as server:
         host = f"127.0.0.1:{server.server_address[1]}"
         config.with_suffix(".new").write_text(json.dumps(kubeconfig(host)))
         config.with_suffix(".new").rename(config)
         server.serve_forever()
 
 
-def _webhook(folder: Path, config: Path) -> subprocess.Popen[bytes]:
+def start_webhook(folder: Path, config: Path) -> subprocess.Popen[bytes]:
     certificates = Certificates(folder / "certificates")
     certificates.make((Identity(name="tls", user="vgpu-webhook", alternatives=("IP:127.0.0.1",)),))
     options = (f"--run-dir={folder}", f"--certificate-dir={certificates.folder}")

@@ -126,3 +126,29 @@ async def test_throttled_watch_resumes_without_another_list(bench: Bench) -> Non
     await bench.time.advance(2)
 
     assert (list(watched), watched.fault, bench.server.requests.count("list pods")) == (["a"], None, 1)
+
+
+async def test_relist_keeps_no_second_copy_of_an_unchanged_object(bench: Bench) -> None:
+    class Kept(dict[str, str]):
+        def __del__(self) -> None:
+            discarded.append(self["name"])
+
+    discarded: list[str] = []
+    discarded_before_last: list[str] = []
+
+    def keep(one: Object) -> Kept:
+        if one["metadata"]["name"] == "last":
+            discarded_before_last.extend(discarded)
+        return Kept(name=one["metadata"]["name"])
+
+    bench.server.put("pods", pod("first", "a"))
+    watched = Watched(bench.api, "/api/v1/pods", keep)
+    await bench.start({"pods": watched.serve()})
+    cached = watched.get("lab", "first")
+
+    bench.server.put("pods", pod("last", "a"))
+    bench.server.compact()
+    await bench.time.advance(1)
+
+    assert discarded_before_last == ["first"]
+    assert watched.get("lab", "first") is cached

@@ -1,9 +1,16 @@
 """What the webhook keeps of the cluster's objects: only what its judges read. Pure.
 
-Their authors write much more, such as 256 KiB of annotations, or configuration for other drivers.
+Their authors write much more, such as 256 KiB of annotations, or configuration for other drivers. Claims from one template are
+mostly equal, so their equal parts are one object here. Never modify what is kept.
 """
 
 from __future__ import annotations
+
+import hashlib
+import json
+import sys
+from typing import Any
+from weakref import WeakValueDictionary
 
 from vgpu_kube import extension
 from vgpu_kube.documents import JsonObject
@@ -18,6 +25,16 @@ _METADATA = ("namespace", "name", "uid", "labels")
 # It takes 10 ms to compile so much. Meanwhile, nobody else gets an answer.
 _MOST_SELECTORS = 4096
 _EXTENSION = {"opaque": {"driver": driver.NAME, "parameters": {"kind": extension.KIND}}}
+_RECURRING = frozenset(("namespace", "driver", "pool", "device", "request", "resource"))
+
+
+class _Shared(dict[str, Any]):
+    """A dict that can have weak references."""
+
+    __slots__ = ("__weakref__",)
+
+
+_in_use: WeakValueDictionary[bytes, _Shared] = WeakValueDictionary()
 
 
 def keep_metadata(document: Document) -> Document:
@@ -33,17 +50,17 @@ def keep_claim(document: Document) -> Document:
     status = document.get("status") or {}
     given = (status.get("allocation") or {}).get("devices") or {}
     return {
-        **keep_metadata(document),
-        "spec": judged_spec(document["spec"]),
+        "metadata": _compact(keep_metadata(document)["metadata"]),
+        "spec": _shared(judged_spec(document["spec"])),
         "status": {
-            "allocation": {"devices": {"results": given.get("results") or []}},
-            "reservedFor": status.get("reservedFor") or [],
+            "allocation": {"devices": {"results": [_compact(one) for one in given.get("results") or ()]}},
+            "reservedFor": [_compact(one) for one in status.get("reservedFor") or ()],
         },
     }
 
 
 def keep_template(document: Document) -> Document:
-    return {**keep_metadata(document), "spec": {"spec": judged_spec(document["spec"]["spec"])}}
+    return {**keep_metadata(document), "spec": {"spec": _shared(judged_spec(document["spec"]["spec"]))}}
 
 
 def judged_spec(spec: Document) -> Document:
@@ -64,6 +81,23 @@ def judged_spec(spec: Document) -> Document:
 def has_extension(spec: Document) -> bool:
     """Whether the spec of a claim, whole or as it is kept, has an Extension configuration."""
     return any(map(extension.is_extension, JsonObject(doc=spec).inner("devices").entries("config")))
+
+
+def _compact(document: Document) -> Document:
+    """An equal document that shares its nested objects and its recurring names with others."""
+    found = dict(document)
+    for name, value in document.items():
+        if isinstance(value, dict):
+            found[name] = _shared(value)
+        elif isinstance(value, str) and name in _RECURRING:
+            found[name] = sys.intern(value)
+    return found
+
+
+def _shared(document: Document) -> Document:
+    """The one object for all equal documents. It is freed with its last user, so deleted claims leave nothing behind."""
+    digest = hashlib.blake2b(json.dumps(document).encode(), digest_size=32).digest()
+    return _in_use.setdefault(digest, _Shared(document))
 
 
 def _without_selectors(request: Document) -> Document:

@@ -105,13 +105,18 @@ class Watched(Generic[T]):
         version = ""
         async with aclosing(self._api.pages(self._path, query=self._fields)) as pages:
             async for page in pages:
-                found |= {_key(one): self._keep(one) for one in page.get("items") or ()}
+                found |= {_key(one): self._cached_or_new(one) for one in page.get("items") or ()}
                 version = page["metadata"]["resourceVersion"]
         for key in self._objects.keys() - found.keys():
             self._put(key, None)
         for key, one in found.items():
             self._put(key, one)
         return version
+
+    def _cached_or_new(self, document: Document) -> T:
+        """The cached value if it is unchanged. A second copy of each object would double the memory until the list ends."""
+        cached, now = self._objects.get(_key(document)), self._keep(document)
+        return cached if cached is not None and cached == now else now
 
     async def _follow(self, version: str) -> None:
         """Takes up changes until the API server no longer has them, or is away."""
@@ -142,7 +147,7 @@ class Watched(Generic[T]):
         before = self._objects.pop(key, None)
         if now is not None:
             self._objects[key] = now
-        if before != now:
+        if before is not now and before != now:
             self._on_change(key, before, now)
 
 
