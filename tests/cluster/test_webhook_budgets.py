@@ -153,7 +153,7 @@ def _says_why(event: Object, pod: str) -> bool:
 @pytest.fixture
 def gpus(team: Cluster) -> Iterator[Cluster]:
     """The same, with eight GPUs that the scheduler can allocate. No driver prepares them, so no container starts."""
-    document = slice_of("tray", *(gpu(number)[:1] for number in range(8)))
+    document = slice_of("tray", *map(gpu, range(8)))
     del document["spec"]["nodeName"]
     document["spec"]["allNodes"] = True
     team.api.create(f"{RESOURCES}/resourceslices", document)

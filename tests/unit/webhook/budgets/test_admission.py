@@ -6,13 +6,14 @@ from functools import partial
 
 import pytest
 
-from vgpu_kube.budgets import claim_amount
+from vgpu_kube.budgets import Amount, GpuBudget, claim_amount
 from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.objects import allocated, claim, creation, devices, template_of
 from vgpu_testkit.webhook.slices import L4, gpu, slice_of
 from vgpu_webhook.admission import Answer
 from vgpu_webhook.budgets.gpus import KnownGpus
 from vgpu_webhook.budgets.judge import BudgetJudge
+from vgpu_webhook.budgets.policy.room import Claim, judge_claims
 from vgpu_webhook.budgets.reservations import Reservations
 
 BUDGET = {"manager.nvidia.com/gpu-memory-budget": "40Gi", "manager.nvidia.com/gpu-cores-budget": "150"}
@@ -102,3 +103,12 @@ async def test_device_class_for_small_gpus_counts_as_a_small_gpu(bench: Bench, j
 
     assert await judge(creation("resourceclaims", claim(a=devices("l4")))) == Answer()
     assert not await admits(judge, "share", "18Gi")
+
+
+def test_deprecated_judge_claims_charges_real_claims_but_not_dry_runs() -> None:
+    dry, first, second = (Claim(uid=name, name=name, amount=Amount(cores_percent=60)) for name in "abc")
+    budget = GpuBudget(namespace="lab", cores_percent=100)
+
+    verdicts = judge_claims([(dry, False), (first, True), (second, True)], budget, stored=(), reserved=())
+
+    assert [(bool(one.refusals), one.is_final) for one in verdicts] == [(False, True), (False, True), (True, False)]

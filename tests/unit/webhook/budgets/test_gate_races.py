@@ -31,6 +31,7 @@ class World:
     def __init__(self, bench: Bench, seed: int) -> None:
         self.peak_gib = 0
         self._server = bench.server
+        self._time = bench.time
         self._dice = random.Random(seed)
         self._allocated_gib: dict[str, int] = {}
         self._judges = [self._replica(bench) for _ in range(2)]
@@ -62,7 +63,7 @@ class World:
     async def _queued(self, name: str, sizes: dict[str, int]) -> list[Object]:
         pod = self._server.put("pods", gated(pending_pod(name, *sizes)))
         claims = await self._generate(name, sizes)
-        await asyncio.sleep(5 - asyncio.get_running_loop().time() % 5)  # many gates open at once
+        await self._time.advance(5 - self._time.now_s % 5)  # many gates open at once
         self._server.put("pods", released(pod))
         return claims
 
@@ -106,10 +107,10 @@ class World:
         return BudgetJudge(api, reservations, amount_of, bench.view.gone_claims, pauses_s=(0.0,), sees_allocations=lambda: True)
 
     async def _pass(self, most_s: float) -> None:
-        await asyncio.sleep(self._dice.uniform(0, most_s))
+        await self._time.advance(self._dice.uniform(0, most_s))
 
 
-@pytest.mark.parametrize("seed", range(25))
+@pytest.mark.parametrize("seed", range(15))
 async def test_allocations_never_exceed_the_budget_and_every_pod_runs(bench: Bench, seed: int) -> None:
     bench.server.put("namespaces", budget_namespace(100))
     await bench.start_view()

@@ -167,7 +167,7 @@ def _outage_effect(webhook: Webhook) -> str:
     closed = {entry["name"].partition(".")[0] for entry in webhook.entries if entry.get("failurePolicy", "Fail") == "Fail"}
     effects = ["all new claims are rejected" if "claims" in closed else _UNVALIDATED]
     if closed & {"memory-budget", "cores-budget"}:
-        effects.append("namespaces with a GPU budget cannot create claims")
+        effects.append("namespaces with a GPU budget cannot create claims or allocate GPUs")
     if "old-names" in closed:
         effects.append("pods with legacy resource names are rejected")
     return "; ".join(effects)
