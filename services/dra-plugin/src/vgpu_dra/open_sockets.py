@@ -59,8 +59,11 @@ class OpenSockets:
     def forget(self, is_gone: Callable[[str], bool]) -> None:
         """Keeps the sockets no longer whose names are gone."""
         with self._guard:
+            count = len(self._open)
             self._open = {name: listener for name, listener in self._open.items() if not is_gone(name)}
-        self.on_change()
+            has_changed = len(self._open) != count
+        if has_changed:
+            self.on_change()
 
 
 class LeftOpen(OpenSockets):

@@ -77,11 +77,13 @@ class ContainerFiles:
 
     def _write(self, runtime_id: str, ending: str, content: bytes = b"") -> None:
         """Replaces the file of the container."""
-        staged = f"{self._folder}/.{runtime_id}"
+        final = f"{self._folder}/{runtime_id}{ending}"
+        staged = f"{self._folder}/.{runtime_id}" if content else final  # an empty file is complete at once
         try:
             with open(os.open(staged, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600), "wb") as file:
                 file.write(content)
-            os.rename(staged, f"{self._folder}/{runtime_id}{ending}")
+            if content:
+                os.rename(staged, final)
         except OSError as exc:
             _log.warning("failed to save container record", container_id=runtime_id, reason=str(exc))
         self._delete(runtime_id, but=ending)
