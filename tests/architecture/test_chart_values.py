@@ -75,6 +75,7 @@ def test_only_globals_and_labels_take_arbitrary_keys() -> None:
         (enabled("gpu-operator") | {"driverRoot": "/opt"}, "components.gpu-operator conflicts with driverRoot"),
         (ALONE | enabled("webhook"), "components.webhook requires the DRA driver: disable it, or set devicePluginOnly=false"),
         (ALONE | {"draPlugin": {"config": {"map": {"a": {}}}}}, "draPlugin.config.map requires the DRA driver"),
+        ({"draPlugin": {"config": {"map": {"a": {"deviceKind": "shares"}}}}}, "deviceKind"),
         (_plugin(name="mine"), "devicePlugin.config requires the device plugin"),
         (ALONE | _plugin(name="mine", map={"a": ""}), "devicePlugin.config.map conflicts with devicePlugin.config.name"),
         (ALONE | _plugin(default="b", map={"a": ""}), 'devicePlugin.config.default is "b", which is not a key'),
@@ -192,6 +193,13 @@ def test_named_configurations_and_a_split_node() -> None:
     assert _env(objects, "device-plugin").items() >= {("DEFAULT_CONFIG", "shared"), ("FALLBACK_STRATEGIES", "named,empty")}
     assert [_env(objects, name)["VGPU_DEVICE_PLUGIN_GPUS"] for name in ("dra-plugin", "device-plugin")] == ["0", "0"]
     assert "Pod/vgpu-test" in objects
+
+
+@pytest.mark.parametrize("kind", ["vgpu", "gpu", "both"])
+def test_a_pool_sets_its_device_kind(kind: str) -> None:
+    objects = template({"draPlugin": {"config": {"map": {"pool": {"deviceKind": kind}}}}})
+
+    assert objects["ConfigMap/vgpu-dra-plugin"]["data"] == {"pool": f"deviceKind: {kind}"}
 
 
 def test_an_existing_config_map_replaces_the_default() -> None:

@@ -85,7 +85,8 @@ components:
 #   extraVolumeMounts: [{name: tls, mountPath: /tls, readOnly: true}]
 draPlugin:
   config:
-    # Named configurations, such as {default: {deviceMemoryRatio: 150, deviceCoresRatio: 200}}. See docs/operate/node-pools.md.
+    # Named configurations, such as {default: {deviceMemoryRatio: 150, deviceCoresRatio: 200}, training: {deviceKind: gpu}}.
+    # See docs/operate/node-pools.md.
     map: {}
 nriPlugin: {}
 # The service that registers a container's processes. For the image registry, see image.registry.
