@@ -349,8 +349,7 @@ def test_nvidia_com_gpu_is_hamis_where_an_annotation_of_hami_says_so() -> None:
         ),
         (
             box(gpu=1, gpumem_percentage=50),
-            "container main: no GPU that this cluster shares has enough for such a percentage of its memory; specify the "
-            "amount in MiB, as nvidia.com/gpumem",
+            Mentions("container main", "no node publishes shares", "specify the amount in MiB, as nvidia.com/gpumem"),
         ),
     ],
 )

@@ -10,12 +10,13 @@ from vgpu_kube.device_config import NVIDIA_CLASSES
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.requests.asked import Asked, selectors_of
 from vgpu_kube.requests.limits import explain_class
+from vgpu_kube.requests.other_kind import explain_other_kind
 from vgpu_webhook.admission import Answer, Review
 from vgpu_webhook.claims.amounts import explain_amounts
 from vgpu_webhook.claims.configuration import explain_configuration
 from vgpu_webhook.claims.extensions import explain_extension, explain_hotplug
 from vgpu_webhook.claims.nvidia_driver import explain_nvidia_names
-from vgpu_webhook.claims.possible import explain_impossible
+from vgpu_webhook.claims.possible import explain_impossible, needs_other_kind
 from vgpu_webhook.cluster.oversized import explain_oversized
 from vgpu_webhook.cluster.view import ClusterView
 
@@ -49,6 +50,7 @@ class ClaimJudge:
             (waiting if self._larger_gpus_may_come else wrong).extend(impossible)
         if not wrong:
             waiting += chain.from_iterable(map(explain_oversized, chain(*requests)))
+            waiting += chain.from_iterable(map(self._explain_other_kind, requests))
             waiting += chain.from_iterable(map(self._explain_too_few_gpus, requests))
         return Answer(refusals=tuple(dict.fromkeys(wrong)), warnings=tuple(dict.fromkeys(waiting)))
 
@@ -77,9 +79,25 @@ class ClaimJudge:
             for sentence in self._explain_impossible([replace(one, is_distinct=True) for one in alternatives])
         ]
 
-    def _explain_by_gpus(self, asked: Asked) -> list[str]:
-        cluster = self._cluster
-        device_class = cluster.classes.get("", asked.device_class)
-        if asked.has_admin_access or device_class is None or cluster.offers.fault is not None:
+    def _explain_other_kind(self, alternatives: Sequence[Asked]) -> list[str]:
+        """Warnings if the request waits until a node pool switches its device kind, which takes only a label."""
+        waiting = [one for one in alternatives if self._needs_other_kind(one)]
+        if not waiting or not all(one in waiting or self._explain_by_gpus(one) for one in alternatives):
             return []
-        return explain_impossible(asked, selectors_of(device_class["spec"]), cluster.hardware)
+        return [explain_other_kind(one) for one in waiting]
+
+    def _explain_by_gpus(self, asked: Asked) -> list[str]:
+        selectors = self._class_selectors(asked)
+        found = [] if selectors is None else explain_impossible(asked, selectors, self._cluster.hardware)
+        return [] if found and self._needs_other_kind(asked) else found
+
+    def _needs_other_kind(self, asked: Asked) -> bool:
+        selectors = self._class_selectors(asked)
+        return selectors is not None and needs_other_kind(asked, selectors, self._cluster.hardware)
+
+    def _class_selectors(self, asked: Asked) -> tuple[str, ...] | None:
+        """None if the request is not compared with the cluster's GPUs."""
+        device_class = self._cluster.classes.get("", asked.device_class)
+        if asked.has_admin_access or device_class is None or self._cluster.offers.fault is not None:
+            return None
+        return selectors_of(device_class["spec"])

@@ -10,6 +10,7 @@ from vgpu_kube.cel.matching import matches
 from vgpu_kube.requests.asked import Asked, Kind
 from vgpu_kube.requests.hardware import DeviceModel, Hardware
 from vgpu_kube.requests.limits import WHOLE_PERCENT, Most, explain_never
+from vgpu_kube.requests.other_kind import switched
 from vgpu_kube.requests.selectors import Attributes, explain_selector, shown_value
 
 _Nodes = Sequence[tuple[str, Sequence[DeviceModel]]]
@@ -34,6 +35,21 @@ def explain_impossible(asked: Asked, class_selectors: tuple[str, ...], hardware:
     if not any(devices for _, devices in fitting):
         return [f"request {asked.request}: no GPU of this cluster matches its selectors and those of its device class"]
     return list(explain_never(asked, _most(fitting, is_narrowed=fitting != offered))) or list(_explain_count(asked, fitting))
+
+
+def needs_other_kind(asked: Asked, class_selectors: tuple[str, ...], hardware: Hardware) -> bool:
+    """Whether no GPU can serve the request as it is published, but one could if its node switched the device kind."""
+    selectors = (*class_selectors, *asked.selectors)
+    nodes = [(name, pairs) for node, name in hardware.nodes.items() if (pairs := switched(node, asked.kind))]
+    if not nodes:
+        return False
+    pinned = hardware.pinned(selectors)
+    fitting = [(name, [new for old, new in pairs if old in pinned and new.may_match(selectors)]) for name, pairs in nodes]
+    if not any(devices for _, devices in fitting) or any(explain_never(asked, _most(fitting, is_narrowed=False))):
+        return False
+    return all(one.kind is not asked.kind for one in hardware.devices) or bool(
+        explain_impossible(asked, class_selectors, hardware)
+    )
 
 
 def _explain_selectors(asked: Asked, nodes: _Nodes, own: Attributes) -> Iterator[str]:

@@ -69,7 +69,7 @@ class OldNames:
             return Answer(refusals=(f"cannot create a claim for the pod's GPUs: {exc.reason}",))
         except ApiAway as exc:
             return Answer(refusals=(f"cannot create a claim for the pod's GPUs yet, try again: {exc}",))
-        return Answer(patch=changes.patch, warnings=(*changes.remarks, *self._opt_outs(review)))
+        return Answer(patch=changes.patch, warnings=(*changes.remarks, *self._opt_outs(review), *self._without_shares()))
 
     async def _limit_range_errors(self, namespace: str, removed: frozenset[str]) -> tuple[str, ...]:
         try:
@@ -81,6 +81,15 @@ class OldNames:
     def _opt_outs(self, review: Review) -> list[str]:
         labelled = (review.object, self._namespaces.get("", review.namespace) or {})
         return [warning for one in labelled for warning in explain_opt_outs(one.get("metadata", {}).get("labels") or {})]
+
+    def _without_shares(self) -> list[str]:
+        """The warning about the pod's template goes to the webhook, which creates it, and not to the user."""
+        if {device.kind for device in self._hardware.devices} != {Kind.WHOLE}:
+            return []
+        return [
+            "legacy resource names request shares, but the nodes publish only whole GPUs; use a claim of the device class "
+            "gpu-manager, or change deviceKind: docs/operate/node-pools.md"
+        ]
 
     def _circumstances(self) -> Circumstances:
         memories = {device.memory_bytes for device in self._hardware.devices if device.kind is Kind.SHARE}

@@ -9,19 +9,21 @@ from vgpu_kube.mig import compute_percent
 from vgpu_kube.requests.asked import Asked, Kind
 from vgpu_kube.requests.hardware import DeviceModel, Hardware, Node
 from vgpu_kube.requests.limits import WHOLE_PERCENT
+from vgpu_kube.requests.other_kind import switched
 
 
 def largest(kind: Kind, selectors: tuple[str, ...], hardware: Hardware) -> tuple[Amount, int]:
     """The largest matching device, and the most matching devices of a node: 0 if no GPU is known.
 
-    Selectors that match no GPU today may match a future one, so all GPUs count then.
+    Selectors that match no GPU today may match a future one, so all GPUs count then, also those that are published only in the
+    other kind.
     """
     nodes = frozenset(hardware.nodes)
     if (found := _largest(selectors, kind, nodes, hardware.pinned(selectors)))[1]:
         return found
-    found = _largest((), kind, nodes, hardware.devices)
+    found = _largest_of_all(kind, nodes)
     # A future MIG device has no more than a whole GPU.
-    return found if found[1] or kind is not Kind.MIG else _largest((), Kind.WHOLE, nodes, hardware.devices)
+    return found if found[1] or kind is not Kind.MIG else _largest_of_all(Kind.WHOLE, nodes)
 
 
 def may_overestimate(asked: Asked, selectors: tuple[str, ...], hardware: Hardware) -> bool:
@@ -42,6 +44,12 @@ def size_of(device: DeviceModel) -> Amount:
     if device.kind is Kind.MIG:
         cores = compute_percent(str(device.attributes.get("profile")), str(device.attributes.get("productName")))
     return Amount(memory_bytes=device.memory_bytes, cores_percent=cores)
+
+
+@lru_cache(maxsize=64)
+def _largest_of_all(kind: Kind, nodes: frozenset[Node]) -> tuple[Amount, int]:
+    possible = frozenset(node.union(device for _, device in switched(node, kind)) for node in nodes)
+    return _largest((), kind, possible, frozenset().union(*possible))
 
 
 @lru_cache(maxsize=1024)

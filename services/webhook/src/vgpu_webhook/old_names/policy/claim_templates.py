@@ -94,6 +94,11 @@ def _wishes(ask: Ask, placement: Placement, gpu_memories: Collection[int]) -> li
     """The request, or its alternatives: a percentage of the memory is another amount on each size of GPU."""
     if ask.memory_percent is None:
         return [_wish(ask, placement, ask.memory_bytes, ())]
+    if not gpu_memories and not placement.is_mig:
+        raise MalformedInput(
+            "a percentage of GPU memory has no size, because no node publishes shares; specify the amount in MiB, as "
+            "nvidia.com/gpumem, or check the nodes and their deviceKind: docs/operate/node-pools.md"
+        )
     amounts = {size: ask.bytes_on(size) for size in sorted(set(gpu_memories))}
     wishes = [
         _wish(ask, placement, amount, (f"{_MEMORY}.compareTo(quantity('{_quantity(size)}')) == 0",))

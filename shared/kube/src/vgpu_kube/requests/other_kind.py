@@ -1,0 +1,53 @@
+"""GPUs that a node publishes only as shares or only whole, and what they would be after a switch of its kind. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import lru_cache
+
+from vgpu_kube.cel.matching import CelDevice
+from vgpu_kube.requests.asked import Asked, Kind
+from vgpu_kube.requests.hardware import DeviceModel, Node
+from vgpu_kube.requests.limits import WHOLE_PERCENT
+from vgpu_state import driver
+
+OTHER_KIND = {Kind.SHARE: Kind.WHOLE, Kind.WHOLE: Kind.SHARE}
+_WORDS = {
+    Kind.SHARE: ("a share", "whole GPUs", "gpu-manager"),
+    Kind.WHOLE: ("a whole GPU", "shares", "vgpu-manager without capacities"),
+}
+
+
+def explain_other_kind(asked: Asked) -> str:
+    """The message for a request for a share or a whole GPU that only GPUs of the other kind could serve."""
+    wish, published, device_class = _WORDS[asked.kind]
+    return (
+        f"request {asked.request} needs {wish}, but the GPUs that could serve it are published only as {published}; use the "
+        f"device class {device_class}, or change deviceKind: docs/operate/node-pools.md"
+    )
+
+
+@lru_cache(maxsize=1024)
+def switched(node: Node, kind: Kind) -> tuple[tuple[DeviceModel, DeviceModel], ...]:
+    """Each device whose GPU the node does not publish in this kind, with the device that the GPU would have in it.
+
+    A GPU without a memory size has no shares in any pool.
+    """
+    published = {one.number for one in node if one.kind is kind}
+    others = (one for one in node if one.kind is OTHER_KIND.get(kind) and one.memory_bytes and one.number not in published)
+    return tuple((one, _switched(one, kind)) for one in others)
+
+
+def with_type(device: CelDevice, kind: Kind) -> CelDevice:
+    """The device as selectors would see it in this kind. Its capacities and other attributes stay."""
+    attributes = device.fields["attributes"]
+    ours = {**attributes[driver.NAME], "type": str(kind)}
+    changes = {"attributes": {**attributes, driver.NAME: ours}, "allowMultipleAllocations": kind is Kind.SHARE}
+    return CelDevice({**device.fields, **changes})
+
+
+def _switched(device: DeviceModel, kind: Kind) -> DeviceModel:
+    """The oversubscription of shares does not apply to the whole GPU."""
+    physical_bytes = device.memory_bytes * WHOLE_PERCENT // int(str(device.attributes.get("memoryRatio") or WHOLE_PERCENT))
+    known = with_type(device.known, kind)
+    return replace(device, kind=kind, memory_bytes=physical_bytes, cores_percent=WHOLE_PERCENT, known=known)
