@@ -13,6 +13,7 @@ from vgpu_kube.cel.matching import evaluate
 from vgpu_kube.quantity import shown_gib
 from vgpu_kube.requests.asked import CAPACITIES, Asked, Kind
 from vgpu_kube.requests.limits import WHOLE_PERCENT, Most, explain_capacities, explain_never
+from vgpu_kube.requests.other_kind import OTHER_KIND, explain_other_kind, with_type
 from vgpu_kube.requests.selectors import explain_selector, shown_value
 from vgpu_kube.scheduling.allocator import MAX_DEVICES, Usage
 from vgpu_kube.scheduling.capacity import consumption
@@ -49,16 +50,25 @@ def explain_placement(placement: Placement) -> list[str]:
 
 def explain_unavailable(placement: Placement) -> Iterator[str]:
     """The matching devices that the scheduler skips because of a taint or an incomplete pool."""
-    tainted, incomplete = {}, set()
-    for request in placement.requests:
-        for device in (one for node in placement.eligible for one in request.select(node.devices)):
-            if taints := untolerated(device.taints, request.tolerations):
-                shown = (f"{one['key'].rpartition('/')[2]} {one.get('value', '')}".strip() for one in taints)
-                tainted[shown_place(device)] = ", ".join(shown)
-            if device.pool.missing_slices:
-                incomplete.add(device.node)
+    tainted, switching, incomplete = {}, set(), set()
+    pairs = ((request, node) for request in placement.requests for node in placement.eligible)
+    selected = ((request, one) for request, node in pairs for one in request.select(node.devices))
+    for request, device in selected:
+        taints = untolerated(device.taints, request.tolerations)
+        if any(one["key"] == driver.RETIRED_KIND_TAINT for one in taints):
+            switching.add(device.node)
+        elif taints:
+            shown = (f"{one['key'].rpartition('/')[2]} {one.get('value', '')}".strip() for one in taints)
+            tainted[shown_place(device)] = ", ".join(shown)
+        if device.pool.missing_slices:
+            incomplete.add(device.node)
     if tainted:
         yield f"these GPUs are unschedulable: {listed([f'{place} ({why})' for place, why in tainted.items()], '; ')}"
+    if switching:
+        yield (
+            "these nodes are switching their deviceKind, and accept no new claims of this kind: "
+            f"{listed(sorted(switching))}; see docs/operate/node-pools.md"
+        )
     if incomplete:
         yield f"the ResourceSlices of {listed(sorted(incomplete))} are incomplete; if that lasts, run `kubectl vgpu doctor`"
 
@@ -115,9 +125,13 @@ def _explain(request: Request, placement: Placement) -> list[str]:
     ]
     if misspelt := list(explain_capacities(asked)):
         return misspelt
+    anywhere = request.select(of_class)
+    if not anywhere and _matches_other_kind(asked, everywhere, placement.snapshot.classes):
+        # Without device taints, a node that cannot enforce limits also publishes only whole GPUs.
+        return [explain_other_kind(asked) + ("; if none is set, run `kubectl vgpu doctor`" if asked.kind is Kind.SHARE else "")]
     if not of_class:
         return [_explain_unpublished(asked, everywhere)]
-    if not (anywhere := request.select(of_class)):
+    if not anywhere:
         return explain_selectors(asked, of_class) or [f"{who}: no device of class {asked.device_class} matches its selectors"]
     matching = {node: some for node in placement.eligible if (some := request.select(node.devices))}
     if not matching:
@@ -130,6 +144,15 @@ def _explain(request: Request, placement: Placement) -> list[str]:
         who += f", whose selectors match {len(devices)} of the GPUs ({listed(models)}),"
     never = _explain_never(asked, matching, placement, ", of those that it can use" if len(devices) < alike else "")
     return never or [f"{who} needs {_wish(asked)}{_shortage(request, matching, placement)}"]
+
+
+def _matches_other_kind(asked: Asked, devices: Sequence[PoolDevice], classes: Classes) -> bool:
+    """Whether a GPU would match if it were published in the requested kind. One without a memory size has no shares."""
+    if asked.kind not in OTHER_KIND:
+        return False
+    selectors = (*classes.selectors[asked.device_class], *asked.selectors)
+    others = (one for one in devices if one.id.driver == driver.NAME and one.known.attribute("type") == OTHER_KIND[asked.kind])
+    return any(_memory_bytes(one) and evaluate(selectors, with_type(one.known, asked.kind)) is True for one in others)
 
 
 def _explain_unpublished(asked: Asked, devices: Sequence[PoolDevice]) -> str:
