@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from pathlib import Path
 
 import pytest
 
@@ -49,3 +50,27 @@ async def test_shares_are_offered_while_the_library_is_there(
     os.rename(away, library)
     await server.until(lambda: tainted(server) == [])
     assert "\nvgpu_dra_shares_unavailable 0.0\n" in (await read_page(idle_bench.dra.debug_socket, "/metrics"))[1]
+
+
+async def test_pool_of_whole_gpus_reports_no_missing_library(idle_bench: DraBench, server: ApiServer, tmp_path: Path) -> None:
+    (tmp_path / "configs").mkdir()
+    (tmp_path / "configs/default").write_text("deviceKind: gpu")
+    (tmp_path / "configs/mixed").write_text("deviceKind: both")
+    (idle_bench.node.manager_dir / "libvgpu-control.so").unlink()
+    idle_bench.dra.environment["VGPU_CONFIG_DIR"] = str(tmp_path / "configs")
+    idle_bench.dra.timers["vgpu_dra.control_plane:_LOOK_S"] = 0.05
+    idle_bench.dra.start()
+    await server.until(lambda: server.slices != [])
+
+    def reasons() -> list[str]:
+        return [one["reason"] for one in server.events.of("Node")]
+
+    # Events are written in order, so one about the library would precede this one.
+    server.nodes.label("manager.nvidia.com/dra-plugin.config", "unknown")
+    await server.until(lambda: "VgpuConfigurationRejected" in reasons())
+    assert reasons() == ["VgpuConfigurationRejected"]
+    assert "\nvgpu_dra_shares_unavailable 0.0\n" in (await read_page(idle_bench.dra.debug_socket, "/metrics"))[1]
+
+    server.nodes.label("manager.nvidia.com/dra-plugin.config", "mixed")
+    await server.until(lambda: len(tainted(server)) == 8 and "VgpuLimitsNotKept" in reasons())
+    assert "\nvgpu_dra_shares_unavailable 1.0\n" in (await read_page(idle_bench.dra.debug_socket, "/metrics"))[1]

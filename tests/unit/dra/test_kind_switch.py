@@ -60,6 +60,21 @@ async def test_a_new_node_and_a_restart_list_no_claims(bench: KindBench, kind: D
     assert (await after(bench, 600), bench.lists, bench.switch.show()["device_kind_switch"]) == (expected, 0, None)
 
 
+async def test_a_node_serves_shares_until_the_last_one_is_released(bench: KindBench) -> None:
+    await start(bench, VGPU)
+    claim = bench.allocate("vgpu")
+    bench.configure(GPU)
+    found = []
+
+    for seconds in (5, 600):
+        await after(bench, seconds)
+        found.append(bench.switch.may_have_claims_beside(GPU))
+    del bench.claims[str(claim)]
+    await after(bench, 60)
+
+    assert [*found, bench.switch.may_have_claims_beside(GPU)] == [True, True, False]
+
+
 @pytest.mark.parametrize("before", [VGPU, None])
 @pytest.mark.parametrize("is_prepared", [True, False])
 async def test_only_a_gpu_that_is_held_in_the_other_kind_keeps_counters_until_it_is_released(

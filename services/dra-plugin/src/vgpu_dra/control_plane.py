@@ -52,6 +52,8 @@ class ControlPlane:
         api: KubeApi | None = None,
     ) -> None:
         self._pool = pool
+        self._needs_limits: Callable[[], bool] = pool.needs_limits if pool else lambda: True
+        metrics.watch_need_for_limits(self._needs_limits)
         self._plugin_devices = plugin_devices
         self._api = api or KubeApi(partial(connect, user_agent=COMPONENT))
         self._labels = partial(watch_label, self._api, node)
@@ -123,7 +125,7 @@ class ControlPlane:
             faults = {
                 Reason.SLICES_REFUSED: self._publisher.fault,
                 Reason.OTHER_STACK: self._offer.fault,
-                Reason.LIMITS_NOT_KEPT: self._offer.limits_fault,
+                Reason.LIMITS_NOT_KEPT: self._offer.limits_fault if self._needs_limits() else None,
                 Reason.CONFIGURATION_REJECTED: self._pool.fault if self._pool else None,
             }
             for reason, fault in told.replace({reason: fault for reason, fault in faults.items() if fault}).items():

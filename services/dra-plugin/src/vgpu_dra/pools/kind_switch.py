@@ -113,6 +113,11 @@ class KindSwitch:
         switch.claims |= prepared
         return replace(rules, is_switching=switch.phase is _Phase.CLOSING, allocated=frozenset().union(*switch.claims.values()))
 
+    def may_have_claims_beside(self, kind: DeviceKind) -> bool:
+        """Whether the node still has to serve the other kind. False until it knows what the previous process published."""
+        switch = self._switch
+        return switch is not None and (switch.kind is not kind or switch.phase is _Phase.CLOSING or bool(switch.claims))
+
     def show(self) -> dict[str, Any]:
         """For /debug/state."""
         switch = self._switch

@@ -24,6 +24,7 @@ from vgpu_dra.tree.ledger import Ledger
 from vgpu_kube.pools.configuration import LabelSource, PoolConfiguration
 from vgpu_kube.pools.files import ConfigFiles
 from vgpu_state import durable
+from vgpu_state.claims import DeviceKind
 from vgpu_state.errors import NotReady, VgpuError
 from vgpu_state.ids import DeviceName
 from vgpu_state.layout import Layout
@@ -60,6 +61,12 @@ class NodePool:
     @property
     def why_unready(self) -> str | None:
         return self.fault if self._rules is None else None
+
+    def needs_limits(self) -> bool:
+        """Whether the node publishes shares or still has some. False until its configuration is known."""
+        if self._rules is None:
+            return False
+        return self._rules.kind is not DeviceKind.GPU or self.switch.may_have_claims_beside(DeviceKind.GPU)
 
     def rules(self, features: Features) -> OfferRules:
         """What to publish at an API server with these features.
