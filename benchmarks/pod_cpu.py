@@ -2,7 +2,8 @@
 
 A lifecycle is Prepare, the creation and start of a container, one registration, the container's stop and removal, and Unprepare.
 Each commit runs on a simulated node of its own, and the two nodes take turns. Both use today's dependencies and get the same
-driver and the same calls. The figures include what a service does in the background meanwhile.
+driver and the same calls. The figures include what a service does in the background meanwhile, so a busy machine moves the ratio
+towards 1. The commits may mount different parts of a real driver: the table has the number of mounts that a container gets.
 """
 
 from __future__ import annotations
@@ -48,8 +49,8 @@ def main() -> None:
         except commits.CommitUnavailable as exc:
             parser.error(str(exc))
         print(f"Median CPU time per pod in ms, {chosen.baseline} → {_THIS_TREE}.\n")
-        print("| Driver | Other claims | dra-plugin | nri-plugin | registry | All | Ratio (95 % interval) |")
-        print("|---|---|---|---|---|---|---|")
+        print("| Driver | Other claims | Mounts | dra-plugin | nri-plugin | registry | All | Ratio (95 % interval) |")
+        print("|---|---|---|---|---|---|---|---|")
         for driver in chosen.driver:
             asyncio.run(_compare(baseline, driver=driver, claims=sorted(chosen.claims), turns=chosen.turns))
 
@@ -66,6 +67,7 @@ async def _compare(baseline: list[Path], *, driver: str, claims: list[int], turn
     async with BenchmarkNode(_NATIVE) as old, BenchmarkNode(_NATIVE) as new:
         await _start(old, sources=baseline, driver=driver)
         await _start(new, sources=[], driver=driver)
+        mounts = " → ".join([str(len((await node.run_lifecycle()).container.config["mounts"])) for node in (old, new)])
         for running, count in zip([0, *claims], claims, strict=False):
             for node in (old, new):
                 await node.run_many(count - running)
@@ -74,7 +76,7 @@ async def _compare(baseline: list[Path], *, driver: str, claims: list[int], turn
             for node in (node for _ in range(turns) for node in random.sample((old, new), 2)):
                 for name, used_ms in (await _turn(node)).items():
                     used[node][name].append(used_ms)
-            print(f"| {driver} | {count} | {_cells(used[old], used[new])} |", flush=True)
+            print(f"| {driver} | {count} | {mounts} | {_cells(used[old], used[new])} |", flush=True)
 
 
 async def _start(node: BenchmarkNode, *, sources: list[Path], driver: str) -> None:

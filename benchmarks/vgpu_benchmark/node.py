@@ -155,7 +155,7 @@ class BenchmarkNode:
             workloads.append(workload)
         return workloads
 
-    async def run_lifecycle(self) -> None:
+    async def run_lifecycle(self) -> Workload:
         """Runs one pod from Prepare to Unprepare. kubelet confirms its grant, and it registers on its partition's socket."""
         claim = self.new_claim()
         await self.prepare(claim)
@@ -173,6 +173,7 @@ class BenchmarkNode:
         self.leave(workload)
         await self.remove(workload.container)
         await self.unprepare(claim)
+        return workload
 
     def claim_files(self, claim: Manifest) -> Sequence[os.stat_result]:
         """All files and directories of a claim on the disk, also its CDI file."""
