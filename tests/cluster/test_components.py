@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,15 +13,19 @@ from vgpu_simulator.cluster.vgpu import rollout
 from vgpu_simulator.cluster.vgpu.rollout import NAMESPACE, PODS, kubectl
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
+from vgpu_testkit.cluster.pods import PODS as USER_PODS
+from vgpu_testkit.cluster.retries import create_retrying
 from vgpu_testkit.cluster.vgpu import deployment
 from vgpu_testkit.cluster.vgpu.monitor import usage
-from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, claim_spec, pod, request
+from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SLEEP, Box, Namespace, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.containerd.vgpu_node import Slice
 
 pytestmark = pytest.mark.timeout(300)
 
-_VOLUME_POLICY = Path(__file__).parents[2] / "deploy/kustomize/components/without-nri/admission.yaml"
+_COMPONENTS = Path(__file__).parents[2] / "deploy/kustomize/components"
+_VOLUME_POLICY = _COMPONENTS / "without-nri/admission.yaml"
+_TOGETHER = "cgroup-mode without-nvidia-runtime extended-resource network-policy packing"
 _MONITOR = "monitor-virtual-memory shared-loads"
 _SMALL = claim_spec(request("gpu", memory="8Gi", cores="30"))
 _OF_SMALL = [Slice(memory_bytes=8 * GIB, cores_percent=30)]
@@ -44,6 +49,8 @@ def components(vgpu: VgpuCluster, tmp_path_factory: pytest.TempPathFactory, requ
     else:
         vgpu.settle()
         yield
+    if "packing" in names:
+        kubectl(vgpu.cluster, "delete", *(f"--filename={_COMPONENTS}/packing/{one}.yaml" for one in ("admission", "rbac")))
 
 
 def _shares(vgpu: VgpuCluster) -> list[Object]:
@@ -88,7 +95,7 @@ def test_memory_beside_the_gpu_is_read_inside_the_container_where_the_user_wants
     wait_until(lambda: virtual_memory() == [1 << 20], "the monitor shows the memory beside the GPU")
 
 
-@pytest.mark.parametrize("components", ["cgroup-mode without-nvidia-runtime extended-resource network-policy"], indirect=True)
+@pytest.mark.parametrize("components", [_TOGETHER], indirect=True)
 def test_components_can_be_used_together(namespace: Namespace) -> None:
     """A whole GPU by its classic name, and a share whose library finds its processes by their cgroups."""
     whole = pod({}, Box(script=SLEEP))
@@ -100,6 +107,29 @@ def test_components_can_be_used_together(namespace: Namespace) -> None:
     devices = [one for one in namespace.inside(names[0], "ls", "/dev").split() if one.removeprefix("nvidia").isdigit()]
     assert len(devices) == 1
     assert list(namespace.slices_now(names[1]).values()) == _OF_SMALL
+
+
+@pytest.mark.parametrize("components", [_TOGETHER], indirect=True)
+def test_installed_webhook_has_the_permissions_for_packing_and_the_node_prepares_its_claim(namespace: Namespace) -> None:
+    """The webhook fails open, so the test repeats dry runs until it has answered."""
+    api = namespace.vgpu.cluster.api
+    claim = {"metadata": {"name": "pair"}, "spec": claim_spec(request("gpu", memory="8Gi", cores="30", count=2))}
+    steered = pod(namespace.template(_SMALL))
+    specs: list[Object] = []
+
+    def is_changed() -> bool:
+        specs.append(create_retrying(api, f"{CLAIMS}?dryRun=All", claim)["spec"])
+        affinity = create_retrying(api, f"{USER_PODS}?dryRun=All", steered)["spec"].get("affinity")
+        # The affinity selects other namespaces only if the webhook can list ResourceQuotas.
+        return "firstAvailable" in json.dumps(specs[-1]) and "namespaceSelector" in json.dumps(affinity)
+
+    wait_until(is_changed, "the webhook changes the claim and the pod")
+    name = namespace.run(pod(namespace.template(specs[-1]), Box(script=f"read-limits && {SLEEP}")))
+
+    assert [one["request"] for one in namespace.claim_of(name)["status"]["allocation"]["devices"]["results"]] == [
+        "gpu/nvlink-numa"
+    ] * 2
+    assert list(namespace.slices_now(name).values()) == _OF_SMALL * 2
 
 
 @pytest.mark.parametrize("components", ["without-nri"], indirect=True)
