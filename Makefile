@@ -11,7 +11,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PLOT := build/plot
 SYFT := build/syft
 
-.PHONY: help venv native demo test test-pip browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd test-cluster kill-table update-table pod-start resize-time packages playground cluster images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm render prometheus test-prometheus published benchmark lock clean
+.PHONY: help venv native demo test test-pip browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd test-cluster kill-table update-table pod-start resize-time packages playground cluster kueue test-kueue placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm render prometheus test-prometheus published benchmark lock clean
 
 help:  ## what each target does
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 18
@@ -42,7 +42,7 @@ demo: $(DEMO_VENV)/.ready native  ## the main job on a mock 8×H100 node (DEMO_R
 
 test: $(READY) native  ## all tests that need neither root nor containerd
 	$(BIN)/python -m pytest -n 3 --dist worksteal -m "not render and not published" \
-	  $(addprefix --ignore tests/,browser cluster containerd images nvidia prometheus vm)
+	  $(addprefix --ignore tests/,browser cluster containerd images kueue nvidia prometheus vm)
 
 test-pip:  ## each way to install with pip, and vgpu-demo from there without root
 	bash tests/pip/run.sh $(PYTHON)
@@ -76,6 +76,12 @@ cluster:  ## a Kubernetes release with etcd and CNI plugins into a cache folder,
 
 test-cluster: $(READY) native image-archives  ## the tests on a real cluster (root, after `make containerd nvidia cluster`; K8S chooses the release)
 	$(BIN)/python -m pytest -n 4 --dist loadgroup --no-loadscope-reorder -m cluster tests/cluster
+
+kueue:  ## Kueue into a cache folder, from its Go module (needs Go)
+	bash tests/kueue/build.sh
+
+test-kueue: $(READY) native kueue  ## the Kueue recipe with a real Kueue on a real cluster (root, after `make containerd nvidia cluster`)
+	$(BIN)/python -m pytest -m kueue tests/kueue
 
 kill-table: $(READY)  ## kill -9 of each process, ten rounds of 30 pods each, as a table (root; KILLED=kubelet for one)
 	VGPU_KILL_ROUNDS=10 VGPU_KILL_PODS=30 $(BIN)/python -m pytest -m cluster tests/cluster/test_vgpu_kills.py -k "$(KILLED)"
@@ -149,7 +155,7 @@ lint: $(READY)  ## ruff, formatting, import contracts
 	$(BIN)/lint-imports
 
 type: $(READY)  ## mypy --strict
-	$(BIN)/mypy $(PACKAGES:%=%/src) tests/support playground benchmarks docs/generate.py
+	$(BIN)/mypy $(PACKAGES:%=%/src) tests/support playground benchmarks docs/generate.py deploy/compile_stdlib.py
 
 format: $(READY)
 	$(BIN)/ruff check --fix-only --quiet .
@@ -191,6 +197,10 @@ published: $(READY)  ## our interface definitions against the published ones (ne
 benchmark: $(READY) native $(PLOT)/.ready  ## the budgets of a node with 500 claims, measured; results in build/benchmark
 	PYTHONPATH=tests/support:benchmarks $(BIN)/python -m vgpu_benchmark build/benchmark
 	$(PLOT)/bin/python benchmarks/plot.py build/benchmark/results.json build/benchmark/prepare.svg
+
+placement: $(READY) $(PLOT)/.ready  ## where the real scheduler puts GPU pods, with packing on and off (after `make cluster`; TRACE=path, TABLE="--seeds 5")
+	PYTHONPATH=tests/support:benchmarks $(BIN)/python -m vgpu_placement $(if $(TRACE),--trace "$(TRACE)") $(if $(K8S),--release $(K8S)) $(TABLE)
+	$(PLOT)/bin/python benchmarks/plot_placement.py build/placement/results.json build/placement/placement.svg
 
 $(PLOT)/.ready: benchmarks/requirements.lock
 	$(PYTHON) -m venv $(PLOT)
