@@ -221,7 +221,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         "docs/use/recipes.md": {"--gpu-memory-utilization"},  # of vLLM
     }.get(name, set())
     if name == "docs/reference/performance.md":
-        known |= set(re.findall(r"--[a-z]+", (ROOT / "benchmarks/pod_start.py").read_text()))
+        known |= {flag for one in (ROOT / "benchmarks").rglob("*.py") for flag in re.findall(r"--[a-z-]+", one.read_text())}
     if name == "docs/reference/flags.md":
         known |= set(re.findall(r"--[a-z-]+", describe_flags()))
 

@@ -37,12 +37,12 @@ _HERE = Path(__file__).parent
 _GROUPS = {
     "device-plugin": "gpu_owners every_kind_of_pod device_plugin mps resize admission claim_consumers cluster health idle "
     "slice_rules webhook_migration webhook_old_names_without_nodes webhook_warnings why_oracle "
-    "without_counters",
-    "workloads": "vgpu podresources kubectl_vgpu monitor drain devices examples documented_manifests requests events "
-    "other_stacks library removal without_nri doctor_outages extension_admission webhook_claims "
+    "without_counters packing",
+    "workloads": "vgpu podresources kubectl_vgpu monitor drain devices examples recipes documented_manifests requests "
+    "events other_stacks library removal without_nri doctor_outages extension_admission webhook_claims "
     "webhook_old_names",
     "rollouts": "deployment components typed_commands helm gpu_operator webhook_deployment site webhook_pods",
-    "processes": "assignment_modes rolling vgpu_kills playground upgrade token webhook_budgets",
+    "processes": "assignment_modes rolling vgpu_kills playground upgrade token webhook_budgets pool_modes",
 }
 _GROUP_OF = {f"test_{module}": group for group, modules in _GROUPS.items() for module in modules.split()}
 
