@@ -7,7 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from vgpu_daemon.run import EXIT_USAGE, BadUsage, leave
+from vgpu_daemon.kernel.own_process import leave
+from vgpu_daemon.run import EXIT_USAGE, BadUsage
 
 _SHORTEST_S, _LONGEST_S = 0.01, 600.0
 ENV_PREFIX = "VGPU_"
