@@ -147,10 +147,10 @@ def test_a_required_topology_holds_for_all_gpus_of_the_container() -> None:
     for annotation in ({"nvidia.com/device-topology-mode": "numa-strict"}, {"nvidia.com/numa-bind": "true"}):
         (template,) = changes(pod(box(vgpu_number=2), annotations=annotation)).templates
 
-        assert template["spec"]["spec"]["devices"]["constraints"][1] == {
-            "requests": ["vgpu"],
-            "matchAttribute": "resource.kubernetes.io/numaNode",
-        }
+        assert template["spec"]["spec"]["devices"]["constraints"] == [
+            {"requests": ["vgpu"], "matchAttribute": "resource.kubernetes.io/numaNode"},
+            {"requests": ["vgpu"], "distinctAttribute": "manager.nvidia.com/uuid"},
+        ]
 
 
 def test_a_preferred_topology_is_given_up_where_no_node_has_it() -> None:
@@ -161,8 +161,8 @@ def test_a_preferred_topology_is_given_up_where_no_node_has_it() -> None:
     assert [one["name"] for one in wishes] == ["wish-0", "wish-1"]
     assert {**wishes[0], "name": ""} == {**wishes[1], "name": ""}
     assert devices["constraints"] == [
-        {"requests": ["vgpu"], "distinctAttribute": "manager.nvidia.com/uuid"},
         {"requests": ["vgpu/wish-0"], "matchAttribute": "resource.kubernetes.io/numaNode"},
+        {"requests": ["vgpu"], "distinctAttribute": "manager.nvidia.com/uuid"},
     ]
 
 
@@ -171,9 +171,10 @@ def test_link_topology_prefers_an_nvlink_group_and_then_a_pcie_root() -> None:
 
     devices = template["spec"]["spec"]["devices"]
     assert [one["name"] for one in devices["requests"][0]["firstAvailable"]] == ["wish-0", "wish-1", "wish-2"]
-    assert devices["constraints"][1:] == [
+    assert devices["constraints"] == [
         {"requests": ["vgpu/wish-0"], "matchAttribute": "manager.nvidia.com/nvlinkGroup"},
         {"requests": ["vgpu/wish-1"], "matchAttribute": "resource.kubernetes.io/pcieRoot"},
+        {"requests": ["vgpu"], "distinctAttribute": "manager.nvidia.com/uuid"},
     ]
 
 

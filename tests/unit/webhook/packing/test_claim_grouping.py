@@ -58,7 +58,7 @@ async def test_request_becomes_alternatives_of_which_the_last_is_unconstrained(g
             {"name": "gpu", "firstAvailable": [{"name": name, **wanted} for name in ("nvlink-numa", "nvlink", "numa", "any")]},
             {"name": "nic", "exactly": devices("nic")},
         ],
-        "constraints": [DISTINCT, *OURS],
+        "constraints": [*OURS, DISTINCT],
         "config": config,
     }
     assert await grouping(creation("resourceclaims", found)) == Answer()

@@ -23,7 +23,10 @@ def with_preferences(spec: Object, name: str) -> Object:
     """The claim spec in which the `exactly` request of this name has become the alternatives."""
     devices = spec["devices"]
     requests = [_as_alternatives(one) if one["name"] == name else one for one in devices["requests"]]
-    return _with(spec, requests, [*(devices.get("constraints") or ()), *_constraints(name)])
+    # A distinctAttribute must come last. When a later constraint rejects a device, the schedulers of 1.34 and 1.35 roll it back
+    # by request name. It then forgets the GPU that the request already has, and permits that GPU again.
+    # Source: k8s.io/dynamic-resource-allocation v0.35.12, structured/internal/experimental/constraint.go
+    return _with(spec, requests, [*_constraints(name), *(devices.get("constraints") or ())])
 
 
 def preferring_request(spec: Object) -> str | None:

@@ -39,7 +39,7 @@ def claim_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int]) ->
     wishes = _wishes(ask, placement, gpu_memories)[-_most_sizes(ask, placement) :]
     if ask.count == 1:
         return {"devices": {"requests": [_request(wishes)]}}
-    constraints: list[Document] = [{"requests": [_REQUEST], "distinctAttribute": f"{driver.NAME}/uuid"}]
+    constraints: list[Document] = []
     if placement.same:
         constraints.append({"requests": [_REQUEST], "matchAttribute": placement.same})
     # The scheduler takes the first alternative that fits. So they are repeated for each preference, and once without any.
@@ -47,6 +47,8 @@ def claim_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int]) ->
     for rank, attribute in enumerate(preferred):
         near = [f"{_REQUEST}/{_wish_name(rank * len(wishes) + i)}" for i in range(len(wishes))]
         constraints.append({"requests": near, "matchAttribute": attribute})
+    # This must come last, or older schedulers can allocate one GPU twice: see `vgpu_kube.requests.topology.with_preferences`.
+    constraints.append({"requests": [_REQUEST], "distinctAttribute": f"{driver.NAME}/uuid"})
     return {"devices": {"requests": [_request(wishes * (len(preferred) + 1))], "constraints": constraints}}
 
 
