@@ -61,6 +61,8 @@ class Lab:
 @pytest.fixture
 async def lab(bench: Bench) -> Lab:
     bench.server.put("namespaces", budget_namespace(100))
+    selectors = [{"cel": {"expression": "device.driver == 'nic.example'"}}]
+    bench.server.put("deviceclasses", {"metadata": {"name": "nic"}, "spec": {"selectors": selectors}})
     await bench.start_view()
     return Lab(bench)
 
@@ -164,6 +166,39 @@ async def test_ungated_pods_do_not_deadlock_with_one_of_two_claims_each(lab: Lab
 
     assert await lab.create(generated("a", "y", 40)) == ()
     assert await lab.create(generated("b", "y", 10))
+
+
+def without_gpus(pod: str, entry: str) -> Object:
+    """A generated claim that takes nothing of the budget."""
+    return {**generated(pod, entry, 1), "spec": claim(nic=devices("nic"))["spec"]}
+
+
+async def test_last_claim_of_a_pod_is_validated_with_the_others_even_without_gpus(lab: Lab) -> None:
+    for name in ("a", "b"):
+        lab.server.put("pods", pending_pod(name, "gpu", "nic"))
+        assert await lab.create(generated(name, "gpu", 80)) == ()
+
+    assert await lab.create(without_gpus("a", "nic")) == ()
+    assert await lab.create(without_gpus("b", "nic")) == (Mentions("a-gpu 80 GiB", "the 2 claims of this pod request 80 GiB"),)
+    assert await lab.create(share("small", 20)) == ()
+
+
+@pytest.mark.parametrize("entries", [("x",), ("x", "y")])
+async def test_pod_without_gpus_is_admitted_above_a_lowered_budget(lab: Lab, entries: tuple[str, ...]) -> None:
+    await lab.create(share("full", 100))
+    lab.server.put("namespaces", budget_namespace(60))
+    lab.server.put("pods", pending_pod("a", *entries))
+
+    for entry in entries:
+        assert await lab.create(without_gpus("a", entry)) == ()
+
+
+async def test_only_claim_of_a_pod_without_gpus_costs_one_request(lab: Lab) -> None:
+    lab.server.put("pods", pending_pod("a", "nic"))
+    lab.server.requests.clear()
+
+    assert await lab.create(without_gpus("a", "nic")) == ()
+    assert lab.server.requests == ["get pods"]
 
 
 async def test_pending_claims_above_a_lowered_budget_are_allocated_in_turn(lab: Lab) -> None:

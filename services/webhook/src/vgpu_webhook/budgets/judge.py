@@ -84,7 +84,7 @@ class BudgetJudge:
 
     async def _judge_claim(self, review: Review) -> tuple[str, ...]:
         observed, verdict = self._observe(review.object), Verdict()
-        if (observed.claim.amount == Amount() and not observed.unknown) or await self._has_gated_owner(review):
+        if await self._is_exempt(review, observed):
             return ()
         consumers = tuple(one["uid"] for one in (review.object.get("status") or {}).get("reservedFor") or ())
         write = Write(observed=observed, consumers=consumers, is_dry_run=review.is_dry_run)
@@ -96,16 +96,25 @@ class BudgetJudge:
                 break
         return verdict.refusals
 
-    async def _has_gated_owner(self, review: Review) -> bool:
-        """Whether a new claim is deferred because of its owner. A queue of any length so costs one request per claim."""
+    async def _is_exempt(self, review: Review, observed: ObservedClaim) -> bool:
+        """Whether the claim is admitted without a list. A queue of any length so costs one request per claim."""
+        pod = await self._unscheduled_owner(review)
+        if pod is None:
+            return observed.takes_nothing
+        # The last claim of a pod ends the deferral of the others, even if it takes nothing itself.
+        has_siblings = len(pod["spec"].get("resourceClaims") or ()) > 1
+        return read_unscheduled_pod(pod).was_gated or (observed.takes_nothing and not has_siblings)
+
+    async def _unscheduled_owner(self, review: Review) -> Document | None:
+        """The pod that controls a new claim, if it has no node and claims can be deferred."""
         owner = owning_pod(review.object)
         if owner is None or is_allocated(review.object) or not self._sees_allocations():
-            return False
+            return None
         try:
             pod = await self._api.request("GET", f"/api/v1/namespaces/{review.namespace}/pods/{quote(owner['name'], safe='')}")
         except ApiNotFound:
-            return False
-        return pod["metadata"]["uid"] == owner["uid"] and not pod["spec"].get("nodeName") and read_unscheduled_pod(pod).was_gated
+            return None
+        return pod if pod["metadata"]["uid"] == owner["uid"] and not pod["spec"].get("nodeName") else None
 
     async def _decide(self, namespace: str, writes: Sequence[Write]) -> Sequence[Verdict]:
         """The verdicts. What is admitted has its reservation by then."""

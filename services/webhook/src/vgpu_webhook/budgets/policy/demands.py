@@ -23,6 +23,11 @@ class ObservedClaim:
     origin: ClaimOrigin
     unknown: str = ""
 
+    @property
+    def takes_nothing(self) -> bool:
+        """Whether the amount is known to be zero, as for a claim of another driver."""
+        return self.claim.amount == Amount() and not self.unknown
+
     def sized(self) -> Claim:
         """Raises NotReady if the size is not known."""
         if self.unknown:
@@ -73,8 +78,10 @@ class Demands:
         origin = write.observed.origin
         if self._deferrals.is_gated(origin):
             return Demand(claims=())
-        siblings = (self._deferrals.claims_of(origin.owner) & self._deferred) - {origin.name}
-        return Demand(claims=(write.observed.sized(), *self._pending(siblings)), is_dry_run=write.is_dry_run)
+        siblings = self._pending((self._deferrals.claims_of(origin.owner) & self._deferred) - {origin.name})
+        if write.observed.takes_nothing and not siblings:
+            return Demand(claims=())
+        return Demand(claims=(write.observed.sized(), *siblings), is_dry_run=write.is_dry_run)
 
     def _pending(self, names: Iterable[str]) -> list[Claim]:
         found = (self._stored[name].sized() for name in sorted(names) if name in self._stored)
