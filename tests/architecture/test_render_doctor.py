@@ -5,6 +5,7 @@ The statuses that controllers and kubelet add are simulated. tests/cluster/test_
 
 from __future__ import annotations
 
+import base64
 import json
 import os
 import subprocess
@@ -186,6 +187,41 @@ def test_deleted_webhook_entry_is_reported(tmp_path: Path, entry: str) -> None:
     configuration["webhooks"] = [one for one in configuration["webhooks"] if one["name"] != name]
 
     assert installed.findings() == [Mentions("lacks the entry", name)]
+
+
+def _with_packing(folder: Path) -> Installed:
+    """An installation whose webhook has given each entry a path and a CA."""
+    installed = Installed(folder, f"{FULL} packing")
+    for kind in ("validating", "mutating"):
+        for entry in (entry for one in installed.objects[f"{kind}webhookconfigurations"] for entry in one["webhooks"]):
+            entry["clientConfig"]["service"]["path"] = f"/secret/{entry['name']}"
+            entry["clientConfig"]["caBundle"] = base64.b64encode(b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END").decode()
+    return installed
+
+
+@pytest.mark.parametrize("change", [lambda client: client.pop("caBundle"), lambda client: client["service"].pop("path")])
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [("vgpu-manager", Mentions("old-names")), ("vgpu-manager-packing", Mentions("vgpu-manager-packing", "not packed"))],
+)
+def test_entry_that_the_webhook_has_not_updated_is_reported(
+    tmp_path: Path, change: Callable[[Object], None], name: str, expected: str
+) -> None:
+    installed = _with_packing(tmp_path)
+    assert installed.findings() == []
+
+    change(installed.get(f"mutatingwebhookconfigurations/{name}")["webhooks"][0]["clientConfig"])
+
+    assert installed.findings() == [expected]
+
+
+def test_unreadable_packing_configuration_is_a_note(tmp_path: Path) -> None:
+    installed = _with_packing(tmp_path)
+    path = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/vgpu-manager-packing"
+    installed.answers[path] = {"kind": "Status", "code": 403, "reason": "Forbidden", "message": "forbidden"}
+
+    assert installed.findings() == []
+    assert Mentions("vgpu-manager-packing", "not checked") in installed.findings("note")
 
 
 def test_check_of_one_node_notices_that_one_of_its_two_plugins_has_no_pod(tmp_path: Path) -> None:

@@ -13,6 +13,7 @@ from vgpu_state import driver
 
 NAME = "vgpu-webhook"
 CONFIGURATION = "vgpu-manager"
+PACKING_CONFIGURATION = f"{CONFIGURATION}-packing"
 PROBE: Object = {
     "kind": "ResourceClaim",
     "metadata": {"generateName": "vgpu-doctor-"},
@@ -38,6 +39,7 @@ _OURS = rf'webhook "[\w-]+\.{re.escape(driver.NAME)}"'
 _CERTIFICATE = re.compile(rb"-----BEGINCERTIFICATE-----([^-]+)")
 _TERMS = {"In": "{} in ({})", "NotIn": "{} notin ({})", "Exists": "{}", "DoesNotExist": "!{}"}
 _UNVALIDATED = "claims and pods are not validated"
+_DIFFER = f"differ from {_CLAIMS} in secret path, Service or caBundle"
 _UNREACHABLE = "check the caBundle, the webhook's log, and that the control plane can reach its pods: docs/operate/webhook.md"
 
 
@@ -97,6 +99,17 @@ def judge_probe(webhook: Webhook, rejection: str | None) -> Finding:
     return note(f"whether the API server reaches the webhook was not checked: {rejection}", advice)
 
 
+def check_packing(packing: Object | None, claims_entry: Object) -> Iterator[Finding]:
+    """The failure of components/packing, if it is installed. Its entries must reach the webhook as the probed one does."""
+    if differing := _differing((packing or {}).get("webhooks") or (), claims_entry):
+        yield wrong(
+            f"the entries {named(differing)} of the MutatingWebhookConfiguration {PACKING_CONFIGURATION} {_DIFFER}, "
+            "so pods are not packed, or claims get no topology preferences",
+            "check the webhook's log, that its ClusterRole permits updating this configuration, and with cert-manager, that the "
+            "configuration has the annotation: docs/operate/webhook.md",
+        )
+
+
 def namespace_selector(entry: Object) -> str:
     """The entry's namespaceSelector in the syntax of a list request."""
     selector = entry.get("namespaceSelector") or {}
@@ -145,16 +158,19 @@ def _check_entries(webhook: Webhook) -> Iterator[Finding]:
     """The probe tests one entry. Its result holds for the others only if they have the same address and CA."""
     if not webhook.claims_entry:
         return
-    probed = webhook.claims_entry["clientConfig"]
-    if differing := [one["name"] for one in webhook.entries if not _is_equivalent(one["clientConfig"], probed)]:
+    if differing := _differing(webhook.entries, webhook.claims_entry):
         effect = "some requests are not validated, or are rejected"
-        yield wrong(
-            f"the webhook entries {named(differing)} differ from {_CLAIMS} in Service or caBundle, so {effect}", REINSTALL
-        )
+        yield wrong(f"the webhook entries {named(differing)} {_DIFFER}, so {effect}", REINSTALL)
+
+
+def _differing(entries: Sequence[Object], probed: Object) -> list[str]:
+    return [one["name"] for one in entries if not _is_equivalent(one["clientConfig"], probed["clientConfig"])]
 
 
 def _is_equivalent(one: Object, other: Object) -> bool:
-    addresses = [{**client.get("service", {}), "path": ""} for client in (one, other)]
+    """Each entry has its own secret path, so only the presence of one is compared."""
+    services = [client.get("service", {}) for client in (one, other)]
+    addresses = [{**service, "path": bool(service.get("path"))} for service in services]
     first, second = _authorities(one), _authorities(other)
     return addresses[0] == addresses[1] and (first == second or bool(first & second))
 

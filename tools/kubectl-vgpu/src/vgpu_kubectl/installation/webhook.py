@@ -9,8 +9,8 @@ from copy import copy
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.doctor import webhook_checks
-from vgpu_kubectl.doctor.finding import Finding
-from vgpu_kubectl.doctor.webhook_checks import CONFIGURATION, NAME, Webhook
+from vgpu_kubectl.doctor.finding import Finding, Verdict, note
+from vgpu_kubectl.doctor.webhook_checks import CONFIGURATION, NAME, PACKING_CONFIGURATION, Webhook
 from vgpu_kubectl.errors import ApiFailed, Forbidden
 from vgpu_kubectl.installation.reading import ADMISSION, RBAC, find, items, read_controllers
 
@@ -31,8 +31,12 @@ def examine_webhook(api: Api, namespace: str) -> Iterator[Finding]:
         return
     failures = list(webhook_checks.check_objects(webhook))
     yield from failures
-    if not failures and webhook.claims_entry:
-        yield webhook_checks.judge_probe(webhook, _probe(api, webhook.claims_entry))
+    if failures or not webhook.claims_entry:
+        return
+    probed = webhook_checks.judge_probe(webhook, _probe(api, webhook.claims_entry))
+    yield probed
+    if probed.verdict is not Verdict.WRONG:
+        yield from _examine_packing(api, webhook.claims_entry)
 
 
 def _read_webhook(api: Api, namespace: str, deployment: Object | None) -> Webhook:
@@ -67,3 +71,13 @@ def _covered_namespace(api: Api, entry: Object) -> str:
         if names:
             return api.namespace if api.namespace in names else str(names[0])
     raise ApiFailed("no namespace that it validates is visible to you")
+
+
+def _examine_packing(api: Api, claims_entry: Object) -> Iterator[Finding]:
+    """A role that names the other configurations may not permit this one."""
+    try:
+        packing = find(api, f"{ADMISSION}/mutatingwebhookconfigurations/{PACKING_CONFIGURATION}")
+    except Forbidden:
+        yield note(f"the MutatingWebhookConfiguration {PACKING_CONFIGURATION} was not checked: you lack permission to get it")
+    else:
+        yield from webhook_checks.check_packing(packing, claims_entry)
