@@ -128,6 +128,17 @@ async def test_throttled_watch_resumes_without_another_list(bench: Bench) -> Non
     assert (list(watched), watched.fault, bench.server.requests.count("list pods")) == (["a"], None, 1)
 
 
+async def test_fault_of_a_throttled_watch_ends_without_an_event(bench: Bench) -> None:
+    bench.server.failures["watch pods"] = 429
+    watched, _ = await watch_pods(bench)
+    await bench.time.advance(30)
+
+    bench.server.failures.clear()
+    await bench.time.advance(5)
+
+    assert (watched.fault, bench.server.requests.count("list pods")) == (None, 1)
+
+
 async def test_relist_keeps_no_second_copy_of_an_unchanged_object(bench: Bench) -> None:
     class Kept(dict[str, str]):
         def __del__(self) -> None:

@@ -23,7 +23,7 @@ Key = tuple[str, str]
 
 T = TypeVar("T")
 
-_WATCH_S = 300.0
+_WATCH_S, _RECOVERY_WATCH_S = 300.0, 3.0
 _FIRST_RETRY_S, _LONGEST_RETRY_S = 0.2, 10.0
 
 
@@ -122,10 +122,13 @@ class Watched(Generic[T]):
         """Takes up changes until the API server no longer has them, or is away."""
         while True:
             query = {**self._fields, "resourceVersion": version, "allowWatchBookmarks": "true"}
+            # A watch can be silent for minutes. The regular end of a short one shows sooner that the fault is over.
+            timeout_s = _RECOVERY_WATCH_S if self._fault.reason else _WATCH_S
             try:
-                async with aclosing(self._api.watch(self._path, query=query, timeout_s=_WATCH_S)) as events:
+                async with aclosing(self._api.watch(self._path, query=query, timeout_s=timeout_s)) as events:
                     async for event in events:
                         version = self._apply(event)
+                self._fault.end()
             except ApiAway as exc:
                 if exc.retry_after_s is None:
                     raise
