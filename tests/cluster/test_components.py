@@ -109,6 +109,15 @@ def test_components_can_be_used_together(namespace: Namespace) -> None:
     assert list(namespace.slices_now(names[1]).values()) == _OF_SMALL
 
 
+@pytest.fixture
+def reviewed(vgpu: VgpuCluster) -> Iterator[None]:
+    """In the test, the default namespace is not exempt from the webhook."""
+    kubectl(vgpu.cluster, "label", "namespace", "default", f"{deployment.UNASKED}-")
+    yield
+    kubectl(vgpu.cluster, "label", "namespace", "default", f"{deployment.UNASKED}=off")
+
+
+@pytest.mark.usefixtures("reviewed")
 @pytest.mark.parametrize("components", [_TOGETHER], indirect=True)
 def test_installed_webhook_has_the_permissions_for_packing_and_the_node_prepares_its_claim(namespace: Namespace) -> None:
     """The webhook fails open, so the test repeats dry runs until it has answered."""
@@ -126,9 +135,8 @@ def test_installed_webhook_has_the_permissions_for_packing_and_the_node_prepares
     wait_until(is_changed, "the webhook changes the claim and the pod")
     name = namespace.run(pod(namespace.template(specs[-1]), Box(script=f"read-limits && {SLEEP}")))
 
-    assert [one["request"] for one in namespace.claim_of(name)["status"]["allocation"]["devices"]["results"]] == [
-        "gpu/nvlink-numa"
-    ] * 2
+    results = namespace.claim_of(name)["status"]["allocation"]["devices"]["results"]
+    assert [one["request"] for one in results] == ["gpu/numa", "gpu/numa"]  # the node has no NVLink
     assert list(namespace.slices_now(name).values()) == _OF_SMALL * 2
 
 

@@ -21,7 +21,7 @@ import pytest
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import wait_until
-from vgpu_testkit.cluster.retries import create_retrying
+from vgpu_testkit.cluster.retries import WEBHOOK_TIMEOUT, create_retrying
 from vgpu_testkit.cluster.vgpu.webhook import packing_webhook
 from vgpu_testkit.dra.values import h100
 from vgpu_testkit.kubectl.scheduling import claim_for, published, request, share
@@ -102,7 +102,14 @@ class _Site:
         (manifest := folder / "manifest.json").write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": documents}))
         kubectl = [str(self.cluster.kubectl), f"--kubeconfig={self.cluster.admin_kubeconfig}", f"--cache-dir={folder}"]
         command = [*kubectl, "apply", "--validate=false", "-n", self.name, "-f", str(manifest), *flags]
-        return subprocess.run(command, capture_output=True, text=True, check=False)
+        runs: list[subprocess.CompletedProcess[str]] = []
+
+        def is_decided() -> bool:
+            runs.append(subprocess.run(command, capture_output=True, text=True, check=False))
+            return WEBHOOK_TIMEOUT not in runs[-1].stderr
+
+        wait_until(is_decided, "admission decides")
+        return runs[-1]
 
 
 def _node_of(pod: Object) -> str:
@@ -136,7 +143,9 @@ def test_pods_go_where_their_policy_or_their_own_preference_says(site: _Site) ->
     term = {"weight": 1, "preference": {"matchExpressions": [{"key": "short", "operator": "In", "values": ["c"]}]}}
     legacy = {"name": "main", "image": "none", "resources": {"limits": {"nvidia.com/gpumem": 1024, "nvidia.com/gpucores": 5}}}
 
-    site.api.create(f"/apis/apps/v1/namespaces/{site.name}/replicasets", {"metadata": {"name": "web"}, "spec": replicas})
+    create_retrying(
+        site.api, f"/apis/apps/v1/namespaces/{site.name}/replicasets", {"metadata": {"name": "web"}, "spec": replicas}
+    )
     web = site.api.wait_for(
         f"{site.pods}?labelSelector=app=web&fieldSelector=spec.nodeName!=",
         lambda found: len(found["items"]) == 4,
@@ -207,7 +216,7 @@ def test_pods_are_scheduled_while_the_webhook_is_unavailable(site: _Site, shippe
     broken = [{**one, "clientConfig": {**one["clientConfig"], "url": "https://127.0.0.1:9444"}} for one in shipped_entries]
 
     def is_steered() -> bool:
-        return _LABEL in site.api.create(f"{site.pods}?dryRun=All", site.pod())["metadata"].get("labels", {})
+        return _LABEL in create_retrying(site.api, f"{site.pods}?dryRun=All", site.pod())["metadata"].get("labels", {})
 
     site.api.patch(_CONFIGURATION, {"webhooks": broken})
     try:

@@ -166,6 +166,10 @@ def gpus(team: Cluster) -> Iterator[Cluster]:
 
 def _create_pod(cluster: Cluster, name: str, *templates: str, gates: tuple[str, ...] = ("example.com/queue",)) -> None:
     claims = [{"name": f"gpu{number}", "resourceClaimTemplateName": one} for number, one in enumerate(templates)]
+    _create_pod_with(cluster, name, claims, gates=gates)
+
+
+def _create_pod_with(cluster: Cluster, name: str, claims: list[Object], *, gates: tuple[str, ...]) -> None:
     spec = {
         "containers": [{"name": "main", "image": "none", "resources": {"claims": [{"name": one["name"]} for one in claims]}}],
         "resourceClaims": claims,
@@ -199,7 +203,9 @@ def test_gated_pods_leave_the_budget_to_others_and_it_holds_when_all_gates_open(
         _create_pod(gpus, name, "30gi")
     gpus.api.wait_for(_CLAIMS, lambda claims: len(claims["items"]) == 8)
 
-    _create_pod(gpus, "direct", "40gi", gates=())
+    # A claim with a fixed name, because a generated one leaves a reservation behind if its review times out.
+    create_retrying(gpus.api, _CLAIMS, _claim("direct", "40Gi"))
+    _create_pod_with(gpus, "direct", [{"name": "gpu", "resourceClaimName": "direct"}], gates=())
     _wait_settled(gpus, scheduled=1, rejected=0)
     assert "40.0 GiB 100.0 GiB" in kubectl_vgpu(gpus, "top")
 
@@ -208,9 +214,12 @@ def test_gated_pods_leave_the_budget_to_others_and_it_holds_when_all_gates_open(
     _, waiting = _wait_settled(gpus, scheduled=3, rejected=6)
     assert _allocated_claims(gpus) == 3
     assert "100.0 GiB 100.0 GiB" in kubectl_vgpu(gpus, "top")
-    assert "it waits for the GPU budget" in kubectl_vgpu(gpus, "why", waiting[0], f"--namespace={_TEAM}")
+    # Each retry of the scheduler rewrites the pod's condition, also one whose review timed out.
+    why = ("why", waiting[0], f"--namespace={_TEAM}")
+    wait_until(lambda: "it waits for the GPU budget" in kubectl_vgpu(gpus, *why), "why names the budget")
 
     gpus.api.delete(f"{_PODS}/direct")
+    gpus.api.delete(f"{_CLAIMS}/direct")
     _wait_settled(gpus, scheduled=3, rejected=5)
 
 
