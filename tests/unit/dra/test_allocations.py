@@ -31,6 +31,10 @@ async def test_only_claims_that_occupy_devices_of_this_node_are_listed_from_all_
     assert await ApiAllocations(server.client(), NodeName("node-a")).by_claim() == {"team/two": {"vgpu-0", "vgpu-3"}}
 
 
+async def test_a_cluster_without_claims_is_listed_without_delay() -> None:
+    assert await ApiAllocations(ApiServer().client(), NodeName("node-a")).list_delay_s() == 0
+
+
 @pytest.mark.parametrize(("claim", "devices"), [("team/held", {"gpu-1"}), ("team/pending", set()), ("team/deleted", set())])
 async def test_a_claim_occupies_nothing_once_it_is_deallocated_or_deleted(claim: str, devices: set[str]) -> None:
     server = ApiServer()

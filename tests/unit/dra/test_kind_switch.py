@@ -8,6 +8,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
+from structlog.testing import capture_logs
 
 from vgpu_kube.errors import ApiAway, ApiRefused
 from vgpu_state.claims import DeviceKind
@@ -117,6 +118,35 @@ async def test_both_kinds_need_no_waiting(bench: KindBench) -> None:
     assert bench.claims[bench.allocate("gpu") or ""].device == "gpu-1"
 
 
+@pytest.mark.parametrize(("kind", "expected", "lists"), [(None, BOTH, 0), (VGPU, SHARES, 1)])
+async def test_a_new_switch_ends_the_random_delay_of_the_previous_one(
+    bench: KindBench, kind: DeviceKind | None, expected: str, lists: int
+) -> None:
+    await start(bench, VGPU)
+    bench.delay_s = 600
+    bench.configure(GPU)
+    await bench.time.advance(100)
+
+    bench.delay_s = 0
+    bench.configure(kind)
+
+    assert await after(bench, 70) == expected
+    assert (await after(bench, 600), bench.lists) == (expected, lists)
+
+
+async def test_a_switch_that_is_superseded_while_it_lists_is_not_logged_as_finished(bench: KindBench) -> None:
+    await start(bench, VGPU)
+    bench.listing_s = 20
+    bench.configure(GPU)
+    await bench.time.advance(70)
+
+    with capture_logs() as logs:
+        bench.configure(VGPU)
+        await bench.time.advance(200)
+
+    assert [line["kind"] for line in logs if line["event"] == "device kind switched"] == ["vgpu"]
+
+
 async def test_an_allocation_from_stale_slices_is_found(bench: KindBench) -> None:
     await start(bench, VGPU)
     await bench.time.advance(STALE_S)
@@ -208,6 +238,7 @@ async def random_step(bench: KindBench, random: Random) -> None:
     claim = random.choice([*bench.claims, None])
     match random.choices(["configure", "allocate", "prepare", "release", "restart", "outage"], [2, 12, 3, 6, 1, 1])[0]:
         case "configure":
+            bench.delay_s, bench.listing_s = random.choice([0, 0, 30]), random.choice([0, 5])
             bench.configure(random.choice([VGPU, GPU, None]))
         case "allocate":
             prefix = random.choice(["vgpu", "gpu"])

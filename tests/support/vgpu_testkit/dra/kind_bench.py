@@ -54,6 +54,7 @@ class KindBench:
         self.claims: dict[str, Claim] = {}
         self.failure: Exception | None = None
         self.lists = 0
+        self.delay_s = self.listing_s = 0.0
         self.offer: devices.Offer | None = None
         self._slices: dict[str, Any] = {}
         self._history: list[tuple[float, list[Any]]] = [(0.0, [])]
@@ -111,9 +112,14 @@ class KindBench:
     async def published(self) -> frozenset[DeviceName]:
         return frozenset(device["name"] for spec in self._specs() for device in spec.get("devices", ()))
 
+    async def list_delay_s(self) -> float:
+        return self.delay_s
+
     async def by_claim(self) -> Holdings:
         self.lists += 1
-        return self._stored()
+        found = self._stored()
+        await self.time.advance(self.listing_s)
+        return found
 
     async def of_claim(self, claim: str) -> frozenset[DeviceName]:
         return self._stored().get(claim, frozenset())

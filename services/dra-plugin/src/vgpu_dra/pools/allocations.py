@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import random
 from contextlib import aclosing
 from urllib.parse import quote
@@ -30,10 +29,13 @@ class ApiAllocations:
         listed = await ApiSlices(self._api, self._node).list()
         return frozenset(device["name"] for one in listed.slices for device in one.spec.get("devices") or ())
 
-    async def by_claim(self) -> dict[str, frozenset[DeviceName]]:
-        """The claims that occupy devices of this node. Lists all claims of the cluster, after a random delay."""
+    async def list_delay_s(self) -> float:
+        """A random time to wait before `by_claim`. Its range grows with the number of claims in the cluster."""
         first = await self._api.request("GET", f"{_API}/resourceclaims", query={"limit": "1"})
-        await asyncio.sleep(random.random() * _SPREAD_PER_CLAIM_S * first.get("metadata", {}).get("remainingItemCount", 0))
+        return random.random() * _SPREAD_PER_CLAIM_S * int(first.get("metadata", {}).get("remainingItemCount", 0))
+
+    async def by_claim(self) -> dict[str, frozenset[DeviceName]]:
+        """The claims that occupy devices of this node. Lists all claims of the cluster."""
         found = {}
         async with aclosing(self._api.pages(f"{_API}/resourceclaims")) as pages:
             async for page in pages:

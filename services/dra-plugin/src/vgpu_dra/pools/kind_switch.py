@@ -48,6 +48,7 @@ class Allocations(Protocol):
     """What `allocations.ApiAllocations` reads."""
 
     async def published(self) -> frozenset[DeviceName]: ...
+    async def list_delay_s(self) -> float: ...
     async def by_claim(self) -> Holdings: ...
     async def of_claim(self, claim: str) -> frozenset[DeviceName]: ...
 
@@ -141,6 +142,8 @@ class KindSwitch:
                 continue
             self.fault, retries = None, backoff.delays_s(longest_s=_LONGEST_RETRY_S)
             self._failure.end()
+            if switch is not self._switch:
+                continue
             if before != (switch.phase, switch.claims):
                 _log_progress(switch, is_new=before[0] is _Phase.STARTING)
                 on_change()
@@ -157,7 +160,7 @@ class KindSwitch:
         await self._save(frozenset({switch.kind}) if switch.kind and switch.is_finished else policy.BOTH_KINDS)
         if switch.phase is _Phase.LISTED:
             await self._drop_released(switch, api)
-        elif await self._is_closed(switch, published):
+        elif await self._is_closed(switch, published) and not await is_set_within(self._is_due, await api.list_delay_s()):
             listed = await api.by_claim()
             switch.claims |= self._conflicting(switch, listed)
             switch.phase = _Phase.LISTED
