@@ -185,6 +185,64 @@ async def test_a_switch_while_dra_plugin_is_down_is_noticed(bench: KindBench, be
     assert await after(bench, 100) == ONE_SHARED
 
 
+async def hold_shares(bench: KindBench, *, gpus: int) -> None:
+    """Switches to whole GPUs while each of the first GPUs has one unprepared share."""
+    await start(bench, VGPU)
+    bench.claims = {f"default/old-{index}": Claim(device=DeviceName(f"vgpu-{index}"), stored_at_s=0) for index in range(gpus)}
+    bench.configure(GPU)
+    await bench.time.advance(100)
+
+
+@pytest.mark.parametrize(
+    ("cluster", "gpus", "expected"),
+    [("all", 1, ONE_SHARED), ("no counters", 1, "vgpu-0! gpu-1 gpu-2"), ("neither", 1, "gpu-1 gpu-2"), ("neither", 3, "")],
+)
+async def test_a_restart_resumes_a_switch_whose_claims_are_listed(
+    bench: KindBench, cluster: str, gpus: int, expected: str
+) -> None:
+    bench.features = CLUSTERS[cluster]
+    await hold_shares(bench, gpus=gpus)
+
+    assert [await start(bench, GPU), await start(bench, GPU), await after(bench, 100)] == [expected] * 3
+    bench.claims.clear()
+    assert (await after(bench, 15), bench.lists) == (WHOLE, 1)
+    assert bench.file.read_text() == '{"kinds": ["gpu"], "schema": 1}'
+
+
+@pytest.mark.parametrize("opened_by", ["both", "both at startup", "vgpu", "rollback", "rollback, slices deleted"])
+async def test_a_switch_is_not_resumed_once_the_other_kind_was_open_again(bench: KindBench, opened_by: str) -> None:
+    await hold_shares(bench, gpus=3)
+    if opened_by.startswith("rollback"):
+        await bench.roll_back()
+    elif opened_by == "both at startup":
+        await start(bench, None)
+    else:
+        bench.configure(VGPU if opened_by == "vgpu" else None)
+    await bench.time.advance(5)
+    assert bench.allocate("vgpu") == "default/claim-1"
+    await bench.stop()
+    if opened_by.endswith("deleted"):
+        bench.wipe()
+
+    await start(bench, GPU)
+    await start(bench, GPU)
+    bench.claims = {"default/claim-1": bench.claims["default/claim-1"]}
+
+    assert (await after(bench, 100), bench.lists) == (ONE_SHARED, 2)
+
+
+async def test_the_other_kind_stays_closed_until_the_stored_claims_are_discarded(bench: KindBench) -> None:
+    await hold_shares(bench, gpus=1)
+    bench.file.unlink()
+    bench.file.mkdir()
+
+    bench.configure(None)
+
+    assert (await after(bench, 100), bench.switch.fault) == (ONE_SHARED, Mentions("deviceKind", "device-kinds.json", "EISDIR"))
+    bench.file.rmdir()
+    assert (await after(bench, 600), bench.switch.fault) == (BOTH, None)
+
+
 async def test_a_claim_that_is_prepared_after_the_switch_gets_the_counters_back(bench: KindBench) -> None:
     await start(bench, GPU)
 
@@ -234,9 +292,23 @@ async def test_a_whole_gpu_without_memory_is_no_reason_to_switch(bench: KindBenc
     assert (await start(bench, VGPU), bench.switch.show()["device_kind_switch"]) == ("gpu-0", None)
 
 
+async def random_restart(bench: KindBench, random: Random) -> None:
+    await bench.stop()
+    match random.choices(["rollout", "wipe", "rollback"], [4, 1, 1])[0]:
+        case "wipe":
+            await bench.time.advance(30)
+            bench.wipe()
+        case "rollback" if bench.features.has_counters:  # without counters, the old release itself allocates a GPU twice
+            await bench.roll_back()
+            bench.allocate(random.choice(["vgpu", "gpu"]))
+    bench.kind = random.choices([bench.kind, VGPU, GPU, None], [12, 1, 1, 1])[0]
+    bench.start()
+
+
 async def random_step(bench: KindBench, random: Random) -> None:
     claim = random.choice([*bench.claims, None])
-    match random.choices(["configure", "allocate", "prepare", "release", "restart", "outage"], [2, 12, 3, 6, 1, 1])[0]:
+    weights = {"configure": 2, "allocate": 12, "prepare": 3, "release": 6, "restart": 4, "outage": 1}
+    match random.choices(list(weights), list(weights.values()))[0]:
         case "configure":
             bench.delay_s, bench.listing_s = random.choice([0, 0, 30]), random.choice([0, 5])
             bench.configure(random.choice([VGPU, GPU, None]))
@@ -248,12 +320,7 @@ async def random_step(bench: KindBench, random: Random) -> None:
         case "release" if claim:
             del bench.claims[claim]
         case "restart":
-            await bench.stop()
-            if random.random() < 0.5:
-                await bench.time.advance(30)
-                bench.wipe()
-            bench.kind = random.choice([bench.kind, VGPU, GPU, None])
-            bench.start()
+            await random_restart(bench, random)
         case "outage":
             bench.failure = random.choice([ApiAway("timed out"), None, None])
     await bench.time.advance(random.choice([0.125, 0.375, 1, 4, 35]))

@@ -4,7 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from vgpu_dra.pools.policy import BOTH_KINDS, decode_kinds, decode_ratios, encode_kinds, encode_ratios, parse_configuration
+from vgpu_dra.pools.policy import (
+    BOTH_KINDS,
+    decode_kinds,
+    decode_progress,
+    decode_ratios,
+    encode_kinds,
+    encode_ratios,
+    parse_configuration,
+)
 from vgpu_dra.rules import OfferRules, Ratios
 from vgpu_dra.tree.shared_lock import SharedLock
 from vgpu_state.errors import MalformedInput
@@ -77,6 +85,21 @@ def test_stored_kinds_keep_their_format() -> None:
 def test_corrupt_kinds_are_rejected(raw: bytes) -> None:
     with pytest.raises(MalformedInput):
         decode_kinds(raw)
+
+
+def test_stored_progress_keeps_its_format_and_is_optional() -> None:
+    stored = b'{"kinds": ["gpu", "vgpu"], "schema": 1, "switch": {"claims": {"team/a": ["vgpu-0", "vgpu-1"]}, "kind": "gpu"}}'
+
+    assert encode_kinds(decode_kinds(stored), decode_progress(stored)) == stored
+    assert decode_progress(b'{"kinds": ["gpu", "vgpu"], "schema": 1}') is None
+
+
+@pytest.mark.parametrize(
+    "switch", [b"[]", b'{"kind": "gpu"}', b'{"kind": "both", "claims": {}}', b'{"kind": "gpu", "claims": {"team/a": [0]}}']
+)
+def test_corrupt_progress_is_rejected(switch: bytes) -> None:
+    with pytest.raises(MalformedInput, match="invalid device kinds"):
+        decode_progress(b'{"kinds": ["gpu", "vgpu"], "schema": 1, "switch": %b}' % switch)
 
 
 def test_stored_ratios_keep_their_format() -> None:

@@ -14,7 +14,7 @@ from typing import Any
 
 from vgpu_dra.pools.kind_switch import Holdings, KindSwitch
 from vgpu_dra.rules import OfferRules
-from vgpu_dra.slices.policy import devices, pool
+from vgpu_dra.slices.policy import devices, kinds, pool
 from vgpu_dra.slices.policy.features import Features
 from vgpu_dra.slices.policy.slice_documents import DeleteSlice, parse_slice
 from vgpu_kube.documents import JsonObject
@@ -69,6 +69,11 @@ class KindBench:
         serving = self.switch.serve(self, published=lambda: self.offer, on_change=self._is_due.set)
         self._tasks = [asyncio.create_task(serving), asyncio.create_task(self._publish())]
 
+    async def roll_back(self) -> None:
+        """Stops, and publishes both kinds as a release does that ignores the file."""
+        await self.stop()
+        await self._write(devices.offer(self.inventory, rules=OfferRules(), features=self.features, taints={}, used=()))
+
     async def stop(self) -> None:
         for task in self._tasks:
             task.cancel()
@@ -109,8 +114,8 @@ class KindBench:
         found = (device for spec in self._specs() for device in spec.get("devices", ()))
         return " ".join(f"{one['name']}{'+' * ('consumesCounters' in one)}{'!' * ('taints' in one)}" for one in found)
 
-    async def published(self) -> frozenset[DeviceName]:
-        return frozenset(device["name"] for spec in self._specs() for device in spec.get("devices", ()))
+    async def published(self) -> kinds.Published:
+        return kinds.parse_published(self._specs())
 
     async def list_delay_s(self) -> float:
         return self.delay_s

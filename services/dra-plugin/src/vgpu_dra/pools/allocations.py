@@ -7,6 +7,7 @@ from contextlib import aclosing
 from urllib.parse import quote
 
 from vgpu_dra.slices.api import ApiSlices
+from vgpu_dra.slices.policy.kinds import Published, parse_published
 from vgpu_kube.connection import Document, KubeApi
 from vgpu_kube.errors import ApiNotFound
 from vgpu_state import driver
@@ -24,10 +25,9 @@ class ApiAllocations:
         self._api = api
         self._node = node
 
-    async def published(self) -> frozenset[DeviceName]:
-        """The devices in this node's ResourceSlices."""
-        listed = await ApiSlices(self._api, self._node).list()
-        return frozenset(device["name"] for one in listed.slices for device in one.spec.get("devices") or ())
+    async def published(self) -> Published:
+        """What this node's ResourceSlices contain."""
+        return parse_published([one.spec for one in (await ApiSlices(self._api, self._node).list()).slices])
 
     async def list_delay_s(self) -> float:
         """A random time to wait before `by_claim`. Its range grows with the number of claims in the cluster."""

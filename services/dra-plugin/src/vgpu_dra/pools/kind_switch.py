@@ -29,7 +29,7 @@ from vgpu_gpus.inventory import Inventory
 from vgpu_kube.errors import ApiAway, ApiRefused
 from vgpu_state import durable
 from vgpu_state.claims import DeviceKind
-from vgpu_state.errors import NotReady, VgpuError
+from vgpu_state.errors import NotReady, StorageFailed, VgpuError
 from vgpu_state.ids import DeviceName
 
 _log = structlog.get_logger()
@@ -47,7 +47,7 @@ Holdings = Mapping[str, frozenset[DeviceName]]
 class Allocations(Protocol):
     """What `allocations.ApiAllocations` reads."""
 
-    async def published(self) -> frozenset[DeviceName]: ...
+    async def published(self) -> kinds.Published: ...
     async def list_delay_s(self) -> float: ...
     async def by_claim(self) -> Holdings: ...
     async def of_claim(self, claim: str) -> frozenset[DeviceName]: ...
@@ -55,6 +55,7 @@ class Allocations(Protocol):
 
 class _Phase(Enum):
     STARTING = auto()  # what the previous process published is not known yet
+    DISCARDING = auto()  # the file may still have the claims of an earlier switch
     CLOSING = auto()  # any GPU may have claims of the other kind
     LISTED = auto()
 
@@ -73,13 +74,18 @@ class _Switch:
 
 
 class KindSwitch:
-    """`file` records the kind of a finished switch, because kubelet may delete the ResourceSlices while claims stay allocated."""
+    """`file` records the kind of a finished switch, because kubelet may delete the ResourceSlices while claims stay allocated.
+
+    It also records the claims that an unfinished switch has listed, so that the next process need not list them again.
+    """
 
     def __init__(self, file: Path, *, prepared: Callable[[], Holdings], inventory: Callable[[], Inventory]) -> None:
         self._file = file
         self._prepared = prepared
         self._inventory = inventory
         self._saved: frozenset[DeviceKind] = frozenset()  # the kinds that claims may have
+        self._progress: policy.Progress | None = None  # the file has it, or may have it after a pending or failed write
+        self._is_file_uncertain = False
         self._switch: _Switch | None = None
         self._is_due = asyncio.Event()
         self._workers = Workers()
@@ -90,7 +96,9 @@ class KindSwitch:
         """Reads what the previous process recorded. Blocks."""
         try:
             with durable.storage("read", self._file):
-                self._saved = policy.decode_kinds(self._file.read_bytes()) if self._file.exists() else frozenset()
+                if self._file.exists():
+                    raw = self._file.read_bytes()
+                    self._saved, self._progress = policy.decode_kinds(raw), policy.decode_progress(raw)
         except VgpuError as exc:
             _log.error("saved device kinds are unusable", reason=f"{self._file}: {exc}")
             self._saved = policy.BOTH_KINDS
@@ -99,15 +107,17 @@ class KindSwitch:
         """The rules with the progress of the switch, which begins if they have a new kind. The caller publishes by them.
 
         Raises:
-            NotReady: the previous process's ResourceSlices have not been read yet.
+            NotReady: the previous process's ResourceSlices are not read yet, or an earlier switch's claims are still stored.
         """
         kind, switch = kinds.single_kind(rules, features), self._switch
         if switch is None or switch.kind is not kind:
-            phase = _Phase.LISTED if kind is None else _Phase.STARTING if switch is None else _Phase.CLOSING
+            phase = _Phase.STARTING if switch is None and kind else self._first_phase(kind)
             self._switch = switch = _Switch(kind=kind, phase=phase)
             self._is_due.set()
         if switch.phase is _Phase.STARTING:
             raise NotReady("the device kinds that this node has published are not known yet")
+        if switch.phase is _Phase.DISCARDING:
+            raise NotReady("the claims of the previous device kind switch are still stored")
         prepared = self._conflicting(switch, self._prepared())
         if switch.is_finished and prepared:
             self._is_due.set()
@@ -117,7 +127,9 @@ class KindSwitch:
     def may_have_claims_beside(self, kind: DeviceKind) -> bool:
         """Whether the node still has to serve the other kind. False until it knows what the previous process published."""
         switch = self._switch
-        return switch is not None and (switch.kind is not kind or switch.phase is _Phase.CLOSING or bool(switch.claims))
+        if switch is None:
+            return False
+        return switch.kind is not kind or switch.phase in (_Phase.DISCARDING, _Phase.CLOSING) or bool(switch.claims)
 
     def show(self) -> dict[str, Any]:
         """For /debug/state."""
@@ -136,7 +148,7 @@ class KindSwitch:
             before = switch.phase, dict(switch.claims)
             try:
                 await self._advance(switch, api, published)
-            except (ApiAway, ApiRefused) as exc:
+            except (ApiAway, ApiRefused, StorageFailed) as exc:
                 self._note_failure(exc)
                 await is_set_within(self._is_due, next(retries))
                 continue
@@ -145,25 +157,42 @@ class KindSwitch:
             if switch is not self._switch:
                 continue
             if before != (switch.phase, switch.claims):
-                _log_progress(switch, is_new=before[0] is _Phase.STARTING)
+                _log_progress(switch, is_new=before[0] in (_Phase.STARTING, _Phase.DISCARDING))
                 on_change()
             elif switch.phase is _Phase.LISTED:
                 await is_set_within(self._is_due, None if switch.is_finished else _POLL_S)
 
+    def _first_phase(self, kind: DeviceKind | None) -> _Phase:
+        if self._progress is not None:
+            return _Phase.DISCARDING
+        return _Phase.LISTED if kind is None else _Phase.CLOSING
+
     async def _advance(self, switch: _Switch, api: Allocations, published: Callable[[], Offer | None]) -> None:
         if switch.phase is _Phase.STARTING:
-            # A release that does not write the file may have run since.
-            found = {"": await api.published(), **self._prepared()}
-            is_clean = self._saved <= {switch.kind} and not self._conflicting(switch, found)
-            switch.phase = _Phase.LISTED if is_clean else _Phase.CLOSING
+            self._resume(switch, await api.published())
             return
-        await self._save(frozenset({switch.kind}) if switch.kind and switch.is_finished else policy.BOTH_KINDS)
-        if switch.phase is _Phase.LISTED:
+        await self._save(switch)
+        if switch.phase is _Phase.DISCARDING:
+            switch.phase = self._first_phase(switch.kind)
+        elif switch.phase is _Phase.LISTED:
             await self._drop_released(switch, api)
         elif await self._is_closed(switch, published) and not await is_set_within(self._is_due, await api.list_delay_s()):
             listed = await api.by_claim()
             switch.claims |= self._conflicting(switch, listed)
             switch.phase = _Phase.LISTED
+
+    def _resume(self, switch: _Switch, published: kinds.Published) -> None:
+        """Trusts the file only as far as the ResourceSlices agree, because a release that ignores it may have run since."""
+        others = self._conflicting(switch, {"": published.devices}).get("", frozenset())
+        prepared, progress = self._conflicting(switch, self._prepared()), self._progress
+        if progress is None:
+            is_listed = self._saved <= {switch.kind} and not others and not prepared
+        else:
+            held = frozenset[DeviceName]().union(*progress.claims.values(), *prepared.values())
+            is_listed = progress.kind is switch.kind and published.has_slices and others <= held & published.retired
+        switch.phase = _Phase.LISTED if is_listed else self._first_phase(switch.kind)
+        if is_listed and progress is not None:
+            switch.claims |= progress.claims
 
     async def _is_closed(self, switch: _Switch, published: Callable[[], Offer | None]) -> bool:
         """Waits until the scheduler has stored all its allocations of the other kind. False if a new switch has begun."""
@@ -187,17 +216,30 @@ class KindSwitch:
         others = {device for device in frozenset().union(*holdings.values()) if kinds.conflicts(device, switch.kind, gpus)}
         return {claim: found for claim, devices in holdings.items() if (found := devices & others)}
 
-    async def _save(self, possible: frozenset[DeviceKind]) -> None:
-        if possible == self._saved:
+    async def _save(self, switch: _Switch) -> None:
+        """Raises StorageFailed only if the switch must not go on, because an earlier one's claims would stay stored."""
+        possible = frozenset({switch.kind}) if switch.kind and switch.is_finished else policy.BOTH_KINDS
+        progress = None
+        if switch.kind and switch.phase is _Phase.LISTED and switch.claims:
+            progress = policy.Progress(kind=switch.kind, claims=dict(switch.claims))
+        if (possible, progress) == (self._saved, self._progress) and not self._is_file_uncertain:
             return
+        self._progress, self._is_file_uncertain = progress or self._progress, True
+        content = policy.encode_kinds(possible, progress)
         try:
-            await self._workers.run(lambda: durable.replace_file(self._file, policy.encode_kinds(possible), mode=0o600))
-        except VgpuError as exc:
+            await self._workers.run(lambda: durable.replace_file(self._file, content, mode=0o600))
+        except StorageFailed as exc:
+            if switch.phase is _Phase.DISCARDING:
+                raise
             _log.warning("failed to save the device kinds", reason=str(exc))  # the next process still has the ResourceSlices
         else:
-            self._saved = possible
+            self._saved, self._progress, self._is_file_uncertain = possible, progress, False
 
-    def _note_failure(self, failure: ApiAway | ApiRefused) -> None:
+    def _note_failure(self, failure: ApiAway | ApiRefused | StorageFailed) -> None:
+        if isinstance(failure, StorageFailed):
+            self.fault = (
+                f"the switch of deviceKind cannot begin: {failure}; the ResourceSlices stay as they are until it is writable"
+            )
         if isinstance(failure, ApiRefused) and failure.status == HTTPStatus.FORBIDDEN:
             self.fault = f"the switch of deviceKind cannot finish: {failure}; dra-plugin must get and list ResourceClaims"
         if self._failure.begins(str(failure)):

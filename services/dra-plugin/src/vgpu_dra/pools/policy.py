@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 import yaml
 
@@ -13,7 +13,7 @@ from vgpu_kube.pools.selection import Fallback, Selection
 from vgpu_state import driver, jsonshape
 from vgpu_state.claims import ClaimRecord, DeviceKind
 from vgpu_state.errors import MalformedInput
-from vgpu_state.ids import parse_gpu_uuid, shown
+from vgpu_state.ids import DeviceName, parse_device_name, parse_gpu_uuid, shown
 
 SCHEMA = 1  # of ratios.json
 KINDS_SCHEMA = 1  # of device-kinds.json
@@ -28,6 +28,14 @@ _KEYS: Mapping[str, Callable[[OfferRules, str], OfferRules]] = {
     "deviceKind": lambda rules, text: replace(rules, kind=_parse_kind(text, has_shares=rules.has_shares)),
 }
 _EXAMPLE = "expected keys with single values, such as `deviceMemoryRatio: 150`"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Progress:
+    """A switch to `kind` that has listed the claims. Only `claims`, by `namespace/name`, hold devices of the other kind."""
+
+    kind: DeviceKind
+    claims: Mapping[str, frozenset[DeviceName]]
 
 
 def parse_configuration(raw: bytes, *, flags: OfferRules) -> OfferRules:
@@ -85,9 +93,15 @@ def decode_ratios(raw: bytes) -> Ratios:
         raise MalformedInput(f"invalid ratios: {exc}") from exc
 
 
-def encode_kinds(kinds: frozenset[DeviceKind]) -> bytes:
-    """A JSON object {schema, kinds: [the kinds in which claims may hold this node's GPUs]}."""
-    return json.dumps({"schema": KINDS_SCHEMA, "kinds": sorted(kinds)}, sort_keys=True).encode()
+def encode_kinds(kinds: frozenset[DeviceKind], progress: Progress | None = None) -> bytes:
+    """A JSON object {schema, kinds: [the kinds in which claims may hold this node's GPUs]}.
+
+    With `progress` it also has switch: {kind, claims: {namespace/name: [devices]}}.
+    """
+    document: dict[str, object] = {"schema": KINDS_SCHEMA, "kinds": sorted(kinds)}
+    if progress is not None:
+        document["switch"] = {"kind": progress.kind, "claims": {name: sorted(held) for name, held in progress.claims.items()}}
+    return json.dumps(document, sort_keys=True).encode()
 
 
 def decode_kinds(raw: bytes) -> frozenset[DeviceKind]:
@@ -105,6 +119,26 @@ def decode_kinds(raw: bytes) -> frozenset[DeviceKind]:
     except (ValueError, jsonshape.ShapeError) as exc:
         raise MalformedInput(f"invalid device kinds: {exc}") from exc
     return frozenset(DeviceKind(kind) for kind in document["kinds"])
+
+
+def decode_progress(raw: bytes) -> Progress | None:
+    """The progress that `encode_kinds` wrote, if any.
+
+    Raises:
+        MalformedInput: the bytes are something else.
+    """
+    try:
+        document = jsonshape.mapping({"kinds": json.loads(raw)}, "kinds")
+        if "switch" not in document:
+            return None
+        switch = jsonshape.mapping(document, "switch")
+        if (kind := jsonshape.text(switch, "kind")) not in BOTH_KINDS:
+            raise jsonshape.ShapeError("the kind of the switch must be gpu or vgpu")
+        claims = jsonshape.mapping(switch, "claims")
+        held = {name: frozenset(map(parse_device_name, jsonshape.texts(claims, name))) for name in claims}
+    except (ValueError, jsonshape.ShapeError) as exc:
+        raise MalformedInput(f"invalid device kinds: {exc}") from exc
+    return Progress(kind=DeviceKind(kind), claims=held)
 
 
 def _parse_kind(text: str, *, has_shares: bool) -> DeviceKind | None:

@@ -8,12 +8,14 @@ Source: k8s.io/dynamic-resource-allocation, structured/internal/incubating/alloc
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from vgpu_dra.rules import OfferRules
 from vgpu_dra.slices.policy.features import Features
+from vgpu_dra.slices.policy.slice_documents import Document
 from vgpu_gpus.inventory import Gpu, names_share
+from vgpu_state import driver
 from vgpu_state.claims import DeviceKind
 from vgpu_state.ids import DeviceName
 
@@ -28,6 +30,24 @@ class Forms:
     has_counters: bool
     retired: DeviceName | None = None
     withheld: str | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Published:
+    """The devices in a node's ResourceSlices. Those in `retired` have the taint that keeps new claims off."""
+
+    has_slices: bool
+    devices: frozenset[DeviceName]
+    retired: frozenset[DeviceName]
+
+
+def parse_published(specs: Sequence[Document]) -> Published:
+    """What the specs of a node's ResourceSlices contain."""
+    found = [device for spec in specs for device in spec.get("devices") or ()]
+    retired = (one for one in found if any(taint["key"] == driver.RETIRED_KIND_TAINT for taint in one.get("taints") or ()))
+    return Published(
+        has_slices=bool(specs), devices=frozenset(one["name"] for one in found), retired=frozenset(one["name"] for one in retired)
+    )
 
 
 def single_kind(rules: OfferRules, features: Features) -> DeviceKind | None:
