@@ -136,7 +136,7 @@ def test_installed_webhook_has_the_permissions_for_packing_and_the_node_prepares
     name = namespace.run(pod(namespace.template(specs[-1]), Box(script=f"read-limits && {SLEEP}")))
 
     results = namespace.claim_of(name)["status"]["allocation"]["devices"]["results"]
-    assert [one["request"] for one in results] == ["gpu/numa", "gpu/numa"]  # the node has no NVLink
+    assert [one["request"] for one in results] == ["gpu/any", "gpu/any"]  # the mock GPUs have no NVLink or sysfs entry
     assert list(namespace.slices_now(name).values()) == _OF_SMALL * 2
 
 
