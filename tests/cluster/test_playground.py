@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_simulator.host import cgroup_trees
 from vgpu_simulator.polling import wait_until
 
 _ROOT = Path(__file__).parents[2]
@@ -198,4 +199,4 @@ def test_ctrl_c_leaves_nothing_even_if_it_is_pressed_again_and_again(playground:
     assert not folder.exists()
     assert not _ENVIRONMENT.exists()
     assert str(folder) not in Path("/proc/mounts").read_text()
-    assert list(Path("/sys/fs/cgroup").glob(f"**/vgpu-cluster-{folder.name}*")) == []
+    assert cgroup_trees.find(f"**/vgpu-cluster-{folder.name}*") == []

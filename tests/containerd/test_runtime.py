@@ -13,6 +13,7 @@ from grpclib.exceptions import GRPCError
 from vgpu_simulator.containerd import image
 from vgpu_simulator.containerd.cri import Cri
 from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.host import cgroup_trees
 from vgpu_simulator.pods import ContainerSpec, ContainerState, Device, Mount, Pod, PodSpec, Seccomp
 
 
@@ -273,7 +274,7 @@ def _cgroups_of_process(pid: int) -> set[str]:
 
 
 def _cgroups_of_pod(pod: Pod) -> list[Path]:
-    return list(Path("/sys/fs/cgroup").glob(f"**/pod{pod.spec.uid}"))
+    return cgroup_trees.find(f"**/pod{pod.spec.uid}")
 
 
 def _mounts_below(folder: Path) -> list[str]:

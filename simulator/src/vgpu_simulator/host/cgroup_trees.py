@@ -6,6 +6,7 @@ Cgroup v1 has one tree for each controller. Knows no pods.
 from __future__ import annotations
 
 import contextlib
+import glob
 import os
 import signal
 import time
@@ -21,6 +22,11 @@ def roots() -> list[Path]:
     if (_ROOT / "cgroup.controllers").exists():
         return [_ROOT]
     return [child for child in _ROOT.iterdir() if child.is_dir() and not child.is_symlink()]
+
+
+def find(pattern: str) -> list[Path]:
+    """The paths that match a glob pattern, below the root of any tree. `Path.glob` fails if a cgroup is removed meanwhile."""
+    return [root / found for root in roots() for found in glob.iglob(pattern, root_dir=root, recursive=True)]
 
 
 def remove(cgroups: Iterable[Path], *, within_s: float) -> None:
@@ -41,9 +47,9 @@ def remove(cgroups: Iterable[Path], *, within_s: float) -> None:
 
 
 def _end_processes(cgroup: Path) -> None:
-    for listing in cgroup.rglob("cgroup.procs"):
+    for folder, _, _ in os.walk(cgroup):
         with contextlib.suppress(OSError):
-            for pid in listing.read_text().split():
+            for pid in Path(folder, "cgroup.procs").read_text().split():
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(int(pid), signal.SIGKILL)
 

@@ -16,6 +16,7 @@ import yaml
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import LABEL, NAMESPACE, kubectl, wait_rolled_out
+from vgpu_simulator.host import cgroup_trees
 from vgpu_simulator.node.folders import Node
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
@@ -84,8 +85,8 @@ class DeviceCluster:
         (pod,) = self._pods()
         (status,) = pod["status"]["containerStatuses"]
         name = status["containerID"].removeprefix("containerd://")
-        places = Path("/sys/fs/cgroup").glob(f"**/vgpu-cluster-{self.cluster.root.name}/**/{name}/cgroup.procs")
-        return int(next(places).read_text().split()[0])
+        places = cgroup_trees.find(f"**/vgpu-cluster-{self.cluster.root.name}/**/{name}/cgroup.procs")
+        return int(places[0].read_text().split()[0])
 
     def service_pid(self) -> int:
         """The process of device-plugin itself. The first one starts another when it is killed."""
