@@ -246,6 +246,8 @@ class ApiServer:
         except TimeoutError:
             metadata = {"resourceVersion": str(self._version)}
             await _send(response, {"type": "BOOKMARK", "object": {"kind": "ResourceSlice", "metadata": metadata}})
+        except ConnectionResetError:
+            pass  # the client has exited
         finally:
             self.watches -= 1
         return response
