@@ -125,7 +125,7 @@ class ApiServer:
     def _access(self, verb: str, target: _Target, body: Object) -> _Response:
         stored = self._objects[target.resource].get((target.namespace, target.name))
         if stored is None:
-            return _failure(404, f'{target.resource} "{target.name}" not found')
+            return _failure(404, f'{_qualified(target.resource)} "{target.name}" not found')
         if verb == "update":
             if body["metadata"].get("resourceVersion") != stored["metadata"]["resourceVersion"]:
                 return _failure(409, "the object has been modified")
@@ -214,6 +214,12 @@ class _Response:
         return self
 
     async def __aexit__(self, *_: object) -> None: ...
+
+
+def _qualified(resource: str) -> str:
+    """The resource with its API group, as in a NotFound message. Source: apimachinery pkg/api/errors/errors.go"""
+    root = next(root for root, resources in _RESOURCES.items() if resource in resources)
+    return resource if root == "/api/v1" else f"{resource}.{root.split('/')[2]}"
 
 
 def _failure(code: int, message: str) -> _Response:
