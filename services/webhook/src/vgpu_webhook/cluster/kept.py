@@ -43,7 +43,9 @@ def keep_metadata(document: Document) -> Document:
 
 
 def keep_class(document: Document) -> Document:
-    return {**keep_metadata(document), "spec": {"selectors": document["spec"].get("selectors") or []}}
+    spec = document["spec"]
+    kept = {"selectors": spec.get("selectors") or [], "extendedResourceName": spec.get("extendedResourceName") or ""}
+    return {**keep_metadata(document), "spec": kept}
 
 
 def keep_claim(document: Document) -> Document:

@@ -33,7 +33,6 @@ class PodSteering:
         self._has_waited = asyncio.Event()
         self._quotas = Watched(api, "/api/v1/resourcequotas", _limited_namespace, on_change=self._note_quota)
         self._limited: dict[tuple[str, str], str] = {}
-        self._classes = Watched(api, "/apis/resource.k8s.io/v1/deviceclasses", _extended_resource)
 
     async def judge(self, review: Review) -> Answer:
         """The pod with the label and the preferences of its policy. A pod without our GPUs stays as it is."""
@@ -57,11 +56,10 @@ class PodSteering:
     async def serve(self) -> None:
         """Watches from the first pod on, until cancelled. Without components/packing, the webhook may not list quotas."""
         await self._is_needed.wait()
-        async with run.beside({"packing quotas": self._quotas.serve(), "packing classes": self._classes.serve()}):
+        async with run.beside({"packing quotas": self._quotas.serve()}):
             try:
                 async with asyncio.timeout(_FIRST_LIST_S):
                     await self._quotas.wait_listed()
-                    await self._classes.wait_listed()
             except TimeoutError:
                 pass  # pods are steered within their namespace until the quotas are known
             self._has_waited.set()
@@ -91,7 +89,8 @@ class PodSteering:
         containers = (*(spec.get("initContainers") or ()), *(spec.get("containers") or ()))
         limits = ((one.get("resources") or {}).get("limits") or {} for one in containers)
         names = {name for one in limits for name, amount in one.items() if amount != "0"}
-        classes = (name for name, resource in self._classes if {resource, _CLASS_RESOURCE + name} & names)
+        resources = ((one["metadata"]["name"], one["spec"].get("extendedResourceName")) for one in self._cluster.classes)
+        classes = (name for name, resource in resources if {resource, _CLASS_RESOURCE + name} & names)
         return [{"name": name, "exactly": {"deviceClassName": name}} for name in classes]
 
     async def _claim_spec(self, namespace: str, entry: Document) -> Document | None:
@@ -124,7 +123,3 @@ def _limited_namespace(quota: Document) -> str:
     spec = quota.get("spec") or {}
     selected = (one["scopeName"] for one in (spec.get("scopeSelector") or {}).get("matchExpressions") or ())
     return quota["metadata"]["namespace"] if _CROSS_NAMESPACE in (*(spec.get("scopes") or ()), *selected) else ""
-
-
-def _extended_resource(device_class: Document) -> tuple[str, str]:
-    return device_class["metadata"]["name"], device_class["spec"].get("extendedResourceName") or ""
