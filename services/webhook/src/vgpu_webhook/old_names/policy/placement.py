@@ -11,13 +11,14 @@ from dataclasses import dataclass
 
 from vgpu_kube.compute_policy import read_policy
 from vgpu_kube.documents import JsonObject
+from vgpu_kube.requests.topology import NUMA_NODE
 from vgpu_state import driver
 from vgpu_state.claims import ComputePolicy
 from vgpu_webhook.old_names.policy.asks import HAMI_ANNOTATIONS
 from vgpu_webhook.old_names.policy.settings import DEFAULT_DOMAIN
 
 _ATTRIBUTES = f"device.attributes['{driver.NAME}']"
-_NUMA, _PCIE = "resource.kubernetes.io/numaNode", "resource.kubernetes.io/pcieRoot"
+_PCIE = "resource.kubernetes.io/pcieRoot"
 
 # The attribute that an annotation speaks of. A GPU matches if its attribute contains one of the annotation's words.
 _INCLUDING = {
@@ -81,8 +82,8 @@ def read_placement(metadata: JsonObject, domain: str = DEFAULT_DOMAIN, *, has_pa
     differences = (*(() if has_packing else _without_packing(said)), *_differences(said))
     return Placement(
         selectors=tuple(_selectors(said)),
-        same=_NUMA if topology == "numa-strict" or said.get(_NUMA_BIND) in ("true", "t", "1") else None,
-        preferably_same={"numa": _NUMA, "link": _PCIE, "link-strict": _PCIE}.get(topology),
+        same=NUMA_NODE if topology == "numa-strict" or said.get(_NUMA_BIND) in ("true", "t", "1") else None,
+        preferably_same={"numa": NUMA_NODE, "link": _PCIE, "link-strict": _PCIE}.get(topology),
         prefers_nvlink=topology in ("link", "link-strict"),
         is_mig=_is_mig(said),
         policy=policy,
