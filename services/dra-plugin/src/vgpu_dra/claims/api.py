@@ -33,8 +33,9 @@ class ApiClaims:
             PreconditionFailed: there is no such claim, or the API server refused the request, and will do so again.
             NotReady: the API server is away, or has just started and refuses our credentials. A later try may succeed.
         """
+        path = claim_path(claim.namespace, claim.name)
         try:
-            return await read(self._api, _path(claim), what=f"ResourceClaim {claim.namespace}/{claim.name}")
+            return await read(self._api, path, what=f"ResourceClaim {claim.namespace}/{claim.name}")
         except ApiNotFound as exc:
             raise PreconditionFailed(f"ResourceClaim {claim.namespace}/{claim.name} no longer exists; delete the pod") from exc
 
@@ -46,10 +47,9 @@ class ApiClaims:
             ApiRefused: the API server refused the request.
         """
         try:
-            found = await self._api.request("GET", _path(claim))
+            found = await self._api.request("GET", claim_path(claim.namespace, claim.name))
         except ApiNotFound as exc:
-            # Only in the API's own words: a server that does not serve resource.k8s.io/v1 answers 404 for every claim.
-            if exc.reason == f'resourceclaims.resource.k8s.io "{claim.name}" not found':
+            if is_claim_missing(exc, claim.name):
                 return True
             raise ApiAway(f"API server does not serve ResourceClaims: {exc.reason}") from exc
         try:
@@ -82,7 +82,11 @@ class ApiPods:
             raise NotReady(f"unexpected API server response for pod {pod}: {exc.status} {exc.reason}") from exc
 
 
-def _path(claim: ClaimRef) -> str:
-    # Both names come from kubelet as text. A slash in one must not lead to another path.
-    namespace, name = quote(claim.namespace, safe=""), quote(claim.name, safe="")
-    return f"/apis/resource.k8s.io/v1/namespaces/{namespace}/resourceclaims/{name}"
+def claim_path(namespace: str, name: str) -> str:
+    """The names come from kubelet as text. A slash in one must not lead to another path."""
+    return f"/apis/resource.k8s.io/v1/namespaces/{quote(namespace, safe='')}/resourceclaims/{quote(name, safe='')}"
+
+
+def is_claim_missing(error: ApiNotFound, name: str) -> bool:
+    """Only the API's own message counts: a server that does not serve resource.k8s.io/v1 answers 404 for every claim."""
+    return error.reason == f'resourceclaims.resource.k8s.io "{name}" not found'

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import random
 from contextlib import aclosing
-from urllib.parse import quote
 
+from vgpu_dra.claims.api import claim_path, is_claim_missing
 from vgpu_dra.slices.api import ApiSlices
 from vgpu_dra.slices.policy.kinds import Published, parse_published
 from vgpu_kube.connection import Document, KubeApi
@@ -47,11 +47,10 @@ class ApiAllocations:
     async def of_claim(self, claim: str) -> frozenset[DeviceName]:
         """The devices of this node that one claim occupies."""
         namespace, _, name = claim.partition("/")
-        path = f"{_API}/namespaces/{quote(namespace, safe='')}/resourceclaims/{quote(name, safe='')}"
         try:
-            return self._devices(await self._api.request("GET", path))
+            return self._devices(await self._api.request("GET", claim_path(namespace, name)))
         except ApiNotFound as exc:
-            if f'"{name}" not found' not in exc.reason:  # a server that does not serve the API answers 404 too
+            if not is_claim_missing(exc, name):
                 raise
             return frozenset()
 
