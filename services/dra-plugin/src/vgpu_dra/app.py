@@ -261,10 +261,10 @@ class App:
         """Adds the metrics whose values are asked for at each scrape."""
         self._metrics.watch(self._state.ledger)
         self._metrics.show_gates(self._settings.gates.states())
-        dev_root, health, gpus = self._settings.paths.dev_root, self._health, self._gpus
+        dev_root, health, gpus, plane = self._settings.paths.dev_root, self._health, self._gpus, self._control_plane
         self._metrics.watch_gpus(dev_root, quiet_s=lambda: health.quiet_s, unreadable=lambda: len(gpus.unreadable))
         self._metrics.watch_taints(health.taints)
-        self._metrics.watch_limits(lambda: self._limits.fault)
+        self._metrics.watch_limits(lambda: self._limits.fault if plane is None else plane.limits_fault)
 
     def _debug(self) -> dict[str, Callable[[], Any]]:
         return {

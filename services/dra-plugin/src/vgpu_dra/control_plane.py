@@ -52,8 +52,6 @@ class ControlPlane:
         api: KubeApi | None = None,
     ) -> None:
         self._pool = pool
-        self._needs_limits: Callable[[], bool] = pool.needs_limits if pool else lambda: True
-        metrics.watch_need_for_limits(self._needs_limits)
         self._plugin_devices = plugin_devices
         self._api = api or KubeApi(partial(connect, user_agent=COMPONENT))
         self._labels = partial(watch_label, self._api, node)
@@ -95,6 +93,11 @@ class ControlPlane:
         await self._look_at_node()
         self._offer.check(allocation)
 
+    @property
+    def limits_fault(self) -> str | None:
+        """Why the node cannot enforce limits. None also while it has no shares to limit."""
+        return self._offer.limits_fault if self._pool is None or self._pool.needs_limits() else None
+
     async def prepare(self) -> None:
         """Gets ready to ask the API server, without a request."""
         await self._api.prepare()
@@ -125,7 +128,7 @@ class ControlPlane:
             faults = {
                 Reason.SLICES_REFUSED: self._publisher.fault,
                 Reason.OTHER_STACK: self._offer.fault,
-                Reason.LIMITS_NOT_KEPT: self._offer.limits_fault if self._needs_limits() else None,
+                Reason.LIMITS_NOT_KEPT: self.limits_fault,
                 Reason.CONFIGURATION_REJECTED: self._pool.fault if self._pool else None,
             }
             for reason, fault in told.replace({reason: fault for reason, fault in faults.items() if fault}).items():

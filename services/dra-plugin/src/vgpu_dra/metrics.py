@@ -23,7 +23,6 @@ class Metrics:
 
     def __init__(self) -> None:
         self.registry = CollectorRegistry()
-        self._needs_limits: Callable[[], bool] = lambda: True
         self.operations = Histogram(
             "vgpu_dra_operation_seconds",
             "Duration of each call, by outcome: ok, fault (internal error or cancellation), or the error type",
@@ -118,12 +117,8 @@ class Metrics:
         self.gauge(
             "vgpu_dra_shares_unavailable",
             "1 if the node cannot enforce limits, for example without a valid enforcement library",
-            lambda: fault() is not None and self._needs_limits(),
+            lambda: fault() is not None,
         )
-
-    def watch_need_for_limits(self, is_needed: Callable[[], bool]) -> None:
-        """Keeps the gauge of `watch_limits` at 0 while the node has no shares to limit."""
-        self._needs_limits = is_needed
 
     def watch_taints(self, of_devices: Callable[[], Taints]) -> None:
         """Adds a gauge that counts the ill GPUs and MIG devices at each scrape."""
