@@ -17,7 +17,7 @@ from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 
-from vgpu_simulator.cluster import config
+from vgpu_simulator.cluster import components, config
 from vgpu_simulator.cluster.api import Api, Object
 from vgpu_simulator.cluster.certificates import Certificates, Identity
 from vgpu_simulator.cluster.components import Component
@@ -83,7 +83,7 @@ class ControlPlane:
 
     def start(self, stored: Iterable[Object]) -> None:
         """Returns when pods can be created."""
-        etcd = self._etcd()
+        etcd = components.etcd(self.root, port=free_port(), peer_port=free_port())
         self._run(etcd)
         _store(etcd.port, stored)
         self._run(self._api_server(etcd.port))
@@ -109,21 +109,6 @@ class ControlPlane:
         self._stack.callback(process.kill)
         process.launch()
         return process
-
-    def _etcd(self) -> Component:
-        port = free_port()
-        client, peer = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{free_port()}"
-        arguments = (
-            f"--data-dir={self.root / 'etcd'}",
-            f"--listen-client-urls={client}",
-            f"--advertise-client-urls={client}",
-            f"--listen-peer-urls={peer}",
-            f"--initial-advertise-peer-urls={peer}",
-            f"--initial-cluster=default={peer}",
-            "--unsafe-no-fsync",
-            "--log-level=warn",
-        )
-        return Component(name="etcd", arguments=arguments, port=port, scheme="http", path="/health")
 
     def _api_server(self, etcd_port: int) -> Component:
         arguments = (

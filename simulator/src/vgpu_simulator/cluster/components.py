@@ -6,6 +6,7 @@ Pure: makes text from paths. Knows Kubernetes' flags; `config` has the content o
 from __future__ import annotations
 
 from dataclasses import dataclass
+from pathlib import Path
 
 from vgpu_simulator.cluster.certificates import Certificates
 from vgpu_simulator.cluster.config import Settings
@@ -29,15 +30,16 @@ class Component:
 
 def control_plane(settings: Settings) -> tuple[Component, ...]:
     """What runs once in a cluster, in the order in which it is started."""
-    return (_etcd(settings), _api_server(settings), _controller_manager(settings), _scheduler(settings))
+    return (etcd(settings.root), _api_server(settings), _controller_manager(settings), _scheduler(settings))
 
 
-def _etcd(settings: Settings) -> Component:
-    client, peer = "http://127.0.0.1:2379", "http://127.0.0.1:2380"
+def etcd(root: Path, *, port: int = 2379, peer_port: int = 2380) -> Component:
+    """A single member on loopback, with its data below `root`."""
+    client, peer = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{peer_port}"
     return Component(
         name="etcd",
         arguments=(
-            f"--data-dir={settings.root / 'etcd'}",
+            f"--data-dir={root / 'etcd'}",
             f"--listen-client-urls={client}",
             f"--advertise-client-urls={client}",
             f"--listen-peer-urls={peer}",
@@ -47,7 +49,7 @@ def _etcd(settings: Settings) -> Component:
             "--unsafe-no-fsync",
             "--log-level=warn",
         ),
-        port=2379,
+        port=port,
         scheme="http",
         path="/health",
     )
