@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 from pathlib import Path
@@ -10,11 +11,14 @@ import pytest
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 
+from vgpu_proto import nri
 from vgpu_simulator.containerd import image
 from vgpu_simulator.containerd.cri import Cri
 from vgpu_simulator.containerd.daemon import Containerd
 from vgpu_simulator.host import cgroup_trees
+from vgpu_simulator.nri.framing import Request, Response
 from vgpu_simulator.pods import ContainerSpec, ContainerState, Device, Mount, Pod, PodSpec, Seccomp
+from vgpu_testkit.containerd.recording_plugin import RecordingPlugin
 
 
 async def test_rename_in_the_mounted_directory_is_seen_inside(cri: Cri, tmp_path: Path) -> None:
@@ -131,6 +135,24 @@ async def test_removed_pod_leaves_no_cgroup(cri: Cri) -> None:
     await cri.remove_pod(pod)
 
     assert _cgroups_of_pod(pod) == []
+
+
+async def test_pod_is_removed_while_an_nri_plugin_connects(containerd: Containerd, cri: Cri) -> None:
+    def respond(request: Request) -> Response:
+        configured = nri.ConfigureResponse(events=1 << (nri.REMOVE_CONTAINER - 1))
+        return Response(payload=configured.SerializeToString()) if request.method == "Configure" else Response()
+
+    pod = await cri.run_pod()
+    for number in range(8):
+        await cri.create_container(pod, ContainerSpec(name=f"part-{number}"))
+
+    async with RecordingPlugin(containerd.nri_socket, answer=respond, name="first") as first:
+        removal = asyncio.create_task(cri.remove_pod(pod))
+        await first.seen("REMOVE_CONTAINER")
+        async with RecordingPlugin(containerd.nri_socket, answer=respond, name="second"):
+            await removal
+
+    assert await cri.list() == ()
 
 
 async def test_container_runs_as_the_user_asked_for(cri: Cri) -> None:

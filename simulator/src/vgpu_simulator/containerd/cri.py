@@ -160,6 +160,14 @@ class Cri:
         return self._kubelet.log_of(pod.spec, spec).read_text()
 
     async def _remove_pod(self, sandbox_id: str, uid: str) -> None:
+        """Removes the containers first, as kubelet does. Otherwise containerd deadlocks if an NRI plugin connects meanwhile.
+
+        Source: kubernetes pkg/kubelet/kuberuntime/kuberuntime_gc.go; containerd internal/cri/server/sandbox_remove.go, where
+        RemovePodSandbox holds the read lock of BlockPluginSync and takes it again for each container.
+        """
         await self._runtime.stop_pod_sandbox(wire.StopPodSandboxRequest(pod_sandbox_id=sandbox_id))
+        for entry in await self.list():
+            if entry.pod_id == sandbox_id:
+                await self.remove(entry.id)
         await self._runtime.remove_pod_sandbox(wire.RemovePodSandboxRequest(pod_sandbox_id=sandbox_id))
         pod_cgroups.remove(uid)
