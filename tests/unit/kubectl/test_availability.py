@@ -13,6 +13,7 @@ from vgpu_kubectl.commands.source import ApiSource
 from vgpu_kubectl.devices.mig import compute_percent
 from vgpu_kubectl.devices.plugin_resources import requested
 from vgpu_kubectl.devices.taint_rules import with_taint_rules
+from vgpu_kubectl.node.availability import read_dra_state, with_unavailable
 from vgpu_kubectl.summary import by_node
 from vgpu_kubectl.ui.reading import Reading
 from vgpu_kubectl.use import with_use
@@ -22,6 +23,12 @@ from vgpu_testkit.kubectl.terminal import USE, Terminal
 from vgpu_testkit.messages import Mentions
 
 MIG = "nvidia.com/mig-1g.10gb"
+RETIRED = {"key": "manager.nvidia.com/retired-kind", "effect": "NoSchedule"}
+
+
+def device(name: str, *taints: object) -> dict[str, Any]:
+    found = share_device(0) | {"name": name, "taints": list(taints)}
+    return {key: value for key, value in found.items() if value}
 
 
 @pytest.mark.parametrize(("gib", "cores", "available"), [(8, 99, (72, 1)), (8, 100, (0, 0)), (80, 10, (0, 0))])
@@ -80,6 +87,36 @@ def test_device_taint_rule_makes_a_gpu_unavailable(terminal: Terminal, selector:
     with opened_api(terminal) as api:
         assert [gpu.number for gpu in ApiSource(api).read().gpus if not gpu.has_room] == tainted
         assert [gpu["number"] for gpu in Reading(api).read(())["nodes"][0]["gpus"] if not gpu["has_room"]] == tainted
+
+
+@pytest.mark.parametrize(
+    ("devices", "shares", "available_gib"),
+    [
+        ([device("vgpu-0", RETIRED), device("gpu-0")], 0, 80),
+        ([device("vgpu-0", RETIRED), device("gpu-0")], 1, 0),
+        ([device("gpu-0", RETIRED), device("vgpu-0")], 1, 72),
+        ([device("gpu-0"), device("vgpu-0")], 1, 72),
+        ([device("gpu-0")], 1, 0),
+    ],
+)
+def test_rest_of_a_shared_gpu_is_unavailable_after_a_switch_to_whole_gpus(
+    terminal: Terminal, devices: list[Any], shares: int, available_gib: int
+) -> None:
+    claims = [claim("a", device="vgpu-0", gib=8, cores=10)] * shares
+    terminal.objects |= {"resourceslices": [slice_of("node-a", *devices)], "resourceclaims": claims, "pods": []}
+    state = read_dra_state({"published_devices": {one["name"]: one.get("taints", []) for one in devices}})
+    on_node = with_unavailable(read_cluster([slice_of("node-a", share_device(0))], claims), state, {})
+
+    with opened_api(terminal) as api:
+        assert [gpu.available_bytes >> 30 for gpu in (*ApiSource(api).read().gpus, *on_node.gpus)] == [available_gib] * 2
+
+
+@pytest.mark.parametrize(("drained", "has_room"), [("gpu-0", False), ("vgpu-0", True)])
+def test_device_taint_rule_selects_the_whole_gpu_on_a_node_without_shares(drained: str, has_room: bool) -> None:
+    taint = {"key": "drain", "effect": "NoSchedule"}
+    rule = {"metadata": {"name": "repair"}, "spec": {"deviceSelector": {"device": drained}, "taint": taint}}
+
+    assert with_taint_rules(read_cluster([slice_of("node-a", device("gpu-0"))], []), [rule]).gpus[0].has_room == has_room
 
 
 @pytest.mark.parametrize(

@@ -72,7 +72,7 @@ class Gpu:
     """One GPU. `number` is the N of /dev/nvidiaN. `taints` are the reasons why it gets no new pods.
 
     `mig_devices` is how many it is divided into, or 0. `memory_bytes` is 0 if the user may not see the GPU, but has a claim on
-    it. What is used is None if it is not known.
+    it. What is used is None if it is not known. `is_whole_only` means that its node accepts no new shares of it.
     """
 
     node: str
@@ -86,6 +86,7 @@ class Gpu:
     taints: tuple[str, ...] = ()
     memory_used_bytes: int | None = None
     compute_used_percent: int | None = None
+    is_whole_only: bool = False
 
     @property
     def given_bytes(self) -> int:
@@ -115,6 +116,8 @@ class Gpu:
             return False
         if self.mig_devices:
             return len(self._occupants()) < self.mig_devices
+        if self.is_whole_only:
+            return not self._occupants()
         return self.free_percent > 0 and self.free_bytes >= min(LEAST_MEMORY_BYTES, self.memory_bytes)
 
     @property
@@ -238,6 +241,7 @@ def _gpu(place: Place, offered: Offered, given: Sequence[Given]) -> Gpu:
         mig_devices=len(migs),
         holders=merge_extensions(holders),
         taints=offered.taints,
+        is_whole_only=offered.is_whole_only,
     )
 
 

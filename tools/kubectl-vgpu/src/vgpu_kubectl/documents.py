@@ -37,6 +37,7 @@ class Offered(NamedTuple):
     """What devices say of their GPU. `mig_bytes` has its MIG devices with their memory, `mig_percent` with their compute.
 
     `whole_bytes` is the physical memory if the whole GPU is published. The memory for shares may be oversubscribed.
+    `is_whole_only` means that the GPU has no shares, or only retired ones.
     """
 
     uuid: str
@@ -47,6 +48,7 @@ class Offered(NamedTuple):
     taints: tuple[str, ...] = ()
     mig_percent: tuple[tuple[str, int], ...] = ()
     whole_bytes: int = 0
+    is_whole_only: bool = False
 
     def joined(self, other: Offered) -> Offered:
         """This GPU with what further devices say."""
@@ -55,6 +57,7 @@ class Offered(NamedTuple):
             mig_bytes=self.mig_bytes + other.mig_bytes,
             mig_percent=self.mig_percent + other.mig_percent,
             whole_bytes=self.whole_bytes or other.whole_bytes,
+            is_whole_only=self.is_whole_only and other.is_whole_only,
             taints=taints,
         )
 
@@ -156,6 +159,11 @@ def is_whole_gpu(device: str) -> bool:
     return device.startswith("gpu-") and _MIG not in device
 
 
+def is_retired(device: Object) -> bool:
+    """Whether the node of this device switches to the other kind."""
+    return any(taint.get("key") == driver.RETIRED_KIND_TAINT for taint in device.get("taints") or ())
+
+
 def _plain_gpus(slices: Iterable[str]) -> dict[Place, Offered]:
     """What `read_slices` finds in the text of slices without taints and MIG devices."""
     found: dict[Place, Offered] = {}
@@ -165,16 +173,22 @@ def _plain_gpus(slices: Iterable[str]) -> dict[Place, Offered]:
         node = _text_after('"nodeName":"', text)
         for device in text.split('{"name":"'):
             number = gpu_number(device.partition('"')[0])
-            if number is not None and (node, number) not in found:
+            if number is None:
+                continue
+            is_whole = device.startswith("gpu-")
+            if (node, number) not in found:
                 found[node, number] = Offered(
                     uuid=_text_after('"uuid":{"string":"', device),
                     model=_text_after('"productName":{"string":"', device),
                     memory_bytes=quantity(_text_after('"memory":{"value":"', device)),
                     cores_percent=quantity(_text_after('"cores":{"value":"', device)),
+                    is_whole_only=is_whole,
                 )
-            if number is not None and device.startswith("gpu-"):
+            if is_whole:
                 whole_bytes = quantity(_text_after('"memory":{"value":"', device))
                 found[node, number] = found[node, number]._replace(whole_bytes=whole_bytes)
+            elif found[node, number].is_whole_only:
+                found[node, number] = found[node, number]._replace(is_whole_only=False)
     return found
 
 
@@ -203,6 +217,7 @@ def _offered(device: Object) -> Offered:
         mig_bytes=((name, memory),) if _MIG in name else (),
         mig_percent=((name, mig.compute_percent(profile, model=model)),) if profile else (),
         whole_bytes=memory if is_whole_gpu(name) else 0,
+        is_whole_only=is_whole_gpu(name) or is_retired(device),
         taints=tuple(sorted({_shown_taint(taint) for taint in device.get("taints") or () if _closes_gpu(taint)})),
     )
 

@@ -15,7 +15,10 @@ KIND = "DeviceTaintRule"
 
 
 def with_taint_rules(cluster: Cluster, rules: Iterable[Object] | None) -> Cluster:
-    """Taints each GPU whose shares the rules exclude, or all of whose MIG devices. `rules` is None if they are unknown."""
+    """Taints each GPU whose shares or all of whose MIG devices the rules exclude, or the whole GPU if it has neither.
+
+    `rules` is None if they are unknown.
+    """
     by_pool: defaultdict[str | None, list[Object]] = defaultdict(list)
     for rule in rules or ():
         if untolerated([rule["spec"]["taint"]], ()):
@@ -30,7 +33,8 @@ def _tainted(gpu: Gpu, rules: Sequence[Object]) -> Gpu:
         device_id = DeviceId(driver.NAME, gpu.node, device)
         return {rule["metadata"]["name"] for rule in rules if selects_device(rule["spec"].get("deviceSelector"), device_id)}
 
-    found = names("" if gpu.mig_devices else f"vgpu-{gpu.number}")  # only a rule without a device selects ""
+    kind = "gpu" if gpu.is_whole_only else "vgpu"
+    found = names("" if gpu.mig_devices else f"{kind}-{gpu.number}")  # only a rule without a device selects ""
     devices = {_selector(rule).get("device", "") for rule in rules}
     of_migs = [some for one in devices if one.startswith(f"gpu-{gpu.number}-mig-") and (some := names(one))]
     if 0 < gpu.mig_devices <= len(of_migs):

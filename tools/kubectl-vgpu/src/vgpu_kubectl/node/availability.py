@@ -15,10 +15,14 @@ from vgpu_state import driver
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DraState:
-    """`owners` has the owner of each GPU by UUID, and `taints` those of each published GPU by number, or None if unknown."""
+    """`owners` has the owner of each GPU by UUID, and `taints` those of each published GPU by number, or None if unknown.
+
+    `whole_only` has the numbers of the GPUs that accept no new shares.
+    """
 
     owners: Mapping[str, str]
     taints: Mapping[int, tuple[str, ...]] | None
+    whole_only: frozenset[int] = frozenset()
 
 
 def read_dra_state(document: Object) -> DraState:
@@ -28,7 +32,11 @@ def read_dra_state(document: Object) -> DraState:
         return DraState(owners=owners, taints=None)
     devices = [{"name": name, "taints": taints} for name, taints in published.items()]
     gpus = read_slices([{"spec": {"driver": driver.NAME, "devices": devices}}])
-    return DraState(owners=owners, taints={number: gpu.taints for (_, number), gpu in gpus.items()})
+    return DraState(
+        owners=owners,
+        taints={number: gpu.taints for (_, number), gpu in gpus.items()},
+        whole_only=frozenset(number for (_, number), gpu in gpus.items() if gpu.is_whole_only),
+    )
 
 
 def with_unavailable(cluster: Cluster, dra: DraState | None, advertised: Mapping[str, int | None]) -> Cluster:
@@ -36,7 +44,11 @@ def with_unavailable(cluster: Cluster, dra: DraState | None, advertised: Mapping
 
     `dra` is None if dra-plugin does not respond. `advertised` has the healthy devices of device plugins, by the GPU's UUID.
     """
-    gpus = (replace(gpu, taints=gpu.taints or _reasons(gpu, dra, advertised.get(gpu.uuid))) for gpu in cluster.gpus)
+    whole_only = dra.whole_only if dra else frozenset()
+    gpus = (
+        replace(gpu, taints=gpu.taints or _reasons(gpu, dra, advertised.get(gpu.uuid)), is_whole_only=gpu.number in whole_only)
+        for gpu in cluster.gpus
+    )
     return replace(cluster, gpus=tuple(gpus))
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from vgpu_kubectl.cluster import Object, read_cluster
 from vgpu_kubectl.doctor.node_checks import check_gpus
+from vgpu_kubectl.documents import is_retired
 from vgpu_kubectl.selftest.policy.check import Check, failed
 from vgpu_kubectl.selftest.policy.cuda_checks import with_last_output
 from vgpu_kubectl.selftest.policy.manifests import CONTAINER
@@ -67,8 +68,7 @@ def _has_shares(resource_slice: Object) -> bool:
     """Shares do not count on a node that switches to whole GPUs."""
     spec = resource_slice["spec"]
     return spec.get("driver") == driver.NAME and any(
-        device["name"].startswith("vgpu-") and all(one["key"] != driver.RETIRED_KIND_TAINT for one in device.get("taints") or ())
-        for device in spec.get("devices") or ()
+        device["name"].startswith("vgpu-") and not is_retired(device) for device in spec.get("devices") or ()
     )
 
 
