@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -55,7 +56,7 @@ def test_cdi_file_of_the_example_manifest_is_the_example_cdi_file() -> None:
     spec = cdi_file.encode_spec(record, files=NodeFiles(control_nodes=control, node_by_gpu=nodes), edits=edits)
 
     assert claim_file.file_name(CLAIM_UID) == CDI_FILE
-    assert spec == (WRITTEN / CDI_FILE).read_bytes()
+    assert json.loads(spec) == json.loads((WRITTEN / CDI_FILE).read_bytes())
 
 
 def node(name: str) -> DeviceNode:

@@ -5,9 +5,10 @@ Others write the CDI files. Source: CDI specification, containerEdits.
 
 from __future__ import annotations
 
+import json
 import platform
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -97,6 +98,11 @@ def encode_edits(edits: Iterable[Edits], *, nodes: Iterable[DeviceNode]) -> dict
         "mounts": [_mount(mount) for one in together for mount in one.mounts],
         **({"hooks": hooks} if hooks else {}),
     }
+
+
+def encode_document(fields: Mapping[str, Any]) -> bytes:
+    """A CDI file with these fields. Not indented: it has hundreds of mounts, and only compact JSON is encoded in C."""
+    return json.dumps({"cdiVersion": CDI_VERSION, **fields}, separators=(",", ":")).encode()
 
 
 def _hook(hook: CdiHook) -> dict[str, Any]:

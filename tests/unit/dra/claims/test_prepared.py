@@ -301,7 +301,7 @@ def test_cdi_file_follows_a_gpu_that_got_another_minor(node: DraTree) -> None:
 
     assert node.claims.restore_spec(CLAIM_UID) is True
 
-    assert '"path": "/dev/nvidia2"' in (node.root / CDI_FILE).read_text()
+    assert '"path":"/dev/nvidia2"' in (node.root / CDI_FILE).read_text()
 
 
 def _claims(count: int) -> Iterator[Allocation]:

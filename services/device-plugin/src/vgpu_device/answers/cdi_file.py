@@ -7,13 +7,12 @@ Source: k8s-device-plugin, internal/cdi; CDI specification.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
 from typing import Any
 
 from vgpu_device.answers.host_files import HostFiles
 from vgpu_device.resources.plan import mig_devices, whole_gpu
-from vgpu_gpus.edits import CDI_VERSION, Edits, encode_edits
+from vgpu_gpus.edits import Edits, encode_document, encode_edits
 from vgpu_gpus.inventory import Inventory
 
 _VENDOR = "k8s.device-plugin.nvidia.com"
@@ -60,9 +59,8 @@ def _gpus(inventory: Inventory, files: HostFiles) -> dict[str, Any]:
 def _encode(name: str, devices: Mapping[str, Any], *, common: Mapping[str, Any]) -> bytes:
     """A file of the class `name`. A container that gets one of its devices gets the `common` edits, too."""
     document = {
-        "cdiVersion": CDI_VERSION,
         "kind": f"{_VENDOR}/{name}",
         "containerEdits": common,
         "devices": [{"name": device, "containerEdits": edits} for device, edits in devices.items()],
     }
-    return json.dumps(document, indent=2).encode()
+    return encode_document(document)

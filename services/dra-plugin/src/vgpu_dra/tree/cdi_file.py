@@ -7,11 +7,10 @@ all devices need the same: the runtime then applies them once to a container tha
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
 
 from vgpu_gpus.claim_file import VENDOR
-from vgpu_gpus.edits import CDI_VERSION, DeviceNode, Edits, NodeFiles, encode_edits
+from vgpu_gpus.edits import DeviceNode, Edits, NodeFiles, encode_document, encode_edits
 from vgpu_kube.extension import COMPANION_DIR
 from vgpu_state.claims import ClaimRecord, PreparedHotplug, PreparedMig, PreparedResult, PreparedVgpu
 from vgpu_state.container_abi import Mount
@@ -55,7 +54,7 @@ def encode_spec(
     gated = {gpu for result in record.results if isinstance(result, PreparedHotplug) for gpu in result.gpus}
     nodes = [node for gpu, node in files.node_by_gpu.items() if gpu in gated]
     of_file = {"containerEdits": encode_edits(common, nodes=nodes)} if common or nodes else {}
-    return json.dumps({"cdiVersion": CDI_VERSION, "kind": KIND, "devices": devices, **of_file}, indent=2).encode()
+    return encode_document({"kind": KIND, "devices": devices, **of_file})
 
 
 def encode_companion_spec(record: ClaimRecord, *, host: Layout) -> bytes:
@@ -63,7 +62,7 @@ def encode_companion_spec(record: ClaimRecord, *, host: Layout) -> bytes:
     mount = Mount(destination=COMPANION_DIR, source=str(host.companion(record.claim.uid)))
     edits = encode_edits([Edits(mounts=(mount,), env=(("NVIDIA_VISIBLE_DEVICES", "void"),))], nodes=())
     devices = [{"name": result.cdi_device, "containerEdits": edits} for result in record.results]
-    return json.dumps({"cdiVersion": CDI_VERSION, "kind": KIND, "devices": devices}, indent=2).encode()
+    return encode_document({"kind": KIND, "devices": devices})
 
 
 def _own_edits(result: PreparedResult, edits: Mapping[GrantKey, Edits]) -> Edits:
