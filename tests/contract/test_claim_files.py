@@ -56,7 +56,8 @@ def test_cdi_file_of_the_example_manifest_is_the_example_cdi_file() -> None:
     spec = cdi_file.encode_spec(record, files=NodeFiles(control_nodes=control, node_by_gpu=nodes), edits=edits)
 
     assert claim_file.file_name(CLAIM_UID) == CDI_FILE
-    assert json.loads(spec) == json.loads((WRITTEN / CDI_FILE).read_bytes())
+    # The example is indented for its readers.
+    assert spec == json.dumps(json.loads((WRITTEN / CDI_FILE).read_bytes()), separators=(",", ":")).encode()
 
 
 def node(name: str) -> DeviceNode:
