@@ -159,11 +159,6 @@ def is_whole_gpu(device: str) -> bool:
     return device.startswith("gpu-") and _MIG not in device
 
 
-def is_retired(device: Object) -> bool:
-    """Whether the node of this device switches to the other kind."""
-    return any(taint.get("key") == driver.RETIRED_KIND_TAINT for taint in device.get("taints") or ())
-
-
 def _plain_gpus(slices: Iterable[str]) -> dict[Place, Offered]:
     """What `read_slices` finds in the text of slices without taints and MIG devices."""
     found: dict[Place, Offered] = {}
@@ -217,7 +212,7 @@ def _offered(device: Object) -> Offered:
         mig_bytes=((name, memory),) if _MIG in name else (),
         mig_percent=((name, mig.compute_percent(profile, model=model)),) if profile else (),
         whole_bytes=memory if is_whole_gpu(name) else 0,
-        is_whole_only=is_whole_gpu(name) or is_retired(device),
+        is_whole_only=is_whole_gpu(name) or _is_retired(device),
         taints=tuple(sorted({_shown_taint(taint) for taint in device.get("taints") or () if _closes_gpu(taint)})),
     )
 
@@ -225,6 +220,11 @@ def _offered(device: Object) -> Offered:
 def _capacity(device: Object, name: str) -> int:
     found = (device.get("capacity") or {}).get(name)
     return quantity(found["value"]) if found else 0
+
+
+def _is_retired(device: Object) -> bool:
+    """Whether the node of this device switches to the other kind."""
+    return any(taint.get("key") == driver.RETIRED_KIND_TAINT for taint in device.get("taints") or ())
 
 
 def _closes_gpu(taint: Object) -> bool:

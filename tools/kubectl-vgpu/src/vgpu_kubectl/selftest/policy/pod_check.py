@@ -6,11 +6,9 @@ from collections.abc import Iterable
 
 from vgpu_kubectl.cluster import Object, read_cluster
 from vgpu_kubectl.doctor.node_checks import check_gpus
-from vgpu_kubectl.documents import is_retired
 from vgpu_kubectl.selftest.policy.check import Check, failed
 from vgpu_kubectl.selftest.policy.cuda_checks import with_last_output
 from vgpu_kubectl.selftest.policy.manifests import CONTAINER
-from vgpu_state import driver
 from vgpu_state.files.selftest_log import PROBE_MODULE
 
 DOCTOR = "run `kubectl vgpu doctor`, and see docs/operate/troubleshooting.md"
@@ -39,10 +37,9 @@ def remedy_if_blocked(pod: Object) -> str:
 
 def judge_shares(slices: Iterable[Object]) -> Check | None:
     """The failure if these ResourceSlices have GPUs, and none of them accepts a share of any size."""
-    slices = list(slices)
     gpus = read_cluster(slices, ()).gpus
     shareable = [gpu for gpu in gpus if gpu.memory_bytes and not gpu.mig_devices]
-    if shareable and not any(map(_has_shares, slices)):
+    if shareable and all(gpu.is_whole_only for gpu in shareable):
         remedy = "name a node with shares with --node, or change deviceKind: docs/operate/node-pools.md"
         return failed("pod", "there is no share to test: only whole GPUs are published", f"{remedy}; if none is set, {DOCTOR}")
     if not gpus or any(not gpu.taints for gpu in shareable):
@@ -62,14 +59,6 @@ def judge_ended(pod: Object, log: str) -> Check:
     end = _state(pod).get("terminated") or pod["status"]
     details = ", ".join(f"{key} {end[key]}" for key in ("reason", "exitCode", "message") if key in end)
     return failed("pod", with_last_output(f"the pod terminated early ({details})", log), DOCTOR)
-
-
-def _has_shares(resource_slice: Object) -> bool:
-    """Shares do not count on a node that switches to whole GPUs."""
-    spec = resource_slice["spec"]
-    return spec.get("driver") == driver.NAME and any(
-        device["name"].startswith("vgpu-") and not is_retired(device) for device in spec.get("devices") or ()
-    )
 
 
 def _state(pod: Object) -> Object:
