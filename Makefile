@@ -53,10 +53,10 @@ browser:  ## Chromium with its driver, for the next target (root, Debian 12)
 test-browser: $(READY)  ## the tests of the page of `kubectl vgpu ui` in a real browser (after `make browser`)
 	$(BIN)/python -m pytest -m browser tests/browser
 
-nvidia:  ## NVIDIA's container toolkit, nvml.h and driver files into a cache folder outside the tree (root, Debian 12, Go)
+nvidia:  ## NVIDIA's container toolkit, headers, driver files, ptxas and clients into a cache folder outside the tree (root, Debian 12, Go)
 	bash tests/nvidia/install.sh
 
-test-nvidia: $(READY) native  ## the tests against NVIDIA's real files (root, after `make nvidia`)
+test-nvidia: $(READY) native  ## the tests against NVIDIA's real files and clients (root, after `make nvidia`)
 	$(BIN)/python -m pytest -m nvidia tests/nvidia
 
 containerd:  ## containerd 1.7 and 2.x into a cache folder outside the tree (root, Debian 12)
@@ -217,6 +217,8 @@ lock:  ## the lock files anew from pyproject.toml (needs uv)
 	$(COMPILE) --group dev -o requirements.lock
 	$(COMPILE) --group plot -o benchmarks/requirements.lock
 	$(COMPILE) --group release -o deploy/requirements.lock
+	$(COMPILE) --group nvidia -c requirements.lock -o tests/nvidia/requirements.lock \
+	  --no-emit-package nvidia-cuda-crt --no-emit-package nvidia-nvvm  # ptxas runs without the rest of the compiler
 	$(COMPILE) --group services -c requirements.lock -o services/requirements.lock
 	$(COMPILE) --group kubectl -c requirements.lock -o tools/kubectl-vgpu/requirements.lock
 	for service in dra-plugin webhook; do \

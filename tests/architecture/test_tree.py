@@ -71,7 +71,7 @@ def test_every_module_says_what_it_is() -> None:
 def test_no_lock_file_carries_an_address() -> None:
     locks = {str(path.relative_to(ROOT)): path.read_text() for path in tracked("*requirements.lock")}
 
-    assert len(locks) == 7
+    assert len(locks) == 8
     assert {name for name, lock in locks.items() if "://" in lock or "--hash=sha256:" not in lock} == set()
 
 

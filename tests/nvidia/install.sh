@@ -1,10 +1,12 @@
 #!/bin/bash
-# Puts NVIDIA's real parts into a cache folder: the container toolkit and nvml.h from their Go modules, and the user-space files
-# of two driver branches from Debian's non-free packages. The packages are unpacked, not installed. NVIDIA's license applies to
-# the driver files: never commit them. vgpu_testkit/nvidia/parts.py reads the folder.
+# Puts NVIDIA's real parts into a cache folder: the container toolkit and nvml.h from their Go modules, the user-space files of two
+# driver branches from Debian's non-free packages, and a virtual environment with cuda-bindings, nvitop, ptxas and cuda.h. Debian's
+# packages are unpacked, not installed. NVIDIA's licenses apply to the driver and CUDA files: never commit them.
+# vgpu_testkit/nvidia/parts.py reads the folder.
 set -euo pipefail
 . "$(dirname "$0")/../support/packages.sh"
 
+lock=$(realpath "$(dirname "$0")/requirements.lock")
 toolkit=github.com/NVIDIA/nvidia-container-toolkit toolkit_version=v1.20.2
 go_nvml=github.com/NVIDIA/go-nvml@v0.13.5-0
 packages=(
@@ -22,6 +24,17 @@ unpack_driver() { # BRANCH SUITE MORE_PACKAGES...
   COMPONENTS="main contrib non-free non-free-firmware" unpack_packages "$suite" "$work" "${packages[@]}" "$@"
   [ -n "$(find "$work" -name "libcuda.so.$branch.*")" ] || fail "$suite no longer has driver $branch; update this script"
   mv "$work" "$cache/driver-$branch"
+}
+
+# With Debian's Python, as in the tests' image python:3.11-slim: a pod mounts these packages. A virtual environment cannot be
+# renamed, so the copy of the lock marks it as complete.
+install_wheels() {
+  local venv=$cache/venv
+  ! cmp -s "$lock" "$venv/requirements.lock" || return 0
+  install_packages python3-venv
+  quietly "cannot create $venv" /usr/bin/python3 -m venv --clear "$venv"
+  "$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile --require-hashes --no-deps -r "$lock"
+  cp "$lock" "$venv/requirements.lock"
 }
 
 build_toolkit() {
@@ -46,5 +59,6 @@ flock 9
 install_packages jq libx11-6 libxext6  # the GLX and Vulkan driver links against the last two
 unpack_driver 550 trixie libnvidia-gpucomp
 unpack_driver 535 bookworm
+install_wheels
 build_toolkit
-echo "NVIDIA Container Toolkit $toolkit_version, nvml.h, drivers 535 and 550 in $cache"
+echo "NVIDIA Container Toolkit $toolkit_version, headers, drivers 535 and 550, ptxas and clients in $cache"

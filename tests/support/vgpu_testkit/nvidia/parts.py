@@ -15,6 +15,26 @@ def nvml_header() -> Path:
     return _cached("include/nvml.h")
 
 
+def cuda_header() -> Path:
+    return site_packages() / "nvidia/cu13/include/cuda.h"
+
+
+def ptxas(cuda: int) -> Path:
+    """The PTX assembler of CUDA 12 or 13."""
+    return site_packages() / {12: "nvidia/cuda_nvcc", 13: "nvidia/cu13"}[cuda] / "bin/ptxas"
+
+
+def python() -> Path:
+    """The interpreter that has cuda-bindings and nvitop."""
+    return _cached("venv/bin/python")
+
+
+def site_packages() -> Path:
+    """The packages of that interpreter."""
+    (path,) = _cached("venv/lib").glob("python3.*/site-packages")
+    return path
+
+
 def driver_dir(branch: str) -> Path:
     """The root of Debian's unpacked packages of driver "535" or "550". Tests must not change it."""
     return _cached(f"driver-{branch}")
