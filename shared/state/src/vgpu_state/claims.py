@@ -74,6 +74,14 @@ class ComputePolicy(StrEnum):
     NONE = "none"
 
 
+class Enforcement(StrEnum):
+    """What limits a claim's shares: the enforcement library, the GPU driver through the cgroup controller dmem, or both."""
+
+    LIBRARY = "library"
+    DRIVER = "driver"
+    BOTH = "both"
+
+
 class HolderState(StrEnum):
     """The state of the container that holds a partition.
 
@@ -233,6 +241,7 @@ class ClaimRecord:
     eager: EagerAssignment | None = None
     is_stale: bool = False
     extension: Extension | None = None
+    enforcement: Enforcement = Enforcement.LIBRARY
     results: tuple[PreparedResult, ...]
 
     @property

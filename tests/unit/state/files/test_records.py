@@ -24,6 +24,7 @@ from vgpu_state.claims import (
     EagerContainer,
     EagerPartition,
     EagerReason,
+    Enforcement,
     Grant,
     HolderState,
     PodRef,
@@ -199,6 +200,21 @@ def test_record_is_written_in_the_oldest_form_that_holds_it(record: ClaimRecord,
     assert (envelope["schema"], envelope["min_reader"]) == (form, form)
 
 
+@pytest.mark.parametrize(
+    ("record", "min_reader"),
+    [
+        (replace(RECORD, enforcement=Enforcement.BOTH), 1),
+        (replace(EAGER_RECORD, enforcement=Enforcement.BOTH), 3),
+        (replace(RECORD, enforcement=Enforcement.DRIVER), 5),
+    ],
+)
+def test_older_version_may_use_a_driver_limited_record_only_if_it_has_the_library(record: ClaimRecord, min_reader: int) -> None:
+    raw = records.encode_record(record)
+
+    assert (json.loads(raw)["schema"], json.loads(raw)["min_reader"]) == (5, min_reader)
+    assert records.decode_record(raw) == record
+
+
 def _shares_only(record: ClaimRecord) -> ClaimRecord:
     """Few arbitrary records have the first form."""
     return replace(record, eager=None, compatibility=CompatibilityMode.CLIENT, policy=ComputePolicy.FIXED, results=record.vgpus)
@@ -220,9 +236,9 @@ def test_record_for_a_newer_reader_is_refused_saying_so() -> None:
     doc = json.loads((EXAMPLES / "claim.json").read_text())
 
     with pytest.raises(records.RecordUnusable) as refusal:
-        records.decode_record(json.dumps({**doc, "min_reader": 5}).encode())
+        records.decode_record(json.dumps({**doc, "min_reader": 6}).encode())
 
-    assert str(refusal.value) == "claim record needs a reader of version 5, this one is 4: upgrade again"
+    assert str(refusal.value) == "claim record needs a reader of version 6, this one is 5: upgrade again"
 
 
 def test_record_of_a_newer_writer_that_this_reader_may_read_is_read() -> None:

@@ -8,6 +8,7 @@ that it does not know. So a record is written in the oldest form that can hold i
 2. also whole GPUs, MIG devices and the other policies
 3. also eager claims, and containers whose processes do not register
 4. also extensions, and claims for the hotplug device
+5. also shares that the GPU driver limits; if the library limits them too, older versions may still use the record
 """
 
 from __future__ import annotations
@@ -31,6 +32,7 @@ from vgpu_state.claims import (
     EagerContainer,
     EagerPartition,
     EagerReason,
+    Enforcement,
     Grant,
     PodRef,
     PreparedGpu,
@@ -43,11 +45,12 @@ from vgpu_state.container_abi import CompatibilityMode
 from vgpu_state.errors import VgpuError
 from vgpu_state.objects.extensions import Extension, ExtensionState, Target
 
-READER = 4
+READER = 5
 _SHARES_ONLY = 1
 _EVERY_KIND = 2
 _EVERY_ASSIGNMENT = 3
 _RESIZING = 4
+_DRIVER_LIMITS = 5
 _HOTPLUG = "hotplug"
 MAX_BYTES = 1 << 20  # far more than a record needs: a claim has at most 32 results of some 600 bytes
 
@@ -75,8 +78,10 @@ def encode_record(record: ClaimRecord) -> bytes:
         payload["extension"] = _encode_extension(record.extension)
     if record.is_stale:
         payload["stale"] = True  # an older version does not need it, so the form stays
-    form = _form(record)
-    envelope = {"schema": form, "min_reader": form, "sha256": _checksum(payload), "payload": payload}
+    form = min_reader = _form(record)
+    if record.enforcement is not Enforcement.LIBRARY:
+        payload["enforcement"], form = record.enforcement.value, _DRIVER_LIMITS
+    envelope = {"schema": form, "min_reader": min_reader, "sha256": _checksum(payload), "payload": payload}
     return json.dumps(envelope, indent=2, sort_keys=True).encode()
 
 
@@ -121,6 +126,7 @@ def _decode(raw: bytes) -> ClaimRecord:
         compatibility=_decode_compatibility(payload),
         eager=_decode_eager(payload),
         extension=_decode_extension(payload) if "extension" in payload else None,
+        enforcement=Enforcement(jsonshape.text(payload, "enforcement")) if "enforcement" in payload else Enforcement.LIBRARY,
         is_stale="stale" in payload and jsonshape.flag(payload, "stale"),
         results=tuple(_decode_result(r) for r in jsonshape.mappings(payload, "results")),
     )
@@ -136,6 +142,8 @@ def _claim_ref(payload: Mapping[str, Any]) -> ClaimRef:
 
 
 def _form(record: ClaimRecord) -> int:
+    if record.enforcement is Enforcement.DRIVER:
+        return _DRIVER_LIMITS
     if record.extension is not None or record.is_hotplug:
         return _RESIZING
     if record.eager is not None or record.compatibility is not CompatibilityMode.CLIENT:
