@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from vgpu_testkit.kubectl import program
-from vgpu_testkit.kubectl.documents import claim, our_pod, share_device, slice_of
+from vgpu_testkit.kubectl.documents import claim, dra_metrics, our_pod, share_device, slice_of
 from vgpu_testkit.kubectl.terminal import EVENT, Terminal
 from vgpu_testkit.messages import Mentions
 
@@ -23,6 +23,7 @@ def healthy(terminal: Terminal) -> Terminal:
     terminal.objects["nodes"] = [{"metadata": {"name": "node-a", "labels": LABEL}}]
     terminal.objects["pods"] = [our_pod("dra-plugin", node="node-a", port=9401), our_pod("monitor", node="node-a", port=9405)]
     terminal.objects["events"] = []
+    terminal.answers[program.proxied("dra-plugin", 9401, "metrics")] = dra_metrics()
     names = [f"vgpu-manager-{name}" for name in ("events", "requests", "slices")]
     terminal.answers[POLICIES] = {"items": [{"metadata": {"name": name}} for name in names]}
     specs = [{"policyName": name, "validationActions": ["Deny"]} for name in names]
@@ -46,6 +47,13 @@ def _findings(terminal: Terminal, *arguments: str, expected: int, **more: Any) -
 def test_a_healthy_cluster_has_nothing_to_tell(healthy: Terminal) -> None:
     assert _findings(healthy, expected=0) == []
     assert _findings(healthy, "node-a", expected=0) == []
+
+
+def test_optional_kernel_limits_and_library_defects_do_not_change_the_exit_code(healthy: Terminal) -> None:
+    metrics = dra_metrics(missing=("driver_615", "feature_gate", "writable_cgroup"), defects=("fatal-sighup",))
+    healthy.answers[program.proxied("dra-plugin", 9401, "metrics")] = metrics
+
+    assert _findings(healthy, expected=0) == [Mentions("note:", "driver 615"), Mentions("note:", "SIGHUP", "nohup")]
 
 
 def test_a_service_that_is_not_ready_says_why(healthy: Terminal) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Any
 
 Object = dict[str, Any]
@@ -92,6 +93,15 @@ def our_pod(service: str, *, node: str, port: int, is_ready: bool = True) -> Obj
         "spec": {"nodeName": node, "containers": [{"name": service, "ports": [{"name": "http", "containerPort": port}]}]},
         "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": str(is_ready)}]},
     }
+
+
+def dra_metrics(*, missing: Collection[str] = (), build: str = "0" * 64, defects: Collection[str] = ()) -> str:
+    """The lines of dra-plugin's /metrics that `doctor` reads. `missing` are unmet requirements of kernel memory limits."""
+    requirements = {"cgroup_v2", "dmem_controller", "driver_615", "gpu_region", "feature_gate", "writable_cgroup", *missing}
+    lines = [f'vgpu_dra_driver_limits_missing{{requirement="{name}"}} {float(name in missing)}' for name in sorted(requirements)]
+    lines += [f'vgpu_dra_library_info{{sha256="{build}"}} 1.0'] if build else []
+    lines += [f'vgpu_dra_library_defect{{defect="{name}"}} 1.0' for name in defects]
+    return "".join(f"{line}\n" for line in lines)
 
 
 def classic_node(name: str, count: int) -> Object:

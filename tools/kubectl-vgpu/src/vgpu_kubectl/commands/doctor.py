@@ -12,10 +12,10 @@ from itertools import islice
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.commands.answer import Answer
-from vgpu_kubectl.doctor import cluster_checks, node_checks, scheduler_checks, workload_checks
+from vgpu_kubectl.doctor import _enforcement_checks, cluster_checks, node_checks, scheduler_checks, workload_checks
 from vgpu_kubectl.doctor.finding import REINSTALL, Finding, Verdict, good, note, wrong
 from vgpu_kubectl.errors import Forbidden, NotFound
-from vgpu_kubectl.installation import nodes
+from vgpu_kubectl.installation import _enforcement, nodes
 from vgpu_kubectl.installation.location import VARIABLE
 from vgpu_kubectl.installation.reading import ADMISSION, RBAC, find, items, read_installation
 from vgpu_kubectl.installation.webhook import examine_webhook
@@ -71,13 +71,17 @@ def examine_cluster(api: Api, installation: Installation | None = None) -> Itera
 
 def examine_nodes(api: Api, only: str = "", installation: Installation | None = None) -> Iterator[Finding]:
     """What is wrong on the nodes, or on one of them."""
+    reports: dict[str, _enforcement_checks.Report] = {}
     if installation is None:
         yield _unchecked("vgpu-manager pods", f"{_ASK}; if you can list them in their namespace, set {VARIABLE} to it")
     else:
         yield from _if_allowed("nodes", lambda: nodes.examine_coverage(api, installation, only))
         yield from _if_allowed("Events of pods", lambda: nodes.examine_pods(api, installation))
         yield from _if_allowed("GPUs", lambda: nodes.examine_gpus(api, installation, only))
-    yield from _if_allowed("Events of nodes", lambda: nodes.examine_events(api, only))
+        reports, unread = _enforcement.read_reports(api, installation)
+        yield from (*_enforcement_checks.check_enforcement(reports), *unread)
+    checked = {node for node, report in reports.items() if report.build}
+    yield from _if_allowed("Events of nodes", lambda: nodes.examine_events(api, only, library_checked=checked))
 
 
 def _class_names(api: Api) -> set[str] | None:

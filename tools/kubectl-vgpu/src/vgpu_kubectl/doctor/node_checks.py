@@ -16,7 +16,8 @@ LABEL = "manager.nvidia.com/vgpu"
 ALL_READY = good("all vgpu-manager services are ready")
 _MONITOR = "monitor"
 _TAINT_ADVICE = {
-    "limits-not-kept": "install what the node lacks: docs/operate/enforcement-library.md",
+    "limits-not-kept": "the node cannot enforce limits; its Event VgpuLimitsNotKept and dra-plugin's log have the reason: "
+    "docs/operate/alerts.md#vgpulimitsnotkept",
     "other-gpu-stack": "remove the other GPU stack from the node, or give it other GPUs: docs/migrate/coexistence.md",
     taint_rules.KIND: "delete the rule when the maintenance is finished: docs/operate/gpu-health.md#drain-a-gpu",
 }

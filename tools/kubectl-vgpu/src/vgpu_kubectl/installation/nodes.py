@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 
@@ -21,6 +21,7 @@ from vgpu_kubectl.why.told import container_troubles
 
 _TIMEOUT_S = 5.0
 _NO_LIMITS = "VgpuLimitsNotKept"
+_DEFECTS = "VgpuLibraryDefects"
 
 
 def examine_coverage(api: Api, installation: Installation, only: str) -> Iterator[Finding]:
@@ -66,12 +67,16 @@ def examine_gpus(api: Api, installation: Installation, only: str) -> Iterator[Fi
         yield from node_checks.check_resources(found, published={gpu.node for gpu in gpus})
 
 
-def examine_events(api: Api, only: str) -> Iterator[Finding]:
-    """The warnings of dra-plugin about nodes. On a new node, it can start before the enforcement library is installed."""
+def examine_events(api: Api, only: str, *, library_checked: Collection[str] = ()) -> Iterator[Finding]:
+    """The warnings of dra-plugin about nodes. On a new node, it can start before the enforcement library is installed.
+
+    The Event about the library's defects is omitted for the nodes in `library_checked`, whose current defects are known.
+    """
     selector = "involvedObject.kind=Node,type=Warning,reportingComponent=vgpu-dra-plugin"
     if only:
         selector += f",involvedObject.name={only}"
     events = list(api.list_all("events", namespace="default", fieldSelector=selector))
+    events = [one for one in events if one["reason"] != _DEFECTS or one["involvedObject"]["name"] not in library_checked]
     if any(one["reason"] == _NO_LIMITS for one in events):
         with suppress(Forbidden):
             recovered = node_checks.nodes_with_shares(_slices(api, only))
