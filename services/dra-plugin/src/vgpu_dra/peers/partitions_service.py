@@ -30,9 +30,12 @@ _ANSWERED_S = 0.5
 
 
 class PartitionsService:
-    """Serves EnsurePartition, RecordStart, ReleasePartition, Synchronize and RenewSession."""
+    """Serves EnsurePartition, RecordStart, ReleasePartition, Synchronize and RenewSession.
 
-    def __init__(
+    `on_runtime` gets the name of the container runtime at each renewal.
+    """
+
+    def __init__(  # noqa: PLR0913 - the callbacks are keyword-only
         self,
         synchronization: Synchronization,
         confirmation: Confirmation,
@@ -40,6 +43,7 @@ class PartitionsService:
         lease: NriLease,
         *,
         after_removal: Callable[[], None],
+        on_runtime: Callable[[str], None] = lambda _: None,
     ) -> None:
         self._state = synchronization.partitions
         self._synchronization = synchronization
@@ -47,6 +51,7 @@ class PartitionsService:
         self._calls = calls
         self._lease = lease
         self._after_removal = after_removal
+        self._on_runtime = on_runtime
         self._listed = SessionList()
 
     async def ensure(self, request: partitions.EnsurePartitionRequest) -> partitions.EnsurePartitionResponse:
@@ -134,6 +139,7 @@ class PartitionsService:
         return wire.comparison(answer)
 
     async def renew(self, request: partitions.RenewSessionRequest) -> partitions.RenewSessionResponse:
+        self._on_runtime(request.runtime_name)
         is_known = request.session == self._state.synchronized_session != 0
         self._lease.renew(request.session, is_synchronized=is_known and request.synchronized_since != 0)
         return partitions.RenewSessionResponse(is_known=is_known)
