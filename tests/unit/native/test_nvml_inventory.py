@@ -208,3 +208,15 @@ def test_a_handle_stays_good_when_the_library_is_initialised_again(start: Start,
     )
 
     assert program.hear() == 3
+
+
+def test_the_utilization_of_a_codec_is_the_sum_of_its_processes(start: Start, node: Node) -> None:
+    processes = [{"pid": pid, "used_mib": 0, "encoder_percent": 20, "decoder_percent": 60} for pid in (7, 8)]
+    node.update_nvml(lambda state: state["gpus"][0].update(processes=processes))
+    scenario = """
+    n.nvmlInit()
+    h = n.nvmlDeviceGetHandleByIndex(0)
+    tell([n.nvmlDeviceGetEncoderUtilization(h), n.nvmlDeviceGetDecoderUtilization(h)])
+    """
+
+    assert start(node, scenario).hear() == [[40, 200000], [100, 200000]]

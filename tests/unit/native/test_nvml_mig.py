@@ -218,3 +218,11 @@ def test_devices_without_mig_mode_are_refused(start: Start, node: Node) -> None:
 
     assert program.hear() == 9
     assert f"{GPU0}: MIG devices without MIG mode" in program.complaint()
+
+
+def test_the_name_of_a_mig_device_has_its_profile(start: Start, node: Node) -> None:
+    node.partition_gpu(GPU0, (9, 4), (19, 0))
+
+    names = start(node, DEVICES + "    tell([n.nvmlDeviceGetName(mig) for mig in devices])").hear()
+
+    assert names == ["NVIDIA H100 80GB HBM3 MIG 3g.40gb", "NVIDIA H100 80GB HBM3 MIG 1g.10gb"]

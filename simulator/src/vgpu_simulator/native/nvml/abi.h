@@ -46,6 +46,11 @@ typedef struct {
 _Static_assert((sizeof(nvmlMemory_v2_t) | 2u << 24) == NVML_MEMORY_V2, "layout of nvmlMemory_v2_t");
 
 typedef struct {
+    unsigned long long total, free, used;
+} nvmlBAR1Memory_t;
+_Static_assert(sizeof(nvmlBAR1Memory_t) == 24, "layout of nvmlBAR1Memory_t");
+
+typedef struct {
     char bus_id_legacy[16];
     unsigned domain, bus, device, pci_device_id, pci_subsystem_id;
     char bus_id[32];

@@ -1,6 +1,8 @@
 /* Which GPU is which: handles, indexes, UUIDs, minors, bus addresses, what it can do. */
 #include "gate.h"
 
+#include <stdio.h>
+
 static nvmlReturn_t find_handle(const char *function, const struct selector *selector, nvmlDevice_t *device)
 {
     struct gpu gpu;
@@ -48,11 +50,22 @@ EXPORT nvmlReturn_t nvmlDeviceGetUUID(nvmlDevice_t device, char *uuid, unsigned 
     return put_text(mig.uuid[0] == '\0' ? gpu.uuid : mig.uuid, uuid, length);
 }
 
+/* A MIG device is named like "NVIDIA A100-SXM4-40GB MIG 3g.20gb". Its size counts eighths of the GPU's memory. */
 EXPORT nvmlReturn_t nvmlDeviceGetName(nvmlDevice_t device, char *name, unsigned length)
 {
     struct gpu gpu;
-    nvmlReturn_t status = gate_device(__func__, device, name, &gpu);
-    return status == NVML_SUCCESS ? put_text(gpu.name, name, length) : status;
+    struct mig_device mig;
+    nvmlReturn_t status = gate_mig(__func__, &(struct selector){.by = BY_EITHER_HANDLE, .handle = device}, &gpu, &mig);
+    if (status != NVML_SUCCESS)
+        return status;
+    if (mig.uuid[0] == '\0')
+        return put_text(gpu.name, name, length);
+    char compute[16] = "", text[2 * TEXT_SIZE];
+    if (mig.compute_slices != mig.profile.slices)
+        snprintf(compute, sizeof compute, "%uc.", (unsigned)mig.compute_slices);
+    unsigned gb = (unsigned)((gpu.memory_mib + 1023) / 1024 * mig.profile.size / 8);
+    snprintf(text, sizeof text, "%s MIG %s%ug.%ugb", gpu.name, compute, (unsigned)mig.profile.slices, gb);
+    return put_text(text, name, length);
 }
 
 EXPORT nvmlReturn_t nvmlDeviceGetSerial(nvmlDevice_t device, char *serial, unsigned length)

@@ -65,6 +65,21 @@ EXPORT nvmlReturn_t nvmlDeviceGetMemoryInfo_v2(nvmlDevice_t device, nvmlMemory_v
     return NVML_SUCCESS;
 }
 
+/* BAR1 is as large as the memory, and nothing is mapped into it. nvitop cannot show a MIG device without this call. */
+EXPORT nvmlReturn_t nvmlDeviceGetBAR1MemoryInfo(nvmlDevice_t device, nvmlBAR1Memory_t *memory)
+{
+    struct gpu gpu;
+    struct mig_device mig;
+    nvmlReturn_t status = gate_either(__func__, device, memory, &gpu, &mig);
+    if (status != NVML_SUCCESS)
+        return status;
+    if (!gpu.has_memory)
+        return NVML_ERROR_NOT_SUPPORTED;
+    unsigned long long total = memory_of(&gpu, &mig).total;
+    *memory = (nvmlBAR1Memory_t){.total = total, .free = total};
+    return NVML_SUCCESS;
+}
+
 /* NVML tells no load of a GPU in MIG mode, neither its own nor that of its processes. */
 static nvmlReturn_t gate_load(const char *function, nvmlDevice_t device, const void *result, struct gpu *gpu)
 {
@@ -79,6 +94,34 @@ EXPORT nvmlReturn_t nvmlDeviceGetUtilizationRates(nvmlDevice_t device, nvmlUtili
     if (status == NVML_SUCCESS)
         *utilization = (nvmlUtilization_t){(unsigned)gpu.gpu_percent, (unsigned)gpu.memory_percent};
     return status;
+}
+
+enum codec { ENCODER, DECODER };
+enum { SAMPLING_PERIOD_US = 200000 };
+
+/* A codec's utilization is the sum of its processes'. */
+static nvmlReturn_t codec_load(const char *function, nvmlDevice_t device, enum codec codec, unsigned *percent, unsigned *period_us)
+{
+    struct gpu gpu;
+    nvmlReturn_t status = gate_load(function, device, period_us == NULL ? NULL : percent, &gpu);
+    if (status != NVML_SUCCESS)
+        return status;
+    unsigned sum = 0;
+    for (unsigned i = 0; i < gpu.process_count; i++)
+        sum += codec == ENCODER ? gpu.loads[i].encoder_percent : gpu.loads[i].decoder_percent;
+    *percent = sum < 100 ? sum : 100;
+    *period_us = SAMPLING_PERIOD_US;
+    return NVML_SUCCESS;
+}
+
+EXPORT nvmlReturn_t nvmlDeviceGetEncoderUtilization(nvmlDevice_t device, unsigned *percent, unsigned *period_us)
+{
+    return codec_load(__func__, device, ENCODER, percent, period_us);
+}
+
+EXPORT nvmlReturn_t nvmlDeviceGetDecoderUtilization(nvmlDevice_t device, unsigned *percent, unsigned *period_us)
+{
+    return codec_load(__func__, device, DECODER, percent, period_us);
 }
 
 static unsigned long long now_us(void)
