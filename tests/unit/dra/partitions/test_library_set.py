@@ -92,9 +92,10 @@ def test_preload_list_that_names_another_library_is_refused(node: DraTree) -> No
 
 
 @pytest.mark.parametrize("file", ["libvgpu-control.so", "ld.so.preload", "registry/device-client"])
-def test_file_that_only_root_may_use_is_refused(node: DraTree, file: str) -> None:
-    """The loader of a program that does not run as root would go on without it."""
+@pytest.mark.parametrize("mode", [0o700, 0o705, 0o055])
+def test_file_that_some_user_cannot_use_is_refused(node: DraTree, file: str, mode: int) -> None:
+    """That user's loader would continue without it. A container without runAsGroup has root's group."""
     path = Path(node.agent.root) / file
-    path.chmod(0o700)
+    path.chmod(mode)
 
-    assert refused(node) == f"{path} is not accessible to non-root users; run on this node: chmod 0755 {path}"
+    assert refused(node) == f"{path} is not accessible to all users; run on this node: chmod 0755 {path}"

@@ -28,25 +28,25 @@ def check(agent: Layout) -> None:
         StorageFailed: a file cannot be read.
     """
     library, preload_list = agent.library, agent.preload_list
-    _check_access(library, for_others=0o004)
-    _check_access(preload_list, for_others=0o004)
-    _check_access(agent.device_client, for_others=0o001)
+    _check_access(library, bits=0o444)
+    _check_access(preload_list, bits=0o444)
+    _check_access(agent.device_client, bits=0o111)
     if fault := judge_preload_list(_read(preload_list)):
         raise PreconditionFailed(f"{preload_list} {fault}; {_INSTALL}")
     if fault := _VERDICTS.fault_of(Path(library)):
         raise PreconditionFailed(f"{library} {fault}; {_INSTALL}")
 
 
-def _check_access(path: PurePath, *, for_others: int) -> None:
-    """Returns if the file exists, and other users than root may use it."""
+def _check_access(path: PurePath, *, bits: int) -> None:
+    """Returns if the file exists, and has all of `bits`. A container's user can be the file's owner, or in its group."""
     try:
         status = os.stat(path)
     except FileNotFoundError as exc:
         raise PreconditionFailed(f"{path} is missing: the enforcement library is not installed on this node; {_INSTALL}") from exc
     except OSError as exc:
         raise StorageFailed(action="read", path=str(path), error=exc) from exc
-    if not status.st_mode & for_others:
-        raise PreconditionFailed(f"{path} is not accessible to non-root users; run on this node: chmod 0755 {path}")
+    if status.st_mode & bits != bits:
+        raise PreconditionFailed(f"{path} is not accessible to all users; run on this node: chmod 0755 {path}")
 
 
 def _read(path: PurePath) -> bytes:
