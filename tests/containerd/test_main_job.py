@@ -144,6 +144,16 @@ async def test_container_has_its_names_in_its_env_whatever_the_user_set(node: Vg
     assert [entry for entry in env if "forged" in entry] == []
 
 
+async def test_openmp_tools_are_disabled_unless_the_container_enables_them(node: VgpuNode) -> None:
+    values = []
+    for name, env in (("default", {}), ("profiler", {"OMP_TOOL": "enabled"})):
+        claim = await node.prepare(Share(request="gpu", device="vgpu-5"))
+        container = await node.cri.run_container(await node.run_pod(name), node.spec(claim, env=env))
+        values.append((await node.cri.sh(container, "echo $OMP_TOOL")).strip())
+
+    assert values == ["disabled", "enabled"]
+
+
 @pytest.mark.parametrize("volume_on_tmp", [False, True])
 async def test_scratch_is_a_small_tmpfs_of_the_containers_own(node: VgpuNode, tmp_path: Path, volume_on_tmp: bool) -> None:
     os.chmod(tmp_path, 0o1777)

@@ -65,6 +65,25 @@ async def test_created_container_gets_the_mounts_and_env_of_its_partition(
     assert nri.CreateContainerResponse.FromString(answer.payload) == _ADJUSTED
 
 
+@pytest.mark.parametrize(
+    ("own", "added"),
+    [
+        ("OMP_TOOL_LIBRARIES=a.so", ["VGPU_POD_NAME", "OMP_TOOL"]),
+        ("VGPU_POD_NAME=forged", ["VGPU_POD_NAME", "OMP_TOOL"]),
+        ("OMP_TOOL=enabled", ["VGPU_POD_NAME"]),
+        ("OMP_TOOL=", ["VGPU_POD_NAME"]),
+    ],
+)
+async def test_workaround_is_added_unless_the_container_sets_its_variable(
+    attached: PluginConnection, dra: FakePartitions, own: str, added: list[str]
+) -> None:
+    dra.more_env = [partitions.EnvVar(name="OMP_TOOL", value="disabled")]
+
+    answer = await attached.call("CreateContainer", messages.create(env=(messages.GRANT, own)))
+
+    assert [entry.key for entry in nri.CreateContainerResponse.FromString(answer.payload).adjust.env] == added
+
+
 async def test_partition_is_asked_for_with_all_that_dra_plugin_must_judge(
     attached: PluginConnection, dra: FakePartitions
 ) -> None:

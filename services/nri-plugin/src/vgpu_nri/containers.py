@@ -76,7 +76,7 @@ class VgpuContainer:
 class Subject:
     """The container that a call of the runtime is about. `vgpu` is None when the env has no grant, or the runtime left it out.
 
-    `limit_env` has the variables on which its limits depend.
+    `limit_env` has the variables on which its limits depend, and those of the library's workarounds.
     """
 
     runtime_id: str

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 
-from vgpu_nri.containers import ContainerState, DeviceRule, VgpuContainer
+from vgpu_nri.containers import Adjustment, ContainerState, DeviceRule, Subject, VgpuContainer
 from vgpu_state import container_abi, grants
 from vgpu_state.errors import MalformedInput, PreconditionFailed
 from vgpu_state.ids import ClaimUid
@@ -15,7 +16,8 @@ LONGEST_HOOK_S = 1.5
 _SHARE = 0.75
 MAX_ENV = 1 << 16  # variables of a container with a share: about as many as Linux passes to a program
 
-_LIMIT_ENV = tuple(f"{name}=" for name in (*dict(container_abi.CONTROL_ENV), "NVIDIA_VISIBLE_DEVICES"))
+_WORKAROUNDS = dict(container_abi.WORKAROUND_ENV)
+_LIMIT_ENV = tuple(f"{name}=" for name in (*dict(container_abi.CONTROL_ENV), *_WORKAROUNDS, "NVIDIA_VISIBLE_DEVICES"))
 _MAX_ENTRY = 256
 _LIVE = frozenset({ContainerState.CREATED, ContainerState.RUNNING, ContainerState.PAUSED})
 
@@ -41,9 +43,18 @@ def allows_all_devices(rules: Iterable[DeviceRule]) -> bool:
 
 
 def limit_env(env: Iterable[str]) -> tuple[tuple[str, str], ...]:
-    """The variables on which a share's limits depend. Of two entries with one name the last counts, as in runc and crun."""
+    """The variables on which a share's limits depend, and those of the library's workarounds.
+
+    Of two entries with one name the last counts, as in runc and crun.
+    """
     entries = (entry[:_MAX_ENTRY].partition("=") for entry in env if entry.startswith(_LIMIT_ENV))
     return tuple({name: value for name, _, value in entries}.items())
+
+
+def without_overridden_workarounds(adjustment: Adjustment, subject: Subject) -> Adjustment:
+    """A workaround is only a default: a value from the pod or its image stays."""
+    overridden = _WORKAROUNDS.keys() & dict(subject.limit_env)
+    return replace(adjustment, env=tuple(entry for entry in adjustment.env if entry[0] not in overridden))
 
 
 def too_much_env(count: int, *, who: str) -> PreconditionFailed:

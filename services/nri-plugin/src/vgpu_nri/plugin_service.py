@@ -180,13 +180,14 @@ class PluginService:
         subject = wire.decode_create(payload)
         if subject.vgpu is None:
             return _foreign("create", subject)
-        return _Pending(hook="create", call="EnsurePartition", subject=subject, work=partial(self._ensure, subject.vgpu))
+        return _Pending(hook="create", call="EnsurePartition", subject=subject, work=partial(self._ensure, subject, subject.vgpu))
 
-    async def _ensure(self, container: VgpuContainer, deadline_s: float) -> _Done:
+    async def _ensure(self, subject: Subject, container: VgpuContainer, deadline_s: float) -> _Done:
         self._ledger.expect(container.runtime_id)
         hook_rules.claims_of(container)
         adjustment = await self._partitions.ensure(container, session_id=self._session.id, deadline_s=deadline_s)
         self._ledger.hold(container, session_id=self._session.id, partition=adjustment.partition)
+        adjustment = hook_rules.without_overridden_workarounds(adjustment, subject)
         return _Done(hook="create", payload=wire.encode_adjustment(adjustment), runtime_id=container.runtime_id)
 
     def _start(self, subject: Subject) -> _Done | _Pending:

@@ -64,6 +64,10 @@ CONTROL_ENV: Final = (
         for name in ("VGPU_CONFIG_SESSION_PATH", "VGPU_CONFIG_SESSION_BASE", "VGPU_REMOTE_MODE", "MANAGER_VISIBLE_DEVICES")
     ),
 )
+# Defaults that avoid defects of the library. No limit depends on them, so the start check ignores them. They are set with every
+# build, because the library can be replaced after Prepare.
+# LLVM OpenMP finds tools with dlsym(RTLD_NEXT, "ompt_start_tool"), and calls itself forever if it gets its own function.
+WORKAROUND_ENV: Final = (("OMP_TOOL", "disabled"),)
 
 _CGROUP_V1: Final = 1
 _CGROUP_V2: Final = 2

@@ -39,6 +39,7 @@ class FakePartitions:
         self.unbound: tuple[str, ...] = ()
         self.drifted: tuple[str, ...] = ()
         self.config_dir = "/host/claims/partition/config"
+        self.more_env: list[partitions.EnvVar] = []
         self._session = 0
         self._arrived = asyncio.Condition()
 
@@ -85,7 +86,7 @@ class FakePartitions:
                     options=["ro", "nosuid", "nodev", "bind"],
                 )
             ],
-            env=[partitions.EnvVar(name="VGPU_POD_NAME", value=pod.name)],
+            env=[partitions.EnvVar(name="VGPU_POD_NAME", value=pod.name), *self.more_env],
             claim_uid=request.container.grants[0].value.partition("/")[0],
             partition=f"{pod.uid}_{request.container.name}",
         )

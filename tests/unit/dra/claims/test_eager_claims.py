@@ -120,6 +120,7 @@ def test_every_device_of_a_partition_brings_all_of_it(node: DraTree) -> None:
         }
         assert f"MANAGER_CLIENT_REGISTER_UUID={partition.register_uuid}" in edits["env"]
         assert "VGPU_CONTAINER_NAME=all" in edits["env"]
+        assert "OMP_TOOL=disabled" in edits["env"]
 
 
 def test_request_that_no_container_refers_to_comes_with_the_poison(node: DraTree) -> None:

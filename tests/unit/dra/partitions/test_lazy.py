@@ -76,6 +76,7 @@ def test_adjustment_says_who_the_container_is_and_shadows_a_register_uuid_of_its
         ("VGPU_POD_UID", "0b9c2a3e-54f1-4c86-9b57-2f1d2b8f4c11"),
         ("VGPU_CONTAINER_NAME", "train"),
         ("MANAGER_CLIENT_REGISTER_UUID", ""),
+        ("OMP_TOOL", "disabled"),
     )
 
 

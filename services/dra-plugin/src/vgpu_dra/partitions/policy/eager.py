@@ -65,6 +65,7 @@ class Eager:
                 *container_abi.pod_env(pod.uid, pod.namespace, pod.name),
                 *named,
                 (container_abi.ENV_REGISTER_UUID, partition.register_uuid or ""),
+                *container_abi.WORKAROUND_ENV,
             ),
         )
 

@@ -42,7 +42,7 @@ class Lazy:
             adjustment=Edits(
                 mounts=partition_mounts(home, name, host=host),
                 # Empty, so that a value from the container's image does not count.
-                env=(*env, (container_abi.ENV_REGISTER_UUID, "")),
+                env=(*env, (container_abi.ENV_REGISTER_UUID, ""), *container_abi.WORKAROUND_ENV),
             ),
         )
 
