@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-import time
 from collections.abc import Callable, Coroutine
 from functools import partial
 from pathlib import Path
@@ -20,6 +19,7 @@ from vgpu_daemon.kernel import boottime
 from vgpu_daemon.run import StartFailed
 from vgpu_daemon.workers import Workers
 from vgpu_dra import config, debug, node_state, startup
+from vgpu_dra._wiring.peers import PeerServices
 from vgpu_dra.calls import Calls
 from vgpu_dra.claims.consumers import ClaimConsumers, PodSource
 from vgpu_dra.claims.lookup import ClaimLookup, ClaimSource
@@ -34,17 +34,10 @@ from vgpu_dra.kubelet.health_service import HealthReports
 from vgpu_dra.kubelet.sockets import KubeletSockets
 from vgpu_dra.metrics import Metrics
 from vgpu_dra.open_sockets import LeftOpen
-from vgpu_dra.partitions.kubelet_word import Confirmation
 from vgpu_dra.partitions.limits_watch import LimitsWatch
 from vgpu_dra.partitions.pod_resources_client import PodResourcesClient
 from vgpu_dra.peers import sockets
 from vgpu_dra.peers.handover_service import HandoverService, inheriting
-from vgpu_dra.peers.large_pods import LargePods
-from vgpu_dra.peers.lazy_or_eager import ModeChooser
-from vgpu_dra.peers.nri_lease import NriLease
-from vgpu_dra.peers.partitions_service import PartitionsService
-from vgpu_dra.peers.registrations_service import RegistrationsService
-from vgpu_dra.peers.session_watch import SessionWatch
 from vgpu_dra.pools.node_pool import NodePool
 from vgpu_dra.slices.node_offer import NodeOffer, NodeView
 from vgpu_gpus.health.file import HealthFile
@@ -88,29 +81,11 @@ class App:
         source, pods, self._control_plane = self._claim_sources(kubelet)
         self._recorder: Recorder = NoRecorder() if self._control_plane is None else self._control_plane.recorder
         self._calls = Calls(self._workers, self._metrics, self._recorder)
-        empty_trash = state.housekeeping.empty_trash_soon
-        # For nri-plugin and registry.
-        self._lease = NriLease(time.monotonic)
-        confirmation = Confirmation(kubelet, state.ledger, self._metrics)
-        self._partitions = PartitionsService(
-            state.synchronization, confirmation, self._calls, self._lease, after_removal=empty_trash
-        )
-        self._registrations = RegistrationsService(state.partitions, state.eager_bindings, self._gpus.users, self._calls)
-        self._session_watch = SessionWatch(
-            lambda: self._lease.renewed_at_s,
-            self._recorder,
-            LargePods(state.procfs).find,
-            is_nri_required=settings.requires_nri,
-            clock=time.monotonic,
-        )
+        self._peers = PeerServices(settings, state, self._gpus, self._calls, kubelet)
 
         # For kubelet.
-        has_nri = settings.gates.is_on(Gate.NRI_SUPPORT)
-        self._mode = ModeChooser(
-            self._lease, is_nri_supported=has_nri, is_nri_required=settings.requires_nri, clock=time.monotonic
-        )
-        lookup = ClaimLookup(source, self._mode, ClaimConsumers(pods, self._workers), self._control_plane)
-        dra = DraNode(state.claims, lookup, self._calls, after_removal=empty_trash)
+        lookup = ClaimLookup(source, self._peers.mode, ClaimConsumers(pods, self._workers), self._control_plane)
+        dra = DraNode(state.claims, lookup, self._calls, after_removal=state.housekeeping.empty_trash_soon)
         reports = HealthReports(self._health, self._gpus.inventory, pool=settings.node_name)
         self._left_open = LeftOpen(settings.deposit)
         self._successors = HandoverService(self._left_open)
@@ -203,11 +178,11 @@ class App:
         state.housekeeping.restore_specs_soon()
 
     async def _serve_all(self, stop: asyncio.Event) -> None:
-        nri = sockets.serve_nri_plugin(self._settings.partitions_socket, self._partitions, self._left_open)
-        registry = sockets.serve_registry(self._settings.registrations_socket, self._registrations, self._left_open)
+        nri = sockets.serve_nri_plugin(self._settings.partitions_socket, self._peers.partitions, self._left_open)
+        registry = sockets.serve_registry(self._settings.registrations_socket, self._peers.registrations, self._left_open)
         await self._limits.look()  # before the first ResourceSlices are written
         self._phase = "serving"
-        self._mode.begin()
+        self._peers.mode.begin()
         try:
             async with self._pod_resources, run.beside(self._background()):
                 await self._kubelet.serve(stop, drain_s=DRAIN_S, has_successor=lambda: self._successors.has_receiver)
@@ -233,7 +208,7 @@ class App:
             "limits": self._limits.serve(every_s=self._settings.gpu_poll_s),
         }
         if self._settings.gates.is_on(Gate.NRI_SUPPORT):  # else nobody misses nri-plugin
-            work["session watch"] = self._session_watch.serve()
+            work["session watch"] = self._peers.session_watch.serve()
         if self._control_plane is not None:
             work |= self._state.collectors(self._control_plane.claims, self._calls, self._pod_resources)
             work["control plane"] = self._control_plane.serve()
@@ -255,7 +230,7 @@ class App:
             return self._phase
         of_gpus = self._gpus.fault or self._state.node.why_cuda_fails()  # not _limits.fault: it must not block a rollout
         of_slices = None if self._control_plane is None else self._control_plane.fault
-        return of_gpus or of_slices or self._kubelet.registration.refusal or self._session_watch.fault
+        return of_gpus or of_slices or self._kubelet.registration.refusal or self._peers.session_watch.fault
 
     def _show_metrics(self) -> None:
         """Adds the metrics whose values are asked for at each scrape."""
@@ -278,7 +253,7 @@ class App:
                 "published_devices": None if self._control_plane is None else self._control_plane.published_devices(),
                 "boot_id": self._boot_id,
                 "nri_session": self._state.partitions.synchronized_session,
-                "is_nri_alive": self._lease.is_alive(),
+                "is_nri_alive": self._peers.lease.is_alive(),
                 **self._pool.show(),
             },
             "feature_gates": self._settings.gates.states,

@@ -34,13 +34,15 @@ DEFECTS: Final[Mapping[str, Defect]] = {
             "cudaMallocFromPoolAsync, as in RAPIDS and cuda.core",
         ),
         ("vmm-unlimited", "cuMemCreate is not limited", "PyTorch's expandable segments, vLLM's sleep mode, NCCL and llama.cpp"),
-        ("array-unlimited", "CUDA arrays are not limited", "renderers and video programs that use textures"),
+        ("array-unlimited", "some or all CUDA arrays are not limited", "renderers and video programs that use textures"),
+        ("array-overcounted", "a CUDA array needs several times its size to be free", "programs that use large textures"),
         ("graph-unlimited", "allocations in CUDA graphs are not limited", "programs that capture cudaMallocAsync in a graph"),
         (
             "pool-cache-counted",
             "a pool's cached memory cannot be reused near the limit",
             "cudaMallocAsync with a release threshold, as in PyTorch, TensorFlow and RAPIDS",
         ),
+        ("async-synchronizes", "each stream-ordered allocation waits for its stream", "the throughput of cudaMallocAsync"),
         (
             "oversubscription-skips-vmm",
             "cuMemCreate can exceed the resident part of an oversubscribed share",
@@ -77,6 +79,16 @@ DEFECTS: Final[Mapping[str, Defect]] = {
             "fatal-sighup",
             "an ignored SIGHUP or SIGINT terminates the process",
             "jobs under nohup, and workers that ignore these signals",
+        ),
+        (
+            "sigint-erases-count",
+            "managed memory is no longer counted after a caught SIGINT",
+            "interrupted notebooks and shells that use cudaMallocManaged",
+        ),
+        (
+            "session-path-overrides",
+            "VGPU_CONFIG_SESSION_PATH replaces the limits file",
+            "programs that set this variable for their children",
         ),
         ("compute-loose", "kernels get much more compute than the limit", "all programs, most of all those with small kernels"),
         ("compute-ex-unlimited", "cuLaunchKernelEx is not throttled", "kernels with launch attributes, as in Triton and CUTLASS"),

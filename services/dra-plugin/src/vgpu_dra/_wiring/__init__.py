@@ -1,0 +1,1 @@
+"""Parts of `app`: constructs the objects of one side of dra-plugin, and connects them."""
