@@ -10,9 +10,12 @@ import time
 from dataclasses import replace
 from pathlib import Path
 
+from vgpu_dra.selftest._trials.sequence import run_trials
 from vgpu_dra.selftest.visibility import count_nodes
 from vgpu_dra.selftest.worker import CudaWorker
+from vgpu_state.files._selftest_trials import PLAN_VARIABLE, decode_plan, encode_trial
 from vgpu_state.files.selftest_log import PROBE_MODULE, ProbeStep, StepResult, encode_result
+from vgpu_state.jsonshape import ShapeError
 
 # Small, because each of the two CUDA contexts also takes several hundred MiB of the share.
 _FIRST_BYTES, _SECOND_BYTES = 256 << 20, 64 << 20
@@ -21,17 +24,25 @@ _POLL_S = 0.1
 
 
 def main() -> None:
-    """Runs the steps, then holds the memory for the monitor's reading until SIGTERM."""
+    """Runs the requested trials and the basic steps, then holds the memory for the monitor's reading until SIGTERM."""
     parser = argparse.ArgumentParser(prog=f"python -m {PROBE_MODULE}", description="The probe of `kubectl vgpu selftest`.")
     parser.add_argument("limit_bytes", type=int, help="the memory of this container's share")
     parser.add_argument("--attach", type=Path, metavar="DEV_DIR", help="first wait until a GPU in this directory is attached")
+    parser.add_argument("--cgroup", type=Path, metavar="DIR", help="this container's cgroup (default: found in /proc)")
     options = parser.parse_args()
+    try:
+        plan = decode_plan(os.environ[PLAN_VARIABLE]) if PLAN_VARIABLE in os.environ else None
+    except (ValueError, ShapeError) as error:
+        parser.error(f"{PLAN_VARIABLE} is invalid ({error}); unset it, or run `kubectl vgpu selftest`")
     # PID 1 ignores a signal without a handler. A normal exit would wait for a worker that hangs in the driver.
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
     if options.attach:
         _wait_for_attach(options.attach)
-    first, second = CudaWorker(), CudaWorker()
-    _run_steps(first, second, options.limit_bytes)
+    for result in run_trials(plan, options.limit_bytes, options.cgroup) if plan else ():
+        _write(encode_trial(result))
+    if plan is None or plan.is_share:
+        first, second = CudaWorker(), CudaWorker()
+        _run_steps(first, second, options.limit_bytes)
     _report(StepResult(step=ProbeStep.END))
     while True:
         signal.pause()
@@ -67,6 +78,10 @@ def _run_steps(first: CudaWorker, second: CudaWorker, limit_bytes: int) -> None:
 
 
 def _report(result: StepResult) -> StepResult:
-    sys.stdout.write(encode_result(result))
-    sys.stdout.flush()
+    _write(encode_result(result))
     return result
+
+
+def _write(line: str) -> None:
+    sys.stdout.write(line)
+    sys.stdout.flush()

@@ -1,0 +1,183 @@
+"""The self-test's trials: which ones `kubectl vgpu selftest` requests, and what the probe reports. Each runs in a new process.
+
+The request is an environment variable, because an older probe ignores that, and then runs only the steps of `selftest_log`.
+Both sides ignore unknown fields and results.
+"""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from dataclasses import asdict, dataclass, fields
+from enum import StrEnum
+from typing import Any, TypeVar
+
+from vgpu_state import jsonshape
+from vgpu_state.files.selftest_log import PREFIX
+
+PLAN_VARIABLE = "VGPU_SELFTEST_PLAN"
+
+
+class Lookup(StrEnum):
+    """How a process finds CUDA's functions. The CUDA runtime and cuda-bindings use cuGetProcAddress."""
+
+    PROC_ADDRESS = "cuGetProcAddress"
+    DLSYM = "dlsym"
+    BYPASS = "bypass"  # libc's own dlsym, which returns the driver's functions despite the enforcement library
+
+
+class AllocationRoute(StrEnum):
+    PLAIN = "plain"
+    PITCH = "pitch"
+    MANAGED = "managed"
+    HOST_MANAGED = "host-managed"
+    ASYNC = "async"
+    POOL = "pool"
+    POOL_REUSE = "pool-reuse"
+    VMM = "vmm"
+    ARRAY = "array"
+    GRAPH = "graph"
+
+
+BYPASSED_ROUTES = (AllocationRoute.PLAIN, AllocationRoute.VMM, AllocationRoute.POOL, AllocationRoute.GRAPH)
+LAUNCH_FUNCTIONS = ("cuLaunchKernel", "cuLaunchKernelEx", "cuGraphLaunch")
+GRAPH_COUNT = 300
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TrialPlan:
+    """`timeout_s` applies to each process. `window_ms` is how long a launch rate is measured, and 0 omits the compute trials."""
+
+    is_share: bool = True
+    is_mig: bool = False
+    timeout_s: int = 20
+    window_ms: int = 0
+
+    @property
+    def launch_trial_s(self) -> int:
+        """The duration of one launch function's trial: a warm-up, a measurement and two short controls."""
+        return self.window_ms * 3 // 1000
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RouteResult:
+    """One route's three allocations: a small one, then one that exceeds the limit beside it, then most of the share alone.
+
+    POOL_REUSE has only the first and the last. A denial is not an `error`. `charged_bytes` is what the first allocation added to
+    dmem.current. The `driver_` amounts bypass the enforcement library, and are read after the first allocation.
+    """
+
+    route: str
+    lookup: str
+    error: str = ""
+    is_supported: bool = True
+    total_bytes: int = 0
+    free_bytes: int = 0
+    first_bytes: int = 0
+    is_first_allowed: bool = False
+    held_free_bytes: int = 0
+    charged_bytes: int = 0
+    driver_total_bytes: int = 0
+    driver_free_bytes: int = 0
+    above_bytes: int = 0
+    is_above_allowed: bool = False
+    released_free_bytes: int = 0
+    fill_bytes: int = 0
+    is_fill_allowed: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CgroupResult:
+    """The container's dmem.max. `limit_bytes` is 0 without a limit."""
+
+    limit_bytes: int = 0
+    is_writable: bool = False
+    is_mount_writable: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeviceResult:
+    """A GPU or MIG device that is not a share. `uuid` has only hex digits. `largest_bytes` is measured for MIG and MPS."""
+
+    error: str = ""
+    gpu: str = ""
+    count: int = 0
+    uuid: str = ""
+    total_bytes: int = 0
+    multiprocessors: int = 0
+    kernel_error: str = ""
+    has_mps_pipe: bool = False
+    is_mps_client: bool = False
+    largest_bytes: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LaunchResult:
+    """The duration of one kernel, and the mean time per launch: under the limit, and without it before and afterwards."""
+
+    function: str
+    error: str = ""
+    kernel_ns: int = 0
+    before_ns: int = 0
+    limited_ns: int = 0
+    after_ns: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OverheadResult:
+    """The host's time for a launch, and for an allocation with its release. `async_ns` is 0 if the GPU has no memory pools."""
+
+    lookup: str
+    error: str = ""
+    launch_ns: int = 0
+    plain_ns: int = 0
+    async_ns: int = 0
+
+
+TrialResult = RouteResult | CgroupResult | DeviceResult | LaunchResult | OverheadResult
+_T = TypeVar("_T", bound=TrialResult | TrialPlan)
+_NAMES = {
+    RouteResult: "route",
+    CgroupResult: "cgroup",
+    DeviceResult: "device",
+    LaunchResult: "launch",
+    OverheadResult: "overhead",
+}
+_READERS = {"str": jsonshape.text, "int": jsonshape.whole, "bool": jsonshape.flag}
+
+
+def encode_plan(plan: TrialPlan) -> str:
+    return json.dumps(asdict(plan))
+
+
+def decode_plan(text: str) -> TrialPlan:
+    """Raises ValueError or ShapeError if the text is not a plan."""
+    return _decode(TrialPlan, _parse_object(text))
+
+
+def encode_trial(result: TrialResult) -> str:
+    return f"{PREFIX}{json.dumps({'trial': _NAMES[type(result)], **asdict(result)})}\n"
+
+
+def decode_trials(log: str, kind: type[_T]) -> list[_T]:
+    """The results of one kind in a log. Other output and incomplete lines are ignored."""
+    results = []
+    for line in log.splitlines():
+        with suppress(ValueError, TypeError, RecursionError, jsonshape.ShapeError):
+            doc = _parse_object(line.partition(PREFIX)[2])
+            if doc.get("trial") == _NAMES[kind]:
+                results.append(_decode(kind, doc))
+    return results
+
+
+def _parse_object(text: str) -> dict[str, Any]:
+    doc = json.loads(text)
+    if not isinstance(doc, dict):
+        raise jsonshape.ShapeError("expected an object")
+    return doc
+
+
+def _decode(kind: type[_T], doc: dict[str, Any]) -> _T:
+    values: dict[str, Any] = {one.name: _READERS[str(one.type)](doc, one.name) for one in fields(kind) if one.name in doc}
+    result: _T = kind(**values)
+    return result
