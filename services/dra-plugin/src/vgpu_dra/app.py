@@ -68,14 +68,21 @@ class App:
         self._nvml = NvmlLibrary(settings.paths.driver_root)
         self._health = self._health_check()
         reader = NvmlReader(self._nvml, proc_root=settings.proc_root)
-        self._gpus = Gpus(reader.look, on_change=self._gpus_changed, watcher=self._health)
+        self._gpus = Gpus(
+            lambda: self._state.node.driver_support.mark(reader.look()), on_change=self._gpus_changed, watcher=self._health
+        )
         self._state = state = node_state.configured(
             settings, boot_id=self._boot_id, inventory=self._gpus.inventory, gpu_processes=ProcessQuery(self._nvml).processes
         )
-        self._pool = NodePool(
-            state.node, state.ledger, flags=settings.offer, config_dir=settings.config_dir, agent=settings.agent
-        )
         self._limits = LimitsWatch(state.node.check_limits, self._workers, on_change=self._offer_changed)
+        self._pool = NodePool(
+            state.node,
+            state.ledger,
+            flags=settings.offer,
+            config_dir=settings.config_dir,
+            agent=settings.agent,
+            check_limits=self._limits.look,
+        )
         self._pod_resources = PeerSocket(str(settings.pod_resources_socket), peer="kubelet", clock=boottime.boottime_s)
         kubelet = PodResourcesClient(self._pod_resources, clock=boottime.boottime_s)
         source, pods, self._control_plane = self._claim_sources(kubelet)

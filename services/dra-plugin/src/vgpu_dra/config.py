@@ -249,6 +249,7 @@ def _offer(given: Mapping[str, str], gates: FeatureGates) -> OfferRules:
         needs_nri=options.flag(given, options.REQUIRE_NRI),
         is_resizable=gates.is_on(Gate.NRI_SUPPORT),
         has_hotplug=gates.is_on(Gate.HOTPLUG),
+        has_driver_limits=gates.is_on(Gate.DRIVER_LIMITS),
     )
 
 

@@ -17,7 +17,7 @@ from vgpu_state.ids import shown
 
 
 class Gate(StrEnum):
-    """Every feature gate of upstream, also those that this version does not implement, and our own GPUHotplug."""
+    """Every feature gate of upstream, also those that this version does not implement, and our own last two."""
 
     VGPU_SUPPORT = "VGPUSupport"
     NRI_SUPPORT = "NRISupport"
@@ -35,12 +35,14 @@ class Gate(StrEnum):
     IMEX_DNS_NAMES = "IMEXDaemonsWithDNSNames"
     CONTEXTUAL_LOGGING = "ContextualLogging"
     HOTPLUG = "GPUHotplug"
+    DRIVER_LIMITS = "DriverMemoryLimits"
 
 
-_IMPLEMENTED = (Gate.VGPU_SUPPORT, Gate.NRI_SUPPORT, Gate.CLIENT_MODE, Gate.HEALTH_CHECK, Gate.SHARED_SM_WATCHER, Gate.HOTPLUG)
-_ON_BY_DEFAULT = frozenset({*_IMPLEMENTED, Gate.IMEX_DNS_NAMES, Gate.CONTEXTUAL_LOGGING}) - {Gate.SHARED_SM_WATCHER, Gate.HOTPLUG}
+_OPT_IN = (Gate.SHARED_SM_WATCHER, Gate.HOTPLUG, Gate.DRIVER_LIMITS)
+_IMPLEMENTED = (Gate.VGPU_SUPPORT, Gate.NRI_SUPPORT, Gate.CLIENT_MODE, Gate.HEALTH_CHECK, *_OPT_IN)
+_ON_BY_DEFAULT = frozenset({*_IMPLEMENTED, Gate.IMEX_DNS_NAMES, Gate.CONTEXTUAL_LOGGING}) - {*_OPT_IN}
 _NEEDS = (
-    *((gate, Gate.VGPU_SUPPORT) for gate in (Gate.NRI_SUPPORT, Gate.CLIENT_MODE, Gate.SHARED_SM_WATCHER)),
+    *((gate, Gate.VGPU_SUPPORT) for gate in (Gate.NRI_SUPPORT, Gate.CLIENT_MODE, Gate.SHARED_SM_WATCHER, Gate.DRIVER_LIMITS)),
     (Gate.HOTPLUG, Gate.NRI_SUPPORT),
 )
 # Source: Go's strconv.ParseBool.

@@ -19,6 +19,7 @@ from vgpu_dra.claims.upkeep import Housekeeping
 from vgpu_dra.claims.vanished import LocalUsers, VanishedClaims, tell_removed
 from vgpu_dra.config import Config
 from vgpu_dra.feature_gates import compatibility_mode
+from vgpu_dra.partitions._driver_limits.support import DriverSupport
 from vgpu_dra.partitions.holders import PartitionHolders
 from vgpu_dra.partitions.node import GpuProcesses, Node, without_nvml
 from vgpu_dra.partitions.operations import Partitions
@@ -47,7 +48,9 @@ class NodeState:
         self.synchronization = Synchronization(ledger=ledger, partitions=self.partitions, holders=holders, files=tree, node=node)
         self.eager_bindings = EagerBindings(ledger=ledger, holders=holders, clock=clock)
         self.claims = PreparedClaims(ledger=ledger, files=tree, node=node, holders=holders, clock=clock)
-        self.housekeeping = Housekeeping(trash=tree, ledger=ledger, claims=self.claims, is_inhabited=holders.is_inhabited)
+        self.housekeeping = Housekeeping(
+            trash=tree, ledger=ledger, claims=self.claims, is_inhabited=holders.is_inhabited, driver_limits=holders.driver_limits
+        )
 
     def collectors(self, api: ApiClaims, calls: Calls, kubelet: PeerSocket) -> dict[str, Coroutine[Any, Any, None]]:
         """The background tasks that release what the API server no longer has, by name. `kubelet` serves PodResources."""
@@ -82,6 +85,7 @@ def configured(
             boot_id=boot_id,
             inventory=inventory,
             gpu_processes=gpu_processes,
+            driver_support=DriverSupport(settings.cgroup_root, is_enabled=settings.offer.has_driver_limits),
         ),
         ClaimsTree(settings.agent, settings.cdi_dir),
         Procfs(proc_root=settings.proc_root, cgroup_root=settings.cgroup_root),

@@ -41,6 +41,10 @@ class Ratios:
         return min(ratios.memory_bytes(gpu.allocatable_bytes) for ratios in (self, self.on(gpu.uuid)))
 
     @property
+    def is_memory_oversubscribed(self) -> bool:
+        return self.memory_percent > _WHOLE_PERCENT
+
+    @property
     def share_cores_percent(self) -> int:
         """The most compute that one share can have: never more than the whole GPU, even where it is oversubscribed."""
         return min(self.cores_percent, _WHOLE_PERCENT)
@@ -60,6 +64,8 @@ class OfferRules:
 
     `kind` restricts the node to one form, without counters. Claims may still hold the other form: of any GPU while
     `is_switching`, and afterwards the devices in `allocated`.
+
+    `has_driver_limits` is the feature gate DriverMemoryLimits. With `is_memory_only`, shares have no enforcement library.
     """
 
     owners: Owners = field(default_factory=Owners)
@@ -73,6 +79,8 @@ class OfferRules:
     kind: DeviceKind | None = None
     is_switching: bool = False
     allocated: frozenset[DeviceName] = frozenset()
+    has_driver_limits: bool = False
+    is_memory_only: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -91,6 +99,7 @@ class NodeRules(ContainerRules):
     compatibility: CompatibilityMode = CompatibilityMode.CLIENT
     share_capabilities: Capabilities = CUDA_ONLY
     hotplug: Owners | None = None  # whose the GPUs are; None if no GPU may be attached to a running container
+    is_memory_only: bool = False  # as in OfferRules; each claim's own class decides how it is prepared
 
 
 def parse_ratio(text: str) -> int:

@@ -130,7 +130,8 @@ class Inventory:
 
     `unreadable` has a sentence for each GPU that NVML counts but cannot describe, and for each MIG device that is left out.
     `lost` names those of `gpus` that cannot be reached now: their values are the ones that were read last. `process_view` is what
-    the driver tells a container about its processes. `cuda_version` is None if NVML does not report it.
+    the driver tells a container about its processes. `cuda_version` is None if NVML does not report it. `driver_limited` are
+    the GPUs on which dra-plugin has the driver enforce memory limits.
     """
 
     gpus: tuple[Gpu, ...]
@@ -139,12 +140,14 @@ class Inventory:
     unreadable: tuple[str, ...] = ()
     lost: frozenset[GpuUuid] = frozenset()
     process_view: ProcessView = ProcessView.OWN_PIDS
+    driver_limited: frozenset[GpuUuid] = frozenset()
 
     def keeping(self, known: Inventory) -> Inventory:
         """This inventory and, as lost, the GPUs of `known` that are missing here.
 
         A missing GPU whose minor another GPU has now is dropped. The index does not matter: when NVML stops counting a GPU, the
         ones behind it move up. A GPU whose reserve is unknown keeps the last one, so a failed call never raises its capacity.
+        Under the same driver a GPU stays in `driver_limited`: a claim that requires that must not lose it during a reset.
         """
         reserves = {gpu.uuid: gpu.reserved_bytes for gpu in known.gpus}
         found = [replace(g, reserved_bytes=reserves.get(g.uuid)) if g.reserved_bytes is None else g for g in self.gpus]
@@ -153,6 +156,7 @@ class Inventory:
             self,
             gpus=tuple(sorted((*missing, *found), key=lambda gpu: gpu.index)),  # of two with one index the lost one is first
             lost=frozenset(gpu.uuid for gpu in missing),
+            driver_limited=self.driver_limited.union(known.driver_limited if known.driver_version == self.driver_version else ()),
         )
 
     def all_lost(self) -> Inventory:

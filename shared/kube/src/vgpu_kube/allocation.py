@@ -31,7 +31,8 @@ class AllocatedResult:
     claims may be using.
 
     `asked_cores` and `asked_memory` are what the claim's author wrote, None where they wrote nothing. The scheduler rounds it up
-    to what the device offers, so they show mistakes that the allocation hides.
+    to what the device offers, so they show mistakes that the allocation hides. `is_memory_only`: the request names the
+    DeviceClass of shares without the enforcement library.
     """
 
     request: RequestName
@@ -43,6 +44,7 @@ class AllocatedResult:
     has_admin_access: bool = False
     asked_cores: Decimal | None = None
     asked_memory: Decimal | None = None
+    is_memory_only: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -87,7 +89,7 @@ def parse_allocation(doc: Mapping[str, Any], *, expected_uid: ClaimUid) -> Alloc
     devices = status.inner("allocation").inner("devices")
     policy, remarks = read_policy(metadata)
     requests = _requests(root.inner("spec").inner("devices"))
-    results = _results(devices, claim, asked={name: one.inner("capacity").inner("requests") for name, one in requests.items()})
+    results = _results(devices, claim, asked=requests)
     _check_aliases(devices, claim, {one.request: requests[one.request] for one in results if one.request in requests})
     return Allocation(
         claim=claim,
@@ -155,7 +157,8 @@ def _results(devices: JsonObject, claim: ClaimRef, *, asked: Mapping[str, JsonOb
 
 def _result(result: JsonObject, asked: Mapping[str, JsonObject]) -> AllocatedResult:
     consumed, request = result.inner("consumedCapacity"), result.parsed("request", ids.parse_request_name)
-    wanted = asked.get(request, JsonObject(doc={}))
+    written = asked.get(request, JsonObject(doc={}))
+    wanted = written.inner("capacity").inner("requests")
     return AllocatedResult(
         request=request,
         pool=result.parsed("pool", ids.parse_pool_name),
@@ -166,4 +169,5 @@ def _result(result: JsonObject, asked: Mapping[str, JsonObject]) -> AllocatedRes
         has_admin_access=result.flag("adminAccess"),
         asked_cores=wanted.exact_quantity("cores") if wanted.has("cores") else None,
         asked_memory=wanted.exact_quantity("memory") if wanted.has("memory") else None,
+        is_memory_only=written.doc.get("deviceClassName") == driver.MEMORY_ONLY_CLASS,
     )

@@ -9,6 +9,11 @@ NAME: Final = "manager.nvidia.com"
 WORKS_WITHOUT_NRI: Final = "worksWithoutNri"
 # An attribute of shares: their node accepts extensions.
 RESIZABLE: Final = "resizable"
+# An attribute of shares: the GPU driver enforces their memory limit in the kernel.
+DRIVER_LIMITS_MEMORY: Final = "driverLimitsMemory"
+# An attribute of shares that have no enforcement library, and the only DeviceClass that selects them.
+MEMORY_ONLY: Final = "memoryOnly"
+MEMORY_ONLY_CLASS: Final = "vgpu-memory-only"
 # The name and the type of the device by which a container opts in to attached GPUs, and its DeviceClass.
 HOTPLUG_DEVICE: Final = "hotplug"
 HOTPLUG_CLASS: Final = "vgpu-hotplug"

@@ -26,6 +26,7 @@ class Share:
     memory: str | None = "8Gi"
     share_id: str = field(default_factory=lambda: str(uuid.uuid4()))
     has_admin_access: bool = False
+    device_class: str | None = None
 
     def result(self, *, pool: str) -> dict[str, Any]:
         row: dict[str, Any] = {"request": self.request, "driver": "manager.nvidia.com", "pool": pool, "device": self.device}
@@ -105,11 +106,15 @@ class Manifest:
         results = [share.result(pool=self.pool) for share in self.shares]
         metadata: dict[str, Any] = {"name": self.name, "namespace": self.namespace, "uid": self.uid}
         consumers = [{"resource": "pods", "name": pod.name, "uid": pod.uid} for pod in self.reserved_for]
+        requests = [
+            {"name": s.request} | ({"exactly": {"deviceClassName": s.device_class}} if s.device_class else {})
+            for s in self.shares
+        ]
         return {
             "apiVersion": "resource.k8s.io/v1",
             "kind": "ResourceClaim",
             "metadata": metadata | ({"annotations": dict(self.annotations)} if self.annotations else {}),
-            "spec": {"devices": {"requests": [{"name": s.request} for s in self.shares]}},
+            "spec": {"devices": {"requests": requests}},
             "status": {"allocation": {"devices": {"results": results}}} | ({"reservedFor": consumers} if consumers else {}),
         }
 

@@ -1,8 +1,7 @@
 """The kernel's cgroup controller dmem over a `FakeHost`, whose cgroups are plain directories.
 
 A plain file accepts every write, and its last line for a region counts. That is enough for a service in another process.
-`intercept` adds the kernel's errors and ignored writes, for code in the test's own process. tests/vm checks the same behavior on a
-real kernel.
+`intercept` adds the kernel's errors and ignored writes, for code in the test's own process. tests/vm runs on a real kernel.
 
 Source: Linux, kernel/cgroup/dmem.c and mm/page_counter.c; for subtree_control, kernel/cgroup/cgroup.c.
 """
@@ -27,6 +26,7 @@ class FakeDmem:
         self._root = root
         self._regions: list[str] = []
         self.is_ignoring = False  # accepts every limit, and stores none
+        self.accepts_below_usage = False  # as Linux 7.3 and newer do
         (root / "cgroup.controllers").write_text("cpu memory pids dmem\n")
         (root / "cgroup.subtree_control").write_text("cpu memory pids\n")
         self.register()
@@ -82,7 +82,8 @@ class FakeDmem:
         name, _, value = line.partition(" ")
         if name not in self._regions or not value.isdigit():
             raise OSError(errno.EINVAL, os.strerror(errno.EINVAL))
-        if not self.is_ignoring and int(value) >= int(_values(directory / "dmem.current")[name]):
+        fits = int(value) >= int(_values(directory / "dmem.current")[name])
+        if not self.is_ignoring and (fits or self.accepts_below_usage):
             _store(directory / "dmem.max", name, value)
 
     def _enable(self, directory: Path, line: str) -> None:

@@ -23,6 +23,7 @@ def kernel(tmp_path, monkeypatch):
     [
         ("nvidia/0000:2a:00.0/vidmem", "0000:2a:00.0", True),
         ("nvidia/00000000:2A:00.0/vidmem", "0000:2a:00.0", True),
+        ("nvidia/0000:2a:00/vidmem", "0000:2a:00.0", True),
         ("nvidia/0001:2a:00.0/vidmem", "0000:2a:00.0", False),
         ("nvidia/0000:2a:00.0/sysmem", "0000:2a:00.0", False),
         ("drm/0000:2a:00.0/vidmem", "0000:2a:00.0", False),
@@ -36,7 +37,7 @@ def test_region_is_found_by_the_pci_address_of_an_nvidia_gpu(name, address, is_f
 def test_limit_changes_only_its_own_region(kernel):
     cgroup = kernel.make("pod")
 
-    assert _dmem.ensure_limit(cgroup, B, 4096) == 4096
+    assert _dmem.ensure_limit(cgroup, B, 4096)
     assert _dmem.read_limits(cgroup) == {A: None, B: 4096}
 
 
@@ -46,15 +47,25 @@ def test_limit_below_the_usage_stops_at_the_usage_and_follows_it_down(kernel):
 
     for used in (9000, 5000, 100):
         kernel.use("pod", A, used)
-        found.append(_dmem.ensure_limit(cgroup, A, 4096))
+        assert _dmem.ensure_limit(cgroup, A, 4096)
+        found.append(kernel.limits("pod")[A])
 
     assert found == [9000, 5000, 4096]
 
 
-def test_ignored_write_is_reported_as_no_limit(kernel):
+def test_limit_below_the_usage_is_set_at_once_where_the_kernel_allows_it(kernel):
+    kernel.accepts_below_usage = True
+    cgroup = kernel.make("pod")
+    kernel.use("pod", A, 9000)
+
+    assert _dmem.ensure_limit(cgroup, A, 4096)
+    assert kernel.limits("pod") == {A: 4096}
+
+
+def test_ignored_write_is_reported(kernel):
     kernel.is_ignoring = True
 
-    assert _dmem.ensure_limit(kernel.make("pod"), A, 4096) is None
+    assert not _dmem.ensure_limit(kernel.make("pod"), A, 4096)
 
 
 def test_region_that_is_not_registered_is_an_error(kernel):

@@ -119,6 +119,8 @@ class Extensions:
         held, gpu = self._held(extension), record.results[0].gpu_uuid
         if held is None or not self._holders.still_runs(held.binding) or (slot := self._limits.slot(held, gpu)) is None:
             return None
+        if (reason := self._holders.driver_limits.why_in_use(held, gpu)) is not None:
+            return reason
         try:
             processes = self._node.gpu_processes(gpu)
         except NotReady as exc:

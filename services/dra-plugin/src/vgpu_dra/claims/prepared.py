@@ -87,7 +87,7 @@ class PreparedClaims:
         `assignment` says whether the claim will be lazy or eager. It has no effect on a claim that has a record.
 
         Raises:
-            VgpuError: the claim is refused. No files of it are left behind, unless only the limits of a target failed.
+            VgpuError: the claim is refused. No files of it are left behind, unless only the limits of a pod failed.
         """
         uid = allocation.claim.uid
         with self.extensions.locked(uid, allocation.target) as held, self._node.rules_lock.shared():
@@ -105,8 +105,7 @@ class PreparedClaims:
                 record = assigners.assigner_for(assignment).at_prepare(record, assignment, mint=mint_register_uuid)
                 pod_check.check_pods(assignment.pods, rules=rules)
                 inventory.check_tells_memory()
-            if record.vgpus:
-                self._node.check_library_set()
+            self._node.check_enforceable(record)
             if record.state is not claims.ClaimState.PREPARED:
                 inventory.check_reachable(record.results, who=f"claim {allocation.claim}")
             self._busy_since.pop(uid, None)  # a later Unprepare waits again for the full time
@@ -119,6 +118,7 @@ class PreparedClaims:
             self._prepared_at[uid] = self._clock()
             record = self._apply(record, spec, limits)
             self.extensions.apply(uid)
+            self._holders.driver_limits.limit_eager_pod(record)
             return record
 
     def now_s(self) -> float:
@@ -145,8 +145,7 @@ class PreparedClaims:
             record = self._ledger.records.get(uid)
             if record is None or record.state is not claims.ClaimState.PREPARED:
                 return False
-            if record.vgpus:
-                self._node.check_library_set()  # the CDI file would name a library that is not there
+            self._node.check_enforceable(record)  # the CDI file would name a library that is not there
             inventory = self._node.inventory()
             if record.is_stale and not all(map(inventory.has_kept, record.results)):
                 return False  # kubelet's next Prepare makes them for the devices of now

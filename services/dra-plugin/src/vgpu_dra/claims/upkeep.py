@@ -1,4 +1,4 @@
-"""Background work: empties the trash, and restores the files of claims that somebody removed. No call waits for it."""
+"""Background work: empties the trash, and restores the files and kernel limits of claims. No call waits for it."""
 
 from __future__ import annotations
 
@@ -7,9 +7,11 @@ from collections.abc import Callable
 
 import structlog
 
+from vgpu_daemon import run
 from vgpu_daemon.faults import Faults
 from vgpu_daemon.workers import Errand
 from vgpu_dra.claims.prepared import PreparedClaims
+from vgpu_dra.partitions._driver_limits.cgroups import DriverLimits
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_state.claims import Binding, PodRef
@@ -19,13 +21,20 @@ from vgpu_state.ids import ClaimUid
 _log = structlog.get_logger()
 
 RESTORE_S = 60.0  # how long a claim's pods cannot start after someone removed its CDI file
+_RESET_POLL_S = 1.0  # how long containers have no limit in the kernel after a GPU reset
 
 
 class Housekeeping:
-    """Runs both jobs on threads of their own. A fault that lasts is logged once."""
+    """Runs each job on a thread of its own. A fault that lasts is logged once."""
 
     def __init__(
-        self, *, trash: ClaimsTree, ledger: Ledger, claims: PreparedClaims, is_inhabited: Callable[[Binding | PodRef], bool]
+        self,
+        *,
+        trash: ClaimsTree,
+        ledger: Ledger,
+        claims: PreparedClaims,
+        is_inhabited: Callable[[Binding | PodRef], bool],
+        driver_limits: DriverLimits | None = None,
     ) -> None:
         self._trash = trash
         self._ledger = ledger
@@ -35,6 +44,11 @@ class Housekeeping:
         self._unrestored: Faults[ClaimUid] = Faults()
         self._emptying = Errand("trash", self._empty)
         self._restoring = Errand("specs", self._restore)
+        self._driver_limits = driver_limits if driver_limits is not None and driver_limits.is_enabled else None
+        self._unlimited: Faults[ClaimUid] = Faults()
+        self._limiting = Errand("driver limits", self._restore_driver_limits)
+        self._is_limiting_due = False
+        self._to_retry: list[ClaimUid] = []
 
     def empty_trash_soon(self) -> None:
         """Starts to empty the trash, and returns at once."""
@@ -42,17 +56,42 @@ class Housekeeping:
             self._emptying.ask()
 
     def restore_specs_soon(self) -> None:
-        """Starts to restore the files of all claims, and returns at once.
+        """Starts to restore the files and kernel limits of all claims, and returns at once.
 
         Needed after a reboot, which empties the CDI directory, and after a driver update, which changes the files to mount.
         """
         self._restoring.ask()
+        if self._driver_limits is not None:
+            self._is_limiting_due = True
+            self._limiting.ask()
 
     async def serve(self, *, every_s: float = RESTORE_S) -> None:
-        """Restores the claims' files every `every_s` seconds, until cancelled."""
+        """Restores the claims' files every `every_s` seconds, and lost kernel limits sooner, until cancelled."""
+        async with run.beside({} if self._driver_limits is None else {"driver limits": self._poll_driver_limits()}):
+            while True:
+                await asyncio.sleep(every_s)
+                self.restore_specs_soon()
+
+    async def _poll_driver_limits(self) -> None:
         while True:
-            await asyncio.sleep(every_s)
-            self.restore_specs_soon()
+            await asyncio.sleep(_RESET_POLL_S)
+            self._limiting.ask()
+
+    def _restore_driver_limits(self) -> None:
+        if (limits := self._driver_limits) is None:
+            return
+        uids = self._to_retry
+        if limits.has_lost_limits() or self._is_limiting_due:
+            self._is_limiting_due, uids = False, list(self._ledger.records)
+        faults: dict[ClaimUid, str] = {}
+        for uid in uids:
+            try:
+                limits.restore(uid)
+            except VgpuError as exc:
+                faults[uid] = str(exc)
+        self._to_retry = list(faults)
+        for uid, reason in self._unlimited.replace(faults).items():
+            _log.error("cannot restore GPU memory limits in the kernel", claim_uid=uid, reason=reason)
 
     def _empty(self) -> None:
         try:

@@ -9,6 +9,7 @@ import structlog
 
 from vgpu_daemon.kernel import cgroup
 from vgpu_daemon.kernel.procfs import Procfs
+from vgpu_dra.partitions._driver_limits.cgroups import DriverLimits
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.partitions.policy import assigners, holding, share_edits, start_check
 from vgpu_dra.partitions.policy.assigner import Granted, Placement
@@ -36,6 +37,7 @@ class PartitionHolders:
         self._node = node
         self._procfs = procfs
         self._clock = clock
+        self.driver_limits = DriverLimits(ledger=ledger, files=files, node=node, procfs=procfs)
 
     def is_live(self, binding: Binding) -> bool:
         """Whether the holder is alive: it has processes, or was created a short time ago and has not started yet."""
@@ -194,7 +196,13 @@ class PartitionHolders:
         container_rules.check_capabilities(who, self._procfs.capabilities(pid), self._node.rules)
 
     def write_started(self, uid: ClaimUid, name: PartitionName, started: Binding, pid: int) -> None:
-        """Writes the binding and the first PID list of a container that has started."""
+        """Has the driver limit a container that is starting, and writes its binding and its first PID list.
+
+        Raises:
+            VgpuError: the limit is not in force, or the disk failed. The container must not run.
+        """
+        known = self._ledger.find(started.runtime_id)  # None for a container that registers without NRI
+        self.driver_limits.limit_at_start(Held(uid=uid, name=name, binding=started, further=known.further if known else ()))
         first = self.pids_of((pid, *self.processes_of(started)[: pids.MAX_PIDS // 2 - 1]))
         # PIDs first: a binding that says "started" promises a list that is not empty.
         self._files.write_pids(uid, name, pids.encode_pids(first))

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from vgpu_dra.library import cuda_forwarder
 from vgpu_dra.partitions import library_set
+from vgpu_dra.partitions._driver_limits.support import DriverSupport
 from vgpu_dra.partitions.policy import share_edits
 from vgpu_dra.rules import NodeRules
 from vgpu_dra.tree import cdi_file
@@ -18,7 +19,7 @@ from vgpu_gpus.driver_files import NodePaths, find_node_files, why_cuda_fails
 from vgpu_gpus.edits import NodeFiles
 from vgpu_gpus.inventory import Gpu, Inventory
 from vgpu_gpus.use import ProcessUse
-from vgpu_state.claims import ClaimRecord, PreparedHotplug, PreparedMig, PreparedResult
+from vgpu_state.claims import ClaimRecord, Enforcement, PreparedHotplug, PreparedMig, PreparedResult
 from vgpu_state.errors import NotReady, PreconditionFailed
 from vgpu_state.layout import Layout
 
@@ -46,6 +47,7 @@ class Node:
         boot_id: str,
         inventory: Callable[[], Inventory],
         gpu_processes: GpuProcesses = without_nvml,
+        driver_support: DriverSupport | None = None,
     ) -> None:
         self._agent = agent
         self.rules = rules
@@ -55,6 +57,7 @@ class Node:
         self.boot_id = boot_id
         self._inventory = inventory
         self.gpu_processes = gpu_processes
+        self.driver_support = driver_support or DriverSupport(Path("/sys/fs/cgroup"), is_enabled=False)
 
     def inventory(self) -> Inventory:
         """The GPUs of this node.
@@ -76,7 +79,7 @@ class Node:
             return cdi_file.encode_companion_spec(record, host=self.rules.host)
         self._roots.drop_outdated()
         root_at = self._roots.at
-        share_files = self._share_files(inventory) if record.vgpus else None
+        share_files = self._share_files(record, inventory) if record.vgpus else None
         has_only_shares = len(record.vgpus) == len(record.results)
         files = share_files if share_files and has_only_shares else find_node_files(inventory, self._paths, root_at=root_at)
         for result in record.results:
@@ -108,15 +111,42 @@ class Node:
             return True
 
     def check_limits(self) -> None:
-        """Returns if a new container with a share would be kept within its limits, or if this node gives away no shares.
+        """Returns if this node can enforce the limits of a new share, or publishes no shares.
 
         Raises:
-            PreconditionFailed, StorageFailed: as `check_library_set`, or the driver does not tell a container what it uses.
+            PreconditionFailed, StorageFailed: as `check_library_set`, or the driver lacks something that the limits need.
             NotReady: the GPUs have not been read yet.
         """
-        if self.rules.has_shares:
+        if not self.rules.has_shares:
+            return
+        if self.rules.is_memory_only:
+            self.driver_support.check_memory_only(self._inventory())
+        else:
             self.check_library_set()
             self._inventory().check_tells_memory()
+        self.driver_support.check_regions(self._inventory())
+
+    def check_enforceable(self, record: ClaimRecord) -> None:
+        """Returns if this node still has what limits the claim's shares.
+
+        Raises:
+            PreconditionFailed, StorageFailed: as `check_library_set`, or a memory-only claim lacks its feature gate.
+        """
+        if record.enforcement is not Enforcement.DRIVER:
+            if record.vgpus:
+                self.check_library_set()
+        elif not self.driver_support.is_enabled:
+            raise PreconditionFailed(
+                f"claim {record.claim} has memory-only shares, but the feature gate DriverMemoryLimits is now disabled; enable "
+                "the gate, or delete the claim's pods"
+            )
+
+    def missing_for_driver_limits(self) -> Mapping[str, bool]:
+        """For each requirement of memory limits in the kernel, whether this node lacks it. Empty while the GPUs are unknown."""
+        try:
+            return self.driver_support.missing(self._inventory())
+        except NotReady:
+            return {}
 
     def check_library_set(self) -> None:
         """Returns if the enforcement library on this node reads our limits.
@@ -126,10 +156,11 @@ class Node:
         """
         library_set.check(self._agent)
 
-    def _share_files(self, inventory: Inventory) -> NodeFiles:
-        capabilities, cached_dirs = self.rules.share_capabilities, [cuda_forwarder.CONTAINER_DIR]
+    def _share_files(self, record: ClaimRecord, inventory: Inventory) -> NodeFiles:
+        has_library = record.enforcement is not Enforcement.DRIVER
+        capabilities, cached_dirs = self.rules.share_capabilities, [cuda_forwarder.CONTAINER_DIR] if has_library else []
         files = find_node_files(inventory, self._paths, capabilities, cached_dirs=cached_dirs, root_at=self._roots.at)
-        if files.hooks:
+        if files.hooks and has_library:
             cuda_forwarder.ensure_forwarder(self._agent, inventory.driver_version)
         return files
 

@@ -72,7 +72,7 @@ class Partitions:
                 may_evict=session == self.synchronized_session != 0,
             )
             if isinstance(plan, holding.Make):
-                self._node.check_library_set()  # it may have been replaced since Prepare
+                self._node.check_enforceable(granted[0].record)  # the library may have been replaced since Prepare
                 inventory.check_reachable([r for g in granted for r in g.results], who=facts)
                 limits = assigner.limits(plan.binding, granted, inventory=inventory, ratios=rules.ratios)
                 encoded = None if assigner.keeps_directory else vgpu_config.encode_limits(limits, shares_loads=rules.shares_loads)

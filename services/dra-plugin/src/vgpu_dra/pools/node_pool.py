@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -37,7 +37,17 @@ _RETRY_S = 1.0
 class NodePool:
     """The rules in effect. Without --config-dir they are those of the flags, and nothing is stored."""
 
-    def __init__(self, node: Node, ledger: Ledger, *, flags: OfferRules, config_dir: Path | None, agent: Layout) -> None:
+    def __init__(  # noqa: PLR0913 - all but two are keyword-only
+        self,
+        node: Node,
+        ledger: Ledger,
+        *,
+        flags: OfferRules,
+        config_dir: Path | None,
+        agent: Layout,
+        check_limits: Callable[[], Awaitable[None]] | None = None,
+    ) -> None:
+        self._check_limits = check_limits
         self._node = node
         self._ledger = ledger
         self._path = Path(agent.root) / "ratios.json"
@@ -111,11 +121,19 @@ class NodePool:
                 self._is_due.clear()
                 wanted, before = self._configuration.value, self._rules
                 if wanted is not None:
+                    await self._follow_enforcement(wanted)
                     self._rules = await workers.run(partial(self._apply, wanted)) or before
                 if self._rules != before:
                     on_change()
                 is_settled = self._rules == wanted and not self._unsaved.reason
                 await is_set_within(self._is_due, None if is_settled else _RETRY_S)
+
+    async def _follow_enforcement(self, wanted: OfferRules) -> None:
+        """Checks the node for the new kind of shares before they are published."""
+        if wanted.is_memory_only != self._node.rules.is_memory_only:
+            self._node.rules = replace(self._node.rules, is_memory_only=wanted.is_memory_only)
+            if self._check_limits is not None:
+                await self._check_limits()
 
     def _prepared(self) -> Holdings:
         found: dict[str, frozenset[DeviceName]] = {}

@@ -26,6 +26,7 @@ _KEYS: Mapping[str, Callable[[OfferRules, str], OfferRules]] = {
     "deviceCoresRatio": lambda rules, text: replace(rules, ratios=replace(rules.ratios, cores_percent=parse_ratio(text))),
     "deviceMemoryRatio": lambda rules, text: replace(rules, ratios=replace(rules.ratios, memory_percent=parse_ratio(text))),
     "deviceKind": lambda rules, text: replace(rules, kind=_parse_kind(text, has_shares=rules.has_shares)),
+    "memoryOnlyShares": lambda rules, text: replace(rules, is_memory_only=_parse_memory_only(text, rules)),
 }
 _EXAMPLE = "expected keys with single values, such as `deviceMemoryRatio: 150`"
 
@@ -54,6 +55,11 @@ def parse_configuration(raw: bytes, *, flags: OfferRules) -> OfferRules:
             rules = _KEYS[key](rules, value)
         except MalformedInput as exc:
             raise MalformedInput(f"{key} is {exc}") from exc
+    if rules.is_memory_only and rules.ratios.is_memory_oversubscribed:
+        raise MalformedInput(
+            f"memoryOnlyShares is true, but the memory ratio is {rules.ratios.memory_percent}, and oversubscription needs the "
+            "enforcement library; set deviceMemoryRatio to at most 100"
+        )
     return rules
 
 
@@ -149,6 +155,18 @@ def _parse_kind(text: str, *, has_shares: bool) -> DeviceKind | None:
     if text == DeviceKind.VGPU and not has_shares:
         raise MalformedInput(f"{shown(text)}, but the feature gate VGPUSupport is disabled; enable it, or use gpu")
     return DeviceKind(text)
+
+
+def _parse_memory_only(text: str, rules: OfferRules) -> bool:
+    if text.lower() not in ("true", "false"):
+        raise MalformedInput(f"{shown(text)}; expected true or false")
+    if text.lower() == "false":
+        return False
+    if not rules.has_driver_limits:
+        raise MalformedInput("true, but the feature gate DriverMemoryLimits is disabled; add components/driver-memory-limits")
+    if not rules.is_resizable:
+        raise MalformedInput("true, but the feature gate NRISupport is disabled; these shares require NRI")
+    return True
 
 
 def _document(raw: bytes) -> Mapping[str, object]:

@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Iterable
 from pathlib import Path
 
 CONTROLLER = "dmem"
-_ADDRESS = re.compile(r"([0-9a-f]+):([0-9a-f]+):([0-9a-f]+)\.([0-9a-f]+)", re.ASCII | re.IGNORECASE)
+_ADDRESS = re.compile(r"([0-9a-f]+):([0-9a-f]+):([0-9a-f]+)(?:\.([0-9a-f]+))?", re.ASCII | re.IGNORECASE)
 _ATTEMPTS = 8  # usage can change between a read and a write
 
 
@@ -31,31 +32,31 @@ def read_usage(cgroup: Path) -> dict[str, int]:
     return {name: used for name, used in _read(cgroup / "dmem.current").items() if used is not None}
 
 
-def find_region(regions: dict[str, int] | dict[str, int | None], pci_bus_id: str | None) -> str | None:
-    """The region of the NVIDIA GPU at this PCI address. Case and leading zeros do not matter."""
+def find_region(regions: Iterable[str], pci_bus_id: str | None) -> str | None:
+    """The region of the NVIDIA GPU at this PCI address. Case, leading zeros and an omitted function 0 do not matter."""
     if (wanted := _address(pci_bus_id or "")) is None:
         return None
     ours = (name for name in regions if name.startswith("nvidia/") and name.endswith("/vidmem"))
     return next((name for name in ours if _address(name.split("/")[1]) == wanted), None)
 
 
-def ensure_limit(cgroup: Path, region: str, limit_bytes: int) -> int | None:
-    """Sets the cgroup's limit, and returns the one that the kernel reports afterwards. None is no limit.
+def ensure_limit(cgroup: Path, region: str, limit_bytes: int) -> bool:
+    """Sets the cgroup's limit and reads it back. Returns whether the usage can no longer grow above it.
 
-    The kernel ignores a limit below the usage without an error. The limit is then lowered to the usage, so it cannot grow.
+    Up to Linux 7.2, a limit below the usage is ignored without an error. The limit is then lowered to the usage instead, and a
+    later call lowers it further.
 
     Raises:
         OSError: the cgroup is gone or read-only, dmem is not enabled for it, or the region is not registered.
     """
-    found = read_limits(cgroup).get(region)
+    wanted = limit_bytes
     for _ in range(_ATTEMPTS):
-        if found == limit_bytes:
-            break
+        if read_limits(cgroup).get(region) != wanted:
+            _write(cgroup / "dmem.max", f"{region} {wanted}")  # since Linux 7.3, a write can have only one line
+        if read_limits(cgroup).get(region) == wanted:
+            return True
         wanted = max(limit_bytes, read_usage(cgroup).get(region, 0))
-        _write(cgroup / "dmem.max", f"{region} {wanted}")  # newer kernels accept only one line per write
-        if (found := read_limits(cgroup).get(region)) == wanted:
-            break
-    return found
+    return False
 
 
 def ensure_enabled(cgroup: Path) -> None:
@@ -71,7 +72,7 @@ def ensure_enabled(cgroup: Path) -> None:
 
 def _address(text: str) -> tuple[int, ...] | None:
     match = _ADDRESS.fullmatch(text)
-    return None if match is None else tuple(int(part, 16) for part in match.groups())
+    return None if match is None else tuple(int(part, 16) for part in match.groups("0"))
 
 
 def _read(path: Path) -> dict[str, int | None]:
@@ -83,7 +84,7 @@ def _read(path: Path) -> dict[str, int | None]:
 
 
 def _write(path: Path, line: str) -> None:
-    fd = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CLOEXEC)
+    fd = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_NONBLOCK | os.O_CLOEXEC)  # a blocking write may wait for reclaim
     try:
         os.write(fd, f"{line}\n".encode())
     finally:

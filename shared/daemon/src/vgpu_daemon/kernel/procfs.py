@@ -50,7 +50,7 @@ class Procfs:
     def __init__(self, *, proc_root: Path, cgroup_root: Path) -> None:
         self._proc = proc_root
         self._roots = [cgroup_root, *(cgroup_root / name for name in _V1_FIRST)]
-        self._found: dict[RuntimeId, Path] = {}
+        self._found: dict[RuntimeId | PodUid, Path] = {}
 
     def identify(self, pid: int) -> ProcessIdentity | None:
         """The process that has `pid` now. None when there is none."""
@@ -136,6 +136,25 @@ class Procfs:
                 return False  # every hierarchy has the same processes
         return not is_certain
 
+    def cgroup_directory(self, path: str, container_id: RuntimeId) -> Path | None:
+        """The cgroup of a container. `path` as for `cgroup_pids`."""
+        return self._cgroup_directory(path, container_id).directory
+
+    def pod_directory(self, pod_uid: PodUid) -> Path | None:
+        """The pod's own cgroup, on a node with only cgroup v2."""
+        if (known := self._found.get(pod_uid)) is not None and known.is_dir():
+            return known
+        own = (found for found in _find_pods(self._roots[0], pod_uid)[0] if ":" not in found.name)  # not a container's
+        return self._remember(pod_uid, next(own, None))
+
+    def _remember(self, whose: RuntimeId | PodUid, directory: Path | None) -> Path | None:
+        """Finding the directory again would be a walk over all cgroups of the node."""
+        if len(self._found) >= _REMEMBERED:
+            self._found.clear()
+        if directory is not None:
+            self._found[whose] = directory
+        return directory
+
     def _cgroup_directory(self, path: str, container_id: RuntimeId) -> _Place:
         if path and ".." not in path.split("/"):
             return _first_directory(f"{root}/{path.lstrip('/')}" for root in self._roots)
@@ -148,12 +167,7 @@ class Procfs:
             if (root / "cgroup.procs").exists():
                 place = _find_container(root, container_id)
                 is_certain &= place.is_certain
-        if place.directory is None:
-            return _Place(None, is_certain)
-        if len(self._found) >= _REMEMBERED:
-            self._found.clear()
-        self._found[container_id] = place.directory  # finding it again would be a walk over all cgroups of the node
-        return place
+        return place if self._remember(container_id, place.directory) else _Place(None, is_certain)
 
     def _status(self, pid: int, name: str) -> list[str]:
         """The words of a line of the process's status. One "0" when there is no such line."""

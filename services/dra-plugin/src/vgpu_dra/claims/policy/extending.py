@@ -16,7 +16,7 @@ from vgpu_gpus.use import ProcessUse
 from vgpu_kube.extension import REJECTION_MARKER
 from vgpu_kube.quantity import shown_bytes
 from vgpu_state import driver
-from vgpu_state.claims import ClaimRecord, ComputePolicy, PreparedVgpu
+from vgpu_state.claims import ClaimRecord, ComputePolicy, Enforcement, PreparedVgpu
 from vgpu_state.errors import NotReady, PreconditionFailed
 from vgpu_state.files.vgpu_config import Slot
 from vgpu_state.objects.extensions import Extension, Target
@@ -33,7 +33,9 @@ class ShrinkPending(NotReady):
 def plan_extension(
     record: ClaimRecord, target: Target, own: Sequence[Granted], *, others: Iterable[ClaimRecord], node: NodeNow
 ) -> ClaimRecord:
-    """The record as an extension, with its target's compute policy. `own` are the target's lazy claims, the home first.
+    """The record as an extension, with its target's compute policy and enforcement.
+
+    `own` are the target's lazy claims, the home first.
 
     Raises:
         PreconditionFailed: the claim or the target is not suitable.
@@ -49,7 +51,11 @@ def plan_extension(
             "started, in the claim's namespace; whole GPUs and MIG devices cannot be resized"
         )
     policy = _policy(record.vgpus[0], own, node, who=who)
-    return replace(record, policy=policy, extension=Extension(target=target, home=own[0].record.claim.uid))
+    extension = Extension(target=target, home=own[0].record.claim.uid)
+    enforcement = next(
+        (g.record.enforcement for g in own if g.record.enforcement is not Enforcement.LIBRARY), Enforcement.LIBRARY
+    )
+    return replace(record, policy=policy, extension=extension, enforcement=enforcement)
 
 
 def why_in_use(slot: Slot, processes: Sequence[ProcessUse]) -> str | None:

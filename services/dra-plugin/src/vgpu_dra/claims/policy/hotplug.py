@@ -7,7 +7,7 @@ from vgpu_gpus.inventory import CHOOSE_AGAIN, Inventory
 from vgpu_gpus.owners import Owner, Owners
 from vgpu_kube.allocation import Allocation
 from vgpu_state import driver
-from vgpu_state.claims import ClaimRecord
+from vgpu_state.claims import ClaimRecord, Enforcement
 from vgpu_state.errors import MalformedInput, PreconditionFailed
 from vgpu_state.ids import GpuUuid
 
@@ -28,8 +28,12 @@ def attachable_gpus(allocation: Allocation, inventory: Inventory, owners: Owners
 
 
 def check_lazy(record: ClaimRecord, assignment: Assignment) -> None:
-    """Raises PreconditionFailed if a hotplug claim would be eager: only NRI can mount gates."""
-    if record.is_hotplug and assignment.reason is not None:
+    """Raises PreconditionFailed if a claim that needs NRI would be eager.
+
+    Only NRI can mount gates. And without the library, nothing else keeps a second pod off an eager partition.
+    """
+    if assignment.reason is not None and (record.is_hotplug or record.enforcement is Enforcement.DRIVER):
+        feature = "GPU hotplug" if record.is_hotplug else "a memory-only share"
         raise PreconditionFailed(
-            f"claim {record.claim} requests GPU hotplug, which requires NRI; the pod starts when nri-plugin is available"
+            f"claim {record.claim} requests {feature}, which requires NRI; the pod starts when nri-plugin is available"
         )

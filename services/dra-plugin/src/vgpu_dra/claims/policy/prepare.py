@@ -8,6 +8,7 @@ from decimal import Decimal
 from typing import Any, assert_never
 
 from vgpu_dra.claims.policy import hotplug
+from vgpu_dra.claims.policy._enforcement import plan_enforcement
 from vgpu_dra.claims.policy.differences import only_in_one
 from vgpu_dra.rules import DEFAULT_POLICIES, Ratios
 from vgpu_dra.tree import cdi_file
@@ -24,6 +25,7 @@ from vgpu_state.claims import (
     ComputePolicy,
     Consumed,
     DeviceKind,
+    Enforcement,
     Grant,
     PreparedGpu,
     PreparedHotplug,
@@ -91,11 +93,13 @@ def plan_prepare(
     has_shares = any(isinstance(r, PreparedVgpu) for r in results)
     if has_shares:
         _check_policy(allocation, node)
+    enforcement = plan_enforcement(allocation, results, inventory=node.inventory, ratios=node.ratios)
     return ClaimRecord(
         claim=allocation.claim,
         boot_id=node.boot_id,
         state=ClaimState.STARTED,
-        policy=allocation.policy,
+        policy=ComputePolicy.NONE if enforcement is Enforcement.DRIVER else allocation.policy,
+        enforcement=enforcement,
         compatibility=node.compatibility if has_shares else CompatibilityMode.CLIENT,
         results=results,
     )
@@ -104,7 +108,8 @@ def plan_prepare(
 def keeps_record(existing: ClaimRecord, allocation: Allocation, node: NodeNow) -> bool:
     """Whether the record still holds for the claim. Then only its files are looked after.
 
-    A stale record must also fit the node as it is now: containers may find their processes in another way.
+    A stale record must also fit the node as it is now: containers may find their processes in another way, and the driver
+    may have gained or lost its memory limits.
 
     Raises:
         PreconditionFailed: a device of the claim is not on this node.
@@ -112,7 +117,10 @@ def keeps_record(existing: ClaimRecord, allocation: Allocation, node: NodeNow) -
     if not _is_allocated(existing, allocation, node.inventory):
         return False
     has_partitions = bool(existing.vgpus) and existing.extension is None
-    return not existing.is_stale or not has_partitions or existing.compatibility is node.compatibility
+    if not existing.is_stale or not has_partitions:
+        return True
+    enforcement = plan_enforcement(allocation, existing.results, inventory=node.inventory, ratios=node.ratios)
+    return existing.compatibility is node.compatibility and existing.enforcement is enforcement
 
 
 def completed(record: ClaimRecord) -> ClaimRecord:

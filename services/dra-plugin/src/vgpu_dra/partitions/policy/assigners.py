@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from vgpu_dra.partitions.policy.assigner import Assignment, Granted, PartitionAssigner
 from vgpu_dra.partitions.policy.eager import Eager
 from vgpu_dra.partitions.policy.lazy import Lazy
-from vgpu_state.claims import ClaimRecord, PodRef
+from vgpu_state.claims import ClaimRecord, Enforcement, PodRef
 from vgpu_state.errors import PreconditionFailed
 from vgpu_state.ids import ContainerName
 
@@ -29,13 +29,19 @@ def assigner_among(pod: PodRef, container: ContainerName, granted: Sequence[Gran
     """The assigner of all the claims that one container uses.
 
     Raises:
-        PreconditionFailed: some of the claims are lazy and some eager, or their compatibility modes differ.
+        PreconditionFailed: some of the claims are lazy and some eager, only some are memory-only, or their compatibility
+            modes differ.
     """
     if len({g.record.mode for g in granted}) > 1:
         claims = ", ".join(f"{g.record.claim} ({g.record.mode})" for g in granted)
         raise PreconditionFailed(
             f"container {container} of pod {pod} mixes claims prepared with NRI (lazy) and without (eager): {claims}; delete the "
             "pod, so that all of them are prepared again"
+        )
+    if len({g.record.enforcement is Enforcement.DRIVER for g in granted}) > 1:
+        claims = ", ".join(str(g.record.claim) for g in granted)
+        raise PreconditionFailed(
+            f"container {container} of pod {pod} mixes memory-only shares with others: {claims}; use one class for all of them"
         )
     if len({g.record.compatibility for g in granted}) > 1:
         claims = ", ".join(str(g.record.claim) for g in granted)

@@ -10,7 +10,7 @@ from vgpu_dra.rules import Ratios
 from vgpu_gpus.edits import Edits
 from vgpu_gpus.inventory import Inventory
 from vgpu_state import container_abi, ids
-from vgpu_state.claims import Binding, ClaimRecord, PodRef, PreparedVgpu
+from vgpu_state.claims import Binding, ClaimRecord, Enforcement, PodRef, PreparedVgpu
 from vgpu_state.container_abi import Mount
 from vgpu_state.files.vgpu_config import Limits
 from vgpu_state.ids import ClaimUid, ContainerName, PartitionName, RegisterUuid
@@ -35,6 +35,8 @@ class Lazy:
     def at_create(self, pod: PodRef, container: ContainerName, granted: Sequence[Granted], *, host: Layout) -> Placement:
         """A directory for this container alone, in its claim with the lowest uid. Its limits are mounted over the poison."""
         home, name = granted[0].record.claim.uid, ids.partition_name(pod.uid, container)
+        if granted[0].record.enforcement is Enforcement.DRIVER:  # without the library, only the poison mount must be replaced
+            return Placement(claim_uid=home, name=name, adjustment=Edits(mounts=partition_mounts(home, name, host=host)[:1]))
         env = (*container_abi.pod_env(pod.uid, pod.namespace, pod.name), (container_abi.ENV_CONTAINER_NAME, container))
         return Placement(
             claim_uid=home,

@@ -9,7 +9,7 @@ from vgpu_dra.partitions.policy.assigners import assigner_of
 from vgpu_dra.rules import NodeRules
 from vgpu_gpus.edits import Edits
 from vgpu_state import container_abi, grants
-from vgpu_state.claims import ClaimRecord, PreparedVgpu
+from vgpu_state.claims import ClaimRecord, Enforcement, PreparedVgpu
 from vgpu_state.container_abi import CompatibilityMode, Mount
 
 
@@ -43,6 +43,8 @@ def _library_mounts(record: ClaimRecord, rules: NodeRules) -> tuple[Mount, ...]:
         Mount(destination=container_abi.LIBRARY, source=str(host.library)),
         Mount(destination=container_abi.PRELOAD_LIST, source=str(host.preload_list)),
     )
+    if record.enforcement is Enforcement.DRIVER:
+        return mounts[:1]  # the mount point of the poison mount
     if record.compatibility is CompatibilityMode.CLIENT:
         return mounts
     return (*mounts, Mount(destination=container_abi.HOST_PROC_DIR, source="/proc"))

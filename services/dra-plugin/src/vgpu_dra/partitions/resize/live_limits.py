@@ -1,9 +1,11 @@
-"""Makes the limits file and the gates of a lazy partition match the records of its extensions.
+"""Makes the limits file, the limits in the kernel and the gates of a lazy partition match the records of its extensions.
 
 The records are the only state, so the same step resizes a container, restores its size, and repairs an interrupted write.
 """
 
 from __future__ import annotations
+
+from contextlib import suppress
 
 from vgpu_dra.partitions.holders import PartitionHolders
 from vgpu_dra.partitions.node import Node
@@ -12,7 +14,7 @@ from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Held, Ledger
 from vgpu_state.claims import ClaimRecord
 from vgpu_state.container_abi import MAX_DEVICES
-from vgpu_state.errors import NotReady, PreconditionFailed
+from vgpu_state.errors import NotReady, PreconditionFailed, VgpuError
 from vgpu_state.files import vgpu_config
 from vgpu_state.files.vgpu_config import Slot
 from vgpu_state.ids import ClaimUid
@@ -29,17 +31,19 @@ class LiveLimits:
         self._holders = holders
 
     def initialize(self, held: Held) -> None:
-        """Gives a new container its gates, and the extensions of its predecessor. Idempotent."""
+        """Gives a new container its gates and the extensions of its predecessor, and has the driver limit its pod. Idempotent."""
         for gpu in gates.gated_gpus(self._holders.granted(held), self._node.inventory()):
             self._files.live.make_gate(held.uid, held.name, gpu.minor, device=self._node.device_path(gpu))
         if self._extensions(held):
             self.apply(held)
+        else:
+            self._holders.driver_limits.limit(held)
 
     def apply(self, held: Held) -> None:
         """Puts the container's own shares plus its active extensions in force.
 
         Raises:
-            VgpuError: the GPUs are unknown, the limits file is invalid, or the disk failed.
+            VgpuError: the GPUs are unknown, the limits file is invalid, the disk failed, or the kernel rejected a limit.
         """
         found = self._read(held)
         planned = self._plan(held, found)
@@ -48,12 +52,18 @@ class LiveLimits:
         # A gate is open only while the slot has its limits.
         for gpu in (gpu for gpu in gated if gpu.uuid not in attached):
             self._files.live.close_gate(held.uid, held.name, gpu.minor)
+        # The kernel's limit is never the lower one: it would refuse memory that the library reports as free.
+        driver_limits = self._holders.driver_limits
+        with suppress(VgpuError):  # the next call reports it; a shrink must still reach the library
+            driver_limits.limit(held, at_least={slot.uuid: slot.real_memory_bytes for slot in planned.values()})
         self._files.live.write_slots(held.uid, held.name, planned, found=found)
+        driver_limits.limit(held)
         for gpu in (gpu for gpu in gated if gpu.uuid in attached):
             self._files.live.open_gate(held.uid, held.name, gpu.minor)
 
     def check_applicable(self, held: Held, extension: ClaimRecord) -> None:
         """Raises VgpuError if `apply` could not put one more prepared extension in force. Writes nothing."""
+        self._holders.driver_limits.check_resizable(held)
         self._plan(held, self._read(held), extension)
         for gpu in gates.gated_gpus(self._holders.granted(held), self._node.inventory()):
             if gpu.uuid == extension.results[0].gpu_uuid and not self._files.live.has_gate(held.uid, held.name, gpu.minor):

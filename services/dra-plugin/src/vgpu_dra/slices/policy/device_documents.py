@@ -1,8 +1,9 @@
 """A device of a GPU as the API describes it: name, attributes, capacities. Pure.
 
-All of them are the same as upstream's, except for `worksWithoutNri`, `resizable`, `nvlinkGroup`, the hotplug device, the least
-share, and the memory of shares, which excludes the driver's reserve. Upstream also allocates 0 percent of the compute, which the
-enforcement library takes as "no limit", and 1 MiB of memory, in which no program can run.
+All of them are the same as upstream's, except for `worksWithoutNri`, `resizable`, `nvlinkGroup`, `driverLimitsMemory`,
+`memoryOnly`, the hotplug device, the least share, and the memory of shares, which excludes the driver's reserve. Upstream also
+allocates 0 percent of the compute, which the enforcement library takes as "no limit", and 1 MiB of memory, in which no program
+can run.
 
 Source: vgpu-manager pkg/kubeletplugin/{vgpu,deviceinfo}.go.
 """
@@ -40,6 +41,7 @@ def vgpu(gpu: Gpu, inventory: Inventory, *, ratios: Ratios, needs_nri: bool = Tr
             "memoryRatio": {"int": ratios.on(gpu.uuid).memory_percent},
             **({} if needs_nri else {driver.WORKS_WITHOUT_NRI: {"bool": True}}),
             **({driver.RESIZABLE: {"bool": True}} if is_resizable else {}),
+            **({driver.DRIVER_LIMITS_MEMORY: {"bool": True}} if gpu.uuid in inventory.driver_limited else {}),
             **_attributes(gpu, inventory),
         },
         "capacity": {

@@ -83,7 +83,8 @@ def offer(
             devices = ()
         of_gpu = taints.get(gpu.uuid, ())
         of_migs = {gpu.mig_device(mig): join(of_gpu, taints[mig.uuid]) for mig in gpu.mig_devices if mig.uuid in taints}
-        tainted = [(device, _taints_of(device, of_migs.get(device["name"], of_gpu), rules, forms)) for device in devices]
+        of_shares = () if _keeps_limits(gpu, inventory, rules) else (_NO_LIMITS,)
+        tainted = [(device, _taints_of(device, of_migs.get(device["name"], of_gpu), of_shares, forms)) for device in devices]
         if not features.has_taints:
             tainted, reasons = _without_tainted(gpu, of_gpu, tainted, used)
             withheld += reasons
@@ -100,7 +101,8 @@ def _grouped(gpus: list[tuple[Document, ...]], rules: OfferRules, features: Feat
     """The groups of devices, with the hotplug device. One device for each GPU is little enough for one slice."""
     if rules.has_hotplug:
         has_shares = any(names_share(device["name"]) for devices in gpus for device in devices)
-        can_share = rules.keeps_limits and has_shares and kinds.single_kind(rules, features) is not DeviceKind.GPU
+        has_library = rules.keeps_limits and not rules.is_memory_only
+        can_share = has_library and has_shares and kinds.single_kind(rules, features) is not DeviceKind.GPU
         gpus = [*gpus, (device_documents.hotplug(),) if can_share else ()]
     return tuple(gpus) if rules.kind is None else (tuple(device for devices in gpus for device in devices),)
 
@@ -122,11 +124,27 @@ def _devices(gpu: Gpu, inventory: Inventory, *, rules: OfferRules, forms: Forms)
             yield {**device_documents.whole(gpu, inventory), **price}
         else:
             # The API server would refuse the whole slice for one bad device, and Prepare every pod that got the device.
-            reason = _reason_not_to_share(gpu, rules)
+            reason, needs_nri = _reason_not_to_share(gpu, rules), rules.needs_nri or rules.is_memory_only
             share = device_documents.vgpu(
-                gpu, inventory, ratios=rules.ratios, needs_nri=rules.needs_nri, is_resizable=rules.is_resizable
+                gpu, inventory, ratios=rules.ratios, needs_nri=needs_nri, is_resizable=rules.is_resizable
             )
-            yield reason or {**share, **price}
+            yield reason or {**(_memory_only(share) if rules.is_memory_only else share), **price}
+
+
+def _memory_only(share: Document) -> Document:
+    """Nothing enforces its `cores`, so a claim that omits them gets 1 and leaves the GPU open to others."""
+    cores = share["capacity"]["cores"]
+    return {
+        **share,
+        "attributes": {**share["attributes"], driver.MEMORY_ONLY: {"bool": True}},
+        "capacity": {**share["capacity"], "cores": {**cores, "requestPolicy": {**cores["requestPolicy"], "default": "1"}}},
+    }
+
+
+def _keeps_limits(gpu: Gpu, inventory: Inventory, rules: OfferRules) -> bool:
+    """Whether a new share of this GPU would be limited. The GPU may still have shares under an earlier memory ratio."""
+    is_driver_enough = gpu.uuid in inventory.driver_limited and not rules.ratios.on(gpu.uuid).is_memory_oversubscribed
+    return rules.keeps_limits and (is_driver_enough or not rules.is_memory_only)
 
 
 def _unseen_uses(gpu: Gpu, used: Collection[DeviceName], offered: Collection[Document]) -> list[DeviceName]:
@@ -189,8 +207,8 @@ def _taint(taint: Taint) -> Document:
     return {"key": taint.key, "effect": str(taint.effect)} | ({"value": taint.value} if taint.value else {})
 
 
-def _taints_of(device: Document, of_health: tuple[Taint, ...], rules: OfferRules, forms: Forms) -> tuple[Taint, ...]:
-    found = of_health if rules.keeps_limits or not names_share(device["name"]) else (*of_health, _NO_LIMITS)
+def _taints_of(device: Document, of_health: tuple[Taint, ...], of_shares: tuple[Taint, ...], forms: Forms) -> tuple[Taint, ...]:
+    found = (*of_health, *of_shares) if names_share(device["name"]) else of_health
     return (*found, _RETIRED) if device["name"] == forms.retired else found
 
 
