@@ -31,7 +31,9 @@ class Host:
             path.touch()
         monkeypatch.setattr(os, "getxattr", self._getxattr)
         agent, host = Layout(PurePosixPath(self.manager)), Layout(PurePosixPath("/etc/vgpu-manager"))
-        self.preconditions = Preconditions(agent=agent, host=host, proc_root=self.proc, clock=lambda: self.now_s)
+        self.preconditions = Preconditions(
+            agent=agent, host=host, proc_root=self.proc, checks_starts=False, clock=lambda: self.now_s
+        )
 
     def _getxattr(self, path: PurePosixPath, name: str) -> bytes:
         assert name == "security.selinux"

@@ -86,6 +86,7 @@ def configured(
             inventory=inventory,
             gpu_processes=gpu_processes,
             driver_support=DriverSupport(settings.cgroup_root, is_enabled=settings.offer.has_driver_limits),
+            requires_nri=settings.requires_nri,
         ),
         ClaimsTree(settings.agent, settings.cdi_dir),
         Procfs(proc_root=settings.proc_root, cgroup_root=settings.cgroup_root),

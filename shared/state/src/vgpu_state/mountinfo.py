@@ -31,6 +31,7 @@ class MountEntry:
     mount_point: str
     fs_type: str
     is_read_only: bool
+    is_noexec: bool = False
 
     @property
     def content(self) -> tuple[str, str]:
@@ -103,6 +104,7 @@ def _parse_line(line: str) -> MountEntry | None:
     separator = fields.index("-", 6)
     if not (fields[0].isdigit() and fields[1].isdigit()) or separator + 1 >= len(fields):
         return None
+    options = fields[5].split(",")
     return MountEntry(
         mount_id=int(fields[0]),
         parent_id=int(fields[1]),
@@ -110,7 +112,8 @@ def _parse_line(line: str) -> MountEntry | None:
         root=_unescape(fields[3]),
         mount_point=_unescape(fields[4]),
         fs_type=fields[separator + 1],
-        is_read_only="ro" in fields[5].split(","),
+        is_read_only="ro" in options,
+        is_noexec="noexec" in options,
     )
 
 

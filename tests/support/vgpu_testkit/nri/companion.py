@@ -23,11 +23,11 @@ _SESSION = 1
 class NriCompanion:
     """One session with a runtime that has no containers."""
 
-    def __init__(self, run_dir: Path) -> None:
+    def __init__(self, run_dir: Path, *, runtime_name: str = "containerd") -> None:
         self._socket = run_dir / "partitions/claims.sock"
         self._session = Session()
         self._session.register(at_ns=_SESSION)
-        self._session.configure(runtime_name="containerd", runtime_version="2.1.9")
+        self._session.configure(runtime_name=runtime_name, runtime_version="2.1.9")
         self._session.finish((), at_ns=_SESSION)
 
     async def live(self) -> None:

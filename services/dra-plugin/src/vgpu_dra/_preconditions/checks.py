@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import mmap
 import os
 import subprocess
@@ -20,20 +21,26 @@ from vgpu_state.errors import PreconditionFailed
 from vgpu_state.layout import Layout
 
 _PROBE_S = 10.0
+_MOUNTS_S = 30.0  # the host's mount table is too long to parse for every container
 _RETRY_S = 30.0  # a denial is cached, because each one adds a record to the node's audit log
 
 _Labels = Mapping[PurePosixPath, Context | None]
 
 
 class Preconditions:
-    """Thread-safe. Constructing it does no I/O. `clock` gives seconds."""
+    """Thread-safe. Constructing it does no I/O. `clock` gives seconds.
 
-    def __init__(self, *, agent: Layout, host: Layout, proc_root: Path, clock: Callable[[], float]) -> None:
+    If dra-plugin `checks_starts`, it validates the mounts of every container, and rejects only those with a noexec library.
+    """
+
+    def __init__(self, *, agent: Layout, host: Layout, proc_root: Path, checks_starts: bool, clock: Callable[[], float]) -> None:
         self._agent = agent
         self._host = host
         self._attribute_file = proc_root / "self/attr/current"
         self._procfs = Procfs(proc_root=proc_root, cgroup_root=Path())  # no cgroup is read
         self._clock = clock
+        self._checks_starts = checks_starts
+        self._executable_until_s = -math.inf
         self._nri_runtime = ""
         self._lock = threading.Lock()
         self._denial: tuple[_Labels, float, str] | None = None
@@ -64,6 +71,10 @@ class Preconditions:
         Raises:
             PreconditionFailed: it does. The message names the file and the remedy.
         """
+        if not self._checks_starts and self._clock() >= self._executable_until_s:
+            # Our own mount does not tell: the runtime clears noexec where it can.
+            policy.check_executable(self._procfs.mounts(1), (self._host.library, self._host.device_client))
+            self._executable_until_s = self._clock() + _MOUNTS_S
         if (own := self._own_context) is not None and (fault := self._selinux_fault(own)):
             raise PreconditionFailed(fault)
 

@@ -1,4 +1,4 @@
-"""Decides whether the runtime and SELinux let a container run without its limits. Does not read files."""
+"""Decides whether the runtime, SELinux or a mount lets a container run without its limits. Does not read files."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 
 from vgpu_state.errors import PreconditionFailed
-from vgpu_state.mountinfo import MountEntry
+from vgpu_state.mountinfo import MountEntry, visible_mounts
 
 CRI_O = "cri-o"  # Source: CRI-O, internal/nri/nri.go.
 
@@ -55,6 +55,21 @@ def check_runtime(name: str) -> None:
             "the container runtime is CRI-O, which starts containers that dra-plugin rejects, so they could run without limits; "
             f"use containerd on this node, or allocate only whole GPUs and MIG devices; {_HELP}"
         )
+
+
+def check_executable(host_mounts: Sequence[MountEntry], files: Sequence[PurePosixPath]) -> None:
+    """Returns unless one of the host's `files` is on a noexec mount, which runc passes on to a pod with a user namespace.
+
+    Raises:
+        PreconditionFailed: one is.
+    """
+    visible = visible_mounts(host_mounts, map(str, files))
+    for file in files:
+        if (mount := visible.get(str(file))) is not None and mount.is_noexec:
+            raise PreconditionFailed(
+                f"{file} is on the noexec mount {mount.mount_point}, so pods with hostUsers: false would run without limits; "
+                f"remount it with exec, or set managerDir to a directory on another file system; {_HELP}"
+            )
 
 
 def parse_context(raw: bytes) -> Context | None:

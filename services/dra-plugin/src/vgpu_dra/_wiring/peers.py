@@ -30,6 +30,7 @@ class PeerServices:
             calls,
             lease,
             after_removal=state.housekeeping.empty_trash_soon,
+            on_runtime=state.node.note_runtime,
         )
         self.registrations = RegistrationsService(state.partitions, state.eager_bindings, gpus.users, calls)
         self.session_watch = SessionWatch(

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from vgpu_dra._preconditions.checks import Preconditions
 from vgpu_dra.library import cuda_forwarder
 from vgpu_dra.partitions import library_set
 from vgpu_dra.partitions._driver_limits.support import DriverSupport
@@ -48,6 +50,7 @@ class Node:
         inventory: Callable[[], Inventory],
         gpu_processes: GpuProcesses = without_nvml,
         driver_support: DriverSupport | None = None,
+        requires_nri: bool = True,
     ) -> None:
         self._agent = agent
         self.rules = rules
@@ -58,6 +61,10 @@ class Node:
         self._inventory = inventory
         self.gpu_processes = gpu_processes
         self.driver_support = driver_support or DriverSupport(Path("/sys/fs/cgroup"), is_enabled=False)
+        self._preconditions = Preconditions(
+            agent=agent, host=rules.host, proc_root=paths.proc_root, checks_starts=requires_nri, clock=time.monotonic
+        )
+        self.note_runtime = self._preconditions.note_runtime
 
     def inventory(self) -> Inventory:
         """The GPUs of this node.
@@ -120,6 +127,7 @@ class Node:
         if not self.rules.has_shares:
             return
         if self.rules.is_memory_only:
+            self._preconditions.check_runtime()
             self.driver_support.check_memory_only(self._inventory())
         else:
             self.check_library_set()
@@ -135,7 +143,9 @@ class Node:
         if record.enforcement is not Enforcement.DRIVER:
             if record.vgpus:
                 self.check_library_set()
-        elif not self.driver_support.is_enabled:
+            return
+        self._preconditions.check_runtime()
+        if not self.driver_support.is_enabled:
             raise PreconditionFailed(
                 f"claim {record.claim} has memory-only shares, but the feature gate DriverMemoryLimits is now disabled; enable "
                 "the gate, or delete the claim's pods"
@@ -149,12 +159,14 @@ class Node:
             return {}
 
     def check_library_set(self) -> None:
-        """Returns if the enforcement library on this node reads our limits.
+        """Returns if the enforcement library on this node reads our limits, and no container can start without it.
 
         Raises:
-            PreconditionFailed, StorageFailed: as `library_set.check`.
+            PreconditionFailed, StorageFailed: as `library_set.check` and `Preconditions`.
         """
+        self._preconditions.check_runtime()
         library_set.check(self._agent)
+        self._preconditions.check_library_loads()
 
     def _share_files(self, record: ClaimRecord, inventory: Inventory) -> NodeFiles:
         has_library = record.enforcement is not Enforcement.DRIVER

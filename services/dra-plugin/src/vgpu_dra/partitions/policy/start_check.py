@@ -183,6 +183,12 @@ def _check_expected(seen: MountEntry | None, item: Expected, *, who: str) -> Non
         )
     if not (seen.is_read_only or item.is_writable):
         raise PreconditionFailed(f"{who}: a volume makes the vGPU files at {item.destination} writable; remove the volume")
+    if seen.is_noexec and item.destination in (container_abi.LIBRARY, container_abi.DEVICE_CLIENT):
+        # The loader would skip the library. In a user namespace, runc cannot clear the option of the host's mount.
+        raise PreconditionFailed(
+            f"{who}: {item.destination} is mounted noexec, so the limits would not apply; remove hostUsers: false from the pod, "
+            "or ask a cluster administrator to move the manager directory to a file system without noexec"
+        )
 
 
 def _expected(mount: Mount, content: Content | None) -> Expected:
