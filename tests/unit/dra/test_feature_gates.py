@@ -28,6 +28,7 @@ def test_without_the_option_upstreams_gates_are_at_their_defaults_but_nri_and_cl
         "IMEXDaemonsWithDNSNames": True,
         "ContextualLogging": True,
         "GPUHotplug": False,
+        "DriverMemoryLimits": False,
     }
 
 
