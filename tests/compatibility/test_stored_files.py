@@ -18,7 +18,7 @@ from vgpu_simulator.node.manifests import GIB, Manifest
 from vgpu_state.container_abi import Mount
 from vgpu_state.files import bindings, records, vgpu_config
 from vgpu_testkit.compatibility import commits, snapshots
-from vgpu_testkit.compatibility.scenarios import ATTACH, CGROUP_MODE, EAGER, FURTHER, HOME, MIXED, OPT_IN, RESIZE, SHARE
+from vgpu_testkit.compatibility.scenarios import ATTACH, CGROUP_MODE, EAGER, FURTHER, HOME, LEAN, MIXED, OPT_IN, RESIZE, SHARE
 
 COMMITS = sorted(file.stem for file in snapshots.STORED.glob("*.yaml"))
 GPU = "GPU-5e5a3bb1-7d0c-4d58-9c1a-00000000000"
@@ -154,6 +154,13 @@ def test_health_1_has_its_xid_and_loses_no_field(stored: Path, commit: str) -> N
     old, new = json.loads(raw), json.loads(encoding.encode_health(health))
     new["gpus"] = {uuid: {key: new["gpus"][uuid][key] for key in gpu} for uuid, gpu in old["gpus"].items()}
     assert {key: new[key] for key in old} == old
+
+
+def test_record_5_says_what_limits_its_shares(stored: Path) -> None:
+    both, lean = (records.decode_record(_read(stored / "8c4f05f", claim, "claim.json")) for claim in (SHARE, LEAN))
+
+    assert (both.enforcement, both.policy, both.vgpus[0].consumed.memory_bytes) == ("both", "fixed", 8 * GIB)
+    assert (lean.enforcement, lean.policy, lean.vgpus[0].consumed.memory_bytes) == ("driver", "none", 8 * GIB)
 
 
 def test_ratios_1_have_their_pinned_gpu(stored: Path) -> None:

@@ -16,6 +16,7 @@ from vgpu_testkit.compatibility.scenarios import (
     EAGER,
     FURTHER,
     HOME,
+    LEAN,
     MIXED,
     NOTEBOOK,
     OPT_IN,
@@ -25,6 +26,7 @@ from vgpu_testkit.compatibility.scenarios import (
     TRAIN,
     WARM,
 )
+from vgpu_testkit.dra import driver_limits
 from vgpu_testkit.dra.bench import DraBench, make_bench, make_kubelet
 
 # By commit: the claims, the running containers, and the numbers of the tainted GPUs. The first container uses the first claim.
@@ -36,6 +38,7 @@ NODES = {
     "22d84d3": ([SHARE, RESIZE, OPT_IN, ATTACH], [TRAIN, NOTEBOOK], []),
     "799abef": ([SHARE], [TRAIN], []),
     "100a7d2": ([SHARE], [TRAIN], []),
+    "8c4f05f": ([LEAN, SHARE], [SERVE, TRAIN], []),
 }
 
 
@@ -49,11 +52,16 @@ async def bench(short_dir: Path, native: Path) -> AsyncIterator[DraBench]:
 
 
 @pytest.mark.parametrize("commit", sorted(file.stem for file in snapshots.STORED.glob("*.yaml")))
-async def test_dra_plugin_keeps_serves_and_unprepares_the_claims_of(commit: str, bench: DraBench) -> None:
+async def test_dra_plugin_keeps_serves_and_unprepares_the_claims_of(commit: str, bench: DraBench, native: Path) -> None:
     claims, containers, tainted = NODES[commit]
     snapshots.restore(commit, bench.node.root)
     for container in containers:
         bench.host.populate(container.cgroup, [container.pid])
+    if LEAN in claims:
+        kernel, _ = driver_limits.install_driver(bench, native)
+        for container in (*containers, containers[0].again()):
+            kernel.make(container.cgroup)
+        bench.dra.environment["VGPU_FEATURE_GATES"] = driver_limits.GATE
     tree = bench.node.manager_dir / "claims"
     before = {file: file.read_bytes() for file in tree.glob("[!.]*/**/*") if file.suffix in (".json", ".config")}
 

@@ -12,6 +12,8 @@ from grpclib.exceptions import GRPCError
 
 from vgpu_simulator import polling
 from vgpu_simulator.node.manifests import Consumer, Manifest, PodManifest, whole
+from vgpu_testkit.compatibility import commits
+from vgpu_testkit.dra import driver_limits
 from vgpu_testkit.dra.bench import DRIVER, Container, DraBench, half_a_gpu, kubelet_claim
 from vgpu_testkit.dra.extensions import HOTPLUG, extension, run_unprivileged
 
@@ -37,6 +39,7 @@ NOTEBOOK = Container(name="notebook", pid=4_000_004)
 OPT_IN = replace(_claim(8, "opt-in"), shares=(HOTPLUG,))
 RESIZE = extension("resize", device="vgpu-0", uid="af0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10")
 ATTACH = extension("attach", device="vgpu-7", uid="bf0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10", container="notebook")
+LEAN = driver_limits.memory_only(_claim(2, "lean"))
 
 # nri-plugin and device-plugin write these files with the same calls.
 _HANDOVER = """
@@ -86,7 +89,7 @@ Path(sys.argv[1]).write_bytes(encode_kinds(frozenset({"vgpu"})))
 def furnish(bench: DraBench) -> None:
     """Creates the MIG device and the API objects that the scenarios use."""
     bench.node.partition_gpu("GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000003", (19, 2))
-    for manifest in (SHARE, MIXED, HOME, FURTHER, EAGER, CGROUP_MODE, OPT_IN, RESIZE, ATTACH):
+    for manifest in (SHARE, MIXED, HOME, FURTHER, EAGER, CGROUP_MODE, OPT_IN, RESIZE, ATTACH, LEAN):
         replace(manifest, reserved_for=(POD,)).write(bench.claims)
 
 
@@ -127,6 +130,16 @@ async def _attach(bench: DraBench) -> None:
     await _prepare(bench, ATTACH)
 
 
+async def _driver_limits(bench: DraBench) -> None:
+    await asyncio.to_thread(bench.dra.stop)
+    kernel, _ = driver_limits.install_driver(bench, commits.REPOSITORY / "build/native")
+    kernel.make(driver_limits.pod_cgroup(TRAIN))
+    await _restart(bench, gates=driver_limits.GATE)
+    for claim, container in ((SHARE, TRAIN), (LEAN, SERVE)):
+        await _prepare(bench, claim)
+        await driver_limits.start(bench, kernel, claim, container)
+
+
 async def _xid(bench: DraBench) -> None:
     file = bench.node.manager_dir / "health.json"
 
@@ -162,6 +175,7 @@ SCENARIOS = {
     "cgroup-mode": _cgroup_mode,
     "resize": _resize,
     "attach": _attach,
+    "driver-limits": _driver_limits,
     "xid": _xid,
     "handover": _handover,
     "ratios": _ratios,
