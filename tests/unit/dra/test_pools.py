@@ -44,6 +44,8 @@ def test_a_key_overrides_only_its_flag(raw: bytes, memory: int) -> None:
     [
         (b"memoryRatio: 150", "unknown key 'memoryRatio'; expected one of deviceCoresRatio, deviceMemoryRatio, deviceKind"),
         (b"deviceKind: shares", r"deviceKind is 'shares'; expected vgpu \(shares only\), gpu \(whole GPUs only\) or both"),
+        (b"memoryOnlyShares: yes", "memoryOnlyShares is 'yes'; expected true or false"),
+        (b"memoryOnlyShares: True", "DriverMemoryLimits is disabled; add components/driver-memory-limits"),
         (b"deviceKind: mig", "deviceKind is 'mig'"),
         (b"deviceKind:", "deviceKind is ''"),
         (b"deviceMemoryRatio: 1.5", "deviceMemoryRatio is '1.5'; expected an integer percentage"),
@@ -123,3 +125,13 @@ def test_the_exclusive_lock_is_available_only_without_readers() -> None:
         assert not is_held
     with lock.try_exclusive() as is_held:
         assert is_held
+
+
+def test_memory_only_shares_need_nri_and_no_oversubscribed_memory() -> None:
+    flags = OfferRules(ratios=Ratios(memory_percent=120), has_driver_limits=True)
+
+    assert parse_configuration(b"{memoryOnlyShares: true, deviceMemoryRatio: 100}", flags=flags).is_memory_only
+    with pytest.raises(MalformedInput, match=r"the memory ratio is 120.*set deviceMemoryRatio to at most 100"):
+        parse_configuration(b"memoryOnlyShares: true", flags=flags)
+    with pytest.raises(MalformedInput, match="NRISupport is disabled"):
+        parse_configuration(b"memoryOnlyShares: true", flags=OfferRules(has_driver_limits=True, is_resizable=False))

@@ -54,6 +54,7 @@ from vgpu_state.claims import (
     Consumed,
     ContainerKind,
     EagerReason,
+    Enforcement,
     HolderState,
     PreparedResult,
     PreparedVgpu,
@@ -219,9 +220,9 @@ def limited(inventory: Inventory) -> Refuse:
     return lambda: limits.container_limits(granted, holder=who, inventory=inventory, ratios=Ratios())
 
 
-def seeing(*lines: str) -> Refuse:
-    """Starts a container with these mounts, which must have its limits at /etc/vgpu-manager/config."""
-    config = start_check.Expected(destination="/etc/vgpu-manager/config", content=("8:1", "/limits"))
+def seeing(*lines: str, destination: str = "/etc/vgpu-manager/config") -> Refuse:
+    """Starts a container with these mounts, which must have our file at `destination`."""
+    config = start_check.Expected(destination=destination, content=("8:1", "/limits"))
     mounts = ("2 1 0:9 / / rw", *(f"{number} 2 {line}" for number, line in enumerate(lines, start=3)))
     table = mountinfo.parse_mountinfo("".join(f"{mount} - ext4 x rw\n" for mount in mounts))
     return lambda: start_check.check_mount_table(table, [config], private=[("8:1", "/etc/vgpu-manager")], who=str(FACTS))
@@ -230,6 +231,7 @@ def seeing(*lines: str) -> Refuse:
 OTHER_HOLDER = replace(BINDING, pod=OTHER_POD, container=ContainerName("other"), runtime_id=RuntimeId("b" * 64))
 EAGER = Granted(record=EAGER_RECORD, results=(TRAINER,))
 LIMITS = "8:1 /limits /etc/vgpu-manager/config ro"
+LIBRARY = "/etc/vgpu-manager/driver/libvgpu-control.so"
 CONFIG = "status.allocation.devices.config[0]"
 TIME_SLICING = {"kind": "GpuConfig", "sharing": {"strategy": "TimeSlicing"}}
 IN_MIG_MODE = replace(INVENTORY, gpus=(replace(h100(5), is_mig=True),))
@@ -484,6 +486,12 @@ CONTAINERS: Mapping[str, tuple[Refuse, str]] = {
         f"mixes claims prepared with NRI (lazy) and without (eager): {CLAIM} (eager), {CLAIM} (lazy); delete the pod, so that "
         "all of them are prepared again",
     ),
+    "a memory-only claim beside another": (
+        lambda: assigners.assigner_among(
+            POD, FACTS.name, [Granted(record=replace(RECORD, enforcement=one), results=()) for one in Enforcement][:2]
+        ),
+        f"mixes memory-only shares with others: {CLAIM}, {CLAIM}; use one class for all of them",
+    ),
     "claims of before and after client mode": (
         lambda: assigners.assigner_among(
             POD,
@@ -504,6 +512,11 @@ CONTAINERS: Mapping[str, tuple[Refuse, str]] = {
     "limits that can be written": (
         seeing(LIMITS.replace(" ro", " rw")),
         "a volume makes the vGPU files at /etc/vgpu-manager/config writable; remove the volume",
+    ),
+    "a library that cannot be mapped": (
+        seeing(f"8:1 /limits {LIBRARY} ro,noexec", destination=LIBRARY),
+        f"{LIBRARY} is mounted noexec, so the limits would not apply; remove hostUsers: false from the pod, or ask a cluster "
+        "administrator to move the manager directory to a file system without noexec",
     ),
     "a volume among our files": (
         seeing(LIMITS, "8:2 /evil /etc/vgpu-manager/x rw"),

@@ -16,6 +16,7 @@ from vgpu_daemon.kernel.procfs import Procfs
 from vgpu_dra import startup
 from vgpu_dra.claims.prepared import PreparedClaims
 from vgpu_dra.node_state import NodeState
+from vgpu_dra.partitions._driver_limits.support import DriverSupport
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.partitions.operations import Partitions
 from vgpu_dra.partitions.registration import EagerBindings
@@ -67,6 +68,7 @@ class DraTree:
     root: Path
     now_s: float = 1000.0
     inventory: Inventory = INVENTORY
+    has_driver_limits: bool = False
 
     def __post_init__(self) -> None:
         self.agent = Layout(PurePosixPath(self.root / "manager"))
@@ -99,7 +101,10 @@ class DraTree:
             driver_root=self.root / "driver", host_driver_root=Path("/driver"), dev_root=self.dev_root, proc_root=self.proc
         )
         self.procfs = Procfs(proc_root=self.proc, cgroup_root=self.cgroups)
-        self.node = Node(agent=self.agent, rules=RULES, paths=paths, boot_id=boot_id, inventory=lambda: self.inventory)
+        support = DriverSupport(self.cgroups, is_enabled=self.has_driver_limits)
+        self.node = Node(
+            agent=self.agent, rules=RULES, paths=paths, boot_id=boot_id, inventory=lambda: self.inventory, driver_support=support
+        )
         self.ledger = Ledger()
         state = self._state(self.tree)
         self.holders = state.holders
