@@ -74,6 +74,7 @@ def test_only_globals_and_labels_take_arbitrary_keys() -> None:
         (enabled("gpu-hotplug", "without-nri"), "components.gpu-hotplug conflicts with components.without-nri: disable one"),
         (enabled("gpu-operator") | {"driverRoot": "/opt"}, "components.gpu-operator conflicts with driverRoot"),
         (ALONE | enabled("webhook"), "components.webhook requires the DRA driver: disable it, or set devicePluginOnly=false"),
+        ({"draPlugin": {"config": {"map": {"a": {"memoryOnlyShares": True}}}}}, "set components.driver-memory-limits=true"),
         (ALONE | {"draPlugin": {"config": {"map": {"a": {}}}}}, "draPlugin.config.map requires the DRA driver"),
         ({"draPlugin": {"config": {"map": {"a": {"deviceKind": "shares"}}}}}, "deviceKind"),
         (_plugin(name="mine"), "devicePlugin.config requires the device plugin"),

@@ -110,6 +110,7 @@ def test_there_is_one_kustomization_for_each_thing_that_can_be_chosen() -> None:
         "components/compute-only-shares",
         "components/default-nvidia-runtime",
         "components/device-plugin",
+        "components/driver-memory-limits",
         "components/driver-root",
         "components/eager-claims",
         "components/extended-resource",

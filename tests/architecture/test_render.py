@@ -316,14 +316,31 @@ def test_components_turn_feature_gates_off_one_beside_the_other(overlay: Path, c
     assert "registry" in [c["name"] for c in _pod(objects)["containers"]]
 
 
-def _gates_off(objects: Objects) -> set[str]:
-    """Those of dra-plugin's gates that are on by default and off here, read as it reads them, after kubelet's substitution."""
+def _gates(objects: Objects) -> feature_gates.FeatureGates:
+    """dra-plugin's gates, read as it reads them, after kubelet's substitution."""
     values: dict[str, str] = {}
     for entry in _container(objects, "dra-plugin")["env"]:
         # kubelet knows the variables that stand before.
         values[entry["name"]] = re.sub(r"\$\((\w+)\)", lambda found: values.get(found[1], found[0]), entry.get("value", ""))
-    states = feature_gates.parse_feature_gates(values["VGPU_FEATURE_GATES"]).states()
+    return feature_gates.parse_feature_gates(values["VGPU_FEATURE_GATES"])
+
+
+def _gates_off(objects: Objects) -> set[str]:
+    """Those that are on by default and off here."""
+    states = _gates(objects).states()
     return {name for name, is_on in feature_gates.FeatureGates().states().items() if is_on and not states[name]}
+
+
+def test_driver_memory_limits_add_a_gate_and_a_writable_cgroup_mount_but_no_capability(overlay: Path) -> None:
+    _write(overlay, components=[f"../../components/{name}" for name in ("cgroup-mode", "driver-memory-limits")])
+
+    objects = render(overlay)
+
+    dra = _container(objects, "dra-plugin")
+    assert _gates(objects).is_on(feature_gates.Gate.DRIVER_LIMITS)
+    assert _gates_off(objects) == {"DevicePluginClientMode"}
+    assert {"name": "cgroup", "mountPath": "/sys/fs/cgroup"} in dra["volumeMounts"]
+    assert dra["securityContext"]["capabilities"] == {"drop": ["ALL"]}
 
 
 def test_without_nvidias_runtime_those_that_need_the_driver_are_privileged(overlay: Path) -> None:

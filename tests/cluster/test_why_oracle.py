@@ -14,17 +14,20 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from itertools import count
+from pathlib import Path
 from random import Random
 
 import pytest
+import yaml
 
+from vgpu_dra.rules import OfferRules
 from vgpu_kubectl.api import Api, open_api
 from vgpu_kubectl.commands.why import why
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.vgpu import account
 from vgpu_testkit.kubectl.random_workloads import random_node, random_pod, random_slices
-from vgpu_testkit.kubectl.scheduling import claim_for, l4, pod_for, published, share
+from vgpu_testkit.kubectl.scheduling import ATTRIBUTES, claim_for, l4, pod_for, published, request, share
 from vgpu_testkit.messages import Mentions
 
 _NAME = "why-oracle"
@@ -35,6 +38,7 @@ _APPS = f"/apis/apps/v1/namespaces/{_NAME}"
 _NO_KUBELET = [{"key": f"node.kubernetes.io/{key}", "operator": "Exists"} for key in ("not-ready", "unreachable")]
 _PODS_PER_SEED = 14
 _TIMEOUT_S = 120
+_COMPONENT = Path(__file__).parents[2] / "deploy/kustomize/components/driver-memory-limits"
 
 
 class _Oracle:
@@ -160,6 +164,30 @@ def test_why_predicts_the_scheduler(oracle: _Oracle, seed: int) -> None:
 
     print("outcomes:", dict(outcomes))
     assert outcomes["undecided"] < _PODS_PER_SEED / 2
+
+
+def test_only_claims_that_request_them_get_driver_limits_or_memory_only_shares(oracle: _Oracle) -> None:
+    for file, name in (("default-class.yaml", "with-library"), ("deviceclass.yaml", "vgpu-memory-only")):
+        oracle.create(f"{_DRA}/deviceclasses", yaml.safe_load((_COMPONENT / file).read_text()) | {"metadata": {"name": name}})
+
+    def add_node(name: str, **rules: bool) -> None:
+        node = {"metadata": {"name": name}, "status": {"capacity": {"pods": "10"}}}
+        oracle.add_node(node, lambda made: published(name, l4(0), rules=OfferRules(**rules), uid=made["metadata"]["uid"]))
+
+    def node_of(name: str, device_class: str, *selectors: str) -> str | None:
+        claim = claim_for(request(device_class, *selectors, capacity={"requests": {"memory": "1Gi"}}), name=name)
+        if oracle.compare(pod_for(name, claim), [claim]) != "fits":
+            return None
+        return str(oracle.api.get(f"{_PODS}/{name}")["spec"]["nodeName"])
+
+    required = f"has({ATTRIBUTES}.driverLimitsMemory)"
+    add_node("lean", has_driver_limits=True, is_memory_only=True)
+    assert node_of("unasked", "with-library") is None
+    add_node("plain")
+    assert node_of("unmet", "with-library", required) is None
+    add_node("both", has_driver_limits=True)
+    assert [node_of(f"asked-{n}", "vgpu-memory-only") for n in range(2)] == ["lean", "lean"]
+    assert node_of("required", "with-library", required) == "both"
 
 
 def test_rolling_update_continues_after_the_advice(oracle: _Oracle) -> None:

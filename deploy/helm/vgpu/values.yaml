@@ -42,6 +42,7 @@ components:
   webhook: null
   # Node setup
   cgroup-mode: false
+  driver-memory-limits: false  # experimental
   eager-claims: false
   gpu-hotplug: false
   shared-loads: false

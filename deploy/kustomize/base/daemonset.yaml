@@ -61,13 +61,14 @@ spec:
             # If the NVIDIA driver is not in the host's /usr, use components/gpu-operator or components/driver-root.
             - {name: VGPU_DRIVER_ROOT, value: /driver-root}
             - {name: VGPU_HOST_DRIVER_ROOT, value: /}
-            # components/without-nri, cgroup-mode and shared-loads each change one of these. If your overlay sets VGPU_FEATURE_GATES
-            # itself, it must contain all three gates.
+            # components/without-nri, cgroup-mode, shared-loads and driver-memory-limits each change one of these. If your overlay
+            # sets VGPU_FEATURE_GATES itself, it must contain their gates.
             - {name: NRI_SUPPORT, value: "true"}
             - {name: CLIENT_MODE, value: "true"}
             - {name: SHARED_LOADS, value: "false"}
+            - {name: OPTIONAL_GATES, value: ""}
             - name: VGPU_FEATURE_GATES
-              value: "NRISupport=$(NRI_SUPPORT),DevicePluginClientMode=$(CLIENT_MODE),SharedSMUtilizationWatcher=$(SHARED_LOADS)"
+              value: "NRISupport=$(NRI_SUPPORT),DevicePluginClientMode=$(CLIENT_MODE),SharedSMUtilizationWatcher=$(SHARED_LOADS),$(OPTIONAL_GATES)"
             # New claims wait while nri-plugin is away. components/eager-claims changes this.
             - {name: VGPU_REQUIRE_NRI, value: "true"}
             # Makes NVIDIA's container runtime add the device nodes of all GPUs. The driver's libraries are read from

@@ -1,7 +1,7 @@
 # Refuses a request for a GPU or a share of one that nobody can mean, such as `memory: 8192`, which is 8 KiB. Its author reads why
 # as the answer to `kubectl apply`. Without the policy the scheduler gives the least share, or finds no GPU and does not say why.
 #
-# The policy judges only requests of the device classes vgpu-manager and gpu-manager. If you have other classes, add their names.
+# The policy validates only requests of our DeviceClasses for shares and whole GPUs. If you have other classes, add their names.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -27,7 +27,7 @@ spec:
     # The capacities that are asked for, in the same lists.
     - name: shares
       expression: >-
-        variables.wishes.map(all, all.filter(wish, wish.deviceClassName == 'vgpu-manager')
+        variables.wishes.map(all, all.filter(wish, wish.deviceClassName in ['vgpu-manager', 'vgpu-memory-only'])
         .map(wish, wish.?capacity.?requests.orValue({})))
     # What is asked of whole GPUs, and only a share has.
     - name: parts

@@ -16,6 +16,7 @@ from vgpu_testkit.webhook.slices import L4, gpu, slice_of
 _OURS = "device.attributes['manager.nvidia.com']"
 _MEMORY = "device.capacity['manager.nvidia.com'].memory"
 _MANIFESTS = Path(__file__).parents[3] / "deploy/kustomize/base/deviceclasses.yaml"
+_DRIVER_LIMITS = _MANIFESTS.parents[1] / "components/driver-memory-limits"
 _INSTALLED = {one["metadata"]["name"]: one for one in yaml.safe_load_all(_MANIFESTS.read_text())}
 
 
@@ -25,6 +26,8 @@ def _class(*selectors: str) -> dict[str, Any]:
 
 _CLASSES = {
     **_INSTALLED,
+    "with-library": yaml.safe_load((_DRIVER_LIMITS / "default-class.yaml").read_text()),
+    "vgpu-memory-only": yaml.safe_load((_DRIVER_LIMITS / "deviceclass.yaml").read_text()),
     "all-of-ours": _class("device.driver == 'manager.nvidia.com'"),
     "h100-shares": _class(f"{_OURS}.type == 'vgpu'", f"{_OURS}.productName.contains('H100')"),
     "l4-shares": _class(f"{_OURS}.type == 'vgpu' && {_OURS}.?productName.orValue('') == '{L4}'"),
@@ -45,6 +48,8 @@ def _kind(device_class: str, *selectors: str) -> Kind:
     ("device_class", "selectors", "kind"),
     [
         ("vgpu-manager", (), Kind.SHARE),
+        ("with-library", (f"has({_OURS}.driverLimitsMemory)",), Kind.SHARE),
+        ("vgpu-memory-only", (), Kind.SHARE),  # although no node has such a share yet
         ("gpu-manager", (), Kind.WHOLE),
         ("mig-manager", (f"{_OURS}.profile == '1g.10gb'",), Kind.MIG),
         ("mig-manager", (f"has({_OURS}.profile) && {_OURS}.profile == '1g.10gb'",), Kind.MIG),

@@ -17,6 +17,7 @@
 - {name: without-nri, dra: true}
 - {name: cgroup-mode, dra: true}
 - {name: gpu-hotplug, dra: true, conflicts: [without-nri]}
+- {name: driver-memory-limits, dra: true}
 - {name: shared-loads, dra: true, requires: [monitor]}
 - {name: compute-only-shares, dra: true}
 - {name: network-policy}

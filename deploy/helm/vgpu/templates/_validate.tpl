@@ -11,6 +11,11 @@
   {{- if and .Values.devicePluginOnly .Values.draPlugin.config.map }}
     {{- fail "draPlugin.config.map requires the DRA driver: remove it, or set devicePluginOnly=false" }}
   {{- end }}
+  {{- range $name, $config := .Values.draPlugin.config.map }}
+    {{- if and $config.memoryOnlyShares (not (get $.enabled "driver-memory-limits")) }}
+      {{- fail (printf "draPlugin.config.map.%s has memoryOnlyShares: set components.driver-memory-limits=true" $name) }}
+    {{- end }}
+  {{- end }}
   {{- if and .Values.oldNamesSettings (not (get .enabled "old-names")) }}
     {{- fail "oldNamesSettings requires old-names: set components.old-names=true" }}
   {{- end }}

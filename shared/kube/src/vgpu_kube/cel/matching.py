@@ -94,7 +94,7 @@ def matches(selectors: Iterable[str], device: CelDevice) -> bool | None:
 def tree_of(selector: str) -> Expr:
     """The syntax tree. It is empty for our classes, and for selectors that cannot be evaluated."""
     own = _own_selectors().get(selector)
-    program = None if own and own[0] == "type" else _compile(selector)
+    program = None if own and own[0] != "minor" else _compile(selector)
     return Expr("other") if program is None or isinstance(program, Unknown) else program.tree
 
 
@@ -121,6 +121,7 @@ def _own_selectors() -> dict[str, tuple[str, str, object]]:
     """The attribute, operator and value of each selector that we write."""
     return {
         **{class_selector(one): ("type", "==", one) for one in ("vgpu", "gpu", "mig", driver.HOTPLUG_DEVICE)},
+        **{f"{sign}has({_OURS}.{driver.MEMORY_ONLY})": (driver.MEMORY_ONLY, "has", not sign) for sign in ("", "!")},
         **{minor_selector(operator, one): ("minor", operator, one) for operator in ("==", "!=") for one in range(256)},
     }
 
@@ -142,6 +143,8 @@ def _evaluate(selector: str, device: CelDevice) -> Result:
     if name == "type" and device.fields["driver"] != driver.NAME:
         return False
     value = device.attribute(f"{driver.NAME}/{name}")
+    if operator == "has":
+        return (value is not None) == wanted
     return MissingKey(name) if value is None else (value == wanted) == (operator == "==")
 
 

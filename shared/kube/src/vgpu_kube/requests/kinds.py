@@ -15,12 +15,16 @@ from vgpu_kube.requests.hardware import DeviceModel
 from vgpu_state import driver
 
 
-def _of_type(driver_name: str, kind: Kind) -> matching.CelDevice:
-    document = {"attributes": {"type": {"string": str(kind)}}, "allowMultipleAllocations": kind in (Kind.SHARE, Kind.HOTPLUG)}
+def _of_type(driver_name: str, kind: Kind, *flags: str) -> matching.CelDevice:
+    attributes = {"type": {"string": str(kind)}, **{name: {"bool": True} for name in flags}}
+    document = {"attributes": attributes, "allowMultipleAllocations": kind in (Kind.SHARE, Kind.HOTPLUG)}
     return matching.read_device(driver_name, document)
 
 
-_OURS = {kind: _of_type(driver.NAME, kind) for kind in (Kind.SHARE, Kind.WHOLE, Kind.MIG)}
+_OURS = (
+    *((kind, _of_type(driver.NAME, kind)) for kind in (Kind.SHARE, Kind.WHOLE, Kind.MIG)),
+    (Kind.SHARE, _of_type(driver.NAME, Kind.SHARE, driver.MEMORY_ONLY)),
+)
 _HOTPLUG = _of_type(driver.NAME, Kind.HOTPLUG)
 _ANY_OF_OURS = matching.CelDevice({"driver": driver.NAME})
 _OF_ANOTHER_DRIVER = _of_type("gpu.nvidia.com", Kind.WHOLE)
@@ -54,7 +58,7 @@ def classify(of_class: tuple[str, ...], own: tuple[str, ...], devices: frozenset
 
 
 def _kinds(expressions: tuple[str, ...], devices: frozenset[DeviceModel]) -> set[Kind]:
-    found = {kind for kind, device in _OURS.items() if matching.matches(expressions, device) is not False}
+    found = {kind for kind, device in _OURS if matching.matches(expressions, device) is not False}
     if not found and matching.matches(expressions, _HOTPLUG):
         return {Kind.HOTPLUG}
     # `has(device.attributes[…].productName)` is false for a device of which only the kind is known.

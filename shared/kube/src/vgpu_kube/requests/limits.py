@@ -61,6 +61,8 @@ def explain_class(asked: Asked, known: Collection[str]) -> Iterator[str]:
         others = f"; available classes: {', '.join(sorted(known))}" if known else ""
         if asked.device_class == driver.HOTPLUG_CLASS:
             others = "; add components/gpu-hotplug to the installation"
+        elif asked.device_class == driver.MEMORY_ONLY_CLASS:
+            others = "; add components/driver-memory-limits to the installation"
         elif ours := _NVIDIA_CLASSES.get(asked.device_class):
             others = f"; use {ours}, or add components/nvidia-device-classes to the installation"
         yield f"request {asked.request} names the device class {asked.device_class}, which does not exist{others}"

@@ -195,7 +195,7 @@ def _shares(devices: Sequence[tuple[Object, Object]], extensions: Sequence[Exten
     numbers = {*(gpu_number(result["device"]) for _, result in devices), *(one.gpu for one in extensions)}
     for gpu in sorted(number for number in numbers if number is not None):
         own = [(claim, result) for claim, result in devices if gpu_number(result["device"]) == gpu]
-        policies = {read_policy(JsonObject(doc=claim["metadata"]))[0] for claim, _ in own}
+        policies = {_policy(claim, result) for claim, result in own}
         yield Share(
             gpu=gpu,
             own=sum((_size(result) for _, result in own), ZERO),
@@ -203,6 +203,12 @@ def _shares(devices: Sequence[tuple[Object, Object]], extensions: Sequence[Exten
             policy=next((strictest for strictest in ComputePolicy if strictest in policies), ComputePolicy.FIXED),
             request=_request(*own[0]) if own else {},
         )
+
+
+def _policy(claim: Object, result: Object) -> ComputePolicy:
+    if _request(claim, result).get("deviceClassName") == driver.MEMORY_ONLY_CLASS:
+        return ComputePolicy.NONE
+    return read_policy(JsonObject(doc=claim["metadata"]))[0]
 
 
 def _size(result: Object) -> Size:
