@@ -75,7 +75,7 @@ def test_only_memory_changes_without_a_fixed_compute_limit(policy: str) -> None:
 
 def test_cores_of_a_memory_only_share_cannot_change() -> None:
     own = claim("small", "notebook", device="vgpu-3", gib=4, cores=1)
-    own["spec"]["devices"]["requests"][0]["exactly"]["deviceClassName"] = "vgpu-memory-only"
+    own["spec"] = {"devices": {"requests": [{"name": "gpu", "exactly": {"deviceClassName": "vgpu-memory-only"}}]}}
 
     with pytest.raises(Rejected, match="cores cannot change under the compute policy none"):
         _resize(read_target(notebook(), None, claims=[own], pods=[]), 8, 40)
