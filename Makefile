@@ -138,7 +138,7 @@ plugin: $(READY)  ## kubectl vgpu as one file for your PATH, build/kubectl-vgpu 
 
 DIST ?= dist
 release: images plugin kustomize $(SYFT)/.ready  ## images, chart, manifests and kubectl plugin in dist (REGISTRY=registry.example.com/gpu also pushes)
-	PATH=$(abspath $(SYFT)/bin):$$PATH bash deploy/release.sh $(DIST) "$(IMAGE_PREFIX)" $(IMAGE_TAG) build/kubectl-vgpu $(VERSION)
+	PATH=$(abspath $(SYFT)/bin):$$PATH bash deploy/release.sh $(DIST) "$(IMAGE_PREFIX)" $(IMAGE_TAG) build/kubectl-vgpu $(VERSION) $(REGISTRY:/=)
 	$(if $(REGISTRY),deploy/publish.sh $(DIST) $(REGISTRY:/=) $(IMAGE_TAG) "$(ARCHITECTURES)" $(DOCKER_OPTIONS))
 
 $(SYFT)/.ready: deploy/requirements.lock

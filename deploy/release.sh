@@ -2,7 +2,7 @@
 # Puts a release into a folder: all that somebody needs to install the stack without this repository. `make release` builds the
 # images first, and has syft on PATH.
 #
-#   release.sh FOLDER IMAGE_PREFIX IMAGE_TAG PLUGIN [VERSION]
+#   release.sh FOLDER IMAGE_PREFIX IMAGE_TAG PLUGIN [VERSION [REGISTRY]]
 #
 #   vgpu-<service>.tar.gz     an image as an OCI archive, for `ctr -n k8s.io images import` and `docker load`
 #   vgpu-<service>.cdx.json   the Python and Debian packages in the image (CycloneDX)
@@ -12,13 +12,14 @@
 #   kubectl-vgpu              `kubectl vgpu`, for the PATH of its users
 #   SHA256SUMS
 #
-# The manifests pin the enforcement library's image by digest, because all of upstream's tags move. From the environment:
+# The manifests pin the enforcement library's image by digest, because all of upstream's tags move. With REGISTRY, the image is
+# copied there and they name the copy, because upstream may delete an image that has lost its tag. From the environment:
 #
 #   LIBRARY_IMAGE    another image than the one in components/library-set
-#   LIBRARY_DIGEST   its digest, sha256:...; no registry is contacted then
+#   LIBRARY_DIGEST   its digest, sha256:...; the tag is not resolved then
 #   OVERLAYS         the overlays to render; all by default
 set -euo pipefail
-folder=$1 prefix=$2 tag=$3 plugin=$(realpath "$4") version=${5:-}
+folder=$1 prefix=$2 tag=$3 plugin=$(realpath "$4") version=${5:-} copy_to=${6:-}
 here=$(cd "$(dirname "$0")" && pwd)
 images=$("$here/images.sh")
 registry= name_prefix=
@@ -54,6 +55,27 @@ pinned_library() {
     fail "cannot resolve the digest of $image: pass LIBRARY_DIGEST=sha256:..., or LIBRARY_IMAGE with a copy in a reachable registry"
   [[ $digest =~ ^sha256:[0-9a-f]{64}$ ]] || fail "${digest@Q} is not a valid digest: set LIBRARY_DIGEST to sha256: and 64 hex digits"
   echo "$image@$digest"
+}
+
+has_image() { # NAME@DIGEST
+  local found
+  found=$(timeout 60 docker buildx imagetools inspect --raw "$1" 2>/dev/null | sha256sum) && [ "sha256:${found%% *}" = "${1#*@}" ]
+}
+
+# Prints the name of the copy. Its tag comes from the digest, so that no later release moves it and exposes it to garbage collection.
+copy_library() { # NAME@DIGEST
+  local digest=${1#*@}
+  local copy=$copy_to/vgpu-library:${digest:7:12}
+  # A registry that has the image, as from an earlier release, needs no access to the source.
+  if ! has_image "$copy@$digest"; then
+    # buildx copies an index unchanged, with the images of all platforms. A single image keeps its digest inside a new index.
+    docker buildx imagetools create --progress quiet --tag "$copy" "$1" >&2 ||
+      fail "cannot copy $1 to $copy: check that the source is reachable (or set LIBRARY_IMAGE to a mirror), that the repository" \
+        "$copy_to/vgpu-library exists and that you are logged in (docker login), then retry"
+    has_image "$copy@$digest" ||
+      fail "$copy does not have the digest $digest after the copy: use a registry that stores manifests unchanged"
+  fi
+  echo "$copy@$digest"
 }
 
 pack_image() { # SERVICE
@@ -95,7 +117,9 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 [ -z "$(ls -A "$folder" 2>/dev/null)" ] || [ -f "$folder/SHA256SUMS" ] ||
   fail "$folder has files that are no release: choose an empty folder"
-library=$(pinned_library)
+original=$(pinned_library)
+library=$original
+[ -z "$copy_to" ] || library=$(copy_library "$original")
 echo "enforcement library: $library"
 rm -rf "$folder"
 mkdir -p "$folder" "$work/manifests"
@@ -103,7 +127,8 @@ touch "$folder/SHA256SUMS"  # so that a retry may replace an unfinished release
 cp -r "$here/kustomize" "$work/manifests/vgpu"
 "$here/set_version.sh" "$tag" "$work/manifests/vgpu"
 # In the component, so that a user's own overlay gets the digest too.
-sed -i "s|$default_library|$library|" "$work/manifests/vgpu/components/library-set/kustomization.yaml"
+sed -i -e "/version: alias3}/{n;s|$default_library|$library|;b}" -e "s|$default_library|$original|" \
+  "$work/manifests/vgpu/components/library-set/"{kustomization,image-aliases}.yaml
 
 for name in $images; do pack_image "${name#vgpu-}"; done
 pack_chart

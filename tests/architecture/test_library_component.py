@@ -109,7 +109,7 @@ def test_installer_is_unprivileged_and_sees_no_claims(tmp_path: Path) -> None:
     ]
 
 
-def release(folder: Path, env: dict[str, str], prefix: str = "example.com/") -> subprocess.CompletedProcess[str]:
+def release(folder: Path, env: dict[str, str], prefix: str = "example.com/", *more: str) -> subprocess.CompletedProcess[str]:
     """Runs release.sh with a docker that prints REMOTE for the registry's digest, and LOCAL for those of the local image."""
     docker = """case $1 in
         buildx) echo "${REMOTE:?}" ;;
@@ -120,7 +120,7 @@ def release(folder: Path, env: dict[str, str], prefix: str = "example.com/") -> 
         (folder / name).write_text(f"#!/bin/bash\n{script}\n")
         (folder / name).chmod(0o755)
     env = {**os.environ, "PATH": f"{folder}:{os.environ['PATH']}", "OVERLAYS": "production", **env}
-    command = ["bash", f"{DEPLOY}/release.sh", f"{folder}/dist", prefix, "7", f"{folder}/syft"]
+    command = ["bash", f"{DEPLOY}/release.sh", f"{folder}/dist", prefix, "7", f"{folder}/syft", *more]
     return subprocess.run(command, env=env, capture_output=True, text=True, check=False)
 
 
@@ -164,3 +164,32 @@ def test_release_accepts_a_prefix_that_is_no_registry(tmp_path: Path, prefix: st
 
     assert outcome.returncode == 0, outcome.stderr
     assert f" image: {prefix}vgpu-registry:7\n" in (tmp_path / "dist/install-production.yaml").read_text()
+
+
+# The docker of `release` has this manifest in every repository.
+COPIED = {"REMOTE": "{}", "LIBRARY_DIGEST": "sha256:ca3d163bab055381827226140568f3bef7eaac187cebd76878e0b63e9e442356"}
+
+
+def test_overlay_on_a_release_can_override_the_name_of_the_copy_or_any_earlier_one(tmp_path: Path) -> None:
+    assert release(tmp_path, COPIED, "example.com/", "0.1.0", "example.com").returncode == 0
+    subprocess.run(["tar", "--extract", "--file", "dist/manifests.tar.gz"], cwd=tmp_path, check=True)
+    overlay = (tmp_path / "kustomization.yaml").read_text()
+    found = {}
+
+    for name in ("unrelated", "example.com/vgpu-library", UPSTREAM, FORMER):
+        (tmp_path / "kustomization.yaml").write_text(f"{overlay}\nimages: [{{name: {name}, newName: mirror}}]\n")
+        found[name] = images(pods(tmp_path)["vgpu-library"])[0]
+
+    assert found == {
+        "unrelated": f"example.com/vgpu-library:ca3d163bab05@{COPIED['LIBRARY_DIGEST']}",
+        "example.com/vgpu-library": f"mirror:ca3d163bab05@{COPIED['LIBRARY_DIGEST']}",
+        UPSTREAM: f"mirror:latest@{COPIED['LIBRARY_DIGEST']}",
+        FORMER: "mirror:v1.0.0",
+    }
+
+
+def test_release_fails_if_the_registry_changes_the_copy(tmp_path: Path) -> None:
+    outcome = release(tmp_path, {**COPIED, "REMOTE": "{ }"}, "example.com/", "0.1.0", "example.com")
+
+    assert (outcome.returncode, (tmp_path / "dist").exists()) == (1, False)
+    assert f"does not have the digest {COPIED['LIBRARY_DIGEST']} after the copy" in outcome.stderr

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
+import os
 import re
 import subprocess
 import urllib.request
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -17,10 +20,9 @@ from vgpu_state import __version__
 ROOT = Path(__file__).parents[2]
 SERVICES = ("device-plugin", "dra-plugin", "monitor", "nri-plugin", "registry", "webhook")
 NAMES = sorted((*SERVICES, "kubectl", "simulator"))
-DIGEST = "sha256:" + "ab" * 32
-LIBRARY = f"ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest@{DIGEST}"
 # Docker's build cache is keyed by the name of the base image, so the address is fixed. The port is below the ephemeral range.
 HOST = "127.0.58.1:5000"
+UPSTREAM = "127.0.58.2:5000"
 IMAGE = {name: f"{HOST}/gpu/vgpu-{name}:{__version__}" for name in NAMES}
 IMAGES = [IMAGE[service] for service in SERVICES]
 
@@ -34,11 +36,32 @@ def cross() -> Path:
     return Path(output("bash", "tests/images/cross.sh"))
 
 
-@pytest.fixture(scope="module")
-def registry(cross: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+def fetch(host: str, path: str) -> bytes:
+    kinds = (
+        "docker.distribution.manifest.list.v2",
+        "docker.distribution.manifest.v2",
+        "oci.image.index.v1",
+        "oci.image.manifest.v1",
+    )
+    request = urllib.request.Request(
+        f"http://{host}/v2/{path}", None, {"Accept": ", ".join(f"application/vnd.{k}+json" for k in kinds)}
+    )
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as got:
+        return bytes(got.read())
+
+
+def digest_of(content: bytes) -> str:
+    return f"sha256:{hashlib.sha256(content).hexdigest()}"
+
+
+def copy_of(digest: str, registry: str = f"{HOST}/gpu") -> str:
+    return f"{registry}/vgpu-library:{digest[7:19]}@{digest}"
+
+
+@contextmanager
+def serving(cross: Path, host: str, folder: Path) -> Iterator[None]:
     """An empty CNCF Distribution registry on loopback."""
-    folder = tmp_path_factory.mktemp("registry")
-    config = {"version": 0.1, "http": {"addr": HOST}, "storage": {"filesystem": {"rootdirectory": str(folder)}}}
+    config = {"version": 0.1, "http": {"addr": host}, "storage": {"filesystem": {"rootdirectory": str(folder)}}}
     (folder / "config").write_text(json.dumps(config))
     command = [cross / "usr/bin/docker-registry", "serve", folder / "config"]
     with (folder / "log").open("w") as log, subprocess.Popen(command, stdout=log, stderr=log) as process:
@@ -47,6 +70,26 @@ def registry(cross: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
             yield
         finally:
             process.kill()
+
+
+@pytest.fixture(scope="module")
+def registry(cross: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    with serving(cross, HOST, tmp_path_factory.mktemp("registry")):
+        yield
+
+
+@pytest.fixture(scope="module")
+def digest(docker: Callable[..., str], cross: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """The digest of a library's image for both architectures, in a second registry that stands for upstream's."""
+    folder, image = tmp_path_factory.mktemp("upstream"), f"{UPSTREAM}/library"
+    with serving(cross, UPSTREAM, folder):
+        for architecture in ("amd64", "arm64"):
+            (folder / architecture).write_text(architecture)
+            output("tar", "--create", "--file", folder / "layer.tar", "--directory", folder, architecture)
+            docker("import", "--platform", f"linux/{architecture}", str(folder / "layer.tar"), f"{image}:{architecture}")
+            docker("push", f"{image}:{architecture}")
+        docker("buildx", "imagetools", "create", "--tag", f"{image}:latest", f"{image}:amd64", f"{image}:arm64")
+        yield digest_of(fetch(UPSTREAM, "library/manifests/latest"))
 
 
 @pytest.fixture(scope="module")
@@ -63,24 +106,66 @@ def base_image(docker: Callable[..., str], registry: None, cross: Path) -> str:
 
 
 @pytest.fixture(scope="module")
-def release(base_image: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
+def release(base_image: str, digest: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("release") / "dist"
-    settings = (f"BASE_IMAGE={base_image}", f"LIBRARY_DIGEST={DIGEST}", "OVERLAYS=production device-plugin-only")
+    settings = (f"BASE_IMAGE={base_image}", f"LIBRARY_IMAGE={UPSTREAM}/library:latest", "OVERLAYS=production device-plugin-only")
     output("make", "release", f"REGISTRY={HOST}/gpu", f"DIST={folder}", "BUILD_OPTIONS=--network host", *settings)
     return folder
 
 
 def test_registry_has_each_image_for_both_architectures(release: Path) -> None:
-    accept = {"Accept": "application/vnd.docker.distribution.manifest.list.v2+json, application/vnd.oci.image.index.v1+json"}
-    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     found = {}
     for name in NAMES:
-        with direct.open(
-            urllib.request.Request(f"http://{HOST}/v2/gpu/vgpu-{name}/manifests/{__version__}", None, accept)
-        ) as got:
-            found[name] = [one["platform"]["architecture"] for one in json.load(got)["manifests"]]
+        index = json.loads(fetch(HOST, f"gpu/vgpu-{name}/manifests/{__version__}"))
+        found[name] = [one["platform"]["architecture"] for one in index["manifests"]]
 
     assert found == {name: ["amd64", "arm64"] for name in NAMES}
+
+
+def test_registry_has_the_library_with_its_digest_and_every_layer(release: Path, digest: str) -> None:
+    index = fetch(HOST, f"gpu/vgpu-library/manifests/{digest[7:19]}")
+
+    assert digest_of(index) == digest
+    assert [one["platform"]["architecture"] for one in json.loads(index)["manifests"]] == ["amd64", "arm64"]
+    for one in json.loads(index)["manifests"]:
+        manifest = json.loads(fetch(HOST, f"gpu/vgpu-library/manifests/{one['digest']}"))
+        for blob in (manifest["config"], *manifest["layers"]):
+            assert digest_of(fetch(HOST, f"gpu/vgpu-library/blobs/{blob['digest']}")) == blob["digest"]
+
+
+def copy_library(folder: Path, registry: str, **variables: str) -> subprocess.CompletedProcess[str]:
+    """Runs release.sh up to its first image archive, for which there is no image."""
+    command = ["bash", "deploy/release.sh", str(folder), f"{registry}/", "absent", "Makefile", __version__, registry]
+    return subprocess.run(command, cwd=ROOT, env={**os.environ, **variables}, capture_output=True, text=True, check=False)
+
+
+def test_given_digest_is_copied_wherever_the_tag_has_moved(registry: None, digest: str, tmp_path: Path) -> None:
+    """This digest is of a single image, as in a mirror that was filled by `docker push`."""
+    single = digest_of(fetch(UPSTREAM, "library/manifests/arm64"))
+
+    done = copy_library(tmp_path, f"{HOST}/single", LIBRARY_IMAGE=f"{UPSTREAM}/library:latest", LIBRARY_DIGEST=single)
+
+    assert done.stdout == f"enforcement library: {copy_of(single, f'{HOST}/single')}\n", done.stderr
+    assert digest_of(fetch(HOST, f"single/vgpu-library/manifests/{single}")) == single
+
+
+def test_next_release_needs_no_source_for_an_image_that_was_copied(release: Path, digest: str, tmp_path: Path) -> None:
+    done = copy_library(tmp_path, f"{HOST}/gpu", LIBRARY_IMAGE=f"{UPSTREAM}/deleted", LIBRARY_DIGEST=digest)
+
+    assert done.stdout == f"enforcement library: {copy_of(digest)}\n", done.stderr
+
+
+def test_failed_copy_fails_the_release_and_keeps_the_previous_one(registry: None, digest: str, tmp_path: Path) -> None:
+    (tmp_path / "SHA256SUMS").write_text("previous")
+
+    done = copy_library(tmp_path, f"{HOST}/failed", LIBRARY_IMAGE=f"{UPSTREAM}/deleted", LIBRARY_DIGEST=digest)
+
+    assert (done.returncode, done.stdout, (tmp_path / "SHA256SUMS").read_text()) == (1, "", "previous")
+    assert done.stderr.splitlines()[-1] == (
+        f"release.sh: cannot copy {UPSTREAM}/deleted@{digest} to {HOST}/failed/vgpu-library:{digest[7:19]}: check that the "
+        f"source is reachable (or set LIBRARY_IMAGE to a mirror), that the repository {HOST}/failed/vgpu-library exists and "
+        "that you are logged in (docker login), then retry"
+    )
 
 
 # Prints the ELF machine numbers of Python and of our shared libraries, after importing a module.
@@ -106,13 +191,13 @@ def test_arm64_image_loads_its_program_under_emulation(
     assert docker("run", "--rm", "--network", "none", *emulated, *pulled, "/usr/bin/python3", "-c", MACHINES, module) == "{183}\n"
 
 
-def test_published_chart_names_the_published_images(release: Path) -> None:
+def test_published_chart_names_the_published_images(release: Path, digest: str) -> None:
     helm = output("bash", "deploy/install_helm.sh")
     chart = (f"oci://{HOST}/gpu/vgpu", "--plain-http", "--version", __version__)
 
     rendered = output(helm, "template", "vgpu", *chart, "--namespace", "gpu", "--kube-version", "1.37.0")
 
-    assert set(re.findall(r" image: \"?([^\s\"]+)", rendered)) == {*IMAGES[1:], IMAGE["kubectl"], LIBRARY}
+    assert set(re.findall(r" image: \"?([^\s\"]+)", rendered)) == {*IMAGES[1:], IMAGE["kubectl"], copy_of(digest)}
 
 
 def test_plugin_has_the_version_of_the_images(release: Path) -> None:
@@ -132,7 +217,7 @@ def test_every_file_has_a_checksum_that_holds(release: Path) -> None:
     ]
 
 
-def test_the_archives_hold_the_images_that_the_manifests_name(release: Path, docker: Callable[..., str]) -> None:
+def test_the_archives_hold_the_images_that_the_manifests_name(release: Path, digest: str, docker: Callable[..., str]) -> None:
     loaded = [docker("load", "--input", str(release / f"vgpu-{service}.tar.gz")).split()[-1] for service in SERVICES]
     alone, whole = (
         set(re.findall(r" image: (\S+)", (release / f"install-{overlay}.yaml").read_text()))
@@ -141,7 +226,7 @@ def test_the_archives_hold_the_images_that_the_manifests_name(release: Path, doc
 
     assert loaded == IMAGES
     assert alone == {IMAGES[0]}
-    assert whole == {*IMAGES[1:], LIBRARY}
+    assert whole == {*IMAGES[1:], copy_of(digest)}
 
 
 def test_the_lists_of_packages_have_those_of_python_and_debian(release: Path) -> None:
@@ -159,12 +244,12 @@ def test_the_lists_of_packages_have_those_of_python_and_debian(release: Path) ->
     ]
 
 
-def test_the_overlay_of_the_release_works_wherever_it_is_unpacked(release: Path, tmp_path: Path) -> None:
+def test_the_overlay_of_the_release_works_wherever_it_is_unpacked(release: Path, digest: str, tmp_path: Path) -> None:
     subprocess.run(["tar", "--extract", "--file", release / "manifests.tar.gz", "--directory", tmp_path], check=True)
     overlay = tmp_path / "kustomization.yaml"
     overlay.write_text(overlay.read_text().replace("#  -", "  -"))
 
     shown = subprocess.run([ROOT / "deploy/render.sh", tmp_path], capture_output=True, text=True, check=True).stdout
 
-    assert set(re.findall(r" image: (\S+)", shown)) >= {*IMAGES, LIBRARY}
+    assert set(re.findall(r" image: (\S+)", shown)) >= {*IMAGES, copy_of(digest)}
     assert "kind: NetworkPolicy" in shown

@@ -20,10 +20,13 @@ patches:
   # The real library would replace the simulator's stand-in. kustomize fails and prints the path.
   - target: {kind: DaemonSet, name: vgpu-simulator}
     patch: "- {op: remove, path: /simulated GPUs have their own library; remove the component library-set}"
-  # Each alias is renamed from one name of the image to the next: see image-aliases.yaml. `make release` pins the last one.
+  # Each alias is renamed from one name of the image to the next: see image-aliases.yaml.
   - target: {kind: APIService, version: alias1}
     patch: '[{"op": "replace", "path": "/metadata/name", "value": "coldzerofear/vgpu-manager-dra:v1.0.0"}]'
   - target: {kind: APIService, version: alias2}
+    patch: '[{"op": "replace", "path": "/metadata/name", "value": "ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest"}]'
+  # `make release` pins the digest, and names its copy here.
+  - target: {kind: APIService, version: alias3}
     patch: '[{"op": "replace", "path": "/metadata/name", "value": "ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest"}]'
 replacements:
   - source: {kind: DaemonSet, name: vgpu-manager, fieldPath: spec.template.spec.nodeSelector}
