@@ -63,7 +63,7 @@ def serving(cross: Path, host: str, folder: Path) -> Iterator[None]:
     """An empty CNCF Distribution registry on loopback."""
     config = {"version": 0.1, "http": {"addr": host}, "storage": {"filesystem": {"rootdirectory": str(folder)}}}
     (folder / "config").write_text(json.dumps(config))
-    command = [cross / "usr/bin/docker-registry", "serve", folder / "config"]
+    command: list[str | Path] = [cross / "usr/bin/docker-registry", "serve", folder / "config"]
     with (folder / "log").open("w") as log, subprocess.Popen(command, stdout=log, stderr=log) as process:
         try:
             wait_until(lambda: "listening on" in (folder / "log").read_text(), "the registry listens")
