@@ -16,7 +16,7 @@
 # copied there and they name the copy, because upstream may delete an image that has lost its tag. From the environment:
 #
 #   LIBRARY_IMAGE    another image than the one in components/library-set
-#   LIBRARY_DIGEST   its digest, sha256:...; the tag is not resolved then
+#   LIBRARY_DIGEST   its digest, sha256:...; the tag is not resolved then, and a failed copy is only a warning
 #   OVERLAYS         the overlays to render; all by default
 set -euo pipefail
 folder=$1 prefix=$2 tag=$3 plugin=$(realpath "$4") version=${5:-} copy_to=${6:-}
@@ -119,7 +119,11 @@ trap 'rm -rf "$work"' EXIT
   fail "$folder has files that are no release: choose an empty folder"
 original=$(pinned_library)
 library=$original
-[ -z "$copy_to" ] || library=$(copy_library "$original")
+if [ -n "$copy_to" ] && ! library=$(copy_library "$original"); then
+  [ -n "${LIBRARY_DIGEST:-}" ] || exit 1
+  echo "release.sh: continuing without the copy, because LIBRARY_DIGEST is set: nodes must be able to pull $original" >&2
+  library=$original
+fi
 echo "enforcement library: $library"
 rm -rf "$folder"
 mkdir -p "$folder" "$work/manifests"

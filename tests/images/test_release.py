@@ -158,7 +158,7 @@ def test_next_release_needs_no_source_for_an_image_that_was_copied(release: Path
 def test_failed_copy_fails_the_release_and_keeps_the_previous_one(registry: None, digest: str, tmp_path: Path) -> None:
     (tmp_path / "SHA256SUMS").write_text("previous")
 
-    done = copy_library(tmp_path, f"{HOST}/failed", LIBRARY_IMAGE=f"{UPSTREAM}/deleted", LIBRARY_DIGEST=digest)
+    done = copy_library(tmp_path, f"{HOST}/failed", LIBRARY_IMAGE=f"{UPSTREAM}/deleted@{digest}")
 
     assert (done.returncode, done.stdout, (tmp_path / "SHA256SUMS").read_text()) == (1, "", "previous")
     assert done.stderr.splitlines()[-1] == (
@@ -166,6 +166,13 @@ def test_failed_copy_fails_the_release_and_keeps_the_previous_one(registry: None
         f"source is reachable (or set LIBRARY_IMAGE to a mirror), that the repository {HOST}/failed/vgpu-library exists and "
         "that you are logged in (docker login), then retry"
     )
+
+
+def test_offline_release_with_a_given_digest_names_the_original(registry: None, digest: str, tmp_path: Path) -> None:
+    done = copy_library(tmp_path, f"{HOST}/offline", LIBRARY_IMAGE=f"{UPSTREAM}/deleted", LIBRARY_DIGEST=digest)
+
+    assert done.stdout == f"enforcement library: {UPSTREAM}/deleted@{digest}\n"
+    assert "continuing without the copy, because LIBRARY_DIGEST is set" in done.stderr
 
 
 # Prints the ELF machine numbers of Python and of our shared libraries, after importing a module.
