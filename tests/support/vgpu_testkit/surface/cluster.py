@@ -14,7 +14,7 @@ from vgpu_device.settings.values import MigStrategy, Settings
 from vgpu_dra.events.documents import Reason
 from vgpu_dra.rules import Ratios
 from vgpu_dra.slices.policy import device_documents, other_stacks
-from vgpu_dra.slices.policy.devices import _NO_LIMITS
+from vgpu_dra.slices.policy.devices import _NO_LIMITS, _memory_only
 from vgpu_gpus.health.taints import KEYS
 from vgpu_kube.compute_policy import POLICY_ANNOTATION
 from vgpu_state import driver
@@ -54,7 +54,8 @@ def devices() -> Iterator[str]:
     """DeviceClasses, and the attributes and capacities of one sample device per type."""
     yield from (f"class {one['metadata']['name']}" for _, one in manifests.documents() if one["kind"] == "DeviceClass")
     gpu = h100(0)
-    share = device_documents.vgpu(gpu, INVENTORY, ratios=Ratios(), needs_nri=False, is_resizable=True)
+    limited = replace(INVENTORY, driver_limited=frozenset({gpu.uuid}))
+    share = _memory_only(device_documents.vgpu(gpu, limited, ratios=Ratios(), needs_nri=False, is_resizable=True))
     samples = [
         share,
         device_documents.whole(gpu, INVENTORY),
