@@ -36,3 +36,4 @@ class GpuNow:
     use: GpuUse
     processes: tuple[ProcessUse, ...] | None
     migs: tuple[MigNow, ...] = ()
+    pci_bus_id: str | None = None  # in the kernel's spelling

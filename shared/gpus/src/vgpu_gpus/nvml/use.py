@@ -10,7 +10,7 @@ from typing import Any
 
 import pynvml
 
-from vgpu_gpus.nvml import health, mig
+from vgpu_gpus.nvml import health, mig, pci
 from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, known, text
 from vgpu_gpus.use import GpuNow, MigNow, ProcessUse
 from vgpu_state.errors import NotReady
@@ -124,6 +124,7 @@ def _read(gpu: Any, index: int, since_us: int) -> GpuNow:  # Any: pynvml's opaqu
         ),
         processes=_processes(gpu, since_us),
         migs=known(lambda: _read_migs(gpu)) or (),
+        pci_bus_id=known(lambda: pci.bus_id(text(pynvml.nvmlDeviceGetPciInfo(gpu).busId))),
     )
 
 
