@@ -325,3 +325,35 @@ tests:
       - {series: 'vgpu_container_memory_used_bytes{node="a", uuid="u", namespace="n", pod="p", container="c"}', values: "100x60"}
     alert_rule_test:
       - {alertname: VgpuMemoryFull, eval_time: 50m}
+
+  - interval: 1m
+    input_series:
+      - series: 'vgpu_container_driver_memory_limit_state{node="a", namespace="ml", pod="lost", container="c", gpu="1", state="missing"}'
+        values: "1x20 stale"
+      - series: 'vgpu_container_driver_memory_limit_state{node="a", namespace="ml", pod="raised", container="c", gpu="1", state="different"}'
+        values: "1x20 stale"
+      - series: 'vgpu_container_driver_memory_limit_state{node="a", namespace="ml", pod="well", container="c", gpu="1", state="ok"}'
+        values: "1x30"
+      - series: 'vgpu_container_driver_memory_limit_state{node="a", namespace="ml", pod="waiting", container="c", gpu="1", state="shrinking"}'
+        values: "1x30"
+      # Scraped in the middle of a resize, and of an exit.
+      - series: 'vgpu_container_driver_memory_limit_state{node="a", namespace="ml", pod="resized", container="c", gpu="1", state="different"}'
+        values: "_x8 1 stale"
+      - series: 'vgpu_container_driver_memory_limit_state{node="a", namespace="ml", pod="exited", container="c", gpu="1", state="missing"}'
+        values: "_x8 1 stale"
+    alert_rule_test:
+      - {alertname: VgpuDriverLimitMismatch, eval_time: 4m}
+      - alertname: VgpuDriverLimitMismatch
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: {severity: warning, node: a, namespace: ml, pod: lost, container: c, gpu: "1", state: missing}
+            exp_annotations:
+              summary: >-
+                The kernel's memory limit for container c of pod ml/lost on GPU 1 of node a is missing.
+              runbook: docs/operate/alerts.md#vgpudriverlimitmismatch
+          - exp_labels: {severity: warning, node: a, namespace: ml, pod: raised, container: c, gpu: "1", state: different}
+            exp_annotations:
+              summary: >-
+                The kernel's memory limit for container c of pod ml/raised on GPU 1 of node a is different from its share.
+              runbook: docs/operate/alerts.md#vgpudriverlimitmismatch
+      - {alertname: VgpuDriverLimitMismatch, eval_time: 22m}

@@ -74,6 +74,40 @@ def test_describe_says_who_says_what(terminal: Terminal) -> None:
     ]
 
 
+_KERNEL = "the kernel (dmem.max), via the node's monitor"
+_LIBRARY = "enforced 8.0 GiB 30 % the container's limits file, via the node's monitor"
+
+
+@pytest.mark.parametrize(
+    ("is_memory_only", "state", "gib", "rows"),
+    [
+        (True, "ok", 8, [f"enforced 8.0 GiB no limit {_KERNEL}"]),
+        (True, "missing", None, [f"enforced no limit no limit {_KERNEL}; should be 8.0 GiB"]),
+        (True, "shrinking", 10, [f"enforced 10.0 GiB no limit {_KERNEL}; falls to 8.0 GiB when usage allows"]),
+        (True, "", None, [f"enforced ? no limit {_KERNEL}"]),
+        (False, "ok", 8, [_LIBRARY, f"8.0 GiB {_KERNEL}"]),
+        (False, "different", 9, [_LIBRARY, f"9.0 GiB {_KERNEL}; should be 8.0 GiB"]),
+    ],
+)
+def test_describe_shows_the_limit_that_the_kernel_has(
+    terminal: Terminal, is_memory_only: bool, state: str, gib: int | None, rows: list[str]
+) -> None:
+    (container,) = USE.containers
+    part = replace(
+        container.parts[0],
+        is_memory_only=is_memory_only,
+        driver_memory_limit_state=state,
+        driver_memory_limit_bytes=gib and gib << 30,
+        driver_memory_expected_limit_bytes=8 << 30,
+    )
+    terminal.answers[MONITOR] = encode_usage(replace(USE, containers=(replace(container, parts=(part,)),))).decode()
+
+    lines = terminal.type("describe", "notebook").stdout.splitlines()
+
+    assert [" ".join(line.split()) for line in lines[-1 - len(rows) : -1]] == rows
+    assert sum(line.startswith("enforced") for line in lines) == 1
+
+
 @pytest.mark.parametrize(
     ("device", "limit", "words"),
     [

@@ -65,6 +65,20 @@ spec:
           annotations:
             summary: Node {{ $labels.node }} cannot enforce GPU limits, so its shares are unavailable.
             runbook: docs/operate/alerts.md#vgpulimitsnotkept
+        # dra-plugin restores a limit within a minute, and a resize takes seconds. The state `shrinking` is not a fault.
+        - alert: VgpuDriverLimitMismatch
+          expr: >-
+            max by (node, namespace, pod, container, gpu, state) (
+              vgpu_container_driver_memory_limit_state{state=~"missing|different"}
+            ) > 0
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: >-
+              The kernel's memory limit for container {{ $labels.container }} of pod {{ $labels.namespace }}/{{ $labels.pod }} on
+              GPU {{ $labels.gpu }} of node {{ $labels.node }} is
+              {{ if eq $labels.state "missing" }}missing{{ else }}different from its share{{ end }}.
+            runbook: docs/operate/alerts.md#vgpudriverlimitmismatch
         - alert: VgpuShareGivenTwice
           expr: max by (node) (vgpu_dra_partition_conflicts) > 0
           for: 1m

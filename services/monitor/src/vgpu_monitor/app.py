@@ -8,10 +8,9 @@ import sys
 import time
 from collections.abc import Coroutine, Iterator, Mapping
 from dataclasses import dataclass, fields
-from pathlib import Path
 from typing import Any, NoReturn
 
-from vgpu_daemon import logs, memory, options, run
+from vgpu_daemon import logs, memory, run
 from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_daemon.http.endpoint import Endpoint
 from vgpu_daemon.kernel.boottime import boottime_s
@@ -24,12 +23,14 @@ from vgpu_kube.kubelet.pod_resources import SOCKET, list_advertised, list_contai
 from vgpu_monitor import config
 from vgpu_monitor.config import Config
 from vgpu_monitor.metrics import make_registry
+from vgpu_monitor.policy._driver_limits import DriverMemory
 from vgpu_monitor.policy.container_use import containers_in_use
 from vgpu_monitor.policy.facts import ClaimFacts, Facts, GpuFacts, NamedContainer, VirtualMemory
 from vgpu_monitor.policy.gpu_use import gpus_in_use, with_lost
 from vgpu_monitor.policy.holdings import count_by_uuid
 from vgpu_monitor.policy.limit_clock import LimitClock
 from vgpu_monitor.shared_loads import SharedLoads
+from vgpu_monitor.sources._driver_memory import CgroupMemory
 from vgpu_monitor.sources.claims import ClaimsTree
 from vgpu_monitor.sources.container_names import ContainerNames
 from vgpu_monitor.sources.gpus import GpusInUse
@@ -52,9 +53,10 @@ class Sources:
     listed: Source[tuple[ContainerDevices, ...]]
     names: Source[Mapping[RuntimeId, NamedContainer]]
     virtual_memory: Source[VirtualMemory]
+    driver_memory: Source[DriverMemory] | None = None  # optional for the callers of earlier releases
 
     def __iter__(self) -> Iterator[Source[Any]]:
-        return (getattr(self, field.name) for field in fields(self))
+        return (source for field in fields(self) if (source := getattr(self, field.name)) is not None)
 
 
 class App:
@@ -64,7 +66,7 @@ class App:
         self._config = settings
         self._kubelet = PeerSocket(str(settings.kubelet_dir / SOCKET), peer="kubelet", clock=boottime_s)
         self._nvml = NvmlLibrary(settings.driver_root)
-        self._sources = self._make_sources()
+        self._sources: Sources = self._make_sources()
         self._has_news = asyncio.Event()
         self._known_gpus = GpuFacts(gpus=())
         self._advertised: Mapping[str, int] | None = None
@@ -73,10 +75,11 @@ class App:
 
     def _make_sources(self) -> Sources:
         settings = self._config
-        procfs = Procfs(proc_root=settings.proc_root, cgroup_root=Path(options.CGROUP_ROOT.default))
+        procfs = Procfs(proc_root=settings.proc_root, cgroup_root=settings.cgroup_root)
         gpus = GpusInUse(UseReader(self._nvml), procfs)
         health = SavedHealth(settings.health_files, proc_root=settings.proc_root)
         ledgers = VirtualMemoryLedgers(settings.proc_root, procfs)
+        cgroups = CgroupMemory(settings.cgroup_root, procfs)
         return Sources(
             gpus=threaded("nvml", gpus.look, tells="GPU usage"),
             claims=threaded("claims", ClaimsTree(settings.agent).look, tells="the allocation of GPU shares"),
@@ -88,6 +91,11 @@ class App:
                 lambda: ledgers.look(self._known_gpus) if settings.reads_virtual_memory else {},
                 tells="virtual memory usage",
                 gaps=ledgers.gaps,
+            ),
+            driver_memory=threaded(
+                "driver_memory",
+                lambda: cgroups.look(self._sources.claims.value or (), self._known_gpus),
+                tells="the kernel's GPU memory limit",
             ),
         )
 
@@ -154,6 +162,7 @@ class App:
             names=known.names.value,
             virtual_memory=known.virtual_memory.value,
             advertised=None if known.listed.value is None else self._advertised,
+            driver_memory=None if known.driver_memory is None else known.driver_memory.value,
         )
         self._usage = NodeUse(
             node=self._config.node,

@@ -22,6 +22,7 @@ _OPTIONS = (
     options.KUBELET_DIR,
     options.CONTAINER_LOGS,
     options.PROC_ROOT,
+    options.CGROUP_ROOT,
     options.DRIVER_ROOT,
     options.NODE_NAME,
     options.USAGE_POLL,
@@ -46,6 +47,7 @@ class Config:
     reads_virtual_memory: bool
     shared_loads: Path | None
     http_listen: str
+    cgroup_root: Path = Path(options.CGROUP_ROOT.default)
 
     @property
     def directories(self) -> tuple[Path, ...]:
@@ -86,4 +88,5 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         reads_virtual_memory=options.flag(given, options.VIRTUAL_MEMORY),
         shared_loads=options.absolute_path(given, options.SHARED_LOADS) if given[options.SHARED_LOADS.name] else None,
         http_listen=given[options.HTTP_LISTEN.name],
+        cgroup_root=options.absolute_path(given, options.CGROUP_ROOT),
     )

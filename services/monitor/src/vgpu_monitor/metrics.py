@@ -32,6 +32,18 @@ _CONTAINER: Mapping[str, tuple[str, Callable[[PartUse], int | None]]] = {
         "Virtual memory usage of the container: memory allocated outside the GPU",
         lambda part: part.virtual_memory_used_bytes,
     ),
+    "vgpu_container_driver_memory_limit_bytes": (
+        "GPU memory limit of the container in the kernel (dmem.max)",
+        lambda part: part.driver_memory_limit_bytes,
+    ),
+    "vgpu_container_driver_memory_expected_limit_bytes": (
+        "GPU memory limit that the container should have in the kernel",
+        lambda part: part.driver_memory_expected_limit_bytes,
+    ),
+    "vgpu_container_driver_memory_used_bytes": (
+        "GPU memory that the kernel charges to the container (dmem.current)",
+        lambda part: part.driver_memory_used_bytes,
+    ),
     "vgpu_container_compute_limit_percent": (
         "Compute limit of the container, as a percentage of the GPU",
         lambda part: part.compute_limit_percent,
@@ -119,6 +131,15 @@ def _of_containers(usage: NodeUse) -> Iterator[GaugeMetricFamily | CounterMetric
     for labels, part in parts:
         at_limit.add_metric(labels, part.at_limit_s)
     yield at_limit
+    state = GaugeMetricFamily(
+        "vgpu_container_driver_memory_limit_state",
+        "1 for the state of the container's GPU memory limit in the kernel: ok, shrinking, different or missing",
+        labels=(*_CONTAINER_LABELS, "state"),
+    )
+    for labels, part in parts:
+        if part.driver_memory_limit_state:
+            state.add_metric([*labels, part.driver_memory_limit_state], 1)
+    yield state
 
 
 def _labels(usage: NodeUse, container: ContainerUse, part: PartUse) -> list[str]:

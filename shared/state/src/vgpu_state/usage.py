@@ -54,6 +54,10 @@ class PartUse:
     does not reset it. `extensions` are the claims that were added to the running container; the limits include them until they
     are deleted. For an attached GPU, `claim` is the container's hotplug claim. `resource` is the device plugin's resource, and
     `replicas` how many time-sliced or MPS replicas of the device the container has. The limits of MPS are not known.
+
+    The fields `driver_memory_*` are the kernel's values, for a share that the GPU driver limits. `driver_memory_limit_state` is
+    "ok", "shrinking", "different" or "missing", and "" for other shares or if it is unknown. `is_memory_only`: the container has
+    no enforcement library, so the kernel's limit is its only one.
     """
 
     gpu_uuid: str
@@ -69,6 +73,11 @@ class PartUse:
     extensions: tuple[str, ...] = ()
     resource: str = ""
     replicas: int = 0
+    is_memory_only: bool = False
+    driver_memory_limit_bytes: int | None = None
+    driver_memory_expected_limit_bytes: int | None = None
+    driver_memory_used_bytes: int | None = None
+    driver_memory_limit_state: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -161,6 +170,11 @@ def _part(doc: Mapping[str, Any]) -> PartUse:
         extensions=tuple(jsonshape.texts(doc, "extensions")) if "extensions" in doc else (),
         resource=jsonshape.text(doc, "resource") if "resource" in doc else "",
         replicas=_known(doc, "replicas") or 0,
+        is_memory_only="is_memory_only" in doc and jsonshape.flag(doc, "is_memory_only"),
+        driver_memory_limit_bytes=_known(doc, "driver_memory_limit_bytes"),
+        driver_memory_expected_limit_bytes=_known(doc, "driver_memory_expected_limit_bytes"),
+        driver_memory_used_bytes=_known(doc, "driver_memory_used_bytes"),
+        driver_memory_limit_state=jsonshape.text(doc, "driver_memory_limit_state") if "driver_memory_limit_state" in doc else "",
     )
 
 

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from vgpu_gpus.inventory import WHOLE_CORES_PERCENT
 from vgpu_gpus.use import ProcessUse
+from vgpu_monitor.policy._driver_limits import with_reading
 from vgpu_monitor.policy.facts import ClaimFacts, Facts, GpuFacts
 from vgpu_monitor.policy.holdings import Holder, Holding, holdings
 from vgpu_state.files.vgpu_config import Slot
@@ -52,8 +53,14 @@ def _container(holder: Holder, held: Iterable[Holding], facts: Facts, enforced: 
 def _part(holder: Holder, of_device: Sequence[Holding], facts: Facts, enforced: _Enforced) -> PartUse:
     """What the container has of one device. Its limits are those that are enforced. They should be what was given."""
     part, mig_uuid = _joined([one.part for one in of_device]), of_device[0].mig_uuid
-    if holder.runtime_id is not None and (slot := enforced.get((holder.runtime_id, part.gpu_uuid))) is not None:
-        part = _limited(part, slot)
+    if holder.runtime_id is not None:
+        key = holder.runtime_id, part.gpu_uuid
+        slot, reading = enforced.get(key), (facts.driver_memory or {}).get(key)
+        if slot is not None:
+            part = _limited(part, slot)
+        if reading is not None and any(one.is_driver_limited for one in of_device):
+            expected, releasing = None if slot is None else slot.real_memory_bytes, sum(one.releasing_bytes for one in of_device)
+            part = with_reading(part, reading, expected_bytes=expected, releasing_bytes=releasing)
     return replace(
         _with_use(part, _processes(holder, part.gpu_uuid, mig_uuid, facts.gpus)),
         virtual_memory_used_bytes=_virtual_memory(holder, part.gpu_uuid, facts),

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from vgpu_kube.kubelet.device_lists import ContainerDevices, ListedDevice
 from vgpu_monitor.policy.facts import ClaimFacts, Facts, GpuFacts, NamedContainer
 from vgpu_state import driver
-from vgpu_state.claims import ClaimRecord, ComputePolicy, HolderState, PreparedMig, PreparedResult, PreparedVgpu
+from vgpu_state.claims import ClaimRecord, ComputePolicy, Enforcement, HolderState, PreparedMig, PreparedResult, PreparedVgpu
 from vgpu_state.ids import RuntimeId
 from vgpu_state.objects.extensions import ExtensionState
 from vgpu_state.usage import PartUse
@@ -30,11 +30,16 @@ class Holder:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Holding:
-    """What a container has of a GPU. `part` has no use yet. `mig_uuid` is "" if it is no MIG device."""
+    """What a container has of a GPU. `part` has no use yet. `mig_uuid` is "" if it is no MIG device.
+
+    `releasing_bytes` is the size of a deleted extension that waits for the container's usage to fall.
+    """
 
     holder: Holder
     part: PartUse
     mig_uuid: str = ""
+    is_driver_limited: bool = False
+    releasing_bytes: int = 0
 
 
 def holdings(facts: Facts) -> Iterator[Holding]:
@@ -67,6 +72,7 @@ def count_by_uuid(plugin_ids: frozenset[str]) -> Counter[str]:
 def _bound(claim: ClaimFacts, names: Mapping[RuntimeId, NamedContainer]) -> Iterator[Holding]:
     """The shares whose holder dra-plugin knows."""
     by_key = claim.record.vgpu_by_key()
+    is_driver_limited = claim.record.enforcement is not Enforcement.LIBRARY
     for binding in claim.bindings:
         if binding.state is not HolderState.CREATED:
             continue
@@ -80,7 +86,7 @@ def _bound(claim: ClaimFacts, names: Mapping[RuntimeId, NamedContainer]) -> Iter
         )
         for key in binding.grants:
             if key in by_key:
-                yield Holding(holder=holder, part=_part(claim.record, by_key[key]))
+                yield Holding(holder=holder, part=_part(claim.record, by_key[key]), is_driver_limited=is_driver_limited)
 
 
 def _added(record: ClaimRecord, bound: Iterable[Holding]) -> Iterator[Holding]:
@@ -95,7 +101,8 @@ def _added(record: ClaimRecord, bound: Iterable[Holding]) -> Iterator[Holding]:
     if own is None:
         return
     is_active = record.extension.state is ExtensionState.ACTIVE
-    is_limited = own.part.device == driver.HOTPLUG_DEVICE or own.part.compute_limit_percent is not None
+    is_attached = own.part.device == driver.HOTPLUG_DEVICE
+    is_limited = not own.part.is_memory_only and (is_attached or own.part.compute_limit_percent is not None)
     part = PartUse(
         gpu_uuid=share.gpu_uuid,
         device=share.device,
@@ -103,8 +110,14 @@ def _added(record: ClaimRecord, bound: Iterable[Holding]) -> Iterator[Holding]:
         memory_limit_bytes=share.consumed.memory_bytes if is_active else 0,
         compute_limit_percent=share.consumed.cores_percent if is_active and is_limited else None,
         extensions=(record.claim.name,),
+        is_memory_only=own.part.is_memory_only,
     )
-    yield Holding(holder=own.holder, part=part)
+    yield Holding(
+        holder=own.holder,
+        part=part,
+        is_driver_limited=is_attached and record.enforcement is not Enforcement.LIBRARY,  # else the target's own share decides
+        releasing_bytes=0 if is_active else share.consumed.memory_bytes,
+    )
 
 
 def _claimed(claim: ClaimFacts, container: ContainerDevices, holder: Holder, gpus: GpuFacts) -> Iterator[Holding]:
@@ -132,11 +145,13 @@ def _part(record: ClaimRecord, result: PreparedResult) -> PartUse:
     part = PartUse(gpu_uuid=result.gpu_uuid, device=result.device, claim=record.claim.name)
     if not isinstance(result, PreparedVgpu):
         return part
-    is_limited = record.policy is not ComputePolicy.NONE and result.consumed.cores_percent > 0
+    is_memory_only = record.enforcement is Enforcement.DRIVER
+    is_limited = not is_memory_only and record.policy is not ComputePolicy.NONE and result.consumed.cores_percent > 0
     return replace(
         part,
         memory_limit_bytes=result.consumed.memory_bytes,
         compute_limit_percent=result.consumed.cores_percent if is_limited else None,
+        is_memory_only=is_memory_only,
     )
 
 

@@ -66,7 +66,10 @@ def _rows(part: Part) -> Iterator[_Row]:
         yield "enforced", UNKNOWN, UNKNOWN, "no data from the node's monitor"
         yield "used", UNKNOWN, UNKNOWN, "no data from the node's monitor"
         return
-    yield _enforced(part.use)
+    if not part.use.is_memory_only:
+        yield _enforced(part.use)
+    if part.use.is_memory_only or part.use.driver_memory_limit_state:
+        yield _enforced_by_kernel(part.use)
     used = shown_gib(part.use.memory_used_bytes), shown_percent(part.use.compute_used_percent)
     yield "used", *used, "the GPU driver, via the node's monitor"
     if part.use.virtual_memory_used_bytes:
@@ -85,6 +88,19 @@ def _enforced(use: PartUse) -> _Row:
     if not use.claim and not use.resource:
         return "enforced", UNKNOWN, UNKNOWN, "no limit, except with MPS; this monitor's release does not report replicas"
     return "enforced", *_limits(limits, "no limit"), "not enforced: the container has the whole GPU"
+
+
+def _enforced_by_kernel(use: PartUse) -> _Row:
+    """The only limit of a memory-only share, or a second row below the limits of the enforcement library."""
+    state, expected = use.driver_memory_limit_state, shown_gib(use.driver_memory_expected_limit_bytes)
+    memory = "no limit" if state == "missing" else shown_gib(use.driver_memory_limit_bytes)
+    remark = {
+        "shrinking": f"; falls to {expected} when usage allows",
+        "different": f"; should be {expected}",
+        "missing": f"; should be {expected}",
+    }.get(state, "")
+    source = f"the kernel (dmem.max), via the node's monitor{remark}"
+    return ("enforced", memory, "no limit", source) if use.is_memory_only else ("", memory, "", source)
 
 
 def _limits(amount: Amount, missing: str) -> tuple[str, str]:
