@@ -23,12 +23,13 @@ from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.compatibility import release
 from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.containerd.vgpu_node import Slice
+from vgpu_testkit.kubectl.live import wait_for_doctor
 
 SHARE = request("gpu", memory="4Gi", cores="20")
 SMALL = Slice(memory_bytes=4 * GIB, cores_percent=20)
+GROWN = Slice(memory_bytes=8 * GIB, cores_percent=25)
 WHOLE = {"name": "gpu", "exactly": {"deviceClassName": "gpu-manager"}}
-# The release publishes all the memory that NVML reports. Today's code subtracts the driver's reserve.
-REPORTED, ALLOCATABLE = "81559Mi", "81000Mi"
+NEW_METRIC = 'vgpu_dra_driver_limits_missing{requirement="feature_gate"}'
 
 
 @pytest.fixture
@@ -57,53 +58,57 @@ def empty_node(old_overlay: Path, cluster: Cluster, native: Path) -> Iterator[Na
 @pytest.mark.timeout(900)
 def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(empty_node: Namespace, old_overlay: Path) -> None:
     namespace, vgpu = empty_node, empty_node.vgpu
-    _apply(vgpu, old_overlay, publishes=REPORTED)
-    share, leaving, resized = (_create(namespace, SHARE, gpu=0) for _ in range(3))
-    full = _create(namespace, request("gpu", memory=REPORTED, cores="50"), gpu=1)
+    _apply(vgpu, old_overlay, is_release=True)
+    share, leaving, resized, shrinking = (_create(namespace, SHARE, gpu=0) for _ in range(4))
+    full = _create(namespace, request("gpu", memory="81000Mi", cores="50"), gpu=1)
     whole = _create(namespace, WHOLE, gpu=2)
-    namespace.wait_running(share, leaving, resized, full, whole)
-    limits = {share: {0: SMALL}, full: {1: Slice(memory_bytes=81559 << 20, cores_percent=50)}}
-    assert {name: namespace.slices(name) for name in limits} == limits
-    before = {name: _state(namespace, name) for name in (share, full, whole)}
+    namespace.wait_running(share, leaving, resized, shrinking, full, whole)
+    for name in (resized, shrinking):
+        kubectl_vgpu(vgpu.cluster, "resize", name, "--memory", "8Gi", "--cores", "25")
+    full_size = Slice(memory_bytes=81000 << 20, cores_percent=50)
+    limits = {share: {0: SMALL}, resized: {0: GROWN}, shrinking: {0: GROWN}, full: {1: full_size}}
+    assert {name: namespace.slices_now(name) for name in limits} == limits
+    wait_for_doctor(vgpu.cluster, "dra-plugin does not report them", is_good=True)
+    before = {name: _state(namespace, name) for name in (*limits, whole)}
 
-    _apply(vgpu, rollout.PLAYGROUND, publishes=ALLOCATABLE)
+    _apply(vgpu, rollout.PLAYGROUND, is_release=False)
 
-    new = _create(namespace, SHARE, gpu=0)
     assert {name: _state(namespace, name) for name in before} == before
     assert {name: _register(namespace, name) for name in limits} == limits
     assert _faults(namespace) == set()
     _delete(namespace, leaving)
+    new = _create(namespace, SHARE, gpu=0)
     namespace.wait_running(new)
     assert namespace.slices(new) == {0: SMALL}
-    before[new], limits[new] = _state(namespace, new), {0: SMALL}
-    kubectl_vgpu(vgpu.cluster, "resize", resized, "--memory", "8Gi", "--cores", "30")
-    limits[resized] = {0: Slice(memory_bytes=8 * GIB, cores_percent=30)}
-    assert namespace.slices_now(resized) == limits[resized]
-    (extension,) = [
-        one["metadata"]["name"] for one in vgpu.cluster.api.get(CLAIMS)["items"] if "config" in one["spec"]["devices"]
-    ]
+    kubectl_vgpu(vgpu.cluster, "resize", shrinking, "--reset")
+    kubectl_vgpu(vgpu.cluster, "resize", new, "--memory", "8Gi", "--cores", "25")
+    limits |= {shrinking: {0: SMALL}, new: {0: GROWN}}
+    assert {name: namespace.slices_now(name) for name in limits} == limits
+    wait_for_doctor(vgpu.cluster, "the enforcement library is build", "the kernel cannot enforce", is_good=True)
+    before |= {name: _state(namespace, name) for name in (shrinking, new)}
 
-    _apply(vgpu, old_overlay, publishes=REPORTED)
-    kubectl(vgpu.cluster, "delete", "daemonset/vgpu-library", "-n", rollout.NAMESPACE)
+    _apply(vgpu, old_overlay, is_release=True)
 
-    last = _create(namespace, SHARE, gpu=0)
+    last = _create(namespace, SHARE, gpu=3)
     assert {name: _state(namespace, name) for name in before} == before
     assert {name: _register(namespace, name) for name in limits} == limits
-    assert _faults(namespace) == {("quarantined", extension), ("drifted", resized)}
+    assert _faults(namespace) == set()
+    kubectl_vgpu(vgpu.cluster, "resize", new, "--reset")
+    assert namespace.slices_now(new) == {0: SMALL}
     namespace.wait_running(last)
-    assert namespace.slices(last) == {0: SMALL}
+    assert namespace.slices(last) == {3: SMALL}
     assert vgpu.denied_writes() == []
 
 
-def _apply(vgpu: VgpuCluster, overlay: Path, *, publishes: str) -> None:
-    """Rolls out every workload. The published memory of GPU 1 proves which version is active."""
+def _apply(vgpu: VgpuCluster, overlay: Path, *, is_release: bool) -> None:
+    """Rolls out every workload. A metric that the release lacks proves which version is active."""
     rollout.install(vgpu.cluster, overlay)
     for workload in ("daemonset/vgpu-monitor", "deployment/vgpu-webhook"):
         kubectl(vgpu.cluster, "rollout", "status", workload, "-n", rollout.NAMESPACE, "--timeout=120s")
     vgpu.settle()
     wait_until(
-        lambda: [one["capacity"]["memory"]["value"] for one in vgpu.devices() if one["name"] == "vgpu-1"] == [publishes],
-        f"vgpu-1 is published with {publishes}",
+        lambda: (NEW_METRIC not in asyncio.run(vgpu.stack.dra.metrics())) == is_release,
+        f"the active dra-plugin is {release.COMMIT if is_release else 'the working tree'}",
     )
     (services,) = vgpu.cluster.api.get(PODS)["items"]
     assert {one["restartCount"] for one in services["status"]["containerStatuses"]} == {0}

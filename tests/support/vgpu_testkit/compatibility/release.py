@@ -17,20 +17,16 @@ from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.containerd import image
 from vgpu_testkit.compatibility import commits
 
-COMMIT = "d070a8e"
+COMMIT = "4d309e48"
 
 _WORKLOADS = ("base/daemonset.yaml", "components/monitor/daemonset.yaml", "components/webhook/deployment.yaml")
-_LIBRARY_IMAGE = "docker.io/coldzerofear/vgpu-manager-dra:v1.0.0"
+_LIBRARY_IMAGE = "ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest"
 _LIBRARY = {
-    "/installed/libvgpu-control.so.v1.0.0": "libvgpu-control.so",
+    "/installed/driver/libvgpu-control.so.v1.0.0": "libvgpu-control.so",
     "/installed/ld.so.preload": "ld.so.preload",
     "/installed/registry/device-client": "device-client",
 }
-_ENV = [
-    {"name": "PYTHONPATH", "value": "/release:/opt/vgpu"},
-    # The release finds no GPU unless NVML can load libcuda. On a real node, NVIDIA's container runtime provides it.
-    {"name": "LD_LIBRARY_PATH", "value": "/driver-root/usr/lib64"},
-]
+_ENV = [{"name": "PYTHONPATH", "value": "/release:/opt/vgpu"}]
 
 
 def write_overlay(folder: Path) -> None:
