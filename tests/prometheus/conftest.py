@@ -8,7 +8,8 @@ import socket
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -25,6 +26,8 @@ from vgpu_simulator.kubelet.kubelet import Kubelet
 from vgpu_simulator.node.daemons import StackPaths, make_monitor, make_stack
 from vgpu_simulator.node.folders import build_node
 from vgpu_testkit.device.bench import GPU, make_device_bench
+from vgpu_testkit.dra import driver_limits
+from vgpu_testkit.dra.bench import Container, half_a_gpu, make_bench, make_kubelet
 from vgpu_testkit.kubelet.device_manager import DeviceManager
 from vgpu_testkit.prometheus.scraping import scrape_config
 from vgpu_testkit.prometheus.server import Prometheus, Scraped
@@ -36,7 +39,7 @@ CLAIMS = ROOT / "simulator/src/vgpu_demo/claims"
 PORTS = ("http-dra", "http-nri", "http-registry", "http-monitor", "http-device", "http-webhook")
 _INTERVAL_S = 2
 _XID = 8
-_OF_CONTAINERS = "vgpu_container_memory_used_bytes"
+_OF_CONTAINERS = ("vgpu_container_memory_used_bytes{node='node-a'}", "vgpu_container_driver_memory_limit_state")
 
 
 @pytest.fixture(scope="session")
@@ -49,16 +52,16 @@ def plain_rules() -> dict[str, str]:
 @pytest.fixture(scope="session")
 def scraped(native: Path, plain_rules: dict[str, str]) -> Iterator[Scraped]:
     root = Path(tempfile.mkdtemp(prefix="vp"))
-    own, *free = _free_ports(len(PORTS) + 1)
+    own, node_d, *free = _free_ports(len(PORTS) + 2)
     ports = dict(zip(PORTS, free, strict=True))
     for name, rules in plain_rules.items():
         (root / f"{name}.yaml").write_text(rules)
     # The port `reviews` has no metrics.
     others = {"http-nri-spare": ports["http-nri"], "reviews": 0}
-    config = _config([f"{root}/{name}.yaml" for name in plain_rules], ports | others)
+    config = _config([f"{root}/{name}.yaml" for name in plain_rules], ports | others, node_d=node_d)
     server = Prometheus(root, port=own, config=config)
     try:
-        yield asyncio.run(_scrape(server, root, native, ports))
+        yield asyncio.run(_scrape(server, root, native, ports, node_d=node_d))
     finally:
         server.stop()
     shutil.rmtree(root)
@@ -72,8 +75,11 @@ def _free_ports(count: int) -> list[int]:
     return ports
 
 
-def _config(rules: list[str], ports: dict[str, int]) -> dict[str, Any]:
-    """The configuration that the Prometheus Operator would make of our components. Node a has claims, b has device-plugin."""
+def _config(rules: list[str], ports: dict[str, int], *, node_d: int) -> dict[str, Any]:
+    """The configuration that the Prometheus Operator would make of our components. Node a has claims, b has device-plugin.
+
+    `node_d` is the port of the monitor on a node with memory limits in the kernel.
+    """
     interval = f"{_INTERVAL_S}s"
     pods = {
         "base/daemonset.yaml": "node-a",
@@ -82,10 +88,13 @@ def _config(rules: list[str], ports: dict[str, int]) -> dict[str, Any]:
         "components/webhook/deployment.yaml": "node-c",
     }
     monitor = _document("components/prometheus/podmonitor.yaml")
+    job = scrape_config(monitor, [(node, _document(at)) for at, node in pods.items()], ports)
+    second = scrape_config(monitor, [("node-d", _document("components/monitor/daemonset.yaml"))], {"http-monitor": node_d})
+    job["static_configs"] += second["static_configs"]
     return {
         "global": {"scrape_interval": interval, "scrape_timeout": interval, "evaluation_interval": interval},
         "rule_files": rules,
-        "scrape_configs": [scrape_config(monitor, [(node, _document(at)) for at, node in pods.items()], ports)],
+        "scrape_configs": [job],
     }
 
 
@@ -94,7 +103,7 @@ def _document(path: str) -> dict[str, Any]:
     return document
 
 
-async def _scrape(server: Prometheus, root: Path, native: Path, ports: dict[str, int]) -> Scraped:
+async def _scrape(server: Prometheus, root: Path, native: Path, ports: dict[str, int], *, node_d: int) -> Scraped:
     """Runs a pod of the demo on one node, and device-plugin on another, until Prometheus has seen all that happens there."""
     node = build_node(root / "a", fixture="h100x8", native=native)
     bench = make_device_bench(root / "b", native=native)
@@ -107,6 +116,7 @@ async def _scrape(server: Prometheus, root: Path, native: Path, ports: dict[str,
             daemon.environment["VGPU_HTTP_LISTEN"] = address
         async with (
             scraped_webhook(root, addresses[-1]),
+            _node_with_kernel_limits(root / "d", native, port=node_d),
             Kubelet(node.kubelet_dir) as kubelet,
             Supervisor(stack) as supervisor,
             DeviceManager(bench.node.kubelet_dir).running() as devices,
@@ -121,6 +131,27 @@ async def _scrape(server: Prometheus, root: Path, native: Path, ports: dict[str,
             finally:
                 monitor.kill()
                 bench.plugin.kill()
+
+
+@asynccontextmanager
+async def _node_with_kernel_limits(root: Path, native: Path, *, port: int) -> AsyncIterator[None]:
+    """A container with a memory-only share runs there."""
+    bench = make_bench(root, native=native, options={"VGPU_FEATURE_GATES": driver_limits.GATE})
+    monitor = make_monitor(bench.node, bench.dra, {"VGPU_NODE_NAME": "node-d", "VGPU_HTTP_LISTEN": f"127.0.0.1:{port}"})
+    kernel, _ = driver_limits.install_driver(bench, native)
+    claim = driver_limits.memory_only(half_a_gpu())
+    claim.write(bench.claims)
+    bench.node.update_nvml(lambda state: state["gpus"][5].update(processes=[{"pid": Container().pid, "used_mib": 4096}]))
+    async with make_kubelet(bench.node) as bench.kubelet:
+        try:
+            await bench.start()
+            await bench.prepare(claim)
+            await driver_limits.start(bench, kernel, claim, Container())
+            monitor.start()
+            yield
+        finally:
+            monitor.kill()
+            bench.dra.kill()
 
 
 async def _use_gpus(story: Story) -> None:
@@ -144,7 +175,9 @@ def _look(server: Prometheus) -> Scraped:
 
     The rate of a counter needs two scrapes.
     """
-    server.until(lambda: server.ask("query", query=_OF_CONTAINERS)["result"], "the monitor has told what containers use")
+    server.until(
+        lambda: all(server.ask("query", query=one)["result"] for one in _OF_CONTAINERS), "the monitors report the containers"
+    )
     since_s = time.time() + _INTERVAL_S
 
     def is_scraped() -> bool:

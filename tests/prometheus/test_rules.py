@@ -25,6 +25,17 @@ def test_every_metric_and_label_of_a_rule_is_there(scraped: Scraped) -> None:
     assert {rule["name"]: found for rule in scraped.rules if (found := expressions.unknown(rule["query"], scraped.known))} == {}
 
 
+def test_memory_only_share_has_a_kernel_limit_and_no_compute_limit(scraped: Scraped) -> None:
+    found = scraped.query('{__name__=~"vgpu_container_.*limit_(bytes|percent|state)", node="node-d", container="train"}')
+
+    assert {(one["metric"]["__name__"], one["metric"].get("state"), one["value"][1]) for one in found} == {
+        ("vgpu_container_memory_limit_bytes", None, "8589934592"),
+        ("vgpu_container_driver_memory_limit_bytes", None, "8589934592"),
+        ("vgpu_container_driver_memory_expected_limit_bytes", None, "8589934592"),
+        ("vgpu_container_driver_memory_limit_state", "ok", "1"),
+    }
+
+
 def test_a_misspelt_name_is_found(scraped: Scraped) -> None:
     """Prometheus itself takes it for a metric that nobody has yet."""
     misspelt = 'sum by (noed) (vgpu_dra_quarantined_claim) + vgpu_registrations_total{verdikt="denied"}'

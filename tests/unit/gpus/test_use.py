@@ -86,6 +86,7 @@ def test_a_gpu_has_its_readings_and_its_processes(node: Node, look: Program) -> 
             {"pid": 4712, "memory_bytes": 1000 * MIB, "compute_percent": 0},
         ],
         "migs": [],
+        "pci_bus_id": "0000:43:00.0",
     }
 
 

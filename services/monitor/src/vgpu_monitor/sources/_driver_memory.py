@@ -44,7 +44,7 @@ class CgroupMemory:
         }
 
     def _read(self, binding: Binding, addresses: Mapping[str, str]) -> Iterator[tuple[str, Reading]]:
-        cgroup = self._procfs.container_directory(binding.cgroup, binding.runtime_id)
+        cgroup = self._procfs.cgroup_directory(binding.cgroup, binding.runtime_id)
         if cgroup is None:
             return
         limits, usage = _dmem.read_limits(cgroup), _dmem.read_usage(cgroup)
