@@ -13,13 +13,13 @@ SHARED = -shared -fPIC -fvisibility=hidden -pthread
 
 NVML = $(wildcard nvml/*.c) json/json.c
 NVML += cuda/container.c cuda/ledger.c
-CUDA = $(addprefix cuda/,driver.c container.c ledger.c) $(addprefix nvml/,source.c state.c state_mig.c fields.c) json/json.c
+CUDA = $(wildcard cuda/*.c) $(addprefix nvml/,source.c state.c state_mig.c fields.c) json/json.c
 CLIENT = $(addprefix device_client/,main.c arguments.c call.c status.c http2.c hpack.c static_table.c huffman.c wire.c)
 READER = vgpu/read_limits.c vgpu/limits_file.c json/json_text.c
 SMI = $(addprefix smi/,main.c view.c table.c query.c) $(addprefix nvml/,state.c state_mig.c fields.c) json/json.c vgpu/limits_file.c
 SMI += cuda/ledger.c
 MPS = $(addprefix mps/,control.c daemon.c settings.c)
-CONTROL = $(addprefix vgpu/,control.c limits_file.c memory.c processes.c)
+CONTROL = $(addprefix vgpu/,control.c defects.c launches.c limits_file.c loader.c managed.c memory.c processes.c share.c)
 HEADERS = $(wildcard */*.h) Makefile
 
 # Built under another name and renamed: a process that has the old file mapped keeps it, and two builds at once do no harm.
@@ -39,7 +39,7 @@ $(OUT)/libnvidia-ml.so.1: $(NVML) $(HEADERS) | $(OUT)
 	$(BUILD) $(SHARED) -Wl,-Bsymbolic,-soname,libnvidia-ml.so.1 $(NVML) && $(PUBLISH)
 
 $(OUT)/libcuda.so.1: $(CUDA) $(HEADERS) | $(OUT)
-	$(BUILD) $(SHARED) -Wl,-soname,libcuda.so.1 $(CUDA) && $(PUBLISH)
+	$(BUILD) $(SHARED) -Wl,-Bsymbolic,-z,nodelete,-soname,libcuda.so.1 $(CUDA) && $(PUBLISH)
 
 $(OUT)/libnvidia-ptxjitcompiler.so.1: driver/empty.c Makefile | $(OUT)
 	$(BUILD) $(SHARED) -Wl,-soname,$(notdir $@) driver/empty.c && $(PUBLISH)
@@ -79,6 +79,10 @@ $(OUT)/libvgpu-control.so: $(CONTROL) $(HEADERS) | $(OUT)
 all: $(OUT)/libvgpu-unenforced.so
 $(OUT)/libvgpu-unenforced.so: $(CONTROL) $(HEADERS) | $(OUT)
 	$(BUILD) $(SHARED) -DENFORCE_ONLY_IN_PROBE $(CONTROL) && $(PUBLISH)
+
+all: $(OUT)/libvirtual_time.so
+$(OUT)/libvirtual_time.so: driver/virtual_time.c Makefile | $(OUT)
+	$(BUILD) $(SHARED) driver/virtual_time.c && $(PUBLISH)
 
 $(OUT)/libcrash_point.so: crash_point.c Makefile | $(OUT)
 	$(BUILD) $(SHARED) crash_point.c -ldl && $(PUBLISH)

@@ -29,5 +29,6 @@ def edited(old: str, new: str) -> bytes:
         for name, text in sources.items():
             Path(folder, name).write_text(text.replace(old, new))
         options = ("-std=c11", "-shared", "-fPIC", "-fvisibility=hidden", "-D_GNU_SOURCE", '-DMANAGER_DIR="/etc/vgpu-manager"')
+        options += ("-pthread", f"-I{_NATIVE}/vgpu")
         subprocess.run(["gcc", *options, *(name for name in sources if name.endswith(".c"))], cwd=folder, check=True)
         return Path(folder, "a.out").read_bytes()

@@ -1,133 +1,134 @@
-/* The mock libcuda: devices, primary contexts and memory of the CUDA driver API. It runs no kernels and enforces no limits.
+/* The mock libcuda: initialization, errors and handles. It enforces only the limits that NVIDIA's driver enforces.
  *
  * cuInit reads the mock NVML's state once. A fault there applies if it names a CUDA function, such as "cuMemAlloc_v2".
  */
+#include "driver.h"
+
 #include "../nvml/source.h"
-#include "abi.h"
 #include "container.h"
-#include "ledger.h"
 
 #include <pthread.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-enum { CONTEXT_MIB = 300, PAGE_MIB = 2, MAX_ALLOCATIONS = 1024, ADDRESS_SHIFT = 42 };
-
-struct context {
-    uint64_t held_mib; /* 0 until the context is created */
+struct object {
+    struct object *next;
+    max_align_t content[];
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static const struct state *node;
-static struct context contexts[MAX_GPUS];
-/* Not _Thread_local, which needs glibc's loader: a test opens this library with musl's. */
-static pthread_key_t current_key;
+static pid_t initialized_in; /* CUDA is unusable in a child that is forked after cuInit */
+static struct object *objects[KINDS];
 
-__attribute__((constructor)) static void create_current_key(void)
+int driver_lock(void)
 {
-    pthread_key_create(&current_key, NULL);
+    return pthread_mutex_lock(&lock);
 }
 
-static CUcontext current(void)
+void driver_unlock(int *unused)
 {
-    return pthread_getspecific(current_key);
+    (void)unused;
+    pthread_mutex_unlock(&lock);
 }
 
-static struct {
-    CUcontext context;
-    uint64_t mib;
-} allocations[MAX_ALLOCATIONS]; /* by address; entry 0 stays unused */
-
-#define REQUIRE(call)                 \
-    do {                              \
-        CUresult status_ = (call);    \
-        if (status_ != CUDA_SUCCESS)  \
-            return status_;           \
-    } while (0)
-
-static CUresult check_call(const char *function, bool has_valid_arguments)
+const struct state *driver_state(void)
 {
-    if (node == NULL)
+    static const struct state *state;
+    if (state == NULL)
+        state = source_state();
+    return state;
+}
+
+static _Noreturn void hang(void)
+{
+    driver_unlock(NULL);
+    for (;;)
+        pause();
+}
+
+CUresult check_call(const char *function, bool has_valid_arguments)
+{
+    if (initialized_in != getpid())
         return CUDA_ERROR_NOT_INITIALIZED;
+    const struct state *node = driver_state();
     for (unsigned i = 0; i < node->fault_count; i++) {
         if (strcmp(node->faults[i].function, function) != 0)
             continue;
-        while (node->faults[i].hang)
-            pause();
+        if (node->faults[i].hang)
+            hang();
         return (CUresult)node->faults[i].error;
     }
     return has_valid_arguments ? CUDA_SUCCESS : CUDA_ERROR_INVALID_VALUE;
 }
 
-static CUresult check_device(const char *function, CUdevice device, bool has_valid_arguments)
+void *object_new(enum kind kind, size_t bytes)
 {
-    REQUIRE(check_call(function, has_valid_arguments));
-    return device >= 0 && (unsigned)device < node->gpu_count ? CUDA_SUCCESS : CUDA_ERROR_INVALID_DEVICE;
+    struct object *object = calloc(1, sizeof *object + bytes);
+    if (object == NULL)
+        abort();
+    object->next = objects[kind];
+    objects[kind] = object;
+    return object->content;
 }
 
-static CUresult check_context(const char *function, bool has_valid_arguments)
+static struct object **link_to(enum kind kind, const void *content)
 {
-    REQUIRE(check_call(function, has_valid_arguments));
-    return current() != NULL ? CUDA_SUCCESS : CUDA_ERROR_INVALID_CONTEXT;
+    struct object **link = &objects[kind];
+    while (*link != NULL && (*link)->content != content)
+        link = &(*link)->next;
+    return link;
 }
 
-static const struct gpu *gpu_of(CUcontext context)
+void object_free(enum kind kind, void *content)
 {
-    return &node->gpus[context - contexts];
+    struct object **link = link_to(kind, content), *object = *link;
+    *link = object->next;
+    free(object);
 }
 
-static uint64_t total_mib(const struct gpu *gpu)
+bool object_exists(enum kind kind, const void *content)
 {
-    return gpu->memory_mib - gpu->reserved_mib;
+    return *link_to(kind, content) != NULL;
 }
 
-static uint64_t free_mib(CUcontext context)
+void *object_first(enum kind kind)
 {
-    struct gpu gpu = *gpu_of(context);
-    ledger_add_to(&gpu);
-    return gpu.used_mib < total_mib(&gpu) ? total_mib(&gpu) - gpu.used_mib : 0;
+    return objects[kind] == NULL ? NULL : objects[kind]->content;
 }
 
-static CUresult resize(CUcontext context, uint64_t mib)
+void *object_next(const void *content)
 {
-    if (mib > context->held_mib + free_mib(context))
-        return CUDA_ERROR_OUT_OF_MEMORY;
-    if (!ledger_hold(gpu_of(context)->minor, mib))
-        return CUDA_ERROR_OPERATING_SYSTEM;
-    context->held_mib = mib;
-    return CUDA_SUCCESS;
+    struct object *next = ((const struct object *)content - 1)->next;
+    return next == NULL ? NULL : next->content;
 }
 
-static const struct state *read_state(void)
+static CUresult initialize(void)
 {
-    static const struct state *state;
-    pthread_mutex_lock(&lock);
-    if (state == NULL)
-        state = source_state();
-    pthread_mutex_unlock(&lock);
-    return state;
-}
-
-EXPORT CUresult cuInit(unsigned flags)
-{
-    const struct state *state = read_state();
+    const struct state *state = driver_state();
     bool is_in_container = container_has_mounted_library();
     if (state == NULL || state->gpu_count == 0 || (is_in_container && !container_may_open("/dev/nvidiactl")))
         return CUDA_ERROR_NO_DEVICE;
     if (is_in_container && !container_may_open("/dev/nvidia-uvm"))
         return CUDA_ERROR_UNKNOWN;
-    node = state;
+    REQUIRE(devices_find(state));
+    initialized_in = getpid();
+    return CUDA_SUCCESS;
+}
+
+EXPORT CUresult cuInit(unsigned flags)
+{
+    LOCK();
+    if (initialized_in == 0)
+        REQUIRE(initialize());
     return check_call(__func__, flags == 0);
 }
 
 EXPORT CUresult cuDriverGetVersion(int *version)
 {
-    const struct state *state = read_state();
-    if (version == NULL)
-        return CUDA_ERROR_INVALID_VALUE;
-    *version = state == NULL ? 0 : (int)state->cuda_driver_version;
+    LOCK();
+    REQUIRE_VALUE(version != NULL);
+    *version = driver_state() == NULL ? 0 : (int)driver_state()->cuda_driver_version;
     return CUDA_SUCCESS;
 }
 
@@ -143,140 +144,28 @@ EXPORT CUresult cuGetErrorName(CUresult error, const char **name)
         NAME(CUDA_ERROR_NO_DEVICE);
         NAME(CUDA_ERROR_INVALID_DEVICE);
         NAME(CUDA_ERROR_INVALID_CONTEXT);
+        NAME(CUDA_ERROR_UNSUPPORTED_LIMIT);
+        NAME(CUDA_ERROR_INVALID_PTX);
+        NAME(CUDA_ERROR_UNSUPPORTED_PTX_VERSION);
         NAME(CUDA_ERROR_OPERATING_SYSTEM);
+        NAME(CUDA_ERROR_INVALID_HANDLE);
+        NAME(CUDA_ERROR_ILLEGAL_STATE);
+        NAME(CUDA_ERROR_NOT_FOUND);
+        NAME(CUDA_ERROR_NOT_READY);
+        NAME(CUDA_ERROR_ILLEGAL_ADDRESS);
+        NAME(CUDA_ERROR_NOT_SUPPORTED);
         NAME(CUDA_ERROR_SYSTEM_NOT_READY);
         NAME(CUDA_ERROR_SYSTEM_DRIVER_MISMATCH);
+        NAME(CUDA_ERROR_MPS_CONNECTION_FAILED);
+        NAME(CUDA_ERROR_STREAM_CAPTURE_UNSUPPORTED);
+        NAME(CUDA_ERROR_STREAM_CAPTURE_INVALIDATED);
         NAME(CUDA_ERROR_UNKNOWN);
     }
     *name = NULL;
     return CUDA_ERROR_INVALID_VALUE;
 }
 
-EXPORT CUresult cuGetErrorString(CUresult error, const char **text) __attribute__((alias("cuGetErrorName")));
-
-EXPORT CUresult cuDeviceGetCount(int *count)
+EXPORT CUresult cuGetErrorString(CUresult error, const char **text)
 {
-    REQUIRE(check_call(__func__, count != NULL));
-    *count = (int)node->gpu_count;
-    return CUDA_SUCCESS;
-}
-
-EXPORT CUresult cuDeviceGet(CUdevice *device, int ordinal)
-{
-    REQUIRE(check_device(__func__, ordinal, device != NULL));
-    *device = ordinal;
-    return CUDA_SUCCESS;
-}
-
-EXPORT CUresult cuDeviceGetName(char *name, int size, CUdevice device)
-{
-    REQUIRE(check_device(__func__, device, name != NULL && size > 0));
-    snprintf(name, (size_t)size, "%s", node->gpus[device].name);
-    return CUDA_SUCCESS;
-}
-
-EXPORT CUresult cuDeviceGetUuid_v2(CUuuid *uuid, CUdevice device)
-{
-    REQUIRE(check_device(__func__, device, uuid != NULL));
-    const char *digits = node->gpus[device].uuid + strlen("GPU");
-    for (size_t i = 0; i < sizeof uuid->bytes; i++, digits += 2) {
-        digits += *digits == '-';
-        if (sscanf(digits, "%2hhx", &uuid->bytes[i]) != 1)
-            return CUDA_ERROR_UNKNOWN;
-    }
-    return CUDA_SUCCESS;
-}
-
-EXPORT CUresult cuDeviceGetUuid(CUuuid *uuid, CUdevice device) __attribute__((alias("cuDeviceGetUuid_v2")));
-
-/* The two attributes that the enforcement library reads, with the values of an H100. */
-EXPORT CUresult cuDeviceGetAttribute(int *value, int attribute, CUdevice device)
-{
-    bool is_count = attribute == CU_DEVICE_ATTRIBUTE_MULTIPROCESSOR_COUNT;
-    bool is_known = is_count || attribute == CU_DEVICE_ATTRIBUTE_MAX_THREADS_PER_MULTIPROCESSOR;
-    REQUIRE(check_device(__func__, device, value != NULL && is_known));
-    *value = is_count ? 132 : 2048;
-    return CUDA_SUCCESS;
-}
-
-EXPORT CUresult cuDeviceTotalMem_v2(size_t *bytes, CUdevice device)
-{
-    REQUIRE(check_device(__func__, device, bytes != NULL));
-    *bytes = total_mib(&node->gpus[device]) << 20;
-    return CUDA_SUCCESS;
-}
-
-/* As in the real driver, this does not make the context current. $VGPU_MOCK_CONTEXT_MIB overrides its size. */
-EXPORT CUresult cuDevicePrimaryCtxRetain(CUcontext *context, CUdevice device)
-{
-    REQUIRE(check_device(__func__, device, context != NULL));
-    const char *chosen = getenv("VGPU_MOCK_CONTEXT_MIB");
-    uint64_t mib = chosen == NULL ? CONTEXT_MIB : strtoull(chosen, NULL, 10);
-    *context = &contexts[device];
-    pthread_mutex_lock(&lock);
-    CUresult status = (*context)->held_mib == 0 ? resize(*context, mib) : CUDA_SUCCESS;
-    pthread_mutex_unlock(&lock);
-    return status;
-}
-
-EXPORT CUresult cuCtxSetCurrent(CUcontext context)
-{
-    REQUIRE(check_call(__func__, true));
-    if (context != NULL && (context < contexts || context >= contexts + MAX_GPUS || context->held_mib == 0))
-        return CUDA_ERROR_INVALID_CONTEXT;
-    pthread_setspecific(current_key, context);
-    return CUDA_SUCCESS;
-}
-
-EXPORT CUresult cuCtxGetCurrent(CUcontext *context)
-{
-    REQUIRE(check_call(__func__, context != NULL));
-    *context = current();
-    return CUDA_SUCCESS;
-}
-
-EXPORT CUresult cuCtxGetDevice(CUdevice *device)
-{
-    REQUIRE(check_context(__func__, device != NULL));
-    *device = (CUdevice)(current() - contexts);
-    return CUDA_SUCCESS;
-}
-
-EXPORT CUresult cuMemGetInfo_v2(size_t *free_bytes, size_t *total_bytes)
-{
-    REQUIRE(check_context(__func__, true));
-    if (free_bytes != NULL)
-        *free_bytes = free_mib(current()) << 20;
-    if (total_bytes != NULL)
-        *total_bytes = total_mib(gpu_of(current())) << 20;
-    return CUDA_SUCCESS;
-}
-
-EXPORT CUresult cuMemAlloc_v2(CUdeviceptr *address, size_t bytes)
-{
-    REQUIRE(check_context(__func__, address != NULL && bytes > 0));
-    uint64_t mib = ((bytes - 1) / (PAGE_MIB << 20) + 1) * PAGE_MIB, entry = 1;
-    pthread_mutex_lock(&lock);
-    while (entry < MAX_ALLOCATIONS && allocations[entry].context != NULL)
-        entry++;
-    CUresult status = entry < MAX_ALLOCATIONS ? resize(current(), current()->held_mib + mib) : CUDA_ERROR_OUT_OF_MEMORY;
-    if (status == CUDA_SUCCESS) {
-        allocations[entry].context = current();
-        allocations[entry].mib = mib;
-        *address = entry << ADDRESS_SHIFT;
-    }
-    pthread_mutex_unlock(&lock);
-    return status;
-}
-
-EXPORT CUresult cuMemFree_v2(CUdeviceptr address)
-{
-    uint64_t entry = address >> ADDRESS_SHIFT;
-    REQUIRE(check_context(__func__, entry < MAX_ALLOCATIONS && entry << ADDRESS_SHIFT == address));
-    pthread_mutex_lock(&lock);
-    CUcontext owner = allocations[entry].context;
-    CUresult status = owner == NULL ? CUDA_ERROR_INVALID_VALUE : resize(owner, owner->held_mib - allocations[entry].mib);
-    allocations[entry].context = NULL;
-    pthread_mutex_unlock(&lock);
-    return status;
+    return cuGetErrorName(error, text);
 }

@@ -17,19 +17,19 @@
 #include <sys/random.h>
 #include <unistd.h>
 
-/* An offset has the minor, then 32 random bits for the process (PIDs repeat across namespaces), then room for 4 TiB. */
-enum { PROCESS_SHIFT = 22, GPU_SHIFT = 54 };
+/* An offset has the minor, 8 bits for the MIG device, 24 random bits for the process (PIDs repeat across namespaces), and room for
+ * 4 TiB. With UTILIZATION_ROWS added to the minor, the length is a percentage instead. */
+enum { PROCESS_SHIFT = 22, PLACE_SHIFT = 46, GPU_SHIFT = 54, UTILIZATION_ROWS = 256 };
 
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 static int file = -1;
-static uint32_t process_key;
 
 static void open_file(void)
 {
     char name[PATH_MAX];
     Dl_info library;
     const char *state = getenv("VGPU_MOCK_NVML");
-    if (file >= 0 || dladdr((void *)open_file, &library) == 0 || getrandom(&process_key, sizeof process_key, 0) < 0)
+    if (file >= 0 || dladdr((void *)open_file, &library) == 0)
         return;
     snprintf(name, sizeof name, "%s", state != NULL && state[0] != '\0' ? state : library.dli_fname);
     int directory = open(dirname(name), O_RDONLY | O_CLOEXEC);
@@ -51,31 +51,66 @@ void ledger_open(const char *library)
     file = open(library, O_RDONLY | O_CLOEXEC);
 }
 
-bool ledger_hold(uint64_t minor, uint64_t mib)
+static bool set_entry(uint64_t row, unsigned place, uint64_t length)
 {
+    static pid_t keyed; /* a forked child needs a key of its own */
+    static uint32_t key;
     pthread_once(&once, open_file);
-    off_t start = (off_t)minor << GPU_SHIFT | (off_t)process_key << PROCESS_SHIFT;
-    struct flock held = {.l_type = F_RDLCK, .l_start = start, .l_len = (off_t)mib};
+    if (keyed != getpid() && getrandom(&key, sizeof key, 0) < 0)
+        return false;
+    keyed = getpid();
+    off_t start = (off_t)row << GPU_SHIFT | (off_t)place << PLACE_SHIFT | (off_t)(key >> 8) << PROCESS_SHIFT;
+    struct flock held = {.l_type = F_RDLCK, .l_start = start, .l_len = (off_t)length};
     struct flock rest = {.l_type = F_UNLCK, .l_start = start + held.l_len, .l_len = (1 << PROCESS_SHIFT) - held.l_len};
-    return fcntl(file, F_SETLK, &held) == 0 && fcntl(file, F_SETLK, &rest) == 0;
+    return (length == 0 || fcntl(file, F_SETLK, &held) == 0) && fcntl(file, F_SETLK, &rest) == 0;
+}
+
+bool ledger_hold(uint64_t minor, const struct mig_device *mig, uint64_t mib)
+{
+    return set_entry(minor, mig == NULL ? 0 : (unsigned)((mig->gpu_instance + 1) << 3 | mig->compute_instance), mib);
+}
+
+void ledger_set_utilization(uint64_t minor, unsigned percent)
+{
+    set_entry(UTILIZATION_ROWS + minor, 0, percent);
+}
+
+static void add_memory(struct gpu *gpu, const struct flock *entry)
+{
+    unsigned place = entry->l_start >> PLACE_SHIFT & 0xFF;
+    gpu->used_mib += (uint64_t)entry->l_len;
+    if (entry->l_pid <= 0 || gpu->process_count == MAX_PROCESSES)
+        return;
+    gpu->loads[gpu->process_count] = (nvmlProcessUtilizationSample_t){.pid = (unsigned)entry->l_pid};
+    gpu->processes[gpu->process_count++] = (nvmlProcessInfo_t){(unsigned)entry->l_pid, (uint64_t)entry->l_len << 20,
+        place == 0 ? NVML_NO_INSTANCE : (place >> 3) - 1, place == 0 ? NVML_NO_INSTANCE : place & 7};
+}
+
+static void add_utilization(struct gpu *gpu, const struct flock *entry)
+{
+    gpu->gpu_percent += (uint64_t)entry->l_len;
+    if (gpu->gpu_percent > 100)
+        gpu->gpu_percent = 100;
+    for (unsigned i = 0; i < gpu->process_count; i++)
+        if (gpu->loads[i].pid == (unsigned)entry->l_pid)
+            gpu->loads[i].sm_percent = (unsigned)entry->l_len;
 }
 
 /* The kernel returns any one lock of a range. Unlike F_GETLK, F_OFD_GETLK also returns the caller's own. */
-static void add_range(struct gpu *gpu, off_t start, off_t end)
+static void add_range(struct gpu *gpu, off_t start, off_t end, void add(struct gpu *, const struct flock *))
 {
     struct flock found = {.l_type = F_WRLCK, .l_start = start, .l_len = end - start};
     if (start >= end || fcntl(file, F_OFD_GETLK, &found) != 0 || found.l_type == F_UNLCK || found.l_len == 0)
         return;
-    gpu->used_mib += (uint64_t)found.l_len;
-    if (found.l_pid > 0 && gpu->process_count < MAX_PROCESSES)
-        gpu->processes[gpu->process_count++] =
-            (nvmlProcessInfo_t){(unsigned)found.l_pid, (uint64_t)found.l_len << 20, NVML_NO_INSTANCE, NVML_NO_INSTANCE};
-    add_range(gpu, start, found.l_start);
-    add_range(gpu, found.l_start + found.l_len, end);
+    add(gpu, &found);
+    add_range(gpu, start, found.l_start, add);
+    add_range(gpu, found.l_start + found.l_len, end, add);
 }
 
 void ledger_add_to(struct gpu *gpu)
 {
+    off_t row = (off_t)1 << GPU_SHIFT, memory = (off_t)gpu->minor * row, utilization = memory + UTILIZATION_ROWS * row;
     pthread_once(&once, open_file);
-    add_range(gpu, (off_t)gpu->minor << GPU_SHIFT, (off_t)(gpu->minor + 1) << GPU_SHIFT);
+    add_range(gpu, memory, memory + row, add_memory);
+    add_range(gpu, utilization, utilization + (row - 1), add_utilization);
 }

@@ -7,10 +7,13 @@
 /* Names the mock NVML's library file. A static program calls this first, because it has no library to find the file by. */
 void ledger_open(const char *library);
 
-/* Records that this process now holds `mib`, at least 1, of the GPU with this minor. */
-bool ledger_hold(uint64_t minor, uint64_t mib);
+/* Records that this process now holds `mib` of the GPU with this minor, in the MIG device `mig` unless that is NULL. */
+bool ledger_hold(uint64_t minor, const struct mig_device *mig, uint64_t mib);
 
-/* Adds the memory of all CUDA processes to `gpu`, and lists those that the caller's PID namespace contains. */
+/* Records the percentage of recent time in which this process ran kernels on the GPU with this minor. */
+void ledger_set_utilization(uint64_t minor, unsigned percent);
+
+/* Adds the memory and utilization of all CUDA processes to `gpu`, and lists those that the caller's PID namespace contains. */
 void ledger_add_to(struct gpu *gpu);
 
 #endif

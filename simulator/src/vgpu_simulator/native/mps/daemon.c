@@ -140,6 +140,16 @@ static bool obey_about_all(char *const *words, char *answer, size_t size)
     return true;
 }
 
+/* The daemon's ordinal of a device is its position in the daemon's $CUDA_VISIBLE_DEVICES. */
+static void tell_client_limits(const char *uuid, char *answer, size_t size)
+{
+    const char *visible = getenv("CUDA_VISIBLE_DEVICES") ?: "", *found = strstr(visible, uuid);
+    unsigned ordinal = 0;
+    for (; found != NULL && visible < found; visible++)
+        ordinal += *visible == ',';
+    snprintf(answer, size, "%lu %.0f\n", of_server.memory_limit_mib[ordinal % MAX_DEVICES], of_server.thread_percentage);
+}
+
 static void obey(struct peer *peer, char *line)
 {
     char *words[4] = {"", "", "", ""}, answer[LINE_SIZE + 32] = "", *rest = NULL;
@@ -151,6 +161,8 @@ static void obey(struct peer *peer, char *line)
         is_quitting = true;
         peer->kind = PEER_AWAITS_END;
         forced_at = strcmp(words[1], "-t") == 0 ? time(NULL) + atoi(words[2]) : 0;
+    } else if (peer->kind == PEER_IS_CLIENT && strcmp(words[0], CLIENT_ASKS_LIMITS) == 0) {
+        tell_client_limits(words[1], answer, sizeof answer);
     } else if (strcmp(words[0], "get_server_list") == 0) {
         if (server != 0)
             snprintf(answer, sizeof answer, "%d\n", server);

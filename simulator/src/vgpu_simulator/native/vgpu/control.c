@@ -1,5 +1,6 @@
 /* Stands in for libvgpu-control.so: is preloaded into everything in a container, maps the limits file and registers the
- * process at its first CUDA call. memory.c enforces the memory limit.
+ * process at its first CUDA call. memory.c and launches.c enforce the limits. Unlike the real library it has no known gaps,
+ * unless defects.c switches them on.
  *
  * With VGPU_CONTROL_SAY in the environment it tells on stderr, in one line, what it would enforce. With VGPU_CONTROL_REGISTER=1
  * it registers when it is loaded: in client mode only, by fork and exec of device-client, and the process ends when that
@@ -8,6 +9,7 @@
 #include "control.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -116,13 +118,27 @@ void control_fatal(const char *what, const char *why)
     _exit(1);
 }
 
+static const struct vgpu_config *map_limits(void)
+{
+    char other_path[PATH_MAX];
+    const char *why = NULL, *other = has_defect("session-path-overrides") ? getenv("VGPU_CONFIG_SESSION_PATH") : NULL;
+    bool is_overridden = other != NULL && other[0] != '\0';
+    if (is_overridden)
+        snprintf(other_path, sizeof other_path, "%s/config/vgpu.config", other);
+    const struct vgpu_config *config = limits_map(is_overridden ? other_path : limits_path, &why);
+    if (config == NULL)
+        control_fatal("vgpu.config is missing or has a header mismatch", why);
+    if (config->vmem_node)
+        install_defective_handlers();
+    return config;
+}
+
 const struct vgpu_config *control_limits(void)
 {
     static const struct vgpu_config *config;
     static pid_t registered; /* a forked child registers again */
-    const char *why = NULL;
-    if (config == NULL && (config = limits_map(limits_path, &why)) == NULL)
-        control_fatal("vgpu.config is missing or has a header mismatch", why);
+    if (config == NULL)
+        config = map_limits();
     if (registered != getpid() && (config->compatibility_mode & VGPU_MODE_CLIENT) == VGPU_MODE_CLIENT && run_client(config) != 0)
         control_fatal(client_path, "registration failed");
     registered = getpid();

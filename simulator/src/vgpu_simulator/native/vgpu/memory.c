@@ -1,207 +1,199 @@
-/* Enforces the memory limit on CUDA and NVML calls, whether a program links to them or looks them up with dlsym.
+/* Enforces the memory limit on each allocation route but that of graphs. Above the resident part of an oversubscribed share, plain,
+ * pitched and async allocations become managed memory, and the others fail.
  *
- * Not modelled: compute limits, managed memory for oversold shares, the lock between processes, cuGetProcAddress.
- * Source of the behaviour: vgpu-manager library/src/cuda_hook.c, nvml_hook.c, loader.c.
+ * Source of the behaviour: vgpu-manager library/src/cuda_hook.c.
  */
 #include "control.h"
 
-#include <dlfcn.h>
-#include <stdio.h>
-#include <string.h>
-
-/* Protected: this file's own references must not bind to a driver function of the same name. */
-#define HOOK __attribute__((visibility("protected")))
-#define CUDA(name, ...) ((int (*)())driver_function("libcuda.so", #name))(__VA_ARGS__)
-#define NVML(name, ...) ((int (*)())driver_function("libnvidia-ml.so", #name))(__VA_ARGS__)
-
-enum { OUT_OF_MEMORY = 2, MAX_PROCESSES = 1024, UUID_BYTES = 96 };
-
-struct process {
-    unsigned pid;
-    uint64_t used;
-    unsigned gpu_instance, compute_instance;
-};
-
-struct memory {
-    uint64_t total, free, used;
-};
-
-struct memory_v2 {
-    unsigned version;
-    uint64_t total, reserved, free, used;
-};
-
-static void *loader_dlsym(void *handle, const char *name)
+static CUresult allocate_managed(CUdevice device, CUdeviceptr *address, size_t bytes, unsigned flags)
 {
-    static void *(*next)(void *, const char *);
-    if (next == NULL)
-        next = dlvsym(RTLD_NEXT, "dlsym", "GLIBC_2.34");
-    return next(handle, name);
-}
-
-/* The real library opens the file with the version in /proc/driver/nvidia/version, which test machines lack. */
-static void *driver_function(const char *stem, const char *name)
-{
-    const char *versions[] = {control_limits()->driver_version, "1"};
-    void *library = NULL;
-    for (unsigned i = 0; i < 2 && library == NULL; i++) {
-        char file[64];
-        snprintf(file, sizeof file, "%s.%s", stem, versions[i]);
-        library = dlopen(file, RTLD_NOW);
-    }
-    void *function = library == NULL ? NULL : loader_dlsym(library, name);
-    if (function == NULL)
-        control_fatal(name, "not found in the driver");
-    return function;
-}
-
-/* If the sequence counter stays odd, the real library warns and uses the slot as it is. */
-static struct vgpu_slot read_slot(unsigned index)
-{
-    struct vgpu_slot slot;
-    if (!limits_slot(control_limits(), index, &slot))
-        fprintf(stderr, "vgpu-control: warning: the seqlock of slot %u is still held\n", index);
-#ifdef ENFORCE_ONLY_IN_PROBE /* a defect that only a test in a pod can find: dra-plugin's probe has no pod */
-    slot.memory_limit = control_limits()->pod_uid[0] == '\0';
-#endif
-    return slot;
-}
-
-/* A process looks up each GPU's slot once. After that it uses whatever the slot holds, so a zeroed slot is no limit. */
-static bool find_slot(const char *uuid, struct vgpu_slot *slot)
-{
-    static char known[VGPU_SLOTS][sizeof slot->uuid];
-    for (unsigned i = 0; i < VGPU_SLOTS; i++) {
-        *slot = read_slot(i);
-        if (slot->activate && known[i][0] == '\0' && strcmp(slot->uuid, uuid) == 0)
-            memcpy(known[i], slot->uuid, sizeof known[i]);
-        if (strcmp(known[i], uuid) == 0)
-            return true;
-    }
-    return false;
-}
-
-static struct vgpu_slot cuda_slot(int device)
-{
-    unsigned char raw[16] = {0};
-    char uuid[UUID_BYTES] = "GPU";
-    struct vgpu_slot slot;
-    CUDA(cuDeviceGetUuid_v2, raw, device);
-    for (unsigned i = 0; i < sizeof raw; i++)
-        sprintf(uuid + strlen(uuid), i == 0 || i == 4 || i == 6 || i == 8 || i == 10 ? "-%02x" : "%02x", raw[i]);
-    if (!find_slot(uuid, &slot))
-        control_fatal(uuid, "the limits file has no slot for this GPU");
-    return slot;
-}
-
-/* What the container's processes leave of `total` bytes. If NVML fails they count as zero, as in the real library. */
-static uint64_t remaining(const struct vgpu_slot *slot, uint64_t total)
-{
-    struct process processes[MAX_PROCESSES];
-    unsigned count = MAX_PROCESSES;
-    void *gpu;
-    if (NVML(nvmlDeviceGetHandleByUUID, slot->uuid, &gpu) || NVML(nvmlDeviceGetComputeRunningProcesses_v3, gpu, &count, processes))
-        return total;
-    for (unsigned i = 0; i < count; i++)
-        if (is_own_process(control_limits()->compatibility_mode, processes[i].pid))
-            total -= processes[i].used < total ? processes[i].used : total;
-    return total;
-}
-
-static uint64_t shown_total(struct vgpu_slot slot, uint64_t physical)
-{
-    return slot.memory_limit && (slot.memory_oversold || slot.total_memory < physical) ? slot.total_memory : physical;
-}
-
-HOOK int cuInit(unsigned flags)
-{
-    int count = 0, device, result = CUDA(cuInit, flags);
-    if (result != 0)
-        return result;
-    if (NVML(nvmlInitWithFlags, 0) != 0)
-        control_fatal("nvmlInitWithFlags", "failed");
-    CUDA(cuDeviceGetCount, &count);
-    for (int i = 0; i < count && CUDA(cuDeviceGet, &device, i) == 0; i++)
-        cuda_slot(device);
-    return 0;
-}
-
-HOOK int cuDeviceTotalMem_v2(size_t *total, int device)
-{
-    int result = CUDA(cuDeviceTotalMem_v2, total, device);
-    if (result == 0)
-        *total = shown_total(cuda_slot(device), *total);
-    return result;
-}
-
-HOOK int cuMemGetInfo_v2(size_t *available, size_t *total)
-{
-    int device, result = CUDA(cuCtxGetDevice, &device);
-    if (result != 0 || (result = CUDA(cuMemGetInfo_v2, available, total)) != 0)
-        return result;
+    REQUIRE(CUDA(cuMemAllocManaged, address, bytes, flags));
     struct vgpu_slot slot = cuda_slot(device);
-    *total = shown_total(slot, *total);
-    if (slot.memory_limit)
-        *available = remaining(&slot, *total);
-    return 0;
+    if (!has_defect("managed-unlimited") && !(flags == CU_MEM_ATTACH_HOST && has_defect("host-managed-unlimited")))
+        managed_add(slot.uuid, *address, bytes);
+    return CUDA_SUCCESS;
 }
 
-HOOK int cuMemAlloc_v2(uint64_t *pointer, size_t bytes)
+CUresult check_resident(CUdevice device, size_t bytes)
 {
-    int device, result = CUDA(cuCtxGetDevice, &device);
-    if (result != 0)
-        return result;
-    struct vgpu_slot slot = cuda_slot(device);
-    if (slot.memory_limit && bytes > remaining(&slot, slot.total_memory))
-        return OUT_OF_MEMORY;
-    return CUDA(cuMemAlloc_v2, pointer, bytes);
+    REQUIRE(check_share(device, bytes));
+    return has_defect("oversubscription-skips-vmm") || fits_resident(device, bytes) ? CUDA_SUCCESS : CUDA_ERROR_OUT_OF_MEMORY;
 }
 
-static void show_share(void *gpu, uint64_t *total, uint64_t *available, uint64_t *used)
+/* What `pool` must take from the device for an allocation, beyond the memory that it has cached. */
+static size_t pool_growth(CUmemoryPool pool, size_t bytes)
 {
-    char uuid[UUID_BYTES];
-    struct vgpu_slot slot;
-    if (NVML(nvmlDeviceGetUUID, gpu, uuid, UUID_BYTES) != 0 || !find_slot(uuid, &slot) || !slot.memory_limit)
-        return;
-    *total = slot.total_memory;
-    *available = remaining(&slot, *total);
-    *used = *total - *available;
+    cuuint64_t reserved = 0, used = 0;
+    if (has_defect("pool-cache-counted") || CUDA(cuMemPoolGetAttribute, pool, CU_MEMPOOL_ATTR_RESERVED_MEM_CURRENT, &reserved) ||
+        CUDA(cuMemPoolGetAttribute, pool, CU_MEMPOOL_ATTR_USED_MEM_CURRENT, &used))
+        return bytes;
+    return bytes > reserved - used ? bytes - (reserved - used) : 0;
 }
 
-HOOK int nvmlDeviceGetMemoryInfo(void *gpu, struct memory *memory)
+bool is_capturing(CUstream stream)
 {
-    int result = NVML(nvmlDeviceGetMemoryInfo, gpu, memory);
-    if (result == 0)
-        show_share(gpu, &memory->total, &memory->free, &memory->used);
-    return result;
+    CUstreamCaptureStatus status = CU_STREAM_CAPTURE_STATUS_NONE;
+    CUDA(cuStreamIsCapturing, stream, &status);
+    return status != CU_STREAM_CAPTURE_STATUS_NONE;
 }
 
-HOOK int nvmlDeviceGetMemoryInfo_v2(void *gpu, struct memory_v2 *memory)
+static CUresult finish_async(CUstream stream)
 {
-    int result = NVML(nvmlDeviceGetMemoryInfo_v2, gpu, memory);
-    if (result == 0)
-        show_share(gpu, &memory->total, &memory->free, &memory->used);
-    return result;
+    return has_defect("async-synchronizes") && !is_capturing(stream) ? CUDA(cuStreamSynchronize, stream) : CUDA_SUCCESS;
 }
 
-HOOK void *dlsym(void *handle, const char *name)
+HOOK CUresult cuMemAlloc_v2(CUdeviceptr *address, size_t bytes)
 {
-    static const struct {
-        const char *name;
-        void *function;
-    } hooks[] = {
-        {"cuInit", cuInit},
-        {"cuDeviceTotalMem", cuDeviceTotalMem_v2},
-        {"cuDeviceTotalMem_v2", cuDeviceTotalMem_v2},
-        {"cuMemGetInfo", cuMemGetInfo_v2},
-        {"cuMemGetInfo_v2", cuMemGetInfo_v2},
-        {"cuMemAlloc", cuMemAlloc_v2},
-        {"cuMemAlloc_v2", cuMemAlloc_v2},
-        {"nvmlDeviceGetMemoryInfo", nvmlDeviceGetMemoryInfo},
-        {"nvmlDeviceGetMemoryInfo_v2", nvmlDeviceGetMemoryInfo_v2},
-    };
-    for (unsigned i = 0; i < sizeof hooks / sizeof *hooks; i++)
-        if (strcmp(name, hooks[i].name) == 0)
-            return hooks[i].function;
-    return loader_dlsym(handle, name);
+    CUdevice device;
+    REQUIRE(CUDA(cuCtxGetDevice, &device));
+    REQUIRE(check_share(device, bytes));
+    if (!fits_resident(device, bytes))
+        return allocate_managed(device, address, bytes, CU_MEM_ATTACH_GLOBAL);
+    return CUDA(cuMemAlloc_v2, address, bytes);
+}
+
+HOOK CUresult cuMemAllocPitch_v2(CUdeviceptr *address, size_t *pitch, size_t width, size_t height, unsigned element_bytes)
+{
+    CUdevice device;
+    size_t bytes = product(pitch_of(width), height);
+    REQUIRE(CUDA(cuCtxGetDevice, &device));
+    if (!has_defect("pitch-unlimited"))
+        REQUIRE(check_share(device, bytes));
+    if (pitch == NULL || fits_resident(device, bytes))
+        return CUDA(cuMemAllocPitch_v2, address, pitch, width, height, element_bytes);
+    *pitch = pitch_of(width);
+    return allocate_managed(device, address, bytes, CU_MEM_ATTACH_GLOBAL);
+}
+
+HOOK CUresult cuMemAllocManaged(CUdeviceptr *address, size_t bytes, unsigned flags)
+{
+    CUdevice device;
+    REQUIRE(CUDA(cuCtxGetDevice, &device));
+    if (!has_defect("managed-unlimited"))
+        REQUIRE(check_share(device, bytes));
+    return allocate_managed(device, address, bytes, flags);
+}
+
+/* The defect needs to see the usage before it falls. */
+static void before_free(void)
+{
+    CUdevice device;
+    if (has_defect("free-not-counted") && CUDA(cuCtxGetDevice, &device) == CUDA_SUCCESS)
+        check_share(device, 0);
+}
+
+HOOK CUresult cuMemFree_v2(CUdeviceptr address)
+{
+    before_free();
+    managed_remove(address);
+    return CUDA(cuMemFree_v2, address);
+}
+
+HOOK CUresult cuMemAllocAsync(CUdeviceptr *address, size_t bytes, CUstream stream)
+{
+    CUdevice device;
+    CUmemoryPool pool;
+    REQUIRE(CUDA(cuCtxGetDevice, &device));
+    bool is_captured = is_capturing(stream);
+    size_t growth = is_captured || CUDA(cuDeviceGetMemPool, &pool, device) ? bytes : pool_growth(pool, bytes);
+    if (is_captured || !has_defect("async-unlimited"))
+        REQUIRE(check_share(device, growth));
+    if (!is_captured && !fits_resident(device, growth)) {
+        REQUIRE(check_share(device, bytes));
+        return allocate_managed(device, address, bytes, CU_MEM_ATTACH_GLOBAL);
+    }
+    REQUIRE(CUDA(cuMemAllocAsync, address, bytes, stream));
+    return finish_async(stream);
+}
+HOOK PER_THREAD(cuMemAllocAsync, (CUdeviceptr *address, size_t bytes, CUstream stream), address, bytes, stream)
+
+HOOK CUresult cuMemAllocFromPoolAsync(CUdeviceptr *address, size_t bytes, CUmemoryPool pool, CUstream stream)
+{
+    CUdevice device;
+    REQUIRE(CUDA(cuCtxGetDevice, &device));
+    if (!has_defect("pool-unlimited"))
+        REQUIRE(check_resident(device, pool_growth(pool, bytes)));
+    REQUIRE(CUDA(cuMemAllocFromPoolAsync, address, bytes, pool, stream));
+    return finish_async(stream);
+}
+HOOK PER_THREAD(cuMemAllocFromPoolAsync, (CUdeviceptr *address, size_t bytes, CUmemoryPool pool, CUstream stream), address, bytes,
+                pool, stream)
+
+HOOK CUresult cuMemFreeAsync(CUdeviceptr address, CUstream stream)
+{
+    before_free();
+    return managed_remove(address) ? CUDA(cuMemFree_v2, address) : CUDA(cuMemFreeAsync, address, stream);
+}
+HOOK PER_THREAD(cuMemFreeAsync, (CUdeviceptr address, CUstream stream), address, stream)
+
+HOOK CUresult cuMemCreate(CUmemGenericAllocationHandle *handle, size_t bytes, const CUmemAllocationProp *properties,
+                          unsigned long long flags)
+{
+    CUdevice device;
+    bool is_on_device = properties != NULL && properties->location.type == CU_MEM_LOCATION_TYPE_DEVICE;
+    if (is_on_device && !has_defect("vmm-unlimited") && CUDA(cuDeviceGet, &device, properties->location.id) == CUDA_SUCCESS)
+        REQUIRE(check_resident(device, bytes));
+    return CUDA(cuMemCreate, handle, bytes, properties, flags);
+}
+
+/* The real library takes a channel's size in bits for bytes, and multiplies by a depth of 0. */
+static CUresult check_array(const CUDA_ARRAY3D_DESCRIPTOR *shape)
+{
+    CUdevice device;
+    REQUIRE(CUDA(cuCtxGetDevice, &device));
+    if (has_defect("array-unlimited"))
+        return CUDA_SUCCESS;
+    return check_resident(device, product(array_bytes(shape), has_defect("array-overcounted") ? 8 : 1));
+}
+
+HOOK CUresult cuArray3DCreate_v2(CUarray *array, const CUDA_ARRAY3D_DESCRIPTOR *shape)
+{
+    if (shape != NULL && !(shape->Depth == 0 && has_defect("array-2d-unlimited")))
+        REQUIRE(check_array(shape));
+    return CUDA(cuArray3DCreate_v2, array, shape);
+}
+
+HOOK CUresult cuArrayCreate_v2(CUarray *array, const CUDA_ARRAY_DESCRIPTOR *flat)
+{
+    if (flat != NULL)
+        REQUIRE(check_array(&(CUDA_ARRAY3D_DESCRIPTOR){flat->Width, flat->Height, 0, flat->Format, flat->NumChannels, 0}));
+    return CUDA(cuArrayCreate_v2, array, flat);
+}
+
+/* The size of a context is known only once it exists. The primary context is never refused. */
+static CUresult keep_if_it_fits(CUcontext context, CUdevice device)
+{
+    if (has_defect("context-unlimited") || check_share(device, 1) == CUDA_SUCCESS)
+        return CUDA_SUCCESS;
+    CUDA(cuCtxDestroy_v2, context);
+    return CUDA_ERROR_OUT_OF_MEMORY;
+}
+
+HOOK CUresult cuCtxCreate_v2(CUcontext *context, unsigned flags, CUdevice device)
+{
+    REQUIRE(CUDA(cuCtxCreate_v2, context, flags, device));
+    return keep_if_it_fits(*context, device);
+}
+
+HOOK CUresult cuCtxCreate_v3(CUcontext *context, void *affinities, int count, unsigned flags, CUdevice device)
+{
+    REQUIRE(CUDA(cuCtxCreate_v3, context, affinities, count, flags, device));
+    return keep_if_it_fits(*context, device);
+}
+
+HOOK CUresult cuCtxCreate_v4(CUcontext *context, void *parameters, unsigned flags, CUdevice device)
+{
+    REQUIRE(CUDA(cuCtxCreate_v4, context, parameters, flags, device));
+    return keep_if_it_fits(*context, device);
+}
+
+HOOK CUresult cuCtxSetLimit(CUlimit limit, size_t bytes)
+{
+    CUdevice device;
+    size_t before = 0;
+    REQUIRE(CUDA(cuCtxGetDevice, &device));
+    CUDA(cuCtxGetLimit, &before, limit);
+    if (limit == CU_LIMIT_MALLOC_HEAP_SIZE && bytes > before && !has_defect("heap-unlimited"))
+        REQUIRE(check_resident(device, bytes - before));
+    return CUDA(cuCtxSetLimit, limit, bytes);
 }

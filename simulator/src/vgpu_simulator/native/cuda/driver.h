@@ -1,0 +1,125 @@
+/* What the parts of the mock libcuda share. One lock guards all of it: each API function starts with one of the ENTER macros. */
+#ifndef VGPU_CUDA_DRIVER_H
+#define VGPU_CUDA_DRIVER_H
+
+#include "../nvml/state.h"
+#include "calls.h"
+
+enum { PAGE_BYTES = 2 << 20 };
+
+/* A whole GPU or a MIG device, as this process sees it. */
+struct device {
+    const struct gpu *gpu;
+    const struct mig_device *mig;
+    bool is_mps_client;
+    uint64_t pinned_limit_mib; /* of MPS; 0: none */
+    unsigned multiprocessors, threads_per_multiprocessor;
+    uint64_t held_mib;
+    CUcontext primary;
+    CUmemoryPool default_pool, graph_pool;
+    uint64_t busy_until_ns, queued_ns; /* when the last launch ends, and the duration of all launches so far */
+    CUresult failure;                  /* of a kernel; every later synchronization returns it */
+};
+
+struct CUctx_st {
+    struct device *device;
+    unsigned users;
+    uint64_t bytes, heap_bytes;
+};
+
+/* A range of addresses. It is also mapped on the host, where it takes memory only once it is written. */
+struct block {
+    CUdeviceptr address;
+    size_t bytes;
+    bool is_accessible;
+    CUcontext context;     /* which frees it when it is destroyed, or NULL */
+    bool is_managed;
+    CUmemoryPool pool;     /* which it is taken from, or NULL */
+    struct physical *maps; /* the handle of cuMemMap, or NULL */
+};
+
+/* One step of a stream. A capturing stream stores it in a graph instead of running it. */
+struct CUgraphNode_st {
+    CUgraphNodeType type;
+    CUDA_KERNEL_NODE_PARAMS_v1 kernel;
+    unsigned rounds;
+    CUdeviceptr address; /* of the kernel's result, or of the memory to allocate or free */
+    size_t bytes;
+    CUgraphNode next;
+};
+
+/* driver.c: the lock, the checks at the start of a call, and handles. */
+#define LOCK() __attribute__((cleanup(driver_unlock), unused)) int locked_ = driver_lock()
+#define ENTER(is_valid) LOCK(); REQUIRE(check_call(__func__, is_valid))
+#define ENTER_DEVICE(ordinal, is_valid) ENTER(is_valid); REQUIRE(device_at(ordinal) ? CUDA_SUCCESS : CUDA_ERROR_INVALID_DEVICE)
+#define ENTER_CONTEXT(is_valid) ENTER(is_valid); REQUIRE(current_context() ? CUDA_SUCCESS : CUDA_ERROR_INVALID_CONTEXT)
+#define REQUIRE_HANDLE(kind, handle) REQUIRE(object_exists(kind, handle) ? CUDA_SUCCESS : CUDA_ERROR_INVALID_HANDLE)
+#define REQUIRE_VALUE(is_valid) REQUIRE((is_valid) ? CUDA_SUCCESS : CUDA_ERROR_INVALID_VALUE)
+/* The loop's body may free `name`. */
+#define FOR_EACH(type, name, kind) \
+    for (type *name = object_first(kind), *next_; name != NULL && (next_ = object_next(name), true); name = next_)
+
+enum kind { CONTEXT, STREAM, EVENT, MODULE, FUNCTION, BLOCK, ARRAY, POOL, PHYSICAL, RESERVATION, GRAPH, NODE, EXECUTABLE, KINDS };
+
+int driver_lock(void);
+void driver_unlock(int *unused);
+CUresult check_call(const char *function, bool has_valid_arguments);
+const struct state *driver_state(void); /* NULL without a driver; needs no cuInit */
+void *object_new(enum kind kind, size_t bytes); /* zeroed */
+void object_free(enum kind kind, void *object);
+bool object_exists(enum kind kind, const void *object);
+void *object_first(enum kind kind);
+void *object_next(const void *object);
+
+/* devices.c */
+CUresult devices_find(const struct state *state);
+struct device *device_at(CUdevice ordinal);
+CUdevice device_ordinal(const struct device *device);
+
+/* mps_client.c: applies the limits of the MPS daemon, if there is one. */
+CUresult mps_join(struct device *device);
+
+/* capacity.c: video memory, in whole pages. */
+uint64_t whole_pages(uint64_t bytes);
+uint64_t device_bytes(const struct device *device);
+CUresult memory_take(struct device *device, uint64_t bytes);
+void memory_return(struct device *device, uint64_t bytes);
+
+/* contexts.c */
+CUcontext current_context(void);
+
+/* memory.c */
+struct block *block_new(enum kind kind, size_t bytes);
+struct block *block_at(CUdeviceptr address);
+void block_delete(enum kind kind, struct block *block);
+CUresult memory_free(CUdeviceptr address);
+void memory_free_all(CUcontext context);
+void *memory_on_host(CUdeviceptr address, size_t bytes); /* NULL unless the device may access all of it */
+
+/* pools.c */
+CUmemoryPool graph_pool(struct device *device);
+CUresult pool_take(CUmemoryPool pool, struct block *block);
+void pool_return(struct block *block);
+void pools_release_unused(void);
+
+/* streams.c */
+uint64_t now_ns(void);
+CUresult stream_check(CUstream stream);
+bool stream_is_capturing(CUstream stream);
+CUresult stream_submit(CUstream stream, struct CUgraphNode_st step);
+void wait_until(uint64_t time_ns); /* releases the lock meanwhile */
+CUresult device_synchronize(struct device *device);
+
+/* kernels.c */
+void kernel_run(struct device *device, const struct CUgraphNode_st *launch);
+
+/* utilization.c: from now on, NVML reports how busy this process keeps its devices. */
+void utilization_publish(void);
+
+/* graphs.c */
+CUgraph graph_new(void);
+CUgraphNode graph_append(CUgraph graph, struct CUgraphNode_st step);
+void graph_delete(CUgraph graph);
+CUresult graph_reserve(size_t bytes, CUdeviceptr *address); /* an address that has memory only after a launch */
+
+#endif

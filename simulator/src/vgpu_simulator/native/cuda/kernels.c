@@ -1,0 +1,149 @@
+/* PTX modules and launches. The mock interprets no PTX: it knows the self-test's kernel by its name, and others do nothing.
+ *
+ * spin(unsigned *result, unsigned rounds) starts at 1, applies x * 1664525 + 1013904223 `rounds` times, and stores x. A launch
+ * takes LAUNCH_NS, plus ROUND_NS for each round and each time that its threads fill the device.
+ */
+#include "driver.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum { LAUNCH_NS = 2000, ROUND_NS = 2, QUEUE_LENGTH = 1024, MAX_THREADS_PER_BLOCK = 1024 };
+
+struct CUmod_st {
+    size_t length;
+    char ptx[];
+};
+
+struct CUfunc_st {
+    CUmodule module;
+    bool is_spin;
+};
+
+/* The text after the next occurrence of a directive outside a line comment, or NULL. */
+static const char *after(const char *text, const char *directive)
+{
+    for (; *text != '\0'; text += strncmp(text, "//", 2) == 0 ? strcspn(text, "\n") : 1)
+        if (strncmp(text, directive, strlen(directive)) == 0)
+            return text + strlen(directive) + strspn(text + strlen(directive), " \t\n");
+    return NULL;
+}
+
+/* CUDA 12.4 accepts PTX up to 8.4, and CUDA 13.0 up to 9.0. */
+static CUresult check_ptx(const char *ptx, const struct gpu *gpu)
+{
+    const char *version = after(ptx, ".version"), *target = version == NULL ? NULL : after(version, ".target");
+    unsigned major, minor, capability;
+    if (target == NULL || sscanf(version, "%u.%u", &major, &minor) != 2 || sscanf(target, "sm_%u", &capability) != 1)
+        return CUDA_ERROR_INVALID_PTX;
+    if ((major + 4) * 1000 + minor * 10 > driver_state()->cuda_driver_version)
+        return CUDA_ERROR_UNSUPPORTED_PTX_VERSION;
+    return capability > gpu->cc_major * 10 + gpu->cc_minor ? CUDA_ERROR_INVALID_PTX : CUDA_SUCCESS;
+}
+
+EXPORT CUresult cuModuleLoadData(CUmodule *module, const void *image)
+{
+    ENTER_CONTEXT(module != NULL && image != NULL);
+    REQUIRE(check_ptx(image, current_context()->device->gpu));
+    size_t length = strlen(image);
+    *module = object_new(MODULE, sizeof **module + length + 1);
+    memcpy((*module)->ptx, image, (*module)->length = length);
+    return CUDA_SUCCESS;
+}
+
+EXPORT CUresult cuModuleUnload(CUmodule module)
+{
+    ENTER_CONTEXT(true);
+    REQUIRE_HANDLE(MODULE, module);
+    FOR_EACH(struct CUfunc_st, function, FUNCTION)
+        if (function->module == module)
+            object_free(FUNCTION, function);
+    object_free(MODULE, module);
+    return CUDA_SUCCESS;
+}
+
+EXPORT CUresult cuModuleGetFunction(CUfunction *function, CUmodule module, const char *name)
+{
+    ENTER_CONTEXT(function != NULL && name != NULL);
+    REQUIRE_HANDLE(MODULE, module);
+    const char *entry = after(module->ptx, ".entry");
+    while (entry != NULL && !(strcspn(entry, "({ \t\n") == strlen(name) && strncmp(entry, name, strlen(name)) == 0))
+        entry = after(entry, ".entry");
+    if (entry == NULL)
+        return CUDA_ERROR_NOT_FOUND;
+    *function = object_new(FUNCTION, sizeof **function);
+    **function = (struct CUfunc_st){module, strcmp(name, "spin") == 0};
+    return CUDA_SUCCESS;
+}
+
+/* Composes the step with itself, so that the time is logarithmic in `rounds`. */
+static uint32_t spin(uint32_t rounds)
+{
+    uint32_t x = 1, factor = 1664525, addend = 1013904223;
+    for (; rounds > 0; rounds >>= 1, addend *= factor + 1, factor *= factor)
+        if (rounds & 1)
+            x = x * factor + addend;
+    return x;
+}
+
+void kernel_run(struct device *device, const struct CUgraphNode_st *launch)
+{
+    const CUDA_KERNEL_NODE_PARAMS_v1 *shape = &launch->kernel;
+    uint64_t blocks = (uint64_t)shape->gridDimX * shape->gridDimY * shape->gridDimZ;
+    uint64_t threads = blocks * shape->blockDimX * shape->blockDimY * shape->blockDimZ;
+    uint64_t waves = (threads - 1) / (device->multiprocessors * device->threads_per_multiprocessor) + 1;
+    uint64_t duration_ns = LAUNCH_NS + waves * launch->rounds * ROUND_NS, now = now_ns();
+    void *result = launch->bytes == 0 ? NULL : memory_on_host(launch->address, launch->bytes);
+    if (result != NULL)
+        memcpy(result, &(uint32_t){spin(launch->rounds)}, sizeof(uint32_t));
+    else if (launch->bytes > 0)
+        device->failure = CUDA_ERROR_ILLEGAL_ADDRESS;
+    device->busy_until_ns = (device->busy_until_ns > now ? device->busy_until_ns : now) + duration_ns;
+    device->queued_ns += duration_ns;
+    utilization_publish();
+    if (device->busy_until_ns - now > QUEUE_LENGTH * duration_ns + 1000000000)
+        wait_until(device->busy_until_ns - QUEUE_LENGTH * duration_ns - 1000000000); /* the queue is full */
+}
+
+static CUresult launch(CUDA_KERNEL_NODE_PARAMS_v1 kernel, CUstream stream)
+{
+    struct CUgraphNode_st step = {.type = CU_GRAPH_NODE_TYPE_KERNEL, .kernel = kernel};
+    uint64_t threads = product(product(kernel.blockDimX, kernel.blockDimY), kernel.blockDimZ);
+    REQUIRE_HANDLE(FUNCTION, kernel.func);
+    REQUIRE(stream_check(stream));
+    REQUIRE_VALUE(kernel.gridDimX > 0 && kernel.gridDimY > 0 && kernel.gridDimZ > 0 && threads > 0 && threads <= MAX_THREADS_PER_BLOCK);
+    if (kernel.func->is_spin) {
+        REQUIRE_VALUE(kernel.kernelParams != NULL);
+        step.address = *(CUdeviceptr *)kernel.kernelParams[0];
+        step.bytes = sizeof(uint32_t);
+        step.rounds = *(unsigned *)kernel.kernelParams[1];
+    }
+    step.kernel.kernelParams = step.kernel.extra = NULL; /* they are the caller's */
+    return stream_submit(stream, step);
+}
+
+EXPORT CUresult cuLaunchKernel(CUfunction function, unsigned gx, unsigned gy, unsigned gz, unsigned bx, unsigned by, unsigned bz,
+                               unsigned shared_bytes, CUstream stream, void **parameters, void **extra)
+{
+    ENTER_CONTEXT(true);
+    return launch((CUDA_KERNEL_NODE_PARAMS_v1){function, gx, gy, gz, bx, by, bz, shared_bytes, parameters, extra}, stream);
+}
+EXPORT PER_THREAD(cuLaunchKernel, (CUfunction function, unsigned gx, unsigned gy, unsigned gz, unsigned bx, unsigned by, unsigned bz,
+                  unsigned shared_bytes, CUstream stream, void **parameters, void **extra),
+                  function, gx, gy, gz, bx, by, bz, shared_bytes, stream, parameters, extra)
+
+EXPORT CUresult cuLaunchKernelEx(const CUlaunchConfig *config, CUfunction function, void **parameters, void **extra)
+{
+    ENTER_CONTEXT(config != NULL);
+    return launch((CUDA_KERNEL_NODE_PARAMS_v1){function, config->gridDimX, config->gridDimY, config->gridDimZ, config->blockDimX,
+                                               config->blockDimY, config->blockDimZ, config->sharedMemBytes, parameters, extra},
+                  config->hStream);
+}
+
+EXPORT CUresult cuLaunchKernelEx_ptsz(const CUlaunchConfig *config, CUfunction function, void **parameters, void **extra)
+{
+    REQUIRE_VALUE(config != NULL);
+    CUlaunchConfig own = *config;
+    own.hStream = own.hStream ?: CU_STREAM_PER_THREAD;
+    return cuLaunchKernelEx(&own, function, parameters, extra);
+}

@@ -1,0 +1,193 @@
+/* Stream-ordered allocation. A pool keeps freed memory for reuse, and at a synchronization releases what exceeds its threshold. */
+#include "driver.h"
+
+struct CUmemPoolHandle_st {
+    struct device *device;
+    uint64_t reserved, used, release_threshold;
+    bool is_destroyed; /* it lasts until its last allocation is freed */
+};
+
+static CUmemoryPool new_pool(struct device *device, uint64_t release_threshold)
+{
+    CUmemoryPool pool = object_new(POOL, sizeof *pool);
+    *pool = (struct CUmemPoolHandle_st){.device = device, .release_threshold = release_threshold};
+    return pool;
+}
+
+static CUmemoryPool default_pool(struct device *device)
+{
+    return device->default_pool = device->default_pool ?: new_pool(device, 0);
+}
+
+/* Only cuDeviceGraphMemTrim releases the memory of graphs. */
+CUmemoryPool graph_pool(struct device *device)
+{
+    return device->graph_pool = device->graph_pool ?: new_pool(device, UINT64_MAX);
+}
+
+static bool is_pool(CUmemoryPool pool)
+{
+    return object_exists(POOL, pool) && !pool->is_destroyed;
+}
+
+static void trim(CUmemoryPool pool, uint64_t bytes_to_keep)
+{
+    uint64_t kept = whole_pages(bytes_to_keep > pool->used ? bytes_to_keep : pool->used);
+    if (kept >= pool->reserved)
+        return;
+    memory_return(pool->device, pool->reserved - kept);
+    pool->reserved = kept;
+}
+
+void pools_release_unused(void)
+{
+    FOR_EACH(struct CUmemPoolHandle_st, pool, POOL) {
+        trim(pool, pool->is_destroyed ? 0 : pool->release_threshold);
+        if (pool->is_destroyed && pool->used == 0)
+            object_free(POOL, pool);
+    }
+}
+
+CUresult pool_take(CUmemoryPool pool, struct block *block)
+{
+    uint64_t needed = whole_pages(pool->used + block->bytes);
+    if (needed > pool->reserved) {
+        REQUIRE(memory_take(pool->device, needed - pool->reserved));
+        pool->reserved = needed;
+    }
+    pool->used += block->bytes;
+    block->pool = pool;
+    block->is_accessible = true;
+    return CUDA_SUCCESS;
+}
+
+/* A graph's allocation keeps its address for the next launch. */
+void pool_return(struct block *block)
+{
+    block->pool->used -= block->bytes;
+    block->is_accessible = false;
+    if (block->pool != block->pool->device->graph_pool)
+        block_delete(BLOCK, block);
+}
+
+static CUresult allocate(CUdeviceptr *address, size_t bytes, CUmemoryPool pool, CUstream stream)
+{
+    REQUIRE(stream_check(stream));
+    *address = 0;
+    if (bytes == 0)
+        return CUDA_SUCCESS;
+    if (stream_is_capturing(stream)) {
+        REQUIRE(graph_reserve(bytes, address));
+        return stream_submit(stream, (struct CUgraphNode_st){.type = CU_GRAPH_NODE_TYPE_MEM_ALLOC, .address = *address, .bytes = bytes});
+    }
+    struct block *block = block_new(BLOCK, bytes);
+    if (block == NULL)
+        return CUDA_ERROR_OUT_OF_MEMORY;
+    CUresult status = pool_take(pool, block);
+    if (status == CUDA_SUCCESS)
+        *address = block->address;
+    else
+        block_delete(BLOCK, block);
+    return status;
+}
+
+EXPORT CUresult cuMemAllocAsync(CUdeviceptr *address, size_t bytes, CUstream stream)
+{
+    ENTER_CONTEXT(address != NULL);
+    return allocate(address, bytes, default_pool(current_context()->device), stream);
+}
+EXPORT PER_THREAD(cuMemAllocAsync, (CUdeviceptr *address, size_t bytes, CUstream stream), address, bytes, stream)
+
+EXPORT CUresult cuMemAllocFromPoolAsync(CUdeviceptr *address, size_t bytes, CUmemoryPool pool, CUstream stream)
+{
+    ENTER_CONTEXT(address != NULL && is_pool(pool));
+    return allocate(address, bytes, pool, stream);
+}
+EXPORT PER_THREAD(cuMemAllocFromPoolAsync, (CUdeviceptr *address, size_t bytes, CUmemoryPool pool, CUstream stream), address, bytes,
+                  pool, stream)
+
+EXPORT CUresult cuMemFreeAsync(CUdeviceptr address, CUstream stream)
+{
+    ENTER_CONTEXT(true);
+    REQUIRE(stream_check(stream));
+    if (address == 0)
+        return CUDA_SUCCESS;
+    const struct block *block = block_at(address);
+    REQUIRE_VALUE(block != NULL);
+    if (block->is_managed)
+        return CUDA_ERROR_NOT_SUPPORTED;
+    return stream_submit(stream, (struct CUgraphNode_st){.type = CU_GRAPH_NODE_TYPE_MEM_FREE, .address = address});
+}
+EXPORT PER_THREAD(cuMemFreeAsync, (CUdeviceptr address, CUstream stream), address, stream)
+
+EXPORT CUresult cuDeviceGetDefaultMemPool(CUmemoryPool *pool, CUdevice ordinal)
+{
+    ENTER_DEVICE(ordinal, pool != NULL);
+    *pool = default_pool(device_at(ordinal));
+    return CUDA_SUCCESS;
+}
+
+EXPORT CUresult cuDeviceGetMemPool(CUmemoryPool *pool, CUdevice ordinal)
+{
+    return cuDeviceGetDefaultMemPool(pool, ordinal);
+}
+
+EXPORT CUresult cuMemPoolCreate(CUmemoryPool *pool, const CUmemPoolProps *properties)
+{
+    ENTER(pool != NULL && properties != NULL && properties->allocType == CU_MEM_ALLOCATION_TYPE_PINNED);
+    REQUIRE_VALUE(properties->location.type == CU_MEM_LOCATION_TYPE_DEVICE && device_at(properties->location.id) != NULL);
+    *pool = new_pool(device_at(properties->location.id), 0);
+    return CUDA_SUCCESS;
+}
+
+EXPORT CUresult cuMemPoolDestroy(CUmemoryPool pool)
+{
+    ENTER(is_pool(pool) && pool != pool->device->default_pool);
+    pool->is_destroyed = true;
+    trim(pool, 0);
+    return CUDA_SUCCESS;
+}
+
+EXPORT CUresult cuMemPoolTrimTo(CUmemoryPool pool, size_t bytes_to_keep)
+{
+    ENTER(is_pool(pool));
+    trim(pool, bytes_to_keep);
+    return CUDA_SUCCESS;
+}
+
+EXPORT CUresult cuMemPoolSetAttribute(CUmemoryPool pool, CUmemPool_attribute attribute, void *value)
+{
+    ENTER(is_pool(pool) && attribute == CU_MEMPOOL_ATTR_RELEASE_THRESHOLD && value != NULL);
+    pool->release_threshold = *(cuuint64_t *)value;
+    return CUDA_SUCCESS;
+}
+
+EXPORT CUresult cuMemPoolGetAttribute(CUmemoryPool pool, CUmemPool_attribute attribute, void *value)
+{
+    ENTER(is_pool(pool) && value != NULL);
+    switch (attribute) {
+    case CU_MEMPOOL_ATTR_RELEASE_THRESHOLD:
+        return *(cuuint64_t *)value = pool->release_threshold, CUDA_SUCCESS;
+    case CU_MEMPOOL_ATTR_RESERVED_MEM_CURRENT:
+        return *(cuuint64_t *)value = pool->reserved, CUDA_SUCCESS;
+    case CU_MEMPOOL_ATTR_USED_MEM_CURRENT:
+        return *(cuuint64_t *)value = pool->used, CUDA_SUCCESS;
+    }
+    return CUDA_ERROR_INVALID_VALUE;
+}
+
+EXPORT CUresult cuDeviceGetGraphMemAttribute(CUdevice ordinal, CUgraphMem_attribute attribute, void *value)
+{
+    bool is_used = attribute == CU_GRAPH_MEM_ATTR_USED_MEM_CURRENT;
+    ENTER_DEVICE(ordinal, value != NULL && (is_used || attribute == CU_GRAPH_MEM_ATTR_RESERVED_MEM_CURRENT));
+    CUmemoryPool pool = graph_pool(device_at(ordinal));
+    *(cuuint64_t *)value = is_used ? pool->used : pool->reserved;
+    return CUDA_SUCCESS;
+}
+
+EXPORT CUresult cuDeviceGraphMemTrim(CUdevice ordinal)
+{
+    ENTER_DEVICE(ordinal, true);
+    trim(graph_pool(device_at(ordinal)), 0);
+    return CUDA_SUCCESS;
+}
