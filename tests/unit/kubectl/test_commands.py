@@ -74,6 +74,15 @@ def test_describe_says_who_says_what(terminal: Terminal) -> None:
     ]
 
 
+@pytest.mark.parametrize(("cores", "requested"), [(100, "all"), (1, "default")])
+def test_omitted_cores_mean_all_only_if_the_scheduler_allocated_all(terminal: Terminal, cores: int, requested: str) -> None:
+    request = {"name": "gpu", "exactly": {"capacity": {"requests": {"memory": "8Gi"}}}}
+    held = claim("small", "notebook", device="vgpu-3", gib=8, cores=cores)
+    terminal.objects["resourceclaims"] = [held | {"spec": {"devices": {"requests": [request]}}}]
+
+    assert terminal.type("describe", "notebook").stdout.splitlines()[4].split()[:4] == ["requested", "8.0", "GiB", requested]
+
+
 _KERNEL = "the kernel (dmem.max), via the node's monitor"
 _LIBRARY = "enforced 8.0 GiB 30 % the container's limits file, via the node's monitor"
 

@@ -57,7 +57,10 @@ def _table(part: Part) -> RenderableType:
 
 def _rows(part: Part) -> Iterator[_Row]:
     if part.asked is not None:
-        yield "requested", *_limits(part.asked, "all"), f"request {', '.join(part.requests)} of the claim"
+        memory, compute = _limits(part.asked, "all")
+        if part.asked.cores_percent is None and _own_cores_percent(part) == 1:  # the default of a memory-only share
+            compute = "default"
+        yield "requested", memory, compute, f"request {', '.join(part.requests)} of the claim"
     for claim, amount in sorted(part.extensions.items()):
         yield "added", *_limits(amount, "all"), f"extension {claim}"
     if part.given is not None:
@@ -74,6 +77,13 @@ def _rows(part: Part) -> Iterator[_Row]:
     yield "used", *used, "the GPU driver, via the node's monitor"
     if part.use.virtual_memory_used_bytes:
         yield "", shown_gib(part.use.virtual_memory_used_bytes), "", "of this in the node's main memory, not on the GPU"
+
+
+def _own_cores_percent(part: Part) -> int | None:
+    """The allocated compute without extensions."""
+    if part.given is None or part.given.cores_percent is None:
+        return None
+    return part.given.cores_percent - sum(one.cores_percent or 0 for one in part.extensions.values())
 
 
 def _enforced(use: PartUse) -> _Row:
