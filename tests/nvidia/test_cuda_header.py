@@ -1,13 +1,15 @@
-"""The C compiler compares the self-test's ctypes declarations and the mock libcuda with NVIDIA's cuda.h."""
+"""Compares the self-test's ctypes declarations and the mock libcuda with NVIDIA's cuda.h and libcuda."""
 
 import ctypes
 import re
+import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from vgpu_dra.selftest import _abi
+from vgpu_dra.selftest import _abi, _libcuda
 from vgpu_testkit.nvidia import c_abi, parts
 
 pytestmark = pytest.mark.nvidia
@@ -15,6 +17,16 @@ pytestmark = pytest.mark.nvidia
 MOCK = Path(__file__).parents[2] / "simulator/src/vgpu_simulator/native/cuda"
 # With this, the header declares each version of a function under the name of its symbol.
 ALL_SYMBOLS = "-D__CUDA_API_VERSION_INTERNAL"
+# Prints the symbols for which the self-test's lookup and dlsym return the same function. Neither needs a GPU.
+RESOLVE = """
+import ctypes as c, sys
+cuda, version = c.CDLL(sys.argv[1]), int(sys.argv[2])
+for symbol in sys.argv[3:]:
+    found = c.c_void_p()
+    cuda.cuGetProcAddress_v2(symbol.removesuffix("_v2").encode(), c.byref(found), version, c.c_uint64(0), None)
+    if found.value == c.cast(cuda[symbol], c.c_void_p).value:
+        print(symbol)
+"""
 
 
 def parameter(kind: Any) -> c_abi.Parameter:
@@ -54,3 +66,54 @@ def test_the_self_test_has_the_constants_and_struct_layouts_of_the_header() -> N
 
     assert (header["CUDA_ERROR_OUT_OF_MEMORY"], header["__builtin_offsetof(CUlaunchConfig, hStream)"]) == (2, 32)
     assert ours == header
+
+
+@pytest.mark.parametrize("branch", ["535", "550"])
+def test_the_real_library_resolves_each_function_of_the_self_test_to_the_declared_symbol(branch: str) -> None:
+    library = next(file for file in parts.driver_dir(branch).rglob(f"libcuda.so.{branch}.*") if not file.is_symlink())
+    command = [sys.executable, "-c", RESOLVE, library, str(_libcuda.PROC_ADDRESS_VERSION), *_abi.SIGNATURES]
+
+    assert subprocess.check_output(command, text=True).split() == list(_abi.SIGNATURES)
+
+
+def test_the_mock_has_the_constants_and_struct_layouts_of_the_header() -> None:
+    text = (MOCK / "abi.h").read_text()
+    expressions = re.findall(r"\b(CU\w+) = ", text) + [
+        f"sizeof({name})" for name in re.findall(r"(\w+);$", text, re.M) if name[:2] == "CU"
+    ]
+    for body, struct in re.findall(r"typedef struct \{(.*?)\} (\w+);", text, re.S):
+        for field in re.findall(r"(\w+)(?:\[\d+\])?[,;]", body):
+            expressions += [f"__builtin_offsetof({struct}, {field})", f"sizeof((({struct} *)0)->{field})"]
+
+    mock = c_abi.evaluate(MOCK / "abi.h", expressions)
+
+    assert (mock["CUDA_ERROR_UNKNOWN"], mock["sizeof(CUdeviceptr)"], mock["__builtin_offsetof(CUlaunchConfig, hStream)"]) == (
+        999,
+        8,
+        32,
+    )
+    assert mock == c_abi.evaluate(parts.cuda_header(), expressions)
+
+
+def test_each_function_of_the_mock_has_the_signature_in_the_header(native: Path) -> None:
+    exported = c_abi.exports(native / "libcuda.so.1")
+    mock = {name: one for source in MOCK.glob("*.c") for name, one in c_abi.signatures(source, exported).items()}
+
+    header = c_abi.signatures(parts.cuda_header(), exported, ALL_SYMBOLS)
+
+    assert set(mock) == exported
+    assert c_abi.mismatches(mock, header) == {}
+
+
+def test_the_mock_resolves_each_name_and_version_to_the_symbol_of_that_type() -> None:
+    entries = re.findall(r"^ENTRY\((\w+), (\d+), (_v\d)?(_pt..)?\)", (MOCK / "entry_points.h").read_text(), re.M)
+    checks = [
+        f"__builtin_types_compatible_p(PFN_{name}_v{version}{stream}, typeof(&{name}{suffix}{stream}))"
+        for name, version, suffix, stream in entries
+    ]
+
+    headers = parts.cuda_header().parent
+    agree = c_abi.evaluate(headers / "cudaTypedefs.h", checks, ALL_SYMBOLS, f"-I{headers}")
+
+    assert ("cuCtxSynchronize", "13000", "_v2", "") in entries
+    assert [check for check in checks if not agree[check]] == []
