@@ -1,6 +1,7 @@
 /* What a GPU is doing: memory, load, processes, errors. */
 #include "gate.h"
 
+#include "../cuda/cgroup.h"
 #include "../cuda/ledger.h"
 
 #include <string.h>
@@ -49,6 +50,23 @@ EXPORT nvmlReturn_t nvmlDeviceGetMemoryInfo(nvmlDevice_t device, nvmlMemory_t *m
     return NVML_SUCCESS;
 }
 
+static nvmlReturn_t copy_driver_version(const struct state *state, void *version)
+{
+    return put_text(state->driver_version, version, TEXT_SIZE);
+}
+
+/* From driver R615 on, a process whose cgroup limits GPU memory sees that limit and the cgroup's usage. */
+static void show_cgroup_limit(const char *function, const struct gpu *gpu, nvmlMemory_v2_t *memory)
+{
+    char version[TEXT_SIZE] = "";
+    gate_locked(function, copy_driver_version, version);
+    uint64_t limit = cgroup_limit(version, gpu);
+    if (limit >= memory->total)
+        return;
+    uint64_t used = cgroup_usage(gpu);
+    *memory = (nvmlMemory_v2_t){.total = limit, .used = used, .free = used < limit ? limit - used : 0};
+}
+
 EXPORT nvmlReturn_t nvmlDeviceGetMemoryInfo_v2(nvmlDevice_t device, nvmlMemory_v2_t *memory)
 {
     struct gpu gpu;
@@ -61,6 +79,7 @@ EXPORT nvmlReturn_t nvmlDeviceGetMemoryInfo_v2(nvmlDevice_t device, nvmlMemory_v
     if (!gpu.has_memory)
         return NVML_ERROR_NOT_SUPPORTED;
     *memory = memory_of(&gpu, &mig);
+    show_cgroup_limit(__func__, &gpu, memory);
     memory->version = NVML_MEMORY_V2;
     return NVML_SUCCESS;
 }
@@ -84,6 +103,8 @@ EXPORT nvmlReturn_t nvmlDeviceGetBAR1MemoryInfo(nvmlDevice_t device, nvmlBAR1Mem
 static nvmlReturn_t gate_load(const char *function, nvmlDevice_t device, const void *result, struct gpu *gpu)
 {
     nvmlReturn_t status = gate_device(function, device, result, gpu);
+    if (status == NVML_SUCCESS)
+        ledger_add_to(gpu);
     return status == NVML_SUCCESS && gpu->has_mig && gpu->mig_mode == 1 ? NVML_ERROR_NOT_SUPPORTED : status;
 }
 
