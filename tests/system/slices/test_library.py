@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 from pathlib import Path
 
 import pytest
 
+from vgpu_simulator import polling
 from vgpu_simulator.node.daemons import read_page
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.bench import DraBench
+from vgpu_testkit.dra.driver_limits import install_driver
+from vgpu_testkit.node import stand_in
 
 _TAINT = "manager.nvidia.com/limits-not-kept"
 
@@ -74,3 +78,61 @@ async def test_pool_of_whole_gpus_reports_no_missing_library(idle_bench: DraBenc
     server.nodes.label("manager.nvidia.com/dra-plugin.config", "mixed")
     await server.until(lambda: len(tainted(server)) == 8 and "VgpuLimitsNotKept" in reasons())
     assert "\nvgpu_dra_shares_unavailable 1.0\n" in (await read_page(idle_bench.dra.debug_socket, "/metrics"))[1]
+
+
+async def metrics(bench: DraBench, prefix: str) -> list[str]:
+    page = (await read_page(bench.dra.debug_socket, "/metrics"))[1]
+    return [line.removeprefix(prefix) for line in page.splitlines() if line.startswith(prefix)]
+
+
+async def test_each_build_with_defects_serves_shares_and_is_reported_once(idle_bench: DraBench, server: ApiServer) -> None:
+    library = idle_bench.node.manager_dir / "libvgpu-control.so"
+    defective = stand_in.with_defects("graph-unlimited", "fatal-sighup", "rtld-next-self")
+    digest = hashlib.sha256(defective).hexdigest()
+
+    async def install(content: bytes, *defects: str) -> None:
+        new = library.with_suffix(".new")
+        new.write_bytes(content)
+        new.chmod(0o755)
+        new.rename(library)
+        info = [f'info{{sha256="{hashlib.sha256(content).hexdigest()}"}} 1.0'] if content else []
+
+        async def is_exported() -> bool:
+            return await metrics(idle_bench, "vgpu_dra_library_") == [*info, *(f'defect{{defect="{d}"}} 1.0' for d in defects)]
+
+        await polling.until(is_exported)
+
+    idle_bench.dra.environment["VGPU_GPU_POLL"] = "0.05"
+    idle_bench.dra.start()
+    await idle_bench.until_phase("serving")
+    await install(defective, "graph-unlimited", "fatal-sighup")
+    await server.until(lambda: server.slices != [] and tainted(server) == [])
+    await install(stand_in.library())
+    await install(defective, "graph-unlimited", "fatal-sighup")
+    await install(b"")
+
+    await server.until(lambda: "VgpuLimitsNotKept" in [one["reason"] for one in server.events.of("Node")])
+    assert [(one["count"], one["message"]) for one in server.events.of("Node") if one["reason"] == "VgpuLibraryDefects"] == [
+        (
+            1,
+            f"The enforcement library (sha256:{digest[:12]}) has known defects: graph-unlimited, fatal-sighup. Shares stay "
+            "available. For the affected programs, run `kubectl vgpu doctor` or see docs/operate/enforcement-library.md",
+        )
+    ]
+
+
+async def test_missing_requirements_of_kernel_memory_limits_are_exported(idle_bench: DraBench, native: Path) -> None:
+    install_driver(idle_bench, native)
+    idle_bench.dra.start()
+    await idle_bench.until_phase("serving")
+
+    samples = await metrics(idle_bench, "vgpu_dra_driver_limits_missing")
+
+    assert samples == [
+        '{requirement="cgroup_v2"} 0.0',
+        '{requirement="dmem_controller"} 0.0',
+        '{requirement="driver_615"} 0.0',
+        '{requirement="gpu_region"} 0.0',
+        '{requirement="feature_gate"} 1.0',
+        '{requirement="writable_cgroup"} 0.0',
+    ]

@@ -25,6 +25,7 @@ from vgpu_dra.claims.consumers import ClaimConsumers, PodSource
 from vgpu_dra.claims.lookup import ClaimLookup, ClaimSource
 from vgpu_dra.claims.manifests import DirectorySource, ManifestClaims
 from vgpu_dra.control_plane import ControlPlane
+from vgpu_dra.events.documents import Reason
 from vgpu_dra.events.recorder import NoRecorder, Recorder
 from vgpu_dra.feature_gates import Gate
 from vgpu_dra.health.reporter import HealthReporter, MetricCounters
@@ -32,8 +33,10 @@ from vgpu_dra.health.unchecked import UncheckedHealth
 from vgpu_dra.kubelet.dra_service import DraNode
 from vgpu_dra.kubelet.health_service import HealthReports
 from vgpu_dra.kubelet.sockets import KubeletSockets
+from vgpu_dra.library._watch import LibraryWatch
 from vgpu_dra.metrics import Metrics
 from vgpu_dra.open_sockets import LeftOpen
+from vgpu_dra.partitions import library_set
 from vgpu_dra.partitions.limits_watch import LimitsWatch
 from vgpu_dra.partitions.pod_resources_client import PodResourcesClient
 from vgpu_dra.peers import sockets
@@ -89,6 +92,9 @@ class App:
         self._recorder: Recorder = NoRecorder() if self._control_plane is None else self._control_plane.recorder
         self._calls = Calls(self._workers, self._metrics, self._recorder)
         self._peers = PeerServices(settings, state, self._gpus, self._calls, kubelet)
+        self._library = LibraryWatch(
+            Path(settings.agent.library), self._library_digest, on_defects=partial(self._recorder.node, Reason.LIBRARY_DEFECTS)
+        )
 
         # For kubelet.
         lookup = ClaimLookup(source, self._peers.mode, ClaimConsumers(pods, self._workers), self._control_plane)
@@ -213,6 +219,7 @@ class App:
             ),
             "housekeeping": self._state.housekeeping.serve(),
             "limits": self._limits.serve(every_s=self._settings.gpu_poll_s),
+            "library": self._library.serve(every_s=self._settings.gpu_poll_s),
         }
         if self._settings.gates.is_on(Gate.NRI_SUPPORT):  # else nobody misses nri-plugin
             work["session watch"] = self._peers.session_watch.serve()
@@ -220,6 +227,12 @@ class App:
             work |= self._state.collectors(self._control_plane.claims, self._calls, self._pod_resources)
             work["control plane"] = self._control_plane.serve()
         return work
+
+    def _library_digest(self) -> str | None:
+        """None on a node whose shares do not use the library, or that has none."""
+        rules = self._state.node.rules
+        is_used = rules.has_shares and not rules.is_memory_only and self._pool.needs_limits()
+        return library_set._accepted_digest(self._settings.agent) if is_used else None
 
     def _gpus_changed(self) -> None:
         self._state.housekeeping.restore_specs_soon()
@@ -247,6 +260,8 @@ class App:
         self._metrics.watch_gpus(dev_root, quiet_s=lambda: health.quiet_s, unreadable=lambda: len(gpus.unreadable))
         self._metrics.watch_taints(health.taints)
         self._metrics.watch_limits(lambda: self._limits.fault if plane is None else plane.limits_fault)
+        self._metrics._watch_library(self._library)
+        self._metrics._watch_driver_limits(self._state.node.missing_for_driver_limits)
 
     def _debug(self) -> dict[str, Callable[[], Any]]:
         return {

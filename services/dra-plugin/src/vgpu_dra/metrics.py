@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from itertools import product
 from pathlib import Path
 
-from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram
+from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, Metric
+from prometheus_client.registry import Collector
 
+from vgpu_dra.library._watch import LibraryWatch
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_gpus.driver_files import unlinked_nodes
 from vgpu_gpus.health import taints
@@ -120,6 +122,26 @@ class Metrics:
             lambda: fault() is not None,
         )
 
+    def _watch_library(self, library: LibraryWatch) -> None:
+        info = Gauge("vgpu_dra_library_info", "1, with the SHA-256 of the valid enforcement library", ("sha256",), registry=None)
+        self.registry.register(_ByLabel(info, lambda: {library.digest: 1} if library.digest else {}))
+        defect = Gauge(
+            "vgpu_dra_library_defect",
+            "1 for each defect that validation found in the enforcement library, unless it is worked around",
+            ("defect",),
+            registry=None,
+        )
+        self.registry.register(_ByLabel(defect, lambda: dict.fromkeys(library.defects, 1)))
+
+    def _watch_driver_limits(self, missing: Callable[[], Mapping[str, bool]]) -> None:
+        gauge = Gauge(
+            "vgpu_dra_driver_limits_missing",
+            "1 for each requirement of memory limits in the kernel that this node lacks, 0 for each that it meets",
+            ("requirement",),
+            registry=None,
+        )
+        self.registry.register(_ByLabel(gauge, missing))
+
     def watch_taints(self, of_devices: Callable[[], Taints]) -> None:
         """Adds a gauge that counts the ill GPUs and MIG devices at each scrape."""
         tainted = Gauge(
@@ -147,6 +169,20 @@ class Metrics:
         self.gauge(
             "vgpu_dra_partition_conflicts", "Grants that two containers hold at once; anything but 0 is a bug", ledger.conflicts
         )
+
+
+class _ByLabel(Collector):
+    """Exports a gauge with one label. At each scrape it has exactly the samples that `values` returns."""
+
+    def __init__(self, gauge: Gauge, values: Callable[[], Mapping[str, float]]) -> None:
+        self._gauge = gauge
+        self._values = values
+
+    def collect(self) -> Iterable[Metric]:
+        self._gauge.clear()
+        for label, value in self._values().items():
+            self._gauge.labels(label).set(value)
+        return self._gauge.collect()
 
 
 def _eager_claims(ledger: Ledger, reason: EagerReason) -> int:

@@ -7,6 +7,8 @@ import tempfile
 from functools import cache
 from pathlib import Path
 
+from vgpu_testkit.node import defects
+
 _NATIVE = Path(__file__).parents[4] / "simulator/src/vgpu_simulator/native"
 
 OTHER_LAYOUT = ("VGPU_CONFIG_LAYOUT = 1", "VGPU_CONFIG_LAYOUT = 2")
@@ -20,6 +22,15 @@ def library() -> bytes:
     return (_NATIVE / target).read_bytes()
 
 
+def with_defects(*names: str) -> bytes:
+    """The stand-in with these of `defects.ALL`."""
+    with tempfile.TemporaryDirectory() as folder:
+        target = Path(folder, "libvgpu-control.so")
+        target.write_bytes(library())
+        defects.write_library(target.parent, target, *names)
+        return target.read_bytes()
+
+
 @cache
 def edited(old: str, new: str) -> bytes:
     """The stand-in, built with one piece of its source replaced."""
@@ -28,7 +39,7 @@ def edited(old: str, new: str) -> bytes:
     with tempfile.TemporaryDirectory() as folder:
         for name, text in sources.items():
             Path(folder, name).write_text(text.replace(old, new))
-        options = ("-std=c11", "-shared", "-fPIC", "-fvisibility=hidden", "-D_GNU_SOURCE", '-DMANAGER_DIR="/etc/vgpu-manager"')
-        options += ("-pthread", f"-I{_NATIVE}/vgpu")
+        options = ["-std=c11", "-shared", "-fPIC", "-fvisibility=hidden", "-D_GNU_SOURCE", '-DMANAGER_DIR="/etc/vgpu-manager"']
+        options += ["-pthread", f"-I{_NATIVE}/vgpu"]
         subprocess.run(["gcc", *options, *(name for name in sources if name.endswith(".c"))], cwd=folder, check=True)
         return Path(folder, "a.out").read_bytes()

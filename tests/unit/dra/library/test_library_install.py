@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 import shutil
@@ -77,9 +78,26 @@ def test_update_replaces_only_changed_files_and_does_not_write_to_one_in_use(tmp
             "unchanged /etc/vgpu-manager/registry/device-client",
             "unchanged /etc/vgpu-manager/ld.so.preload",
             "installed /etc/vgpu-manager/libvgpu-control.so",
+            f"library sha256:{hashlib.sha256((image / LIBRARY).read_bytes()).hexdigest()}: no known defects",
         ]
         assert in_use.read() == stand_in.library()
     assert (node / "ld.so.preload").stat().st_ino == inode
+
+
+def test_library_with_defects_is_installed_and_they_are_logged(tmp_path: Path) -> None:
+    library = stand_in.with_defects("graph-unlimited", "rtld-next-self")
+    (write_image(tmp_path / "installed") / LIBRARY).write_bytes(library)
+
+    status, output = run_pod(tmp_path)
+
+    assert (status, installed(tmp_path)["libvgpu-control.so"]) == (0, (0o755, library))
+    assert output.splitlines()[3:] == [
+        f"library sha256:{hashlib.sha256(library).hexdigest()}: defects: graph-unlimited; worked around: rtld-next-self",
+        "  graph-unlimited: allocations in CUDA graphs are not limited (affects programs that capture cudaMallocAsync in a "
+        "graph)",
+        "  rtld-next-self: dlsym(RTLD_NEXT) returns the caller's own function (affects programs that wrap functions, such as "
+        "profilers, and LLVM OpenMP unless OMP_TOOL=disabled); containers get OMP_TOOL=disabled",
+    ]
 
 
 @pytest.mark.parametrize(

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import argparse
+import hashlib
 import os
 import platform
 import sys
 from collections.abc import Callable
 from pathlib import Path, PurePosixPath
 
+from vgpu_dra.library._defects import WORKAROUNDS, find_defects
 from vgpu_dra.library.probe import probe_library
 from vgpu_state import durable
 from vgpu_state.errors import PreconditionFailed, StorageFailed
+from vgpu_state.files import _library_defects
 from vgpu_state.files.library import judge_elf, judge_preload_list
 from vgpu_state.layout import Layout
 
@@ -44,6 +47,8 @@ def main() -> None:
         sys.exit(f"library rejected: {exc}. No file was replaced. Use another image: see docs/operate/enforcement-library.md")
     except StorageFailed as exc:
         sys.exit(f"library not installed: {exc}")
+    sys.stdout.flush()
+    _report_defects(files[Path(node.library)])  # last, so that no share waits for it
 
 
 def _find_library(source: Layout, version: str) -> Path:
@@ -89,6 +94,15 @@ def _replace_all(files: dict[Path, bytes]) -> None:
     finally:
         for new in staged.values():
             durable.remove_file(new)
+
+
+def _report_defects(library: bytes) -> None:
+    findings = find_defects(library)
+    lines = [f"library sha256:{hashlib.sha256(library).hexdigest()}: {findings.summary}"]
+    for name in findings.defects:
+        workaround = f"; {WORKAROUNDS[name]}" if name in WORKAROUNDS else ""
+        lines.append(f"  {name}: {_library_defects.describe(name)}{workaround}")
+    sys.stdout.write("".join(f"{line}\n" for line in lines))
 
 
 if __name__ == "__main__":

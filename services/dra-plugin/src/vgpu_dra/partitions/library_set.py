@@ -37,6 +37,12 @@ def check(agent: Layout) -> None:
         raise PreconditionFailed(f"{library} {fault}; {_INSTALL}")
 
 
+def _accepted_digest(agent: Layout) -> str:
+    """The SHA-256 of the library, in hexadecimal. Raises as `check`."""
+    check(agent)
+    return _VERDICTS._accepted_digest.hex()
+
+
 def _check_access(path: PurePath, *, bits: int) -> None:
     """Returns if the file exists, and has all of `bits`. A container's user can be the file's owner, or in its group."""
     try:

@@ -34,8 +34,11 @@ DEFECTS: Final[Mapping[str, Defect]] = {
             "cudaMallocFromPoolAsync, as in RAPIDS and cuda.core",
         ),
         ("vmm-unlimited", "cuMemCreate is not limited", "PyTorch's expandable segments, vLLM's sleep mode, NCCL and llama.cpp"),
-        ("array-unlimited", "some or all CUDA arrays are not limited", "renderers and video programs that use textures"),
+        ("array-unlimited", "CUDA arrays are not limited", "renderers and video programs that use textures"),
+        ("array-2d-unlimited", "a 2D array can exceed the limit", "renderers and video programs that use 2D textures"),
         ("array-overcounted", "a CUDA array needs several times its size to be free", "programs that use large textures"),
+        ("context-unlimited", "additional contexts are not limited", "programs that call cuCtxCreate, such as video decoders"),
+        ("heap-unlimited", "the device heap is not limited", "programs that raise cudaLimitMallocHeapSize"),
         ("graph-unlimited", "allocations in CUDA graphs are not limited", "programs that capture cudaMallocAsync in a graph"),
         (
             "pool-cache-counted",
