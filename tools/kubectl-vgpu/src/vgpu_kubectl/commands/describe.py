@@ -57,10 +57,7 @@ def _table(part: Part) -> RenderableType:
 
 def _rows(part: Part) -> Iterator[_Row]:
     if part.asked is not None:
-        memory, compute = _limits(part.asked, "all")
-        if part.asked.cores_percent is None and _own_cores_percent(part) == 1:  # the default of a memory-only share
-            compute = "default"
-        yield "requested", memory, compute, f"request {', '.join(part.requests)} of the claim"
+        yield "requested", *_requested(part.asked, part), f"request {', '.join(part.requests)} of the claim"
     for claim, amount in sorted(part.extensions.items()):
         yield "added", *_limits(amount, "all"), f"extension {claim}"
     if part.given is not None:
@@ -79,11 +76,12 @@ def _rows(part: Part) -> Iterator[_Row]:
         yield "", shown_gib(part.use.virtual_memory_used_bytes), "", "of this in the node's main memory, not on the GPU"
 
 
-def _own_cores_percent(part: Part) -> int | None:
-    """The allocated compute without extensions."""
-    if part.given is None or part.given.cores_percent is None:
-        return None
-    return part.given.cores_percent - sum(one.cores_percent or 0 for one in part.extensions.values())
+def _requested(asked: Amount, part: Part) -> tuple[str, str]:
+    """An omitted amount means all, except that a memory-only share defaults to 1 % of the compute."""
+    memory, compute = _limits(asked, "all")
+    added = sum(one.cores_percent or 0 for one in part.extensions.values())
+    is_default = asked.cores_percent is None and part.given is not None and part.given.cores_percent == 1 + added
+    return memory, "default" if is_default else compute
 
 
 def _enforced(use: PartUse) -> _Row:
