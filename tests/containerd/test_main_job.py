@@ -147,7 +147,7 @@ async def test_container_has_its_names_in_its_env_whatever_the_user_set(node: Vg
 async def test_openmp_tools_are_disabled_unless_the_container_enables_them(node: VgpuNode) -> None:
     values = []
     for name, env in (("default", {}), ("profiler", {"OMP_TOOL": "enabled"})):
-        claim = await node.prepare(Share(request="gpu", device="vgpu-5"))
+        claim = await node.prepare(Share(request="gpu", device="vgpu-5"), name=name)
         container = await node.cri.run_container(await node.run_pod(name), node.spec(claim, env=env))
         values.append((await node.cri.sh(container, "echo $OMP_TOOL")).strip())
 
