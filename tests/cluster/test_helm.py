@@ -1,4 +1,4 @@
-"""Real Helm installs and tests the chart, then upgrades, rolls back and uninstalls it under a running pod."""
+"""Real Helm installs the chart for a CUDA program and the self-test, then upgrades, rolls back and uninstalls it under a pod."""
 
 from __future__ import annotations
 
@@ -21,7 +21,9 @@ from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.containerd.vgpu_node import Slice
 from vgpu_testkit.helm import CHART, HelmFailed, helm
+from vgpu_testkit.nvidia import parts
 
+FILL_SHARE = Path(__file__).parents[2] / "examples/fill_share.py"
 NAMESPACE = "gpu-system"
 REGISTRY = "registry.example.com/gpu"
 PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
@@ -38,9 +40,10 @@ VALUES = (f"--set=image.registry={REGISTRY}", f"--set-json=draPlugin={json.dumps
 MINIMAL = "--set=components.webhook=false,components.monitor=false,components.library-set=false"
 
 
-@pytest.fixture
-def workloads(cluster: Cluster, native: Path) -> Iterator[Namespace]:
+@pytest.fixture(scope="module")
+def workloads(running_cluster: Cluster, native: Path) -> Iterator[Namespace]:
     """The default namespace, on a GPU node that has the images under the registry's names. Nothing is installed."""
+    cluster = running_cluster
     deployment.uninstall(cluster)  # Helm does not adopt the RBAC objects and DeviceClasses that other modules leave
     runtime_class = str(PLAYGROUND / "runtime-class.yaml")
     with deployment.gpu_node(cluster, native) as node:
@@ -59,14 +62,43 @@ def workloads(cluster: Cluster, native: Path) -> Iterator[Namespace]:
             kubectl(cluster, "label", "node", cluster.node_name, LABEL.replace("=true", "-"))
 
 
-@pytest.mark.timeout(1200)
-def test_a_running_pod_keeps_its_limit_through_the_life_of_a_release(cluster: Cluster, workloads: Namespace) -> None:
-    kubectl(cluster, "label", "--overwrite", "node", cluster.node_name, LABEL)
-    notes = _helm(cluster, "install", CHART, "--create-namespace", "--wait", *VALUES)
-    report = _helm(cluster, "test", "--logs")
+@pytest.fixture(scope="module")
+def notes(running_cluster: Cluster, workloads: Namespace) -> str:
+    """Installs the chart, and returns what Helm prints. The last test replaces this release."""
+    kubectl(running_cluster, "label", "--overwrite", "node", running_cluster.node_name, LABEL)
+    return _helm(running_cluster, "install", CHART, "--create-namespace", "--wait", *VALUES)
 
+
+def test_a_stricter_pod_security_level_is_reported_and_kept(cluster: Cluster) -> None:
+    cluster.api.create("/api/v1/namespaces", {"metadata": {"name": "helm-baseline", "labels": {ENFORCE: "baseline"}}})
+    try:
+        with pytest.raises(HelmFailed, match="namespace helm-baseline enforces the Pod Security level baseline"):
+            helm("install", "vgpu", CHART, "--namespace=helm-baseline", kubeconfig=cluster.admin_kubeconfig)
+    finally:
+        kubectl(cluster, "delete", "namespace", "helm-baseline")
+
+
+@pytest.mark.timeout(600)
+def test_cuda_bindings_fills_a_share_by_each_route_and_the_self_test_passes(
+    cluster: Cluster, workloads: Namespace, notes: str
+) -> None:
+    name = workloads.create(_pod_with_cuda_bindings(workloads.template(claim_spec(request("gpu", memory="8Gi", cores="30")))))
+    wait_until(lambda: workloads.pod(name)["status"]["phase"] in ("Succeeded", "Failed"), "the pod has exited", timeout_s=120)
+
+    assert cluster.api.log("default", name).splitlines() == [
+        "total 8192 MiB, free 7892 MiB",  # the CUDA context takes 300 MiB
+        "allocated 7892 MiB, free 0 MiB, 2 MiB more: CUDA_ERROR_OUT_OF_MEMORY from cuMemAlloc",
+        "allocated 7892 MiB, free 0 MiB, 2 MiB more: CUDA_ERROR_OUT_OF_MEMORY from cuMemAllocAsync",
+        "allocated 7892 MiB, free 0 MiB, 2 MiB more: CUDA_ERROR_OUT_OF_MEMORY from cuMemCreate",
+        "released all, free 7892 MiB",
+    ]
     assert "helm test vgpu --namespace gpu-system --logs" in notes
-    assert _passed(report) >= {"pod", "cuda", "above-limit", "monitor", "cleanup"}
+    assert _passed(_helm(cluster, "test", "--logs")) >= {"pod", "cuda", "above-limit", "monitor", "cleanup"}
+
+
+@pytest.mark.timeout(1200)
+@pytest.mark.usefixtures("notes")
+def test_a_running_pod_keeps_its_limit_through_the_life_of_a_release(cluster: Cluster, workloads: Namespace) -> None:
     assert cluster.api.get(f"/api/v1/namespaces/{NAMESPACE}")["metadata"]["labels"][ENFORCE] == "privileged"
     name = workloads.run(pod(workloads.template(claim_spec(request("gpu", memory="4Gi", cores="20"))), Box()))
     assert set(workloads.slices(name).values()) == LIMITS
@@ -101,13 +133,17 @@ def test_a_running_pod_keeps_its_limit_through_the_life_of_a_release(cluster: Cl
     assert workloads.pod(name)["status"]["containerStatuses"][0]["containerID"] == container
 
 
-def test_a_stricter_pod_security_level_is_reported_and_kept(cluster: Cluster) -> None:
-    cluster.api.create("/api/v1/namespaces", {"metadata": {"name": "helm-baseline", "labels": {ENFORCE: "baseline"}}})
-    try:
-        with pytest.raises(HelmFailed, match="namespace helm-baseline enforces the Pod Security level baseline"):
-            helm("install", "vgpu", CHART, "--namespace=helm-baseline", kubeconfig=cluster.admin_kubeconfig)
-    finally:
-        kubectl(cluster, "delete", "namespace", "helm-baseline")
+def _pod_with_cuda_bindings(claim: dict[str, str]) -> Object:
+    """The cluster reaches no package index, so the pod mounts the packages of `make nvidia`."""
+    document = pod(claim)
+    document["spec"]["volumes"] = [{"name": "packages", "hostPath": {"path": str(parts.site_packages())}}]
+    document["spec"]["containers"][0] |= {
+        "image": "python:3.11-slim",
+        "command": ["python", "-c", FILL_SHARE.read_text()],
+        "env": [{"name": "PYTHONPATH", "value": "/packages"}],
+        "volumeMounts": [{"name": "packages", "mountPath": "/packages", "readOnly": True}],
+    }
+    return document
 
 
 def _helm(cluster: Cluster, command: str, *arguments: str | Path) -> str:
