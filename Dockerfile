@@ -48,6 +48,8 @@ COPY --from=build --chown=65534:65534 /build/shared/state/src /build/shared/daem
 FROM service AS device-plugin
 COPY --from=build --chown=65534:65534 /build/packages/dra-plugin /opt/vgpu/
 COPY --from=build --chown=65534:65534 /build/shared/gpus/src /build/shared/kube/src /build/services/device-plugin/src /opt/vgpu/
+# The probe of `kubectl vgpu selftest`, for nodes that do not have the dra-plugin image.
+COPY --from=build --chown=65534:65534 /build/services/dra-plugin/src/vgpu_dra/selftest /opt/vgpu/vgpu_dra/selftest/
 # Root, because kubelet's directory, the CDI directory and the records of claims belong to root.
 USER 0:0
 ENTRYPOINT ["python", "-m", "vgpu_daemon.keeper", "vgpu_device"]

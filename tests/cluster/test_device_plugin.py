@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 from collections import Counter
@@ -54,6 +55,13 @@ def test_a_pod_sees_the_gpus_that_it_asks_for_and_no_other(devices: DeviceCluste
     log = run(devices, gpu_pod("nvidia-smi -L", limits={GPU: count}))
 
     assert len(set(devices.gpus_in(log))) == count
+
+
+def test_selftest_tests_the_resource_that_device_plugin_advertises(devices: DeviceCluster) -> None:
+    report = json.loads(kubectl_vgpu(devices.cluster, "selftest", "-o", "json"))
+
+    assert (report["kind"], report["passed"]) == ("nvidia.com/gpu", True)
+    assert [one["name"] for one in report["checks"] if one["result"] == "pass"] == ["pod", "cuda", "device", "kernel", "cleanup"]
 
 
 def test_an_init_container_has_the_gpu_of_its_pod(devices: DeviceCluster) -> None:

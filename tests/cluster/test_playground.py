@@ -84,14 +84,27 @@ def test_each_command_that_the_playground_names_works(playground: tuple[subproce
     assert printed["kubectl get pods -n vgpu-manager"].count("4/4") == 2
     assert "default/notebook" in printed["kubectl vgpu top"]
     assert re.sub("node-[ab]", "NODE", printed["kubectl vgpu selftest"]).splitlines() == [
-        "PASS  pod             runs on NODE with a 2048 MiB share",
-        "PASS  cuda            created a context on Simulated H100 80GB HBM3; no real GPU or enforcement library is tested",
-        "PASS  memory-shown    CUDA reports 2048 MiB total, 1748 MiB free",
-        "PASS  below-limit     allocated 256 MiB",
-        "PASS  above-limit     with 256 MiB allocated, another 1794 MiB was rejected",
-        "PASS  second-process  with 320 MiB in two processes, another 1492 MiB was rejected",
-        "PASS  monitor         reports 920 MiB of 2048 MiB in 2 processes",
-        "PASS  cleanup         the Job, its pod and its claim are deleted",
+        "PASS  pod                 runs on NODE with a 2048 MiB share",
+        "PASS  cuda                created a context on Simulated H100 80GB HBM3; no real GPU or enforcement library is tested",
+        "PASS  memory-shown        CUDA reports 2048 MiB total, 1748 MiB free",
+        "PASS  below-limit         allocated 256 MiB",
+        "PASS  above-limit         with 256 MiB allocated, another 1794 MiB was rejected",
+        "PASS  second-process      with 320 MiB in two processes, another 1492 MiB was rejected",
+        "PASS  monitor             reports 920 MiB of 2048 MiB in 2 processes",
+        "PASS  memory-counted      the context takes 300 MiB; free memory fell by 256 MiB after allocating 256 MiB",
+        "PASS  share-usable        allocated 1680 MiB at once, with 1748 MiB free",
+        "PASS  route-plain         allocated 1680 MiB; 128 MiB + 1680 MiB was rejected",
+        "PASS  route-pitch         allocated 1680 MiB; 128 MiB + 1680 MiB was rejected",
+        "PASS  route-managed       allocated 1680 MiB; 128 MiB + 1680 MiB was rejected",
+        "PASS  route-host-managed  allocated 1680 MiB; 128 MiB + 1680 MiB was rejected",
+        "PASS  route-async         allocated 1680 MiB; 128 MiB + 1680 MiB was rejected",
+        "PASS  route-pool          allocated 1680 MiB; 128 MiB + 1680 MiB was rejected",
+        "PASS  route-pool-reuse    reused 1040 MiB that a pool had cached",
+        "PASS  route-vmm           allocated 1680 MiB; 128 MiB + 1680 MiB was rejected",
+        "PASS  route-array         allocated 1680 MiB; 128 MiB + 1680 MiB was rejected",
+        "PASS  route-array-2d      allocated 1680 MiB; 128 MiB + 1680 MiB was rejected",
+        "PASS  route-graph         allocated 1680 MiB; 128 MiB + 1680 MiB was rejected",
+        "PASS  cleanup             the Job, its pod and its claim are deleted",
     ]
     assert _selftest_objects() == ""
 
@@ -112,6 +125,19 @@ def test_examples_use_memory_of_gpus_that_differ_between_nodes() -> None:
     assert re.search(r" 1 +C +python +3372MiB", table)
     query = "--query-gpu=memory.used,memory.free --format=csv,noheader"
     assert _type(f"kubectl exec trainer -- nvidia-smi {query}") == "2348 MiB, 1748 MiB\n" * 2
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.usefixtures("playground")
+def test_selftest_tests_a_whole_gpu_and_a_mig_device() -> None:
+    with ThreadPoolExecutor() as threads:
+        whole, mig = map(
+            json.loads, threads.map(_type, [f"kubectl vgpu selftest --kind {one} -o json" for one in ("gpu", "mig")])
+        )
+
+    assert [one["name"] for one in whole["checks"] if one["result"] == "pass"] == ["pod", "cuda", "device", "kernel", "cleanup"]
+    assert [one["name"] for one in mig["checks"] if one["result"] == "pass"][2:] == ["device", "kernel", "above-limit", "cleanup"]
+    assert re.search(r"which is the allocated gpu-\d-mig-", mig["checks"][2]["message"])
 
 
 @pytest.mark.timeout(300)
@@ -176,10 +202,11 @@ def test_selftest_fails_with_a_library_that_enforces_nothing(native: Path) -> No
 
     assert (report["node"], report["passed"]) == ("node-b", False)
     remedy = "the memory limit is not enforced; install a working enforcement library: docs/operate/enforcement-library.md"
-    assert [(one["name"], one["result"], one["remedy"]) for one in report["checks"] if one["result"] != "pass"] == [
+    assert [(one["name"], one["result"], one["remedy"]) for one in report["checks"] if one["result"] != "pass"][:4] == [
         ("memory-shown", "fail", remedy),
         ("above-limit", "fail", remedy),
         ("second-process", "fail", remedy),
+        ("memory-counted", "fail", remedy),
     ]
     assert _selftest_objects() == ""
 

@@ -58,5 +58,5 @@ def test_selftest_reports_that_only_whole_gpus_are_published(is_switching: bool)
     check = judge_shares(whole)
 
     assert check is not None
-    assert (check.message, check.remedy) == (Mentions("only whole GPUs"), Mentions("--node", "deviceKind"))
+    assert (check.message, check.remedy) == (Mentions("only whole GPUs"), Mentions("--kind gpu", "deviceKind"))
     assert judge_shares(whole + pool(VGPU, h100(0), is_switching=is_switching)) is None

@@ -116,15 +116,14 @@ def test_client_version_needs_no_cluster(terminal: Terminal, arguments: str, cod
     assert (shown.returncode, shown.stdout) == (code, output)
 
 
-def test_selftest_explains_that_device_plugin_serves_no_shares(terminal: Terminal) -> None:
+@pytest.mark.parametrize(("arguments", "fact"), [((), "advertises no GPUs"), (("--kind=share",), "serves no claims")])
+def test_selftest_fails_if_device_plugin_has_nothing_to_test(terminal: Terminal, arguments: tuple[str, ...], fact: str) -> None:
     terminal.objects |= {"pods": [pod_in("gpu", "device-plugin")], "daemonsets": [daemon_set_of("device-plugin")]}
+    terminal.objects["resourceslices"] = []
 
-    shown = terminal.type("selftest")
+    shown = terminal.type("selftest", *arguments)
 
-    lines = [" ".join(line.split()) for line in shown.stdout.splitlines()]
-    assert (shown.returncode, "FAIL" in shown.stdout) == (0, False)
-    assert lines[0] == "SKIP pod there is no share to test: this installation has only device-plugin, which serves no shares"
-    assert lines[-1] == "→ run `kubectl vgpu doctor` to check device-plugin, and a pod that requests nvidia.com/gpu to test CUDA"
+    assert (shown.returncode, shown.stdout.splitlines()[0]) == (1, Mentions("FAIL  pod", "only device-plugin", fact))
 
 
 def test_selftest_fails_if_dra_plugin_is_installed_but_does_not_run(terminal: Terminal) -> None:

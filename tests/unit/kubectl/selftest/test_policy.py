@@ -58,7 +58,7 @@ def test_a_rejected_library_is_reported_only_if_no_gpu_is_left() -> None:
     check = pod_check.judge_shares([slice_of("node-a", tainted)])
 
     assert check is not None
-    assert "docs/operate/enforcement-library.md" in check.remedy
+    assert "VgpuLimitsNotKept" in check.remedy
     assert pod_check.judge_shares([slice_of("node-a", tainted, share_device(1))]) is None
 
 

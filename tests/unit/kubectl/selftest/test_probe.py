@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 import subprocess
@@ -15,51 +14,21 @@ import pytest
 
 from vgpu_kubectl.selftest.policy.check import Check
 from vgpu_kubectl.selftest.policy.cuda_checks import judge_log
-from vgpu_simulator.node.folders import FIXTURES, Node, build_node
-from vgpu_state.files.vgpu_config import Limits, Slot, encode_limits
+from vgpu_simulator.node.folders import Node
+from vgpu_testkit.node.probe_container import ProbeContainer
 
 _LIMIT = 2 << 30
-_OWN_PIDS = 100
-
-
-@pytest.fixture(scope="module")
-def library(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """The stand-in, with a limit of 2 GiB on the T4."""
-    folder = tmp_path_factory.mktemp("manager")
-    built = f"{folder}/libvgpu-control.so"
-    subprocess.run(
-        [
-            "make",
-            "-sC",
-            Path(__file__).parents[4] / "simulator/src/vgpu_simulator/native",
-            f"OUT={folder}",
-            f"MANAGER_DIR={folder}",
-            built,
-        ],
-        check=True,
-    )
-    uuid = json.loads((FIXTURES / "t4x1.json").read_text())["gpus"][0]["uuid"]
-    slot = Slot(uuid=uuid, memory_bytes=_LIMIT, real_memory_bytes=_LIMIT, cores_percent=1, ceiling_percent=1)
-    limits = Limits(
-        pod_uid="uid",
-        pod_name="selftest",
-        pod_namespace="default",
-        container_name="probe",
-        driver_version="550.90.07",
-        cuda_version=(12, 4),
-        compatibility_mode=_OWN_PIDS,
-        slots={0: slot},
-    )
-    (folder / "config").mkdir()
-    (folder / "config/vgpu.config").write_bytes(encode_limits(limits))
-    return built
 
 
 @pytest.fixture
-def t4(tmp_path: Path, native: Path) -> Node:
-    node = build_node(tmp_path / "node", fixture="t4x1", native=native)
-    node.update_nvml(lambda state: state["gpus"][0].update(memory_mib=15360, reserved_mib=360, used_mib=0))
-    return node
+def library(container: ProbeContainer) -> str:
+    """The stand-in, with a limit of 2 GiB on the T4."""
+    return container.install_library()
+
+
+@pytest.fixture
+def t4(container: ProbeContainer) -> Node:
+    return container.node
 
 
 @contextmanager
@@ -97,6 +66,7 @@ def test_all_checks_pass_whatever_a_context_takes(t4: Node, library: str, contex
 def test_contexts_that_fill_the_share_call_for_a_larger_one(t4: Node, library: str, context_mib: int, name: str) -> None:
     with _probe(t4, LD_PRELOAD=library, VGPU_MOCK_CONTEXT_MIB=str(context_mib)) as checks:
         assert list(_failures(checks)) == [name]
+        assert checks[name].message.startswith(f"share too small: the test needs {2 * context_mib + 320} MiB")
         assert "larger --memory" in checks[name].remedy
 
 
@@ -118,7 +88,8 @@ def test_memory_above_the_limit_is_freed_at_once(t4: Node) -> None:
         assert second["second-process"].message == "with 320 MiB in two processes, another 1524 MiB was rejected"
 
 
-def test_a_library_that_shows_the_limit_but_counts_nothing_fails(t4: Node, library: str) -> None:
+def test_a_library_that_shows_the_limit_but_counts_nothing_fails(t4: Node, container: ProbeContainer) -> None:
+    library = container.install_library("unlimited-without-process-list")
     t4.fail("nvmlDeviceGetComputeRunningProcesses_v3", 3)
 
     with _probe(t4, LD_PRELOAD=library) as checks:

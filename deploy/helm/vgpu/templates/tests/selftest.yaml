@@ -56,5 +56,7 @@ metadata:
 spec:
   {{- $test := .Values.selfTest }}
   {{- $args := list "selftest" $test.node "--namespace" .Release.Namespace "--memory" $test.memory "--timeout" $test.timeout | compact }}
+  {{- with $test.kind }}{{ $args = concat $args (list "--kind" .) }}{{ end }}
+  {{- if $test.compute }}{{ $args = append $args "--compute" }}{{ end }}
   {{- include "vgpu.hookPod" (list . "vgpu-test" (dict "name" "selftest" "args" $args)) | nindent 2 }}
 {{- end }}

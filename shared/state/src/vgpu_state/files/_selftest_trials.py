@@ -36,6 +36,7 @@ class AllocationRoute(StrEnum):
     POOL_REUSE = "pool-reuse"
     VMM = "vmm"
     ARRAY = "array"
+    ARRAY_2D = "array-2d"
     GRAPH = "graph"
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from vgpu_kubectl.arguments import references
 from vgpu_kubectl.resize.policy import arguments as resize_arguments
-from vgpu_kubectl.selftest.policy import arguments
+from vgpu_kubectl.selftest.policy import _kinds, arguments
 from vgpu_kubectl.services import NAMESPACE
 from vgpu_state import __version__
 
@@ -154,13 +154,19 @@ def _add_who(commands: _Commands) -> None:
 
 
 def _add_selftest(commands: _Commands, cluster: argparse.ArgumentParser) -> None:
-    meaning = "runs a pod with a small share, and checks that CUDA works and its memory limit is enforced"
+    meaning = "runs a pod with a GPU, and checks that CUDA works and its limits are enforced"
     added = commands.add("selftest", meaning, "selftest node-a", cluster)
     added.set_defaults(module="vgpu_kubectl.selftest.command", is_namespace_explicit=False)
     add = added.add_argument
     add("node", nargs="?", type=references.parse_node, help="the node to test; otherwise the scheduler chooses one")
     meaning = "where the pod runs (default: the installation's namespace, usually %(default)s)"
     add("-n", "--namespace", type=arguments.parse_namespace, action=_ExplicitNamespace, default=NAMESPACE, help=meaning)
+    meaning = "share, memory-only, gpu, mig, or a resource such as nvidia.com/gpu (default: the first of these that is available)"
+    add("--kind", type=_kinds.parse_kind, help=meaning)
+    meaning = (
+        "also measure a share's compute limit and the library's overhead; takes two minutes, and briefly loads the whole GPU"
+    )
+    add("--compute", action="store_true", help=meaning)
     add("--memory", type=arguments.parse_memory_bytes, default="2Gi", help="the size of the share (default: %(default)s)")
     add("--timeout", type=arguments.parse_timeout_s, default="60s", help="how long to wait for the pod (default: %(default)s)")
     _add_output(added)

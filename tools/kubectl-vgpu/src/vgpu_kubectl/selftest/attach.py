@@ -27,7 +27,9 @@ class AttachRun(Run):
             if "resourceslices" in self._api.hidden:
                 yield skipped("attach", "whether it is enabled is unknown, because you lack permission to list resourceslices")
             return
-        self._job.create_without_gpu(attach_manifests.plan_waiting(self._plan_pod()), lifetime_s=self._timeout_s * 3)
+        self._job.create_without_gpu(
+            attach_manifests.plan_waiting(self._plan_pod(self._read_node())[0]), lifetime_s=self._timeout_s * 3
+        )
         pod, log = self._wait_for_probe(ProbeStep.BEFORE_ATTACH)
         yield (closed := attach_checks.judge_closed(log))
         if closed.result == "fail":

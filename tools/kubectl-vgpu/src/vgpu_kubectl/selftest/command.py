@@ -1,4 +1,4 @@
-"""`kubectl vgpu selftest`: runs a pod with a small share, and checks that CUDA works and the memory limit is enforced."""
+"""`kubectl vgpu selftest`: runs a pod with a GPU, and checks that CUDA works and the pod's limits are enforced."""
 
 from __future__ import annotations
 
@@ -15,31 +15,33 @@ from vgpu_kubectl.errors import ApiFailed
 from vgpu_kubectl.installation.location import find_installation
 from vgpu_kubectl.selftest.attach import AttachRun
 from vgpu_kubectl.selftest.job import ProbeJob
-from vgpu_kubectl.selftest.policy.check import Check, mib, with_skipped
+from vgpu_kubectl.selftest.policy import _kinds
+from vgpu_kubectl.selftest.policy.check import Check, with_skipped
 from vgpu_kubectl.selftest.run import Run
 from vgpu_kubectl.terminal.printing import tell
 
 
 def selftest(options: argparse.Namespace, api: Api) -> Answer:
-    """One line for each check. `is_good` is False if one has failed."""
+    """One line for each check. `is_good` is False if one has failed, or if CUDA was not tested."""
     for number in (signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
             signal.signal(number, signal.default_int_handler)
     if not getattr(options, "is_namespace_explicit", True):
         with suppress(ApiFailed):  # the run repeats the search, and reports its failure as a check
             api.namespace = find_installation(api)
+    scope = _kinds.Scope(kind=getattr(options, "kind", None) or "", has_compute=getattr(options, "compute", False))
     if sys.stderr.isatty():
-        tell(f"Testing a {mib(options.memory)} share in namespace {api.namespace}...")
+        tell(f"Testing in namespace {api.namespace}{', which takes about two minutes' if scope.has_compute else ''}...")
     job = ProbeJob(api)
-    run = Run(api, job, node=options.node, limit_bytes=options.memory, timeout_s=options.timeout)
+    run = Run(api, job, node=options.node, limit_bytes=options.memory, timeout_s=options.timeout, scope=scope)
     checks = _run_and_delete(run, job)
-    if all(check.result == "pass" for check in checks if check.name != "monitor"):
+    if run.scope.kind == _kinds.SHARE and _has_passed([check for check in checks if check.name != "monitor"]):
         job = ProbeJob(api)
         attach = AttachRun(api, job, node=run.node, limit_bytes=options.memory, timeout_s=options.timeout)
         checks += [check for check in _run_and_delete(attach, job) if (check.name, check.result) != ("cleanup", "pass")]
-    checks = with_skipped(checks)
-    has_passed = all(check.result != "fail" for check in checks)
-    document = {"node": run.node, "passed": has_passed, "checks": [asdict(check) for check in checks]}
+    checks = _in_order(checks, run.scope)
+    has_passed = _has_passed(checks)
+    document = {"node": run.node, "kind": run.scope.kind or None, "passed": has_passed, "checks": [asdict(one) for one in checks]}
     return Answer(document=document, shown=list(_lines(checks)), is_good=has_passed)
 
 
@@ -51,6 +53,18 @@ def _run_and_delete(run: Run, job: ProbeJob) -> list[Check]:
             tell(f"cleanup failed: {cleanup.message}; {cleanup.remedy}")
         raise
     return [*checks, job.delete()]
+
+
+def _has_passed(checks: Sequence[Check]) -> bool:
+    has_tested = any((check.name, check.result) == ("cuda", "pass") for check in checks)
+    return has_tested and all(check.result != "fail" for check in checks)
+
+
+def _in_order(checks: Sequence[Check], scope: _kinds.Scope) -> list[Check]:
+    if scope.kind in ("", _kinds.SHARE):
+        return with_skipped(checks)
+    of_kind = ("below-limit", "above-limit", "second-process", "monitor") if scope.is_share else ("device", "kernel")
+    return with_skipped(checks, ("pod", "cuda", *of_kind))
 
 
 def _lines(checks: Sequence[Check]) -> Iterator[str]:

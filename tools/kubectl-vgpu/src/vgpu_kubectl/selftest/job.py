@@ -10,12 +10,13 @@ from contextlib import suppress
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.errors import ApiFailed, Forbidden, NotFound
-from vgpu_kubectl.selftest.policy import attach_manifests, manifests
+from vgpu_kubectl.selftest.policy import _kinds, attach_manifests, manifests
 from vgpu_kubectl.selftest.policy.check import Check, failed, passed
 from vgpu_kubectl.why.told import latest_warnings
 
 _POLL_S = 0.5
 _DELETION_S = 30
+_SHARE = _kinds.Scope(kind=_kinds.SHARE)
 
 
 def poll(duration_s: float) -> Iterator[float]:
@@ -35,9 +36,10 @@ class ProbeJob:
         self._api = api
         self._may_exist: list[tuple[str, str]] = []  # resource and name
 
-    def create(self, pod: Object, *, limit_bytes: int, lifetime_s: int) -> None:
+    def create(self, pod: Object, *, limit_bytes: int, lifetime_s: int, scope: _kinds.Scope = _SHARE) -> None:
         job = self._create("jobs", manifests.plan_job(self.name, pod, lifetime_s=lifetime_s))
-        self._create("resourceclaims", manifests.plan_claim(job, limit_bytes))
+        if not scope.is_resource:
+            self._create("resourceclaims", _kinds.adapt_claim(manifests.plan_claim(job, limit_bytes), scope))
 
     def create_without_gpu(self, pod: Object, *, lifetime_s: int) -> None:
         job = self._create("jobs", manifests.plan_job(self.name, pod, lifetime_s=lifetime_s))
@@ -72,7 +74,8 @@ class ProbeJob:
             with suppress(NotFound):
                 self._api.delete_mine("jobs", self.name)
             if any(not any(self._exists(*one) for one in self._may_exist) for _ in poll(_DELETION_S)):
-                return passed("cleanup", "the Job, its pod and its claim are deleted")
+                has_claim = ("resourceclaims", self.name) in self._may_exist
+                return passed("cleanup", f"the Job{', its pod and its claim' if has_claim else ' and its pod'} are deleted")
         except ApiFailed as failure:
             return failed("cleanup", str(failure), f"wait until the Job expires, or run `kubectl delete {job}`")
         return failed("cleanup", f"{job} is still terminating after {_DELETION_S} s", "check the node's kubelet and dra-plugin")

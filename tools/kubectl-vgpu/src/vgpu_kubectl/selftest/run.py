@@ -1,9 +1,10 @@
-"""The course of one self-test: find the image, start the probe, wait for its results, then for the monitor's reading."""
+"""The course of one self-test: choose the kind, start the probe, wait for its results, then for the monitor's reading."""
 
 from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator
+from dataclasses import replace
 
 from vgpu_kubectl import services
 from vgpu_kubectl.api import Api
@@ -11,29 +12,32 @@ from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.commands.why import why
 from vgpu_kubectl.doctor.node_checks import LABEL
 from vgpu_kubectl.errors import ApiFailed, Forbidden, NotFound
-from vgpu_kubectl.installation.location import find_installation
-from vgpu_kubectl.installation.reading import read_installation
-from vgpu_kubectl.installation.workloads import services_of
+from vgpu_kubectl.installation.reading import on_node
+from vgpu_kubectl.selftest import _offers
 from vgpu_kubectl.selftest.job import ProbeJob, poll
-from vgpu_kubectl.selftest.policy import cuda_checks, manifests, monitor_check, pod_check
-from vgpu_kubectl.selftest.policy.check import Check, failed, mib, passed, skipped
+from vgpu_kubectl.selftest.policy import _kinds, manifests, monitor_check, pod_check
+from vgpu_kubectl.selftest.policy._verdicts.device import judge_device
+from vgpu_kubectl.selftest.policy._verdicts.share import judge_share
+from vgpu_kubectl.selftest.policy.check import Check, failed, passed, skipped
 from vgpu_state.files.selftest_log import ProbeStep, decode_results
 
-_NODE_PODS = "app.kubernetes.io/name=vgpu-manager,app.kubernetes.io/component=node"
 _BLOCKED_S = 15  # longer than the scheduler's backoff: the pod can be unschedulable only because it is older than its claim
 _MONITOR_TIMEOUT_S = 5
-_WITHOUT_SHARES = "run `kubectl vgpu doctor` to check device-plugin, and a pod that requests nvidia.com/gpu to test CUDA"
 _PERMISSIONS = "ask an administrator to run this command, or for the permissions in docs/use/selftest.md#permissions"
+_SHARE = _kinds.Scope(kind=_kinds.SHARE)
 
 
 class Run:
-    """`node` is the node under test, and None until the scheduler has chosen one.
+    """`node` is the node under test, and None until the scheduler has chosen one. `scope` gets its kind if it has none.
 
-    `timeout_s` applies to the probe, and half of it again to the monitor.
+    `timeout_s` applies to the pod's start, again to the probe, and half of it to the monitor.
     """
 
-    def __init__(self, api: Api, job: ProbeJob, *, node: str | None, limit_bytes: int, timeout_s: int) -> None:
+    def __init__(  # noqa: PLR0913 - the others are released parameters, and cannot move into `scope`
+        self, api: Api, job: ProbeJob, *, node: str | None, limit_bytes: int, timeout_s: int, scope: _kinds.Scope = _SHARE
+    ) -> None:
         self.node = node
+        self.scope = scope
         self._api = api
         self._job = job
         self._limit_bytes = limit_bytes
@@ -43,7 +47,7 @@ class Run:
         """Runs the test. The caller deletes the Job."""
         try:
             yield from self._steps()
-        except _NotRunning as failure:
+        except _offers.NotRunning as failure:
             yield failure.check
         except Forbidden as failure:
             yield failed("pod", str(failure), _PERMISSIONS if " cannot " in str(failure) else pod_check.REJECTED)
@@ -51,51 +55,50 @@ class Run:
             yield failed("pod", str(failure), "check --context and --namespace, then run `kubectl vgpu doctor`")
 
     def _steps(self) -> Iterator[Check]:
-        lifetime_s = self._timeout_s * 3 // 2 + _MONITOR_TIMEOUT_S
-        self._job.create(self._plan_pod(), limit_bytes=self._limit_bytes, lifetime_s=lifetime_s)
-        pod, log = self._wait_for_probe()
-        yield passed("pod", f"runs on {self.node} with a {mib(self._limit_bytes)} share")
-        yield from cuda_checks.judge_log(log, self._limit_bytes)
-        if ProbeStep.SECOND_ABOVE in decode_results(log):
+        node = self._read_node()
+        self.scope = scope = replace(self.scope, kind=_offers.choose_kind(self._api, node, self.scope.kind))
+        plan = _kinds.plan_trials(scope, self._timeout_s)
+        trials_s = self._timeout_s + _kinds.compute_duration_s(plan)
+        lifetime_s = self._timeout_s * 3 // 2 + trials_s + _MONITOR_TIMEOUT_S
+        spec = _kinds.adapt_pod(*self._plan_pod(node), scope, plan)
+        self._job.create(spec, limit_bytes=self._limit_bytes, lifetime_s=lifetime_s, scope=scope)
+        pod, log = self._wait_for_probe(trials_s=trials_s)
+        yield passed("pod", f"runs on {self.node} with {_kinds.describe(scope.kind, self._limit_bytes)}")
+        if scope.is_share:
+            yield from judge_share(log, scope, self._limit_bytes, self._read_allocated())
+        else:
+            yield from judge_device(log, scope.kind, device=self._read_allocated(), node=self._read_node())
+        if scope.has_compute and not scope.measures_compute:
+            yield skipped("compute", "only the kind `share` has a compute limit")
+        if scope.is_share and ProbeStep.SECOND_ABOVE in decode_results(log):
             yield self._wait_for_monitor(pod, log)
 
-    def _plan_pod(self) -> Object:
-        node = self._read_node() if self.node else None
-        return manifests.plan_pod(self._read_installed(), node, claim=self._job.name, limit_bytes=self._limit_bytes)
+    def _plan_pod(self, node: Object | None) -> tuple[Object, Object]:
+        """The spec of a pod that runs the basic steps, and that of the installed pod which it is modeled on."""
+        installed = _offers.read_installed(self._api, self.node or "", self.scope)
+        return manifests.plan_pod(installed, node, claim=self._job.name, limit_bytes=self._limit_bytes), installed
 
-    def _read_node(self) -> Object:
+    def _read_node(self) -> Object | None:
+        if not self.node:
+            return None
         try:
             return self._api.get(f"/api/v1/nodes/{self.node}")
         except NotFound as error:
             remedy = f"name a node from `kubectl get nodes -l {LABEL}=true`"
-            raise _NotRunning(failed("pod", f"node {self.node} does not exist", remedy)) from error
+            raise _offers.NotRunning(failed("pod", f"node {self.node} does not exist", remedy)) from error
         except Forbidden:
+            self._api.hidden.add("nodes")
             return {"metadata": {"name": self.node}}  # the DaemonSet's tolerations usually suffice
 
-    def _read_installed(self) -> Object:
-        """The spec of a vgpu-manager pod. Unlike the DaemonSet's template, it names the image that the node has now."""
-        pods = self._api.list_all("pods", namespace=find_installation(self._api), labelSelector=_NODE_PODS, **self._on_node())
-        best = max(pods, key=lambda pod: (services.is_ready(pod), pod["metadata"]["creationTimestamp"]), default=None)
-        if best is None:
-            self._reject_device_plugin_node()
-            remedy = f"install vgpu-manager, and label the GPU node {LABEL}=true: docs/operate/install.md"
-            raise _NotRunning(failed("pod", f"no vgpu-manager pod runs on {self.node or 'any node'}", remedy))
-        return dict(best["spec"])
+    def _read_allocated(self) -> Object | None:
+        if self.scope.is_resource:
+            return None
+        return _kinds.find_allocated(self._api.get_mine("resourceclaims", self._job.name), self._read_slices())
 
-    def _reject_device_plugin_node(self) -> None:
-        installation = read_installation(self._api, self.node or "")
-        if "device-plugin" not in {name for pod in installation.pods for name in services_of(pod)}:
-            return
-        if installation.daemon_sets is not None and "dra-plugin" not in installation.services:
-            message = "there is no share to test: this installation has only device-plugin, which serves no shares"
-            raise _NotRunning(skipped("pod", message, _WITHOUT_SHARES))
-        message = f"only device-plugin runs on {self.node or 'the GPU nodes'}, and it serves no shares to test"
-        raise _NotRunning(failed("pod", message, "name a node on which dra-plugin runs, or run `kubectl vgpu doctor`"))
-
-    def _wait_for_probe(self, last: ProbeStep = ProbeStep.END) -> tuple[Object, str]:
-        """The running pod and its log, which is incomplete after a timeout."""
+    def _wait_for_probe(self, last: ProbeStep = ProbeStep.END, *, trials_s: int = 0) -> tuple[Object, str]:
+        """The running pod and its log, which is incomplete after a timeout. A pod that has started gets `trials_s` more."""
         pod, log, remedy, unblocked_s = None, "", "", 0.0
-        for elapsed_s in poll(self._timeout_s):
+        for elapsed_s in poll(self._timeout_s + trials_s):
             pod = self._job.read_pod()
             if pod is None:
                 remedy = pod_check.REJECTED if self._job.read_warnings() else ""
@@ -104,31 +107,29 @@ class Run:
                 remedy, log = pod_check.remedy_if_blocked(pod), self._read_log(pod)
             if not remedy:
                 unblocked_s = elapsed_s
-            if last in decode_results(log) or elapsed_s - unblocked_s > _BLOCKED_S:
+            is_late = elapsed_s >= self._timeout_s and not (pod and pod_check.has_started(pod))
+            if last in decode_results(log) or is_late or elapsed_s - unblocked_s > _BLOCKED_S:
                 break
         if pod is None or not pod_check.has_started(pod):
-            raise _NotRunning(self._explain(pod, remedy or pod_check.SLOW))
+            raise _offers.NotRunning(self._explain(pod, remedy or pod_check.SLOW))
         return pod, log
 
     def _read_log(self, pod: Object) -> str:
         log = self._job.read_log(pod) if pod_check.has_started(pod) else ""
         if pod_check.has_ended(pod):
-            raise _NotRunning(pod_check.judge_ended(pod, log))
+            raise _offers.NotRunning(pod_check.judge_ended(pod, log))
         return log
 
     def _explain(self, pod: Object | None, remedy: str) -> Check:
         if pod is None:
             return failed("pod", "; ".join(["the Job has no pod", *self._job.read_warnings()]), remedy)
-        if unavailable := pod_check.judge_shares(self._read_slices()):
+        if self.scope.is_share and (unavailable := pod_check.judge_shares(self._read_slices())):
             return unavailable
         reasons = why(argparse.Namespace(pod=pod["metadata"]["name"]), self._api).document["reasons"]
         return failed("pod", f"did not start: {'; '.join(reasons)}", remedy)
 
     def _read_slices(self) -> Iterator[Object]:
-        return self._api.list_everywhere("resourceslices", **self._on_node())
-
-    def _on_node(self) -> dict[str, str]:
-        return {"fieldSelector": f"spec.nodeName={self.node}"} if self.node else {}
+        return self._api.list_everywhere("resourceslices", **on_node(self.node or ""))
 
     def _wait_for_monitor(self, pod: Object, log: str) -> Check:
         """Retries until the reading is right, because the monitor polls the GPU at intervals."""
@@ -145,11 +146,3 @@ class Run:
             if check.result != "fail":
                 break
         return check
-
-
-class _NotRunning(Exception):
-    """Raised when the probe cannot run."""
-
-    def __init__(self, check: Check) -> None:
-        super().__init__(check.message)
-        self.check = check

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from ctypes import addressof, byref, c_uint, c_uint64, c_void_p, sizeof
-from functools import partial
 
 from vgpu_dra.selftest import _abi, _kernel
 from vgpu_dra.selftest._libcuda import Libcuda, OpenDevice
@@ -21,15 +20,16 @@ class LoadedKernel:
         module = gpu.get("cuModuleLoadData", _kernel.PTX.encode())
         self._function = gpu.get("cuModuleGetFunction", module, _kernel.NAME.encode())
         self._result = c_uint64(gpu.get("cuMemAlloc_v2", sizeof(c_uint)))
+        # Only addresses, so each launcher must keep this object alive.
         self._parameters = (c_void_p * 2)(addressof(self._result), addressof(self.rounds))
 
     def launcher(self, library: Libcuda) -> Callable[[], None]:
         shape = (self._blocks, 1, 1, _THREADS, 1, 1)
-        return partial(library.call, "cuLaunchKernel", self._function, *shape, 0, self._gpu.stream, self._parameters, None)
+        return lambda: library.call("cuLaunchKernel", self._function, *shape, 0, self._gpu.stream, self._parameters, None)
 
     def extended_launcher(self, library: Libcuda) -> Callable[[], None]:
         config = _abi.CUlaunchConfig(self._blocks, 1, 1, _THREADS, 1, 1, hStream=self._gpu.stream)
-        return partial(library.call, "cuLaunchKernelEx", byref(config), self._function, self._parameters, None)
+        return lambda: library.call("cuLaunchKernelEx", byref(config), self._function, self._parameters, None)
 
     def read_result(self) -> int:
         value = c_uint()

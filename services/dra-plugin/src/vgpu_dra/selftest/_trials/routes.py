@@ -16,7 +16,8 @@ Allocator = Callable[[OpenDevice, int], AbstractContextManager[None]]
 # Every size is a multiple of this: one layer of an array.
 UNIT_BYTES = 16 << 20
 _ROW_BYTES = 64 << 10
-_ARRAY_SIDE = 1024
+_ARRAY_SIDE, _MOST_2D_SIDE = 1024, 16384
+_ELEMENT, _ELEMENT_BYTES = (_abi.CU_AD_FORMAT_FLOAT, 4), 16  # four channels
 
 
 def create_pool(gpu: OpenDevice) -> int:
@@ -88,10 +89,21 @@ def _vmm(gpu: OpenDevice, size_bytes: int) -> Iterator[None]:
 
 @contextmanager
 def _array(gpu: OpenDevice, size_bytes: int) -> Iterator[None]:
-    shape = _abi.CUDA_ARRAY3D_DESCRIPTOR(_ARRAY_SIDE, _ARRAY_SIDE, size_bytes // UNIT_BYTES, _abi.CU_AD_FORMAT_FLOAT, 4, 0)
+    shape = _abi.CUDA_ARRAY3D_DESCRIPTOR(_ARRAY_SIDE, _ARRAY_SIDE, size_bytes // UNIT_BYTES, *_ELEMENT)
     array = gpu.get("cuArray3DCreate_v2", byref(shape))
     yield
     gpu.call("cuArrayDestroy", array)
+
+
+@contextmanager
+def _array_2d(gpu: OpenDevice, size_bytes: int) -> Iterator[None]:
+    """A depth of 0 makes an array 2D, as in cudaMallocArray. Its height is limited, so a large size takes several arrays."""
+    rows = size_bytes // (_MOST_2D_SIDE * _ELEMENT_BYTES)
+    with ExitStack() as undo:
+        for first_row in range(0, rows, _MOST_2D_SIDE):
+            shape = _abi.CUDA_ARRAY3D_DESCRIPTOR(_MOST_2D_SIDE, min(rows - first_row, _MOST_2D_SIDE), 0, *_ELEMENT)
+            undo.callback(gpu.call, "cuArrayDestroy", gpu.get("cuArray3DCreate_v2", byref(shape)))
+        yield
 
 
 @contextmanager
@@ -134,5 +146,6 @@ ALLOCATORS: dict[AllocationRoute, tuple[Allocator, int | None]] = {
     AllocationRoute.POOL_REUSE: (_pool, _POOLS),
     AllocationRoute.VMM: (_vmm, _abi.CU_DEVICE_ATTRIBUTE_VIRTUAL_MEMORY_MANAGEMENT_SUPPORTED),
     AllocationRoute.ARRAY: (_array, None),
+    AllocationRoute.ARRAY_2D: (_array_2d, None),
     AllocationRoute.GRAPH: (_graph, _POOLS),
 }

@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
 _NAMES = ("pod", "cuda", "memory-shown", "below-limit", "above-limit", "second-process", "monitor")
-_ATTACH_NAMES = ("attach-closed", "attach", "attach-visible", "attach-limit")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Check:
-    """Every failed check has a `remedy`."""
+    """Every failure and every warning has a `remedy`. A warning does not fail the test."""
 
     name: str
-    result: Literal["pass", "fail", "skip"]
+    result: Literal["pass", "warn", "fail", "skip"]
     message: str
     remedy: str = ""
 
@@ -32,13 +31,13 @@ def skipped(name: str, message: str, remedy: str = "") -> Check:
     return Check(name=name, result="skip", message=message, remedy=remedy)
 
 
-def with_skipped(checks: Iterable[Check]) -> list[Check]:
-    """All checks in their order, including those that a failure has prevented. Of two with one name, the later one counts.
+def with_skipped(checks: Iterable[Check], required: Sequence[str] = _NAMES) -> list[Check]:
+    """The required checks, including those that a failure has prevented, then the others as far as they ran, then `cleanup`.
 
-    The attach checks are listed only as far as they ran.
+    Of two with one name, the later one counts.
     """
     by_name = {check.name: check for check in checks}
-    names = (*_NAMES, *(name for name in _ATTACH_NAMES if name in by_name), "cleanup")
+    names = dict.fromkeys([*required, *(name for name in by_name if name != "cleanup"), "cleanup"])
     return [by_name.get(name, skipped(name, "not run")) for name in names]
 
 

@@ -6,6 +6,7 @@ The Job has a deadline and a TTL, and owns the claim. So Kubernetes deletes ever
 from __future__ import annotations
 
 from vgpu_kubectl.cluster import Object
+from vgpu_kubectl.installation.workloads import PLUGINS
 from vgpu_state.files.selftest_log import PROBE_MODULE
 
 CONTAINER = "probe"
@@ -15,8 +16,8 @@ _NOBODY = 65534
 
 
 def plan_pod(installed: Object, node: Object | None, *, claim: str, limit_bytes: int) -> Object:
-    """A pod spec that meets the restricted Pod Security Standard. `installed` is the spec of a vgpu-manager pod."""
-    image = next(one["image"] for one in installed["containers"] if one["name"] == "dra-plugin")
+    """A pod spec that meets the restricted Pod Security Standard. `installed` is the spec of a plugin's pod."""
+    image = next(one["image"] for one in installed["containers"] if one["name"] in PLUGINS)
     return {
         **_placement(installed, node),
         "restartPolicy": "Never",
@@ -49,7 +50,7 @@ def plan_job(name: str, pod: Object, *, lifetime_s: int) -> Object:
 
 
 def plan_claim(job: Object, limit_bytes: int) -> Object:
-    """The claim of a Job that exists. It requests the least compute, because the probe launches no kernel."""
+    """The claim of a Job that exists. It requests the least compute, because the memory checks launch no kernel."""
     owner = {"apiVersion": "batch/v1", "kind": "Job", "name": job["metadata"]["name"], "uid": job["metadata"]["uid"]}
     share = {"deviceClassName": "vgpu-manager", "capacity": {"requests": {"cores": "1", "memory": f"{limit_bytes >> 20}Mi"}}}
     return {

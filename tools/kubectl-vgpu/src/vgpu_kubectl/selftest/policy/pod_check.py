@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from vgpu_kubectl.cluster import Object, read_cluster
 from vgpu_kubectl.doctor.node_checks import check_gpus
+from vgpu_kubectl.selftest.policy._verdicts import remedies
 from vgpu_kubectl.selftest.policy.check import Check, failed
 from vgpu_kubectl.selftest.policy.cuda_checks import with_last_output
 from vgpu_kubectl.selftest.policy.manifests import CONTAINER
@@ -28,7 +29,7 @@ def has_ended(pod: Object) -> bool:
 def remedy_if_blocked(pod: Object) -> str:
     """What to do about an obstacle that Kubernetes reports. Empty if the pod may only be slow."""
     if any(one.get("reason") == "Unschedulable" for one in pod.get("status", {}).get("conditions") or ()):
-        return "name a node with room for a share (`kubectl vgpu top`), or lower --memory; `kubectl vgpu doctor` lists faults"
+        return "name a node with room (`kubectl vgpu top`), or lower --memory for a share; `kubectl vgpu doctor` lists faults"
     reason = _state(pod).get("waiting", {}).get("reason", "")
     if "Image" in reason:
         return "check that the node can pull the dra-plugin image, and that its pull secrets exist in the pod's namespace"
@@ -40,7 +41,7 @@ def judge_shares(slices: Iterable[Object]) -> Check | None:
     gpus = read_cluster(slices, ()).gpus
     shareable = [gpu for gpu in gpus if gpu.memory_bytes and not gpu.mig_devices]
     if shareable and all(gpu.is_whole_only for gpu in shareable):
-        remedy = "name a node with shares with --node, or change deviceKind: docs/operate/node-pools.md"
+        remedy = "use --kind gpu, name a node with shares, or change deviceKind: docs/operate/node-pools.md"
         return failed("pod", "there is no share to test: only whole GPUs are published", f"{remedy}; if none is set, {DOCTOR}")
     if not gpus or any(not gpu.taints for gpu in shareable):
         return None
@@ -52,10 +53,9 @@ def judge_shares(slices: Iterable[Object]) -> Check | None:
 
 def judge_ended(pod: Object, log: str) -> Check:
     """The failure of a pod that has ended. A working probe runs until it is deleted."""
-    if f"No module named {PROBE_MODULE}" in log:
+    if f"No module named {PROBE_MODULE}" in log or "No module named 'vgpu_dra'" in log:
         image = next(one["image"] for one in pod["spec"]["containers"] if one["name"] == CONTAINER)
-        remedy = "upgrade vgpu-manager to the version of this plugin: docs/operate/upgrade.md"
-        return failed("pod", f"the image {image} is too old to have the self-test", remedy)
+        return failed("pod", f"the image {image} is too old to have the self-test", remedies.UPGRADE)
     end = _state(pod).get("terminated") or pod["status"]
     details = ", ".join(f"{key} {end[key]}" for key in ("reason", "exitCode", "message") if key in end)
     return failed("pod", with_last_output(f"the pod terminated early ({details})", log), DOCTOR)

@@ -1,0 +1,128 @@
+"""Which kind of GPU the self-test chooses, and how its pod and its claim request it."""
+
+from __future__ import annotations
+
+import pytest
+
+from vgpu_kubectl.selftest import _offers
+from vgpu_kubectl.selftest.policy import _kinds, manifests
+from vgpu_kubectl.selftest.policy._kinds import Scope
+from vgpu_testkit.kubectl.documents import Object, claim, our_pod, share_device, slice_of
+from vgpu_testkit.kubectl.in_process import opened_api
+from vgpu_testkit.kubectl.terminal import Terminal
+
+_LIMIT = 2 << 30
+_SHARE = share_device(0)
+_MEMORY_ONLY = _SHARE | {"attributes": _SHARE["attributes"] | {"memoryOnly": {"bool": True}}}
+_RETIRED = share_device(0, taints=({"key": "manager.nvidia.com/retired-kind", "effect": "NoSchedule"},))
+_UNENFORCED = share_device(0, taints=({"key": "manager.nvidia.com/limits-not-kept", "effect": "NoSchedule"},))
+_GPU = {"name": "gpu-0", "attributes": {"type": {"string": "gpu"}}}
+_MIG = {"name": "gpu-1-mig-19-0-1", "attributes": {"type": {"string": "mig"}}}
+_HOTPLUG = {"name": "hotplug", "attributes": {"type": {"string": "hotplug"}}}
+_INSTALLED = {
+    "containers": [{"name": "device-plugin", "image": "example.com/device:7"}],
+    "runtimeClassName": "nvidia",
+    "nodeSelector": {"manager.nvidia.com/vgpu": "true"},
+}
+
+
+def _node(name: str, **allocatable: str) -> Object:
+    return {"metadata": {"name": name}, "status": {"allocatable": allocatable, "capacity": dict.fromkeys(allocatable, "8")}}
+
+
+def _chosen(terminal: Terminal, node: Object | None = None) -> str:
+    with opened_api(terminal) as api:
+        return _offers.choose_kind(api, node, "")
+
+
+@pytest.mark.parametrize(
+    ("devices", "kinds"),
+    [
+        ([_MIG, _GPU, _SHARE, _HOTPLUG], ["share", "gpu", "mig"]),
+        ([_GPU, _MEMORY_ONLY], ["memory-only", "gpu"]),
+        ([_GPU, _RETIRED], ["gpu"]),
+        ([_GPU, _UNENFORCED], ["share", "gpu"]),
+        ([_HOTPLUG], []),
+    ],
+)
+def test_shares_are_preferred_even_if_they_are_broken(devices: list[Object], kinds: list[str]) -> None:
+    assert _kinds.published([slice_of("node-a", *devices)]) == kinds
+
+
+def test_a_named_node_is_tested_with_its_own_kind(terminal: Terminal) -> None:
+    terminal.objects["resourceslices"] = [slice_of("node-a", _SHARE), slice_of("node-b", _GPU)]
+
+    assert (_chosen(terminal), _chosen(terminal, _node("node-b"))) == ("share", "gpu")
+
+
+@pytest.mark.parametrize(
+    ("resources", "kind"),
+    [
+        ({"nvidia.com/gpu": "8", "nvidia.com/mig-1g.10gb": "7"}, "nvidia.com/gpu"),
+        ({"nvidia.com/gpu": "0", "nvidia.com/gpu.shared": "8"}, "nvidia.com/gpu.shared"),
+        (None, "nvidia.com/gpu"),
+    ],
+)
+def test_device_plugin_alone_is_tested_with_what_it_advertises(
+    terminal: Terminal, resources: dict[str, str] | None, kind: str
+) -> None:
+    """Without resources, the user cannot list Nodes. Another plugin serves node-b."""
+    nodes = resources and [_node("node-a", **resources), _node("node-b", **{"nvidia.com/gpu": "8"})]
+    terminal.objects |= {"resourceslices": [], "nodes": nodes, "pods": [our_pod("device-plugin", node="node-a", port=9405)]}
+
+    assert _chosen(terminal) == kind
+
+
+def test_a_share_is_tested_if_the_user_cannot_see_what_dra_plugin_publishes(terminal: Terminal) -> None:
+    pods = [our_pod(service, node="node-a", port=9405) for service in ("dra-plugin", "device-plugin")]
+    terminal.objects |= {"resourceslices": None, "nodes": [_node("node-a", **{"nvidia.com/gpu": "1"})], "pods": pods}
+
+    assert _chosen(terminal) == "share"
+
+
+def test_a_kind_that_is_not_published_fails_at_once(terminal: Terminal) -> None:
+    terminal.objects["resourceslices"] = [slice_of("node-a", _SHARE, _GPU)]
+
+    shown = terminal.type("selftest", "--kind", "mig")
+
+    lines = shown.stdout.splitlines()
+    assert (shown.returncode, lines[0]) == (1, "FAIL  pod      the cluster publishes no device of the kind mig")
+    assert lines[-1] == "→ name another node, or use --kind share or gpu"
+
+
+@pytest.mark.parametrize(
+    ("scope", "request_"),
+    [
+        (Scope(kind="share"), {"deviceClassName": "vgpu-manager", "cores": "1", "memory": "2048Mi"}),
+        (Scope(kind="share", has_compute=True), {"deviceClassName": "vgpu-manager", "cores": "30", "memory": "2048Mi"}),
+        (Scope(kind="memory-only", has_compute=True), {"deviceClassName": "vgpu-memory-only", "cores": "1", "memory": "2048Mi"}),
+        (Scope(kind="gpu", has_compute=True), {"deviceClassName": "gpu-manager"}),
+        (Scope(kind="mig"), {"deviceClassName": "mig-manager"}),
+    ],
+)
+def test_the_claim_requests_its_kind(scope: Scope, request_: Object) -> None:
+    planned = _kinds.adapt_claim(manifests.plan_claim({"metadata": {"name": "test", "uid": "7"}}, _LIMIT), scope)
+
+    exactly = planned["spec"]["devices"]["requests"][0]["exactly"]
+    assert {"deviceClassName": exactly["deviceClassName"], **exactly.get("capacity", {}).get("requests", {})} == request_
+
+
+def test_a_pod_with_an_extended_resource_runs_like_device_plugin_and_has_no_claim() -> None:
+    scope = Scope(kind="nvidia.com/gpu")
+    pod = manifests.plan_pod(_INSTALLED, None, claim="c", limit_bytes=_LIMIT)
+
+    spec = _kinds.adapt_pod(pod, _INSTALLED, scope, _kinds.plan_trials(scope, 60))
+
+    (container,) = spec["containers"]
+    assert (spec["runtimeClassName"], spec["nodeSelector"]) == ("nvidia", {"manager.nvidia.com/vgpu": "true"})
+    assert ("resourceClaims" in spec, container["image"]) == (False, "example.com/device:7")
+    assert container["resources"] == {
+        "requests": {"cpu": "100m", "memory": "256Mi", "nvidia.com/gpu": "1"},
+        "limits": {"cpu": "1", "memory": "2Gi", "nvidia.com/gpu": "1"},
+    }
+
+
+def test_the_allocated_device_is_found_on_its_own_node() -> None:
+    slices = [slice_of("node-a", _MEMORY_ONLY), slice_of("node-b", share_device(1), _SHARE)]
+
+    assert _kinds.find_allocated(claim("test", node="node-b", device="vgpu-0"), slices) == _SHARE

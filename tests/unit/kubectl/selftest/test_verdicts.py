@@ -1,0 +1,163 @@
+"""The self-test's verdicts on recorded numbers that the simulator cannot produce on demand."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from vgpu_kubectl.selftest.policy._verdicts.compute import judge_compute
+from vgpu_kubectl.selftest.policy._verdicts.device import judge_device
+from vgpu_kubectl.selftest.policy._verdicts.driver_limit import judge_driver
+from vgpu_state.files._selftest_trials import (
+    CgroupResult,
+    DeviceResult,
+    LaunchResult,
+    OverheadResult,
+    RouteResult,
+    TrialPlan,
+    decode_plan,
+    decode_trials,
+    encode_trial,
+)
+from vgpu_state.files.selftest_log import decode_results
+
+_MIB = 1 << 20
+_NAMES = {"cuLaunchKernel": "compute", "cuLaunchKernelEx": "compute-ex", "cuGraphLaunch": "compute-graph"}
+_MIG = {
+    "name": "gpu-0-mig-19-0-1",
+    "attributes": {"uuid": {"string": "mig-00112233-4455-6677-8899-aabbccddeeff"}},
+    "capacity": {"memory": {"value": "9984Mi"}, "multiprocessors": {"value": "16"}},
+}
+_INSTANCE = DeviceResult(
+    count=1, uuid="00112233445566778899aabbccddeeff", total_bytes=9984 * _MIB, multiprocessors=16, largest_bytes=9664 * _MIB
+)
+
+
+def _verdict(function: str, percent: int, **changes: Any) -> tuple[str, str]:
+    result = LaunchResult(
+        function=function, kernel_ns=1_000_000, before_ns=1_010_000, limited_ns=101_000_000 // percent, after_ns=1_010_000
+    )
+    check = next(one for one in judge_compute(encode_trial(replace(result, **changes))) if one.name == _NAMES[function])
+    return check.result, check.message
+
+
+@pytest.mark.parametrize(
+    ("function", "percent", "result", "fact"),
+    [
+        ("cuLaunchKernel", 14, "fail", "expected 15 to 45 %"),
+        ("cuLaunchKernel", 15, "pass", "cuLaunchKernel ran at 15 % of the unlimited rate with cores: 30"),
+        ("cuLaunchKernel", 45, "pass", "45 %"),
+        ("cuLaunchKernel", 46, "warn", "compute-loose: affects all programs"),
+        ("cuLaunchKernel", 88, "warn", "compute-loose"),
+        ("cuLaunchKernel", 98, "fail", "98 %"),
+        ("cuLaunchKernelEx", 59, "warn", "compute-loose"),
+        ("cuLaunchKernelEx", 103, "fail", "Triton"),
+        ("cuGraphLaunch", 34, "pass", "the last of 300 graphs ran at 34 %"),
+        ("cuGraphLaunch", 100, "warn", "vLLM"),
+    ],
+)
+def test_a_launch_rate_is_judged_against_the_control(function: str, percent: int, result: str, fact: str) -> None:
+    found, message = _verdict(function, percent)
+
+    assert (found, fact in message) == (result, True)
+
+
+@pytest.mark.parametrize("control", ["before_ns", "after_ns"])
+@pytest.mark.parametrize("percent", [5, 30, 100])
+def test_any_rate_is_inconclusive_on_a_busy_gpu(control: str, percent: int) -> None:
+    assert _verdict("cuLaunchKernel", percent, **{control: 2_000_000}) == (
+        "skip",
+        "inconclusive: the GPU or the node is busy; without the limit, kernels ran only 50 % of the time",
+    )
+
+
+def test_compute_fails_without_results() -> None:
+    assert [one.result for one in judge_compute("")] == ["fail"] * 4
+
+
+def test_overhead_is_reported_whatever_its_size() -> None:
+    bare = OverheadResult(lookup="bypass", launch_ns=1400, plain_ns=1800)
+    hooked = OverheadResult(lookup="cuGetProcAddress", launch_ns=1900, plain_ns=30_000_000)
+
+    *_, check = judge_compute(encode_trial(bare) + encode_trial(hooked))
+
+    assert (check.result, check.message) == (
+        "pass",
+        "the library changes the time per call: launch 1.4 to 1.9 µs, allocate and free 1.8 to 30000.0 µs",
+    )
+
+
+@pytest.mark.parametrize(
+    ("changes", "name", "fact"),
+    [
+        ({"count": 2}, "device", "lists 2 devices"),
+        ({"uuid": "ff" * 16}, "device", "the UUID mig-00112233"),
+        ({"total_bytes": 81000 * _MIB}, "device", "has 9984 MiB"),
+        ({"multiprocessors": 132}, "device", "has 16 multiprocessors"),
+        ({"kernel_error": "the kernel computed 0, expected 7"}, "kernel", "computed 0"),
+        ({"largest_bytes": 10048 * _MIB}, "above-limit", "10048 MiB was allowed"),
+        ({"largest_bytes": 0}, "above-limit", "no allocation"),
+        ({"has_mps_pipe": True}, "mps", "does not use MPS"),
+        ({"error": "cuInit returned CUDA_ERROR_NO_DEVICE (100)"}, "cuda", "NO_DEVICE"),
+    ],
+)
+def test_a_wrong_device_fails_only_its_own_check(changes: dict[str, Any], name: str, fact: str) -> None:
+    checks = judge_device(encode_trial(replace(_INSTANCE, **changes)), "mig", device=_MIG, node=None)
+
+    assert [(one.name, fact in one.message) for one in checks if one.result != "pass"] == [(name, True)]
+
+
+@pytest.mark.parametrize(
+    ("largest_mib", "replicas", "result"), [(3968, "4", "pass"), (4032, "4", "fail"), (8000, "", "pass"), (8064, "", "fail")]
+)
+def test_an_mps_replica_gets_no_more_than_its_part(largest_mib: int, replicas: str, result: str) -> None:
+    client = DeviceResult(
+        count=1, total_bytes=16000 * _MIB, has_mps_pipe=True, is_mps_client=True, largest_bytes=largest_mib * _MIB
+    )
+    node = {"metadata": {"labels": {"nvidia.com/gpu.replicas": replicas}}}
+
+    *_, check = judge_device(encode_trial(client), "nvidia.com/gpu.shared", device=None, node=node)
+
+    assert (check.name, check.result) == ("mps", result)
+
+
+@pytest.mark.parametrize(
+    ("limit_mib", "changes", "result", "fact"),
+    [
+        (2048, {}, "pass", "dmem.max has 2048 MiB, and the driver reports the same"),
+        (4096, {}, "fail", "has 4096 MiB, expected 2048 MiB"),
+        (2048, {"charged_bytes": 0}, "fail", "dmem.current rose by 0 MiB"),
+        (2048, {"total_bytes": 0, "error": "the CUDA process exited"}, "fail", "does not work"),
+    ],
+)
+def test_the_cgroup_must_agree_with_the_share_and_the_driver(
+    limit_mib: int, changes: dict[str, Any], result: str, fact: str
+) -> None:
+    sizes = {"total_bytes": 2048 * _MIB, "first_bytes": 128 * _MIB, "charged_bytes": 128 * _MIB}
+    plain = replace(RouteResult(route="plain", lookup="bypass", is_first_allowed=True), **(sizes | changes))
+
+    check = next(judge_driver(CgroupResult(limit_bytes=limit_mib * _MIB), [plain], 2048 * _MIB))
+
+    assert (check.name, check.result, fact in check.message) == ("driver-limit", result, True)
+
+
+@pytest.mark.parametrize(("file", "mount", "result"), [(False, False, "pass"), (False, True, "warn"), (True, True, "fail")])
+def test_the_container_must_not_be_able_to_raise_its_limit(file: bool, mount: bool, result: str) -> None:
+    *_, check = judge_driver(CgroupResult(limit_bytes=_MIB, is_writable=file, is_mount_writable=mount), [], _MIB)
+
+    assert (check.name, check.result) == ("driver-read-only", result)
+
+
+def test_each_version_ignores_what_a_newer_one_adds() -> None:
+    lines = [
+        '{"trial": "cgroup", "limit_bytes": 7, "new": 1}',
+        '{"trial": "new"}',
+        '{"trial": "cgroup", "limit_bytes": "x"}',
+        "{",
+    ]
+    log = "".join(f"vgpu-selftest/1 {line}\n" for line in lines)
+
+    assert (decode_trials(log, CgroupResult), decode_results(log)) == ([CgroupResult(limit_bytes=7)], {})
+    assert decode_plan('{"timeout_s": 5, "new": true}') == TrialPlan(timeout_s=5)

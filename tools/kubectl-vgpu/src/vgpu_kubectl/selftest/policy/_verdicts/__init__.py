@@ -1,0 +1,1 @@
+"""Evaluates the results of the probe's trials."""
