@@ -84,3 +84,18 @@ def test_alternatives_of_different_kinds_are_not_known_before_the_allocation() -
     assert [asked.kind for asked in mixed] == [Kind.WHOLE, Kind.SHARE]
     assert common_kind(mixed) is Kind.UNKNOWN
     assert common_kind(shares) is Kind.SHARE
+
+
+@pytest.mark.parametrize(
+    ("device_class", "requests", "cores"),
+    [("vgpu-memory-only", {}, 1), ("vgpu-memory-only", {"cores": "30"}, 30), ("vgpu-manager", {}, None)],
+)
+def test_omitted_cores_of_a_memory_only_share_count_as_one(
+    device_class: str, requests: dict[str, str], cores: int | None
+) -> None:
+    """Budgets, the webhook's warnings and `why` would otherwise assume all of the compute."""
+    exactly = {"deviceClassName": device_class, "capacity": {"requests": requests}}
+
+    ((asked,),) = read_kinds({"devices": {"requests": [{"name": "gpu", "exactly": exactly}]}}, _CLASSES.get, _DEVICES)
+
+    assert asked.cores_percent == cores

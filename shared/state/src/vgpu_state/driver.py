@@ -14,6 +14,7 @@ DRIVER_LIMITS_MEMORY: Final = "driverLimitsMemory"
 # An attribute of shares that have no enforcement library, and the only DeviceClass that selects them.
 MEMORY_ONLY: Final = "memoryOnly"
 MEMORY_ONLY_CLASS: Final = "vgpu-memory-only"
+MEMORY_ONLY_CORES: Final = "1"  # the default; nothing enforces them, so a share must not reserve the whole GPU
 # The name and the type of the device by which a container opts in to attached GPUs, and its DeviceClass.
 HOTPLUG_DEVICE: Final = "hotplug"
 HOTPLUG_CLASS: Final = "vgpu-hotplug"

@@ -12,6 +12,7 @@ from enum import StrEnum
 from typing import Any
 
 from vgpu_kube.quantity import parse_exactly, shown_gib
+from vgpu_state import driver
 from vgpu_state.errors import MalformedInput
 
 Object = Mapping[str, Any]  # Any: JSON
@@ -101,6 +102,8 @@ def _alternatives(request: Object, kind_of: Callable[[Object], Kind], distinct: 
 
 def _asked(one: Object, name: str, kind_of: Callable[[Object], Kind], *, is_distinct: bool) -> Asked:
     wanted = (one.get("capacity") or {}).get("requests") or {}
+    if one.get("deviceClassName") == driver.MEMORY_ONLY_CLASS:
+        wanted = {"cores": driver.MEMORY_ONLY_CORES, **wanted}
     return Asked(
         request=name,
         device_class=one.get("deviceClassName", ""),

@@ -132,12 +132,12 @@ def _devices(gpu: Gpu, inventory: Inventory, *, rules: OfferRules, forms: Forms)
 
 
 def _memory_only(share: Document) -> Document:
-    """Nothing enforces its `cores`, so a claim that omits them gets 1 and leaves the GPU open to others."""
     cores = share["capacity"]["cores"]
+    policy = {**cores["requestPolicy"], "default": driver.MEMORY_ONLY_CORES}
     return {
         **share,
         "attributes": {**share["attributes"], driver.MEMORY_ONLY: {"bool": True}},
-        "capacity": {**share["capacity"], "cores": {**cores, "requestPolicy": {**cores["requestPolicy"], "default": "1"}}},
+        "capacity": {**share["capacity"], "cores": {**cores, "requestPolicy": policy}},
     }
 
 
