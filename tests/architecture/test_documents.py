@@ -109,7 +109,9 @@ def test_metric_reference_has_every_metric_with_its_type_and_labels() -> None:
     rows = [row for row in _rows("docs/reference/metrics.md") if row[0] != "Metric"]
 
     assert len(rows) > 25
-    assert {name.strip("`"): (kind, short.get(labels, _quoted(labels))) for name, kind, labels, _ in rows} == _metrics()
+    assert {
+        name.strip("`"): (kind, short.get(labels.partition(",")[0], set()) | _quoted(labels)) for name, kind, labels, _ in rows
+    } == _metrics()
 
 
 @pytest.mark.parametrize("name", DOCUMENTS)

@@ -105,6 +105,7 @@ class Installed(Terminal):
         "overlays/production without-nri cgroup-mode without-nvidia-runtime extended-resource nvidia-device-classes",
         "overlays/production eager-claims shared-loads compute-only-shares monitor-virtual-memory default-nvidia-runtime",
         "overlays/production network-policy prometheus grafana old-dashboards",
+        "overlays/production driver-memory-limits",
     ],
 )
 def test_healthy_installation_has_no_failure(tmp_path: Path, parts: str) -> None:
