@@ -70,6 +70,5 @@ bool container_may_use_mig(const struct gpu *gpu, const struct mig_device *devic
     const char *dev_dir = getenv("VGPU_MOCK_DEV_DIR");
     unsigned long long minor = 3 + (gpu->minor * 15 + device->gpu_instance) * 9 + 1 + device->compute_instance;
     snprintf(node, sizeof node, "%s/nvidia-caps/nvidia-cap%llu", dev_dir ?: "/dev", minor);
-    /* Capability nodes are not writable. */
     return (dev_dir == NULL && !container_has_mounted_library()) || access(node, R_OK) == 0;
 }

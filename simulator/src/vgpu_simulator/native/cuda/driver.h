@@ -113,8 +113,8 @@ CUresult device_synchronize(struct device *device);
 /* kernels.c */
 void kernel_run(struct device *device, const struct CUgraphNode_st *launch);
 
-/* utilization.c: from now on, NVML reports how busy this process keeps its devices. */
-void utilization_publish(void);
+/* utilization.c: queues a launch, which takes 2 microseconds more than its work. Waits while the queue is full. */
+void device_occupy(struct device *device, uint64_t work_ns);
 
 /* graphs.c */
 CUgraph graph_new(void);

@@ -1,19 +1,14 @@
 /* PTX modules and launches. The mock interprets no PTX: it knows the self-test's kernel by its name, and others do nothing.
  *
  * spin(unsigned *result, unsigned rounds) starts at 1, applies x * 1664525 + 1013904223 `rounds` times, and stores x. A launch
- * takes LAUNCH_NS, plus ROUND_NS for each round and each time that its threads fill the device.
+ * takes ROUND_NS for each round and each time that its threads fill the device.
  */
 #include "driver.h"
 
 #include <stdio.h>
 #include <string.h>
 
-enum { LAUNCH_NS = 2000, ROUND_NS = 2, QUEUE_LENGTH = 1024, MAX_THREADS_PER_BLOCK = 1024 };
-
-struct CUmod_st {
-    size_t length;
-    char ptx[];
-};
+enum { ROUND_NS = 2, MAX_THREADS_PER_BLOCK = 1024 };
 
 struct CUfunc_st {
     CUmodule module;
@@ -45,9 +40,7 @@ EXPORT CUresult cuModuleLoadData(CUmodule *module, const void *image)
 {
     ENTER_CONTEXT(module != NULL && image != NULL);
     REQUIRE(check_ptx(image, current_context()->device->gpu));
-    size_t length = strlen(image);
-    *module = object_new(MODULE, sizeof **module + length + 1);
-    memcpy((*module)->ptx, image, (*module)->length = length);
+    *module = (CUmodule)strcpy(object_new(MODULE, strlen(image) + 1), image); /* a module is its text */
     return CUDA_SUCCESS;
 }
 
@@ -66,7 +59,7 @@ EXPORT CUresult cuModuleGetFunction(CUfunction *function, CUmodule module, const
 {
     ENTER_CONTEXT(function != NULL && name != NULL);
     REQUIRE_HANDLE(MODULE, module);
-    const char *entry = after(module->ptx, ".entry");
+    const char *entry = after((const char *)module, ".entry");
     while (entry != NULL && !(strcspn(entry, "({ \t\n") == strlen(name) && strncmp(entry, name, strlen(name)) == 0))
         entry = after(entry, ".entry");
     if (entry == NULL)
@@ -92,17 +85,12 @@ void kernel_run(struct device *device, const struct CUgraphNode_st *launch)
     uint64_t blocks = (uint64_t)shape->gridDimX * shape->gridDimY * shape->gridDimZ;
     uint64_t threads = blocks * shape->blockDimX * shape->blockDimY * shape->blockDimZ;
     uint64_t waves = (threads - 1) / (device->multiprocessors * device->threads_per_multiprocessor) + 1;
-    uint64_t duration_ns = LAUNCH_NS + waves * launch->rounds * ROUND_NS, now = now_ns();
     void *result = launch->bytes == 0 ? NULL : memory_on_host(launch->address, launch->bytes);
     if (result != NULL)
         memcpy(result, &(uint32_t){spin(launch->rounds)}, sizeof(uint32_t));
     else if (launch->bytes > 0)
         device->failure = CUDA_ERROR_ILLEGAL_ADDRESS;
-    device->busy_until_ns = (device->busy_until_ns > now ? device->busy_until_ns : now) + duration_ns;
-    device->queued_ns += duration_ns;
-    utilization_publish();
-    if (device->busy_until_ns - now > QUEUE_LENGTH * duration_ns + 1000000000)
-        wait_until(device->busy_until_ns - QUEUE_LENGTH * duration_ns - 1000000000); /* the queue is full */
+    device_occupy(device, waves * launch->rounds * ROUND_NS);
 }
 
 static CUresult launch(CUDA_KERNEL_NODE_PARAMS_v1 kernel, CUstream stream)
