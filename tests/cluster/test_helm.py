@@ -93,7 +93,10 @@ def test_cuda_bindings_fills_a_share_by_each_route_and_the_self_test_passes(
         "released all, free 7892 MiB",
     ]
     assert "helm test vgpu --namespace gpu-system --logs" in notes
-    assert _passed(_helm(cluster, "test", "--logs")) >= {"pod", "cuda", "above-limit", "monitor", "route-vmm", "cleanup"}
+    report = _helm(cluster, "test", "--logs")
+    assert _passed(report) >= {"pod", "cuda", "above-limit", "monitor", "cleanup"}
+    assert _passed(report) >= {"share-usable", "route-plain", "route-async", "route-vmm"}
+    assert "WARN " not in report
 
 
 @pytest.mark.timeout(1200)
