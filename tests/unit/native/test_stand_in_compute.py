@@ -10,8 +10,7 @@ BUSY = """
     def busy(work):
         milliseconds(work, 20)
         return round(200 * 10 / milliseconds(work, 200) * 100)
-    works = spin.launch, spin.launch_ex, lambda: call("cuGraphLaunch", graphs[255], 0), lambda: call("cuGraphLaunch", graphs[256], 0)
-    [busy(work) for work in works]
+    [busy(spin.launch), busy(spin.launch_ex), *(busy(lambda: call("cuGraphLaunch", graph, 0)) for graph in graphs[255:])]
 """
 
 

@@ -136,7 +136,8 @@ EXPORT CUresult cuGraphLaunch(CUgraphExec executable, CUstream stream)
         return CUDA_ERROR_STREAM_CAPTURE_UNSUPPORTED;
     device_occupy(current_context()->device, 0);
     for (CUgraphNode step = executable->steps; step < executable->steps + executable->count; step++)
-        REQUIRE(step->type == CU_GRAPH_NODE_TYPE_MEM_ALLOC ? allocate(executable, block_at(step->address)) : stream_submit(stream, *step));
+        REQUIRE(step->type == CU_GRAPH_NODE_TYPE_MEM_ALLOC ? allocate(executable, block_at(step->address))
+                                                           : stream_submit(stream, *step));
     return CUDA_SUCCESS;
 }
 EXPORT PER_THREAD(cuGraphLaunch, (CUgraphExec executable, CUstream stream), executable, stream)

@@ -99,7 +99,8 @@ static CUresult launch(CUDA_KERNEL_NODE_PARAMS_v1 kernel, CUstream stream)
     uint64_t threads = product(product(kernel.blockDimX, kernel.blockDimY), kernel.blockDimZ);
     REQUIRE_HANDLE(FUNCTION, kernel.func);
     REQUIRE(stream_check(stream));
-    REQUIRE_VALUE(kernel.gridDimX > 0 && kernel.gridDimY > 0 && kernel.gridDimZ > 0 && threads > 0 && threads <= MAX_THREADS_PER_BLOCK);
+    REQUIRE_VALUE(kernel.gridDimX > 0 && kernel.gridDimY > 0 && kernel.gridDimZ > 0);
+    REQUIRE_VALUE(threads > 0 && threads <= MAX_THREADS_PER_BLOCK);
     if (kernel.func->is_spin) {
         REQUIRE_VALUE(kernel.kernelParams != NULL);
         step.address = *(CUdeviceptr *)kernel.kernelParams[0];

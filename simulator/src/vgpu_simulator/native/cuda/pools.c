@@ -78,7 +78,8 @@ static CUresult allocate(CUdeviceptr *address, size_t bytes, CUmemoryPool pool, 
         return CUDA_SUCCESS;
     if (stream_is_capturing(stream)) {
         REQUIRE(graph_reserve(bytes, address));
-        return stream_submit(stream, (struct CUgraphNode_st){.type = CU_GRAPH_NODE_TYPE_MEM_ALLOC, .address = *address, .bytes = bytes});
+        struct CUgraphNode_st step = {.type = CU_GRAPH_NODE_TYPE_MEM_ALLOC, .address = *address, .bytes = bytes};
+        return stream_submit(stream, step);
     }
     struct block *block = block_new(BLOCK, bytes);
     if (block == NULL)

@@ -40,7 +40,8 @@ EXPORT CUresult cuGetProcAddress_v2(const char *symbol, void **function, int ver
     int driver = driver_state() == NULL ? version : (int)driver_state()->cuda_driver_version;
     REQUIRE_VALUE(symbol != NULL && function != NULL && flags <= 3);
     REQUIRE_VALUE(version <= driver || driver < 13000); /* older drivers answer with the newest function that they have */
-    bool wants_per_thread = (flags & CU_GET_PROC_ADDRESS_PER_THREAD_DEFAULT_STREAM) && has_per_thread_version(symbol), is_known = false;
+    bool wants_per_thread = (flags & CU_GET_PROC_ADDRESS_PER_THREAD_DEFAULT_STREAM) && has_per_thread_version(symbol);
+    bool is_known = false;
     *function = NULL;
     for (const struct entry *entry = entries; entry->base != NULL; entry++) {
         if (strcmp(entry->base, symbol) != 0 || entry->version > driver || is_per_thread(entry) != wants_per_thread)
