@@ -28,5 +28,5 @@ def test_pods_reach_the_daemon_that_shares_their_gpu(cluster: Cluster, native: P
         assert "of 32" in kubectl_vgpu(cluster, "top")
         report = kubectl_vgpu(cluster, "selftest")
         assert "with one nvidia.com/gpu" in report
-        assert "PASS  mps" in report
+        assert "PASS mps" in report
         wait_for_doctor(cluster, "device-plugin are healthy (32)", is_good=True, node=cluster.node_name)
