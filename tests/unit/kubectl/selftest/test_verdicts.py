@@ -77,6 +77,14 @@ def test_compute_fails_without_results() -> None:
     assert [one.result for one in judge_compute("")] == ["fail"] * 4
 
 
+def test_a_trial_that_dies_is_explained_by_its_own_output() -> None:
+    first, second, third = (encode_trial(LaunchResult(function=function, error="exited")) for function in _NAMES)
+
+    checks = list(judge_compute(f"one\n{first}{second}three\n{third}later\n"))
+
+    assert [one.message for one in checks[:3]] == ["exited; last output: one", "exited", "exited; last output: three"]
+
+
 def test_overhead_is_reported_whatever_its_size() -> None:
     bare = OverheadResult(lookup="bypass", launch_ns=1400, plain_ns=1800)
     hooked = OverheadResult(lookup="cuGetProcAddress", launch_ns=1900, plain_ns=30_000_000)

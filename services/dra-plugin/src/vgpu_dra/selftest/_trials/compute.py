@@ -12,7 +12,7 @@ from functools import partial
 
 from vgpu_dra.selftest import _abi
 from vgpu_dra.selftest._libcuda import Libcuda, OpenDevice
-from vgpu_dra.selftest._trials.launching import LoadedKernel
+from vgpu_dra.selftest._trials.launching import LoadedKernel, start_throttle
 from vgpu_state.files._selftest_trials import GRAPH_COUNT, LaunchResult, Lookup, OverheadResult
 
 _Launch = Callable[[], None]
@@ -41,6 +41,7 @@ def measure_launches(result: LaunchResult, *, window_ms: int) -> LaunchResult:
 def measure_overhead(result: OverheadResult) -> OverheadResult:
     """Completes a result that names a lookup. The times include Python's, which is the same for each lookup."""
     gpu = OpenDevice(Lookup(result.lookup))
+    start_throttle(gpu)
 
     def plain_pair() -> None:
         gpu.call("cuMemFree_v2", gpu.get("cuMemAlloc_v2", _PAIR_BYTES))

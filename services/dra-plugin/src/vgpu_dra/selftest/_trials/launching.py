@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from ctypes import addressof, byref, c_uint, c_uint64, c_void_p, sizeof
 
 from vgpu_dra.selftest import _abi, _kernel
-from vgpu_dra.selftest._libcuda import Libcuda, OpenDevice
+from vgpu_dra.selftest._libcuda import CudaFailed, Libcuda, OpenDevice
+from vgpu_state.files._selftest_trials import Lookup
 
 _THREADS = 128
 
@@ -36,3 +38,13 @@ class LoadedKernel:
         self._gpu.synchronize()
         self._gpu.call("cuMemcpyDtoH_v2", byref(value), self._result, sizeof(value))
         return value.value
+
+
+def start_throttle(gpu: OpenDevice) -> None:
+    """Runs one tiny kernel with the library bypassed.
+
+    Upstream's library blocks launches until NVML has a utilization sample, which a process may not get without a kernel.
+    """
+    with suppress(CudaFailed):  # the trial itself may still work
+        LoadedKernel(gpu, blocks=1).launcher(Libcuda(Lookup.BYPASS))()
+        gpu.synchronize()

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from vgpu_dra.selftest import _abi
 from vgpu_dra.selftest._libcuda import PROC_ADDRESS_VERSION, CudaOutOfMemory, Libcuda, OpenDevice
-from vgpu_dra.selftest._trials import cgroup, routes
+from vgpu_dra.selftest._trials import cgroup, launching, routes
 from vgpu_state.files._selftest_trials import AllocationRoute, Lookup, RouteResult
 
 _FIRST_BYTES = 128 << 20
@@ -26,6 +26,8 @@ def measure(result: RouteResult, *, limit_bytes: int, cgroup_dir: Path) -> Route
     gpu, (allocator, attribute) = OpenDevice(lookup), routes.ALLOCATORS[route]
     if attribute is not None and not gpu.attribute(attribute):
         return replace(result, is_supported=False)
+    if route is AllocationRoute.GRAPH:
+        launching.start_throttle(gpu)
     free_bytes, total_bytes = gpu.free_and_total_bytes()
     result = replace(result, total_bytes=total_bytes, free_bytes=free_bytes)
     room_bytes = min(free_bytes, limit_bytes)  # without a working limit, CUDA shows the whole GPU

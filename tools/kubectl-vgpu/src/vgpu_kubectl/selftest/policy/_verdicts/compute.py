@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from vgpu_kubectl.selftest.policy._kinds import COMPUTE_PERCENT
 from vgpu_kubectl.selftest.policy._verdicts import remedies
 from vgpu_kubectl.selftest.policy.check import Check, failed, passed, skipped
-from vgpu_state.files._selftest_trials import GRAPH_COUNT, LaunchResult, Lookup, OverheadResult, decode_trials
+from vgpu_state.files._selftest_trials import GRAPH_COUNT, LaunchResult, Lookup, OverheadResult
 
 # Percent of the unlimited rate. Build 3d7f66d has allowed up to 88, and a share without a limit gets about 100.
 _LEAST, _MOST, _UNLIMITED = 15, 45, 93
@@ -18,10 +18,10 @@ _WRONG_RATE = "check that nvidia-smi pmon shows per-process utilization, then in
 
 
 def judge_compute(log: str) -> Iterator[Check]:
-    launches = {one.function: one for one in decode_trials(log, LaunchResult)}
+    launches = {one.function: one for one in remedies.read_trials(log, LaunchResult)}
     for function, name in _NAMES.items():
         result = launches.get(function, LaunchResult(function=function, error=remedies.NO_RESULT))
-        yield remedies.judge_error(name, remedies.explained(result.error, log)) if result.error else _judge_rate(name, result)
+        yield remedies.judge_error(name, result.error) if result.error else _judge_rate(name, result)
     yield _report_overhead(log)
 
 
@@ -44,11 +44,11 @@ def _judge_rate(name: str, result: LaunchResult) -> Check:
 
 def _report_overhead(log: str) -> Check:
     """The figures are not judged."""
-    results = {one.lookup: one for one in decode_trials(log, OverheadResult)}
+    results = {one.lookup: one for one in remedies.read_trials(log, OverheadResult)}
     missing = OverheadResult(lookup="", error=remedies.NO_RESULT)
     bare, hooked = results.get(Lookup.BYPASS, missing), results.get(Lookup.PROC_ADDRESS, missing)
     if error := bare.error or hooked.error:
-        return remedies.judge_error("overhead", remedies.explained(error, log))
+        return remedies.judge_error("overhead", error)
     times = (
         ("launch", bare.launch_ns, hooked.launch_ns),
         ("allocate and free", bare.plain_ns, hooked.plain_ns),

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from typing import TypeVar
+
 from vgpu_kubectl.selftest.policy.check import Check, failed
 from vgpu_state.files._library_defects import DEFECTS
+from vgpu_state.files._selftest_trials import LaunchResult, OverheadResult, RouteResult, decode_trials, encode_trial
 from vgpu_state.files.selftest_log import OUT_OF_MEMORY, PREFIX
 
+_Trial = TypeVar("_Trial", RouteResult, LaunchResult, OverheadResult)
 _LIBRARY_PAGE = "docs/operate/enforcement-library.md"
 NOT_ENFORCED = f"the memory limit is not enforced; install a working enforcement library: {_LIBRARY_PAGE}"
 NOT_COUNTED = (
@@ -56,6 +61,16 @@ def judge_defect(name: str, observation: str, defect: str) -> Check:
 
 def judge_error(name: str, error: str) -> Check:
     return failed(name, error, next((remedy for words, remedy in _BY_ERROR.items() if words in error), _DRIVER))
+
+
+def read_trials(log: str, kind: type[_Trial]) -> list[_Trial]:
+    """The results of one kind. Each error is explained by what its own process has logged."""
+
+    def own_output(result: _Trial) -> str:
+        lines = log.partition(encode_trial(result))[0].splitlines()
+        return "\n".join(lines[max((index for index, line in enumerate(lines) if PREFIX in line), default=0) :])
+
+    return [replace(one, error=explained(one.error, own_output(one))) for one in decode_trials(log, kind)]
 
 
 def explained(error: str, log: str) -> str:

@@ -23,7 +23,7 @@ def judge_share(log: str, scope: _kinds.Scope, limit_bytes: int, device: Object 
     yield from basic if has_library else _without_library(basic)
     if not any((check.name, check.result) == ("below-limit", "pass") for check in basic):
         return
-    results = [replace(one, error=remedies.explained(one.error, log)) for one in decode_trials(log, RouteResult)]
+    results = remedies.read_trials(log, RouteResult)
     yield _judge_counted(log, results, limit)
     if not results:
         yield _too_old(scope)
