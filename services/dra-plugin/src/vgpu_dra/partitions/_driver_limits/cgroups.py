@@ -95,7 +95,7 @@ class DriverLimits:
             return None
         gpu, size = self._node.inventory().by_uuid(gpu_uuid), sizes[gpu_uuid]
         limits = _dmem.read_limits(cgroup)
-        region = _dmem.find_region(limits, gpu and gpu.traits.pci_bus_id) or ""
+        region = _dmem.find_region(limits, gpu.traits.pci_bus_id if gpu else None) or ""
         # The limit first: once it is in force, a usage that fits cannot grow beyond it.
         if (used := _dmem.read_usage(cgroup).get(region, 0)) > size:
             return f"uses {shown_bytes(used)} on GPU {gpu_uuid}, more than its new limit of {shown_bytes(size)}; free GPU memory"
