@@ -245,9 +245,19 @@ def test_the_self_test_takes_its_settings() -> None:
     assert container["args"] == ["selftest", "node-b", "--namespace", "gpus", "--memory", "4Gi", "--timeout", "120s"]
 
 
-@pytest.mark.parametrize("values", [ALONE, enabled("device-plugin"), {"selfTest": {"enabled": False}}])
-def test_a_release_without_a_self_test_has_none_of_its_permissions(values: Object) -> None:
-    assert [key for key in template(values) if key.endswith("/vgpu-test")] == []
+def test_the_self_test_takes_a_kind_and_measures_compute() -> None:
+    (container,) = template({"selfTest": {"kind": "share", "compute": True}})["Pod/vgpu-test"]["spec"]["containers"]
+
+    assert container["args"][-3:] == ["--kind", "share", "--compute"]
+
+
+@pytest.mark.parametrize("values", [ALONE, enabled("device-plugin")])
+def test_a_release_without_shares_has_a_self_test(values: Object) -> None:
+    assert "Pod/vgpu-test" in template(values)
+
+
+def test_a_release_without_a_self_test_has_none_of_its_permissions() -> None:
+    assert [key for key in template({"selfTest": {"enabled": False}}) if key.endswith("/vgpu-test")] == []
 
 
 @pytest.mark.parametrize(("values", "namespace"), [({"labelNamespace": False}, "gpus"), ({}, "default")])

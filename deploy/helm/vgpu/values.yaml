@@ -146,5 +146,9 @@ selfTest:
   enabled: true
   # Default: the scheduler's choice.
   node: ""
+  # share, memory-only, gpu, mig, or a resource such as nvidia.com/gpu. Default: the first of these that is available.
+  kind: ""
+  # Also measure the compute limit. This briefly loads the whole GPU.
+  compute: false
   memory: 2Gi
   timeout: 120s

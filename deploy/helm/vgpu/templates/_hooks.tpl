@@ -1,11 +1,5 @@
 {{/* What the hooks share. */}}
 
-{{/* Not empty if the release has a self-test, which needs a GPU that the DRA driver shares. */}}
-{{- define "vgpu.hasSelfTest" }}
-  {{- $allTaken := and (get .Values.components "device-plugin") (eq (toString .Values.devicePlugin.gpus) "all") }}
-  {{- if and .Values.selfTest.enabled (not .Values.devicePluginOnly) (not $allTaken) }}true{{ end }}
-{{- end }}
-
 {{/* (context, service account, fields of the container): a pod spec that meets the restricted Pod Security Standard. */}}
 {{- define "vgpu.hookPod" -}}
 {{- $values := (first .).Values -}}

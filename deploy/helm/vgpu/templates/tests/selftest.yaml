@@ -2,7 +2,7 @@
 The permissions are those of docs/use/selftest.md. They are not hooks: Helm 3's `test --logs` takes every test hook for a pod.
 The pod stays after it succeeds, for the same option.
 */ -}}
-{{- if include "vgpu.hasSelfTest" . }}
+{{- if .Values.selfTest.enabled }}
 {{- $namespace := quote .Release.Namespace }}
 apiVersion: v1
 kind: ServiceAccount
