@@ -108,7 +108,9 @@ def test_a_running_pod_keeps_its_limit_through_the_life_of_a_release(cluster: Cl
     wait_until(lambda: all("caBundle" in one for one in _written_by_webhook(cluster)["clients"]), "the webhook is trusted")
     container, written = workloads.pod(name)["status"]["containerStatuses"][0]["containerID"], _written_by_webhook(cluster)
 
-    _helm(cluster, "upgrade", CHART, "--wait", "--reset-then-reuse-values", "--set=components.gpu-hotplug=true")
+    # This node has no dmem, so its shares must continue with the library alone.
+    components = "--set=components.gpu-hotplug=true,components.driver-memory-limits=true"
+    _helm(cluster, "upgrade", CHART, "--wait", "--reset-then-reuse-values", components)
 
     _wait_active(workloads, {"gpu", "vgpu", "hotplug"})
     assert _limits_of_new_process(workloads, name) == LIMITS
