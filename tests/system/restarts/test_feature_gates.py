@@ -20,7 +20,7 @@ async def test_gates_are_shown_to_people_and_to_a_monitoring(idle_bench: DraBenc
     await idle_bench.start()
 
     shown = await idle_bench.dra.debug("feature_gates")
-    assert (len(shown), shown["VGPUSupport"], shown["NRISupport"], shown["MPSSupport"]) == (16, True, False, False)
+    assert (len(shown), shown["VGPUSupport"], shown["NRISupport"], shown["MPSSupport"]) == (17, True, False, False)
     metrics = await idle_bench.dra.metrics()
     assert {gate: metrics[f'vgpu_dra_feature_gate{{gate="{gate}"}}'] for gate in shown} == {
         gate: float(is_on) for gate, is_on in shown.items()

@@ -83,7 +83,7 @@ CALLS = {
     "nvmlDeviceGetBrand": Row("inventory.gpu0.traits.brand=None", {_LOST: _NO_GPU0}),
     "nvmlDeviceGetArchitecture": Row("inventory.gpu0.traits.architecture=None", {_LOST: _NO_GPU0}),
     "nvmlDeviceGetCudaComputeCapability": Row("inventory.gpu0.traits.compute_capability=None", {_LOST: _NO_GPU0}),
-    "nvmlDeviceGetPciInfo_v3": Row("inventory.gpu0.traits.pci_bus_id=None", {_LOST: _NO_GPU0}),
+    "nvmlDeviceGetPciInfo_v3": Row("inventory.gpu0.traits.pci_bus_id=None", {_LOST: f"{_NO_GPU0} -usage.gpu0"}),
     "nvmlDeviceGetGpuFabricInfo": Row("inventory.gpu0.fabric=None", {_LOST: _NO_GPU0}),
     # Health
     "nvmlDeviceGetFieldValues": Row("inventory.gpu0.recovery_action=None", {_LOST: _NO_GPU0}),

@@ -40,7 +40,7 @@ def kernel(node, monkeypatch):
     kernel = FakeDmem(node.cgroups)
     kernel.register(GPU5, GPU1)
     kernel.intercept(monkeypatch)
-    kernel.make(OF_POD, has_dmem=False)  # as under crun, which does not enable the controller
+    kernel.make(OF_POD, has_dmem=False)  # as systemd creates it
     return kernel
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import yaml
 
-from vgpu_kube.cel.matching import class_selector
+from vgpu_kube.cel.matching import _own_selectors, class_selector
 from vgpu_kube.requests.asked import selectors_of
 
 _PROGRAM = """
@@ -43,4 +43,5 @@ def test_every_shipped_class_has_a_selector_that_needs_no_library() -> None:
     texts = [text for path in _ROOT.glob("deploy/kustomize/**/*.yaml") if "\nkind: DeviceClass" in (text := path.read_text())]
     found = {one for text in texts for document in yaml.safe_load_all(text) for one in selectors_of(document.get("spec", {}))}
 
-    assert found == {class_selector(one) for one in ("vgpu", "gpu", "mig", "hotplug")}
+    assert found >= {class_selector(one) for one in ("vgpu", "gpu", "mig", "hotplug")}
+    assert found <= _own_selectors().keys()
