@@ -1,12 +1,11 @@
 #!/bin/bash
-# Builds the root file system of the test VM in a cache folder: Debian 13 with systemd, AppArmor, runc and crun.
+# Builds the root file system of the test VM in a cache folder: Debian 13 with systemd, AppArmor, runc and crun. Then its kernel.
 #
 # The folder also contains QEMU 10, which run.sh starts in a chroot. The guest's kernel has panicked under QEMU 7.2 of Debian 12.
 set -euo pipefail
 . "$(dirname "$0")/../support/packages.sh"
 
-packages=(systemd systemd-sysv dbus apparmor linux-image-amd64 tiny-initramfs kmod procps iproute2 mount runc crun busybox-static
-  qemu-system-x86
+packages=(systemd systemd-sysv dbus apparmor kmod procps iproute2 mount runc crun busybox-static qemu-system-x86
   # The host's Python runs in the guest and needs these.
   libexpat1 libffi8 libsqlite3-0 libreadline8t64 libstdc++6)
 
@@ -23,9 +22,7 @@ if [ "$(cat "$cache/packages" 2>/dev/null)" != "${packages[*]}" ]; then
   apt-config dump Acquire::http Acquire::https >"$cache/apt.conf"
   quietly "cannot build the guest" unshare --mount mmdebstrap --variant=essential --include="${packages[*]}" \
     --aptopt="$cache/apt.conf" --dpkgopt=force-unsafe-io --dpkgopt='path-exclude=/usr/share/doc/*' \
-    --dpkgopt='path-exclude=/usr/share/locale/*' \
-    --dpkgopt='path-exclude=/usr/lib/modules/*/kernel/'{sound,drivers/{gpu,media,net,scsi,usb,iio,infiniband}}'/*' \
-    trixie "$cache/root" "deb $(archive) trixie main"
+    --dpkgopt='path-exclude=/usr/share/locale/*' trixie "$cache/root" "deb $(archive) trixie main"
   echo "${packages[*]}" >"$cache/packages"
 fi
 # A pod with a user namespace needs runc 1.2, and Debian 13 has 1.1. The program keeps its path, which its AppArmor profile names.
@@ -36,3 +33,4 @@ if ! cmp -s "$cache"/{runc,root}/usr/sbin/runc; then
 fi
 quietly "runc does not run in the guest" chroot "$cache/root" runc --version
 echo "guest in $cache/root"
+bash "$(dirname "$0")/kernel/build.sh"

@@ -9,6 +9,7 @@ repository=$(realpath "$(dirname "$0")/../..")
 python=$repository/.venv/bin/python
 cache=$(cache_folder vgpu-vm)
 root=$cache/root
+kernel=kernel-${VM_KERNEL_SUITE:-forky}
 containerd=$(cache_folder vgpu-containerd)/2/usr/bin
 # Emulation is slow. The guest's clock runs this many times slower, so the timeouts of the product and the tests stay as they are.
 slowdown=${VM_SLOWDOWN:-10}
@@ -31,14 +32,13 @@ make_disk() {
 [Unit]
 Wants=dbus.service
 After=dbus.service
-SuccessAction=poweroff-immediate
-FailureAction=poweroff-immediate
+# The kernel has no ACPI to power off with. QEMU exits when the guest reboots.
+SuccessAction=reboot-immediate
+FailureAction=reboot-immediate
 [Service]
-ExecStart=sh -c 'modprobe -a 9p 9pnet_virtio overlay && mount -t 9p job /job && bash /job/script'
+ExecStart=sh -c 'mount -t 9p job /job && bash /job/script'
 StandardInput=tty
 UNIT
-  chroot "$root" mktirfs -o /boot/initrd -m no -M no --include-modules=virtio_pci,virtio_blk,crc32c_generic,ext4 \
-    "$(ls "$root/usr/lib/modules")"
   rm -f "$cache/disk.img"
   mkfs.ext4 -q -O ^has_journal -d "$root" "$cache/disk.img" 4G >/dev/null
 }
@@ -50,6 +50,7 @@ write_script() {
 mkdir -p ${repository@Q}
 mount -t 9p -o ro,cache=loose,access=any,msize=512000 repository ${repository@Q}
 cd ${repository@Q}
+echo "Linux \$(uname -r)"
 export VGPU_IN_TEST_VM=1 PYTEST_DISABLE_PLUGIN_AUTOLOAD=1
 pytest() { .venv/bin/python -m pytest -p pytest_asyncio.plugin -p pytest_timeout -p no:cacheprovider -v -m vm tests/vm "\$@"; }
 export -f pytest
@@ -62,20 +63,21 @@ SCRIPT
 boot() {
   local khz
   khz=$(awk -v slowdown="$slowdown" '/^cpu MHz/ { printf "%.0f", $4 * 1000 * slowdown; exit }' /proc/cpuinfo)
-  local kernel=(root=/dev/vda rootfstype=ext4 rw console=ttyS0 quiet panic=-1 mitigations=off cryptomgr.notests nowatchdog
-    lsm=landlock,yama,apparmor no_timer_check tsc=reliable "tsc_early_khz=$khz" systemd.unit=job.service)
+  local options=(root=/dev/vda rootfstype=ext4 rw console=ttyS0 quiet panic=-1 lsm=apparmor no_timer_check tsc=reliable
+    "tsc_early_khz=$khz" systemd.unit=job.service)
   unshare --mount --net sh -euc '
     mount --bind -o ro "$1" "$0/repository"; mount --bind "$2" "$0/job"; mount --bind "$3" "$0/mnt"; mount -t proc proc "$0/proc"
     shift 3; exec chroot "$0" "$@"' "$root" "$repository" "$job" "$cache" \
     env TMPDIR=/var/tmp timeout --foreground 1h \
     qemu-system-x86_64 -accel tcg -cpu Nehalem -smp 1 -m 4096 -nodefaults -nic none -display none -serial stdio -no-reboot \
-    -kernel /vmlinuz -initrd /boot/initrd -append "${kernel[*]}" -drive file=/mnt/disk.img,format=raw,if=virtio,snapshot=on \
+    -kernel "/mnt/$kernel/bzImage" -append "${options[*]}" -drive file=/mnt/disk.img,format=raw,if=virtio,snapshot=on \
     -virtfs local,path=/repository,mount_tag=repository,security_model=none,readonly=on,multidevs=remap \
     -virtfs local,path=/job,mount_tag=job,security_model=none
 }
 
 require_debian
-[ -e "$cache/packages" ] && [ -x "$containerd/containerd" ] && [ -x "$python" ] || fail "parts are missing: run make test-vm"
+[ -e "$cache/packages" ] && [ -e "$cache/$kernel/test_gpu.ko" ] && [ -x "$containerd/containerd" ] && [ -x "$python" ] ||
+  fail "parts are missing: run make test-vm"
 [[ $slowdown =~ ^[1-9][0-9]?$ ]] || fail "VM_SLOWDOWN is '$slowdown'; expected a whole number from 1 to 99"
 exec 9>"$cache/.lock"
 flock 9
@@ -89,6 +91,7 @@ fi
 
 job=$(mktemp -d)
 trap 'rm -rf "$job"' EXIT
+cp "$cache/$kernel"/{test_gpu.ko,allocate} "$job"
 write_script "$@" >"$job/script"
 boot
 [ -s "$job/status" ] || fail "the guest stopped before the tests finished; its console is above"
