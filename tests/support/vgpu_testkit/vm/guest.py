@@ -58,9 +58,11 @@ class SystemdContainerd(Containerd):
 
 
 def install_node(native: Path) -> Node:
-    """Copies a fake node to the root directory."""
+    """Copies a fake node with driver 615 to the root directory."""
     with tempfile.TemporaryDirectory() as folder:
         node = build_node(Path(folder, "n"), native=native)
+        node.unload_driver()
+        node.load_driver("615.71.09", native=native)
         for source in (node.driver_root / "usr", node.dev_root, node.root / "etc"):
             run("cp", "--archive", "--remove-destination", str(source), "/")
     for name in ("plugins", "plugins_registry"):

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import shutil
 import sys
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -39,6 +40,7 @@ _ENV = {"VGPU_DRIVER_ROOT": "/driver-root", "VGPU_HOST_DRIVER_ROOT": "/", "VGPU_
 class Service(Daemon):
     """A service in a container, which CRI starts and stops."""
 
+    spec: ContainerSpec
     container_id: str
     supervisor: int
 
@@ -62,16 +64,19 @@ def import_images(containerd: Containerd, native: Path, archive: Path) -> None:
 async def run_pod(cri: Cri, name: str, **asked: Any) -> Pod:
     """A pod in the slice that kubelet's systemd cgroup driver would choose. `asked` are fields of PodSpec."""
     spec = PodSpec(name=name, namespace=vgpu_node.NAMESPACE, **asked)
-    parent = f"/kubepods.slice/kubepods-besteffort.slice/kubepods-besteffort-pod{spec.uid.replace('-', '_')}.slice"
-    return await cri.run_pod(replace(spec, cgroup_parent=parent))
+    return await cri.run_pod(replace(spec, cgroup_parent=pod_slice(spec.uid)))
+
+
+def pod_slice(pod_uid: str) -> str:
+    """The cgroup of a BestEffort pod under kubelet's systemd cgroup driver."""
+    return f"/kubepods.slice/kubepods-besteffort.slice/kubepods-besteffort-pod{pod_uid.replace('-', '_')}.slice"
 
 
 def daemonset_containers() -> dict[str, ContainerSpec]:
     """The containers by name, and a monitor with the security context of components/monitor-virtual-memory."""
     shutil.rmtree("/projected", ignore_errors=True)  # the volumes of the previous call
     specs = deployed.containers(Path("/"))
-    patch = yaml.safe_load((_REPOSITORY / "deploy/kustomize/components/monitor-virtual-memory/daemonset.yaml").read_text())
-    (monitor,) = patch["spec"]["template"]["spec"]["containers"]
+    monitor = _patch("monitor-virtual-memory/daemonset.yaml")
     context = monitor["securityContext"]
     specs["monitor"] = replace(
         specs["dra-plugin"],
@@ -87,24 +92,54 @@ def daemonset_containers() -> dict[str, ContainerSpec]:
     return specs
 
 
+def with_driver_memory_limits(specs: Mapping[str, ContainerSpec]) -> dict[str, ContainerSpec]:
+    """`daemonset_containers` with components/driver-memory-limits in place of monitor-virtual-memory."""
+    dra, monitor = _patch("driver-memory-limits/daemonset.yaml"), _patch("driver-memory-limits/monitor.yaml")
+    gates = {entry["name"]: entry["value"] for entry in dra["env"]}["OPTIONAL_GATES"]
+    return {
+        **specs,
+        "dra-plugin": replace(_remount(specs["dra-plugin"], dra), env={"VGPU_FEATURE_GATES": gates}),
+        "monitor": replace(_remount(specs["monitor"], monitor), env={}, add_capabilities=(), apparmor_unconfined=False),
+    }
+
+
 async def start(cri: Cri, pod: Pod, spec: ContainerSpec) -> Service:
     """Starts one of `daemonset_containers`. It is not ready yet."""
     module, socket = _MODULE_AND_SOCKET[spec.name]
     shared = sorted({"/usr", sys.base_prefix, str(_REPOSITORY), str(MANIFESTS)})
-    spec = replace(
+    runnable = replace(
         spec,
         image=_PYTHON_IMAGE,
         command=(sys.executable, "-m", "vgpu_daemon.keeper", module),
         env={**_ENV, **spec.env},
         mounts=(*spec.mounts, *(Mount(path, path, readonly=True) for path in shared)),
     )
-    container = await cri.run_container(pod, spec)
+    container = await cri.run_container(pod, runnable)
     return Service(
         name=spec.name,
         module=module,
         arguments=[],
         debug_socket=Path("/run/vgpu-manager", socket),
         log=Path(f"/run/containerd/pod-logs/{pod.spec.namespace}_{pod.spec.name}_{pod.spec.uid}/{spec.name}/0.log"),
+        spec=spec,
         container_id=container,
         supervisor=(await cri.status(container)).pid,
     )
+
+
+def _patch(path: str) -> dict[str, Any]:
+    """The only container in a component's patch of a DaemonSet."""
+    patch = yaml.safe_load((_REPOSITORY / "deploy/kustomize/components" / path).read_text())
+    (container,) = patch["spec"]["template"]["spec"]["containers"]
+    return dict(container)
+
+
+def _remount(spec: ContainerSpec, patch: Mapping[str, Any]) -> ContainerSpec:
+    """The container with the patch's mounts, each of which has the same path on the host."""
+    patched = {
+        one["mountPath"]: Mount(
+            one["mountPath"], one["mountPath"], readonly=bool(one["readOnly"]), readonly_below=bool(one["recursiveReadOnly"])
+        )
+        for one in patch["volumeMounts"]
+    }
+    return replace(spec, mounts=tuple(({mount.container_path: mount for mount in spec.mounts} | patched).values()))
