@@ -189,7 +189,9 @@ def test_overlay_on_a_release_can_override_the_name_of_the_copy_or_any_earlier_o
 
 
 def test_release_fails_if_the_registry_changes_the_copy(tmp_path: Path) -> None:
-    outcome = release(tmp_path, {**COPIED, "REMOTE": "{ }"}, "example.com/", "0.1.0", "example.com")
+    pinned = {"LIBRARY_IMAGE": f"{UPSTREAM}@{COPIED['LIBRARY_DIGEST']}", "REMOTE": "{ }"}
+
+    outcome = release(tmp_path, pinned, "example.com/", "0.1.0", "example.com")
 
     assert (outcome.returncode, (tmp_path / "dist").exists()) == (1, False)
     assert f"does not have the digest {COPIED['LIBRARY_DIGEST']} after the copy" in outcome.stderr
