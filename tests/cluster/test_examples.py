@@ -42,7 +42,9 @@ _LINKED = "topology/nvlink-group.yaml"
 
 
 def test_every_example_is_tried() -> None:
-    assert sorted(str(path.relative_to(_EXAMPLES)) for path in _EXAMPLES.rglob("*.*")) == sorted([*_GIVEN, *_WHOLE, _LINKED])
+    tried = [*_GIVEN, *_WHOLE, _LINKED, "fill_share.py"]  # test_helm.py runs the program
+
+    assert sorted(str(path.relative_to(_EXAMPLES)) for path in _EXAMPLES.rglob("*.*")) == sorted(tried)
 
 
 @pytest.mark.parametrize("file", _GIVEN)
