@@ -51,8 +51,9 @@ def ensure_limit(cgroup: Path, region: str, limit_bytes: int) -> bool:
     """
     wanted = limit_bytes
     for _ in range(_ATTEMPTS):
-        if read_limits(cgroup).get(region) != wanted:
-            _write(cgroup / "dmem.max", f"{region} {wanted}")  # since Linux 7.3, a write can have only one line
+        if read_limits(cgroup).get(region) == wanted:
+            return True
+        _write(cgroup / "dmem.max", f"{region} {wanted}")  # since Linux 7.3, a write can have only one line
         if read_limits(cgroup).get(region) == wanted:
             return True
         wanted = max(limit_bytes, read_usage(cgroup).get(region, 0))

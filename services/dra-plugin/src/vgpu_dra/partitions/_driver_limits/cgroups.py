@@ -88,10 +88,11 @@ class DriverLimits:
 
     def why_in_use(self, held: Held, gpu_uuid: GpuUuid) -> str | None:
         """Why the kernel does not hold the running container to its lowered limit, to follow its name. None if it does."""
-        sizes, enforcements = self._sizes(held.uid, held.name), self._enforcements(held.claims)
-        is_ours = self.is_enabled or Enforcement.DRIVER in enforcements
+        if not self.is_enabled and Enforcement.DRIVER not in self._enforcements(held.claims):
+            return None
+        sizes = self._sizes(held.uid, held.name)
         cgroup = self._procfs.cgroup_directory(held.binding.cgroup, held.binding.runtime_id)
-        if not is_ours or cgroup is None or gpu_uuid not in self._limited(held.claims, sizes):
+        if cgroup is None or gpu_uuid not in self._limited(held.claims, sizes):
             return None
         gpu, size = self._node.inventory().by_uuid(gpu_uuid), sizes[gpu_uuid]
         limits = _dmem.read_limits(cgroup)
@@ -172,13 +173,16 @@ class DriverLimits:
 
     def _limited(self, claims: Iterable[ClaimUid], gpus: Iterable[str]) -> set[str]:
         """Those of a partition's GPUs that the driver must limit: all but the ones of claims that have only the library."""
-        records = [record for uid in claims if (record := self._ledger.records.get(uid)) is not None]
+        records = self._records(claims)
         ours = [record for record in records if record.enforcement is not Enforcement.LIBRARY]
         exempt = {share.gpu_uuid for r in records for share in r.vgpus} - {share.gpu_uuid for r in ours for share in r.vgpus}
         return set(gpus) - exempt if ours else set()
 
     def _enforcements(self, claims: Iterable[ClaimUid]) -> set[Enforcement]:
-        return {record.enforcement for uid in claims if (record := self._ledger.records.get(uid)) is not None}
+        return {record.enforcement for record in self._records(claims)}
+
+    def _records(self, claims: Iterable[ClaimUid]) -> list[ClaimRecord]:
+        return [record for uid in claims if (record := self._ledger.records.get(uid)) is not None]
 
     def _container_cgroups(self, binding: Binding) -> list[Path]:
         cgroup = self._procfs.cgroup_directory(binding.cgroup, binding.runtime_id)
