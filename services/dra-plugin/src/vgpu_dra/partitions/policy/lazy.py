@@ -36,7 +36,7 @@ class Lazy:
         """A directory for this container alone, in its claim with the lowest uid. Its limits are mounted over the poison."""
         home, name = granted[0].record.claim.uid, ids.partition_name(pod.uid, container)
         if granted[0].record.enforcement is Enforcement.DRIVER:  # without the library, only the poison mount must be replaced
-            return Placement(claim_uid=home, name=name, adjustment=Edits(mounts=partition_mounts(home, name, host=host)[:1]))
+            return Placement(claim_uid=home, name=name, adjustment=Edits(mounts=(_limits_mount(home, name, host=host),)))
         env = (*container_abi.pod_env(pod.uid, pod.namespace, pod.name), (container_abi.ENV_CONTAINER_NAME, container))
         return Placement(
             claim_uid=home,
@@ -57,7 +57,7 @@ class Lazy:
 def partition_mounts(uid: ClaimUid, name: PartitionName, *, host: Layout) -> tuple[Mount, ...]:
     """The mounts of a partition, for NRI and for the CDI file: limits, registration, and empty scratch directories."""
     return (
-        Mount(destination=container_abi.CONFIG_DIR, source=str(host.config(uid, name))),
+        _limits_mount(uid, name, host=host),
         Mount(destination=container_abi.REGISTRY_DIR, source=str(host.registration(uid, name))),
         # Never noexec: the device-client must run.
         Mount(destination=container_abi.DEVICE_CLIENT, source=str(host.device_client)),
@@ -68,3 +68,7 @@ def partition_mounts(uid: ClaimUid, name: PartitionName, *, host: Layout) -> tup
 def poisoned(record: ClaimRecord, *, host: Layout) -> Edits:
     """The poison mount. Its source never exists, so that a container with it cannot start."""
     return Edits(mounts=(Mount(destination=container_abi.CONFIG_DIR, source=str(host.poison(record.claim.uid))),))
+
+
+def _limits_mount(uid: ClaimUid, name: PartitionName, *, host: Layout) -> Mount:
+    return Mount(destination=container_abi.CONFIG_DIR, source=str(host.config(uid, name)))

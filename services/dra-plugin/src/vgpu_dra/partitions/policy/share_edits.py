@@ -38,13 +38,14 @@ def container_mounts(granted: Sequence[Granted], adjustment: Edits, *, rules: No
 
 def _library_mounts(record: ClaimRecord, rules: NodeRules) -> tuple[Mount, ...]:
     host = rules.host
+    skeleton = Mount(destination=container_abi.MANAGER_DIR, source=str(host.skeleton))
+    if record.enforcement is Enforcement.DRIVER:
+        return (skeleton,)  # it has the mount point of the poison mount
     mounts = (
-        Mount(destination=container_abi.MANAGER_DIR, source=str(host.skeleton)),
+        skeleton,
         Mount(destination=container_abi.LIBRARY, source=str(host.library)),
         Mount(destination=container_abi.PRELOAD_LIST, source=str(host.preload_list)),
     )
-    if record.enforcement is Enforcement.DRIVER:
-        return mounts[:1]  # the mount point of the poison mount
     if record.compatibility is CompatibilityMode.CLIENT:
         return mounts
     return (*mounts, Mount(destination=container_abi.HOST_PROC_DIR, source="/proc"))
