@@ -15,6 +15,7 @@ from vgpu_simulator.cluster.vgpu import rollout
 from vgpu_simulator.cluster.vgpu.rollout import PODS, kubectl
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
+from vgpu_state import __version__
 from vgpu_testkit.cluster.vgpu import deployment
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.pod_daemons import pod_stack
@@ -45,6 +46,7 @@ def empty_node(old_overlay: Path, cluster: Cluster, native: Path) -> Iterator[Na
         node.update_nvml(lambda state: state["gpus"][1].update(reserved_mib=559))
         vgpu_node.import_demo_image(cluster.containerd, native, node.root / "image.tar")
         release.import_library_image(cluster, native, node.root / "library.tar")
+        release.tag_images(cluster)
         kubectl(cluster, "label", "--overwrite", "node", cluster.node_name, rollout.LABEL)
         namespace = Namespace(vgpu=VgpuCluster(cluster=cluster, stack=pod_stack(cluster, node)))
         try:
@@ -112,6 +114,8 @@ def _apply(vgpu: VgpuCluster, overlay: Path, *, is_release: bool) -> None:
     )
     (services,) = vgpu.cluster.api.get(PODS)["items"]
     assert {one["restartCount"] for one in services["status"]["containerStatuses"]} == {0}
+    tags = {one["image"].rpartition(":")[2] for one in services["spec"]["containers"]}
+    assert tags == {"0.1.0" if is_release else __version__}
 
 
 def _create(namespace: Namespace, requested: Object, *, gpu: int) -> str:

@@ -40,7 +40,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: device-plugin
-          image: vgpu-device-plugin:0.1.0
+          image: vgpu-device-plugin:0.2.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_IP

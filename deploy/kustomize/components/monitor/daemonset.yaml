@@ -41,7 +41,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: monitor
-          image: vgpu-monitor:0.1.0
+          image: vgpu-monitor:0.2.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_IP

@@ -30,7 +30,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: mps
-          image: vgpu-device-plugin:0.1.0
+          image: vgpu-device-plugin:0.2.0
           imagePullPolicy: IfNotPresent
           command: [python, -m, vgpu_device.mps]
           env:

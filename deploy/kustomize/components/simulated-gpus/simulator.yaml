@@ -34,7 +34,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: driver
-          image: vgpu-simulator:0.1.0
+          image: vgpu-simulator:0.2.0
           imagePullPolicy: IfNotPresent
           env:
             - {name: GPU_MODEL, value: h100}
@@ -58,7 +58,7 @@ spec:
             - {name: simulator, mountPath: /driver-root}
             - {name: manager, mountPath: /etc/vgpu-manager, readOnly: true}
         - name: install
-          image: vgpu-dra-plugin:0.1.0
+          image: vgpu-dra-plugin:0.2.0
           imagePullPolicy: IfNotPresent
           env:
             - {name: NVIDIA_VISIBLE_DEVICES, value: void}
@@ -80,7 +80,7 @@ spec:
       containers:
         # A DaemonSet's pod cannot complete. It is Ready once the files are installed.
         - name: idle
-          image: vgpu-simulator:0.1.0
+          image: vgpu-simulator:0.2.0
           imagePullPolicy: IfNotPresent
           env:
             - {name: NVIDIA_VISIBLE_DEVICES, value: void}

@@ -1,13 +1,14 @@
-"""Saves the public Python names of a release as tests/compatibility/python/COMMIT.txt."""
+"""Records a release: its version, and its public Python names as tests/compatibility/python/COMMIT.txt."""
 
 from __future__ import annotations
 
 import argparse
+import runpy
 import sys
 import tempfile
 from pathlib import Path
 
-from vgpu_testkit.compatibility import commits
+from vgpu_testkit.compatibility import commits, versions
 from vgpu_testkit.surface import python_names
 
 
@@ -18,7 +19,8 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         try:
             commits.unpack(commit, Path(folder))
-        except commits.CommitUnavailable as exc:
+            versions.record(commit, runpy.run_path(f"{folder}/shared/state/src/vgpu_state/__init__.py")["__version__"])
+        except (commits.CommitUnavailable, versions.VersionReleased) as exc:
             parser.error(str(exc))
         sources = sorted([*Path(folder).glob("*/src"), *Path(folder).glob("*/*/src")])
         sys.path[:0] = map(str, sources)

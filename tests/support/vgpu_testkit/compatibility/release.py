@@ -8,6 +8,7 @@ from __future__ import annotations
 import compileall
 import json
 import shutil
+import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +16,8 @@ import yaml
 
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.containerd import image
-from vgpu_testkit.compatibility import commits
+from vgpu_state import __version__
+from vgpu_testkit.compatibility import commits, versions
 
 COMMIT = "4d309e48"
 
@@ -49,6 +51,13 @@ def import_library_image(cluster: Cluster, native: Path, archive: Path) -> None:
     """Gives the node the image from which the release installs the enforcement library, with the stand-in."""
     image.write_image(archive, name=_LIBRARY_IMAGE, files={place: native / name for place, name in _LIBRARY.items()})
     cluster.containerd.import_image(archive)
+
+
+def tag_images(cluster: Cluster) -> None:
+    """Gives today's images the release's tag too, which its manifests name."""
+    for name in subprocess.check_output([commits.REPOSITORY / "deploy/images.sh"], text=True).split():
+        repository = f"docker.io/library/{name}"
+        cluster.containerd.tag_image(f"{repository}:{__version__}", f"{repository}:{versions.released()[COMMIT]}")
 
 
 def _patch(manifest: Path, code: Path) -> dict[str, Any]:
