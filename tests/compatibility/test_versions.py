@@ -33,7 +33,7 @@ def test_upgrade_starts_from_the_last_release_whose_names_are_recorded() -> None
 @pytest.fixture
 def repository(tmp_path: Path) -> Path:
     """A repository whose only commit, v1, is released as 1.0.0."""
-    for name in ("services/a.py", "deploy/a.yaml", "docs/a.md", "tests/compatibility/releases.txt"):
+    for name in ("services/a.py", "deploy/a.yaml", "docs/page", "tests/compatibility/releases.txt"):
         (tmp_path / name).parent.mkdir(parents=True)
         (tmp_path / name).write_text("# empty\n")
     for command in ("init", "add .", "commit --no-gpg-sign --message first", "branch v1"):
@@ -46,7 +46,7 @@ def repository(tmp_path: Path) -> Path:
 @pytest.mark.parametrize("name", ["services/a.py", "services/new.py", "deploy/a.yaml", "Dockerfile"])
 def test_changed_code_needs_a_new_version(repository: Path, name: str) -> None:
     (repository / name).write_text("changed")
-    (repository / "docs/a.md").write_text("changed")
+    (repository / "docs/page").write_text("changed")
 
     versions.check_unchanged("1.0.1", repository)
     with pytest.raises(
@@ -56,7 +56,7 @@ def test_changed_code_needs_a_new_version(repository: Path, name: str) -> None:
 
 
 def test_changed_manual_keeps_the_version(repository: Path) -> None:
-    (repository / "docs/a.md").write_text("changed")
+    (repository / "docs/page").write_text("changed")
 
     assert versions.check_unchanged("1.0.0", repository) is None
 
