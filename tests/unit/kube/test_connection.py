@@ -285,21 +285,24 @@ async def test_a_netrc_that_names_the_server_keeps_no_request_from_it(tmp_path: 
         assert await api.request("GET", "/x") == {"Authorization": "Bearer abc", "User-Agent": "vgpu-monitor"}
 
 
-async def test_the_environments_proxy_is_asked_but_for_hosts_that_it_excepts(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(("no_proxy", "reached"), [("", "proxy"), ("0.0.0.0/8", "server"), ("0.0.0.0:{port}", "server")])
+async def test_the_environments_proxy_is_used_unless_no_proxy_matches(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, no_proxy: str, reached: str
 ) -> None:
-    async def answer(asked: web.Request) -> web.Response:
-        return web.json_response({"asked for": str(asked.url)})
+    def named(name: str) -> Answer:
+        async def answer(_: web.Request) -> web.Response:
+            return web.json_response({"reached": name})
 
-    nobody = "http://127.0.0.1:9"
-    async with serving(answer) as proxy:
-        monkeypatch.setenv("http_proxy", proxy)
-        async with closing(with_token(tmp_path, nobody)) as api:
-            assert await api.request("GET", "/x") == {"asked for": "http://127.0.0.1:9/x"}
-        monkeypatch.setenv("no_proxy", "127.0.0.1")
-        async with closing(with_token(tmp_path, nobody)) as api:
-            with pytest.raises(ApiAway, match=r"127\.0\.0\.1:9"):
-                await api.request("GET", "/x")
+        return answer
+
+    async with serving(named("proxy")) as proxy, serving(named("server")) as server:
+        port = server.rpartition(":")[2]
+        monkeypatch.delenv("no_proxy", raising=False)
+        monkeypatch.setenv("HTTP_PROXY", proxy)
+        monkeypatch.setenv("NO_PROXY", no_proxy.format(port=port))
+        # A loopback address is never proxied. Linux routes this one to the same server.
+        async with closing(with_token(tmp_path, f"http://0.0.0.0:{port}")) as api:
+            assert await api.request("GET", "/x") == {"reached": reached}
 
 
 _IMPORTING_THREADS = """

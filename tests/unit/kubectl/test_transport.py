@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import socket
 import ssl
 from concurrent.futures import ThreadPoolExecutor
@@ -57,6 +58,45 @@ def test_pod_sends_its_current_token(account):
     (account / "token").write_text("rotated\n")
 
     assert get(pod) == b"Bearer rotated"
+
+
+@pytest.fixture
+def proxy(account, monkeypatch):
+    """The credentials of each CONNECT to a proxy, which then plays the API server."""
+    credentials = []
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(account / "tls")
+
+    class Tunnel(BaseHTTPRequestHandler):
+        def do_CONNECT(self):
+            credentials.append(self.headers["Proxy-Authorization"])
+            self.send_response_only(200)
+            self.end_headers()
+            with context.wrap_socket(self.connection, server_side=True) as inside:
+                EchoCredentials(inside, self.client_address, self.server)
+
+    with HTTPServer(("127.0.0.1", 0), Tunnel) as server, ThreadPoolExecutor(1) as serving:
+        monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "LOCALHOST")  # only the lower-case name is never proxied
+        monkeypatch.setenv("HTTPS_PROXY", f"jane:a%40b@127.0.0.1:{server.server_port}")
+        serving.submit(server.serve_forever, 0.002)
+        yield credentials
+        server.shutdown()
+
+
+@pytest.mark.parametrize(("no_proxy", "tunnels"), [(".svc", ["Basic amFuZTphQGI="]), (".svc,localhost", [])])
+def test_pod_uses_the_environments_proxy_unless_no_proxy_matches(account, proxy, monkeypatch, no_proxy, tunnels):
+    monkeypatch.setenv("NO_PROXY", no_proxy)
+
+    assert (get(InCluster(account)), proxy) == (b"Bearer first", tunnels)
+
+
+@pytest.mark.parametrize("url", ["socks5://127.0.0.1:{port}", "http://127.0.0.1:port"])
+def test_pod_with_an_unusable_proxy_is_told_to_exclude_the_server(account, proxy, monkeypatch, url):
+    monkeypatch.setenv("NO_PROXY", ".svc")
+    monkeypatch.setenv("HTTPS_PROXY", url.format(port=os.environ["HTTPS_PROXY"].rpartition(":")[2]))
+
+    with pytest.raises(ApiFailed, match="HTTPS_PROXY must be http://HOST:PORT; correct it, or add LOCALHOST to NO_PROXY"):
+        get(InCluster(account))
 
 
 def test_pod_rejects_a_server_of_another_authority(account):

@@ -1,23 +1,19 @@
 """Sets the Pod Security level of this pod's namespace to privileged. Labels that the namespace already has are kept."""
 
 import json
-import os
-import ssl
 import sys
 from http import HTTPStatus
-from http.client import HTTPSConnection
-from pathlib import Path
 from typing import Any
 
-ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+from vgpu_kubectl.transport.in_cluster import InCluster
 
 
 def request(method: str, body: str | None = None) -> Any:
     """The Namespace object after the request."""
-    path = f"/api/v1/namespaces/{(ACCOUNT / 'namespace').read_text()}"
-    headers = {"Authorization": f"Bearer {(ACCOUNT / 'token').read_text()}", "Content-Type": "application/merge-patch+json"}
-    host, port = os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"])
-    connection = HTTPSConnection(host, port, timeout=30, context=ssl.create_default_context(cafile=ACCOUNT / "ca.crt"))
+    pod = InCluster()
+    path = f"/api/v1/namespaces/{pod.namespace()}"
+    headers = {**pod.headers(), "Content-Type": "application/merge-patch+json"}
+    connection = pod.connect(30)
     connection.request(method, path, body, headers)
     response = connection.getresponse()
     if response.status != HTTPStatus.OK:

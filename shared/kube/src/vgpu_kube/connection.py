@@ -10,19 +10,19 @@ from __future__ import annotations
 import asyncio
 import importlib
 import json
+import os
 import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import aclosing, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
-from urllib import request
-from urllib.parse import urlsplit
 
 import aiohttp
 import structlog
 
 from vgpu_daemon import memory, waiting
+from vgpu_kube._proxy.environment import proxy_for
 from vgpu_kube.errors import ApiAway, ApiConflict, ApiExpired, ApiNotFound, ApiRefused, ApiTooLong
 from vgpu_kube.throttling.retry_after import MAX_RETRIES, TOO_MANY_REQUESTS, plan_retry_s
 
@@ -61,18 +61,12 @@ async def connect(
             await config.load_kube_config(kubeconfig and str(kubeconfig), client_configuration=configuration)
         except config.ConfigException as exc:
             raise ApiAway(f"cannot configure the API server connection: {exc} (run in a cluster, or set KUBECONFIG)") from exc
-    configuration.proxy = configuration.proxy or _proxy(configuration.host or "")
+    configuration.proxy = configuration.proxy or proxy_for(configuration.host or "", os.environ)
     api = client.ApiClient(configuration)
     api.user_agent = user_agent
     _close_to_the_environment(api.rest_client)
     memory.keep_what_lives()
     return api
-
-
-def _proxy(address: str) -> str | None:
-    """The proxy that the environment names for an address."""
-    url = urlsplit(address)
-    return None if request.proxy_bypass(url.hostname or "") else request.getproxies().get(url.scheme)
 
 
 def _close_to_the_environment(rest: Any) -> None:

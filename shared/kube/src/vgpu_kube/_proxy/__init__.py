@@ -1,0 +1,1 @@
+"""Which proxy a client uses for the API server."""
