@@ -11,7 +11,7 @@ import pytest
 
 from vgpu_dra._preconditions import policy
 from vgpu_dra._preconditions.checks import Preconditions
-from vgpu_state.errors import PreconditionFailed
+from vgpu_state.errors import NotReady, PreconditionFailed
 from vgpu_state.layout import Layout
 from vgpu_testkit.host import runtimes
 from vgpu_testkit.host.runtimes import CONFINED, UNCONFINED
@@ -171,3 +171,19 @@ def test_probe_that_is_denied_a_file_or_dies_leaves_no_shares(
 
     with pytest.raises(PreconditionFailed, match=message):
         host.preconditions.check_library_loads()
+
+
+@pytest.mark.parametrize("name", ["self/mountinfo", "1/mountinfo", "self/attr/current"])
+def test_failed_read_is_not_taken_for_a_passed_check(host: Host, name: str) -> None:
+    (file := host.proc / name).parent.mkdir(exist_ok=True)
+    file.unlink(missing_ok=True)
+    file.symlink_to("/proc/self/mem")  # reading its first byte fails with EIO
+
+    def check() -> None:
+        host.preconditions.check_runtime()
+        host.preconditions.check_library_loads()
+
+    with pytest.raises(NotReady, match=f"{name}: Input/output error"):
+        check()
+    file.unlink()
+    check()

@@ -7,10 +7,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from contextlib import suppress
 from functools import partial
 
-from vgpu_daemon import backoff, waiting
 from vgpu_daemon.faults import Faults
 from vgpu_dra.claims.api import ApiClaims, ApiPods
 from vgpu_dra.events.api import ApiEvents
@@ -19,19 +17,16 @@ from vgpu_dra.events.recorder import EventRecorder
 from vgpu_dra.metrics import Metrics
 from vgpu_dra.pools.allocations import ApiAllocations
 from vgpu_dra.pools.node_pool import NodePool
+from vgpu_dra.slices._stack_check import StackCheck
 from vgpu_dra.slices.api import ApiSlices
 from vgpu_dra.slices.node_offer import NodeOffer
 from vgpu_dra.slices.publisher import SlicePublisher
 from vgpu_kube.allocation import Allocation
 from vgpu_kube.connection import KubeApi, connect
-from vgpu_kube.errors import ApiAway, ApiRefused
 from vgpu_kube.pools.label_watch import watch_label
-from vgpu_state.errors import NotReady
 from vgpu_state.ids import NodeName
 
 _LOOK_S = 5.0
-_STACKS_S = 60.0
-_ANSWER_S = 2.0  # a Prepare waits for it
 
 
 class ControlPlane:
@@ -52,16 +47,13 @@ class ControlPlane:
         api: KubeApi | None = None,
     ) -> None:
         self._pool = pool
-        self._plugin_devices = plugin_devices
         self._api = api or KubeApi(partial(connect, user_agent=COMPONENT))
         self._labels = partial(watch_label, self._api, node)
         self._slices = ApiSlices(self._api, node)
         self._allocations = ApiAllocations(self._api, node)
         self._offer = offer
         self._publisher = SlicePublisher(self._slices, offer.devices, metrics, node=node)
-        self._looking = asyncio.Lock()
-        self._looked_at_s = float("-inf")
-        self._knows_plugin_devices = False
+        self._stacks = StackCheck(self._slices, offer, self._publisher, plugin_devices)
         self.claims = ApiClaims(self._api)
         self.pods = ApiPods(self._api)
         self.recorder = EventRecorder(ApiEvents(self._api), metrics, node=node)
@@ -89,9 +81,9 @@ class ControlPlane:
 
         Raises:
             PreconditionFailed: another GPU stack offers a GPU of the claim too, or has it to itself.
+            NotReady: that is unknown, because a source did not respond.
         """
-        await self._look_at_node()
-        self._offer.check(allocation)
+        await self._stacks.check(allocation)
 
     @property
     def limits_fault(self) -> str | None:
@@ -116,9 +108,9 @@ class ControlPlane:
                     )
                     running.create_task(switch, name="device kind")
                 # Before the publisher starts, so that a GPU which a pod holds through a device plugin is tainted at once.
-                await self._look_at_node()
+                await self._stacks.refresh()
                 running.create_task(self._publisher.serve(), name="slices")
-                running.create_task(self._await_end_of_other_stacks(), name="other stacks")
+                running.create_task(self._stacks.serve(), name="other stacks")
         finally:
             await self._api.close()
 
@@ -140,38 +132,4 @@ class ControlPlane:
         while True:
             await asyncio.sleep(_LOOK_S)
             if self._offer.is_outdated():
-                self.offer_changed()
-
-    async def _await_end_of_other_stacks(self) -> None:
-        """Without another stack this stops at the first complete answer. The publisher notices a new one within ten minutes."""
-        delays_s = backoff.delays_s(longest_s=_STACKS_S)
-        while not self._knows_plugin_devices:
-            await asyncio.sleep(next(delays_s))
-            await self._look_at_node()
-        while True:
-            await asyncio.sleep(_STACKS_S)
-            if self._offer.fault is not None:
-                await self._look_at_node()
-
-    async def _look_at_node(self) -> None:
-        """Looks for device plugins, whose coming and going raises no event that we may watch.
-
-        The look begins after this call. Calls that come while another look goes on share the next one.
-        """
-        loop = asyncio.get_running_loop()
-        asked_at_s = loop.time()
-        async with self._looking:
-            if self._looked_at_s >= asked_at_s:
-                return
-            self._looked_at_s = loop.time()
-            before = self._offer.fault
-            with suppress(ApiAway, ApiRefused, NotReady, TimeoutError):  # the publisher reports it
-                async with waiting.deadline(_ANSWER_S):
-                    node = await self._slices.node()
-                    devices = await self._plugin_devices() if node.had_device_plugin else {}
-                    if devices is not None:  # else the pods that had a GPU before may still have it
-                        self._offer.note_plugin_devices(devices)
-                        self._knows_plugin_devices = True
-                    self._offer.look_for_stacks(node)
-            if self._offer.fault != before:
                 self.offer_changed()

@@ -11,6 +11,7 @@ import pytest
 
 from vgpu_daemon.kernel.cgroup import AmbiguousCgroup, ContainerCgroup
 from vgpu_daemon.kernel.procfs import ProcessIdentity, Procfs, boot_id
+from vgpu_state.errors import NotReady
 from vgpu_state.ids import PodUid, RuntimeId
 from vgpu_testkit.host import deep_cgroups
 from vgpu_testkit.host.deep_cgroups import DeepCgroups
@@ -327,3 +328,11 @@ def test_status_is_the_kernels_whatever_the_process_calls_itself(tmp_path: Path,
 
     assert (procfs.stack_bytes(7), procfs.capabilities(7)) == (132 << 10, 0xA80425FB)
     assert (procfs.stack_bytes(8), procfs.capabilities(8)) == (0, 0)
+
+
+def test_failed_read_is_not_taken_for_a_process_without_capabilities(tmp_path: Path) -> None:
+    (tmp_path / "7").mkdir()
+    (tmp_path / "7/status").symlink_to("/proc/self/mem")  # reading its first byte fails with EIO
+
+    with pytest.raises(NotReady, match="7/status: Input/output error"):
+        Procfs(proc_root=tmp_path, cgroup_root=tmp_path).capabilities(7)

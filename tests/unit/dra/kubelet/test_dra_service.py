@@ -87,6 +87,16 @@ async def test_claim_that_does_not_exist_is_refused_at_once_beside_one_that_wait
     assert source.asked == ["one", "two", "one"]
 
 
+async def test_prepare_repeats_a_check_for_other_stacks_that_had_no_result(node: DraTree) -> None:
+    outcomes = [NotReady("cannot check for other GPU stacks"), PreconditionFailed("a device plugin advertises it")]
+
+    class Undecided(Source):
+        async def check_gpus(self, allocation: Allocation) -> None:
+            raise outcomes.pop(0)
+
+    assert await dra_node(node, Undecided(CLAIM)).prepare_all(asked(CLAIM)) == {CLAIM.uid: "a device plugin advertises it"}
+
+
 class SlowPods(Source):
     async def assignment(self, doc: Mapping[str, Any], allocation: Allocation) -> Assignment:
         await asyncio.Event().wait()

@@ -13,6 +13,7 @@ from contextlib import suppress
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
+from vgpu_daemon.kernel._checked_read import read_for_check
 from vgpu_daemon.kernel.child_process import run_with_timeout
 from vgpu_daemon.kernel.procfs import Procfs
 from vgpu_dra._preconditions import policy, selinux_child
@@ -88,9 +89,8 @@ class Preconditions:
 
     @cached_property
     def _own_context(self) -> Context | None:
-        with suppress(OSError):  # the kernel has no security module that labels processes
-            return policy.parse_context(self._attribute_file.read_bytes())
-        return None
+        """None if the kernel has no security module that labels processes."""
+        return policy.parse_context(read_for_check(self._attribute_file).encode())
 
     def _selinux_fault(self, own: Context) -> str | None:
         doubtful = {path: label for path in self._protections if not policy.is_for_tenants(label := _label(path))}

@@ -53,6 +53,7 @@ class ClaimLookup:
 
         Raises:
             PreconditionFailed: another GPU stack offers a GPU of the claim too, or has it to itself.
+            NotReady: that is unknown for now.
         """
         if self._gpu_check is not None:
             await self._gpu_check.check_gpus(allocation)

@@ -39,7 +39,7 @@ _log = structlog.get_logger()
 _T = TypeVar("_T")
 
 # The sum stays below the 45 s that kubelet gives a call. After an error kubelet asks again only a minute later or more.
-FETCH_S = 26.0  # while the API server is away or slow; a look at the Node takes 4 s more at most
+FETCH_S = 26.0  # while the API server is unreachable or slow
 TAKE_S = 10.0  # for the GPUs or the driver's files soon after a boot, or until the claim of a deleted pod is unprepared
 
 _MAX_TOLD_PODS = 8  # 256 pods may share a claim, most of them on other nodes
@@ -85,7 +85,8 @@ class DraNode:
                 self._calls.recorder.claim(ref, Reason.POLICY_UNKNOWN, remark)
             assignment = THROUGH_NRI
             if not self._claims.keeps_record(allocation):
-                await self._lookup.check_gpus(allocation)
+                late = f"claim {ref}: the check for other GPU stacks did not complete"
+                await self._ask(lambda: self._lookup.check_gpus(allocation), late, by_s=found_by)
                 late = f"claim {ref}: nri-plugin has no session, and the claim's pods could not be read"
                 assignment = await self._ask(lambda: self._lookup.assignment(doc, allocation), late, by_s=found_by)
             record = await retries.held(

@@ -18,7 +18,7 @@ from vgpu_state.errors import VgpuError
 from vgpu_state.ids import ContainerName
 
 _ROUTE: Final = "/v1.PodResourcesLister/Get"
-_ALL_S = 1.0  # a Prepare waits for it
+_ALL_S = 3.0  # a Prepare waits for it
 _BY_STATUS: Final = {
     Status.UNIMPLEMENTED: Word.UNIMPLEMENTED,
     Status.RESOURCE_EXHAUSTED: Word.BUSY,  # kubelet answers at most a hundred calls a second

@@ -22,7 +22,6 @@ from vgpu_dra.slices.policy.slice_documents import Document
 from vgpu_gpus.health.taints import Taints
 from vgpu_gpus.inventory import Inventory
 from vgpu_kube.allocation import Allocation
-from vgpu_state.errors import NotReady
 from vgpu_state.ids import DeviceName
 
 _log = structlog.get_logger()
@@ -120,9 +119,9 @@ class NodeOffer:
 
         Raises:
             PreconditionFailed: the operator has left a GPU to another stack, or another stack offers it too.
+            NotReady: the GPUs are not known yet.
         """
-        try:
-            inventory = self._view.inventory()
-        except NotReady:
-            return  # Prepare waits for the GPUs
-        other_stacks.check_claim(allocation, self._stacks, inventory=inventory, owners=self._rules.owners)
+        other_stacks.check_claim(allocation, self._stacks, inventory=self._view.inventory(), owners=self._rules.owners)
+
+    def _note_slices(self, of_others: Sequence[Document]) -> None:
+        self._of_others = of_others

@@ -108,6 +108,11 @@ class SlicePublisher:
         if self._patience is not None and not self._patience.expired():
             self._patience.reschedule(asyncio.get_running_loop().time())
 
+    @property
+    def _is_watching(self) -> bool:
+        """Whether the offer follows the slices of other drivers."""
+        return self.published is not None and not self._failure.reason
+
     async def serve(self) -> None:
         """Publishes, until cancelled."""
         away, refused = self._retries(backoff.LONGEST_S), self._retries(self._pace.refused_s)

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from vgpu_daemon.kernel import cgroup, cgroup_walk
+from vgpu_daemon.kernel._checked_read import read_for_check
 from vgpu_daemon.kernel.cgroup import ContainerCgroup
 from vgpu_daemon.kernel.cgroup_walk import Step
 from vgpu_state import mountinfo
@@ -68,9 +69,8 @@ class Procfs:
         return None if raw is None else cgroup.locate(raw)
 
     def mounts(self, pid: int | str) -> tuple[mountinfo.MountEntry, ...]:
-        """The mount table of the process. The pid "self" means this process."""
-        raw = self._read(pid, "mountinfo")
-        return () if raw is None else mountinfo.parse_mountinfo(raw)
+        """The mount table of the process. The pid "self" means this process. Raises as `read_for_check`."""
+        return mountinfo.parse_mountinfo(read_for_check(self._proc / f"{pid}/mountinfo"))
 
     def mountinfo(self, pid: int, *, at_most_bytes: int) -> bytes:
         """The first bytes of the process's mount table, as the kernel writes it. A container's owner can make it very long."""
@@ -86,8 +86,11 @@ class Procfs:
         return list(found.values())
 
     def capabilities(self, pid: int) -> int:
-        """The capabilities that the process and its children can have at most, as the kernel's bit mask. 0 when it is gone."""
-        return int(self._status(pid, "CapBnd")[0], 16)
+        """The capabilities that the process and its children can have at most, as the kernel's bit mask. 0 when it is gone.
+
+        Raises as `read_for_check`.
+        """
+        return int(_words(read_for_check(self._proc / f"{pid}/status"), "CapBnd")[0], 16)
 
     def can_become_root(self, pid: int) -> bool:
         """Whether the process is root, or may gain privileges by running a program. True when it is gone."""
@@ -170,10 +173,7 @@ class Procfs:
         return place if self._remember(container_id, place.directory) else _Place(None, is_certain)
 
     def _status(self, pid: int, name: str) -> list[str]:
-        """The words of a line of the process's status. One "0" when there is no such line."""
-        # Not splitlines(): the name of a process may contain any line separator except the line feed.
-        lines = (self._read(pid, "status") or "").split("\n")
-        return next((line.split()[1:] for line in lines if line.startswith(f"{name}:")), ["0"])
+        return _words(self._read(pid, "status") or "", name)
 
     def _read(self, pid: int | str, name: str) -> str | None:
         # Not as text: that would turn a carriage return into a line feed, and a name may contain one.
@@ -196,6 +196,12 @@ def boot_id(proc_root: Path) -> str:
 def has_only_cgroup_v2(cgroup_root: Path) -> bool:
     """Whether the node has only the unified tree of cgroup v2. A hybrid node has it in a subdirectory, beside those of v1."""
     return (cgroup_root / "cgroup.controllers").is_file()
+
+
+def _words(status: str, name: str) -> list[str]:
+    """The words of a line of a process's status. One "0" when there is no such line."""
+    # Not splitlines(): the name of a process may contain any line separator except the line feed.
+    return next((line.split()[1:] for line in status.split("\n") if line.startswith(f"{name}:")), ["0"])
 
 
 def _first_directory(candidates: Iterable[Path | str]) -> _Place:
