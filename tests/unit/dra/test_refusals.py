@@ -460,8 +460,13 @@ CONTAINERS: Mapping[str, tuple[Refuse, str]] = {
         "plugin files; remove the volume",
     ),
     "two containers on one request, with NRI": (
+        holding_back(replace(OTHER_HOLDER, pod=BINDING.pod)),
+        f"needs request trainer of claim {CLAIM}, which container other of pod {POD} holds; {ONE_HOLDER}",
+    ),
+    "two pods on one request, with NRI": (
         holding_back(OTHER_HOLDER),
-        f"needs request trainer of claim {CLAIM}, which container other of pod {OTHER_POD} holds; {ONE_HOLDER}",
+        f"needs request trainer of claim {CLAIM}, which container other of pod {OTHER_POD} holds; only one container at a time "
+        "may hold a vGPU request; give each pod its own claim with resourceClaimTemplateName instead of resourceClaimName",
     ),
     "a request that may still be held": (
         holding_back(OTHER_HOLDER, is_live=False, may_evict=False),

@@ -25,7 +25,9 @@ from vgpu_state.ids import PartitionName, PodUid, RequestName
 _MOST_NAMED = 5  # requests named in a message, because an Event has 1024 characters
 _WHY = "without NRI its partitions are created at Prepare"
 # Why two containers cannot use one request at once.
-ONE_HOLDER = "only one container at a time may hold a vGPU request; use a separate request for each container"
+_RULE = "only one container at a time may hold a vGPU request"
+ONE_HOLDER = f"{_RULE}; use a separate request for each container"
+_CLAIM_PER_POD = "give each pod its own claim with resourceClaimTemplateName instead of resourceClaimName"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -120,6 +122,11 @@ def held_requests(user: ConsumerPod, other: ConsumerPod, requests: Collection[Re
 
 def held_by_another(who: object, request: RequestName, *, claim: object, holder: object) -> str:
     """Why a container cannot have a request that a container of another pod holds."""
+    return f"{who} needs request {request} of claim {claim}, which {holder} holds; {_RULE}; {_CLAIM_PER_POD}"
+
+
+def _held_in_pod(who: object, request: RequestName, *, claim: object, holder: object) -> str:
+    """The same if the holder is a container of the same pod."""
     return f"{who} needs request {request} of claim {claim}, which {holder} holds; {ONE_HOLDER}"
 
 
