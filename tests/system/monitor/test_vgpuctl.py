@@ -70,7 +70,7 @@ async def test_top_marks_the_gpus_that_no_plugin_offers(bench: DraBench, server:
         2: ["other-gpu-stack gpu.nvidia.com"],
         3: ["dra-plugin does not publish it"],
         4: ["device-plugin does not advertise it as healthy"],
-        6: ["excluded by --gpus"],
+        6: ["excluded by dra-plugin's --gpus"],
     }
 
 

@@ -186,7 +186,7 @@ def test_without_a_monitor_top_says_what_to_install(terminal: Terminal) -> None:
     shown = terminal.type("top").stdout.splitlines()
 
     assert _cells(shown[1])[5:10] == ["▒·····", "?", "8.0", "80.0", "GiB"]
-    assert shown[-1].endswith("no monitor runs there; add components/monitor to the installation.")
+    assert shown[-1].endswith("no monitor runs there; add components/monitor (Helm: components.monitor=true).")
 
 
 def test_gpus_that_pods_get_as_a_resource_are_told_one_by_one_if_a_monitor_is_there(terminal: Terminal) -> None:

@@ -52,7 +52,7 @@ def test_nodes_with_the_same_answer_about_kernel_limits_are_grouped(terminal: Te
         "with CONFIG_CGROUP_DMEM), NVIDIA driver 615 or later, a GPU in dmem.capacity (open kernel modules, no MIG) → this "
         "feature is optional and experimental: docs/operate/driver-memory-limits.md",
         "note: the kernel could enforce GPU memory limits on c, but this experimental feature is disabled → add "
-        "components/driver-memory-limits, or set the Helm value components.driver-memory-limits=true: "
+        "components/driver-memory-limits (Helm: components.driver-memory-limits=true): "
         "docs/operate/driver-memory-limits.md",
     ]
 

@@ -15,23 +15,23 @@ def _findings(volume: str, *, phase: str = "Pending") -> list[Finding]:
 
 
 @pytest.mark.parametrize(
-    ("volume", "component"),
+    ("volume", "setting"),
     [
-        ("kubelet-registration", "kubelet-dir"),
-        ("kubelet-pod-resources", "kubelet-dir"),
-        ("manager", "manager-dir"),
-        ("driver-vulkan", "talos"),
-        ("nri", "without-nri"),
+        ("kubelet-registration", "kubeletDir"),
+        ("kubelet-pod-resources", "kubeletDir"),
+        ("manager", "managerDir"),
+        ("driver-vulkan", "components/talos"),
+        ("nri", "components/without-nri"),
     ],
 )
-def test_a_missing_directory_leads_to_its_component(volume: str, component: str) -> None:
+def test_a_missing_directory_leads_to_its_setting(volume: str, setting: str) -> None:
     (finding,) = _findings(volume)
 
     assert (
         finding.said
         == f"the vgpu-manager pods on a wait for the volume {volume}: hostPath type check failed: /x is not a directory"
     )
-    assert f"components/{component}" in finding.advice
+    assert setting in finding.advice
 
 
 def test_events_of_a_started_pod_and_of_other_volumes_are_ignored() -> None:

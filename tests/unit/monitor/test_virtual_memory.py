@@ -176,7 +176,7 @@ async def test_denied_container_is_reported_and_the_others_are_still_read(place:
 
     assert source.value == {(OTHER, 0): 1234}
     assert source.fault == (
-        "memory is unknown: permission denied for container aaaaaaaaaaaa; give the monitor the capability SYS_PTRACE and the "
-        "AppArmor profile Unconfined, as components/monitor-virtual-memory does"
+        "memory is unknown: permission denied for container aaaaaaaaaaaa; for the capability SYS_PTRACE and the "
+        "AppArmor profile Unconfined, add components/monitor-virtual-memory (Helm: components.monitor-virtual-memory=true)"
     )
     assert (len(ledgers.look(facts)), ledgers.gaps()) == (2, "")

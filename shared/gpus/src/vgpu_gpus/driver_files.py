@@ -65,8 +65,9 @@ def why_no_driver(driver_root: Path) -> str:
     """Where `find_nvml` searched, and which setting to change."""
     searched = ", ".join(name for name in LIBRARY_SEARCH if "-linux-gnu" not in name or platform.machine() in name)
     return (
-        f"no {NVML} under {driver_root} (--driver-root): install the NVIDIA driver, or set the driver root as in "
-        f"docs/operate/driver.md (components/gpu-operator or driver-root); searched {searched} and the paths in {LOADER_CACHE}"
+        f"no {NVML} under {driver_root} (--driver-root): install the NVIDIA driver, or set driverRoot in the site settings or "
+        f"Helm values; with the GPU Operator, add components/gpu-operator (Helm: components.gpu-operator=true): "
+        f"docs/operate/driver.md; searched {searched} and the paths in {LOADER_CACHE}"
     )
 
 

@@ -112,7 +112,7 @@ async def test_claim_that_is_reserved_for_nobody_has_no_pods(consumers: ClaimCon
             NotReady,
             "API server rejected pod research/a: 403 an error that the test wanted; dra-plugin must read the pods of a claim "
             "that it prepares without NRI; the pod starts when nri-plugin is available again, or when a cluster administrator "
-            "adds components/eager-claims",
+            "adds components/eager-claims (Helm: components.eager-claims=true)",
         ),
         (
             404,

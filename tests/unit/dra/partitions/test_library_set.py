@@ -14,8 +14,8 @@ from vgpu_testkit.messages import Mentions
 from vgpu_testkit.node import stand_in
 
 NEEDED = (
-    "install the library of vgpu-manager, built after 2026-07-29: add components/library-set to your overlay, or see "
-    "docs/operate/enforcement-library.md"
+    "install the library of vgpu-manager, built after 2026-07-29: add components/library-set "
+    "(Helm: components.library-set=true), or see docs/operate/enforcement-library.md"
 )
 # mov w3, #0x4346; ldr; movk w3, #0x5647, lsl #16
 ARM = struct.pack("<III", 0x528868C3, 0xB9400001, 0x72AAC8E3)

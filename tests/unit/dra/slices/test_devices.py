@@ -154,7 +154,7 @@ def test_shares_that_prepare_or_the_api_would_refuse_are_withheld_with_a_reason(
     assert found.withheld == (
         "shares of GPU GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000016: it has index 16; the limits file has slots 0 to 15",
         "shares of GPU GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000003: their total capacity would be 253Mi, but the minimum share is "
-        "256Mi; raise --device-memory-ratio",
+        "256Mi; raise deviceMemoryRatio: docs/operate/node-pools.md",
     )
 
 

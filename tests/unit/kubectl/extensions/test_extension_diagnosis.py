@@ -60,8 +60,8 @@ def test_a_terminating_companion_is_explained_by_the_event_on_its_target(termina
     ("devices", "device_class", "reason"),
     [
         ([HOTPLUG_DEVICE], HOTPLUG_CLASS, "nothing is known to block it"),
-        ([], HOTPLUG_CLASS, "node-a: it does not publish the hotplug device; add components/gpu-hotplug"),
-        ([], {"metadata": {"name": "other"}}, "does not exist; add components/gpu-hotplug to the installation"),
+        ([], HOTPLUG_CLASS, "node-a: it does not publish the hotplug device; run `kubectl vgpu doctor node-a`"),
+        ([], {"metadata": {"name": "other"}}, "does not exist; add components/gpu-hotplug (Helm: components.gpu-hotplug=true)"),
     ],
 )
 def test_an_opt_in_needs_the_device_but_no_free_gpu(

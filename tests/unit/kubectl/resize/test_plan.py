@@ -91,6 +91,7 @@ def test_cores_of_a_memory_only_share_cannot_change() -> None:
         (_target(_B), 4, None, "an extension adds at least 256Mi and 1 core"),
         (_target(_ATTACHED), 8, None, "has several GPUs; use --gpu with one of: 3, 6"),
         (_target(device="hotplug"), 8, None, "has no GPU share; use `kubectl vgpu attach`"),
+        (replace(_target(device="hotplug"), allows_attach=False), 8, None, "has no GPU share; recreate the pod with a claim"),
         (_target(_PENDING), 8, None, "is pending; wait, or delete its companion pod a"),
     ],
 )

@@ -23,7 +23,7 @@ PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
 _MONITORS = "app.kubernetes.io/name=vgpu-manager,app.kubernetes.io/component=monitor"
 _TOGETHER_S = 1.0
 _MOST_NAMED = 5
-_ABSENT = "no monitor runs there; add components/monitor to the installation"
+_ABSENT = "no monitor runs there; add components/monitor (Helm: components.monitor=true)"
 _FORBIDDEN = (
     "querying the monitors requires permission to list pods and to get pods/proxy in the namespace of vgpu-manager; "
     f"if you have both, set {VARIABLE} to that namespace"

@@ -16,7 +16,7 @@ from vgpu_state.errors import MalformedInput, NotReady, PreconditionFailed
 # deploy/kustomize/base does not let dra-plugin read pods.
 _PODS_FORBIDDEN = (
     "dra-plugin must read the pods of a claim that it prepares without NRI; the pod starts when nri-plugin is available again, "
-    "or when a cluster administrator adds components/eager-claims"
+    "or when a cluster administrator adds components/eager-claims (Helm: components.eager-claims=true)"
 )
 
 

@@ -22,8 +22,8 @@ class RegistrationService(pluginregistration.RegistrationBase):
         self.on_registered: Callable[[], object] = lambda: None
         self.registered_at_s: float | None = None
         self.refusal: str = (
-            "kubelet has not registered this driver yet; if this persists, set --kubelet-dir to kubelet's --root-dir with "
-            "components/kubelet-dir (docs/operate/distributions.md)"
+            "kubelet has not registered this driver yet; if this persists, set kubeletDir in the site settings or Helm values "
+            "to kubelet's --root-dir: docs/operate/distributions.md"
         )
 
     def take_over(self, endpoint: str) -> None:

@@ -14,8 +14,8 @@ from vgpu_state.layout import Layout
 
 # The version does not tell: vgpu-manager had the same one before and after that day.
 _INSTALL = (
-    "install the library of vgpu-manager, built after 2026-07-29: add components/library-set to your overlay, or see "
-    "docs/operate/enforcement-library.md"
+    "install the library of vgpu-manager, built after 2026-07-29: add components/library-set "
+    "(Helm: components.library-set=true), or see docs/operate/enforcement-library.md"
 )
 _VERDICTS = Verdicts(probe_library, clock=time.monotonic)
 

@@ -147,8 +147,8 @@ class Node:
         self._preconditions.check_runtime()
         if not self.driver_support.is_enabled:
             raise PreconditionFailed(
-                f"claim {record.claim} has memory-only shares, but the feature gate DriverMemoryLimits is now disabled; enable "
-                "the gate, or delete the claim's pods"
+                f"claim {record.claim} has memory-only shares, but the feature gate DriverMemoryLimits is now disabled; add "
+                "components/driver-memory-limits (Helm: components.driver-memory-limits=true), or delete the claim's pods"
             )
 
     def missing_for_driver_limits(self) -> Mapping[str, bool]:

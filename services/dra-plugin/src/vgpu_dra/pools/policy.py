@@ -163,7 +163,10 @@ def _parse_memory_only(text: str, rules: OfferRules) -> bool:
     if text.lower() == "false":
         return False
     if not rules.has_driver_limits:
-        raise MalformedInput("true, but the feature gate DriverMemoryLimits is disabled; add components/driver-memory-limits")
+        raise MalformedInput(
+            "true, but the feature gate DriverMemoryLimits is disabled; add components/driver-memory-limits "
+            "(Helm: components.driver-memory-limits=true)"
+        )
     if not rules.is_resizable:
         raise MalformedInput("true, but the feature gate NRISupport is disabled; these shares require NRI")
     return True

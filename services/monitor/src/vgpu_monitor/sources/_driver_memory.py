@@ -31,8 +31,8 @@ class CgroupMemory:
         # Only the root cgroup has this file. In the monitor's own cgroup namespace, every container would seem to have exited.
         if not self._capacity.exists():
             raise NotReady(
-                f"{self._capacity} is missing; mount the host's /sys/fs/cgroup in the monitor, as "
-                "components/driver-memory-limits does"
+                f"{self._capacity} is missing; to mount the host's /sys/fs/cgroup in the monitor, add "
+                "components/driver-memory-limits (Helm: components.driver-memory-limits=true)"
             )
         bindings = {one.runtime_id: one for claim in claims for one in claim.bindings if one.is_started}
         addresses = {gpu.use.uuid: gpu.pci_bus_id for gpu in gpus.gpus if gpu.pci_bus_id}

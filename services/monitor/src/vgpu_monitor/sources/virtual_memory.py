@@ -61,8 +61,8 @@ class VirtualMemoryLedgers:
             return ""
         others = f" and {len(self._denied) - 1} more" if len(self._denied) > 1 else ""
         return (
-            f"permission denied for container {min(self._denied)[:12]}{others}; give the monitor the capability SYS_PTRACE and "
-            "the AppArmor profile Unconfined, as components/monitor-virtual-memory does"
+            f"permission denied for container {min(self._denied)[:12]}{others}; for the capability SYS_PTRACE and the AppArmor "
+            "profile Unconfined, add components/monitor-virtual-memory (Helm: components.monitor-virtual-memory=true)"
         )
 
     def _read(self, pid: int, indexes: Collection[int]) -> Mapping[int, int]:

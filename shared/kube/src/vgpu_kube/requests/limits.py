@@ -60,11 +60,11 @@ def explain_class(asked: Asked, known: Collection[str]) -> Iterator[str]:
     if asked.device_class not in known:
         others = f"; available classes: {', '.join(sorted(known))}" if known else ""
         if asked.device_class == driver.HOTPLUG_CLASS:
-            others = "; add components/gpu-hotplug to the installation"
+            others = "; add components/gpu-hotplug (Helm: components.gpu-hotplug=true)"
         elif asked.device_class == driver.MEMORY_ONLY_CLASS:
-            others = "; add components/driver-memory-limits to the installation"
+            others = "; add components/driver-memory-limits (Helm: components.driver-memory-limits=true)"
         elif ours := _NVIDIA_CLASSES.get(asked.device_class):
-            others = f"; use {ours}, or add components/nvidia-device-classes to the installation"
+            others = f"; use {ours}, or add components/nvidia-device-classes (Helm: components.nvidia-device-classes=true)"
         yield f"request {asked.request} names the device class {asked.device_class}, which does not exist{others}"
 
 

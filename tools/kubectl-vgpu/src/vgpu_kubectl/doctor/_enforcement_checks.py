@@ -26,7 +26,7 @@ _OF_THE_HOST = {
 }
 _KERNEL_PAGE = "docs/operate/driver-memory-limits.md"
 _LIBRARY_PAGE = "docs/operate/enforcement-library.md"
-_ENABLE = f"add components/driver-memory-limits, or set the Helm value components.driver-memory-limits=true: {_KERNEL_PAGE}"
+_ENABLE = f"add components/driver-memory-limits (Helm: components.driver-memory-limits=true): {_KERNEL_PAGE}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

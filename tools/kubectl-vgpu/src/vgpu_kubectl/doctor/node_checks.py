@@ -55,7 +55,7 @@ def check_services(
         yield good(f"each GPU node has a vgpu-manager pod ({len(labelled)})")
     unwatched = [node for node in sorted(labelled) if _MONITOR not in services.get(node, ())]
     if unwatched:
-        yield note(f"GPU usage is unknown on {named(unwatched)}", "add components/monitor to the installation")
+        yield note(f"GPU usage is unknown on {named(unwatched)}", "add components/monitor (Helm: components.monitor=true)")
 
 
 def check_readiness(faults: Mapping[tuple[str, str], str]) -> Iterator[Finding]:

@@ -11,16 +11,17 @@ from vgpu_kubectl.doctor.finding import Finding, named, wrong
 
 _FAILURE = re.compile(r'MountVolume\.SetUp failed for volume "([^"]+)" : (.*)')
 _PAGE = "docs/operate/distributions.md"
-_KUBELET = f"use your distribution's overlay, or set kubeletDir (or components/kubelet-dir) to kubelet's --root-dir: {_PAGE}"
+_KUBELET = f"use your distribution's overlay, or set kubeletDir to kubelet's --root-dir: {_PAGE}"
 _ICD = f"if /etc is read-only, remove the volumes driver-opencl and driver-vulkan as components/talos does: {_PAGE}"
 _ADVICE = {
     "kubelet-plugin": _KUBELET,
     "kubelet-registration": _KUBELET,
     "kubelet-pod-resources": _KUBELET,
-    "manager": f"choose a writable directory with managerDir (or components/manager-dir): {_PAGE}",
+    "manager": f"choose a writable directory with managerDir: {_PAGE}",
     "driver-opencl": _ICD,
     "driver-vulkan": _ICD,
-    "nri": "enable NRI in containerd, or add components/without-nri: docs/operate/without-nri.md",
+    "nri": "enable NRI in containerd, or add components/without-nri (Helm: components.without-nri=true): "
+    "docs/operate/without-nri.md",
 }
 
 

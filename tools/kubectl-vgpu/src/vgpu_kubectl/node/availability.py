@@ -60,6 +60,6 @@ def _reasons(gpu: Gpu, dra: DraState | None, advertised: int | None) -> tuple[st
         case "device-plugin":
             return ("device-plugin does not advertise it as healthy",) if advertised == 0 else ()
         case "another GPU stack":
-            return () if advertised else ("excluded by --gpus",)
+            return () if advertised else ("excluded by dra-plugin's --gpus",)
         case _:
             return () if dra.taints is None else dra.taints.get(gpu.number, ("dra-plugin does not publish it",))

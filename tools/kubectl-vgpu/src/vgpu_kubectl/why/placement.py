@@ -103,7 +103,10 @@ class Placement:
                 yield f"its claim {claim['metadata']['name']} is allocated on another node"
         kinds = (common_kind(one.asked for one in request) for claim in self.claims for request in claim)
         if Kind.HOTPLUG in kinds and not any(one.id.device == driver.HOTPLUG_DEVICE for one in node.devices):
-            yield "it does not publish the hotplug device; add components/gpu-hotplug"
+            # The class comes with components/gpu-hotplug, so that is installed if the user can see the class.
+            enable = "add components/gpu-hotplug (Helm: components.gpu-hotplug=true)"
+            advice = f"run `kubectl vgpu doctor {node.name}`" if self.snapshot.classes.is_complete else enable
+            yield f"it does not publish the hotplug device; {advice}"
 
 
 def allocations_on(node: Node, gone: Names = NOBODY) -> list[DeviceUse]:

@@ -15,8 +15,10 @@ from vgpu_state import driver
 NVIDIA = "nvidia.com/"
 _HAMI_ANNOTATIONS = ("hami.io/", "nvidia.com/use-gpu", "nvidia.com/nouse-gpu", "nvidia.com/numa-bind", "nvidia.com/vgpu-mode")
 _NOT_CONVERTED = f"the pod is older than the component, or its namespace has the label {driver.NAME}/webhook=off"
+_CLAIM = "use a claim of the device class gpu-manager"
+_EXTENDED = "to serve it from the GPUs of dra-plugin, add components/extended-resource (Helm: components.extended-resource=true)"
 _LEGACY_ADVICE = {
-    False: "add components/old-names to the installation, and recreate the pod",
+    False: "add components/old-names (Helm: components.old-names=true), and recreate the pod",
     True: f"components/old-names is installed, so {_NOT_CONVERTED}; remove any such label, and recreate the pod",
     None: "components/old-names converts them when a pod is created; have it enabled for this namespace, and recreate the pod",
 }
@@ -70,9 +72,16 @@ def _hint(name: str, snapshot: Snapshot) -> str:
     types = {one.known.attribute(f"{driver.NAME}/type") for node in snapshot.nodes for one in node.devices}
     hints = [f"nodes advertise {listed(others)}"] if others else []
     if name == CLASSIC and "gpu" in types:
-        hints.append("add components/extended-resource to serve it from the GPUs of dra-plugin")
+        # The component needs Kubernetes 1.36, which is also the first release that does not repeat devices.
+        is_possible = not snapshot.repeats_devices
+        hints.append(f"{_CLAIM}, or {_EXTENDED}" if is_possible else _CLAIM)
     elif name.startswith(f"{NVIDIA}mig-") and "mig" in types:
         hints.append("dra-plugin's MIG devices need a claim of the device class mig-manager")
     elif name != CLASSIC and not name.startswith((f"{CLASSIC}.", f"{NVIDIA}mig-")):
-        hints.append("components/old-names can convert a renamed resource of HAMi: docs/migrate/legacy-names.md")
+        how = (
+            "the settings of components/old-names can name"
+            if snapshot.converts_legacy_names
+            else "components/old-names can convert"
+        )
+        hints.append(f"{how} a renamed resource of HAMi: docs/migrate/legacy-names.md")
     return "".join(f"; {one}" for one in hints) or ": is device-plugin installed and configured for it, and the node labelled?"

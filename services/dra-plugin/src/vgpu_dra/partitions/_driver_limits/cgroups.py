@@ -83,7 +83,7 @@ class DriverLimits:
         if not self.is_enabled and self._enforcements(held.claims) - {Enforcement.LIBRARY}:
             raise PreconditionFailed(
                 f"{held.binding} cannot be resized: the driver limits it, but the feature gate DriverMemoryLimits is now "
-                "disabled; enable the gate, or recreate the pod"
+                "disabled; add components/driver-memory-limits (Helm: components.driver-memory-limits=true), or recreate the pod"
             )
 
     def why_in_use(self, held: Held, gpu_uuid: GpuUuid) -> str | None:

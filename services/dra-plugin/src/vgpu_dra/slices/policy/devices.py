@@ -166,7 +166,7 @@ def _reason_not_to_share(gpu: Gpu, rules: OfferRules) -> str | None:
     if shared_bytes < LEAST_MEMORY_BYTES:
         return (
             f"shares of GPU {gpu.uuid}: their total capacity would be {shown_bytes(shared_bytes)}, but the minimum share is "
-            f"{shown_bytes(LEAST_MEMORY_BYTES)}; raise --device-memory-ratio"
+            f"{shown_bytes(LEAST_MEMORY_BYTES)}; raise deviceMemoryRatio: docs/operate/node-pools.md"
         )
     return None
 

@@ -20,7 +20,7 @@ _OPT_OUTS = {"hami.io/webhook": "ignore", "vgpu-manager.io/ignore-webhook": "tru
 _VERSION_LABEL = re.compile(r"nvidia\.com/node-(driver-version|cuda-(version|major|minor))")
 _VARIABLES = {
     "CUDA_DISABLE_CONTROL|DISABLE_VGPU_CONTROL": "for a GPU without limits, use a claim of the device class gpu-manager",
-    "CUDA_OVERSUBSCRIBE|CUDA_MEM_OVERSOLD": "the node's --device-memory-ratio controls oversubscription",
+    "CUDA_OVERSUBSCRIBE|CUDA_MEM_OVERSOLD": "deviceMemoryRatio of the node's pool controls oversubscription",
     r"CUDA_DEVICE_(MEMORY|SM)_LIMIT(_\d+)?": "only the container's resources set its limits",
     "CUDA_TASK_PRIORITY": "shares have no priorities",
 }

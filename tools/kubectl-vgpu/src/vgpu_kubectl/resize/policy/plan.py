@@ -124,7 +124,10 @@ def _check_none_pending(target: Target) -> None:
 
 def _choose_share(target: Target, gpu: int | None) -> Share:
     if not target.shares:
-        raise Rejected(f"{target} has no GPU share; use `kubectl vgpu attach`")
+        advice = (
+            "use `kubectl vgpu attach`" if target.allows_attach else "recreate the pod with a claim of DeviceClass vgpu-manager"
+        )
+        raise Rejected(f"{target} has no GPU share; {advice}")
     shares = {one.gpu: one for one in target.shares}
     return shares[_choose_gpu(target, gpu, list(shares))]
 

@@ -8,7 +8,10 @@ from vgpu_kubectl.selftest.policy import cuda_checks
 from vgpu_kubectl.selftest.policy.check import Check, failed, mib, passed
 from vgpu_state.files.selftest_log import ProbeStep, StepResult, decode_results
 
-_DISABLE = "attach does not work with this driver; remove components/gpu-hotplug: docs/reference/feature-gates.md"
+_DISABLE = (
+    "attach does not work with this driver; remove components/gpu-hotplug (Helm: components.gpu-hotplug=false): "
+    "docs/reference/feature-gates.md"
+)
 _NO_RESULT = "retry with a longer --timeout; if the probe still hangs, the driver may not support attach"
 
 

@@ -1,0 +1,68 @@
+"""What a message recommends exists. tests/cluster/test_advice.py checks the commands of kubectl and Helm."""
+
+from __future__ import annotations
+
+import ast
+
+import pytest
+
+from vgpu_testkit.surface import advice
+from vgpu_testkit.surface.advice import Message
+
+_PAGE = "docs/use/why.md"
+
+
+def test_every_name_in_a_message_exists() -> None:
+    assert [(one.origin, error) for one in advice.messages() for error in advice.errors(one)] == []
+
+
+@pytest.mark.parametrize(
+    ("origin", "words"),
+    [
+        ("vgpu_dra.", "--manager-dir"),
+        ("vgpu_kube.", "components/gpu-hotplug"),
+        ("vgpu_kubectl.selftest.", "run `kubectl vgpu doctor`"),
+        ("vgpu_kubectl.ui.page", "kubectl vgpu why POD"),
+        ("vgpu_kubectl.ui.page", "kubectl vgpu ui has exited"),
+        ("deploy/kustomize/base/requests.yaml", "device class vgpu-manager"),
+        ("deploy/kustomize/components/prometheus/alerts.yaml", "cannot enforce GPU limits"),
+        ("deploy/helm/vgpu/templates/_validate.tpl", "set components.mps=true"),
+        ("deploy/helm/vgpu/templates/NOTES.txt", "helm test … --namespace … --logs"),
+    ],
+)
+def test_messages_of_every_kind_are_extracted(origin: str, words: str) -> None:
+    assert any(one.origin.startswith(origin) and words in one.text for one in advice.messages())
+
+
+def test_constants_are_filled_in_and_docstrings_are_omitted() -> None:
+    tree = ast.parse('"""A docstring."""\nraise Failed(f"set {VARIABLE} to {name}")')
+
+    assert list(advice.strings("vgpu_kubectl.installation.location", tree)) == ["set KUBECTL_VGPU_NAMESPACE to …"]
+
+
+@pytest.mark.parametrize(
+    ("origin", "text", "error"),
+    [
+        ("vgpu_dra.app", "raise --memory-ratio", "no flag --memory-ratio of vgpu-dra-plugin"),
+        ("vgpu_webhook.app", "raise --device-memory-ratio", "no flag --device-memory-ratio of vgpu-webhook"),
+        ("vgpu_webhook.app", "set monitor's --device-memory-ratio", "no flag --device-memory-ratio of vgpu-monitor"),
+        ("vgpu_kubectl.selftest.run", "retry with --cores 10", "no flag --cores of kubectl vgpu selftest"),
+        ("vgpu_dra.app", "run `kubectl vgpu detach … --reset`", "no flag --reset of kubectl vgpu detach"),
+        ("vgpu_dra.app", "run `kubectl vgpu explain`", "no command kubectl vgpu explain"),
+        ("vgpu_dra.app", "run `vgpuctl doctor`", "no command vgpuctl doctor"),
+        ("vgpu_dra.app", "set VGPU_KUBELET_ROOT to it", "no variable VGPU_KUBELET_ROOT"),
+        ("vgpu_dra.app", "enable the feature gate Hotplug", "no feature gate Hotplug"),
+        ("vgpu_dra.app", "it needs components/hotplug", "no component components/hotplug"),
+        (
+            "vgpu_dra.app",
+            "add components/kubelet-dir (Helm: components.kubelet-dir=true)",
+            "no Helm value components.kubelet-dir",
+        ),
+        ("vgpu_dra.app", "add components/mps", "components/mps lacks its Helm value: append (Helm: VALUE=...)"),
+        ("deploy/helm/vgpu/templates/x.tpl", "set webhook.replica=1", "no Helm value webhook.replica"),
+        ("vgpu_dra.app", f"see {_PAGE}#budget", f"no page {_PAGE}#budget"),
+        ("vgpu_dra.app", "use the device class gpu-share", "no device class gpu-share"),
+    ],
+)
+def test_wrong_advice_is_found(origin: str, text: str, error: str) -> None:
+    assert advice.errors(Message(origin, text)) == [error]
