@@ -6,7 +6,6 @@ A deferred claim, such as that of a pod with a scheduling gate, takes nothing un
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
@@ -21,6 +20,8 @@ CORES_LABEL = f"{driver.NAME}/gpu-cores-budget"
 UNSCHEDULED_PODS = "spec.nodeName=,status.phase=Pending"
 """The field selector for the pods that `Deferrals` needs."""
 _ENTRY_ANNOTATION = "resource.kubernetes.io/pod-claim-name"
+_EXTENDED_RESOURCE_ANNOTATION = "resource.kubernetes.io/extended-resource-claim"
+_EXTENSION_LABEL = ("app.kubernetes.io/name", "vgpu-extension")
 _MIB = 1 << 20
 
 Document = Mapping[str, Any]  # Any: JSON
@@ -88,11 +89,19 @@ class UnscheduledPod:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClaimOrigin:
-    """`owner` is the UID of the pod that controls the claim, and `entry` the pod's template entry for it. Either can be ""."""
+    """`owner` is the UID of the pod that controls the claim, and `entry` the pod's template entry for it. Either can be "".
+
+    An entry without an owner marks a generated claim that was restored from a backup. Its pod gets a new claim.
+    """
 
     name: str
     owner: str = ""
     entry: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _RestoredExtension(ClaimOrigin):
+    """The claim of a resize that has lost its owner. Its companion pod can remain Pending forever."""
 
 
 class Deferrals:
@@ -102,21 +111,22 @@ class Deferrals:
     """
 
     def __init__(self, claims: Iterable[ClaimOrigin], pods: Iterable[UnscheduledPod]) -> None:
-        self._pods = {pod.uid: pod for pod in pods}
-        self._users: defaultdict[str, list[UnscheduledPod]] = defaultdict(list)
-        self._owned: defaultdict[str, list[ClaimOrigin]] = defaultdict(list)
-        for pod in self._pods.values():
-            for name in pod.claims:
-                self._users[name].append(pod)
+        self._pods: dict[str, UnscheduledPod] = {}
+        self._users: dict[str, dict[str, UnscheduledPod]] = {}
+        self._owned: dict[str, dict[str, ClaimOrigin]] = {}
+        for pod in pods:
+            self._add_pod(pod)
         for claim in claims:
-            self._owned[claim.owner].append(claim)
+            self._add_claim(claim)
 
     def is_deferred(self, claim: ClaimOrigin) -> bool:
         """Whether an existing, unallocated claim takes nothing."""
+        if isinstance(claim, _RestoredExtension):
+            return True
         pods = self._pods_of(claim)
         if not claim.entry or any(pod.uid != claim.owner for pod in pods):
             return self.is_gated(claim)
-        # Without an unscheduled owner, a generated claim only awaits its deletion. And two pods that each held the room for
+        # Without an unscheduled owner, no pod will use a generated claim. And two pods that each held the room for
         # some of their claims would wait for each other forever.
         return all(pod.was_gated or self._lacks_claims(pod) for pod in pods)
 
@@ -128,14 +138,23 @@ class Deferrals:
     def claims_of(self, pod_uid: str) -> frozenset[str]:
         """The names of the claims of an unscheduled pod. Empty for any other UID."""
         pod = self._pods.get(pod_uid)
-        return frozenset() if pod is None else pod.claims | {claim.name for claim in self._owned[pod_uid]}
+        return frozenset() if pod is None else pod.claims.union(self._owned.get(pod_uid, ()))
+
+    def _add_pod(self, pod: UnscheduledPod) -> None:
+        self._pods[pod.uid] = pod
+        for name in pod.claims:
+            self._users.setdefault(name, {})[pod.uid] = pod
+
+    def _add_claim(self, claim: ClaimOrigin) -> None:
+        if claim.owner:
+            self._owned.setdefault(claim.owner, {})[claim.name] = claim
 
     def _pods_of(self, claim: ClaimOrigin) -> list[UnscheduledPod]:
         owners = [self._pods[claim.owner]] if claim.owner in self._pods else []
-        return [*owners, *self._users.get(claim.name, ())]
+        return [*owners, *self._users.get(claim.name, {}).values()]
 
     def _lacks_claims(self, pod: UnscheduledPod) -> bool:
-        return bool(pod.unresolved - {claim.entry for claim in self._owned[pod.uid]})
+        return bool(pod.unresolved - {claim.entry for claim in self._owned.get(pod.uid, {}).values()})
 
 
 def read_unscheduled_pod(pod: Document) -> UnscheduledPod:
@@ -156,10 +175,15 @@ def read_unscheduled_pod(pod: Document) -> UnscheduledPod:
 def read_origin(claim: Document) -> ClaimOrigin:
     """Source: kubernetes, pkg/controller/resourceclaim/controller.go"""
     metadata, owner = claim["metadata"], owning_pod(claim)
-    if owner is None:
-        return ClaimOrigin(name=metadata["name"])
-    entry = (metadata.get("annotations") or {}).get(_ENTRY_ANNOTATION, "")
-    return ClaimOrigin(name=metadata["name"], owner=owner["uid"], entry=entry)
+    name, annotations = metadata["name"], metadata.get("annotations") or {}
+    entry = annotations.get(_ENTRY_ANNOTATION, "")
+    if owner is not None:
+        return ClaimOrigin(name=name, owner=owner["uid"], entry=entry)
+    if metadata.get("ownerReferences"):
+        return ClaimOrigin(name=name)
+    if _EXTENSION_LABEL in (metadata.get("labels") or {}).items():
+        return _RestoredExtension(name=name)
+    return ClaimOrigin(name=name, entry=entry or annotations.get(_EXTENDED_RESOURCE_ANNOTATION, ""))
 
 
 def owning_pod(claim: Document) -> Document | None:

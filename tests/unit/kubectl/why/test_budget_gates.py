@@ -49,3 +49,14 @@ def test_why_names_the_budget_that_rejects_the_allocation(terminal: Terminal) ->
     terminal.objects["events"] = [{**EVENT, "message": DENIED}]
 
     assert terminal.type("why", "trainer").stdout.count("it waits for the GPU budget of its namespace") == 1
+
+
+def test_top_does_not_charge_a_generated_claim_that_was_restored_without_its_owner(terminal: Terminal) -> None:
+    _queue(terminal)
+    restored = _in_default(generated("before", "gpu", 16))
+    del restored["metadata"]["ownerReferences"]
+    terminal.objects["resourceclaims"].append(restored)
+
+    (budget,) = json.loads(terminal.type("top", "-o", "json").stdout)["budgets"]
+
+    assert budget["taken"] == {"memory_bytes": 12 << 30, "cores_percent": 31}

@@ -6,7 +6,7 @@ validated together with the pod's remaining ones.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from vgpu_kube.budgets import Amount, ClaimOrigin, Deferrals, GpuBudget, UnscheduledPod
@@ -48,7 +48,8 @@ class Demands:
     """The claims of a namespace and its unscheduled pods. With None for the pods, no claim is deferred."""
 
     def __init__(self, stored: Sequence[ObservedClaim], pods: Iterable[UnscheduledPod] | None) -> None:
-        self._stored = {one.claim.name: one for one in stored}
+        self._stored: Mapping[str, ObservedClaim] = {one.claim.name: one for one in stored}
+        self._can_defer = pods is not None
         self._deferrals = Deferrals((one.origin for one in stored), pods or ())
         pending = () if pods is None else (one for one in stored if not one.claim.is_allocated)
         self._deferred = {one.claim.name for one in pending if self._deferrals.is_deferred(one.origin)}
@@ -76,7 +77,8 @@ class Demands:
 
     def _plan_creation(self, write: Write) -> Demand:
         origin = write.observed.origin
-        if self._deferrals.is_gated(origin):
+        is_unused = self._can_defer and not origin.owner and self._deferrals.is_deferred(origin)
+        if is_unused or self._deferrals.is_gated(origin):
             return Demand(claims=())
         siblings = self._pending((self._deferrals.claims_of(origin.owner) & self._deferred) - {origin.name})
         if write.observed.takes_nothing and not siblings:
