@@ -219,6 +219,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         "docs/operate/helm.md": {"--set", "--wait"},
         "docs/operate/upgrade.md": {"--set", "--wait"},
         "docs/quickstart.md": {"--no-deps", "--report"},  # of pip and vgpu-demo
+        "docs/use/doctor.md": {"--reset-then-reuse-values", "--set"},
         "docs/use/kubectl-vgpu.md": {"--version"},  # of the program, not of a command
         "docs/use/recipes.md": {"--gpu-memory-utilization"},  # of vLLM
     }.get(name, set())

@@ -135,7 +135,7 @@ def test_event_about_defects_is_shown_only_for_nodes_whose_library_was_not_check
     event = EVENT | {"reportingComponent": "vgpu-dra-plugin", "reason": "VgpuLibraryDefects", "message": "SIGHUP"}
     terminal.objects["events"] = [event | {"involvedObject": {"kind": "Node", "name": node}} for node in "abc"]
 
-    assert findings(terminal, "SIGHUP") == [Mentions("library on a has"), Mentions("node c has the Event")]
+    assert findings(terminal, "SIGHUP") == [Mentions("library on a has"), Mentions("node c reported")]
 
 
 def test_advice_for_unenforced_shares_points_to_the_reason_of_the_node(terminal: Terminal) -> None:

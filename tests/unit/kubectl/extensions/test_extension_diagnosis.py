@@ -10,7 +10,7 @@ import pytest
 from vgpu_kubectl.doctor.cluster_checks import check_claims
 from vgpu_kubectl.ui.waiting import explain_pending
 from vgpu_kubectl.why.requests import read_classes
-from vgpu_testkit.kubectl.documents import Object, claim, share_device, slice_of, waiting_claim
+from vgpu_testkit.kubectl.documents import Object, claim, our_pod, share_device, slice_of, waiting_claim
 from vgpu_testkit.kubectl.extended import HOTPLUG_CLASS, HOTPLUG_DEVICE, extension_claim, pod_with
 from vgpu_testkit.kubectl.scheduling import snapshot_of
 from vgpu_testkit.kubectl.terminal import EVENT, Terminal
@@ -45,6 +45,8 @@ def test_a_pending_companion_is_explained_by_its_own_gpu_while_others_are_free(t
 def test_a_terminating_companion_is_explained_by_the_event_on_its_target(terminal: Terminal) -> None:
     companion = pod_with("more", "more")
     companion["metadata"]["deletionTimestamp"] = LONG_AGO
+    terminal.objects["nodes"] = [{"metadata": {"name": "node-a"}}]
+    terminal.objects["pods"].append(our_pod("dra-plugin", node="node-a", port=9401))
     terminal.objects["events"] = [
         _warning("notebook", "VgpuShrinkPending", f"claim default/{name} (uid) waits") for name in ("more", "more-2")
     ]

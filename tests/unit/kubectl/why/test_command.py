@@ -37,7 +37,7 @@ def reasons(terminal: Terminal, pod: Object = PENDING, *events: Object, **spec: 
 
 @pytest.mark.parametrize(("phase", "fact"), [("Succeeded", "Succeeded"), ("Failed", "Failed"), ("Running", "running on node-a")])
 def test_pod_that_is_not_pending_has_its_phase_as_the_reason(terminal: Terminal, phase: str, fact: str) -> None:
-    terminal.objects["pods"] = [{**NOTEBOOK, "status": {"phase": phase}}]
+    terminal.objects["pods"] = [{**NOTEBOOK, "status": {"phase": phase}}, our_pod("dra-plugin", node="node-a", port=9401)]
 
     assert json_output(terminal, why, pod="notebook") == {"phase": phase, "node": "node-a", "reasons": [Mentions(fact)]}
 
@@ -45,7 +45,7 @@ def test_pod_that_is_not_pending_has_its_phase_as_the_reason(terminal: Terminal,
 def test_scheduled_pod_gets_the_events_of_its_claim_and_the_errors_of_its_node(terminal: Terminal) -> None:
     terminal.objects["pods"] = [our_pod("dra-plugin", node="node-a", port=9401, is_ready=False)]
     terminal.answers[proxied("dra-plugin", 9401, "readyz")] = {"status": 503, "text": "no driver"}
-    of_claim = {**EVENT, "involvedObject": {"name": "small"}, "reason": "PrepareFailed"}
+    of_claim = {**EVENT, "involvedObject": {"kind": "ResourceClaim", "name": "small"}, "reason": "PrepareFailed"}
 
     assert reasons(terminal, STARTING, EVENT, of_claim) == [
         Mentions("PrepareFailed"),

@@ -10,6 +10,7 @@ from urllib.parse import urlencode
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.errors import ApiFailed, Forbidden
+from vgpu_kubectl.installation._remedies import tailor
 from vgpu_kubectl.installation.location import DEFAULT_NAMESPACE, VARIABLE, find_installation
 from vgpu_kubectl.installation.workloads import is_ours
 from vgpu_kubectl.transport.text import parse_object
@@ -42,7 +43,7 @@ def read_uses(api: Api, nodes: Iterable[str]) -> tuple[list[NodeUse], list[str]]
     for node, answer in answers.items():
         for fault in answer.unknown if isinstance(answer, NodeUse) else (answer,):
             nodes_by_fault[fault].append(node)
-    return uses, [_sentence(fault, where, len(asked)) for fault, where in nodes_by_fault.items()]
+    return uses, tailor(api, [_sentence(fault, where, len(asked)) for fault, where in nodes_by_fault.items()])
 
 
 def pods_on(api: Api, node: str, labels: str = "", *, namespace: str = "") -> list[Object]:

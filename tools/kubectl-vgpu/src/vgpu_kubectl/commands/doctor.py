@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from itertools import islice
 
@@ -13,9 +13,11 @@ from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.commands.answer import Answer
 from vgpu_kubectl.doctor import _enforcement_checks, cluster_checks, node_checks, scheduler_checks, workload_checks
+from vgpu_kubectl.doctor._allocation_checks import Allocations
 from vgpu_kubectl.doctor.finding import REINSTALL, Finding, Verdict, good, note, wrong
 from vgpu_kubectl.errors import Forbidden, NotFound
 from vgpu_kubectl.installation import _enforcement, nodes
+from vgpu_kubectl.installation._remedies import tailor
 from vgpu_kubectl.installation.location import VARIABLE
 from vgpu_kubectl.installation.reading import ADMISSION, RBAC, find, items, read_installation
 from vgpu_kubectl.installation.webhook import examine_webhook
@@ -26,6 +28,7 @@ from vgpu_state import driver
 
 _ASK = "ask an administrator to run this command"
 _OF_SECOND_SCHEDULERS = "spec.schedulerName!=default-scheduler,status.phase!=Succeeded,status.phase!=Failed"
+_NOT_INSTALLED = wrong("neither dra-plugin nor device-plugin is installed, so no GPU is served", "see docs/operate/install.md")
 _MAX_PODS = 5000  # in some clusters, a second scheduler has all pods
 
 
@@ -38,6 +41,8 @@ def doctor(options: argparse.Namespace, api: Api) -> Answer:
     is_good = all(finding.verdict is not Verdict.WRONG for finding in findings)
     # Readiness covers only the pods that exist, and would contradict a finding that some are missing.
     findings = [finding for finding in findings if is_good or finding != node_checks.ALL_READY]
+    texts = iter(tailor(api, [text for finding in findings for text in (finding.said, finding.advice)]))
+    findings = [replace(finding, said=next(texts), advice=next(texts)) for finding in findings]
     order = list(Verdict)
     findings.sort(key=lambda finding: order.index(finding.verdict))
     table = new_table("", "FINDING")
@@ -60,8 +65,9 @@ def examine_cluster(api: Api, installation: Installation | None = None) -> Itera
         yield from _examine_classes(api, classes)
     if has_dra:
         yield from _if_allowed("admission policies", lambda: _examine_policies(api))
-    if has_dra or classes is None:
-        yield from _examine_claims(api, version)
+    # After an uninstall, claims can still hold GPUs.
+    claims = _examine_claims(api, version, installation)
+    yield from (one for one in claims if has_dra or classes is None or one.verdict is Verdict.WRONG)
     if installation:
         yield from workload_checks.check_daemon_sets(installation)
         yield from _if_allowed("ConfigMaps", lambda: _examine_plugins(api, installation, has_dra=has_dra))
@@ -74,14 +80,16 @@ def examine_nodes(api: Api, only: str = "", installation: Installation | None = 
     reports: dict[str, _enforcement_checks.Report] = {}
     if installation is None:
         yield _unchecked("vgpu-manager pods", f"{_ASK}; if you can list them in their namespace, set {VARIABLE} to it")
+    elif installation.daemon_sets == () and not installation.pods:
+        yield from (_NOT_INSTALLED,) if only else ()
     else:
         yield from _if_allowed("nodes", lambda: nodes.examine_coverage(api, installation, only))
         yield from _if_allowed("Events of pods", lambda: nodes.examine_pods(api, installation))
         yield from _if_allowed("GPUs", lambda: nodes.examine_gpus(api, installation, only))
         reports, unread = _enforcement.read_reports(api, installation)
         yield from (*_enforcement_checks.check_enforcement(reports), *unread)
-    checked = {node for node, report in reports.items() if report.build}
-    yield from _if_allowed("Events of nodes", lambda: nodes.examine_events(api, only, library_checked=checked))
+    solved = {node: report.solved for node, report in reports.items()}
+    yield from _if_allowed("Events of nodes", lambda: nodes._examine_current_events(api, only, installation, solved))
 
 
 def _class_names(api: Api) -> set[str] | None:
@@ -109,17 +117,22 @@ def _examine_policies(api: Api) -> Iterator[Finding]:
     yield from [finding for finding in found if finding.verdict is Verdict.WRONG] or found
 
 
-def _examine_claims(api: Api, version: str) -> Iterator[Finding]:
+def _examine_claims(api: Api, version: str, installation: Installation | None) -> Iterator[Finding]:
     """Leftover claims, and the schedulers that may allocate ours. The claims of a large cluster are read once, and not kept."""
     ours: set[str] = set()
+    now, services = datetime.now(UTC), node_checks.services_by_node(installation.pods if installation else ())
+    served = {node for node, names in services.items() if "dra-plugin" in names} if installation else None
+    allocations = Allocations(api.list_everywhere("pods"), api.list_everywhere("resourceslices"), served, now=now)
 
     def read_claims() -> Iterator[Object]:
         for claim in api.list_everywhere("resourceclaims"):
             if scheduler_checks.is_our_claim(claim):
                 ours.add(full_name(claim))
+                allocations.add(claim, knows_pods="pods" not in api.hidden)
             yield claim
 
-    yield from cluster_checks.check_claims(read_claims(), now=datetime.now(UTC))
+    found = [*cluster_checks.check_claims(read_claims(), now=now), *allocations.findings()]
+    yield from [one for one in found if one.verdict is not Verdict.GOOD] or found
     schedulers = list(scheduler_checks.read_schedulers(api.list_everywhere("deployments")))
     pods = islice(api.list_everywhere("pods", fieldSelector=_OF_SECOND_SCHEDULERS), _MAX_PODS) if ours else ()
     yield from scheduler_checks.check_schedulers(schedulers, scheduler_checks.group_pods(pods, ours), version)
@@ -133,7 +146,7 @@ def _examine_plugins(api: Api, installation: Installation, *, has_dra: bool) -> 
     if services & PLUGINS:
         yield good(f"vgpu-manager is installed in the namespace {namespace}")
     elif not has_dra:
-        yield wrong("neither dra-plugin nor device-plugin is installed, so no GPU is served", "see docs/operate/install.md")
+        yield _NOT_INSTALLED
         return
     advice = f"{REINSTALL}; if you removed it on purpose, also delete its"
     if has_dra and "dra-plugin" not in services:

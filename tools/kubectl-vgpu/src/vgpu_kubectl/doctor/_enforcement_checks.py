@@ -17,6 +17,8 @@ _REQUIREMENT = re.compile(rb'^vgpu_dra_driver_limits_missing\{requirement="([\w-
 _BUILD = re.compile(rb'^vgpu_dra_library_info\{sha256="([0-9a-f]{64})"\} 1(?:\.0)?$', re.MULTILINE)
 _DEFECT = re.compile(rb'^vgpu_dra_library_defect\{defect="([\w-]{1,64})"\} 1(?:\.0)?$', re.MULTILINE)
 
+_GAUGES = {"VgpuClaimQuarantined": b"vgpu_dra_quarantined_claims", "VgpuOtherGpuStack": b"vgpu_dra_other_gpu_stacks"}
+
 _GATE, _MOUNT, _CGROUP_V2 = "feature_gate", "writable_cgroup", "cgroup_v2"
 _OF_THE_HOST = {
     _CGROUP_V2: "cgroup v2",
@@ -34,12 +36,13 @@ class Report:
     """What one dra-plugin reports.
 
     `missing` has the unmet requirements of memory limits in the kernel, and is None if dra-plugin does not report them. `build`
-    is the library's SHA-256, or "" without a library.
+    is the library's SHA-256, or "" without a library. `solved` has the reasons of Events that the report supersedes.
     """
 
     missing: frozenset[str] | None
     build: str
     defects: frozenset[str]
+    solved: frozenset[str] = frozenset()
 
 
 def parse_report(metrics: bytes) -> Report:
@@ -50,6 +53,7 @@ def parse_report(metrics: bytes) -> Report:
         missing=frozenset(name.decode() for name, value in requirements if value == b"1") if requirements else None,
         build=build[1].decode() if build else "",
         defects=frozenset(name.decode() for name in _DEFECT.findall(metrics)),
+        solved=frozenset(_solved(metrics)),
     )
 
 
@@ -62,6 +66,14 @@ def check_enforcement(reports: Mapping[str, Report]) -> Iterator[Finding]:
 
 def unchecked(nodes: list[str], reason: str, advice: str) -> Finding:
     return note(f"the enforcement library and kernel memory limits were not checked on {named(nodes)}, because {reason}", advice)
+
+
+def _solved(metrics: bytes) -> Iterator[str]:
+    if _BUILD.search(metrics):
+        yield "VgpuLibraryDefects"
+    for reason, gauge in _GAUGES.items():
+        if b"# TYPE %s " % gauge in metrics and not re.search(rb"^%s(\{.*\})? [1-9]" % gauge, metrics, re.MULTILINE):
+            yield reason
 
 
 def _check_kernels(reports: Mapping[str, Report]) -> Iterator[Finding]:

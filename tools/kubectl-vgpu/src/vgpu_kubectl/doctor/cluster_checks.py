@@ -97,8 +97,8 @@ def check_claims(claims: Iterable[Object], *, now: datetime) -> Iterator[Finding
     if stuck:
         yield wrong(
             f"these claims were deleted, and still hold a GPU: {named(stuck)}",
-            "`kubectl describe resourceclaim` lists their pods, which must terminate first; if one is stuck in Terminating, "
-            "check that the vgpu-manager pod on its node is ready",
+            "`kubectl vgpu who -A` lists their pods, which must terminate first; if one is stuck in Terminating, "
+            "`kubectl vgpu why POD -n NAMESPACE` shows what it waits for",
         )
     if unused:
         yield wrong(f"these claims hold a GPU, and no pod uses them: {named(unused)}", "delete them, or the GPU stays allocated")
@@ -108,7 +108,7 @@ def check_claims(claims: Iterable[Object], *, now: datetime) -> Iterator[Finding
 
 def _pending_shrinks(names: list[str]) -> Iterator[Finding]:
     if names:
-        advice = "they wait until their target's GPU usage fits; run `kubectl vgpu why` on their companion pods"
+        advice = "run `kubectl vgpu why POD -n NAMESPACE` on their companion pods to see what they wait for"
         yield note(f"these extensions were deleted, and still hold their share: {named(names)}", advice)
 
 

@@ -10,6 +10,7 @@ from vgpu_kubectl.devices import taint_rules
 from vgpu_kubectl.doctor.finding import Finding, good, named, note, wrong
 from vgpu_kubectl.documents import NodeResources
 from vgpu_kubectl.installation.workloads import PLUGINS, services_of
+from vgpu_kubectl.why.told import _when
 from vgpu_state import driver
 
 LABEL = "manager.nvidia.com/vgpu"
@@ -32,12 +33,13 @@ def services_by_node(pods: Iterable[Object]) -> dict[str, set[str]]:
     return dict(found)
 
 
-def unselected(label: str, node: str) -> Finding:
+def unselected(label: str, node: str, *, namespace: str = "vgpu-manager") -> Finding:
     """The finding if the DaemonSets select no node, or not the named one. `label` is empty if they select by other means."""
     selector = f"the node selector {label}" if label else "the affinity and tolerations of the DaemonSets"
     said = f"node {node} does not match {selector}" if node else f"no node matches {selector}"
     advice = f"kubectl label node {node or 'NODE'} {label.partition(' or ')[0].replace(',', ' ')}, for each GPU node"
-    return wrong(f"{said}, so vgpu-manager serves no GPUs there", advice if label else "see `kubectl describe daemonset`")
+    describe = f"see `kubectl describe daemonset -n {namespace}`"
+    return wrong(f"{said}, so vgpu-manager serves no GPUs there", advice if label else describe)
 
 
 def check_services(
@@ -48,8 +50,7 @@ def check_services(
     if bare:
         yield wrong(
             f"these GPU nodes have no vgpu-manager pod, so GPU pods cannot start there: {named(bare)}",
-            f"see `kubectl describe daemonset -n {namespace}`; with components/gpu-operator the node also needs the label "
-            "nvidia.com/gpu.deploy.client=true",
+            f"see `kubectl describe daemonset -n {namespace}`",
         )
     else:
         yield good(f"each GPU node has a vgpu-manager pod ({len(labelled)})")
@@ -122,7 +123,8 @@ def nodes_with_shares(slices: Iterable[Object]) -> set[str]:
 
 
 def tell_events(events: Iterable[Object]) -> Iterator[Finding]:
-    """What dra-plugin has told lately about nodes. It may be over."""
-    newest = {(event["involvedObject"]["name"], event["reason"]): event for event in events}
+    """The newest Event of each node and reason, with its time, because its cause may be over."""
+    newest = {(event["involvedObject"]["name"], event["reason"]): event for event in sorted(events, key=_when)}
     for (node, reason), event in sorted(newest.items()):
-        yield note(f"node {node} has the Event {reason}: {event.get('message', '').strip()}")
+        moment = f" at {_when(event)}" if _when(event) else ""
+        yield note(f"node {node} reported {reason}{moment}: {event.get('message', '').strip()}")

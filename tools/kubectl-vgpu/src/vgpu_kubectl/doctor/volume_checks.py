@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.doctor.finding import Finding, named, wrong
+from vgpu_kubectl.why.told import current_events
 
 _FAILURE = re.compile(r'MountVolume\.SetUp failed for volume "([^"]+)" : (.*)')
 _PAGE = "docs/operate/distributions.md"
@@ -31,7 +32,7 @@ def check_volumes(pods: Iterable[Object], events: Iterable[Object]) -> Iterator[
     nodes: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
     for event in events:
         pod, failure = pending.get(event["involvedObject"]["name"]), _FAILURE.match(event.get("message", ""))
-        if pod and failure and failure[1] in _ADVICE:
+        if pod and failure and failure[1] in _ADVICE and any(current_events(pod, [event])):
             nodes[failure[1], failure[2]].add(pod["spec"].get("nodeName", "no node"))
     for (volume, reason), where in sorted(nodes.items()):
         yield wrong(f"the vgpu-manager pods on {named(sorted(where))} wait for the volume {volume}: {reason}", _ADVICE[volume])

@@ -2,25 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object, read_cluster
 from vgpu_kubectl.devices.plugin_resources import Advertised, advertised
 from vgpu_kubectl.devices.taint_rules import with_taint_rules
-from vgpu_kubectl.doctor import node_checks, volume_checks, workload_checks
-from vgpu_kubectl.doctor.finding import Finding, named, note
+from vgpu_kubectl.doctor import _event_checks, node_checks, volume_checks, workload_checks
+from vgpu_kubectl.doctor.finding import Finding, Verdict, named, note
 from vgpu_kubectl.errors import ApiFailed, Forbidden, NotFound
 from vgpu_kubectl.installation.reading import on_node
-from vgpu_kubectl.installation.workloads import PLUGINS, Installation
+from vgpu_kubectl.installation.workloads import PLUGINS, Installation, services_of
 from vgpu_kubectl.services import http_endpoints, is_ready, read_faults
 from vgpu_kubectl.why.reading import find_taint_rules
 from vgpu_kubectl.why.told import container_troubles
 
 _TIMEOUT_S = 5.0
-_NO_LIMITS = "VgpuLimitsNotKept"
 _DEFECTS = "VgpuLibraryDefects"
 
 
@@ -35,9 +35,10 @@ def examine_coverage(api: Api, installation: Installation, only: str) -> Iterato
         yield from workload_checks.check_node(installation, api.get(f"/api/v1/nodes/{only}"))
     label = " or ".join(selectors)
     if expected:
-        yield from node_checks.check_services(services, expected, namespace=installation.namespace)
+        found = node_checks.check_services(services, expected, namespace=installation.namespace)
+        yield from (_with_selectors(one, installation) for one in found)
     else:
-        yield node_checks.unselected(label, only)
+        yield node_checks.unselected(label, only, namespace=installation.namespace)
 
 
 def examine_pods(api: Api, installation: Installation) -> Iterator[Finding]:
@@ -68,20 +69,40 @@ def examine_gpus(api: Api, installation: Installation, only: str) -> Iterator[Fi
 
 
 def examine_events(api: Api, only: str, *, library_checked: Collection[str] = ()) -> Iterator[Finding]:
-    """The warnings of dra-plugin about nodes. On a new node, it can start before the enforcement library is installed.
+    """Deprecated: `doctor` also compares the Events with the nodes' pods and metrics."""
+    events = _node_events(api, only)
+    return node_checks.tell_events(
+        one for one in events if one["reason"] != _DEFECTS or one["involvedObject"]["name"] not in library_checked
+    )
 
-    The Event about the library's defects is omitted for the nodes in `library_checked`, whose current defects are known.
-    """
+
+def _with_selectors(finding: Finding, installation: Installation) -> Finding:
+    """A component can add labels that the nodes need, as components/gpu-operator does."""
+    plugins = [one for one in installation.daemon_sets or () if services_of(one) & PLUGINS]
+    selectors = {one["metadata"]["name"]: one["spec"]["template"]["spec"].get("nodeSelector") or {} for one in plugins}
+    needs = [f"{name} needs the labels {workload_checks.shown_selector(one)}" for name, one in selectors.items() if len(one) > 1]
+    return replace(finding, advice="; ".join([finding.advice, *needs])) if finding.verdict is Verdict.WRONG else finding
+
+
+def _examine_current_events(
+    api: Api, only: str, installation: Installation | None, solved: Mapping[str, Collection[str]]
+) -> Iterator[Finding]:
+    """The warnings of dra-plugin about nodes that are not known to be over."""
+    events: Iterable[Object] = _node_events(api, only)
+    if installation:
+        pods = [pod for pod in installation.pods if "dra-plugin" in services_of(pod)]
+        events = _event_checks.unless_disproved_by_pods(events, pods, solved)
+    return node_checks.tell_events(events)
+
+
+def _node_events(api: Api, only: str) -> list[Object]:
     selector = "involvedObject.kind=Node,type=Warning,reportingComponent=vgpu-dra-plugin"
     if only:
         selector += f",involvedObject.name={only}"
     events = list(api.list_all("events", namespace="default", fieldSelector=selector))
-    events = [one for one in events if one["reason"] != _DEFECTS or one["involvedObject"]["name"] not in library_checked]
-    if any(one["reason"] == _NO_LIMITS for one in events):
-        with suppress(Forbidden):
-            recovered = node_checks.nodes_with_shares(_slices(api, only))
-            events = [one for one in events if one["reason"] != _NO_LIMITS or one["involvedObject"]["name"] not in recovered]
-    return node_checks.tell_events(events)
+    with suppress(Forbidden):
+        return list(_event_checks.unless_disproved_by_slices(events, list(_slices(api, only) if events else ())))
+    return events
 
 
 def _slices(api: Api, only: str) -> Iterable[Object]:

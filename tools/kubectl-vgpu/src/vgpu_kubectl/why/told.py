@@ -6,14 +6,19 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from vgpu_kube.extension import REASON_SHRINK_PENDING
 from vgpu_kubectl.cluster import Object
+from vgpu_kubectl.pod_parts import claim_names
 
 _MOST = 3
+_TO_SECONDS = len("2026-01-01T00:00:00")
+_UNREGISTERED = "dra-plugin is not registered with kubelet on this node"
+_STEPS = ("PodScheduled", "PodReadyToStartContainers")
+_BEFORE_SANDBOX = ("FailedMount", "FailedPrepareDynamicResources", "VgpuPrepareRefused", "FailedCreatePodSandBox")
 # What does not say by itself what to do. docs/operate/troubleshooting.md has more about each.
 _MEANINGS = {
     "created-without-nri": "nri-plugin was unavailable when the container was created; kubelet will retry",
     "unresolvable CDI devices": "the container runtime does not read CDI files; enable CDI in its configuration",
-    "failed to find plugin manager.nvidia.com": "dra-plugin is not registered with kubelet on this node",
-    "DRA driver manager.nvidia.com is not registered": "dra-plugin is not registered with kubelet on this node",
+    "failed to find plugin manager.nvidia.com": _UNREGISTERED,
+    "DRA driver manager.nvidia.com is not registered": _UNREGISTERED,
     'allocations.manager.nvidia.com" denied': (
         "it waits for the GPU budget of its namespace, and the scheduler retries by itself; `kubectl vgpu top` shows the budget"
     ),
@@ -22,11 +27,12 @@ _NORMAL = ("ContainerCreating", "PodInitializing")
 
 
 def container_troubles(pod: Object) -> Iterator[str]:
-    """A sentence for each container that waits for a reason, or has ended with an error."""
+    """A sentence for each container that waits for a reason, or has exited with an error and not recovered."""
     status = pod.get("status") or {}
     for one in [*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())]:
         waiting = (one.get("state") or {}).get("waiting") or {}
-        ended = (one.get("lastState") or {}).get("terminated") or (one.get("state") or {}).get("terminated") or {}
+        earlier = None if one.get("ready") else (one.get("lastState") or {}).get("terminated")
+        ended = (one.get("state") or {}).get("terminated") or earlier or {}
         if waiting.get("reason") and waiting["reason"] not in _NORMAL:
             yield f"container {one['name']} is waiting: {waiting['reason']}: {waiting.get('message', '')}".removesuffix(": ")
         if ended.get("exitCode"):
@@ -35,13 +41,15 @@ def container_troubles(pod: Object) -> Iterator[str]:
 
 
 def current_events(pod: Object, events: Iterable[Object]) -> Iterator[Object]:
-    """Omits the Events of an earlier pod with the same name, and failed scheduling attempts once the pod has a node."""
-    uid = pod["metadata"].get("uid")
+    """Omits the Events of an earlier pod with the same name, and those of steps that the pod has passed."""
+    uid, passed, since = pod["metadata"].get("uid"), _passed_reasons(pod), _last_progress(pod)
+    latest = (scheduling_condition(pod) or {}).get("message")
     for event in events:
         about = event["involvedObject"]
         is_of_another = about.get("kind") == "Pod" and about.get("uid", uid) != uid
-        if not is_of_another and not (pod["spec"].get("nodeName") and event.get("reason") == "FailedScheduling"):
-            yield event
+        if not is_of_another and event.get("reason") not in passed and not _is_before(event, since):
+            # The scheduler counts a later failure in the first one's Event, whatever its message.
+            yield {**event, "message": latest} if latest and event.get("reason") == "FailedScheduling" else event
 
 
 def latest_warnings(events: Iterable[Object]) -> list[str]:
@@ -54,9 +62,11 @@ def latest_warnings(events: Iterable[Object]) -> list[str]:
 
 
 def explain_release(claim: str, events: Iterable[Object]) -> list[str]:
-    """Why a deleted companion still holds its claim ("namespace/name"). `events` are those of the target pod."""
+    """Why a deleted companion still holds its claim ("namespace/name"), if the target pod's `events` show a pending shrink."""
     shrinks = (one for one in events if one.get("reason") == REASON_SHRINK_PENDING)
     pending = [one for one in shrinks if one.get("message", "").startswith(f"claim {claim} ")]
+    if not pending:
+        return []
     return [
         "it stays Terminating until that container's usage fits without this share; free GPU memory there",
         *(f"Kubernetes reports: {warning}" for warning in latest_warnings(pending)),
@@ -73,6 +83,37 @@ def meanings(sentences: Iterable[str]) -> list[str]:
     """What known words in these sentences mean, each once."""
     said = "\n".join(sentences)
     return list(dict.fromkeys(meaning for words, meaning in _MEANINGS.items() if words in said))
+
+
+def _since_registration(events: Iterable[Object], ready_since: str) -> Iterator[Object]:
+    """Omits kubelet's complaints about an unregistered driver from before dra-plugin became ready."""
+    return (one for one in events if not (_UNREGISTERED in meanings([one.get("message", "")]) and _is_before(one, ready_since)))
+
+
+def _passed_reasons(pod: Object) -> set[str]:
+    """The reasons of Events that cannot be what holds the pod back."""
+    found = {REASON_SHRINK_PENDING}
+    if all(claim_names(pod).values()):
+        found.add("FailedResourceClaimCreation")
+    if pod["spec"].get("nodeName"):
+        found.add("FailedScheduling")
+    return found | set(_BEFORE_SANDBOX if "PodReadyToStartContainers" in _reached(pod) else ())
+
+
+def _last_progress(pod: Object) -> str:
+    reached = _reached(pod)
+    return max(pod["metadata"].get("creationTimestamp") or "", *(reached.get(step, "") for step in _STEPS))
+
+
+def _reached(pod: Object) -> dict[str, str]:
+    """Since when each of the pod's true conditions holds."""
+    conditions = (pod.get("status") or {}).get("conditions") or ()
+    return {one["type"]: one.get("lastTransitionTime") or "" for one in conditions if one.get("status") == "True"}
+
+
+def _is_before(event: Object, moment: str) -> bool:
+    """Whether the Event was last seen in an earlier second. Some timestamps have a fraction, and others have none."""
+    return bool(_when(event)) and _when(event)[:_TO_SECONDS] < moment[:_TO_SECONDS]
 
 
 def _when(event: Mapping[str, object]) -> str:

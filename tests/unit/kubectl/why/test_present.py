@@ -1,0 +1,312 @@
+"""`why` and `doctor` describe the present, and give the remedies that this cluster has."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Any
+
+import pytest
+
+from vgpu_kubectl.commands.doctor import doctor
+from vgpu_kubectl.commands.why import why
+from vgpu_kubectl.doctor.finding import REINSTALL
+from vgpu_kubectl.installation._remedies import tailor
+from vgpu_kubectl.why.told import container_troubles, current_events, latest_warnings
+from vgpu_testkit.kubectl.documents import Object, claim, dra_metrics, our_pod, share_device, slice_of
+from vgpu_testkit.kubectl.extended import extension_claim, pod_with
+from vgpu_testkit.kubectl.in_process import json_output, opened_api
+from vgpu_testkit.kubectl.program import proxied
+from vgpu_testkit.kubectl.terminal import EVENT, PENDING, Terminal
+from vgpu_testkit.messages import Mentions
+
+EARLIER, LATER, FUTURE = "2026-01-01T00:00:00Z", "2026-01-01T00:10:00Z", "2999-01-01T00:00:00Z"
+LABEL = {"manager.nvidia.com/vgpu": "true"}
+RUNNING = {"phase": "Running", "containerStatuses": [{"name": "main", "state": {"running": {}}}]}
+LOST = {"key": "manager.nvidia.com/gpu-lost", "effect": "NoSchedule"}
+UNINSTALLED = "the DRA driver manager.nvidia.com is not installed; install vgpu-manager: docs/operate/install.md"
+UNPREPARE = "it stays Terminating until dra-plugin unprepares its claim small"
+UPGRADE = "helm upgrade vgpu CHART -n vgpu-manager --reset-then-reuse-values"
+
+
+def condition(name: str, since: str = LATER, status: str = "True") -> Object:
+    return {"type": name, "status": status, "lastTransitionTime": since}
+
+
+def daemon_set(name: str, *services: str, release: str = "") -> Object:
+    pod = our_pod(services[0], node="", port=1)
+    pod["spec"] = {"containers": [{"name": one} for one in services], "nodeSelector": LABEL}
+    labels, annotations = {"app.kubernetes.io/part-of": "vgpu-manager"}, {"meta.helm.sh/release-name": release}
+    metadata = {"namespace": "vgpu-manager", "name": name, "labels": labels, "annotations": annotations if release else {}}
+    return {"metadata": metadata, "spec": {"template": pod}}
+
+
+def warning(reason: str, message: str = "no", *, at: str = LATER, **about: str) -> Object:
+    subject = {"kind": "Pod", "name": "notebook", **about}
+    return EVENT | {"involvedObject": subject, "reason": reason, "message": message, "lastTimestamp": at}
+
+
+@pytest.fixture
+def pod(terminal: Terminal) -> Object:
+    """A running pod with the claim `small`, on a node whose dra-plugin became ready at LATER."""
+    found, plugin = pod_with("notebook", "small") | {"status": dict(RUNNING)}, our_pod("dra-plugin", node="node-a", port=9401)
+    found["metadata"]["uid"] = "notebook"
+    plugin["status"]["conditions"] = [condition("Ready")]
+    terminal.objects |= {"pods": [found, plugin], "events": [], "deployments": [], "configmaps": []}
+    terminal.objects["nodes"] = [{"metadata": {"name": "node-a", "labels": LABEL}}]
+    terminal.objects["daemonsets"] = [daemon_set("vgpu-manager", "dra-plugin", "nri-plugin")]
+    terminal.objects["resourceclaims"][0]["metadata"]["creationTimestamp"] = EARLIER
+    return found
+
+
+def reasons(terminal: Terminal, name: str = "notebook") -> Any:
+    return json_output(terminal, why, pod=name)["reasons"]
+
+
+def findings(terminal: Terminal, words: str) -> list[str]:
+    return [
+        f"{one['verdict']}: {one['said']}" for one in json_output(terminal, doctor, node="")["findings"] if words in one["said"]
+    ]
+
+
+def uninstall(terminal: Terminal) -> None:
+    terminal.objects |= {"daemonsets": [], "deviceclasses": [], "resourceslices": [], "pods": terminal.objects["pods"][:1]}
+
+
+@pytest.mark.parametrize(
+    ("metadata", "phase", "expected"),
+    [
+        ({"deletionTimestamp": FUTURE}, "Running", Mentions("container main to exit", FUTURE)),
+        ({"deletionTimestamp": LATER}, "Running", Mentions("kubelet", "unprepare its claim small", "log on node-a")),
+        ({"deletionTimestamp": LATER, "finalizers": ["a.io/b"]}, "Failed", Mentions("finalizers", "a.io/b")),
+    ],
+)
+def test_terminating_pod_is_told_what_it_waits_for(
+    terminal: Terminal, pod: Object, metadata: Object, phase: str, expected: str
+) -> None:
+    pod["metadata"] |= metadata
+    pod["status"]["phase"] = phase
+
+    assert reasons(terminal) == [expected]
+
+
+@pytest.mark.parametrize(
+    ("nodes", "fact"),
+    [
+        ([], "no longer exists"),
+        ([{"metadata": {"name": "node-a"}, "status": {"conditions": [condition("Ready", status="Unknown")]}}], "unreachable"),
+    ],
+)
+def test_terminating_pod_waits_for_its_node(terminal: Terminal, pod: Object, nodes: list[Object], fact: str) -> None:
+    pod["metadata"]["deletionTimestamp"] = LATER
+    terminal.objects["nodes"] = nodes
+
+    assert reasons(terminal) == [Mentions("kubelet", "node-a", fact)]
+
+
+def test_terminating_companion_after_an_uninstall_names_the_driver_and_not_the_shrink(terminal: Terminal, pod: Object) -> None:
+    pod["metadata"]["deletionTimestamp"] = LATER
+    terminal.objects["resourceclaims"][0] = extension_claim("small")
+    terminal.objects["events"] = [warning("VgpuShrinkPending", "claim default/small (uid) waits", at=FUTURE)]
+    uninstall(terminal)
+
+    assert reasons(terminal)[1:] == [UNPREPARE, UNINSTALLED]
+
+
+@pytest.mark.parametrize(("uid", "is_recent", "is_pending"), [("u-1", True, True), ("u-0", True, False), ("u-1", False, False)])
+def test_shrink_is_pending_only_while_its_event_is_repeated(
+    terminal: Terminal, pod: Object, uid: str, is_recent: bool, is_pending: bool
+) -> None:
+    pod["metadata"]["deletionTimestamp"] = LATER
+    terminal.objects["resourceclaims"][0] = extension = extension_claim("small")
+    extension["metadata"]["uid"] = "u-1"
+    at = datetime.now(UTC).isoformat() if is_recent else LATER
+    terminal.objects["events"] = [warning("VgpuShrinkPending", f"claim default/small ({uid}) waits", at=at)]
+
+    assert ("free GPU memory" in " ".join(reasons(terminal))) == is_pending
+
+
+@pytest.mark.parametrize(
+    ("labels", "command"), [({}, "kubectl label node node-a manager.nvidia.com/vgpu=true"), (LABEL, "kubectl vgpu doctor node-a")]
+)
+def test_running_pod_is_told_that_its_node_has_no_driver(terminal: Terminal, pod: Object, labels: Object, command: str) -> None:
+    terminal.objects["nodes"][0]["metadata"]["labels"] = labels
+    terminal.objects["pods"] = [pod]
+
+    assert reasons(terminal)[1:] == [f"no vgpu-manager pod with dra-plugin runs on node-a; run `{command}`"]
+
+
+def test_tenant_learns_of_a_missing_driver_from_the_slices(terminal: Terminal, pod: Object) -> None:
+    pod["metadata"]["deletionTimestamp"] = LATER
+    uninstall(terminal)
+
+    shown = terminal.type("why", "notebook", hidden=["pods", "daemonsets", "nodes"]).stdout
+
+    assert shown == Mentions(UNPREPARE, "node-a has no ResourceSlices", "administrator")
+
+
+@pytest.mark.usefixtures("pod")
+def test_unscheduled_pod_is_told_that_the_driver_is_uninstalled(terminal: Terminal) -> None:
+    uninstall(terminal)
+    terminal.objects["pods"] = [PENDING]
+
+    assert reasons(terminal, "trainer")[0] == UNINSTALLED
+
+
+@pytest.mark.parametrize(("at", "fact"), [(EARLIER, "nothing is known"), (FUTURE, "not registered")])
+def test_unregistered_driver_is_reported_unless_it_became_ready_since(
+    terminal: Terminal, pod: Object, at: str, fact: str
+) -> None:
+    pod["status"] = {"phase": "Pending"}
+    terminal.objects["events"] = [
+        warning("FailedPrepareDynamicResources", "DRA driver manager.nvidia.com is not registered", at=at)
+    ]
+
+    assert reasons(terminal)[-1] == Mentions(fact)
+
+
+@pytest.mark.parametrize(
+    "event",
+    [
+        warning("Failed", uid="an-earlier-pod"),
+        warning("Failed", kind="Deployment"),
+        warning("Failed", at="2026-01-01T00:09:59.900000Z"),
+        warning("FailedPrepareDynamicResources"),
+        warning("FailedResourceClaimCreation"),
+        warning("VgpuShrinkPending"),
+        warning("VgpuClaimQuarantined", kind="ResourceClaim", name="small", uid="an-earlier-claim"),
+    ],
+)
+def test_event_of_another_object_or_of_a_passed_step_is_omitted(terminal: Terminal, pod: Object, event: Object) -> None:
+    pod["status"] = {"phase": "Pending", "conditions": [condition("PodReadyToStartContainers")]}
+    terminal.objects["events"] = [event, warning("Current")]
+
+    assert reasons(terminal) == ["Kubernetes reports: Current: no"]
+
+
+def test_scheduler_is_quoted_by_its_latest_message() -> None:
+    unscheduled = PENDING | {"status": {"conditions": [condition("PodScheduled", status="False") | {"message": "now"}]}}
+
+    assert latest_warnings(current_events(unscheduled, [EVENT])) == ["FailedScheduling: now"]
+
+
+@pytest.mark.parametrize("now", [{"ready": True, "state": {"running": {}}}, {"state": {"terminated": {"exitCode": 0}}}])
+def test_container_that_has_recovered_is_not_reported(now: Object) -> None:
+    status = {"name": "main", "lastState": {"terminated": {"exitCode": 1}}, **now}
+
+    assert list(container_troubles({"status": {"containerStatuses": [status]}})) == []
+
+
+def test_claim_that_no_container_references_is_reported(terminal: Terminal, pod: Object) -> None:
+    assert (reasons(terminal)[1:], findings(terminal, "a GPU")) == ([], ["ok: no unused claim holds a GPU"])
+    pod["spec"]["containers"][0]["resources"] = {}
+
+    assert reasons(terminal)[1:] == [Mentions("small", "no container references it", "resources.claims")]
+    assert findings(terminal, "a GPU") == [
+        "wrong: these claims hold a GPU, but no container references them: default/small (pod notebook)"
+    ]
+
+
+def test_claim_of_an_extended_resource_is_referenced_by_its_mapping(terminal: Terminal, pod: Object) -> None:
+    pod["spec"] |= {"resourceClaims": [], "containers": [{"name": "main"}]}
+    pod["status"]["extendedResourceClaimStatus"] = {"resourceClaimName": "small", "requestMappings": [{"containerName": "main"}]}
+
+    assert findings(terminal, "a GPU") == ["ok: no unused claim holds a GPU"]
+
+
+@pytest.mark.usefixtures("pod")
+def test_lost_gpu_is_reported_with_the_claim_that_holds_it(terminal: Terminal) -> None:
+    terminal.objects["resourceslices"] = [slice_of("node-a", share_device(3, taints=(LOST,)))]
+
+    assert reasons(terminal)[1:] == [Mentions("GPU 3", "small", "lost", "delete the pod")]
+    assert findings(terminal, "hold a GPU") == [Mentions("wrong:", "lost", "default/small")]
+
+
+@pytest.mark.parametrize(
+    ("metadata", "status", "expected"),
+    [
+        ({"uid": "a-later-pod"}, RUNNING, [Mentions("wrong:", "no longer exist")]),
+        ({"deletionTimestamp": LATER}, RUNNING, [Mentions("wrong:", "Terminating")]),
+        ({"deletionTimestamp": FUTURE}, RUNNING, []),
+        ({}, {"phase": "Succeeded", "conditions": [condition("Ready", status="False")]}, [Mentions("wrong:", "finished")]),
+        ({}, {"phase": "Pending", "conditions": [condition("PodScheduled")]}, [Mentions("note:", "running")]),
+        ({}, {"phase": "Pending", "conditions": [condition("PodScheduled", FUTURE)]}, []),
+    ],
+)
+def test_doctor_finds_a_gpu_whose_pod_cannot_use_it(
+    terminal: Terminal, pod: Object, metadata: Object, status: Object, expected: list[str]
+) -> None:
+    pod |= {"metadata": pod["metadata"] | metadata, "status": status}
+
+    assert findings(terminal, "hold a GPU") == expected
+
+
+def test_claim_is_in_use_if_one_of_its_pods_uses_it(terminal: Terminal, pod: Object) -> None:
+    shared = claim("small", "gone", pod["metadata"]["name"], device="vgpu-3")
+    terminal.objects["resourceclaims"][0]["status"] = shared["status"]
+
+    assert findings(terminal, "hold a GPU") == []
+
+
+@pytest.mark.usefixtures("pod")
+def test_doctor_after_an_uninstall_names_the_claims_that_need_the_driver(terminal: Terminal) -> None:
+    uninstall(terminal)
+
+    assert [one for one in findings(terminal, "") if one.startswith("wrong")] == [
+        "wrong: these claims hold a GPU, but dra-plugin does not run on their nodes: default/small (pod notebook)",
+        "wrong: neither dra-plugin nor device-plugin is installed, so no GPU is served",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("reason", "message", "at", "node", "is_current"),
+    [
+        ("VgpuConfigurationRejected", "no", FUTURE, "node-a", True),
+        ("VgpuConfigurationRejected", "no", EARLIER, "node-a", False),
+        ("VgpuConfigurationRejected", "no", FUTURE, "node-without-driver", False),
+        ("VgpuResourceSlicesRefused", "no", FUTURE, "node-a", False),
+        ("VgpuGpuUnhealthy", "GPU GPU-0003 is unhealthy", FUTURE, "node-a", False),
+        ("VgpuGpuUnhealthy", "GPU GPU-0004 is unhealthy", EARLIER, "node-a", True),
+        ("VgpuClaimQuarantined", "no", FUTURE, "node-a", False),
+        ("VgpuOtherGpuStack", "no", FUTURE, "node-a", True),
+    ],
+)
+@pytest.mark.usefixtures("pod")
+def test_doctor_omits_the_event_of_a_node_once_its_cause_is_over(
+    terminal: Terminal, reason: str, message: str, at: str, node: str, is_current: bool
+) -> None:
+    terminal.objects["pods"][1]["status"]["containerStatuses"] = [
+        {"name": "dra-plugin", "state": {"running": {"startedAt": LATER}}}
+    ]
+    terminal.answers[proxied("dra-plugin", 9401, "metrics")] = dra_metrics() + (
+        "# TYPE vgpu_dra_quarantined_claims gauge\nvgpu_dra_quarantined_claims 0.0\n"
+        '# TYPE vgpu_dra_other_gpu_stacks gauge\nvgpu_dra_other_gpu_stacks{name="nvidia.com/gpu"} 1.0\n'
+    )
+    terminal.objects["events"] = [
+        warning(reason, message, at=at, kind="Node", name=node) | {"reportingComponent": "vgpu-dra-plugin"}
+    ]
+
+    assert findings(terminal, reason) == ([f"note: node {node} reported {reason} at {at}: {message}"] if is_current else [])
+
+
+def add(component: str) -> str:
+    return f"add components/{component} (Helm: components.{component}=true)"
+
+
+@pytest.mark.parametrize(
+    ("release", "advice", "expected"),
+    [
+        ("", add("packing"), add("packing")),
+        ("vgpu", add("packing"), f"run `{UPGRADE} --set components.packing=true`"),
+        ("vgpu", REINSTALL, f"run `{UPGRADE}`"),
+        ("vgpu", add("monitor"), "check the node's pod of vgpu-monitor (`kubectl get pods -n vgpu-manager -o wide`)"),
+        ("", add("gpu-hotplug"), "install nri-plugin and then components/gpu-hotplug, which requires it"),
+        ("", add("extended-resource"), "replace device-plugin with components/extended-resource"),
+    ],
+)
+@pytest.mark.usefixtures("pod")
+def test_advice_is_the_remedy_of_this_installation(terminal: Terminal, release: str, advice: str, expected: str) -> None:
+    services = {"vgpu-manager": "dra-plugin", "vgpu-monitor": "monitor", "vgpu-device-plugin": "device-plugin"}
+    terminal.objects["daemonsets"] = [daemon_set(name, service, release=release) for name, service in services.items()]
+
+    with opened_api(terminal) as api:
+        assert tailor(api, [f"it fails; {advice}."]) == [f"it fails; {expected}."]

@@ -1,0 +1,94 @@
+"""Finds out for `why` whether kubelet and dra-plugin work on one node, with whatever permissions the user has."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+
+from vgpu_kubectl.api import Api
+from vgpu_kubectl.cluster import Object
+from vgpu_kubectl.errors import ApiFailed, NotFound
+from vgpu_kubectl.installation.nodes import _faults
+from vgpu_kubectl.installation.reading import on_node, read_installation
+from vgpu_kubectl.installation.workloads import Installation, services_of
+from vgpu_kubectl.services import is_ready
+from vgpu_state import driver
+
+UNINSTALLED = f"the DRA driver {driver.NAME} is not installed; install vgpu-manager: docs/operate/install.md"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Driver:
+    """`ready_since` is in RFC 3339, and empty unless dra-plugin is known to be ready."""
+
+    faults: tuple[str, ...] = ()
+    ready_since: str = ""
+
+
+def read_driver(api: Api, node: str) -> Driver:
+    try:
+        installation = read_installation(api, node)
+    except ApiFailed:
+        return Driver(faults=_faults_by_slices(api, node))
+    pods = {pod["metadata"]["name"]: pod for pod in installation.pods if "dra-plugin" in services_of(pod)}
+    if not pods:
+        return Driver(faults=(_explain_absence(api, installation, node),))
+    if ready := [_condition(pod, "Ready").get("lastTransitionTime") or "" for pod in pods.values() if is_ready(pod)]:
+        return Driver(ready_since=min(ready))
+    return Driver(faults=tuple(f"{name} on {node} is not ready: {fault}" for (_, name), fault in _faults(api, pods).items()))
+
+
+def is_uninstalled(api: Api) -> bool:
+    """False also if the user cannot tell."""
+    with suppress(ApiFailed):
+        installation = read_installation(api)
+        return installation.daemon_sets is not None and "dra-plugin" not in installation.services
+    return False
+
+
+def read_node_fault(api: Api, node: str) -> str:
+    """Why kubelet does not act. Empty if it does, or if the user cannot tell."""
+    try:
+        ready = _condition(api.get(f"/api/v1/nodes/{node}"), "Ready")
+    except NotFound:
+        return f"the node {node} no longer exists; kube-controller-manager removes its pods within minutes"
+    except ApiFailed:
+        return ""
+    return f"the node {node} is unreachable; restore it, or delete the Node" if ready.get("status") == "Unknown" else ""
+
+
+def read_slices(api: Api, node: str) -> list[Object]:
+    """The driver's ResourceSlices of the node, as far as the user can see them."""
+    return [one for one in api.list_everywhere("resourceslices", **on_node(node)) if one["spec"].get("driver") == driver.NAME]
+
+
+def _faults_by_slices(api: Api, node: str) -> tuple[str, ...]:
+    """kubelet deletes the ResourceSlices of a driver that has not been registered for 30 s."""
+    if read_slices(api, node) or "resourceslices" in api.hidden:
+        return ()
+    return (
+        f"{node} has no ResourceSlices of the DRA driver {driver.NAME}, so the driver is probably not running there; "
+        f"ask an administrator to run `kubectl vgpu doctor {node}`",
+    )
+
+
+def _explain_absence(api: Api, installation: Installation, node: str) -> str:
+    daemon_set = next((one for one in installation.daemon_sets or () if "dra-plugin" in services_of(one)), None)
+    if installation.daemon_sets is not None and daemon_set is None:
+        return UNINSTALLED
+    labels = _absent_labels(api, daemon_set, node) if daemon_set else ""
+    advice = f"kubectl label node {node} {labels}" if labels else f"kubectl vgpu doctor {node}"
+    return f"no vgpu-manager pod with dra-plugin runs on {node}; run `{advice}`"
+
+
+def _absent_labels(api: Api, daemon_set: Object, node: str) -> str:
+    """A label with another value is not included: the GPU Operator changes one during a driver upgrade."""
+    selector = daemon_set["spec"]["template"]["spec"].get("nodeSelector") or {}
+    with suppress(ApiFailed):
+        labels = api.get(f"/api/v1/nodes/{node}")["metadata"].get("labels") or {}
+        return " ".join(f"{key}={value}" for key, value in sorted(selector.items()) if key not in labels)
+    return ""
+
+
+def _condition(document: Object, name: str) -> Object:
+    return next((one for one in (document.get("status") or {}).get("conditions") or () if one["type"] == name), {})
