@@ -39,7 +39,7 @@ _GROUPS = {
     "slice_rules webhook_migration webhook_old_names_without_nodes webhook_warnings why_oracle "
     "without_counters packing",
     "workloads": "vgpu podresources kubectl_vgpu monitor drain devices examples recipes documented_manifests requests "
-    "events other_stacks library removal without_nri doctor_outages extension_admission webhook_claims "
+    "advice events other_stacks library removal without_nri doctor_outages extension_admission webhook_claims "
     "webhook_old_names",
     "rollouts": "deployment components typed_commands helm gpu_operator webhook_deployment site webhook_pods",
     "processes": "assignment_modes rolling vgpu_kills playground upgrade token webhook_budgets pool_modes",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -21,6 +22,7 @@ from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.containerd.vgpu_node import Slice
 from vgpu_testkit.helm import CHART, HelmFailed, helm
+from vgpu_testkit.kubectl.live import wait_for_doctor, wait_for_why
 from vgpu_testkit.nvidia import parts
 
 FILL_SHARE = Path(__file__).parents[2] / "examples/fill_share.py"
@@ -123,8 +125,13 @@ def test_a_running_pod_keeps_its_limit_through_the_life_of_a_release(cluster: Cl
     assert "vgpu-hotplug" not in kubectl(cluster, "get", "deviceclasses")
     assert _written_by_webhook(cluster) == written
 
+    stuck = workloads.run(pod(workloads.template(claim_spec(request("gpu", memory="4Gi", cores="20"))), Box()))
+
     _uninstall(cluster)
 
+    workloads.delete(stuck, grace_s=1)
+    wait_for_why(cluster, stuck, "stays Terminating", "manager.nvidia.com is not installed")
+    wait_for_doctor(cluster, "dra-plugin does not run on their nodes", stuck, is_good=False)
     assert set(workloads.slices_now(name).values()) == LIMITS
     left = kubectl(cluster, "get", "all,secrets,serviceaccounts,roles,resourcequotas", "-n", NAMESPACE, "-o", "name")
     assert left.split() == ["pod/vgpu-test", "serviceaccount/default"]
@@ -136,6 +143,15 @@ def test_a_running_pod_keeps_its_limit_through_the_life_of_a_release(cluster: Cl
     _wait_active(workloads, {"gpu", "vgpu"})
     assert _limits_of_new_process(workloads, name) == LIMITS
     assert workloads.pod(name)["status"]["containerStatuses"][0]["containerID"] == container
+    wait_until(lambda: stuck not in workloads.pods(), "the driver has let the Terminating pod go")
+
+    kubectl(cluster, "delete", "deviceclass", "mig-manager")
+    findings = wait_for_doctor(cluster, "mig-manager are missing", "GPU usage is unknown", is_good=False)
+    (command,) = re.findall(r"`helm ([^`]* --set components.monitor=true)`", findings)
+    helm(*command.replace("CHART", str(CHART)).split(), kubeconfig=cluster.admin_kubeconfig)
+
+    wait_for_doctor(cluster, "mig-manager, vgpu-manager are installed", is_good=True)
+    assert kubectl(cluster, "get", "daemonset/vgpu-monitor", "-n", NAMESPACE, "-o", "name") != ""
 
 
 def _pod_with_cuda_bindings(claim: dict[str, str]) -> Object:

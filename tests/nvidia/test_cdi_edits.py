@@ -18,6 +18,7 @@ from vgpu_simulator.node.folders import build_node
 from vgpu_simulator.node.mig import make_device_node
 from vgpu_testkit.dra.values import h100
 from vgpu_testkit.nvidia import parts, real_driver
+from vgpu_testkit.surface import advice
 
 pytestmark = pytest.mark.nvidia
 
@@ -150,3 +151,13 @@ def test_compute_only_shares_get_no_other_api_than_cuda_and_nvml(driver):
         *("libcuda", "libcudadebugger", "allocator", "cfg", "gpucomp", "ml", "nvvm", "pkcs11-openssl3", "ptxjitcompiler"),
         *("nvidia-smi", "nvidia-debugdump", "gsp_ga10x.bin", "gsp_tu10x.bin"),
     }
+
+
+def test_recommended_commands_of_nvidia_ctk_exist() -> None:
+    commands = advice.commands("nvidia-ctk")
+
+    assert commands
+    for arguments in commands:
+        subcommand = [word for word in arguments if not word.startswith("-")]
+        usage = subprocess.check_output([parts.toolkit_dir() / "nvidia-ctk", *subcommand, "--help"], text=True)
+        assert advice.undocumented_flags(arguments, usage) == []

@@ -1,28 +1,41 @@
-"""Polls `kubectl vgpu doctor` on a real cluster, within the test process."""
+"""Polls `kubectl vgpu doctor` and `why` on a real cluster, within the test process."""
 
 from __future__ import annotations
 
 from argparse import Namespace
+from collections.abc import Callable, Sequence
 
-from vgpu_kubectl.api import open_api
+from vgpu_kubectl.api import Api, open_api
+from vgpu_kubectl.commands.answer import Answer
 from vgpu_kubectl.commands.doctor import doctor
+from vgpu_kubectl.commands.why import why
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import NotSettled, wait_until
 
 
-def wait_for_doctor(cluster: Cluster, *words: str, is_good: bool, node: str = "") -> None:
-    """Returns when the result is as expected, and the findings have these words."""
+def wait_for_doctor(cluster: Cluster, *words: str, is_good: bool, node: str = "") -> str:
+    """The findings as JSON, once the result is as expected and they have these words."""
+    return _wait_for(cluster, lambda api: doctor(Namespace(node=node), api), words, is_good=is_good)
+
+
+def wait_for_why(cluster: Cluster, pod: str, *words: str) -> str:
+    """The reasons as JSON, once they have these words."""
+    return _wait_for(cluster, lambda api: why(Namespace(pod=pod), api), words, is_good=True)
+
+
+def _wait_for(cluster: Cluster, command: Callable[[Api], Answer], words: Sequence[str], *, is_good: bool) -> str:
     last = ""
     with open_api([f"--kubeconfig={cluster.admin_kubeconfig}"], namespace="default", program=str(cluster.kubectl)) as api:
 
         def is_reported() -> bool:
             nonlocal last
-            answer = doctor(Namespace(node=node), api)
+            answer = command(api)
             last = answer.encode("json")
             return answer.is_good == is_good and all(word in last for word in words)
 
         try:
-            wait_until(is_reported, f"doctor reports {words}")
+            wait_until(is_reported, f"kubectl vgpu reports {words}")
         except NotSettled as failure:
             failure.add_note(last)
             raise
+    return last
