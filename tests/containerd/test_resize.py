@@ -118,6 +118,20 @@ async def test_an_attached_gpu_joins_the_containers_own_and_survives_its_restart
         assert (await node.cri.exec(second, *command.split())).exit_code == 1, command
 
 
+async def test_a_hotplug_container_starts_without_a_gpu_whose_device_node_is_gone(node):
+    device = node.stack.node.dev_root / "nvidia2"
+    hidden = device.rename(device.with_name("gone"))
+    try:
+        pod = await node.run_pod()
+        container = await node.cri.run_container(pod, node.spec(await node.prepare(HOTPLUG), **UNPRIVILEGED))
+        await extend(node, pod, device="vgpu-6", memory="4Gi")
+    finally:
+        hidden.rename(device)
+
+    assert (await node.cri.exec(container, "test", "-e", "/dev/nvidia2")).exit_code == 1
+    assert [await open_error(node.cri, container, f"/dev/nvidia{minor}") for minor in (5, 6)] == [CLOSED, ALLOWED]
+
+
 async def test_a_hotplug_container_that_could_open_other_gpus_does_not_start(node):
     claim, pod = await node.prepare(HOTPLUG), await node.run_pod()
     changes = [

@@ -77,7 +77,7 @@ class OfferMaker:
         files = find_host_files(inventory, settings, node_paths(settings, proc_root=self._proc_root, toolkit=self._toolkit))
         if any(one.is_cdi for one in settings.list_strategies):
             ensure_cdi_files(self._cdi_dir, encode_files(inventory, files))
-        self._daemons.ensure(plan.resources)
+        self._daemons.ensure(plan.resources, reachable={gpu.uuid for gpu in inventory.gpus} - inventory.lost)
         return self.judge(Offer(plan=plan, settings=settings, files=files, scores=self._scores.read(inventory.gpus)))
 
     def judge(self, offer: Offer) -> Offer:

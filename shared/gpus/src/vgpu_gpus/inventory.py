@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from vgpu_gpus.process_view import ProcessView
@@ -225,12 +225,12 @@ class Inventory:
             )
 
     def check_reachable(self, results: Iterable[PreparedResult], *, who: object) -> None:
-        """Returns when NVML reached the GPUs of all results at its last look. A lost GPU gets no new work.
+        """Returns when NVML reached the GPUs that the results need at its last poll. A lost GPU gets no new work.
 
         Raises:
             NotReady: a GPU is lost. It may come back, with another index or another driver's libraries.
         """
-        for result in results:
+        for result in _needing_gpus(tuple(results), unavailable=self.lost):
             if result.gpu_uuid in self.lost:
                 raise NotReady(
                     f"{who}: GPU {result.gpu_uuid} of request {result.request} is lost: NVML cannot reach it now; {CHOOSE_AGAIN}"
@@ -240,3 +240,12 @@ class Inventory:
 def names_share(device: DeviceName) -> bool:
     """Whether a device of this name, on any node, is given away in shares."""
     return device.startswith(_SHARE_PREFIX)
+
+
+def _needing_gpus(results: Sequence[PreparedResult], *, unavailable: Collection[GpuUuid]) -> list[PreparedResult]:
+    """The results whose GPU a container cannot start without.
+
+    The hotplug device needs none. Admin access, as for monitoring, skips unavailable GPUs while the claim has another one.
+    """
+    with_gpu = [result for result in results if not isinstance(result, PreparedHotplug)]
+    return [result for result in with_gpu if result.occupies or result.gpu_uuid not in unavailable] or with_gpu

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+from itertools import count
 
 import pytest
 
@@ -75,3 +76,36 @@ def test_a_node_that_shares_nothing_needs_no_mps_root(mps: MpsNode) -> None:
     MpsDaemons(mps.root / "missing", mps.program).ensure([])
 
     assert not (mps.root / "missing").exists()
+
+
+@pytest.mark.parametrize("known", [(0, 1), (0,)], ids=["lost", "lost before device-plugin started"])
+def test_daemon_keeps_running_after_the_loss_of_a_gpu_and_restarts_without_it(mps: MpsNode, known: tuple[int, ...]) -> None:
+    supervisor = Supervisor(mps.root, mps.program, mps.library, clock=count(step=3600).__next__)
+    daemons, resources, remaining = MpsDaemons(mps.root, mps.program), [shared(*map(device, known))], {device(0).gpu.uuid}
+    daemons.ensure([shared(device(0), device(1))])
+    supervisor.look()
+    first = mps.pid()
+    mps.node.lose_gpu(device(1).gpu.uuid)
+
+    def settle() -> None:
+        for _ in range(2):
+            daemons.ensure(resources, reachable=remaining)
+            supervisor.look()
+
+    settle()
+    assert (daemons.fault(GPU), mps.pid()) == (None, first)
+
+    mps.kill()
+    settle()
+    assert (daemons.fault(GPU), mps.daemon().gpus) == (None, (device(0).gpu.uuid,))
+
+
+def test_daemon_gives_up_a_reachable_gpu_that_is_no_longer_shared(
+    mps: MpsNode, daemons: MpsDaemons, supervisor: Supervisor
+) -> None:
+    daemons.ensure([shared(device(0), device(1))])
+    supervisor.look()
+
+    daemons.ensure([shared(device(0))], reachable={device(0).gpu.uuid, device(1).gpu.uuid})
+
+    assert daemons.fault(GPU) == NOT_YET

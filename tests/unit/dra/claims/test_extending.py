@@ -22,6 +22,7 @@ from vgpu_dra.claims.policy.occupancy import DeviceInUse
 from vgpu_dra.claims.prepared import Removal
 from vgpu_dra.partitions.policy.assigner import Assignment
 from vgpu_dra.partitions.policy.create_check import ShownDevice
+from vgpu_dra.partitions.policy.start_check import FinalSpec
 from vgpu_dra.partitions.values import Replayed
 from vgpu_dra.rules import Ratios
 from vgpu_gpus.owners import Owners, parse_owners
@@ -458,6 +459,92 @@ def test_attached_gpu_survives_a_reboot(scene: Scene) -> None:
     scene.start(OPT_IN, runtime_id=NEXT_RUNTIME_ID)
 
     assert (scene.limits(), scene.open_gates()) == ({5: (4, 10)}, {"nvidia5": 0o666})
+
+
+def lose_gpu(node: DraTree, minor: int) -> None:
+    node.inventory = replace(node.inventory, lost=node.inventory.lost | {gpu_uuid(minor)})
+    (node.dev_root / f"nvidia{minor}").unlink()
+
+
+def bring_back(node: DraTree, minor: int) -> None:
+    node.inventory = values.INVENTORY
+    (node.dev_root / f"nvidia{minor}").touch()
+
+
+def gated(scene: Scene) -> str:
+    """The minor numbers of the container's gates."""
+    return "".join(m.destination[-1] for m in scene.mounts if m.destination.startswith("/dev"))
+
+
+def test_hotplug_container_starts_without_a_lost_gpu_and_can_attach_another(scene: Scene) -> None:
+    lose_gpu(scene.node, 2)
+
+    scene.start(OPT_IN)
+    scene.prepare(MORE)
+
+    assert (gated(scene), scene.open_gates()) == ("0134567", {"nvidia5": 0o666})
+
+
+def test_hotplug_container_restarts_without_an_attached_gpu_that_was_lost(scene: Scene) -> None:
+    scene.start(OPT_IN)
+    scene.prepare(MORE)
+    lose_gpu(scene.node, 5)
+
+    scene.node.claims.restore_spec(CLAIM_UID)
+
+    assert '"/dev/nvidia5"' not in scene.spec(OPT_IN)
+    scene.start(OPT_IN, runtime_id=NEXT_RUNTIME_ID)
+    assert (gated(scene), scene.open_gates()) == ("0123467", {})
+
+
+def test_gpu_that_returns_can_be_attached_after_a_container_restart(scene: Scene) -> None:
+    lose_gpu(scene.node, 5)
+    scene.start(OPT_IN)
+    bring_back(scene.node, 5)
+    with pytest.raises(PreconditionFailed, match="was missing when the container started; restart it"):
+        scene.prepare(MORE)
+
+    scene.start(OPT_IN, runtime_id=NEXT_RUNTIME_ID)
+    scene.prepare(MORE)
+
+    assert (gated(scene), scene.open_gates()) == ("01234567", {"nvidia5": 0o666})
+
+
+def test_gpu_that_returns_while_the_container_is_created_gets_no_gate_and_must_not_be_added(scene: Scene) -> None:
+    lose_gpu(scene.node, 5)
+    scene.start(OPT_IN)
+    bring_back(scene.node, 5)
+    facts = replace(scene.facts, runtime_id=NEXT_RUNTIME_ID)  # from the CDI spec without the GPU
+
+    scene.mounts = scene.node.partitions.ensure(facts, session=1).mounts
+
+    assert gated(scene) == "0123467"
+    scene.node.run_container(NEXT_RUNTIME_ID, POD, [41], mounts=scene.node.container_mounts(scene.mounts))
+    (scene.node.proc / "41/status").write_text(UNPRIVILEGED_STATUS)
+    added = FinalSpec(facts=facts, env={"NVIDIA_VISIBLE_DEVICES": "void"}, allowed=((195, 5),))
+    with pytest.raises(PreconditionFailed, match="/dev/nvidia5, for which it has no grant"):
+        scene.node.partitions.record_start(NEXT_RUNTIME_ID, 41, added)
+    scene.node.partitions.record_start(NEXT_RUNTIME_ID, 41, replace(added, allowed=()))
+
+
+def test_host_directory_in_which_a_lost_gpu_may_return_is_rejected(scene: Scene) -> None:
+    for minor in range(8):
+        lose_gpu(scene.node, minor)
+
+    with pytest.raises(PreconditionFailed, match="exposes the host's GPU device nodes"):
+        scene.start(OPT_IN, volumes=(Mount(destination="/host", source=str(scene.node.dev_root)),))
+
+
+def test_admin_access_skips_lost_gpus_while_one_of_its_gpus_remains(scene: Scene) -> None:
+    admin = replace(OWN, shares=tuple(whole("all", f"gpu-{minor}", has_admin_access=True) for minor in (2, 5)))
+    lose_gpu(scene.node, 2)
+
+    scene.prepare(admin)
+
+    assert [f'"/dev/nvidia{minor}"' in scene.spec(admin) for minor in (2, 5)] == [False, True]
+    lose_gpu(scene.node, 5)
+    with pytest.raises(NotReady, match="is lost"):
+        scene.prepare(replace(admin, name="other", uid=RIVAL.uid))
 
 
 def test_gpu_that_was_missing_when_the_container_started_cannot_be_attached(scene: Scene) -> None:

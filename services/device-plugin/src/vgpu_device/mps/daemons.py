@@ -5,7 +5,8 @@ The daemons run in a container of their own (`vgpu_device.mps.app`). They do not
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from dataclasses import replace
 from pathlib import Path
 
 from vgpu_device.mps import paths
@@ -15,6 +16,7 @@ from vgpu_device.mps.plans import DaemonPlan, encode_plans, plan_daemons
 from vgpu_device.resources.values import Resource
 from vgpu_state.durable import replace_file_unsynced, storage
 from vgpu_state.errors import NotReady
+from vgpu_state.ids import GpuUuid
 
 
 class MpsDaemons:
@@ -25,15 +27,18 @@ class MpsDaemons:
         self._program = program
         self._plans: dict[str, DaemonPlan] = {}
 
-    def ensure(self, resources: Iterable[Resource]) -> None:
+    def ensure(self, resources: Iterable[Resource], *, reachable: Collection[GpuUuid] | None = None) -> None:
         """Asks for a daemon for each resource that is shared by MPS, and for no others. The daemons follow within a second or so.
 
         The daemon of a resource that did not change is left alone. A node that shares nothing by MPS needs no MPS root.
+        `reachable` are the node's GPUs that are not lost, by default all.
 
         Raises:
             StorageFailed: the plans cannot be written.
         """
         self._plans = plan_daemons(resources)
+        if reachable is not None:
+            self._plans = {name: self._despite_losses(name, plan, reachable) for name, plan in self._plans.items()}
         path, content = paths.plans(self._root), encode_plans(self._plans)
         with storage("read", path):
             before = path.read_bytes() if path.exists() else encode_plans({})
@@ -52,3 +57,16 @@ class MpsDaemons:
         except NotReady as exc:
             return f"the MPS daemon of {resource} is not responding: {exc}"
         return None
+
+    def _despite_losses(self, resource: str, plan: DaemonPlan, reachable: Collection[GpuUuid]) -> DaemonPlan:
+        """A daemon cannot start with a lost GPU. A running one keeps it, because a new plan would wait for its clients."""
+        wanted = _restricted(plan, reachable)
+        running = read_record(self._root, resource) if paths.marker(self._root, resource).exists() else None
+        if running is not None and _restricted(running, reachable) == wanted:
+            return running
+        return wanted if wanted.gpus else plan
+
+
+def _restricted(plan: DaemonPlan, gpus: Collection[GpuUuid]) -> DaemonPlan:
+    memory_mib = {gpu: mib for gpu, mib in zip(plan.gpus, plan.memory_mib, strict=True) if gpu in gpus}
+    return replace(plan, gpus=tuple(memory_mib), memory_mib=tuple(memory_mib.values()))

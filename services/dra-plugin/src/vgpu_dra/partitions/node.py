@@ -19,7 +19,7 @@ from vgpu_dra.tree.shared_lock import SharedLock
 from vgpu_gpus.driver.root import DriverRoots
 from vgpu_gpus.driver_files import NodePaths, find_node_files, why_cuda_fails
 from vgpu_gpus.edits import NodeFiles
-from vgpu_gpus.inventory import Gpu, Inventory
+from vgpu_gpus.inventory import Gpu, Inventory, _needing_gpus
 from vgpu_gpus.use import ProcessUse
 from vgpu_state.claims import ClaimRecord, Enforcement, PreparedHotplug, PreparedMig, PreparedResult
 from vgpu_state.errors import NotReady, PreconditionFailed
@@ -89,9 +89,7 @@ class Node:
         share_files = self._share_files(record, inventory) if record.vgpus else None
         has_only_shares = len(record.vgpus) == len(record.results)
         files = share_files if share_files and has_only_shares else find_node_files(inventory, self._paths, root_at=root_at)
-        for result in record.results:
-            for device in _per_gpu(result, inventory):
-                self._check_nodes(device, files, inventory, who=f"claim {record.claim}")
+        files = self._checked_files(record, files, inventory)
         if why := why_cuda_fails(inventory.driver_version, self._paths, root_at=root_at):
             raise CudaMissing(f"claim {record.claim}: {why}")
         edits = {r.grant.key: share_edits.device_edits(record, r, rules=self.rules) for r in record.vgpus}
@@ -176,6 +174,15 @@ class Node:
             cuda_forwarder.ensure_forwarder(self._agent, inventory.driver_version)
         return files
 
+    def _checked_files(self, record: ClaimRecord, files: NodeFiles, inventory: Inventory) -> NodeFiles:
+        """`files`, if they have the device nodes that the claim needs."""
+        missing = {result.gpu_uuid for result in record.results} - files.node_by_gpu.keys()
+        for result in _needing_gpus(record.results, unavailable=missing):
+            self._check_nodes(result, files, inventory, who=f"claim {record.claim}")
+        # kubelet keeps the CDI ID of a skipped GPU, and CDI rejects a device without edits. All containers get this node.
+        skipped = {result.gpu_uuid for result in record.results if not isinstance(result, PreparedHotplug)} & missing
+        return replace(files, node_by_gpu=files.node_by_gpu | dict.fromkeys(skipped, self._paths.device_node("nvidiactl")))
+
     def _check_nodes(self, result: PreparedResult, files: NodeFiles, inventory: Inventory, *, who: str) -> None:
         gpu = inventory.gpu_of(result, who=who)
         where = f"{who} request {result.request}"
@@ -207,13 +214,6 @@ class Node:
         """`agent_path` of each path."""
         agent, host = str(self._agent.root), str(self.rules.host.root)
         return _without_links(agent + path.removeprefix(host) for path in host_paths)
-
-
-def _per_gpu(result: PreparedResult, inventory: Inventory) -> list[PreparedResult]:
-    """The result, once for each GPU whose device node it needs."""
-    if isinstance(result, PreparedHotplug):
-        return [replace(result, gpu_uuid=gpu.uuid) for gpu in inventory.gpus if gpu.uuid in result.gpus]
-    return [result]
 
 
 def _without_links(paths: Iterable[str]) -> tuple[str, ...]:

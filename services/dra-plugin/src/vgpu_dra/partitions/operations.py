@@ -58,6 +58,9 @@ class Partitions:
         with self._ledger.claims_held(uids):
             granted = [self._granted(facts, uid) for uid in uids]
             inventory, rules = self._node.inventory(), self._node.rules
+            paths = {device.path for device in facts.devices}
+            present = [gpu for gpu in inventory.gpus if f"/dev/nvidia{gpu.minor}" in paths]
+            granted = gates._restricted_to(granted, present)
             assigner = assigners.assigner_among(facts.pod, facts.name, granted)
             placement = self._placement(facts.pod, facts.name, granted)
             create_check.check_container(facts, granted, rules=rules, inventory=inventory)
@@ -78,7 +81,7 @@ class Partitions:
                 encoded = None if assigner.keeps_directory else vgpu_config.encode_limits(limits, shares_loads=rules.shares_loads)
                 self._holders.make(placement, plan, limits=encoded)
             if (held := self._ledger.find(facts.runtime_id)) is not None:
-                self.limits.initialize(held)  # also in a repeated call: the first may have been interrupted here
+                self.limits.initialize(held, present)  # also in a repeated call: the first may have been interrupted here
             return Assigned(
                 claim_uid=placement.claim_uid,
                 partition=placement.name,
@@ -102,11 +105,12 @@ class Partitions:
             if binding.state is HolderState.STOPPED:
                 raise Superseded(f"{binding} was stopped; it cannot start again")
             cgroup = self._holders.cgroup_of(binding, pid)
-            placement = self._placement(binding.pod, binding.container, granted)
+            gated = self.limits._with_existing_gates(held, granted)
+            placement = self._placement(binding.pod, binding.container, gated)
             self._holders.check_capabilities(pid, who=binding)
             self._holders.check_mounts(granted, pid, adjustment=placement.adjustment, who=binding)
             if final_spec is not None:
-                start_check.check_final_spec(final_spec, granted, rules=self._node.rules, inventory=self._node.inventory())
+                start_check.check_final_spec(final_spec, gated, rules=self._node.rules, inventory=self._node.inventory())
             for uid, reference in self._holders.each(held)[1:]:
                 if reference.cgroup != cgroup:
                     self._holders.write(uid, held.name, replace(reference, cgroup=cgroup))

@@ -11,7 +11,7 @@ from dataclasses import replace
 from vgpu_dra.partitions.policy.assigner import Granted, Placement
 from vgpu_gpus.inventory import Gpu, Inventory
 from vgpu_kube.pods.container_rules import overlap
-from vgpu_state.claims import PreparedHotplug
+from vgpu_state.claims import PreparedHotplug, PreparedVgpu
 from vgpu_state.container_abi import READ_ONLY_BIND, Mount
 from vgpu_state.errors import PreconditionFailed
 from vgpu_state.layout import Layout
@@ -53,3 +53,13 @@ def check_no_host_nodes(who: object, mounts: Iterable[MountEntry], nodes: Collec
                 f"{who} has a hotplug claim, but its mount at {mount.mount_point!r} exposes the host's GPU device nodes; remove "
                 "the volume"
             )
+
+
+def _restricted_to(granted: Sequence[Granted], gpus: Iterable[Gpu]) -> list[Granted]:
+    """The same shares, with only `gpus` attachable. A container lacks the GPUs that had no device node when it was created."""
+    kept = {gpu.uuid for gpu in gpus}
+
+    def restricted(result: PreparedVgpu) -> PreparedVgpu:
+        return replace(result, gpus=tuple(g for g in result.gpus if g in kept)) if isinstance(result, PreparedHotplug) else result
+
+    return [replace(one, results=tuple(map(restricted, one.results))) for one in granted]

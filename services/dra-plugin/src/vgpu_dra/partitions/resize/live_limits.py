@@ -5,13 +5,16 @@ The records are the only state, so the same step resizes a container, restores i
 
 from __future__ import annotations
 
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 
 from vgpu_dra.partitions.holders import PartitionHolders
 from vgpu_dra.partitions.node import Node
+from vgpu_dra.partitions.policy.assigner import Granted
 from vgpu_dra.partitions.resize import gates, slots
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Held, Ledger
+from vgpu_gpus.inventory import Gpu
 from vgpu_state.claims import ClaimRecord
 from vgpu_state.container_abi import MAX_DEVICES
 from vgpu_state.errors import NotReady, PreconditionFailed, VgpuError
@@ -30,10 +33,14 @@ class LiveLimits:
         self._node = node
         self._holders = holders
 
-    def initialize(self, held: Held) -> None:
-        """Gives a new container its gates and the extensions of its predecessor, and has the driver limit its pod. Idempotent."""
+    def initialize(self, held: Held, present: Collection[Gpu] | None = None) -> None:
+        """Gives a new container its gates and the extensions of its predecessor, and has the driver limit its pod. Idempotent.
+
+        `present` are the GPUs whose device nodes the container has, by default all.
+        """
         for gpu in gates.gated_gpus(self._holders.granted(held), self._node.inventory()):
-            self._files.live.make_gate(held.uid, held.name, gpu.minor, device=self._node.device_path(gpu))
+            if present is None or gpu in present:
+                self._files.live.make_gate(held.uid, held.name, gpu.minor, device=self._node.device_path(gpu))
         if self._extensions(held):
             self.apply(held)
         else:
@@ -87,6 +94,13 @@ class LiveLimits:
     def slot(self, held: Held, gpu_uuid: str) -> Slot | None:
         """The limits that are in force on a GPU."""
         return next((s for s in vgpu_config.decode_limits(self._read(held)).slots.values() if s.uuid == gpu_uuid), None)
+
+    def _with_existing_gates(self, held: Held, granted: Sequence[Granted]) -> Sequence[Granted]:
+        """The container's shares, with only the GPUs attachable for which `initialize` made a gate."""
+        if not any(one.record.is_hotplug for one in granted):
+            return granted
+        gpus = self._node.inventory().gpus
+        return gates._restricted_to(granted, (gpu for gpu in gpus if self._files.live.has_gate(held.uid, held.name, gpu.minor)))
 
     def _plan(self, held: Held, found: bytes, *more: ClaimRecord) -> dict[int, Slot]:
         own, node = self._holders.granted(held), self._node
