@@ -38,10 +38,8 @@ def main() -> None:
 def _bench_of(commit: str, folder: Path) -> DraBench:
     commits.unpack(commit, folder / "code", "services", "shared")
     bench = make_bench(folder / "n", native=commits.REPOSITORY / "build/native")
-    sources = [*folder.glob("code/*/*/src"), commits.REPOSITORY / "tests/support"]
-    # Up to d070a8e, NVML must be able to load libcuda. Up to c4574b2, the library's file name has a version.
-    bench.dra.environment |= {"PYTHONPATH": ":".join(map(str, sources)), "LD_LIBRARY_PATH": str(bench.node.nvml_library.parent)}
-    bench.dra.environment["VGPU_HOST_ROOT"] = "/"  # the process is not in a container
+    bench.dra = scenarios.dra_plugin_from(folder / "code", bench)
+    # Up to c4574b2, the library's file name has a version.
     library = bench.node.manager_dir / "libvgpu-control.so"
     shutil.copy(library, f"{library}.v1.0.0")
     scenarios.furnish(bench)

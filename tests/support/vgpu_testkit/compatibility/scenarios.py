@@ -6,11 +6,14 @@ import asyncio
 import os
 import sys
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import fields, replace
+from pathlib import Path
+from typing import Any
 
 from grpclib.exceptions import GRPCError
 
 from vgpu_simulator import polling
+from vgpu_simulator.node.daemons import Daemon
 from vgpu_simulator.node.manifests import Consumer, Manifest, PodManifest, whole
 from vgpu_testkit.compatibility import commits
 from vgpu_testkit.dra import driver_limits
@@ -84,6 +87,17 @@ from vgpu_dra.pools.policy import encode_kinds
 
 Path(sys.argv[1]).write_bytes(encode_kinds(frozenset({"vgpu"})))
 """
+
+
+def dra_plugin_from(code: Path, bench: DraBench) -> Any:
+    """The bench's dra-plugin, run from an unpacked commit. It is executed, because a fork would have today's modules."""
+    environment = {
+        "PYTHONPATH": ":".join(map(str, [*code.glob("*/*/src"), commits.REPOSITORY / "tests/support"])),
+        "LD_LIBRARY_PATH": str(bench.node.nvml_library.parent),  # up to d070a8e, NVML must be able to load libcuda
+        "VGPU_HOST_ROOT": "/",  # the process is not in a container
+    }
+    values = {one.name: getattr(bench.dra, one.name) for one in fields(Daemon)}
+    return replace(Daemon(**values), environment=bench.dra.environment | environment)
 
 
 def furnish(bench: DraBench) -> None:
