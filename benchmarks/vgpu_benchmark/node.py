@@ -176,9 +176,9 @@ class BenchmarkNode:
         return workload
 
     def claim_files(self, claim: Manifest) -> Sequence[os.stat_result]:
-        """All files and directories of a claim on the disk, also its CDI file."""
+        """All files and directories of a claim on the disk. Its CDI devices are in a shared spec."""
         folder = Path(self.layout.root) / "claims" / claim.uid
-        found = [folder, *folder.rglob("*"), *self.node.cdi_dir.glob(f"*{claim.uid}*")]
+        found = [folder, *folder.rglob("*")]
         return [path.lstat() for path in found]
 
     @property

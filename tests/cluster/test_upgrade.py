@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
+import signal
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -25,6 +27,7 @@ from vgpu_testkit.compatibility import release
 from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.containerd.vgpu_node import Slice
 from vgpu_testkit.kubectl.live import wait_for_doctor
+from vgpu_testkit.node import cdi_specs
 
 SHARE = request("gpu", memory="4Gi", cores="20")
 SMALL = Slice(memory_bytes=4 * GIB, cores_percent=20)
@@ -64,7 +67,8 @@ def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(empty_node: Name
     share, leaving, resized, shrinking = (_create(namespace, SHARE, gpu=0) for _ in range(4))
     full = _create(namespace, request("gpu", memory="81000Mi", cores="50"), gpu=1)
     whole = _create(namespace, WHOLE, gpu=2)
-    namespace.wait_running(share, leaving, resized, shrinking, full, whole)
+    old_kept, old_lost = (_create(namespace, SHARE, gpu=4) for _ in range(2))  # one restart each, which has no back-off
+    namespace.wait_running(share, leaving, resized, shrinking, full, whole, old_kept, old_lost)
     for name in (resized, shrinking):
         kubectl_vgpu(vgpu.cluster, "resize", name, "--memory", "8Gi", "--cores", "25")
     full_size = Slice(memory_bytes=81000 << 20, cores_percent=50)
@@ -78,9 +82,13 @@ def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(empty_node: Name
     assert {name: _state(namespace, name) for name in before} == before
     assert {name: _register(namespace, name) for name in limits} == limits
     assert _faults(namespace) == set()
+    _restart_containers(namespace, old_kept)
+    _lose_cdi_specs(namespace)
+    _restart_containers(namespace, old_lost)
     _delete(namespace, leaving)
-    new = _create(namespace, SHARE, gpu=0)
-    namespace.wait_running(new)
+    new, new_whole = _create(namespace, SHARE, gpu=0), _create(namespace, WHOLE, gpu=5)
+    new_kept, new_lost = (_create(namespace, SHARE, gpu=4) for _ in range(2))
+    namespace.wait_running(new, new_whole, new_kept, new_lost)
     assert namespace.slices(new) == {0: SMALL}
     kubectl_vgpu(vgpu.cluster, "resize", shrinking, "--reset")
     kubectl_vgpu(vgpu.cluster, "resize", new, "--memory", "8Gi", "--cores", "25")
@@ -99,6 +107,10 @@ def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(empty_node: Name
     assert namespace.slices_now(new) == {0: SMALL}
     namespace.wait_running(last)
     assert namespace.slices(last) == {3: SMALL}
+    _restart_containers(namespace, new_kept, new_whole)
+    _lose_cdi_specs(namespace)
+    _restart_containers(namespace, new_lost)
+    assert [namespace.slices_now(name) for name in (old_kept, old_lost, new_kept, new_lost)] == [{4: SMALL}] * 4
     assert vgpu.denied_writes() == []
 
 
@@ -120,7 +132,32 @@ def _apply(vgpu: VgpuCluster, overlay: Path, *, is_release: bool) -> None:
 
 def _create(namespace: Namespace, requested: Object, *, gpu: int) -> str:
     template = namespace.template(claim_spec(only(requested, f"minor == {gpu}")))
-    return namespace.create(pod(template, Box(script=SLEEP) if requested is WHOLE else Box()))
+    return namespace.create(pod(template, Box(script=SLEEP) if requested is WHOLE else Box(), restart="Always"))
+
+
+def _restart_containers(namespace: Namespace, *names: str) -> None:
+    """kubelet creates the new containers with the CDI IDs of the first Prepare. They must get the same mounts and nodes."""
+
+    def given(name: str) -> list[str]:
+        return sorted(namespace.inside(name, "sh", "-c", "ls /dev/nvidia*; cut -d' ' -f5 /proc/1/mountinfo").split())
+
+    before = {name: given(name) for name in names}
+    for name in names:
+        os.kill(namespace.processes(name)[0], signal.SIGKILL)
+    for name in names:
+        namespace.wait_restarts(name, 1)
+    assert {name: given(name) for name in names} == before
+
+
+def _lose_cdi_specs(namespace: Namespace) -> None:
+    """Empties the CDI directory, as a reboot does, and waits until every claim has its devices again."""
+    vgpu = namespace.vgpu
+    for spec in vgpu.cluster.cdi_dir.iterdir():
+        spec.unlink()
+    # A change of the GPUs starts the check that otherwise runs once a minute.
+    vgpu.stack.node.update_nvml(lambda state: state["gpus"][7].update(reserved_mib=state["gpus"][7].get("reserved_mib", 0) + 1))
+    claims = set(vgpu.claims())
+    wait_until(lambda: set(cdi_specs.devices_by_claim(vgpu.cluster.cdi_dir)) == claims, "the specs are restored", timeout_s=120)
 
 
 def _delete(namespace: Namespace, name: str) -> None:
@@ -136,13 +173,12 @@ def _state(namespace: Namespace, name: str) -> Object:
     folder = stack.node.manager_dir / "claims" / uid
     (status,) = namespace.pod(name)["status"]["containerStatuses"]
     files = [folder / "claim.json", *folder.glob("*/binding.json"), *folder.glob("*/config/vgpu.config")]
-    (cdi_spec,) = stack.node.cdi_dir.glob(f"*{uid}.json")
     return {
         "container": (status["containerID"], status["restartCount"], status["state"]),
         "allocation": claim["status"]["allocation"],
         "state": asyncio.run(stack.dra.debug("claims"))[uid]["state"],
         "files": {file.name: (file.stat().st_ino, file.read_bytes()) for file in files},
-        "cdi devices": [device["name"] for device in json.loads(cdi_spec.read_text())["devices"]],
+        "cdi devices": [device["name"] for device in cdi_specs.devices(stack.node.cdi_dir, uid)],
         "device nodes": namespace.inside(name, "sh", "-c", "ls /dev/nvidia*"),
     }
 

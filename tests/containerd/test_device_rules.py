@@ -9,6 +9,7 @@ import pytest
 from vgpu_simulator.node.manifests import Manifest, Share
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
 from vgpu_testkit.host.device_access import ALLOWED, DENIED, open_error
+from vgpu_testkit.node import cdi_specs
 
 
 @pytest.mark.parametrize("device", ["vgpu-5", "gpu-5"])
@@ -23,7 +24,7 @@ async def test_container_opens_its_own_gpu_only(node: VgpuNode, device: str) -> 
 
 
 async def test_wrong_device_rule_in_the_cdi_file_denies_the_gpu(node: VgpuNode, claim: Manifest) -> None:
-    file = node.stack.node.cdi_dir / f"k8s.manager.nvidia.com-claim_{claim.uid}.json"
+    file = node.stack.node.cdi_dir / cdi_specs.SHARES
     spec = json.loads(file.read_text())
     for device_node in spec["devices"][0]["containerEdits"]["deviceNodes"]:
         device_node["permissions"] = "r"

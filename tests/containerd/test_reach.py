@@ -53,7 +53,7 @@ DRA_PLUGIN: Table = {
     "It writes the CDI files, and such a file can tell the container runtime to run a program as root. So whoever has taken over "
     "dra-plugin can become root on the node. No tenant calls it.": (
         "write /var/run/cdi",
-        "read /var/run/cdi/k8s.manager.nvidia.com-claim_*.json",
+        "read /var/run/cdi/k8s.manager.nvidia.com-claim_shared.vgpu.json",
     ),
     "It is the only writer of the claims/ tree, and makes the sockets on which containers register.": (
         f"write {_MANAGER}",

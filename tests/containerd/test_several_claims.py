@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -64,6 +65,19 @@ async def test_claims_of_one_container_follow_it_through_its_life(node: VgpuNode
     await node.unprepare(first)
     await node.unprepare(second)
     assert leftovers(node.stack) == []
+
+
+async def test_container_of_two_claims_runs_each_hook_once(node: VgpuNode, tmp_path: Path) -> None:
+    hook, calls = node.stack.node.smi.with_name("nvidia-cdi-hook"), tmp_path / "calls"
+    hook.write_text(f'#!/bin/sh\n# NVIDIA_CTK_DEBUG update-ldcache enable-cuda-compat\necho "$1" >> {calls}\n')
+    hook.chmod(0o755)
+    try:
+        first, second = await _claims(node)
+        await node.cri.run_container(await node.run_pod(), _spec(node, first, second))
+    finally:
+        hook.unlink()
+
+    assert calls.read_text().split() == ["enable-cuda-compat", "update-ldcache"]
 
 
 async def _claims(node: VgpuNode) -> tuple[Manifest, Manifest]:

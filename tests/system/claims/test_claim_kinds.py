@@ -6,7 +6,6 @@ import asyncio
 import json
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any
 
 import pytest
 
@@ -38,7 +37,7 @@ MIXED = Manifest(
 
 def nodes_by_device(bench: DraBench, manifest: Manifest) -> dict[str, list[str]]:
     """GPU and capability nodes by the device's own part of its CDI name."""
-    devices: list[dict[str, Any]] = json.loads(bench.cdi_file(manifest).read_bytes())["devices"]
+    devices = bench.cdi_devices(manifest)
     control = {"/dev/nvidiactl", "/dev/nvidia-uvm", "/dev/nvidia-uvm-tools"}
     return {
         device["name"].removeprefix(f"{manifest.uid}-"): [
@@ -86,7 +85,8 @@ async def test_claim_of_every_kind_outlives_the_process(bench: DraBench) -> None
     devices = await bench.prepare(MIXED)
     before = bench.picture()
     bench.dra.kill()
-    bench.cdi_file(MIXED).unlink()
+    for spec in bench.node.cdi_dir.iterdir():
+        spec.unlink()
 
     await bench.start()
 

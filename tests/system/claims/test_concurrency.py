@@ -110,7 +110,7 @@ async def test_nvml_hung_before_the_start_leaves_get_info_and_unprepare(bench: D
     with pytest.raises(KubeletRefusal, match="NVML has not responded"):
         await bench.prepare(HELD)
     await bench.unprepare(FREE)
-    assert not bench.cdi_file(FREE).exists()
+    assert not bench.cdi_devices(FREE)
     assert bench.dra.stop() == 0
 
 
@@ -140,7 +140,7 @@ async def test_unprepare_waits_for_a_running_container_and_other_claims_do_not(b
         await bench.unprepare(HELD)
 
     await bench.prepare(FREE)
-    assert bench.cdi_file(HELD).exists()
+    assert bench.cdi_devices(HELD)
     bench.end(CONTAINER)
     await bench.unprepare(HELD)
     assert not bench.claim_dir(HELD).exists()

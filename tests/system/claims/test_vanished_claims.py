@@ -56,7 +56,7 @@ async def test_claim_that_kubelet_forgot_is_unprepared_and_told_to_the_node(benc
     assert (event["reason"], event["type"]) == ("VgpuVanishedClaimRemoved", "Normal")
     assert f"claim research/vanished ({VANISHED.uid}) no longer exists in the API server" in event["message"]
     assert await known(bench) == {KEPT.uid}
-    assert (bench.cdi_file(VANISHED).exists(), bench.cdi_file(KEPT).exists()) == (False, True)
+    assert (bool(bench.cdi_devices(VANISHED)), bool(bench.cdi_devices(KEPT))) == (False, True)
     assert (bench.claim_dir(VANISHED).exists(), bench.claim_dir(KEPT).exists()) == (False, True)
     assert (await bench.dra.metrics())[REMOVED] == 1
     await bench.unprepare(VANISHED)

@@ -66,9 +66,9 @@ async def _crash(scene: Scene, operation: Operation[Scene], where: str) -> None:
 
 def _cdi_and_record_agree(bench: DraBench, manifest: Manifest) -> bool:
     """Whether the CDI file has the nonces of the claim's record, or neither the CDI file nor the claim exists."""
-    if not bench.cdi_file(manifest).exists():
+    if not bench.cdi_devices(manifest):
         return not bench.claim_dir(manifest).exists()
     record = (bench.claim_dir(manifest) / "claim.json").read_text()
-    nonces = trees.nonces_by_key(bench.cdi_file(manifest))
+    nonces = trees.nonces_by_key(bench.cdi_devices(manifest))
     is_known = all(f'"key": "{key}"' in record and nonce in record for key, nonce in nonces.items())
     return len(nonces) == len(manifest.shares) and is_known

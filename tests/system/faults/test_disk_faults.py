@@ -81,6 +81,8 @@ async def test_call_that_the_disk_refuses_fails_its_operation_alone(
         if operation.name in PREPARES and fault is disk_stays_full:
             await bench.until_trash_is_empty()  # the disk needs the room now
         control.disarm()
+        if fault is disk_stays_full:
+            await bench.prepare(BYSTANDER)  # now there is room to rewrite the shared CDI spec
         await _empty_trash(bench)
         if refusal is not None:
             assert ("ENOSPC" if fault is disk_stays_full else "EIO") in refusal, where
@@ -112,7 +114,7 @@ async def test_read_only_disk_refuses_every_change_and_what_is_there_goes_on(ben
     with pytest.raises(GRPCError, match=r"binding.json: EROFS \(Read-only file system\)"):
         await bench.calls.release(TRAIN.runtime_id, STOPPED)
     bench.end(TRAIN)
-    with pytest.raises(KubeletRefusal, match=rf"{bench.cdi_file(BYSTANDER)}: EROFS \(Read-only file system\)"):
+    with pytest.raises(KubeletRefusal, match=rf"{bench.node.cdi_dir}/\S+: EROFS \(Read-only file system\)"):
         await bench.unprepare(BYSTANDER)
     assert await bench.prepare(BYSTANDER) == devices
 

@@ -94,7 +94,7 @@ async def test_full_disk_still_lets_claims_go(small: DraBench) -> None:
     await small.unprepare(PREPARED)
 
     assert not small.claim_dir(PREPARED).exists()
-    assert not small.cdi_file(PREPARED).exists()
+    assert not small.cdi_devices(PREPARED)
     filler.unlink()
 
 

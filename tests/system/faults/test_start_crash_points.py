@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import shutil
 from pathlib import Path
 
@@ -15,6 +14,7 @@ from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
 from vgpu_testkit.faults import trees
 from vgpu_testkit.faults.crash_control import CrashControl
+from vgpu_testkit.node import cdi_specs
 
 KEPT = half_a_gpu("kept", device="vgpu-1", uid="11111111-0f8a-4f57-9d0e-6a6d1b2c7e10")
 HALF = half_a_gpu("half", device="vgpu-2", uid="22222222-0f8a-4f57-9d0e-6a6d1b2c7e10")
@@ -70,7 +70,8 @@ async def _leave_a_mess(bench: DraBench) -> None:
     for path in list(bench.node.manager_dir.rglob("socket.sock")):
         path.unlink()  # a socket cannot be copied
     bench.host.boot("22222222-2222-4222-8222-222222222222")
-    bench.cdi_file(KEPT).unlink()
+    shared = bench.node.cdi_dir / cdi_specs.SHARES
+    shared.write_text(shared.read_text().replace(KEPT.uid, GONE))
     record = bench.claim_dir(HALF) / "claim.json"
     envelope = json.loads(record.read_bytes())
     envelope["payload"]["state"] = "started"
@@ -81,7 +82,7 @@ async def _leave_a_mess(bench: DraBench) -> None:
     claims = bench.node.manager_dir / "claims"
     (claims / GONE).mkdir(mode=0o711)
     (claims / ".trash/old.00112233").mkdir()
-    os.rename(bench.cdi_file(HALF), bench.node.cdi_dir / f"k8s.manager.nvidia.com-claim_{GONE}.json")
+    (bench.node.cdi_dir / f"k8s.manager.nvidia.com-claim_{GONE}.json").write_text('{"devices": []}')
     (bench.node.cdi_dir / f".k8s.manager.nvidia.com-claim_{HALF.uid}.new").write_bytes(b"{")
     shutil.rmtree(bench.node.manager_dir / "skeleton")
 
@@ -90,7 +91,7 @@ async def _settled(bench: DraBench) -> None:
     """Waits until the trash is empty, and the CDI file that the reboot removed is back."""
 
     async def is_restored() -> bool:
-        return bench.cdi_file(KEPT).exists()
+        return bool(bench.cdi_devices(KEPT))
 
     await bench.until_trash_is_empty()
     await polling.until(is_restored)

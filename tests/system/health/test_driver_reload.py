@@ -57,7 +57,7 @@ async def until_library_is(bench: DraBench, version: str) -> None:
     """Returns when HELD's CDI file mounts the libraries of this driver version."""
 
     async def holds() -> bool:
-        return f"libcuda.so.{version}" in bench.cdi_file(HELD).read_text()
+        return f"libcuda.so.{version}" in str(bench.cdi_devices(HELD))
 
     await polling.until(holds)
 

@@ -16,6 +16,7 @@ from vgpu_simulator.kubelet.values import KubeletRefusal
 from vgpu_simulator.node.manifests import Manifest
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
 from vgpu_testkit.faults import trees
+from vgpu_testkit.node import cdi_specs
 
 ONE = half_a_gpu("one", device="vgpu-1", uid="11111111-0f8a-4f57-9d0e-6a6d1b2c7e10")
 TWO = half_a_gpu("two", device="vgpu-2", uid="22222222-0f8a-4f57-9d0e-6a6d1b2c7e10")
@@ -118,7 +119,7 @@ async def test_thirty_kills_at_random_moments_under_load_end_as_a_clean_run(benc
 )
 async def test_spoilt_record_quarantines_its_claim_and_no_other(prepared: DraBench, spoil: Spoil, words: str) -> None:
     spoil(prepared.claim_dir(ONE) / "claim.json")
-    others = trees.stamps(prepared.claim_dir(TWO), prepared.cdi_file(TWO))
+    others = trees.stamps(prepared.claim_dir(TWO), prepared.node.cdi_dir)
 
     await prepared.start()
 
@@ -131,10 +132,10 @@ async def test_spoilt_record_quarantines_its_claim_and_no_other(prepared: DraBen
     with pytest.raises(KubeletRefusal, match=rf"claim research/one \({ONE.uid}\) is quarantined .*delete its pods"):
         await prepared.prepare(ONE)
     await prepared.prepare(TWO)
-    assert trees.stamps(prepared.claim_dir(TWO), prepared.cdi_file(TWO)) == others
+    assert trees.stamps(prepared.claim_dir(TWO), prepared.node.cdi_dir) == others
     await prepared.unprepare(ONE)
     assert not prepared.claim_dir(ONE).exists()
-    assert not prepared.cdi_file(ONE).exists()
+    assert not prepared.cdi_devices(ONE)
     await prepared.prepare(ONE)
 
 
@@ -167,7 +168,7 @@ async def test_leftovers_and_orphans_go_and_what_is_not_ours_stays(prepared: Dra
     (claims / THREE.uid).mkdir()
     (claims / ".trash/old.00112233/config").mkdir(parents=True)
     (cdi / f".k8s.manager.nvidia.com-claim_{ONE.uid}.new").write_bytes(b"{")
-    (cdi / f"k8s.manager.nvidia.com-claim_{FOUR.uid}.json").write_bytes(prepared.cdi_file(ONE).read_bytes())
+    (cdi / f"k8s.manager.nvidia.com-claim_{FOUR.uid}.json").write_bytes((cdi / cdi_specs.SHARES).read_bytes())
     (cdi / "k8s.manager.nvidia.com-claim_no-uid-at-all.json").write_bytes(b"{}")
     (cdi / "nvidia.yaml").write_bytes(b"not ours")
 
@@ -182,6 +183,8 @@ async def test_leftovers_and_orphans_go_and_what_is_not_ours_stays(prepared: Dra
 async def test_half_prepared_claim_is_undone(prepared: DraBench) -> None:
     record = prepared.claim_dir(ONE) / "claim.json"
     envelope = json.loads(record.read_bytes())
+    shared = prepared.node.cdi_dir / cdi_specs.SHARES
+    with_both = shared.read_bytes()
     await prepared.start()
     await prepared.unprepare(ONE)
     await prepared.until_trash_is_empty()
@@ -191,7 +194,7 @@ async def test_half_prepared_claim_is_undone(prepared: DraBench) -> None:
     envelope["sha256"] = trees.record_checksum(envelope["payload"])
     prepared.claim_dir(ONE).mkdir(mode=0o711)
     record.write_text(json.dumps(envelope))
-    prepared.cdi_file(ONE).write_bytes(prepared.cdi_file(TWO).read_bytes())
+    shared.write_bytes(with_both)
 
     await prepared.start()
     await prepared.until_trash_is_empty()
@@ -211,20 +214,20 @@ async def test_record_that_a_power_cut_has_spoilt_keeps_no_pod_waiting(prepared:
 
 
 async def test_another_boot_drops_bindings_and_restores_cdi_files_from_the_records(prepared: DraBench) -> None:
-    nonces = trees.nonces_by_key(prepared.cdi_file(ONE))
+    nonces = trees.nonces_by_key(prepared.cdi_devices(ONE))
     for file in prepared.node.cdi_dir.iterdir():
         file.unlink()
     prepared.host.boot("22222222-2222-4222-8222-222222222222")
 
     await prepared.start()
 
-    await polling.until(_exist(prepared.cdi_file(ONE), prepared.cdi_file(TWO)))
-    assert trees.nonces_by_key(prepared.cdi_file(ONE)) == nonces
+    await polling.until(_have_devices(prepared, ONE, TWO))
+    assert trees.nonces_by_key(prepared.cdi_devices(ONE)) == nonces
     assert not (prepared.claim_dir(ONE) / CONTAINER.partition).exists()
     assert await prepared.dra.debug("partitions") == []
     assert '"boot_id": "22222222-2222-4222-8222-222222222222"' in (prepared.claim_dir(ONE) / "claim.json").read_text()
     await prepared.prepare(ONE, TWO)
-    assert trees.nonces_by_key(prepared.cdi_file(ONE)) == nonces
+    assert trees.nonces_by_key(prepared.cdi_devices(ONE)) == nonces
     before = trees.stamps(*prepared.roots)
     await prepared.prepare(ONE, TWO)
     assert trees.stamps(*prepared.roots) == before
@@ -242,8 +245,8 @@ async def test_the_same_boot_keeps_partitions_and_their_inodes(prepared: DraBenc
     assert trees.stamps(prepared.claim_dir(ONE), prepared.claim_dir(TWO), prepared.node.cdi_dir) == before
 
 
-def _exist(*files: Path) -> Callable[[], object]:
+def _have_devices(bench: DraBench, *claims: Manifest) -> Callable[[], object]:
     async def do_exist() -> bool:
-        return all(file.exists() for file in files)
+        return all(map(bench.cdi_devices, claims))
 
     return do_exist

@@ -40,7 +40,7 @@ async def test_no_claim_is_lost_and_kubelet_always_finds_the_driver_while_pods_s
     await bench.start()
     await bench.prepare(_LASTING)
     await bench.ensure(_LASTING, _CONTAINER)
-    lasting = trees.stamps(bench.claim_dir(_LASTING), bench.cdi_file(_LASTING))
+    lasting = trees.stamps(bench.claim_dir(_LASTING))
     before = bench.picture()
     over, failed = asyncio.Event(), _Refusals()
     async with asyncio.TaskGroup() as group:
@@ -57,7 +57,7 @@ async def test_no_claim_is_lost_and_kubelet_always_finds_the_driver_while_pods_s
     assert [str(one) for one in failed if end is signal.SIGTERM or not isinstance(one, CallFailed)] == []
     await bench.until_trash_is_empty()
     assert bench.picture() == before
-    assert trees.stamps(bench.claim_dir(_LASTING), bench.cdi_file(_LASTING)) == lasting
+    assert trees.stamps(bench.claim_dir(_LASTING)) == lasting
     await bench.ensure(_LASTING, _CONTAINER)
     left = [path.name for folder in ("plugins/*/*", "plugins_registry/*") for path in bench.node.kubelet_dir.glob(folder)]
     assert sorted(left) == [f"dra-{_pod_uid(0)}.sock", "manager.nvidia.com-d_eIT1rWCPo-reg.sock", "next.sock"]

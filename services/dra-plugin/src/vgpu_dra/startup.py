@@ -147,6 +147,7 @@ def recover(tree: ClaimsTree, reader: ClaimsReader, ledger: Ledger, *, boot_id: 
     """
     has_rebooted = tree.note_boot(boot_id)
     removed = tree.remove_leftovers()
+    tree._load_specs()
     found = {uid: _found(reader, uid) for uid in reader.claim_uids()}
     plan = plan_recovery(found, boot_id=boot_id, has_rebooted=has_rebooted)
     _carry_out(plan, tree)

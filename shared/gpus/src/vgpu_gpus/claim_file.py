@@ -1,14 +1,19 @@
-"""Finds the CDI file of a claim, and the GPUs in it. dra-plugin writes it.
+"""Finds the CDI specs of claims, and the GPUs in them. dra-plugin writes them.
 
-It still says which GPUs a claim has when the claim's record cannot be read.
+They still say which GPUs a claim has when the claim's record cannot be read.
 """
 
 from __future__ import annotations
 
 import json
+import re
+from collections.abc import Callable
 from pathlib import PurePosixPath
+from typing import Any
 
+from vgpu_gpus import _shared_specs
 from vgpu_gpus.edits import GPU_NODE
+from vgpu_state.driver import HOTPLUG_DEVICE
 from vgpu_state.errors import StorageFailed
 from vgpu_state.ids import ClaimUid
 from vgpu_state.reader import read_file
@@ -17,6 +22,7 @@ VENDOR = "k8s.manager.nvidia.com"
 MAX_BYTES = 4 << 20
 _PREFIX = f"{VENDOR}-claim_"
 _SUFFIX = ".json"
+_HOTPLUG = re.compile(rf"-{HOTPLUG_DEVICE}(-[0-9a-f]{{8}}-[-0-9a-f]{{27}})?\Z")  # with or without a share ID
 
 
 def spec_path(directory: PurePosixPath, uid: ClaimUid) -> PurePosixPath:
@@ -24,12 +30,14 @@ def spec_path(directory: PurePosixPath, uid: ClaimUid) -> PurePosixPath:
 
 
 def read_gpu_minors(directory: PurePosixPath, uid: ClaimUid) -> frozenset[int]:
-    """The minor numbers of the GPUs in the claim's CDI file. Empty if the file is missing or cannot be read."""
-    try:
-        spec = read_file(spec_path(directory, uid), limit=MAX_BYTES)
-    except StorageFailed:
-        return frozenset()
-    return frozenset() if spec is None else _gpu_minors(spec)
+    """The minor numbers of the GPUs in the claim's CDI devices. Empty if their spec is missing or cannot be read."""
+    own = _read_gpu_minors(spec_path(directory, uid), is_wanted=lambda _: True)
+    return own.union(
+        *(
+            _read_gpu_minors(spec_path(directory, ClaimUid(name)), is_wanted=lambda device: _occupies(device["name"], uid))
+            for name in _shared_specs.NAMES
+        )
+    )
 
 
 def file_name(uid: ClaimUid) -> str:
@@ -48,10 +56,15 @@ def is_temporary(name: str) -> bool:
     return name.startswith(f".{_PREFIX}")
 
 
-def _gpu_minors(spec: bytes) -> frozenset[int]:
-    """The minor numbers of the GPUs in a CDI file of ours. Empty if the file cannot be understood."""
+def _read_gpu_minors(path: PurePosixPath, *, is_wanted: Callable[[Any], bool]) -> frozenset[int]:
     try:
-        paths = [node["path"] for device in json.loads(spec)["devices"] for node in device["containerEdits"]["deviceNodes"]]
-        return frozenset(int(match.group(1)) for path in paths if (match := GPU_NODE.match(path)))
-    except (ValueError, KeyError, TypeError, RecursionError):
+        devices = filter(is_wanted, json.loads(read_file(path, limit=_shared_specs.MAX_BYTES) or b"")["devices"])
+        nodes = [node["path"] for device in devices for node in device["containerEdits"]["deviceNodes"]]
+        return frozenset(int(match.group(1)) for node in nodes if (match := GPU_NODE.match(node)))
+    except (StorageFailed, ValueError, KeyError, TypeError, RecursionError):
         return frozenset()
+
+
+def _occupies(device: str, uid: ClaimUid) -> bool:
+    """Whether the claim holds the GPUs of this CDI device. A hotplug device has the nodes of all GPUs, but holds none."""
+    return _shared_specs.claim_of_device(device) == uid and not _HOTPLUG.search(device)

@@ -26,6 +26,7 @@ from vgpu_simulator.node.daemons import Daemon, Stack
 from vgpu_simulator.node.manifests import Manifest, PodManifest, Share
 from vgpu_simulator.pods import ContainerSpec, ExecResult, Pod, PodSpec
 from vgpu_simulator.polling import PATIENCE_S
+from vgpu_testkit.node import cdi_specs
 
 DRIVER = "manager.nvidia.com"
 IMAGE = "localhost/vgpu/demo:1"
@@ -97,8 +98,8 @@ class VgpuNode:
 
     def grant_env(self, claim: Manifest, request: str) -> dict[str, str]:
         """The grant of a request: the env entries that the CDI file gives to its containers."""
-        spec = json.loads((self.stack.node.cdi_dir / f"k8s.manager.nvidia.com-claim_{claim.uid}.json").read_text())
-        entries = [entry for device in spec["devices"] for entry in device["containerEdits"]["env"]]
+        devices = cdi_specs.devices(self.stack.node.cdi_dir, claim.uid)
+        entries = [entry for device in devices for entry in device["containerEdits"]["env"]]
         shown = [entry for entry in entries if entry.startswith("VGPU_GRANT_") and f"/{request}/" in entry]
         return dict(entry.split("=", 1) for entry in shown)
 

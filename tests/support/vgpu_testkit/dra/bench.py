@@ -24,11 +24,11 @@ from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.dra.calls import EARLY_SESSION, DraCalls, call
 from vgpu_testkit.faults import trees
 from vgpu_testkit.host.opened import watch_opens
+from vgpu_testkit.node import cdi_specs
 from vgpu_testkit.nri.companion import NriCompanion
 from vgpu_testkit.zygote.daemon import ForkedDaemon, forked
 
 DRIVER = "manager.nvidia.com"
-_CDI_PREFIX = "k8s.manager.nvidia.com-claim_"
 _POD_UID = "0b9c2a3e-54f1-4c86-9b57-2f1d2b8f4c11"
 
 
@@ -167,8 +167,8 @@ class DraBench:
         """A call of the DRA service with any message, GRPCError for a refusal."""
         return await call(self._dra_socket, f"/k8s.io.kubelet.pkg.apis.dra.v1.DRAPlugin/{method}", request, response)
 
-    def cdi_file(self, manifest: Manifest) -> Path:
-        return self.node.cdi_dir / f"{_CDI_PREFIX}{manifest.uid}.json"
+    def cdi_devices(self, manifest: Manifest) -> list[dict[str, Any]]:
+        return cdi_specs.devices(self.node.cdi_dir, manifest.uid)
 
     def claim_dir(self, manifest: Manifest) -> Path:
         return self.node.manager_dir / "claims" / manifest.uid
@@ -197,7 +197,7 @@ class DraBench:
 
     def _edits(self, manifest: Manifest, container: Container) -> list[Any]:
         """The edits that CDI applies to the container for one claim, by device."""
-        devices = json.loads(self.cdi_file(manifest).read_bytes())["devices"]
+        devices = self.cdi_devices(manifest)
         given = tuple(f"{manifest.uid}-{request}-" for request in container.requests) or ("",)
         of_spec = json.loads(self.cdi_file(manifest).read_bytes()).get("containerEdits", {})
         nodes = {"env": [], "mounts": [], "deviceNodes": of_spec.get("deviceNodes", [])}

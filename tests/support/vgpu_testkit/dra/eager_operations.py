@@ -108,7 +108,7 @@ EAGER_OPERATIONS = (
             *RECORD,
             *_made(SERVE_DIR),
             *_made(TRAIN_DIR),
-            ("rename", f"_{CLAIM.uid}.json"),
+            ("rename", "_shared.vgpu.json"),
             *RECORD,
         ),
     ),
@@ -173,7 +173,7 @@ EAGER_OPERATIONS = (
         scene=EagerScene,
         before=(*HOLDS, EagerScene.stop_first),
         act=EagerScene.unprepare,
-        expected=(("unlink", f"_{CLAIM.uid}.json"), ("rename", ""), ("unlink", "vgpu.config"), ("rmdir", "")),
+        expected=(("unlink", "_shared.vgpu.json"), ("rename", ""), ("unlink", "vgpu.config"), ("rmdir", "")),
     ),
     Operation(
         name="ensure with two claims",

@@ -148,8 +148,8 @@ OPERATIONS = (
         expected=(
             ("mkdir", P),
             *RECORD,
-            ("write", f"_{CLAIM.uid}.new"),
-            ("rename", f"_{CLAIM.uid}.json"),
+            ("write", "_shared.vgpu.new"),
+            ("rename", "_shared.vgpu.json"),
             *RECORD,
         ),
     ),
@@ -210,7 +210,7 @@ OPERATIONS = (
         before=(Scene.prepare, Scene.ensure_first, Scene.start_first, Scene.stop_first),
         act=Scene.unprepare,
         expected=(
-            ("unlink", f"_{CLAIM.uid}.json"),
+            ("unlink", "_shared.vgpu.json"),
             ("rename", ""),
             ("unlink", "vgpu.config"),
             ("unlink", "claim.json"),

@@ -97,9 +97,9 @@ def halves(manager_dir: Path, cdi_dir: Path) -> list[str]:
     return found
 
 
-def nonces_by_key(document: Path) -> dict[str, str]:
-    """The nonce of each grant, as a CDI file delivers them."""
-    return {key.decode(): nonce.decode() for key, nonce in _GRANT.findall(document.read_bytes())}
+def nonces_by_key(devices: object) -> dict[str, str]:
+    """The nonce of each grant, as these CDI devices deliver them."""
+    return {key.decode(): nonce.decode() for key, nonce in _GRANT.findall(json.dumps(devices).encode())}
 
 
 def record_checksum(payload: object) -> str:

@@ -158,10 +158,6 @@ class LightNode:
     def services(self) -> tuple[Service, Service, Service]:
         return self.dra, self.nri, self.registry
 
-    def spec_file(self, claim: Manifest) -> Path:
-        """The claim's CDI file."""
-        return self.node.cdi_dir / f"k8s.manager.nvidia.com-claim_{claim.uid}.json"
-
     async def settle(self) -> None:
         """Returns when every service that runs serves, they have found each other, and no release is undelivered."""
         for service in self.services:

@@ -20,6 +20,7 @@ from vgpu_state.claims import Binding, ClaimRecord, ClaimState, HolderState
 from vgpu_state.files import pids, records, vgpu_config
 from vgpu_state.layout import Layout
 from vgpu_state.reader import ClaimsReader
+from vgpu_testkit.node import cdi_specs
 from vgpu_testkit.statemachine.light_runtime import LightContainer
 
 _record = lru_cache(records.decode_record)  # few steps change a record
@@ -132,12 +133,12 @@ def look(tree: Layout, cdi_dir: Path) -> Disk:
         records={uid: _record(file.read_bytes()) if file.exists() else None for uid, file in files.items()},
         held=tuple(Held(claim_uid=uid, partition=name, binding=b) for (uid, name), b in bindings.items() if b is not None),
         unheld=tuple((uid, name) for (uid, name), b in bindings.items() if b is None),
-        specs={path.name: path.read_bytes() for path in sorted(cdi_dir.glob("*.json"))},
+        specs={uid: json.dumps(devices).encode() for uid, devices in cdi_specs.devices_by_claim(cdi_dir).items()},
     )
 
 
 class Model:
-    """The node as it should be. `specs` are the CDI files of prepared claims, `last_specs` also those of claims that were.
+    """The node as it should be. `specs` are the CDI devices of prepared claims, `last_specs` also those of claims that were.
 
     `attempts` counts containers by partition, `preparations` by claim how often it became prepared. `made` are the partitions of
     claims that were prepared without NRI, by claim and name, each for one place.
@@ -252,8 +253,7 @@ class Model:
         assert not without_record, f"claim directories without a record: {without_record}"
         states = {uid: record.state for uid, record in disk.records.items() if record is not None}
         assert states == dict.fromkeys(self.specs, ClaimState.PREPARED), f"records {states}, prepared {sorted(self.specs)}"
-        wanted = {f"k8s.manager.nvidia.com-claim_{uid}.json": spec for uid, spec in self.specs.items()}
-        assert dict(disk.specs) == wanted, f"CDI files {sorted(disk.specs)}, or what they hold; wanted {sorted(wanted)}"
+        assert dict(disk.specs) == self.specs, f"CDI devices of {sorted(disk.specs)}, or their edits; wanted {sorted(self.specs)}"
 
 
 def request_of_env(entries: Iterable[str]) -> str | None:
@@ -263,10 +263,9 @@ def request_of_env(entries: Iterable[str]) -> str | None:
 
 
 def cdi_ids_by_request(spec: bytes) -> dict[str, str]:
-    """The qualified names of a CDI file's devices, by the request that each grants."""
-    document = json.loads(spec)
-    rows = ((request_of_env(d["containerEdits"]["env"]), d["name"]) for d in document["devices"])
-    return {request: f"{document['kind']}={name}" for request, name in rows if request is not None}
+    """The qualified names of a claim's CDI devices, by the request that each grants."""
+    rows = ((request_of_env(d["containerEdits"]["env"]), d["name"]) for d in json.loads(spec))
+    return {request: f"k8s.manager.nvidia.com/claim={name}" for request, name in rows if request is not None}
 
 
 def _check_partition(one: Tracked, held: Held, tree: Layout) -> None:

@@ -80,7 +80,7 @@ class SizeModel:
             one.state, one.may = state, ()
         uids = tuple(one.claim.uid for one in self.prepared)
         records = {uid: record for uid, record in disk.records.items() if uid not in uids}
-        specs = {name: spec for name, spec in disk.specs.items() if not Path(name).stem.endswith(uids)}
+        specs = {uid: spec for uid, spec in disk.specs.items() if uid not in uids}
         assert len(disk.specs) - len(specs) == len(uids), "an extension has no CDI file"
         return replace(disk, records=records, specs=specs)
 

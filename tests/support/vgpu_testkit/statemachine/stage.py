@@ -75,12 +75,13 @@ class Stage:
 
     def note_prepared(self, claim: Manifest) -> None:
         """Notes that the claim is prepared. A repeated Prepare must have changed nothing."""
-        spec = self.node.spec_file(claim).read_bytes()
+        disk = model.look(self.node.layout, self.node.node.cdi_dir)
+        spec = disk.specs[claim.uid]
         if claim.uid not in self.model.specs:
             self.model.preparations[claim.uid] += 1
             self.model.specs[claim.uid] = spec
         assert self.model.specs[claim.uid] == spec, "a repeated Prepare has given other devices or grants"
-        record = model.look(self.node.layout, self.node.node.cdi_dir).records[claim.uid]
+        record = disk.records[claim.uid]
         assert record is not None
         if record.eager is not None:
             made = {(frozenset(map(str, p.requests)), str(p.sole_container)): str(p.name) for p in record.eager.partitions}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -18,6 +17,7 @@ from vgpu_state.ids import ClaimUid
 from vgpu_testkit.dra.tree import DraTree, allocated
 from vgpu_testkit.dra.values import BOOT_ID, CLAIM, CLAIM_UID, FACTS, GIB, SESSION, SLICE, TRAINER, WHOLE, gpu_node
 from vgpu_testkit.messages import Mentions
+from vgpu_testkit.node import cdi_specs
 
 OTHER = ClaimRef(namespace="team-b", name="batch", uid=ClaimUid("11111111-8f0a-4f57-9d0e-6a6d1b2c7e10"))
 WHO = "claim research/two-workers (3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10)"
@@ -28,8 +28,7 @@ def prepare(node: DraTree, *results: PreparedResult) -> ClaimRecord:
 
 
 def edits(node: DraTree) -> list[dict[str, Any]]:
-    (path,) = node.cdi_dir.iterdir()
-    return [device["containerEdits"] for device in json.loads(path.read_text())["devices"]]
+    return [device["containerEdits"] for device in cdi_specs.devices(node.cdi_dir, CLAIM_UID)]
 
 
 def test_claim_without_a_share_needs_no_enforcement_library(node: DraTree) -> None:
@@ -42,14 +41,14 @@ def test_claim_without_a_share_needs_no_enforcement_library(node: DraTree) -> No
     assert record.results == (WHOLE, SLICE)
     assert node.reader.record(CLAIM_UID) == record
     assert [[n["path"] for n in e["deviceNodes"]] for e in edits(node)] == [
-        ["/dev/nvidia2", "/dev/nvidiactl", "/dev/nvidia-uvm", "/dev/nvidia-uvm-tools"],
+        ["/dev/nvidiactl", "/dev/nvidia-uvm", "/dev/nvidia-uvm-tools", "/dev/nvidia2"],
         [
-            "/dev/nvidia3",
-            "/dev/nvidia-caps/nvidia-cap417",
-            "/dev/nvidia-caps/nvidia-cap418",
             "/dev/nvidiactl",
             "/dev/nvidia-uvm",
             "/dev/nvidia-uvm-tools",
+            "/dev/nvidia3",
+            "/dev/nvidia-caps/nvidia-cap417",
+            "/dev/nvidia-caps/nvidia-cap418",
         ],
     ]
     assert not [e for e in edits(node) for m in e["mounts"] if "vgpu-manager" in m["hostPath"] + m["containerPath"]]

@@ -38,7 +38,7 @@ WARM, SERVE = consumer("warm", "server", kind=ContainerKind.INIT), consumer("ser
 MORE = ClaimRef(namespace="research", name="more", uid=ClaimUid("9a0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10"))
 MORE_ALLOCATION = Allocation(claim=MORE, results=(allocated(SERVER),))
 REGISTRATION = ("/registry", "/registry/device-client", "/registry/socket.sock")
-CDI_FILE = f"cdi/k8s.manager.nvidia.com-claim_{CLAIM_UID}.json"
+CDI_FILE = "cdi/k8s.manager.nvidia.com-claim_shared.vgpu.json"
 
 
 def prepare(node: DraTree, *, asked_at_s: float = 1000.0) -> ClaimRecord:

@@ -41,6 +41,7 @@ from vgpu_testkit.dra.bench import half_a_gpu
 from vgpu_testkit.dra.extensions import HOTPLUG, UNPRIVILEGED_STATUS, extension
 from vgpu_testkit.dra.tree import DraTree
 from vgpu_testkit.dra.values import CLAIM_UID, FACTS, GIB, NEXT_RUNTIME_ID, PARTITION, POD, RUNTIME_ID, gpu_node, gpu_uuid
+from vgpu_testkit.node import cdi_specs
 
 OWN = half_a_gpu()  # 8Gi and 50 cores of GPU 5
 OPT_IN = replace(OWN, shares=(HOTPLUG,))
@@ -99,7 +100,7 @@ class Scene:
             self.node.claims.restore_spec(uid)
 
     def spec(self, claim: Manifest) -> str:
-        return (self.node.cdi_dir / f"k8s.manager.nvidia.com-claim_{claim.uid}.json").read_text()
+        return json.dumps(cdi_specs.devices(self.node.cdi_dir, claim.uid))
 
     def limits(self) -> dict[int, tuple[float, int]]:
         slots = vgpu_config.decode_limits(self.file.read_bytes()).slots
@@ -191,10 +192,9 @@ def test_balance_policy_allows_only_more_memory(scene: Scene) -> None:
 
 
 def test_companion_gets_a_read_only_directory_and_no_gpu(grown: Scene) -> None:
-    spec = json.loads(grown.spec(MORE))
+    (edits,) = [device["containerEdits"] for device in json.loads(grown.spec(MORE))]
 
-    ((edits),) = [device["containerEdits"] for device in spec["devices"]]
-    assert (edits["env"], edits["deviceNodes"], spec.get("containerEdits")) == (["NVIDIA_VISIBLE_DEVICES=void"], [], None)
+    assert (edits["env"], edits["deviceNodes"]) == (["NVIDIA_VISIBLE_DEVICES=void"], [])
     assert [(m["containerPath"], m["options"][0]) for m in edits["mounts"]] == [("/run/vgpu-extension", "ro")]
 
 

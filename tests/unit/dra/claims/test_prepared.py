@@ -23,7 +23,7 @@ from vgpu_testkit.dra.values import BINDING, CLAIM, CLAIM_UID, INVENTORY, PARTIT
 from vgpu_testkit.messages import Mentions
 
 WHO = "claim research/two-workers (3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10)"
-CDI_FILE = "cdi/k8s.manager.nvidia.com-claim_3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10.json"
+CDI_FILE = "cdi/k8s.manager.nvidia.com-claim_shared.vgpu.json"
 
 
 class FailingFiles(ClaimsTree):
@@ -31,6 +31,7 @@ class FailingFiles(ClaimsTree):
 
     def __init__(self, node: DraTree, fails: set[int]) -> None:
         super().__init__(node.agent, node.cdi_dir)
+        self._load_specs()
         self._fails = fails
         self.calls = 0
 

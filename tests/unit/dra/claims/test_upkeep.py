@@ -17,7 +17,6 @@ from vgpu_simulator.polling import PATIENCE_S
 from vgpu_state.claims import Binding, PodRef
 from vgpu_state.errors import StorageFailed
 from vgpu_testkit.dra.tree import ALLOCATION, DraTree
-from vgpu_testkit.dra.values import CLAIM_UID
 
 
 class StuckTrash(ClaimsTree):
@@ -37,7 +36,7 @@ def housekeeping(node: DraTree, trash: StuckTrash | None = None) -> Housekeeping
 
 
 def cdi_file(node: DraTree) -> Path:
-    return node.cdi_dir / f"k8s.manager.nvidia.com-claim_{CLAIM_UID}.json"
+    return node.cdi_dir / "k8s.manager.nvidia.com-claim_shared.vgpu.json"
 
 
 def test_errand_that_is_asked_for_while_it_runs_runs_once_more() -> None:

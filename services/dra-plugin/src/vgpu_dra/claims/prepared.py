@@ -22,6 +22,7 @@ from vgpu_dra.partitions.holders import PartitionHolders
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.partitions.policy import assigners, eager, pod_check
 from vgpu_dra.partitions.policy.assigner import THROUGH_NRI, Assignment
+from vgpu_dra.tree._spec_content import ClaimSpec
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_gpus.inventory import Inventory
@@ -109,7 +110,7 @@ class PreparedClaims:
             if record.state is not claims.ClaimState.PREPARED:
                 inventory.check_reachable(record.results, who=f"claim {allocation.claim}")
             self._busy_since.pop(uid, None)  # a later Unprepare waits again for the full time
-            spec = self._node.spec(record, inventory)  # before anything is written, since a missing device node refuses the claim
+            spec = self._node._claim_spec(record, inventory)  # before any write: a missing device node rejects the claim
             limits = self._eager.limits(record, inventory)
             if existing is not None and existing.is_stale and record.state is not claims.ClaimState.PREPARED:
                 self._files.remove_claim(uid)  # else partitions of the old record would stay beside those of the new one
@@ -152,7 +153,7 @@ class PreparedClaims:
             has_restored = self._files.restore_record(record)
             has_restored |= self._eager.restore(record, self._eager.limits(record, inventory))
             self._files.open_registrations(uid, self._ledger.partitions(uid))
-            has_restored |= self._files.write_spec(uid, self._node.spec(record, inventory))
+            has_restored |= self._files.write_spec(uid, self._node._claim_spec(record, inventory))
             self.extensions.repair(uid)
             return has_restored
 
@@ -243,7 +244,7 @@ class PreparedClaims:
         self._prepared_at.pop(uid, None)
         self._remember_unprepared(uid, now)
 
-    def _apply(self, record: ClaimRecord, spec: bytes, limits: dict[PartitionName, bytes]) -> ClaimRecord:
+    def _apply(self, record: ClaimRecord, spec: ClaimSpec | bytes, limits: dict[PartitionName, bytes]) -> ClaimRecord:
         uid = record.claim.uid
         noted = self._ledger.records.get(uid)
         if record.state is claims.ClaimState.PREPARED:

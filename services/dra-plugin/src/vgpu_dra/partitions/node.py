@@ -15,6 +15,7 @@ from vgpu_dra.partitions._driver_limits.support import DriverSupport
 from vgpu_dra.partitions.policy import share_edits
 from vgpu_dra.rules import NodeRules
 from vgpu_dra.tree import cdi_file
+from vgpu_dra.tree._spec_content import ClaimSpec
 from vgpu_dra.tree.shared_lock import SharedLock
 from vgpu_gpus.driver.root import DriverRoots
 from vgpu_gpus.driver_files import NodePaths, find_node_files, why_cuda_fails
@@ -75,7 +76,12 @@ class Node:
         return self._inventory()
 
     def spec(self, record: ClaimRecord, inventory: Inventory) -> bytes:
-        """The content of a claim's CDI file, for the driver files that the node has now.
+        """A CDI spec for this claim alone. Raises what `_claim_spec` raises."""
+        spec = self._claim_spec(record, inventory)
+        return spec if isinstance(spec, bytes) else spec.encode_alone()
+
+    def _claim_spec(self, record: ClaimRecord, inventory: Inventory) -> ClaimSpec | bytes:
+        """The claim's CDI devices, for the driver files that the node has now. An extension has no driver, and its own spec.
 
         Raises:
             CudaMissing: a device node or a library that every program for CUDA needs is missing.
@@ -93,7 +99,8 @@ class Node:
         if why := why_cuda_fails(inventory.driver_version, self._paths, root_at=root_at):
             raise CudaMissing(f"claim {record.claim}: {why}")
         edits = {r.grant.key: share_edits.device_edits(record, r, rules=self.rules) for r in record.vgpus}
-        return cdi_file.encode_spec(record, files=files, edits=edits, share_files=share_files)
+        common = share_edits._common_edits(record, self.rules)
+        return ClaimSpec(record=record, files=files, share_files=share_files or files, edits=edits, common=common)
 
     def device_path(self, gpu: Gpu) -> Path:
         """The GPU's device node, as this process sees it."""

@@ -1,4 +1,4 @@
-"""Builds the CDI file of a claim, which the runtime reads. Pure: `files` writes it.
+"""Names CDI devices, and builds a CDI spec for one claim alone. Pure. `_spec_content` builds the specs that claims share.
 
 Device nodes belong to single devices of the file, so that a container gets only the devices that it was given, not all of its
 claim. So do the edits of a share, from `partitions.policy.share_edits`. The driver's files and hooks are edits of the file where

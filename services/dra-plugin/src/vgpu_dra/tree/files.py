@@ -1,4 +1,4 @@
-"""Writes the claims/ tree and the CDI files. No other module changes them, except its parts `live_files` and `trash`.
+"""Writes the claims/ tree and the CDI specs. Only this module and its parts `live_files`, `_spec_files` and `trash` do.
 
 Knows the layout of the files and the order of the steps, and decides nothing. What a crash may leave is judged by
 `claims.policy.recovery`.
@@ -13,10 +13,12 @@ from pathlib import Path, PurePosixPath
 
 from vgpu_dra.open_sockets import Listener, OpenSockets
 from vgpu_dra.tree import registration_sockets
+from vgpu_dra.tree._spec_content import ClaimSpec
+from vgpu_dra.tree._spec_files import SpecFiles
 from vgpu_dra.tree.live_files import LiveFiles
 from vgpu_dra.tree.registration_sockets import name_of
 from vgpu_dra.tree.trash import Trash
-from vgpu_gpus import claim_file
+from vgpu_gpus import _shared_specs, claim_file
 from vgpu_state import container_abi, durable, layout
 from vgpu_state.claims import Binding, ClaimRecord, PodRef
 from vgpu_state.errors import StorageFailed
@@ -41,6 +43,7 @@ class ClaimsTree:
     def __init__(self, agent: Layout, cdi_dir: Path) -> None:
         self._agent = agent
         self._cdi_dir = cdi_dir
+        self._specs = SpecFiles(PurePosixPath(cdi_dir))
         self.sockets = OpenSockets()
         self._trash = Trash(agent.trash)
         self.live = LiveFiles(agent)
@@ -105,19 +108,13 @@ class ClaimsTree:
         self.write_record(record)
         return True
 
-    def write_spec(self, uid: ClaimUid, spec: bytes) -> bool:
-        """Writes the claim's CDI file if it is missing or differs. Returns whether it was written."""
-        path = self._spec_path(uid)
-        if read_file(path, limit=claim_file.MAX_BYTES) == spec:
-            return False
-        # In the same directory, so that the runtime notices the rename. With a leading dot and without .json, so that the runtime
-        # does not read an unfinished file.
-        durable.replace_file_unsynced(path, spec, mode=_PRIVATE_MODE, temporary=path.with_name(f".{path.stem}.new"))
-        return True
+    def write_spec(self, uid: ClaimUid, spec: ClaimSpec | bytes) -> bool:
+        """Writes the claim's CDI devices if they are missing or differ. Returns whether they were written."""
+        return self._specs.write(uid, spec)
 
     def remove_claim(self, uid: ClaimUid) -> None:
-        """Removes the claim's CDI file and moves its directory to the trash."""
-        durable.remove_file(self._spec_path(uid))
+        """Removes the claim's CDI devices and moves its directory to the trash."""
+        self._specs.remove(uid)
         directory = self._agent.claim(uid)
         if Path(directory).is_dir():
             self._trash.add(directory)
@@ -240,19 +237,21 @@ class ClaimsTree:
             removed.append(f"{self._cdi_dir}/{name}")
         return removed
 
+    def _load_specs(self) -> None:
+        """Takes over the CDI specs of the previous process. Must come before the first change of a claim."""
+        self._specs.load()
+
     def spec_claims(self) -> list[str]:
-        """The uids, as text, of all claims that have a CDI file."""
-        return sorted(uid for n in _names(self._cdi_dir) if (uid := claim_file.claim_of_file(n)) is not None)
+        """The UIDs, as text, of all claims that have CDI devices."""
+        named = {uid for n in _names(self._cdi_dir) if (uid := claim_file.claim_of_file(n)) is not None}
+        return sorted(named.difference(_shared_specs.NAMES) | self._specs.shared_claims())
 
     def spec_gpus(self, uid: ClaimUid) -> frozenset[int]:
-        """The minor numbers of the GPUs in the claim's CDI file. Empty if the file is missing or cannot be read."""
+        """The minor numbers of the GPUs in the claim's CDI devices. Empty if their spec is missing or cannot be read."""
         return claim_file.read_gpu_minors(PurePosixPath(self._cdi_dir), uid)
 
     def remove_spec(self, uid: str) -> None:
-        durable.remove_file(self._cdi_dir / claim_file.file_name(ClaimUid(uid)))
-
-    def _spec_path(self, uid: ClaimUid) -> PurePosixPath:
-        return claim_file.spec_path(PurePosixPath(self._cdi_dir), uid)
+        self._specs.remove(uid)
 
 
 def _open_registration(partition: PurePosixPath) -> Listener:

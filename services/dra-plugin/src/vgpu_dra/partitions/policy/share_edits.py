@@ -19,14 +19,10 @@ def device_edits(record: ClaimRecord, result: PreparedVgpu, *, rules: NodeRules)
     uid = record.claim.uid
     grant = grants.encode_grant_env(key=result.grant.key, claim_uid=uid, request=result.request, nonce=result.grant.nonce)
     name, _, value = grant.partition("=")
+    common = _common_edits(record, rules)
     return Edits(
-        mounts=(*_library_mounts(record, rules), *own.mounts),
-        env=(
-            (name, value),
-            (container_abi.ENV_CLAIM_UID, uid),
-            *container_abi.CONTROL_ENV,
-            *own.env,
-        ),
+        mounts=(*common.mounts, *_host_proc(record), *own.mounts),
+        env=((name, value), (container_abi.ENV_CLAIM_UID, uid), *common.env, *own.env),
     )
 
 
@@ -36,16 +32,19 @@ def container_mounts(granted: Sequence[Granted], adjustment: Edits, *, rules: No
     return tuple({m.destination: m for m in (*given, *adjustment.mounts)}.values())
 
 
-def _library_mounts(record: ClaimRecord, rules: NodeRules) -> tuple[Mount, ...]:
+def _common_edits(record: ClaimRecord, rules: NodeRules) -> Edits:
+    """What all memory-only shares get, or all other shares. It must depend on nothing else of the claim."""
     host = rules.host
-    skeleton = Mount(destination=container_abi.MANAGER_DIR, source=str(host.skeleton))
-    if record.enforcement is Enforcement.DRIVER:
-        return (skeleton,)  # it has the mount point of the poison mount
-    mounts = (
-        skeleton,
+    skeleton = Mount(destination=container_abi.MANAGER_DIR, source=str(host.skeleton))  # it has the poison mount's mount point
+    library = (
         Mount(destination=container_abi.LIBRARY, source=str(host.library)),
         Mount(destination=container_abi.PRELOAD_LIST, source=str(host.preload_list)),
     )
-    if record.compatibility is CompatibilityMode.CLIENT:
-        return mounts
-    return (*mounts, Mount(destination=container_abi.HOST_PROC_DIR, source="/proc"))
+    mounts = (skeleton,) if record.enforcement is Enforcement.DRIVER else (skeleton, *library)
+    return Edits(mounts=mounts, env=container_abi.CONTROL_ENV)
+
+
+def _host_proc(record: ClaimRecord) -> tuple[Mount, ...]:
+    if record.enforcement is Enforcement.DRIVER or record.compatibility is CompatibilityMode.CLIENT:
+        return ()
+    return (Mount(destination=container_abi.HOST_PROC_DIR, source="/proc"),)

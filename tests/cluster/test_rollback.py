@@ -1,0 +1,108 @@
+"""Today's dra-plugin and that of the last release take turns on one node. kubelet keeps the CDI IDs of the first Prepare.
+
+These tests need the Git history, but no cluster.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from vgpu_simulator import polling
+from vgpu_simulator.kubelet.values import KubeletRefusal
+from vgpu_simulator.node.daemons import Daemon
+from vgpu_simulator.oci import cdi_apply
+from vgpu_testkit.compatibility import commits, release, scenarios
+from vgpu_testkit.compatibility.scenarios import EAGER, LEAN, MIXED, OPT_IN, POD, SHARE
+from vgpu_testkit.dra import driver_limits
+from vgpu_testkit.dra.bench import DraBench, make_bench, make_kubelet
+from vgpu_testkit.node import cdi_specs
+
+CLAIMS = (SHARE, MIXED, OPT_IN, EAGER)
+
+
+@pytest.fixture
+def released(bench: DraBench, tmp_path: Path) -> Daemon:
+    commits.unpack(release.COMMIT, tmp_path, "services", "shared")
+    return scenarios.dra_plugin_from(tmp_path, bench)
+
+
+@pytest.fixture
+async def bench(short_dir: Path, native: Path) -> AsyncIterator[DraBench]:
+    bench = make_bench(short_dir, native=native)
+    scenarios.furnish(bench)
+    POD.write(bench.claims)
+    async with make_kubelet(bench.node) as bench.kubelet:
+        yield bench
+        bench.dra.kill()
+
+
+async def test_each_version_defines_every_cdi_id_once_and_with_the_same_edits(bench: DraBench, released: Daemon) -> None:
+    today = bench.dra
+    await _restart(bench, today, gates="GPUHotplug=true")
+    devices = await bench.prepare(SHARE, MIXED, OPT_IN)
+    await _restart(bench, today, gates="NRISupport=false")
+    devices += await bench.prepare(EAGER)
+    ids = {one for device in devices for one in device.cdi_device_ids}
+    edits = _edits(bench)
+    assert (len(ids), _files(bench)) == (6, {cdi_specs.SHARES, cdi_specs.WHOLE})
+
+    own_files = {f"k8s.manager.nvidia.com-claim_{claim.uid}.json" for claim in CLAIMS}
+    for version, is_emptied, files in (
+        (released, False, own_files),
+        (today, False, own_files),
+        (today, True, {cdi_specs.SHARES, cdi_specs.WHOLE}),
+        (released, True, own_files),
+    ):
+        await _restart(bench, version, gates="GPUHotplug=true", is_emptied=is_emptied)
+        await polling.until(lambda: asyncio.to_thread(lambda: set(cdi_apply.read_folder(bench.node.cdi_dir).devices) == ids))
+        assert (_files(bench), _edits(bench)) == (files, edits)
+
+    await bench.unprepare(*CLAIMS)
+    assert _files(bench) == set()
+
+
+async def test_release_still_finds_the_gpu_of_a_memory_only_claim(bench: DraBench, released: Daemon, native: Path) -> None:
+    today = bench.dra
+    driver_limits.install_driver(bench, native)
+    await _restart(bench, today, gates=driver_limits.GATE)
+    await bench.prepare(LEAN)
+
+    await _restart(bench, released, gates="")
+
+    with pytest.raises(KubeletRefusal, match=f"{LEAN.uid}.*quarantined|quarantined.*{LEAN.uid}"):
+        await bench.prepare(MIXED)  # it has the same GPU
+
+    await _restart(bench, today, gates=driver_limits.GATE)
+    await polling.until(lambda: asyncio.to_thread(bench.cdi_devices, LEAN))
+    await bench.unprepare(LEAN)
+    assert _files(bench) == set()
+
+
+async def _restart(bench: DraBench, version: Daemon, *, gates: str, is_emptied: bool = False) -> None:
+    if bench.dra.process is not None:
+        await asyncio.to_thread(bench.dra.stop)
+    for file in bench.node.cdi_dir.iterdir() if is_emptied else ():
+        file.unlink()
+    bench.dra = version
+    bench.dra.environment["VGPU_FEATURE_GATES"] = gates
+    await bench.start()
+
+
+def _files(bench: DraBench) -> set[str]:
+    return {file.name for file in bench.node.cdi_dir.iterdir()}
+
+
+def _edits(bench: DraBench) -> dict[str, dict[str, list[str]]]:
+    """What a container with each device gets, in any order. An edit that is applied twice is listed twice."""
+    return {
+        device["name"]: {
+            key: sorted(str(edit) for edit in edits if edit != "OMP_TOOL=disabled")  # the release does not set it
+            for key, edits in device["containerEdits"].items()
+        }
+        for claim in CLAIMS
+        for device in bench.cdi_devices(claim)
+    }
