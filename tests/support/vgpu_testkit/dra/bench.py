@@ -199,9 +199,7 @@ class DraBench:
         """The edits that CDI applies to the container for one claim, by device."""
         devices = self.cdi_devices(manifest)
         given = tuple(f"{manifest.uid}-{request}-" for request in container.requests) or ("",)
-        of_spec = json.loads(self.cdi_file(manifest).read_bytes()).get("containerEdits", {})
-        nodes = {"env": [], "mounts": [], "deviceNodes": of_spec.get("deviceNodes", [])}
-        return [nodes, *(device["containerEdits"] for device in devices if device["name"].startswith(given))]
+        return [device["containerEdits"] for device in devices if device["name"].startswith(given)]
 
     def create(self, manifest: Manifest, container: Container) -> None:
         """Makes the container without NRI. `mounts_of` then returns the mounts of the CDI file."""
