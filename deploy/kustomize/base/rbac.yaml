@@ -14,7 +14,8 @@ kind: ClusterRole
 metadata:
   name: vgpu-manager
 rules:
-  # A node lists the claims only when its device kind changes, to find those that are allocated but not yet prepared.
+  # A node lists the claims when its device kind changes, to find those that are allocated but not yet prepared, and to find out
+  # whether the target of an extension has terminated.
   - apiGroups: [resource.k8s.io]
     resources: [resourceclaims]
     verbs: [get, list]

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from vgpu_simulator import polling
+from vgpu_simulator.kubelet.values import KubeletRefusal
 from vgpu_simulator.node.manifests import Manifest, PodManifest
 from vgpu_state.files import vgpu_config
 from vgpu_testkit.api.server import ApiServer
@@ -94,3 +97,37 @@ async def test_feature_gate_publishes_the_hotplug_device_and_allows_attaching(be
     assert limit_gib(bench, own) == 4
     device = {"name": "hotplug", "allowMultipleAllocations": True, "attributes": {"type": {"string": "hotplug"}}}
     await server.until(lambda: [device] in [one["spec"].get("devices") for one in server.slices])
+
+
+@pytest.mark.parametrize("users", [(), (PodManifest(name="two-workers-0", uid="99999999-0000-4000-8000-000000000000"),)])
+async def test_companion_exits_if_its_target_has_terminated_or_was_recreated(
+    bench: DraBench, server: ApiServer, users: tuple[PodManifest, ...]
+) -> None:
+    for claim in (replace(OWN, reserved_for=users), MORE):
+        server.claims.put(claim.document())
+    await bench.start()
+
+    await bench.prepare(MORE)
+    bench.dra.kill()
+    await bench.start()
+    await bench.prepare(MORE)
+
+    assert list((bench.claim_dir(MORE) / "companion").iterdir()) == []
+    await bench.unprepare(MORE)
+    assert not bench.claim_dir(MORE).exists()
+
+
+@pytest.mark.parametrize("doubt", ["reserved", "pod group", "no list"])
+async def test_extension_is_retried_while_its_target_may_still_start(bench: DraBench, server: ApiServer, doubt: str) -> None:
+    own = (OWN if doubt == "reserved" else replace(OWN, reserved_for=())).document()
+    if doubt == "pod group":
+        own["status"]["reservedFor"] = [{"apiGroup": "scheduling.k8s.io", "resource": "podgroups", "name": "job", "uid": "1"}]
+    if doubt == "no list":
+        server.fail_next("list claims of a namespace", 403)
+    for document in (own, MORE.document()):
+        server.claims.put(document)
+    await bench.start()
+
+    with pytest.raises(KubeletRefusal, match="the target must have started"):
+        await bench.prepare(MORE)
+    assert not bench.claim_dir(MORE).exists()

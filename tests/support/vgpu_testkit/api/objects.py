@@ -86,6 +86,7 @@ class ObjectStore:
 
     def routes(self) -> Iterator[Route]:
         yield f"get {self._kind}", "GET", self._path, self._get
+        yield f"list {self._kind}s of a namespace", "GET", self._path.removesuffix("/{name}"), self._list
 
     def put(self, document: dict[str, Any]) -> None:
         if refused := self._refusals(document):
@@ -101,6 +102,12 @@ class ObjectStore:
         if found is None:
             return refusal(404, f'{self._resource} "{name}" not found')
         return web.json_response(found)
+
+    def _list(self, request: web.Request, _: Any) -> web.Response:
+        if not self.is_served:
+            return web.Response(status=404, text="404 page not found\n")
+        items = [one for (namespace, _), one in self.stored.items() if namespace == request.match_info["namespace"]]
+        return web.json_response({"metadata": {"resourceVersion": "1"}, "items": items})
 
 
 def claim_store() -> ObjectStore:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import aclosing
 from typing import Any
 from urllib.parse import quote
 
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.documents import JsonObject
-from vgpu_kube.errors import ApiAway, ApiNotFound
+from vgpu_kube.errors import ApiAway, ApiNotFound, ApiRefused
 from vgpu_kube.reads import read
 from vgpu_state.claims import ClaimRef, PodRef
 from vgpu_state.errors import MalformedInput, NotReady, PreconditionFailed
@@ -38,6 +39,21 @@ class ApiClaims:
             return await read(self._api, path, what=f"ResourceClaim {claim.namespace}/{claim.name}")
         except ApiNotFound as exc:
             raise PreconditionFailed(f"ResourceClaim {claim.namespace}/{claim.name} no longer exists; delete the pod") from exc
+
+    async def has_terminated(self, pod: PodRef) -> bool:
+        """Whether no claim is reserved for the pod. False if that is unknown.
+
+        dra-plugin cannot read pods. But a pod's claims are reserved for it from before its binding until it has terminated.
+        """
+        try:
+            async with aclosing(self._api.pages(_claims_path(pod.namespace))) as pages:
+                async for page in pages:
+                    users = (user for one in page["items"] for user in one.get("status", {}).get("reservedFor") or ())
+                    if any(user["uid"] == pod.uid or user["resource"] != "pods" for user in users):  # a PodGroup may include it
+                        return False
+        except (ApiAway, ApiRefused):
+            return False
+        return True
 
     async def has_vanished(self, claim: ClaimRef) -> bool:
         """Whether the claim is gone: the API server has no claim of that name, or one with another uid.
@@ -84,9 +100,13 @@ class ApiPods:
 
 def claim_path(namespace: str, name: str) -> str:
     """The names come from kubelet as text. A slash in one must not lead to another path."""
-    return f"/apis/resource.k8s.io/v1/namespaces/{quote(namespace, safe='')}/resourceclaims/{quote(name, safe='')}"
+    return f"{_claims_path(namespace)}/{quote(name, safe='')}"
 
 
 def is_claim_missing(error: ApiNotFound, name: str) -> bool:
     """Only the API's own message counts: a server that does not serve resource.k8s.io/v1 answers 404 for every claim."""
     return error.reason == f'resourceclaims.resource.k8s.io "{name}" not found'
+
+
+def _claims_path(namespace: str) -> str:
+    return f"/apis/resource.k8s.io/v1/namespaces/{quote(namespace, safe='')}/resourceclaims"

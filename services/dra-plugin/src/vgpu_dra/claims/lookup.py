@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Protocol
 
+from vgpu_dra.claims.api import ApiClaims
 from vgpu_dra.claims.consumers import ClaimConsumers
 from vgpu_dra.partitions.policy.assigner import THROUGH_NRI, Assignment
 from vgpu_dra.peers.lazy_or_eager import ModeChooser
 from vgpu_gpus import inventory
 from vgpu_kube.allocation import Allocation
 from vgpu_state import driver
-from vgpu_state.claims import ClaimRef
+from vgpu_state.claims import ClaimRef, PodRef
 
 
 class ClaimSource(Protocol):
@@ -47,6 +48,10 @@ class ClaimLookup:
             VgpuError: the claim does not exist, or cannot be read now.
         """
         return await self._source.fetch(claim)
+
+    async def has_terminated(self, pod: PodRef) -> bool:
+        """Whether a pod with claims has terminated or does not exist. Only the API server can tell."""
+        return isinstance(self._source, ApiClaims) and await self._source.has_terminated(pod)
 
     async def check_gpus(self, allocation: Allocation) -> None:
         """Returns if a new claim may have its GPUs.

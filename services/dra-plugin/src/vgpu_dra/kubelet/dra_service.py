@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
+from dataclasses import replace
+from functools import partial
 from types import ModuleType
 from typing import Any, TypeVar
 
@@ -17,7 +19,7 @@ from vgpu_daemon.grpc import fields
 from vgpu_daemon.grpc.server import unary
 from vgpu_dra.calls import Calls
 from vgpu_dra.claims.lookup import ClaimLookup
-from vgpu_dra.claims.policy.extending import ShrinkPending
+from vgpu_dra.claims.policy.extending import ShrinkPending, _TargetMissing, _TerminatedTarget
 from vgpu_dra.claims.policy.occupancy import DeviceInUse
 from vgpu_dra.claims.prepared import PreparedClaims
 from vgpu_dra.events.documents import Reason, Severity
@@ -89,13 +91,15 @@ class DraNode:
                 await self._ask(lambda: self._lookup.check_gpus(allocation), late, by_s=found_by)
                 late = f"claim {ref}: nri-plugin has no session, and the claim's pods could not be read"
                 assignment = await self._ask(lambda: self._lookup.assignment(doc, allocation), late, by_s=found_by)
-            record = await retries.held(
-                lambda: self._calls.workers.run(
-                    lambda: self._claims.prepare(allocation, asked_at_s=asked_at, assignment=assignment), queues=queues
-                ),
-                over=(GpusUnknown, CudaMissing, DeviceInUse),
-                for_s=TAKE_S,
-            )
+            prepare = partial(self._claims.prepare, asked_at_s=asked_at, assignment=assignment)
+            try:
+                record = await self._take(partial(prepare, allocation), queues)
+            except _TargetMissing as exc:
+                late = f"claim {ref}: the claims of its target could not be listed"
+                if not await self._ask(partial(self._lookup.has_terminated, exc.target.pod), late, by_s=found_by):
+                    raise
+                terminated = _TerminatedTarget(pod=exc.target.pod, container=exc.target.container)
+                record = await self._take(partial(prepare, replace(allocation, target=terminated)), queues)
         except VgpuError as exc:
             if isinstance(exc, StorageFailed):
                 self._after_removal()  # the files already written are in the trash, and a full disk needs the room
@@ -103,6 +107,10 @@ class DraNode:
             raise
         self._tell_extended(record)
         return record
+
+    async def _take(self, prepare: Callable[[], ClaimRecord], queues: Collection[str]) -> ClaimRecord:
+        transient = (GpusUnknown, CudaMissing, DeviceInUse)
+        return await retries.held(lambda: self._calls.workers.run(prepare, queues=queues), over=transient, for_s=TAKE_S)
 
     def _tell_extended(self, record: ClaimRecord) -> None:
         if record.extension is not None and record.extension.state is ExtensionState.ACTIVE:

@@ -62,6 +62,7 @@ class Execution:
             with suppress(Forbidden):  # the target then remains the owner, and an evicted companion leaves its claim unused
                 self._api.patch_mine("resourceclaims", added.claim, {"metadata": manifests.owned_by(created)})
             self._wait_until_applied(added, no_room)
+            self._read_live("pods", self._target.name)  # the node also starts the companion of a terminated target
             self._check_still_applied()
             self._interrupts.check()
         except BaseException:

@@ -19,7 +19,27 @@ from vgpu_state import driver
 from vgpu_state.claims import ClaimRecord, ComputePolicy, Enforcement, PreparedVgpu
 from vgpu_state.errors import NotReady, PreconditionFailed
 from vgpu_state.files.vgpu_config import Slot
-from vgpu_state.objects.extensions import Extension, Target
+from vgpu_state.ids import ClaimUid
+from vgpu_state.objects.extensions import Extension, ExtensionState, Target
+
+_NO_HOME = ClaimUid("00000000-0000-0000-0000-000000000000")
+
+
+class _TerminatedTarget(Target):
+    """A target whose pod is known to have terminated, or not to exist."""
+
+    __slots__ = ()
+
+
+class _TargetMissing(PreconditionFailed):
+    """Raised if the target has no partition on this node. It may have yet to start, or have terminated."""
+
+    def __init__(self, who: str, target: Target) -> None:
+        super().__init__(
+            f"{who}: this node has no such container with a GPU share and pod UID {target.pod.uid}; the target must have "
+            "started, in the claim's namespace; whole GPUs and MIG devices cannot be resized"
+        )
+        self.target = target
 
 
 class ShrinkPending(NotReady):
@@ -40,16 +60,16 @@ def plan_extension(
     Raises:
         PreconditionFailed: the claim or the target is not suitable.
     """
+    if isinstance(target, _TerminatedTarget):  # the companion starts and exits, which releases the share
+        plain = Target(pod=target.pod, container=target.container)
+        return replace(record, extension=Extension(target=plain, home=_NO_HOME, state=ExtensionState.ORPHANED))
     who = f"claim {record.claim} {REJECTION_MARKER} {target}"
     if len(record.results) != 1 or not record.vgpus or record.is_hotplug:
         raise PreconditionFailed(f"{who}: an extension must request exactly one share, of the class vgpu-manager")
     if not own and any(other.eager_pod == target.pod for other in others):
         raise PreconditionFailed(f"{who}: its claim is eager (prepared without NRI); recreate the pod with a larger claim")
     if not own:
-        raise PreconditionFailed(
-            f"{who}: this node has no such container with a GPU share and pod UID {target.pod.uid}; the target must have "
-            "started, in the claim's namespace; whole GPUs and MIG devices cannot be resized"
-        )
+        raise _TargetMissing(who, target)
     policy = _policy(record.vgpus[0], own, node, who=who)
     extension = Extension(target=target, home=own[0].record.claim.uid)
     enforcement = next(
