@@ -74,6 +74,7 @@ def test_base_renders_alone_and_is_complete() -> None:
         *("ValidatingAdmissionPolicy vgpu-manager-events", "ValidatingAdmissionPolicyBinding vgpu-manager-events"),
         *("ValidatingAdmissionPolicy vgpu-manager-requests", "ValidatingAdmissionPolicyBinding vgpu-manager-requests"),
         *("ValidatingAdmissionPolicy vgpu-manager-extensions", "ValidatingAdmissionPolicyBinding vgpu-manager-extensions"),
+        *("ValidatingAdmissionPolicy vgpu-manager-companions", "ValidatingAdmissionPolicyBinding vgpu-manager-companions"),
     }
     assert objects["DaemonSet"]["metadata"]["namespace"] == objects["Namespace"]["metadata"]["name"] == "vgpu-manager"
     assert objects["DaemonSet"]["spec"]["selector"]["matchLabels"] == {

@@ -50,3 +50,34 @@ metadata:
 spec:
   policyName: vgpu-manager-extensions
   validationActions: [Deny]
+---
+# `kubectl vgpu resize` gives an extension and its companion an owner. Backup tools drop it, and the restored target has a new UID,
+# so these objects would reserve a share that no pod can use.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: vgpu-manager-companions
+spec:
+  # dra-plugin releases such a share too, but only after the scheduler has allocated it.
+  failurePolicy: Ignore
+  matchConstraints:
+    objectSelector:
+      matchExpressions:
+        - {key: app.kubernetes.io/name, operator: In, values: [vgpu-extension]}
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE]}
+      - {apiGroups: [resource.k8s.io], apiVersions: [v1], resources: [resourceclaims], operations: [CREATE]}
+  validations:
+    - expression: object.metadata.?ownerReferences.orValue([]).size() > 0
+      reason: Forbidden
+      message: >-
+        this object belongs to a resize or attach of one pod, and cannot be restored or copied without its owner; skip it, and
+        run `kubectl vgpu resize` or `kubectl vgpu attach` on the new pod: docs/operate/backup.md
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: vgpu-manager-companions
+spec:
+  policyName: vgpu-manager-companions
+  validationActions: [Deny]

@@ -108,6 +108,7 @@ def test_first_publication_creates_a_slice_owned_by_the_node() -> None:
                 "kind": "ResourceSlice",
                 "metadata": {
                     "generateName": "00000-manager.nvidia.com-node-a-",
+                    "labels": {"velero.io/exclude-from-backup": "true"},
                     "ownerReferences": [
                         {"apiVersion": "v1", "kind": "Node", "name": "node-a", "uid": OWNER.node_uid, "controller": True}
                     ],
@@ -137,7 +138,9 @@ def test_one_changed_slice_is_replaced_in_its_generation_and_keeps_its_metadata(
 
     assert shown(plan.writes) == [f"replace 00000-{PREFIX}x 4 of 1"]
     assert isinstance(plan.writes[0], ReplaceSlice)
-    assert plan.writes[0].document["metadata"] == stored.document["metadata"]
+    assert plan.writes[0].document["metadata"] == stored.document["metadata"] | {
+        "labels": {"velero.io/exclude-from-backup": "true"}
+    }
 
 
 def test_two_changed_slices_raise_the_generation_of_all() -> None:

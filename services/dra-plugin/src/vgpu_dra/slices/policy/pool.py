@@ -25,6 +25,7 @@ from vgpu_dra.slices.policy.slice_documents import (
 )
 from vgpu_state import driver
 from vgpu_state.ids import NodeName
+from vgpu_state.objects import _backup
 
 # The API allows 128 devices in a slice, but only 64 when one of them has a taint or consumes counters.
 DEVICES_PER_SLICE = 64
@@ -134,7 +135,8 @@ def _differs(spec: Document, stored: StoredSlice, owner: PoolOwner) -> bool:
 
 
 def _replaced(stored: StoredSlice, *, spec: Document, owner: PoolOwner) -> Document:
-    metadata: Mapping[str, object] = {**stored.document["metadata"], "ownerReferences": owner.references}
+    labels = {**(stored.document["metadata"].get("labels") or {}), **_backup.EXCLUDED}
+    metadata: Mapping[str, object] = {**stored.document["metadata"], "labels": labels, "ownerReferences": owner.references}
     return {**stored.document, "metadata": metadata, "spec": with_times_of(spec, stored.spec)}
 
 
@@ -142,6 +144,10 @@ def _created(index: int, *, spec: Document, owner: PoolOwner) -> Document:
     return {
         "apiVersion": GROUP_VERSION,
         "kind": KIND,
-        "metadata": {"generateName": generate_name(index, owner.node), "ownerReferences": owner.references},
+        "metadata": {
+            "generateName": generate_name(index, owner.node),
+            "labels": {**_backup.EXCLUDED},
+            "ownerReferences": owner.references,
+        },
         "spec": spec,
     }

@@ -12,9 +12,10 @@ from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.resize.policy.plan import Addition
 from vgpu_kubectl.resize.policy.size import memory_quantity
 from vgpu_kubectl.resize.policy.target import Target, containers_of, inherited_request
+from vgpu_state.objects import _backup
 
 _ENTRY = "extension"
-_LABELS = {"app.kubernetes.io/name": "vgpu-extension"}
+_LABELS = {"app.kubernetes.io/name": "vgpu-extension", **_backup.EXCLUDED}  # base/extensions.yaml selects the name
 _INHERITED = ("tolerations", "priorityClassName", "schedulerName", "imagePullSecrets")
 _MAX_NAME = 63
 _NOBODY = 65534

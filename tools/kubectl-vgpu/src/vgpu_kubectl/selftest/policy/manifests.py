@@ -8,10 +8,11 @@ from __future__ import annotations
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.installation.workloads import PLUGINS
 from vgpu_state.files.selftest_log import PROBE_MODULE
+from vgpu_state.objects import _backup
 
 CONTAINER = "probe"
 TTL_S = 20  # leaves the client time to read the log of a failed pod
-_LABELS = {"app.kubernetes.io/name": "vgpu-selftest"}
+_LABELS = {"app.kubernetes.io/name": "vgpu-selftest", **_backup.EXCLUDED}
 _NOBODY = 65534
 
 
