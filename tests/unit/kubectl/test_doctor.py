@@ -118,6 +118,7 @@ def test_event_about_limits_is_reported_only_while_the_node_offers_no_shares(hea
 
     # On a cluster without device taints, dra-plugin publishes only the whole GPU.
     healthy.objects["resourceslices"] = [slice_of("node-a", {"name": "gpu-3"}), slice_of("node-b", share_device(3))]
+    healthy.objects["nodes"].append({"metadata": {"name": "node-b"}})
     assert _findings(healthy, expected=0) == [Mentions("components/library-set")]
 
 

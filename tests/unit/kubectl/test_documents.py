@@ -78,7 +78,7 @@ def test_the_shares_that_a_claim_has_of_a_gpu_are_added_up(data: Any) -> None:
 
     assert found == {
         ("node-a", 1): [
-            Given("default", "mine", ("trainer",), "vgpu-1", 12 * GIB, 40, has_admin_access=False),
+            Given("default", "mine", ("trainer",), "vgpu-1", 12 * GIB, 40, has_admin_access=False, uids=("trainer",)),
             Given("default", "other", (), "vgpu-1", 1 * GIB, 1, has_admin_access=False),
         ]
     }

@@ -7,6 +7,8 @@ from typing import Any
 
 Object = dict[str, Any]
 
+NOTEBOOK_UID = "0b9c2a3e-54f1-4c86-9b57-2f1d2b8f4c11"
+
 
 def device_class(name: str, device_type: str, **spec: str) -> Object:
     selector = f"device.driver == 'manager.nvidia.com' && device.attributes['manager.nvidia.com'].type == '{device_type}'"
@@ -60,7 +62,7 @@ def claim(name: str, *pods: str, node: str = "node-a", device: str, gib: int | N
         "spec": {},
         "status": {
             "allocation": {"devices": {"results": [result]}},
-            "reservedFor": [{"resource": "pods", "name": pod, "uid": pod} for pod in pods],
+            "reservedFor": [{"resource": "pods", "name": pod, "uid": NOTEBOOK_UID if pod == "notebook" else pod} for pod in pods],
         },
     }
 

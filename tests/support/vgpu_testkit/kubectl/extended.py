@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from vgpu_testkit.kubectl.documents import Object, claim, waiting_claim
+from vgpu_testkit.kubectl.documents import NOTEBOOK_UID, Object, claim, waiting_claim
 
-TARGET_UID = "0b9c2a3e-54f1-4c86-9b57-2f1d2b8f4c11"
+TARGET_UID = NOTEBOOK_UID
 HOTPLUG_DEVICE = {"name": "hotplug", "allowMultipleAllocations": True, "attributes": {"type": {"string": "hotplug"}}}
 _IS_HOTPLUG = "device.driver == 'manager.nvidia.com' && device.attributes['manager.nvidia.com'].type == 'hotplug'"
 HOTPLUG_CLASS = {"metadata": {"name": "vgpu-hotplug"}, "spec": {"selectors": [{"cel": {"expression": _IS_HOTPLUG}}]}}

@@ -142,3 +142,10 @@ def test_a_budget_counts_extensions_and_no_hotplug_claim() -> None:
     )
 
     assert use.taken == Amount(memory_bytes=32 * GIB, cores_percent=45)
+
+
+@pytest.mark.parametrize("gpu", [3, 4])
+def test_extension_of_an_earlier_pod_with_the_same_name_counts_for_its_companion(gpu: int) -> None:
+    stale = extension_claim("more", gpu=gpu, podUID="99999999-2222-3333-4444-555555555555")
+
+    assert _holders(stale, OWN) == [(("default/more",), "more", 4, 5), (("default/notebook",), "small", 8, 30)]

@@ -187,3 +187,22 @@ def test_new_extension_that_is_deleted_during_the_release_fails_the_resize(api: 
         assert "pods/notebook-vgpu-" in process.stderr.read()
 
     assert process.returncode == 1
+
+
+def test_reset_deletes_the_extensions_of_an_earlier_pod_with_the_same_name(api: WritableApi) -> None:
+    api.objects("pods")[0]["metadata"]["uid"] = "99999999-2222-3333-4444-555555555555"
+
+    output, _ = _run("--reset")
+
+    assert output.splitlines()[-1] == "resourceclaim/old deleted: it extended an earlier pod named notebook"
+    assert _names(api) == ["notebook", "small"]
+
+
+def test_companion_that_is_prepared_after_its_target_exited_is_not_a_success(api: WritableApi) -> None:
+    def exit_and_prepare(new: Object) -> None:
+        api.objects("pods")[0]["status"].update(phase="Succeeded")
+        new["status"]["phase"] = "Running"
+
+    api.on_create = exit_and_prepare
+
+    assert "pods/notebook was deleted or terminated during the change" in _run("--memory=16Gi", code=1)[1]

@@ -187,6 +187,7 @@ def join_parts(
     for held in claims:
         for place, found in held.items():
             given[place] += found
+    _detach_stale_extensions(list(given.values()))
     places = sorted(offered.keys() | given.keys())
     gpus = [_gpu(place, offered.get(place, _HIDDEN), given.get(place, ())) for place in places]
     return Cluster(gpus=tuple(gpus), classic=_classic({name: one for some in nodes for name, one in some.items()}, pods))
@@ -208,6 +209,18 @@ def merge_extensions(holders: Sequence[Holder]) -> tuple[Holder, ...]:
 def unsized_percent(device: str) -> int:
     """The compute of a device of which only the name is known. 0 stands for unknown."""
     return 0 if "-mig-" in device else WHOLE_PERCENT
+
+
+def _detach_stale_extensions(gpus: Sequence[list[Given]]) -> None:
+    """Counts an extension for its companion if another pod has taken its target's name."""
+    if not any(one.is_extension for given in gpus for one in given):
+        return
+    own = (one for given in gpus for one in given if not one.is_extension)
+    uids = {(one.namespace, name): uid for one in own for name, uid in zip(one.pods, one.uids, strict=False)}
+    for given in gpus:
+        for position, one in enumerate(given):
+            if one.is_extension and (uid := uids.get((one.namespace, one.pods[0]))) and uid not in one.uids:
+                given[position] = one._replace(pods=one.companions, is_extension=False)
 
 
 def _merged(group: Sequence[Holder]) -> Holder:

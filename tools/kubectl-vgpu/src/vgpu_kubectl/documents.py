@@ -20,6 +20,7 @@ from vgpu_kubectl.devices import mig, plugin_resources
 from vgpu_kubectl.transport.text import Object, parse_items, split_items
 from vgpu_state import driver
 from vgpu_state.errors import MalformedInput
+from vgpu_state.objects.refs import PodRef
 
 Place = tuple[str, int]  # the node and number of a GPU
 NodeResources = dict[str, dict[str, plugin_resources.Advertised]]  # by node and resource
@@ -63,7 +64,10 @@ class Offered(NamedTuple):
 
 
 class Given(NamedTuple):
-    """What a claim has of a GPU by one device. An amount is 0 if it has all of the device. An extension's pod is its target."""
+    """What a claim has of a GPU by one device. An amount is 0 if it has all of the device.
+
+    An extension's pod is its target, and `companions` are the pods that hold it. `uids` are those of `pods`.
+    """
 
     namespace: str
     claim: str
@@ -73,6 +77,8 @@ class Given(NamedTuple):
     cores_percent: int
     has_admin_access: bool
     is_extension: bool = False
+    uids: tuple[str, ...] = ()
+    companions: tuple[str, ...] = ()
 
 
 def slices_in(page: bytes) -> dict[Place, Offered]:
@@ -239,27 +245,31 @@ def _shown_taint(taint: Object) -> str:
 def _given(claim: Object, result: Object) -> Given:
     consumed = result.get("consumedCapacity") or {}
     target = _target_pod(claim["status"]["allocation"]["devices"])
+    users = [one for one in claim["status"].get("reservedFor") or () if one.get("resource") == "pods"]
+    names = tuple([one["name"] for one in users])
     return Given(
         namespace=claim["metadata"]["namespace"],
         claim=claim["metadata"]["name"],
-        pods=target or tuple([one["name"] for one in claim["status"].get("reservedFor") or () if one.get("resource") == "pods"]),
+        pods=(target.name,) if target else names,
         device=result["device"],
         memory_bytes=quantity(consumed.get("memory", 0)),
         cores_percent=quantity(consumed.get("cores", 0)),
         has_admin_access=bool(result.get("adminAccess")),
         is_extension=bool(target),
+        uids=(target.uid,) if target else tuple([one.get("uid", "") for one in users]),
+        companions=names if target else (),
     )
 
 
-def _target_pod(allocated: Object) -> tuple[str, ...]:
+def _target_pod(allocated: Object) -> PodRef | None:
     """The pod that the claim extends, if any. The allocation repeats the configuration, so the spec need not be parsed."""
     if "config" not in allocated:
-        return ()
+        return None
     try:
         target = parse_target(JsonObject(doc=allocated).entries("config"), namespace="")
     except MalformedInput:
-        return ()
-    return (target.pod.name,) if target else ()
+        return None
+    return target.pod if target else None
 
 
 def _sum(one: Given, other: Given) -> Given:

@@ -14,6 +14,7 @@ from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.commands.answer import Answer
 from vgpu_kubectl.doctor import _enforcement_checks, cluster_checks, node_checks, scheduler_checks, workload_checks
 from vgpu_kubectl.doctor._allocation_checks import Allocations
+from vgpu_kubectl.doctor._restore_checks import Leftovers
 from vgpu_kubectl.doctor.finding import REINSTALL, Finding, Verdict, good, note, wrong
 from vgpu_kubectl.errors import Forbidden, NotFound
 from vgpu_kubectl.installation import _enforcement, nodes
@@ -123,15 +124,17 @@ def _examine_claims(api: Api, version: str, installation: Installation | None) -
     now, services = datetime.now(UTC), node_checks.services_by_node(installation.pods if installation else ())
     served = {node for node, names in services.items() if "dra-plugin" in names} if installation else None
     allocations = Allocations(api.list_everywhere("pods"), api.list_everywhere("resourceslices"), served, now=now)
+    leftovers = Leftovers(now)
 
     def read_claims() -> Iterator[Object]:
-        for claim in api.list_everywhere("resourceclaims"):
+        for claim in api.in_full().list_everywhere("resourceclaims"):
             if scheduler_checks.is_our_claim(claim):
                 ours.add(full_name(claim))
                 allocations.add(claim, knows_pods="pods" not in api.hidden)
+                leftovers.add(claim)
             yield claim
 
-    found = [*cluster_checks.check_claims(read_claims(), now=now), *allocations.findings()]
+    found = [*cluster_checks.check_claims(read_claims(), now=now), *allocations.findings(), *leftovers.findings()]
     yield from [one for one in found if one.verdict is not Verdict.GOOD] or found
     schedulers = list(scheduler_checks.read_schedulers(api.list_everywhere("deployments")))
     pods = islice(api.list_everywhere("pods", fieldSelector=_OF_SECOND_SCHEDULERS), _MAX_PODS) if ours else ()

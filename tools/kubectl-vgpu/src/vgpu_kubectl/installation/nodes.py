@@ -11,7 +11,7 @@ from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object, read_cluster
 from vgpu_kubectl.devices.plugin_resources import Advertised, advertised
 from vgpu_kubectl.devices.taint_rules import with_taint_rules
-from vgpu_kubectl.doctor import _event_checks, node_checks, volume_checks, workload_checks
+from vgpu_kubectl.doctor import _event_checks, _restore_checks, node_checks, volume_checks, workload_checks
 from vgpu_kubectl.doctor.finding import Finding, Verdict, named, note
 from vgpu_kubectl.errors import ApiFailed, Forbidden, NotFound
 from vgpu_kubectl.installation.reading import on_node
@@ -61,6 +61,8 @@ def examine_gpus(api: Api, installation: Installation, only: str) -> Iterator[Fi
     with_dra, with_plugin = ({node for node in services if name in services[node]} for name in ("dra-plugin", "device-plugin"))
     gpus = with_taint_rules(read_cluster(_slices(api, only), ()), find_taint_rules(api)).gpus if with_dra else ()
     yield from node_checks.check_gpus(gpus, with_dra - with_plugin)
+    if without_pod := {gpu.node for gpu in gpus} - with_dra:
+        yield from _restore_checks.check_missing_nodes(without_pod - {one["metadata"]["name"] for one in api.list_all("nodes")})
     if with_plugin:
         nodes = [api.get(f"/api/v1/nodes/{only}")] if only else api.list_all("nodes")
         found = {name: advertised(node) for node in nodes if (name := node["metadata"]["name"]) in with_plugin}

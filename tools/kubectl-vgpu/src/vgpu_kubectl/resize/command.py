@@ -61,7 +61,7 @@ def _apply(options: argparse.Namespace, api: Api, target: Target, plan: Plan) ->
         chosen = read_extension(api.get_mine("resourceclaims", documents[0]["metadata"]["name"]), ()).gpu
         changes = tuple(replace(one, gpu=chosen) for one in changes)
     names = {"namespace": api.namespace, "pod": target.name, "container": target.container, "node": target.node}
-    return Answer(document={**names, "changes": [asdict(one) for one in changes]}, shown=_lines(target, changes))
+    return Answer(document={**names, "changes": [asdict(one) for one in changes]}, shown=_lines(target, changes, plan))
 
 
 def _manifests(options: argparse.Namespace, api: Api, target: Target, plan: Plan) -> Iterator[Object]:
@@ -78,12 +78,14 @@ def _dry_run(options: argparse.Namespace, api: Api, target: Target, plan: Plan, 
     if plan.remove:
         when = "once the new companion pod is running" if documents else "there is nothing to apply"
         tell(f"this change deletes extensions; {when}: run `{delete_command(api.namespace, plan.remove)}`")
-    shown = [f"{line} (dry run)" for line in _lines(target, plan.changes)]
+    shown = [f"{line} (dry run)" for line in _lines(target, plan.changes, plan)]
     return Answer(document={"apiVersion": "v1", "kind": "List", "items": documents}, shown=shown)
 
 
-def _lines(target: Target, changes: Sequence[Change]) -> list[str]:
-    return [f"pod/{target.name} {_outcome(target.container, one)}" for one in changes] or [f"pod/{target.name} unchanged"]
+def _lines(target: Target, changes: Sequence[Change], plan: Plan) -> list[str]:
+    lines = [f"pod/{target.name} {_outcome(target.container, one)}" for one in changes] or [f"pod/{target.name} unchanged"]
+    stale = (one.claim for one in plan.remove if one in target.stale)
+    return lines + [f"resourceclaim/{name} deleted: it extended an earlier pod named {target.name}" for name in stale]
 
 
 def _outcome(container: str, change: Change) -> str:

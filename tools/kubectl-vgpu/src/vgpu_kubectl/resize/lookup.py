@@ -5,13 +5,14 @@ from __future__ import annotations
 from functools import partial
 from itertools import chain
 
+from vgpu_kube.extension import target_of_claim
 from vgpu_kube.scheduling.allocator import Usage
 from vgpu_kube.scheduling.devices import read_devices
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.errors import NotFound, Rejected
 from vgpu_kubectl.resize.policy import capacity
-from vgpu_kubectl.resize.policy.target import Target, extension_claims, read_target
+from vgpu_kubectl.resize.policy.target import Target, read_target
 from vgpu_kubectl.why.reading import find_classes, find_taint_rules
 
 
@@ -28,7 +29,8 @@ def find_target(api: Api, name: str, container: str | None) -> Target:
     if pod is None:
         raise Rejected(f"pod {name} does not exist in namespace {api.namespace}; use -n for another namespace")
     claims = list(listing)
-    pods = list(api.list_all("pods", namespace=api.namespace)) if any(extension_claims(pod, container, claims)) else []
+    is_extended = any(target and target.pod.name == name for target in map(target_of_claim, claims))
+    pods = list(api.list_all("pods", namespace=api.namespace)) if is_extended else []
     return read_target(pod, container, claims=claims, pods=pods)
 
 

@@ -71,7 +71,7 @@ def plan_resize(
 
 
 def plan_reset(target: Target, *, gpu: int | None) -> Plan:
-    """Returns one GPU, or all GPUs of the pod's own claims, to their original size. Cancels pending extensions."""
+    """Returns one GPU, or all GPUs of the pod's own claims, to their original size. Deletes pending and stale extensions."""
     chosen = target.shares if gpu is None else [_choose_share(target, gpu)]
     shares = [one for one in chosen if one.own != ZERO]
     pending = target.in_phase(Phase.PENDING)
@@ -80,7 +80,7 @@ def plan_reset(target: Target, *, gpu: int | None) -> Plan:
     allocated = [one for share in shares for one in share.extensions]
     return Plan(
         changes=tuple(Change(gpu=one.gpu, before=one.limit, after=one.own) for one in shares),
-        remove=(*allocated, *_releasing(target, [one.gpu for one in shares]), *pending),
+        remove=(*allocated, *_releasing(target, [one.gpu for one in shares]), *pending, *target.stale),
     )
 
 

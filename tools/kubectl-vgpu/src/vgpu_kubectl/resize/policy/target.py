@@ -65,13 +65,17 @@ class Share:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Target:
-    """A container of a running pod. `extensions` has those in every phase; a share has only the allocated ones."""
+    """A container of a running pod. `extensions` has those in every phase; a share has only the allocated ones.
+
+    `stale` has the extensions of earlier pods with the same name, as after a restore from a backup.
+    """
 
     pod: Object
     container: str
     shares: tuple[Share, ...] = ()
     extensions: tuple[Extension, ...] = ()
     allows_attach: bool = False
+    stale: tuple[Extension, ...] = ()
 
     def __str__(self) -> str:
         return f"container {self.container} of pod {self.name}"
@@ -112,7 +116,8 @@ def read_target(pod: Object, container: str | None, *, claims: Sequence[Object],
     extensions = tuple(read_extension(one, pods) for one in extension_claims(pod, container, claims))
     shares = tuple(_shares(devices[container], [one for one in extensions if one.phase is Phase.ALLOCATED]))
     allows_attach = driver.HOTPLUG_DEVICE in names
-    return Target(pod=pod, container=container, shares=shares, extensions=extensions, allows_attach=allows_attach)
+    stale = tuple(read_extension(one, pods) for one in claims if _is_for_namesake(one, pod))
+    return Target(pod=pod, container=container, shares=shares, extensions=extensions, allows_attach=allows_attach, stale=stale)
 
 
 def check_running(pod: Object) -> None:
@@ -152,6 +157,11 @@ def read_extension(claim: Object, pods: Iterable[Object]) -> Extension:
         return Extension(claim=name, companions=companions, phase=Phase.PENDING if is_held else Phase.UNUSED)
     phase = Phase.ALLOCATED if is_held else Phase.RELEASING
     return Extension(claim=name, companions=companions, phase=phase, gpu=gpu_number(result["device"]), size=_size(result))
+
+
+def _is_for_namesake(claim: Object, pod: Object) -> bool:
+    target = target_of_claim(claim)
+    return target is not None and target.pod.name == pod["metadata"]["name"] and target.pod.uid != pod["metadata"]["uid"]
 
 
 def _devices(container: Object, claims: Mapping[str, Object]) -> Iterator[tuple[Object, Object]]:
