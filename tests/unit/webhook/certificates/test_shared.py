@@ -14,6 +14,7 @@ import pytest
 from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.objects import webhook_configuration
 from vgpu_webhook.certificates import shared, upkeep
+from vgpu_webhook.certificates.policy.pair import make_pair
 from vgpu_webhook.certificates.shared import SharedCertificate
 from vgpu_webhook.certificates.upkeep import Certificates
 from vgpu_webhook.entries.entries import Entries
@@ -152,3 +153,11 @@ async def test_replica_is_not_ready_once_its_certificate_has_expired(bench: Benc
 
     assert "expired" in str(replica.certificates.fault)
     assert "cannot update secrets" in str(replica.certificates.fault)
+
+
+async def test_certificate_that_was_restored_from_another_namespace_is_replaced(bench: Bench, calendar: Calendar) -> None:
+    pair = make_pair("vgpu-webhook.old.svc", calendar.now(UTC))
+    files = {"tls.crt": pair.certificate, "tls.key": pair.key, "ca.crt": pair.authority}
+    bench.server.put("secrets", SECRET | {"data": {name: base64.b64encode(text).decode() for name, text in files.items()}})
+
+    assert (await start(bench)).handshake() == stored(bench)

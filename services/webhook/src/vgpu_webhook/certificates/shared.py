@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 import structlog
+from cryptography import x509
 
 from vgpu_kube.connection import KubeApi
 from vgpu_webhook.admission import Document
@@ -48,10 +49,10 @@ class SharedCertificate:
         if secret is None:
             raise BadCertificate(f"the Secret {self._namespace}/{NAME} is missing: apply the manifests of the webhook again")
         now = datetime.now(UTC)
-        stored = _stored(secret, now)
-        if stored is not None and not is_due(stored, now):
+        stored, host = _stored(secret, now), f"{NAME}.{self._namespace}.svc"
+        if stored is not None and not is_due(stored, now) and _is_for(stored, host):
             return stored
-        made = make_pair(f"{NAME}.{self._namespace}.svc", now)
+        made = make_pair(host, now)
         await self._api.request("PUT", self._path, body={**secret, "data": _data(made)})
         _log.info("certificate generated")
         return made
@@ -64,6 +65,13 @@ def _stored(secret: Document, now: datetime) -> Pair | None:
         return parse_pair(certificate=certificate, key=key, authority=authority, now=now)
     except (BadCertificate, binascii.Error):
         return None
+
+
+def _is_for(pair: Pair, host: str) -> bool:
+    """False for a Secret that was restored into another namespace."""
+    extensions = (one.value for one in x509.load_pem_x509_certificate(pair.certificate).extensions)
+    names = (one for one in extensions if isinstance(one, x509.SubjectAlternativeName))
+    return any(x509.DNSName(host) in one for one in names)
 
 
 def _data(pair: Pair) -> dict[str, str]:
