@@ -24,6 +24,7 @@ webhooks:
       # No other pod waits for the webhook. `nvidia.com/gpu` alone is also the name of device plugins and of
       # components/extended-resource. Only HAMi's annotations or scheduler beside it say that HAMi is meant.
       # components/old-names-settings writes the site's settings into the first string.
+      # The last clause matches a converted pod that is created again, with a nodeName or with the affinity made of one.
       - name: asks-by-old-names
         expression: &legacy-names >-
           [''.findAll('[^=,[:space:]]+')].exists(configured,
@@ -37,11 +38,13 @@ webhooks:
           pod.?metadata.?annotations.orValue({}).exists(annotation,
           annotation in ['hami.io/device-scoring-weights', 'hami.io/gpu-scheduler-policy', 'hami.io/node-scheduler-policy',
           'nvidia.com/nouse-gputype', 'nvidia.com/nouse-gpuuuid', 'nvidia.com/numa-bind', 'nvidia.com/use-gputype',
-          'nvidia.com/use-gpuuuid', 'nvidia.com/vgpu-mode']))))))
+          'nvidia.com/use-gpuuuid', 'nvidia.com/vgpu-mode'])))))) ||
+          request.operation == 'CREATE' && request.resource.resource == 'pods' && object.metadata.?annotations.orValue({}).exists(key,
+          key == 'manager.nvidia.com/old-names-node' || key == 'manager.nvidia.com/old-names' && has(object.spec.nodeName))
     rules:
       - apiGroups: [""]
         apiVersions: [v1]
-        resources: [pods]
+        resources: [pods, pods/resize]
         operations: [CREATE, UPDATE]
   # Changes nothing. Shows the author of a workload the warnings and errors that its pods will get.
   - name: old-names-workloads.manager.nvidia.com

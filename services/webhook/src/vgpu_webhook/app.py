@@ -109,7 +109,11 @@ class App:
             debug_socket.take_name()
             memory.keep_what_lives()
             work = {**self._cluster.background(), "known": self._get_known(), **self._entries.background(), **self._certificate()}
-            work |= {"old names": self._old_names.serve(), "quotas": self._report_quotas(), "reviews": self._answer(listener)}
+            work |= {
+                "old names": self._old_names.serve(self._quota_status.is_installed),
+                "quotas": self._report_quotas(),
+                "reviews": self._answer(listener),
+            }
             work |= {"packing": self._steering.serve()}
             async with run.beside(work):
                 await stop.wait()

@@ -19,5 +19,6 @@ def test_the_api_server_asks_about_the_names_that_are_known_here() -> None:
 
     named = set(re.findall(r"'([a-z.]+/[a-z-]+)'", expression))
 
-    assert named == VGPU_MANAGER.all | HAMI.all | HAMI_ANNOTATIONS
+    marks = {"manager.nvidia.com/old-names", "manager.nvidia.com/old-names-node"}
+    assert named == VGPU_MANAGER.all | HAMI.all | HAMI_ANNOTATIONS | marks
     assert of_workloads["matchConditions"][-1]["expression"] == expression

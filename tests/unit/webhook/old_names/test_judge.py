@@ -132,7 +132,7 @@ async def test_patch_keeps_other_claims_and_containers_and_warns_about_what_it_d
 async def test_applying_the_manifest_again_only_removes_the_legacy_names(mutator: OldNames) -> None:
     _, annotations, _ = (await mutator.judge(creation("pods", legacy_pod()))).patch
 
-    (change,) = (await mutator.judge(update("pods", {"metadata": {"annotations": annotations["value"]}}, legacy_pod()))).patch
+    *_, change = (await mutator.judge(update("pods", {"metadata": {"annotations": annotations["value"]}}, legacy_pod()))).patch
 
     assert change["value"]["containers"] == [{"name": "main", "resources": {"limits": {}, "requests": {}}}]
 

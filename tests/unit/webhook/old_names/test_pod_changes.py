@@ -59,7 +59,10 @@ def test_a_pod_of_vgpu_manager_gets_a_claim_and_no_longer_asks_by_the_old_names(
             "labels": {"manager.nvidia.com/old-names-of": "2026-12-23"},
         },
         "spec": {
-            "metadata": {"annotations": {"manager.nvidia.com/vgpu-compute-policy": "fixed"}},
+            "metadata": {
+                "annotations": {"manager.nvidia.com/vgpu-compute-policy": "fixed"},
+                "labels": {"velero.io/exclude-from-backup": "true"},
+            },
             "spec": {
                 "devices": {
                     "requests": [

@@ -83,3 +83,12 @@ async def test_cleanup_continues_after_a_template_that_another_replica_deleted(b
     await start(bench)
 
     assert bench.server.requests.count(f"delete {TEMPLATES}") == 2
+
+
+async def test_template_is_kept_for_an_unscheduled_copy_without_labels(bench: Bench) -> None:
+    add_template(bench, "ours", labels=EXPIRED)
+    bench.server.put("pods", pod(name="debug", resourceClaims=[{"name": "gpu", "resourceClaimTemplateName": "ours"}]))
+
+    await start(bench)
+
+    assert bench.server.names(TEMPLATES) == ["ours"]

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime
 
+from vgpu_daemon import run
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiAway, ApiRefused
 from vgpu_kube.requests.asked import Kind
@@ -13,6 +14,8 @@ from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Answer, Review
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.cluster.workloads import as_warnings, pod_of
+from vgpu_webhook.old_names._missing_templates import MissingTemplates
+from vgpu_webhook.old_names.policy._recreation import plan_rescheduling
 from vgpu_webhook.old_names.policy.differences import explain_limit_range, explain_opt_outs
 from vgpu_webhook.old_names.policy.pod_changes import Circumstances, plan_changes
 from vgpu_webhook.old_names.policy.pod_edits import plan_repetition
@@ -38,10 +41,11 @@ class OldNames:
         self._namespaces = cluster.namespaces
         self._unit_mib = unit_mib
         self._templates = TemplateStore(api, cluster.templates)
+        self._missing = MissingTemplates(api, cluster, self._circumstances)
         self._hardware = cluster.hardware
 
     async def judge(self, review: Review) -> Answer:
-        """The pod with claims. A pod that names nothing old, such as one that was changed already, stays as it is."""
+        """The pod with claims. A pod without legacy names, such as one that is already converted, keeps its resources."""
         if review.operation == "UPDATE":
             return Answer(patch=plan_repetition(review.object, review.old_object, self._settings))
         return await self._convert(review)
@@ -50,15 +54,16 @@ class OldNames:
         """Warnings about the conversion of a workload's pods. Changes nothing."""
         return as_warnings(await self.judge(replace(review, operation="CREATE", object=pod_of(review.object), is_dry_run=True)))
 
-    async def serve(self) -> None:
-        """Deletes the templates that no pod needs any more, until cancelled."""
-        await self._templates.serve()
+    async def serve(self, is_installed: Callable[[], bool] = lambda: False) -> None:
+        """Deletes unused templates and recreates missing ones, until cancelled. `is_installed` refers to components/old-names."""
+        async with run.beside({"missing templates": self._missing.serve(is_installed)}):
+            await self._templates.serve()
 
     async def _convert(self, review: Review) -> Answer:
         try:
             changes = plan_changes(review.object, review.namespace, self._circumstances())
             if changes is None:
-                return Answer()
+                return Answer(patch=plan_rescheduling(review.object))
             if conflicts := await self._limit_range_errors(review.namespace, changes.removed):
                 return Answer(refusals=conflicts)
             for template in changes.templates:

@@ -65,13 +65,16 @@ class TemplateStore:
 
     async def _delete_unused(self, namespace: str, names: set[str]) -> None:
         """Deletes those that no pod names. A pod may wait for its claim for days, for example because a quota is used up."""
-        for name in names - await self._used(namespace):
+        if unused := names - await self._used(namespace, {"labelSelector": MARK}):
+            # `kubectl debug --copy-to` drops the labels of the copy.
+            unused -= await self._used(namespace, {"fieldSelector": "spec.nodeName="})
+        for name in unused:
             with suppress(ApiNotFound):
                 await self._api.request("DELETE", f"{_path(namespace)}/{name}")
 
-    async def _used(self, namespace: str) -> set[str]:
+    async def _used(self, namespace: str, selector: Mapping[str, str]) -> set[str]:
         used: set[str] = set()
-        async with aclosing(self._api.pages(f"/api/v1/namespaces/{namespace}/pods", query={"labelSelector": MARK})) as pages:
+        async with aclosing(self._api.pages(f"/api/v1/namespaces/{namespace}/pods", query=selector)) as pages:
             async for page in pages:
                 for pod in page["items"]:
                     used |= {claim.get("resourceClaimTemplateName", "") for claim in pod["spec"].get("resourceClaims", ())}

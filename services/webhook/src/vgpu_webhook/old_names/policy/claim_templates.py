@@ -19,6 +19,7 @@ from vgpu_kube.share_size import LEAST_MEMORY_BYTES
 from vgpu_state import driver
 from vgpu_state.claims import ComputePolicy
 from vgpu_state.errors import MalformedInput
+from vgpu_state.objects import _backup
 from vgpu_webhook.admission import Document
 from vgpu_webhook.cluster.kept import DAY_LABEL
 from vgpu_webhook.old_names.policy.asks import Ask
@@ -67,7 +68,8 @@ def claim_template(spec: Document, policy: ComputePolicy, *, namespace: str, day
         "apiVersion": "resource.k8s.io/v1",
         "kind": "ResourceClaimTemplate",
         "metadata": {"name": f"vgpu-{digest[:16]}", "namespace": namespace, "labels": {DAY_LABEL: str(day)}},
-        "spec": content,
+        # The label is not in the digest, so that all releases choose the same name.
+        "spec": {"metadata": {"annotations": annotations, "labels": {**_backup.EXCLUDED}}, "spec": spec},
     }
 
 

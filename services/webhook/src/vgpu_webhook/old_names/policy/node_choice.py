@@ -6,8 +6,10 @@ from collections.abc import Sequence
 from typing import Any
 
 from vgpu_kube.documents import JsonObject
+from vgpu_state import driver
 from vgpu_webhook.admission import Document
 
+_PINNED = f"{driver.NAME}/old-names-node"
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 _NODE_LABELS = {("gpu", "on"), ("vgpu-manager", "device-plugin"), ("vgpu-manager", "dra-driver")}
 
@@ -31,7 +33,7 @@ def pinned_by_affinity(spec: Document) -> dict[str, Any]:
     changed = dict(spec)
     if not (node := changed.pop("nodeName", "")):
         return changed
-    field = {"key": "metadata.name", "operator": "In", "values": [node]}
+    field = _name_is(node)
     terms = [
         term if field in term.get("matchFields", ()) else {**term, "matchFields": [*term.get("matchFields", ()), field]}
         for term in _terms(spec) or [{}]
@@ -48,6 +50,25 @@ def legacy_labels(spec: Document) -> set[str]:
     """The keys of the node labels whose requirements `without_legacy_labels` removes."""
     selected = {label for label, value in (spec.get("nodeSelector") or {}).items() if (label, value) in _NODE_LABELS}
     return selected | {one["key"] for term in _terms(spec) for one in term.get("matchExpressions", ()) if _is_legacy(one)}
+
+
+def _pin_record(spec: Document) -> dict[str, str]:
+    """The annotation that tells the affinity of `pinned_by_affinity` from one that the pod's author wrote."""
+    node = spec.get("nodeName")
+    return {_PINNED: node} if node and not any(_name_is(node) in term.get("matchFields", ()) for term in _terms(spec)) else {}
+
+
+def _unpinned(spec: Document, node: str) -> dict[str, Any]:
+    fields = ([one for one in term.get("matchFields", ()) if one != _name_is(node)] for term in _terms(spec))
+    terms = [
+        {key: value for key, value in {**term, "matchFields": kept}.items() if value}
+        for term, kept in zip(_terms(spec), fields, strict=True)
+    ]
+    return _with_terms(spec, terms if all(terms) else ())
+
+
+def _name_is(node: str) -> Document:
+    return {"key": "metadata.name", "operator": "In", "values": [node]}
 
 
 def _terms(spec: Document) -> list[Document]:

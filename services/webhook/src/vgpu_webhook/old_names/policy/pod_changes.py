@@ -17,7 +17,7 @@ from vgpu_webhook.old_names.policy import differences, pod_edits
 from vgpu_webhook.old_names.policy.asks import Ask, limits_of, policy_of, read_ask
 from vgpu_webhook.old_names.policy.claim_templates import claim_spec, claim_template, explain_sizes
 from vgpu_webhook.old_names.policy.init_claims import Claim, User, explain_claim, plan_claims
-from vgpu_webhook.old_names.policy.node_choice import pinned_by_affinity
+from vgpu_webhook.old_names.policy.node_choice import _pin_record, pinned_by_affinity
 from vgpu_webhook.old_names.policy.placement import Placement, read_placement
 from vgpu_webhook.old_names.policy.pod_edits import KINDS, MARK
 from vgpu_webhook.old_names.policy.settings import DEFAULTS, MOST_MEMORY_MIB, Settings
@@ -71,8 +71,12 @@ def plan_changes(pod: Document, namespace: str, given: Circumstances) -> Changes
     return Changes(
         templates=tuple({one["metadata"]["name"]: one for one in templates}.values()),
         patch=(
-            _marked(metadata, "labels", asking[0][1].stack),
-            _marked(metadata, "annotations", pod_edits.asked_text(root, settings)),
+            _added(metadata, "labels", {MARK: asking[0][1].stack}),
+            _added(
+                metadata,
+                "annotations",
+                {MARK: pod_edits.asked_text(root, settings), **(_pin_record(pod["spec"]) if claims else {})},
+            ),
             {"op": "replace", "path": "/spec", "value": spec},
         ),
         remarks=tuple(dict.fromkeys(remarks)),
@@ -106,8 +110,8 @@ def _policy(ask: Ask, asked: ComputePolicy) -> ComputePolicy:
     return ComputePolicy.FIXED if ask.cores_percent and asked is ComputePolicy.FIXED else ComputePolicy.BALANCE
 
 
-def _marked(metadata: JsonObject, field: str, value: str) -> Document:
-    return {"op": "add", "path": f"/metadata/{field}", "value": {**metadata.inner(field).doc, MARK: value}}
+def _added(metadata: JsonObject, field: str, values: Mapping[str, str]) -> Document:
+    return {"op": "add", "path": f"/metadata/{field}", "value": {**metadata.inner(field).doc, **values}}
 
 
 def _with_claims(spec: Document, claims: Sequence[Claim], templates: Sequence[Document]) -> Document:

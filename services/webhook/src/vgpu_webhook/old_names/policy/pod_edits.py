@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from vgpu_kube.documents import JsonObject
@@ -12,7 +12,7 @@ from vgpu_state import driver
 from vgpu_state.claims import ContainerKind
 from vgpu_webhook.admission import Document
 from vgpu_webhook.old_names.policy.asks import limits_of, means_hami, names_in
-from vgpu_webhook.old_names.policy.node_choice import pinned_by_affinity, without_legacy_labels
+from vgpu_webhook.old_names.policy.node_choice import _PINNED, pinned_by_affinity, without_legacy_labels
 from vgpu_webhook.old_names.policy.settings import DEFAULTS, Settings
 
 MARK = f"{driver.NAME}/old-names"
@@ -80,8 +80,9 @@ def spec_without_old_names(pod: JsonObject, settings: Settings = DEFAULTS) -> di
 
 
 def plan_repetition(pod: Document, before: Document, settings: Settings = DEFAULTS) -> tuple[Document, ...]:
-    """The patch for a pod that was changed, and whose manifest is applied once more: the old names are back, beside the claims.
+    """The patch for a pod that was changed, and whose manifest is applied once more: the legacy names are back.
 
+    An update that replaces the pod, or its containers or labels, also gets back the claims and the marks of the conversion.
     Nothing if the manifest asks for something else now. Then the API server says that the resources of a pod cannot be changed.
     """
     root, stored = JsonObject(doc=pod), JsonObject(doc=before)
@@ -91,11 +92,39 @@ def plan_repetition(pod: Document, before: Document, settings: Settings = DEFAUL
         return ()
     spec, old = spec_without_old_names(root, settings), stored.inner("spec").doc
     if (affinity := old.get("affinity")) is not None:
-        if pinned_by_affinity(spec).get("affinity") == affinity:
-            spec |= {"affinity": affinity, "nodeName": old.get("nodeName", "")}
+        pinned = pinned_by_affinity(spec)
+        # Only the node affinity is compared: components/packing adds a pod affinity, and restores it after this webhook.
+        if (pinned.get("affinity") or {}).get("nodeAffinity") == affinity.get("nodeAffinity"):
+            spec = {**pinned, "nodeName": old.get("nodeName", "")}
         elif pod["spec"].get("affinity") == affinity:  # earlier releases kept legacy labels in it
             spec["affinity"] = affinity
-    return ({"op": "replace", "path": "/spec", "value": spec},)
+    return (*_lost_marks(root, stored), {"op": "replace", "path": "/spec", "value": _with_claims_of(old, spec)})
+
+
+def _lost_marks(pod: JsonObject, stored: JsonObject) -> Iterator[Document]:
+    for field in ("labels", "annotations"):
+        now, before = (one.inner("metadata").inner(field).doc for one in (pod, stored))
+        if lost := {key: before[key] for key in (MARK, _PINNED) if key in before and key not in now}:
+            yield {"op": "add", "path": f"/metadata/{field}", "value": {**now, **lost}}
+
+
+def _with_claims_of(old: Document, spec: Document) -> Document:
+    """The spec with the stored claims, wherever it only lacks some. Any other change is left for the API server to reject."""
+
+    def completed(new: Document, stored: Document, field: str) -> Document:
+        is_subset = field in stored and all(one in stored[field] for one in new.get(field) or ())
+        return {**new, field: stored[field]} if is_subset else new
+
+    resources = {one["name"]: one.get("resources") or {} for kind in KINDS for one in old.get(kind) or ()}
+    containers = {
+        kind: [
+            {**one, "resources": completed(one.get("resources") or {}, resources.get(one["name"], {}), "claims")}
+            for one in spec[kind]
+        ]
+        for kind in KINDS
+        if spec.get(kind)
+    }
+    return completed({**spec, **containers}, old, "resourceClaims")
 
 
 def _asked(pod: JsonObject, settings: Settings) -> Mapping[str, Document]:
