@@ -215,6 +215,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
     foreign |= {
         "docs/dev/vm.md": {"--shell"},
         "docs/migrate/from-vgpu-manager.md": {"--cdi-root", "--nvidia-driver-root", "--container-driver-root", "--http-endpoint"},
+        "docs/operate/backup.md": {"--exclude-namespaces", "--exclude-resources", "--copy-to", "--force-conflicts"},
         "docs/operate/distributions.md": {"--root-dir", "--data-dir", "--kubelet-root-dir"},
         "docs/operate/helm.md": {"--set", "--wait"},
         "docs/operate/upgrade.md": {"--set", "--wait"},

@@ -42,7 +42,7 @@ _GROUPS = {
     "advice events other_stacks library removal without_nri doctor_outages extension_admission webhook_claims "
     "webhook_old_names",
     "rollouts": "deployment components typed_commands helm gpu_operator webhook_deployment site webhook_pods",
-    "processes": "assignment_modes rolling vgpu_kills playground rollback upgrade token webhook_budgets pool_modes",
+    "processes": "assignment_modes rolling vgpu_kills playground rollback upgrade token webhook_budgets pool_modes restore",
 }
 _GROUP_OF = {f"test_{module}": group for group, modules in _GROUPS.items() for module in modules.split()}
 
