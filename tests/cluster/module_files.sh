@@ -1,13 +1,15 @@
 #!/bin/bash
 # Writes the module files that build.sh builds from: module_files.sh 1.36, 1.37, cni, or several of them.
 #
-# Each line gets the newest patch that the module proxy serves. Kubernetes' own module takes its staging modules from
-# folders of its source tree, which a module that requires it cannot; each has a release of its own to take instead.
+# The oldest line gets the minimum version of README.md, and each other one the newest patch that the module proxy serves.
+# Kubernetes' own module takes its staging modules from folders of its source tree, which a module that requires it cannot;
+# each has a release of its own to take instead.
 # Kubernetes' go.mod says which they are, and which etcd the release is tested with.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 # The line that go.mod itself is for; each other line's file has the line's name.
 default=1.37
+minimum=v1.36.2
 
 # newest MODULE PREFIX: the newest release, no pre-release, whose version starts so.
 newest() {
@@ -26,7 +28,7 @@ write() { # NAME: go.mod's text on standard input
 
 kubernetes() { # LINE
   local version own
-  version=$(newest k8s.io/kubernetes "v$1.")
+  if [ "${minimum%.*}" = "v$1" ]; then version=$minimum; else version=$(newest k8s.io/kubernetes "v$1."); fi
   [ -n "$version" ] || { echo "module_files.sh: the module proxy has no release of Kubernetes $1" >&2; exit 1; }
   own=$(go mod download -json "k8s.io/kubernetes@$version" | sed -n 's/^\t"GoMod": "\(.*\)",\{0,1\}$/\1/p')
   cat <<MOD
