@@ -37,12 +37,12 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
                 item.add_marker(pytest.mark.xdist_group(f"{item.path.stem}-{item.callspec.params['containerd_process']}"))
 
 
-@pytest.fixture(scope="session", params=["1.7", "2"])
+@pytest.fixture(scope="session", params=["1.7", "2", "newest"])
 def containerd_process(request: pytest.FixtureRequest) -> Iterator[Containerd]:
     """A containerd that lives as long as the run; tests use `containerd`, which leaves none of their pods behind."""
     program = find_containerds().get(request.param)
     if program is None:
-        pytest.fail(f"containerd {request.param} is not installed: run make containerd")
+        pytest.fail(f"containerd {request.param} is not installed: run make containerd containerd-newest")
     if os.geteuid() != 0:
         pytest.fail("containerd runs as root only: run the tests marked containerd as root")
     # Not pytest's own folder: a socket's path has room for 107 bytes.

@@ -123,11 +123,11 @@ ON_CONTAINERD_1_7: Mapping[str, Table] = {
 }
 
 
-@pytest.fixture(scope="module", params=["1.7", "2"])
+@pytest.fixture(scope="module", params=["1.7", "2", "newest"])
 def release(request: pytest.FixtureRequest) -> str:
     line: str = request.param
     if line not in find_containerds():
-        pytest.fail(f"containerd {line} is not installed: run make containerd")
+        pytest.fail(f"containerd {line} is not installed: run make containerd containerd-newest")
     return line
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -301,3 +302,9 @@ def _cgroups_of_pod(pod: Pod) -> list[Path]:
 
 def _mounts_below(folder: Path) -> list[str]:
     return [line for line in Path("/proc/mounts").read_text().splitlines() if f" {folder}/" in line]
+
+
+def test_manual_calls_this_minor_version_tested(containerd_process: Containerd) -> None:
+    page = (Path(__file__).parents[2] / "docs/reference/compatibility.md").read_text()
+
+    assert re.search(rf"\| {re.escape(containerd_process.version_text.rpartition('.')[0])}(\.\d+)? \| Tested ", page)

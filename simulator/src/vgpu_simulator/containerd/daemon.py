@@ -27,9 +27,12 @@ _SHIM = "containerd-shim-runc-v2"
 
 
 def find_containerds() -> dict[str, Path]:
-    """The containerd programs on this machine: "1.7" and "2" from `make containerd`, "path" for one on PATH >= 1.7."""
+    """The containerd programs on this machine.
+
+    "1.7" and "2" are from `make containerd`, "newest" is from `make containerd-newest`, and "path" is one on PATH >= 1.7.
+    """
     found = {}
-    for version in ("1.7", "2"):
+    for version in ("1.7", "2", "newest"):
         program = _cache_folder() / version / "usr/bin/containerd"
         if program.exists():
             found[version] = program

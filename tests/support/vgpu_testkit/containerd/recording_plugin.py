@@ -20,6 +20,9 @@ from vgpu_simulator.nri.framing import Frame, Request, Response
 from vgpu_simulator.polling import PATIENCE_S
 
 _READ_BYTES = 64 * 1024
+# This is a plugin of NRI before 0.12, so every runtime reports its events by StateChange.
+_METHODS = ("Configure", "Synchronize", "Shutdown", "CreateContainer", "UpdateContainer", "StopContainer", "StateChange")
+_UNIMPLEMENTED = Response(code=12, message="unknown method")
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +104,7 @@ class RecordingPlugin:
 
     async def _answer_call(self, frame: Frame) -> None:
         request = framing.decode_request(frame.body)
-        body = framing.encode_response(self._answer(request))
+        body = framing.encode_response(self._answer(request) if request.method in _METHODS else _UNIMPLEMENTED)
         self._send(Frame(connection=frame.connection, stream=frame.stream, type=framing.RESPONSE, body=body))
         async with self._changed:
             self._seen.append(_seen(request))
