@@ -18,6 +18,7 @@ from typing import Any
 
 import pytest
 
+from vgpu_kube.requests.topology import with_preferences
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import wait_until
@@ -41,6 +42,7 @@ class _Site:
         self.name = f"packing-{uuid.uuid4().hex[:8]}"
         self.pods = f"/api/v1/namespaces/{self.name}/pods"
         self.claims = f"{_DRA}/namespaces/{self.name}/resourceclaims"
+        self.has_preferences = cluster.version != "v1.36.2"
         self._numbers = count()
         self.create("/api/v1/namespaces", {"metadata": {"name": self.name}})
         self.add_template("share", share(4, 10))
@@ -164,15 +166,34 @@ def test_pods_go_where_their_policy_or_their_own_preference_says(site: _Site) ->
 def test_several_gpus_come_from_one_numa_node_of_an_nvswitch_board(site: _Site) -> None:
     site.add_nodes("a")
 
-    assert site.allocate(request("gpu-manager", count=4)) == ({"r0/nvlink-numa"}, ["gpu-4", "gpu-5", "gpu-6", "gpu-7"])
+    found = site.allocate(request("gpu-manager", count=4))
+
+    if site.has_preferences:
+        assert found == ({"r0/nvlink-numa"}, ["gpu-4", "gpu-5", "gpu-6", "gpu-7"])
+    else:
+        assert found == ({"r0"}, ["gpu-1", "gpu-2", "gpu-3", "gpu-4"])
+
+
+@pytest.mark.parametrize("is_restored", [False, True], ids=["as-written", "restored"])
+def test_all_free_gpus_of_a_node_can_be_allocated(site: _Site, is_restored: bool) -> None:
+    site.add_nodes("a")
+    spec = claim_for(request("gpu-manager", count=7))["spec"]
+    site.api.create(site.claims, {"metadata": {"name": "all"}, "spec": with_preferences(spec, "r0") if is_restored else spec})
+
+    assert site.place(site.pod(resourceClaims=[{"name": "gpu", "resourceClaimName": "all"}])) == "a"
 
 
 def test_bridged_pairs_are_preferred_but_not_required(site: _Site) -> None:
     site.add_nodes("a", groups=(0, 0, 2, 2, None, None, None, None))
+    two = request("gpu-manager", count=2)
 
-    assert site.allocate(request("gpu-manager", count=2)) == ({"r0/nvlink-numa"}, ["gpu-2", "gpu-3"])
-    assert site.allocate(share(4, 10, count=3)) == ({"r0/numa"}, ["vgpu-4", "vgpu-5", "vgpu-6"])
-    assert site.allocate(request("gpu-manager", count=2)) == ({"r0/any"}, ["gpu-1", "gpu-7"])
+    found = [site.allocate(one) for one in (two, share(4, 10, count=3), two)]
+
+    if site.has_preferences:
+        assert found[0] == ({"r0/nvlink-numa"}, ["gpu-2", "gpu-3"])
+        assert found[1:] == [({"r0/numa"}, ["vgpu-4", "vgpu-5", "vgpu-6"]), ({"r0/any"}, ["gpu-1", "gpu-7"])]
+    else:
+        assert [gpus for _, gpus in found] == [["gpu-1", "gpu-2"], ["vgpu-0", "vgpu-3", "vgpu-4"], ["gpu-5", "gpu-6"]]
 
 
 @pytest.mark.parametrize("flags", [(), ("--server-side",)], ids=["client-side", "server-side"])
@@ -189,7 +210,7 @@ def test_unchanged_manifest_can_be_applied_again(site: _Site, tmp_path: Path, fl
 
     assert (first.stderr, second.stderr) == ("", "")
     assert "field is immutable" in changed.stderr
-    assert "firstAvailable" in site.api.get(f"{site.claims}/direct")["spec"]["devices"]["requests"][0]
+    assert ("firstAvailable" in site.api.get(f"{site.claims}/direct")["spec"]["devices"]["requests"][0]) == site.has_preferences
     assert "podAffinity" in site.api.get(f"{site.pods}/bare")["spec"]["affinity"]
 
 

@@ -80,6 +80,9 @@ class _Oracle:
         self.api.create(_PODS, {"metadata": {"name": name}, "spec": gated})
         said = self.why(name)
         print(name, pod["spec"], claims, said, sep="\n  ")
+        if any("Kubernetes 1.36.2" in one for one in said["reasons"]):
+            self.delete(name)
+            return "scheduler defect"
         if said["fits"] is None:
             assert said["reasons"][1:] == [Mentions("allocationMode All", "constraint")]
             self.delete(name)

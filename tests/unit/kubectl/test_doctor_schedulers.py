@@ -45,6 +45,7 @@ def findings(terminal: Terminal) -> list[Object]:
         ("public.ecr.aws/eks-distro/kubernetes/kube-scheduler:v1.36.1-eks-1-36-2", TWICE),
         ("registry.k8s.io/scheduler-plugins/kube-scheduler:v0.34.7", TWICE),
         ("docker.io/volcanosh/vc-scheduler:v1.15.1", TWICE),
+        (f"{UPSTREAM}:v1.36.2", "with a constraint Pending"),
         ("volcanosh/vc-scheduler:v1.16.0", UNKNOWN),
         ("ghcr.io/kai-scheduler/kai-scheduler/scheduler:v0.18.3", UNKNOWN),
         ("apache/yunikorn:scheduler-1.9.0", UNKNOWN),
@@ -60,7 +61,7 @@ def test_risk_is_read_from_the_image(image: str, risk: str) -> None:
 @pytest.mark.parametrize(
     "harmless",
     [
-        deployment("second", f"{UPSTREAM}:v1.36.2"),
+        deployment("second", f"{UPSTREAM}:v1.36.3"),
         deployment("second", "registry.k8s.io/scheduler-plugins/kube-scheduler:v0.37.0"),
         deployment("stopped", f"{UPSTREAM}:v1.30.14", replicas=0),
         deployment("kube-scheduler", f"{UPSTREAM}:v1.36.0", namespace="kube-system"),
@@ -119,7 +120,7 @@ def test_only_active_pods_with_our_claims_reveal_an_unknown_scheduler(terminal: 
             "said": "the scheduler custom is built on an unknown Kubernetes version, and may be too old for this driver's "
             "ResourceSlices; these pods with GPU claims use it: default/by-name, default/running, default/waiting",
             "advice": "unless it is a profile of the cluster's own scheduler, use default-scheduler for pods with GPU claims, or "
-            "a scheduler built on Kubernetes 1.36.2 or later: docs/use/doctor.md#second-schedulers",
+            "a scheduler built on Kubernetes 1.36.3 or later: docs/use/doctor.md#second-schedulers",
         }
     ]
 

@@ -55,7 +55,9 @@ def test_check_of_one_node_ignores_the_others(terminal: Terminal, node: str, exp
     assert findings(terminal, node) == expected
 
 
-@pytest.mark.parametrize(("version", "verdict"), [("v1.36.2", "ok"), ("v1.34.0", "note"), ("unknown", "wrong")])
+@pytest.mark.parametrize(
+    ("version", "verdict"), [("v1.36.3", "ok"), ("v1.36.2+k3s1", "note"), ("v1.34.0", "note"), ("unknown", "wrong")]
+)
 def test_minimum_releases_are_inclusive(version: str, verdict: str) -> None:
     finding = check_release(version)
 

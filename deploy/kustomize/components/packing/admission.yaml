@@ -70,8 +70,11 @@ webhooks:
       service: {name: vgpu-webhook, namespace: vgpu-manager}
     namespaceSelector: *not-the-system
     matchConditions:
+      # A claim from a backup has our alternatives already. The webhook removes them if the scheduler would mishandle them.
       - name: requests-several-devices
-        expression: object.spec.?devices.?requests.orValue([]).exists(r, r.?exactly.?count.orValue(1) > 1)
+        expression: >-
+          object.spec.?devices.?requests.orValue([]).exists(r,
+          r.?exactly.?count.orValue(1) > 1 || r.?firstAvailable.orValue([]).exists(one, one.name == 'nvlink-numa'))
       # A manifest that is applied again has the original request. The spec is immutable, so the webhook restores the stored one.
       - name: has-new-spec
         expression: request.operation == 'CREATE' || object.spec != oldObject.spec

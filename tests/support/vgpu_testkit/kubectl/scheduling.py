@@ -37,12 +37,19 @@ def with_mig(index: int) -> Gpu:
     return replace(h100(index), is_mig=True, mig_devices=migs)
 
 
-def published(node: str, *gpus: Gpu, tainted: Sequence[Gpu] = (), rules: OfferRules | None = None, uid: str = "") -> list[Object]:
+def published(
+    node: str,
+    *gpus: Gpu,
+    tainted: Sequence[Gpu] = (),
+    rules: OfferRules | None = None,
+    uid: str = "",
+    features: Features = _FEATURES,
+) -> list[Object]:
     """The ResourceSlices of a node."""
     taints: Any = {one.uuid: (XID,) for one in tainted}
     rules = rules or OfferRules()
     limited = frozenset(one.uuid for one in gpus if rules.has_driver_limits)
-    offer = devices.offer(replace(INVENTORY, gpus=gpus, driver_limited=limited), rules=rules, features=_FEATURES, taints=taints)
+    offer = devices.offer(replace(INVENTORY, gpus=gpus, driver_limited=limited), rules=rules, features=features, taints=taints)
     owner = pool.PoolOwner(node=NodeName(node), node_uid=uid)
     plan = pool.plan_pool(pool.contents(offer.gpus, offer.counter_sets), stored=(), owner=owner)
     return [dict(one.document) for one in plan.writes if isinstance(one, CreateSlice)]

@@ -46,6 +46,7 @@ class ApiServer:
         self.requests: list[str] = []
         self.failures: dict[str, int] = {}
         self.retry_after_s = 1
+        self.version: str | None = "v1.37.2"  # None: reading it is forbidden
         self._objects: defaultdict[str, dict[tuple[str, str], Object]] = defaultdict(dict)
         self._history: list[tuple[str, Object]] = []  # the resource version is the length
         self._oldest_version = 0
@@ -97,6 +98,8 @@ class ApiServer:
     ) -> _Response:
         """The method of kubernetes-asyncio's ApiClient that `KubeApi` calls."""
         await asyncio.sleep(0)
+        if path == "/version":
+            return _Response(200, {"gitVersion": self.version}) if self.version else _failure(403, "/version is forbidden")
         found = _PATH.fullmatch(path)
         if not found or found[3] not in _RESOURCES.get(found[1], ()):
             return _failure(404, "the server could not find the requested resource")

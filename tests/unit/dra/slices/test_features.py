@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -22,10 +23,13 @@ NOTHING = Features(has_counters=False, has_taints=False, has_informing_taints=Fa
         (Gates(release=(1, 36, 1)), Features(has_counters=False, has_taints=True, has_informing_taints=True)),
         (Gates(release=(1, 36, 0)), Features(has_counters=False, has_taints=True, has_informing_taints=True)),
         (Gates(release=(1, 35, 12)), Features(has_counters=False, has_taints=True, has_informing_taints=False)),
-        (Gates(release=(1, 34, 0)), Features(has_counters=False, has_taints=True, has_informing_taints=False)),
+        (Gates(release=(1, 34, 0)), replace(NOTHING, has_taints=True, confuses_slice_devices=True)),
         (Gates(partitionable_devices=False), Features(has_counters=False, has_taints=True, has_informing_taints=True)),
         (Gates(device_taints=False), Features(has_counters=True, has_taints=False, has_informing_taints=False)),
-        (Gates(release=(1, 34, 0), device_taints=False, partitionable_devices=False), NOTHING),
+        (
+            Gates(release=(1, 34, 0), device_taints=False, partitionable_devices=False),
+            replace(NOTHING, confuses_slice_devices=True),
+        ),
     ],
 )
 def test_features_are_what_is_left_of_the_rehearsal(gates: Gates, expected: Features) -> None:

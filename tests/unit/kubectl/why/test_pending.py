@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from vgpu_kube.requests.topology import with_preferences
 from vgpu_kubectl.why.pending import judge_pending
 from vgpu_kubectl.why.requests import read_classes
 from vgpu_testkit.kubectl.documents import Object, claim, device_class
@@ -198,3 +199,19 @@ def test_pod_whose_claim_does_not_exist_yet_gets_no_advice() -> None:
 
 def test_pod_does_not_compete_with_its_own_new_allocation() -> None:
     assert verdict(FULL, claim_for(share(20, 10), name="old")).reasons == [Mentions("just found room on node-a")]
+
+
+@pytest.mark.parametrize(
+    ("spec", "remedy"),
+    [
+        (claim_for(share(4, 10, count=2), constraints=[{"matchAttribute": "manager.nvidia.com/type"}])["spec"], "use selectors"),
+        (with_preferences(claim_for(share(4, 10, count=2))["spec"], "r0"), "recreate the pod and its claim"),
+        (claim_for(share(4, 10), share(20, 10))["spec"], "most specific request first"),
+        (claim_for(share(4, 10, count=2), constraints=[{"distinctAttribute": "manager.nvidia.com/uuid"}])["spec"], None),
+    ],
+)
+def test_scheduler_of_1_36_2_may_overlook_room(spec: Object, remedy: str | None) -> None:
+    found = verdict(snapshot_of(SLICES, leaks_counters=True), WANTED | {"spec": spec})
+
+    assert (found.fits, found.reasons) == ((None, [Mentions("1.36.2", "1.36.3", remedy)]) if remedy else (True, []))
+    assert verdict(snapshot_of(SLICES), WANTED | {"spec": spec}).fits

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from vgpu_kube.scheduling._defects import Defect
 from vgpu_state.errors import MalformedInput
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.webhook.legacy import box, pod
@@ -366,3 +367,21 @@ def test_what_no_claim_can_say_is_refused_with_the_place_and_what_is_allowed(con
 
 def test_memory_is_counted_in_the_unit_of_the_other_stack() -> None:
     assert capacities(pod(box(vgpu_number=1, vgpu_memory=8)), unit_mib=1024)["memory"] == "8192Mi"
+
+
+@pytest.mark.parametrize(
+    ("defect", "mode", "warning"),
+    [
+        (Defect.LEAKS_COUNTERS, "numa", "topology preference is ignored"),
+        (Defect.REPEATS_GPUS, "link", "topology preference is ignored"),
+        (Defect.LEAKS_COUNTERS, "numa-strict", "only NUMA nodes below 4"),
+    ],
+)
+def test_what_a_scheduler_defect_costs_is_a_warning(defect: Defect, mode: str, warning: str) -> None:
+    asked = pod(box(gpu=2, gpucores=10, gpumem_percentage=50), annotations={"nvidia.com/device-topology-mode": mode})
+    given = Circumstances(day=_DAY, gpu_memories=(24 * _GIB, 80 * _GIB), unit_mib=1, scheduler_defects=frozenset((defect,)))
+
+    found = plan_changes(asked, "research", given)
+
+    assert found is not None
+    assert found.remarks == (Mentions(warning),)

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from vgpu_kube.requests.topology import with_preferences
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.objects import claim, creation, devices, update
@@ -148,3 +149,44 @@ async def test_validator_reports_each_problem_once_by_the_original_name(
     answer = await validate(creation("resourceclaims", await created(grouping, claim(gpu=wanted))))
 
     assert [one.split()[:2] for one in (*answer.refusals, *answer.warnings)] == [["request", "gpu"]]
+
+
+async def is_grouped(bench: Bench) -> bool:
+    return bool((await ClaimGrouping(bench.view, TopologyPolicy.PREFER)(creation("resourceclaims", claim(gpu=FOUR)))).patch)
+
+
+@pytest.mark.parametrize(
+    ("version", "expected"),
+    [
+        *((one, False) for one in ("v1.36.2", "v1.36.2-gke.1200", "v1.36.2+k3s1", "v1.36.2-eks-1-36-3", "custom", None)),
+        *((one, True) for one in ("v1.35.2", "v1.36.1", "v1.36.3+rke2r1", "v1.36.20")),
+    ],
+)
+async def test_no_preferences_on_1_36_2_or_an_unknown_version(bench: Bench, version: str | None, expected: bool) -> None:
+    bench.server.version = version
+    await bench.start_view()
+
+    assert await is_grouped(bench) == expected
+
+
+async def test_preferences_stop_within_a_minute_and_return_when_the_scheduler_has_had_time_to_upgrade(bench: Bench) -> None:
+    bench.server.version = "v1.36.1"
+    await bench.start_view()
+    found = []
+
+    for version, seconds in (("v1.36.2", 60), ("v1.36.3", 540), (None, 120), ("v1.36.3", 60)):
+        bench.server.version = version
+        await bench.time.advance(seconds)
+        found.append(await is_grouped(bench))
+
+    assert found == [False, False, False, True]
+
+
+async def test_restored_claim_loses_its_preferences_on_1_36_2_and_can_be_applied_again(bench: Bench) -> None:
+    bench.server.version = "v1.36.2"
+    await bench.start_view()
+    grouping, written = ClaimGrouping(bench.view, TopologyPolicy.PREFER), claim(gpu=FOUR)
+    backup = written | {"spec": with_preferences(written["spec"], "gpu")}
+
+    assert await created(grouping, backup) == written
+    assert [one["value"] for one in (await grouping(update("resourceclaims", written, backup))).patch] == [written["spec"]]

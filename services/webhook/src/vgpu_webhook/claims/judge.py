@@ -11,7 +11,9 @@ from vgpu_kube.documents import JsonObject
 from vgpu_kube.requests.asked import Asked, selectors_of
 from vgpu_kube.requests.limits import explain_class
 from vgpu_kube.requests.other_kind import explain_other_kind
+from vgpu_kube.requests.topology import as_written
 from vgpu_webhook.admission import Answer, Review
+from vgpu_webhook.claims._scheduler_defects import explain_constraints, explain_crash
 from vgpu_webhook.claims.amounts import explain_amounts
 from vgpu_webhook.claims.configuration import explain_configuration
 from vgpu_webhook.claims.extensions import explain_extension, explain_hotplug
@@ -38,6 +40,8 @@ class ClaimJudge:
         requests = self._cluster.read_requests(spec.doc)
         wrong, waiting = explain_configuration(spec.inner("devices"), requests), list[str]()
         wrong += [*explain_extension(spec.doc, requests), *explain_hotplug(requests)]
+        defects, devices = self._cluster.scheduler.defects or (), self._cluster.hardware.devices
+        wrong += explain_crash(requests, defects, devices)
         for asked in chain(*requests):
             waiting += await self._explain_class(asked)
             wrong += [] if asked.has_admin_access else explain_amounts(asked)
@@ -52,6 +56,7 @@ class ClaimJudge:
             waiting += chain.from_iterable(map(explain_oversized, chain(*requests)))
             waiting += chain.from_iterable(map(self._explain_other_kind, requests))
             waiting += chain.from_iterable(map(self._explain_too_few_gpus, requests))
+            waiting += explain_constraints(as_written(spec.doc), requests, defects, devices) if defects else ()
         return Answer(refusals=tuple(dict.fromkeys(wrong)), warnings=tuple(dict.fromkeys(waiting)))
 
     async def _explain_class(self, asked: Asked) -> list[str]:

@@ -13,6 +13,7 @@ from vgpu_kube.requests.kinds import read_kinds
 from vgpu_kube.requests.topology import as_written
 from vgpu_state import driver
 from vgpu_webhook.admission import Document
+from vgpu_webhook.cluster._scheduler import Scheduler
 from vgpu_webhook.cluster.gone import GoneUids
 from vgpu_webhook.cluster.kept import judged_spec, keep_claim, keep_class, keep_metadata, keep_template
 from vgpu_webhook.cluster.watched import Watched
@@ -26,6 +27,7 @@ class ClusterView:
     def __init__(self, api: KubeApi) -> None:
         self._api = api
         self.hardware = Hardware()
+        self.scheduler = Scheduler(api)
         self.classes = Watched(api, f"{_DEVICES}/deviceclasses", keep_class)
         self.gone_claims = GoneUids()
         self.claims = Watched(api, f"{_DEVICES}/resourceclaims", keep_claim, on_change=self.gone_claims.note)
@@ -57,10 +59,11 @@ class ClusterView:
         """Returns when everything has been read once."""
         for one in self._all.values():
             await one.wait_listed()
+        await self.scheduler.was_asked.wait()
 
     def background(self) -> dict[str, Coroutine[Any, Any, None]]:
         """What keeps this up to date, by name. Runs until cancelled."""
-        return {name: one.serve() for name, one in self._all.items()}
+        return {name: one.serve() for name, one in self._all.items()} | {"version": self.scheduler.serve()}
 
     def read_requests(self, spec: Document) -> tuple[tuple[Asked, ...], ...]:
         """What the spec of a claim asks for: its requests, each with its alternatives, of which it gets one.

@@ -43,6 +43,7 @@ class OldNames:
         self._templates = TemplateStore(api, cluster.templates)
         self._missing = MissingTemplates(api, cluster, self._circumstances)
         self._hardware = cluster.hardware
+        self._scheduler = cluster.scheduler
 
     async def judge(self, review: Review) -> Answer:
         """The pod with claims. A pod without legacy names, such as one that is already converted, keeps its resources."""
@@ -104,4 +105,5 @@ class OldNames:
             unit_mib=self._unit_mib,
             settings=self._settings,
             has_packing=self._has_packing(),
+            scheduler_defects=self._scheduler.assumed_defects,
         )

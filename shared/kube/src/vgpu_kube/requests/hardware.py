@@ -35,6 +35,7 @@ class DeviceModel:
     cores_percent: int
     attributes: Mapping[str, object]
     known: matching.CelDevice
+    has_counters: bool = False
 
     @property
     def number(self) -> int:
@@ -173,12 +174,13 @@ def _text(device: Object) -> str:
     """The device without what only one GPU has: the same text for all equal devices."""
     attributes = {name: value for name, value in (device.get("attributes") or {}).items() if name not in _OF_ONE_GPU}
     capacity = {name: one["value"] for name, one in (device.get("capacity") or {}).items()}
-    return json.dumps([device["name"], attributes, capacity, device.get("allowMultipleAllocations", False)], sort_keys=True)
+    is_shared, has_counters = device.get("allowMultipleAllocations", False), bool(device.get("consumesCounters"))
+    return json.dumps([device["name"], attributes, capacity, is_shared, has_counters], sort_keys=True)
 
 
 @lru_cache(maxsize=_MOST_KEPT)
 def _device(text: str) -> DeviceModel:
-    name, typed, capacity, is_shared = json.loads(text)
+    name, typed, capacity, is_shared, has_counters = json.loads(text)
     attributes = {attribute: next(iter(value.values())) for attribute, value in typed.items()}
     kind = attributes.get("type")
     sizes = {key: {"value": value} for key, value in capacity.items()}
@@ -189,4 +191,5 @@ def _device(text: str) -> DeviceModel:
         cores_percent=parse_quantity(capacity.get("cores", "100"), field="cores"),
         attributes=attributes,
         known=matching.read_device(driver.NAME, {"attributes": typed, "capacity": sizes, "allowMultipleAllocations": is_shared}),
+        has_counters=has_counters,
     )

@@ -1,6 +1,6 @@
 """A request for several GPUs as alternatives that prefer one NVLink group and NUMA node, and the way back. Pure.
 
-The last alternative has no constraint, so the claim fits wherever it did before.
+The last alternative has no constraint, so the claim fits wherever it did before, except on Kubernetes 1.36.2.
 
 Source: resource.k8s.io/v1, DeviceRequest.firstAvailable and DeviceConstraint.
 """

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterable, Iterator
 from datetime import UTC, datetime, timedelta
 
 from vgpu_kube.extension import target_of_claim
+from vgpu_kube.scheduling import _defects
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.doctor.finding import REINSTALL, Finding, good, named, note, wrong
 from vgpu_kubectl.documents import has_hotplug_device
@@ -19,18 +19,26 @@ OLDEST, FULL_SUPPORT = (1, 34, 0), (1, 36, 2)  # docs/reference/compatibility.md
 _PREFIX = "vgpu-manager-"
 _SOON = timedelta(minutes=5)
 
-Release = tuple[int, int, int]
-
-
-def parse_release(version: str) -> Release | None:
-    """The numbers of a version such as "v1.37.2-gke.1". None if it is not a version."""
-    numbers = re.match(r"v?(\d+)\.(\d+)\.(\d+)", version)
-    return (int(numbers[1]), int(numbers[2]), int(numbers[3])) if numbers else None
+Release = _defects.Release
+parse_release = _defects.parse_release
 
 
 def check_release(version: str) -> Finding:
     """Whether this release of Kubernetes, such as "v1.37.2", has what the stack needs."""
     found = parse_release(version) or (0, 0, 0)
+    if found == _defects.LEAKING_RELEASE:
+        return note(
+            f"Kubernetes is {version}; its scheduler can keep a claim with a constraint Pending although GPUs are free, and "
+            "topology preferences are disabled",
+            f"{_defects.LEAK_REMEDY}: {_defects.PAGE}",
+        )
+    if found >= OLDEST and _defects.Defect.CRASHES in _defects.defects_of(found):
+        return note(
+            f"Kubernetes is {version}; some features require 1.36.2, and with the feature gate DRAConsumableCapacity, a request "
+            "for several shares crashes its scheduler",
+            "upgrade Kubernetes, or add components/webhook (Helm: components.webhook=true), which rejects such requests: "
+            f"{_defects.PAGE}",
+        )
     if found >= FULL_SUPPORT:
         return good(f"Kubernetes is {version}")
     if found >= OLDEST:

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from vgpu_kube.device_config import NVIDIA_CLASSES
+from vgpu_kube.scheduling._defects import LEAKING_RELEASE
 from vgpu_kube.scheduling.claims import allocation_of
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.doctor.cluster_checks import DEVICE_CLASSES, FULL_SUPPORT, OLDEST, Release, parse_release
@@ -18,6 +19,7 @@ from vgpu_kubectl.why.unknowns import DEFAULT_SCHEDULER, scheduler_of
 from vgpu_state import driver
 
 _CLASSES = (*DEVICE_CLASSES, driver.HOTPLUG_CLASS, *NVIDIA_CLASSES)
+_HANDLES_COUNTERS = (1, 36, 3)
 _PAGE = "docs/use/doctor.md#second-schedulers"
 # GKE sets the second name itself, for a profile of the cluster's own scheduler.
 _OWN_NAMES = (DEFAULT_SCHEDULER, "gke.io/optimize-utilization-scheduler")
@@ -114,7 +116,7 @@ def _release_of_tag(tag: str) -> Release | None:
 
 def _needed_release(cluster: Release) -> Release:
     """dra-plugin publishes shared counters only to an API server whose own scheduler handles them."""
-    return FULL_SUPPORT if cluster >= FULL_SUPPORT else max(OLDEST, (*cluster[:2], 0))
+    return _HANDLES_COUNTERS if cluster >= FULL_SUPPORT else max(OLDEST, (*cluster[:2], 0))
 
 
 def _risk(release: Release | None) -> str:
@@ -122,4 +124,6 @@ def _risk(release: Release | None) -> str:
         return "is built on an unknown Kubernetes version, and may be too old for this driver's ResourceSlices"
     if release < OLDEST:
         return "is too old for resource.k8s.io/v1, so it may never allocate a pod's GPU claims"
+    if release == LEAKING_RELEASE:
+        return "can keep a claim with a constraint Pending although GPUs are free"
     return "is too old for this driver's ResourceSlices, so it can leave shares Pending or allocate a GPU twice"

@@ -8,6 +8,8 @@ from dataclasses import dataclass, replace
 
 from vgpu_kube.pods.legacy_names import LEGACY_SCHEDULERS
 from vgpu_kube.requests.limits import explain_class
+from vgpu_kube.requests.topology import preferring_request
+from vgpu_kube.scheduling._defects import LEAK_REMEDY, PAGE, leaks_at
 from vgpu_kube.scheduling.allocator import Undecided
 from vgpu_kube.scheduling.claims import allocation_of
 from vgpu_kubectl.cluster import Object
@@ -41,6 +43,8 @@ def judge_pending(pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> 
         verdict = _judge_requests(placement, pod) or _judge_room(placement, pod, unchecked, can_advise=has_claims)
     except Undecided as reason:
         verdict = Verdict(reasons=[f"cannot predict the scheduler: {reason}"])
+    if (verdict.fits is not False or verdict.fits_without) and (leak := _explain_leak(placement, pod, claims)):
+        verdict = replace(verdict, reasons=[*verdict.reasons, leak], fits=False if verdict.fits_without else None)
     return replace(verdict, reasons=[*_explain_held_back(pod, claims), *verdict.reasons])
 
 
@@ -78,6 +82,24 @@ def _explain_gates(pod: Object, gates: Sequence[str]) -> Iterator[str]:
     for one in gates:
         if one not in of_kueue:
             yield f"it has the scheduling gate {one}, which its controller must remove first"
+
+
+def _explain_leak(placement: Placement, pod: Object, claims: Sequence[Object]) -> str | None:
+    """Why the scheduler of 1.36.2 can reject a pod that fits: it overlooks a GPU that it has already tried for the pod."""
+    rejection = (scheduling_condition(pod) or {}).get("message")
+    if not placement.snapshot.leaks_counters or (rejection and "cannot allocate all claims" not in rejection):
+        return None
+    if not any(one.counters for node in placement.eligible for one in node.devices):
+        return None
+    if any(preferring_request(one["spec"]) for one in claims if not allocation_of(one)):
+        cause, remedy = "the topology preferences of its claim", "recreate the pod and its claim from their manifests"
+    elif any(leaks_at(rule.attribute, is_distinct=rule.is_distinct) for one in placement.requests for rule in one.constraints):
+        cause, remedy = "the constraints of its claim", "use selectors instead"
+    elif len(placement.requests) > 1:
+        cause, remedy = "its several requests", "put the most specific request first"
+    else:
+        return None
+    return f"{cause} can make the scheduler of Kubernetes 1.36.2 overlook free GPUs; {LEAK_REMEDY}, or {remedy}: {PAGE}"
 
 
 def _judge_requests(placement: Placement, pod: Object) -> Verdict | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+from vgpu_kube.scheduling._defects import LEAKING_RELEASE, parse_release
 from vgpu_kube.scheduling.allocator import DISTINCT_DEVICES_SINCE
 from vgpu_kube.scheduling.devices import read_devices
 from vgpu_kubectl.api import Api
@@ -20,11 +21,13 @@ def find_snapshot(api: Api) -> Snapshot:
     claims, nodes = (api.list_everywhere(kind) for kind in ("resourceclaims", "nodes"))
     classes, rules = find_classes(api), find_taint_rules(api)
     found = read_nodes(read_devices(slices, rules or ()), claims, nodes, pods)
+    version = _find_version(api)
     return Snapshot(
         nodes=found,
         classes=classes,
         hidden=frozenset((*api.hidden, *(("devicetaintrules",) if rules is None else ()))),
-        repeats_devices=_release(api) < DISTINCT_DEVICES_SINCE,
+        repeats_devices=_minor_release(version) < DISTINCT_DEVICES_SINCE,
+        leaks_counters=parse_release(str(version.get("gitVersion"))) == LEAKING_RELEASE,
         converts_legacy_names=_converts_legacy_names(api),
     )
 
@@ -47,9 +50,14 @@ def find_taint_rules(api: Api) -> list[Object] | None:
     return []
 
 
-def _release(api: Api) -> tuple[int, int]:
-    with suppress(Forbidden, NotFound, KeyError, ValueError):
-        version = api.get("/version")
+def _find_version(api: Api) -> Object:
+    with suppress(Forbidden, NotFound):
+        return api.get("/version")
+    return {}
+
+
+def _minor_release(version: Object) -> tuple[int, int]:
+    with suppress(KeyError, ValueError):
         return int(version["major"]), int(version["minor"].rstrip("+"))
     return DISTINCT_DEVICES_SINCE
 

@@ -59,6 +59,7 @@ class Snapshot:
     hidden: frozenset[str] = frozenset()
     repeats_devices: bool = False
     converts_legacy_names: bool | None = None
+    leaks_counters: bool = False
 
 
 def read_nodes(

@@ -104,6 +104,11 @@ def _grouped(gpus: list[tuple[Document, ...]], rules: OfferRules, features: Feat
         has_library = rules.keeps_limits and not rules.is_memory_only
         can_share = has_library and has_shares and kinds.single_kind(rules, features) is not DeviceKind.GPU
         gpus = [*gpus, (device_documents.hotplug(),) if can_share else ()]
+    if features.confuses_slice_devices:
+        # For device N of a request, the scheduler checks the capacity of device N of the candidate's slice. So a shared device
+        # must be alone in its slice, and the others must be together, or a request for two of them would crash the scheduler.
+        shared = [tuple(one for one in devices if one.get("allowMultipleAllocations")) for devices in gpus]
+        return (*shared, tuple(one for devices in gpus for one in devices if not one.get("allowMultipleAllocations")))
     return tuple(gpus) if rules.kind is None else (tuple(device for devices in gpus for device in devices),)
 
 

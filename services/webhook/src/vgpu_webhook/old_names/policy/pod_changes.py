@@ -10,12 +10,13 @@ from typing import Any
 
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.pods.legacy_names import Names
+from vgpu_kube.scheduling._defects import Defect
 from vgpu_state.claims import ComputePolicy
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Document
-from vgpu_webhook.old_names.policy import differences, pod_edits
+from vgpu_webhook.old_names.policy import _safe_claims, differences, pod_edits
 from vgpu_webhook.old_names.policy.asks import Ask, limits_of, policy_of, read_ask
-from vgpu_webhook.old_names.policy.claim_templates import claim_spec, claim_template, explain_sizes
+from vgpu_webhook.old_names.policy.claim_templates import claim_template
 from vgpu_webhook.old_names.policy.init_claims import Claim, User, explain_claim, plan_claims
 from vgpu_webhook.old_names.policy.node_choice import _pin_record, pinned_by_affinity
 from vgpu_webhook.old_names.policy.placement import Placement, read_placement
@@ -34,6 +35,7 @@ class Circumstances:
     unit_mib: int
     settings: Settings = DEFAULTS
     has_packing: bool = False
+    scheduler_defects: frozenset[Defect] = frozenset()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,7 +69,8 @@ def plan_changes(pod: Document, namespace: str, given: Circumstances) -> Changes
     remarks = [*placement.remarks, *_of_containers(new, users, settings), *differences.explain_scheduling(spec)]
     remarks += (*differences.explain_node_choice(root.inner("spec").doc, spec), *_of_converted(asking, converted))
     for claim in claims:
-        remarks += (*explain_claim(claim), *_of_cores(claim, placement), *explain_sizes(claim.ask, placement, given.gpu_memories))
+        remarks += (*explain_claim(claim), *_of_cores(claim, placement))
+        remarks += _safe_claims.explain_spec(claim.ask, placement, given.gpu_memories, given.scheduler_defects)
     return Changes(
         templates=tuple({one["metadata"]["name"]: one for one in templates}.values()),
         patch=(
@@ -99,7 +102,7 @@ def _has_amounts(container: JsonObject, names: Names) -> bool:
 
 def _template(claim: Claim, placement: Placement, namespace: str, given: Circumstances) -> Document:
     try:
-        spec = claim_spec(claim.ask, placement, given.gpu_memories)
+        spec = _safe_claims.safe_spec(claim.ask, placement, given.gpu_memories, given.scheduler_defects)
     except MalformedInput as exc:
         raise MalformedInput(f"container {claim.owner.name}: {exc}") from exc
     return claim_template(spec, claim.owner.policy, namespace=namespace, day=given.day)

@@ -42,11 +42,18 @@ def plan_regrouping(claim: Document, stored: Document) -> tuple[Document, ...]:
     """
     name = topology.preferring_request(stored["spec"])
     if name is None:
-        return ()
+        was_ungrouped = claim["spec"] != stored["spec"] and topology.as_written(claim["spec"]) == stored["spec"]
+        return (_replacement(stored["spec"]),) if was_ungrouped else ()
     written = topology.without_preferences(claim["spec"], name)
     is_exact = any(one["name"] == name and "exactly" in one for one in claim["spec"].get("devices", {}).get("requests") or ())
     is_unchanged = is_exact and _is_plain(written, name) and topology.with_preferences(written, name) == stored["spec"]
     return (_replacement(stored["spec"]),) if is_unchanged else ()
+
+
+def _plan_ungrouping(claim: Document) -> tuple[Document, ...]:
+    """The JSON Patch that removes the preferences from a new claim. Empty if it has none."""
+    written = topology.as_written(claim["spec"])
+    return () if written == claim["spec"] else (_replacement(written),)
 
 
 def _is_plain(spec: Document, name: str) -> bool:

@@ -1,0 +1,65 @@
+"""The claim of `claim_templates`, in a form that avoids the defects of the cluster's scheduler. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from dataclasses import replace
+
+from vgpu_kube.requests.topology import NUMA_NODE
+from vgpu_kube.scheduling._defects import PAGE, Defect
+from vgpu_state import driver
+from vgpu_webhook.admission import Document
+from vgpu_webhook.old_names.policy.asks import Ask
+from vgpu_webhook.old_names.policy.claim_templates import _MOST_WISHES, _request, _wishes, claim_spec, explain_sizes
+from vgpu_webhook.old_names.policy.placement import Placement
+
+_DOMAIN, _, _NAME = NUMA_NODE.partition("/")
+_STANDARD = f"device.attributes['{_DOMAIN}']"
+
+
+def safe_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int], defects: Collection[Defect]) -> Document:
+    """The spec of a claim for one container. With a defect, it has no topology preferences.
+
+    Raises:
+        MalformedInput: as `claim_spec`.
+    """
+    if ask.count == 1 or not defects:
+        return claim_spec(ask, placement, gpu_memories)
+    plain = replace(placement, preferably_same=None)
+    if Defect.REPEATS_GPUS in defects:
+        return _one_request_per_gpu(ask, plain, gpu_memories)
+    spec = claim_spec(ask, replace(plain, same=None), gpu_memories)
+    if placement.same:
+        # Unlike a constraint, a selector rejects a GPU before it gets counters. No two alternatives have a GPU in common.
+        wishes = _wishes(ask, plain, gpu_memories)[-_MOST_WISHES:]
+        request = _request([_on_numa_node(wish, node) for node in range(_MOST_WISHES // len(wishes)) for wish in wishes])
+        return {"devices": {**spec["devices"], "requests": [request]}}
+    return spec
+
+
+def explain_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int], defects: Collection[Defect]) -> Iterator[str]:
+    """Warnings about what the claim of `safe_spec` omits."""
+    if ask.count == 1 or not defects:
+        yield from explain_sizes(ask, placement, gpu_memories)
+        return
+    yield from explain_sizes(ask, replace(placement, preferably_same=None), gpu_memories)
+    if placement.preferably_same and not placement.same:
+        yield f"the topology preference is ignored, because this cluster's scheduler would mishandle it: {PAGE}"
+    sizes = min(len(_wishes(ask, placement, gpu_memories)), _MOST_WISHES)
+    if placement.same and sizes > 1 and Defect.REPEATS_GPUS not in defects:
+        yield (
+            f"with a memory percentage, this cluster's scheduler can use only NUMA nodes below {_MOST_WISHES // sizes}; specify "
+            f"the amount in MiB: {PAGE}"
+        )
+
+
+def _one_request_per_gpu(ask: Ask, placement: Placement, gpu_memories: Collection[int]) -> Document:
+    (request,) = claim_spec(replace(ask, count=1), placement, gpu_memories)["devices"]["requests"]
+    requests = [{**request, "name": f"{request['name']}-{number}"} for number in range(ask.count)]
+    same = [{"matchAttribute": placement.same}] if placement.same else []
+    return {"devices": {"requests": requests, "constraints": [*same, {"distinctAttribute": f"{driver.NAME}/uuid"}]}}
+
+
+def _on_numa_node(wish: Document, node: int) -> Document:
+    expression = f"'{_NAME}' in {_STANDARD} && {_STANDARD}.{_NAME} == {node}"
+    return {**wish, "selectors": [*wish["selectors"], {"cel": {"expression": expression}}]}

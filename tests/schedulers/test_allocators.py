@@ -1,0 +1,204 @@
+"""dra-plugin's ResourceSlices and the webhook's claims in kube-scheduler's real DRA allocator, for each supported release."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from vgpu_dra.rules import OfferRules
+from vgpu_dra.slices.policy.features import judge_features, rehearsal
+from vgpu_kube.requests.topology import NUMA_NODE, with_preferences
+from vgpu_kube.scheduling._defects import parse_release
+from vgpu_state.claims import DeviceKind
+from vgpu_state.ids import NodeName
+from vgpu_testkit.dra.values import h100
+from vgpu_testkit.kubectl.documents import CLASSES, Object
+from vgpu_testkit.kubectl.scheduling import claim_for, published, request, share
+from vgpu_testkit.messages import Mentions
+from vgpu_testkit.virtual_time import VirtualTime
+from vgpu_testkit.webhook.bench import Bench
+from vgpu_testkit.webhook.legacy import box, pod
+from vgpu_testkit.webhook.objects import creation
+from vgpu_webhook.admission import Answer
+from vgpu_webhook.claims.judge import ClaimJudge
+from vgpu_webhook.old_names.judge import OldNames
+from vgpu_webhook.packing.claims import ClaimGrouping
+from vgpu_webhook.packing.policy.choice import TopologyPolicy
+
+pytestmark = pytest.mark.schedulers
+
+_HERE = Path(__file__).parent
+_VERSIONS = [line.split()[1].replace("v0.", "1.") for line in (_HERE / "releases.sum").read_text().splitlines()]
+_SWITCH, _NO_NVLINK, _PAIRS = (0,) * 8, (None,) * 4, (0, 0, 2, 2, 4, 4, 6, 6)
+_DISTINCT = {"distinctAttribute": "manager.nvidia.com/uuid"}
+
+
+class _Cluster:
+    """A Kubernetes release with the webhook and one node."""
+
+    def __init__(self, bench: Bench, version: str) -> None:
+        self.version, self._bench = version, bench
+        self._slices: list[Object] = []
+
+    async def start(self, groups: Sequence[int | None] = _SWITCH, rules: OfferRules | None = None) -> None:
+        """The GPUs are in these NVLink groups. Each half of them is on one NUMA node."""
+        gpus = [
+            replace(h100(i), traits=replace(h100(i).traits, numa_node=2 * i // len(groups)), nvlink_group=group)
+            for i, group in enumerate(groups)
+        ]
+        release = parse_release(self.version)
+        assert release is not None
+        features = judge_features(release, rehearsal(NodeName("node"), version=release)["spec"])
+        for one in published("node", *gpus, rules=rules, features=features):
+            self._slices.append(
+                self._bench.server.put("resourceslices", one | {"metadata": {"name": one["metadata"]["generateName"]}})
+            )
+        self._bench.server.version = f"v{self.version}"
+        await self._bench.start_view()
+
+    async def packed(self, claim: Object) -> Object:
+        answer = await ClaimGrouping(self._bench.view, TopologyPolicy.PREFER)(creation("resourceclaims", claim))
+        return claim | {"spec": answer.patch[0]["value"]} if answer.patch else claim
+
+    async def validated(self, claim: Object) -> Answer:
+        return await ClaimJudge(self._bench.view, larger_gpus_may_come=False)(creation("resourceclaims", claim))
+
+    async def converted(self, annotations: dict[str, str], **limits: int) -> Object:
+        """The claim of a pod with legacy resource names, after all webhooks."""
+        names = OldNames(self._bench.api, self._bench.view, unit_mib=1)
+        await names.judge(creation("pods", pod(box(**limits), annotations=annotations)))
+        (name,) = self._bench.server.names("resourceclaimtemplates")
+        claim = await self.packed(self._bench.server.get("resourceclaimtemplates", name, "lab")["spec"])
+        assert await self.validated(claim) == Answer()
+        return claim
+
+    def allocate(self, *claims: Object) -> list[list[int]]:
+        """The numbers of the GPUs that each claim gets, one pod after the other. Raises if the allocator crashes."""
+        question = {"node": "node", "slices": self._slices, "classes": CLASSES, "pods": [[one] for one in claims]}
+        program = _HERE.parents[1] / "build/schedulers" / self.version
+        done = subprocess.run([program], input=json.dumps(question), capture_output=True, text=True, check=False)
+        if done.returncode:
+            raise RuntimeError(done.stderr)
+        return [sorted(int(one["device"].split("-")[1]) for one in results or ()) for results in json.loads(done.stdout)]
+
+
+def _whole(count: int, **fields: Any) -> Object:
+    return claim_for(request("gpu-manager", allocationMode="ExactCount", count=count), **fields)
+
+
+def _shares(gib: int, count: int = 1, **fields: Any) -> Object:
+    return claim_for(share(gib, 10, allocationMode="ExactCount", count=count), **fields)
+
+
+@pytest.fixture(params=_VERSIONS)
+async def cluster(request: pytest.FixtureRequest, virtual_time: VirtualTime) -> AsyncIterator[_Cluster]:
+    bench = Bench(virtual_time)
+    yield _Cluster(bench, request.param)
+    await bench.close()
+
+
+def _on(*prefixes: str) -> pytest.MarkDecorator:
+    return pytest.mark.parametrize("cluster", [one for one in _VERSIONS if one.startswith(prefixes)], indirect=True)
+
+
+@pytest.mark.parametrize(("groups", "count"), [(_SWITCH, 8), (_NO_NVLINK, 2), (_NO_NVLINK, 4), (_PAIRS, 4), (_PAIRS, 8)])
+async def test_packed_whole_gpus_fit_on_an_empty_node(cluster: _Cluster, groups: Sequence[int | None], count: int) -> None:
+    await cluster.start(groups, OfferRules(kind_without_counters=DeviceKind.GPU))
+
+    assert cluster.allocate(await cluster.packed(_whole(count))) == [list(range(count))]
+
+
+@_on("1.35", "1.36", "1.37")
+@pytest.mark.parametrize(("groups", "count"), [(_SWITCH, 8), (_NO_NVLINK, 4), (_PAIRS, 4)])
+async def test_packed_shares_fit_on_an_empty_node(cluster: _Cluster, groups: Sequence[int | None], count: int) -> None:
+    await cluster.start(groups)
+
+    assert cluster.allocate(await cluster.packed(_shares(60, count))) == [list(range(count))]
+
+
+async def test_packing_prefers_one_numa_node_except_on_1_36_2(cluster: _Cluster) -> None:
+    await cluster.start(rules=OfferRules(kind_without_counters=DeviceKind.GPU))
+
+    found = cluster.allocate(_whole(1), await cluster.packed(_whole(4)))
+
+    assert found == [[0], [1, 2, 3, 4] if cluster.version == "1.36.2" else [4, 5, 6, 7]]
+
+
+async def test_restored_claim_with_preferences_fits(cluster: _Cluster) -> None:
+    await cluster.start(rules=OfferRules(kind_without_counters=DeviceKind.GPU))
+    restored = _whole(8) | {"spec": with_preferences(_whole(8)["spec"], "r0")}
+
+    assert cluster.allocate(await cluster.packed(restored)) == [[0, 1, 2, 3, 4, 5, 6, 7]]
+
+
+@pytest.mark.parametrize("kind", [None, DeviceKind.VGPU])
+async def test_share_gets_the_next_gpu_when_one_is_full(cluster: _Cluster, kind: DeviceKind | None) -> None:
+    await cluster.start(rules=OfferRules(kind=kind))
+
+    assert cluster.allocate(_shares(60), _shares(60), _shares(10)) == [[0], [1], [0]]
+
+
+@pytest.mark.parametrize("mode", ["", "numa", "link"])
+@pytest.mark.parametrize("count", [3, 8])
+async def test_legacy_pod_gets_different_gpus_of_an_empty_node(cluster: _Cluster, mode: str, count: int) -> None:
+    await cluster.start(_PAIRS)
+
+    claim = await cluster.converted({"nvidia.com/device-topology-mode": mode}, vgpu_number=count, vgpu_memory=1024)
+
+    assert cluster.allocate(claim) == [list(range(count))]
+
+
+@pytest.mark.parametrize("memory", [{"gpumem": 1024}, {"gpumem_percentage": 50}], ids=["mib", "percent"])
+async def test_legacy_numa_binding_finds_the_numa_node_with_room(cluster: _Cluster, memory: dict[str, int]) -> None:
+    await cluster.start()
+
+    claim = await cluster.converted({"nvidia.com/numa-bind": "true"}, gpu=4, gpucores=95, **memory)
+
+    assert cluster.allocate(_shares(4), claim, claim) == [[0], [4, 5, 6, 7], []]
+
+
+async def test_match_attribute_works_or_gets_a_warning(cluster: _Cluster) -> None:
+    await cluster.start(rules=OfferRules(kind_without_counters=DeviceKind.GPU))
+    claim = _whole(4, constraints=[{"matchAttribute": NUMA_NODE}])
+
+    found = cluster.allocate(_whole(1), claim)[1], (await cluster.validated(claim)).warnings
+
+    assert found == (([], (Mentions(NUMA_NODE, "1.36.3"),)) if cluster.version == "1.36.2" else ([4, 5, 6, 7], ()))
+
+
+@_on("1.36.2")
+async def test_pool_of_one_device_kind_has_no_counters_to_leak(cluster: _Cluster) -> None:
+    await cluster.start(rules=OfferRules(kind=DeviceKind.GPU))
+    claim = _whole(4, constraints=[{"matchAttribute": NUMA_NODE}])
+
+    assert (cluster.allocate(_whole(1), claim)[1], await cluster.validated(claim)) == ([4, 5, 6, 7], Answer())
+
+
+@_on("1.35", "1.36", "1.37")
+@pytest.mark.parametrize("count", [2, 3])
+async def test_distinct_attribute_works_or_gets_a_warning(cluster: _Cluster, count: int) -> None:
+    await cluster.start()
+    claim = await cluster.packed(_shares(4, count, constraints=[_DISTINCT]))
+
+    found = cluster.allocate(claim)[0], (await cluster.validated(claim)).warnings
+
+    is_affected = cluster.version.startswith("1.35") and count == 3
+    assert found == (([0, 0, 1], (Mentions("one request per share"),)) if is_affected else (list(range(count)), ()))
+
+
+@_on("1.34")
+async def test_request_that_crashes_the_scheduler_is_rejected_with_a_remedy_that_works(cluster: _Cluster) -> None:
+    await cluster.start()
+    one = share(4, 10, allocationMode="ExactCount", count=1)
+    remedy = claim_for(one, one, constraints=[_DISTINCT])
+
+    with pytest.raises(RuntimeError, match="panic: runtime error: index out of range"):
+        cluster.allocate(_shares(4, 2))
+    assert (await cluster.validated(_shares(4, 2))).refusals == (Mentions("crashes", "one request per share"),)
+    assert (cluster.allocate(remedy), await cluster.validated(remedy)) == ([[0, 1]], Answer())
