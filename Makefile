@@ -11,7 +11,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PLOT := build/plot
 SYFT := build/syft
 
-.PHONY: help venv native demo test test-pip browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd test-cluster kill-table update-table pod-start pod-cpu resize-time packages playground cluster kueue test-kueue placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm render prometheus test-prometheus published benchmark lock clean
+.PHONY: help venv native demo test test-pip browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd containerd-newest test-containerd-newest test-schedulers test-cluster kill-table update-table pod-start pod-cpu resize-time packages playground cluster kueue test-kueue placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm render prometheus test-prometheus published benchmark lock clean
 
 help:  ## what each target does
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 18
@@ -42,7 +42,7 @@ demo: $(DEMO_VENV)/.ready native  ## the main job on a mock 8×H100 node (DEMO_R
 
 test: $(READY) native  ## all tests that need neither root nor containerd
 	$(BIN)/python -m pytest -n 3 --dist worksteal -m "not render and not published" \
-	  $(addprefix --ignore tests/,browser cluster containerd images kueue nvidia prometheus vm)
+	  $(addprefix --ignore tests/,browser cluster containerd images kueue nvidia prometheus schedulers vm)
 
 test-pip:  ## each way to install with pip, and vgpu-demo from there without root
 	bash tests/pip/run.sh $(PYTHON)
@@ -62,8 +62,15 @@ test-nvidia: $(READY) native  ## the tests against NVIDIA's real files and clien
 containerd:  ## containerd 1.7 and 2.x into a cache folder outside the tree (root, Debian 12)
 	bash tests/containerd/install.sh
 
-test-containerd: $(READY) native  ## the tests on real containerd, both versions (root, after `make containerd nvidia`)
-	$(BIN)/python -m pytest -n 3 --dist loadgroup --no-loadscope-reorder -m containerd tests/containerd
+containerd-newest:  ## the newest containerd into the same folder, from its Go module (needs Go)
+	bash tests/containerd/build.sh
+
+CONTAINERD_TESTS = $(BIN)/python -m pytest -n 3 --dist loadgroup --no-loadscope-reorder -m containerd
+test-containerd: $(READY) native  ## the tests on containerd 1.7 and 2.1 (root, after `make containerd nvidia`)
+	$(CONTAINERD_TESTS) -k "not newest" tests/containerd
+
+test-containerd-newest: $(READY) native containerd-newest  ## the same tests on the newest containerd (ONLY="main_job resize" selects modules)
+	$(CONTAINERD_TESTS) -k newest $(or $(ONLY:%=tests/containerd/test_%.py),tests/containerd)
 
 vm:  ## a Debian 13 guest with systemd, AppArmor, runc and crun into a cache folder (root, Debian 12)
 	bash tests/vm/install.sh
@@ -76,6 +83,10 @@ cluster:  ## a Kubernetes release with etcd and CNI plugins into a cache folder,
 
 test-cluster: $(READY) native image-archives  ## the tests on a real cluster (root, after `make containerd nvidia cluster`; K8S chooses the release)
 	$(BIN)/python -m pytest -n 4 --dist loadgroup --no-loadscope-reorder -m cluster tests/cluster
+
+test-schedulers: $(READY)  ## our slices and claims in the DRA allocators of Kubernetes 1.34 to 1.37 (needs Go; fast after `make cluster`)
+	bash tests/schedulers/build.sh
+	$(BIN)/python -m pytest -n 2 -m schedulers tests/schedulers
 
 kueue:  ## Kueue into a cache folder, from its Go module (needs Go)
 	bash tests/kueue/build.sh

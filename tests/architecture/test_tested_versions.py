@@ -1,0 +1,49 @@
+"""The versions that the manual calls tested are those that the build files pin."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+
+
+def _tested(name: str) -> set[str]:
+    """The versions in the "Tested" rows of the compatibility page that start with this name."""
+    page = (ROOT / "docs/reference/compatibility.md").read_text()
+    return {one for cell in re.findall(rf"(?m)^\| {name} ([^|]*)\| Tested ", page) for one in re.findall(r"\d[\d.]*\d", cell)}
+
+
+def _found(pattern: str, files: str) -> set[str]:
+    return {one for path in ROOT.glob(files) for one in re.findall(pattern, path.read_text())}
+
+
+def test_tested_kubernetes_releases_are_built() -> None:
+    assert _tested("Kubernetes") == _found(r"k8s.io/kubernetes v(\S+)", "tests/cluster/*.mod")
+
+
+def test_minimum_kubernetes_release_is_the_oldest_tested_one_and_stays_pinned() -> None:
+    oldest = {min(_tested("Kubernetes"), key=lambda version: [int(one) for one in version.split(".")])}
+
+    assert _found(r"Minimum versions:\*\* Kubernetes ([\d.]+)", "README.md") == oldest
+    assert _found(r"\* Kubernetes ([\d.]+) or newer", "docs/operate/install.md") == oldest
+    assert _found(r"minimum=v(\S+)", "tests/cluster/module_files.sh") == oldest
+
+
+def test_tested_allocators_are_built() -> None:
+    built = {f"1.{one}" for one in _found(r" v0\.(\S+)", "tests/schedulers/releases.sum")}
+
+    assert _tested("The scheduler's DRA allocator of") == built
+
+
+def test_tested_containerd_releases_are_installed() -> None:
+    packaged = _found(r"\[(\d[\d.]*)\]=", "tests/containerd/install.sh")
+    built = _found(r"containerd/containerd/v2 v(\S+)", "tests/containerd/go.mod")
+
+    # Debian chooses the minor version of "2". tests/containerd/test_runtime.py compares that with the page.
+    assert {re.sub(r"^2\.\d+$", "2", one) for one in _tested("containerd")} == packaged | built
+    assert _found(r"(?s)Minimum versions:.*?containerd\s([\d.]+)", "README.md") == {min(packaged)}
+
+
+def test_tested_helm_and_kustomize_are_installed() -> None:
+    assert _tested(r"Python 3\.11,") == _found(r"(?m)^version=v?(\S+)", "deploy/install_*.sh")
