@@ -10,6 +10,7 @@ import pytest
 
 from vgpu_device.mps.plans import DaemonPlan, decode_plans
 from vgpu_dra.pools import policy
+from vgpu_dra.tree._spec_content import decode_shared_spec
 from vgpu_gpus.health import encoding
 from vgpu_nri.containers import Device, DeviceRule, Pod, VgpuContainer
 from vgpu_nri.ledger.files import ContainerFiles
@@ -161,6 +162,15 @@ def test_record_5_says_what_limits_its_shares(stored: Path) -> None:
 
     assert (both.enforcement, both.policy, both.vgpus[0].consumed.memory_bytes) == ("both", "fixed", 8 * GIB)
     assert (lean.enforcement, lean.policy, lean.vgpus[0].consumed.memory_bytes) == ("driver", "none", 8 * GIB)
+
+
+@pytest.mark.parametrize(("name", "claims"), [("shared.vgpu", [SHARE, MIXED]), ("shared.gpu", [MIXED])])
+def test_shared_cdi_spec_has_its_claims_and_loses_nothing(stored: Path, name: str, claims: list[Manifest]) -> None:
+    raw = (stored / f"c30dc43/var/run/cdi/k8s.manager.nvidia.com-claim_{name}.json").read_bytes()
+
+    spec = decode_shared_spec(raw)
+
+    assert (list(spec.devices), spec.encode()) == ([claim.uid for claim in claims], raw)
 
 
 def test_ratios_1_have_their_pinned_gpu(stored: Path) -> None:

@@ -39,6 +39,7 @@ NODES = {
     "799abef": ([SHARE], [TRAIN], []),
     "100a7d2": ([SHARE], [TRAIN], []),
     "8c4f05f": ([LEAN, SHARE], [SERVE, TRAIN], []),
+    "c30dc43": ([SHARE, MIXED], [TRAIN, SERVE], []),
 }
 
 
