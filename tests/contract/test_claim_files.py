@@ -1,4 +1,7 @@
-"""The files in claim/ are what this code writes for the claim in vgpu_demo/claims/two-workers.yaml."""
+"""The files in claim/ are what this code writes for the claim in vgpu_demo/claims/two-workers.yaml.
+
+The CDI spec is that of a claim which has one of its own: docs/dev/state.md#cdi-specs.
+"""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from vgpu_dra.tree import cdi_file
-from vgpu_gpus import _shared_specs
+from vgpu_gpus import claim_file
 from vgpu_gpus.edits import DeviceNode, Edits, NodeFiles, encode_document, encode_edits
 from vgpu_state.claims import ClaimRecord, Enforcement, PreparedHotplug, PreparedMig, PreparedResult, PreparedVgpu
 from vgpu_state.ids import GrantKey
@@ -72,9 +72,13 @@ class ClaimSpec:
 
     def parts(self) -> dict[str, SharedSpec]:
         """The claim's part of each shared spec that has devices of it, by the spec's name."""
-        shares = _shared_specs.MEMORY_ONLY if self.record.enforcement is Enforcement.DRIVER else _shared_specs.SHARES
+        is_memory_only = self.record.enforcement is Enforcement.DRIVER
+        shares = claim_file._SHARED_MEMORY_ONLY if is_memory_only else claim_file._SHARED_VGPU
         whole = [result for result in self.record.results if not isinstance(result, PreparedVgpu)]
-        groups = ((shares, self.record.vgpus, self.share_files, self.common), (_shared_specs.WHOLE, whole, self.files, Edits()))
+        groups = (
+            (shares, self.record.vgpus, self.share_files, self.common),
+            (claim_file._SHARED_WHOLE, whole, self.files, Edits()),
+        )
         return {name: self._part(results, files, common) for name, results, files, common in groups if results}
 
     def _part(self, results: Collection[PreparedResult], files: NodeFiles, common: Edits) -> SharedSpec:
@@ -103,7 +107,7 @@ def decode_shared_spec(raw: bytes) -> SharedSpec:
     try:
         document = json.loads(raw)
         for device in document.pop("devices"):
-            by_claim.setdefault(_shared_specs.claim_of_device(device["name"]), []).append(_encode(device))
+            by_claim.setdefault(claim_file._claim_of_device(device["name"]), []).append(_encode(device))
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
         return SharedSpec()
     return SharedSpec(head=_encode(document), devices={uid: b",".join(devices) for uid, devices in by_claim.items()})

@@ -18,7 +18,7 @@ from vgpu_dra.tree._spec_files import SpecFiles
 from vgpu_dra.tree.live_files import LiveFiles
 from vgpu_dra.tree.registration_sockets import name_of
 from vgpu_dra.tree.trash import Trash
-from vgpu_gpus import _shared_specs, claim_file
+from vgpu_gpus import claim_file
 from vgpu_state import container_abi, durable, layout
 from vgpu_state.claims import Binding, ClaimRecord, PodRef
 from vgpu_state.errors import StorageFailed
@@ -244,7 +244,7 @@ class ClaimsTree:
     def spec_claims(self) -> list[str]:
         """The UIDs, as text, of all claims that have CDI devices."""
         named = {uid for n in _names(self._cdi_dir) if (uid := claim_file.claim_of_file(n)) is not None}
-        return sorted(named.difference(_shared_specs.NAMES) | self._specs.shared_claims())
+        return sorted(named.difference(claim_file._SHARED_NAMES) | self._specs.shared_claims())
 
     def spec_gpus(self, uid: ClaimUid) -> frozenset[int]:
         """The minor numbers of the GPUs in the claim's CDI devices. Empty if their spec is missing or cannot be read."""
