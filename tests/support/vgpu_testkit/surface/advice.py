@@ -34,7 +34,9 @@ _PROGRAMS = (
 _COMMAND = re.compile(rf"(?<![\w/.-])({_PROGRAMS})(?:'s(?= --))?(?![\w'/.-])((?:(?!, |: |\. | \(| and | or )[^`;\n])*)")
 # The programs that can print the messages of a package. Any service can print those of the shared packages.
 _PRINTED_BY = {
+    "vgpu_dra.driver_upgrade": "vgpu-(driver-upgrade|dra-plugin)",
     "vgpu_dra": "vgpu-dra-plugin",
+    "vgpu_device.mps": "vgpu-(mps|device-plugin)",
     "vgpu_device": "vgpu-device-plugin",
     "vgpu_monitor": "vgpu-monitor",
     "vgpu_nri": "vgpu-nri-plugin",
@@ -47,6 +49,7 @@ _PRINTED_BY = {
     "vgpu_kubectl": "kubectl vgpu|vgpuctl",
     "vgpu_": "vgpu-",
     "deploy/helm": "helm",
+    "simulator/src/vgpu_demo": "vgpu-demo",
 }
 
 
@@ -89,7 +92,7 @@ def errors(message: Message) -> list[str]:
 
 
 def _of_modules() -> Iterator[Message]:
-    extra = [*source.ROOT.glob("tools/*/*.py"), *_CHART.glob("files/*.py")]
+    extra = [*source.ROOT.glob("tools/*/*.py"), *_CHART.glob("files/*.py"), *source.ROOT.glob("simulator/src/vgpu_demo/**/*.py")]
     for module, text in (source.modules() | {str(one.relative_to(source.ROOT)): one.read_text() for one in extra}).items():
         yield from (Message(module, one) for one in strings(module, ast.parse(text)))
 
@@ -175,6 +178,8 @@ def _flags() -> dict[str, set[str]]:
     found: defaultdict[str, set[str]] = defaultdict(lambda: {"--help"})
     for program, flag, *_ in map(str.split, inputs.flags()):
         found[program].add(flag)
+    demo = "".join(one.read_text() for one in source.ROOT.glob("simulator/src/vgpu_demo/**/*.py"))
+    found["vgpu-demo"].update(re.findall(r'add_argument\(\s*"(--[\w-]+)"', demo))
     for parser in (cluster_parser(), node_parser()):
         found |= {one.prog: set(one._option_string_actions) for one in parser.get_default("commands").values()}
     return dict(found)

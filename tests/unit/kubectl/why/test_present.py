@@ -310,3 +310,11 @@ def test_advice_is_the_remedy_of_this_installation(terminal: Terminal, release: 
 
     with opened_api(terminal) as api:
         assert tailor(api, [f"it fails; {advice}."]) == [f"it fails; {expected}."]
+
+
+@pytest.mark.parametrize(("others", "is_current"), [([], False), ([{"name": "side", "state": {"waiting": {}}}], True)])
+def test_rejection_is_over_once_each_failing_container_has_started(others: list[Object], is_current: bool) -> None:
+    crashing = {"name": "main", "state": {"waiting": {}}, "lastState": {"terminated": {"exitCode": 2, "startedAt": LATER}}}
+    pod = pod_with("notebook") | {"status": {"containerStatuses": [crashing, *others]}}
+
+    assert any(current_events(pod, [warning("VgpuPartitionRefused", at=EARLIER)])) == is_current

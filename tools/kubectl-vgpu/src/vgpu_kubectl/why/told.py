@@ -101,8 +101,15 @@ def _passed_reasons(pod: Object) -> set[str]:
 
 
 def _last_progress(pod: Object) -> str:
-    reached = _reached(pod)
-    return max(pod["metadata"].get("creationTimestamp") or "", *(reached.get(step, "") for step in _STEPS))
+    """What holds the pod back has happened since then. Of the containers that are not ready, the earliest start counts."""
+    reached, statuses = _reached(pod), (pod.get("status") or {}).get("containerStatuses") or ()
+    started = min((_last_start(one) for one in statuses if not one.get("ready")), default="")
+    return max(pod["metadata"].get("creationTimestamp") or "", started, *(reached.get(step, "") for step in _STEPS))
+
+
+def _last_start(container: Object) -> str:
+    states = (*(container.get("state") or {}).values(), *(container.get("lastState") or {}).values())
+    return max((one.get("startedAt") or "" for one in states), default="")
 
 
 def _reached(pod: Object) -> dict[str, str]:
