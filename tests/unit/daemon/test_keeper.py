@@ -75,6 +75,19 @@ def test_stopped_service_ends_in_its_own_way_and_the_keeper_in_the_same(keeper: 
     assert (_line(keeper), keeper.wait(timeout=30)) == ("stopped", 3)
 
 
+def test_service_that_is_killed_during_its_shutdown_resumes_it(tmp_path: Path) -> None:
+    _write_package(tmp_path, "", _SERVICE.replace("run.leave(3)", "input()"))
+    command = [sys.executable, "-m", "vgpu_daemon.keeper", "kept"]
+    with subprocess.Popen(command, cwd=tmp_path, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as keeper:
+        service = int(_line(keeper))
+        keeper.terminate()
+        assert _line(keeper) == "stopped"
+        os.kill(service, signal.SIGKILL)
+        output, _ = keeper.communicate("\n", timeout=30)
+
+    assert (output.splitlines()[-1:], keeper.returncode) == (["stopped"], 0)
+
+
 def test_service_ends_with_its_keeper(keeper: subprocess.Popen[str]) -> None:
     service = int(_line(keeper).split()[0])
     watched = os.pidfd_open(service)

@@ -98,7 +98,7 @@ def test_first_signal_asks_to_stop_and_the_process_exits_0(number: signal.Signal
     assert (process.returncode, out, err) == (0, "drained\n", "")
 
 
-def test_second_signal_ends_a_drain_at_once_with_exit_1() -> None:
+def test_ctrl_c_ends_a_drain_at_once_with_exit_1() -> None:
     with begin("""
         async def main(stop):
             say("ready")
@@ -110,10 +110,25 @@ def test_second_signal_ends_a_drain_at_once_with_exit_1() -> None:
         assert process.stdout.readline() == "ready\n"
         process.terminate()
         assert process.stdout.readline() == "draining\n"
-        process.terminate()
+        process.send_signal(signal.SIGINT)
         process.communicate(timeout=30)
 
     assert process.returncode == 1
+
+
+def test_drain_continues_when_kubelet_repeats_sigterm() -> None:
+    assert finish("""
+        import signal
+        async def main(stop):
+            signal.raise_signal(signal.SIGTERM)
+            await stop.wait()
+            handled = asyncio.Event()
+            asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, handled.set)
+            signal.raise_signal(signal.SIGTERM)
+            signal.raise_signal(signal.SIGUSR1)  # the loop handles signals in order
+            await handled.wait()
+            say("drained")
+    """) == (0, "drained\n", "")
 
 
 # Runs a program without what lets into other processes, as a container is and a daemon that dropped what it does not need.

@@ -11,6 +11,9 @@ libraries only together with the service.
 A service that ends by itself ends the keeper too. The reason may be that a directory was replaced on the host, and only a new
 container has the new one.
 
+A service that is killed during its shutdown is restarted too, and resumes the shutdown. kubelet restarts no container of a
+terminating pod, and dra-plugin may have minutes of work left.
+
 Under crun and AppArmor 4, the processes of a container may not send signals, not even to themselves. The keeper then writes the
 signal's number to a pipe, and a thread of the service acts on it.
 """
@@ -39,6 +42,7 @@ from vgpu_daemon.kernel import own_process
 _MOST_KILLS, _WITHIN_S = 3, 600.0
 _AWAITED = (signal.SIGTERM, signal.SIGINT, signal.SIGCHLD)
 _DEPOSIT = "VGPU_KEEPER_SOCKETS"
+_STOPPING = "VGPU_KEEPER_STOPPING"  # set for a service whose predecessor had been told to stop
 _MAX_NAME_BYTES = 4096
 
 
@@ -146,8 +150,7 @@ def _follow_keeper(reader: int) -> NoReturn:
 
 
 def _await_end(child: int, *, writer: int) -> int:
-    """The exit code of the service, or minus the number of the signal that killed it. Hands on the signals to stop."""
-    is_stopped = False
+    """The exit code of the service, or minus the number of the signal that killed it. Forwards SIGTERM and SIGINT."""
     while True:
         number = signal.sigwait(_AWAITED)
         if number != signal.SIGCHLD:
@@ -155,12 +158,12 @@ def _await_end(child: int, *, writer: int) -> int:
                 os.kill(child, number)
             except PermissionError:
                 os.write(writer, bytes([number]))
-            is_stopped = True
+            os.environ[_STOPPING] = "true"
             continue
         ended, status = os.waitpid(child, os.WNOHANG)
         if ended:
             code = os.waitstatus_to_exitcode(status)
-            return 128 - code if is_stopped and code < 0 else code
+            return 128 - code if _STOPPING in os.environ and -code in _AWAITED else code
 
 
 if __name__ == "__main__":

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import resource
 import signal
 import sys
@@ -11,6 +12,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Mapp
 from contextlib import asynccontextmanager
 from typing import Any, NoReturn
 
+from vgpu_daemon.keeper import _STOPPING
 from vgpu_daemon.kernel.own_process import keep_others_out, leave
 from vgpu_state.errors import VgpuError
 
@@ -30,7 +32,9 @@ _OPEN_FILES = 65536  # dra-plugin and registry have a socket open for each parti
 
 
 def run(main: Callable[[asyncio.Event], Awaitable[None]], *, prog: str) -> NoReturn:
-    """Runs `main(stop)` to its end and exits. SIGTERM and SIGINT set `stop`; a second signal ends the process at once.
+    """Runs `main(stop)` to its end and exits. SIGTERM and SIGINT set `stop`. After that, SIGINT exits at once.
+
+    A repeated SIGTERM is ignored: kubelet sends one when it retries StopContainer after a restart of the runtime.
 
     The exit does not wait for threads: one may hang in a call of the GPU driver for ever. Other processes need CAP_SYS_PTRACE to
     look into this one.
@@ -80,11 +84,13 @@ async def _until_done(main: Callable[[asyncio.Event], Awaitable[None]]) -> None:
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
 
-    def on_signal() -> None:
+    def on_interrupt() -> None:
         if stop.is_set():
             leave(EXIT_FAULT)
         stop.set()
 
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, on_signal)
+    loop.add_signal_handler(signal.SIGTERM, stop.set)
+    loop.add_signal_handler(signal.SIGINT, on_interrupt)
+    if _STOPPING in os.environ:
+        stop.set()
     await main(stop)
