@@ -86,7 +86,21 @@ def test_gpu_operator_gives_every_gpu_client_the_driver_container_and_the_upgrad
         assert {value for name, value in _env(pod).items() if name.endswith("DRIVER_ROOT")} == {"/run/nvidia/driver"}
     assert _host_paths(objects) & {"/dev", "/usr", "/etc/OpenCL", "/etc/vulkan"} == set()
     assert _privileged(pods) == {"mps"}
-    assert [one["name"] for one in pods["vgpu-manager"]["containers"] if "lifecycle" in one] == ["dra-plugin", "registry"]
+    assert _env(pods["vgpu-manager"])["VGPU_EVICT_FOR_DRIVER_UPGRADE"] == "true"
+
+
+def test_no_hook_or_probe_needs_the_runtime_handler_that_the_toolkit_removes(overlay: Path) -> None:
+    pods = _pods(_render(overlay, ["library-set", "device-plugin", "mps", "shared-loads", "gpu-operator"]))
+
+    assert [name for name, pod in pods.items() if '"exec":' in json.dumps(pod)] == []
+
+
+def test_overlay_can_still_patch_the_released_prestop_hook(overlay: Path) -> None:
+    patch = {"apiVersion": "manager.nvidia.com/v1", "kind": "ContainerLifecycle", "metadata": {"name": "driver-upgrade"}}
+
+    objects = _render(overlay, ["gpu-operator"], patches=[{"patch": json.dumps(patch)}])
+
+    assert "ContainerLifecycle" not in {one["kind"] for one in objects}
 
 
 @pytest.mark.parametrize(

@@ -2,25 +2,26 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from vgpu_simulator.cluster import cgroups
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster, is_ready
 from vgpu_simulator.cluster.vgpu import rollout
 from vgpu_simulator.cluster.vgpu.rollout import NAMESPACE, kubectl
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
-from vgpu_testkit.cluster.pods import run_pod
+from vgpu_testkit.cluster.pods import container_ids, run_pod
 from vgpu_testkit.cluster.vgpu import deployment
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.device_plugin import GPU, DeviceCluster, gpu_pod
 from vgpu_testkit.cluster.vgpu.pod_daemons import pod_stack
-from vgpu_testkit.cluster.vgpu.pods import Namespace, claim_spec, pod, request
+from vgpu_testkit.cluster.vgpu.pods import SCRIPT, Namespace, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.containerd.vgpu_node import Slice
@@ -99,10 +100,16 @@ def _wait_ready(cluster: Cluster) -> None:
     wait_until(lambda: [is_ready(one) for one in _clients(cluster)] == [True] * 4, "our four pods are Ready", timeout_s=120)
 
 
-def _run_share(namespace: Namespace) -> str:
+def _share(namespace: Namespace, *, grace_s: int = 1, **labels: str) -> Object:
+    """With a grace period of 0, the API server would not wait for kubelet."""
     document = pod(namespace.template(claim_spec(request("gpu", memory="8Gi", cores="30"))))
-    document["spec"]["terminationGracePeriodSeconds"] = 1  # with 0 the API server would not wait for kubelet
-    return namespace.run(document)
+    document["metadata"]["labels"] = labels
+    document["spec"]["terminationGracePeriodSeconds"] = grace_s
+    return document
+
+
+def _run_share(namespace: Namespace) -> str:
+    return namespace.run(_share(namespace))
 
 
 def _wait_replicas(operator: GpuOperator, count: int) -> None:
@@ -115,11 +122,15 @@ def _mps_client_log(operator: GpuOperator) -> str:
     return run_pod(operator.cluster, gpu_pod('ls /dev/nvidia[0-9]* "$CUDA_MPS_PIPE_DIRECTORY/control"', limits={GPU: 1}))
 
 
-def _waiting_hooks(operator: GpuOperator) -> int:
-    """How many processes wait for a lock on one of dra-plugin's socket directories."""
-    inodes = [(operator.node.run_dir / name).stat().st_ino for name in ("partitions", "registrations")]
-    waiting = [line for line in Path("/proc/locks").read_text().splitlines() if "->" in line]
-    return sum(f":{inode} " in line for line in waiting for inode in inodes)
+def _were_signalled(cluster: Cluster, containers: set[str], *, since_bytes: int) -> bool:
+    lines = [line for line in cluster.containerd.log_since(since_bytes).splitlines() if "with signal terminated" in line]
+    return all(any(one.removeprefix("containerd://") in line for line in lines) for one in containers)
+
+
+def _running(cluster: Cluster, containers: set[str]) -> int:
+    """Counted in the kernel: kubelet does not update the status of a pod while it stops it."""
+    cgroup = cluster.machine.settings.cgroup
+    return sum(bool(cgroups.container_processes(cgroup, one.removeprefix("containerd://"))) for one in containers)
 
 
 def _selftest_results(cluster: Cluster) -> set[str]:
@@ -158,21 +169,35 @@ def test_tenants_leave_first_for_an_upgrade_and_the_new_driver_serves_without_th
     operator: GpuOperator, namespace: Namespace, cluster: Cluster, native: Path, tmp_path: Path
 ) -> None:
     """One test, because each half needs all our pods recreated."""
-    tenant = _run_share(namespace)
-    claim = namespace.partition(tenant).parent
-    cluster.api.create(_BUDGETS, {"metadata": {"name": "keep"}, "spec": {"minAvailable": 1, "selector": {}}})
+    slow = namespace.create(_share(namespace, grace_s=200))  # its process 1 ignores SIGTERM
+    protected = namespace.create(_share(namespace, budget="keep"))
+    namespace.wait_running(slow, protected)
+    claims = [namespace.partition(name).parent for name in (slow, protected)]
+    budget = {"minAvailable": 1, "selector": {"matchLabels": {"budget": "keep"}}}
+    cluster.api.create(_BUDGETS, {"metadata": {"name": "keep"}, "spec": budget})
     assert operator.clients() == CLIENTS
 
     with operator.clients_paused("second"):
-        blocked = f"pod default/{tenant} cannot be evicted yet"
+        blocked = f"pod default/{protected} cannot be evicted yet"
         wait_until(lambda: any(blocked in line for line in cluster.api.events("default")), "the disruption budget is reported")
-        wait_until(lambda: operator.clients() == ["vgpu-manager"], "only dra-plugin's pod waits for the tenant")
-        assert claim.exists()
-        wait_until(lambda: _waiting_hooks(operator) == 3, "both nri-plugins and registry wait for dra-plugin's hook")
-        assert [asyncio.run(daemon.answer("/livez"))[0] for daemon in namespace.vgpu.stack.daemons] == [200, 200, 200]
+        namespace.wait_event(slow, "evicted because the GPU Operator")
+        wait_until(lambda: operator.clients() == ["vgpu-manager"], "only dra-plugin's pod waits for the tenants")
+        ours, log_bytes = _containers(cluster), cluster.containerd.log_size()
+
+        operator.remove_handler()
+        wait_until(lambda: _were_signalled(cluster, ours, since_bytes=log_bytes), "kubelet retries, with another SIGTERM")
+        namespace.inside(protected, "sh", "-c", SCRIPT + "true")  # a new process registers
+        assert [claim.exists() for claim in claims] == [True, True]
+
+        cgroups.kill_container(cluster.machine.settings.cgroup, *container_ids(namespace.pod(slow)))
+        wait_until(lambda: list(namespace.pods()) == [protected], "the slow tenant is gone")
+        assert ([claim.exists() for claim in claims], _running(cluster, ours)) == ([False, True], 4)
+        # A plugin that connects after kubelet's retry would block the tenants' termination until our containers have exited.
+        assert not re.findall("plugin .* registered as .*", cluster.containerd.log_since(log_bytes))
+
         cluster.api.delete(f"{_BUDGETS}/keep")
         wait_until(lambda: not operator.clients(), "k8s-driver-manager may unload the driver")
-        assert (namespace.pods(), claim.exists()) == ({}, False)
+        assert (namespace.pods(), [claim.exists() for claim in claims]) == ({}, [False, False])
         operator.stop_driver()
         kubectl(cluster, "apply", "-k", str(_overlay(tmp_path / "overlay", "without-nvidia-runtime")))
         kubectl(cluster, "delete", "runtimeclass/nvidia")
@@ -184,6 +209,7 @@ def test_tenants_leave_first_for_an_upgrade_and_the_new_driver_serves_without_th
     operator.node.load_driver("580.65.06", native=native)
     operator.start_driver("second")
     operator.install_toolkit()
+    operator.restore_handler()
     _wait_ready(cluster)
 
     after = _run_share(namespace)

@@ -1,4 +1,4 @@
-"""The preStop hook evicts our tenants only for a driver upgrade. tests/cluster/test_gpu_operator.py runs it under kubelet."""
+"""dra-plugin evicts our tenants only for a driver upgrade. tests/cluster/test_gpu_operator.py runs it under kubelet."""
 
 from __future__ import annotations
 
@@ -118,6 +118,7 @@ class Server:
     throttled: list[str] = field(default_factory=list)
     events: list[str] = field(default_factory=list)
     evicted: list[str] = field(default_factory=list)
+    prepared: list[str] = field(default_factory=list)
     tenants: dict[str, str] = field(default_factory=lambda: {"ours": "manager.nvidia.com", "other": "nic.example.com"})
 
     async def respond(self, request: web.Request) -> web.Response:
@@ -159,7 +160,8 @@ class Server:
             (folder / "config").write_text(json.dumps(config))
             api = KubeApi(partial(connect, folder / "config", user_agent="test"))
             try:
-                await Departure(api, NodeName("a"), state_file=folder / "state").wait(timeout_s=timeout_s, poll_s=0.01)
+                departure = Departure(api, NodeName("a"), state_file=folder / "state", prepared=lambda: self.prepared)
+                await departure.wait(timeout_s=timeout_s, poll_s=0.01)
             finally:
                 await api.close()
 
@@ -174,7 +176,7 @@ async def test_only_our_tenants_are_evicted_also_after_an_outage(tmp_path: Path)
 
 @pytest.mark.parametrize(("label", "loaded"), [("true", "old\n"), ("false", "old\n"), ("paused-for-driver-upgrade", "new\n")])
 async def test_our_own_update_and_a_restart_of_the_driver_pod_evict_nothing(tmp_path: Path, label: str, loaded: str) -> None:
-    server = Server(node=_node(label))
+    server = Server(node=_node(label), prepared=["n/ours"])
     (tmp_path / "state").write_text(loaded)
 
     await server.run_hook(tmp_path)
@@ -189,6 +191,13 @@ async def test_the_hook_gives_up_with_an_event(tmp_path: Path) -> None:
         await server.run_hook(tmp_path, timeout_s=0)
 
     assert (list(server.tenants), server.events) == (["ours", "other"], ["VgpuDriverUpgradeBlocked"])
+
+
+async def test_claim_of_a_pod_that_was_deleted_without_a_grace_period_is_awaited(tmp_path: Path) -> None:
+    server = Server(tenants={}, prepared=["n/left"])
+
+    with pytest.raises(NotReady, match=r"^kubelet has not unprepared these claims: n/left$"):
+        await server.run_hook(tmp_path, timeout_s=0.05)
 
 
 async def test_a_companion_is_evicted_only_after_the_tenants(tmp_path: Path) -> None:

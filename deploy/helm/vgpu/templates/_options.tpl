@@ -20,12 +20,6 @@
 {{- end }}
 
 {{- define "vgpu.options.components" }}
-  {{- with get .objects "ContainerLifecycle/driver-upgrade" }}
-    {{- $lifecycle := .lifecycle }}
-    {{- range dig "DaemonSet/vgpu-manager" "spec" "template" "spec" "containers" list $.objects }}
-      {{- $_ := set . "lifecycle" $lifecycle }}
-    {{- end }}
-  {{- end }}
   {{- with .Values.librarySet.version }}
     {{- /* In the pod instead of the ConfigMap vgpu-library-set, so that a change restarts the installer. */}}
     {{- $env := list (dict "name" "VGPU_LIBRARY_VERSION" "value" . "valueFrom" nil) }}

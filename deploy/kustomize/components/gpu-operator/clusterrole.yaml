@@ -1,4 +1,4 @@
-# For the preStop hook. The operator's driver pod on the same node has these permissions too.
+# For --evict-for-driver-upgrade. The operator's driver pod on the same node has these permissions too.
 - op: add
   path: /rules/-
   value: {apiGroups: [""], resources: [pods], verbs: [list]}

@@ -8,7 +8,7 @@ spec:
     spec:
       nodeSelector:
         nvidia.com/gpu.deploy.client: "true"
-      # The preStop hook takes up to 260 s, and dra-plugin 12 s more. k8s-driver-manager waits 300 s for this pod.
+      # dra-plugin waits up to 260 s for its tenants, and drains for 12 s. k8s-driver-manager waits 300 s for this pod.
       terminationGracePeriodSeconds: 285
       containers:
         - name: dra-plugin
@@ -18,6 +18,7 @@ spec:
             - {name: VGPU_DEV_ROOT, value: /run/nvidia/driver/dev}
             - {name: VGPU_HOST_DEV_ROOT, value: /run/nvidia/driver/dev}
             - {name: VGPU_TOOLKIT_DIR, value: /usr/local/nvidia/toolkit}
+            - {name: VGPU_EVICT_FOR_DRIVER_UPGRADE, value: "true"}
           volumeMounts:
             - {mountPath: /driver-root/usr, $patch: delete}
             - {mountPath: /host-icd/etc/OpenCL, $patch: delete}

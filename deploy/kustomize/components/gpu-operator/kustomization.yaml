@@ -21,10 +21,3 @@ patches:
     target: {kind: DaemonSet, name: vgpu-mps}
   - path: clusterrole.yaml
     target: {kind: ClusterRole, name: vgpu-manager}
-# Not a patch, which would add containers again that other components have removed.
-replacements:
-  - source: {kind: ContainerLifecycle, fieldPath: lifecycle}
-    targets:
-      - select: {kind: DaemonSet, name: vgpu-manager}
-        fieldPaths: ["spec.template.spec.containers.*.lifecycle"]
-        options: {create: true}

@@ -1,10 +1,5 @@
-# The preStop hook of each container in the vgpu-manager pod. kustomization.yaml copies it there; this object is not rendered.
-#
-# A pod with a claim cannot terminate without dra-plugin. Before a driver upgrade, dra-plugin's hook evicts these pods and waits
-# for them. Unless the operator has paused its clients, it returns at once.
-#
-# Until then the pods also need nri-plugin and registry. Each of those mounts one of dra-plugin's two socket directories, and
-# waits for the lock on it. kubelet starts all hooks together; the pause lets dra-plugin's take the locks first.
+# Deprecated: the preStop hook of release 4d309e48. No container uses it, and this object is not rendered. It remains for overlays
+# that patch or copy it. An exec hook fails when the container toolkit restarts containerd during a driver upgrade.
 apiVersion: manager.nvidia.com/v1
 kind: ContainerLifecycle
 metadata:

@@ -220,6 +220,7 @@ class App:
             "housekeeping": self._state.housekeeping.serve(),
             "limits": self._limits.serve(every_s=self._settings.gpu_poll_s),
             "library": self._library.serve(every_s=self._settings.gpu_poll_s),
+            **self._peers.barrier_servers(),
         }
         if self._settings.gates.is_on(Gate.NRI_SUPPORT):  # else nobody misses nri-plugin
             work["session watch"] = self._peers.session_watch.serve()
@@ -292,6 +293,8 @@ def main() -> None:
     logs.configure(service="dra-plugin")
 
     async def serve(stop: asyncio.Event) -> None:
-        await App(config.parse_config(sys.argv[1:], os.environ)).serve(stop)
+        app = App(config.parse_config(sys.argv[1:], os.environ))
+        with app._peers.delayed(stop) as released:
+            await app.serve(released)
 
     run.run(serve, prog=config.PROG)

@@ -68,6 +68,7 @@ _OPTIONS = (
     options.DEVICE_KIND_WITHOUT_COUNTERS,
     options.FEATURE_GATES,
     options.REQUIRE_NRI,
+    options._EVICT_FOR_DRIVER_UPGRADE,
     options.HTTP_LISTEN,
     *_DEPRECATED,
 )
@@ -96,6 +97,7 @@ class Config:
     requires_nri: bool  # whether a claim with shares is refused rather than prepared without NRI
     deposit: Deposit | None
     config_dir: Path | None = None  # only with an API server, which has the label
+    evicts_for_driver_upgrade: bool = False
 
     @property
     def pod_resources_socket(self) -> Path:
@@ -201,6 +203,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         requires_nri=offer.needs_nri,
         deposit=Deposit.of_keeper(environ),
         config_dir=options.absolute_path(given, options.CONFIG_DIR) if has_pools else None,
+        evicts_for_driver_upgrade=options.flag(given, options._EVICT_FOR_DRIVER_UPGRADE),
     )
     if config.requires_nri and not gates.is_on(Gate.NRI_SUPPORT):
         raise BadUsage(

@@ -12,6 +12,7 @@ from typing import Any, NoReturn
 import structlog
 
 from vgpu_daemon import locks, logs, memory, run
+from vgpu_daemon._shutdown import barrier
 from vgpu_daemon.grpc.client import REDIAL_PAUSE_S, PeerSocket
 from vgpu_daemon.http.endpoint import DebugSocket, Endpoint
 from vgpu_daemon.kernel import boottime
@@ -50,7 +51,7 @@ def main() -> NoReturn:
 
 
 async def serve(config: Config, stop: asyncio.Event, *, timing: Timing) -> None:
-    """Runs the plugin until `stop` is set.
+    """Runs the plugin until `stop` is set and dra-plugin has released it.
 
     Raises:
         StartFailed: the run directory, the lock or a socket cannot be made.
@@ -92,6 +93,8 @@ async def serve(config: Config, stop: asyncio.Event, *, timing: Timing) -> None:
             work = _serve_alone(config, shown, link=link, heir=heir, health=health)
             serving = tasks.create_task(work, name="runtime")
             await stop.wait()
+            link._stop_connecting()
+            await barrier.wait_for_release(config.partitions_socket.parent)
             await link.drain(_DRAIN_S)
             serving.cancel()
 

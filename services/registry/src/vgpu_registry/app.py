@@ -7,12 +7,14 @@ import os
 import sys
 import time
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
 import structlog
 
 from vgpu_daemon import locks, logs, run
+from vgpu_daemon._shutdown import barrier
 from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_daemon.grpc.connection import PeerLimits
 from vgpu_daemon.grpc.limits.budget import Budget
@@ -66,6 +68,7 @@ def main() -> NoReturn:
 async def serve(config: Config, stop: asyncio.Event) -> None:
     """Waits until a predecessor frees its lock, serves until `stop` is set, then gives running calls up to ten seconds to finish.
 
+    During a driver upgrade, it serves after `stop` until dra-plugin releases it.
     Clients that come later wait in the kernel's queues for the next instance, since dra-plugin has the sockets open too.
 
     Raises:
@@ -77,7 +80,8 @@ async def serve(config: Config, stop: asyncio.Event) -> None:
     parts = compose(config)
     try:
         async with parts.dra, parts.endpoint.serve(tcp=config.http_listen, unix=config.debug_socket) as debug_socket:
-            await _Serving(parts, config, debug_socket).serve(stop)
+            with barrier.delayed(stop, partial(barrier.wait_for_release, config.registrations_socket.parent)) as released:
+                await _Serving(parts, config, debug_socket).serve(released)
     finally:
         parts.index.close()
         parts.processes.close()

@@ -140,6 +140,12 @@ REQUIRE_NRI = Option(
     "false",
     "`true` or `false`: while nri-plugin is unavailable, reject new claims with shares instead of preparing them without NRI",
 )
+_EVICT_FOR_DRIVER_UPGRADE = Option(
+    "evict-for-driver-upgrade",
+    "false",
+    "`true` or `false`: when the GPU Operator stops this pod to replace the driver, first evict the pods with claims and wait "
+    "for them; set it with components/gpu-operator",
+)
 LABELS = Option(
     "labels",
     "off",

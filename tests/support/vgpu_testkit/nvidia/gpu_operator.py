@@ -6,16 +6,18 @@ gpu-operator (assets/state-driver) and k8s-driver-manager (cmd/driver-manager).
 
 from __future__ import annotations
 
+import re
 import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from unittest import mock
 
 from vgpu_simulator.cluster.kubernetes import CONTAINERD, Cluster
 from vgpu_simulator.cluster.vgpu import gpu_host
 from vgpu_simulator.cluster.vgpu.rollout import kubectl
-from vgpu_simulator.containerd import image
+from vgpu_simulator.containerd import configuration, image
 from vgpu_simulator.node.folders import Node
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.nvidia.parts import toolkit_dir
@@ -78,6 +80,23 @@ class GpuOperator:
             *(f"{TOOLKIT}/nvidia-ctk", "cdi", "generate", "--mode=management", "--vendor=management.nvidia.com"),
             *(f"--driver-root={DRIVER_ROOT}", f"--nvidia-cdi-hook-path={TOOLKIT}/nvidia-cdi-hook", f"--output=/run/cdi/{_SPEC}"),
         )
+
+    def remove_handler(self) -> None:
+        """What the toolkit does on SIGTERM. Its SIGHUP kills containerd, and systemd restarts it after kubelet's calls failed."""
+        pods = [one["metadata"] for one in self.cluster.api.get("/api/v1/pods")["items"]]
+        failures = [f"KillPodSandbox.*{one['uid']}" for one in pods if "deletionTimestamp" in one]
+        log = self.cluster.log("kubelet")
+        self.cluster.kill(CONTAINERD)
+        try:
+            wait_until(lambda: all(re.search(one, log.read_text()) for one in failures), "kubelet fails to stop the pods")
+        finally:
+            others = tuple(name for name in configuration.RUNTIME_HANDLERS if name != "nvidia")
+            with mock.patch.object(configuration, "RUNTIME_HANDLERS", others):
+                self.cluster.restart(CONTAINERD)
+
+    def restore_handler(self) -> None:
+        self.cluster.kill(CONTAINERD)
+        self.cluster.restart(CONTAINERD)
 
     @contextmanager
     def clients_paused(self, digest: str) -> Iterator[None]:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from vgpu_daemon import run
+from vgpu_daemon._shutdown.barrier import Barrier
 from vgpu_nri import app
 from vgpu_nri.config import Config
 from vgpu_nri.protocol.ttrpc.envelope import Response
@@ -36,6 +39,30 @@ async def test_plugin_comes_back_under_a_new_session_when_the_runtime_closes(
     metrics = await bench.page(config, "/metrics")
     assert 'vgpu_nri_closes_total{reason="runtime_closed"} 1.0' in metrics
     assert "vgpu_nri_reconnects_total 1.0" in metrics
+
+
+async def test_plugin_that_waits_for_a_driver_upgrade_serves_its_session_but_opens_no_other(
+    dra: FakePartitions, runtime: RuntimeEnd, config: Config, timing: app.Timing
+) -> None:
+    stop, asked, tenants_left = asyncio.Event(), asyncio.Event(), asyncio.Event()
+
+    async def await_tenants() -> None:
+        asked.set()
+        await tenants_left.wait()
+
+    async with run.beside({"barrier": Barrier(await_tenants).serve(config.partitions_socket.parent)}):
+        plugin = asyncio.create_task(app.serve(config, stop, timing=timing))
+        session = await runtime.accept()
+        stop.set()
+        await asked.wait()
+        await session.attach()
+        await dra.wait_for("Synchronize")
+
+        session.close()
+
+        await bench.until_page(config, "/readyz", "paused reconnecting to the runtime: its container is terminating")
+        tenants_left.set()
+        await plugin
 
 
 async def test_plugin_finds_a_runtime_that_comes_up_later(dra: FakePartitions, config: Config, timing: app.Timing) -> None:

@@ -2,10 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
+from collections.abc import Coroutine
+from contextlib import AbstractContextManager, nullcontext
+from functools import partial
+from pathlib import Path
+from typing import Any
 
+from vgpu_daemon._shutdown import barrier
 from vgpu_dra.calls import Calls
 from vgpu_dra.config import Config
+from vgpu_dra.driver_upgrade._on_stop import await_tenants
 from vgpu_dra.feature_gates import Gate
 from vgpu_dra.node_state import NodeState
 from vgpu_dra.partitions.kubelet_word import Confirmation
@@ -20,7 +28,7 @@ from vgpu_gpus.watch import Gpus
 
 
 class PeerServices:
-    """The two gRPC services, nri-plugin's lease, and what depends on that lease. Constructing it does no I/O."""
+    """The two gRPC services, nri-plugin's lease and what depends on it, and the shutdown barrier. Constructing it does no I/O."""
 
     def __init__(self, settings: Config, state: NodeState, gpus: Gpus, calls: Calls, kubelet: PodResourcesClient) -> None:
         self.lease = lease = NriLease(time.monotonic)
@@ -42,3 +50,17 @@ class PeerServices:
         )
         has_nri = settings.gates.is_on(Gate.NRI_SUPPORT)
         self.mode = ModeChooser(lease, is_nri_supported=has_nri, is_nri_required=settings.requires_nri, clock=time.monotonic)
+        self._directories = (settings.partitions_socket.parent, settings.registrations_socket.parent)
+        self._barrier = None
+        if settings.evicts_for_driver_upgrade and not isinstance(settings.claims_from, Path):
+            self._barrier = barrier.Barrier(partial(await_tenants, settings.claims_from, state.ledger))
+
+    def delayed(self, stop: asyncio.Event) -> AbstractContextManager[asyncio.Event]:
+        """An event that is set after `stop`, once the tenants have left for a driver upgrade."""
+        return nullcontext(stop) if self._barrier is None else barrier.delayed(stop, self._barrier.wait)
+
+    def barrier_servers(self) -> dict[str, Coroutine[Any, Any, None]]:
+        """The work that makes nri-plugin and registry wait for the same, by name."""
+        if self._barrier is None:
+            return {}
+        return {f"barrier in {directory.name}": self._barrier.serve(directory) for directory in self._directories}

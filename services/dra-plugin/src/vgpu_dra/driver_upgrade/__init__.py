@@ -1,1 +1,1 @@
-"""The preStop hook that keeps dra-plugin running until its tenants have left for a driver upgrade of the GPU Operator."""
+"""Keeps dra-plugin running until its tenants have left for a driver upgrade of the GPU Operator."""

@@ -1,4 +1,4 @@
-"""Carries out the plans of `policy` through the API server. It reports by Events, because kubelet shows no output of a hook."""
+"""Carries out the plans of `policy` through the API server. It reports by Events, because the log is deleted with the pod."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import asyncio
 import os
 import secrets
 import sys
+from collections.abc import Callable, Collection
 from contextlib import aclosing, suppress
 from datetime import UTC, datetime
 from functools import partial
@@ -35,6 +36,8 @@ _FIRST_READ_S = 10.0
 
 
 def main() -> NoReturn:
+    """Deprecated: the preStop hook. dra-plugin does this itself with --evict-for-driver-upgrade."""
+
     async def until_done(_: asyncio.Event) -> None:
         given = options.parse(PROG, (options.NODE_NAME,), sys.argv[1:], os.environ)
         api = KubeApi(partial(connect, user_agent=documents.COMPONENT))
@@ -47,12 +50,18 @@ def main() -> NoReturn:
 
 
 class Departure:
-    """The departure of one node's tenants. The driver container writes the digest of its configuration to `state_file`."""
+    """The departure of one node's tenants. The driver container writes the digest of its configuration to `state_file`.
 
-    def __init__(self, api: KubeApi, node: NodeName, *, state_file: Path) -> None:
+    `prepared` returns the names of the prepared claims.
+    """
+
+    def __init__(
+        self, api: KubeApi, node: NodeName, *, state_file: Path, prepared: Callable[[], Collection[str]] = tuple
+    ) -> None:
         self._api = api
         self._node = node
         self._state_file = state_file
+        self._prepared = prepared
         self._is_tenant: dict[str, bool] = {}  # by pod uid; the allocations of a scheduled pod do not change
         self._companions: set[str] = set()  # pod uids
         self._reported: set[Occurrence] = set()
@@ -93,6 +102,8 @@ class Departure:
             await self._report_obstacle(obstacle)
         for pod in plan.evictions:
             await self._evict(pod)
+        if plan.awaits_unprepare and (claims := self._prepared()):
+            return f"kubelet has not unprepared these claims: {', '.join(sorted(claims))}"
         return f"these pods have not terminated: {', '.join(map(policy.name_of, plan.awaited))}" if plan.awaited else ""
 
     async def _plan(self) -> policy.Plan:

@@ -21,11 +21,15 @@ _TRUE = ("1", "t", "true")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """`obstacles` say why nothing is evicted, and what to do. dra-plugin may exit when `awaited` is empty."""
+    """`obstacles` say why nothing is evicted, and what to do. dra-plugin may exit when `awaited` is empty.
+
+    With `awaits_unprepare`, it must also have no prepared claim.
+    """
 
     awaited: tuple[Object, ...]
     evictions: tuple[Object, ...] = ()
     obstacles: tuple[str, ...] = ()
+    awaits_unprepare: bool = False
 
 
 def is_paused(node: Object) -> bool:
@@ -61,6 +65,9 @@ def plan_departure(
     settings = _manager_settings(pods)
     if settings is None or not _unloads_driver(settings, loaded_digest):
         return Plan(awaited=tuple(pod for pod in tenants if _is_leaving(pod)))
+    if not tenants and not companions:
+        # A pod that was deleted without a grace period is gone from the API server before kubelet has stopped it.
+        return Plan(awaited=(), awaits_unprepare=True)
     if not tenants:
         return Plan(awaited=tuple(companions), evictions=tuple(pod for pod in companions if not _is_leaving(pod)))
     staying = tuple(pod for pod in tenants if not _is_leaving(pod))

@@ -78,6 +78,7 @@ class RuntimeLink:
         self._brisk_until = float("-inf")
         self._has_ended_early = False  # the last session, before the runtime had sent its list of containers
         self._crashes = 0
+        self._may_connect = True
 
     async def serve(self, inheritance: Inheritance | None, successors: Successors) -> None:
         """Runs sessions until cancelled, the first one on the connection of an earlier instance if there is one."""
@@ -118,6 +119,14 @@ class RuntimeLink:
             self._trunk.pause()
             if self._trunk.in_flight:
                 await asyncio.wait(self._trunk.in_flight, timeout=grace_s)
+
+    def _stop_connecting(self) -> None:
+        """Keeps the current session, but opens no other. For a container that kubelet is stopping.
+
+        containerd synchronizes a new plugin only after all running StopContainer calls, and blocks new calls until then. The
+        call for this container would wait for the tenants of a driver upgrade, and their calls for the synchronization.
+        """
+        self._may_connect = False
 
     def describe_session(self) -> dict[str, Any]:
         """The current session, for /debug."""
@@ -187,6 +196,9 @@ class RuntimeLink:
 
     async def _dial(self) -> socket.socket:
         while True:
+            if not self._may_connect:
+                self._health.paused("its container is terminating")
+                await asyncio.Event().wait()
             try:
                 return await transport.dial(self._socket_path)
             except (ConnectionRefusedError, FileNotFoundError) as exc:

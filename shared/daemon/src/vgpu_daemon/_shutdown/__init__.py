@@ -1,0 +1,1 @@
+"""Delays the shutdown of the containers in the vgpu-manager pod, without a preStop hook."""
