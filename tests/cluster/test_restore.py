@@ -163,7 +163,11 @@ def test_manifest_of_a_converted_and_steered_pod_can_be_applied_by_any_verb(name
     assert [(command, done.stderr[:400]) for command, done in results if done.returncode] == []
     after = namespace.pod(name)
     assert after["spec"]["containers"][0]["resources"] == {"claims": [{"name": "main"}], "requests": {"cpu": "20m"}}
-    assert after["metadata"]["labels"] == {"team": "a", "manager.nvidia.com/old-names": "hami"}
+    assert after["metadata"]["labels"] == {
+        "team": "a",
+        "manager.nvidia.com/old-names": "hami",
+        "manager.nvidia.com/packing": "binpack",
+    }
     assert sorted(after["spec"]["affinity"]) == ["nodeAffinity", "podAffinity"]
     shell.cluster.api.create(
         f"{PODS}/{name}/eviction", {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}

@@ -20,11 +20,13 @@ webhooks:
         - {key: manager.nvidia.com/webhook, operator: NotIn, values: ["off"]}
     matchConditions:
       # A manifest that is applied again can drop the preferences, which are immutable. The webhook restores them.
-      # An earlier update may have dropped the packing label, so the condition does not depend on it.
+      # It restores the label too, without which the pod would not attract others, and the next update would not match.
       - name: is-new-or-loses-preferences
         expression: >-
-          request.operation == 'CREATE' || object.spec.?affinity != oldObject.spec.?affinity ||
-          object.spec.?topologySpreadConstraints != oldObject.spec.?topologySpreadConstraints
+          request.operation == 'CREATE' || 'manager.nvidia.com/packing' in oldObject.metadata.?labels.orValue({}) &&
+          (!('manager.nvidia.com/packing' in object.metadata.?labels.orValue({})) ||
+          object.spec.?affinity != oldObject.spec.?affinity ||
+          object.spec.?topologySpreadConstraints != oldObject.spec.?topologySpreadConstraints)
       # The scheduler creates a claim for an extended resource that a DeviceClass provides: components/extended-resource.
       - name: has-claims
         expression: >-

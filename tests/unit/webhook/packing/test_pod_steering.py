@@ -310,4 +310,8 @@ async def test_update_that_drops_the_preferences_gets_them_back(steering: PodSte
     stored = await created(steering, written)
 
     assert patched(written, await steering.judge(update("pods", stored, written)))["spec"] == stored["spec"]
+    unlabelled = stored | {"metadata": stored["metadata"] | {"labels": {}}}
+    assert list(patched(unlabelled, await steering.judge(update("pods", stored, unlabelled)))["metadata"]["labels"]) == [
+        "manager.nvidia.com/packing"
+    ]
     assert await steering.judge(update("pods", stored, stored)) == Answer()

@@ -50,7 +50,7 @@ def plan_steering(pod: Document, policy: NodePolicy, *, namespaces: Document | N
 
 
 def plan_restoration(pod: Document, stored: Document) -> tuple[Document, ...]:
-    """The JSON Patch for an update that drops our preferences, as a manifest with `affinity: null` does. They are immutable."""
+    """The JSON Patch for an update that drops our label or our immutable preferences, as `kubectl replace` does."""
     spec, before = pod["spec"], stored["spec"]
     for policy, (kind, _) in _TERMS.items():
         terms = _preferred(before, kind)
@@ -58,7 +58,10 @@ def plan_restoration(pod: Document, stored: Document) -> tuple[Document, ...]:
             spec = _with_preferred(spec, kind, terms)
     if before.get(_CONSTRAINTS) == [_NO_SPREADING] and not spec.get(_CONSTRAINTS):
         spec = {**spec, _CONSTRAINTS: [_NO_SPREADING]}
-    return tuple(_spec_patch(pod["spec"], spec))
+    labels, policy_label = pod["metadata"].get("labels") or {}, (stored["metadata"].get("labels") or {}).get(LABEL)
+    is_lost = policy_label and LABEL not in labels
+    relabelled = [{"op": "add", "path": "/metadata/labels", "value": {**labels, LABEL: policy_label}}] if is_lost else []
+    return (*relabelled, *_spec_patch(pod["spec"], spec))
 
 
 def own_preferences(pod: Document) -> list[str]:
