@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from itertools import islice
+from itertools import chain, islice
 
 from vgpu_kube.allocation import reserved_pods
 from vgpu_kube.documents import MOST_FINDINGS
@@ -19,6 +19,7 @@ from vgpu_webhook.admission import Answer, Document, Review
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.cluster.workloads import as_warnings, pod_of
 from vgpu_webhook.pods.found import Finder
+from vgpu_webhook.pods.policy._replicas import explain_replicas
 from vgpu_webhook.pods.policy.hotplug import explain_privileges
 from vgpu_webhook.pods.policy.pod_rules import Place, faults_beside, faults_of_pod
 from vgpu_webhook.pods.policy.used_claims import UsedClaim, gpus_beside_claims
@@ -49,7 +50,8 @@ class PodJudge:
         pod = pod_ref(document)
         claims = await self._finder.claims_of(pod, document)
         faults = _own_faults(document, claims, self._place(pod, document, claims))
-        return as_warnings(_answer(faults, explain_waste(document, claims)))
+        warnings = chain(explain_replicas(review.resource, review.object, claims), explain_waste(document, claims))
+        return as_warnings(_answer(faults, warnings))
 
     async def judge_reservation(self, review: Review) -> Answer:
         """Judges the pods for which a claim is being reserved. Those that had it already stay."""
