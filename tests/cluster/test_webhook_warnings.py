@@ -56,3 +56,32 @@ def test_a_class_that_was_made_a_moment_ago_is_known(cluster: Cluster, tmp_path:
         cluster.api.create(_CLASSES, {"metadata": {"name": name}, "spec": {}})
         assert _warnings(cluster, tmp_path, {"name": "gpu", "exactly": {"deviceClassName": name}}) == []
         cluster.api.delete(f"{_CLASSES}/{name}")
+
+
+def test_kubectl_apply_warns_about_policies_and_about_replicas_on_one_share(cluster: Cluster) -> None:
+    def apply(api_version: str, kind: str, spec: Object, **metadata: Object) -> str:
+        document = {"apiVersion": api_version, "kind": kind, "metadata": {"name": "warned", **metadata}, "spec": spec}
+        dry_run = "none" if kind == "ResourceClaim" else "server"
+        command = [cluster.kubectl, f"--kubeconfig={cluster.admin_kubeconfig}", "apply", f"--dry-run={dry_run}", "--filename=-"]
+        return subprocess.run(command, input=json.dumps(document), capture_output=True, text=True, check=True).stderr
+
+    share, typo = claim_spec(request("gpu", memory="8Gi", cores="30")), {"nvidia.com/vgpu-compute-policy": "balanced"}
+    containers = [{"name": "main", "image": "busybox", "resources": {"claims": [{"name": "gpu"}]}}]
+    pod = {"containers": containers, "resourceClaims": [{"name": "gpu", "resourceClaimName": "warned"}]}
+    deployment = {"selector": {"matchLabels": {"a": "b"}}, "template": {"metadata": {"labels": {"a": "b"}}, "spec": pod}}
+    job = {"template": {"metadata": {"annotations": typo}, "spec": pod | {"restartPolicy": "Never"}}}
+
+    assert apply("resource.k8s.io/v1", "ResourceClaim", share) == ""
+    try:
+        assert "is 'balanced'" in apply("resource.k8s.io/v1", "ResourceClaim", share, annotations=typo)
+        template = {"metadata": {"annotations": typo}, "spec": share}
+        assert "is 'balanced'" in apply("resource.k8s.io/v1", "ResourceClaimTemplate", template)
+        assert "has no effect here" in apply("v1", "Pod", pod, annotations=typo)
+        assert "2 replicas use request gpu" in apply("apps/v1", "Deployment", deployment | {"replicas": 2})
+        assert "set strategy.type to Recreate" in apply("apps/v1", "Deployment", deployment)
+        assert apply("apps/v1", "Deployment", deployment | {"strategy": {"type": "Recreate"}}) == ""
+        of_cron_job = apply("batch/v1", "CronJob", {"schedule": "@daily", "jobTemplate": {"spec": job}})
+        assert "has no effect here" in of_cron_job
+        assert "concurrencyPolicy to Forbid" in of_cron_job
+    finally:
+        cluster.api.delete(f"{RESOURCES}/namespaces/default/resourceclaims/warned")

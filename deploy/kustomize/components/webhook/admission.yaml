@@ -161,3 +161,31 @@ webhooks:
     namespaceSelector: *only-cores-budget
     matchConditions: *allocates-our-gpus
     rules: *claim-status
+  # Only warns, about annotations and labels that resemble ours. Objects without such a key do not wait for it.
+  - name: metadata.manager.nvidia.com
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Ignore
+    timeoutSeconds: 5
+    clientConfig:
+      service: {name: vgpu-webhook, namespace: vgpu-manager}
+    namespaceSelector: *not-the-system
+    matchConditions:
+      - name: has-no-controller
+        expression: "!object.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))"
+      - name: is-new-or-changed
+        expression: >-
+          request.operation == 'CREATE' || object.spec != oldObject.spec ||
+          object.metadata.?annotations != oldObject.metadata.?annotations || object.metadata.?labels != oldObject.metadata.?labels
+      - name: has-a-key-like-ours
+        expression: >-
+          [object, object.spec, object.spec.?jobTemplate.orValue(object),
+          object.spec.?jobTemplate.orValue(object).spec.?template.orValue(object)].exists(one,
+          [one.?metadata.?annotations.orValue({}), one.?metadata.?labels.orValue({})].exists(keys, keys.exists(key,
+          key.matches('(?i)manager[.]nv|(nvidia|compute|vgpu).*pol|vgpu.?comp') &&
+          !key.startsWith('manager.nvidia.com/old-names') && key != 'manager.nvidia.com/packing')))
+    rules:
+      - {apiGroups: [resource.k8s.io], apiVersions: [v1], resources: [resourceclaims, resourceclaimtemplates], operations: [CREATE, UPDATE]}
+      - {apiGroups: [apps], apiVersions: [v1], resources: [daemonsets, deployments, replicasets, statefulsets], operations: [CREATE, UPDATE]}
+      - {apiGroups: [batch], apiVersions: [v1], resources: [cronjobs, jobs], operations: [CREATE, UPDATE]}
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods, replicationcontrollers], operations: [CREATE, UPDATE]}

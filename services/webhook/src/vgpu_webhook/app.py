@@ -18,6 +18,7 @@ from vgpu_daemon.http.endpoint import Endpoint
 from vgpu_kube.budgets import claim_amount
 from vgpu_kube.connection import KubeApi, connect
 from vgpu_webhook import config
+from vgpu_webhook._metadata.judge import MetadataJudge
 from vgpu_webhook.admission import Judge
 from vgpu_webhook.budgets.gpus import KnownGpus
 from vgpu_webhook.budgets.judge import ALLOCATION_SUBJECTS, BudgetJudge
@@ -79,6 +80,8 @@ class App:
             self._cluster.gone_claims,
             sees_allocations=lambda: all(map(self._entries.has_subject, ALLOCATION_SUBJECTS)),
         )
+        has_packing = partial(self._entries.has_subject, "packing")
+        metadata = MetadataJudge(self._cluster, legacy_resources=self._config.old_names.resources, has_packing=has_packing)
         return {
             "claims": claims,
             "memory-budget": budgets,
@@ -86,6 +89,7 @@ class App:
             "reservations": pods.judge_reservation,
             "pods": pods.judge_new_pod,
             "workloads": pods.judge_workload,
+            "metadata": metadata,
             "old-names": self._old_names.judge,
             "old-names-workloads": self._old_names.judge_workload,
             "old-names-quota": QuotaJudge(self._api, self._quota_usage, self._quota_status, self._config.namespace),

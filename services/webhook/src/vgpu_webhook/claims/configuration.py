@@ -9,7 +9,7 @@ from vgpu_kube import device_config
 from vgpu_kube.device_config import DeviceConfig
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.requests.asked import Asked, Kind
-from vgpu_state import ids
+from vgpu_state import driver, ids
 from vgpu_state.claims import DeviceKind
 from vgpu_state.errors import MalformedInput, PreconditionFailed
 
@@ -22,6 +22,19 @@ def explain_configuration(devices: JsonObject, requests: Sequence[Sequence[Asked
     ours = [asked for asked in chain.from_iterable(requests) if asked.kind not in (Kind.OTHER, Kind.UNKNOWN, Kind.HOTPLUG)]
     # A configuration for several requests has the same fault for each.
     return list(dict.fromkeys(sentence for asked in ours for sentence in _unsupported(configs, asked)))
+
+
+def _explain_other_drivers(devices: JsonObject, requests: Sequence[Sequence[Asked]]) -> Iterator[str]:
+    """A warning for each entry that names another driver, although this one serves all its requests. Kubernetes ignores it."""
+    for entry in devices.entries("config"):
+        named = entry.inner("opaque").text_or_none("driver")
+        kinds = {asked.kind for asked in chain.from_iterable(requests) if device_config.applies_to(entry, asked.request)}
+        # `nvidia_driver` covers the entries for NVIDIA's driver.
+        if named not in (None, driver.NAME, device_config.NVIDIA_DRIVER) and kinds and not kinds & {Kind.OTHER, Kind.UNKNOWN}:
+            yield (
+                f"{entry.path} is for the driver {ids.shown(str(named))} and has no effect, because {driver.NAME} serves its "
+                "requests; correct opaque.driver, or remove the entry"
+            )
 
 
 def _unsupported(configs: Sequence[DeviceConfig], asked: Asked) -> Iterator[str]:

@@ -15,7 +15,7 @@ from vgpu_kube.requests.topology import as_written
 from vgpu_webhook.admission import Answer, Review
 from vgpu_webhook.claims._scheduler_defects import explain_constraints, explain_crash
 from vgpu_webhook.claims.amounts import explain_amounts
-from vgpu_webhook.claims.configuration import explain_configuration
+from vgpu_webhook.claims.configuration import _explain_other_drivers, explain_configuration
 from vgpu_webhook.claims.extensions import explain_extension, explain_hotplug
 from vgpu_webhook.claims.nvidia_driver import explain_nvidia_names
 from vgpu_webhook.claims.possible import explain_impossible, needs_other_kind
@@ -42,6 +42,7 @@ class ClaimJudge:
         wrong += [*explain_extension(spec.doc, requests), *explain_hotplug(requests)]
         defects, devices = self._cluster.scheduler.defects or (), self._cluster.hardware.devices
         wrong += explain_crash(requests, defects, devices)
+        waiting += _explain_other_drivers(spec.inner("devices"), requests)
         for asked in chain(*requests):
             waiting += await self._explain_class(asked)
             wrong += [] if asked.has_admin_access else explain_amounts(asked)

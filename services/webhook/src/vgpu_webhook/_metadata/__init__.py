@@ -1,0 +1,1 @@
+"""Warnings about our annotations and labels on claims, templates, pods and workloads."""

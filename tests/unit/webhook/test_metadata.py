@@ -1,0 +1,165 @@
+"""Our annotations and labels get a warning if they are misspelt, or on an object that does not read them."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+import yaml
+
+from vgpu_testkit.messages import Mentions
+from vgpu_testkit.webhook.objects import allocated, claim, container, creation, devices, pod, update
+from vgpu_webhook._metadata.judge import MetadataJudge
+from vgpu_webhook.claims.judge import ClaimJudge
+from vgpu_webhook.old_names.policy.settings import DEFAULTS
+
+COMPUTE, NODE, TOPOLOGY = "nvidia.com/vgpu-compute-policy", "manager.nvidia.com/node-policy", "manager.nvidia.com/topology-policy"
+SHARE = devices(memory="8Gi", cores="30")
+CLAIM, POD = claim(a=SHARE)["spec"], pod(container())["spec"]
+ENTRIES = yaml.safe_load((Path(__file__).parents[3] / "deploy/kustomize/components/webhook/admission.yaml").read_text())
+
+
+def annotated(key, value):
+    return {"annotations": {key: value}}
+
+
+def labelled(key, value):
+    return {"labels": {key: value}}
+
+
+def claims(metadata):
+    """Each way of giving a claim this metadata."""
+    inner = {"metadata": metadata, "spec": CLAIM}
+    return [("resourceclaims", inner), ("resourceclaimtemplates", {"spec": inner})]
+
+
+def pods(metadata, spec=POD):
+    inner = {"metadata": metadata, "spec": spec}
+    job = {"spec": {"template": inner}}
+    return [("pods", inner), ("deployments", job), ("cronjobs", {"spec": {"jobTemplate": job}})]
+
+
+@pytest.fixture
+async def judge(bench):
+    await bench.start_view()
+    return MetadataJudge(bench.view, legacy_resources=DEFAULTS.resources, has_packing=lambda: True)
+
+
+async def check(judge, objects, *expected):
+    for resource, document in objects:
+        answer = await judge(creation(resource, document))
+        assert (answer.refusals, answer.warnings) == ((), expected), resource
+
+
+async def test_unknown_compute_policy_is_reported_in_the_words_of_the_event(judge):
+    expected = f"annotation {COMPUTE} is 'balanced'; expected one of fixed, balance, none: defaulting to fixed"
+
+    await check(judge, claims(annotated(COMPUTE, "balanced")), expected)
+
+
+@pytest.mark.parametrize(
+    ("objects", "facts"),
+    [
+        (claims(annotated("example.com/vgpu-compute-policy", "Balance")), ("'Balance'", "fixed, balance")),
+        (claims(labelled(TOPOLOGY, "off")), ("'off'", "prefer, none")),
+        (pods(annotated(NODE, "bin-pack")), ("'bin-pack'", "binpack, spread")),
+        (claims(labelled(COMPUTE, "balance")), (f"label {COMPUTE} has no effect", "annotation of the ResourceClaim")),
+        (pods(annotated(COMPUTE, "balance")), ("has no effect", "annotation of the ResourceClaim")),
+        (pods(labelled(TOPOLOGY, "none")), ("has no effect", "ResourceClaim")),
+        (claims(annotated(NODE, "spread")), ("has no effect", "pod")),
+        (pods(labelled("manager.nvidia.com/trusted", "true")), ("has no effect", "label of the namespace")),
+        (pods(labelled("manager.nvidia.com/vgpu", "true")), ("has no effect", "label of the node")),
+        (claims(labelled("manager.nvidia.com/gpu-memory-budget", "8Gi")), ("has no effect", "label of the namespace")),
+        (pods(labelled("manager.nvidia.com/colour", "red")), ("is unknown", TOPOLOGY, NODE)),
+        (
+            [("resourceclaimtemplates", {"metadata": annotated(COMPUTE, "balance"), "spec": {"spec": CLAIM}})],
+            ("has no effect", "spec.metadata"),
+        ),
+        (
+            [("deployments", {"metadata": annotated(NODE, "spread"), "spec": {"template": {"spec": POD}}})],
+            ("has no effect", "pod template"),
+        ),
+        (
+            [("cronjobs", {"spec": {"jobTemplate": {"metadata": labelled(NODE, "spread"), "spec": {"template": {}}}}})],
+            ("has no effect", "pod template"),
+        ),
+        (
+            [("resourceclaims", {"metadata": annotated(COMPUTE, "balance"), "spec": claim(a=devices("gpu-manager"))["spec"]})],
+            ("has no effect", "no share"),
+        ),
+    ],
+)
+async def test_wrong_value_or_place_gets_a_warning(judge, objects, facts):
+    await check(judge, objects, Mentions(*facts))
+
+
+@pytest.mark.parametrize(
+    ("key", "meant"),
+    [
+        ("nvidia.com/vgpu-compute-polcy", COMPUTE),
+        ("nvidia.com/vgpu_compute_policy", COMPUTE),
+        ("nvidia.com/vgpuComputePolicy", COMPUTE),
+        ("manager.nvidia.com/compute-policy", COMPUTE),
+        ("vgpu-compute-policy", COMPUTE),
+        ("example.com/vpgu-compute-policy", COMPUTE),
+        ("manager.nvidia.com/nodePolicy", NODE),
+        ("manager.nvida.com/node-policy", NODE),
+        ("nvidia.com/node-policy", NODE),
+        ("manger.nvidia.com/topology-policy", TOPOLOGY),
+        ("manager.nvidia.com/topolgy-policy", TOPOLOGY),
+        ("manager.nvidia.com/trust", "manager.nvidia.com/trusted"),
+    ],
+)
+async def test_misspelt_key_reaches_the_webhook_and_gets_a_suggestion(judge, key, meant):
+    (entry,) = (one for one in ENTRIES["webhooks"] if one["name"].startswith("metadata."))
+    assert re.search(re.search(r"matches\('(.*?)'\)", entry["matchConditions"][-1]["expression"])[1], key)
+
+    await check(judge, [*claims(annotated(key, "none")), *pods(labelled(key, "none"))], Mentions(key, f"did you mean {meant}?"))
+
+
+@pytest.mark.parametrize(
+    "objects",
+    [
+        claims({"annotations": {COMPUTE: "balance", "example.com/vgpu-compute-policy": "fixed", TOPOLOGY: " None "}}),
+        pods({"labels": {NODE: "spread", "manager.nvidia.com/packing": "spread", "manager.nvidia.com/old-names": "hami"}}),
+        pods({"labels": dict.fromkeys(("nvidia.com/gpu", "example.com/node-policy", "example.com/compute-policy", "vgpu"), "x")}),
+        pods({"annotations": dict.fromkeys(("nvidia.com/node-scheduler-policy", "nvidia.com/device-topology-mode"), "spread")}),
+        pods(annotated(COMPUTE, "balance"), {"containers": [{"resources": {"limits": {"nvidia.com/vgpu-number": "1"}}}]}),
+        pods({**annotated(COMPUTE, "balance"), **labelled("manager.nvidia.com/old-names", "vgpu-manager")}),
+        # The API server copies the labels of a Job's pod template to the Job.
+        [("jobs", {"metadata": labelled(NODE, "spread"), "spec": {"template": {"metadata": labelled(NODE, "spread")}}})],
+    ],
+)
+async def test_effective_and_foreign_keys_get_no_warning(judge, objects):
+    await check(judge, objects)
+
+
+@pytest.mark.usefixtures("judge")
+async def test_placement_policy_without_packing_gets_a_warning(bench):
+    judge = MetadataJudge(bench.view, legacy_resources=(), has_packing=lambda: False)
+
+    await check(judge, [*pods(labelled(NODE, "spread")), *claims(labelled(TOPOLOGY, "prefer"))], Mentions("components/packing"))
+    await check(judge, pods(labelled(NODE, "none")))
+
+
+async def test_new_compute_policy_of_an_allocated_claim_gets_a_warning(judge):
+    old = allocated(claim(a=SHARE), {"a": "vgpu-0"}, "train")
+    new = old | {"metadata": annotated(COMPUTE, "balance")}
+
+    assert (await judge(update("resourceclaims", old, new))).warnings == (Mentions("already allocated", "delete its pods"),)
+    assert (await judge(update("resourceclaims", new, new))).warnings == ()
+
+
+@pytest.mark.usefixtures("judge")
+@pytest.mark.parametrize(("requests", "is_ignored"), [([], False), (["b"], False), (["a"], True)])
+async def test_configuration_for_a_driver_that_serves_none_of_its_requests_gets_a_warning(bench, requests, is_ignored):
+    network = {"selectors": [{"cel": {"expression": "device.driver == 'dra.net'"}}]}
+    await bench.put("deviceclasses", {"metadata": {"name": "nic"}, "spec": network})
+    document = claim(a=SHARE, b=devices("nic"))
+    document["spec"]["devices"]["config"] = [{"requests": requests, "opaque": {"driver": "vgpu-manager", "parameters": {}}}]
+
+    answer = await ClaimJudge(bench.view, larger_gpus_may_come=False)(creation("resourceclaims", document))
+
+    expected = Mentions("config[0]", "'vgpu-manager'", "has no effect", "manager.nvidia.com")
+    assert (answer.refusals, answer.warnings) == ((), (expected,) if is_ignored else ())
