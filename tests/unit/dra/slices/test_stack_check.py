@@ -42,7 +42,9 @@ class Surroundings:
             raise failure
         if path.endswith("/resourceslices"):
             return {"metadata": {"resourceVersion": "1"}, "items": self.slices}
-        await asyncio.sleep(self.node_delay_s)
+        responded = asyncio.Event()
+        asyncio.get_running_loop().call_later(self.node_delay_s, responded.set)  # on the virtual clock
+        await responded.wait()
         return {"metadata": {"uid": "u"}, "status": {"capacity": self.capacity}}
 
     def _inventory(self):
