@@ -41,7 +41,7 @@ def vgpu(containerd_program: Path, native: Path) -> Iterator[VgpuCluster]:
 def test_each_gpu_is_offered_in_one_form_and_a_restart_writes_nothing(vgpu: VgpuCluster) -> None:
     slices = [s for s in vgpu.cluster.api.get(SLICES)["items"] if s["spec"]["driver"] == vgpu_node.DRIVER]
     assert slice_rules.pool_faults(slices) == []
-    assert sorted(d["name"] for s in slices for d in s["spec"]["devices"]) == [f"vgpu-{i}" for i in range(8)]
+    assert sorted(d["name"] for s in slices for d in s["spec"].get("devices") or ()) == [f"vgpu-{i}" for i in range(8)]
     assert all("sharedCounters" not in s["spec"] for s in slices)
 
     vgpu.stack.dra.kill()

@@ -26,6 +26,7 @@ class Said:
     devices: frozenset[tuple[str, int, int]]
 
 
+@pytest.mark.parametrize("containerd_process", ["1.7", "2"], indirect=True)  # the releases that were recorded
 @pytest.mark.parametrize("scenario", sorted(scenarios.SCENARIOS))
 async def test_recorded_conversation_is_what_containerd_says(containerd: Containerd, cri: Cri, scenario: str) -> None:
     recorded = load_recording(f"{'1.7' if '1.7.' in containerd.version_text else '2'}/{scenario}")

@@ -49,6 +49,7 @@ BEFORE_OURS = {
     "removed-grant": "created-without-nri",
 }
 IGNORED_BY_1_7 = {"removed-preload": LIMITED, "cdi-gpu": LIMITED, "cdi-share": LIMITED}
+WITH_NRI_0_12 = {"same-variable": "both tried to set Env VGPU_CONTAINER_NAME", "device-rule": "Another NRI plugin"}
 
 
 class SecondPlugin:
@@ -139,6 +140,8 @@ async def test_container_starts_with_its_limits_or_not_at_all(
     plugin, index = SecondPlugin(edits), {"before": "00", "after": "10"}[position]
     expected = EXPECTED | (BEFORE_OURS if position == "before" else {})
     expected |= IGNORED_BY_1_7 if node.containerd.version_text.startswith("containerd 1.7") else {}
+    if node.containerd.version_text.startswith("containerd 2.4"):
+        expected |= WITH_NRI_0_12 | ({"same-mount": f"both tried to set Mounts {CONFIG}"} if position == "after" else {})
     pod = await node.run_pod()
 
     async with RecordingPlugin(node.containerd.nri_socket, answer=plugin.respond, name="second", index=index):

@@ -86,7 +86,7 @@ class VgpuCluster:
     def devices(self) -> list[Object]:
         """The devices of all slices of ours."""
         slices = self.cluster.api.get(SLICES)["items"]
-        return [d for s in slices if s["spec"]["driver"] == vgpu_node.DRIVER for d in s["spec"].get("devices", [])]
+        return [d for s in slices if s["spec"]["driver"] == vgpu_node.DRIVER for d in s["spec"].get("devices") or ()]
 
     def leftovers(self) -> list[str]:
         """What of claims is on the node: directories, CDI files, bindings, claims that dra-plugin knows."""
