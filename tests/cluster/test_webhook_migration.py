@@ -128,6 +128,22 @@ def test_quota_limits_concurrent_pods_and_shows_their_usage(cluster: Cluster, te
     wait_until(lambda: shows("limits.nvidia.com/gpumem 4004 50k pods 2 99 requests.nvidia.com/gpumem 2002 4k"), "2 pods count")
 
 
+def test_pod_that_is_retried_for_another_quota_reserves_once(cluster: Cluster, team: str) -> None:
+    api, space = cluster.api, f"/api/v1/namespaces/{team}"
+    hard = {"requests.nvidia.com/gpumem": 4000, "pods": 0}
+    api.create(f"{space}/resourcequotas", {"metadata": {"name": "gpus"}, "spec": {"hard": hard}})
+    api.wait_for(f"{space}/resourcequotas/gpus", lambda quota: "used" in quota["status"])
+    template = {"metadata": {"labels": {"app": "web"}}, "spec": _pod("web", gpumem=1500)["spec"]}
+    api.create(f"{space}/replicationcontrollers", {"metadata": {"name": "web"}, "spec": {"template": template}})
+
+    # Each attempt has a new name, and therefore an Event of its own.
+    events = api.wait_for(f"{space}/events", lambda found: str(found).count("Error creating") >= 5)
+
+    assert "is reserved" not in str(events)
+    with pytest.raises(ApiError, match="1500 is reserved"):
+        api.create(f"{space}/pods", _pod("more", gpumem=2501))
+
+
 def test_renamed_count_is_converted_without_any_default_name(cluster: Cluster, team: str) -> None:
     pods, document = f"/api/v1/namespaces/{team}/pods", _pod("two", vgpu=2)
     wait_until(

@@ -17,6 +17,8 @@ Document = Mapping[str, Any]  # Any: JSON
 
 _API_VERSION = "admission.k8s.io/v1"
 _FORBIDDEN = 403
+_CONTROL_PLANE = ("system:kube-controller-manager", "system:kube-scheduler")
+_CONTROLLER_ACCOUNTS = "system:serviceaccount:kube-system:"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,6 +27,7 @@ class Review:
 
     `resource` is the plural name, with its subresource if there is one: `pods`, `resourceclaims/status`. `object` is what will be
     stored, and `old_object` what is stored now. Either is empty where there is none. After a dry run nothing may have changed.
+    `user` is the name of the authenticated client.
     """
 
     uid: str
@@ -34,6 +37,7 @@ class Review:
     is_dry_run: bool = False
     object: Document = field(default_factory=dict)
     old_object: Document = field(default_factory=dict)
+    user: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,6 +76,7 @@ def decode_review(text: bytes) -> Review:
         is_dry_run=request.flag("dryRun"),
         object=request.inner("object").doc,
         old_object=request.inner("oldObject").doc,
+        user=request.inner("userInfo").text_or_none("username") or "",
     )
 
 
@@ -85,6 +90,11 @@ def encode_answer(uid: str, answer: Answer) -> bytes:
     if answer.patch and not answer.refusals:
         response |= {"patchType": "JSONPatch", "patch": base64.b64encode(json.dumps(answer.patch).encode()).decode()}
     return json.dumps({"apiVersion": _API_VERSION, "kind": "AdmissionReview", "response": response}).encode()
+
+
+def _is_from_control_plane(review: Review) -> bool:
+    """Whether one of Kubernetes' own controllers sent the request. Unlike an owner reference, a tenant cannot forge that."""
+    return review.user in _CONTROL_PLANE or review.user.startswith(_CONTROLLER_ACCOUNTS)
 
 
 def _listed(sentences: Sequence[str]) -> str:

@@ -48,9 +48,10 @@ class ApiServer:
         self.retry_after_s = 1
         self.version: str | None = "v1.37.2"  # None: reading it is forbidden
         self._objects: defaultdict[str, dict[tuple[str, str], Object]] = defaultdict(dict)
-        self._history: list[tuple[str, Object]] = []  # the resource version is the length
+        self._history: list[tuple[str, Object | None, Object]] = []  # the resource version is the length
         self._oldest_version = 0
         self._are_watches_delayed = False
+        self._breaks = 0
         self._changed = asyncio.Event()
 
     def client(self) -> KubeApi:
@@ -73,7 +74,7 @@ class ApiServer:
         old = self._objects[resource].get(key)
         metadata.setdefault("uid", old["metadata"]["uid"] if old else str(uuid.uuid4()))
         self._objects[resource][key] = stored
-        self._record(resource, "MODIFIED" if old else "ADDED", stored)
+        self._record(resource, "MODIFIED" if old else "ADDED", stored, before=old)
         return deepcopy(stored)
 
     def delete(self, resource: str, name: str, namespace: str = "") -> None:
@@ -92,6 +93,10 @@ class ApiServer:
         finally:
             self._are_watches_delayed = False
             self._notify()
+
+    def break_watches(self) -> None:
+        """The open watches deliver nothing any more, like connections to a host that has died. New ones work."""
+        self._breaks += 1
 
     async def call_api(
         self, path: str, method: str, *, query_params: Iterable[tuple[str, str]], body: Any, **_: object
@@ -150,30 +155,32 @@ class ApiServer:
         items = [one for _, one in sorted(self._objects[target.resource].items()) if target.selects(one)]
         start = int(target.query.get("continue") or 0)
         end = start + int(target.query.get("limit") or len(items))
-        metadata = {"resourceVersion": str(len(self._history))} | ({"continue": str(end)} if end < len(items) else {})
+        metadata: Object = {"resourceVersion": str(len(self._history))} | ({"continue": str(end)} if end < len(items) else {})
+        if end < len(items) and not {"fieldSelector", "labelSelector"} & target.query.keys():
+            metadata["remainingItemCount"] = len(items) - end
         return _Response(200, {"metadata": metadata, "items": items[start:end]})
 
     async def _watch(self, target: _Target) -> AsyncIterator[bytes]:
         loop, seen = asyncio.get_running_loop(), int(target.query["resourceVersion"])
-        end_s = loop.time() + int(target.query["timeoutSeconds"])
+        end_s, breaks = loop.time() + int(target.query["timeoutSeconds"]), self._breaks
         while True:
-            if self._are_watches_delayed or seen == len(self._history):
+            if self._are_watches_delayed or breaks != self._breaks or seen == len(self._history):
                 if await is_set_within(self._changed, end_s - loop.time()):
                     continue
                 break
             if seen < self._oldest_version:
                 yield _line({"type": "ERROR", "object": {"kind": "Status", "code": 410, "message": "too old resource version"}})
                 return
-            resource, event = self._history[seen]
+            resource, before, event = self._history[seen]
             seen += 1
-            if resource == target.resource and target.selects(event["object"]):
-                yield _line(event)
+            if resource == target.resource and (change := target.change(before, event)):
+                yield _line({**event, "type": change})
         if target.query.get("allowWatchBookmarks") == "true":
             yield _line({"type": "BOOKMARK", "object": {"metadata": {"resourceVersion": str(seen)}}})
 
-    def _record(self, resource: str, change: str, document: Object) -> None:
+    def _record(self, resource: str, change: str, document: Object, *, before: Object | None = None) -> None:
         document["metadata"]["resourceVersion"] = str(len(self._history) + 1)
-        self._history.append((resource, {"type": change, "object": document}))
+        self._history.append((resource, before, {"type": change, "object": document}))
         self._notify()
 
     def _notify(self) -> None:
@@ -187,6 +194,12 @@ class _Target:
     resource: str
     name: str
     query: Mapping[str, str]
+
+    def change(self, before: Object | None, event: Object) -> str:
+        """The type of the event for this watch, or "". An object that stops matching is reported as deleted."""
+        if self.selects(event["object"]):
+            return str(event["type"])
+        return "DELETED" if before is not None and self.selects(before) else ""
 
     def selects(self, document: Object) -> bool:
         """Supports field selectors such as `part.field=value` or `!=`, and one label selector that tests for existence."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -20,6 +21,7 @@ from vgpu_webhook.old_names.quota.usage import QuotaUsage
 
 MEMORY = "requests.nvidia.com/gpumem"
 SMALL = box(gpumem=3000)
+REPLICA_SETS = "system:serviceaccount:kube-system:replicaset-controller"
 
 
 class Replica:
@@ -37,6 +39,15 @@ class Replica:
 
     async def admit(self, name: str, document: Object | None = None, *, is_dry_run: bool = False) -> tuple[str, ...]:
         return (await self._judge(creation("pods", await self.converted(name, document), is_dry_run=is_dry_run))).refusals
+
+    async def admit_replica(self, name: str, user: str = REPLICA_SETS) -> tuple[str, ...]:
+        """A pod of 1000 MiB from the ReplicaSet `web`."""
+        return (await self._judge(replace(creation("pods", await self.replica(name)), user=user))).refusals
+
+    async def replica(self, name: str) -> Object:
+        document = await self.converted(name, pod(box(gpumem=1000)))
+        owner = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": "web-uid", "controller": True}
+        return {**document, "metadata": document["metadata"] | {"ownerReferences": [owner]}}
 
 
 def set_quota(bench: Bench, hard: Object, used: Object | None = None, **spec: Any) -> None:
@@ -241,3 +252,40 @@ async def test_replica_does_not_overwrite_the_estimate_of_one_that_knows_other_g
     set_quota(bench, {key: "99999"}, {key: "23034"})  # from a replica that started after the large node was removed
 
     assert await shown(bench) == {key: "23034"}
+
+
+@pytest.mark.parametrize("stored", [0, 1])
+async def test_pod_that_a_controller_retries_under_new_names_reserves_once(bench: Bench, replica: Replica, stored: int) -> None:
+    for number in range(stored):
+        await bench.put("pods", await replica.replica(f"web-{number}"))
+
+    assert [await replica.admit_replica(f"web-try-{number}") for number in range(8)] == [()] * 8
+
+    assert await replica.admit("other", pod(box(gpumem=4000))) == (Mentions("(1000 is reserved"),)
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_pods_of_one_batch_reserve_separately(bench: Bench, replica: Replica, is_deleted: bool) -> None:
+    """After three successes, a controller sends four requests at once."""
+    set_quota(bench, {MEMORY: "3k" if is_deleted else "6k"})
+    for number in range(3):
+        await bench.put("pods", await replica.replica(f"web-{number}"))
+        if is_deleted:
+            bench.server.delete("pods", f"web-{number}", "lab")
+
+    assert [bool(await replica.admit_replica(f"web-{number}")) for number in range(3, 7)] == [False, False, False, True]
+
+
+async def test_batch_after_a_successful_retry_reserves_separately(bench: Bench, replica: Replica) -> None:
+    set_quota(bench, {MEMORY: "2k"})
+    for name in ("web-failed", "web-0"):
+        await replica.admit_replica(name)
+
+    with bench.server.watches_delayed():
+        bench.server.put("pods", await replica.replica("web-0"))
+
+        assert [bool(await replica.admit_replica(name)) for name in ("web-1", "web-2")] == [False, True]
+
+
+async def test_pods_with_a_forged_controller_reserve_separately(replica: Replica) -> None:
+    assert [bool(await replica.admit_replica(f"web-{number}", "tenant")) for number in range(5)] == [False] * 4 + [True]

@@ -8,16 +8,17 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiAway, ApiRefused
-from vgpu_webhook.admission import Answer, Document, Review
+from vgpu_webhook.admission import Answer, Document, Review, _is_from_control_plane
 from vgpu_webhook.cluster.batches import Batches
 from vgpu_webhook.cluster.leases import Leases
+from vgpu_webhook.old_names.quota.policy._retries import controller_of, plan_attempt
 from vgpu_webhook.old_names.quota.policy.account import Account
 from vgpu_webhook.old_names.quota.status import QuotaStatus
-from vgpu_webhook.old_names.quota.usage import QuotaUsage
+from vgpu_webhook.old_names.quota.usage import CountedPod, QuotaUsage
 
 # The API server abandons a create request after 34 s (requestTimeoutUpperBound). The rest allows for clock skew.
 _RESERVED_S = 45.0
@@ -53,29 +54,45 @@ class QuotaJudge:
             lease, reserved = await self._leases.read(place)
             now_s = self._clock()
             stored = {pod.uid: pod for pod in await self._usage.pods(namespace, quotas, now_s)}
-            account = Account(self._usage.accounting.hard(quotas), {pod.name: pod.charges for pod in stored.values()})
             pending = {
                 uid: one
                 for uid, one in reserved.items()
                 if one["end"] > now_s and uid not in stored and uid not in self._status.gone_pods
             }
-            for one in pending.values():
-                account.reserve(one["name"], Counter({(quota, key): amount for quota, key, amount in one["charges"]}))
-            answers, new = self._admit(batch, quotas, account)
-            if not new or await self._leases.replace(lease, {**pending, **new}):
+            answers, wanted = self._admit(batch, quotas, stored.values(), pending)
+            if wanted == pending or await self._leases.replace(lease, wanted):
                 return answers
 
     def _admit(
-        self, batch: Sequence[Review], quotas: Sequence[Document], account: Account
+        self, batch: Sequence[Review], quotas: Sequence[Document], stored: Collection[CountedPod], pending: Mapping[str, Document]
     ) -> tuple[list[Answer], dict[str, Document]]:
-        """The responses, and the reservations that they depend on."""
-        answers, reservations = [], dict[str, Document]()
+        """The responses, and all reservations that they depend on."""
+        answers, reservations = [], dict(pending)
+        account = self._account(quotas, stored, reservations)
         for review in batch:
             pod = self._usage.counted(review.object, quotas)
+            attempt, void = self._plan_attempt(review, stored, reservations)
+            if void:
+                reservations = {uid: one for uid, one in reservations.items() if uid not in void}
+                account = self._account(quotas, stored, reservations)
             refusals = tuple(account.explain_excess(pod.name, pod.charges))
             answers.append(Answer(refusals=refusals))
             if pod.charges and not refusals and not review.is_dry_run:
                 account.reserve(pod.name, pod.charges)
                 charges = [[*limit, amount] for limit, amount in pod.charges.items()]
-                reservations[pod.uid] = {"name": pod.name, "charges": charges, "end": self._clock() + _RESERVED_S}
+                reservations[pod.uid] = {"name": pod.name, "charges": charges, "end": self._clock() + _RESERVED_S, **attempt}
         return answers, reservations
+
+    def _account(self, quotas: Sequence[Document], stored: Iterable[CountedPod], reserved: Mapping[str, Document]) -> Account:
+        account = Account(self._usage.accounting.hard(quotas), {pod.name: pod.charges for pod in stored})
+        for one in reserved.values():
+            account.reserve(one["name"], Counter({(quota, key): amount for quota, key, amount in one["charges"]}))
+        return account
+
+    def _plan_attempt(
+        self, review: Review, stored: Iterable[CountedPod], reserved: Mapping[str, Document]
+    ) -> tuple[Document, set[str]]:
+        controller = controller_of(review.object)
+        if not controller or review.is_dry_run or not _is_from_control_plane(review):
+            return {}, set()
+        return plan_attempt(controller, self._status._new_pods(review.namespace, controller, stored), reserved)

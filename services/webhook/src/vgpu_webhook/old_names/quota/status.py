@@ -10,8 +10,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections import Counter
-from collections.abc import Callable, Mapping
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Mapping
 
 import structlog
 
@@ -23,12 +23,14 @@ from vgpu_webhook.admission import Document
 from vgpu_webhook.cluster.gone import GoneUids
 from vgpu_webhook.cluster.watched import Key, Watched
 from vgpu_webhook.old_names.policy.pod_edits import MARK
+from vgpu_webhook.old_names.quota.policy._retries import controller_of
 from vgpu_webhook.old_names.quota.policy.charges import Charges, amount_in
-from vgpu_webhook.old_names.quota.usage import NOT_TERMINATED, QuotaUsage
+from vgpu_webhook.old_names.quota.usage import NOT_TERMINATED, CountedPod, QuotaUsage
 
 _log = structlog.get_logger()
 
 _PAUSE_S, _RETRY_S = 1.0, 10.0
+_NEW_S = 300.0  # a controller needs less for its largest batch of pods
 _RESYNC_S = 300.0  # unconverted pods are not watched
 # Kubernetes also counts claims for this key if a DeviceClass has the name as its extendedResourceName. Only its controller can
 # tell whether a higher value is outdated.
@@ -47,6 +49,7 @@ class QuotaStatus:
         self._api = api
         self._usage = usage
         self._outdated: set[str] = set()
+        self._appeared: deque[tuple[float, str, str]] = deque()  # the time, the controller's UID and the pod's
         self._quotas = Watched(api, "/api/v1/resourcequotas", self._keep_quota, on_change=self._note)
         self._pods = Watched(api, "/api/v1/pods", _keep_pod, fields=NOT_TERMINATED, labels=MARK, on_change=self._note_pod)
 
@@ -60,6 +63,12 @@ class QuotaStatus:
                     for task in tasks:
                         task.cancel()
             await asyncio.sleep(_PAUSE_S)
+
+    def _new_pods(self, namespace: str, controller: str, listed: Iterable[CountedPod]) -> set[str]:
+        """The UIDs of the pods that a controller has created recently. `listed` can be ahead of the watch."""
+        since_s = time.monotonic() - _NEW_S
+        watched = {uid for at_s, owner, uid in self._appeared if owner == controller and at_s > since_s}
+        return watched | {pod.uid for pod in listed if pod.controller == controller and not self._pods.get(namespace, pod.name)}
 
     async def _resync(self) -> None:
         while True:
@@ -107,7 +116,11 @@ class QuotaStatus:
     def _note_pod(self, key: Key, before: Document | None, now: Document | None) -> None:
         self.gone_pods.note(key, before, now)
         self._note(key, before, now)
+        if before is None and now is not None and now["controller"]:
+            self._appeared.append((time.monotonic(), now["controller"], now["metadata"]["uid"]))
+            while self._appeared[0][0] < time.monotonic() - _NEW_S:
+                self._appeared.popleft()
 
 
 def _keep_pod(pod: Document) -> Document:
-    return {"metadata": {"uid": pod["metadata"]["uid"]}, "node": pod["spec"].get("nodeName")}
+    return {"metadata": {"uid": pod["metadata"]["uid"]}, "node": pod["spec"].get("nodeName"), "controller": controller_of(pod)}

@@ -13,6 +13,7 @@ from vgpu_webhook.admission import Document
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.old_names.policy.placement import read_placement
 from vgpu_webhook.old_names.policy.settings import Settings
+from vgpu_webhook.old_names.quota.policy._retries import controller_of
 from vgpu_webhook.old_names.quota.policy.charges import Accounting, Charges
 from vgpu_webhook.old_names.quota.policy.scopes import is_active
 
@@ -27,6 +28,7 @@ class CountedPod:
     uid: str
     name: str
     charges: Charges
+    controller: str = ""
 
 
 class QuotaUsage:
@@ -49,7 +51,8 @@ class QuotaUsage:
             return [self.counted(pod, quotas) async for page in pages for pod in page["items"] if is_active(pod, now_s)]
 
     def counted(self, pod: Document, quotas: Sequence[Document]) -> CountedPod:
-        return CountedPod(uid=pod["metadata"]["uid"], name=pod["metadata"]["name"], charges=self.accounting.charges(pod, quotas))
+        metadata, charges = pod["metadata"], self.accounting.charges(pod, quotas)
+        return CountedPod(uid=metadata["uid"], name=metadata["name"], charges=charges, controller=controller_of(pod))
 
     def _gpu_bytes(self, pod: Document) -> int:
         """The largest device that the pod's annotations allow, on its node if it has one."""
