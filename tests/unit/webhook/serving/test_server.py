@@ -9,6 +9,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
+from vgpu_testkit.messages import Mentions
 from vgpu_testkit.webhook.api_server import ApiServer
 from vgpu_testkit.webhook.served import REVIEW, Served, served
 from vgpu_webhook.admission import Answer, Review
@@ -35,7 +36,11 @@ async def _hang(_: Review) -> Answer:
     raise AssertionError("unreachable")
 
 
-_JUDGES = {"advice": _warn, "refused": _refuse, "failed": _fail, "hanging": _hang}
+async def _give_up(_: Review) -> Answer:
+    raise TimeoutError("the rule's own reason")
+
+
+_JUDGES = {"late": _give_up, "advice": _warn, "refused": _refuse, "failed": _fail, "hanging": _hang}
 
 
 @pytest.fixture
@@ -51,9 +56,22 @@ async def test_answer_has_what_the_judge_says(server: Served) -> None:
     assert answer["status"]["message"] == "trainer asks for too much"
 
 
-@pytest.mark.parametrize("subject", ["failed", "hanging"])
-async def test_api_server_hears_of_a_rule_that_fails_and_follows_its_failure_policy(server: Served, subject: str) -> None:
-    assert await server.ask(f"/{subject}") == (500, "an admission rule of the vGPU webhook failed; see the webhook's log")
+@pytest.mark.parametrize(
+    ("subject", "text"),
+    [
+        (
+            "failed",
+            Mentions("internal error in the vGPU webhook: ValueError('a bug')", "report it"),
+        ),
+        (
+            "hanging",
+            Mentions("timed out after 0.1s", "the API server responds too slowly, or the webhook lacks CPU time"),
+        ),
+        ("late", "the vGPU webhook timed out after 0.1s: the rule's own reason"),
+    ],
+)
+async def test_api_server_hears_why_a_rule_fails_and_follows_its_failure_policy(server: Served, subject: str, text: str) -> None:
+    assert await server.ask(f"/{subject}") == (500, text)
     asked = {"subject": subject, "answer": "failed"}
     assert server.metrics.registry.get_sample_value("vgpu_webhook_reviews_total", asked) == 1
 

@@ -27,6 +27,8 @@ _log = structlog.get_logger()
 _LARGEST_BYTES = 8 << 20  # a review has an object twice, and etcd takes 1.5 MiB
 _SMALL_BYTES = 256 << 10
 _MOST_LARGE = 2  # at a time: they would fill the memory, and keep everybody waiting
+_OVERLOADED = "the API server responds too slowly, or the webhook lacks CPU time; retry"
+_STARTING = "it has just started and is still listing the cluster's objects; retry"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -129,22 +131,24 @@ class AdmissionServer:
         except (TimeoutError, ConnectionError) as exc:
             raise web.HTTPRequestTimeout from exc
 
-    async def _judged(self, judge: Judge, review: Review) -> Answer | None:
-        """None if the judge has no answer."""
+    async def _judged(self, judge: Judge, review: Review) -> Answer | str:
+        """The answer, or why the judge has none."""
         try:
             async with waiting.deadline(self._limits.judge_s):
                 await self._known.wait()
                 return await judge(review)
-        except TimeoutError:
-            _log.error("admission rule timed out", resource=review.resource, namespace=review.namespace)
-        except Exception:  # noqa: BLE001 - the root of a request: the API server must hear of it
+        except TimeoutError as exc:
+            cause = str(exc) or (_OVERLOADED if self._known.is_set() else _STARTING)
+            _log.error("admission rule timed out", resource=review.resource, namespace=review.namespace, reason=cause)
+            return f"the vGPU webhook timed out after {self._limits.judge_s:g}s: {cause}"
+        except Exception as exc:  # noqa: BLE001 - the root of a request: the API server must hear of it
             _log.exception("admission rule failed", resource=review.resource, namespace=review.namespace)
-        return None
+            return f"internal error in the vGPU webhook: {exc!r:.200}; report it with the traceback from the webhook's log"
 
-    def _response(self, subject: str, review: Review, answer: Answer | None) -> web.Response:
-        if answer is None:
+    def _response(self, subject: str, review: Review, answer: Answer | str) -> web.Response:
+        if isinstance(answer, str):
             self._metrics.reviews.labels(subject, "failed").inc()
-            return web.Response(status=500, text="an admission rule of the vGPU webhook failed; see the webhook's log")
+            return web.Response(status=500, text=answer)
         if answer.refusals:
             _log.info("denied", resource=review.resource, namespace=review.namespace, reason="; ".join(answer.refusals))
         self._metrics.reviews.labels(subject, "refused" if answer.refusals else "allowed").inc()
