@@ -11,7 +11,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PLOT := build/plot
 SYFT := build/syft
 
-.PHONY: help venv native demo test test-pip browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd containerd-newest test-containerd-newest test-schedulers test-cluster kill-table update-table pod-start pod-cpu resize-time packages playground cluster kueue test-kueue placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm render prometheus test-prometheus published benchmark lock clean
+.PHONY: help venv native demo test test-pip browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd containerd-newest test-containerd-newest test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu resize-time packages playground cluster kueue test-kueue placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm render prometheus test-prometheus published benchmark lock clean
 
 help:  ## what each target does
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 18
@@ -105,6 +105,9 @@ pod-start: $(READY) native nvidia image-archives  ## how long a pod with a share
 
 pod-cpu: $(READY) native nvidia  ## the CPU time of a pod's lifecycle, beside an earlier commit (root; TABLE="--driver mock")
 	PYTHONPATH=tests/support $(BIN)/python benchmarks/pod_cpu.py $(TABLE)
+
+budget-cpu: $(READY)  ## the CPU time of a budget decision behind 5000 gated pods, beside none (root; TABLE="--pods 1000")
+	PYTHONPATH=tests/support $(BIN)/python benchmarks/budget_queue.py $(TABLE)
 
 resize-time: $(READY) native nvidia image-archives  ## how long `kubectl vgpu resize` takes, beside the start of a pod (root)
 	PYTHONPATH=tests/support $(BIN)/python benchmarks/resize.py $(TABLE)

@@ -20,10 +20,10 @@ rules:
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get, list, watch]
-  # Those that have a claim for which another pod comes, and the unscheduled ones of a namespace with a GPU budget.
+  # Those that have a claim for which another pod comes, and the unscheduled ones once a namespace has a GPU budget.
   - apiGroups: [""]
     resources: [pods]
-    verbs: [get, list]
+    verbs: [get, list, watch]
   - apiGroups: [node.k8s.io]
     resources: [runtimeclasses]
     verbs: [list, watch]

@@ -20,6 +20,7 @@ from vgpu_kube.connection import KubeApi, connect
 from vgpu_webhook import config
 from vgpu_webhook._metadata.judge import MetadataJudge
 from vgpu_webhook.admission import Judge
+from vgpu_webhook.budgets._usage import Cache
 from vgpu_webhook.budgets.gpus import KnownGpus
 from vgpu_webhook.budgets.judge import ALLOCATION_SUBJECTS, BudgetJudge
 from vgpu_webhook.budgets.reservations import Reservations
@@ -64,6 +65,8 @@ class App:
         self._quota_usage = QuotaUsage(self._api, self._cluster, settings.old_names, unit_mib=settings.old_memory_unit_mib)
         self._quota_status = QuotaStatus(self._api, self._quota_usage, partial(self._entries.has_subject, "old-names"))
         self._steering = PodSteering(self._api, self._cluster, settings.node_policy, legacy_domain=settings.old_names.domain)
+        self._amount_of = partial(claim_amount, gpus=KnownGpus(self._cluster))
+        self._budget_cache = Cache(self._api, self._cluster, self._amount_of)
         self._known = asyncio.Event()
         self._server = AdmissionServer(self._judges(), self._entries.subject_at, self._metrics, self._known)
 
@@ -71,14 +74,14 @@ class App:
         """Who answers, by the first part of the entry's name in the components `webhook`, `old-names` and `packing`."""
         claims = ClaimJudge(self._cluster, larger_gpus_may_come=self._config.larger_gpus_may_come)
         pods = PodJudge(Finder(self._api, self._cluster), self._cluster, self._config.containers)
-        amount_of = partial(claim_amount, gpus=KnownGpus(self._cluster))
         reservations = Reservations(self._api, self._config.namespace)
         budgets = BudgetJudge(
             self._api,
             reservations,
-            amount_of,
+            self._amount_of,
             self._cluster.gone_claims,
             sees_allocations=lambda: all(map(self._entries.has_subject, ALLOCATION_SUBJECTS)),
+            cache=self._budget_cache,
         )
         has_packing = partial(self._entries.has_subject, "packing")
         metadata = MetadataJudge(self._cluster, legacy_resources=self._config.old_names.resources, has_packing=has_packing)
@@ -118,14 +121,15 @@ class App:
                 "quotas": self._report_quotas(),
                 "reviews": self._answer(listener),
             }
-            work |= {"packing": self._steering.serve()}
+            work |= {"packing": self._steering.serve(), "budgets": self._budget_cache.serve()}
             async with run.beside(work):
                 await stop.wait()
                 await self._server.drain()
 
     def _fault(self) -> str | None:
         """Why the API server is not to ask here. A view that gets out of date later is no reason: it is better than none."""
-        return self._entries.fault or self._certificates.fault or (None if self._known.is_set() else self._cluster.fault)
+        unknown = None if self._known.is_set() else self._cluster.fault or self._budget_cache.fault
+        return self._entries.fault or self._certificates.fault or unknown
 
     def _certificate(self) -> Mapping[str, Coroutine[Any, Any, None]]:
         """What keeps the certificate good: the one that this process was given, or its own."""
@@ -137,6 +141,7 @@ class App:
 
     async def _get_known(self) -> None:
         await self._cluster.wait_known()
+        await self._budget_cache.wait_known()
         self._known.set()
 
     async def _report_quotas(self) -> None:

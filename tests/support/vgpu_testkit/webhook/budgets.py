@@ -2,40 +2,61 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 
 from vgpu_kube.budgets import claim_amount
+from vgpu_kube.connection import KubeApi
 from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.objects import creation, update
 from vgpu_testkit.webhook.queues import allocated_to, gated, generated, pending_pod, released
 from vgpu_testkit.webhook.slices import Object
+from vgpu_webhook.budgets._usage import Cache
 from vgpu_webhook.budgets.gpus import KnownGpus
 from vgpu_webhook.budgets.judge import BudgetJudge
 from vgpu_webhook.budgets.reservations import Reservations
+from vgpu_webhook.cluster.view import ClusterView
+
+CLAIM_CONTROLLER = "system:serviceaccount:kube-system:resource-claim-controller"
+
+
+async def start_replica(
+    bench: Bench, api: KubeApi, *, has_cache: bool = True, sees_allocations: Callable[[], bool] = lambda: True
+) -> BudgetJudge:
+    """A replica with its own watches. Without a cache it treats the Lease's floor as release 4d309e48 does."""
+    view = ClusterView(api)
+    amount_of = partial(claim_amount, gpus=KnownGpus(view))
+    cache = Cache(api, view, amount_of)
+    await bench.start({**view.background(), "budgets": cache.serve()})
+    await view.wait_known()
+    await cache.wait_known()
+    reservations = Reservations(api, "vgpu-manager", lambda: bench.time.now_s)
+    return BudgetJudge(
+        api, reservations, amount_of, view.gone_claims, sees_allocations=sees_allocations, cache=cache if has_cache else None
+    )
 
 
 class Lab:
-    """A namespace with a budget of 100 GiB. Writes return the rejections, and are stored if there are none."""
+    """The namespace `lab`. Writes return the rejections, and are stored if there are none. `judge` decides them."""
+
+    judge: BudgetJudge
 
     def __init__(self, bench: Bench) -> None:
         self.server = bench.server
         self.has_allocation_entries = True
-        self._judge = BudgetJudge(
-            bench.api,
-            Reservations(bench.api, "vgpu-manager", lambda: bench.time.now_s),
-            partial(claim_amount, gpus=KnownGpus(bench.view)),
-            bench.view.gone_claims,
-            sees_allocations=lambda: self.has_allocation_entries,
-        )
+
+    async def review_creation(self, document: Object, user: str = CLAIM_CONTROLLER) -> tuple[str, ...]:
+        return (await self.judge(replace(creation("resourceclaims", document), user=user))).refusals
 
     async def create(self, document: Object) -> tuple[str, ...]:
-        refusals = (await self._judge(creation("resourceclaims", document))).refusals
+        refusals = await self.review_creation(document)
         if not refusals:
             self.server.put("resourceclaims", document)
         return refusals
 
     async def review_allocation(self, document: Object, pod: str) -> tuple[str, ...]:
-        return (await self._judge(update("resourceclaims/status", document, allocated_to(document, pod)))).refusals
+        return (await self.judge(update("resourceclaims/status", document, allocated_to(document, pod)))).refusals
 
     async def allocate(self, name: str, pod: str) -> tuple[str, ...]:
         document = self.server.get("resourceclaims", name, "lab")

@@ -1,45 +1,64 @@
-"""Random pods, two replicas and one budget: the allocations never exceed it, and every pod that fits alone runs."""
+"""Random pods and two replicas with late watches: the allocations never exceed the budget, and every pod runs."""
 
 from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
 import pytest
 
-from vgpu_kube.budgets import claim_amount
 from vgpu_kube.connection import KubeApi
 from vgpu_testkit.webhook.bench import Bench
+from vgpu_testkit.webhook.budgets import CLAIM_CONTROLLER, start_replica
 from vgpu_testkit.webhook.objects import creation, update
 from vgpu_testkit.webhook.queues import allocated_to, budget_namespace, gated, generated, pending_pod, released, share
 from vgpu_testkit.webhook.slices import Object
-from vgpu_webhook.admission import Review
-from vgpu_webhook.budgets.gpus import KnownGpus
+from vgpu_webhook.admission import Answer, Review
 from vgpu_webhook.budgets.judge import BudgetJudge
-from vgpu_webhook.budgets.reservations import Reservations
 
 _PODS = 10
 _MOST_ATTEMPTS = 200
 
 
-class World:
-    """Tenants, kube-controller-manager and the scheduler. Every request takes a random time, and some writes are lost."""
+class Link:
+    """A replica's connection. Every request takes a random time, and watch events are late by up to `lag_s`."""
 
-    def __init__(self, bench: Bench, seed: int) -> None:
+    def __init__(self, bench: Bench, dice: random.Random, lag_s: float) -> None:
+        self._bench = bench
+        self._dice = dice
+        self._lag_s = lag_s
+
+    async def connect(self) -> Link:
+        return self
+
+    async def call_api(self, *arguments: Any, **keywords: Any) -> object:
+        await self._bench.time.advance(self._dice.uniform(0, 0.1))
+        self._bench.server.requests.clear()  # they are not a flood
+        response = await self._bench.server.call_api(*arguments, **keywords)
+        if not isinstance(response.body, dict):
+            response.body = self._late(response.body)
+        return response
+
+    async def _late(self, events: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+        async for event in events:
+            await self._bench.time.advance(self._dice.choice([0, 0, 0, self._dice.uniform(0, self._lag_s)]))
+            yield event
+
+
+class World:
+    """Tenants, kube-controller-manager and the scheduler. Some writes are lost."""
+
+    def __init__(self, bench: Bench, dice: random.Random, judges: list[BudgetJudge]) -> None:
         self.peak_gib = 0
         self._server = bench.server
         self._time = bench.time
-        self._dice = random.Random(seed)
+        self._dice = dice
         self._allocated_gib: dict[str, int] = {}
-        self._judges = [self._replica(bench) for _ in range(2)]
-
-    async def call_api(self, *arguments: Any, **keywords: Any) -> object:
-        await self._pass(0.1)
-        self._server.requests.clear()  # they are not a flood
-        return await self._server.call_api(*arguments, **keywords)
+        self._judges = judges
 
     async def live(self, name: str) -> None:
         """One pod, from its creation to its deletion."""
@@ -48,13 +67,22 @@ class World:
         claims = await self._dice.choice([self._queued, self._queued, self._direct, self._borrowing])(name, sizes)
         for document, gib in zip(claims, sizes.values(), strict=False):
             stored = partial(self._store_allocation, allocated_to(document, name), gib)
-            await self._retry(update("resourceclaims/status", document, allocated_to(document, name)), stored)
+            old = self._server.get("resourceclaims", document["metadata"]["name"], "lab")
+            await self._retry(update("resourceclaims/status", old, allocated_to(document, name)), stored)
         self._server.put("pods", {**pending_pod(name), "spec": {"nodeName": "node-a"}})
         await self._pass(30)
         self._server.delete("pods", name, "lab")
         for document in claims:
             self._server.delete("resourceclaims", document["metadata"]["name"], "lab")
             del self._allocated_gib[document["metadata"]["name"]]
+
+    async def try_allocation(self, name: str) -> None:
+        """One attempt of the scheduler for a queued pod's claim of 10 GiB."""
+        await self._pass(30)
+        old = self._server.get("resourceclaims", f"{name}-x", "lab")
+        if not (await self._ask(update("resourceclaims/status", old, allocated_to(old, name)))).refusals:
+            await self._pass(1)
+            self._store_allocation(allocated_to(old, name), 10)
 
     async def _direct(self, name: str, sizes: dict[str, int]) -> list[Object]:
         self._server.put("pods", pending_pod(name, *sizes))
@@ -79,12 +107,13 @@ class World:
     async def _generate(self, name: str, sizes: dict[str, int]) -> list[Object]:
         claims = [generated(name, entry, gib) for entry, gib in sizes.items()]
         for document in claims:
-            await self._retry(creation("resourceclaims", document), partial(self._server.put, "resourceclaims", document))
+            review = replace(creation("resourceclaims", document), user=CLAIM_CONTROLLER)
+            await self._retry(review, partial(self._server.put, "resourceclaims", document))
         return claims
 
     async def _retry(self, review: Review, store: Callable[[], object]) -> None:
         for _ in range(_MOST_ATTEMPTS):
-            answer = await self._dice.choice(self._judges)(review)
+            answer = await self._ask(review)
             await self._pass(self._dice.choice([0.01, 3]))
             if not answer.refusals and self._dice.random() < 0.9:
                 store()
@@ -97,27 +126,46 @@ class World:
         self._allocated_gib[document["metadata"]["name"]] = gib
         self.peak_gib = max(self.peak_gib, sum(self._allocated_gib.values()))
 
-    def _replica(self, bench: Bench) -> BudgetJudge:
-        async def connect() -> World:
-            return self
-
-        api = KubeApi(connect)
-        reservations = Reservations(api, "vgpu-manager", lambda: bench.time.now_s)
-        amount_of = partial(claim_amount, gpus=KnownGpus(bench.view))
-        return BudgetJudge(api, reservations, amount_of, bench.view.gone_claims, pauses_s=(0.0,), sees_allocations=lambda: True)
+    async def _ask(self, review: Review) -> Answer:
+        try:
+            return await self._dice.choice(self._judges)(review)
+        except TimeoutError as exc:
+            return Answer(refusals=(str(exc),))
 
     async def _pass(self, most_s: float) -> None:
         await self._time.advance(self._dice.uniform(0, most_s))
 
 
-@pytest.mark.parametrize("seed", range(15))
-async def test_allocations_never_exceed_the_budget_and_every_pod_runs(bench: Bench, seed: int) -> None:
+@pytest.fixture(
+    params=[(seed, pair, queue) for seed in range(3) for pair in ("new", "mixed") for queue in ("long", "short")], ids=str
+)
+async def world(bench: Bench, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> World:
+    """A budget of 100 GiB. In a mixed pair, one replica behaves like 4d309e48. A long queue is never listed."""
+    seed, pair, queue = request.param
+    monkeypatch.setattr("vgpu_webhook.budgets._usage._MOST_LISTED", 0 if queue == "long" else 200)
     bench.server.put("namespaces", budget_namespace(100))
-    await bench.start_view()
-    world = World(bench, seed)
+    dice = random.Random(seed)
+    late = await start_replica(bench, KubeApi(Link(bench, dice, 20).connect))
+    prompt = await start_replica(bench, KubeApi(Link(bench, dice, 0.1).connect), has_cache=pair == "new")
+    return World(bench, dice, [late, prompt])
 
+
+async def test_allocations_never_exceed_the_budget_and_every_pod_runs(world: World) -> None:
     async with asyncio.TaskGroup() as pods:
         for number in range(_PODS):
             pods.create_task(world.live(f"pod-{number}"))
 
     assert world.peak_gib <= 100
+
+
+async def test_draining_queue_fills_the_budget_exactly(bench: Bench, world: World) -> None:
+    """The number of claims stays the same, so only the Lease tells a replica that its watch is late."""
+    names = [f"pod-{number}" for number in range(20)]
+    for name in names:
+        bench.server.put("pods", released(pending_pod(name, "x")))
+        bench.server.put("resourceclaims", generated(name, "x", 10))
+    await bench.time.advance(200)
+
+    await asyncio.gather(*map(world.try_allocation, names))
+
+    assert world.peak_gib == 100

@@ -215,6 +215,7 @@ async def test_deferred_claim_of_unknown_size_blocks_nobody(lab: Lab) -> None:
 
 async def test_nothing_is_deferred_with_manifests_that_send_no_allocations(lab: Lab) -> None:
     lab.has_allocation_entries = False
+    lab.server.requests.clear()
     await lab.queue("a", gpu=60)
     lab.server.put("pods", gated(pending_pod("b", "gpu")))
 
@@ -232,7 +233,7 @@ async def test_reservation_of_an_allocation_is_not_keyed_by_the_uid_that_older_r
     assert lease["metadata"]["annotations"]["manager.nvidia.com/reservations"].startswith(expected)
 
 
-@pytest.mark.parametrize("failing", ["get namespaces", "get leases", "list resourceclaims", "list pods", "create leases"])
+@pytest.mark.parametrize("failing", ["get namespaces", "get leases", "list resourceclaims", "get pods", "create leases"])
 async def test_allocation_fails_closed(lab: Lab, failing: str) -> None:
     await lab.queue("a", gpu=60)
     lab.server.failures[failing] = 503

@@ -1,50 +1,60 @@
 """Admits the creation or allocation of a claim if it fits into the budget, whatever other replicas admit at the same time.
 
-Each decision reads the reservations first and the claims after them, both from the API server itself. Then it adds its own
-reservations, which works only if nobody has changed them since. So whoever decides next sees either the write or its reservation.
+Each decision reads the reservations from the API server, and then the claims. Then it adds its own reservations, which works only
+if nobody has changed them since. So whoever decides next sees either the write or its reservation.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Container, Sequence
-from contextlib import aclosing
+from dataclasses import dataclass, replace
+from functools import reduce
+from operator import or_
 from urllib.parse import quote
 
-from vgpu_kube.budgets import (
-    UNSCHEDULED_PODS,
-    Amount,
-    UnscheduledPod,
-    is_allocated,
-    owning_pod,
-    parse_budget,
-    read_origin,
-    read_unscheduled_pod,
-)
+from vgpu_daemon import waiting
+from vgpu_kube.budgets import Amount, GpuBudget, is_allocated, owning_pod, parse_budget, read_unscheduled_pod
 from vgpu_kube.connection import Document, KubeApi
 from vgpu_kube.errors import ApiAway, ApiNotFound, ApiRefused
 from vgpu_state.errors import MalformedInput, NotReady
-from vgpu_webhook.admission import Answer, Review
-from vgpu_webhook.budgets.policy.demands import Demands, ObservedClaim, Write, judge_writes
-from vgpu_webhook.budgets.policy.room import Claim, Verdict, open_reservations
+from vgpu_webhook.admission import Answer, Review, _is_from_control_plane
+from vgpu_webhook.budgets._usage import Cache, Usage, list_usage, observe
+from vgpu_webhook.budgets.policy.demands import ObservedClaim, Write, judge_writes
+from vgpu_webhook.budgets.policy.room import Verdict, open_reservations
 from vgpu_webhook.budgets.policy.sentences import explain_failure, explain_refusal
-from vgpu_webhook.budgets.reservations import Reservations
+from vgpu_webhook.budgets.reservations import Record, Reservations, _Floor
 from vgpu_webhook.cluster.batches import Batches
+from vgpu_webhook.cluster.kept import _version_of
 
 ALLOCATION_SUBJECTS = ("memory-budget.allocations", "cores-budget.allocations")
 """How the names of the webhook entries for allocations begin."""
 
 # A claim that was let through is stored within milliseconds. Before somebody is refused because of it, it should be.
 _PAUSES_S = (0.0, 0.05, 0.1, 0.2, 0.4)
+# The decision ends so long before the review's deadline, to report its own reason.
+_MARGIN_S = 0.05
+_LONGEST_S = 30.0  # the API server waits no longer for any webhook
+_SLOW_API = "the API server responds too slowly"
+_CONTENDED = "other replicas keep updating the namespace's Lease first"
+_STALLED = "the webhook's watch of ResourceClaims or pods is behind the API server"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Write(Write):
+    """`floor` has the versions of the claim and the pod that the write is about."""
+
+    floor: _Floor
 
 
 class BudgetJudge:
     """`amount_of` says what a ResourceClaim takes. `gone` has the uids of claims that were deleted in the last minutes.
 
     `sees_allocations` says whether the API server sends allocations here. Otherwise a deferred claim would never be charged.
+    Without a `cache`, each decision lists the namespace.
     """
 
-    def __init__(  # noqa: PLR0913 - the last two are optional keywords
+    def __init__(  # noqa: PLR0913 - the last three are optional keywords
         self,
         api: KubeApi,
         reservations: Reservations,
@@ -53,6 +63,7 @@ class BudgetJudge:
         *,
         pauses_s: Sequence[float] = _PAUSES_S,
         sees_allocations: Callable[[], bool] = lambda: False,
+        cache: Cache | None = None,
     ) -> None:
         self._api = api
         self._reservations = reservations
@@ -60,10 +71,16 @@ class BudgetJudge:
         self._gone = gone
         self._pauses_s = pauses_s
         self._sees_allocations = sees_allocations
+        self._cache = cache
         self._batches = Batches(self._decide)
+        self._delays: dict[str, str] = {}  # by namespace, why an unfinished decision takes time
 
     async def __call__(self, review: Review) -> Answer:
-        """Refuses what exceeds the budget of its namespace."""
+        """Rejects what exceeds the budget of its namespace.
+
+        Raises:
+            TimeoutError: there is no verdict before the caller's deadline. The message says why.
+        """
         try:
             if review.resource == "resourceclaimtemplates":
                 return Answer(refusals=await self._judge_template(review))
@@ -83,71 +100,119 @@ class BudgetJudge:
         return explain_refusal(amount, budget, {}) if budget else ()
 
     async def _judge_claim(self, review: Review) -> tuple[str, ...]:
-        observed, verdict = self._observe(review.object), Verdict()
-        if await self._is_exempt(review, observed):
-            return ()
-        consumers = tuple(one["uid"] for one in (review.object.get("status") or {}).get("reservedFor") or ())
-        write = Write(observed=observed, consumers=consumers, is_dry_run=review.is_dry_run)
-        # The scheduler retries a rejected allocation within seconds.
-        for pause_s in self._pauses_s[:1] if observed.claim.is_allocated else self._pauses_s:
-            await asyncio.sleep(pause_s)
-            verdict = await self._batches.verdict(review.namespace, write)
-            if verdict.is_final:
-                break
+        verdict = Verdict()
+        try:
+            async with waiting.deadline(min(waiting.time_left_s() - _MARGIN_S, _LONGEST_S)):
+                if (write := await self._write_of(review)) is None:
+                    return ()
+                # The scheduler retries a rejected allocation within seconds.
+                for pause_s in self._pauses_s[:1] if write.observed.claim.is_allocated else self._pauses_s:
+                    await asyncio.sleep(pause_s)
+                    verdict = await self._batches.verdict(review.namespace, write)
+                    if verdict.is_final:
+                        break
+        except TimeoutError as exc:
+            if not verdict.refusals:  # otherwise only the hope for a better verdict has ended
+                cause = TimeoutError(f"{self._delays.get(review.namespace, _SLOW_API)}; retry")
+                raise TimeoutError(explain_failure(review.namespace, cause)) from exc
         return verdict.refusals
 
-    async def _is_exempt(self, review: Review, observed: ObservedClaim) -> bool:
-        """Whether the claim is admitted without a list. A queue of any length so costs one request per claim."""
-        pod = await self._unscheduled_owner(review)
-        if pod is None:
-            return observed.takes_nothing
-        # The last claim of a pod ends the deferral of the others, even if it takes nothing itself.
-        has_siblings = len(pod["spec"].get("resourceClaims") or ()) > 1
-        return read_unscheduled_pod(pod).was_gated or (observed.takes_nothing and not has_siblings)
+    async def _write_of(self, review: Review) -> _Write | None:
+        """None if the claim is admitted without a decision."""
+        observed = observe(review.object, self._amount_of)
+        consumers = (review.object.get("status") or {}).get("reservedFor") or ()
+        if is_allocated(review.object):
+            pod = await self._unscheduled(review.namespace, next((one for one in consumers if one["resource"] == "pods"), None))
+        else:
+            pod = await self._unscheduled(review.namespace, owning_pod(review.object))
+            observed = self._with_slot(review, observed)
+        if _is_exempt(observed, None if is_allocated(review.object) else pod):
+            return None
+        return _Write(
+            observed=observed,
+            consumers=tuple(one["uid"] for one in consumers),
+            is_dry_run=review.is_dry_run,
+            floor=_Floor(claims=_version_of(review.old_object), pods=_version_of(pod or {})),
+        )
 
-    async def _unscheduled_owner(self, review: Review) -> Document | None:
-        """The pod that controls a new claim, if it has no node and claims can be deferred."""
-        owner = owning_pod(review.object)
-        if owner is None or is_allocated(review.object) or not self._sees_allocations():
+    def _with_slot(self, review: Review, observed: ObservedClaim) -> ObservedClaim:
+        """Kubernetes handles a pod in one worker at a time, so an attempt proves that the previous request has returned.
+
+        Source: kubernetes, pkg/controller/resourceclaim/controller.go
+        """
+        origin = observed.origin
+        if not (origin.owner and _is_from_control_plane(review) and self._sees_allocations()):
+            return observed
+        return replace(observed, claim=replace(observed.claim, slot=f"{origin.owner}/{origin.entry}"))
+
+    async def _unscheduled(self, namespace: str, reference: Document | None) -> Document | None:
+        """The pod, if it waits for a node and claims can be deferred."""
+        if reference is None or not self._sees_allocations():
             return None
         try:
-            pod = await self._api.request("GET", f"/api/v1/namespaces/{review.namespace}/pods/{quote(owner['name'], safe='')}")
+            pod = await self._api.request("GET", f"/api/v1/namespaces/{namespace}/pods/{quote(reference['name'], safe='')}")
         except ApiNotFound:
             return None
-        return pod if pod["metadata"]["uid"] == owner["uid"] and not pod["spec"].get("nodeName") else None
+        is_waiting = not pod["spec"].get("nodeName") and pod["status"].get("phase") == "Pending"
+        return pod if pod["metadata"]["uid"] == reference["uid"] and is_waiting else None
 
-    async def _decide(self, namespace: str, writes: Sequence[Write]) -> Sequence[Verdict]:
+    async def _decide(self, namespace: str, writes: Sequence[_Write]) -> Sequence[Verdict]:
         """The verdicts. What is admitted has its reservation by then."""
+        self._delays.pop(namespace, None)
         while True:
             place = await self._api.request("GET", f"/api/v1/namespaces/{namespace}")
             budget = parse_budget(place)
-            if budget is None:
-                return [Verdict()] * len(writes)
-            record = await self._reservations.read(place)
-            stored = await self._stored(namespace)
-            # After the claims: a generated claim whose pod is missing from the list would be deferred.
-            pods = await self._unscheduled_pods(namespace) if self._sees_allocations() else None
-            reserved = open_reservations(record.reservations, stored=(one.claim for one in stored), gone=self._gone)
-            verdicts, new = judge_writes(writes, budget, Demands(stored, pods), reserved)
-            if not new or await self._reservations.replace(record, reserved, new):
+            verdicts = await self._attempt(place, budget, writes) if budget else [Verdict()] * len(writes)
+            if verdicts is not None:
+                self._delays.pop(namespace, None)
                 return verdicts
 
-    async def _stored(self, namespace: str) -> Sequence[ObservedClaim]:
-        """All claims of the namespace as they are now: the API server does not answer this from a cache that may be late."""
-        path = f"/apis/resource.k8s.io/v1/namespaces/{namespace}/resourceclaims"
-        async with aclosing(self._api.pages(path)) as pages:
-            return [self._observe(one) async for page in pages for one in page["items"]]
+    async def _attempt(self, place: Document, budget: GpuBudget, writes: Sequence[_Write]) -> Sequence[Verdict] | None:
+        """None if the Lease has changed meanwhile."""
+        record = _without_earlier_attempts(await self._reservations.read(place), writes)
+        if (usage := await self._usage(budget.namespace, record, writes)) is None:
+            return None
+        reserved = open_reservations(record.reservations, stored=usage.stored, gone=self._gone)
+        verdicts, new = judge_writes(writes, budget, usage.demands, reserved)
+        # Each expired reservation that stays in the Lease can cost every decision a request.
+        must_write = new or (record.expired and not all(one.is_dry_run for one in writes))
+        if must_write and not await self._reservations.replace(replace(record, floor=usage.floor), reserved, new):
+            self._delays[budget.namespace] = _CONTENDED
+            return None
+        return verdicts
 
-    async def _unscheduled_pods(self, namespace: str) -> Sequence[UnscheduledPod]:
-        path = f"/api/v1/namespaces/{namespace}/pods"
-        async with aclosing(self._api.pages(path, query={"fieldSelector": UNSCHEDULED_PODS})) as pages:
-            return [read_unscheduled_pod(one) async for page in pages for one in page["items"]]
+    async def _usage(self, namespace: str, record: Record, writes: Sequence[_Write]) -> Usage | None:
+        """The claims, no older than the record. None if this has changed the Lease."""
+        if self._cache is None or not self._sees_allocations():
+            usage = await list_usage(self._api, namespace, self._amount_of, can_defer=self._sees_allocations())
+            return replace(usage, floor=None)
+        census = await self._cache.census(namespace)
+        if record.floor is not None and record.floor.claims <= census.version:  # it can be ahead after a restore of etcd
+            floor = reduce(or_, (one.floor for one in writes), record.floor)
+            self._delays[namespace] = _STALLED
+            cached = await self._cache.usage(census, record, floor)
+            self._delays.pop(namespace)
+            if cached is not None:
+                return cached
+        elif not census.is_short:
+            # An older replica dropped reservations at unknown versions, all before the census.
+            await self._reservations.replace(replace(record, floor=_Floor(claims=census.version)), record.reservations, ())
+            return None
+        return await list_usage(self._api, namespace, self._amount_of, can_defer=True)
 
-    def _observe(self, document: Document) -> ObservedClaim:
-        try:
-            amount, unknown = self._amount_of(document), ""
-        except NotReady as exc:
-            amount, unknown = Amount(), str(exc)
-        metadata = document["metadata"]
-        claim = Claim(uid=metadata["uid"], name=metadata["name"], amount=amount, is_allocated=is_allocated(document))
-        return ObservedClaim(claim=claim, origin=read_origin(document), unknown=unknown)
+
+def _is_exempt(observed: ObservedClaim, owner: Document | None) -> bool:
+    """Whether the claim needs no decision. `owner` is the unscheduled pod that controls a new claim."""
+    if owner is None:
+        return observed.takes_nothing
+    # The last claim of a pod ends the deferral of the others, even if it takes nothing itself.
+    has_siblings = len(owner["spec"].get("resourceClaims") or ()) > 1
+    return read_unscheduled_pod(owner).was_gated or (observed.takes_nothing and not has_siblings)
+
+
+def _without_earlier_attempts(record: Record, writes: Sequence[Write]) -> Record:
+    """A retry expires the reservation of the previous attempt. If that claim was stored after all, it counts as stored."""
+    slots = {one.observed.claim.slot for one in writes if not one.is_dry_run} - {""}
+    earlier = tuple(one for one in record.reservations if one.claim.slot in slots)
+    kept = tuple(one for one in record.reservations if one.claim.slot not in slots)
+    return replace(record, reservations=kept, expired=record.expired + earlier)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from vgpu_kube.budgets import Amount
@@ -16,13 +16,29 @@ from vgpu_webhook.cluster.leases import Lease, Leases
 _LASTS_S = 90.0
 # An older replica drops a reservation whose key is the UID of a stored claim. With this suffix it keeps and counts it.
 _ALLOCATION = "/allocation"
+# The floor has the form of an expired reservation. An older replica, which does not raise it, therefore removes it.
+_FLOOR = "floor"
+_EXPIRED = {"name": "", "memory": 0, "cores": 0, "end": 0}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Floor:
+    """The resource versions that a replica's watches must reach to see every admitted write that has no reservation."""
+
+    claims: int = 0
+    pods: int = 0
+
+    def __or__(self, other: _Floor) -> _Floor:
+        return _Floor(claims=max(self.claims, other.claims), pods=max(self.pods, other.pods))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Record(Lease):
-    """The reservations of a namespace that have not ended."""
+    """The reservations of a namespace that have not expired, and the others. `floor` is None if an older replica wrote last."""
 
     reservations: tuple[Reservation, ...]
+    expired: tuple[Reservation, ...] = ()
+    floor: _Floor | None = None
 
 
 class Reservations:
@@ -35,9 +51,16 @@ class Reservations:
     async def read(self, place: Document) -> Record:
         """The reservations of a namespace, which is given as its document."""
         lease, stored = await self._leases.read(place)
-        reservations, now_s = [_decode(key, fields) for key, fields in stored.items()], self._clock()
-        lasting = tuple(one for one in reservations if one.end_s > now_s)
-        return Record(name=lease.name, owner=lease.owner, version=lease.version, reservations=lasting)
+        reservations, now_s = [_decode(key, fields) for key, fields in stored.items() if key != _FLOOR], self._clock()
+        floor = _Floor(claims=stored[_FLOOR]["claims"], pods=stored[_FLOOR]["pods"]) if _FLOOR in stored else None
+        return Record(
+            name=lease.name,
+            owner=lease.owner,
+            version=lease.version,
+            reservations=tuple(one for one in reservations if one.end_s > now_s),
+            expired=tuple(one for one in reservations if one.end_s <= now_s),
+            floor=_Floor() if lease.version is None else floor,
+        )
 
     async def replace(self, record: Record, kept: Sequence[Reservation], new: Iterable[Claim]) -> bool:
         """Keeps some of those that were read, and adds new ones. False, and no change, if another webhook was faster."""
@@ -48,7 +71,8 @@ class Reservations:
             earlier = reservations.get(_key(claim))
             amount = claim.amount.or_more(earlier.claim.amount) if earlier else claim.amount
             reservations[_key(claim)] = Reservation(claim=replace(claim, amount=amount), end_s=end_s)
-        return await self._leases.replace(record, {key: _encode(one) for key, one in reservations.items()})
+        floor = {} if record.floor is None else {_FLOOR: _EXPIRED | asdict(record.floor)}
+        return await self._leases.replace(record, {key: _encode(one) for key, one in reservations.items()} | floor)
 
 
 def _key(claim: Claim) -> str:
@@ -56,11 +80,12 @@ def _key(claim: Claim) -> str:
 
 
 def _encode(one: Reservation) -> dict[str, Any]:
-    amount = one.claim.amount
-    return {"name": one.claim.name, "memory": amount.memory_bytes, "cores": amount.cores_percent, "end": one.end_s}
+    amount, slot = one.claim.amount, {"slot": one.claim.slot} if one.claim.slot else {}
+    return {"name": one.claim.name, "memory": amount.memory_bytes, "cores": amount.cores_percent, "end": one.end_s, **slot}
 
 
 def _decode(key: str, fields: Document) -> Reservation:
     amount = Amount(memory_bytes=fields["memory"], cores_percent=fields["cores"])
-    claim = Claim(uid=key.removesuffix(_ALLOCATION), name=fields["name"], amount=amount, is_allocated=key.endswith(_ALLOCATION))
+    uid = key.removesuffix(_ALLOCATION)
+    claim = Claim(uid=uid, name=fields["name"], amount=amount, is_allocated=uid != key, slot=fields.get("slot", ""))
     return Reservation(claim=claim, end_s=fields["end"])

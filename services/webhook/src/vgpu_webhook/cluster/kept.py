@@ -9,10 +9,12 @@ from __future__ import annotations
 import hashlib
 import json
 import sys
+from dataclasses import dataclass
 from typing import Any
 from weakref import WeakValueDictionary
 
 from vgpu_kube import extension
+from vgpu_kube.budgets import ClaimOrigin, is_allocated, read_origin
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.requests.asked import selectors_of
 from vgpu_state import driver
@@ -32,6 +34,15 @@ class _Shared(dict[str, Any]):
     """A dict that can have weak references."""
 
     __slots__ = ("__weakref__",)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _BudgetFacts:
+    """What a budget must know of a claim beyond `keep_claim`."""
+
+    origin: ClaimOrigin
+    version: int
+    is_allocated: bool
 
 
 _in_use: WeakValueDictionary[bytes, _Shared] = WeakValueDictionary()
@@ -83,6 +94,16 @@ def judged_spec(spec: Document) -> Document:
 def has_extension(spec: Document) -> bool:
     """Whether the spec of a claim, whole or as it is kept, has an Extension configuration."""
     return any(map(extension.is_extension, JsonObject(doc=spec).inner("devices").entries("config")))
+
+
+def _keep_claim_for_budgets(document: Document) -> Document:
+    facts = _BudgetFacts(origin=read_origin(document), version=_version_of(document), is_allocated=is_allocated(document))
+    return {**keep_claim(document), "budget": facts}
+
+
+def _version_of(document: Document) -> int:
+    """The resourceVersion. 0 for an object that is not stored."""
+    return int(document.get("metadata", {}).get("resourceVersion") or 0)
 
 
 def _compact(document: Document) -> Document:

@@ -15,8 +15,8 @@ from vgpu_state import driver
 from vgpu_webhook.admission import Document
 from vgpu_webhook.cluster._scheduler import Scheduler
 from vgpu_webhook.cluster.gone import GoneUids
-from vgpu_webhook.cluster.kept import judged_spec, keep_claim, keep_class, keep_metadata, keep_template
-from vgpu_webhook.cluster.watched import Watched
+from vgpu_webhook.cluster.kept import _keep_claim_for_budgets, judged_spec, keep_class, keep_metadata, keep_template
+from vgpu_webhook.cluster.watched import Watched, _Versioned
 
 _DEVICES = "/apis/resource.k8s.io/v1"
 
@@ -30,9 +30,10 @@ class ClusterView:
         self.scheduler = Scheduler(api)
         self.classes = Watched(api, f"{_DEVICES}/deviceclasses", keep_class)
         self.gone_claims = GoneUids()
-        self.claims = Watched(api, f"{_DEVICES}/resourceclaims", keep_claim, on_change=self.gone_claims.note)
+        self.claims = _Versioned(api, f"{_DEVICES}/resourceclaims", _keep_claim_for_budgets)
+        self.claims.listeners.append(self.gone_claims.note)
         self.templates = Watched(api, f"{_DEVICES}/resourceclaimtemplates", keep_template)
-        self.namespaces = Watched(api, "/api/v1/namespaces", keep_metadata)
+        self.namespaces = _Versioned(api, "/api/v1/namespaces", keep_metadata)
         self.runtime_classes = Watched(api, "/apis/node.k8s.io/v1/runtimeclasses", lambda document: str(document["handler"]))
         self.offers = Watched(
             api,

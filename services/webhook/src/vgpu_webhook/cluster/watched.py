@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
-from contextlib import aclosing
+import math
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import aclosing, suppress
 from typing import Generic, TypeVar
 from urllib.parse import quote
 
@@ -12,6 +13,7 @@ import structlog
 
 from vgpu_daemon import backoff
 from vgpu_daemon.faults import Fault
+from vgpu_daemon.waiting import is_set_within
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiAway, ApiExpired, ApiRefused
 from vgpu_webhook.admission import Document
@@ -25,6 +27,7 @@ T = TypeVar("T")
 
 _WATCH_S, _RECOVERY_WATCH_S = 300.0, 3.0
 _FIRST_RETRY_S, _LONGEST_RETRY_S = 0.2, 10.0
+_STALLED_S = 0.2
 
 
 class Watched(Generic[T]):
@@ -86,17 +89,20 @@ class Watched(Generic[T]):
     async def serve(self) -> None:
         """Keeps the objects up to date until cancelled."""
         pauses_s = backoff.delays_s(first_s=_FIRST_RETRY_S, longest_s=_LONGEST_RETRY_S)
+        was_refused = False
         while True:
             try:
                 version = await self._list()
                 self._fault.end()
                 self._is_listed.set()
-                pauses_s = backoff.delays_s(first_s=_FIRST_RETRY_S, longest_s=_LONGEST_RETRY_S)
+                if not was_refused:  # an earlier release's ClusterRole may permit the list, but not the watch
+                    pauses_s = backoff.delays_s(first_s=_FIRST_RETRY_S, longest_s=_LONGEST_RETRY_S)
                 await self._follow(version)
             except ApiExpired:
-                pass  # nothing changed for long, or too much at once: all objects are read again
+                was_refused = False  # nothing changed for long, or too much at once: all objects are read again
             except (ApiAway, ApiRefused) as exc:
                 self._note_fault(exc)
+                was_refused = isinstance(exc, ApiRefused)
             await asyncio.sleep(next(pauses_s))
 
     async def _list(self) -> str:
@@ -122,10 +128,8 @@ class Watched(Generic[T]):
         """Takes up changes until the API server no longer has them, or is away."""
         while True:
             query = {**self._fields, "resourceVersion": version, "allowWatchBookmarks": "true"}
-            # A watch can be silent for minutes. The regular end of a short one shows sooner that the fault is over.
-            timeout_s = _RECOVERY_WATCH_S if self._fault.reason else _WATCH_S
             try:
-                async with aclosing(self._api.watch(self._path, query=query, timeout_s=timeout_s)) as events:
+                async with aclosing(self._api.watch(self._path, query=query, timeout_s=self._watch_s())) as events:
                     async for event in events:
                         version = self._apply(event)
                 self._fault.end()
@@ -134,6 +138,10 @@ class Watched(Generic[T]):
                     raise
                 self._note_fault(exc)  # a new list would add to the overload
                 await asyncio.sleep(max(exc.retry_after_s, _FIRST_RETRY_S))
+
+    def _watch_s(self) -> float:
+        """A watch can be silent for minutes. The regular end of a short one shows sooner that a fault is over."""
+        return _RECOVERY_WATCH_S if self._fault.reason else _WATCH_S
 
     def _apply(self, event: Document) -> str:
         document = event["object"]
@@ -152,6 +160,70 @@ class Watched(Generic[T]):
             self._objects[key] = now
         if before is not now and before != now:
             self._on_change(key, before, now)
+
+
+class _Versioned(Watched[T]):
+    """Also knows up to which resourceVersion it has all changes. `listeners` are called like `on_change`.
+
+    Resource versions of one resource are ordered as integers. Source: Kubernetes KEP-5504
+    """
+
+    def __init__(self, api: KubeApi, path: str, keep: Callable[[Document], T], *, fields: str = "") -> None:
+        super().__init__(api, path, keep, fields=fields, on_change=self._tell)
+        self.listeners: list[Callable[[Key, T | None, T | None], None]] = []
+        self.version = 0
+        self._advanced = asyncio.Event()
+        self._connection: asyncio.Timeout | None = None
+        self._reconnected_s = -math.inf
+
+    def items(self) -> Iterable[tuple[Key, T]]:
+        return self._objects.items()
+
+    async def catch_up(self, is_current: Callable[[], bool]) -> bool:
+        """Waits for `is_current` while events arrive. Returns False if they do not, and then reconnects.
+
+        A connection can die silently. And only a bookmark, which precedes the end of a watch, reports a version without an event.
+        """
+        while not is_current():
+            if not await is_set_within(self._advanced, _STALLED_S):
+                self._reconnect()
+                return False
+        return True
+
+    def _reconnect(self) -> None:
+        if self._connection is not None and not self._has_just_reconnected():
+            self._reconnected_s = asyncio.get_running_loop().time()
+            self._connection.reschedule(self._reconnected_s)
+
+    def _has_just_reconnected(self) -> bool:
+        return asyncio.get_running_loop().time() < self._reconnected_s + _RECOVERY_WATCH_S
+
+    def _watch_s(self) -> float:
+        return _RECOVERY_WATCH_S if self._has_just_reconnected() else super()._watch_s()
+
+    async def _follow(self, version: str) -> None:
+        self._advance(version)
+        try:
+            while True:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(None) as self._connection:
+                        await super()._follow(str(self.version))
+        finally:
+            self._connection = None
+
+    def _apply(self, event: Document) -> str:
+        version = super()._apply(event)
+        self._advance(version)
+        return version
+
+    def _advance(self, version: str) -> None:
+        self.version = int(version)
+        self._advanced.set()
+        self._advanced = asyncio.Event()
+
+    def _tell(self, key: Key, before: T | None, now: T | None) -> None:
+        for listener in self.listeners:
+            listener(key, before, now)
 
 
 def _key(document: Document) -> Key:

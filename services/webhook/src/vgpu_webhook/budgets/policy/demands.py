@@ -6,7 +6,7 @@ validated together with the pod's remaining ones.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from vgpu_kube.budgets import Amount, ClaimOrigin, Deferrals, GpuBudget, UnscheduledPod
@@ -48,22 +48,22 @@ class Demands:
     """The claims of a namespace and its unscheduled pods. With None for the pods, no claim is deferred."""
 
     def __init__(self, stored: Sequence[ObservedClaim], pods: Iterable[UnscheduledPod] | None) -> None:
-        self._stored: Mapping[str, ObservedClaim] = {one.claim.name: one for one in stored}
+        self._find: Callable[[str], ObservedClaim | None] = {one.claim.name: one for one in stored}.get
         self._can_defer = pods is not None
         self._deferrals = Deferrals((one.origin for one in stored), pods or ())
         pending = () if pods is None else (one for one in stored if not one.claim.is_allocated)
         self._deferred = {one.claim.name for one in pending if self._deferrals.is_deferred(one.origin)}
-        self._unsized = [one for one in stored if one.unknown and one.claim.name not in self._deferred]
+        self._charged = [one for one in stored if one.claim.name not in self._deferred]
 
     def charged(self) -> list[Claim]:
         """The stored claims that are not deferred. `plan_demand` raises if one of unknown size matters."""
-        return [one.claim for name, one in self._stored.items() if name not in self._deferred]
+        return [one.claim for one in self._charged]
 
     def plan_demand(self, write: Write) -> Demand:
         """Raises NotReady if the verdict depends on a claim of unknown size."""
         demand = self._plan_allocation(write) if write.observed.claim.is_allocated else self._plan_creation(write)
-        for other in self._unsized if demand.claims else ():
-            if other.claim.is_allocated or not demand.is_charged:
+        for other in self._charged if demand.claims else ():
+            if other.unknown and (other.claim.is_allocated or not demand.is_charged):
                 other.sized()
         return demand
 
@@ -86,7 +86,7 @@ class Demands:
         return Demand(claims=(write.observed.sized(), *siblings), is_dry_run=write.is_dry_run)
 
     def _pending(self, names: Iterable[str]) -> list[Claim]:
-        found = (self._stored[name].sized() for name in sorted(names) if name in self._stored)
+        found = (one.sized() for one in map(self._find, sorted(names)) if one is not None)
         return [one for one in found if not one.is_allocated and one.amount != Amount()]
 
 

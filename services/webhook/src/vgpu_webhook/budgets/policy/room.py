@@ -14,12 +14,16 @@ from vgpu_webhook.budgets.policy.sentences import explain_refusal
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Claim:
-    """A claim and what it takes of the budget."""
+    """A claim and what it takes of the budget.
+
+    All attempts of Kubernetes to generate one claim of a pod have the same `slot`. It is empty for any other claim.
+    """
 
     uid: str
     name: str
     amount: Amount
     is_allocated: bool = False
+    slot: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

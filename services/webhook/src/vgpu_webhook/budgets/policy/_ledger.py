@@ -1,0 +1,89 @@
+"""Which claims of one namespace are charged, updated with each change of a claim or pod. Pure.
+
+A decision reads only the charged claims and those of its own pod, so its cost does not depend on the length of the queue.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from vgpu_kube.budgets import ClaimOrigin, Deferrals, UnscheduledPod
+from vgpu_webhook.budgets.policy.demands import Demands, ObservedClaim
+
+_T = TypeVar("_T")
+
+
+class Ledger(Deferrals):
+    """Its length is the number of claims."""
+
+    def __init__(self) -> None:
+        super().__init__((), ())
+        self.charged: set[str] = set()
+        self.deferred: set[str] = set()
+        self._claims: dict[str, tuple[ClaimOrigin, bool]] = {}
+        self._changed_claims: set[str] = set()
+        self._changed_owners: set[str] = set()
+
+    def __len__(self) -> int:
+        return len(self._claims)
+
+    def put_claim(self, origin: ClaimOrigin, *, is_allocated: bool) -> None:
+        self._claims[origin.name] = origin, is_allocated
+        self._add_claim(origin)
+        self._changed_claims.add(origin.name)
+        self._note_owner(origin.owner)
+
+    def remove_claim(self, origin: ClaimOrigin) -> None:
+        del self._claims[origin.name]
+        for names in (self.charged, self.deferred, self._changed_claims):
+            names.discard(origin.name)
+        if origin.owner:
+            _remove(self._owned, origin.owner, origin.name)
+        self._note_owner(origin.owner)
+
+    def put_pod(self, pod: UnscheduledPod) -> None:
+        self._add_pod(pod)
+        self._note_pod(pod)
+
+    def remove_pod(self, pod: UnscheduledPod) -> None:
+        del self._pods[pod.uid]
+        for name in pod.claims:
+            _remove(self._users, name, pod.uid)
+        self._note_pod(pod)
+
+    def settle(self) -> None:
+        """Updates `charged` and `deferred`. Doing so at each change would be quadratic for a claim that many pods share."""
+        for name in self._changed_claims.union(*(self._owned[uid] for uid in self._changed_owners)):
+            origin, is_allocated = self._claims[name]
+            is_deferred = not is_allocated and self.is_deferred(origin)
+            (self.charged if is_deferred else self.deferred).discard(name)
+            (self.deferred if is_deferred else self.charged).add(name)
+        self._changed_claims, self._changed_owners = set(), set()
+
+    def _note_pod(self, pod: UnscheduledPod) -> None:
+        self._changed_claims.update(name for name in pod.claims if name in self._claims)
+        self._note_owner(pod.uid)
+
+    def _note_owner(self, uid: str) -> None:
+        if uid in self._owned:
+            self._changed_owners.add(uid)
+        else:
+            self._changed_owners.discard(uid)
+
+
+class LedgerDemands(Demands):
+    """The demands on a settled ledger, valid until it changes. `find` returns the claim of a name."""
+
+    def __init__(self, ledger: Ledger, find: Callable[[str], ObservedClaim | None]) -> None:
+        super().__init__((), ())
+        self._find = find
+        self._deferrals = ledger
+        self._deferred = ledger.deferred
+        self._charged = [one for one in map(find, sorted(ledger.charged)) if one is not None]
+
+
+def _remove(groups: dict[str, dict[str, _T]], group: str, key: str) -> None:
+    del groups[group][key]
+    if not groups[group]:
+        del groups[group]

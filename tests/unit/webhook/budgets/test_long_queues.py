@@ -1,0 +1,136 @@
+"""Behind a long queue a decision uses the watches, which can be late. `test_gate_races` has random sequences."""
+
+from __future__ import annotations
+
+import pytest
+
+from vgpu_daemon import waiting
+from vgpu_testkit.messages import Mentions
+from vgpu_testkit.webhook.bench import Bench
+from vgpu_testkit.webhook.budgets import Lab, start_replica
+from vgpu_testkit.webhook.queues import budget_namespace, gated, generated, pending_pod, share
+
+_DECISION = ["get namespaces", "get leases", "list resourceclaims"]  # the list has one item
+
+
+@pytest.fixture
+async def queue(bench: Bench, lab: Lab) -> Lab:
+    """The namespace with 201 gated pods, whose claims request 60 GiB each."""
+    for number in range(201):
+        lab.server.put("pods", gated(pending_pod(f"q{number}", "gpu")))
+        lab.server.put("resourceclaims", generated(f"q{number}", "gpu", 60))
+    await bench.settle()
+    lab.server.requests.clear()
+    return lab
+
+
+async def test_creation_and_allocation_list_neither_the_claims_nor_the_pods(queue: Lab) -> None:
+    queue.open_gates("q0", "q1")
+
+    assert await queue.create(share("direct", 40)) == ()
+    assert await queue.allocate("q0-gpu", "q0") == ()
+    assert await queue.allocate("q1-gpu", "q1") == (Mentions("q0-gpu 60 GiB, direct 40 GiB"),)
+
+    assert queue.server.requests == [*_DECISION, "create leases", "get pods", *_DECISION, "update leases", "get pods", *_DECISION]
+
+
+@pytest.mark.parametrize("length", [0, 201])
+async def test_deleted_claim_counts_nothing_although_the_watch_has_stalled(bench: Bench, lab: Lab, length: int) -> None:
+    for number in range(length):
+        lab.server.put("resourceclaims", generated(f"q{number}", "gpu", 60))
+    await lab.create(share("first", 100))
+    await bench.time.advance(91)
+    lab.server.break_watches()
+
+    lab.server.delete("resourceclaims", "first", "lab")
+
+    assert await lab.create(share("second", 100)) == ()
+
+
+async def test_claim_that_bypassed_the_webhook_counts_although_the_watch_has_stalled(bench: Bench, queue: Lab) -> None:
+    """It was created before the budget was set, or while the namespace was excluded."""
+    await bench.put("namespaces", {"metadata": {"name": "lab"}})
+    queue.server.break_watches()
+    queue.server.put("resourceclaims", share("early", 100))
+    queue.server.put("namespaces", budget_namespace(100))
+
+    assert await queue.create(share("next", 1)) == (Mentions("early 100 GiB"),)
+
+
+@pytest.mark.parametrize("has_cache", [True, False], ids=["new", "4d309e48"])
+async def test_allocation_counts_after_the_other_replica_has_dropped_its_reservation(
+    bench: Bench, queue: Lab, has_cache: bool
+) -> None:
+    stalled = queue.judge
+    queue.server.break_watches()
+    queue.judge = await start_replica(bench, bench.api, has_cache=has_cache)
+    await queue.allocate("q0-gpu", "q0")
+    await bench.settle()
+    await queue.review_creation(share("small", 1))
+
+    queue.judge = stalled
+
+    assert await queue.allocate("q1-gpu", "q1") == (Mentions("q0-gpu 60 GiB"),)
+
+
+async def test_allocation_that_the_watch_has_missed_counts_after_its_reservation_has_expired(bench: Bench, queue: Lab) -> None:
+    queue.server.break_watches()
+    await queue.allocate("q0-gpu", "q0")
+    await bench.time.advance(91)
+
+    assert await queue.allocate("q1-gpu", "q1") == (Mentions("q0-gpu 60 GiB"),)
+
+
+async def test_claim_counts_for_a_replica_whose_watch_has_missed_its_pod(bench: Bench, queue: Lab) -> None:
+    stalled = queue.judge
+    queue.server.break_watches()
+    queue.judge = await start_replica(bench, bench.api)
+    queue.server.put("pods", pending_pod("direct", "gpu"))
+    await queue.create(generated("direct", "gpu", 100))
+    await bench.settle()
+
+    queue.judge = stalled
+
+    assert await queue.create(share("next", 1)) == (Mentions("direct-gpu 100 GiB"),)
+
+
+async def test_replica_that_cannot_catch_up_says_why_before_the_deadline(queue: Lab) -> None:
+    with queue.server.watches_delayed():
+        queue.server.put("resourceclaims", share("unseen", 1))
+
+        with pytest.raises(TimeoutError) as failure:
+            async with waiting.deadline(2):
+                await queue.create(share("next", 1))
+
+    assert str(failure.value) == (
+        "the GPU budget of namespace lab cannot be evaluated: the webhook's watch of ResourceClaims or pods is behind the API "
+        "server; retry"
+    )
+
+
+async def test_rejection_is_not_turned_into_a_timeout_by_waiting_for_a_reservation(lab: Lab) -> None:
+    await lab.review_creation(share("in-flight", 100))
+
+    async with waiting.deadline(0.3):
+        assert await lab.create(share("next", 1)) == (Mentions("in-flight 100 GiB"),)
+
+
+async def test_short_queue_is_listed_without_permission_to_watch_pods(bench: Bench, lab: Lab) -> None:
+    """The ClusterRole of 4d309e48 lacks it."""
+    lab.server.failures["watch pods"] = 403
+    lab.judge = await start_replica(bench, bench.api)
+    lab.server.put("pods", pending_pod("direct", "gpu"))
+
+    assert await lab.create(generated("direct", "gpu", 100)) == ()
+    assert await lab.create(share("next", 1)) == (Mentions("direct-gpu 100 GiB"),)
+    await bench.time.advance(60)
+    assert lab.server.requests.count("list pods") < 30
+
+
+async def test_pods_are_not_watched_until_a_namespace_has_a_budget(bench: Bench) -> None:
+    await start_replica(bench, bench.api)
+    assert "watch pods" not in bench.server.requests
+
+    await bench.put("namespaces", budget_namespace(100))
+
+    assert "watch pods" in bench.server.requests

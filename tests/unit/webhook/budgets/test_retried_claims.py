@@ -1,0 +1,53 @@
+"""A claim that is rejected after the budget has admitted it, for example by a ResourceQuota, returns under a new name."""
+
+from __future__ import annotations
+
+import pytest
+
+from vgpu_testkit.messages import Mentions
+from vgpu_testkit.webhook.budgets import CLAIM_CONTROLLER, Lab
+from vgpu_testkit.webhook.objects import metadata
+from vgpu_testkit.webhook.queues import generated, pending_pod, share
+from vgpu_testkit.webhook.slices import Object
+
+
+def attempt(number: int, pod: str = "a", entry: str = "gpu") -> Object:
+    document = generated(pod, entry, 40)
+    return {**document, "metadata": document["metadata"] | metadata(f"{pod}-{entry}-{number}")}
+
+
+@pytest.mark.parametrize("user", [CLAIM_CONTROLLER, "system:kube-controller-manager", "system:kube-scheduler"])
+async def test_retried_pod_reserves_its_room_once(lab: Lab, user: str) -> None:
+    lab.server.put("pods", pending_pod("a", "gpu"))
+
+    assert [await lab.review_creation(attempt(number), user) for number in range(5)] == [()] * 5
+
+    assert await lab.create(share("next", 61)) == (Mentions("its claims have 40 GiB (a-gpu-4 40 GiB)"),)
+    assert await lab.create(share("next", 60)) == ()
+
+
+@pytest.mark.parametrize("other", [attempt(0, pod="b"), attempt(0, entry="second")])
+async def test_other_pods_and_entries_reserve_separately(lab: Lab, other: Object) -> None:
+    await lab.review_creation(attempt(0))
+    await lab.review_creation(other)
+
+    assert await lab.create(share("next", 21)) == (Mentions("its claims have 80 GiB"),)
+
+
+async def test_claims_with_a_forged_owner_reserve_separately(lab: Lab) -> None:
+    lab.server.put("pods", pending_pod("a", "gpu"))
+
+    assert [bool(await lab.review_creation(attempt(number), "tenant")) for number in range(3)] == [False, False, True]
+    assert await lab.review_creation(attempt(3)) == (Mentions("its claims have 80 GiB"),)
+
+
+async def test_earlier_attempt_that_was_stored_counts_even_if_the_watch_has_missed_it(lab: Lab) -> None:
+    lab.server.put("pods", pending_pod("a", "gpu"))
+    await lab.create(share("idle", 1))
+    await lab.review_creation(attempt(0))
+    lab.server.break_watches()
+    lab.server.put("resourceclaims", attempt(0))
+    lab.server.delete("resourceclaims", "idle", "lab")  # the number of claims stays the same
+
+    assert await lab.create(attempt(1)) == ()
+    assert await lab.create(share("next", 21)) == (Mentions("a-gpu-0 40 GiB, a-gpu-1 40 GiB"),)
