@@ -22,7 +22,7 @@ from vgpu_kube.requests.topology import with_preferences
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import wait_until
-from vgpu_testkit.cluster.retries import WEBHOOK_TIMEOUT, create_retrying
+from vgpu_testkit.cluster.retries import create_retrying
 from vgpu_testkit.cluster.vgpu.webhook import packing_webhook
 from vgpu_testkit.dra.values import h100
 from vgpu_testkit.kubectl.scheduling import claim_for, published, request, share
@@ -104,14 +104,7 @@ class _Site:
         (manifest := folder / "manifest.json").write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": documents}))
         kubectl = [str(self.cluster.kubectl), f"--kubeconfig={self.cluster.admin_kubeconfig}", f"--cache-dir={folder}"]
         command = [*kubectl, "apply", "--validate=false", "-n", self.name, "-f", str(manifest), *flags]
-        runs: list[subprocess.CompletedProcess[str]] = []
-
-        def is_decided() -> bool:
-            runs.append(subprocess.run(command, capture_output=True, text=True, check=False))
-            return WEBHOOK_TIMEOUT not in runs[-1].stderr
-
-        wait_until(is_decided, "admission decides")
-        return runs[-1]
+        return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
 def _node_of(pod: Object) -> str:

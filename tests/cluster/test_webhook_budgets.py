@@ -13,7 +13,6 @@ from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.polling import wait_until
-from vgpu_testkit.cluster.retries import WEBHOOK_TIMEOUT, create_retrying
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, claim_spec, pod, request
@@ -58,18 +57,12 @@ def _claim(name: str, memory: str, cores: str = "10") -> Object:
     return {"metadata": {"name": name}, "spec": claim_spec(request("gpu", memory=memory, cores=cores))}
 
 
-def _create_all(cluster: Cluster, names: list[str], timed_out: set[str]) -> list[str]:
-    """Requests claims of 10Gi concurrently, and returns the names of those admitted. Notes and retries reviews that time out."""
+def _create_all(cluster: Cluster, names: list[str]) -> list[str]:
+    """Requests claims of 10Gi concurrently, and returns the names of those admitted."""
 
     def create(name: str) -> str:
         try:
-            try:
-                cluster.api.create(_CLAIMS, _claim(name, "10Gi"))
-            except ApiError as error:
-                if WEBHOOK_TIMEOUT not in str(error):
-                    raise
-                timed_out.add(name)
-                create_retrying(cluster.api, _CLAIMS, _claim(name, "10Gi"))
+            cluster.api.create(_CLAIMS, _claim(name, "10Gi"))
         except ApiError as error:
             if "is limited to 100 GiB of GPU memory" in str(error):
                 return ""
@@ -81,12 +74,8 @@ def _create_all(cluster: Cluster, names: list[str], timed_out: set[str]) -> list
 
 
 def test_of_fifty_claims_at_once_as_many_are_created_as_fit_and_again_when_they_are_gone(team: Cluster) -> None:
-    # A review that timed out can leave a reservation for its name. Only a claim of that name can use it.
-    timed_out: set[str] = set()
     for turn in range(3):
-        names = [*timed_out, *(f"c{turn}-{number}" for number in range(50 - len(timed_out)))]
-
-        created = _create_all(team, names, timed_out)
+        created = _create_all(team, [f"c{turn}-{number}" for number in range(50)])
 
         assert len(created) == 10
         for name in created:
@@ -159,7 +148,7 @@ def gpus(team: Cluster) -> Iterator[Cluster]:
     team.api.create(f"{RESOURCES}/resourceslices", document)
     for memory in ("30Gi", "40Gi"):
         spec = claim_spec(request("gpu", memory=memory, cores="10"))
-        create_retrying(team.api, _TEMPLATES, {"metadata": {"name": memory.lower()}, "spec": {"spec": spec}})
+        team.api.create(_TEMPLATES, {"metadata": {"name": memory.lower()}, "spec": {"spec": spec}})
     yield team
     team.api.delete(f"{RESOURCES}/resourceslices/tray-slice")
 
@@ -203,8 +192,7 @@ def test_gated_pods_leave_the_budget_to_others_and_it_holds_when_all_gates_open(
         _create_pod(gpus, name, "30gi")
     gpus.api.wait_for(_CLAIMS, lambda claims: len(claims["items"]) == 8)
 
-    # A claim with a fixed name, because a generated one leaves a reservation behind if its review times out.
-    create_retrying(gpus.api, _CLAIMS, _claim("direct", "40Gi"))
+    gpus.api.create(_CLAIMS, _claim("direct", "40Gi"))
     _create_pod_with(gpus, "direct", [{"name": "gpu", "resourceClaimName": "direct"}], gates=())
     _wait_settled(gpus, scheduled=1, rejected=0)
     assert "40.0 GiB 100.0 GiB" in kubectl_vgpu(gpus, "top")
@@ -214,9 +202,7 @@ def test_gated_pods_leave_the_budget_to_others_and_it_holds_when_all_gates_open(
     _, waiting = _wait_settled(gpus, scheduled=3, rejected=6)
     assert _allocated_claims(gpus) == 3
     assert "100.0 GiB 100.0 GiB" in kubectl_vgpu(gpus, "top")
-    # Each retry of the scheduler rewrites the pod's condition, also one whose review timed out.
-    why = ("why", waiting[0], f"--namespace={_TEAM}")
-    wait_until(lambda: "it waits for the GPU budget" in kubectl_vgpu(gpus, *why), "why names the budget")
+    assert "it waits for the GPU budget" in kubectl_vgpu(gpus, "why", waiting[0], f"--namespace={_TEAM}")
 
     gpus.api.delete(f"{_PODS}/direct")
     gpus.api.delete(f"{_CLAIMS}/direct")
@@ -233,6 +219,59 @@ def test_pods_with_two_claims_get_both_or_neither(gpus: Cluster) -> None:
 
     _wait_settled(gpus, scheduled=1, rejected=1)
     assert _allocated_claims(gpus) == 2
+
+
+def test_pod_that_is_retried_for_a_resource_quota_reserves_its_room_once(gpus: Cluster) -> None:
+    quota = {"metadata": {"name": "claims"}, "spec": {"hard": {"count/resourceclaims.resource.k8s.io": 0}}}
+    gpus.api.create(f"{_SPACE}/resourcequotas", quota)
+    gpus.api.wait_for(f"{_SPACE}/resourcequotas/claims", lambda found: "used" in found["status"])
+    _create_pod(gpus, "retried", "30gi", gates=())
+
+    # Each attempt has a new name, and therefore an Event of its own.
+    events = gpus.api.wait_for(f"{_SPACE}/events", lambda found: str(found).count("create ResourceClaim") >= 5)
+
+    assert "is limited to" not in str(events)
+    with pytest.raises(ApiError, match=r"its claims have 30 GiB .retried-gpu0-\w+ 30 GiB.,"):
+        gpus.api.create(_CLAIMS, _claim("more", "71Gi"))
+
+
+def test_pod_starts_beside_its_old_claim_from_a_backup(gpus: Cluster) -> None:
+    gpus.api.patch(_SPACE, {"metadata": {"labels": {_MEMORY: "50Gi"}}})
+    old = [_claim(name, "40Gi") for name in ("before", "after")]
+    for one in old:
+        one["metadata"]["annotations"] = {"resource.kubernetes.io/pod-claim-name": "gpu0"}
+
+    gpus.api.create(_CLAIMS, old[0])
+    _create_pod(gpus, "restored", "40gi", gates=())
+    _wait_settled(gpus, scheduled=1, rejected=0)
+    gpus.api.create(_CLAIMS, old[1])
+
+    assert "40.0 GiB 50.0 GiB" in kubectl_vgpu(gpus, "top")
+
+
+def test_budget_holds_behind_a_queue_that_is_too_long_to_list(team: Cluster) -> None:
+    deferred = {"annotations": {"resource.kubernetes.io/pod-claim-name": "gpu"}}
+    team.api.patch(_SPACE, {"metadata": {"labels": {_MEMORY: None, _CORES: None}}})
+    for number in range(201):
+        team.api.create(_CLAIMS, {**_claim("", "10Gi"), "metadata": {"name": f"queued-{number}", **deferred}})
+    team.api.patch(_SPACE, {"metadata": {"labels": {_MEMORY: "100Gi"}}})
+    wait_until(lambda: _is_limited(team), "the API server knows the budget")
+
+    for turn in range(2):
+        created = _create_all(team, [f"c{turn}-{number}" for number in range(20)])
+
+        assert len(created) == 10
+        for name in created:
+            team.api.delete(f"{_CLAIMS}/{name}")
+
+
+def _is_limited(cluster: Cluster) -> bool:
+    spec = claim_spec(request("gpu", memory="60Gi", cores="10", count=2))
+    try:
+        cluster.api.create(f"{_CLAIMS}?dryRun=All", {"metadata": {"name": "large"}, "spec": spec})
+    except ApiError as error:
+        return "is limited to" in str(error)
+    return False
 
 
 def test_an_unavailable_webhook_blocks_allocations_but_not_their_release(gpus: Cluster) -> None:

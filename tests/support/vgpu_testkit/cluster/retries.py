@@ -1,14 +1,12 @@
-"""Creates objects as a controller does: it retries after admission errors that are transient by design."""
+"""Creates objects as a controller does: it retries after the transient errors of ResourceQuotas."""
 
 from __future__ import annotations
 
 from vgpu_simulator.cluster.api import Api, ApiError, Object
 from vgpu_simulator.polling import wait_until
 
-WEBHOOK_TIMEOUT = "failed calling webhook"
-
 # The API server reads quotas from a cache, which can lack their first status or the webhook's latest update.
-_TRANSIENT = (WEBHOOK_TIMEOUT, "status unknown for quota", "Operation cannot be fulfilled on resourcequotas")
+_TRANSIENT = ("status unknown for quota", "Operation cannot be fulfilled on resourcequotas")
 
 
 def create_retrying(api: Api, path: str, document: Object) -> Object:

@@ -12,6 +12,7 @@ import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 import yaml
@@ -22,6 +23,7 @@ from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
 from vgpu_testkit.cluster.vgpu import account
+from vgpu_testkit.cluster.vgpu.pods import CLAIMS, claim_spec, request
 
 _COMPONENTS = Path(__file__).parents[5] / "deploy/kustomize/components"
 _MANIFESTS = (_COMPONENTS / "webhook/admission.yaml", _COMPONENTS / "old-names/admission.yaml")
@@ -58,14 +60,25 @@ def packing_webhook(cluster: Cluster, *arguments: str) -> Iterator[subprocess.Po
         yield process
 
 
-def changes_old_names(cluster: Cluster) -> bool:
+def changes_old_names(cluster: Cluster, name: str = "asked") -> bool:
     """Whether the API server asks the webhook about a pod with old resource names, and trusts it."""
     container = {"name": "main", "image": "none", "resources": {"limits": {"nvidia.com/vgpu-number": 1}}}
-    document = {"metadata": {"generateName": "asked-"}, "spec": {"containers": [container]}}
+    document = {"metadata": {"name": name}, "spec": {"containers": [container]}}
     try:
         return "resourceClaims" in cluster.api.create(f"{PODS}?dryRun=All", document)["spec"]
     except ApiError:
         return False
+
+
+def _validates_claims(cluster: Cluster, name: str) -> bool:
+    """Only the webhook rejects an invalid configuration. An admission policy would reject an invalid size before it."""
+    spec = claim_spec(request("gpu", memory="1Gi", cores="1"))
+    spec["devices"]["config"] = [{"opaque": {"driver": "manager.nvidia.com", "parameters": {"kind": "Invalid"}}}]
+    try:
+        cluster.api.create(f"{CLAIMS}?dryRun=All", {"metadata": {"name": name}, "spec": spec})
+    except ApiError as error:
+        return "denied the request" in str(error)
+    return False
 
 
 def _steers_pods(cluster: Cluster) -> bool:
@@ -120,8 +133,10 @@ def _asked(cluster: Cluster, turns: Sequence[str], manifests: Sequence[Path] = _
         for document in documents:
             entries = [_entry(cluster, one, number, turn) for number, turn in enumerate(turns) for one in document["webhooks"]]
             cluster.api.create(_COLLECTIONS[document["kind"]], {**document, "webhooks": entries})
-        # The API server learns by a watch whom to ask.
-        wait_until(lambda: changes_old_names(cluster), "the API server asks the webhook")
+        # The API server learns each configuration, and then its paths, by a separate watch. So does each replica.
+        for name in (f"asked-{number}" for number in range(len(turns))):
+            wait_until(partial(changes_old_names, cluster, name), f"the API server has {name} mutated")
+            wait_until(partial(_validates_claims, cluster, name), f"the API server has {name} validated")
         yield
     finally:
         for document in documents:
