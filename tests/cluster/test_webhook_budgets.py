@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -73,7 +74,18 @@ def _create_all(cluster: Cluster, names: list[str]) -> list[str]:
         return [name for name in threads.map(create, names) if name]
 
 
+def _open_connections(cluster: Cluster, count: int) -> None:
+    """Requests empty claims concurrently, which need no decision.
+
+    The API server has one thread here. The TLS handshakes of a first burst would keep it from the webhook's own requests.
+    """
+    claims = [{"metadata": {"name": f"empty-{number}"}, "spec": {}} for number in range(count)]
+    with ThreadPoolExecutor(count) as threads:
+        list(threads.map(partial(cluster.api.create, f"{_CLAIMS}?dryRun=All"), claims))
+
+
 def test_of_fifty_claims_at_once_as_many_are_created_as_fit_and_again_when_they_are_gone(team: Cluster) -> None:
+    _open_connections(team, 50)
     for turn in range(3):
         created = _create_all(team, [f"c{turn}-{number}" for number in range(50)])
 
@@ -252,10 +264,12 @@ def test_pod_starts_beside_its_old_claim_from_a_backup(gpus: Cluster) -> None:
 def test_budget_holds_behind_a_queue_that_is_too_long_to_list(team: Cluster) -> None:
     deferred = {"annotations": {"resource.kubernetes.io/pod-claim-name": "gpu"}}
     team.api.patch(_SPACE, {"metadata": {"labels": {_MEMORY: None, _CORES: None}}})
-    for number in range(201):
-        team.api.create(_CLAIMS, {**_claim("", "10Gi"), "metadata": {"name": f"queued-{number}", **deferred}})
+    queue = [{**_claim("", "10Gi"), "metadata": {"name": f"queued-{number}", **deferred}} for number in range(201)]
+    with ThreadPoolExecutor(4) as threads:
+        list(threads.map(partial(team.api.create, _CLAIMS), queue))
     team.api.patch(_SPACE, {"metadata": {"labels": {_MEMORY: "100Gi"}}})
     wait_until(lambda: _is_limited(team), "the API server knows the budget")
+    _open_connections(team, 20)
 
     for turn in range(2):
         created = _create_all(team, [f"c{turn}-{number}" for number in range(20)])
