@@ -84,7 +84,7 @@ def test_gpus_of_one_numa_node_are_preferred_and_others_do(cluster: Cluster) -> 
         return sorted(one["device"] for one in results)
 
     with webhook(cluster):
-        assert given(2) == ["vgpu-0", "vgpu-2"]
+        assert given(2) == ["vgpu-0", "vgpu-1" if cluster.version == "v1.36.2" else "vgpu-2"]  # 1.36.2 gets no preferences
         assert given(3) == ["vgpu-0", "vgpu-1", "vgpu-2"]
 
 
