@@ -12,7 +12,7 @@ from vgpu_kubectl.commands.why import why
 from vgpu_kubectl.doctor.finding import REINSTALL
 from vgpu_kubectl.installation._remedies import tailor
 from vgpu_kubectl.why.told import container_troubles, current_events, latest_warnings
-from vgpu_testkit.kubectl.documents import Object, claim, dra_metrics, our_pod, share_device, slice_of
+from vgpu_testkit.kubectl.documents import NOTEBOOK_UID, Object, claim, dra_metrics, our_pod, share_device, slice_of
 from vgpu_testkit.kubectl.extended import extension_claim, pod_with
 from vgpu_testkit.kubectl.in_process import json_output, opened_api
 from vgpu_testkit.kubectl.program import proxied
@@ -49,7 +49,7 @@ def warning(reason: str, message: str = "no", *, at: str = LATER, **about: str) 
 def pod(terminal: Terminal) -> Object:
     """A running pod with the claim `small`, on a node whose dra-plugin became ready at LATER."""
     found, plugin = pod_with("notebook", "small") | {"status": dict(RUNNING)}, our_pod("dra-plugin", node="node-a", port=9401)
-    found["metadata"]["uid"] = "notebook"
+    found["metadata"]["uid"] = NOTEBOOK_UID
     plugin["status"]["conditions"] = [condition("Ready")]
     terminal.objects |= {"pods": [found, plugin], "events": [], "deployments": [], "configmaps": []}
     terminal.objects["nodes"] = [{"metadata": {"name": "node-a", "labels": LABEL}}]
