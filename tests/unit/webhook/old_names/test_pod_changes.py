@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from vgpu_kube.scheduling._defects import Defect
+from vgpu_kube.scheduling._defects import SchedulerDefect
 from vgpu_state.errors import MalformedInput
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.webhook.legacy import box, pod
@@ -372,12 +372,12 @@ def test_memory_is_counted_in_the_unit_of_the_other_stack() -> None:
 @pytest.mark.parametrize(
     ("defect", "mode", "warning"),
     [
-        (Defect.LEAKS_COUNTERS, "numa", "topology preference is ignored"),
-        (Defect.REPEATS_GPUS, "link", "topology preference is ignored"),
-        (Defect.LEAKS_COUNTERS, "numa-strict", "only NUMA nodes below 4"),
+        (SchedulerDefect.LEAKS_COUNTERS, "numa", "topology preference is ignored"),
+        (SchedulerDefect.REPEATS_GPUS, "link", "topology preference is ignored"),
+        (SchedulerDefect.LEAKS_COUNTERS, "numa-strict", "only NUMA nodes below 4"),
     ],
 )
-def test_what_a_scheduler_defect_costs_is_a_warning(defect: Defect, mode: str, warning: str) -> None:
+def test_what_a_scheduler_defect_costs_is_a_warning(defect: SchedulerDefect, mode: str, warning: str) -> None:
     asked = pod(box(gpu=2, gpucores=10, gpumem_percentage=50), annotations={"nvidia.com/device-topology-mode": mode})
     given = Circumstances(day=_DAY, gpu_memories=(24 * _GIB, 80 * _GIB), unit_mib=1, scheduler_defects=frozenset((defect,)))
 

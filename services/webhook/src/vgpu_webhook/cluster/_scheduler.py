@@ -9,7 +9,7 @@ import structlog
 from vgpu_daemon.faults import Fault
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiAway, ApiRefused
-from vgpu_kube.scheduling._defects import PAGE, Defect, defects_of, parse_release
+from vgpu_kube.scheduling._defects import PAGE, SchedulerDefect, defects_of, parse_release
 
 _log = structlog.get_logger()
 
@@ -24,14 +24,14 @@ class Scheduler:
     def __init__(self, api: KubeApi) -> None:
         self._api = api
         self._fault = Fault()
-        self._seen_at_s: dict[Defect, float] = {}
-        self.defects: frozenset[Defect] | None = None
+        self._seen_at_s: dict[SchedulerDefect, float] = {}
+        self.defects: frozenset[SchedulerDefect] | None = None
         self.was_asked = asyncio.Event()
 
     @property
-    def assumed_defects(self) -> frozenset[Defect]:
+    def assumed_defects(self) -> frozenset[SchedulerDefect]:
         """The defects that generated claims must avoid. Without a version, a claim gets no preferences."""
-        return frozenset((Defect.LEAKS_COUNTERS,)) if self.defects is None else self.defects
+        return frozenset((SchedulerDefect.LEAKS_COUNTERS,)) if self.defects is None else self.defects
 
     async def serve(self) -> None:
         """Polls the version until cancelled."""

@@ -5,7 +5,7 @@ Templates stay as they are, because Kueue reads them and cannot count alternativ
 
 from __future__ import annotations
 
-from vgpu_kube.scheduling._defects import Defect
+from vgpu_kube.scheduling._defects import SchedulerDefect
 from vgpu_webhook.admission import Answer, Review
 from vgpu_webhook.cluster.kept import has_extension
 from vgpu_webhook.cluster.view import ClusterView
@@ -25,7 +25,7 @@ class ClaimGrouping:
         if review.operation == "UPDATE":
             return Answer(patch=plan_regrouping(claim, review.old_object))
         choice = choose_topology_policy(claim, self._cluster.namespaces.get("", review.namespace) or {}, self._default)
-        if Defect.LEAKS_COUNTERS in self._cluster.scheduler.assumed_defects:
+        if SchedulerDefect.LEAKS_COUNTERS in self._cluster.scheduler.assumed_defects:
             # The alternatives would use up GPUs that the last one needs. A claim from a backup can have them already.
             return Answer(patch=_plan_ungrouping(claim), warnings=choice.warnings)
         if choice.policy is TopologyPolicy.NONE or has_extension(claim["spec"]):

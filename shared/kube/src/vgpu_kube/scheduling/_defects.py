@@ -19,7 +19,7 @@ LEAKING_RELEASE = (1, 36, 2)
 LEAK_REMEDY = "upgrade Kubernetes to 1.36.3 or newer"
 
 
-class Defect(Enum):
+class SchedulerDefect(Enum):
     CRASHES = auto()
     """With DRAConsumableCapacity, it reads device N of the candidate's slice for device N of a request, even past the end."""
     REPEATS_GPUS = auto()
@@ -39,10 +39,10 @@ def leaks_at(attribute: str, *, is_distinct: bool) -> bool:
     return not (is_distinct and attribute == f"{driver.NAME}/uuid")
 
 
-def defects_of(release: Release) -> frozenset[Defect]:
+def defects_of(release: Release) -> frozenset[SchedulerDefect]:
     applies = {
-        Defect.CRASHES: release < (1, 35, 0),
-        Defect.REPEATS_GPUS: release < (1, 36, 0),
-        Defect.LEAKS_COUNTERS: release == LEAKING_RELEASE,
+        SchedulerDefect.CRASHES: release < (1, 35, 0),
+        SchedulerDefect.REPEATS_GPUS: release < (1, 36, 0),
+        SchedulerDefect.LEAKS_COUNTERS: release == LEAKING_RELEASE,
     }
-    return frozenset(defect for defect in Defect if applies[defect])
+    return frozenset(defect for defect in SchedulerDefect if applies[defect])

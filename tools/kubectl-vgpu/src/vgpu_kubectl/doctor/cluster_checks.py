@@ -32,7 +32,7 @@ def check_release(version: str) -> Finding:
             "topology preferences are disabled",
             f"{_defects.LEAK_REMEDY}: {_defects.PAGE}",
         )
-    if found >= OLDEST and _defects.Defect.CRASHES in _defects.defects_of(found):
+    if found >= OLDEST and _defects.SchedulerDefect.CRASHES in _defects.defects_of(found):
         return note(
             f"Kubernetes is {version}; some features require 1.36.2, and with the feature gate DRAConsumableCapacity, a request "
             "for several shares crashes its scheduler",

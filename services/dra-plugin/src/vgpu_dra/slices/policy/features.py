@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from vgpu_dra.slices.policy.slice_documents import GROUP_VERSION, KIND, Document
 from vgpu_gpus.health.taints import TaintEffect
-from vgpu_kube.scheduling._defects import Defect, defects_of
+from vgpu_kube.scheduling._defects import SchedulerDefect, defects_of
 from vgpu_state import driver
 from vgpu_state.ids import NodeName
 
@@ -32,7 +32,7 @@ class Features:
     has_taints: bool
     has_informing_taints: bool
     confuses_slice_devices: bool = False
-    """The scheduler of 1.34 has `vgpu_kube.scheduling._defects.Defect.CRASHES`."""
+    """The scheduler of 1.34 has `vgpu_kube.scheduling._defects.SchedulerDefect.CRASHES`."""
 
 
 def has_safe_counters(version: Release) -> bool:
@@ -65,5 +65,5 @@ def judge_features(version: Release, answer: Document) -> Features:
         has_counters=bool(device.get("consumesCounters")),
         has_taints=has_taints,
         has_informing_taints=has_taints and version >= _INFORMING_TAINTS_SINCE,
-        confuses_slice_devices=Defect.CRASHES in defects_of(version),
+        confuses_slice_devices=SchedulerDefect.CRASHES in defects_of(version),
     )

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 
 from vgpu_kube.requests.topology import NUMA_NODE
-from vgpu_kube.scheduling._defects import PAGE, Defect
+from vgpu_kube.scheduling._defects import PAGE, SchedulerDefect
 from vgpu_state import driver
 from vgpu_webhook.admission import Document
 from vgpu_webhook.old_names.policy.asks import Ask
@@ -17,7 +17,7 @@ _DOMAIN, _, _NAME = NUMA_NODE.partition("/")
 _STANDARD = f"device.attributes['{_DOMAIN}']"
 
 
-def safe_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int], defects: Collection[Defect]) -> Document:
+def safe_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int], defects: Collection[SchedulerDefect]) -> Document:
     """The spec of a claim for one container. With a defect, it has no topology preferences.
 
     Raises:
@@ -26,7 +26,7 @@ def safe_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int], def
     if ask.count == 1 or not defects:
         return claim_spec(ask, placement, gpu_memories)
     plain = replace(placement, preferably_same=None)
-    if Defect.REPEATS_GPUS in defects:
+    if SchedulerDefect.REPEATS_GPUS in defects:
         return _one_request_per_gpu(ask, plain, gpu_memories)
     spec = claim_spec(ask, replace(plain, same=None), gpu_memories)
     if placement.same:
@@ -37,7 +37,9 @@ def safe_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int], def
     return spec
 
 
-def explain_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int], defects: Collection[Defect]) -> Iterator[str]:
+def explain_spec(
+    ask: Ask, placement: Placement, gpu_memories: Collection[int], defects: Collection[SchedulerDefect]
+) -> Iterator[str]:
     """Warnings about what the claim of `safe_spec` omits."""
     if ask.count == 1 or not defects:
         yield from explain_sizes(ask, placement, gpu_memories)
@@ -46,7 +48,7 @@ def explain_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int], 
     if placement.preferably_same and not placement.same:
         yield f"the topology preference is ignored, because this cluster's scheduler would mishandle it: {PAGE}"
     sizes = min(len(_wishes(ask, placement, gpu_memories)), _MOST_WISHES)
-    if placement.same and sizes > 1 and Defect.REPEATS_GPUS not in defects:
+    if placement.same and sizes > 1 and SchedulerDefect.REPEATS_GPUS not in defects:
         yield (
             f"with a memory percentage, this cluster's scheduler can use only NUMA nodes below {_MOST_WISHES // sizes}; specify "
             f"the amount in MiB: {PAGE}"

@@ -10,7 +10,7 @@ from typing import Any
 
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.pods.legacy_names import Names
-from vgpu_kube.scheduling._defects import Defect
+from vgpu_kube.scheduling._defects import SchedulerDefect
 from vgpu_state.claims import ComputePolicy
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Document
@@ -35,7 +35,7 @@ class Circumstances:
     unit_mib: int
     settings: Settings = DEFAULTS
     has_packing: bool = False
-    scheduler_defects: frozenset[Defect] = frozenset()
+    scheduler_defects: frozenset[SchedulerDefect] = frozenset()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
