@@ -105,7 +105,9 @@ def strings(module: str, node: ast.AST) -> Iterator[str]:
         case ast.Constant(value=str(text)):
             yield text
         case ast.JoinedStr(values=parts):
-            yield "".join(_filled(module, part.value) if isinstance(part, ast.FormattedValue) else part.value for part in parts)
+            yield "".join(
+                _filled(module, one.value) if isinstance(one, ast.FormattedValue) else ast.literal_eval(one) for one in parts
+            )
             yield from (text for part in parts if isinstance(part, ast.FormattedValue) for text in strings(module, part))
         case _:
             yield from (text for child in ast.iter_child_nodes(node) for text in strings(module, child))
@@ -194,7 +196,7 @@ def _variables() -> set[str]:
 
 @cache
 def _schema() -> dict[str, Any]:
-    return json.loads((_CHART / "values.schema.json").read_text())
+    return dict(json.loads((_CHART / "values.schema.json").read_text()))
 
 
 def _is_value(path: str) -> bool:
