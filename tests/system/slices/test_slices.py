@@ -53,7 +53,7 @@ async def test_a_cluster_without_counters_gets_the_kind_that_the_operator_chose(
     await bench.start()
     await server.until(lambda: server.watches == 1)
 
-    assert [[d["name"] for d in gpu["spec"]["devices"]] for gpu in server.slices] == [[f"gpu-{i}"] for i in range(8)]
+    assert [[d["name"] for d in gpu["spec"]["devices"]] for gpu in server.slices] == [[f"gpu-{i}" for i in range(8)]]
 
 
 async def test_a_node_that_may_not_publish_is_not_ready_and_says_why(bench: DraBench, server: ApiServer) -> None:

@@ -108,7 +108,10 @@ def _grouped(gpus: list[tuple[Document, ...]], rules: OfferRules, features: Feat
         # For device N of a request, the scheduler checks the capacity of device N of the candidate's slice. So a shared device
         # must be alone in its slice, and the others must be together, or a request for two of them would crash the scheduler.
         shared = [tuple(one for one in devices if one.get("allowMultipleAllocations")) for devices in gpus]
-        return (*shared, tuple(one for devices in gpus for one in devices if not one.get("allowMultipleAllocations")))
+        others = tuple(one for devices in gpus for one in devices if not one.get("allowMultipleAllocations"))
+        if not others:
+            return tuple(shared)
+        return (*shared, others) if any(shared) else (others,)
     return tuple(gpus) if rules.kind is None else (tuple(device for devices in gpus for device in devices),)
 
 
