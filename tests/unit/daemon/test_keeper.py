@@ -83,9 +83,11 @@ def test_service_that_is_killed_during_its_shutdown_resumes_it(tmp_path: Path) -
         keeper.terminate()
         assert _line(keeper) == "stopped"
         os.kill(service, signal.SIGKILL)
-        output, _ = keeper.communicate("\n", timeout=30)
+        # The input comes after the restart, because the killed service could still consume it.
+        restart, _successor, resumed = _line(keeper), _line(keeper), _line(keeper)
+        keeper.communicate("\n", timeout=30)
 
-    assert (output.splitlines()[-1:], keeper.returncode) == (["stopped"], 0)
+    assert (json.loads(restart)["reason"], resumed, keeper.returncode) == ("SIGKILL", "stopped", 0)
 
 
 def test_service_ends_with_its_keeper(keeper: subprocess.Popen[str]) -> None:
