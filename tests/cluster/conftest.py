@@ -81,10 +81,11 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 
 @pytest.fixture(scope="session")
 def containerd_program() -> Path:
-    """containerd 2.x."""
-    program = find_containerds().get("2")
+    """containerd 2.1, or the newest with CONTAINERD=newest."""
+    line = os.environ.get("CONTAINERD") or "2"
+    program = find_containerds().get(line)
     if program is None:
-        pytest.fail("containerd 2 is not installed: run make containerd")
+        pytest.fail(f"containerd {line} is not installed: run make containerd containerd-newest")
     if os.geteuid() != 0:
         pytest.fail("kubelet and containerd run as root only: run the tests marked cluster as root")
     return program
