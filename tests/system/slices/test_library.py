@@ -73,10 +73,12 @@ async def test_pool_of_whole_gpus_reports_no_missing_library(idle_bench: DraBenc
     server.nodes.label("manager.nvidia.com/dra-plugin.config", "unknown")
     await server.until(lambda: "VgpuConfigurationRejected" in reasons())
     assert reasons() == ["VgpuConfigurationRejected"]
+    assert await metrics(idle_bench, "vgpu_dra_configuration_rejected ") == ["1.0"]
     assert "\nvgpu_dra_shares_unavailable 0.0\n" in (await read_page(idle_bench.dra.debug_socket, "/metrics"))[1]
 
     server.nodes.label("manager.nvidia.com/dra-plugin.config", "mixed")
     await server.until(lambda: len(tainted(server)) == 8 and "VgpuLimitsNotKept" in reasons())
+    assert await metrics(idle_bench, "vgpu_dra_configuration_rejected ") == ["0.0"]
     assert "\nvgpu_dra_shares_unavailable 1.0\n" in (await read_page(idle_bench.dra.debug_socket, "/metrics"))[1]
 
 

@@ -57,6 +57,7 @@ class ControlPlane:
         self.claims = ApiClaims(self._api)
         self.pods = ApiPods(self._api)
         self.recorder = EventRecorder(ApiEvents(self._api), metrics, node=node)
+        metrics._configuration_rejected.set_function(lambda: bool(pool and pool.fault))
 
     @property
     def fault(self) -> str | None:

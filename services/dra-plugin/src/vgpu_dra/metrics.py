@@ -90,6 +90,11 @@ class Metrics:
             ("name",),
             registry=self.registry,
         )
+        self._configuration_rejected = Gauge(
+            "vgpu_dra_configuration_rejected",
+            "1 while the configuration of the node's pool cannot be applied",
+            registry=self.registry,
+        )
 
         self.feature_gates = Gauge(
             "vgpu_dra_feature_gate", "1 if the feature gate is enabled, 0 if it is disabled", ("gate",), registry=self.registry

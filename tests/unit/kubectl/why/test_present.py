@@ -260,9 +260,9 @@ def test_doctor_after_an_uninstall_names_the_claims_that_need_the_driver(termina
 @pytest.mark.parametrize(
     ("reason", "message", "at", "node", "is_current"),
     [
-        ("VgpuConfigurationRejected", "no", FUTURE, "node-a", True),
-        ("VgpuConfigurationRejected", "no", EARLIER, "node-a", False),
-        ("VgpuConfigurationRejected", "no", FUTURE, "node-without-driver", False),
+        ("VgpuConfigurationRejected", "no", FUTURE, "node-a", False),
+        ("VgpuOtherGpuStack", "no", EARLIER, "node-a", False),
+        ("VgpuOtherGpuStack", "no", FUTURE, "node-without-driver", False),
         ("VgpuResourceSlicesRefused", "no", FUTURE, "node-a", False),
         ("VgpuGpuUnhealthy", "GPU GPU-0003 is unhealthy", FUTURE, "node-a", False),
         ("VgpuGpuUnhealthy", "GPU GPU-0004 is unhealthy", EARLIER, "node-a", True),
@@ -279,6 +279,7 @@ def test_doctor_omits_the_event_of_a_node_once_its_cause_is_over(
     ]
     terminal.answers[proxied("dra-plugin", 9401, "metrics")] = dra_metrics() + (
         "# TYPE vgpu_dra_quarantined_claims gauge\nvgpu_dra_quarantined_claims 0.0\n"
+        "# TYPE vgpu_dra_configuration_rejected gauge\nvgpu_dra_configuration_rejected 0.0\n"
         '# TYPE vgpu_dra_other_gpu_stacks gauge\nvgpu_dra_other_gpu_stacks{name="nvidia.com/gpu"} 1.0\n'
     )
     terminal.objects["events"] = [

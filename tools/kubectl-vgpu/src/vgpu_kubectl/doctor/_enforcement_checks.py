@@ -17,7 +17,11 @@ _REQUIREMENT = re.compile(rb'^vgpu_dra_driver_limits_missing\{requirement="([\w-
 _BUILD = re.compile(rb'^vgpu_dra_library_info\{sha256="([0-9a-f]{64})"\} 1(?:\.0)?$', re.MULTILINE)
 _DEFECT = re.compile(rb'^vgpu_dra_library_defect\{defect="([\w-]{1,64})"\} 1(?:\.0)?$', re.MULTILINE)
 
-_GAUGES = {"VgpuClaimQuarantined": b"vgpu_dra_quarantined_claims", "VgpuOtherGpuStack": b"vgpu_dra_other_gpu_stacks"}
+_GAUGES = {
+    "VgpuClaimQuarantined": b"vgpu_dra_quarantined_claims",
+    "VgpuConfigurationRejected": b"vgpu_dra_configuration_rejected",
+    "VgpuOtherGpuStack": b"vgpu_dra_other_gpu_stacks",
+}
 
 _GATE, _MOUNT, _CGROUP_V2 = "feature_gate", "writable_cgroup", "cgroup_v2"
 _OF_THE_HOST = {
