@@ -112,7 +112,8 @@ def test_other_claims_are_unaffected(cluster: Cluster) -> None:
         }
     }
 
-    assert [_create(cluster, _claim(spec)) for spec in ({}, _spec(), _spec(foreign, ours))] == ["", "", ""]
+    assert [_create(cluster, _claim(spec)) for spec in ({}, _spec(), _spec(ours))] == ["", "", ""]
+    assert _create(cluster, _claim(_spec(foreign, ours))).startswith("Warning: spec.devices.config[0] is for the driver")
     policy = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies/vgpu-manager-extensions"
     assert cluster.api.wait_for(policy, lambda found: "typeChecking" in found["status"])["status"]["typeChecking"] == {}
 
