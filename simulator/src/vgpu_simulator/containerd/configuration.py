@@ -94,7 +94,7 @@ def _network(table: str, cni: Cni | None) -> str:
     if cni is None:
         return ""
     # containerd 2.1 added bin_dirs, and 2.4 ignores bin_dir.
-    plugins = f'bin_dirs = ["{cni.bin_dir}"]' if "cri.v1.runtime" in table else f'bin_dir = "{cni.bin_dir}"'
+    plugins = f'bin_dirs = ["{cni.bin_dir}"]' if table == _CRI_OF_2 else f'bin_dir = "{cni.bin_dir}"'
     # Network namespaces are named by mounts, which would otherwise be in /run/netns.
     return f"""  netns_mounts_under_state_dir = true
 [{table}.cni]
