@@ -125,18 +125,20 @@ def test_installed_webhook_has_the_permissions_for_packing_and_the_node_prepares
     claim = {"metadata": {"name": "pair"}, "spec": claim_spec(request("gpu", memory="8Gi", cores="30", count=2))}
     steered = pod(namespace.template(_SMALL))
     specs: list[Object] = []
+    has_preferences = namespace.vgpu.cluster.version != "v1.36.2"
 
     def is_changed() -> bool:
         specs.append(create_retrying(api, f"{CLAIMS}?dryRun=All", claim)["spec"])
         affinity = create_retrying(api, f"{USER_PODS}?dryRun=All", steered)["spec"].get("affinity")
         # The affinity selects other namespaces only if the webhook can list ResourceQuotas.
-        return "firstAvailable" in json.dumps(specs[-1]) and "namespaceSelector" in json.dumps(affinity)
+        return ("firstAvailable" in json.dumps(specs[-1])) == has_preferences and "namespaceSelector" in json.dumps(affinity)
 
     wait_until(is_changed, "the webhook changes the claim and the pod")
     name = namespace.run(pod(namespace.template(specs[-1]), Box(script=f"read-limits && {SLEEP}")))
 
     results = namespace.claim_of(name)["status"]["allocation"]["devices"]["results"]
-    assert [one["request"] for one in results] == ["gpu/any", "gpu/any"]  # the mock GPUs have no NVLink or sysfs entry
+    # The mock GPUs have no NVLink or sysfs entry.
+    assert [one["request"] for one in results] == ["gpu/any" if has_preferences else "gpu"] * 2
     assert list(namespace.slices_now(name).values()) == _OF_SMALL * 2
 
 

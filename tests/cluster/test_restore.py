@@ -160,9 +160,13 @@ def test_manifest_of_a_converted_and_steered_pod_can_be_applied_by_any_verb(name
 
     results = [(command, shell.run(command, document)) for command, document in steps]
 
-    assert [(command, done.stderr[:400]) for command, done in results if done.returncode] == []
+    # Kubernetes 1.36 rejects every resize of a container with a claim.
+    can_resize = not shell.cluster.version.startswith("v1.36.")
+    failed = {command: done.stderr[:400] for command, done in results if done.returncode}
+    assert list(failed) == [command for command, _ in steps if "resize" in command and not can_resize], failed
     after = namespace.pod(name)
-    assert after["spec"]["containers"][0]["resources"] == {"claims": [{"name": "main"}], "requests": {"cpu": "20m"}}
+    resources = after["spec"]["containers"][0]["resources"]
+    assert resources == {"claims": [{"name": "main"}], "requests": {"cpu": "20m" if can_resize else "10m"}}
     assert after["metadata"]["labels"] == {
         "team": "a",
         "manager.nvidia.com/old-names": "hami",

@@ -29,7 +29,7 @@ def check_release(version: str) -> Finding:
     if found == _defects.LEAKING_RELEASE:
         return note(
             f"Kubernetes is {version}; its scheduler can keep a claim with a constraint Pending although GPUs are free, and "
-            "topology preferences are disabled",
+            "ignores DeviceTaintRules; topology preferences are disabled",
             f"{_defects.LEAK_REMEDY}: {_defects.PAGE}",
         )
     if found >= OLDEST and _defects.SchedulerDefect.CRASHES in _defects.defects_of(found):
