@@ -196,3 +196,15 @@ def test_gke_is_also_recognized_by_its_api() -> None:
     rendered = helm("template", "vgpu", CHART, "--kube-version=1.37.2", "--api-versions=networking.gke.io/v1", major=3)
 
     assert "{name: reviews, containerPort: 10250}" in rendered
+
+
+def test_exactly_the_pods_with_host_paths_have_the_selinux_type_for_them() -> None:
+    objects = template(enabled("device-plugin", "mps", "simulated-gpus")) | template({})
+    with_host_paths = {
+        name for name, volumes in _of_pods(objects, "volumes").items() if any("hostPath" in one for one in volumes)
+    }
+
+    options = {name: (context or {}).get("seLinuxOptions") for name, context in _of_pods(objects, "securityContext").items()}
+
+    assert len(with_host_paths) == 6
+    assert options == {key: {"type": "spc_t", "level": "s0"} for key in with_host_paths} | {"vgpu-webhook": None}

@@ -44,6 +44,9 @@ spec:
         runAsUser: 0
         runAsGroup: 0
         seccompProfile: {type: RuntimeDefault}
+        # SELinux denies host paths to the default type, container_t. Without a level, the runtime would pick MCS categories, and
+        # the files that this pod creates for other pods could inherit them. Ignored on nodes without SELinux.
+        seLinuxOptions: {type: spc_t, level: s0}
       containers:
         - name: dra-plugin
           image: vgpu-dra-plugin:0.2.0

@@ -38,6 +38,7 @@ spec:
         runAsUser: 0
         runAsGroup: 0
         seccompProfile: {type: RuntimeDefault}
+        seLinuxOptions: {type: spc_t, level: s0}
       containers:
         - name: device-plugin
           image: vgpu-device-plugin:0.2.0

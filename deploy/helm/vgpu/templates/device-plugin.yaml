@@ -62,6 +62,7 @@ spec:
         runAsUser: 0
         runAsGroup: 0
         seccompProfile: {type: RuntimeDefault}
+        seLinuxOptions: {type: spc_t, level: s0}
       containers:
         - name: device-plugin
           image: {{ include "vgpu.image" (list . "vgpu-device-plugin") | quote }}

@@ -55,6 +55,7 @@ spec:
         runAsUser: 0
         runAsGroup: 0
         seccompProfile: {type: RuntimeDefault}
+        seLinuxOptions: {type: spc_t, level: s0}
       initContainers:
         - name: library-set
           image: {{ include "vgpu.libraryImage" . | quote }}

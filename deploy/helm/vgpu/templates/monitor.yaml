@@ -65,6 +65,7 @@ spec:
         runAsUser: 0
         runAsGroup: 0
         seccompProfile: {type: RuntimeDefault}
+        seLinuxOptions: {type: spc_t, level: s0}
       containers:
         - name: monitor
           image: {{ include "vgpu.image" (list . "vgpu-monitor") | quote }}

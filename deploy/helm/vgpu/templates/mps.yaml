@@ -54,6 +54,8 @@ spec:
       {{- end }}
       hostPID: true
       terminationGracePeriodSeconds: 30
+      securityContext:
+        seLinuxOptions: {type: spc_t, level: s0}
       containers:
         - name: mps
           image: {{ include "vgpu.image" (list . "vgpu-device-plugin") | quote }}

@@ -69,6 +69,7 @@ spec:
         runAsUser: 0
         runAsGroup: 0
         seccompProfile: {type: RuntimeDefault}
+        seLinuxOptions: {type: spc_t, level: s0}
       containers:
         - name: dra-plugin
           image: {{ include "vgpu.image" (list . "vgpu-dra-plugin") | quote }}

@@ -51,6 +51,7 @@ spec:
         runAsUser: 0
         runAsGroup: 0
         seccompProfile: {type: RuntimeDefault}
+        seLinuxOptions: {type: spc_t, level: s0}
       initContainers:
         - name: driver
           image: {{ include "vgpu.image" (list . "vgpu-simulator") | quote }}

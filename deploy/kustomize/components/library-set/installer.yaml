@@ -38,6 +38,7 @@ spec:
         runAsUser: 0
         runAsGroup: 0
         seccompProfile: {type: RuntimeDefault}
+        seLinuxOptions: {type: spc_t, level: s0}
       initContainers:
         - name: library-set
           # Rendered as upstream's image: see image-aliases.yaml.

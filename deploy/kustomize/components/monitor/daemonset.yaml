@@ -39,6 +39,7 @@ spec:
         runAsUser: 0
         runAsGroup: 0
         seccompProfile: {type: RuntimeDefault}
+        seLinuxOptions: {type: spc_t, level: s0}
       containers:
         - name: monitor
           image: vgpu-monitor:0.2.0

@@ -28,6 +28,8 @@ spec:
         - {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}
         - {key: CriticalAddonsOnly, operator: Exists}
       terminationGracePeriodSeconds: 30
+      securityContext:
+        seLinuxOptions: {type: spc_t, level: s0}
       containers:
         - name: mps
           image: vgpu-device-plugin:0.2.0

@@ -32,6 +32,7 @@ spec:
         runAsUser: 0
         runAsGroup: 0
         seccompProfile: {type: RuntimeDefault}
+        seLinuxOptions: {type: spc_t, level: s0}
       initContainers:
         - name: driver
           image: vgpu-simulator:0.2.0
