@@ -11,7 +11,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PLOT := build/plot
 SYFT := build/syft
 
-.PHONY: help venv native demo test test-pip browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd containerd-newest test-containerd-newest test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu resize-time packages playground cluster kueue test-kueue placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
+.PHONY: help venv native demo test test-pip browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu resize-time packages playground cluster kueue test-kueue placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
 
 help:  ## what each target does
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 18
@@ -67,10 +67,16 @@ containerd-newest:  ## the newest containerd into the same folder, from its Go m
 
 CONTAINERD_TESTS = $(BIN)/python -m pytest -n 3 --dist loadgroup --no-loadscope-reorder -m containerd
 test-containerd: $(READY) native  ## the tests on containerd 1.7 and 2.1 (root, after `make containerd nvidia`)
-	$(CONTAINERD_TESTS) -k "not newest" tests/containerd
+	$(CONTAINERD_TESTS) -k "not newest" -m "containerd and not crio" tests/containerd
 
 test-containerd-newest: $(READY) native containerd-newest  ## the same tests on the newest containerd (ONLY="main_job resize" selects modules)
 	$(CONTAINERD_TESTS) -k newest $(or $(ONLY:%=tests/containerd/test_%.py),tests/containerd)
+
+crio:  ## CRI-O into a cache folder, from its Go module, with conmon and skopeo (root, Debian 12, Go)
+	bash tests/crio/build.sh
+
+test-crio: $(READY) native crio  ## the same tests on CRI-O (root, after `make containerd nvidia`; ONLY selects modules)
+	$(CONTAINERD_TESTS) -m crio $(or $(ONLY:%=tests/containerd/test_%.py),tests/containerd)
 
 vm:  ## a Debian 13 guest with systemd, AppArmor, runc and crun into a cache folder (root, Debian 12)
 	bash tests/vm/install.sh

@@ -1,4 +1,4 @@
-"""A real containerd of each line of releases for every test below this folder."""
+"""A real container runtime for every test below this folder: each release line of containerd, and CRI-O."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_simulator._crio.daemon import Crio, find_crio
+from vgpu_simulator.containerd._process import RuntimeProcess
 from vgpu_simulator.containerd.cri import Cri
 from vgpu_simulator.containerd.daemon import Containerd, find_containerds
 from vgpu_simulator.node.daemons import Stack, StackPaths, make_stack
@@ -37,17 +39,17 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
                 item.add_marker(pytest.mark.xdist_group(f"{item.path.stem}-{item.callspec.params['containerd_process']}"))
 
 
-@pytest.fixture(scope="session", params=["1.7", "2", "newest"])
-def containerd_process(request: pytest.FixtureRequest) -> Iterator[Containerd]:
-    """A containerd that lives as long as the run; tests use `containerd`, which leaves none of their pods behind."""
-    program = find_containerds().get(request.param)
+@pytest.fixture(scope="session", params=["1.7", "2", "newest", pytest.param("crio", marks=pytest.mark.crio)])
+def containerd_process(request: pytest.FixtureRequest) -> Iterator[RuntimeProcess]:
+    """A runtime that lives as long as the run; tests use `containerd`, which leaves none of their pods behind."""
+    kind, program = (Crio, find_crio()) if request.param == "crio" else (Containerd, find_containerds().get(request.param))
     if program is None:
-        pytest.fail(f"containerd {request.param} is not installed: run make containerd containerd-newest")
+        pytest.fail(f"runtime {request.param} is not installed: run make containerd containerd-newest crio")
     if os.geteuid() != 0:
         pytest.fail("containerd runs as root only: run the tests marked containerd as root")
     # Not pytest's own folder: a socket's path has room for 107 bytes.
     with tempfile.TemporaryDirectory(prefix=f"vgpu-ctd-{request.param}-") as root, mounted_tmpfs(Path(root)):
-        process = Containerd(program, Path(root))
+        process = kind(program, Path(root))
         try:
             process.start()
             yield process
@@ -55,8 +57,14 @@ def containerd_process(request: pytest.FixtureRequest) -> Iterator[Containerd]:
             process.stop()
 
 
+@pytest.fixture(scope="session")
+def is_crio(containerd_process: RuntimeProcess) -> bool:
+    """Whether the test runs on CRI-O."""
+    return isinstance(containerd_process, Crio)
+
+
 @pytest.fixture
-async def containerd(containerd_process: Containerd) -> AsyncIterator[Containerd]:
+async def containerd(containerd_process: RuntimeProcess) -> AsyncIterator[RuntimeProcess]:
     """A containerd that runs and has no pods, with an empty CDI folder."""
     containerd_process.start()
     yield containerd_process
@@ -68,14 +76,14 @@ async def containerd(containerd_process: Containerd) -> AsyncIterator[Containerd
 
 
 @pytest.fixture
-async def cri(containerd: Containerd) -> AsyncIterator[Cri]:
+async def cri(containerd: RuntimeProcess) -> AsyncIterator[Cri]:
     """A client of that containerd."""
     async with Cri(containerd.socket) as client:
         yield client
 
 
 @pytest.fixture(scope="session")
-def images(containerd_process: Containerd, native: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
+def images(containerd_process: RuntimeProcess, native: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
     """Imports the images of the vGPU containers into that containerd."""
     archive = tmp_path_factory.mktemp("images") / "image.tar"
     containerd_process.start()
@@ -84,7 +92,7 @@ def images(containerd_process: Containerd, native: Path, tmp_path_factory: pytes
 
 
 @pytest.fixture(scope="module")
-def services(containerd_process: Containerd, images: None, native: Path, request: pytest.FixtureRequest) -> Iterator[Stack]:
+def services(containerd_process: RuntimeProcess, images: None, native: Path, request: pytest.FixtureRequest) -> Iterator[Stack]:
     """The three services on a fake node of that containerd, started by the first test that asks for `node`.
 
     They are forked, and registry does not refresh PID lists. A module with `EXECUTED = True` gets them as they are shipped.
@@ -105,7 +113,7 @@ def services(containerd_process: Containerd, images: None, native: Path, request
 
 
 @pytest.fixture
-async def node(services: Stack, containerd: Containerd) -> AsyncIterator[VgpuNode]:
+async def node(services: Stack, containerd: RuntimeProcess) -> AsyncIterator[VgpuNode]:
     """The node of the main job: services, kubelet and containerd at rest, no claim, no pod."""
     async with vgpu_node.open_node(services, containerd, services.node.root.parent / "claims") as opened:
         yield opened

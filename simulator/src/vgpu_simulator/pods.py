@@ -106,10 +106,12 @@ class Pod:
 
     id: str
     spec: PodSpec
+    cgroup_prefix: str = ""
+    """What the runtime puts before a container's ID in the name of its cgroup."""
 
     def cgroup_of(self, container_id: str) -> str:
         """The path of a container's cgroup below each hierarchy's root."""
-        return f"{pod_cgroups.parent_of(self.spec.uid)}/{container_id}"
+        return f"{pod_cgroups.parent_of(self.spec.uid)}/{self.cgroup_prefix}{container_id}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

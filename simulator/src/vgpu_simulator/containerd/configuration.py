@@ -20,12 +20,17 @@ _CRI_OF_2 = 'plugins."io.containerd.cri.v1.runtime"'
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Places:
-    """The folders and sockets of one containerd."""
+    """The folders and sockets of one container runtime."""
 
     root: Path
     socket: Path
     nri_socket: Path
     cdi_dir: Path
+
+    def oci_runtime(self, handler: str) -> str | None:
+        """The program of a runtime handler: `<handler>-runtime` in the root folder if it exists, otherwise runc."""
+        runc = shutil.which("runc", path="/usr/sbin:/usr/bin:/usr/local/sbin:/usr/local/bin")
+        return shutil.which(self.root / f"{handler}-runtime") or runc
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,13 +109,11 @@ def _network(table: str, cni: Cni | None) -> str:
 
 
 def _handlers(table: str, places: Places) -> str:
-    """A program `<handler>-runtime` in the folder of this containerd replaces runc for that handler."""
-    runc = shutil.which("runc", path="/usr/sbin:/usr/bin:/usr/local/sbin:/usr/local/bin")
     handlers = "".join(
         f"""[{table}.runtimes.{name}]
   runtime_type = "io.containerd.runc.v2"
 [{table}.runtimes.{name}.options]
-  BinaryName = "{shutil.which(places.root / f"{name}-runtime") or runc}"
+  BinaryName = "{places.oci_runtime(name)}"
   SystemdCgroup = false
 """
         for name in RUNTIME_HANDLERS

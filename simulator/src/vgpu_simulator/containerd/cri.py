@@ -63,7 +63,8 @@ class Cri:
         request = wire.RunPodSandboxRequest(
             config=cri_config.pod_config(self._kubelet, spec), runtime_handler=spec.runtime_handler
         )
-        return Pod(id=(await self._runtime.run_pod_sandbox(request)).pod_sandbox_id, spec=spec)
+        prefix = "crio-" if await self._is_crio() else ""
+        return Pod(id=(await self._runtime.run_pod_sandbox(request)).pod_sandbox_id, spec=spec, cgroup_prefix=prefix)
 
     async def create_container(self, pod: Pod, spec: ContainerSpec | None = None) -> str:
         """Makes a container that does not run yet; its id."""
@@ -109,11 +110,13 @@ class Cri:
 
     async def remove(self, container_id: str) -> None:
         """Removes a container, running or not; succeeds where it is unknown."""
+        if await self._is_crio():
+            await self.stop(container_id)  # otherwise CRI-O grants a grace period, as in `_stop_pod`
         await self._runtime.remove_container(wire.RemoveContainerRequest(container_id=container_id))
 
     async def stop_pod(self, pod: Pod) -> None:
         """Ends all containers of a pod, and its sandbox."""
-        await self._runtime.stop_pod_sandbox(wire.StopPodSandboxRequest(pod_sandbox_id=pod.id))
+        await self._stop_pod(pod.id)
 
     async def remove_pod(self, pod: Pod) -> None:
         """Ends a pod and removes it with all that is in it, and its cgroup."""
@@ -123,10 +126,11 @@ class Cri:
         """A container as the runtime sees it."""
         answer = await self._runtime.container_status(wire.ContainerStatusRequest(container_id=container_id, verbose=True))
         info = json.loads(answer.info["info"])
+        state = ContainerState(answer.status.state)
         return ContainerStatus(
             id=container_id,
-            state=ContainerState(answer.status.state),
-            pid=info.get("pid", 0),
+            state=state,
+            pid=0 if state is ContainerState.EXITED else info.get("pid", 0),  # CRI-O keeps the PID of an exited container
             exit_code=answer.status.exit_code,
             reason=answer.status.reason,
             message=answer.status.message,
@@ -159,13 +163,24 @@ class Cri:
         """What a container wrote, in CRI's log format."""
         return self._kubelet.log_of(pod.spec, spec).read_text()
 
+    async def _is_crio(self) -> bool:
+        return (await self.version()).startswith("cri-o ")
+
+    async def _stop_pod(self, sandbox_id: str) -> None:
+        """containerd kills a pod's containers at once. CRI-O waits for them until shortly before the call's deadline."""
+        if await self._is_crio():
+            for entry in await self.list():
+                if entry.pod_id == sandbox_id:
+                    await self.stop(entry.id)
+        await self._runtime.stop_pod_sandbox(wire.StopPodSandboxRequest(pod_sandbox_id=sandbox_id))
+
     async def _remove_pod(self, sandbox_id: str, uid: str) -> None:
         """Removes the containers first, as kubelet does. Otherwise containerd deadlocks if an NRI plugin connects meanwhile.
 
         Source: kubernetes pkg/kubelet/kuberuntime/kuberuntime_gc.go; containerd internal/cri/server/sandbox_remove.go, where
         RemovePodSandbox holds the read lock of BlockPluginSync and takes it again for each container.
         """
-        await self._runtime.stop_pod_sandbox(wire.StopPodSandboxRequest(pod_sandbox_id=sandbox_id))
+        await self._stop_pod(sandbox_id)
         for entry in await self.list():
             if entry.pod_id == sandbox_id:
                 await self.remove(entry.id)

@@ -65,7 +65,7 @@ def container_config(folders: KubeletFolders, pod: PodSpec, spec: ContainerSpec)
     env = _SERVICE_ENV | dict(spec.env)
     return wire.ContainerConfig(
         metadata=wire.ContainerMetadata(name=spec.name, attempt=spec.attempt),
-        image=wire.ImageSpec(image=spec.image),
+        image=wire.ImageSpec(image=spec.image, user_specified_image=spec.image),
         command=list(spec.command),
         envs=[wire.KeyValue(key=key, value=value) for key, value in env.items()],
         mounts=[_mount(one) for one in mounts],

@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import Any
 
 from vgpu_simulator.containerd import image
+from vgpu_simulator.containerd._process import RuntimeProcess
 from vgpu_simulator.containerd.cri import Cri
-from vgpu_simulator.containerd.daemon import Containerd
 from vgpu_simulator.kubelet.kubelet import Kubelet
 from vgpu_simulator.kubelet.values import Claim
 from vgpu_simulator.node.daemons import Daemon, Stack
@@ -41,12 +41,12 @@ _SOCKET = "/etc/vgpu-manager/registry/socket.sock"
 _POLL_S = 0.02
 
 
-def import_demo_image(containerd: Containerd, native: Path, archive: Path) -> None:
+def import_demo_image(containerd: RuntimeProcess, native: Path, archive: Path) -> None:
     """Busybox with `read-limits`, which prints the mounted limits file."""
     _import_image(containerd, archive, name=IMAGE, files={"/bin/read-limits": native / "read-limits"})
 
 
-def import_library_image(containerd: Containerd, native: Path, archive: Path) -> None:
+def import_library_image(containerd: RuntimeProcess, native: Path, archive: Path) -> None:
     """The demo image with a dynamically linked program, into which the enforcement library can be preloaded."""
     own = ("/lib64/ld-linux-x86-64.so.2", "/lib/x86_64-linux-gnu/libc.so.6", "/usr/bin/true")
     files = {path: Path(path) for path in own} | {f"/bin/{name}": native / name for name in ("read-limits", "cuda-shell")}
@@ -66,7 +66,7 @@ class VgpuNode:
     """The node during one test."""
 
     stack: Stack
-    containerd: Containerd
+    containerd: RuntimeProcess
     kubelet: Kubelet
     cri: Cri
     manifests: Path
@@ -219,7 +219,7 @@ def thaw(daemon: Daemon) -> None:
 
 
 @asynccontextmanager
-async def open_node(stack: Stack, containerd: Containerd, manifests: Path) -> AsyncIterator[VgpuNode]:
+async def open_node(stack: Stack, containerd: RuntimeProcess, manifests: Path) -> AsyncIterator[VgpuNode]:
     """The node, settled; afterwards its pods and claims are gone.
 
     Raises:
@@ -250,7 +250,7 @@ def leftovers(stack: Stack) -> list[str]:
     return sorted(path.name for path in (*directories, *specs))
 
 
-def _import_image(containerd: Containerd, archive: Path, *, name: str, files: Mapping[str, bytes | Path]) -> None:
+def _import_image(containerd: RuntimeProcess, archive: Path, *, name: str, files: Mapping[str, bytes | Path]) -> None:
     # The PATH of the images is /bin, and the driver's program is mounted where it is on a node.
     image.write_image(archive, name=name, files=files, links={"/bin/nvidia-smi": "/usr/bin/nvidia-smi"})
     containerd.import_image(archive)

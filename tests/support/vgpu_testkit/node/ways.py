@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.containerd._process import RuntimeProcess
 from vgpu_simulator.node.daemons import Daemon, Stack
 
 
@@ -39,7 +39,7 @@ BESIDE_NRI = Way(has_nri=True, uses_nri=False, is_client_mode=True)
 ALL = tuple(replace(way, is_client_mode=mode) for way in (WITH_NRI, BESIDE_NRI, WITHOUT_NRI) for mode in (True, False))
 
 
-def set_up(stack: Stack, containerd: Containerd, way: Way) -> Stack:
+def set_up(stack: Stack, containerd: RuntimeProcess, way: Way) -> Stack:
     """The services of a node without pods, of which none runs; their next start finds the node as that way has it."""
     stack.stop()
     if containerd.nri is not way.has_nri:

@@ -199,6 +199,7 @@ class ContainerMetadata(betterproto.Message):
 @dataclass(eq=False, repr=False)
 class ImageSpec(betterproto.Message):
     image: str = betterproto.string_field(1)
+    user_specified_image: str = betterproto.string_field(18)
 
 
 @dataclass(eq=False, repr=False)
