@@ -37,7 +37,8 @@ class PodSpec:
 
     An empty runtime handler is the runtime's default. A privileged pod is one that may have privileged containers. With
     `has_host_pids` its containers see all processes of the node. Without `has_host_users` it has a user namespace, and needs
-    a network plugin. `cgroup_parent` replaces the path that kubelet's cgroupfs driver would choose.
+    a network plugin, as it does without `has_host_network`. `selinux_type` and `selinux_level` are the pod's seLinuxOptions.
+    `cgroup_parent` replaces the path that kubelet's cgroupfs driver would choose.
     """
 
     name: str = "pod"
@@ -47,6 +48,9 @@ class PodSpec:
     privileged: bool = False
     has_host_pids: bool = False
     has_host_users: bool = True
+    has_host_network: bool = True
+    selinux_type: str = ""
+    selinux_level: str = ""
     cgroup_parent: str = ""
     annotations: Mapping[str, str] = field(default_factory=dict)
 

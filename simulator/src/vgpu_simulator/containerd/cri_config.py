@@ -46,6 +46,8 @@ def pod_config(folders: KubeletFolders, pod: PodSpec) -> wire.PodSandboxConfig:
     """What kubelet says of a pod; makes its log folder."""
     folder = folders.log_folder_of(pod)
     folder.mkdir(parents=True, exist_ok=True)
+    context = wire.LinuxSandboxSecurityContext(namespace_options=_namespaces(pod), privileged=pod.privileged)
+    _set_selinux_options(context, pod)
     return wire.PodSandboxConfig(
         metadata=wire.PodSandboxMetadata(name=pod.name, uid=pod.uid, namespace=pod.namespace),
         log_directory=str(folder),
@@ -53,7 +55,7 @@ def pod_config(folders: KubeletFolders, pod: PodSpec) -> wire.PodSandboxConfig:
         annotations=dict(pod.annotations),
         linux=wire.LinuxPodSandboxConfig(
             cgroup_parent=pod.cgroup_parent or pod_cgroups.parent_of(pod.uid),
-            security_context=wire.LinuxSandboxSecurityContext(namespace_options=_namespaces(pod), privileged=pod.privileged),
+            security_context=context,
         ),
     )
 
@@ -61,14 +63,14 @@ def pod_config(folders: KubeletFolders, pod: PodSpec) -> wire.PodSandboxConfig:
 def container_config(folders: KubeletFolders, pod: PodSpec, spec: ContainerSpec) -> wire.ContainerConfig:
     """What kubelet says of a container; makes the files that it mounts and the folder of the log."""
     folders.log_of(pod, spec).parent.mkdir(parents=True, exist_ok=True)
-    mounts = (*spec.mounts, *_kubelets_mounts(folders.pods / pod.uid, spec))
+    kubelets = [_mount(one, selinux_relabel=True) for one in _kubelets_mounts(folders.pods / pod.uid, spec)]
     env = _SERVICE_ENV | dict(spec.env)
     return wire.ContainerConfig(
         metadata=wire.ContainerMetadata(name=spec.name, attempt=spec.attempt),
         image=wire.ImageSpec(image=spec.image, user_specified_image=spec.image),
         command=list(spec.command),
         envs=[wire.KeyValue(key=key, value=value) for key, value in env.items()],
-        mounts=[_mount(one) for one in mounts],
+        mounts=[*map(_mount, spec.mounts), *kubelets],
         devices=[
             wire.Device(container_path=one.container_path, host_path=one.host_path, permissions=one.permissions)
             for one in spec.devices
@@ -95,11 +97,12 @@ def _kubelets_mounts(folder: Path, spec: ContainerSpec) -> tuple[Mount, ...]:
     return Mount("/etc/hosts", hosts), Mount(spec.termination_log, termination_log)
 
 
-def _mount(mount: Mount) -> wire.Mount:
+def _mount(mount: Mount, *, selinux_relabel: bool = False) -> wire.Mount:
     return wire.Mount(
         container_path=mount.container_path,
         host_path=str(mount.host_path),
         readonly=mount.readonly,
+        selinux_relabel=selinux_relabel,
         recursive_read_only=mount.readonly_below,
         propagation=wire.MountPropagation.from_string(
             "PROPAGATION_HOST_TO_CONTAINER" if mount.follows_host else "PROPAGATION_PRIVATE"
@@ -108,9 +111,8 @@ def _mount(mount: Mount) -> wire.Mount:
 
 
 def _namespaces(pod: PodSpec) -> wire.NamespaceOption:
-    # The host's network, so that no network plugin is needed.
     options = wire.NamespaceOption(
-        network=wire.NamespaceMode.from_string("NODE"),
+        network=wire.NamespaceMode.from_string("NODE" if pod.has_host_network else "POD"),
         pid=wire.NamespaceMode.from_string("NODE" if pod.has_host_pids else "CONTAINER"),
         ipc=wire.NamespaceMode.from_string("POD"),
     )
@@ -119,6 +121,11 @@ def _namespaces(pod: PodSpec) -> wire.NamespaceOption:
         options.network = own  # Kubernetes allows a user namespace only with a network namespace
         options.userns_options = wire.UserNamespace(mode=own, uids=ids, gids=ids)
     return options
+
+
+def _set_selinux_options(context: wire.LinuxSandboxSecurityContext | wire.LinuxContainerSecurityContext, pod: PodSpec) -> None:
+    if pod.selinux_type or pod.selinux_level:
+        context.selinux_options = wire.SeLinuxOption(type=pod.selinux_type, level=pod.selinux_level)
 
 
 def _log_name(spec: ContainerSpec) -> str:
@@ -144,6 +151,7 @@ def _security_context(pod: PodSpec, spec: ContainerSpec) -> wire.LinuxContainerS
             add_capabilities=list(spec.add_capabilities), drop_capabilities=list(spec.drop_capabilities)
         ),
     )
+    _set_selinux_options(context, pod)
     # The wrapper's value is given by keyword: a default-constructed one would not be sent at all.
     if spec.run_as_user is not None:
         context.run_as_user = wire.Int64Value(value=spec.run_as_user)

@@ -109,8 +109,17 @@ class NamespaceOption(betterproto.Message):
 
 
 @dataclass(eq=False, repr=False)
+class SeLinuxOption(betterproto.Message):
+    user: str = betterproto.string_field(1)
+    role: str = betterproto.string_field(2)
+    type: str = betterproto.string_field(3)
+    level: str = betterproto.string_field(4)
+
+
+@dataclass(eq=False, repr=False)
 class LinuxSandboxSecurityContext(betterproto.Message):
     namespace_options: "NamespaceOption" = betterproto.message_field(1)
+    selinux_options: "SeLinuxOption" = betterproto.message_field(2)
     privileged: bool = betterproto.bool_field(6)
 
 
@@ -207,6 +216,7 @@ class Mount(betterproto.Message):
     container_path: str = betterproto.string_field(1)
     host_path: str = betterproto.string_field(2)
     readonly: bool = betterproto.bool_field(3)
+    selinux_relabel: bool = betterproto.bool_field(4)
     propagation: "MountPropagation" = betterproto.enum_field(5)
     recursive_read_only: bool = betterproto.bool_field(8)
 
@@ -242,6 +252,7 @@ class LinuxContainerSecurityContext(betterproto.Message):
     capabilities: "Capability" = betterproto.message_field(1)
     privileged: bool = betterproto.bool_field(2)
     namespace_options: "NamespaceOption" = betterproto.message_field(3)
+    selinux_options: "SeLinuxOption" = betterproto.message_field(4)
     run_as_user: "Int64Value" = betterproto.message_field(5)
     readonly_rootfs: bool = betterproto.bool_field(7)
     no_new_privs: bool = betterproto.bool_field(11)
