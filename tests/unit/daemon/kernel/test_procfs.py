@@ -92,6 +92,16 @@ def test_cgroup_namespace_of_our_own_shows_the_pods_at_its_root(procfs: Procfs, 
     assert procfs.cgroup_pids("", ID) == (7,)
 
 
+@pytest.mark.parametrize("form", ["crio-{}", "crio-{}.scope"], ids=["cgroupfs", "systemd"])
+@pytest.mark.parametrize("runtime_id", [digit * 64 for digit in "09af"])  # each changes the order of the two directories
+def test_conmon_is_not_taken_for_its_container(procfs: Procfs, tmp_path: Path, form: str, runtime_id: str) -> None:
+    cgroup(tmp_path / "cgroup", f"/pod{POD}/{form.format(f'conmon-{runtime_id}')}", 6)
+    assert not procfs.has_processes("", runtime_id)
+
+    cgroup(tmp_path / "cgroup", f"/pod{POD}/{form.format(runtime_id)}/container", 7)
+    assert procfs.cgroup_pids("", runtime_id) == (7,)
+
+
 def test_container_that_moved_is_looked_for_again(procfs: Procfs, tmp_path: Path) -> None:
     first = cgroup(tmp_path / "cgroup", PATH, 7)
     assert procfs.cgroup_pids("", ID) == (7,)

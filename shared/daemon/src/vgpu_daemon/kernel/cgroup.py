@@ -14,7 +14,8 @@ from vgpu_state.ids import PodUid, RuntimeId
 _POD = re.compile(r"(?:.*-)?pod([0-9a-f]{8}[-_](?:[0-9a-f]{4}[-_]){3}[0-9a-f]{12})(?:\.slice)?\Z")
 # If containerd uses systemd and kubelet uses cgroupfs, slice, prefix and id are in one component.
 _JOINED = re.compile(r"(?:.*-)?pod([0-9a-f]{8}_(?:[0-9a-f]{4}_){3}[0-9a-f]{12})\.slice:[\w.-]*:([0-9a-f]{64})\Z")
-_CONTAINER = re.compile(r"(?:[a-z]+(?:-[a-z]+)*-)?([0-9a-f]{64})(?:\.scope)?\Z")
+# CRI-O can put conmon, the monitor of a container, into a cgroup with the container's ID, beside the container's own.
+_CONTAINER = re.compile(r"(?!crio-conmon)(?:[a-z]+(?:-[a-z]+)*-)?([0-9a-f]{64})(?:\.scope)?\Z")
 # Below this component, users can make cgroups with any name, so it is never part of a pod.
 _USERS = "user.slice"
 # The component above a pod's: a level of kubelet's own, or `..` or nothing when our cgroup namespace hides it.
