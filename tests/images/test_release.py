@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_dra.partitions.policy import _start_hook
 from vgpu_simulator.polling import wait_until
 from vgpu_state import __version__
 
@@ -260,3 +261,12 @@ def test_the_overlay_of_the_release_works_wherever_it_is_unpacked(release: Path,
 
     assert set(re.findall(r" image: (\S+)", shown)) >= {*IMAGES, copy_of(digest)}
     assert "kind: NetworkPolicy" in shown
+
+
+def test_start_hook_runs_on_arm64(cross: Path, tmp_path: Path) -> None:
+    (hook := tmp_path / "hook").write_bytes(_start_hook.program("aarch64"))
+    hook.chmod(0o555)
+
+    ran = subprocess.run([cross / "usr/bin/qemu-aarch64-static", "-strace", hook], capture_output=True, text=True, check=True)
+
+    assert ran.stderr.split()[1:] == ["exit_group(0)"]

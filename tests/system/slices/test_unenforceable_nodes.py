@@ -49,8 +49,8 @@ def noexec(bench: DraBench) -> Iterator[None]:
 
 
 @contextmanager
-def cri_o(bench: DraBench) -> Iterator[None]:
-    bench.nri = NriCompanion(bench.node.run_dir, runtime_name="cri-o")
+def old_cri_o(bench: DraBench) -> Iterator[None]:
+    bench.nri = NriCompanion(bench.node.run_dir, runtime_name="cri-o", runtime_version="1.35.6")
     yield
     bench.nri = NriCompanion(bench.node.run_dir)
 
@@ -60,7 +60,7 @@ def cri_o(bench: DraBench) -> Iterator[None]:
     [
         (selinux, "SELinux is enforcing and containers cannot use {m}/ld.so.preload"),
         (noexec, "{m}/libvgpu-control.so is on the noexec mount /, so pods with hostUsers: false would run without limits"),
-        (cri_o, "the container runtime is CRI-O"),
+        (old_cri_o, "the container runtime is CRI-O '1.35.6', and only CRI-O 1.36 or newer"),
     ],
 )
 async def test_shares_are_tainted_until_the_cause_is_gone(
@@ -80,17 +80,16 @@ async def test_shares_are_tainted_until_the_cause_is_gone(
     await server.until(lambda: tainted(server) == [])
 
 
-async def test_cri_o_is_recognized_without_nri(idle_bench: DraBench, server: ApiServer) -> None:
-    runtimes.add_mounts(idle_bench.host.proc_root, "self", runtimes.CONTAINERENV, runtimes.ETC_HOSTS)
-    idle_bench.dra.environment["VGPU_FEATURE_GATES"] = "NRISupport=false"
+async def test_old_cri_o_is_recognized_before_nri_plugin_reports_it(idle_bench: DraBench, server: ApiServer) -> None:
+    server.nodes.runtime = "cri-o://1.35.6"
 
     await idle_bench.start()
 
     await server.until(lambda: tainted(server) == SHARES and notes(server) != [])
-    assert "the container runtime is CRI-O" in notes(server)[0]
+    assert notes(server)[0].startswith("GPU shares are unavailable: the container runtime is CRI-O '1.35.6'")
 
 
-@pytest.mark.parametrize(("condition", "cause"), [(selinux, "SELinux is enforcing"), (cri_o, "runtime is CRI-O")])
+@pytest.mark.parametrize(("condition", "cause"), [(selinux, "SELinux is enforcing"), (old_cri_o, "runtime is CRI-O")])
 async def test_no_share_is_prepared_or_started_while_whole_gpus_are(bench: DraBench, condition: Condition, cause: str) -> None:
     for manifest in (PREPARED, NEW, WHOLE):
         manifest.write(bench.claims)

@@ -11,8 +11,10 @@ import pytest
 
 from vgpu_dra._preconditions import policy
 from vgpu_dra._preconditions.checks import Preconditions
+from vgpu_dra._preconditions.runtime import Runtime
 from vgpu_state.errors import NotReady, PreconditionFailed
 from vgpu_state.layout import Layout
+from vgpu_state.mountinfo import parse_mountinfo
 from vgpu_testkit.host import runtimes
 from vgpu_testkit.host.runtimes import CONFINED, UNCONFINED
 
@@ -47,33 +49,13 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Host:
     return Host(tmp_path, monkeypatch)
 
 
-def test_cri_o_is_recognized_by_the_mounts_of_our_own_container(host: Host) -> None:
-    runtimes.add_mounts(host.proc, "self", runtimes.CONTAINERENV, runtimes.ETC_HOSTS)
-
-    with pytest.raises(PreconditionFailed) as raised:
-        host.preconditions.check_runtime()
-
-    assert str(raised.value) == (
-        "the container runtime is CRI-O, which starts containers that dra-plugin rejects, so they could run without limits; use "
-        "containerd on this node, or allocate only whole GPUs and MIG devices; see "
-        "docs/operate/troubleshooting.md#a-node-cannot-enforce-limits"
-    )
-    host.preconditions.check_library_loads()  # a separate rule
-
-
-@pytest.mark.parametrize("mount", [runtimes.CONTAINERENV, runtimes.ETC_HOSTS], ids=["podman", "containerd"])
-def test_other_runtimes_are_not_taken_for_cri_o(host: Host, mount: str) -> None:
-    runtimes.add_mounts(host.proc, "self", mount)
-
-    host.preconditions.check_runtime()
-
-
-def test_name_from_nri_overrides_the_mounts(host: Host) -> None:
-    runtimes.add_mounts(host.proc, "self", runtimes.CONTAINERENV, runtimes.ETC_HOSTS)
-
-    host.preconditions.note_runtime("containerd")
-
-    host.preconditions.check_runtime()
+@pytest.mark.parametrize(
+    ("mounts", "name"),
+    [((runtimes.CONTAINERENV, runtimes.ETC_HOSTS), "cri-o"), ((runtimes.CONTAINERENV,), ""), ((runtimes.ETC_HOSTS,), "")],
+    ids=["cri-o", "podman", "containerd"],
+)
+def test_cri_o_is_recognized_by_the_mounts_of_our_own_container(mounts: tuple[str, ...], name: str) -> None:
+    assert policy.runtime_of(parse_mountinfo("".join(f"9 1 {mount}\n" for mount in mounts))) == name
 
 
 @pytest.mark.parametrize(
@@ -137,7 +119,7 @@ def test_enforcing_selinux_is_harmless_until_containerd_confines_pods(host: Host
 
 
 def test_cri_o_confines_tenants_although_dra_plugin_is_unconfined(host: Host) -> None:
-    host.preconditions.note_runtime("cri-o")
+    host.preconditions.note_runtime(Runtime(name="cri-o", version="1.36.3"))
 
     with runtimes.enforcing_selinux(host.proc, UNCONFINED), pytest.raises(PreconditionFailed, match="SELinux is enforcing"):
         host.preconditions.check_library_loads()
@@ -175,15 +157,12 @@ def test_probe_that_is_denied_a_file_or_dies_leaves_no_shares(
 
 @pytest.mark.parametrize("name", ["self/mountinfo", "1/mountinfo", "self/attr/current"])
 def test_failed_read_is_not_taken_for_a_passed_check(host: Host, name: str) -> None:
-    (file := host.proc / name).parent.mkdir(exist_ok=True)
+    runtimes.permissive_selinux(host.proc, UNCONFINED)
+    file = host.proc / name
     file.unlink(missing_ok=True)
     file.symlink_to("/proc/self/mem")  # reading its first byte fails with EIO
 
-    def check() -> None:
-        host.preconditions.check_runtime()
-        host.preconditions.check_library_loads()
-
     with pytest.raises(NotReady, match=f"{name}: Input/output error"):
-        check()
+        host.preconditions.check_library_loads()
     file.unlink()
-    check()
+    host.preconditions.check_library_loads()

@@ -86,12 +86,16 @@ class Subject:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Adjustment:
-    """The partition of a container, and the mounts and env that the runtime must add for it."""
+    """The partition of a container, and the mounts and env that the runtime must add for it.
+
+    `start_hook` is the path in the container of an OCI startContainer hook, or empty.
+    """
 
     mounts: tuple[Mount, ...]
     env: tuple[tuple[str, str], ...]
     claim_uid: str
     partition: str
+    start_hook: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

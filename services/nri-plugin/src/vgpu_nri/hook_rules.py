@@ -89,6 +89,18 @@ def claims_of(container: VgpuContainer) -> tuple[ClaimUid, ...]:
     return tuple(sorted({grants.parse_grant(key, value).claim_uid for key, value in container.grants}))
 
 
+def _starting_container(subject: Subject) -> VgpuContainer:
+    """The container with its final env. It had a grant when it was created, and must not use its partition without one.
+
+    Raises:
+        MalformedInput: it has no grant now, or as `claims_of`.
+    """
+    if subject.vgpu is None:
+        raise MalformedInput(f"the environment of container {subject.runtime_id} no longer contains a grant")
+    claims_of(subject.vgpu)
+    return subject.vgpu
+
+
 def shown_claims(container: VgpuContainer) -> str:
     """The claims for a message or a log line: uids joined by commas. Malformed grants are left out."""
     uids = set()

@@ -35,8 +35,12 @@ class PartitionsClient:
     def __init__(self, peer: PeerSocket) -> None:
         self._peer = peer
 
-    async def ensure(self, container: VgpuContainer, *, session_id: int, deadline_s: float) -> Adjustment:
-        request = partitions.EnsurePartitionRequest(session=session_id, container=_encode(container))
+    async def ensure(
+        self, container: VgpuContainer, *, session_id: int, deadline_s: float, runtime_name: str = "", runtime_version: str = ""
+    ) -> Adjustment:
+        request = partitions.EnsurePartitionRequest(
+            session=session_id, container=_encode(container), runtime_name=runtime_name, runtime_version=runtime_version
+        )
         answer = await self._call("EnsurePartition", request, partitions.EnsurePartitionResponse, deadline_s=deadline_s)
         return Adjustment(
             mounts=tuple(
@@ -45,6 +49,7 @@ class PartitionsClient:
             env=tuple((variable.name, variable.value) for variable in answer.env),
             claim_uid=answer.claim_uid,
             partition=answer.partition,
+            start_hook=answer.start_hook,
         )
 
     async def record_start(
@@ -62,8 +67,8 @@ class PartitionsClient:
             request.container.CopyFrom(_encode(container))
         await self._call("RecordStart", request, partitions.RecordStartResponse, deadline_s=deadline_s)
 
-    async def release(self, runtime_id: str, stage: Stage, *, deadline_s: float) -> None:
-        request = partitions.ReleasePartitionRequest(runtime_id=runtime_id, stage=_STAGES[stage])
+    async def release(self, runtime_id: str, stage: Stage, *, deadline_s: float, start_error: str = "") -> None:
+        request = partitions.ReleasePartitionRequest(runtime_id=runtime_id, stage=_STAGES[stage], start_error=start_error)
         await self._call("ReleasePartition", request, partitions.ReleasePartitionResponse, deadline_s=deadline_s)
 
     async def synchronize(self, containers: Collection[VgpuContainer], *, session_id: int) -> SynchronizeReport:

@@ -185,7 +185,10 @@ class PluginService:
     async def _ensure(self, subject: Subject, container: VgpuContainer, deadline_s: float) -> _Done:
         self._ledger.expect(container.runtime_id)
         hook_rules.claims_of(container)
-        adjustment = await self._partitions.ensure(container, session_id=self._session.id, deadline_s=deadline_s)
+        name, version = self._session.runtime_name, self._session.runtime_version
+        adjustment = await self._partitions.ensure(
+            container, session_id=self._session.id, deadline_s=deadline_s, runtime_name=name, runtime_version=version
+        )
         self._ledger.hold(container, session_id=self._session.id, partition=adjustment.partition)
         adjustment = hook_rules.without_overridden_workarounds(adjustment, subject)
         return _Done(hook="create", payload=wire.encode_adjustment(adjustment), runtime_id=container.runtime_id)
@@ -198,15 +201,12 @@ class PluginService:
 
     async def _record_start(self, subject: Subject, deadline_s: float) -> _Done:
         """Asks dra-plugin also about a container that was created while nri-plugin was away: it decides whether it may start."""
-        container = subject.vgpu
-        if container is None:
-            # The container had a grant when it was created, and its env is final now. Without a grant it must not use its
-            # partition.
-            raise MalformedInput(f"the environment of container {subject.runtime_id} no longer contains a grant")
-        hook_rules.claims_of(container)
+        with self._ledger._keeping_start_error(subject.runtime_id, MalformedInput):
+            container = hook_rules._starting_container(subject)
         held = self._ledger.live.get(container.runtime_id)
         unplaced_in = None if held is not None and held.partition else self._session.id
-        await self._partitions.record_start(container, unplaced_in=unplaced_in, deadline_s=deadline_s, env=subject.limit_env)
+        with self._ledger._keeping_start_error(subject.runtime_id, NotReady):  # dra-plugin writes the Event for other errors
+            await self._partitions.record_start(container, unplaced_in=unplaced_in, deadline_s=deadline_s, env=subject.limit_env)
         self._ledger.hold(container, session_id=self._session.id)
         return _Done(hook="start", payload=wire.EMPTY, runtime_id=container.runtime_id)
 
@@ -228,7 +228,8 @@ class PluginService:
         outcome, reason = telemetry.OK, ""
         try:
             with self._ledger.sending(runtime_id):
-                await self._partitions.release(runtime_id, stage, deadline_s=deadline_s)
+                start_error = self._ledger._start_error(runtime_id)
+                await self._partitions.release(runtime_id, stage, deadline_s=deadline_s, start_error=start_error)
         except (NotReady, status.PeerFailed) as exc:
             outcome, reason = telemetry.UNDELIVERED, str(exc)
         except VgpuError as exc:

@@ -138,7 +138,7 @@ def decode_state_change(payload: bytes) -> tuple[int, Subject]:
 
 
 def encode_adjustment(adjustment: Adjustment) -> bytes:
-    """A CreateContainerResponse with the mounts and env. Empty when there are none."""
+    """A CreateContainerResponse with the mounts, env and hook. Empty when there are none."""
     if not adjustment.mounts and not adjustment.env:
         return EMPTY
     response = nri.CreateContainerResponse()
@@ -148,6 +148,8 @@ def encode_adjustment(adjustment: Adjustment) -> bytes:
         )
     for name, value in adjustment.env:
         response.adjust.env.add(key=name, value=value)
+    if adjustment.start_hook:  # it is one of the mounts
+        response.adjust.hooks.start_container.add(path=adjustment.start_hook, args=[adjustment.start_hook])
     return response.SerializeToString()
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import PurePosixPath
 
-from vgpu_state.ids import ClaimUid, PartitionName
+from vgpu_state.ids import ClaimUid, PartitionName, RuntimeId
 
 RECORD = "claim.json"
 BINDING = "binding.json"
@@ -122,6 +122,10 @@ class Layout:
     def gate(self, uid: ClaimUid, name: PartitionName, minor: int) -> PurePosixPath:
         """The container's own device node for a GPU that can be attached to it."""
         return _join(self.partition(uid, name), "gates", f"nvidia{minor}")
+
+    def _start_hook(self, uid: ClaimUid, name: PartitionName, runtime_id: RuntimeId) -> PurePosixPath:
+        """The program that a container on CRI-O must run before its command."""
+        return _join(self.partition(uid, name), f"start-{runtime_id}")
 
     def pids(self, uid: ClaimUid, name: PartitionName) -> PurePosixPath:
         return _join(self.config(uid, name), PIDS)

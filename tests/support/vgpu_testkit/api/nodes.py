@@ -29,6 +29,7 @@ class NodeStore:
         self.uids = {node: str(uuid.uuid4())}
         self.capacity: dict[str, str] = {"cpu": "192", "memory": "2113446544Ki", "pods": "110"}
         self.labels: dict[str, str] = {"kubernetes.io/hostname": node}
+        self.runtime = "containerd://2.1.9"
         self.allows_watch = True
         self.watches_started = 0
         self._changed = asyncio.Event()
@@ -67,7 +68,7 @@ class NodeStore:
         if name not in self.uids:
             return refusal(404, f'nodes "{name}" not found')
         metadata = {"name": name, "uid": self.uids[name], "labels": self.labels}
-        status = {"capacity": self.capacity, "allocatable": self.capacity}
+        status = {"capacity": self.capacity, "allocatable": self.capacity, "nodeInfo": {"containerRuntimeVersion": self.runtime}}
         return web.json_response({"apiVersion": "v1", "kind": "Node", "metadata": metadata, "status": status})
 
     def _patch(self, request: web.Request, body: Any) -> web.Response:

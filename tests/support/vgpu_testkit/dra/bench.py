@@ -219,7 +219,7 @@ class DraBench:
     ) -> partitions.EnsurePartitionResponse:
         """Calls EnsurePartition. `mounts_of` then returns the mounts of the answer and of the CDI files."""
         shown = self.shown(manifest, container, *further)
-        answer = await self.calls.ensure(shown, session=session)
+        answer = await self.calls.ensure(shown, session=session, runtime=self.nri.runtime)
         self._mounts[container.runtime_id] = _on_top((*shown.mounts, *answer.mounts))
         return answer
 

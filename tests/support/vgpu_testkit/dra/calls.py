@@ -48,17 +48,21 @@ class DraCalls:
         self._registrations = run_dir / "registrations/claims.sock"
 
     async def ensure(
-        self, container: partitions.Container, *, session: int = EARLY_SESSION
+        self, container: partitions.Container, *, session: int = EARLY_SESSION, runtime: tuple[str, str] = ("", "")
     ) -> partitions.EnsurePartitionResponse:
-        request = partitions.EnsurePartitionRequest(session=session, container=container)
+        name, version = runtime
+        request = partitions.EnsurePartitionRequest(
+            session=session, container=container, runtime_name=name, runtime_version=version
+        )
         return await self._partition_call("EnsurePartition", request, partitions.EnsurePartitionResponse)
 
     async def record_start(self, runtime_id: str, pid: int) -> None:
         request = partitions.RecordStartRequest(runtime_id=runtime_id, pid=pid)
         await self._partition_call("RecordStart", request, partitions.RecordStartResponse)
 
-    async def release(self, runtime_id: str, stage: Any) -> None:  # Any: a protobuf enum value, or a number that is none
-        request = partitions.ReleasePartitionRequest(runtime_id=runtime_id, stage=stage)
+    async def release(self, runtime_id: str, stage: Any, *, start_error: str = "") -> None:
+        """`stage` is a protobuf enum value, or a number that is none."""
+        request = partitions.ReleasePartitionRequest(runtime_id=runtime_id, stage=stage, start_error=start_error)
         await self._partition_call("ReleasePartition", request, partitions.ReleasePartitionResponse)
 
     async def synchronize(self, containers: Collection[partitions.Container] = (), *, session: int) -> Any:

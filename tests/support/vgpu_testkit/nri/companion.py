@@ -23,11 +23,12 @@ _SESSION = 1
 class NriCompanion:
     """One session with a runtime that has no containers."""
 
-    def __init__(self, run_dir: Path, *, runtime_name: str = "containerd") -> None:
+    def __init__(self, run_dir: Path, *, runtime_name: str = "containerd", runtime_version: str = "2.1.9") -> None:
         self._socket = run_dir / "partitions/claims.sock"
+        self.runtime = (runtime_name, runtime_version)
         self._session = Session()
         self._session.register(at_ns=_SESSION)
-        self._session.configure(runtime_name=runtime_name, runtime_version="2.1.9")
+        self._session.configure(runtime_name=runtime_name, runtime_version=runtime_version)
         self._session.finish((), at_ns=_SESSION)
 
     async def live(self) -> None:

@@ -40,6 +40,7 @@ class FakePartitions:
         self.drifted: tuple[str, ...] = ()
         self.config_dir = "/host/claims/partition/config"
         self.more_env: list[partitions.EnvVar] = []
+        self.start_hook = ""
         self._session = 0
         self._arrived = asyncio.Condition()
 
@@ -89,6 +90,7 @@ class FakePartitions:
             env=[partitions.EnvVar(name="VGPU_POD_NAME", value=pod.name), *self.more_env],
             claim_uid=request.container.grants[0].value.partition("/")[0],
             partition=f"{pod.uid}_{request.container.name}",
+            start_hook=self.start_hook,
         )
 
     def _RecordStart(self, _: partitions.RecordStartRequest) -> partitions.RecordStartResponse:  # noqa: N802

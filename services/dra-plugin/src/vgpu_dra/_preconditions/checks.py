@@ -18,6 +18,7 @@ from vgpu_daemon.kernel.child_process import run_with_timeout
 from vgpu_daemon.kernel.procfs import Procfs
 from vgpu_dra._preconditions import policy, selinux_child
 from vgpu_dra._preconditions.policy import Context
+from vgpu_dra._preconditions.runtime import Runtime
 from vgpu_state.errors import PreconditionFailed
 from vgpu_state.layout import Layout
 
@@ -42,7 +43,7 @@ class Preconditions:
         self._clock = clock
         self._checks_starts = checks_starts
         self._executable_until_s = -math.inf
-        self._nri_runtime = ""
+        self.runtime = Runtime()
         self._lock = threading.Lock()
         self._denial: tuple[_Labels, float, str] | None = None
         code = mmap.PROT_READ | mmap.PROT_EXEC
@@ -54,17 +55,18 @@ class Preconditions:
             agent.writer_lock: mmap.PROT_READ,
         }
 
-    def note_runtime(self, name: str) -> None:
-        """Takes the name that the runtime gave nri-plugin. It overrides what this container's mounts suggest."""
-        self._nri_runtime = name
+    def note_runtime(self, runtime: Runtime) -> None:
+        """Takes what the runtime has told nri-plugin. It overrides what this container's mounts suggest."""
+        self.runtime = runtime
 
     def check_runtime(self) -> None:
-        """Returns unless the runtime starts the containers that dra-plugin rejects. This applies to every share.
+        """Returns unless the runtime is known to be too old. This applies to every share.
 
         Raises:
-            PreconditionFailed: it does.
+            PreconditionFailed: it is.
         """
-        policy.check_runtime(self._runtime)
+        if fault := self.runtime.fault:
+            raise PreconditionFailed(fault)
 
     def check_library_loads(self) -> None:
         """Returns unless the node keeps tenants from loading the installed library. The loader would continue without it.
@@ -81,7 +83,7 @@ class Preconditions:
 
     @property
     def _runtime(self) -> str:
-        return self._nri_runtime or self._own_runtime
+        return self.runtime.name or self._own_runtime
 
     @cached_property
     def _own_runtime(self) -> str:

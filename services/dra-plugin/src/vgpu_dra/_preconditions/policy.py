@@ -1,4 +1,4 @@
-"""Decides whether the runtime, SELinux or a mount lets a container run without its limits. Does not read files."""
+"""Decides whether SELinux or a mount lets a container run without its limits. Does not read files."""
 
 from __future__ import annotations
 
@@ -7,12 +7,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 
+from vgpu_dra._preconditions.runtime import CRI_O, HELP
 from vgpu_state.errors import PreconditionFailed
 from vgpu_state.mountinfo import MountEntry, visible_mounts
 
-CRI_O = "cri-o"  # Source: CRI-O, internal/nri/nri.go.
-
-_HELP = "see docs/operate/troubleshooting.md#a-node-cannot-enforce-limits"
 _TENANT_TYPE = "container_t"
 _CONTEXT = re.compile(r"(\w+):(\w+_r):(\w+)(?::([\w:.,-]+))?")
 # With `enable_selinux`, containerd mounts the root of every pod sandbox with a label. Source: containerd, client/container.go.
@@ -44,19 +42,6 @@ def runtime_of(own_mounts: Sequence[MountEntry]) -> str:
     return CRI_O if has_marker and is_in_pod else ""
 
 
-def check_runtime(name: str) -> None:
-    """Returns unless the runtime starts the containers that dra-plugin rejects.
-
-    Raises:
-        PreconditionFailed: it does.
-    """
-    if name == CRI_O:
-        raise PreconditionFailed(
-            "the container runtime is CRI-O, which starts containers that dra-plugin rejects, so they could run without limits; "
-            f"use containerd on this node, or allocate only whole GPUs and MIG devices; {_HELP}"
-        )
-
-
 def check_executable(host_mounts: Sequence[MountEntry], files: Sequence[PurePosixPath]) -> None:
     """Returns unless one of the host's `files` is on a noexec mount, which runc passes on to a pod with a user namespace.
 
@@ -68,7 +53,7 @@ def check_executable(host_mounts: Sequence[MountEntry], files: Sequence[PurePosi
         if (mount := visible.get(str(file))) is not None and mount.is_noexec:
             raise PreconditionFailed(
                 f"{file} is on the noexec mount {mount.mount_point}, so pods with hostUsers: false would run without limits; "
-                f"remount it with exec, or set managerDir to a directory on another file system; {_HELP}"
+                f"remount it with exec, or set managerDir to a directory on another file system; {HELP}"
             )
 
 
@@ -106,5 +91,5 @@ def selinux_fault(path: PurePosixPath, label: Context | None, *, manager_dir: Pu
     """The message for a file that tenants may not use. Both paths are the host's."""
     return (
         f"SELinux is enforcing and containers cannot use {path} (label {label or 'unknown'}), so they would run without limits; "
-        f"run on this node: chcon -R -t container_file_t -l s0 {manager_dir}; {_HELP}"
+        f"run on this node: chcon -R -t container_file_t -l s0 {manager_dir}; {HELP}"
     )

@@ -5,13 +5,14 @@ They run in worker threads. Each claim has one operation at a time.
 
 from __future__ import annotations
 
+import platform
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 
 from vgpu_dra.partitions.holders import PartitionHolders
 from vgpu_dra.partitions.node import Node
-from vgpu_dra.partitions.policy import assigners, create_check, holding, pid_list, start_check
+from vgpu_dra.partitions.policy import _start_hook, assigners, create_check, holding, pid_list, start_check
 from vgpu_dra.partitions.policy.assigner import Granted, Placement
 from vgpu_dra.partitions.policy.create_check import ContainerFacts
 from vgpu_dra.partitions.resize import gates
@@ -48,8 +49,10 @@ class Partitions:
         self.limits = LiveLimits(ledger=ledger, files=files, node=node, holders=holders)
         self.synchronized_session = 0
 
-    def ensure(self, facts: ContainerFacts, *, session: int) -> Assigned:
+    def ensure(self, facts: ContainerFacts, *, session: int, needs_start_hook: bool = False) -> Assigned:
         """Gives the container its partition. A repeated call for the same runtime id has the same answer and writes nothing.
+
+        A container that `needs_start_hook` cannot run before `_approve_start`.
 
         Raises:
             VgpuError: the container is refused. The message names it, what was found and what is allowed.
@@ -82,12 +85,17 @@ class Partitions:
                 self._holders.make(placement, plan, limits=encoded)
             if (held := self._ledger.find(facts.runtime_id)) is not None:
                 self.limits.initialize(held, present)  # also in a repeated call: the first may have been interrupted here
+            if needs_start_hook:
+                program = _start_hook.program(platform.machine())
+                self._files.live._make_start_hook(placement.claim_uid, placement.name, facts.runtime_id, program)
+                placement = _start_hook.with_hook(placement, facts.runtime_id, host=rules.host)
             return Assigned(
                 claim_uid=placement.claim_uid,
                 partition=placement.name,
                 mounts=placement.adjustment.mounts,
                 env=placement.adjustment.env,
                 is_new=isinstance(plan, holding.Make),
+                start_hook=_start_hook.path_in_container(facts.runtime_id) if needs_start_hook else "",
             )
 
     def record_start(self, runtime_id: RuntimeId, pid: int, final_spec: start_check.FinalSpec | None = None) -> Binding:
@@ -107,6 +115,8 @@ class Partitions:
             cgroup = self._holders.cgroup_of(binding, pid)
             gated = self.limits._with_existing_gates(held, granted)
             placement = self._placement(binding.pod, binding.container, gated)
+            if self._files.live._has_start_hook(held.uid, held.name, runtime_id):
+                placement = _start_hook.with_hook(placement, runtime_id, host=self._node.rules.host)
             self._holders.check_capabilities(pid, who=binding)
             self._holders.check_mounts(granted, pid, adjustment=placement.adjustment, who=binding)
             if final_spec is not None:
@@ -117,6 +127,12 @@ class Partitions:
             started = replace(binding, cgroup=cgroup)
             self._holders.write_started(held.uid, held.name, started, pid)
             return started
+
+    def _approve_start(self, runtime_id: RuntimeId) -> None:
+        """Lets the container pass its start hook, if it has one. Call it after `record_start` with the final spec."""
+        with self._ledger.claims_held(self._bound(runtime_id).claims):
+            held = self._bound(runtime_id)
+            self._files.live._approve_start(held.uid, held.name, runtime_id)
 
     def record_pids(
         self, uid: ClaimUid, name: PartitionName, runtime_id: RuntimeId, *, gpu_users: frozenset[int] = frozenset()
@@ -166,6 +182,10 @@ class Partitions:
     def pod_of(self, runtime_id: RuntimeId) -> PodRef | None:
         """The pod of a container that has a partition."""
         return self._ledger.pod_of(runtime_id)
+
+    def _binding_of(self, runtime_id: RuntimeId) -> Binding | None:
+        held = self._ledger.find(runtime_id)
+        return held.binding if held else None
 
     def _placement(self, pod: PodRef, container: ContainerName, granted: Sequence[Granted]) -> Placement:
         host = self._node.rules.host

@@ -11,13 +11,17 @@ from vgpu_state.ids import ClaimUid, ContainerName, PartitionName, PodUid, Runti
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Assigned:
-    """A container's partition, and the mounts and environment that the runtime must add to the container."""
+    """A container's partition, and the mounts and environment that the runtime must add to the container.
+
+    `start_hook` is the path in the container of an OCI startContainer hook, or empty.
+    """
 
     claim_uid: ClaimUid
     partition: PartitionName
     mounts: tuple[Mount, ...]
     env: tuple[tuple[str, str], ...]
     is_new: bool
+    start_hook: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

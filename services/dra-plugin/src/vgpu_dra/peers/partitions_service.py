@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 
 from grpclib.const import Handler
 
 from vgpu_daemon import memory
 from vgpu_daemon.grpc.server import unary
+from vgpu_dra._preconditions.runtime import Runtime
 from vgpu_dra.calls import Calls
 from vgpu_dra.events.documents import Reason
 from vgpu_dra.partitions.kubelet_word import Confirmation
@@ -32,7 +34,7 @@ _ANSWERED_S = 0.5
 class PartitionsService:
     """Serves EnsurePartition, RecordStart, ReleasePartition, Synchronize and RenewSession.
 
-    `on_runtime` gets the name of the container runtime at each renewal.
+    `on_runtime` gets the container runtime whenever nri-plugin names it.
     """
 
     def __init__(  # noqa: PLR0913 - the callbacks are keyword-only
@@ -43,7 +45,7 @@ class PartitionsService:
         lease: NriLease,
         *,
         after_removal: Callable[[], None],
-        on_runtime: Callable[[str], None] = lambda _: None,
+        on_runtime: Callable[[Runtime], None] = lambda _: None,
     ) -> None:
         self._state = synchronization.partitions
         self._synchronization = synchronization
@@ -52,6 +54,7 @@ class PartitionsService:
         self._lease = lease
         self._after_removal = after_removal
         self._on_runtime = on_runtime
+        self._runtime = Runtime()
         self._listed = SessionList()
 
     async def ensure(self, request: partitions.EnsurePartitionRequest) -> partitions.EnsurePartitionResponse:
@@ -60,9 +63,9 @@ class PartitionsService:
 
         async def confirm_and_ensure() -> tuple[Word, Assigned]:
             facts, session = wire.container_facts(container), wire.session(request.session)
+            ensure = partial(self._state.ensure, facts, session=session, needs_start_hook=self._needs_start_hook(request))
             word = await self._confirmation.confirm(facts)
-            queues = (facts.pod.uid, *create_check.claims_of(facts))
-            return word, await self._calls.workers.run(lambda: self._state.ensure(facts, session=session), queues=queues)
+            return word, await self._calls.workers.run(ensure, queues=(facts.pod.uid, *create_check.claims_of(facts)))
 
         try:
             _, answer = await self._calls.run("ensure", about, confirm_and_ensure, found=_ensured)
@@ -75,6 +78,17 @@ class PartitionsService:
         if answer.is_new:
             self._after_removal()  # the partition that this one replaced, if any
         return wire.assigned(answer)
+
+    def _needs_start_hook(self, request: partitions.EnsurePartitionRequest) -> bool:
+        if request.runtime_name:
+            self._note_runtime(request)
+        elif self._runtime.ignores_rejected_starts:
+            raise NotReady("nri-plugin is older than dra-plugin and does not support CRI-O; use the same version for both")
+        return self._runtime.ignores_rejected_starts
+
+    def _note_runtime(self, request: partitions.EnsurePartitionRequest | partitions.RenewSessionRequest) -> None:
+        self._runtime = Runtime(name=request.runtime_name, version=request.runtime_version)
+        self._on_runtime(self._runtime)
 
     async def record_start(self, request: partitions.RecordStartRequest) -> partitions.RecordStartResponse:
         about = {"container_id": request.runtime_id, "pid": request.pid}
@@ -97,7 +111,9 @@ class PartitionsService:
             started = wire.replayed(request.container)
             if self._state.pod_of(started.runtime_id) is None and started.facts is not None:
                 self._synchronization.adopt(started.facts, wire.session(request.session))
-        return self._state.record_start(ids.parse_runtime_id(request.runtime_id), request.pid, wire.final_spec(request))
+        binding = self._state.record_start(ids.parse_runtime_id(request.runtime_id), request.pid, wire.final_spec(request))
+        self._state._approve_start(binding.runtime_id)
+        return binding
 
     async def release(self, request: partitions.ReleasePartitionRequest) -> partitions.ReleasePartitionResponse:
         stages = {
@@ -112,6 +128,7 @@ class PartitionsService:
 
         async def note_and_release() -> None:
             runtime_id = ids.parse_runtime_id(request.runtime_id)
+            self._tell_start_error(runtime_id, request.start_error)
             self._state.note_released(runtime_id)  # before it waits for an EnsurePartition that still runs
             await self._calls.workers.run(lambda: act(runtime_id), queues=self._state.queues_of(runtime_id))
 
@@ -139,7 +156,7 @@ class PartitionsService:
         return wire.comparison(answer)
 
     async def renew(self, request: partitions.RenewSessionRequest) -> partitions.RenewSessionResponse:
-        self._on_runtime(request.runtime_name)
+        self._note_runtime(request)
         is_known = request.session == self._state.synchronized_session != 0
         self._lease.renew(request.session, is_synchronized=is_known and request.synchronized_since != 0)
         return partitions.RenewSessionResponse(is_known=is_known)
@@ -156,6 +173,11 @@ class PartitionsService:
             _SERVICE + "Synchronize": unary(self.synchronize, partitions.SynchronizeRequest, partitions.SynchronizeResponse),
             _SERVICE + "RenewSession": unary(self.renew, partitions.RenewSessionRequest, partitions.RenewSessionResponse),
         }
+
+    def _tell_start_error(self, runtime_id: RuntimeId, error: str) -> None:
+        """Writes an Event for a start that failed in nri-plugin. If the runtime passes the error on, kubelet has written one."""
+        if error and self._runtime.ignores_rejected_starts and (binding := self._state._binding_of(runtime_id)):
+            self._calls.recorder.pod(binding.pod, Reason.START_REFUSED, f"the start of {binding} was not validated: {error}")
 
     def _tell(self, pod: PodRef | None, reason: Reason, refusal: VgpuError) -> None:
         """Writes an Event on the pod, except for refusals that may not last: the runtime or kubelet tries again."""

@@ -98,6 +98,7 @@ def assigned(value: Assigned) -> partitions.EnsurePartitionResponse:
         env=[partitions.EnvVar(name=name, value=text) for name, text in value.env],
         claim_uid=value.claim_uid,
         partition=value.partition,
+        start_hook=value.start_hook,
     )
 
 

@@ -12,6 +12,7 @@ from pathlib import Path
 import structlog
 
 from vgpu_daemon.faults import Fault
+from vgpu_dra._preconditions.runtime import Runtime
 from vgpu_dra.metrics import Metrics
 from vgpu_dra.rules import OfferRules
 from vgpu_dra.slices.policy import devices, other_stacks
@@ -55,6 +56,7 @@ class NodeOffer:
         self._plugin_devices: Mapping[str, Collection[str]] = {}
         self._stacks: tuple[OtherStack, ...] = ()
         self._told = Fault()
+        self._runtime = Runtime()
         self._offer_beside: Callable[[Collection[DeviceName]], Offer] | None = None
         self._offered: Offer | None = None
 
@@ -66,7 +68,9 @@ class NodeOffer:
     @property
     def limits_fault(self) -> str | None:
         """Why the node offers no shares, for a person to repair. None while it does."""
-        return self._view.limits_fault()
+        # The Node names the runtime before nri-plugin does, so the first slices already have the taint.
+        of_runtime = self._runtime.fault
+        return self._view.limits_fault() or (of_runtime and f"GPU shares are unavailable: {of_runtime}")
 
     def devices(self, features: Features, node: NodeObject, of_others: Sequence[Document]) -> Offer:
         """The devices for an API server with these features.
@@ -75,6 +79,7 @@ class NodeOffer:
             NotReady: the GPUs are not known yet.
         """
         self._of_others = of_others
+        self._runtime = Runtime.of_node(node.runtime)
         self.look_for_stacks(node)
         taints = other_stacks.with_taints(self._view.taints(), self._stacks)
         inventory = self._view.inventory()

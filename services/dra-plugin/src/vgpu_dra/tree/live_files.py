@@ -1,4 +1,4 @@
-"""Changes the files that running containers have mounted: slots of a limits file, gates, and a companion's marker.
+"""Changes the files that running containers have mounted: slots of a limits file, gates, start hooks, and a companion's marker.
 
 A part of `ClaimsTree`, under the same locks. A rename would not reach these containers, so everything is changed in place.
 """
@@ -12,7 +12,7 @@ from vgpu_kube.extension import ACTIVE_FILE
 from vgpu_state import durable
 from vgpu_state.files import vgpu_config
 from vgpu_state.files.vgpu_config import Slot
-from vgpu_state.ids import ClaimUid, PartitionName
+from vgpu_state.ids import ClaimUid, PartitionName, RuntimeId
 from vgpu_state.layout import Layout
 
 
@@ -47,6 +47,21 @@ class LiveFiles:
 
     def close_gate(self, uid: ClaimUid, name: PartitionName, minor: int) -> None:
         durable.set_mode(Path(self._agent.gate(uid, name, minor)), 0)
+
+    def _make_start_hook(self, uid: ClaimUid, name: PartitionName, runtime_id: RuntimeId, program: bytes) -> None:
+        """Creates the container's hook, not executable. Removes those of an eager partition's earlier holders."""
+        hook = Path(self._agent._start_hook(uid, name, runtime_id))
+        if not hook.exists():
+            for earlier in list(hook.parent.glob(hook.name.replace(runtime_id, "*"))):
+                durable.remove_file(earlier)
+            durable.replace_file_unsynced(hook, program, mode=0o444)
+
+    def _has_start_hook(self, uid: ClaimUid, name: PartitionName, runtime_id: RuntimeId) -> bool:
+        return Path(self._agent._start_hook(uid, name, runtime_id)).exists()
+
+    def _approve_start(self, uid: ClaimUid, name: PartitionName, runtime_id: RuntimeId) -> None:
+        """Makes the container's hook executable, if it has one."""
+        durable.set_mode(self._agent._start_hook(uid, name, runtime_id), 0o555)
 
     def keep_companion(self, uid: ClaimUid) -> None:
         """Creates the file that keeps the extension's companion running."""

@@ -39,6 +39,7 @@ class Ledger:
         self._leaving: dict[str, None] = {}
         self._undelivered: dict[str, Stage] = {}
         self._sending: set[str] = set()
+        self._start_errors: dict[str, str] = {}
 
     @property
     def live(self) -> Mapping[str, Holding]:
@@ -83,6 +84,19 @@ class Ledger:
         )
         self._files.keep(container)
 
+    @contextmanager
+    def _keeping_start_error(self, runtime_id: str, kind: type[Exception]) -> Iterator[None]:
+        """Remembers such an error of the block, until the container's release has taken it to dra-plugin for an Event."""
+        try:
+            yield
+        except kind as exc:
+            self._start_errors[runtime_id] = str(exc)
+            _bound(self._start_errors)
+            raise
+
+    def _start_error(self, runtime_id: str) -> str:
+        return self._start_errors.get(runtime_id, "")
+
     def release(self, runtime_id: str, stage: Stage) -> None:
         """The container has stopped, or was removed. A stopped one is remembered until it is removed."""
         self._live.pop(runtime_id, None)
@@ -113,6 +127,7 @@ class Ledger:
 
     def delivered(self, runtime_id: str, stage: Stage) -> None:
         """dra-plugin has received this stage. If REMOVED is waiting and STOPPED was received, REMOVED goes on waiting."""
+        self._start_errors.pop(runtime_id, None)
         waiting = self._undelivered.get(runtime_id)
         if stage is Stage.REMOVED:
             self._undelivered.pop(runtime_id, None)

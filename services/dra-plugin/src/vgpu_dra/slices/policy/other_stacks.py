@@ -41,11 +41,13 @@ class NodeObject:
     """What a Node says: its uid, and the resources by which device plugins offer GPUs there.
 
     `had_device_plugin`: there was such a plugin, even if it offers nothing now. Pods may still have its GPUs.
+    `runtime` is the `containerRuntimeVersion` that kubelet reports.
     """
 
     uid: str
     gpu_resources: tuple[str, ...]
     had_device_plugin: bool = False
+    runtime: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,6 +74,7 @@ def parse_node(document: JsonObject) -> NodeObject:
         uid=document.inner("metadata").text("uid"),
         gpu_resources=tuple(name for name in known if capacity.quantity(name) > 0),
         had_device_plugin=bool(known),
+        runtime=document.inner("status").inner("nodeInfo").text_or_none("containerRuntimeVersion") or "",
     )
 
 

@@ -82,24 +82,30 @@ class Container(_message.Message):
     def __init__(self, runtime_id: _Optional[str] = ..., name: _Optional[str] = ..., pod: _Optional[_Union[Pod, _Mapping]] = ..., grants: _Optional[_Iterable[_Union[Grant, _Mapping]]] = ..., mounts: _Optional[_Iterable[_Union[Mount, _Mapping]]] = ..., devices: _Optional[_Iterable[_Union[Device, _Mapping]]] = ..., allows_all_devices: _Optional[bool] = ..., cgroup_path: _Optional[str] = ..., pid: _Optional[int] = ...) -> None: ...
 
 class EnsurePartitionRequest(_message.Message):
-    __slots__ = ("session", "container")
+    __slots__ = ("session", "container", "runtime_name", "runtime_version")
     SESSION_FIELD_NUMBER: _ClassVar[int]
     CONTAINER_FIELD_NUMBER: _ClassVar[int]
+    RUNTIME_NAME_FIELD_NUMBER: _ClassVar[int]
+    RUNTIME_VERSION_FIELD_NUMBER: _ClassVar[int]
     session: int
     container: Container
-    def __init__(self, session: _Optional[int] = ..., container: _Optional[_Union[Container, _Mapping]] = ...) -> None: ...
+    runtime_name: str
+    runtime_version: str
+    def __init__(self, session: _Optional[int] = ..., container: _Optional[_Union[Container, _Mapping]] = ..., runtime_name: _Optional[str] = ..., runtime_version: _Optional[str] = ...) -> None: ...
 
 class EnsurePartitionResponse(_message.Message):
-    __slots__ = ("mounts", "env", "claim_uid", "partition")
+    __slots__ = ("mounts", "env", "claim_uid", "partition", "start_hook")
     MOUNTS_FIELD_NUMBER: _ClassVar[int]
     ENV_FIELD_NUMBER: _ClassVar[int]
     CLAIM_UID_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
+    START_HOOK_FIELD_NUMBER: _ClassVar[int]
     mounts: _containers.RepeatedCompositeFieldContainer[Mount]
     env: _containers.RepeatedCompositeFieldContainer[EnvVar]
     claim_uid: str
     partition: str
-    def __init__(self, mounts: _Optional[_Iterable[_Union[Mount, _Mapping]]] = ..., env: _Optional[_Iterable[_Union[EnvVar, _Mapping]]] = ..., claim_uid: _Optional[str] = ..., partition: _Optional[str] = ...) -> None: ...
+    start_hook: str
+    def __init__(self, mounts: _Optional[_Iterable[_Union[Mount, _Mapping]]] = ..., env: _Optional[_Iterable[_Union[EnvVar, _Mapping]]] = ..., claim_uid: _Optional[str] = ..., partition: _Optional[str] = ..., start_hook: _Optional[str] = ...) -> None: ...
 
 class RecordStartRequest(_message.Message):
     __slots__ = ("runtime_id", "pid", "session", "container", "final_spec")
@@ -130,7 +136,7 @@ class RecordStartResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class ReleasePartitionRequest(_message.Message):
-    __slots__ = ("runtime_id", "stage")
+    __slots__ = ("runtime_id", "stage", "start_error")
     class Stage(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         STAGE_UNSPECIFIED: _ClassVar[ReleasePartitionRequest.Stage]
@@ -141,9 +147,11 @@ class ReleasePartitionRequest(_message.Message):
     REMOVED: ReleasePartitionRequest.Stage
     RUNTIME_ID_FIELD_NUMBER: _ClassVar[int]
     STAGE_FIELD_NUMBER: _ClassVar[int]
+    START_ERROR_FIELD_NUMBER: _ClassVar[int]
     runtime_id: str
     stage: ReleasePartitionRequest.Stage
-    def __init__(self, runtime_id: _Optional[str] = ..., stage: _Optional[_Union[ReleasePartitionRequest.Stage, str]] = ...) -> None: ...
+    start_error: str
+    def __init__(self, runtime_id: _Optional[str] = ..., stage: _Optional[_Union[ReleasePartitionRequest.Stage, str]] = ..., start_error: _Optional[str] = ...) -> None: ...
 
 class ReleasePartitionResponse(_message.Message):
     __slots__ = ()
