@@ -21,6 +21,7 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_simulator._crio.daemon import find_crio
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.programs import DEFAULT_RELEASE
 from vgpu_simulator.containerd.daemon import find_containerds
@@ -136,6 +137,20 @@ def second_cluster(containerd_program: Path) -> Iterator[Cluster]:
     with ExitStack() as stack:
         cluster = make_cluster(containerd_program, stack)
         stack.callback(cluster.stop)
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def crio_cluster() -> Iterator[Cluster]:
+    """A running cluster whose node has CRI-O, for one module."""
+    program = find_crio()
+    if program is None:
+        pytest.fail("CRI-O is not installed: run make crio")
+    with ExitStack() as stack:
+        cluster = make_cluster(program, stack)
+        stack.enter_context(mounted_tmpfs(cluster.root))
+        stack.callback(cluster.stop)
+        cluster.start()
         yield cluster
 
 

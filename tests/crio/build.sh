@@ -14,7 +14,7 @@ bin=$cache/usr/bin
 exec 9>"$cache/.lock"
 flock 9
 
-install_packages runc busybox-static gcc libc6-dev libdevmapper1.02.1 libglib2.0-0 libgpgme11
+install_packages runc busybox-static gcc jq libc6-dev libdevmapper1.02.1 libglib2.0-0 libgpgme11
 [ -x "$bin/conmon" ] && [ -x "$bin/skopeo" ] || unpack_packages "$VERSION_CODENAME" "$cache" conmon skopeo
 
 if ! cmp -s "$here/pinns.c" "$cache/pinns.c"; then

@@ -1,4 +1,4 @@
-"""The configuration file of a private CRI-O. Pure text."""
+"""The configuration files of a private CRI-O. Pure text."""
 
 from __future__ import annotations
 
@@ -6,6 +6,26 @@ from pathlib import Path
 
 from vgpu_simulator.containerd import image
 from vgpu_simulator.containerd.configuration import RUNTIME_HANDLERS, Cni, Places
+
+STORAGE_OPTION = "overlay.skip_mount_home=true"
+"""Without it, each user of the store mounts over it, and hides the mounts of a CRI-O in another mount namespace."""
+
+# A test machine may be a container: its root lacks CAP_SYS_RESOURCE, so it can neither grant that nor lower an OOM score, and it
+# has no hugetlb controller. containerd omits such settings, but CRI-O fails. So a script edits the specs for the OCI runtime.
+_OCI_SCRIPT = """#!/bin/sh
+for argument; do
+  case $previous in
+    --bundle) spec=$argument/config.json ;;
+    --process) spec=$argument ;;
+  esac
+  previous=$argument
+done
+if [ -n "$spec" ] && grep -Eq 'CAP_SYS_RESOURCE|hugepageLimits|"oomScoreAdj": *-' "$spec"; then
+  jq 'del(.linux.resources.hugepageLimits, (.process.oomScoreAdj | select(. < 0)), (.. | select(. == "CAP_SYS_RESOURCE")))' \\
+    "$spec" >"$spec.new" && mv "$spec.new" "$spec" || exit
+fi
+exec "{runtime}" "$@"
+"""
 
 
 def render(places: Places, helpers: Path, *, nri: bool, request_timeout: str, cni: Cni | None) -> str:
@@ -16,6 +36,7 @@ def render(places: Places, helpers: Path, *, nri: bool, request_timeout: str, cn
 root = "{root}/root"
 runroot = "{root}/state"
 storage_driver = "overlay"
+storage_option = ["{STORAGE_OPTION}"]
 log_dir = "{root}/logs"
 version_file = "{root}/version"
 clean_shutdown_file = "{root}/clean.shutdown"
@@ -50,10 +71,15 @@ nri_plugin_request_timeout = "{request_timeout}"
 """
 
 
+def oci_scripts(places: Places) -> dict[Path, str]:
+    """The executables that the configuration names as the handlers' OCI runtimes, by path."""
+    return {places.root / f"oci/{name}.sh": _OCI_SCRIPT.format(runtime=places.oci_runtime(name)) for name in RUNTIME_HANDLERS}
+
+
 def _handler(name: str, places: Places, helpers: Path) -> str:
     # conmon is in the pod's cgroup, as on OpenShift.
     return f"""[crio.runtime.runtimes.{name}]
-runtime_path = "{places.oci_runtime(name)}"
+runtime_path = "{places.root}/oci/{name}.sh"
 runtime_root = "{places.root}/oci/{name}"
 monitor_path = "{helpers}/conmon"
 monitor_cgroup = "pod"

@@ -26,8 +26,9 @@ class Crio(RuntimeProcess):
     name = "cri-o"
 
     def import_image(self, archive: Path) -> None:
-        """Makes the image in an OCI archive available to CRI under its name."""
-        self._copy(f"oci-archive:{archive}", _name_in(archive))
+        """Makes the images in an archive available to CRI under their names."""
+        for name, source in _sources_in(archive).items():
+            self._copy(source, name)
 
     def tag_image(self, name: str, further: str) -> None:
         """Gives an image an additional name."""
@@ -38,10 +39,16 @@ class Crio(RuntimeProcess):
         config, overrides = self.root / "crio.conf", self.root / "crio.conf.d"
         overrides.mkdir(exist_ok=True)
         (self.root / "policy.json").write_text(_ACCEPT_ALL_IMAGES)
+        registries = self.root / "registries.conf"
+        registries.write_text('unqualified-search-registries = ["docker.io"]\n')
+        for path, text in configuration.oci_scripts(places).items():
+            path.parent.mkdir(exist_ok=True)
+            path.write_text(text)
+            path.chmod(0o755)
         config.write_text(
             configuration.render(places, self._program.parent, nri=self.nri, request_timeout=self._request_timeout, cni=self._cni)
         )
-        return "--config", config, "--config-dir", overrides
+        return "--config", config, "--config-dir", overrides, "--registries-conf", registries
 
     def _answers(self) -> bool:
         try:
@@ -65,12 +72,15 @@ class Crio(RuntimeProcess):
         self._run("skopeo", "--insecure-policy", "--tmpdir", str(self.root), "copy", "--quiet", source, self._stored(name))
 
     def _stored(self, name: str) -> str:
-        return f"containers-storage:[overlay@{self.root}/root+{self.root}/state]{name}"
+        return f"containers-storage:[overlay@{self.root}/root+{self.root}/state:{configuration.STORAGE_OPTION}]{name}"
 
 
-def _name_in(archive: Path) -> str:
+def _sources_in(archive: Path) -> dict[str, str]:
+    """skopeo's reference to each image of the archive, by the image's name."""
     with tarfile.open(archive) as tar:
         index = tar.extractfile("index.json")
         assert index is not None
-        (manifest,) = json.load(index)["manifests"]
-    return str(manifest["annotations"]["io.containerd.image.name"])
+        names = [one["annotations"]["io.containerd.image.name"] for one in json.load(index)["manifests"]]
+        # In an OCI archive skopeo selects by tag alone, and the images of `docker save` have equal tags.
+        is_dockers = "manifest.json" in tar.getnames()
+    return {name: f"docker-archive:{archive}:{name}" if is_dockers else f"oci-archive:{archive}" for name in names}

@@ -33,7 +33,11 @@ def remove(name: str) -> None:
 
 def container_processes(name: str, container_id: str) -> list[int]:
     """The host PIDs of a container below the cgroup, by the first hierarchy that has it. Empty once it has exited."""
-    patterns = [f"{name}/kubepods/{qos}pod*/{container_id}/cgroup.procs" for qos in ("besteffort/", "burstable/", "")]
+    patterns = [
+        f"{name}/kubepods/{qos}pod*/{prefix}{container_id}/cgroup.procs"
+        for qos in ("besteffort/", "burstable/", "")
+        for prefix in ("", "crio-")
+    ]
     with suppress(OSError, StopIteration):
         file = next(found for pattern in patterns for found in cgroup_trees.find(pattern))
         return [int(pid) for pid in file.read_text().split()]

@@ -1,7 +1,7 @@
 """A real Kubernetes cluster on this machine: starts it, kills and restarts its components, and removes it.
 
 It has one node, and more by `add_node`. Real are kube-apiserver (Node authorizer, RBAC), etcd, kube-controller-manager,
-kube-scheduler, kubelet, containerd, and the pods' networks. There is no kube-proxy and no DNS. The cluster writes into one folder
+kube-scheduler, kubelet, the runtime, and the pods' networks. There is no kube-proxy and no DNS. The cluster writes into one folder
 and listens only within its own namespaces (`namespace`), so several clusters can run at once. All calls block. Tests ask the API
 server through `api`, any other client on this host uses `admin_kubeconfig`.
 """
@@ -21,11 +21,11 @@ from vgpu_simulator.cluster.api import Api, Object
 from vgpu_simulator.cluster.certificates import Certificates
 from vgpu_simulator.cluster.components import API_PORT, control_plane
 from vgpu_simulator.cluster.config import Settings
-from vgpu_simulator.cluster.machine import KUBELET, Machine
+from vgpu_simulator.cluster.machine import KUBELET, Machine, _runtime_of
 from vgpu_simulator.cluster.namespace import Network
 from vgpu_simulator.cluster.process import ClusterFailed, ClusterProcess
 from vgpu_simulator.cluster.programs import DEFAULT_RELEASE, find_programs
-from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.containerd._process import RuntimeProcess
 
 CONTAINERD = "containerd"
 _READY_S = 60.0
@@ -46,9 +46,9 @@ class Cluster:
         feature_gates: Mapping[str, bool] | None = None,
         kubelet_config: Mapping[str, object] | None = None,
     ) -> None:
-        """`containerd` is the program, `release` the line of Kubernetes; `feature_gates` come over those of `Programs`.
+        """`containerd` is the runtime's program: containerd or crio. `release` is the line of Kubernetes.
 
-        `kubelet_config` overrides fields of the KubeletConfiguration.
+        `feature_gates` override those of `Programs`, and `kubelet_config` overrides fields of the KubeletConfiguration.
 
         Raises:
             ClusterFailed: that release is not built.
@@ -57,6 +57,7 @@ class Cluster:
         if programs is None:
             raise ClusterFailed(f"Kubernetes {release} is not built: run make cluster K8S={release}")
         self.root = root
+        self._runtime_name = _runtime_of(containerd).name
         self.node_name = node_name
         self.version = programs.version
         self._settings = Settings(
@@ -64,7 +65,7 @@ class Cluster:
             programs=programs,
             node_name=node_name,
             cgroup=f"vgpu-cluster-{root.name}",
-            runtime_socket=root / "c/containerd.sock",
+            runtime_socket=root / f"c/{self._runtime_name}.sock",
             feature_gates={**programs.feature_gates, **(feature_gates or {})},
             kubelet_config=kubelet_config or {},
         )
@@ -81,7 +82,7 @@ class Cluster:
         } | {KUBELET: self.machine.kubelet}
 
     @property
-    def containerd(self) -> Containerd:
+    def containerd(self) -> RuntimeProcess:
         """The node's runtime, once the cluster was started."""
         return self.machine.containerd
 
@@ -198,7 +199,7 @@ class Cluster:
 
     def log(self, name: str) -> Path:
         """Where a component writes what it does."""
-        return self.root / ("c/containerd.log" if name == CONTAINERD else f"logs/{name}.log")
+        return self.root / (f"c/{self._runtime_name}.log" if name == CONTAINERD else f"logs/{name}.log")
 
     def log_tail(self, name: str) -> str:
         """The last lines of what a component wrote."""
@@ -226,7 +227,7 @@ class Cluster:
             root=root,
             node_name=name,
             cgroup=f"{self._settings.cgroup}-{number}",
-            runtime_socket=root / "c/containerd.sock",
+            runtime_socket=root / f"c/{self._runtime_name}.sock",
             network=Network(number),
         )
         machine = self._make_machine(settings)

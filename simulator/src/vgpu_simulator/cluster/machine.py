@@ -11,11 +11,13 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from vgpu_simulator._crio.daemon import Crio
 from vgpu_simulator.cluster import cgroups, config
 from vgpu_simulator.cluster.components import API_PORT, node_agent
 from vgpu_simulator.cluster.config import Settings
 from vgpu_simulator.cluster.namespace import Namespace, connect
 from vgpu_simulator.cluster.process import ClusterFailed, ClusterProcess
+from vgpu_simulator.containerd._process import RuntimeProcess
 from vgpu_simulator.containerd.configuration import Cni
 from vgpu_simulator.containerd.daemon import Containerd
 
@@ -26,7 +28,7 @@ class Machine:
     """A node in a folder of its own. `open` makes its namespaces; what runs there is started after that."""
 
     def __init__(self, settings: Settings, *, containerd: Path, options: dict[str, Any], ports: Iterable[int] = ()) -> None:
-        """`options` are further arguments of `Containerd`; `ports` are those inside that the host can reach."""
+        """`options` are further arguments of `RuntimeProcess`; `ports` are those inside that the host can reach."""
         self.settings = settings
         agent = node_agent(settings)
         self.namespace = Namespace(
@@ -44,10 +46,10 @@ class Machine:
         )
         self._program = containerd
         self._options = options
-        self._containerd: Containerd | None = None
+        self._containerd: RuntimeProcess | None = None
 
     @property
-    def containerd(self) -> Containerd:
+    def containerd(self) -> RuntimeProcess:
         """The node's runtime, once the node was opened."""
         if self._containerd is None:
             raise ClusterFailed("the cluster was not started")
@@ -71,7 +73,7 @@ class Machine:
         self.namespace.start()
         for path, text in config.files(settings).items():
             path.write_text(text)
-        self._containerd = Containerd(
+        self._containerd = _runtime_of(self._program)(
             self._program,
             settings.root / "c",
             cdi_dir=self.cdi_dir,
@@ -104,3 +106,7 @@ class Machine:
         self.namespace.stop()
         # A machine that is switched off keeps nothing of /run.
         shutil.rmtree(self.settings.root / "c/state", ignore_errors=True)
+
+
+def _runtime_of(program: Path) -> type[RuntimeProcess]:
+    return Crio if program.name == "crio" else Containerd

@@ -138,7 +138,7 @@ class RuntimeProcess(ABC):
 
     @abstractmethod
     def import_image(self, archive: Path) -> None:
-        """Makes the image in an OCI archive available to CRI under its name."""
+        """Makes the images in an archive available to CRI under their names."""
 
     @abstractmethod
     def tag_image(self, name: str, further: str) -> None:

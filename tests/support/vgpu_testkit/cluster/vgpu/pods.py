@@ -180,7 +180,7 @@ class Namespace:
             AssertionError: it failed; with what it wrote.
         """
         (status,) = [one for one in self.pod(name)["status"]["containerStatuses"] if one["name"] == container]
-        container_id = status["containerID"].removeprefix("containerd://")
+        container_id = status["containerID"].partition("://")[2]
         return asyncio.run(_run(self.vgpu.cluster.containerd.socket, container_id, *command))
 
     def slices_now(self, name: str, container: str = "main") -> dict[int, Slice]:
