@@ -1,7 +1,7 @@
 """A real Kubernetes cluster on this machine: starts it, kills and restarts its components, and removes it.
 
 It has one node, and more by `add_node`. Real are kube-apiserver (Node authorizer, RBAC), etcd, kube-controller-manager,
-kube-scheduler, kubelet, the runtime, and the pods' networks. There is no kube-proxy and no DNS. The cluster writes into one folder
+kube-scheduler, kubelet, the runtime and the pods' networks. There is no kube-proxy and no DNS. The cluster writes into one folder
 and listens only within its own namespaces (`namespace`), so several clusters can run at once. All calls block. Tests ask the API
 server through `api`, any other client on this host uses `admin_kubeconfig`.
 """
