@@ -8,6 +8,7 @@ from vgpu_kubectl.resize.policy.manifests import plan_claim, plan_companion, pla
 from vgpu_kubectl.resize.policy.plan import Addition
 from vgpu_kubectl.resize.policy.size import Size
 from vgpu_kubectl.resize.policy.target import Target, read_target
+from vgpu_testkit import openshift
 from vgpu_testkit.kubectl.documents import Object, claim
 from vgpu_testkit.kubectl.resizing import notebook
 
@@ -68,3 +69,15 @@ def test_long_name_is_cut_to_a_valid_one() -> None:
     target = Target(pod={"metadata": {"name": "a" * 48 + "." + "b" * 200}}, container="main")
 
     assert plan_name(target, "0123abcd") == "a" * 48 + "-vgpu-0123abcd"
+
+
+@pytest.mark.parametrize("security", [{"runAsUser": openshift.FIRST_UID + 5}, {"runAsUser": 1000}, {"runAsUser": 0}, {}])
+def test_openshift_assigns_the_user_of_a_companion_whichever_scc_the_target_has(security: Object) -> None:
+    pod = notebook()
+    pod["spec"]["securityContext"], pod["metadata"]["annotations"] = security, {"openshift.io/scc": "anyuid"}
+    # An administrator may use every SCC.
+    preferred = openshift.RESTRICTED | {"metadata": {"name": "preferred"}, "runAsUser": {"type": "MustRunAs", "uid": 0}}
+
+    companion = openshift.admit(plan_companion("more", Target(pod=pod, container="main")), [preferred, openshift.RESTRICTED])
+
+    assert companion["spec"]["containers"][0]["securityContext"]["runAsUser"] == 1_000_680_000

@@ -10,6 +10,7 @@ import pytest
 from vgpu_kubectl.selftest.policy import cuda_checks, manifests, monitor_check, pod_check
 from vgpu_state.files.selftest_log import ProbeStep, StepResult, decode_results, encode_result
 from vgpu_state.usage import ContainerUse, NodeUse, PartUse
+from vgpu_testkit import openshift
 from vgpu_testkit.kubectl.documents import Object, share_device, slice_of
 
 _LIMIT = 2 << 30
@@ -33,6 +34,25 @@ def test_the_pod_inherits_image_secrets_and_tolerations_but_no_privilege() -> No
     assert (spec["containers"][0]["image"], spec["imagePullSecrets"]) == ("example.com/dra:7", [{"name": "pull"}])
     assert spec["tolerations"] == [{"key": "gpu", "operator": "Exists"}]
     assert not spec.keys() & {"runtimeClassName", "priorityClassName"}
+
+
+def test_the_pod_fits_the_uid_range_of_an_openshift_project() -> None:
+    namespace = {"metadata": {"annotations": openshift.ANNOTATIONS}}
+
+    spec = manifests.plan_pod(_INSTALLED, None, claim="c", limit_bytes=_LIMIT, namespace=namespace)
+
+    assert openshift.admit({"spec": spec})["spec"]["securityContext"]["runAsUser"] == 1_000_680_000
+    with pytest.raises(openshift.Rejected, match="restricted-v2: runAsUser"):
+        openshift.admit(_pod())
+
+
+@pytest.mark.parametrize(("uids", "user"), [("5000-5999", 5000), ("1000/10000", 1000), ("0/10", 65534), ("many", 65534)])
+def test_the_user_is_the_first_of_a_valid_range_without_root(uids: str, user: int) -> None:
+    namespace = {"metadata": {"annotations": {"openshift.io/sa.scc.uid-range": uids}}}
+
+    spec = manifests.plan_pod(_INSTALLED, None, claim="c", limit_bytes=_LIMIT, namespace=namespace)
+
+    assert spec["securityContext"]["runAsUser"] == user
 
 
 def test_only_a_reported_error_blocks_the_pod() -> None:

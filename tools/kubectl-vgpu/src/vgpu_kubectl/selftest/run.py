@@ -75,7 +75,16 @@ class Run:
     def _plan_pod(self, node: Object | None) -> tuple[Object, Object]:
         """The spec of a pod that runs the basic steps, and that of the installed pod which it is modeled on."""
         installed = _offers.read_installed(self._api, self.node or "", self.scope)
-        return manifests.plan_pod(installed, node, claim=self._job.name, limit_bytes=self._limit_bytes), installed
+        namespace = self._read_namespace()
+        spec = manifests.plan_pod(installed, node, claim=self._job.name, limit_bytes=self._limit_bytes, namespace=namespace)
+        return spec, installed
+
+    def _read_namespace(self) -> Object | None:
+        """Only OpenShift needs it, and lets every member of a project read it. Creating the Job reports a missing one."""
+        try:
+            return self._api.get(f"/api/v1/namespaces/{self._api.namespace}")
+        except (Forbidden, NotFound):
+            return None
 
     def _read_node(self) -> Object | None:
         if not self.node:

@@ -19,6 +19,8 @@ _LABELS = {"app.kubernetes.io/name": "vgpu-extension", **_backup.EXCLUDED}  # ba
 _INHERITED = ("tolerations", "priorityClassName", "schedulerName", "imagePullSecrets")
 _MAX_NAME = 63
 _NOBODY = 65534
+_ADMITTED_BY_SCC = "openshift.io/scc"
+_RESTRICTED_SCC = {"openshift.io/required-scc": "restricted-v2"}
 
 
 def plan_name(target: Target, suffix: str) -> str:
@@ -48,17 +50,23 @@ def plan_claim(name: str, target: Target, addition: Addition) -> Object:
 
 
 def plan_companion(name: str, target: Target, *, image: str | None = None, limit_ranges: Sequence[Object] = ()) -> Object:
-    """A pod that meets the restricted Pod Security Standard. Its default image is the target's, which the node already has."""
+    """A pod that meets the restricted Pod Security Standard. Its default image is the target's, which the node already has.
+
+    OpenShift assigns its user. The target's may need an SCC that only the target's service account has.
+    """
     spec, container = target.pod["spec"], containers_of(target.pod)[target.container]
     security = (spec.get("securityContext") or {}) | (container.get("securityContext") or {})
     # Not nodeName: it bypasses the scheduler, which allocates the claim.
     term = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [target.node]}]}
+    has_scc = _ADMITTED_BY_SCC in (target.pod["metadata"].get("annotations") or {})
+    user = {} if has_scc else {"runAsUser": security.get("runAsUser") or _NOBODY}
     # An injected proxy would keep the companion running after its target has exited.
-    no_mesh = {"labels": _LABELS | {"sidecar.istio.io/inject": "false"}, "annotations": {"linkerd.io/inject": "disabled"}}
+    labels = _LABELS | {"sidecar.istio.io/inject": "false"}
+    annotations = {"linkerd.io/inject": "disabled"} | (_RESTRICTED_SCC if has_scc else {})
     return {
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": _metadata(name, target) | no_mesh,
+        "metadata": _metadata(name, target) | {"labels": labels, "annotations": annotations},
         "spec": {
             **{key: spec[key] for key in _INHERITED if spec.get(key)},
             "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}},
@@ -66,11 +74,7 @@ def plan_companion(name: str, target: Target, *, image: str | None = None, limit
             "terminationGracePeriodSeconds": 2,  # 0 would make every deletion a forced one
             "automountServiceAccountToken": False,
             "enableServiceLinks": False,
-            "securityContext": {
-                "runAsNonRoot": True,
-                "runAsUser": security.get("runAsUser") or _NOBODY,
-                "seccompProfile": {"type": "RuntimeDefault"},
-            },
+            "securityContext": {"runAsNonRoot": True, **user, "seccompProfile": {"type": "RuntimeDefault"}},
             "resourceClaims": [{"name": _ENTRY, "resourceClaimName": name}],
             "containers": [_container(image or container["image"], limit_ranges)],
         },

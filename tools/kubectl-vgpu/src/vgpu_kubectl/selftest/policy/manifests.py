@@ -5,6 +5,8 @@ The Job has a deadline and a TTL, and owns the claim. So Kubernetes deletes ever
 
 from __future__ import annotations
 
+import re
+
 from vgpu_kubectl._installed.workloads import PLUGINS
 from vgpu_kubectl.cluster import Object
 from vgpu_state.files.selftest_log import PROBE_MODULE
@@ -14,10 +16,14 @@ CONTAINER = "probe"
 TTL_S = 20  # leaves the client time to read the log of a failed pod
 _LABELS = {"app.kubernetes.io/name": "vgpu-selftest", **_backup.EXCLUDED}
 _NOBODY = 65534
+_UID_RANGE = "openshift.io/sa.scc.uid-range"  # FIRST/COUNT or FIRST-LAST
 
 
-def plan_pod(installed: Object, node: Object | None, *, claim: str, limit_bytes: int) -> Object:
-    """A pod spec that meets the restricted Pod Security Standard. `installed` is the spec of a plugin's pod."""
+def plan_pod(installed: Object, node: Object | None, *, claim: str, limit_bytes: int, namespace: Object | None = None) -> Object:
+    """A pod spec that meets the restricted Pod Security Standard, and OpenShift's SCC restricted-v2.
+
+    `installed` is the spec of a plugin's pod. `namespace` is the object of the pod's namespace, if it is readable.
+    """
     image = next(one["image"] for one in installed["containers"] if one["name"] in PLUGINS)
     return {
         **_placement(installed, node),
@@ -28,7 +34,7 @@ def plan_pod(installed: Object, node: Object | None, *, claim: str, limit_bytes:
         "imagePullSecrets": installed.get("imagePullSecrets") or [],
         "securityContext": {
             "runAsNonRoot": True,
-            "runAsUser": _NOBODY,
+            "runAsUser": _user(namespace or {}),
             "runAsGroup": _NOBODY,
             "seccompProfile": {"type": "RuntimeDefault"},
         },
@@ -59,6 +65,16 @@ def plan_claim(job: Object, limit_bytes: int) -> Object:
         "metadata": {"name": owner["name"], "labels": _LABELS, "ownerReferences": [owner]},
         "spec": {"devices": {"requests": [{"name": "gpu", "exactly": share}]}},
     }
+
+
+def _user(namespace: Object) -> int:
+    """On OpenShift, the namespace's first UID.
+
+    The pod cannot leave the choice to OpenShift, which assigns no user in namespaces such as `default`: the image's user is root.
+    """
+    annotations = namespace.get("metadata", {}).get("annotations") or {}
+    first = re.match(r"([1-9][0-9]{0,9})[/-]", annotations.get(_UID_RANGE, ""))
+    return int(first[1]) if first else _NOBODY
 
 
 def _placement(installed: Object, node: Object | None) -> Object:
