@@ -22,6 +22,7 @@ COMPONENTS = {one["name"]: one for one in yaml.safe_load((CHART / "files/compone
 DEFAULT = ("resources", "monitor", "webhook", "library-set")
 ENABLED_BY_SETTINGS = {"site", "driver-root", "kubelet-dir", "manager-dir", "old-names-settings"}
 PLATFORMS = ("gpu-operator", "simulated-gpus", "k0s", "microk8s", "talos", "gke-cos", "default-nvidia-runtime")
+PLATFORMS += ("bottlerocket", "openshift")
 # Each adds something that a platform or a setting must change.
 ADDITIONS = ("device-plugin", "mps", "shared-loads", "without-nri", "old-names", "packing", "reserved-nvidia-runtime")
 SITE = {
@@ -90,9 +91,13 @@ def test_a_component_renders_the_same(tmp_path: Path, name: str) -> None:
     assert _comparable(template(enabled(*components))) == _kustomize(tmp_path, ["library-set", *components])
 
 
-@pytest.mark.parametrize("platform", ["gpu-operator", "talos", "without-nvidia-runtime"])
+@pytest.mark.parametrize(
+    "platform", ["gpu-operator", "talos", "without-nvidia-runtime", "gpu-operator openshift", "without-nvidia-runtime openshift"]
+)
 def test_options_on_a_platform_render_the_same(tmp_path: Path, platform: str) -> None:
-    assert _comparable(template(enabled(*OPTIONS, platform))) == _kustomize(tmp_path, ["library-set", *OPTIONS, platform])
+    components = (*OPTIONS, *platform.split())
+
+    assert _comparable(template(enabled(*components))) == _kustomize(tmp_path, ["library-set", *components])
 
 
 @pytest.mark.parametrize(
@@ -114,6 +119,7 @@ def test_helm_3_and_4_render_the_same(values: Object) -> None:
         (("gke-cos",), SITE),
         (("talos",), {"kubeletDir": "/data/kubelet"}),
         (("gpu-operator", "k0s", "without-nvidia-runtime"), WITHOUT_DRIVER_ROOT),
+        (("gpu-operator", "openshift"), WITHOUT_DRIVER_ROOT),
         (("simulated-gpus",), WITHOUT_DRIVER_ROOT),
     ],
 )
@@ -123,7 +129,10 @@ def test_site_settings_render_the_same(tmp_path: Path, components: tuple[str, ..
     assert _comparable(template(enabled(*ADDITIONS, *components) | _values(site))) == expected
 
 
-@pytest.mark.parametrize(("components", "site"), [((), {}), (("monitor", "mps", "gpu-operator"), WITHOUT_DRIVER_ROOT)])
+@pytest.mark.parametrize(
+    ("components", "site"),
+    [((), {}), (("monitor", "mps", "gpu-operator"), WITHOUT_DRIVER_ROOT), (("privileged-device-plugin", "openshift"), {})],
+)
 def test_the_device_plugin_alone_renders_the_same(tmp_path: Path, components: tuple[str, ...], site: Object) -> None:
     expected = _kustomize(tmp_path, components, on="overlays/device-plugin-only", site=site)
 
@@ -184,8 +193,11 @@ def _kustomize(
     assert done.returncode == 0, done.stderr
     objects = {key: one for key, one in parse_objects(done.stdout).items() if one["kind"] != "Namespace"}
     for key, one in objects.items():
-        if key.startswith(("DeviceClass", "ValidatingAdmissionPolicy")):  # kustomize takes these kinds for namespaced
+        if key.startswith(
+            ("DeviceClass", "ValidatingAdmissionPolicy", "SecurityContext")
+        ):  # kustomize takes these kinds for namespaced
             one["metadata"].pop("namespace", None)
+    _remove_unused_accounts(objects)
     if "DaemonSet/vgpu-device-plugin" in objects:
         _add_device_plugin_account(objects)
     if "DaemonSet/vgpu-manager" in objects:  # only old overlays need the empty init container
@@ -193,6 +205,14 @@ def _kustomize(
         assert [one["name"] for one in pod.pop("initContainers", ())] in ([], ["library-set"])
         pod["volumes"] = [volume for volume in pod["volumes"] if volume["name"] != "no-claims"]
     return _comparable(objects)
+
+
+def _remove_unused_accounts(objects: dict[str, Object]) -> None:
+    """components/openshift has them whether or not their pods are installed."""
+    for name in ("vgpu-device-plugin", "vgpu-monitor", "vgpu-mps", "vgpu-simulator"):
+        if f"DaemonSet/{name}" not in objects:
+            for key in (f"ServiceAccount/{name}", f"Role/{name}-host", f"RoleBinding/{name}-host"):
+                objects.pop(key, None)
 
 
 def _add_device_plugin_account(objects: dict[str, Object]) -> None:

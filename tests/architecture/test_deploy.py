@@ -106,6 +106,7 @@ def test_a_kustomization_names_every_file_beside_it_and_nothing_else(path: Path)
 def test_there_is_one_kustomization_for_each_thing_that_can_be_chosen() -> None:
     assert [str(p.parent.relative_to(KUSTOMIZE)) for p in KUSTOMIZATIONS] == [
         "base",
+        "components/bottlerocket",
         "components/cgroup-mode",
         "components/compute-only-shares",
         "components/default-nvidia-runtime",
@@ -133,6 +134,7 @@ def test_there_is_one_kustomization_for_each_thing_that_can_be_chosen() -> None:
         "components/old-dashboards",
         "components/old-names",
         "components/old-names-settings",
+        "components/openshift",
         "components/packing",
         "components/privileged-device-plugin",
         "components/prometheus",
@@ -151,6 +153,7 @@ def test_there_is_one_kustomization_for_each_thing_that_can_be_chosen() -> None:
         "order/check",
         "order/platform",
         "overlays/aks",
+        "overlays/bottlerocket",
         "overlays/device-plugin-only",
         "overlays/eks",
         "overlays/gke-cos",
@@ -158,6 +161,7 @@ def test_there_is_one_kustomization_for_each_thing_that_can_be_chosen() -> None:
         "overlays/k0s",
         "overlays/k3s",
         "overlays/microk8s",
+        "overlays/openshift",
         "overlays/production",
         "overlays/rke2",
         "overlays/simulated",

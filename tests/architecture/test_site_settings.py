@@ -18,7 +18,7 @@ ROOT = Path(__file__).parents[2]
 KUSTOMIZE = ROOT / "deploy/kustomize"
 GPU_CLIENTS = ("vgpu-device-plugin", "vgpu-manager", "vgpu-monitor", "vgpu-mps")
 
-_PLATFORMS = {"gke-cos", "gpu-operator", "k0s", "microk8s", "simulated-gpus", "talos"}
+_PLATFORMS = {"bottlerocket", "gke-cos", "gpu-operator", "k0s", "microk8s", "openshift", "simulated-gpus", "talos"}
 _IN_OTHERS = {"eager-claims", "monitor", "resources", "webhook"}
 _WITH_INPUT = {"driver-root", "kubelet-dir", "manager-dir", "old-names-settings", "site"}
 # A new component is included automatically. Others require device-plugin, so it comes first.
@@ -296,12 +296,14 @@ def test_components_without_an_order_check_need_none(overlay: Overlay, last: str
     ("platform", "runtime_classes", "directory"),
     [
         ("aks", set(), "/usr"),
+        ("bottlerocket", set(), "/var/lib/vgpu-manager"),
         ("eks", set(), "/usr"),
         ("gke-cos", set(), "/home/kubernetes/bin/nvidia"),
         ("gpu-operator", {"nvidia"}, "/run/nvidia"),
         ("k0s", {"nvidia"}, "/var/lib/k0s/kubelet/pod-resources"),
         ("k3s", {"nvidia"}, "/var/lib/kubelet/pod-resources"),
         ("microk8s", {"nvidia"}, "/var/snap/microk8s/common/var/lib/kubelet/pod-resources"),
+        ("openshift", {"nvidia"}, "/run/nvidia"),
         ("rke2", {"nvidia"}, "/var/lib/kubelet/pod-resources"),
         ("talos", {"nvidia"}, "/var/lib/vgpu-manager"),
     ],

@@ -45,6 +45,7 @@ podLabels: {}
 podAnnotations: {}
 
 # Sets the namespace's Pod Security level to privileged if it has none. Never labels the namespace `default`.
+# No effect with components.openshift.
 labelNamespace: true
 
 # Installs the device plugin without the DRA driver.
@@ -68,11 +69,13 @@ components:
   # Scheduling
   packing: false
   # Platforms
+  bottlerocket: false
   default-nvidia-runtime: false  # EKS, AKS
   gke-cos: false
   gpu-operator: false
   k0s: false
   microk8s: false
+  openshift: false  # usually with gpu-operator
   simulated-gpus: false
   talos: false
   # Hardening

@@ -11,6 +11,7 @@ resources:
   - uninstall.yaml
   - deviceclasses.yaml
   - daemonset.yaml
+  - scc.yaml
 labels:
   # Not in selectors, because Kubernetes does not allow changing those later.
   - includeSelectors: false

@@ -6,6 +6,7 @@ resources:
   - config.yaml
   - rbac.yaml
   - daemonset.yaml
+  - scc.yaml
 labels:
   - includeSelectors: false
     includeTemplates: true

@@ -27,11 +27,13 @@
 - {name: grafana}
 - {name: old-dashboards, requires: [prometheus, monitor]}
 - {name: monitor-virtual-memory, requires: [monitor]}
-- {name: simulated-gpus, values: simulatedGpus, conflicts: [gpu-operator, gke-cos, talos]}
+- {name: simulated-gpus, values: simulatedGpus, conflicts: [gpu-operator, gke-cos, talos, bottlerocket]}
 - {name: gpu-operator, conflicts: [gke-cos, talos]}
 - {name: k0s, conflicts: [microk8s, talos, gke-cos]}
 - {name: microk8s, conflicts: [talos, gke-cos]}
 - {name: talos, conflicts: [gke-cos]}
 - {name: gke-cos}
+- {name: bottlerocket, conflicts: [gpu-operator, k0s, microk8s, talos, gke-cos, openshift, gpu-labels, gds]}
+- {name: openshift, conflicts: [k0s, microk8s, talos, gke-cos]}
 - {name: default-nvidia-runtime}
 - {name: without-nvidia-runtime}

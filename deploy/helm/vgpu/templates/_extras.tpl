@@ -1,7 +1,8 @@
 {{/*
 (context, template of a workload, container -> its service's values): renders the workload, and merges these values into it:
 podLabels, podAnnotations, and each service's resources, extraArgs, extraEnv, extraVolumes and extraVolumeMounts.
-They are merged instead of appended, so that they can override what the template sets. Without them, the text stays as it is.
+They are merged instead of appended, so that they can override what the template sets. Without them, and except on OpenShift, the
+text stays as it is.
 */}}
 {{- define "vgpu.withExtras" }}
   {{- $ := first . }}
@@ -9,6 +10,7 @@ They are merged instead of appended, so that they can override what the template
   {{- $text := include (index . 1) $ }}
   {{- $workload := fromYaml $text }}
   {{- $pod := $workload.spec.template }}
+  {{- if $.Values.components.openshift }}{{ include "vgpu.openshift.adapt" $workload }}{{ end }}
   {{- with $.Values.podLabels }}{{ include "vgpu.merge" (list $pod.metadata (dict "labels" .)) }}{{ end }}
   {{- with $.Values.podAnnotations }}{{ include "vgpu.merge" (list $pod.metadata (dict "annotations" .)) }}{{ end }}
   {{- range $container := $pod.spec.containers }}

@@ -12,7 +12,7 @@
   {{- if .Values.devicePluginOnly }}{{ $_ := set $enabled "device-plugin" true }}{{ end }}
   {{- if (.Values.packing).enabled }}{{ $_ := set $enabled "packing" true }}{{ end }}
   {{- if get $enabled "without-nri" }}{{ $_ := set $enabled "eager-claims" true }}{{ end }}
-  {{- if get $enabled "gke-cos" }}{{ $_ := set $enabled "without-nvidia-runtime" true }}{{ end }}
+  {{- if or (get $enabled "gke-cos") $enabled.bottlerocket }}{{ $_ := set $enabled "without-nvidia-runtime" true }}{{ end }}
   {{- toYaml $enabled }}
 {{- end }}
 

@@ -41,9 +41,8 @@ tolerations:
   {{- end }}
   {{- end }}
 securityContext:
+  {{- /* The image has a numeric user. OpenShift replaces it, and would reject a runAsUser. */}}
   runAsNonRoot: true
-  runAsUser: 65534
-  runAsGroup: 65534
   seccompProfile: {type: RuntimeDefault}
 {{- end }}
 

@@ -26,7 +26,7 @@
 
 {{- define "vgpu.managerDir" }}
   {{- if .Values.managerDir }}{{ .Values.managerDir }}
-  {{- else if .Values.components.talos }}/var/lib/vgpu-manager
+  {{- else if or .Values.components.talos .Values.components.bottlerocket .Values.components.openshift }}/var/lib/vgpu-manager
   {{- else if get .Values.components "gke-cos" }}/home/kubernetes/bin/vgpu-manager
   {{- else }}/etc/vgpu-manager
   {{- end }}
@@ -52,4 +52,21 @@ without webhook.port were written for 9443.
   {{- else if or $isGke (get .Values.components "gke-cos") }}10250
   {{- else }}9443
   {{- end }}
+{{- end }}
+
+{{/* (workload): adapts it to OpenShift, in place. deploy/kustomize/components/openshift gives the reasons. */}}
+{{- define "vgpu.openshift.adapt" }}
+  {{- $pod := .spec.template }}
+  {{- if eq .kind "DaemonSet" }}
+    {{- $_ := set $pod.spec "serviceAccountName" ($pod.spec.serviceAccountName | default .metadata.name) }}
+    {{- $annotations := dict "openshift.io/required-scc" (print $pod.spec.serviceAccountName "-host") }}
+    {{- include "vgpu.merge" (list $pod.metadata (dict "annotations" $annotations)) }}
+  {{- else }}
+    {{- $_ := set $pod.spec "securityContext" (omit $pod.spec.securityContext "runAsUser" "runAsGroup" "fsGroup") }}
+  {{- end }}
+{{- end }}
+
+{{/* (service account): the RBAC rule that lets it use its SCC. */}}
+{{- define "vgpu.openshift.rule" -}}
+{apiGroups: [security.openshift.io], resources: [securitycontextconstraints], resourceNames: [{{ . }}-host], verbs: [use]}
 {{- end }}

@@ -19,6 +19,9 @@ metadata:
 rules:
   - {apiGroups: [""], resources: [nodes], verbs: [watch]}
   - {apiGroups: [""], resources: [events], verbs: [create]}
+  {{- if .Values.components.openshift }}
+  - {{ include "vgpu.openshift.rule" "vgpu-device-plugin" }}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

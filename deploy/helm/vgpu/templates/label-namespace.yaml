@@ -2,8 +2,10 @@
 `--create-namespace` sets no labels, and a chart cannot own its release's namespace. Without this hook, a cluster whose default
 Pod Security level is baseline or restricted rejects the DaemonSets' pods. `helm template` cannot look up the level, so the Job
 checks it too.
+
+OpenShift derives the labels from the SCCs of the namespace's service accounts. So the level is `restricted` until ours exist.
 */ -}}
-{{- if .Values.labelNamespace }}
+{{- if and .Values.labelNamespace (not .Values.components.openshift) }}
 {{- $namespace := .Release.Namespace }}
 {{- $label := "pod-security.kubernetes.io/enforce" }}
 {{- $level := lookup "v1" "Namespace" "" $namespace | dig "metadata" "labels" $label "" }}

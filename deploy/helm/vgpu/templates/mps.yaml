@@ -55,6 +55,8 @@ spec:
       hostPID: true
       terminationGracePeriodSeconds: 30
       securityContext:
+        runAsUser: 0
+        runAsGroup: 0
         seLinuxOptions: {type: spc_t, level: s0}
       containers:
         - name: mps

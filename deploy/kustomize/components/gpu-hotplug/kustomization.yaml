@@ -7,3 +7,6 @@ resources:
   - deviceclass.yaml
 patches:
   - path: daemonset.yaml
+  - target: {kind: SecurityContextConstraints, name: vgpu-manager-host}
+    patch: |
+      - {op: add, path: /allowedCapabilities/-, value: MKNOD}

@@ -17,6 +17,9 @@ configurations:
   - image-references.yaml
 patches:
   - path: daemonset.yaml
+  - target: {kind: SecurityContextConstraints, name: vgpu-manager-host}
+    patch: |
+      - {op: add, path: /volumes/1, value: emptyDir}
   # The real library would replace the simulator's stand-in. kustomize fails and prints the path.
   - target: {kind: DaemonSet, name: vgpu-simulator}
     patch: "- {op: remove, path: /simulated GPUs have their own library; remove the component library-set}"

@@ -4,3 +4,6 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
   - path: daemonset.yaml
+  - target: {kind: SecurityContextConstraints, name: vgpu-monitor-host}
+    patch: |
+      - {op: add, path: /allowedCapabilities/-, value: SYS_PTRACE}

@@ -6,3 +6,4 @@ components:
   - ../../order/check
 resources:
   - daemonset.yaml
+  - scc.yaml

@@ -9,6 +9,7 @@ components:
   - ../../order/check
 resources:
   - mps.yaml
+  - scc.yaml
   - uninstall.yaml
 patches:
   - path: device-plugin.yaml

@@ -29,6 +29,8 @@ spec:
         - {key: CriticalAddonsOnly, operator: Exists}
       terminationGracePeriodSeconds: 30
       securityContext:
+        runAsUser: 0
+        runAsGroup: 0
         seLinuxOptions: {type: spc_t, level: s0}
       containers:
         - name: mps

@@ -6,3 +6,8 @@ components:
   - ../../order/before-site
 patches:
   - path: daemonset.yaml
+  - target: {kind: SecurityContextConstraints, name: vgpu-device-plugin-host}
+    patch: |
+      - {op: replace, path: /allowPrivilegedContainer, value: true}
+      - {op: replace, path: /allowPrivilegeEscalation, value: true}
+      - {op: replace, path: /requiredDropCapabilities, value: []}

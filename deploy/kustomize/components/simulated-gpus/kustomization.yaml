@@ -6,6 +6,7 @@ components:
   - ../../order/check
 resources:
   - simulator.yaml
+  - scc.yaml
 patches:
   - path: daemonset.yaml
     target: {kind: DaemonSet, name: vgpu-manager}

@@ -13,3 +13,9 @@ patches:
     target: {kind: DaemonSet, name: vgpu-device-plugin}
   - path: mps.yaml
     target: {kind: DaemonSet, name: vgpu-mps}
+  - target: {kind: SecurityContextConstraints, name: vgpu-(manager|monitor|device-plugin)-host}
+    patch: |
+      - {op: replace, path: /allowPrivilegedContainer, value: true}
+      - {op: replace, path: /allowPrivilegeEscalation, value: true}
+      - {op: replace, path: /allowedCapabilities, value: []}
+      - {op: replace, path: /requiredDropCapabilities, value: []}

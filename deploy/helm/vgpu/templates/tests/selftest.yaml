@@ -25,6 +25,9 @@ rules:
   - {apiGroups: [""], resources: [pods], verbs: [get, list]}
   - {apiGroups: [""], resources: [pods/log, pods/proxy], verbs: [get]}
   - {apiGroups: [""], resources: [events], verbs: [list]}
+  {{- if .Values.components.openshift }}
+  - {apiGroups: [""], resources: [namespaces], resourceNames: [{{ $namespace }}], verbs: [get]}
+  {{- end }}
   {{- if get .Values.components "gpu-hotplug" }}
   - {apiGroups: [""], resources: [pods], verbs: [create, patch]}
   - {apiGroups: [""], resources: [limitranges], verbs: [list]}
