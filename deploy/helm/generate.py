@@ -42,6 +42,7 @@ _TEMPLATES = {
     "old-names": _Template("components/old-names", ("admission", "rbac"), _OLD_NAMES_SETTINGS),
     "packing": _Template("components/packing", ("admission", "rbac")),
     "prometheus": _Template("components/prometheus", ("podmonitor", "alerts"), _PROMETHEUS_LABELS),
+    "startup-taint": _Template("components/startup-taint", ("admission",)),
     "webhook-admission": _Template("components/webhook", ("admission", "budgets")),
     "webhook-rbac": _Template("components/webhook", ("rbac",)),
     "without-nri": _Template("components/without-nri", ("admission",), _DIRECTORIES),

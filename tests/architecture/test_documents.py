@@ -217,6 +217,10 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         "docs/dev/testing.md": {"--shell"},
         "CHANGELOG.md": {"--force-conflicts", "--server-side"},
         "docs/migrate/from-vgpu-manager.md": {"--cdi-root", "--nvidia-driver-root", "--container-driver-root", "--http-endpoint"},
+        "docs/operate/autoscaling.md": {  # of Cluster Autoscaler and Karpenter
+            *("--max-node-startup-time", "--scale-down-unready-time", "--scale-down-utilization-threshold"),
+            "--ignore-dra-requests",
+        },
         "docs/operate/backup.md": {"--exclude-namespaces", "--exclude-resources", "--copy-to", "--force-conflicts"},
         "docs/operate/distributions.md": {"--root-dir", "--data-dir", "--kubelet-root-dir"},
         "docs/operate/helm.md": {"--kube-version", "--set", "--skip-tests", "--wait"},

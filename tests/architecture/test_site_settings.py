@@ -166,7 +166,8 @@ def test_all_pods_tolerate_the_taint_and_node_pods_follow_the_selector(changed: 
     operator = {"nvidia.com/gpu.deploy.client": "true"} if _values(changed, matching="^operator-run$") else {}
 
     for name, pod in pods.items():
-        assert pod["tolerations"] in ([{"key": "dedicated", "operator": "Exists"}], [{"operator": "Exists"}]), name
+        others = [one for one in pod["tolerations"] if not one.get("key", "").startswith("startup-taint.")]
+        assert others in ([{"key": "dedicated", "operator": "Exists"}], [{"operator": "Exists"}]), name
     assert "nodeSelector" not in pods.pop("vgpu-webhook")
     for name, pod in pods.items():
         assert pod["nodeSelector"] == {"example.com/gpu": "true"} | (operator if name in GPU_CLIENTS else {}), name

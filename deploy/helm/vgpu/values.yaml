@@ -68,6 +68,7 @@ components:
   without-nvidia-runtime: false
   # Scheduling
   packing: false
+  startup-taint: false
   # Platforms
   bottlerocket: false
   default-nvidia-runtime: false  # EKS, AKS

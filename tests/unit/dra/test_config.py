@@ -128,6 +128,11 @@ def test_value_of_another_form_is_one_sentence(argument: str, words: str) -> Non
     assert str(refusal.value) == words
 
 
+def test_the_startup_taint_cannot_be_removed_without_an_api_server() -> None:
+    with pytest.raises(BadUsage, match="--remove-startup-taint needs an API server"):
+        parse_config(["--remove-startup-taint=true", "--claims-from=/claims"], {})
+
+
 def test_a_node_without_nri_cannot_require_it() -> None:
     assert not parse_config([], {}).requires_nri
     assert parse_config(["--require-nri=true"], {}).requires_nri

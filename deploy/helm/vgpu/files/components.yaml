@@ -14,6 +14,7 @@
 - {name: nvidia-device-classes, dra: true}
 - {name: old-names, values: oldNamesSettings, dra: true, requires: [webhook]}
 - {name: packing, values: packing, dra: true, requires: [webhook]}
+- {name: startup-taint, dra: true}
 - {name: eager-claims, dra: true}
 - {name: without-nri, dra: true}
 - {name: cgroup-mode, dra: true}

@@ -17,6 +17,7 @@ metadata:
     app.kubernetes.io/name: vgpu-device-plugin
     app.kubernetes.io/part-of: vgpu-manager
     {{- include "vgpu.labels" . | nindent 4 }}
+    {{- include "vgpu.startupLabel" . }}
 spec:
   selector:
     matchLabels:
@@ -48,10 +49,11 @@ spec:
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
       tolerations:
-        {{- with include "vgpu.tolerations" (list $own .Values) }} {{ . }}
+        {{- with include "vgpu.tolerations" (list $own .Values) }} {{ include "vgpu.withStartupToleration" (list $ .) }}
         {{- else }}
         - {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}
         - {key: CriticalAddonsOnly, operator: Exists}
+        {{- include "vgpu.startupToleration" . }}
         {{- end }}
       priorityClassName: {{ $own.priorityClassName | default .Values.priorityClassName | default "system-node-critical" | quote }}
       {{- with include "vgpu.runtimeClass" (list . $privileged) }}

@@ -19,6 +19,7 @@ metadata:
     app.kubernetes.io/name: vgpu-manager
     app.kubernetes.io/part-of: vgpu-manager
     {{- include "vgpu.labels" . | nindent 4 }}
+    {{- include "vgpu.startupLabel" . }}
 spec:
   selector:
     matchLabels:
@@ -49,9 +50,10 @@ spec:
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
       tolerations:
-        {{- with include "vgpu.tolerations" (list $own .Values) }} {{ . }}
+        {{- with include "vgpu.tolerations" (list $own .Values) }} {{ include "vgpu.withStartupToleration" (list $ .) }}
         {{- else }}
         - {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}
+        {{- include "vgpu.startupToleration" . }}
         {{- end }}
       {{- with $own.priorityClassName | default .Values.priorityClassName }}
       priorityClassName: {{ quote . }}

@@ -14,6 +14,7 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   labels:
     {{- include "vgpu.labels" . | nindent 4 }}
+    {{- include "vgpu.startupLabel" . }}
 spec:
   selector:
     matchLabels:
@@ -43,10 +44,11 @@ spec:
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
       tolerations:
-        {{- with include "vgpu.tolerations" (list $own .Values.devicePlugin .Values) }} {{ . }}
+        {{- with include "vgpu.tolerations" (list $own .Values.devicePlugin .Values) }} {{ include "vgpu.withStartupToleration" (list $ .) }}
         {{- else }}
         - {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}
         - {key: CriticalAddonsOnly, operator: Exists}
+        {{- include "vgpu.startupToleration" . }}
         {{- end }}
       priorityClassName: {{ $own.priorityClassName | default .Values.priorityClassName | default "system-node-critical" | quote }}
       {{- with include "vgpu.runtimeClass" (list . $withoutRuntime) }}

@@ -28,6 +28,9 @@ rules:
   {{- if include "vgpu.has" (list . "eager-claims") }}
   - {apiGroups: [""], resources: [pods], verbs: [get]}
   {{- end }}
+  {{- if include "vgpu.has" (list . "startup-taint") }}
+  - {apiGroups: [""], resources: [nodes], verbs: [patch]}
+  {{- end }}
   {{- if include "vgpu.has" (list . "gpu-operator") }}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
   - {apiGroups: [""], resources: [pods/eviction], verbs: [create]}

@@ -21,6 +21,7 @@ metadata:
     app.kubernetes.io/name: vgpu-manager
     app.kubernetes.io/part-of: vgpu-manager
     {{- include "vgpu.labels" . | nindent 4 }}
+    {{- include "vgpu.startupLabel" . }}
 spec:
   selector:
     matchLabels:
@@ -54,10 +55,11 @@ spec:
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
       tolerations:
-        {{- with include "vgpu.tolerations" (list $own .Values) }} {{ . }}
+        {{- with include "vgpu.tolerations" (list $own .Values) }} {{ include "vgpu.withStartupToleration" (list $ .) }}
         {{- else }}
         - {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}
         - {key: CriticalAddonsOnly, operator: Exists}
+        {{- include "vgpu.startupToleration" . }}
         {{- end }}
       priorityClassName: {{ $own.priorityClassName | default .Values.priorityClassName | default "system-node-critical" | quote }}
       {{- with include "vgpu.runtimeClass" (list . $privileged) }}
@@ -114,6 +116,9 @@ spec:
             - {name: VGPU_CONFIG_DIR, value: /pool-config}
             {{- if get $enabled "device-plugin" }}
             - {name: VGPU_DEVICE_PLUGIN_GPUS, value: {{ quote .Values.devicePlugin.gpus }}}
+            {{- end }}
+            {{- if get $enabled "startup-taint" }}
+            - {name: VGPU_REMOVE_STARTUP_TAINT, value: "true"}
             {{- end }}
             {{- if get $enabled "compute-only-shares" }}
             - {name: VGPU_SHARE_DRIVER_CAPABILITIES, value: "compute,utility"}

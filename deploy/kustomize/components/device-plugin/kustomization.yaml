@@ -6,6 +6,7 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:
   - ../../order/check
+  - ../../order/before-startup-taint
 resources:
   - ../../device-plugin
 patches:

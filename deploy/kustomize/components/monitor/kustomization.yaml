@@ -4,6 +4,7 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:
   - ../../order/check
+  - ../../order/before-startup-taint
 resources:
   - daemonset.yaml
   - scc.yaml

@@ -24,6 +24,11 @@ patches:
   # vgpu-library and vgpu-simulator tolerate every taint.
   - target: {name: vgpu-(manager|monitor|device-plugin|mps|webhook), annotationSelector: "vgpu-site,tolerations!=unset"}
     patch: "- {op: copy, from: /site/tolerations, path: /spec/template/spec/tolerations}"
+  - target: {labelSelector: manager.nvidia.com/startup-taint, annotationSelector: "vgpu-site,tolerations!=unset"}
+    patch: |
+      - op: add
+        path: /spec/template/spec/tolerations/-
+        value: {key: startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager, operator: Exists}
   - target: {kind: DaemonSet, annotationSelector: "vgpu-site,nodeSelector!=unset"}
     patch: "- {op: copy, from: /site/nodeSelector, path: /spec/template/spec/nodeSelector}"
   # The GPU Operator stops our pods by this label.

@@ -19,6 +19,7 @@ from vgpu_daemon.kernel import boottime
 from vgpu_daemon.run import StartFailed
 from vgpu_daemon.workers import Workers
 from vgpu_dra import config, debug, node_state, startup
+from vgpu_dra._wiring.health import health_check
 from vgpu_dra._wiring.peers import PeerServices
 from vgpu_dra.calls import Calls
 from vgpu_dra.claims.consumers import ClaimConsumers, PodSource
@@ -28,8 +29,7 @@ from vgpu_dra.control_plane import ControlPlane
 from vgpu_dra.events.documents import Reason
 from vgpu_dra.events.recorder import NoRecorder, Recorder
 from vgpu_dra.feature_gates import Gate
-from vgpu_dra.health.reporter import HealthReporter, MetricCounters
-from vgpu_dra.health.unchecked import UncheckedHealth
+from vgpu_dra.health.reporter import HealthReporter
 from vgpu_dra.kubelet.dra_service import DraNode
 from vgpu_dra.kubelet.health_service import HealthReports
 from vgpu_dra.kubelet.sockets import KubeletSockets
@@ -43,8 +43,6 @@ from vgpu_dra.peers import sockets
 from vgpu_dra.peers.handover_service import HandoverService, inheriting
 from vgpu_dra.pools.node_pool import NodePool
 from vgpu_dra.slices.node_offer import NodeOffer, NodeView
-from vgpu_gpus.health.file import HealthFile
-from vgpu_gpus.health.monitor import HealthMonitor
 from vgpu_gpus.nvml.events import EventListener
 from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_gpus.nvml.reader import NvmlReader
@@ -69,7 +67,7 @@ class App:
         self._metrics = Metrics()
         self._workers = Workers()
         self._nvml = NvmlLibrary(settings.paths.driver_root)
-        self._health = self._health_check()
+        self._health = health_check(settings, self._metrics)
         reader = NvmlReader(self._nvml, proc_root=settings.proc_root)
         self._gpus = Gpus(
             lambda: self._state.node.driver_support.mark(reader.look()), on_change=self._gpus_changed, watcher=self._health
@@ -103,13 +101,6 @@ class App:
         self._left_open = LeftOpen(settings.deposit)
         self._successors = HandoverService(self._left_open)
         self._kubelet = KubeletSockets(dra, reports, settings.kubelet, self._left_open, clock=boottime.boottime_s)
-
-    def _health_check(self) -> HealthMonitor | UncheckedHealth:
-        settings = self._settings
-        if not settings.gates.is_on(Gate.HEALTH_CHECK):
-            return UncheckedHealth()
-        file, counters = HealthFile(Path(settings.agent.health)), MetricCounters(self._metrics)
-        return HealthMonitor(file, settings.xid_rules, counters, poll_s=settings.gpu_poll_s, clock=boottime.boottime_s)
 
     def _claim_sources(self, kubelet: PodResourcesClient) -> tuple[ClaimSource, PodSource, ControlPlane | None]:
         """Where claims and pods are looked up. With a directory of manifests there is no control plane."""
@@ -208,7 +199,7 @@ class App:
     def _background(self) -> dict[str, Coroutine[Any, Any, None]]:
         """What runs beside the calls, by name."""
         work = {
-            "handover": HandoverService(self._state.tree.sockets).serve(self._settings.handover_socket),
+            "handover": self._peers.handover.serve(self._settings.handover_socket),
             "successors": self._successors.serve(self._settings.successor_socket, mode=0o600),
             "gpus": self._gpus.serve(every_s=self._settings.gpu_poll_s),
             "health": self._health.serve(
@@ -224,9 +215,13 @@ class App:
         }
         if self._settings.gates.is_on(Gate.NRI_SUPPORT):  # else nobody misses nri-plugin
             work["session watch"] = self._peers.session_watch.serve()
-        if self._control_plane is not None:
-            work |= self._state.collectors(self._control_plane.claims, self._calls, self._pod_resources)
-            work["control plane"] = self._control_plane.serve()
+        if (plane := self._control_plane) is not None:
+            work |= self._state.collectors(plane.claims, self._calls, self._pod_resources)
+            work["control plane"] = plane.serve()
+            if self._settings._removes_startup_taint:
+                work["startup taint"] = plane._remove_startup_taint(
+                    lambda: self._peers.services(unready=self._readiness(), limits_fault=plane.limits_fault), self._limits.look
+                )
         return work
 
     def _library_digest(self) -> str | None:

@@ -69,6 +69,7 @@ _OPTIONS = (
     options.FEATURE_GATES,
     options.REQUIRE_NRI,
     options._EVICT_FOR_DRIVER_UPGRADE,
+    options._REMOVE_STARTUP_TAINT,
     options.HTTP_LISTEN,
     *_DEPRECATED,
 )
@@ -98,6 +99,7 @@ class Config:
     deposit: Deposit | None
     config_dir: Path | None = None  # only with an API server, which has the label
     evicts_for_driver_upgrade: bool = False
+    _removes_startup_taint: bool = False
 
     @property
     def pod_resources_socket(self) -> Path:
@@ -204,7 +206,10 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         deposit=Deposit.of_keeper(environ),
         config_dir=options.absolute_path(given, options.CONFIG_DIR) if has_pools else None,
         evicts_for_driver_upgrade=options.flag(given, options._EVICT_FOR_DRIVER_UPGRADE),
+        _removes_startup_taint=options.flag(given, options._REMOVE_STARTUP_TAINT),
     )
+    if config._removes_startup_taint and isinstance(config.claims_from, Path):
+        raise BadUsage("--remove-startup-taint needs an API server: set --claims-from=api, or set the option to false")
     if config.requires_nri and not gates.is_on(Gate.NRI_SUPPORT):
         raise BadUsage(
             "--require-nri is true, but the feature gate NRISupport is disabled: enable the gate, or set the option to false"

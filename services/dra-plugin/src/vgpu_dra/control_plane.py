@@ -18,8 +18,10 @@ from vgpu_dra.metrics import Metrics
 from vgpu_dra.pools.allocations import ApiAllocations
 from vgpu_dra.pools.node_pool import NodePool
 from vgpu_dra.slices._stack_check import StackCheck
+from vgpu_dra.slices._startup_taint import StartupTaint
 from vgpu_dra.slices.api import ApiSlices
 from vgpu_dra.slices.node_offer import NodeOffer
+from vgpu_dra.slices.policy._serving import Services
 from vgpu_dra.slices.publisher import SlicePublisher
 from vgpu_kube.allocation import Allocation
 from vgpu_kube.connection import KubeApi, connect
@@ -46,6 +48,7 @@ class ControlPlane:
         pool: NodePool | None = None,
         api: KubeApi | None = None,
     ) -> None:
+        self._node = node
         self._pool = pool
         self._api = api or KubeApi(partial(connect, user_agent=COMPONENT))
         self._labels = partial(watch_label, self._api, node)
@@ -114,6 +117,17 @@ class ControlPlane:
                 running.create_task(self._stacks.serve(), name="other stacks")
         finally:
             await self._api.close()
+
+    async def _remove_startup_taint(self, services: Callable[[], Services], check_limits: Callable[[], Awaitable[None]]) -> None:
+        """Removes it whenever the node has it and can serve, until cancelled. Run it beside `serve`."""
+        await StartupTaint(
+            self._api,
+            self._node,
+            self.recorder,
+            published=lambda: self._publisher.published if self._publisher._is_watching else None,
+            services=services,
+            check_limits=check_limits,
+        ).serve()
 
     async def _tell_faults(self) -> None:
         told: Faults[Reason] = Faults()

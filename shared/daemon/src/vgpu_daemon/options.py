@@ -146,6 +146,11 @@ _EVICT_FOR_DRIVER_UPGRADE = Option(
     "`true` or `false`: when the GPU Operator stops this pod to replace the driver, first evict the pods with claims and wait "
     "for them; set it with components/gpu-operator",
 )
+_REMOVE_STARTUP_TAINT = Option(
+    "remove-startup-taint",
+    "false",
+    "`true` or `false`: remove this node's startup taint once it can serve GPU pods; set it with components/startup-taint",
+)
 LABELS = Option(
     "labels",
     "off",

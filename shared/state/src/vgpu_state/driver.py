@@ -20,3 +20,5 @@ HOTPLUG_DEVICE: Final = "hotplug"
 HOTPLUG_CLASS: Final = "vgpu-hotplug"
 # The taint of a device whose kind the node's pool no longer has. The device stays published for the claims that hold it.
 RETIRED_KIND_TAINT: Final = f"{NAME}/retired-kind"
+# The taint of a node that cannot serve yet. Cluster Autoscaler recognizes the prefix. components/startup-taint has the key too.
+_STARTUP_TAINT: Final = "startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager"

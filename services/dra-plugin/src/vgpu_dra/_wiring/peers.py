@@ -18,12 +18,14 @@ from vgpu_dra.feature_gates import Gate
 from vgpu_dra.node_state import NodeState
 from vgpu_dra.partitions.kubelet_word import Confirmation
 from vgpu_dra.partitions.pod_resources_client import PodResourcesClient
+from vgpu_dra.peers.handover_service import HandoverService
 from vgpu_dra.peers.large_pods import LargePods
 from vgpu_dra.peers.lazy_or_eager import ModeChooser
 from vgpu_dra.peers.nri_lease import NriLease
 from vgpu_dra.peers.partitions_service import PartitionsService
 from vgpu_dra.peers.registrations_service import RegistrationsService
 from vgpu_dra.peers.session_watch import SessionWatch
+from vgpu_dra.slices.policy._serving import Services
 from vgpu_gpus.watch import Gpus
 
 
@@ -41,6 +43,8 @@ class PeerServices:
             on_runtime=state.node.note_runtime,
         )
         self.registrations = RegistrationsService(state.partitions, state.eager_bindings, gpus.users, calls)
+        self.handover = HandoverService(state.tree.sockets)
+        self._needs_registry = settings.gates.is_on(Gate.CLIENT_MODE)
         self.session_watch = SessionWatch(
             lambda: lease.renewed_at_s,
             calls.recorder,
@@ -54,6 +58,15 @@ class PeerServices:
         self._barrier = None
         if settings.evicts_for_driver_upgrade and not isinstance(settings.claims_from, Path):
             self._barrier = barrier.Barrier(partial(await_tenants, settings.claims_from, state.ledger))
+
+    def services(self, *, unready: str | None, limits_fault: str | None) -> Services:
+        """dra-plugin's own state, with that of its peers."""
+        return Services(
+            unready=unready,
+            limits_fault=limits_fault,
+            has_nri_session=self.lease.is_alive(),
+            lacks_registry=self._needs_registry and not self.handover.has_receiver,
+        )
 
     def delayed(self, stop: asyncio.Event) -> AbstractContextManager[asyncio.Event]:
         """An event that is set after `stop`, once the tenants have left for a driver upgrade."""

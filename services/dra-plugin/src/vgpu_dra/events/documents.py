@@ -41,6 +41,8 @@ class Reason(StrEnum):
     LIBRARY_DEFECTS = "VgpuLibraryDefects"
     DRIVER_UPGRADE_EVICTION = "VgpuEvictedForDriverUpgrade"
     DRIVER_UPGRADE_BLOCKED = "VgpuDriverUpgradeBlocked"
+    STARTUP_TAINT_KEPT = "VgpuStartupTaintKept"
+    STARTUP_TAINT_REMOVED = "VgpuStartupTaintRemoved"
     CONFIGURATION_REJECTED = selection.REASON_REJECTED
     RESIZED = extension.REASON_RESIZED
     SHRINK_PENDING = extension.REASON_SHRINK_PENDING

@@ -1,11 +1,15 @@
-"""Follows one label of this node. It needs only the verb `watch`: a watch without a resourceVersion starts with the object."""
+"""Follows this node, or one of its labels. It needs only the verb `watch`.
+
+A watch without a resourceVersion starts with the object.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
+from typing import TypeVar
 
 from vgpu_daemon import backoff, waiting
 from vgpu_kube.connection import KubeApi
@@ -14,12 +18,21 @@ from vgpu_kube.errors import ApiAway
 from vgpu_state.errors import VgpuError
 from vgpu_state.ids import NodeName
 
+_T = TypeVar("_T")
+
 _WATCH_S = 600.0
 _FIRST_EVENT_S = 10.0
 
 
 async def watch_label(api: KubeApi, node: NodeName, label: str) -> AsyncGenerator[str | VgpuError, None]:
     """Yields the label's value, empty without the label, whenever the Node changes. Yields each error too, and retries."""
+    async with aclosing(_watch_node(api, node, lambda found: _value(found, label))) as values:
+        async for value in values:
+            yield value
+
+
+async def _watch_node(api: KubeApi, node: NodeName, parse: Callable[[JsonObject], _T]) -> AsyncGenerator[_T | VgpuError, None]:
+    """Yields the parsed Node whenever it changes. Yields each error too, and retries."""
     query = {"fieldSelector": f"metadata.name={node}"}
     delays = backoff.delays_s()
     while True:
@@ -31,7 +44,7 @@ async def watch_label(api: KubeApi, node: NodeName, label: str) -> AsyncGenerato
                     event = await anext(events, None)
                 while event is not None:
                     if event.get("type") in ("ADDED", "MODIFIED"):  # the pods of a deleted Node keep their configuration
-                        yield _value(JsonObject(doc=event), label)
+                        yield parse(JsonObject(doc=event).inner("object"))
                         delays = backoff.delays_s()
                     event = await anext(events, None)
         except TimeoutError:
@@ -44,6 +57,6 @@ async def watch_label(api: KubeApi, node: NodeName, label: str) -> AsyncGenerato
         await asyncio.sleep(backoff.jittered_s(next(delays), chance=random.random()))
 
 
-def _value(event: JsonObject, label: str) -> str:
-    metadata = event.inner("object").inner("metadata")
+def _value(node: JsonObject, label: str) -> str:
+    metadata = node.inner("metadata")
     return str(metadata.inner("labels").doc.get(label, "")) if metadata.has("labels") else ""

@@ -36,12 +36,15 @@ class Offer:
     `gpus` has the devices of each GPU, in the order in which the scheduler should try them. A pool of one kind has them all in
     one group. `counter_sets` has what each GPU has to give; every device consumes a part of it. `withheld` has a sentence for
     each device that exists but is not offered. `switching_to` is set while the other kind is being closed on all GPUs.
+    `_lacks_limits`: shares are tainted or withheld because they would not be limited. `_has_plugin_gpus`: device-plugin has GPUs.
     """
 
     gpus: tuple[tuple[Document, ...], ...]
     counter_sets: tuple[Document, ...]
     withheld: tuple[str, ...]
     switching_to: DeviceKind | None = None
+    _lacks_limits: bool = False
+    _has_plugin_gpus: bool = False
 
     @property
     def device_count(self) -> int:
@@ -64,6 +67,7 @@ def offer(
     gpus: list[tuple[Document, ...]] = []
     counter_sets: list[Document] = []
     withheld: list[str] = []
+    lacks_limits = False
     for gpu in inventory.gpus:
         forms = kinds.plan_forms(gpu, rules=rules, features=features, used=used)
         is_ours = rules.owners.owner_of(gpu) is Owner.DRA_PLUGIN
@@ -85,6 +89,7 @@ def offer(
         of_migs = {gpu.mig_device(mig): join(of_gpu, taints[mig.uuid]) for mig in gpu.mig_devices if mig.uuid in taints}
         of_shares = () if _keeps_limits(gpu, inventory, rules) else (_NO_LIMITS,)
         tainted = [(device, _taints_of(device, of_migs.get(device["name"], of_gpu), of_shares, forms)) for device in devices]
+        lacks_limits |= any(_NO_LIMITS in found and _RETIRED not in found for _, found in tainted)
         if not features.has_taints:
             tainted, reasons = _without_tainted(gpu, of_gpu, tainted, used)
             withheld += reasons
@@ -94,6 +99,8 @@ def offer(
         counter_sets=tuple(counter_sets),
         withheld=tuple(withheld),
         switching_to=kinds.single_kind(rules, features) if rules.is_switching else None,
+        _lacks_limits=lacks_limits,
+        _has_plugin_gpus=any(rules.owners.owner_of(gpu) is Owner.DEVICE_PLUGIN for gpu in inventory.gpus),
     )
 
 

@@ -1,0 +1,21 @@
+"""Constructs the health check of the GPUs."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from vgpu_daemon.kernel import boottime
+from vgpu_dra.config import Config
+from vgpu_dra.feature_gates import Gate
+from vgpu_dra.health.reporter import MetricCounters
+from vgpu_dra.health.unchecked import UncheckedHealth
+from vgpu_dra.metrics import Metrics
+from vgpu_gpus.health.file import HealthFile
+from vgpu_gpus.health.monitor import HealthMonitor
+
+
+def health_check(settings: Config, metrics: Metrics) -> HealthMonitor | UncheckedHealth:
+    if not settings.gates.is_on(Gate.HEALTH_CHECK):
+        return UncheckedHealth()
+    file, counters = HealthFile(Path(settings.agent.health)), MetricCounters(metrics)
+    return HealthMonitor(file, settings.xid_rules, counters, poll_s=settings.gpu_poll_s, clock=boottime.boottime_s)

@@ -1,0 +1,112 @@
+"""With the component startup-taint, every pod of a GPU node tolerates the taint, whatever tolerations the user sets."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from vgpu_testkit.helm import CHART, Object, enabled, parse_objects, template
+
+pytestmark = pytest.mark.render
+
+_DEPLOY = CHART.parents[1]
+_OURS = {"key": "startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager", "operator": "Exists"}
+_USERS = {"key": "dedicated", "operator": "Exists"}
+_COMPONENTS = ("library-set", "device-plugin", "mps", "startup-taint")
+_ALL = ["vgpu-device-plugin", "vgpu-library", "vgpu-manager", "vgpu-monitor", "vgpu-mps"]
+
+
+def _build(folder: Path, *components: str, on: str = "overlays/production", **site: object) -> subprocess.CompletedProcess[str]:
+    (folder / "vgpu").symlink_to(_DEPLOY / "kustomize")
+    header = {"apiVersion": "manager.nvidia.com/v1", "kind": "SiteSettings", "metadata": {"name": "site"}}
+    (folder / "site.yaml").write_text(json.dumps(header | site))
+    resources = [f"vgpu/{on}", *(["site.yaml"] if site else [])]
+    named = [f"vgpu/components/{name}" for name in (*components, *(["site"] if site else []))]
+    (folder / "kustomization.yaml").write_text(json.dumps({"resources": resources, "components": named}))
+    return subprocess.run([_DEPLOY / "render.sh", folder], capture_output=True, text=True, check=False)
+
+
+def _tolerations(objects: dict[str, Object], kind: str = "DaemonSet") -> dict[str, list[Object]]:
+    found = (one for one in objects.values() if one["kind"] == kind)
+    return {one["metadata"]["name"]: one["spec"]["template"]["spec"].get("tolerations") or [] for one in found}
+
+
+def _tolerating(objects: dict[str, Object]) -> list[str]:
+    return sorted(name for name, found in _tolerations(objects).items() if _OURS in found or {"operator": "Exists"} in found)
+
+
+def _node_verbs(objects: dict[str, Object]) -> list[str]:
+    rules = objects["ClusterRole/vgpu-manager"]["rules"]
+    return [
+        verb for rule in rules if any(name.startswith("nodes") for name in rule.get("resources", ())) for verb in rule["verbs"]
+    ]
+
+
+@pytest.mark.parametrize(
+    ("site", "of_monitor"),
+    [
+        ({}, [{"key": "nvidia.com/gpu", "operator": "Exists", "effect": "NoSchedule"}, _OURS]),
+        ({"tolerations": [_USERS]}, [_USERS, _OURS]),
+        ({"tolerations": []}, [_OURS]),
+    ],
+)
+def test_every_daemon_set_tolerates_it_in_both_forms(tmp_path: Path, site: Object, of_monitor: list[Object]) -> None:
+    built = parse_objects(_build(tmp_path, *_COMPONENTS, **site).stdout)
+    chart = template(enabled(*_COMPONENTS) | site)
+
+    assert _tolerating(built) == _ALL
+    assert _tolerations(built)["vgpu-monitor"] == of_monitor
+    assert _tolerations(chart) == _tolerations(built)
+    assert _OURS not in _tolerations(built, "Deployment")["vgpu-webhook"]
+
+
+def test_a_workloads_own_helm_tolerations_keep_it() -> None:
+    own = {name: {"tolerations": [_USERS]} for name in ("draPlugin", "monitor", "devicePlugin", "mps", "librarySet")}
+
+    found = _tolerations(template(enabled(*_COMPONENTS) | own))
+
+    assert found == {name: [_USERS, _OURS] for name in _ALL}
+
+
+def test_the_simulator_tolerates_it(tmp_path: Path) -> None:
+    built = parse_objects(_build(tmp_path, "simulated-gpus", "startup-taint", tolerations=[]).stdout)
+    chart = template(enabled("simulated-gpus", "startup-taint") | {"tolerations": []})
+
+    assert _tolerating(built) == _tolerating(chart) == ["vgpu-manager", "vgpu-monitor", "vgpu-simulator"]
+
+
+@pytest.mark.parametrize("values", [{}, {"tolerations": []}])
+def test_the_install_hook_runs_in_a_cluster_that_has_only_tainted_nodes(values: Object) -> None:
+    (tolerations,) = _tolerations(template(enabled("startup-taint") | values), "Job").values()
+
+    assert _OURS in tolerations
+
+
+def test_base_has_no_tolerations_to_append_to(tmp_path: Path) -> None:
+    assert _tolerations(parse_objects(_build(tmp_path, "startup-taint", on="base").stdout)) == {"vgpu-manager": [_OURS]}
+
+
+@pytest.mark.parametrize(
+    ("on", "components"),
+    [
+        ("base", ("startup-taint", "monitor")),
+        ("overlays/production", ("startup-taint", "device-plugin")),
+        ("overlays/production", ("device-plugin", "startup-taint", "mps")),
+    ],
+)
+def test_a_daemon_set_that_would_miss_the_toleration_fails_the_build(
+    tmp_path: Path, on: str, components: tuple[str, ...]
+) -> None:
+    assert "list startup-taint after those that add pods" in _build(tmp_path, *components, on=on).stderr
+
+
+@pytest.mark.parametrize(("components", "verbs"), [((), ["get", "watch"]), (("startup-taint",), ["get", "watch", "patch"])])
+def test_only_this_component_lets_dra_plugin_write_nodes(tmp_path: Path, components: tuple[str, ...], verbs: list[str]) -> None:
+    """The policy would deny the writes of any other component."""
+    built = parse_objects(_build(tmp_path, "eager-claims", *components, on="overlays/gpu-operator").stdout)
+
+    assert _node_verbs(built) == verbs
+    assert ("ValidatingAdmissionPolicyBinding/vgpu-manager-startup-taint" in built) == ("patch" in verbs)
