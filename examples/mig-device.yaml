@@ -22,7 +22,7 @@ spec:
   terminationGracePeriodSeconds: 1
   containers:
     - name: main
-      image: debian:12-slim
+      image: docker.io/library/debian:12-slim
       command: [sleep, "100000"]
       resources:
         claims:

@@ -29,7 +29,7 @@ spec:
   terminationGracePeriodSeconds: 1
   containers:
     - name: main
-      image: python:3.11-slim
+      image: docker.io/library/python:3.11-slim
       # Allocates 12 GiB through the CUDA driver API, and waits.
       command:
         - python
@@ -58,7 +58,7 @@ spec:
   terminationGracePeriodSeconds: 1
   containers:
     - name: main
-      image: python:3.11-slim
+      image: docker.io/library/python:3.11-slim
       # Allocates 1 GiB through the CUDA driver API, and waits.
       command:
         - python

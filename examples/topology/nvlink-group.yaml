@@ -22,7 +22,7 @@ spec:
   terminationGracePeriodSeconds: 1
   containers:
     - name: main
-      image: python:3.11-slim
+      image: docker.io/library/python:3.11-slim
       command: [python, -c, "import signal; signal.pause()"]
       resources:
         claims:

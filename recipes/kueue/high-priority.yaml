@@ -15,7 +15,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
         - name: main
-          image: ubuntu:24.04
+          image: docker.io/library/ubuntu:24.04
           command: [sleep, "3600"]
           resources:
             requests: {cpu: 10m, memory: 16Mi}
@@ -41,7 +41,7 @@ spec:
       terminationGracePeriodSeconds: 1
       containers:
         - name: main
-          image: ubuntu:24.04
+          image: docker.io/library/ubuntu:24.04
           command: [sleep, "3600"]
           resources:
             requests: {cpu: 10m, memory: 16Mi}

@@ -28,7 +28,7 @@ spec:
       spec:
         containers:
           - name: ray-head
-            image: rayproject/ray:2.61.0
+            image: docker.io/rayproject/ray:2.61.0
             resources:
               limits: {cpu: 1, memory: 4Gi}
   workerGroupSpecs:
@@ -42,7 +42,7 @@ spec:
         spec:
           containers:
             - name: ray-worker
-              image: rayproject/ray:2.61.0-gpu
+              image: docker.io/rayproject/ray:2.61.0-gpu
               resources:
                 limits: {cpu: 1, memory: 8Gi}
                 claims:

@@ -31,7 +31,7 @@ spec:
       enableServiceLinks: false  # the Service would set VLLM_PORT to a URL, which vLLM rejects
       containers:
         - name: vllm
-          image: vllm/vllm-openai:v0.35.0
+          image: docker.io/vllm/vllm-openai:v0.35.0
           command: [vllm, serve, Qwen/Qwen3-0.6B]
           args:
             - --gpu-memory-utilization=0.85  # of the share, not of the GPU

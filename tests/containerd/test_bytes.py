@@ -104,7 +104,7 @@ async def test_nothing_inside_changes_what_binds_the_container(node: VgpuNode, u
 async def test_the_same_attempts_succeed_on_what_is_the_containers_own(node: VgpuNode) -> None:
     """Shows that the attempts of the test above fail because of our mounts, and not by a mistake in them."""
     pod = await node.run_pod()
-    container = await node.cri.run_container(pod, ContainerSpec(add_capabilities=("SYS_ADMIN",)))
+    container = await node.cri.run_container(pod, ContainerSpec(add_capabilities=("SYS_ADMIN", "SYS_CHROOT")))
     await node.cri.sh(container, "mkdir /own")
 
     failed = []

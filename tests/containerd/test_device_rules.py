@@ -15,7 +15,7 @@ from vgpu_testkit.node import cdi_specs
 @pytest.mark.parametrize("device", ["vgpu-5", "gpu-5"])
 async def test_container_opens_its_own_gpu_only(node: VgpuNode, device: str) -> None:
     claim = await node.prepare(Share(request="gpu", device=device))
-    container = await node.cri.run_container(await node.run_pod(), node.spec(claim))
+    container = await node.cri.run_container(await node.run_pod(), node.spec(claim, add_capabilities=("MKNOD",)))
     await node.cri.sh(container, "mknod /dev/nvidia3 c 195 3")
     expected = {"nvidia5": ALLOWED, "nvidiactl": ALLOWED, "nvidia-uvm": ALLOWED, "nvidia-uvm-tools": ALLOWED, "nvidia3": DENIED}
 

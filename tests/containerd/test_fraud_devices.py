@@ -39,8 +39,10 @@ async def test_privileged_container_is_refused(node: VgpuNode, claim: Manifest) 
 @pytest.mark.parametrize("capability", ["SYS_ADMIN", "ALL"])
 async def test_container_that_may_change_its_mounts_does_not_start(node: VgpuNode, claim: Manifest, capability: str) -> None:
     pod = await node.run_pod()
+    # Test machines often lack SYS_RESOURCE. CRI-O would ask for it all the same.
+    spec = node.spec(claim, add_capabilities=(capability,), drop_capabilities=("SYS_RESOURCE",))
 
-    reason = await start_refused(node, pod, node.spec(claim, add_capabilities=(capability,)))
+    reason = await start_refused(node, pod, spec)
 
     assert "research/pod has the capability SYS_ADMIN" in reason
     await assert_correct_container_works(node, claim, pod)

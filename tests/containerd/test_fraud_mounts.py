@@ -115,6 +115,20 @@ async def test_volume_through_a_link_of_the_image_does_not_start(node: VgpuNode,
     await assert_correct_container_works(node, claim, pod)
 
 
+async def test_volume_with_a_forged_client_does_not_start(node: VgpuNode, claim: Manifest, tmp_path: Path) -> None:
+    """What stops the container must not be among the files that it can replace."""
+    name = "localhost/vgpu/forged:1"
+    image.write_image(tmp_path / "image.tar", name=name, links={"/a/b/c/d/e/link": "/etc/vgpu-manager"})
+    node.containerd.import_image(tmp_path / "image.tar")
+    (client := tmp_path / "volume/registry/device-client").parent.mkdir(parents=True)
+    client.write_text("#!/bin/sh\n")
+    client.chmod(0o755)
+    pod = await node.run_pod()
+    spec = node.spec(claim, image=name, mounts=(Mount("/a/b/c/d/e/link", tmp_path / "volume"),))
+
+    assert "is not the expected vGPU mount" in await start_refused(node, pod, spec)
+
+
 async def test_image_that_has_a_link_in_our_place_does_not_start(node: VgpuNode, claim: Manifest, tmp_path: Path) -> None:
     """The runtime follows the link, and so mounts our files where the image says."""
     name = "localhost/vgpu/elsewhere:1"

@@ -140,13 +140,17 @@ async def test_unprepared_claims_containers_cannot_come_back(node: VgpuNode) -> 
         await node.cri.create_container(pod, replace(spec, attempt=1))
 
 
-async def test_container_that_was_made_before_unprepare_does_not_start(node: VgpuNode) -> None:
+async def test_container_that_was_made_before_unprepare_does_not_start(node: VgpuNode, is_crio: bool) -> None:
     claim = await node.prepare(Share(request="gpu", device="vgpu-5"))
     pod = await node.run_pod()
     container = await node.cri.create_container(pod, node.spec(claim))
+    if is_crio:  # a created container has a process there. kubelet stops a pod's containers before Unprepare
+        with pytest.raises(KubeletRefusal, match="is still running"):
+            await node.unprepare(claim)
+        await node.cri.stop(container)
     await node.unprepare(claim)
 
-    with pytest.raises(GRPCError, match="no such file or directory"):
+    with pytest.raises(GRPCError, match="is not in created state" if is_crio else "no such file or directory"):
         await node.cri.start(container)
 
     assert leftovers(node.stack) == []

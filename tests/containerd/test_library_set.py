@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -35,7 +36,8 @@ async def _install(node: VgpuNode, native: Path, archive: Path, *, build: int) -
     files = ("libvgpu-control.so", "ld.so.preload", "device-client")
     installed = {f"/installed/{names.get(f, f)}": (native / f).read_bytes() + b"\n" * build for f in files}
     spec = deployed.library_set(node.stack.node.root)
-    image.write_image(archive, name=f"docker.io/library/{spec.image}", files=installed, commands="busybox")
+    spec = replace(spec, image=f"localhost/{spec.image}")
+    image.write_image(archive, name=spec.image, files=installed, commands="busybox")
     node.containerd.import_image(archive)
     pod = await node.run_pod(f"installer-{build}")
     assert await _outcome(node, pod, spec) == (0, "")

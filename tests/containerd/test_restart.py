@@ -142,9 +142,8 @@ async def test_container_made_before_nri_plugin_was_restarted_starts_after(node:
 async def test_command_that_cannot_run_does_not_stand_in_the_way_of_its_restart(node: VgpuNode) -> None:
     claim = await node.prepare(Share(request="gpu", device="vgpu-5"))
     pod = await node.run_pod()
-    broken = await node.cri.create_container(pod, node.spec(claim, attempt=0, command=("/no/such/program",)))
-    with pytest.raises(GRPCError, match="no such file or directory"):
-        await node.cri.start(broken)
+    with pytest.raises(GRPCError, match="no such file or directory"):  # at the start, or on CRI-O at the creation
+        await node.cri.run_container(pod, node.spec(claim, attempt=0, command=("/no/such/program",)))
 
     following = await node.cri.run_container(pod, node.spec(claim, attempt=1))
 

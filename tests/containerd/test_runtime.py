@@ -117,13 +117,13 @@ async def test_unknown_cdi_device_is_refused_by_its_name(cri: Cri) -> None:
     assert "unresolvable CDI devices k8s.manager.nvidia.com/claim=gone" in str(refusal.value.message)
 
 
-async def test_container_is_in_the_cgroup_of_its_pod(cri: Cri) -> None:
+async def test_container_is_in_the_cgroup_of_its_pod(cri: Cri, is_crio: bool) -> None:
     pod = await cri.run_pod()
     container = await cri.run_container(pod)
 
     pid = (await cri.status(container)).pid
 
-    expected = f"/kubepods/besteffort/pod{pod.spec.uid}/{container}"
+    expected = f"/kubepods/besteffort/pod{pod.spec.uid}/{'crio-' if is_crio else ''}{container}"
     assert pod.cgroup_of(container) == expected
     assert expected in _cgroups_of_process(pid)
     assert {path for path in _cgroups_of_process(pid) if "kubepods" in path} == {expected}
@@ -255,7 +255,7 @@ async def test_container_outlives_the_kill_of_containerd(containerd: Containerd,
         assert await again.sh(container, "echo alive") == "alive\n"
 
 
-async def test_runtime_handler_must_be_configured(cri: Cri) -> None:
+async def test_runtime_handler_must_be_configured(cri: Cri, is_crio: bool) -> None:
     nvidia = await cri.run_pod(PodSpec(name="known", runtime_handler="nvidia"))
     assert (await cri.run_container(nvidia)) != ""
 
@@ -263,7 +263,8 @@ async def test_runtime_handler_must_be_configured(cri: Cri) -> None:
         await cri.run_pod(PodSpec(name="unknown", runtime_handler="elsewhere"))
 
     assert refusal.value.status is Status.UNKNOWN
-    assert 'no runtime for "elsewhere" is configured' in str(refusal.value.message)
+    expected = "failed to find runtime handler elsewhere" if is_crio else 'no runtime for "elsewhere" is configured'
+    assert expected in str(refusal.value.message)
 
 
 async def test_stopped_containerd_leaves_nothing(containerd_process: Containerd, tmp_path: Path) -> None:
@@ -307,4 +308,4 @@ def _mounts_below(folder: Path) -> list[str]:
 def test_manual_calls_this_minor_version_tested(containerd_process: Containerd) -> None:
     page = (Path(__file__).parents[2] / "docs/reference/compatibility.md").read_text()
 
-    assert re.search(rf"\| {re.escape(containerd_process.version_text.rpartition('.')[0])}(\.\d+)? \| Tested ", page)
+    assert re.search(rf"\| {re.escape(containerd_process.version_text.rpartition('.')[0])}(\.\d+)? \| Tested ", page, re.I)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -17,7 +18,7 @@ from vgpu_simulator.node.manifests import Manifest, Share
 from vgpu_simulator.nri.framing import Request, Response
 from vgpu_simulator.pods import ContainerSpec, Pod
 from vgpu_testkit.containerd.recording_plugin import RecordingPlugin
-from vgpu_testkit.containerd.refusals import HALF, assert_correct_container_works
+from vgpu_testkit.containerd.refusals import HALF, assert_correct_container_works, start_error
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
 from vgpu_testkit.host.device_access import DENIED, open_error
 
@@ -49,7 +50,7 @@ BEFORE_OURS = {
     "removed-grant": "created-without-nri",
 }
 IGNORED_BY_1_7 = {"removed-preload": LIMITED, "cdi-gpu": LIMITED, "cdi-share": LIMITED}
-WITH_NRI_0_12 = {"same-variable": "both tried to set Env VGPU_CONTAINER_NAME", "device-rule": "Another NRI plugin"}
+WITH_NRI_0_11 = {"same-variable": "both tried to set Env VGPU_CONTAINER_NAME", "device-rule": "Another NRI plugin"}
 
 
 class SecondPlugin:
@@ -116,7 +117,10 @@ async def make_edits(node: VgpuNode, claim: Manifest, empty: Path) -> dict[str, 
 async def outcome(node: VgpuNode, pod: Pod, spec: ContainerSpec) -> str:
     """LIMITED, the runtime's error, or what a container has that started without its limits."""
     try:
-        container = await node.cri.run_container(pod, spec)
+        spec = replace(spec, add_capabilities=("MKNOD",))
+        container = await node.cri.create_container(pod, spec)
+        if reason := await start_error(node, pod, spec, container):
+            return reason
         seen = await node.cri.sh(
             container,
             "mknod /dev/other c 195 3; echo $(cat /etc/ld.so.preload) $(env | grep -c ^VGPU_GRANT_) "
@@ -134,19 +138,26 @@ async def outcome(node: VgpuNode, pod: Pod, spec: ContainerSpec) -> str:
 
 @pytest.mark.parametrize("position", ["before", "after"])
 async def test_container_starts_with_its_limits_or_not_at_all(
-    node: VgpuNode, claim: Manifest, position: str, tmp_path: Path
+    node: VgpuNode, claim: Manifest, position: str, tmp_path: Path, is_crio: bool
 ) -> None:
     edits = await make_edits(node, claim, tmp_path)
     plugin, index = SecondPlugin(edits), {"before": "00", "after": "10"}[position]
     expected = EXPECTED | (BEFORE_OURS if position == "before" else {})
     expected |= IGNORED_BY_1_7 if node.containerd.version_text.startswith("containerd 1.7") else {}
-    if node.containerd.version_text.startswith("containerd 2.4"):
-        expected |= WITH_NRI_0_12 | ({"same-mount": f"both tried to set Mounts {CONFIG}"} if position == "after" else {})
+    if node.containerd.version_text.startswith(("containerd 2.4", "cri-o")):
+        expected |= WITH_NRI_0_11 | ({"same-mount": f"both tried to set Mounts {CONFIG}"} if position == "after" else {})
     pod = await node.run_pod()
 
     async with RecordingPlugin(node.containerd.nri_socket, answer=plugin.respond, name="second", index=index):
         await node.restart(node.stack.nri)  # our index is 00 too, and of two equal ones the earlier connection is called first
-        found = {name: await outcome(node, pod, node.spec(claim, name=name)) for name in edits}
+        found = {}
+        for name in list(edits):
+            found[name] = await outcome(node, pod, node.spec(claim, name=name))
+            if is_crio and "both tried" in found[name]:
+                # CRI-O does not report that the creation failed, so the partition stays until the container's next attempt.
+                assert node.partitions(claim) == [f"{pod.spec.uid}_{name}"]
+                del edits[name]
+                assert await outcome(node, pod, node.spec(claim, name=name, attempt=1)) == LIMITED
         await assert_correct_container_works(node, claim, pod)
 
     assert plugin.position == position

@@ -21,7 +21,7 @@ _MERGED = {
 }
 
 
-async def test_container_of_two_claims_has_the_sum_of_both(node: VgpuNode) -> None:
+async def test_container_of_two_claims_has_the_sum_of_both(node: VgpuNode, is_crio: bool) -> None:
     first, second = await _claims(node)
     pod = await node.run_pod()
 
@@ -30,7 +30,8 @@ async def test_container_of_two_claims_has_the_sum_of_both(node: VgpuNode) -> No
     assert await node.slices(container) == _MERGED
     assert (await node.load_library(container)).exit_code == 0
     home, other = sorted((first, second), key=lambda claim: claim.uid)
-    assert sorted(path.name for path in node.partition(home, pod).iterdir()) == ["binding.json", "config", "registry"]
+    hook = [f"start-{container}"] if is_crio else []
+    assert sorted(path.name for path in node.partition(home, pod).iterdir()) == ["binding.json", "config", "registry", *hook]
     assert sorted(path.name for path in node.partition(other, pod).iterdir()) == ["binding.json"]
     assert _binding(node, other, pod)["home"] == home.uid
     assert {_binding(node, claim, pod)["runtime_id"] for claim in (home, other)} == {container}

@@ -12,6 +12,7 @@ from grpclib.exceptions import GRPCError
 
 from vgpu_simulator.node.manifests import GIB, Share
 from vgpu_simulator.pods import ContainerSpec, ContainerState, Mount, Pod
+from vgpu_testkit.containerd.refusals import assert_stopped_by_hook, start_error
 from vgpu_testkit.containerd.vgpu_node import Slice, VgpuNode, freeze, thaw, until
 from vgpu_testkit.nri.fake_partitions import FakePartitions, serving
 
@@ -68,19 +69,20 @@ _ABSENCES: dict[str, Absence] = {
 
 
 @pytest.mark.parametrize("absence", _ABSENCES)
-async def test_container_made_without_nri_never_runs_and_its_retry_does(node: VgpuNode, tmp_path: Path, absence: str) -> None:
+async def test_container_made_without_nri_never_runs_and_its_retry_does(
+    node: VgpuNode, tmp_path: Path, absence: str, is_crio: bool
+) -> None:
     claim = await node.prepare(Share(request="gpu", device="vgpu-5"))
     pod = await node.run_pod()
     mounts = (Mount("/marker", tmp_path),)
 
-    container = await _ABSENCES[absence](node, pod, node.spec(claim, command=_RAN, mounts=mounts))
-    with pytest.raises(GRPCError) as refusal:
-        await node.cri.start(container)
+    with pytest.raises(GRPCError, match=f"claims/{claim.uid}/created-without-nri"):
+        await node.cri.start(await _ABSENCES[absence](node, pod, node.spec(claim, command=_RAN, mounts=mounts)))
 
-    assert f"claims/{claim.uid}/created-without-nri" in str(refusal.value.message)
-    status = await node.cri.status(container)
-    assert (status.state, status.reason, status.exit_code) == (ContainerState.EXITED, "StartError", 128)
-    assert "created-without-nri" in status.message  # what kubelet shows of it
+    statuses = [await node.cri.status(entry.id) for entry in await node.cri.list()]
+    shown_by_kubelet = [(one.state, one.reason, one.exit_code, "created-without-nri" in one.message) for one in statuses]
+    # CRI-O mounts when it creates the container, so no container exists.
+    assert shown_by_kubelet == ([] if is_crio else [(ContainerState.EXITED, "StartError", 128, True)])
     assert not (tmp_path / "ran").exists()
     await _bring_back(node)
     retry = await node.cri.run_container(pod, node.spec(claim, attempt=1, command=_RAN, mounts=mounts))
@@ -89,8 +91,11 @@ async def test_container_made_without_nri_never_runs_and_its_retry_does(node: Vg
 
 
 @pytest.mark.parametrize("absence", ["killed", "hung"])
-async def test_container_made_with_nri_and_started_without_has_its_limits(node: VgpuNode, absence: str) -> None:
-    """The container's start is recorded when nri-plugin is back, so that the container can register."""
+async def test_container_made_with_nri_and_started_without_has_its_limits(node: VgpuNode, absence: str, is_crio: bool) -> None:
+    """The container's start is recorded when nri-plugin is back, so that the container can register.
+
+    On CRI-O the start hook stops it instead, and its next attempt runs.
+    """
     claim = await node.prepare(Share(request="gpu", device="vgpu-5"))
     pod = await node.run_pod()
     container = await node.cri.create_container(pod, node.spec(claim))
@@ -101,11 +106,16 @@ async def test_container_made_with_nri_and_started_without_has_its_limits(node: 
 
     await node.cri.start(container)
 
+    if is_crio:
+        await assert_stopped_by_hook(node, pod, node.spec(claim), container)
+        await _bring_back(node)
+        container = await node.cri.run_container(pod, node.spec(claim, attempt=1))
     assert await node.slices(container) == _HALF
     await _bring_back(node)
     assert (await node.register(container, pod_uid=pod.spec.uid)).exit_code == 0
 
 
+@pytest.mark.parametrize("containerd_process", ["1.7", "2", "newest"], indirect=True)  # CRI-O does not create it
 async def test_container_made_without_nri_and_started_with_it_is_refused(node: VgpuNode, tmp_path: Path) -> None:
     claim = await node.prepare(Share(request="gpu", device="vgpu-5"))
     pod = await node.run_pod()
@@ -137,6 +147,17 @@ async def test_vgpu_container_is_refused_in_time_while_dra_plugin_is_away(node: 
     await _bring_back(node)
     container = await node.cri.run_container(pod, spec)
     assert await node.slices(container) == _HALF
+
+
+async def test_container_does_not_start_while_dra_plugin_is_away(node: VgpuNode, tmp_path: Path) -> None:
+    claim = await node.prepare(Share(request="gpu", device="vgpu-5"))
+    pod = await node.run_pod()
+    spec = node.spec(claim, command=_RAN, mounts=(Mount("/marker", tmp_path),))
+    container = await node.cri.create_container(pod, spec)
+    node.stack.dra.kill()
+
+    assert "dra-plugin " in str(await start_error(node, pod, spec, container))
+    assert not (tmp_path / "ran").exists()
 
 
 @pytest.mark.parametrize("absence", ["killed", "hung"])

@@ -12,7 +12,7 @@ from grpclib.exceptions import GRPCError
 
 from vgpu_simulator.node.manifests import GIB, Manifest
 from vgpu_simulator.pods import ContainerSpec, ContainerState, Device, Pod
-from vgpu_testkit.containerd.vgpu_node import Slice, VgpuNode
+from vgpu_testkit.containerd.vgpu_node import Slice, VgpuNode, until
 
 HALF = {5: Slice(memory_bytes=8 * GIB, cores_percent=50)}
 """What the request `gpu` of the tests' claim gives."""
@@ -34,19 +34,47 @@ async def refused(node: VgpuNode, pod: Pod, spec: ContainerSpec, *, status: Stat
 
 
 async def start_refused(node: VgpuNode, pod: Pod, spec: ContainerSpec) -> str:
-    """Starts a container that must be refused. Returns the runtime's words. Removes the container, as kubelet would in time.
+    """Starts a container that must be refused. Returns the reason. Removes the container, as kubelet would in time.
 
     Raises:
         AssertionError: it was started.
     """
     container = await node.cri.create_container(pod, spec)
+    reason = await start_error(node, pod, spec, container)
+    assert reason is not None, f"container {container} was started"
+    await node.cri.remove(container)
+    return reason
+
+
+async def start_error(node: VgpuNode, pod: Pod, spec: ContainerSpec, container: str) -> str | None:
+    """Starts a created container. Returns why nri-plugin refused it, after it has exited. None if it was not refused.
+
+    containerd fails the call. CRI-O does not, and the container must fail in its start hook.
+    """
     try:
         await node.cri.start(container)
     except GRPCError as refusal:
         assert (await node.cri.status(container)).state is ContainerState.EXITED
-        await node.cri.remove(container)
         return str(refusal.message)
-    raise AssertionError(f"container {container} was started")
+    if node.containerd.name != "cri-o":
+        return None
+    (call,) = (c for c in await node.stack.nri.debug("calls") if (c["hook"], c["container_id"]) == ("start", container))
+    if call["outcome"] in ("ok", "not_ours"):
+        return None
+    await assert_stopped_by_hook(node, pod, spec, container)
+    return str(call["reason"])
+
+
+async def assert_stopped_by_hook(node: VgpuNode, pod: Pod, spec: ContainerSpec, container: str) -> None:
+    """Waits until a started container on CRI-O has exited, and checks that it wrote only the error of its start hook."""
+
+    async def has_exited() -> bool:
+        return (await node.cri.status(container)).state is ContainerState.EXITED
+
+    await until(has_exited, f"container {container} has exited")
+    assert (await node.cri.status(container)).exit_code == 1
+    (line,) = node.cri.log_of(pod, spec).splitlines()
+    assert f"/.vgpu-start-approval-{container[:16]}: permission denied" in line
 
 
 async def assert_correct_container_works(node: VgpuNode, claim: Manifest, pod: Pod) -> None:
