@@ -339,3 +339,37 @@ def test_rejection_is_over_once_each_failing_container_has_started(others: list[
     pod = pod_with("notebook") | {"status": {"containerStatuses": [crashing, *others]}}
 
     assert any(current_events(pod, [warning("VgpuPartitionRefused", at=EARLIER)])) == is_current
+
+
+def rejected_on_cri_o(*, ran_until: str = "2026-01-01T00:10:01Z") -> Object:
+    return {"terminated": {"exitCode": 1, "reason": "Error", "startedAt": "2026-01-01T00:10:01Z", "finishedAt": ran_until}}
+
+
+def test_failed_pod_is_told_why_its_start_was_rejected(terminal: Terminal, pod: Object) -> None:
+    pod["status"] = {"phase": "Failed", "containerStatuses": [{"name": "main", "state": rejected_on_cri_o()}]}
+    terminal.objects["events"] = [
+        warning("VgpuStartRefused", "remove the symlink"),
+        warning("VgpuStartRefused", "of an earlier pod", at=FUTURE, uid="other"),
+        warning("FailedMount"),
+    ]
+
+    assert reasons(terminal) == [
+        "it is not pending: it has terminated (Failed)",
+        "Kubernetes reports: VgpuStartRefused: remove the symlink",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("ran_until", "expected"),
+    [
+        ("2026-01-01T00:10:02Z", [Mentions("exited with code 1"), "Kubernetes reports: VgpuStartRefused: no"]),
+        ("2026-01-01T00:10:09Z", [Mentions("exited with code 1")]),
+    ],
+    ids=["stopped by its hook", "ran after an earlier rejection"],
+)
+def test_rejection_that_precedes_the_start_is_current(terminal: Terminal, pod: Object, ran_until: str, expected: Any) -> None:
+    """On CRI-O a rejected container starts, after the Event, and exits at once."""
+    pod["status"]["containerStatuses"] = [{"name": "main", "state": {}, "lastState": rejected_on_cri_o(ran_until=ran_until)}]
+    terminal.objects["events"] = [warning("VgpuStartRefused")]
+
+    assert reasons(terminal) == expected

@@ -18,6 +18,7 @@ from vgpu_kubectl._model.events import (
     meanings,
     scheduling_condition,
     since_registration,
+    start_refusals,
 )
 from vgpu_kubectl._model.requests import OURS, parse_requests
 from vgpu_kubectl.api import Api
@@ -51,7 +52,7 @@ def diagnose(api: Api, name: str) -> Diagnosis:
     if "deletionTimestamp" in pod["metadata"]:
         reasons = _terminating(pod, claims, api)
     elif usability.is_finished(pod):
-        reasons = [f"it is not pending: it has terminated ({phase})"]
+        reasons = [f"it is not pending: it has terminated ({phase})", *(_refused_starts(pod, api) if phase == "Failed" else ())]
     elif node:
         reasons = _bypassed_scheduler(pod, claims) or _on_node(pod, claims, api)
     else:
@@ -59,6 +60,11 @@ def diagnose(api: Api, name: str) -> Diagnosis:
         verdict = judge_pending(pod, claims, snapshot)
         reasons = [*_missing_driver(claims, snapshot, api), *_not_scheduled(pod, verdict, missing, api)]
     return Diagnosis(phase=phase, node=node, verdict=verdict, reasons=tailor(api, [*_as_companion(claims), *reasons]))
+
+
+def _refused_starts(pod: Object, api: Api) -> list[str]:
+    """A sentence with dra-plugin's reason, if it has rejected the start of one of the pod's containers."""
+    return [f"Kubernetes reports: {one}" for one in start_refusals(pod, _events_of(pod["metadata"]["name"], api))]
 
 
 def _as_companion(claims: Sequence[Object]) -> Iterator[str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from datetime import datetime, timedelta
 
 from vgpu_kube.extension import REASON_SHRINK_PENDING
 from vgpu_kubectl._objects.conditions import changed_at, find_condition, is_true
@@ -24,6 +25,7 @@ _MEANINGS = {
         "it waits for the GPU budget of its namespace, and the scheduler retries by itself; `kubectl vgpu top` shows the budget"
     ),
 }
+_AT_ONCE = timedelta(seconds=1)  # the resolution of a container's timestamps
 _NORMAL = ("ContainerCreating", "PodInitializing")
 
 
@@ -51,6 +53,11 @@ def current_events(pod: Object, events: Iterable[Object]) -> Iterator[Object]:
         if not is_of_another and event.get("reason") not in passed and not is_before(event, since):
             # The scheduler counts a later failure in the first one's Event, whatever its message.
             yield {**event, "message": latest} if latest and event.get("reason") == "FailedScheduling" else event
+
+
+def start_refusals(pod: Object, events: Iterable[Object]) -> list[str]:
+    """Why dra-plugin rejected a container's start. On CRI-O nothing else tells: the container only exits with 1."""
+    return latest_warnings(one for one in current_events(pod, events) if one.get("reason") == "VgpuStartRefused")
 
 
 def latest_warnings(events: Iterable[Object]) -> list[str]:
@@ -122,4 +129,11 @@ def _last_progress(pod: Object) -> str:
 
 def _last_start(container: Object) -> str:
     states = (*(container.get("state") or {}).values(), *(container.get("lastState") or {}).values())
-    return max((one.get("startedAt") or "" for one in states), default="")
+    return max((one.get("startedAt") or "" for one in states if not _failed_at_once(one)), default="")
+
+
+def _failed_at_once(state: Object) -> bool:
+    """Whether the state may be that of a container which its start hook has stopped. Such a start is no progress."""
+    if state.get("exitCode") != 1 or not (state.get("startedAt") and state.get("finishedAt")):
+        return False
+    return datetime.fromisoformat(state["finishedAt"]) - datetime.fromisoformat(state["startedAt"]) <= _AT_ONCE
