@@ -267,3 +267,12 @@ def test_every_make_target_that_a_document_names_is_there(name: str) -> None:
     named = {word for words in re.findall(r"`?make ([a-z-]+(?: [a-z-]+)*)`", DOCUMENTS[name]) for word in words.split()}
 
     assert named - targets == set()
+
+
+def test_images_of_examples_name_their_registry() -> None:
+    """CRI-O rejects a short name that more than one of its registries could have."""
+    manifests = [path.read_text() for folder in ("examples", "recipes") for path in (ROOT / folder).rglob("*.yaml")]
+    images = {image for text in (*manifests, *DOCUMENTS.values()) for image in re.findall(r"(?m)^[ -]+image: (\w\S+)", text)}
+
+    assert "docker.io/library/python:3.11-slim" in images
+    assert {image for image in images if not re.match(r"[\w-]+\.[\w.:-]+/", image)} == set()

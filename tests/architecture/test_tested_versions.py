@@ -47,3 +47,7 @@ def test_tested_containerd_releases_are_installed() -> None:
 
 def test_tested_helm_and_kustomize_are_installed() -> None:
     assert _tested(r"Python 3\.11,") == _found(r"(?m)^(?:  \d\) )?version=v?(\S+)", "deploy/install_*.sh")
+
+
+def test_tested_cri_o_release_is_built() -> None:
+    assert _tested("CRI-O") == _found(r"github.com/cri-o/cri-o v(\S+)", "tests/crio/go.mod")

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_dra.partitions.policy import _start_hook
+from vgpu_dra.partitions import _start_hook
 from vgpu_simulator.polling import wait_until
 from vgpu_state import __version__
 

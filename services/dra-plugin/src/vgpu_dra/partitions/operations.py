@@ -10,9 +10,10 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 
+from vgpu_dra.partitions import _start_hook
 from vgpu_dra.partitions.holders import PartitionHolders
 from vgpu_dra.partitions.node import Node
-from vgpu_dra.partitions.policy import _start_hook, assigners, create_check, holding, pid_list, start_check
+from vgpu_dra.partitions.policy import assigners, create_check, holding, pid_list, start_check
 from vgpu_dra.partitions.policy.assigner import Granted, Placement
 from vgpu_dra.partitions.policy.create_check import ContainerFacts
 from vgpu_dra.partitions.resize import gates
