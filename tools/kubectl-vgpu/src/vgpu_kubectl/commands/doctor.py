@@ -13,12 +13,20 @@ from vgpu_kubectl._installed.remedies import tailor
 from vgpu_kubectl._installed.workloads import PLUGINS, REINSTALL, Installation
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object
-from vgpu_kubectl.doctor import _enforcement_checks, cluster_checks, node_checks, scheduler_checks, workload_checks
+from vgpu_kubectl.doctor import (
+    _autoscaler_checks,
+    _enforcement_checks,
+    cluster_checks,
+    node_checks,
+    scheduler_checks,
+    workload_checks,
+)
 from vgpu_kubectl.doctor._allocation_checks import Allocations
 from vgpu_kubectl.doctor._restore_checks import Leftovers
 from vgpu_kubectl.doctor.finding import Finding, Verdict, good, note, wrong
 from vgpu_kubectl.errors import Forbidden, NotFound
 from vgpu_kubectl.installation import _enforcement, nodes
+from vgpu_kubectl.installation._autoscaler import examine_autoscaling
 from vgpu_kubectl.installation.reading import ADMISSION, RBAC, find, items, read_installation
 from vgpu_kubectl.installation.webhook import examine_webhook
 from vgpu_kubectl.services import is_there
@@ -66,7 +74,7 @@ def examine_cluster(api: Api, installation: Installation | None = None) -> Itera
     elif has_dra:
         yield from _examine_classes(api, classes)
     if has_dra:
-        yield from _if_allowed("admission policies", lambda: _examine_policies(api))
+        yield from _if_allowed("admission policies", lambda: _examine_policies(api, installation))
     # After an uninstall, claims can still hold GPUs.
     claims = _examine_claims(api, version, installation)
     yield from (one for one in claims if has_dra or classes is None or one.verdict is Verdict.WRONG)
@@ -88,6 +96,8 @@ def examine_nodes(api: Api, only: str = "", installation: Installation | None = 
         yield from _if_allowed("nodes", lambda: nodes.examine_coverage(api, installation, only))
         yield from _if_allowed("Events of pods", lambda: nodes.examine_pods(api, installation))
         yield from _if_allowed("GPUs", lambda: nodes.examine_gpus(api, installation, only))
+        with suppress(Forbidden):  # the first of these checks has reported that
+            yield from examine_autoscaling(api, installation, only)
         reports, unread = _enforcement.read_reports(api, installation)
         yield from (*_enforcement_checks.check_enforcement(reports), *unread)
     solved = {node: report.solved for node, report in reports.items()}
@@ -109,11 +119,13 @@ def _examine_classes(api: Api, names: set[str]) -> Iterator[Finding]:
         yield from cluster_checks.check_without_hotplug_class(api.list_everywhere("resourceslices"))
 
 
-def _examine_policies(api: Api) -> Iterator[Finding]:
+def _examine_policies(api: Api, installation: Installation | None) -> Iterator[Finding]:
     names = _names(items(api, f"{ADMISSION}/validatingadmissionpolicies"))
     found = [cluster_checks.check_policies(names)]
     if cluster_checks.EXTENSION_POLICY not in names:
         found += cluster_checks.check_without_extension_policy(api.list_everywhere("resourceslices"))
+    if installation and _autoscaler_checks.removes_taint(installation) and _autoscaler_checks.POLICY not in names:
+        found.append(_autoscaler_checks.NO_POLICY)
     bindings = f"{ADMISSION}/validatingadmissionpolicybindings"
     found += _if_allowed("policy bindings", lambda: cluster_checks.check_bindings(names, items(api, bindings)))
     yield from [finding for finding in found if finding.verdict is Verdict.WRONG] or found

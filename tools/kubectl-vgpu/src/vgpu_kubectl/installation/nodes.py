@@ -13,7 +13,7 @@ from vgpu_kubectl._objects.plugin_resources import Advertised, advertised
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object, read_cluster
 from vgpu_kubectl.devices.taint_rules import with_taint_rules
-from vgpu_kubectl.doctor import _event_checks, _restore_checks, node_checks, volume_checks, workload_checks
+from vgpu_kubectl.doctor import _autoscaler_checks, _event_checks, _restore_checks, node_checks, volume_checks, workload_checks
 from vgpu_kubectl.doctor.finding import Finding, Verdict, named, note
 from vgpu_kubectl.errors import ApiFailed, Forbidden, NotFound
 from vgpu_kubectl.installation.reading import on_node
@@ -89,8 +89,8 @@ def _with_selectors(finding: Finding, installation: Installation) -> Finding:
 def _examine_current_events(
     api: Api, only: str, installation: Installation | None, solved: Mapping[str, Collection[str]]
 ) -> Iterator[Finding]:
-    """The warnings of dra-plugin about nodes that are not known to be over."""
-    events: Iterable[Object] = _node_events(api, only)
+    """The warnings of dra-plugin about nodes that are not known to be over. The startup taint has its own check."""
+    events: Iterable[Object] = [one for one in _node_events(api, only) if one["reason"] != _autoscaler_checks.KEPT]
     if installation:
         pods = [pod for pod in installation.pods if "dra-plugin" in services_of(pod)]
         events = _event_checks.unless_disproved_by_pods(events, pods, solved)

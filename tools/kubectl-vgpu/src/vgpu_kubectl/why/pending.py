@@ -12,6 +12,7 @@ from vgpu_kube.requests.topology import preferring_request
 from vgpu_kube.scheduling._defects import LEAK_REMEDY, PAGE, leaks_at
 from vgpu_kube.scheduling.allocator import Undecided
 from vgpu_kube.scheduling.claims import allocation_of
+from vgpu_kube.scheduling.nodes import _STARTING, obstacle
 from vgpu_kubectl._model.events import scheduling_condition
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.pod_parts import claim_names
@@ -45,7 +46,8 @@ def judge_pending(pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> 
         verdict = Verdict(reasons=[f"cannot predict the scheduler: {reason}"])
     if (verdict.fits is not False or verdict.fits_without) and (leak := _explain_leak(placement, pod, claims)):
         verdict = replace(verdict, reasons=[*verdict.reasons, leak], fits=False if verdict.fits_without else None)
-    return replace(verdict, reasons=[*_explain_held_back(pod, claims), *verdict.reasons])
+    starting = _explain_starting(placement, pod) if verdict.fits is False else ()
+    return replace(verdict, reasons=[*_explain_held_back(pod, claims), *verdict.reasons, *starting])
 
 
 def placed_meanwhile(pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> str | None:
@@ -82,6 +84,18 @@ def _explain_gates(pod: Object, gates: Sequence[str]) -> Iterator[str]:
     for one in gates:
         if one not in of_kueue:
             yield f"it has the scheduling gate {one}, which its controller must remove first"
+
+
+def _explain_starting(placement: Placement, pod: Object) -> Iterator[str]:
+    """The nodes that may take the pod once they lose the startup taint. A new one has not published its GPUs yet."""
+    if placement.needed:  # the pod is tied to the node of other pods
+        return
+    names = [one.name for one in placement.snapshot.nodes if obstacle(pod, one.document) == _STARTING]
+    if names:
+        yield (
+            f"these nodes have the startup taint until they can serve GPU pods: {shares.listed(names)}; do not tolerate it; "
+            f"if it lasts, run `kubectl vgpu doctor {names[0]}`"
+        )
 
 
 def _explain_leak(placement: Placement, pod: Object, claims: Sequence[Object]) -> str | None:
