@@ -38,7 +38,7 @@ def _taints(cluster: Cluster) -> list[Object]:
 
 @pytest.fixture(scope="module")
 def vgpu(running_cluster: Cluster, native: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[VgpuCluster]:
-    """Installed on a node that has the taint from the start. The webhook does not tolerate it, so it runs only if it is removed."""
+    """Installed on a node that has the taint already. The webhook does not tolerate it, so it starts after the removal."""
     kustomization = overlay(tmp_path_factory.mktemp("startup") / "overlay", components=["startup-taint"])
     running_cluster.api.patch(_OWN, {"spec": {"taints": [_STARTUP]}})
     try:
@@ -79,8 +79,8 @@ def test_pending_share_is_scheduled_only_after_the_taint_is_gone(namespace: Name
 
     events = "/api/v1/namespaces/default/events?fieldSelector=reason=VgpuStartupTaintKept"
     cluster.api.wait_for(events, lambda found: any(_LIBRARY in one["message"] for one in found["items"]), timeout_s=90)
-    assert "node vgpu-node keeps its startup taint, so it gets no GPU pods: GPU shares are unavailable" in doctor()
-    assert "it has the startup taint" in kubectl_vgpu(cluster, "why", name, expected=1)
+    assert "the startup taint keeps new pods off vgpu-node: GPU shares are unavailable" in doctor()
+    assert "(vgpu-node: it still has the startup taint)" in kubectl_vgpu(cluster, "why", name)
     assert "nodeName" not in namespace.pods()[name]["spec"]
 
     without_library.rename(without_library.with_name(_LIBRARY))
