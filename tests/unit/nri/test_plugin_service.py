@@ -30,7 +30,7 @@ class _Broken(PartitionsClient):
     def __init__(self) -> None:
         """Needs no connection."""
 
-    async def ensure(self, container: VgpuContainer, *, session_id: int, deadline_s: float) -> Adjustment:
+    async def ensure(self, container: VgpuContainer, *, session_id: int, deadline_s: float, **_: str) -> Adjustment:
         raise KeyError("partition")
 
     async def record_start(
@@ -38,7 +38,7 @@ class _Broken(PartitionsClient):
     ) -> None:
         raise RuntimeError("boom")
 
-    async def release(self, runtime_id: str, stage: Stage, *, deadline_s: float) -> None:
+    async def release(self, runtime_id: str, stage: Stage, *, deadline_s: float, **_: str) -> None:
         raise RuntimeError("boom")
 
 

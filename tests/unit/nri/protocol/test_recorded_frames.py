@@ -51,7 +51,7 @@ class _RecordedPartitions(PartitionsClient):
             None,
         )
 
-    async def ensure(self, container: VgpuContainer, *, session_id: int, deadline_s: float) -> Adjustment:
+    async def ensure(self, container: VgpuContainer, *, session_id: int, deadline_s: float, **_: str) -> Adjustment:
         self.asked.append(("ensure", ""))
         self.containers.append(container)
         assert self._create is not None
@@ -75,7 +75,7 @@ class _RecordedPartitions(PartitionsClient):
         if self._start.code:
             raise PreconditionFailed(self._start.message)
 
-    async def release(self, runtime_id: str, stage: Stage, *, deadline_s: float) -> None:
+    async def release(self, runtime_id: str, stage: Stage, *, deadline_s: float, **_: str) -> None:
         assert runtime_id == self.containers[0].runtime_id
         self.asked.append(("release", stage.value))
 
