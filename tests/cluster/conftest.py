@@ -35,6 +35,7 @@ _HERE = Path(__file__).parent
 
 # With `--dist loadgroup`, each of the four processes runs one group in this order, so a module follows the same modules in every
 # run. The groups take about equally long. A module that discards the shared installation follows those that keep it.
+# test_crio is in no group: it starts a cluster of its own, in the process that finishes first.
 _GROUPS = {
     "device-plugin": "gpu_owners every_kind_of_pod device_plugin mps resize admission claim_consumers cluster health idle "
     "slice_rules webhook_migration webhook_old_names_without_nodes webhook_warnings why_oracle "
@@ -43,7 +44,8 @@ _GROUPS = {
     "advice events other_stacks library removal without_nri doctor_outages extension_admission webhook_claims "
     "webhook_old_names helm_platforms",
     "rollouts": "deployment components typed_commands helm gpu_operator webhook_deployment site webhook_pods",
-    "processes": "assignment_modes rolling vgpu_kills playground rollback upgrade token webhook_budgets pool_modes restore",
+    "processes": "assignment_modes rolling vgpu_kills playground rollback upgrade token webhook_budgets pool_modes restore "
+    "startup_taint",
 }
 _GROUP_OF = {f"test_{module}": group for group, modules in _GROUPS.items() for module in modules.split()}
 
