@@ -173,6 +173,7 @@ async def test_root_file_system_is_read_only_where_asked(cri: Cri) -> None:
     assert refused.stderr == "touch: /new: Read-only file system\n"
 
 
+@pytest.mark.parametrize("containerd_process", ["1.7", "2", "newest"], indirect=True)  # our CRI-O is built without seccomp
 @pytest.mark.parametrize(("seccomp", "mode"), [(Seccomp.RUNTIME_DEFAULT, "2"), (Seccomp.UNCONFINED, "0")])
 async def test_seccomp_profile_is_the_one_asked_for(cri: Cri, seccomp: Seccomp, mode: str) -> None:
     pod = await cri.run_pod()
