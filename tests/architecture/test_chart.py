@@ -119,7 +119,7 @@ def test_helm_3_and_4_render_the_same(values: Object) -> None:
         (("gke-cos",), SITE),
         (("talos",), {"kubeletDir": "/data/kubelet"}),
         (("gpu-operator", "k0s", "without-nvidia-runtime"), WITHOUT_DRIVER_ROOT),
-        (("gpu-operator", "openshift"), WITHOUT_DRIVER_ROOT),
+        (("startup-taint", "gpu-operator", "openshift"), WITHOUT_DRIVER_ROOT),
         (("simulated-gpus",), WITHOUT_DRIVER_ROOT),
     ],
 )
