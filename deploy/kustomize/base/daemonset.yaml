@@ -23,6 +23,8 @@ spec:
         app.kubernetes.io/component: node
       annotations:
         kubectl.kubernetes.io/default-container: dra-plugin
+        # Cluster Autoscaler would evict this pod together with the GPU pods, which need it in order to terminate.
+        cluster-autoscaler.kubernetes.io/enable-ds-eviction: "false"
     spec:
       serviceAccountName: vgpu-manager
       automountServiceAccountToken: false

@@ -32,6 +32,8 @@ spec:
         app.kubernetes.io/name: vgpu-mps
         app.kubernetes.io/component: node
         {{- include "vgpu.labels" . | nindent 8 }}
+      annotations:
+        cluster-autoscaler.kubernetes.io/enable-ds-eviction: "false"
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false

@@ -42,6 +42,7 @@ spec:
         {{- include "vgpu.labels" . | nindent 8 }}
       annotations:
         kubectl.kubernetes.io/default-container: dra-plugin
+        cluster-autoscaler.kubernetes.io/enable-ds-eviction: "false"
     spec:
       serviceAccountName: vgpu-manager
       automountServiceAccountToken: false

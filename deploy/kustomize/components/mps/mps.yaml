@@ -15,6 +15,9 @@ spec:
       labels:
         app.kubernetes.io/name: vgpu-mps
         app.kubernetes.io/component: node
+      annotations:
+        # Cluster Autoscaler would evict this pod together with its clients, which would lose their grace period.
+        cluster-autoscaler.kubernetes.io/enable-ds-eviction: "false"
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
