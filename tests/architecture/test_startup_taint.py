@@ -110,3 +110,14 @@ def test_only_this_component_lets_dra_plugin_write_nodes(tmp_path: Path, compone
 
     assert _node_verbs(built) == verbs
     assert ("ValidatingAdmissionPolicyBinding/vgpu-manager-startup-taint" in built) == ("patch" in verbs)
+
+
+def test_scale_down_spares_the_pods_that_tenants_need_also_without_the_component(tmp_path: Path) -> None:
+    """Cluster Autoscaler evicts other DaemonSet pods together with the tenants, which then cannot be unprepared."""
+    built = parse_objects(_build(tmp_path, "device-plugin", "mps").stdout)
+    chart = template(enabled("device-plugin", "mps") | {"podAnnotations": {"team": "a"}})
+
+    for name in ("DaemonSet/vgpu-manager", "DaemonSet/vgpu-mps"):
+        for objects in (built, chart):
+            annotations = objects[name]["spec"]["template"]["metadata"]["annotations"]
+            assert annotations["cluster-autoscaler.kubernetes.io/enable-ds-eviction"] == "false"
