@@ -34,6 +34,12 @@ def notes(server: ApiServer) -> list[str]:
 
 @contextmanager
 def selinux(bench: DraBench) -> Iterator[None]:
+    """The preload list is behind a link, so that not even root labels it."""
+    preload_list = bench.node.manager_dir / "ld.so.preload"
+    target = bench.node.root / "ld.so.preload"
+    target.write_bytes(preload_list.read_bytes())
+    preload_list.unlink()
+    preload_list.symlink_to(target)
     runtimes.add_mounts(bench.host.proc_root, "1", runtimes.LABELED_ROOTFS)
     with runtimes.enforcing_selinux(bench.host.proc_root, runtimes.UNCONFINED):
         yield
@@ -67,7 +73,7 @@ async def test_shares_are_tainted_until_the_cause_is_gone(
     idle_bench: DraBench, server: ApiServer, condition: Condition, cause: str
 ) -> None:
     idle_bench.dra.environment["VGPU_GPU_POLL"] = "0.05"
-    idle_bench.dra.timers["vgpu_dra._preconditions.checks:_RETRY_S"] = 0.05
+    idle_bench.dra.timers["vgpu_dra._preconditions.labels:_RETRY_S"] = 0.05
     with condition(idle_bench):
         await idle_bench.start()
         await idle_bench.nri.live()

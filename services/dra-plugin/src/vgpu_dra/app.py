@@ -19,6 +19,7 @@ from vgpu_daemon.kernel import boottime
 from vgpu_daemon.run import StartFailed
 from vgpu_daemon.workers import Workers
 from vgpu_dra import config, debug, node_state, startup
+from vgpu_dra._preconditions import label_watch
 from vgpu_dra._wiring.health import health_check
 from vgpu_dra._wiring.peers import PeerServices
 from vgpu_dra.calls import Calls
@@ -210,6 +211,7 @@ class App:
             ),
             "housekeeping": self._state.housekeeping.serve(),
             "limits": self._limits.serve(every_s=self._settings.gpu_poll_s),
+            "labels": label_watch.serve(self._state.node._labels, self._workers),
             "library": self._library.serve(every_s=self._settings.gpu_poll_s),
             **self._peers.barrier_servers(),
         }

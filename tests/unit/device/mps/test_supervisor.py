@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 
 import pytest
 
@@ -13,6 +14,7 @@ from vgpu_device.mps.supervisor import LOOK_S, Supervisor
 from vgpu_device.settings.values import GPU
 from vgpu_simulator.polling import until
 from vgpu_testkit.device.mps import MpsNode, device, shared
+from vgpu_testkit.host.runtimes import SHARED, FileLabels
 from vgpu_testkit.virtual_time import VirtualTime
 
 OTHER = "nvidia.com/gpu.shared"
@@ -162,3 +164,36 @@ def test_a_resource_without_a_working_daemon_does_not_concern_the_others(
     supervisor.look()
 
     assert (mps.pid(), mps.pid(OTHER) is None) == (None, False)
+
+
+def test_selinux_labels_of_what_clients_mount_come_back(
+    mps: MpsNode, supervisor: Supervisor, daemons: MpsDaemons, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    host = "system_u:object_r:var_run_t:s0"
+    labels = FileLabels(monkeypatch, host)
+    pipes, shared_memory = paths.pipes(mps.root, GPU), paths.shared_memory(mps.root)
+    shared_memory.mkdir()
+    (shared_memory / "of-a-client").touch()
+    daemons.ensure([shared(device(0))])
+    supervisor.look()
+    assert (labels[pipes], labels[shared_memory]) == (SHARED, SHARED)
+
+    labels.reset(host)
+    for _ in range(10):
+        supervisor.look()
+
+    assert [labels[path] for path in (pipes, pipes / "control", shared_memory)] == [SHARED] * 3
+    assert [labels[path] for path in (mps.root, paths.record(mps.root, GPU), shared_memory / "of-a-client")] == [host] * 3
+
+
+@pytest.mark.parametrize(("label", "attempts"), [(None, 0), ("system_u:object_r:any_t:s0", 0), ("system_u:object_r:run_t:s0", 1)])
+def test_daemon_serves_where_no_selinux_label_can_be_set(
+    mps: MpsNode, supervisor: Supervisor, monkeypatch: pytest.MonkeyPatch, label: str | None, attempts: int
+) -> None:
+    labels = FileLabels(monkeypatch, label)
+    labels.error = errno.EINVAL
+    MpsDaemons(mps.root, mps.program).ensure([shared(device(0))])
+
+    supervisor.look()
+
+    assert (paths.marker(mps.root, GPU).exists(), labels.attempts) == (True, attempts)

@@ -11,10 +11,12 @@ import os
 import signal
 import time
 from contextlib import suppress
-from pathlib import Path
+from pathlib import Path, PurePath
 
 import structlog
 
+from vgpu_daemon.faults import Fault
+from vgpu_daemon.kernel import _selinux
 from vgpu_device.mps import paths
 from vgpu_device.mps.control_program import ControlProgram, find_daemon
 from vgpu_device.mps.plans import DaemonPlan, decode_plans, encode_plans
@@ -30,8 +32,6 @@ QUESTION = "get_default_active_thread_percentage"
 _SILENT_LOOKS = 3
 _DEATH_LOOKS, _DEATH_LOOK_S = 100, 0.02
 _LONGEST_LOG_BYTES = 1 << 20  # each question adds some 300 bytes, and the root is usually in memory
-_SELINUX = Path("/sys/fs/selinux")
-_CONTAINER_LABEL = b"system_u:object_r:container_file_t:s0\0"
 
 
 class ControlDaemon:
@@ -47,6 +47,7 @@ class ControlDaemon:
         self._marker = paths.marker(root, resource)
         self._record = paths.record(root, resource)
         self._silent_looks = 0
+        self._label_fault = Fault()
 
     @property
     def gpus(self) -> tuple[GpuUuid, ...]:
@@ -126,6 +127,22 @@ class ControlDaemon:
             remove_file(self._marker)
             self._kill()
 
+    def _label(self) -> None:
+        """Lets confined clients reach the pipes and the shared memory. A client that cannot is refused by the exclusive GPU."""
+        shared_memory = paths.shared_memory(self._root)
+        if _selinux.read_label(self._pipes) is None:
+            return
+        errors: dict[PurePath, OSError] = {}
+        # Not the files in the shared memory: their categories keep the clients apart.
+        for directory, depth in ((self._pipes, 1), (shared_memory, 0)):
+            relabeling = _selinux.Relabeling(directory)
+            relabeling.share(directory, depth=depth)
+            errors |= relabeling.errors
+        if not errors:
+            self._label_fault.end()
+        elif self._label_fault.begins(str(first := next(iter(errors)))):
+            _log.warning("SELinux label not set", path=str(first), reason=errors[first].strerror)
+
     def _cut_logs(self) -> None:
         for log in self._logs.glob("*.log"):
             with suppress(OSError):  # the next look tries again
@@ -152,8 +169,7 @@ class ControlDaemon:
         with storage("create directories under", self._root):
             for directory in (self._pipes, self._logs):
                 directory.mkdir(mode=0o755, parents=True, exist_ok=True)
-            if _SELINUX.is_dir():
-                os.setxattr(self._pipes, "security.selinux", _CONTAINER_LABEL)
+        self._label()
 
     def _limit(self, plan: DaemonPlan) -> None:
         """Sets the limits for servers that start later, and for new clients of those that run."""

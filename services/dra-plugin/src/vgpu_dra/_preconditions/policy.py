@@ -2,32 +2,22 @@
 
 from __future__ import annotations
 
+import errno
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import PurePosixPath
 
+from vgpu_daemon.kernel._selinux_context import Context
 from vgpu_dra._preconditions.runtime import CRI_O, HELP
 from vgpu_state.errors import PreconditionFailed
 from vgpu_state.mountinfo import MountEntry, visible_mounts
 
 _TENANT_TYPE = "container_t"
-_CONTEXT = re.compile(r"(\w+):(\w+_r):(\w+)(?::([\w:.,-]+))?")
+_SELINUX_HELP = "see docs/operate/selinux.md"
+_OWN_LABEL = "set seLinuxOptions of the vgpu-manager pod to type spc_t and level s0"
 # With `enable_selinux`, containerd mounts the root of every pod sandbox with a label. Source: containerd, client/container.go.
 _LABELED_ROOT = re.compile(rb"/k8s\.io/[0-9a-f]{64}/rootfs .*[ ,]context=")
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Context:
-    """The SELinux label of a process or file. `level` is empty if the policy has no levels."""
-
-    user: str
-    role: str
-    type: str
-    level: str
-
-    def __str__(self) -> str:
-        return f"{self.user}:{self.role}:{self.type}:{self.level}".removesuffix(":")
 
 
 def runtime_of(own_mounts: Sequence[MountEntry]) -> str:
@@ -57,22 +47,6 @@ def check_executable(host_mounts: Sequence[MountEntry], files: Sequence[PurePosi
             )
 
 
-def parse_context(raw: bytes) -> Context | None:
-    """None unless `raw` is an SELinux label. AppArmor, and SELinux without a policy, write other text in the same place."""
-    found = _CONTEXT.fullmatch(raw.decode(errors="replace").rstrip("\0\n"))
-    return None if found is None else Context(user=found[1], role=found[2], type=found[3], level=found[4] or "")
-
-
-def is_for_tenants(label: Context | None) -> bool:
-    """Whether every container is known to be allowed to map and execute a file with this label.
-
-    Source: container-selinux, where categories reserve a file for one pod, and Bottlerocket's policy, which has `local_t`.
-    """
-    if label is None:
-        return False
-    return label.type == "local_t" or (label.type == "container_file_t" and label.level in ("", "s0"))
-
-
 def confines_tenants(own: Context, *, runtime: str, host_mountinfo: bytes) -> bool:
     """Whether the runtime runs ordinary pods as `container_t`. containerd does not by default.
 
@@ -87,9 +61,30 @@ def tenant_context(own: Context) -> Context:
     return replace(own, type=_TENANT_TYPE, level=own.level and "s0")
 
 
-def selinux_fault(path: PurePosixPath, label: Context | None, *, manager_dir: PurePosixPath) -> str:
-    """The message for a file that tenants may not use. Both paths are the host's."""
+def selinux_fault(path: PurePosixPath, label: Context | None, *, remedy: str) -> str:
+    """The message for a file that tenants may not use. `path` is the host's."""
     return (
         f"SELinux is enforcing and containers cannot use {path} (label {label or 'unknown'}), so they would run without limits; "
-        f"run on this node: chcon -R -t container_file_t -l s0 {manager_dir}; {HELP}"
+        f"{remedy}; {_SELINUX_HELP}"
+    )
+
+
+def remedy(error: OSError | None, *, is_linked: bool, manager_dir: PurePosixPath) -> str:
+    """Why dra-plugin has not labeled a file, and what to do. `error` is from its attempt, and `manager_dir` is the host's."""
+    if is_linked:
+        return "dra-plugin does not label the target of a symbolic link: replace the link with the file or directory"
+    if error is None:
+        return "another program is relabeling it; dra-plugin retries"
+    action = {
+        errno.EACCES: _OWN_LABEL,
+        errno.EOPNOTSUPP: "set managerDir to a directory on a file system with labels, mounted without context=",
+    }.get(error.errno or 0, f"run on this node: chcon -R -t container_file_t -l s0 {manager_dir}")
+    return f"dra-plugin cannot relabel it ({error.strerror}): {action}"
+
+
+def categories_fault(own: Context) -> str:
+    """The message for a dra-plugin whose new files are reserved for its own pod."""
+    return (
+        f"SELinux is enforcing and containers cannot use the files that dra-plugin creates, because its label {own} has "
+        f"categories; {_OWN_LABEL}; {_SELINUX_HELP}"
     )

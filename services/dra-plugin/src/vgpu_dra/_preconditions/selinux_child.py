@@ -39,7 +39,7 @@ def main(attribute_file: str, label: str, *files: str) -> int:
 
 def _is_denied(libc: ctypes.CDLL, directory_fd: int, name: str, protection: int) -> bool:
     try:
-        fd = os.open(name, os.O_RDONLY, dir_fd=directory_fd)
+        fd = os.open(name, os.O_RDWR if protection & mmap.PROT_WRITE else os.O_RDONLY, dir_fd=directory_fd)
     except OSError as exc:
         return exc.errno == errno.EACCES
     # Python's mmap rejects an empty file. A noexec mount gives EPERM, which says nothing about SELinux.

@@ -24,6 +24,7 @@ from vgpu_gpus.inventory import Gpu, Inventory, _needing_gpus
 from vgpu_gpus.use import ProcessUse
 from vgpu_state.claims import ClaimRecord, Enforcement, PreparedHotplug, PreparedMig, PreparedResult
 from vgpu_state.errors import NotReady, PreconditionFailed
+from vgpu_state.ids import PartitionName
 from vgpu_state.layout import Layout
 
 # The processes on the GPU with this UUID. It may block for seconds, and raises NotReady if they are unknown.
@@ -66,6 +67,7 @@ class Node:
             agent=agent, host=rules.host, proc_root=paths.proc_root, checks_starts=requires_nri, clock=time.monotonic
         )
         self.note_runtime = self._preconditions.note_runtime
+        self._labels = self._preconditions.labels
 
     def inventory(self) -> Inventory:
         """The GPUs of this node.
@@ -172,6 +174,14 @@ class Node:
         self._preconditions.check_runtime()
         library_set.check(self._agent)
         self._preconditions.check_library_loads()
+
+    def _ensure_labels(self, record: ClaimRecord, name: PartitionName) -> None:
+        """Returns if SELinux lets the container with this partition use its files. Raises PreconditionFailed otherwise."""
+        partition = self._agent.partition(record.claim.uid, name)
+        if record.enforcement is Enforcement.DRIVER:
+            self._labels.ensure_partition(partition)
+        else:
+            self._labels.ensure_limits(partition)
 
     def _share_files(self, record: ClaimRecord, inventory: Inventory) -> NodeFiles:
         has_library = record.enforcement is not Enforcement.DRIVER

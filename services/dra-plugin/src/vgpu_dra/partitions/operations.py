@@ -122,6 +122,7 @@ class Partitions:
             self._holders.check_mounts(granted, pid, adjustment=placement.adjustment, who=binding)
             if final_spec is not None:
                 start_check.check_final_spec(final_spec, gated, rules=self._node.rules, inventory=self._node.inventory())
+            self._node._ensure_labels(granted[0].record, held.name)
             for uid, reference in self._holders.each(held)[1:]:
                 if reference.cgroup != cgroup:
                     self._holders.write(uid, held.name, replace(reference, cgroup=cgroup))

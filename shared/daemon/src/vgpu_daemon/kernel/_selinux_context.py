@@ -1,0 +1,43 @@
+"""SELinux labels as values, and which of them all containers may use. Pure."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+
+_CONTEXT = re.compile(r"(\w+):(\w+_r):(\w+)(?::([\w:.,-]+))?")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Context:
+    """The SELinux label of a process or file. `level` is empty if the policy has no levels."""
+
+    user: str
+    role: str
+    type: str
+    level: str
+
+    def __str__(self) -> str:
+        return f"{self.user}:{self.role}:{self.type}:{self.level}".removesuffix(":")
+
+    @property
+    def has_categories(self) -> bool:
+        """Whether the level, or the lower end of a range, has MCS categories. They reserve a file for one pod."""
+        return ":" in self.level.partition("-")[0]
+
+
+def parse_context(raw: bytes) -> Context | None:
+    """None unless `raw` is an SELinux label. AppArmor, and SELinux without a policy, write other text in the same place."""
+    found = _CONTEXT.fullmatch(raw.decode(errors="replace").rstrip("\0\n"))
+    return None if found is None else Context(user=found[1], role=found[2], type=found[3], level=found[4] or "")
+
+
+def is_shared(label: Context | None) -> bool:
+    """Whether every container is known to be allowed to map, execute and connect to a file with this label.
+
+    Source: container-selinux, the reference policy's container module, and Bottlerocket's policy, in which /var is `local_t`
+    and /run is `any_t`.
+    """
+    if label is None:
+        return False
+    return label.type in ("local_t", "any_t") or (label.type == "container_file_t" and label.level in ("", "s0"))
