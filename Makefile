@@ -78,11 +78,12 @@ crio:  ## CRI-O into a cache folder, from its Go module, with conmon and skopeo 
 test-crio: $(READY) native crio  ## the same tests on CRI-O (root, after `make containerd nvidia`; ONLY selects modules)
 	$(CONTAINERD_TESTS) -m crio $(or $(ONLY:%=tests/containerd/test_%.py),tests/containerd)
 
-vm:  ## a Debian 13 guest with systemd, AppArmor, runc and crun into a cache folder (root, Debian 12)
+vm:  ## a Debian 13 guest with systemd, AppArmor, SELinux, runc and crun into a cache folder (root, Debian 12)
 	bash tests/vm/install.sh
 
-test-vm: $(READY) native containerd vm  ## a share on cgroup v2 with systemd and AppArmor, under runc and crun, in QEMU (root)
+test-vm: $(READY) native containerd crio vm  ## shares on cgroup v2 with systemd in QEMU: with AppArmor, then with SELinux enforcing (root)
 	bash tests/vm/run.sh
+	VM_LSM=selinux bash tests/vm/run.sh
 
 cluster:  ## a Kubernetes release with etcd and CNI plugins into a cache folder, from source (K8S=1.37|1.36; needs Go)
 	bash tests/cluster/build.sh

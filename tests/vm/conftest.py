@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
@@ -27,9 +26,10 @@ def host() -> Node:
     if "VGPU_IN_TEST_VM" not in os.environ:
         pytest.fail("these tests overwrite system directories and run in a virtual machine only: run make test-vm")
     node = guest.install_node(_NATIVE)
-    _gpus.load_module()
-    for index in (5, 6):  # the others behave as without a driver
-        _gpus.gpu(node, index).register()
+    if not guest.has_selinux():  # the policy forbids modules from 9p, and its tests need none
+        _gpus.load_module()
+        for index in (5, 6):  # the others behave as without a driver
+            _gpus.gpu(node, index).register()
     return node
 
 
@@ -40,20 +40,8 @@ def specs(host: Node) -> dict[str, ContainerSpec]:
 
 @pytest.fixture(scope="session", params=["crun", "runc"])
 def containerd(request: pytest.FixtureRequest, host: Node) -> Iterator[guest.SystemdContainerd]:
-    async def wipe() -> None:
-        async with Cri(daemon.socket) as cri:
-            await cri.wipe()
-
-    guest.run("rm", "-rf", "/etc/vgpu-manager/claims", "/run/cdi", str(services.MANIFESTS))
-    daemon = guest.SystemdContainerd(request.param)
-    daemon.start()
-    try:
-        services.import_images(daemon, _NATIVE, Path("/run/image.tar"))
+    with services.running_runtime(daemon := guest.SystemdContainerd(request.param), _NATIVE):
         yield daemon
-        with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
-            runner.run(wipe())
-    finally:
-        daemon.stop()
 
 
 @pytest.fixture(scope="session")
@@ -81,10 +69,10 @@ async def _ensure_services(cri: Cri, running: list[Service], specs: dict[str, Co
     """Starts the services, or replaces those that the previous test ran with other settings."""
     if not running or any(service.has_ended for service in running):
         await cri.wipe()
-        pod = await services.run_pod(cri, "vgpu-manager", has_host_pids=True)
+        pod = await services.run_our_pod(cri, "vgpu-manager")
         running[:] = [await services.start(cri, pod, specs[name]) for name in ("dra-plugin", "nri-plugin", "registry")]
     for index, service in enumerate(running):
         if service.spec != specs[service.name]:
             await cri.stop(service.container_id, grace_s=20)
-            pod = await services.run_pod(cri, "vgpu-manager", has_host_pids=True)
+            pod = await services.run_our_pod(cri, "vgpu-manager")
             running[index] = await services.start(cri, pod, specs[service.name])

@@ -1,11 +1,13 @@
 #!/bin/bash
-# Builds the root file system of the test VM in a cache folder: Debian 13 with systemd, AppArmor, runc and crun. Then its kernel.
+# Builds the root file system of the test VM in a cache folder: Debian 13 with systemd, AppArmor, SELinux, runc and crun.
+# Then builds its kernel.
 #
 # The folder also contains QEMU 10, which run.sh starts in a chroot. The guest's kernel has panicked under QEMU 7.2 of Debian 12.
 set -euo pipefail
 . "$(dirname "$0")/../support/packages.sh"
 
 packages=(systemd systemd-sysv dbus apparmor kmod procps iproute2 mount runc crun busybox-static qemu-system-x86
+  selinux-policy-default policycoreutils conmon skopeo
   # The host's Python runs in the guest and needs these.
   libexpat1 libffi8 libsqlite3-0 libreadline8t64 libstdc++6)
 

@@ -28,10 +28,10 @@ def containers(node_root: Path) -> dict[str, ContainerSpec]:
     return {one["name"]: _container(one, pod["securityContext"], volumes) for one in pod["containers"]}
 
 
-def library_set(node_root: Path) -> ContainerSpec:
-    """The container that copies the enforcement library out of its image, with its command and image."""
+def library_set(node_root: Path, index: int = 0) -> ContainerSpec:
+    """An init container of the installer, with its command and image. The first copies the library, the second installs it."""
     pod = yaml.safe_load((_KUSTOMIZE / "components/library-set/installer.yaml").read_text())["spec"]["template"]["spec"]
-    one = pod["initContainers"][0]
+    one = pod["initContainers"][index]
     volumes = {volume["name"]: _source(volume, node_root) for volume in pod["volumes"]}
     return replace(_container(one, pod["securityContext"], volumes), image=one["image"], command=tuple(one["command"]))
 

@@ -5,9 +5,11 @@ The containers mount this repository and its Python in place of our images.
 
 from __future__ import annotations
 
+import asyncio
 import shutil
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -15,12 +17,13 @@ from typing import Any
 import yaml
 
 from vgpu_simulator.containerd import image
+from vgpu_simulator.containerd._process import RuntimeProcess
 from vgpu_simulator.containerd.cri import Cri
-from vgpu_simulator.containerd.daemon import Containerd
 from vgpu_simulator.node.daemons import Daemon, DaemonFailed
 from vgpu_simulator.pods import ContainerSpec, Mount, Pod, PodSpec
 from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.reach import deployed
+from vgpu_testkit.vm import guest
 
 MANIFESTS = Path("/run/manifests")
 """Where dra-plugin reads claims: there is no API server."""
@@ -53,7 +56,7 @@ class Service(Daemon):
             raise DaemonFailed(f"{self.name} exited:\n{self.log_tail()}")
 
 
-def import_images(containerd: Containerd, native: Path, archive: Path) -> None:
+def import_images(containerd: RuntimeProcess, native: Path, archive: Path) -> None:
     """The images of the sandbox, the services and the tenants."""
     for name, links in {image.BASE_IMAGE: {}, _PYTHON_IMAGE: {"/lib": "usr/lib", "/lib64": "usr/lib64"}}.items():
         image.write_image(archive, name=name, links=links)
@@ -65,6 +68,14 @@ async def run_pod(cri: Cri, name: str, **asked: Any) -> Pod:
     """A pod in the slice that kubelet's systemd cgroup driver would choose. `asked` are fields of PodSpec."""
     spec = PodSpec(name=name, namespace=vgpu_node.NAMESPACE, **asked)
     return await cri.run_pod(replace(spec, cgroup_parent=pod_slice(spec.uid)))
+
+
+async def run_our_pod(cri: Cri, name: str, manifest: str = "base/daemonset.yaml", **asked: Any) -> Pod:
+    """A pod with the PID namespace and the SELinux options of a DaemonSet below deploy/kustomize."""
+    pod = yaml.safe_load((_REPOSITORY / "deploy/kustomize" / manifest).read_text())["spec"]["template"]["spec"]
+    options = pod["securityContext"]["seLinuxOptions"]
+    shipped = {"has_host_pids": pod.get("hostPID", False), "selinux_type": options["type"], "selinux_level": options["level"]}
+    return await run_pod(cri, name, **(shipped | asked))
 
 
 def pod_slice(pod_uid: str) -> str:
@@ -106,25 +117,48 @@ def with_driver_memory_limits(specs: Mapping[str, ContainerSpec]) -> dict[str, C
 async def start(cri: Cri, pod: Pod, spec: ContainerSpec) -> Service:
     """Starts one of `daemonset_containers`. It is not ready yet."""
     module, socket = _MODULE_AND_SOCKET[spec.name]
-    shared = sorted({"/usr", sys.base_prefix, str(_REPOSITORY), str(MANIFESTS)})
-    runnable = replace(
-        spec,
-        image=_PYTHON_IMAGE,
-        command=(sys.executable, "-m", "vgpu_daemon.keeper", module),
-        env={**_ENV, **spec.env},
-        mounts=(*spec.mounts, *(Mount(path, path, readonly=True) for path in shared)),
-    )
+    runnable = with_python(replace(spec, env={**_ENV, **spec.env}), "-m", "vgpu_daemon.keeper", module)
     container = await cri.run_container(pod, runnable)
     return Service(
         name=spec.name,
         module=module,
         arguments=[],
         debug_socket=Path("/run/vgpu-manager", socket),
-        log=Path(f"/run/containerd/pod-logs/{pod.spec.namespace}_{pod.spec.name}_{pod.spec.uid}/{spec.name}/0.log"),
+        log=guest.POD_LOGS / f"{pod.spec.namespace}_{pod.spec.name}_{pod.spec.uid}/{spec.name}/0.log",
         spec=spec,
         container_id=container,
         supervisor=(await cri.status(container)).pid,
     )
+
+
+def with_python(spec: ContainerSpec, *arguments: str) -> ContainerSpec:
+    """The container, running this Python with these arguments."""
+    shared = sorted({"/usr", sys.base_prefix, str(_REPOSITORY), str(MANIFESTS)})
+    return replace(
+        spec,
+        image=_PYTHON_IMAGE,
+        command=("/bin/env", sys.executable, *arguments),  # SELinux lets a container begin only with a program of its image
+        mounts=(*spec.mounts, *(Mount(path, path, readonly=True) for path in shared)),
+    )
+
+
+@contextmanager
+def running_runtime(runtime: RuntimeProcess, native: Path) -> Iterator[None]:
+    """Starts the runtime on a node without claims, and imports the images. Afterwards removes its pods and stops it."""
+
+    async def wipe() -> None:
+        async with Cri(runtime.socket) as cri:
+            await cri.wipe()
+
+    guest.run("rm", "-rf", "/etc/vgpu-manager/claims", "/run/cdi", str(MANIFESTS))
+    runtime.start()
+    try:
+        import_images(runtime, native, Path("/run/image.tar"))
+        yield
+        with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+            runner.run(wipe())
+    finally:
+        runtime.stop()
 
 
 def _patch(path: str) -> dict[str, Any]:
