@@ -1,4 +1,4 @@
-"""Confined tenants under Debian's SELinux policy, with the shipped security contexts. Only the runtimes' domains are permissive."""
+"""Confined tenants under Debian's SELinux policy, with the shipped security contexts."""
 
 from __future__ import annotations
 
