@@ -30,6 +30,7 @@ LIBRARY = MANAGER / "libvgpu-control.so"
 SHARED = "system_u:object_r:container_file_t:s0"
 HOST = "system_u:object_r:etc_t:s0"
 FILL = "echo fill | cuda-shell"  # prints how many MiB one process can allocate
+CUDA = {**LIBRARY_SPEC, "env": {**LIBRARY_SPEC["env"], "VGPU_MOCK_CONTEXT_MIB": "0"}}  # so that all of the limit is free
 RESTRICTED: dict[str, Any] = {"run_as_user": 1000680000, "drop_capabilities": ("ALL",), "no_new_privileges": True}
 
 
@@ -60,7 +61,7 @@ async def tenant_pod(node: VgpuNode, number: int) -> Pod:
 
 def tenant(node: VgpuNode, claim: Manifest, **asked: Any) -> ContainerSpec:
     """A container as under OpenShift's restricted SCC."""
-    return node.spec(claim, **{**LIBRARY_SPEC, **RESTRICTED, **asked})
+    return node.spec(claim, **{**CUDA, **RESTRICTED, **asked})
 
 
 def filling(node: VgpuNode, claim: Manifest, **asked: Any) -> ContainerSpec:
