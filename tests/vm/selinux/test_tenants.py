@@ -52,7 +52,8 @@ def conmons_of(pod: Pod, container: str) -> set[int]:
 
 
 async def share(node: VgpuNode, gpu: int, memory: str = "2Gi") -> Manifest:
-    return await node.prepare(Share(request="gpu", device=f"vgpu-{gpu}", memory=memory, cores="10"), name=f"share-{gpu}")
+    asked = Share(request="gpu", device=f"vgpu-{gpu}", memory=memory, cores="10")
+    return await node.prepare(asked, name=f"share-{asked.share_id}")
 
 
 async def tenant_pod(node: VgpuNode, number: int) -> Pod:
@@ -86,7 +87,7 @@ async def reason_of_taint(service: Service, *, is_expected: bool = True) -> str:
     """The text that dra-plugin publishes with the taint limits-not-kept. The guest has no API server."""
 
     async def has_settled() -> bool:
-        return f"\nvgpu_dra_shares_unavailable {float(is_expected)}\n" in await service.metrics()
+        return (await service.metrics())["vgpu_dra_shares_unavailable"] == is_expected
 
     await until(has_settled, "dra-plugin has checked the node")
     return str((await service.debug("state"))["limits_fault"])
