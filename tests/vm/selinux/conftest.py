@@ -19,11 +19,11 @@ _NATIVE = Path(__file__).parents[3] / "build/native"
 
 @pytest.fixture(scope="session", params=["containerd", "crio"])
 def containerd(request: pytest.FixtureRequest, host: Node) -> Iterator[RuntimeProcess]:
-    guest.restore_labels(host.manager_dir)  # as on a new node
     # The mock libcuda locks this file, which tenants may not do to a library of the host.
     guest.run("chcon", "-t", "container_file_t", str(host.nvml_library.resolve()))
     runtime = guest.SystemdCrio() if request.param == "crio" else guest.SystemdContainerd("runc")
     with services.running_runtime(runtime, _NATIVE):
+        guest.restore_labels(host.manager_dir)  # as on a new node
         yield runtime
 
 
