@@ -38,18 +38,22 @@ def _taints(cluster: Cluster) -> list[Object]:
 
 @pytest.fixture(scope="module")
 def vgpu(running_cluster: Cluster, native: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[VgpuCluster]:
-    """Installed on a node that has the taint already. The webhook does not tolerate it, so it starts after the removal."""
+    """Installed on a node that has the taint already, and yielded once it is gone. The pod is Ready before that."""
     kustomization = overlay(tmp_path_factory.mktemp("startup") / "overlay", components=["startup-taint"])
     running_cluster.api.patch(_OWN, {"spec": {"taints": [_STARTUP]}})
     try:
         with deployed(running_cluster, native, kustomization) as running:
+            wait_until(lambda: _STARTUP not in _taints(running_cluster), "the startup taint is removed")
             yield running
     finally:
         running_cluster.api.patch(_OWN, {"spec": {"taints": None}})
 
 
 def test_new_node_loses_the_taint(vgpu: VgpuCluster) -> None:
-    assert _taints(vgpu.cluster) == []
+    events = "/api/v1/namespaces/default/events?fieldSelector=reason=VgpuStartupTaintRemoved"
+    removed = vgpu.cluster.api.wait_for(events, lambda found: bool(found["items"]))["items"]
+
+    assert (_taints(vgpu.cluster), [one["message"] for one in removed]) == ([], [f"removed the taint {_KEY}"])
     assert vgpu.cluster.api.wait_for(_POLICY, lambda one: "typeChecking" in one.get("status", {}))["status"]["typeChecking"] == {}
 
 
