@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -56,3 +57,18 @@ def test_another_document_is_refused(raw: bytes) -> None:
 def test_a_number_that_nothing_can_have_is_refused() -> None:
     with pytest.raises(ShapeError, match="field memory_bytes is larger than 18446744073709551615"):
         decode_usage(encode_usage(_USAGE).replace(b'"memory_bytes": 1000', b'"memory_bytes": ' + b"9" * 400))
+
+
+def test_history_is_decoded_as_it_was_encoded():
+    part = PartUse(gpu_uuid="GPU-1", device="vgpu-3", observed_s=90, memory_peak_bytes=400, compute_peak_percent=12, idle_s=30)
+    exited = replace(_USAGE.containers[0], parts=(replace(part, at_memory_limit_s=5, at_compute_limit_s=2, age_s=1),))
+    gpu = replace(_USAGE.gpus[0], trend_memory_bytes=(10, None), trend_compute_percent=(None, 3))
+    usage = replace(_USAGE, gpus=(gpu,), exited=(exited,))
+
+    assert decode_usage(encode_usage(usage)) == usage
+
+
+@pytest.mark.parametrize("trend", ['"up"', '["up"]', "[-1]"])
+def test_an_invalid_trend_is_rejected(trend):
+    with pytest.raises(ShapeError, match="field trend_memory_bytes"):
+        decode_usage(encode_usage(_USAGE).replace(b'"trend_memory_bytes": []', b'"trend_memory_bytes": ' + trend.encode()))

@@ -23,7 +23,8 @@ class GpuUse:
     What is given is what claims and pods have of it, also while nothing of them runs. `memory_used_bytes` is all that is in use,
     also by processes that are in no container. `memory_bytes` is the total, and 0 if NVML reports none, as for unified memory.
     `mig_memory_bytes` is the total of its `mig_devices`. `advertised_devices` is how many healthy devices or replicas of it
-    device plugins advertise to kubelet.
+    device plugins advertise to kubelet. The fields `trend_*` have the mean usage in each of the last 60 minutes, oldest first.
+    They are shorter if the monitor has not run for that long.
     """
 
     index: int
@@ -41,6 +42,8 @@ class GpuUse:
     mig_devices: int = 0
     mig_memory_bytes: int = 0
     advertised_devices: int | None = None
+    trend_memory_bytes: tuple[int | None, ...] = ()
+    trend_compute_percent: tuple[int | None, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,6 +61,11 @@ class PartUse:
     The fields `driver_memory_*` are the kernel's values, for a share that the GPU driver limits. `driver_memory_limit_state` is
     "ok", "shrinking", "different" or "missing", and "" for other shares or if it is unknown. `is_memory_only`: the container has
     no enforcement library, so the kernel's limit is its only one.
+
+    The history covers the `observed_s` seconds in which the monitor saw the container run, across restarts of either.
+    `memory_peak_bytes` includes virtual memory. `compute_peak_percent` is the highest mean of one minute. `idle_s` is the
+    observed time since the container last computed. `at_memory_limit_s` and `at_compute_limit_s` count each limit as `at_limit_s`
+    counts both. `age_s` is the age of values that were read from a claim's status, and None for those of a monitor.
     """
 
     gpu_uuid: str
@@ -78,6 +86,13 @@ class PartUse:
     driver_memory_expected_limit_bytes: int | None = None
     driver_memory_used_bytes: int | None = None
     driver_memory_limit_state: str = ""
+    observed_s: int = 0
+    memory_peak_bytes: int | None = None
+    compute_peak_percent: int | None = None
+    idle_s: int | None = None
+    at_memory_limit_s: int = 0
+    at_compute_limit_s: int = 0
+    age_s: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -93,12 +108,16 @@ class ContainerUse:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeUse:
-    """One node. `unknown` has a sentence for each source that could not be read."""
+    """One node. `unknown` has a sentence for each source that could not be read.
+
+    `exited` has the containers that ran recently and do not run now, with their last limits and their history.
+    """
 
     node: str
     gpus: tuple[GpuUse, ...]
     containers: tuple[ContainerUse, ...]
     unknown: tuple[str, ...] = ()
+    exited: tuple[ContainerUse, ...] = ()
 
 
 def encode_usage(usage: NodeUse) -> bytes:
@@ -122,6 +141,7 @@ def decode_usage(raw: bytes) -> NodeUse:
         gpus=tuple(_gpu(gpu) for gpu in jsonshape.mappings(doc, "gpus")),
         containers=tuple(_container(one) for one in jsonshape.mappings(doc, "containers")),
         unknown=tuple(jsonshape.texts(doc, "unknown")),
+        exited=tuple(_container(one) for one in jsonshape.mappings(doc, "exited")) if "exited" in doc else (),
     )
 
 
@@ -142,6 +162,8 @@ def _gpu(doc: Mapping[str, Any]) -> GpuUse:
         mig_devices=_known(doc, "mig_devices") or 0,
         mig_memory_bytes=_known(doc, "mig_memory_bytes") or 0,
         advertised_devices=_known(doc, "advertised_devices"),
+        trend_memory_bytes=_series(doc, "trend_memory_bytes"),
+        trend_compute_percent=_series(doc, "trend_compute_percent"),
     )
 
 
@@ -175,7 +197,21 @@ def _part(doc: Mapping[str, Any]) -> PartUse:
         driver_memory_expected_limit_bytes=_known(doc, "driver_memory_expected_limit_bytes"),
         driver_memory_used_bytes=_known(doc, "driver_memory_used_bytes"),
         driver_memory_limit_state=jsonshape.text(doc, "driver_memory_limit_state") if "driver_memory_limit_state" in doc else "",
+        observed_s=_known(doc, "observed_s") or 0,
+        memory_peak_bytes=_known(doc, "memory_peak_bytes"),
+        compute_peak_percent=_known(doc, "compute_peak_percent"),
+        idle_s=_known(doc, "idle_s"),
+        at_memory_limit_s=_known(doc, "at_memory_limit_s") or 0,
+        at_compute_limit_s=_known(doc, "at_compute_limit_s") or 0,
+        age_s=_known(doc, "age_s"),
     )
+
+
+def _series(doc: Mapping[str, Any], field: str) -> tuple[int | None, ...]:
+    values = doc.get(field, [])
+    if not isinstance(values, list):
+        raise jsonshape.ShapeError(f"field {field} is not a list")
+    return tuple(_known({field: value}, field) for value in values)
 
 
 def _known(doc: Mapping[str, Any], field: str) -> int | None:
