@@ -94,3 +94,13 @@ def test_gpu_without_readings_is_lost_unless_the_monitor_itself_fails(unknown: t
     silent = replace(USE.gpus[0], memory_used_bytes=None, compute_used_percent=None)
 
     assert [gpu.has_room for gpu in gpus_of(replace(USE, gpus=(silent,), unknown=unknown))] == [has_room]
+
+
+def test_holder_has_the_sum_of_its_containers_peaks_and_their_shortest_idle_time() -> None:
+    first = replace(CONTAINER, parts=(replace(PART, memory_peak_bytes=3 * GIB, idle_s=7200),))
+    second = replace(CONTAINER, container="side", parts=(replace(PART, memory_peak_bytes=GIB, idle_s=60),))
+    usage = replace(USE, containers=(first, second))
+    cluster = read_cluster([slice_of("node-a", share_device(3))], [claim("small", device="vgpu-3", gib=8, cores=30)])
+
+    for (gpu,) in (with_use(cluster, [usage]).gpus, gpus_of(usage)):
+        assert [(one.memory_peak_bytes, one.idle_s) for one in gpu.holders] == [(4 * GIB, 60)]

@@ -39,6 +39,7 @@ class Holder:
     `resource`. With time-slicing or MPS they hold `replicas` of the device, and the amounts are those of the whole device.
 
     The amounts include the claims in `extensions`. On an attached GPU, `claim` is the first of these.
+    `memory_peak_bytes` is the sum of the containers' peaks, and `idle_s` the time since the last of them computed.
     """
 
     namespace: str
@@ -53,6 +54,8 @@ class Holder:
     extensions: tuple[str, ...] = ()
     resource: str = ""
     replicas: int = 0
+    memory_peak_bytes: int | None = None
+    idle_s: int | None = None
 
     @property
     def claims(self) -> frozenset[tuple[str, str]]:

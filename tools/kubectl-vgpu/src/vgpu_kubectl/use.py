@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
 from vgpu_kubectl.cluster import WHOLE_PERCENT, Cluster, Gpu, Holder
@@ -98,10 +98,18 @@ def _holder_used(holder: Holder, parts: _Parts, uuid: str, *, is_complete: bool)
         return holder
     if "-mig-" in holder.device:
         holder = replace(holder, cores_percent=next((part.compute_limit_percent for part in mine), 0) or holder.cores_percent)
+    return _with_parts(holder, mine)
+
+
+def _with_parts(holder: Holder, parts: Collection[PartUse]) -> Holder:
+    """Without a running container, the usage is 0 and there is no history."""
+    idle = [part.idle_s for part in parts if part.idle_s is not None]
     return replace(
         holder,
-        memory_used_bytes=total(part.memory_used_bytes for part in mine),
-        compute_used_percent=total(part.compute_used_percent for part in mine),
+        memory_used_bytes=total(part.memory_used_bytes for part in parts),
+        compute_used_percent=total(part.compute_used_percent for part in parts),
+        memory_peak_bytes=total(part.memory_peak_bytes for part in parts) if parts else None,
+        idle_s=min(idle) if idle and len(idle) == len(parts) else None,
     )
 
 
@@ -121,16 +129,15 @@ def _holder(key: tuple[str, str, str], named: Sequence[tuple[str, PartUse]], gpu
     sized = parts if device.startswith("vgpu-") else parts[:1]  # containers on the same MIG device all report its size
     memory = total(part.memory_limit_bytes for part in sized)
     cores = total(part.compute_limit_percent for part in sized)
-    return Holder(
+    holder = Holder(
         namespace=namespace,
         claim="" if claim.startswith("/") else claim,
         pods=tuple(dict.fromkeys(pod for pod, _ in named)),
         device=device,
         memory_bytes=gpu.memory_bytes if memory is None else memory,
         cores_percent=WHOLE_PERCENT if cores is None else cores,
-        memory_used_bytes=total(part.memory_used_bytes for part in parts),
-        compute_used_percent=total(part.compute_used_percent for part in parts),
         extensions=tuple(name for part in parts for name in part.extensions),
         resource=parts[0].resource,
         replicas=sum(part.replicas for part in parts),
     )
+    return _with_parts(holder, parts)
