@@ -74,6 +74,7 @@ class Gpu:
 
     `mig_devices` is how many it is divided into, or 0. `memory_bytes` is 0 if the user may not see the GPU, but has a claim on
     it. What is used is None if it is not known. `is_whole_only` means that its node accepts no new shares of it.
+    `memory_bytes` is allocatable, so with oversubscription it exceeds `physical_memory_bytes`, which is 0 if unknown.
     """
 
     node: str
@@ -88,6 +89,7 @@ class Gpu:
     memory_used_bytes: int | None = None
     compute_used_percent: int | None = None
     is_whole_only: bool = False
+    physical_memory_bytes: int = 0
 
     @property
     def given_bytes(self) -> int:
@@ -239,6 +241,7 @@ def _merged(group: Sequence[Holder]) -> Holder:
 def _gpu(place: Place, offered: Offered, given: Sequence[Given]) -> Gpu:
     """The GPU with its holders. Without a slice, the user sees only that somebody holds it."""
     node, number = place
+    physical = offered.whole_bytes or offered.memory_bytes * WHOLE_PERCENT // offered.memory_ratio
     if any(is_whole_gpu(one.device) and not one.has_admin_access for one in given):  # only shares are oversubscribed
         offered = offered._replace(memory_bytes=offered.whole_bytes or offered.memory_bytes, cores_percent=WHOLE_PERCENT)
     migs = dict(offered.mig_bytes)
@@ -256,6 +259,7 @@ def _gpu(place: Place, offered: Offered, given: Sequence[Given]) -> Gpu:
         holders=merge_extensions(holders),
         taints=offered.taints,
         is_whole_only=offered.is_whole_only,
+        physical_memory_bytes=memory if migs else physical,
     )
 
 

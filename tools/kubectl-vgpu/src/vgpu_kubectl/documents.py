@@ -37,7 +37,7 @@ _parse_begin = json.JSONDecoder().raw_decode
 class Offered(NamedTuple):
     """What devices say of their GPU. `mig_bytes` has its MIG devices with their memory, `mig_percent` with their compute.
 
-    `whole_bytes` is the physical memory if the whole GPU is published. The memory for shares may be oversubscribed.
+    `whole_bytes` is the physical memory if the whole GPU is published. `memory_ratio` scales that of shares, in percent.
     `is_whole_only` means that the GPU has no shares, or only retired ones.
     """
 
@@ -50,6 +50,7 @@ class Offered(NamedTuple):
     mig_percent: tuple[tuple[str, int], ...] = ()
     whole_bytes: int = 0
     is_whole_only: bool = False
+    memory_ratio: int = 100
 
     def joined(self, other: Offered) -> Offered:
         """This GPU with what further devices say."""
@@ -184,6 +185,7 @@ def _plain_gpus(slices: Iterable[str]) -> dict[Place, Offered]:
                     memory_bytes=quantity(_text_after('"memory":{"value":"', device)),
                     cores_percent=quantity(_text_after('"cores":{"value":"', device)),
                     is_whole_only=is_whole,
+                    memory_ratio=int(device.partition('"memoryRatio":{"int":')[2].partition("}")[0] or 100),
                 )
             if is_whole:
                 whole_bytes = quantity(_text_after('"memory":{"value":"', device))
@@ -219,6 +221,7 @@ def _offered(device: Object) -> Offered:
         mig_percent=((name, mig.compute_percent(profile, model=model)),) if profile else (),
         whole_bytes=memory if is_whole_gpu(name) else 0,
         is_whole_only=is_whole_gpu(name) or _is_retired(device),
+        memory_ratio=(attributes.get("memoryRatio") or {}).get("int") or 100,
         taints=tuple(sorted({_shown_taint(taint) for taint in device.get("taints") or () if _closes_gpu(taint)})),
     )
 

@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-from vgpu_kubectl.cluster import Gpu
+from vgpu_kubectl.cluster import WHOLE_PERCENT, Gpu
 from vgpu_kubectl.use import total
 
 
@@ -26,6 +26,10 @@ class Group:
     @property
     def memory_bytes(self) -> int:
         return sum(gpu.memory_bytes for gpu in self.gpus)
+
+    @property
+    def physical_memory_bytes(self) -> int:
+        return sum(gpu.physical_memory_bytes for gpu in self.gpus)
 
     @property
     def given_bytes(self) -> int:
@@ -66,9 +70,20 @@ def by_model(gpus: Iterable[Gpu]) -> list[Group]:
 
 def fullness(amounts: Gpu | Group) -> tuple[float, float]:
     """A key for sorting: the higher, the fuller. What is really used counts first, then what is given away."""
-    used = _part(amounts.memory_used_bytes or 0, amounts.memory_bytes), (amounts.compute_used_percent or 0) / 100
+    physical = amounts.physical_memory_bytes or amounts.memory_bytes
+    used = _part(amounts.memory_used_bytes or 0, physical), (amounts.compute_used_percent or 0) / 100
     given = _part(amounts.given_bytes, amounts.memory_bytes), amounts.given_percent / amounts.cores_percent
     return max(used), max(given)
+
+
+def is_memory_oversubscribed(gpu: Gpu) -> bool:
+    """Whether more memory is allocatable or allocated than the GPU has. MIG devices cannot be oversubscribed."""
+    return not gpu.mig_devices and 0 < gpu.physical_memory_bytes < max(gpu.memory_bytes, gpu.given_bytes)
+
+
+def is_compute_oversubscribed(gpu: Gpu) -> bool:
+    """The same for compute."""
+    return not gpu.mig_devices and max(gpu.cores_percent, gpu.given_percent) > WHOLE_PERCENT
 
 
 def _grouped(gpus: Iterable[Gpu], name: Callable[[Gpu], str]) -> list[Group]:

@@ -12,8 +12,8 @@ from rich.table import Table
 
 from vgpu_kubectl._model.source import BudgetUse
 from vgpu_kubectl.amounts import UNKNOWN, shown_gib, shown_percent, shown_replicas
-from vgpu_kubectl.cluster import ClassicNode, Gpu, Holder
-from vgpu_kubectl.summary import Group
+from vgpu_kubectl.cluster import WHOLE_PERCENT, ClassicNode, Gpu, Holder
+from vgpu_kubectl.summary import Group, is_compute_oversubscribed, is_memory_oversubscribed
 
 _BAR = 6  # so that a table fits into 80 columns
 _USED, _GIVEN, _FREE, _UNAVAILABLE = "█", "▒", "·", "×"
@@ -24,6 +24,7 @@ _MOST_PODS = 4
 _ROOM_FOR_MODELS = 110
 _MOST_ROWS = 200
 _NO_LIMIT = "-"
+_OVERSUBSCRIBED = "*"
 
 LEGEND = f"{_USED} used  {_GIVEN} allocated but unused  {_FREE} free"
 NODE_LEGEND = LEGEND.replace("free", "unallocated")  # a node cannot tell whether a GPU is drained
@@ -53,8 +54,10 @@ class GpuTable:
 
 
 def legend(gpus: Iterable[Gpu], symbols: str = LEGEND) -> str:
-    """Explains the bars of these GPUs."""
-    return f"{symbols}  {_UNAVAILABLE} unallocated but unavailable" if any(_unavailable(gpus)) else symbols
+    """Explains the bars and marks of these GPUs."""
+    shown = list(gpus)
+    bars = f"{symbols}  {_UNAVAILABLE} unallocated but unavailable" if any(_unavailable(shown)) else symbols
+    return "\n".join([bars, *_footnotes(shown)])
 
 
 def node_table(nodes: Sequence[Group]) -> Table:
@@ -71,9 +74,11 @@ def model_table(models: Sequence[Group]) -> Table:
     for model in models:
         given, whole, percent = model.given_bytes, model.memory_bytes, model.given_percent  # each is a sum over all GPUs
         lost_memory, lost_compute = _unavailable(model.gpus)
-        memory = _bar(0, given, whole, lost_memory), _part(given, whole)
-        compute = _bar(0, percent, model.cores_percent, lost_compute), shown_percent(percent)
-        table.add_row(model.name or UNKNOWN, str(len(model.gpus)), *memory, *compute, shown_gib(model.largest_free_bytes))
+        memory_mark, compute_mark = _marks(model.gpus)
+        memory = _bar(0, given, whole, lost_memory), memory_mark + _part(given, whole)
+        compute = _bar(0, percent, model.cores_percent, lost_compute), compute_mark + shown_percent(percent)
+        largest = memory_mark + shown_gib(model.largest_free_bytes)
+        table.add_row(model.name or UNKNOWN, str(len(model.gpus)), *memory, *compute, largest)
     return table
 
 
@@ -106,17 +111,20 @@ def budget_table(uses: Sequence[BudgetUse]) -> Table:
 def holder_table(gpus: Sequence[Gpu], namespace: str = "") -> Table:
     """Who has something of these GPUs: who uses the most comes first."""
     table = new_table("NODE", "GPU", "POD", "MEMORY", "USED", "ALLOC", "COMPUTE", "USED", "ALLOC", "CLAIM")
+    table.caption = "\n".join(_footnotes(gpu for gpu in gpus if any(namespace in ("", one.namespace) for one in gpu.holders)))
+    table.caption_justify, table.caption_style = "left", "none"
     for gpu in gpus:
+        memory_mark, compute_mark = _marks([gpu])
         for holder in _by_use(one for one in gpu.holders if namespace in ("", one.namespace)):
             memory = (
                 _bar(holder.memory_used_bytes, holder.memory_bytes, gpu.memory_bytes),
                 shown_gib(holder.memory_used_bytes),
-                "shared" if holder.replicas else shown_gib(holder.memory_bytes or None),
+                "shared" if holder.replicas else memory_mark + shown_gib(holder.memory_bytes or None),
             )
             compute = (
                 _bar(holder.compute_used_percent, holder.cores_percent, gpu.cores_percent),
                 shown_percent(holder.compute_used_percent),
-                "shared" if holder.replicas else shown_percent(holder.cores_percent or None),
+                "shared" if holder.replicas else compute_mark + shown_percent(holder.cores_percent or None),
             )
             table.add_row(gpu.node, str(gpu.number), _few(holder.names), *memory, *compute, _claim_of(holder))
     return table
@@ -158,15 +166,37 @@ def _amounts(of: Gpu | Group) -> tuple[str, ...]:
     gpus = of.gpus if isinstance(of, Group) else (of,)
     holders = [one for gpu in gpus for one in gpu.holders]
     lost_memory, lost_compute = _unavailable(gpus)
+    memory_mark, compute_mark = _marks(gpus)
+    given = shown_gib(of.given_bytes if all(one.memory_bytes for one in holders) else None).removesuffix(" GiB")
     return (
         _bar(of.memory_used_bytes, of.given_bytes, of.memory_bytes, lost_memory),
         used.removesuffix(" GiB"),
-        shown_gib(of.given_bytes if all(one.memory_bytes for one in holders) else None).removesuffix(" GiB"),
-        memory,
+        *((memory_mark + given, memory) if of.given_bytes > of.memory_bytes else (given, memory_mark + memory)),
         _bar(of.compute_used_percent, of.given_percent, of.cores_percent, lost_compute),
         shown_percent(of.compute_used_percent),
-        shown_percent(of.given_percent if all(one.cores_percent for one in holders) else None),
+        compute_mark + shown_percent(of.given_percent if all(one.cores_percent for one in holders) else None),
     )
+
+
+def _marks(gpus: Sequence[Gpu]) -> tuple[str, str]:
+    """The prefixes for amounts of memory and compute. As prefixes, they keep the digits of a column aligned."""
+    memory, compute = any(map(is_memory_oversubscribed, gpus)), any(map(is_compute_oversubscribed, gpus))
+    return _OVERSUBSCRIBED if memory else "", _OVERSUBSCRIBED if compute else ""
+
+
+def _footnotes(gpus: Iterable[Gpu]) -> list[str]:
+    """One line for each way in which these GPUs are oversubscribed."""
+    found = set()
+    for gpu in gpus:
+        if is_memory_oversubscribed(gpu):
+            is_scaled = gpu.memory_bytes > gpu.physical_memory_bytes
+            amount = f"{shown_gib(gpu.memory_bytes)} allocatable" if is_scaled else f"{shown_gib(gpu.given_bytes)} allocated"
+            found.add(f"a GPU with {shown_gib(gpu.physical_memory_bytes)} has {amount}")
+        if gpu.cores_percent > WHOLE_PERCENT:
+            found.add(f"a GPU has {shown_percent(gpu.cores_percent)} compute allocatable")
+        elif is_compute_oversubscribed(gpu):
+            found.add(f"a GPU has more than {shown_percent(WHOLE_PERCENT)} compute allocated")
+    return [f"{_OVERSUBSCRIBED} oversubscribed: {one}" for one in sorted(found)]
 
 
 def _unavailable(gpus: Iterable[Gpu]) -> tuple[float, float]:

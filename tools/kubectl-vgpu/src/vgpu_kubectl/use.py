@@ -40,6 +40,7 @@ def gpus_of(use: NodeUse) -> tuple[Gpu, ...]:
             uuid=gpu.uuid,
             model=gpu.model,
             memory_bytes=gpu.mig_memory_bytes or gpu.memory_bytes,
+            physical_memory_bytes=gpu.mig_memory_bytes or gpu.memory_bytes,
             mig_devices=gpu.mig_devices,
             holders=_holders(use, gpu),
             taints=gpu.faults or _lost(gpu, use),
@@ -76,6 +77,7 @@ def _used(gpu: Gpu, use: NodeUse) -> Gpu:
     parts = _parts(use)
     return replace(
         gpu,
+        physical_memory_bytes=found.mig_memory_bytes or found.memory_bytes,
         memory_used_bytes=found.memory_used_bytes,
         compute_used_percent=found.compute_used_percent,
         holders=tuple(_holder_used(holder, parts, gpu.uuid, is_complete=not use.unknown) for holder in gpu.holders),
