@@ -31,3 +31,8 @@ def shown_percent(percent: int | None) -> str:
 
 def shown_replicas(count: int) -> str:
     return "1 replica" if count == 1 else f"{count} replicas"
+
+
+def _memory_quantity(amount_bytes: int) -> str:
+    """The amount as a manifest or `--memory` accepts it. Shares are allocated in whole Mi."""
+    return f"{amount_bytes >> 20}Mi" if amount_bytes % (1 << 30) else f"{amount_bytes >> 30}Gi"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from vgpu_kube.share_size import LEAST_MEMORY_BYTES
+from vgpu_kubectl.amounts import _memory_quantity
 
 MIB, GIB = 1 << 20, 1 << 30
 
@@ -32,4 +33,4 @@ MINIMUM = Size(LEAST_MEMORY_BYTES, 1)
 
 def memory_quantity(amount_bytes: int) -> str:
     """The amount as a manifest or `--memory` accepts it. Shares are allocated in whole Mi."""
-    return f"{amount_bytes // MIB}Mi" if amount_bytes % GIB else f"{amount_bytes // GIB}Gi"
+    return _memory_quantity(amount_bytes)

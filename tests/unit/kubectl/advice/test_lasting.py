@@ -1,0 +1,148 @@
+"""The change that outlasts a pod. tests/cluster runs the commands with the real kubectl."""
+
+import json
+
+import pytest
+
+from vgpu_kubectl._advice.changes import LastingChange, plan_stop
+from vgpu_kubectl._advice.lasting import find_controller, find_lasting_change
+from vgpu_testkit.kubectl.in_process import opened_api
+from vgpu_testkit.kubectl.resizing import notebook
+
+GIB = 1 << 30
+SHORT = {"limits": {"manager.nvidia.com/memory": "8Gi"}}
+APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+SET = "set `manager.nvidia.com/memory: 4Gi` in the limits of container main"
+LIMITS = "-n default -c main --limits=manager.nvidia.com/memory=4Gi"
+VERSIONS = {"Job": "batch/v1", "CronJob": "batch/v1", "Notebook": "kubeflow.org/v1"}
+
+
+def owned(terminal, *kinds, resources=SHORT, name="web", **spec):
+    """A pod with these controllers, the topmost last."""
+    child = pod = notebook()
+    template = {"template": {"spec": {"containers": [{"name": "main", "resources": resources}]}}}
+    for kind in kinds:
+        reference = {"apiVersion": VERSIONS.get(kind, "apps/v1"), "kind": kind, "name": name, "uid": kind, "controller": True}
+        child["metadata"]["ownerReferences"] = [reference]
+        own = {"jobTemplate": {"spec": template}} if kind == "CronJob" else template
+        child = {"metadata": {"namespace": "default", "name": name, "uid": kind}, "spec": own | spec}
+        terminal.objects[f"{kind.lower()}s"] = [child]
+    return pod
+
+
+def bare(annotations):
+    pod = notebook()
+    pod["metadata"]["annotations"] = annotations
+    return pod
+
+
+def applied(name="notebook", kind="Pod"):
+    spec = {"containers": [{"name": "main", "resources": SHORT}]}
+    return json.dumps({"kind": kind, "metadata": {"name": name}, "spec": spec})
+
+
+def change(terminal, pod, **amounts):
+    with opened_api(terminal) as api:
+        return find_lasting_change(api, pod, "main", **(amounts or {"memory_bytes": 4 * GIB}))
+
+
+@pytest.mark.parametrize("kinds", [("ReplicaSet", "Deployment"), ("StatefulSet",), ("DaemonSet",), ("Job", "CronJob")])
+def test_short_form_in_a_workload_is_changed_with_set_resources(terminal, kinds):
+    top = f"{kinds[-1].lower()}/web"
+
+    assert change(terminal, owned(terminal, *kinds)) == LastingChange(
+        controller=top, edit=f"in {top}, {SET}", command=f"kubectl set resources {top} {LIMITS}"
+    )
+
+
+@pytest.mark.parametrize(
+    ("kind", "spec"), [("Job", {}), ("ReplicaSet", {}), ("StatefulSet", {"updateStrategy": {"type": "OnDelete"}})]
+)
+def test_workload_that_would_keep_its_pods_gets_no_command(terminal, kind, spec):
+    found = change(terminal, owned(terminal, kind, **spec))
+
+    assert (found.edit, found.command) == (f"in {kind.lower()}/web, {SET}", "")
+
+
+def test_requests_are_changed_with_their_limits(terminal):
+    pod = owned(terminal, "StatefulSet", resources={**SHORT, "requests": SHORT["limits"]})
+
+    assert change(terminal, pod, memory_bytes=1536 << 20, cores_percent=20).command == (
+        "kubectl set resources statefulset/web -n default -c main "
+        "--limits=manager.nvidia.com/memory=1536Mi,manager.nvidia.com/cores=20 --requests=manager.nvidia.com/memory=1536Mi"
+    )
+
+
+def test_operator_that_owns_the_workload_is_named_instead(terminal):
+    found = change(terminal, owned(terminal, "StatefulSet", "Notebook"))
+
+    assert found == LastingChange(
+        controller="notebook/web", edit="in notebook/web, use a copy of ResourceClaim small with `memory: 4Gi`"
+    )
+
+
+@pytest.mark.parametrize("deployments", [None, [], [{"metadata": {"namespace": "default", "name": "web", "uid": "newer"}}]])
+def test_controller_that_is_forbidden_deleted_or_replaced_gets_no_command(terminal, deployments):
+    pod = owned(terminal, "ReplicaSet", "Deployment")
+    terminal.objects["deployments"] = deployments
+
+    found = change(terminal, pod)
+
+    assert (found.controller, found.command) == ("deployment/web", "")
+
+
+def test_cycle_of_owners_ends(terminal):
+    pod = owned(terminal, "ReplicaSet")
+    terminal.objects["replicasets"][0]["metadata"]["ownerReferences"] = pod["metadata"]["ownerReferences"]
+
+    assert change(terminal, pod).controller == "replicaset/web"
+
+
+def test_claim_template_is_copied_because_it_is_immutable(terminal):
+    pod = owned(terminal, "StatefulSet", resources={"claims": [{"name": "gpu"}]})
+    pod["spec"]["resourceClaims"] = [{"name": "gpu", "resourceClaimTemplateName": "big"}, {"name": "nic"}]
+
+    assert change(terminal, pod, memory_bytes=4 * GIB, cores_percent=20).edit == (
+        "in statefulset/web, use a copy of ResourceClaimTemplate big with `memory: 4Gi` and `cores: 20`"
+    )
+
+
+def test_legacy_names_get_their_own_unit(terminal):
+    pod = bare({"manager.nvidia.com/old-names": '{"main": {"nvidia.com/gpumem": "8192"}}'})
+
+    assert change(terminal, pod).edit == (
+        "request 4096 MiB with the legacy resources of container main (nvidia.com/gpumem), and recreate pod notebook"
+    )
+
+
+def test_applied_pod_is_recreated_from_its_manifest(terminal):
+    assert change(terminal, bare({APPLIED: applied()})) == LastingChange(
+        controller="",
+        edit=f"{SET}, and recreate pod notebook",
+        command="kubectl apply view-last-applied pod/notebook -n default | "
+        "kubectl set resources --local -f - -o yaml -c main --limits=manager.nvidia.com/memory=4Gi | "
+        "kubectl replace --force --save-config -n default -f -",
+    )
+
+
+@pytest.mark.parametrize(
+    "text", [applied("other"), applied(kind="Deployment"), "{", "[]", '{"kind": "Pod", "metadata": 1}', "[" * 9999]
+)
+def test_annotation_that_is_not_the_pods_manifest_gives_no_command(terminal, text):
+    assert change(terminal, bare({APPLIED: text})).command == ""
+
+
+@pytest.mark.parametrize(
+    ("kinds", "edit", "command"),
+    [
+        ((), "delete pod notebook", "kubectl delete pod/notebook -n default"),
+        (("ReplicaSet", "Deployment"), "stop deployment/web", "kubectl scale deployment/web -n default --replicas=0"),
+        (("Job",), "stop job/web", ""),
+    ],
+)
+def test_idle_pod_is_stopped_where_it_stays_stopped(terminal, kinds, edit, command):
+    pod = owned(terminal, *kinds)
+    with opened_api(terminal) as api:
+        found = plan_stop(pod, find_controller(api, pod))
+
+    assert (found.edit, found.command) == (edit, command)
