@@ -146,3 +146,9 @@ def test_idle_pod_is_stopped_where_it_stays_stopped(terminal, kinds, edit, comma
         found = plan_stop(pod, find_controller(api, pod))
 
     assert (found.edit, found.command) == (edit, command)
+
+
+def test_created_pod_with_the_short_form_gets_the_edit_alone(terminal):
+    pod = bare({"manager.nvidia.com/short-form": '{"main": {"manager.nvidia.com/memory": "8Gi"}}'})
+
+    assert change(terminal, pod) == LastingChange(controller="", edit=f"{SET}, and recreate pod notebook")

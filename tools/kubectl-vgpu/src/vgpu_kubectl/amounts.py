@@ -36,3 +36,15 @@ def shown_replicas(count: int) -> str:
 def _memory_quantity(amount_bytes: int) -> str:
     """The amount as a manifest or `--memory` accepts it. Shares are allocated in whole Mi."""
     return f"{amount_bytes >> 20}Mi" if amount_bytes % (1 << 30) else f"{amount_bytes >> 30}Gi"
+
+
+def _shown_duration(seconds: float | None) -> str:
+    """A duration as kubectl shows ages, such as "45s", "12m", "5h10m" or "3d4h"."""
+    if seconds is None:
+        return UNKNOWN
+    minutes, hours, days = int(seconds // 60), int(seconds // 3600), int(seconds // 86400)
+    if days:
+        return f"{days}d{hours % 24}h" if hours % 24 else f"{days}d"
+    if hours:
+        return f"{hours}h{minutes % 60}m" if minutes % 60 else f"{hours}h"
+    return f"{minutes}m" if minutes else f"{int(seconds)}s"

@@ -7,12 +7,12 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from vgpu_kube.pods._short_form import CORES, MEMORY, written_limits
 from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
 from vgpu_kubectl.amounts import _memory_quantity
 from vgpu_kubectl.cluster import Object
 from vgpu_state import driver
 
-_MEMORY, _CORES = f"{driver.NAME}/memory", f"{driver.NAME}/cores"
 _CONVERTED = f"{driver.NAME}/old-names"
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 # `kubectl set resources` also accepts other kinds, but their running pods keep the old size.
@@ -45,11 +45,11 @@ def plan_change(
     pod: Object, controller: Controller | None, container: str, *, memory_bytes: int | None, cores_percent: int | None
 ) -> LastingChange:
     """The amounts are totals per GPU. None leaves one unchanged."""
-    amounts = {_MEMORY: memory_bytes and _memory_quantity(memory_bytes), _CORES: cores_percent}
+    amounts = {MEMORY: memory_bytes and _memory_quantity(memory_bytes), CORES: cores_percent}
     wanted = {name: str(amount) for name, amount in amounts.items() if amount}
     written = _container(_written_spec(pod, controller), container)
     limits = _resources(written, "limits") if written else _recorded_limits(pod, container)
-    if _MEMORY in limits:
+    if MEMORY in limits:
         edit = f"set {_pairs(wanted)} in the limits of container {container}"
     elif legacy := sorted(LEGACY_RESOURCES.intersection(limits)):
         mib = [f"{memory_bytes >> 20} MiB"] if memory_bytes else []
@@ -59,7 +59,7 @@ def plan_change(
         capacities = _pairs({name.partition("/")[2]: amount for name, amount in wanted.items()})
         edit = f"use a copy of {' or '.join(_claim_sources(pod, container)) or 'its claim'} with {capacities}"
     edit = f"{edit}, and recreate pod {pod['metadata']['name']}" if controller is None else f"in {controller}, {edit}"
-    command = _command(pod, controller, written, wanted) if _MEMORY in _resources(written, "limits") else ""
+    command = _command(pod, controller, written, wanted) if MEMORY in _resources(written, "limits") else ""
     return LastingChange(controller=str(controller or ""), edit=edit, command=command)
 
 
@@ -112,7 +112,7 @@ def _resources(container: Object, kind: str) -> Object:
 
 
 def _recorded_limits(pod: Object, container: str) -> Object:
-    return _field(_annotation(pod, _CONVERTED), container)
+    return dict(written_limits(pod).get(container) or _field(_annotation(pod, _CONVERTED), container))
 
 
 def _claim_sources(pod: Object, container: str) -> Iterator[str]:
