@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
 import fcntl
 import os
 import struct
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
+
+import pytest
 
 from vgpu_simulator import polling
 from vgpu_simulator.kubelet.pod_resources import KubeletPod
 from vgpu_simulator.node.daemons import Daemon
 from vgpu_simulator.node.manifests import Manifest, whole
-from vgpu_state.usage import NodeUse, decode_usage
+from vgpu_state.usage import NodeUse, PartUse, decode_usage
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
 from vgpu_testkit.host.opened import watch_opens
 from vgpu_testkit.zygote import timers
@@ -216,3 +220,93 @@ async def test_the_library_finds_the_load_of_the_gpus_also_while_a_container_kee
         await until_written(part, 4712)
         assert number(0) == 4711
     await until_written(0, 4712)
+
+
+def use_gpu(bench: DraBench, *, used_mib: int, sm_percent: int) -> None:
+    processes = [{"pid": TRAIN.pid, "used_mib": used_mib, "sm_percent": sm_percent}]
+    bench.node.update_nvml(lambda state: state["gpus"][5].update(processes=processes))
+
+
+def parts_of(usage: NodeUse) -> list[PartUse]:
+    return [part for container in usage.containers for part in container.parts]
+
+
+@pytest.mark.parametrize("ending", ["kill", "stop"])
+async def test_peak_survives_a_restart_of_the_monitor(bench: DraBench, monitor: Daemon, ending: str) -> None:
+    file = bench.node.run_dir / "monitor/history.json"
+
+    async def is_saved() -> bool:
+        return ending == "stop" or (file.exists() and f'"memory_peak_bytes": {8 * GIB}' in file.read_text())
+
+    await run_a_container(bench)
+    use_gpu(bench, used_mib=8192, sm_percent=0)
+    monitor.start()
+    await monitor.ready()
+    await until_shown(monitor, lambda usage: any(part.memory_peak_bytes == 8 * GIB for part in parts_of(usage)))
+    await polling.until(is_saved)
+    await asyncio.to_thread(getattr(monitor, ending))
+    use_gpu(bench, used_mib=1024, sm_percent=0)
+
+    monitor.start()
+    await monitor.ready()
+
+    usage = await until_shown(monitor, lambda usage: any(part.memory_used_bytes == GIB for part in parts_of(usage)))
+    assert [part.memory_peak_bytes for part in parts_of(usage)] == [8 * GIB]
+
+
+async def test_counters_start_at_zero_while_the_saved_history_continues(bench: DraBench, monitor: Daemon) -> None:
+    await run_a_container(bench)
+    use_gpu(bench, used_mib=8192, sm_percent=0)
+    monitor.start()
+    await monitor.ready()
+    await until_shown(monitor, lambda usage: any(part.at_memory_limit_s and part.idle_s for part in parts_of(usage)))
+    await asyncio.to_thread(monitor.stop)
+    use_gpu(bench, used_mib=1024, sm_percent=0)
+
+    monitor.start()
+    await monitor.ready()
+
+    usage = await until_shown(monitor, lambda usage: any(part.memory_used_bytes == GIB for part in parts_of(usage)))
+    samples = {name.partition("{")[0]: value for name, value in (await monitor.metrics()).items()}
+    assert parts_of(usage)[0].at_memory_limit_s > 0
+    assert (samples["vgpu_container_at_memory_limit_seconds_total"], samples["vgpu_container_at_limit_seconds_total"]) == (0, 0)
+    assert samples["vgpu_container_memory_peak_bytes"] == 8 * GIB
+    assert samples["vgpu_container_idle_seconds"] > 0
+
+
+async def test_exited_container_is_listed_with_its_peak(bench: DraBench, monitor: Daemon) -> None:
+    await run_a_container(bench)
+    monitor.start()
+    await monitor.ready()
+    await until_shown(monitor, lambda usage: any(part.memory_peak_bytes for part in parts_of(usage)))
+
+    bench.end(TRAIN)
+    await bench.unprepare(CLAIM)
+
+    usage = await until_shown(monitor, lambda usage: usage.exited != ())
+    ((train,), (part,)) = usage.exited, usage.exited[0].parts
+    assert (usage.containers, train.pod, train.container) == ((), "two-workers-0", "train")
+    assert (part.claim, part.memory_limit_bytes, part.memory_peak_bytes, part.memory_used_bytes) == (
+        "half",
+        8 * GIB,
+        3 * GIB,
+        None,
+    )
+    assert (usage.gpus[5].trend_memory_bytes[-1], usage.gpus[5].trend_compute_percent[-1]) == (4 * GIB, 45)
+
+
+@pytest.mark.parametrize(("policy", "is_soft"), [("fixed", False), ("balance", True)])
+async def test_compute_limit_is_soft_with_the_policy_balance(
+    bench: DraBench, monitor: Daemon, policy: str, is_soft: bool
+) -> None:
+    claim = replace(CLAIM, annotations={"nvidia.com/vgpu-compute-policy": policy})
+    claim.write(bench.claims)
+    await bench.start()
+    await bench.prepare(claim)
+    await bench.ensure(claim, TRAIN)
+    monitor.start()
+    await monitor.ready()
+
+    (part,) = parts_of(await until_shown(monitor, lambda usage: usage.containers != ()))
+
+    assert (part.compute_limit_percent, part.is_compute_limit_soft) == (50, is_soft)

@@ -33,6 +33,10 @@ PART = PartUse(
     compute_used_percent=15,
     processes=2,
     at_limit_s=7,
+    at_memory_limit_s=5,
+    at_compute_limit_s=3,
+    memory_peak_bytes=590,
+    idle_s=12,
 )
 CONTAINER = ContainerUse(namespace="default", pod="notebook", pod_uid="1", container="main", parts=(PART,))
 USAGE = NodeUse(node="node-a", gpus=(GPU,), containers=(CONTAINER,))
@@ -69,6 +73,10 @@ def test_each_gpu_and_each_container_has_its_samples() -> None:
         f"vgpu_container_compute_used_percent{{{container}}}": 15,
         f"vgpu_container_processes{{{container}}}": 2,
         f"vgpu_container_at_limit_seconds_total{{{container}}}": 7,
+        f"vgpu_container_at_memory_limit_seconds_total{{{container}}}": 5,
+        f"vgpu_container_at_compute_limit_seconds_total{{{container}}}": 3,
+        f"vgpu_container_memory_peak_bytes{{{container}}}": 590,
+        f"vgpu_container_idle_seconds{{{container}}}": 12,
         'vgpu_monitor_source_up{source="nvml"}': 0,
         'vgpu_monitor_source_up{source="health"}': 1,
     }
@@ -88,6 +96,8 @@ def test_what_is_not_known_has_no_sample() -> None:
         "vgpu_gpu_memory_bytes",
         "vgpu_gpu_containers",
         "vgpu_container_at_limit_seconds_total",
+        "vgpu_container_at_memory_limit_seconds_total",
+        "vgpu_container_at_compute_limit_seconds_total",
         "vgpu_monitor_source_up",
     }
 

@@ -7,7 +7,7 @@ import os
 import sys
 import time
 from collections.abc import Coroutine, Iterator, Mapping
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from typing import Any, NoReturn
 
 from vgpu_daemon import logs, memory, run
@@ -21,9 +21,12 @@ from vgpu_gpus.nvml.use import UseReader
 from vgpu_kube.kubelet.device_lists import ContainerDevices
 from vgpu_kube.kubelet.pod_resources import SOCKET, list_advertised, list_containers
 from vgpu_monitor import config
+from vgpu_monitor._history_file import HistoryFile
 from vgpu_monitor.config import Config
 from vgpu_monitor.metrics import make_registry
 from vgpu_monitor.policy._driver_limits import DriverMemory
+from vgpu_monitor.policy._history import Records, list_exited, record_samples, with_histories
+from vgpu_monitor.policy._trend import Trends
 from vgpu_monitor.policy.container_use import containers_in_use
 from vgpu_monitor.policy.facts import ClaimFacts, Facts, GpuFacts, NamedContainer, VirtualMemory
 from vgpu_monitor.policy.gpu_use import gpus_in_use, with_lost
@@ -41,6 +44,8 @@ from vgpu_state import usage
 from vgpu_state.errors import VgpuError
 from vgpu_state.ids import RuntimeId
 from vgpu_state.usage import NodeUse
+
+_POLLS_PER_SAVE = 3
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,7 +76,11 @@ class App:
         self._known_gpus = GpuFacts(gpus=())
         self._advertised: Mapping[str, int] | None = None
         self._limit_clock = LimitClock(time.monotonic())
-        self._usage = NodeUse(node=settings.node, gpus=(), containers=())
+        self._trends = Trends(time.monotonic())
+        self._history_file = HistoryFile(settings.debug_socket.with_name("history.json"))
+        self._records: Records = {}
+        self._updated_ms: int | None = None
+        self._usage = self._metrics_usage = NodeUse(node=settings.node, gpus=(), containers=())
 
     def _make_sources(self) -> Sources:
         settings = self._config
@@ -110,7 +119,7 @@ class App:
             live=lambda: None,
             ready=self._readiness,
             directories=lambda: settings.directories,
-            metrics=make_registry(lambda: self._usage, lambda: {source.name: source.fault is None for source in self._sources}),
+            metrics=make_registry(lambda: self._metrics_usage, lambda: {one.name: one.fault is None for one in self._sources}),
             debug={"sources": lambda: {source.name: source.fault for source in self._sources}},
         )
         documents = {usage.PATH: lambda: usage.encode_usage(self._usage)}
@@ -119,15 +128,18 @@ class App:
             memory.keep_what_lives()
             if settings.shared_loads is not None:
                 SharedLoads(settings.shared_loads, self._nvml).start()
+            self._records = await self._history_file.load()
             async with self._kubelet, run.beside(self._background()):
                 await stop.wait()
+            await self._history_file.save_last(self._records)
 
     def _background(self) -> dict[str, Coroutine[Any, Any, None]]:
         """What runs until the end, by name."""
         reading = {
             source.name: source.serve(every_s=self._config.poll_s, on_change=self._has_news.set) for source in self._sources
         }
-        return {**reading, "usage": self._keep_current()}
+        saving = self._history_file.serve(lambda: self._records, every_s=self._config.poll_s * _POLLS_PER_SAVE)
+        return {**reading, "usage": self._keep_current(), "history": saving}
 
     async def _ask_kubelet(self) -> tuple[ContainerDevices, ...]:
         containers = await list_containers(self._kubelet, deadline_s=PATIENCE_S)
@@ -151,10 +163,31 @@ class App:
             self._update()
 
     def _update(self) -> None:
-        """Makes the usage anew from what the sources have told last."""
+        """Adds the sources' latest values to the history, and rebuilds the usage."""
+        self._known_gpus = with_lost(self._sources.gpus.value, self._known_gpus)
+        facts, now_s = self._facts(), time.monotonic()
+        gpus, containers = gpus_in_use(facts), containers_in_use(facts)
+        is_complete = None not in (facts.claims, facts.listed, facts.names)
+        self._records = record_samples(self._records, containers, passed_ms=self._passed_ms(now_s), is_complete=is_complete)
+        self._updated_ms = int(now_s * 1000)
+        self._trends.add(gpus, now_s)
+        self._usage = NodeUse(
+            node=self._config.node,
+            gpus=tuple(map(self._trends.with_trend, gpus)),
+            containers=with_histories(containers, self._records),
+            unknown=tuple(source.fault for source in self._sources if source.fault is not None),
+            exited=list_exited(self._records),
+        )
+        self._metrics_usage = replace(self._usage, containers=self._limit_clock.count(self._usage.containers, now_s))
+
+    def _passed_ms(self, now_s: float) -> int:
+        """The observed time since the last update. After a longer pause than a poll can take, the process was not running."""
+        passed_ms = 0 if self._updated_ms is None else int(now_s * 1000) - self._updated_ms
+        return passed_ms if passed_ms <= (2 * self._config.poll_s + PATIENCE_S) * 1000 else 0
+
+    def _facts(self) -> Facts:
         known = self._sources
-        self._known_gpus = with_lost(known.gpus.value, self._known_gpus)
-        facts = Facts(
+        return Facts(
             gpus=self._known_gpus,
             claims=known.claims.value,
             health=known.health.value,
@@ -163,12 +196,6 @@ class App:
             virtual_memory=known.virtual_memory.value,
             advertised=None if known.listed.value is None else self._advertised,
             driver_memory=None if known.driver_memory is None else known.driver_memory.value,
-        )
-        self._usage = NodeUse(
-            node=self._config.node,
-            gpus=gpus_in_use(facts),
-            containers=self._limit_clock.count(containers_in_use(facts), time.monotonic()),
-            unknown=tuple(source.fault for source in self._sources if source.fault is not None),
         )
 
 

@@ -53,6 +53,25 @@ _CONTAINER: Mapping[str, tuple[str, Callable[[PartUse], int | None]]] = {
         lambda part: part.compute_used_percent,
     ),
     "vgpu_container_processes": ("Processes of the container that use the GPU", lambda part: part.processes),
+    "vgpu_container_memory_peak_bytes": (
+        "Highest sampled GPU memory usage of the container, including virtual memory",
+        lambda part: part.memory_peak_bytes,
+    ),
+    "vgpu_container_idle_seconds": ("Observed time since the container last computed on the GPU", lambda part: part.idle_s),
+}
+_CONTAINER_COUNTERS: Mapping[str, tuple[str, Callable[[PartUse], int]]] = {
+    "vgpu_container_at_limit_seconds": (
+        "Time in which the container used at least 95 % of its memory or compute limit",
+        lambda part: part.at_limit_s,
+    ),
+    "vgpu_container_at_memory_limit_seconds": (
+        "Time in which the container used at least 95 % of its memory limit",
+        lambda part: part.at_memory_limit_s,
+    ),
+    "vgpu_container_at_compute_limit_seconds": (
+        "Time in which the container used at least 95 % of its fixed compute limit",
+        lambda part: part.at_compute_limit_s,
+    ),
 }
 
 
@@ -123,14 +142,11 @@ def _of_containers(usage: NodeUse) -> Iterator[GaugeMetricFamily | CounterMetric
             if (value := read(part)) is not None:
                 family.add_metric(labels, value)
         yield family
-    at_limit = CounterMetricFamily(
-        "vgpu_container_at_limit_seconds",
-        "Time in which the container used at least 95 % of its memory or compute limit",
-        labels=_CONTAINER_LABELS,
-    )
-    for labels, part in parts:
-        at_limit.add_metric(labels, part.at_limit_s)
-    yield at_limit
+    for name, (meaning, count) in _CONTAINER_COUNTERS.items():
+        counter = CounterMetricFamily(name, meaning, labels=_CONTAINER_LABELS)
+        for labels, part in parts:
+            counter.add_metric(labels, count(part))
+        yield counter
     state = GaugeMetricFamily(
         "vgpu_container_driver_memory_limit_state",
         "1 for the state of the container's GPU memory limit in the kernel: ok, shrinking, different or missing",

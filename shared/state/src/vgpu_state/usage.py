@@ -24,7 +24,7 @@ class GpuUse:
     also by processes that are in no container. `memory_bytes` is the total, and 0 if NVML reports none, as for unified memory.
     `mig_memory_bytes` is the total of its `mig_devices`. `advertised_devices` is how many healthy devices or replicas of it
     device plugins advertise to kubelet. The fields `trend_*` have the mean usage in each of the last 60 minutes, oldest first.
-    They are shorter if the monitor has not run for that long.
+    The last entry is the current minute. They are shorter if the monitor has not run for that long.
     """
 
     index: int
@@ -62,10 +62,13 @@ class PartUse:
     "ok", "shrinking", "different" or "missing", and "" for other shares or if it is unknown. `is_memory_only`: the container has
     no enforcement library, so the kernel's limit is its only one.
 
-    The history covers the `observed_s` seconds in which the monitor saw the container run, across restarts of either.
+    `is_compute_limit_soft`: the compute policy is balance, so usage may exceed the limit, and never counts as time at it.
+
+    The history covers the `observed_s` seconds in which the monitor knew the container's usage, across restarts of either.
     `memory_peak_bytes` includes virtual memory. `compute_peak_percent` is the highest mean of one minute. `idle_s` is the
     observed time since the container last computed. `at_memory_limit_s` and `at_compute_limit_s` count each limit as `at_limit_s`
-    counts both. `age_s` is the age of values that were read from a claim's status, and None for those of a monitor.
+    counts both. When a limit grows, these two and `observed_s` restart at 0; the peaks and `idle_s` stay. `age_s` is the age of
+    values that were read from a claim's status, and None for those of a monitor.
     """
 
     gpu_uuid: str
@@ -93,6 +96,7 @@ class PartUse:
     at_memory_limit_s: int = 0
     at_compute_limit_s: int = 0
     age_s: int | None = None
+    is_compute_limit_soft: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -173,11 +177,16 @@ def _container(doc: Mapping[str, Any]) -> ContainerUse:
         pod=jsonshape.text(doc, "pod"),
         pod_uid=jsonshape.text(doc, "pod_uid"),
         container=jsonshape.text(doc, "container"),
-        parts=tuple(_part(part) for part in jsonshape.mappings(doc, "parts")),
+        parts=tuple(decode_part(part) for part in jsonshape.mappings(doc, "parts")),
     )
 
 
-def _part(doc: Mapping[str, Any]) -> PartUse:
+def decode_part(doc: Mapping[str, Any]) -> PartUse:
+    """One part from its JSON object. Unknown fields are ignored.
+
+    Raises:
+        ShapeError: a field is missing or has another type.
+    """
     return PartUse(
         gpu_uuid=jsonshape.text(doc, "gpu_uuid"),
         device=jsonshape.text(doc, "device"),
@@ -204,6 +213,7 @@ def _part(doc: Mapping[str, Any]) -> PartUse:
         at_memory_limit_s=_known(doc, "at_memory_limit_s") or 0,
         at_compute_limit_s=_known(doc, "at_compute_limit_s") or 0,
         age_s=_known(doc, "age_s"),
+        is_compute_limit_soft="is_compute_limit_soft" in doc and jsonshape.flag(doc, "is_compute_limit_soft"),
     )
 
 

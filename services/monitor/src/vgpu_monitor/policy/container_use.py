@@ -87,6 +87,7 @@ def _limited(part: PartUse, slot: Slot) -> PartUse:
         part,
         memory_limit_bytes=slot.memory_bytes,
         compute_limit_percent=slot.cores_percent if slot.limits_cores else unlimited,
+        is_compute_limit_soft=slot.ceiling_percent > slot.cores_percent if slot.limits_cores else part.is_compute_limit_soft,
     )
 
 

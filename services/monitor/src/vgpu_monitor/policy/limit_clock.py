@@ -1,14 +1,18 @@
-"""Counts for how long containers have been at their limits."""
+"""Counts the time that containers spend at their limits, for the metrics.
+
+These counters start at 0 in each process and ignore resizes. A saved value can be lower than the last one that Prometheus
+scraped. Prometheus would take that for a reset, and count the whole value again.
+"""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
+from vgpu_monitor.policy._part_history import is_at_compute_limit, is_at_memory_limit
 from vgpu_state.usage import ContainerUse, PartUse
 
-_NEAR_PERCENT = 95
-
 _Part = tuple[str, str, str, str]  # pod uid, container, GPU, device
+_Seconds = tuple[float, float, float]  # at either limit, at the memory limit, at the compute limit
 
 
 class LimitClock:
@@ -16,22 +20,19 @@ class LimitClock:
 
     def __init__(self, now_s: float) -> None:
         self._last_s = now_s
-        self._at_limit_s: dict[_Part, float] = {}
+        self._seconds: dict[_Part, _Seconds] = {}
 
     def count(self, containers: tuple[ContainerUse, ...], now_s: float) -> tuple[ContainerUse, ...]:
         """The containers with their seconds. If one is at a limit now, the time since the last call counts."""
         passed_s, self._last_s = now_s - self._last_s, now_s
-        self._at_limit_s = {
-            key: self._at_limit_s.get(key, 0.0) + passed_s * _is_at_limit(part)
+        self._seconds = {
+            key: _counted(self._seconds.get(key, (0.0, 0.0, 0.0)), part, passed_s)
             for container in containers
             for part in container.parts
             for key in [_key(container, part)]
         }
         return tuple(
-            replace(
-                container,
-                parts=tuple(replace(part, at_limit_s=int(self._at_limit_s[_key(container, part)])) for part in container.parts),
-            )
+            replace(container, parts=tuple(_with_seconds(part, self._seconds[_key(container, part)]) for part in container.parts))
             for container in containers
         )
 
@@ -40,12 +41,12 @@ def _key(container: ContainerUse, part: PartUse) -> _Part:
     return container.pod_uid, container.container, part.gpu_uuid, part.device
 
 
-def _is_at_limit(part: PartUse) -> bool:
-    memory = part.memory_used_bytes
-    if memory is not None:
-        memory += part.virtual_memory_used_bytes or 0  # the limit is for both
-    return _is_near(memory, part.memory_limit_bytes) or _is_near(part.compute_used_percent, part.compute_limit_percent)
+def _counted(seconds: _Seconds, part: PartUse, passed_s: float) -> _Seconds:
+    either_s, memory_s, compute_s = seconds
+    at_memory, at_compute = is_at_memory_limit(part), is_at_compute_limit(part)
+    return either_s + passed_s * (at_memory or at_compute), memory_s + passed_s * at_memory, compute_s + passed_s * at_compute
 
 
-def _is_near(used: int | None, limit: int | None) -> bool:
-    return used is not None and limit is not None and used * 100 >= limit * _NEAR_PERCENT
+def _with_seconds(part: PartUse, seconds: _Seconds) -> PartUse:
+    either_s, memory_s, compute_s = map(int, seconds)
+    return replace(part, at_limit_s=either_s, at_memory_limit_s=memory_s, at_compute_limit_s=compute_s)

@@ -1,0 +1,145 @@
+"""What is remembered of one container's part of a GPU, and how a sample changes it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from vgpu_state.usage import PartUse
+
+MINUTE_MS = 60_000
+_NEAR_PERCENT = 95
+
+Span = tuple[int, int]  # milliseconds, and the compute percent during them
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PartHistory:
+    """The history of one part. `vgpu_state.usage.PartUse` defines the terms.
+
+    The limits are the last known ones. `last_minute` has the latest samples of compute, oldest first. `compute_peak_percent`
+    covers only complete minutes. `is_compute_hidden`: NVML reported no utilization for the container's latest processes.
+    """
+
+    memory_limit_bytes: int | None = None
+    compute_limit_percent: int | None = None
+    observed_ms: int = 0
+    memory_peak_bytes: int | None = None
+    compute_peak_percent: int | None = None
+    last_minute: tuple[Span, ...] = ()
+    idle_ms: int | None = None
+    has_processes: bool = False
+    is_compute_hidden: bool = False
+    at_limit_ms: int = 0
+    at_memory_limit_ms: int = 0
+    at_compute_limit_ms: int = 0
+
+
+def with_sample(history: PartHistory, part: PartUse, passed_ms: int) -> PartHistory:
+    """The history after `passed_ms` with the usage of `part`. Unknown usage adds no time."""
+    history = _with_processes(_with_limits(history, part), part)
+    if part.compute_used_percent is not None:
+        history = _with_compute(history, part.compute_used_percent, passed_ms)
+    memory, at_memory, at_compute = _memory_bytes(part), is_at_memory_limit(part), is_at_compute_limit(part)
+    return replace(
+        history,
+        observed_ms=history.observed_ms + passed_ms * (memory is not None and part.compute_used_percent is not None),
+        memory_peak_bytes=_highest(history.memory_peak_bytes, memory),
+        at_limit_ms=history.at_limit_ms + passed_ms * (at_memory or at_compute),
+        at_memory_limit_ms=history.at_memory_limit_ms + passed_ms * at_memory,
+        at_compute_limit_ms=history.at_compute_limit_ms + passed_ms * at_compute,
+    )
+
+
+def with_history(part: PartUse, history: PartHistory) -> PartUse:
+    compute_peak = _mean(history.last_minute) if history.compute_peak_percent is None else history.compute_peak_percent
+    return replace(
+        part,
+        observed_s=history.observed_ms // 1000,
+        memory_peak_bytes=history.memory_peak_bytes,
+        compute_peak_percent=None if history.is_compute_hidden else compute_peak,
+        idle_s=None if history.idle_ms is None else history.idle_ms // 1000,
+        at_limit_s=history.at_limit_ms // 1000,
+        at_memory_limit_s=history.at_memory_limit_ms // 1000,
+        at_compute_limit_s=history.at_compute_limit_ms // 1000,
+    )
+
+
+def is_at_memory_limit(part: PartUse) -> bool:
+    return _is_near(_memory_bytes(part), part.memory_limit_bytes)
+
+
+def is_at_compute_limit(part: PartUse) -> bool:
+    """Never true for a soft limit: exceeding it is normal."""
+    return not part.is_compute_limit_soft and _is_near(part.compute_used_percent, part.compute_limit_percent)
+
+
+def _with_limits(history: PartHistory, part: PartUse) -> PartHistory:
+    """A larger limit starts a new observation, because the old limit may have held the usage down. Peaks and idle time stay."""
+    memory = part.memory_limit_bytes or history.memory_limit_bytes
+    compute = part.compute_limit_percent or history.compute_limit_percent
+    if (memory, compute) == (history.memory_limit_bytes, history.compute_limit_percent):
+        return history
+    if _has_grown(history.memory_limit_bytes, memory) or _has_grown(history.compute_limit_percent, compute):
+        history = replace(history, observed_ms=0, at_memory_limit_ms=0, at_compute_limit_ms=0)
+    return replace(history, memory_limit_bytes=memory, compute_limit_percent=compute)
+
+
+def _with_processes(history: PartHistory, part: PartUse) -> PartHistory:
+    """A new process whose utilization is unknown, as on a MIG device, ends the idle time. One failed query does not."""
+    if part.processes is None:
+        return history
+    if part.processes == 0:
+        return replace(history, has_processes=False)
+    is_hidden = part.compute_used_percent is None
+    idle_ms = None if is_hidden and not history.has_processes else history.idle_ms
+    return replace(history, has_processes=True, is_compute_hidden=is_hidden, idle_ms=idle_ms)
+
+
+def _with_compute(history: PartHistory, percent: int, passed_ms: int) -> PartHistory:
+    minute = _last_minute(history.last_minute, (passed_ms, min(percent, 100)))
+    is_complete = sum(span_ms for span_ms, _ in minute) == MINUTE_MS
+    return replace(
+        history,
+        last_minute=minute,
+        compute_peak_percent=_highest(history.compute_peak_percent, _mean(minute) if is_complete else None),
+        idle_ms=0 if percent else (history.idle_ms or 0) + passed_ms,
+    )
+
+
+def _last_minute(spans: tuple[Span, ...], new: Span) -> tuple[Span, ...]:
+    """The spans with the new one, cut to the last minute. Neighbors with the same percent are joined."""
+    kept: list[Span] = []
+    room_ms = MINUTE_MS
+    for span_ms, percent in (new, *reversed(spans)):
+        taken_ms = min(span_ms, room_ms)
+        room_ms -= taken_ms
+        if kept and kept[-1][1] == percent:
+            kept[-1] = kept[-1][0] + taken_ms, percent
+        elif taken_ms or not kept:
+            kept.append((taken_ms, percent))
+    return tuple(reversed(kept))
+
+
+def _mean(spans: tuple[Span, ...]) -> int | None:
+    """Rounded up, so that a short burst does not look like none. The first sample has no duration, and is its own mean."""
+    total_ms = sum(span_ms for span_ms, _ in spans)
+    if not total_ms:
+        return spans[-1][1] if spans else None
+    return -(-sum(span_ms * percent for span_ms, percent in spans) // total_ms)
+
+
+def _memory_bytes(part: PartUse) -> int | None:
+    """The usage that the limit applies to, which includes virtual memory."""
+    return None if part.memory_used_bytes is None else part.memory_used_bytes + (part.virtual_memory_used_bytes or 0)
+
+
+def _is_near(used: int | None, limit: int | None) -> bool:
+    return used is not None and limit is not None and used * 100 >= limit * _NEAR_PERCENT
+
+
+def _has_grown(before: int | None, now: int | None) -> bool:
+    return before is not None and now is not None and now > before
+
+
+def _highest(*values: int | None) -> int | None:
+    return max((value for value in values if value is not None), default=None)
