@@ -46,6 +46,7 @@ def open_api(flags: Sequence[str] = (), *, namespace: str = "", program: str = "
         try:
             with _open_route(flags, program) as (route, default_namespace):
                 api = Api(route, threads, lambda: namespace or default_namespace())
+                api.kubectl_flags = tuple(flags)
                 with closing(api):
                     yield api
         finally:
@@ -71,6 +72,7 @@ class Api:
 
     def __init__(self, socket_path: str | Route, threads: ThreadPoolExecutor, find_namespace: Callable[[], str]) -> None:
         self.hidden: set[str] = set()
+        self.kubectl_flags: tuple[str, ...] = ()  # They select the cluster, so suggested commands repeat them.
         self._http = HttpClient(ProxyRoute(socket_path) if isinstance(socket_path, str) else socket_path)
         self._threads = threads
         self._find_namespace = find_namespace

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from vgpu_kube.pods._short_form import CORES, MEMORY, written_limits
@@ -73,6 +73,11 @@ def plan_stop(pod: Object, controller: Controller | None) -> LastingChange:
     return LastingChange(controller=str(controller), edit=f"stop {controller}", command=command)
 
 
+def with_flags(command: str, flags: Sequence[str]) -> str:
+    """The command for the cluster that the user has selected with these kubectl flags. It may be a pipeline."""
+    return " | ".join(f"{one} {shlex.join(flags)}" for one in command.split(" | ")) if command and flags else command
+
+
 def _command(pod: Object, controller: Controller | None, written: Object, wanted: dict[str, str]) -> str:
     flags = ["-c", written["name"], f"--limits={_assignments(wanted)}"]
     if requests := {name: amount for name, amount in wanted.items() if name in _resources(written, "requests")}:
@@ -112,7 +117,7 @@ def _resources(container: Object, kind: str) -> Object:
 
 
 def _recorded_limits(pod: Object, container: str) -> Object:
-    return dict(written_limits(pod).get(container) or _field(_annotation(pod, _CONVERTED), container))
+    return dict(written_limits(pod).get(container) or written_limits(pod, _CONVERTED).get(container) or {})
 
 
 def _claim_sources(pod: Object, container: str) -> Iterator[str]:

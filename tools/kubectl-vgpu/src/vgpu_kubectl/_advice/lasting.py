@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from urllib.parse import quote
 
-from vgpu_kubectl._advice.changes import Controller, LastingChange, plan_change
+from vgpu_kubectl._advice.changes import Controller, LastingChange, plan_change, with_flags
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.errors import Forbidden, NotFound
@@ -21,7 +22,8 @@ def find_lasting_change(
     api: Api, pod: Object, container: str, *, memory_bytes: int | None = None, cores_percent: int | None = None
 ) -> LastingChange:
     """The amounts are totals per GPU. None leaves one unchanged."""
-    return plan_change(pod, find_controller(api, pod), container, memory_bytes=memory_bytes, cores_percent=cores_percent)
+    change = plan_change(pod, find_controller(api, pod), container, memory_bytes=memory_bytes, cores_percent=cores_percent)
+    return replace(change, command=with_flags(change.command, api.kubectl_flags))
 
 
 def find_controller(api: Api, pod: Object) -> Controller | None:

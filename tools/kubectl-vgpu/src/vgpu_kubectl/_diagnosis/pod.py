@@ -1,4 +1,4 @@
-"""Finds out why a pod waits for a GPU, does not start or does not terminate."""
+"""Finds out why a pod waits for a GPU, does not start, runs out of GPU memory or does not terminate."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 
 from vgpu_kube.extension import target_of_claim
 from vgpu_kube.scheduling.claims import allocation_of
+from vgpu_kubectl._diagnosis.out_of_memory import explain_out_of_memory
 from vgpu_kubectl._installed.remedies import tailor
 from vgpu_kubectl._model import usability
 from vgpu_kubectl._model.events import (
@@ -53,8 +54,9 @@ def diagnose(api: Api, name: str) -> Diagnosis:
         reasons = _terminating(pod, claims, api)
     elif usability.is_finished(pod):
         reasons = [f"it is not pending: it has terminated ({phase})", *(_refused_starts(pod, api) if phase == "Failed" else ())]
+        reasons += explain_out_of_memory(api, pod)
     elif node:
-        reasons = _bypassed_scheduler(pod, claims) or _on_node(pod, claims, api)
+        reasons = _bypassed_scheduler(pod, claims) or [*_on_node(pod, claims, api), *explain_out_of_memory(api, pod)]
     else:
         snapshot = find_snapshot(api)
         verdict = judge_pending(pod, claims, snapshot)

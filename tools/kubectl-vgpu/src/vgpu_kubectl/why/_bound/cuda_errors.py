@@ -1,0 +1,90 @@
+"""Recognizes CUDA's out-of-memory error at the end of a container's log, and derives how much memory was needed. Pure.
+
+The log comes from a tenant, so only numbers are taken from it.
+
+Source: PyTorch c10/cuda/CUDACachingAllocator.cpp; XLA tsl/framework/bfc_allocator.cc and pjrt; TensorFlow
+core/framework/op_kernel.cc; vLLM v1/core/kv_cache_utils.py; the reports in their trackers.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from dataclasses import dataclass
+
+_NUMBER = r"[0-9]{1,15}(?:\.[0-9]{1,6})?"
+_AMOUNT = rf"{_NUMBER} ?(?:[KMGT]iB|bytes|B)"
+_UNITS = {"KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "TiB": 1 << 40}
+_JAX_POOL = 0.75  # By default, JAX allocates only from this part of the memory.
+_BITS = {"float": 32, "double": 64, "half": 16, "bool": 8}
+
+_PYTORCH = re.compile(rf"CUDA out of memory\. Tried to allocate ({_AMOUNT})(.{{0,300}})")
+_PYTORCH_TOTAL = re.compile(rf"total capaci?ty of ({_AMOUNT})|({_AMOUNT}) total capacity")  # 2.1 misspells it.
+_PYTORCH_FREE = re.compile(rf"({_AMOUNT}) (?:is )?free")
+_JAX = re.compile(
+    rf"(?:RESOURCE_EXHAUSTED|Resource exhausted): (?:Out of memory while trying to allocate|Failed to allocate request for) "
+    rf"({_AMOUNT})"
+)
+_TENSORFLOW = re.compile(r"OOM when allocating tensor with shape ?\[([0-9,]{0,200})\] and type (\w{1,20}) on \S{0,200}GPU")
+_VLLM = re.compile(rf"\(({_AMOUNT}) KV cache is needed, which is larger than the available KV cache memory \(({_AMOUNT})")
+_WITHOUT_AMOUNT = {
+    "vLLM": re.compile(r"No available memory for the cache blocks|larger than the maximum number of tokens that can be stored"),
+    "TensorFlow": re.compile(r"ResourceExhaustedError: .{0,300}GPU.{0,100}failed to allocate memory"),
+    # XLA logs "from device" and retries with a smaller pool.
+    "CUDA": re.compile(r"CUDA (?:error: )?out of memory|(?<!from device: )CUDA_ERROR_OUT_OF_MEMORY|cudaErrorMemoryAllocation"),
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OutOfMemory:
+    """`source` reported the error. An amount is None if the log lacks it.
+
+    `denied_bytes` is the size of the denied allocation. `total_bytes` and `free_bytes` are the memory that the program saw.
+    """
+
+    source: str
+    denied_bytes: int | None = None
+    total_bytes: int | None = None
+    free_bytes: int | None = None
+
+    def needed_bytes(self, limit_bytes: int) -> int | None:
+        """The memory with which the denied allocation would have succeeded.
+
+        Unless the log has the usage, the share counts as full: the monitor's samples can miss the last allocations.
+        """
+        if self.denied_bytes is None:
+            return None
+        used_bytes = (self.total_bytes or limit_bytes) - (self.free_bytes or 0)
+        return used_bytes + math.ceil(self.denied_bytes / (_JAX_POOL if self.source == "JAX" else 1))
+
+
+def find_out_of_memory(log: str) -> OutOfMemory | None:
+    """The last error that has an amount, or else the last without one. Frameworks wrap the former in the latter."""
+    lines = log.splitlines()[::-1]
+    named = (source for source, pattern in _WITHOUT_AMOUNT.items() if any(map(pattern.search, lines)))
+    return next(filter(None, map(_with_amount, lines)), None) or next((OutOfMemory(source=one) for one in named), None)
+
+
+def _with_amount(line: str) -> OutOfMemory | None:
+    if match := _PYTORCH.search(line):
+        total, free = _PYTORCH_TOTAL.search(match[2]), _PYTORCH_FREE.search(match[2])
+        seen = (_bytes(total[1] or total[2]), _bytes(free[1])) if total and free else (None, None)
+        return OutOfMemory(source="PyTorch", denied_bytes=_bytes(match[1]), total_bytes=seen[0], free_bytes=seen[1])
+    if match := _JAX.search(line):
+        return OutOfMemory(source="JAX", denied_bytes=_bytes(match[1]))
+    if match := _TENSORFLOW.search(line):
+        return OutOfMemory(source="TensorFlow", denied_bytes=_tensor_bytes(match[1], match[2]))
+    if match := _VLLM.search(line):
+        return OutOfMemory(source="vLLM", denied_bytes=_bytes(match[1]), free_bytes=_bytes(match[2]))
+    return None
+
+
+def _bytes(amount: str) -> int:
+    unit = amount.lstrip("0123456789.")
+    return int(float(amount.removesuffix(unit)) * _UNITS.get(unit.strip(), 1))
+
+
+def _tensor_bytes(shape: str, data_type: str) -> int | None:
+    width = re.fullmatch(r"[a-z]+(8|16|32|64|128)", data_type)
+    bits = int(width[1]) if width else _BITS.get(data_type)
+    return bits and math.prod(int(one) for one in shape.split(",") if one) * bits // 8
