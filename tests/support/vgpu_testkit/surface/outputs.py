@@ -17,6 +17,7 @@ _DATACLASSES = {
     "kubectl vgpu who": {".gpus[]": "vgpu_kubectl.cluster:Gpu", ".classic[]": "vgpu_kubectl.cluster:ClassicNode"},
     "kubectl vgpu describe": {".parts[]": "vgpu_kubectl.pod_parts:Part"},
     "kubectl vgpu doctor": {".findings[]": "vgpu_kubectl.doctor.finding:Finding"},
+    "kubectl vgpu recommend": {".recommendations[]": "vgpu_kubectl._recommend.plan:Recommendation"},
     "kubectl vgpu selftest": {".checks[]": "vgpu_kubectl.selftest.policy.check:Check"},
     **{
         f"kubectl vgpu {name}": {".changes[]": "vgpu_kubectl.resize.policy.plan:Change"}

@@ -26,7 +26,7 @@ _OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]*")
 _OF_PODS, _OF_NODES = ("why", "describe"), ("top", "who", "doctor", "bundle", "selftest")
 _CHANGES = ("resize", "attach", "detach")
 _CONTAINER = ("-c", "--container")
-_FREE_TEXT = ("--memory", "--cores", "--timeout", "--image")
+_FREE_TEXT = ("--memory", "--cores", "--timeout", "--image", "--min-observation")
 
 
 def known_options() -> dict[str, list[str]]:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from vgpu_kubectl._objects.names import parse_namespace
 from vgpu_kubectl.arguments import references
+from vgpu_kubectl.arguments._durations import parse_duration_s
 from vgpu_kubectl.arguments._flags import kubectl_flags as kubectl_flags
 from vgpu_kubectl.resize.policy import arguments as resize_arguments
 from vgpu_kubectl.selftest.policy import _kinds, arguments
@@ -42,6 +43,7 @@ def cluster_parser() -> argparse.ArgumentParser:
     reason.add_argument("pod", type=references.parse_pod, help=_POD)
     _add_output(reason)
     _add_describe(commands, references.parse_pod)
+    _add_recommend(commands)
     _add_changes(commands, cluster)
     health = commands.add("doctor", "checks the installation and its nodes, and suggests fixes", "doctor node-a")
     health.add_argument("node", nargs="?", default="", type=references.parse_node, help="check only this node")
@@ -164,6 +166,14 @@ def _add_selftest(commands: _Commands, cluster: argparse.ArgumentParser) -> None
     add("--compute", action="store_true", help=meaning)
     add("--memory", type=arguments.parse_memory_bytes, default="2Gi", help="the size of the share (default: %(default)s)")
     add("--timeout", type=arguments.parse_timeout_s, default="60s", help="how long to wait for the pod (default: %(default)s)")
+    _add_output(added)
+
+
+def _add_recommend(commands: _Commands) -> None:
+    added = commands.add("recommend", "shares that are too large, too tight or idle, and how to change them", "recommend -A")
+    added.set_defaults(module="vgpu_kubectl._recommend.command")
+    meaning = "how long a share must have been observed, or idle, to get advice (default: %(default)s)"
+    added.add_argument("--min-observation", type=parse_duration_s, default="1h", metavar="DURATION", help=meaning)
     _add_output(added)
 
 

@@ -1,0 +1,1 @@
+"""`kubectl vgpu recommend`: shares that are too large, too tight or idle."""
