@@ -27,8 +27,8 @@ AMOUNTS = {
     "a count": ("amounts.count(1200, 'pod')", "1,200 pods"),
 }
 ADDRESSES = {
-    "a search with a filter": ("search.parseAddress('?q=a+b&only=free')", {"text": "a b", "only": "free"}),
-    "an unknown filter": ("search.parseAddress('?only=toString')", {"text": "", "only": ""}),
+    "a search with a filter": ("search.parseAddress('?q=a+b&only=free')", {"text": "a b", "only": "free", "view": "gpus"}),
+    "an unknown filter": ("search.parseAddress('?only=toString&view=x')", {"text": "", "only": "", "view": "gpus"}),
     "the address of a search": ("search.formatAddress({text: ' a b ', only: 'ill'})", "?q=a+b&only=ill"),
     "the address without a search": ("search.formatAddress({text: '', only: ''})", "?"),
 }

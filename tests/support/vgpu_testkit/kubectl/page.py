@@ -28,6 +28,34 @@ _QUIET = (
 )
 _Found = TypeVar("_Found")
 
+# The contrast of each text with what is behind it, by WCAG 2.2. A canvas turns any CSS colour into numbers.
+CONTRASTS = """
+const canvas = new OffscreenCanvas(1, 1).getContext('2d', { willReadFrequently: true });
+function blend(colours) {
+  canvas.clearRect(0, 0, 1, 1);
+  for (const colour of colours) { canvas.fillStyle = colour; canvas.fillRect(0, 0, 1, 1); }
+  return canvas.getImageData(0, 0, 1, 1).data;
+}
+function luminance([red, green, blue]) {
+  const part = (value) => (value /= 255) <= 0.04045 ? value / 12.92 : ((value + 0.055) / 1.055) ** 2.4;
+  return 0.2126 * part(red) + 0.7152 * part(green) + 0.0722 * part(blue);
+}
+const found = [];
+const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+while (texts.nextNode()) {
+  const { parentElement, data } = texts.currentNode;
+  if (!data.trim() || !parentElement.checkVisibility()) continue;
+  const behind = [];
+  for (let one = parentElement; one; one = one.parentElement) behind.unshift(getComputedStyle(one).backgroundColor);
+  const style = getComputedStyle(parentElement);
+  const ground = luminance(blend(behind));
+  canvas.globalAlpha = 1;
+  const ink = luminance(blend([...behind, `color-mix(in srgb, ${style.color} ${100 * style.opacity}%, transparent)`]));
+  found.push([(Math.max(ground, ink) + 0.05) / (Math.min(ground, ink) + 0.05), data]);
+}
+return found;
+"""
+
 
 @contextmanager
 def run_browser(folder: Path) -> Iterator[Chrome]:

@@ -73,11 +73,23 @@ def test_the_page_knows_who_has_what_and_what_is_used(terminal: Terminal) -> Non
                     ],
                     "memory_used_mib": 3072,
                     "compute_used_percent": 12,
+                    "physical_mib": 81920,
                 }
             ],
         }
     ]
     assert shown["notes"] == []
+
+
+def test_the_page_gets_the_budgets(terminal: Terminal) -> None:
+    terminal.objects["namespaces"] = [
+        {"metadata": {"name": "default", "labels": {"manager.nvidia.com/gpu-memory-budget": "40Gi"}}}
+    ]
+    del terminal.objects["resourceclaims"][1]
+    with started(terminal) as process:
+        shown = read(process)
+
+    assert shown["budgets"] == [{"namespace": "default", "charged_mib": 8192, "charged_percent": 30, "memory_mib": 40960}]
 
 
 def test_the_page_says_what_waits_and_why(terminal: Terminal) -> None:

@@ -9,6 +9,7 @@ import webbrowser
 from typing import NoReturn
 
 from vgpu_kubectl.api import Api
+from vgpu_kubectl.commands.source import ApiSource
 from vgpu_kubectl.errors import ApiFailed
 from vgpu_kubectl.ui.latest import Latest
 from vgpu_kubectl.ui.reading import Reading
@@ -22,7 +23,7 @@ def ui(options: argparse.Namespace, api: Api) -> NoReturn:
         ApiFailed: the port is taken.
     """
     try:
-        server = PageServer(Latest(Reading(api).read), port=options.port)
+        server = PageServer(Latest(Reading(api, find_budgets=ApiSource(api).budgets_of).read), port=options.port)
     except OSError as exc:
         raise ApiFailed(f"port {options.port} is unavailable ({exc.strerror}); choose another one, or omit --port") from exc
     with server:

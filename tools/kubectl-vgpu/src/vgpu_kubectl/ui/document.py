@@ -6,15 +6,33 @@ The modules in `page/` read them. What says nothing is left out, since a large c
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Mapping
 from itertools import groupby
 
 from vgpu_kube.documents import MutableDocument
+from vgpu_kubectl._advice.sizes import is_idle
+from vgpu_kubectl._model.source import BudgetUse
 from vgpu_kubectl.cluster import ClassicNode, Cluster, Gpu, Holder
+from vgpu_kubectl.summary import is_compute_oversubscribed, is_memory_oversubscribed
+from vgpu_kubectl.ui._trend import describe_trend
+from vgpu_state.usage import GpuUse, NodeUse
 
 Document = MutableDocument
 
 _MIB = 1 << 20
+_Reports = Mapping[str, GpuUse]  # by UUID, in lowercase
+
+
+def _describe_page(cluster: Cluster, uses: Iterable[NodeUse], budgets: Iterable[BudgetUse]) -> Document:
+    """The nodes, the budgets and the trend of all GPUs. `cluster` already has the current usage from `uses`."""
+    monitored = {use.node: use.gpus for use in uses if use.gpus}
+    shown = {gpu.uuid.lower() for gpu in cluster.gpus}  # a monitor also reports GPUs that belong to another stack
+    reports = {gpu.uuid.lower(): gpu for gpus in monitored.values() for gpu in gpus if gpu.uuid.lower() in shown}
+    return {
+        "nodes": _nodes(cluster, monitored, reports),
+        "budgets": [_budget(one) for one in budgets],
+        "trend": describe_trend(list(reports.values())),
+    }
 
 
 def describe_cluster(cluster: Cluster, monitored: Container[str] = ()) -> list[Document]:
@@ -22,7 +40,11 @@ def describe_cluster(cluster: Cluster, monitored: Container[str] = ()) -> list[D
 
     For the `monitored` nodes, `cluster.gpus` includes the GPUs behind device-plugin resources.
     """
-    gpus = {name: list(found) for name, found in groupby(cluster.gpus, key=lambda gpu: gpu.node)}
+    return _nodes(cluster, monitored, {})
+
+
+def _nodes(cluster: Cluster, monitored: Container[str], reports: _Reports) -> list[Document]:
+    gpus = {name: [_gpu(gpu, reports) for gpu in found] for name, found in groupby(cluster.gpus, key=lambda gpu: gpu.node)}
     counted = {name: list(found) for name, found in groupby(cluster.classic, key=lambda resource: resource.node)}
     return [
         _node(name, gpus.get(name, ()), counted.get(name, ()), is_listed=name in monitored)
@@ -30,8 +52,8 @@ def describe_cluster(cluster: Cluster, monitored: Container[str] = ()) -> list[D
     ]
 
 
-def _node(name: str, gpus: Iterable[Gpu], resources: Iterable[ClassicNode], *, is_listed: bool) -> Document:
-    found: Document = {"name": name, "gpus": [_gpu(gpu) for gpu in gpus], "resources": []}
+def _node(name: str, gpus: Iterable[Document], resources: Iterable[ClassicNode], *, is_listed: bool) -> Document:
+    found: Document = {"name": name, "gpus": list(gpus), "resources": []}
     for one in resources:
         amounts = {"count": one.count, "free": one.free, "pods": dict(sorted(one.pods.items()))}
         found["resources"].append({"name": one.resource, **amounts, "unhealthy": one.unhealthy, "is_listed": is_listed})
@@ -40,7 +62,8 @@ def _node(name: str, gpus: Iterable[Gpu], resources: Iterable[ClassicNode], *, i
     return found
 
 
-def _gpu(gpu: Gpu) -> Document:
+def _gpu(gpu: Gpu, reports: _Reports) -> Document:
+    report = reports.get(gpu.uuid.lower())
     sharers = [holder.device for holder in gpu.holders if not holder.claim]
     return {
         "number": gpu.number,
@@ -59,6 +82,11 @@ def _gpu(gpu: Gpu) -> Document:
             mig_devices=gpu.mig_devices or None,
             memory_used_mib=_mib(gpu.memory_used_bytes),
             compute_used_percent=gpu.compute_used_percent,
+            physical_mib=_mib(gpu.physical_memory_bytes or None),
+            is_memory_oversubscribed=is_memory_oversubscribed(gpu),
+            is_compute_oversubscribed=is_compute_oversubscribed(gpu),
+            is_hidden=gpu.is_hidden,
+            trend=describe_trend([report]) if report else None,
         ),
     }
 
@@ -79,7 +107,18 @@ def _part(holder: Holder, sharers: int) -> Document:
             admin=holder.has_admin_access,
             memory_used_mib=_mib(holder.memory_used_bytes),
             compute_used_percent=holder.compute_used_percent,
+            memory_peak_mib=_mib(holder.memory_peak_bytes),
+            idle_s=holder.idle_s if is_idle(holder) and not holder.has_admin_access else None,
         ),
+    }
+
+
+def _budget(use: BudgetUse) -> Document:
+    return {
+        "namespace": use.budget.namespace,
+        "charged_mib": use.taken.memory_bytes // _MIB,
+        "charged_percent": use.taken.cores_percent,
+        **_said(memory_mib=_mib(use.budget.memory_bytes), compute_percent=use.budget.cores_percent, note=use.note or None),
     }
 
 

@@ -1,31 +1,38 @@
-"""Reads the cluster for the page: who has what, what is used near the user's window, and what waits."""
+"""Reads the cluster for the page: allocations, usage, budgets and pending pods."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator
 
+from vgpu_kubectl._model.source import BudgetUse
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Cluster, Object, read_cluster
 from vgpu_kubectl.devices.taint_rules import with_taint_rules
-from vgpu_kubectl.services import read_uses
-from vgpu_kubectl.ui.document import Document, describe_cluster, in_natural_order
+from vgpu_kubectl.ui._usage import RecentUsage
+from vgpu_kubectl.ui.document import Document, _describe_page, in_natural_order
 from vgpu_kubectl.ui.unclaimed import note_names, templates_of_other_drivers, with_unclaimed
 from vgpu_kubectl.ui.waiting import Name, explain_pending, note_claims
 from vgpu_kubectl.use import with_use
 from vgpu_kubectl.why.reading import find_classes, find_snapshot, find_taint_rules
-from vgpu_state.usage import NodeUse
 
-_FIRST_NODES = 32
 _NO_GPUS = "No node publishes GPUs. Run `kubectl vgpu doctor` to see what is missing."
 _NO_RIGHTS = "You cannot view the GPUs of this cluster. Ask its administrator for permission to list resourceslices."
 
 
 class Reading:
-    """Keeps what was used on nodes that the user has seen, since asking all monitors of a large cluster takes too long."""
+    """Reads the cluster again for each refresh. Only usage is kept between refreshes."""
 
-    def __init__(self, api: Api) -> None:
+    def __init__(
+        self,
+        api: Api,
+        *,
+        find_budgets: Callable[[Cluster], Iterable[BudgetUse]] = lambda _: (),
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
         self._api = api
-        self._uses: dict[str, NodeUse] = {}
+        self._find_budgets = find_budgets
+        self._usage = RecentUsage(api, clock)
 
     def read(self, near: Collection[str]) -> Document:
         """The document for the page. `near` are the nodes that a user looks at.
@@ -46,22 +53,22 @@ class Reading:
         others = templates_of_other_drivers(api.list_everywhere("resourceclaimtemplates") if pending else (), classes)
         known = None if "resourceclaims" in api.hidden else existing
         waiting = with_unclaimed(waiting, pending, warnings, claims=known, other_templates=others)
-        cluster, notes = self._with_use(with_taint_rules(cluster, find_taint_rules(api)), near)
-        hidden = sorted(api.hidden - {"deviceclasses", "resourceclaimtemplates"})
-        if hidden:
-            notes.append(f"You lack permission to list all {', '.join(hidden)}, so this page may be incomplete.")
-        empty = _NO_RIGHTS if "resourceslices" in hidden else _NO_GPUS
-        monitored = {name for name, use in self._uses.items() if use.gpus}
-        return {"nodes": describe_cluster(cluster, monitored), "waiting": waiting, "notes": notes, "empty": empty}
-
-    def _with_use(self, cluster: Cluster, near: Collection[str]) -> tuple[Cluster, list[str]]:
-        """The cluster with what is used, and sentences about what is not known. The page shows the first nodes at its start."""
+        cluster = with_taint_rules(cluster, find_taint_rules(api))
         names = sorted({*(gpu.node for gpu in cluster.gpus), *(node.node for node in cluster.classic)}, key=in_natural_order)
-        asked = [name for place, name in enumerate(names) if place < _FIRST_NODES or name in near]
-        uses, notes = read_uses(self._api, asked)
-        kept = {name: self._uses[name] for name in names if name in self._uses and name not in asked}
-        self._uses = kept | {use.node: use for use in uses}
-        return with_use(cluster, self._uses.values()), notes
+        uses, notes = self._usage.refresh(names, near)
+        page = _describe_page(with_use(cluster, uses), uses, self._find_budgets(cluster))
+        empty = _NO_RIGHTS if "resourceslices" in api.hidden else _NO_GPUS
+        return {**page, "waiting": waiting, "notes": [*self._permission_notes(), *notes], "empty": empty}
+
+    def _permission_notes(self) -> Iterator[str]:
+        hidden = self._api.hidden - {"deviceclasses", "resourceclaimtemplates"}
+        if hidden >= {"resourceclaims", "resourceslices"}:
+            yield (
+                f"This page shows only namespace {self._api.namespace}. GPU totals and the trend require permission to list "
+                "resourceslices and all resourceclaims."
+            )
+        elif hidden:
+            yield f"You lack permission to list all {', '.join(sorted(hidden))}, so this page may be incomplete."
 
     def _pods(self) -> Iterator[Object]:
         """All pods are asked for only where a node has `nvidia.com/gpu`."""

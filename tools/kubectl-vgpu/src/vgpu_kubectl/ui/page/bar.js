@@ -5,7 +5,7 @@ import { layOut } from './policy/bars.js';
 
 /**
  * Shows the pieces in the bar. A piece has a `key`, a `size` in units of `whole`, a `look` (CSS classes), a `label`, an `amount`
- * that is shown where there is room, and `use` in percent of the piece or null. Its `title` and `facts` are for the card.
+ * that is shown where there is room, and `use` and `peak` in percent of the piece or null. `title` and `facts` are for the card.
  * `rest` has the words for what is free; the last of them are left out first. The keyboard reaches the pieces if `tag` is button.
  */
 export function fillBar(bar, pieces, { whole, rest, tag = 'button' }) {
@@ -17,19 +17,28 @@ export function fillBar(bar, pieces, { whole, rest, tag = 'button' }) {
   });
 }
 
-function makePiece(tag) {
-  return element(tag, tag === 'button' ? { type: 'button' } : {},
-    element('span', { class: 'label' }), element('span', { class: 'amount' }), element('i', { class: 'used' }));
+/** Moves the usage line and the peak mark within a piece. Each is in percent of the piece, or null if unknown. */
+export function fillUsage(piece, use, peak) {
+  for (const [name, value] of Object.entries({ used: use, peak })) {
+    const line = piece.querySelector(`.${name}`);
+    line.hidden = value === null;
+    line.style.setProperty(`--${name}`, `${(value ?? 0).toFixed(1)}%`);
+  }
 }
 
-function fillPiece(made, { look, width, label, amount = '', use = null, title, facts }) {
-  const [name, size, line] = made.children;
+function makePiece(tag) {
+  return element(tag, tag === 'button' ? { type: 'button' } : {},
+    element('span', { class: 'label' }), element('span', { class: 'amount' }),
+    element('i', { class: 'used' }), element('i', { class: 'peak' }));
+}
+
+function fillPiece(made, { look, width, label, amount = '', use = null, peak = null, title, facts }) {
+  const [name, size] = made.children;
   mark(made, 'class', `part ${look}`);
   made.style.setProperty('--width', `${width.toFixed(2)}%`);
   write(name, label);
   write(size, amount);
-  line.hidden = use === null;
-  line.style.setProperty('--used', `${(use ?? 0).toFixed(1)}%`);
+  fillUsage(made, use, peak);
   explain(made, title, facts);
 }
 

@@ -4,9 +4,12 @@ import { element } from './elements.js';
 const known = new WeakMap();
 let target = null;
 
-/** Says what the card shows for this element: a title, and rows of a word and a text. Empty texts are left out. */
-export function explain(piece, title, rows) {
-  const facts = { title, rows: rows.filter(([, text]) => text) };
+/**
+ * Sets what the card shows for this element: a title, and rows of a word and a text. Empty texts are left out.
+ * `makeFigures` returns further elements, and runs only when the card is shown.
+ */
+export function explain(piece, title, rows, makeFigures = () => []) {
+  const facts = { title, makeFigures, rows: rows.filter(([, text]) => text) };
   const before = known.get(piece);
   known.set(piece, facts);
   const words = [title, ...facts.rows.map((row) => row.join(' '))].join('; ');
@@ -32,10 +35,10 @@ export function followPointer(area) {
 
 function show(piece) {
   const card = document.getElementById('details');
-  const { title, rows } = known.get(piece);
+  const { title, rows, makeFigures } = known.get(piece);
   const list = element('dl');
   for (const [word, text] of rows) list.append(element('dt', {}, word), element('dd', {}, text));
-  card.replaceChildren(element('strong', {}, title), list);
+  card.replaceChildren(element('strong', {}, title), list, ...makeFigures());
   card.hidden = false;
   target = piece;
   place(card, piece.getBoundingClientRect());

@@ -3,31 +3,40 @@ import { fillBar } from './bar.js';
 import { explain } from './details.js';
 import { element, write } from './elements.js';
 import { followNames, makeNames } from './names.js';
-import { count, memory, memoryOf, percent } from './policy/amounts.js';
+import { count, duration, memory, memoryOf, percent } from './policy/amounts.js';
 import { share } from './policy/bars.js';
 import { isIll } from './policy/search.js';
 import { tones } from './policy/tones.js';
+import { isKnown } from './policy/usage.js';
+import { fillChart, makeChart } from './usage/chart.js';
 
 export function makeGpu() {
   return element('li', { class: 'gpu' },
     element('button', { type: 'button', class: 'number' }),
     element('div', { class: 'bar memory' }),
-    element('div', { class: 'bar compute', 'aria-hidden': 'true' }), // the pieces of the first bar tell all to a screen reader
+    // A screen reader gets the rest from the names of the number and of the first bar's pieces.
+    element('span', { class: 'usage', 'aria-hidden': 'true' }),
+    element('div', { class: 'bar compute', 'aria-hidden': 'true' }),
+    element('span', { class: 'usage', 'aria-hidden': 'true' }),
     makeNames());
 }
 
 /** Shows the GPU in its row. `lit` has the parts that a search means, or is null for all. */
 export function fillGpu(row, { gpu, lit }) {
-  const [number, memoryBar, computeBar] = row.children;
+  const [number, memoryBar, memoryUsed, computeBar, computeUsed] = row.children;
   row.classList.toggle('ill', isIll(gpu));
   row.classList.toggle('closed', !gpu.has_room);
   write(number, String(gpu.number));
-  explain(number, `GPU ${gpu.number}`, factsOfGpu(gpu));
+  explain(number, `GPU ${gpu.number}`, factsOfGpu(gpu), () => chartsOf(gpu));
+  write(memoryUsed, isKnown(gpu.memory_used_mib) ? memory(gpu.memory_used_mib) : '?');
+  write(computeUsed, isKnown(gpu.compute_used_percent) ? percent(gpu.compute_used_percent) : '?');
+  markPhysical(memoryBar, gpu.is_memory_oversubscribed, share(gpu.physical_mib, Math.max(gpu.memory_mib, gpu.given_mib)));
+  markPhysical(computeBar, gpu.is_compute_oversubscribed, share(100, Math.max(gpu.compute_percent, gpu.given_percent)));
 
   const looks = tones(gpu.parts.map((part) => part.names[0]));
   const pieces = gpu.parts.map((part, index) => ({
     key: `${part.names[0]} ${part.claim} ${part.device}`,
-    look: lit && !lit.has(part) ? `${looks[index]} dim` : looks[index],
+    look: [looks[index], part.idle_s && 'idle', lit && !lit.has(part) && 'dim'].filter(Boolean).join(' '),
     title: part.names.join(', '),
     facts: factsOfPart(part),
   }));
@@ -35,8 +44,9 @@ export function fillGpu(row, { gpu, lit }) {
     ...pieces[index],
     size: (part.memory_mib || 1) / (part.sharers || 1), // unified memory has no size, and its holder fills the bar
     use: share(part.memory_used_mib, part.memory_mib),
+    peak: share(part.memory_peak_mib, part.memory_mib),
     label: shortName(part),
-    amount: part.memory_mib ? `${memory(part.memory_mib)}${part.sharers ? ' shared' : ''}` : '',
+    amount: [part.memory_mib && memory(part.memory_mib), part.sharers && 'shared', part.idle_s && 'idle'].filter(Boolean).join(' '),
   })), { whole: gpu.memory_mib, rest: gpu.has_room ? freeMemory(gpu) : [whyUnavailable(gpu)] });
   followNames(memoryBar);
   fillBar(computeBar, gpu.parts.map((part, index) => ({
@@ -45,6 +55,15 @@ export function fillGpu(row, { gpu, lit }) {
     use: share(part.compute_used_percent, part.compute_percent),
     label: part.sharers ? 'shared' : known(part.compute_percent, percent),
   })), { whole: gpu.compute_percent, rest: gpu.has_room ? [percent(gpu.available_percent)] : [], tag: 'span' });
+}
+
+/** Such as "119 GiB on 79.6 GiB of physical memory". Empty for a GPU that is not oversubscribed. */
+export function oversubscriptionOf(gpu) {
+  return [
+    gpu.is_memory_oversubscribed
+      && `${memory(Math.max(gpu.memory_mib, gpu.given_mib))} on ${memory(gpu.physical_mib)} of physical memory`,
+    gpu.is_compute_oversubscribed && `${percent(Math.max(gpu.compute_percent, gpu.given_percent))} compute`,
+  ].filter(Boolean).join(' and ');
 }
 
 export function makeCounted() {
@@ -65,8 +84,20 @@ export function fillCounted(row, { counted }) {
   followNames(bar);
 }
 
+/** Marks the part of the bar that lies beyond the hardware, which ends at `physical` percent of it. */
+function markPhysical(bar, isOversubscribed, physical) {
+  bar.classList.toggle('oversubscribed', Boolean(isOversubscribed));
+  bar.style.setProperty('--physical', isOversubscribed ? `${physical.toFixed(1)}%` : '');
+}
+
+function chartsOf({ trend }) {
+  return [['Memory used', trend?.memory_percent], ['Compute used', trend?.compute_percent]]
+    .filter(([, values]) => values?.some(isKnown))
+    .flatMap(([name, values]) => [element('p', {}, name), fillChart(makeChart(), name, values)]);
+}
+
 function freeMemory(gpu) {
-  return gpu.memory_mib ? [memory(gpu.available_mib), 'free'] : ['free'];
+  return gpu.memory_mib ? [memory(gpu.available_mib), gpu.is_memory_oversubscribed ? 'allocatable' : 'free'] : ['free'];
 }
 
 function whyUnavailable(gpu) {
@@ -82,7 +113,9 @@ function shortName({ names }) {
 function factsOfPart(part) {
   return [
     ['Memory', withUse(known(part.memory_mib, memory), part.memory_used_mib, memory)],
+    ['Peak memory', isKnown(part.memory_peak_mib) ? memory(part.memory_peak_mib) : ''],
     ['Compute', withUse(known(part.compute_percent, percent), part.compute_used_percent, percent)],
+    ['Idle', part.idle_s ? `for ${duration(part.idle_s)}` : ''],
     ['Claim', part.extensions?.includes(part.claim) ? '' : part.claim],
     ['Extensions', (part.extensions ?? []).join(', ')],
     ['Resource', part.resource],
@@ -98,6 +131,7 @@ function factsOfGpu(gpu) {
     ['Model', gpu.model],
     ['Memory', withUse(`${amount} allocated`, gpu.memory_used_mib, memory)],
     ['Compute', withUse(`${percent(gpu.given_percent)} allocated`, gpu.compute_used_percent, percent)],
+    ['Oversubscribed', oversubscriptionOf(gpu)],
     ['Taints', (gpu.taints ?? []).join(', ')],
     ['MIG', gpu.mig_devices ? count(gpu.mig_devices, 'MIG device') : ''],
     ['UUID', gpu.uuid],

@@ -1,7 +1,7 @@
 // The nodes, each with its GPUs. Every node has its place and its heading; only those near the window have their bars.
 import { keepOneStop } from './arrows.js';
 import { arrange, element, write } from './elements.js';
-import { fillCounted, fillGpu, makeCounted, makeGpu } from './gpu.js';
+import { fillCounted, fillGpu, makeCounted, makeGpu, oversubscriptionOf } from './gpu.js';
 import { count, memory } from './policy/amounts.js';
 import { total } from './policy/bars.js';
 import { countFree, isIll } from './policy/search.js';
@@ -33,8 +33,9 @@ function makeNode({ node }) {
   const id = `node-${node.name}`;
   const made = element('section', { class: 'node', 'aria-labelledby': id },
     element('header', {},
-      element('div', {}, element('h2', { id, tabindex: '-1' }, node.name), element('p'), element('p', { class: 'trouble' })),
-      element('span', { class: 'caption', 'aria-hidden': 'true' }, 'compute')),
+      element('div', {}, element('h2', { id, tabindex: '-1' }, node.name), element('p'),
+        element('p', { class: 'ratio' }), element('p', { class: 'trouble' })),
+      ...['used', 'compute', 'used'].map((word) => element('span', { class: `caption of-${word}`, 'aria-hidden': 'true' }, word))),
     element('ul', { class: 'gpus' }));
   observer.observe(made);
   return made;
@@ -45,7 +46,9 @@ function fillNode(section, found) {
   const list = section.lastElementChild;
   write(section.querySelector('p'), summarise(found.node));
   write(section.querySelector('.trouble'), troubles(found.node));
-  section.querySelector('.caption').hidden = !found.gpus.length;
+  write(section.querySelector('.ratio'), oversubscription(found.node));
+  for (const caption of section.querySelectorAll('.caption')) caption.hidden = !found.gpus.length;
+  section.classList.toggle('measured', found.node.gpus.some((gpu) => 'memory_used_mib' in gpu || 'compute_used_percent' in gpu));
   section.style.setProperty('--rows', found.gpus.length + found.resources.length);
   if (near.has(section)) fillList(section);
 }
@@ -67,7 +70,14 @@ function summarise({ gpus, resources }) {
   const models = new Map();
   for (const { model } of gpus) models.set(model, (models.get(model) ?? 0) + 1);
   const names = [...models].map(([model, number]) => `${number} × ${model.replace(/^NVIDIA /, '') || 'GPU'}`).join(', ');
-  return `${freeOf(gpus, resources)} free · ${names}`;
+  const migs = total(gpus.map((gpu) => gpu.mig_devices ?? 0));
+  const word = gpus.some((gpu) => gpu.is_memory_oversubscribed && gpu.available_mib) ? 'allocatable' : 'free';
+  return `${freeOf(gpus, resources)} ${word} · ${names}${migs ? ` · ${count(migs, 'MIG device')}` : ''}`;
+}
+
+function oversubscription({ gpus }) {
+  const kinds = new Set(gpus.map(oversubscriptionOf).filter(Boolean));
+  return kinds.size ? `Oversubscribed: ${[...kinds].join('; ')} per GPU` : '';
 }
 
 /** Unified memory and time-sliced replicas can be free, but have no size. */

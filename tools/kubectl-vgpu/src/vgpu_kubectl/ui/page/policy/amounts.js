@@ -16,6 +16,12 @@ export function percent(part, whole = 100) {
   return `${whole ? Math.round((100 * part) / whole) : 0} %`;
 }
 
+/** A duration in its largest whole unit, such as "5 hours". */
+export function duration(seconds) {
+  if (seconds >= 2 * 86400) return count(Math.floor(seconds / 86400), 'day');
+  return seconds >= 3600 ? count(Math.floor(seconds / 3600), 'hour') : count(Math.floor(seconds / 60), 'minute');
+}
+
 /** A count with its word, such as "1 pod" or "1,200 pods". */
 export function count(number, word) {
   return `${number.toLocaleString('en')} ${word}${number === 1 ? '' : 's'}`;

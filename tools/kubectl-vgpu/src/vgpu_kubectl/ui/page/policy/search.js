@@ -1,7 +1,7 @@
 // Which GPUs a search finds, and how the page's address says so. Pure.
 import { total } from './bars.js';
 
-const FILTERS = { free: hasRoom, ill: isIll };
+const FILTERS = { free: hasRoom, ill: isIll, idle: (gpu) => gpu.parts.some((part) => part.idle_s) };
 
 /** Whether a new pod can get a part of the GPU. */
 function hasRoom(gpu) {
@@ -21,7 +21,8 @@ export function isIll(gpu) {
 
 /**
  * The nodes with the GPUs that were asked for. `lit` has the parts that the search means, or is null if it means all of a GPU.
- * Each word must be found, in any order: in the names of the node, the GPU and one of its parts.
+ * Each word must be found, in any order: in the names of the node, the GPU and one of its parts. A word that ends in a slash
+ * matches a whole namespace or node. `meant` tells whether the search means one pod of a device plugin's resource.
  */
 export function find(nodes, { text, only }) {
   const words = wordsOf(text);
@@ -35,18 +36,25 @@ export function findWaiting(waiting, text) {
   return waiting.filter((pod) => holds([pod.pod, ...pod.reasons].join(' '), words));
 }
 
+/** The namespaces that the search names. */
+export function findNamespaces(namespaces, text) {
+  const words = wordsOf(text);
+  return namespaces.filter(({ name }) => holds(`${name}/`, words));
+}
+
 /** What the address asks for, such as `?q=notebook&only=free`. */
 export function parseAddress(query) {
   const asked = new URLSearchParams(query);
   const only = asked.get('only');
-  return { text: asked.get('q') ?? '', only: Object.hasOwn(FILTERS, only) ? only : '' };
+  return { text: asked.get('q') ?? '', only: Object.hasOwn(FILTERS, only) ? only : '', view: asked.get('view') === 'pods' ? 'pods' : 'gpus' };
 }
 
 /** The address that asks for the same. */
-export function formatAddress({ text, only }) {
+export function formatAddress({ text, only, view }) {
   const asked = new URLSearchParams();
   if (text.trim()) asked.set('q', text.trim());
   if (only) asked.set('only', only);
+  if (view === 'pods') asked.set('view', view);
   return asked.size ? `?${asked}` : '?';
 }
 
@@ -57,21 +65,22 @@ function allOf(node) {
 function findIn(node, words, only) {
   const gpus = node.gpus
     .filter((gpu) => !only || FILTERS[only](gpu))
-    .map((gpu) => ({ gpu, lit: lit(node, gpu, words) }))
+    .map((gpu) => ({ gpu, lit: lit(node, gpu, words, only) }))
     .filter((found) => found.lit === null || found.lit.size);
-  return { node, gpus, resources: node.resources.filter((one) => isResourceMeant(node, one, words, only)) };
+  const meant = (resource, pod) => holds([node.name, resource.name, pod].join(' '), words);
+  return { node, gpus, meant, resources: node.resources.filter((one) => isResourceMeant(node, one, words, only)) };
 }
 
 function isResourceMeant(node, { name, free, unhealthy, pods }, words, only) {
-  if ((only === 'ill' && !unhealthy) || (only === 'free' && !free)) return false;
+  if (only === 'idle' || (only === 'ill' && !unhealthy) || (only === 'free' && !free)) return false;
   return holds([node.name, name, ...Object.keys(pods)].join(' '), words);
 }
 
-function lit(node, gpu, words) {
+function lit(node, gpu, words, only) {
   const itself = [`${node.name}/${gpu.number}`, gpu.model, gpu.uuid, ...(gpu.taints ?? [])].join(' ');
-  if (holds(itself, words)) return null;
+  if (only !== 'idle' && holds(itself, words)) return null;
   const namesOf = (part) => [itself, ...part.names, part.claim, part.resource, ...part.extensions ?? []].join(' ');
-  return new Set(gpu.parts.filter((part) => holds(namesOf(part), words)));
+  return new Set(gpu.parts.filter((part) => (only !== 'idle' || part.idle_s) && holds(namesOf(part), words)));
 }
 
 function wordsOf(text) {
@@ -79,6 +88,6 @@ function wordsOf(text) {
 }
 
 function holds(text, words) {
-  const lower = text.toLowerCase();
-  return words.every((word) => lower.includes(word));
+  const lower = ` ${text.toLowerCase()}`;
+  return words.every((word) => lower.includes(word.endsWith('/') ? ` ${word}` : word));
 }

@@ -1,0 +1,48 @@
+// The table of pods: a row for each share, with its usage and peak beside its allocation.
+import { fillUsage } from '../bar.js';
+import { arrange, element, write } from '../elements.js';
+import { duration, memory, percent } from '../policy/amounts.js';
+import { share } from '../policy/bars.js';
+import { isKnown } from '../policy/usage.js';
+import { cell, limited, UNKNOWN } from './rows.js';
+
+const LABELS = ['Memory used', 'Peak', 'Allocated', 'Compute used', 'Allocated'];
+
+export function drawPods(panel, shares) {
+  const rows = limited(panel, shares, { first: 50, step: 200, redraw: () => drawPods(panel, shares) });
+  panel.hidden = !shares.length;
+  arrange(panel.querySelector('tbody'), rows, { key: ({ part, place }) => `${part.names[0]} ${place}`, make: makeRow, fill: fillRow });
+}
+
+function makeRow() {
+  const meter = element('i', { class: 'sample given tone-0' }, element('i', { class: 'used' }), element('i', { class: 'peak' }));
+  return element('tr', {},
+    element('th', { scope: 'row' }, element('span'), ' ', element('small', { class: 'tag' })),
+    element('td', { class: 'place' }),
+    element('td', { class: 'meter' }, meter),
+    ...LABELS.map((label) => cell(label)));
+}
+
+function fillRow(row, { part, place }) {
+  const [{ children: [name, tag] }, gpu, { firstChild: meter }, ...cells] = row.children;
+  const known = (amount, shown) => (isKnown(amount) ? shown(amount) : UNKNOWN);
+  write(name, part.names.join(', '));
+  write(tag, part.idle_s ? `idle for ${duration(part.idle_s)}` : '');
+  write(gpu, part.device?.includes('-mig-') ? `${place} (MIG)` : place);
+  meter.hidden = !part.memory_mib || !isKnown(part.memory_used_mib);
+  meter.classList.toggle('idle', Boolean(part.idle_s));
+  fillUsage(meter, share(part.memory_used_mib, part.memory_mib), share(part.memory_peak_mib, part.memory_mib));
+  [
+    known(part.memory_used_mib, memory),
+    known(part.memory_peak_mib, memory),
+    part.devices ? `${part.devices} × ${part.resource}` : allocated(part, part.memory_mib, memory),
+    known(part.compute_used_percent, percent),
+    allocated(part, part.compute_percent, percent),
+  ].forEach((text, column) => write(cells[column], text));
+}
+
+function allocated(part, amount, shown) {
+  if (part.admin) return 'admin';
+  if (part.sharers) return 'shared';
+  return amount ? shown(amount) : UNKNOWN;
+}
