@@ -141,7 +141,7 @@ def test_process_grows_and_its_memory_is_released_only_when_usage_fits(namespace
     for rival in rivals:
         namespace.wait_event(rival, "cannot allocate all claims")
 
-    editor.type(f"kubectl vgpu resize {shrunk} --reset --timeout 1s", code=1)
+    editor.type(f"kubectl vgpu resize {shrunk} --reset --force --timeout 1s", code=1)
     (companion,) = _extensions(namespace, evicted, PODS)
     eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": companion}}
     editor.cluster.api.create(f"{PODS}/{companion}/eviction", eviction)
@@ -168,7 +168,7 @@ def test_rejections_change_nothing(namespace: Namespace, editor: User, tmp_path:
     claim, _ = json.loads(no_patch.type(f"{resize} 8Gi --dry-run -o json"))["items"]
 
     assert "no room on GPU 3" in editor.type(f"{resize} 82Gi", code=1)
-    assert "at most 81559Mi and 100 cores" in admin.type(f"{resize} 82Gi", code=1)
+    assert "`--memory 81559Mi`" in admin.type(f"{resize} 82Gi", code=1)
     assert f"patch pod {name}" in no_patch.type(f"{resize} 8Gi", code=1)
     assert "vgpu-manager-extensions" in no_patch.type("kubectl create --validate=false -f -", stdin=json.dumps(claim), code=1)
     namespace.claim(claim_spec(request("gpu", memory="70Gi", cores="1", count=4)))

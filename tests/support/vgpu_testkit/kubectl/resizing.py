@@ -51,11 +51,15 @@ def extension_of_notebook(name: str, *, gib: int, cores: int, gpu: int = 3, uid:
 
 
 class WritableApi(ApiServer):
-    """`on_create` can change or reject a new object. Objects named in `held` stay Terminating. `denied` has verbs."""
+    """`on_create` can change or reject a new object. `admit` also sees dry runs.
+
+    Objects named in `held` stay Terminating. `denied` has verbs.
+    """
 
     def __init__(self, objects: dict[str, list[Object]]) -> None:
         super().__init__({"objects": objects})
         self.on_create: Callable[[Object], None] = lambda _: None
+        self.admit: Callable[[Object], None] = lambda _: None
         self.held: set[str] = set()
         self.denied: set[str] = set()
         self.writes: list[str] = []
@@ -67,8 +71,9 @@ class WritableApi(ApiServer):
         self.writes.append(f"{method} {resource}")
         if method == "POST":
             body["metadata"]["uid"], body["status"] = "new", {}
-            self.on_create(body)
+            self.admit(body)
             if not resource.endswith("?dryRun=All"):
+                self.on_create(body)
                 self.objects(resource).append(body)
             return body
         found = next((one for one in self.objects(resource) if one["metadata"]["name"] == name), None)

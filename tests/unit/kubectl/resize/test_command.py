@@ -68,7 +68,8 @@ def test_smaller_extension_is_created_before_the_larger_is_deleted(api: Writable
     output, _ = _run("--memory=8Gi")
 
     assert output == "pod/notebook resized: container main has 8Gi and 21 cores of GPU 3 (was 12Gi and 21 cores)\n"
-    assert api.writes == ["POST resourceclaims", "POST pods", "PATCH resourceclaims", "DELETE pods", "DELETE resourceclaims"]
+    assert api.writes[:2] == ["POST resourceclaims?dryRun=All", "POST pods?dryRun=All"]
+    assert api.writes[2:] == ["POST resourceclaims", "POST pods", "PATCH resourceclaims", "DELETE pods", "DELETE resourceclaims"]
     assert "old" not in _names(api)
 
 
@@ -93,7 +94,7 @@ def test_denied_creation_rolls_back(api: WritableApi, kind: str) -> None:
 
     api.on_create = deny
 
-    assert _run("--memory=8Gi", code=1)[1].endswith("kubectl vgpu: exceeded quota\n")
+    assert "\n- exceeded quota\n" in _run("--memory=8Gi", code=1)[1]
     assert _names(api) == _ORIGINAL
 
 

@@ -25,7 +25,7 @@ def test_attach_skips_gpus_that_are_tainted_deselected_or_allocated_whole() -> N
 
     assert no_room_to_attach("node-a", None, Size(30 << 30, 1), free) == (
         "no room on another GPU of node node-a for 30Gi and 1 core; GPU 0: it has the taint manager.nvidia.com/xid; GPU 3: the "
-        "device class vgpu-manager does not select it; the largest sizes that fit: 23034Mi and 100 cores on GPU 2"
+        "device class vgpu-manager does not select it; the closest sizes that fit: `--gpu 2 --memory 23034Mi --cores 1`"
     )
 
 

@@ -55,6 +55,7 @@ def test_companion_inherits_scheduling_but_not_labels_or_root() -> None:
         ({}, ["1m", "32Mi", "100m", "32Mi"]),
         ({"min": {"cpu": "50m", "memory": "1Gi"}}, ["50m", "1Gi", "100m", "1Gi"]),
         ({"maxLimitRequestRatio": {"cpu": "2"}}, ["100m", "32Mi", "100m", "32Mi"]),
+        ({"max": {"cpu": "50m", "memory": "1Gi"}}, ["1m", "32Mi", "50m", "32Mi"]),
     ],
 )
 def test_companion_meets_limit_ranges(rule: Object, expected: list[str]) -> None:
@@ -63,6 +64,14 @@ def test_companion_meets_limit_ranges(rule: Object, expected: list[str]) -> None
     (container,) = plan_companion("more", Target(pod=notebook(), container="main"), limit_ranges=ranges)["spec"]["containers"]
 
     assert [container["resources"][kind][name] for kind in ("requests", "limits") for name in ("cpu", "memory")] == expected
+
+
+def test_companion_gets_no_gpu_from_the_default_of_a_limit_range() -> None:
+    ranges = [{"spec": {"limits": [{"type": "Container", "default": {"cpu": "1", "manager.nvidia.com/memory": "4Gi"}}]}}]
+
+    (container,) = plan_companion("more", Target(pod=notebook(), container="main"), limit_ranges=ranges)["spec"]["containers"]
+
+    assert container["resources"]["limits"] == {"cpu": "100m", "memory": "32Mi", "manager.nvidia.com/memory": "0"}
 
 
 def test_long_name_is_cut_to_a_valid_one() -> None:

@@ -86,8 +86,8 @@ def test_cores_of_a_memory_only_share_cannot_change() -> None:
     [
         (_target(), 2, None, "2Gi and 20 cores is below the pod's own claim of 4Gi and 20 cores"),
         (_target(), 8, 19, "is below"),
-        (_target(), 4.125, None, "request exactly 4Gi and 20 cores, or at least 4352Mi and 21 cores$"),
-        (_target(), 8, 20, "or specify only one of --memory and --cores"),
+        (_target(), 4.125, None, "the closest size with an extension is `--memory 4352Mi`$"),
+        (_target(), 8, 20, "the closest size with an extension is `--memory 8Gi --cores 21`$"),
         (_target(_B), 4, None, "an extension adds at least 256Mi and 1 core"),
         (_target(_ATTACHED), 8, None, "has several GPUs; use --gpu with one of: 3, 6"),
         (_target(device="hotplug"), 8, None, "has no GPU share; use `kubectl vgpu attach`"),
@@ -103,13 +103,13 @@ def test_impossible_resize_is_rejected(target: Target, gib: float, cores: int | 
 @pytest.mark.parametrize(
     ("target", "free", "message"),
     [
-        (_target(), Size(GIB, 30), "1Gi and 30 cores are free, so the share can grow to at most 5Gi and 50 cores$"),
-        (_target(_A, _B), Size(0, 9), "cannot grow; it can shrink to 4Gi and 20 cores, or 8Gi and 21 cores, or 12Gi and 30"),
+        (_target(), Size(GIB, 30), "only 1Gi and 30 cores are unallocated.*closest size that fits is `--memory 5Gi`$"),
+        (_target(_A, _B), Size(0, 9), "no room: `--memory 4Gi --cores 20` or `--memory 8Gi --cores 21` or `--memory 12Gi"),
         (_target(cores=100), Size(70 * GIB, 0), "the pod's own claim has all 100 cores"),
     ],
 )
 def test_no_room_names_the_sizes_that_fit(target: Target, free: Size, message: str) -> None:
-    with pytest.raises(Rejected, match=f"no room on GPU 3 .*{message}"):
+    with pytest.raises(Rejected, match=f"(?s)no room on GPU 3 .*{message}"):
         _resize(target, 14, free=free)
 
 
@@ -153,7 +153,7 @@ def test_impossible_detach_is_rejected(target: Target, gpu: int | None, message:
         (False, None, "has not opted in to attach"),
         (True, 3, "already has GPU 3"),
         (True, 9, "node node-a has no shares of GPU 9; use --gpu with one of: 0, 3, 6"),
-        (True, None, "no room on another GPU .*; the largest sizes that fit: 2Gi and 50 cores on GPU 6$"),
+        (True, None, "no room on another GPU .*; the closest sizes that fit: `--gpu 6 --memory 2Gi --cores 20`$"),
         (True, 0, "no room on GPU 0 of node node-a for 8Gi and 20 cores"),
     ],
 )
@@ -201,9 +201,9 @@ def test_one_of_several_containers_is_chosen_by_flag_or_annotation() -> None:
     assert [[(one.gpu, one.limit.memory_bytes >> 30) for one in target.shares] for target in targets] == [[(3, 8)], [(5, 4)]]
 
 
-@pytest.mark.parametrize(("gib", "cores", "flag"), [(16, 30, "--cores"), (12, 40, "--memory")])
+@pytest.mark.parametrize(("gib", "cores", "flag"), [(16, 30, "--memory 16Gi"), (12, 40, "--cores 40")])
 def test_no_room_for_a_replacement_suggests_an_addition(gib: int, cores: int, flag: str) -> None:
-    with pytest.raises(Rejected, match=f"keeping {flag} exactly means replacing an extension, so omit {flag}$"):
+    with pytest.raises(Rejected, match=f"the closest size that fits is `{flag}`$"):
         _resize(_target(_B), gib, cores, free=Size(5 * GIB, 50))
 
 

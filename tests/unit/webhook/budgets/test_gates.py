@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from vgpu_kube.extension import config_entry
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.budgets import Lab
@@ -28,6 +29,17 @@ async def test_claim_of_a_gated_pod_costs_one_request_and_is_admitted_into_a_ful
     await lab.queue("a", gpu=60)
 
     assert lab.server.requests == ["get pods"]
+
+
+async def test_only_an_extension_is_told_that_the_advice_is_not_a_total(lab: Lab) -> None:
+    await lab.create(share("own", 80))
+    extension = share("more", 40)
+    extension["spec"]["devices"]["config"] = [config_entry(pod="notebook", pod_uid="1", container="main")]
+
+    plain, extended = await lab.create(share("other", 40)), await lab.create(extension)
+
+    assert plain == (Mentions("request at most 20 GiB"),)
+    assert extended == (*plain, Mentions("added to the container's size", "kubectl vgpu resize"))
 
 
 async def test_claim_is_admitted_if_the_gate_opens_before_it_is_created(lab: Lab) -> None:

@@ -22,10 +22,10 @@ from vgpu_webhook.admission import Answer, Review, _is_from_control_plane
 from vgpu_webhook.budgets._usage import Cache, Usage, list_usage, observe
 from vgpu_webhook.budgets.policy.demands import ObservedClaim, Write, judge_writes
 from vgpu_webhook.budgets.policy.room import Verdict, open_reservations
-from vgpu_webhook.budgets.policy.sentences import explain_failure, explain_refusal
+from vgpu_webhook.budgets.policy.sentences import _for_extension, explain_failure, explain_refusal
 from vgpu_webhook.budgets.reservations import Record, Reservations, _Floor
 from vgpu_webhook.cluster.batches import Batches
-from vgpu_webhook.cluster.kept import _version_of
+from vgpu_webhook.cluster.kept import _version_of, has_extension
 
 ALLOCATION_SUBJECTS = ("memory-budget.allocations", "cores-budget.allocations")
 """How the names of the webhook entries for allocations begin."""
@@ -84,7 +84,8 @@ class BudgetJudge:
         try:
             if review.resource == "resourceclaimtemplates":
                 return Answer(refusals=await self._judge_template(review))
-            return Answer(refusals=await self._judge_claim(review))
+            refusals = await self._judge_claim(review)
+            return Answer(refusals=_for_extension(refusals) if refusals and has_extension(review.object["spec"]) else refusals)
         except (ApiAway, ApiRefused, MalformedInput, NotReady) as exc:
             return Answer(refusals=(explain_failure(review.namespace, exc),))
 

@@ -4,21 +4,39 @@ from __future__ import annotations
 
 import argparse
 import secrets
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, replace
 from functools import partial
 
 from vgpu_kubectl.api import Api, open_api
 from vgpu_kubectl.arguments._flags import kubectl_flags
 from vgpu_kubectl.cluster import Object
-from vgpu_kubectl.resize import lookup
-from vgpu_kubectl.resize.execution import Execution, delete_command
+from vgpu_kubectl.errors import Rejected
+from vgpu_kubectl.resize import _lasting, lookup
+from vgpu_kubectl.resize.execution import Execution, _check_admitted, delete_command
 from vgpu_kubectl.resize.policy import manifests
-from vgpu_kubectl.resize.policy.plan import Change, Plan, plan_attach, plan_detach, plan_reset, plan_resize
+from vgpu_kubectl.resize.policy._choice import Choice, listed
+from vgpu_kubectl.resize.policy._obstacles import NotAdded, Obstacle, read_obstacle
+from vgpu_kubectl.resize.policy._reachable import Wanted
+from vgpu_kubectl.resize.policy._usage import UNKNOWN, Uses, explain_excess, shrink_warnings
+from vgpu_kubectl.resize.policy.plan import (
+    Addition,
+    Change,
+    Plan,
+    _choose_share,
+    _NeedsNewPod,
+    _NoRoom,
+    _plan_attach,
+    _plan_choice,
+    plan_detach,
+    plan_reset,
+)
 from vgpu_kubectl.resize.policy.size import ZERO, Size
-from vgpu_kubectl.resize.policy.target import Target, read_extension
+from vgpu_kubectl.resize.policy.target import Share, Target, read_extension
 from vgpu_kubectl.terminal._answer import Answer
 from vgpu_kubectl.terminal.printing import tell
+
+_Planner = Callable[[tuple[Obstacle, ...]], Plan]
 
 
 def resize(options: argparse.Namespace, api: Api) -> Answer:
@@ -26,21 +44,28 @@ def resize(options: argparse.Namespace, api: Api) -> Answer:
         options.commands["resize"].error("specify either a size with --memory, --cores or both, or --reset")
     target = _find_target(options, api)
     if options.reset:
-        return _apply(options, api, target, plan_reset(target, gpu=options.gpu))
+        return _delete_extensions(options, api, target, plan_reset(target, gpu=options.gpu))
+    share, wanted = _choose_share(target, options.gpu), Wanted(options.memory, options.cores)
     free = lookup.find_free(api, target)
-    plan = plan_resize(target, free, gpu=options.gpu, memory_bytes=options.memory, cores_percent=options.cores)
-    return _apply(options, api, target, plan)
+    # Applying manifests cannot delete the extensions that a merge replaces.
+    choice = Choice(share=share, wanted=wanted, is_forced=_is_forced(options), merges=not (options.dry_run and options.output))
+    uses = {} if choice.is_growth and not share.extensions else lookup._find_uses(api, target)
+    choice = replace(choice, use=uses.get(share.gpu, UNKNOWN))
+    try:
+        return _apply(options, api, target, uses, lambda met: _plan_choice(target, free, replace(choice, obstacles=met)))
+    except _NeedsNewPod as error:
+        raise Rejected(listed(str(error), [_lasting.explain_change(api, target, error.wanted)])) from error
 
 
 def attach(options: argparse.Namespace, api: Api) -> Answer:
-    target = _find_target(options, api)
-    plan = plan_attach(target, lookup.find_free(api, target), gpu=options.gpu, size=Size(options.memory, options.cores))
-    return _apply(options, api, target, plan)
+    target, size = _find_target(options, api), Size(options.memory, options.cores)
+    planner = partial(_plan_attach, target, lookup.find_free(api, target), gpu=options.gpu, size=size)
+    return _apply(options, api, target, {}, planner)
 
 
 def detach(options: argparse.Namespace, api: Api) -> Answer:
     target = _find_target(options, api)
-    return _apply(options, api, target, plan_detach(target, gpu=options.gpu))
+    return _delete_extensions(options, api, target, plan_detach(target, gpu=options.gpu))
 
 
 def _find_target(options: argparse.Namespace, api: Api) -> Target:
@@ -50,12 +75,68 @@ def _find_target(options: argparse.Namespace, api: Api) -> Target:
     return target
 
 
-def _apply(options: argparse.Namespace, api: Api, target: Target, plan: Plan) -> Answer:
-    documents = list(_manifests(options, api, target, plan))
-    if options.dry_run:
-        return _dry_run(options, api, target, plan, documents)
+def _is_forced(options: argparse.Namespace) -> bool:
+    return getattr(options, "force", False)  # a caller written for 0.1.0 has no such option
+
+
+def _delete_extensions(options: argparse.Namespace, api: Api, target: Target, plan: Plan) -> Answer:
+    uses = lookup._find_uses(api, target) if plan.remove else {}
+    for share, after in _changed_shares(target, plan):
+        if not _is_forced(options) and (use := uses.get(share.gpu, UNKNOWN)).forbids(share, after):
+            raise Rejected(explain_excess(target, share, use, after))
+    return _apply(options, api, target, uses, lambda _: plan)
+
+
+def _apply(options: argparse.Namespace, api: Api, target: Target, uses: Uses, planner: _Planner) -> Answer:
+    """Attempts plans until one is admitted and scheduled, or the planner has none left."""
     reconnect = partial(open_api, kubectl_flags(options), namespace=api.namespace)
-    Execution(api, target, timeout_s=options.timeout, reconnect=reconnect).run(plan, documents)
+    execution = None if options.dry_run else Execution(api, target, timeout_s=options.timeout, reconnect=reconnect)
+    obstacles: tuple[Obstacle, ...] = ()
+    plan = _plan(options, api, target, planner, obstacles)
+    for share, after in _changed_shares(target, plan):
+        _warn(shrink_warnings(target, share, uses.get(share.gpu, UNKNOWN), after))
+    while True:
+        try:
+            answer = _execute(options, api, target, plan, execution) if execution else _dry_run(options, api, target, plan)
+        except NotAdded as error:
+            if plan.add is None:
+                raise
+            obstacles += (read_obstacle(str(error), plan.add.size, no_room=plan.add.no_room),)
+            plan = _plan(options, api, target, planner, obstacles)
+            tell("retrying with a smaller extension")
+        else:
+            _warn(_lasting.warnings(api, target, plan))
+            return answer
+
+
+def _plan(options: argparse.Namespace, api: Api, target: Target, planner: _Planner, obstacles: tuple[Obstacle, ...]) -> Plan:
+    """If there is no plan, the size that the error advises has passed admission."""
+    try:
+        return planner(obstacles)
+    except _NoRoom as error:
+        if (advised := error.advised) is None or options.dry_run == "client":
+            raise
+        try:
+            _check_admitted(api, list(_manifests(options, api, target, advised)))
+        except NotAdded as rejection:
+            obstacle = read_obstacle(str(rejection), advised.size, no_room=advised.no_room)
+            if obstacle not in obstacles:
+                return _plan(options, api, target, planner, (*obstacles, obstacle))
+        raise
+
+
+def _changed_shares(target: Target, plan: Plan) -> list[tuple[Share, Size]]:
+    return [(share, one.after) for one in plan.changes for share in target.shares if share.gpu == one.gpu]
+
+
+def _warn(warnings: Iterator[str]) -> None:
+    for one in warnings:
+        tell(f"warning: {one}")
+
+
+def _execute(options: argparse.Namespace, api: Api, target: Target, plan: Plan, execution: Execution) -> Answer:
+    documents = list(_manifests(options, api, target, plan.add))
+    execution.run(plan, documents)
     changes = plan.changes
     if plan.add and plan.add.gpu is None:
         chosen = read_extension(api.get_mine("resourceclaims", documents[0]["metadata"]["name"]), ()).gpu
@@ -64,17 +145,17 @@ def _apply(options: argparse.Namespace, api: Api, target: Target, plan: Plan) ->
     return Answer(document={**names, "changes": [asdict(one) for one in changes]}, shown=_lines(target, changes, plan))
 
 
-def _manifests(options: argparse.Namespace, api: Api, target: Target, plan: Plan) -> Iterator[Object]:
-    if plan.add:
+def _manifests(options: argparse.Namespace, api: Api, target: Target, addition: Addition | None) -> Iterator[Object]:
+    if addition:
         name = manifests.plan_name(target, secrets.token_hex(4))
-        yield manifests.plan_claim(name, target, plan.add)
+        yield manifests.plan_claim(name, target, addition)
         yield manifests.plan_companion(name, target, image=options.image, limit_ranges=list(api.list_mine("limitranges")))
 
 
-def _dry_run(options: argparse.Namespace, api: Api, target: Target, plan: Plan, documents: Sequence[Object]) -> Answer:
+def _dry_run(options: argparse.Namespace, api: Api, target: Target, plan: Plan) -> Answer:
+    documents = list(_manifests(options, api, target, plan.add))
     if options.dry_run == "server":
-        for resource, document in zip(("resourceclaims", "pods"), documents, strict=False):
-            api.validate_mine(resource, document)
+        _check_admitted(api, documents)
     if plan.remove:
         when = "once the new companion pod is running" if documents else "there is nothing to apply"
         tell(f"this change deletes extensions; {when}: run `{delete_command(api.namespace, plan.remove)}`")

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 
 from vgpu_kube.extension import REASON_RESIZED, REASON_SHRINK_PENDING
 from vgpu_kubectl.api import Api
@@ -16,6 +16,7 @@ from vgpu_kubectl.errors import ApiFailed, Forbidden, NotFound, Rejected
 from vgpu_kubectl.resize.interrupts import Interrupts, poll
 from vgpu_kubectl.resize.lookup import find
 from vgpu_kubectl.resize.policy import manifests, progress
+from vgpu_kubectl.resize.policy._obstacles import NotAdded
 from vgpu_kubectl.resize.policy.plan import Plan
 from vgpu_kubectl.resize.policy.target import Extension, Phase, Target, extension_claims, is_live
 from vgpu_kubectl.terminal.printing import tell
@@ -36,29 +37,42 @@ class Execution:
         self._interrupts = Interrupts()
         self._reported: set[str] = set()
         self._applied: list[str] = []
+        self._created: list[Extension] = []
 
     def run(self, plan: Plan, documents: Sequence[Object]) -> None:
-        """Returns when the new limits are in force, and removed capacity is free. `documents` are the manifests of `plan.add`."""
+        """Returns when the new limits are in force, and removed capacity is free. `documents` are the manifests of `plan.add`.
+
+        Raises:
+            NotAdded: nothing has changed, so another plan can be run.
+        """
+        self._deadline_s, self._applied = time.monotonic() + self._timeout_s, []
+        self._interrupts.check()
         for kept in plan.keep:
             self._wait_until_applied(kept)
         _delete(self._api, self._target.in_phase(Phase.UNUSED))  # they count against quotas and budgets
         if plan.add:
+            # A claim that the budget admits and a quota then rejects would hold its room in the budget for 90 s.
+            _check_admitted(self._api, documents)
             claim, companion = documents
-            self._report(f"reserving {plan.add.size} with companion pod {companion['metadata']['name']}")
+            replaced = f", to replace {', '.join(one.claim for one in plan.remove)}" if plan.remove else ""
+            self._report(f"reserving {plan.add.size} with companion pod {companion['metadata']['name']}{replaced}")
             self._add(claim, companion, no_room=plan.add.no_room)
         else:
             self._check_still_applied()
             self._interrupts.check()
         if plan.remove:
-            self._remove(plan.remove)
+            self._remove(plan.remove, added=self._created[-1] if plan.add else None)
             self._check_still_applied()
 
     def _add(self, claim: Object, companion: Object, *, no_room: str) -> None:
         added = Extension(claim=claim["metadata"]["name"], companions=(companion["metadata"]["name"],))
+        self._created.append(added)
         try:
-            self._api.create_mine("resourceclaims", claim)
-            self._check_no_concurrent_change(added)
-            created = self._api.create_mine("pods", companion)
+            with _admission():
+                self._api.create_mine("resourceclaims", claim)
+            self._check_no_concurrent_change()
+            with _admission():
+                created = self._api.create_mine("pods", companion)
             with suppress(Forbidden):  # the target then remains the owner, and an evicted companion leaves its claim unused
                 self._api.patch_mine("resourceclaims", added.claim, {"metadata": manifests.owned_by(created)})
             self._wait_until_applied(added, no_room)
@@ -70,9 +84,9 @@ class Execution:
             self._interrupts.check()
             raise
 
-    def _check_no_concurrent_change(self, added: Extension) -> None:
+    def _check_no_concurrent_change(self) -> None:
         """Two commands that start from the same size would both add the difference. At least one sees the other's claim."""
-        known = {one.claim for one in (added, *self._target.extensions)}
+        known = {one.claim for one in (*self._created, *self._target.extensions)}
         claims = self._api.list_all("resourceclaims", namespace=self._api.namespace)
         if any(
             one["metadata"]["name"] not in known for one in extension_claims(self._target.pod, self._target.container, claims)
@@ -117,13 +131,16 @@ class Execution:
             with suppress(ApiFailed), self._reconnect() as api:
                 outcome = _undo(api, added)
         finally:
-            self._report(outcome)
+            tell(outcome)
 
-    def _remove(self, extensions: Sequence[Extension]) -> None:
+    def _remove(self, extensions: Sequence[Extension], *, added: Extension | None) -> None:
         try:
             _delete(self._api, extensions)
-        except BaseException:
-            self._report(f"the change is incomplete; run `{delete_command(self._api.namespace, extensions)}`")
+        except BaseException as error:
+            if added and isinstance(error, Forbidden) and self._are_intact(extensions):  # after a timeout it may yet happen
+                self._roll_back(added)
+            else:
+                self._report(f"the change is incomplete; run `{delete_command(self._api.namespace, extensions)}`")
             raise
         self._report(f"releasing {', '.join(one.claim for one in extensions)}")
         try:
@@ -131,6 +148,13 @@ class Execution:
         except BaseException:
             self._report("the release cannot be undone, and continues in the background; repeat the command to wait for it")
             raise
+
+    def _are_intact(self, extensions: Sequence[Extension]) -> bool:
+        try:
+            companions = [find(self._api, "pods", name) for one in extensions for name in one.companions]
+        except ApiFailed:
+            return False
+        return all(one and is_live(one) for one in companions)
 
     def _wait_until_released(self, extensions: Sequence[Extension]) -> None:
         for _ in self._poll():
@@ -161,6 +185,21 @@ class Execution:
 def delete_command(namespace: str, extensions: Sequence[Extension]) -> str:
     names = " ".join(f"{resource}/{name}" for resource, name in _objects(extensions))
     return f"kubectl delete -n {namespace} --ignore-not-found {names}"
+
+
+def _check_admitted(api: Api, documents: Sequence[Object]) -> None:
+    """Returns if the API server would create the claim and the companion of an extension."""
+    for resource, document in zip(("resourceclaims", "pods"), documents, strict=False):
+        with _admission():
+            api.validate_mine(resource, document)
+
+
+@contextmanager
+def _admission() -> Iterator[None]:
+    try:
+        yield
+    except Forbidden as error:
+        raise NotAdded(str(error)) from error
 
 
 def _undo(api: Api, added: Extension) -> str:

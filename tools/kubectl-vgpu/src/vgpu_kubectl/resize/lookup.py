@@ -8,10 +8,12 @@ from itertools import chain
 from vgpu_kube.extension import target_of_claim
 from vgpu_kube.scheduling.allocator import Usage
 from vgpu_kube.scheduling.devices import read_devices
+from vgpu_kubectl import services
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.errors import NotFound, Rejected
 from vgpu_kubectl.resize.policy import capacity
+from vgpu_kubectl.resize.policy._usage import Uses, read_memory_uses
 from vgpu_kubectl.resize.policy.target import Target, read_target
 from vgpu_kubectl.why.reading import find_classes, find_taint_rules
 
@@ -60,3 +62,9 @@ def check_permitted(api: Api, target: Target) -> None:
                 f"you lack permission to {verb} {f'pod {name}' if name else resource} in namespace {api.namespace}; "
                 "ask an administrator for the permissions in docs/use/resize.md#permissions"
             )
+
+
+def _find_uses(api: Api, target: Target) -> Uses:
+    """Empty if the usage is unknown. A monitor has only a second to respond, so it gets a second chance."""
+    nodes = services.read_uses(api, [target.node])[0] or services.read_uses(api, [target.node])[0]
+    return read_memory_uses(target, nodes)

@@ -1,4 +1,7 @@
-"""What somebody is told whose claim has no room in the budget of its namespace: who has how much, and what would fit. Pure."""
+"""What somebody is told whose claim has no room in the budget of its namespace: who has how much, and what would fit. Pure.
+
+`vgpu_kubectl.resize.policy._obstacles` reads the amounts from these messages, to convert them to totals.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +14,11 @@ from vgpu_kube.share_size import LEAST_MEMORY_BYTES
 
 _GIB = 1 << 30
 _MOST_NAMED = 3
+_AT_MOST = "request at most"
+_OF_EXTENSION = (
+    "this claim is an extension, so these amounts are added to the container's size; "
+    "`kubectl vgpu resize --dry-run=server` names the total that fits"
+)
 
 
 def explain_refusal(asked: Amount, budget: GpuBudget, taken: Mapping[str, Amount], *, claims: int = 1) -> tuple[str, ...]:
@@ -29,6 +37,11 @@ def explain_refusal(asked: Amount, budget: GpuBudget, taken: Mapping[str, Amount
 
 def explain_failure(namespace: str, cause: Exception) -> str:
     return f"the GPU budget of namespace {namespace} cannot be evaluated: {cause}"
+
+
+def _for_extension(refusals: tuple[str, ...]) -> tuple[str, ...]:
+    """Keeps the user from passing the amount of the advice to `kubectl vgpu resize`, which would shrink the container."""
+    return (*refusals, _OF_EXTENSION) if any(_AT_MOST in one for one in refusals) else refusals
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,7 +67,7 @@ def _explain(resource: _Resource, asked: int, most: int | None, taken: Mapping[s
     used, shown = sum(taken.values()), resource.shown
     if most is None or used + asked <= most:
         return
-    advice = [f"request at most {shown(most - used)}"] if most - used >= resource.least else []
+    advice = [f"{_AT_MOST} {shown(most - used)}"] if most - used >= resource.least else []
     if asked > most:
         who = "this claim alone requests" if claims == 1 else f"the {claims} claims of this pod alone request"
         story = f", and {who} {shown(asked)}"

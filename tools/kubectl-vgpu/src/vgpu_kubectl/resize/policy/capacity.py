@@ -1,9 +1,9 @@
-"""What the target's node supports and has free, and the messages that name the sizes that fit."""
+"""What the target's node supports and has free, and the messages about a full GPU."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import astuple, dataclass
 
 from vgpu_kube.cel.matching import evaluate
 from vgpu_kube.scheduling.allocator import Usage
@@ -14,8 +14,9 @@ from vgpu_kubectl._model.requests import Classes
 from vgpu_kubectl.cluster import WHOLE_PERCENT, Object
 from vgpu_kubectl.documents import gpu_number
 from vgpu_kubectl.errors import Rejected
+from vgpu_kubectl.resize.policy._obstacles import Obstacle, least, unavoidable
+from vgpu_kubectl.resize.policy._reachable import Wanted
 from vgpu_kubectl.resize.policy.size import MINIMUM, Size
-from vgpu_kubectl.resize.policy.steps import smaller_sizes
 from vgpu_kubectl.resize.policy.target import Share, inherited_request
 from vgpu_kubectl.transport.text import parse_items
 from vgpu_state import driver
@@ -23,8 +24,7 @@ from vgpu_state import driver
 Free = Mapping[int, Size]
 """The free capacity of each GPU of a node that has shares, by number."""
 
-_MAX_SIZES = 8
-_ASK = "try a smaller size, or ask an administrator to look up the free capacity and taints with `kubectl vgpu top`"
+_ASK = "try a smaller size, or ask an administrator for the closest that fits, which the same command with --dry-run shows them"
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,22 +65,14 @@ def read_free(shares: Iterable[Share], devices: Iterable[PoolDevice], usage: Usa
 
 
 def no_room_to_resize(share: Share, needed: Size, free: Size | None) -> str:
-    """`free` is None if only the scheduler knows it."""
-    parts = [f"no room on GPU {share.gpu} for an extension of {needed}"]
+    """Why the GPU cannot take the extension. `free` is None if only the scheduler knows it."""
+    del needed  # it is not a total, so users would mistake it for a value of --memory
+    problem = f"no room on GPU {share.gpu} for an extension"
     if isinstance(free, Unavailable):
-        parts.append(free.reason)
-    elif share.own.cores_percent >= WHOLE_PERCENT and not (free and free.cores_percent):
-        parts.append("the pod's own claim has all 100 cores, so recreate the pod with fewer `cores`")
-    elif free is None:
-        parts.append(_ASK)
-    elif MINIMUM.fits_in(free):
-        largest = share.limit_with([*(one.size for one in share.extensions), free])
-        parts.append(f"{free} are free, so the share can grow to at most {largest}")
-    else:
-        parts.append(f"{free} are free, so the share cannot grow")
-    if smaller := smaller_sizes(share):
-        parts.append(f"it can shrink to {', or '.join(map(str, smaller[:_MAX_SIZES]))}")
-    return "; ".join(parts)
+        return f"{problem}: {free.reason}"
+    if share.own.cores_percent >= WHOLE_PERCENT and not (free and free.cores_percent):
+        return f"{problem}: the pod's own claim has all 100 cores, so recreate the pod with fewer `cores`"
+    return f"{problem} of this size; {_ASK}" if free is None else f"{problem} of this size: only {free} are unallocated"
 
 
 def no_room_to_attach(node: str, gpu: int | None, needed: Size, free: Free | None) -> str:
@@ -88,9 +80,15 @@ def no_room_to_attach(node: str, gpu: int | None, needed: Size, free: Free | Non
     problem = f"no room on {'another GPU' if gpu is None else f'GPU {gpu}'} of node {node} for {needed}"
     if free is None:
         return f"{problem}; {_ASK}"
-    sizes = [f"{Share(gpu=number).limit_with([one])} on GPU {number}" for number, one in free.items() if MINIMUM.fits_in(one)]
+    fitting = {number: least([one, needed]) for number, one in free.items() if MINIMUM.fits_in(one)}
+    sizes = [f"`--gpu {number} {Wanted(*astuple(one))}`" for number, one in fitting.items()]
     problem += "".join(f"; GPU {number}: {one.reason}" for number, one in free.items() if isinstance(one, Unavailable))
-    return f"{problem}; the largest sizes that fit: {', '.join(sizes) or 'none'}"
+    return f"{problem}; the closest sizes that fit: {' or '.join(sizes) or 'none'}"
+
+
+def _as_obstacle(share: Share, free: Size) -> Obstacle:
+    cause = no_room_to_resize(share, MINIMUM, free)
+    return unavoidable(cause) if isinstance(free, Unavailable) else Obstacle(cause=cause, room=free, spare=free)
 
 
 def _free(device: PoolDevice, request: Object, usage: Usage, classes: Classes) -> Size:

@@ -109,13 +109,17 @@ def _container(image: str, limit_ranges: Sequence[Object]) -> Object:
 
 
 def _resources(limit_ranges: Sequence[Object]) -> Object:
-    """Requests and limits, which a ResourceQuota may require, raised to what the LimitRanges demand."""
+    """Requests and limits, which a ResourceQuota may require, within what the LimitRanges allow."""
     rules = [rule for one in limit_ranges for rule in one["spec"].get("limits") or () if rule["type"] in ("Container", "Pod")]
 
-    def at_least(resource: str, amount: str) -> str:
+    def allowed(resource: str, amount: str) -> str:
+        value = partial(parse_exactly, field=resource)
         minimums: list[str] = [(rule.get("min") or {}).get(resource, "0") for rule in rules]
-        return max([amount, *minimums], key=partial(parse_exactly, field=resource))
+        maximums: list[str] = [(rule.get("max") or {}).get(resource, amount) for rule in rules]
+        return max([min([amount, *maximums], key=value), *minimums], key=value)
 
-    limits = {"cpu": at_least("cpu", "100m"), "memory": at_least("memory", "32Mi")}
+    # A default for an extended resource, such as manager.nvidia.com/memory, would give the companion a GPU of its own.
+    defaults = (name for rule in rules for kind in ("default", "defaultRequest") for name in rule.get(kind) or ())
+    limits = {"cpu": allowed("cpu", "100m"), "memory": allowed("memory", "32Mi")} | {one: "0" for one in defaults if "/" in one}
     has_ratio = any("cpu" in (rule.get("maxLimitRequestRatio") or {}) for rule in rules)
-    return {"requests": limits if has_ratio else limits | {"cpu": at_least("cpu", "1m")}, "limits": limits}
+    return {"requests": limits if has_ratio else limits | {"cpu": allowed("cpu", "1m")}, "limits": limits}

@@ -11,6 +11,7 @@ from vgpu_kubectl._objects.conditions import find_condition, is_true
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.errors import Rejected
 from vgpu_kubectl.resize.policy import capacity
+from vgpu_kubectl.resize.policy._obstacles import NotAdded
 
 # The scheduler's backoff is 1 s at first, and a claim that was just released may still be in its cache.
 _UNSCHEDULABLE_S = 4.0
@@ -44,7 +45,7 @@ def judge_waiting(companion: Object, events: Sequence[Object], *, elapsed_s: flo
     message = condition.get("message", "")
     is_transient = companion["status"].get("nominatedNodeName") or _CLAIM_NOT_CACHED.search(message)
     if condition.get("reason") == "Unschedulable" and elapsed_s >= _UNSCHEDULABLE_S and not is_transient:
-        raise Rejected(no_room if no_room and _NO_ROOM in message else f"the companion pod cannot be scheduled: {message}")
+        raise NotAdded(no_room if no_room and _NO_ROOM in message else f"the companion pod cannot be scheduled: {message}")
     return "waiting for the scheduler" + (f": {message}" if message and _NO_ROOM not in message else "")
 
 
