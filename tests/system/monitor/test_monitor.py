@@ -6,6 +6,9 @@ import asyncio
 import fcntl
 import os
 import struct
+import subprocess
+import sys
+import textwrap
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -20,13 +23,14 @@ from vgpu_simulator.node.manifests import Manifest, whole
 from vgpu_state.usage import NodeUse, PartUse, decode_usage
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
 from vgpu_testkit.host.opened import watch_opens
+from vgpu_testkit.node.cuda_scenario import CLIENT
 from vgpu_testkit.zygote import timers
 from vgpu_testkit.zygote.daemon import ForkedDaemon
 
 CLAIM = half_a_gpu()
 TRAIN = Container()
 GPU5 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000005"
-GIB = 1 << 30
+MIB, GIB = 1 << 20, 1 << 30
 XID = 8
 
 
@@ -272,6 +276,42 @@ async def test_counters_start_at_zero_while_the_saved_history_continues(bench: D
     assert (samples["vgpu_container_at_memory_limit_seconds_total"], samples["vgpu_container_at_limit_seconds_total"]) == (0, 0)
     assert samples["vgpu_container_memory_peak_bytes"] == 8 * GIB
     assert samples["vgpu_container_idle_seconds"] > 0
+
+
+async def test_history_of_a_cuda_process_follows_its_allocations_and_kernels(bench: DraBench, monitor: Daemon) -> None:
+    scenario = """
+        start()
+        held, spin = allocate("plain", 2048), Spin(1000)
+        import select
+        while not select.select([0], [], [], 0)[0]:
+            milliseconds(spin.launch, 10)
+        input()
+        free(held)
+        input()
+    """
+    await run_a_container(bench)
+    bench.node.update_nvml(lambda state: state["gpus"][5].update(processes=[]))
+    monitor.start()
+    await monitor.ready()
+    environment = {"LD_LIBRARY_PATH": str(bench.node.nvml_library.parent), "CUDA_VISIBLE_DEVICES": GPU5}
+    command = sys.executable, "-SP", CLIENT, textwrap.dedent(scenario)
+    cuda = await asyncio.create_subprocess_exec(*command, stdin=subprocess.PIPE, env=environment)
+    assert cuda.stdin is not None
+    try:
+        bench.host.show_process(cuda.pid, cgroup=TRAIN.cgroup)
+        await until_shown(monitor, lambda usage: any(part.compute_used_percent for part in parts_of(usage)))
+        cuda.stdin.write(b"\n")
+
+        usage = await until_shown(
+            monitor, lambda usage: any(part.idle_s and part.memory_used_bytes == 302 * MIB for part in parts_of(usage))
+        )
+    finally:
+        cuda.kill()
+        await cuda.wait()
+
+    (part,) = parts_of(usage)
+    assert (part.memory_peak_bytes, part.processes) == (2350 * MIB, 1)  # with a context of 300 MiB, and the kernel's 2 MiB
+    assert part.compute_peak_percent
 
 
 async def test_exited_container_is_listed_with_its_peak(bench: DraBench, monitor: Daemon) -> None:

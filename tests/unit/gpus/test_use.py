@@ -28,6 +28,7 @@ LOOK = """
         wait()
 """
 NOT_SUPPORTED = 3
+UNKNOWN_ERROR = 999
 GPU1 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000001"
 MIB = 1 << 20
 
@@ -80,6 +81,8 @@ def test_a_gpu_has_its_readings_and_its_processes(node: Node, look: Program) -> 
             "mig_devices": 0,
             "mig_memory_bytes": 0,
             "advertised_devices": None,
+            "trend_memory_bytes": [],
+            "trend_compute_percent": [],
         },
         "processes": [
             {"pid": 4711, "memory_bytes": 2000 * MIB, "compute_percent": 57},
@@ -87,7 +90,48 @@ def test_a_gpu_has_its_readings_and_its_processes(node: Node, look: Program) -> 
         ],
         "migs": [],
         "pci_bus_id": "0000:43:00.0",
+        "departed": [],
     }
+
+
+def test_process_that_only_the_samples_show_has_departed(node: Node) -> None:
+    node.update_nvml(load)
+    program = Program(node, "\n    n.nvmlDeviceGetComputeRunningProcesses_v3 = lambda gpu: []" + LOOK)
+    try:
+        gpus, _ = program.hear()
+    finally:
+        program.end()
+
+    assert (gpus[1]["processes"], gpus[1]["departed"]) == ([], [{"pid": 4711, "memory_bytes": 0, "compute_percent": 57}])
+
+
+def test_poll_after_a_failed_one_reads_the_samples_of_both(node: Node) -> None:
+    script = """
+        import itertools, pathlib
+        from vgpu_gpus.nvml.library import NvmlLibrary
+        from vgpu_gpus.nvml.use import UseReader
+        from vgpu_state.errors import NotReady
+        reader = UseReader(NvmlLibrary(pathlib.Path(sys.argv[1]).parents[4] / "driver"), clock=itertools.count(10).__next__)
+        since_us = set()
+        n.nvmlDeviceGetProcessUtilization = lambda gpu, since: since_us.add(since) or []
+        while True:
+            try:
+                reader.look()
+            except NotReady:
+                pass
+            tell(sorted(since_us))
+            wait()
+    """
+    program = Program(node, script)
+    try:
+        program.hear()
+        node.fail("nvmlDeviceGetCount_v2", UNKNOWN_ERROR)
+        again(program)
+        node.heal()
+
+        assert again(program) == [5_000_000, 11_000_000]
+    finally:
+        program.end()
 
 
 def test_what_nvml_does_not_tell_is_not_known(node: Node, look: Program) -> None:

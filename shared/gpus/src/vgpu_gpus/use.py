@@ -31,9 +31,13 @@ class MigNow:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GpuNow:
-    """One GPU with its MIG devices, and with the processes that use it. `processes` is None where NVML does not tell them."""
+    """One GPU with its MIG devices, and with the processes that use it. `processes` is None where NVML does not tell them.
+
+    `departed` has the processes that computed since the last poll and no longer use the GPU.
+    """
 
     use: GpuUse
     processes: tuple[ProcessUse, ...] | None
     migs: tuple[MigNow, ...] = ()
     pci_bus_id: str | None = None  # in the kernel's spelling
+    departed: tuple[ProcessUse, ...] = ()

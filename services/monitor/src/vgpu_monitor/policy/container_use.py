@@ -62,7 +62,7 @@ def _part(holder: Holder, of_device: Sequence[Holding], facts: Facts, enforced: 
             expected, releasing = None if slot is None else slot.real_memory_bytes, sum(one.releasing_bytes for one in of_device)
             part = with_reading(part, reading, expected_bytes=expected, releasing_bytes=releasing)
     return replace(
-        _with_use(part, _processes(holder, part.gpu_uuid, mig_uuid, facts.gpus)),
+        _with_use(part, _processes(holder, part.gpu_uuid, mig_uuid, facts.gpus), _departed(holder, part.gpu_uuid, facts.gpus)),
         virtual_memory_used_bytes=_virtual_memory(holder, part.gpu_uuid, facts),
     )
 
@@ -103,6 +103,12 @@ def _processes(holder: Holder, gpu_uuid: str, mig_uuid: str, gpus: GpuFacts) -> 
     return [process for process in processes if gpus.container_by_pid.get(process.pid) == holder.runtime_id]
 
 
+def _departed(holder: Holder, gpu_uuid: str, gpus: GpuFacts) -> list[ProcessUse]:
+    """The container's processes that computed since the last poll, and have left the GPU."""
+    departed = (process for gpu in gpus.gpus if gpu.use.uuid == gpu_uuid for process in gpu.departed)
+    return [process for process in departed if gpus.container_by_pid.get(process.pid) == holder.runtime_id]
+
+
 def _virtual_memory(holder: Holder, gpu_uuid: str, facts: Facts) -> int | None:
     index = next((gpu.use.index for gpu in facts.gpus.gpus if gpu.use.uuid == gpu_uuid), None)
     if index is None or holder.runtime_id is None:
@@ -110,13 +116,13 @@ def _virtual_memory(holder: Holder, gpu_uuid: str, facts: Facts) -> int | None:
     return (facts.virtual_memory or {}).get((holder.runtime_id, index))
 
 
-def _with_use(part: PartUse, processes: Collection[ProcessUse] | None) -> PartUse:
+def _with_use(part: PartUse, processes: Collection[ProcessUse] | None, departed: Iterable[ProcessUse]) -> PartUse:
     if processes is None:
         return part
     return replace(
         part,
         memory_used_bytes=_sum(process.memory_bytes for process in processes),
-        compute_used_percent=_sum(process.compute_percent for process in processes),
+        compute_used_percent=_sum(process.compute_percent for process in (*processes, *departed)),
         processes=len(processes),
     )
 

@@ -38,7 +38,7 @@ def gpus_in_use(facts: Facts) -> tuple[GpuUse, ...]:
 def _silent(gpu: GpuNow) -> GpuNow:
     use = gpu.use
     named = GpuUse(index=use.index, number=use.number, uuid=use.uuid, model=use.model, memory_bytes=use.memory_bytes)
-    return replace(gpu, use=named, processes=None, migs=tuple(replace(mig, processes=None) for mig in gpu.migs))
+    return replace(gpu, use=named, processes=None, departed=(), migs=tuple(replace(mig, processes=None) for mig in gpu.migs))
 
 
 def _gpu_in_use(gpu: GpuNow, facts: Facts) -> GpuUse:

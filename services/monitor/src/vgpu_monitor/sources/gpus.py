@@ -17,6 +17,7 @@ class GpusInUse:
     def __init__(self, reader: UseReader, procfs: Procfs) -> None:
         self._reader = reader
         self._procfs = procfs
+        self._container_by_pid: Mapping[int, RuntimeId] = {}
 
     def look(self) -> GpuFacts:
         """The GPUs now. May block for ever.
@@ -27,7 +28,11 @@ class GpusInUse:
         gpus = self._reader.look()
         pids = {process.pid for gpu in gpus for process in gpu.processes or ()}
         pids |= {process.pid for gpu in gpus for mig in gpu.migs for process in mig.processes or ()}
-        return GpuFacts(gpus=gpus, container_by_pid=self._containers(pids))
+        departed = {process.pid for gpu in gpus for process in gpu.departed}
+        # /proc no longer has a process that exited, but the last poll may have seen it.
+        remembered = {pid: container for pid, container in self._container_by_pid.items() if pid in departed}
+        self._container_by_pid = {**remembered, **self._containers(pids | departed)}
+        return GpuFacts(gpus=gpus, container_by_pid=self._container_by_pid)
 
     def _containers(self, pids: set[int]) -> Mapping[int, RuntimeId]:
         # By cgroup also for containers with a PID list. That list has PIDs of the container's own namespace too, and another

@@ -38,15 +38,15 @@ class UseReader:
         self._incomplete_looks = 0
 
     def look(self) -> tuple[GpuNow, ...]:
-        """The GPUs that answer, in NVML's order. Compute percents are those since the last look.
+        """The GPUs that answer, in NVML's order. Compute percents are those since the last successful poll.
 
         Raises:
             NotReady: there is no driver under the driver root, or no GPU answers.
         """
-        since_us, self._since_us = self._since_us, int(self._clock() * 1_000_000)
+        now_us = int(self._clock() * 1_000_000)
         try:
             self._library.open()
-            found, failures = _look(since_us)
+            found, failures = _look(self._since_us)
         except pynvml.NVMLError as exc:
             if ends_session(exc):
                 self._library.close()
@@ -58,6 +58,7 @@ class UseReader:
             self._library.close()
         if not found:
             raise NotReady(f"NVML error: {'; '.join(failures) or 'there is no GPU'}")
+        self._since_us = now_us
         return found
 
 
@@ -86,7 +87,7 @@ class ProcessQuery:
     def _read(self, uuid: str) -> tuple[ProcessUse, ...]:
         try:
             with self._library.borrowed():
-                found = _processes(pynvml.nvmlDeviceGetHandleByUUID(uuid), 0)
+                found, _ = _processes(pynvml.nvmlDeviceGetHandleByUUID(uuid), 0)
         except pynvml.NVMLError as exc:
             raise NotReady(f"NVML error: {exc}") from exc
         if found is None:
@@ -110,6 +111,7 @@ def _read(gpu: Any, index: int, since_us: int) -> GpuNow:  # Any: pynvml's opaqu
     memory = health.read_memory(gpu)
     load = known(lambda: pynvml.nvmlDeviceGetUtilizationRates(gpu))
     milliwatts = known(lambda: pynvml.nvmlDeviceGetPowerUsage(gpu))
+    processes, departed = _processes(gpu, since_us)
     return GpuNow(
         use=GpuUse(
             index=index,
@@ -122,7 +124,8 @@ def _read(gpu: Any, index: int, since_us: int) -> GpuNow:  # Any: pynvml's opaqu
             temperature_celsius=known(lambda: pynvml.nvmlDeviceGetTemperature(gpu, pynvml.NVML_TEMPERATURE_GPU)),
             power_watts=None if milliwatts is None else round(milliwatts / 1000),
         ),
-        processes=_processes(gpu, since_us),
+        processes=processes,
+        departed=departed,
         migs=known(lambda: _read_migs(gpu)) or (),
         pci_bus_id=known(lambda: pci.bus_id(text(pynvml.nvmlDeviceGetPciInfo(gpu).busId))),
     )
@@ -143,22 +146,25 @@ def _read_mig(gpu: Any, index: int, slices: int) -> MigNow:
         uuid=text(pynvml.nvmlDeviceGetUUID(device)),
         memory_bytes=has.memorySizeMB << 20,
         cores_percent=100 * has.computeInstanceSliceCount // slices,
-        processes=_processes(device, 0),
+        processes=_processes(device, 0)[0],
     )
 
 
-def _processes(gpu: Any, since_us: int) -> tuple[ProcessUse, ...] | None:
+def _processes(gpu: Any, since_us: int) -> tuple[tuple[ProcessUse, ...] | None, tuple[ProcessUse, ...]]:
+    """The processes on the GPU, and those that only the utilization samples still show."""
     compute = known(lambda: pynvml.nvmlDeviceGetComputeRunningProcesses_v3(gpu))
     graphics = known(lambda: pynvml.nvmlDeviceGetGraphicsRunningProcesses_v3(gpu))
     if compute is None:  # the graphics processes alone would show busy containers as idle
-        return None
+        return None, ()
     loads = _loads(gpu, since_us)
     # A process that does both is in both lists, each time with all of its memory.
     memory_by_pid = {process.pid: process.usedGpuMemory for process in (*(graphics or ()), *compute)}
-    return tuple(
+    running = tuple(
         ProcessUse(pid=pid, memory_bytes=memory, compute_percent=None if loads is None else loads.get(pid, 0))
         for pid, memory in memory_by_pid.items()
     )
+    departed = {pid: percent for pid, percent in (loads or {}).items() if percent and pid not in memory_by_pid}
+    return running, tuple(ProcessUse(pid=pid, memory_bytes=0, compute_percent=percent) for pid, percent in departed.items())
 
 
 def _loads(gpu: Any, since_us: int) -> Mapping[int, int] | None:
