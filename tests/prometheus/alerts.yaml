@@ -357,3 +357,21 @@ tests:
                 The kernel's memory limit for container c of pod ml/raised on GPU 1 of node a is different from its share.
               runbook: docs/operate/alerts.md#vgpudriverlimitmismatch
       - {alertname: VgpuDriverLimitMismatch, eval_time: 22m}
+
+  - interval: 1m
+    input_series:
+      # Reaches a day after 10 minutes, misses two scrapes, and computes after 30 minutes.
+      - series: 'vgpu_container_idle_seconds{node="a", namespace="ml", container="c", gpu="1", pod="notebook", device="vgpu-1"}'
+        values: "85800+60x14 stale _ 86820+60x12 0x10"
+      - {series: 'vgpu_container_idle_seconds{node="a", namespace="ml", container="c", gpu="1", pod="busy", device="vgpu-1"}', values: "0x40"}
+      - {series: 'vgpu_container_idle_seconds{node="a", namespace="ml", container="c", gpu="1", pod="whole", device="gpu-1"}', values: "90000+60x40"}
+    alert_rule_test:
+      - {alertname: VgpuShareIdle, eval_time: 9m}
+      - alertname: VgpuShareIdle
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: info, node: a, namespace: ml, pod: notebook, container: c, gpu: "1"}
+            exp_annotations:
+              summary: Container c of pod ml/notebook holds a share of GPU 1 on node a, and has not computed for 1d 0h 4m 0s.
+              runbook: docs/operate/alerts.md#vgpushareidle
+      - {alertname: VgpuShareIdle, eval_time: 30m}

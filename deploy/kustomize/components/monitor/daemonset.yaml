@@ -85,7 +85,7 @@ spec:
             - {name: manager, mountPath: /etc/vgpu-manager, readOnly: true}
             # The health of the GPUs, if device-plugin gives them away.
             - {name: device-plugin, mountPath: /run/vgpu-manager/device-plugin, readOnly: true}
-            # For its debug socket, the only file that it makes.
+            # For its debug socket and its usage history.
             - {name: run, mountPath: /run/vgpu-manager/monitor}
             # The socket on which kubelet says which devices it has given to containers.
             - {name: kubelet-pod-resources, mountPath: /var/lib/kubelet/pod-resources, readOnly: true}

@@ -202,3 +202,14 @@ spec:
               Container {{ $labels.container }} of pod {{ $labels.namespace }}/{{ $labels.pod }} has used at most
               {{ $value | printf "%.0f" }} % of its GPU memory for a day.
             runbook: docs/operate/alerts.md#vgpumemoryunused
+        # The monitor counts the idle time, so the alert needs no `for`. The range bridges a failed scrape or a restart.
+        - alert: VgpuShareIdle
+          expr: >-
+            max by (node, namespace, pod, container, gpu) (last_over_time(vgpu_container_idle_seconds{device=~"vgpu-.+"}[10m]))
+            >= 86400
+          labels: {severity: info}
+          annotations:
+            summary: >-
+              Container {{ $labels.container }} of pod {{ $labels.namespace }}/{{ $labels.pod }} holds a share of GPU
+              {{ $labels.gpu }} on node {{ $labels.node }}, and has not computed for {{ $value | humanizeDuration }}.
+            runbook: docs/operate/alerts.md#vgpushareidle
