@@ -40,6 +40,7 @@ NODES = {
     "100a7d2": ([SHARE], [TRAIN], []),
     "8c4f05f": ([LEAN, SHARE], [SERVE, TRAIN], []),
     "c30dc43": ([SHARE, MIXED], [TRAIN, SERVE], []),
+    "9ef2653": ([SHARE, MIXED], [TRAIN, SERVE], []),
 }
 
 

@@ -13,11 +13,12 @@ from typing import Any
 from grpclib.exceptions import GRPCError
 
 from vgpu_simulator import polling
-from vgpu_simulator.node.daemons import Daemon
+from vgpu_simulator.node.daemons import Daemon, make_monitor
 from vgpu_simulator.node.manifests import Consumer, Manifest, PodManifest, whole
 from vgpu_testkit.compatibility import commits
 from vgpu_testkit.dra import driver_limits
 from vgpu_testkit.dra.bench import DRIVER, Container, DraBench, half_a_gpu, kubelet_claim
+from vgpu_testkit.dra.calls import STOPPED
 from vgpu_testkit.dra.extensions import HOTPLUG, extension, run_unprivileged
 
 
@@ -164,6 +165,36 @@ async def _xid(bench: DraBench) -> None:
     await polling.until(is_saved)
 
 
+async def _history(bench: DraBench) -> None:
+    """The commit's monitor sees `train` at both limits and then idle, and `serve` until it exits."""
+    await _share(bench)
+    await _mixed(bench)
+    monitor = make_monitor(bench.node, replace(bench.dra, process=None), {"VGPU_USAGE_POLL": "0.05"})
+
+    def use(gpu: int, container: Container, **usage: int) -> None:
+        bench.node.update_nvml(lambda state: state["gpus"][gpu].update(processes=[{"pid": container.pid, **usage}]))
+
+    async def until_shown(text: str) -> None:
+        async def is_shown() -> bool:
+            return text in (await monitor.answer("/usage"))[1]
+
+        await polling.until(is_shown)
+
+    use(0, TRAIN, used_mib=8192, sm_percent=50)
+    use(1, SERVE, used_mib=2048, sm_percent=70)
+    monitor.start()
+    try:
+        await monitor.ready()
+        await until_shown('"at_memory_limit_s": 2')
+        use(0, TRAIN, used_mib=1024)
+        await until_shown('"idle_s": 1')
+        bench.end(SERVE)
+        await bench.calls.release(SERVE.runtime_id, STOPPED)
+        await until_shown('"exited": [{')
+    finally:
+        await asyncio.to_thread(monitor.stop)
+
+
 async def _handover(bench: DraBench) -> None:
     await _python(bench, "-c", _HANDOVER, str(bench.node.root / "handover"))
 
@@ -191,6 +222,7 @@ SCENARIOS = {
     "attach": _attach,
     "driver-limits": _driver_limits,
     "xid": _xid,
+    "history": _history,
     "handover": _handover,
     "ratios": _ratios,
     "kinds": _kinds,
