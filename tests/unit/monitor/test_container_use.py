@@ -269,3 +269,11 @@ def test_recreated_pod_is_not_mistaken_for_its_predecessor_with_more_restarts() 
     (found,) = containers(gpus=gpus, listed=(listed(plugin=gpu_uuid(2)),), names=names)
 
     assert (found.pod_uid, found.parts[0].memory_used_bytes) == (POD.uid, GIB)
+
+
+def test_whole_gpu_with_admin_access_is_marked() -> None:
+    claim = ClaimFacts(record=replace(RECORD, results=(replace(WHOLE, has_admin_access=True),)), bindings=())
+
+    (train,) = containers(claim, listed=(listed("gpu-2"),))
+
+    assert [part.has_admin_access for part in train.parts] == [True]

@@ -113,3 +113,9 @@ def test_container_keeps_its_samples_while_its_gpu_is_unknown() -> None:
 
     assert 600 in found.values()
     assert all('gpu="",' in name and 'model="",' in name for name in found)
+
+
+def test_admin_access_has_a_sample() -> None:
+    admin = replace(USAGE, containers=(replace(CONTAINER, parts=(replace(PART, has_admin_access=True),)),))
+
+    assert [value for name, value in samples(admin).items() if name.startswith("vgpu_container_admin_access")] == [1]

@@ -58,6 +58,10 @@ _CONTAINER: Mapping[str, tuple[str, Callable[[PartUse], int | None]]] = {
         lambda part: part.memory_peak_bytes,
     ),
     "vgpu_container_idle_seconds": ("Observed time since the container last computed on the GPU", lambda part: part.idle_s),
+    "vgpu_container_admin_access": (
+        "1 if the container's claim has admin access, and so allocates none of the device",
+        lambda part: 1 if part.has_admin_access else None,
+    ),
 }
 _CONTAINER_COUNTERS: Mapping[str, tuple[str, Callable[[PartUse], int]]] = {
     "vgpu_container_at_limit_seconds": (

@@ -63,6 +63,7 @@ class PartUse:
     no enforcement library, so the kernel's limit is its only one.
 
     `is_compute_limit_soft`: the compute policy is balance, so usage may exceed the limit, and never counts as time at it.
+    `has_admin_access`: the claim has admin access to the device, and takes none of it from others.
 
     The history covers the `observed_s` seconds in which the monitor knew the container's usage, across restarts of either.
     `memory_peak_bytes` includes virtual memory. `compute_peak_percent` is the highest mean of one minute. `idle_s` is the
@@ -97,6 +98,7 @@ class PartUse:
     at_compute_limit_s: int = 0
     age_s: int | None = None
     is_compute_limit_soft: bool = False
+    has_admin_access: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -214,6 +216,7 @@ def decode_part(doc: Mapping[str, Any]) -> PartUse:
         at_compute_limit_s=_known(doc, "at_compute_limit_s") or 0,
         age_s=_known(doc, "age_s"),
         is_compute_limit_soft="is_compute_limit_soft" in doc and jsonshape.flag(doc, "is_compute_limit_soft"),
+        has_admin_access="has_admin_access" in doc and jsonshape.flag(doc, "has_admin_access"),
     )
 
 

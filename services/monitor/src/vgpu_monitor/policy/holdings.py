@@ -144,7 +144,7 @@ def _part(record: ClaimRecord, result: PreparedResult) -> PartUse:
     """The part with the limits of a share. A whole GPU has none."""
     part = PartUse(gpu_uuid=result.gpu_uuid, device=result.device, claim=record.claim.name)
     if not isinstance(result, PreparedVgpu):
-        return part
+        return replace(part, has_admin_access=not result.occupies)
     is_memory_only = record.enforcement is Enforcement.DRIVER
     is_limited = not is_memory_only and record.policy is not ComputePolicy.NONE and result.consumed.cores_percent > 0
     return replace(
