@@ -37,6 +37,7 @@ HOST_PATHS = {
     "/run/vgpu-manager/nri": "DirectoryOrCreate",
     "/run/vgpu-manager/registry": "DirectoryOrCreate",
     "/run/vgpu-manager/debug": "DirectoryOrCreate",
+    "/run/vgpu-manager/monitor": "DirectoryOrCreate",
     "/var/lib/kubelet/plugins/manager.nvidia.com": "DirectoryOrCreate",
     "/var/lib/kubelet/plugins_registry": "Directory",
     "/var/lib/kubelet/pod-resources": "Directory",

@@ -72,6 +72,7 @@ def test_base_renders_alone_and_is_complete() -> None:
         *("Namespace", "ResourceQuota", "ServiceAccount", "ClusterRole", "ClusterRoleBinding", "DaemonSet"),
         *("ValidatingAdmissionPolicy vgpu-manager-slices", "ValidatingAdmissionPolicyBinding vgpu-manager-slices"),
         *("ValidatingAdmissionPolicy vgpu-manager-events", "ValidatingAdmissionPolicyBinding vgpu-manager-events"),
+        *("ValidatingAdmissionPolicy vgpu-manager-usage", "ValidatingAdmissionPolicyBinding vgpu-manager-usage"),
         *("ValidatingAdmissionPolicy vgpu-manager-requests", "ValidatingAdmissionPolicyBinding vgpu-manager-requests"),
         *("ValidatingAdmissionPolicy vgpu-manager-extensions", "ValidatingAdmissionPolicyBinding vgpu-manager-extensions"),
         *("ValidatingAdmissionPolicy vgpu-manager-companions", "ValidatingAdmissionPolicyBinding vgpu-manager-companions"),

@@ -89,7 +89,7 @@ def test_what_is_used_agrees_with_the_mock(namespace: Namespace) -> None:
     assert first["node"] in top
     assert top[top.index(first["node"]) :][:2] == [first["node"], str(number)]
     assert " ".join(top).count("4.0 8.0 79.6 GiB") == 1
-    assert f"default/{user} █▒···· 3.0 GiB 8.0 GiB █▒···· 20 % 30 %" in kubectl_vgpu(cluster, "who", f"{first['node']}/{number}")
+    assert f"default/{user} █▒···· 3.0 3.0 8.0 GiB █▒···· 20 % 30 %" in kubectl_vgpu(cluster, "who", f"{first['node']}/{number}")
 
 
 def test_a_user_of_one_namespace_sees_only_that_and_still_gets_answers(
@@ -113,9 +113,9 @@ def test_a_user_of_one_namespace_sees_only_that_and_still_gets_answers(
     }
 
     assert [command for command, text in seen.items() if others in text] == []
-    assert "4.0 ?" in seen["top"]
-    assert "20 % team/mine" in seen["top"]
-    assert "nodes, pods, resourceclaims, resourceslices" in seen["top"]
+    assert "team/mine" in seen["top"]
+    assert "4.0 GiB" in seen["top"]
+    assert "Only namespace team is shown" in seen["top"]
     assert "allocated 4.0 GiB 20 %" in seen["describe mine"]
     assert "pods were not checked" in seen["doctor"]
     assert "running on" in seen["why mine"]

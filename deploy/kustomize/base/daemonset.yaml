@@ -112,6 +112,8 @@ spec:
             - {name: debug, mountPath: /run/vgpu-manager/debug}
             # Not read by dra-plugin. It lets registry write there.
             - {name: registry, mountPath: /run/vgpu-manager/registry}
+            # The monitor's socket, for the usage that dra-plugin writes to the claims. Empty without components/monitor.
+            - {name: monitor, mountPath: /run/vgpu-manager/monitor, readOnly: true}
             # kubelet connects to the socket paths that dra-plugin tells it, so they must be the same here and on the host.
             - {name: kubelet-plugin, mountPath: /var/lib/kubelet/plugins/manager.nvidia.com}
             - {name: kubelet-registration, mountPath: /var/lib/kubelet/plugins_registry}
@@ -261,6 +263,8 @@ spec:
           hostPath: {path: /run/vgpu-manager/registry, type: DirectoryOrCreate}
         - name: debug
           hostPath: {path: /run/vgpu-manager/debug, type: DirectoryOrCreate}
+        - name: monitor
+          hostPath: {path: /run/vgpu-manager/monitor, type: DirectoryOrCreate}
         # Only this driver's directory, so that dra-plugin cannot reach the sockets of other drivers.
         - name: kubelet-plugin
           hostPath: {path: /var/lib/kubelet/plugins/manager.nvidia.com, type: DirectoryOrCreate}

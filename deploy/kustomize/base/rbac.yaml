@@ -1,5 +1,5 @@
-# What dra-plugin needs: it reads the ResourceClaims that kubelet asks it to prepare, and writes ResourceSlices and Events.
-# admission.yaml says which ResourceSlices and Events. RBAC cannot tie what is read to one node: the token can read every
+# What dra-plugin needs: it reads the ResourceClaims that kubelet asks it to prepare, and writes ResourceSlices, Events and
+# the claims' usage. admission.yaml restricts these writes. RBAC cannot tie what is read to one node: the token can read every
 # ResourceClaim, Node and ResourceSlice of the cluster.
 apiVersion: v1
 kind: ServiceAccount
@@ -19,6 +19,14 @@ rules:
   - apiGroups: [resource.k8s.io]
     resources: [resourceclaims]
     verbs: [get, list]
+  # Each claim's GPU usage goes into its `status.devices`. Since Kubernetes 1.36 that also needs the second rule.
+  - apiGroups: [resource.k8s.io]
+    resources: [resourceclaims/status]
+    verbs: [update]
+  - apiGroups: [resource.k8s.io]
+    resources: [resourceclaims/driver]
+    resourceNames: [manager.nvidia.com]
+    verbs: ["associated-node:update"]
   - apiGroups: [resource.k8s.io]
     resources: [resourceslices]
     verbs: [list, watch, create, update, delete]

@@ -45,7 +45,7 @@ def test_top_has_the_fullest_gpu_first(terminal: Terminal) -> None:
 @pytest.mark.parametrize("named", ["node-a", "node-a/3", "GPU-0003"])
 def test_who_names_the_pods_of_a_gpu_with_what_they_use(terminal: Terminal, named: str) -> None:
     assert _cells(terminal.type("who", named).stdout.splitlines()[1]) == [
-        *("node-a", "3", "default/notebook", "█▒····", "2.0", "GiB", "8.0", "GiB", "█▒····", "11", "%", "30", "%", "small")
+        *("node-a", "3", "default/notebook", "█▒····", "2.0", "?", "8.0", "GiB", "█▒····", "11", "%", "30", "%", "small")
     ]
 
 
@@ -159,11 +159,15 @@ def test_a_user_of_one_namespace_gets_what_they_may_see(terminal: Terminal) -> N
 
     lines = terminal.type("top", hidden=hidden).stdout.splitlines()
 
-    assert _cells(lines[1]) == ["node-a", "3", "?", "?", "8.0", "?", "▒▒····", "?", "30", "%", "default/notebook"]
-    assert lines[3:] == [
-        "GPU usage on node-a is unknown: querying the monitors requires permission to list pods and to get pods/proxy in the "
-        "namespace of vgpu-manager; if you have both, set KUBECTL_VGPU_NAMESPACE to that namespace.",
-        "You lack permission to list all nodes, pods, resourceclaims, resourceslices, so some allocations may be missing.",
+    assert _cells(lines[1]) == [
+        *("node-a", "3", "default/notebook", "▒▒▒▒▒▒", "?", "?", "8.0", "GiB", "▒▒▒▒▒▒", "?", "30", "%", "small")
+    ]
+    assert lines[2:] == [
+        "GPU usage on node-a is unknown: no claim has recent usage in its status. It appears there about 15 s after a container "
+        "starts, if the node has a monitor. Pods of the device plugin have no claim, and querying the monitors requires "
+        "permission to list pods and to get pods/proxy in the namespace of vgpu-manager; if you have both, set "
+        "KUBECTL_VGPU_NAMESPACE to that namespace.",
+        "Only namespace default is shown. Other namespaces may use the same GPUs.",
     ]
 
 

@@ -101,6 +101,59 @@ spec:
   policyName: vgpu-manager-events
   validationActions: [Deny]
 ---
+# Before Kubernetes 1.36, the permission to update a claim's status includes its allocation and the entries of other drivers. The
+# API server itself ignores changes to the metadata and the spec in a status update.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: vgpu-manager-usage
+  labels:
+    app.kubernetes.io/name: vgpu-manager
+    app.kubernetes.io/part-of: vgpu-manager
+    {{- include "vgpu.labels" . | nindent 4 }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [resource.k8s.io], apiVersions: [v1], resources: [resourceclaims/status], operations: [UPDATE]}
+  matchConditions:
+    - name: by-dra-plugin
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:vgpu-manager$')
+  variables:
+    - name: node
+      expression: request.userInfo.extra[?'authentication.kubernetes.io/node-name'][?0].orValue('')
+  validations:
+    - expression: variables.node != ''
+      message: the token names no node; dra-plugin needs the token of a pod that runs on a node
+      reason: Forbidden
+    # A node's pool has the node's name.
+    - expression: >-
+        oldObject.?status.?allocation.?devices.?results.orValue([])
+        .exists(result, result.driver == 'manager.nvidia.com' && result.pool == variables.node)
+      message: dra-plugin may update only ResourceClaims that are allocated a GPU of its own node
+      reason: Forbidden
+    - expression: >-
+        object.?status.?allocation == oldObject.?status.?allocation && object.?status.?reservedFor == oldObject.?status.?reservedFor
+      message: dra-plugin may not change the allocation or the reservations of a ResourceClaim
+      reason: Forbidden
+    - expression: >-
+        object.?status.?devices.orValue([]).filter(entry, entry.driver != 'manager.nvidia.com') ==
+        oldObject.?status.?devices.orValue([]).filter(entry, entry.driver != 'manager.nvidia.com')
+      message: dra-plugin may change only the entries of the driver manager.nvidia.com in status.devices
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: vgpu-manager-usage
+  labels:
+    app.kubernetes.io/name: vgpu-manager
+    app.kubernetes.io/part-of: vgpu-manager
+    {{- include "vgpu.labels" . | nindent 4 }}
+spec:
+  policyName: vgpu-manager-usage
+  validationActions: [Deny]
+---
 # Refuses a request for a GPU or a share of one that nobody can mean, such as `memory: 8192`, which is 8 KiB. Its author reads why
 # as the answer to `kubectl apply`. Without the policy the scheduler gives the least share, or finds no GPU and does not say why.
 #

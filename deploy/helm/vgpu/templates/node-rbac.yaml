@@ -1,4 +1,4 @@
-{{- /* dra-plugin's permissions. The admission policies vgpu-manager-slices and vgpu-manager-events limit its writes to its own node. */}}
+{{- /* dra-plugin's permissions. The admission policies in admission-policies.yaml limit its writes to its own node. */}}
 {{- if not .Values.devicePluginOnly }}
 apiVersion: v1
 kind: ServiceAccount
@@ -21,6 +21,8 @@ metadata:
     {{- include "vgpu.labels" . | nindent 4 }}
 rules:
   - {apiGroups: [resource.k8s.io], resources: [resourceclaims], verbs: [get, list]}
+  - {apiGroups: [resource.k8s.io], resources: [resourceclaims/status], verbs: [update]}
+  - {apiGroups: [resource.k8s.io], resources: [resourceclaims/driver], resourceNames: [manager.nvidia.com], verbs: ["associated-node:update"]}
   - {apiGroups: [resource.k8s.io], resources: [resourceslices], verbs: [list, watch, create, update, delete]}
   - {apiGroups: [""], resources: [nodes], verbs: [get, watch]}
   - {nonResourceURLs: [/version], verbs: [get]}

@@ -158,6 +158,7 @@ spec:
             - {name: registrations, mountPath: /run/vgpu-manager/registrations}
             - {name: debug, mountPath: /run/vgpu-manager/debug}
             - {name: registry, mountPath: /run/vgpu-manager/registry}
+            - {name: monitor, mountPath: /run/vgpu-manager/monitor, readOnly: true}
             - {name: kubelet-plugin, mountPath: {{ $kubeletDir }}/plugins/manager.nvidia.com}
             - {name: kubelet-registration, mountPath: {{ $kubeletDir }}/plugins_registry}
             - {name: kubelet-pod-resources, mountPath: {{ $kubeletDir }}/pod-resources, readOnly: true}
@@ -275,6 +276,7 @@ spec:
         - {name: registrations, hostPath: {path: /run/vgpu-manager/registrations, type: DirectoryOrCreate}}
         - {name: registry, hostPath: {path: /run/vgpu-manager/registry, type: DirectoryOrCreate}}
         - {name: debug, hostPath: {path: /run/vgpu-manager/debug, type: DirectoryOrCreate}}
+        - {name: monitor, hostPath: {path: /run/vgpu-manager/monitor, type: DirectoryOrCreate}}
         - {name: kubelet-plugin, hostPath: {path: {{ $kubeletDir }}/plugins/manager.nvidia.com, type: DirectoryOrCreate}}
         - {name: kubelet-registration, hostPath: {path: {{ $kubeletDir }}/plugins_registry, type: Directory}}
         - {name: kubelet-pod-resources, hostPath: {path: {{ $kubeletDir }}/pod-resources, type: Directory}}

@@ -220,6 +220,8 @@ class App:
         if (plane := self._control_plane) is not None:
             work |= self._state.collectors(plane.claims, self._calls, self._pod_resources)
             work["control plane"] = plane.serve()
+            if self._settings._monitor_socket is not None:
+                work["usage"] = plane._publish_usage(self._state.ledger.records, self._settings._monitor_socket)
             if self._settings._removes_startup_taint:
                 work["startup taint"] = plane._remove_startup_taint(
                     lambda: self._peers.services(unready=self._readiness(), limits_fault=plane.limits_fault), self._limits.look

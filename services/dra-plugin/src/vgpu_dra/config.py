@@ -70,6 +70,7 @@ _OPTIONS = (
     options.REQUIRE_NRI,
     options._EVICT_FOR_DRIVER_UPGRADE,
     options._REMOVE_STARTUP_TAINT,
+    options._PUBLISH_USAGE,
     options.HTTP_LISTEN,
     *_DEPRECATED,
 )
@@ -100,6 +101,7 @@ class Config:
     config_dir: Path | None = None  # only with an API server, which has the label
     evicts_for_driver_upgrade: bool = False
     _removes_startup_taint: bool = False
+    _monitor_socket: Path | None = None  # None if usage is not published
 
     @property
     def pod_resources_socket(self) -> Path:
@@ -207,6 +209,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         config_dir=options.absolute_path(given, options.CONFIG_DIR) if has_pools else None,
         evicts_for_driver_upgrade=options.flag(given, options._EVICT_FOR_DRIVER_UPGRADE),
         _removes_startup_taint=options.flag(given, options._REMOVE_STARTUP_TAINT),
+        _monitor_socket=run_dir / "monitor" / "monitor.sock" if options.flag(given, options._PUBLISH_USAGE) else None,
     )
     if config._removes_startup_taint and isinstance(config.claims_from, Path):
         raise BadUsage("--remove-startup-taint needs an API server: set --claims-from=api, or set the option to false")

@@ -1,4 +1,4 @@
-"""Everything that dra-plugin does at the API server: it reads claims and pods, publishes ResourceSlices and writes Events.
+"""Everything that dra-plugin does at the API server: it reads claims and pods, and writes ResourceSlices, Events and usage.
 
 Only with `--claims-from=api`. With a directory of claims no API server is needed.
 """
@@ -8,8 +8,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
+from pathlib import Path
 
 from vgpu_daemon.faults import Faults
+from vgpu_dra._usage.publisher import UsagePublisher
 from vgpu_dra.claims.api import ApiClaims, ApiPods
 from vgpu_dra.events.api import ApiEvents
 from vgpu_dra.events.documents import COMPONENT, Reason
@@ -26,7 +28,8 @@ from vgpu_dra.slices.publisher import SlicePublisher
 from vgpu_kube.allocation import Allocation
 from vgpu_kube.connection import KubeApi, connect
 from vgpu_kube.pools.label_watch import watch_label
-from vgpu_state.ids import NodeName
+from vgpu_state.claims import ClaimRecord
+from vgpu_state.ids import ClaimUid, NodeName
 
 _LOOK_S = 5.0
 
@@ -128,6 +131,10 @@ class ControlPlane:
             services=services,
             check_limits=check_limits,
         ).serve()
+
+    async def _publish_usage(self, records: Mapping[ClaimUid, ClaimRecord], monitor_socket: Path) -> None:
+        """Writes the usage of these claims to their status, until cancelled. Run it beside `serve`."""
+        await UsagePublisher(self._api, self.recorder, records=records, socket=monitor_socket).serve()
 
     async def _tell_faults(self) -> None:
         told: Faults[Reason] = Faults()

@@ -151,6 +151,9 @@ _REMOVE_STARTUP_TAINT = Option(
     "false",
     "`true` or `false`: remove this node's startup taint once it can serve GPU pods; set it with components/startup-taint",
 )
+_PUBLISH_USAGE = Option(
+    "publish-usage", "true", "`true` or `false`: write each claim's GPU usage from the monitor to its status, for tenants"
+)
 LABELS = Option(
     "labels",
     "off",

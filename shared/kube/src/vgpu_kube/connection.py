@@ -11,7 +11,6 @@ import asyncio
 import importlib
 import json
 import os
-import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import aclosing, suppress
 from functools import partial
@@ -23,9 +22,11 @@ import structlog
 
 from vgpu_daemon import memory, waiting
 from vgpu_kube._proxy.environment import proxy_for
+from vgpu_kube._wire import protobuf
+from vgpu_kube._wire.responses import decode_document, response_error
 from vgpu_kube.documents import Document as Document
-from vgpu_kube.errors import ApiAway, ApiConflict, ApiExpired, ApiNotFound, ApiRefused, ApiTooLong
-from vgpu_kube.throttling.retry_after import MAX_RETRIES, TOO_MANY_REQUESTS, plan_retry_s
+from vgpu_kube.errors import ApiAway, ApiTooLong
+from vgpu_kube.throttling.retry_after import MAX_RETRIES, plan_retry_s
 
 _log = structlog.get_logger()
 _T = TypeVar("_T")
@@ -33,9 +34,6 @@ _T = TypeVar("_T")
 _REQUEST_S = 10.0
 _MOST_BYTES = 10 << 20  # etcd takes an object of 1.5 MiB, and JSON may write each byte of it with six
 _PAGE = 100
-_MOST_LEVELS = 100
-_STRING_OR_BRACKET = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|[\[{\]}]')
-_REACTIONS: Mapping[int, type[ApiRefused]] = {404: ApiNotFound, 409: ApiConflict, 410: ApiExpired}
 _CONTENT_TYPES: Mapping[str, str] = {"PATCH": "application/merge-patch+json"}
 
 
@@ -105,11 +103,17 @@ class KubeApi:
             ApiTooLong: the answer has more than 10 MiB.
             ApiRefused: the API server said no. A subclass is raised where a caller can react.
         """
-        what = f"{method} {path}"
+        return decode_document(await self._exchange(method, path, query=query, body=body), what=f"{method} {path}")
+
+    async def _request_protobuf(self, method: str, path: str, body: bytes = b"") -> bytes:
+        """Like `request`, with both bodies in protobuf encoding."""
+        return await self._exchange(method, path, query=None, body=body)
+
+    async def _exchange(self, method: str, path: str, *, query: Mapping[str, str] | None, body: Document | bytes | None) -> bytes:
         try:
-            return _decoded(await _repeated(partial(self._read, method, path, query=query, body=body)), what=what)
+            return await _repeated(partial(self._read, method, path, query=query, body=body))
         except TimeoutError as exc:
-            raise ApiAway(f"API server unreachable: {what} timed out after {_REQUEST_S:g}s") from exc
+            raise ApiAway(f"API server unreachable: {method} {path} timed out after {_REQUEST_S:g}s") from exc
         except (OSError, aiohttp.ClientError) as exc:
             raise ApiAway(f"API server unreachable: {str(exc) or type(exc).__name__}") from exc
 
@@ -150,10 +154,10 @@ class KubeApi:
             response = await _repeated(partial(self._send, "GET", path, query=asked, body=None, limit=limit))
             async with response, aclosing(_lines(response.content)) as lines:
                 async for line in lines:
-                    event = _decoded(line.decode(errors="replace"), what=what)
+                    event = decode_document(line, what=what)
                     if event.get("type") == "ERROR":
                         status = event.get("object") or {}
-                        raise _error(int(status.get("code") or 500), json.dumps(status), what=what)
+                        raise response_error(int(status.get("code") or 500), json.dumps(status).encode(), what=what)
                     yield event
         except TimeoutError as exc:
             raise ApiAway(f"watch interrupted: {path} timed out") from exc
@@ -164,9 +168,9 @@ class KubeApi:
         if self._client is not None:
             await self._client.close()
 
-    async def _read(self, method: str, path: str, *, query: Mapping[str, str] | None, body: Document | None) -> str:
+    async def _read(self, method: str, path: str, *, query: Mapping[str, str] | None, body: Document | bytes | None) -> bytes:
         async with asyncio.timeout(_REQUEST_S), await self._send(method, path, query=query, body=body) as response:
-            return await _text(response.content, what=f"{method} {path}")
+            return await _body(response.content, what=f"{method} {path}")
 
     async def _send(
         self,
@@ -174,15 +178,16 @@ class KubeApi:
         path: str,
         *,
         query: Mapping[str, str] | None,
-        body: Document | None,
+        body: Document | bytes | None,
         limit: aiohttp.ClientTimeout | None = None,
     ) -> aiohttp.ClientResponse:
         client = await self._connected()
+        headers = {"Accept": "application/json", "Content-Type": _CONTENT_TYPES.get(method, "application/json")}
         response: aiohttp.ClientResponse = await client.call_api(
             path,
             method,
             query_params=list((query or {}).items()),
-            header_params={"Accept": "application/json", "Content-Type": _CONTENT_TYPES.get(method, "application/json")},
+            header_params=dict.fromkeys(headers, protobuf.CONTENT_TYPE) if isinstance(body, bytes) else headers,
             body=body,
             auth_settings=["BearerToken"],
             _preload_content=False,
@@ -192,9 +197,10 @@ class KubeApi:
             return response
         what = f"{'watch' if 'watch' in (query or ()) else method} {path}"
         async with response:
-            text = await _text(response.content, what=what)
-        error = _error(response.status, text, what=what)
+            content = await _body(response.content, what=what)
+        error = response_error(response.status, content, what=what)
         if isinstance(error, ApiAway):
+            text = content.decode(errors="replace")
             error.retry_after_s = plan_retry_s(method, response.status, header=response.headers.get("Retry-After"), body=text)
         raise error
 
@@ -218,65 +224,13 @@ async def _repeated(attempt: Callable[[], Awaitable[_T]]) -> _T:
     return await attempt()
 
 
-def _error(status: int, text: str, *, what: str) -> ApiAway | ApiRefused:
-    message = _message(text)
-    if status >= 500 or status == TOO_MANY_REQUESTS:
-        return ApiAway(f"API server failed to serve {what}: {status} {message}")
-    return _REACTIONS.get(status, ApiRefused)(what, status=status, reason=message)
-
-
-def _message(text: str) -> str:
-    """The message of a Status object. The beginning of the text where the answer is none."""
-    try:
-        return str(json.loads(text)["message"])
-    except (ValueError, KeyError, TypeError, RecursionError):
-        return text[:200].strip()
-
-
-async def _text(content: aiohttp.StreamReader, *, what: str) -> str:
-    """All of an answer. A gateway's error page may be in any encoding, and so may be what the author of a claim wrote."""
+async def _body(content: aiohttp.StreamReader, *, what: str) -> bytes:
     found = bytearray()
     async for chunk in content.iter_any():
         found += chunk
         if len(found) > _MOST_BYTES:
             raise ApiTooLong(f"the response to {what} exceeds {_MOST_BYTES} bytes")
-    return found.decode(errors="replace")
-
-
-def _decoded(text: str, *, what: str) -> Document:
-    try:
-        document = _parsed(text)
-    except json.JSONDecodeError as exc:
-        raise ApiAway(f"the response to {what} is not valid JSON: it did not come from an API server") from exc
-    except ValueError as exc:  # a number of thousands of digits, which an API server does not store
-        raise ApiAway(f"cannot parse the response to {what}: {exc}") from exc
-    if not isinstance(document, dict):
-        raise ApiAway(f"the response to {what} is not a JSON object: it did not come from an API server")
-    decoded: Document = document
-    return decoded
-
-
-def _parsed(text: str) -> Any:
-    """The value. A claim may hold lists that are nested thousands of times, which Python cannot read: they become null."""
-    try:
-        return json.loads(text)
-    except RecursionError:
-        return json.loads(_without_depths(text))
-
-
-def _without_depths(text: str) -> str:
-    """The same JSON, with null for whatever is nested deeper than any field that Kubernetes has."""
-    kept, level, begin = list[str](), 0, 0
-    for found in _STRING_OR_BRACKET.finditer(text):
-        if found[0] in "[{":
-            level += 1
-            if level == _MOST_LEVELS:
-                kept += text[begin : found.start()], "null"
-        elif found[0] in "]}":
-            if level == _MOST_LEVELS:
-                begin = found.end()
-            level -= 1
-    return "".join((*kept, text[begin:]))
+    return bytes(found)
 
 
 async def _lines(content: aiohttp.StreamReader) -> AsyncGenerator[bytes, None]:

@@ -58,8 +58,8 @@ def _holders(*claims: Object) -> list[tuple[tuple[str, ...], str, int, int]]:
 
 def test_who_has_one_row_for_the_target_on_each_gpu(extended: Terminal) -> None:
     assert _lines(extended, "who", "node-a")[1:] == [
-        "node-a 3 default/notebook 2.0 GiB 12.0 GiB 11 % 35 % small (resized)",
-        "node-a 4 default/notebook 1.0 GiB 20.0 GiB 11 % 10 % second (attached)",
+        "node-a 3 default/notebook 2.0 ? 12.0 GiB 11 % 35 % small (resized)",
+        "node-a 4 default/notebook 1.0 ? 20.0 GiB 11 % 10 % second (attached)",
     ]
 
 

@@ -40,6 +40,7 @@ class Holder:
 
     The amounts include the claims in `extensions`. On an attached GPU, `claim` is the first of these.
     `memory_peak_bytes` is the sum of the containers' peaks, and `idle_s` the time since the last of them computed.
+    `age_s` is the age of usage that was read from the claims' status.
     """
 
     namespace: str
@@ -56,6 +57,7 @@ class Holder:
     replicas: int = 0
     memory_peak_bytes: int | None = None
     idle_s: int | None = None
+    age_s: int | None = None
 
     @property
     def claims(self) -> frozenset[tuple[str, str]]:

@@ -10,7 +10,7 @@ from vgpu_kubectl._objects import plugin_resources
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.documents import quantity
 from vgpu_state import driver
-from vgpu_state.usage import NodeUse, PartUse
+from vgpu_state.usage import ContainerUse, NodeUse, PartUse
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,6 +34,7 @@ class Part:
     amounts that were added to the running container, by claim. An attached GPU has no `claims` beside them.
 
     A part with `count` devices of a device plugin's `resource` has no `device`: only the monitor knows which they are.
+    If the container `has_exited`, `use` has only its last limits and its history.
     """
 
     container: str
@@ -47,6 +48,7 @@ class Part:
     extensions: Mapping[str, Amount] = field(default_factory=dict, hash=False)
     resource: str = ""
     count: int = 0
+    has_exited: bool = False
 
 
 def parts_of(pod: Object, claims: Mapping[str, Object]) -> list[Part]:
@@ -110,15 +112,20 @@ def claim_names(pod: Object) -> dict[str, str | None]:
 
 
 def with_use(parts: Iterable[Part], use: NodeUse, *, pod: str) -> Iterator[Part]:
-    """The parts with what the monitor of the node knows of the pod ("namespace/name"). Parts that only it knows are added."""
-    known = {
-        (one.container, part.device): part for one in use.containers if f"{one.namespace}/{one.pod}" == pod for part in one.parts
-    }
+    """The parts with the node's usage of the pod ("namespace/name"). Parts that only the node knows are added."""
+    known, exited = _parts_of_pod(use.containers, pod), _parts_of_pod(use.exited, pod)
     for part in parts:
-        yield replace(part, use=known.pop((part.container, part.device), None))
+        last = exited.get((part.container, part.device))
+        is_of_this_pod = last is not None and not set(part.claims).isdisjoint(last.claim.split(","))
+        current = known.pop((part.container, part.device), None)
+        yield replace(part, use=last, has_exited=True) if is_of_this_pod and current is None else replace(part, use=current)
     for (container, device), one in known.items():
         claims = tuple(one.claim.split(",")) if one.claim else ()
         yield Part(container=container, node=use.node, device=device, claims=claims, use=one, resource=one.resource)
+
+
+def _parts_of_pod(containers: Iterable[ContainerUse], pod: str) -> dict[tuple[str, str], PartUse]:
+    return {(one.container, part.device): part for one in containers if f"{one.namespace}/{one.pod}" == pod for part in one.parts}
 
 
 def _parts_by(claim: Object, container: str, request: str | None) -> Iterator[Part]:

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import time
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from urllib.parse import urlencode
 
 from vgpu_kubectl._installed.location import DEFAULT_NAMESPACE, VARIABLE, find_installation
 from vgpu_kubectl._installed.remedies import tailor
 from vgpu_kubectl._installed.workloads import is_ours
+from vgpu_kubectl._objects import claim_usage
 from vgpu_kubectl._objects.conditions import is_true
+from vgpu_kubectl.amounts import _shown_duration
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.errors import ApiFailed, Forbidden
@@ -30,21 +33,27 @@ _FORBIDDEN = (
     "querying the monitors requires permission to list pods and to get pods/proxy in the namespace of vgpu-manager; "
     f"if you have both, set {VARIABLE} to that namespace"
 )
+_NOT_PUBLISHED = (
+    "no claim has recent usage in its status. It appears there about 15 s after a container starts, if the node has a monitor. "
+    "Pods of the device plugin have no claim, and "
+)
 _LATE = "the request to the monitor timed out"
 WITHOUT_MONITOR = (_ABSENT, _FORBIDDEN)
 """The reasons of `read_use` that are no fault of a monitor."""
 
 
-def read_uses(api: Api, nodes: Iterable[str]) -> tuple[list[NodeUse], list[str]]:
-    """What is used on these nodes, and sentences about what is not known. It takes about a second at most."""
+def read_uses(api: Api, nodes: Iterable[str], *, namespace: str = "") -> tuple[list[NodeUse], list[str]]:
+    """The usage on these nodes, and notes on what is unknown or not current. The monitors get about a second to respond.
+
+    If a node's monitor cannot be queried, its usage comes from the status of the claims that the user may list, or of those in
+    `namespace`. It then has no `gpus`, may lack any container, and its parts have `age_s`.
+    """
     asked = list(dict.fromkeys(nodes))
     answers = _ask_monitors(api, asked) if asked else {}
-    uses = [answer for answer in answers.values() if isinstance(answer, NodeUse)]
-    nodes_by_fault: defaultdict[str, list[str]] = defaultdict(list)
-    for node, answer in answers.items():
-        for fault in answer.unknown if isinstance(answer, NodeUse) else (answer,):
-            nodes_by_fault[fault].append(node)
-    return uses, tailor(api, [_sentence(fault, where, len(asked)) for fault, where in nodes_by_fault.items()])
+    failed = [node for node, answer in answers.items() if isinstance(answer, str) and answer != _ABSENT]
+    published = _read_claims(api, failed, namespace) if failed else {}
+    uses = [use for node, answer in answers.items() if isinstance(use := published.get(node, answer), NodeUse)]
+    return uses, tailor(api, [*_fault_notes(answers, published), *_age_notes(published.values())])
 
 
 def pods_on(api: Api, node: str, labels: str = "", *, namespace: str = "") -> list[Object]:
@@ -118,10 +127,40 @@ def _ask_monitors(api: Api, nodes: Sequence[str]) -> dict[str, NodeUse | str]:
     return {node: found.get(node, _LATE) for node in nodes}
 
 
-def _sentence(fault: str, nodes: Sequence[str], asked: int) -> str:
+def _read_claims(api: Api, nodes: Collection[str], namespace: str) -> dict[str, NodeUse]:
+    try:
+        if namespace:
+            found = claim_usage.read_published(api.list_all("resourceclaims", namespace=namespace))
+        else:
+            found = [one for page in api.read_everywhere("resourceclaims", claim_usage.published_in).result() for one in page]
+    except ApiFailed:  # the notes have the monitor's failure
+        return {}
+    wanted = set(nodes)
+    return claim_usage.node_uses((one for one in found if one.node in wanted), now_s=time.time())
+
+
+def _fault_notes(answers: Mapping[str, NodeUse | str], published: Collection[str]) -> list[str]:
+    """A lack of permissions is not worth a note where the claims have the usage."""
+    nodes_by_fault: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
+    for node, answer in answers.items():
+        for fault in answer.unknown if isinstance(answer, NodeUse) else (answer,):
+            if node not in published:
+                nodes_by_fault["unknown", _NOT_PUBLISHED + fault if fault == _FORBIDDEN else fault].append(node)
+            elif fault != _FORBIDDEN:
+                nodes_by_fault["not current", fault].append(node)
+    return [f"GPU usage{_where(nodes, len(answers))} is {state}: {fault}." for (state, fault), nodes in nodes_by_fault.items()]
+
+
+def _age_notes(published: Iterable[NodeUse]) -> list[str]:
+    ages_s = [part.age_s or 0 for use in published for one in (*use.containers, *use.exited) for part in one.parts]
+    if not ages_s:
+        return []
+    return [f"Usage is from the claims' status and up to {_shown_duration(max(ages_s))} old. Nodes update it when it changes."]
+
+
+def _where(nodes: Sequence[str], asked: int) -> str:
     more = f" and {len(nodes) - _MOST_NAMED} more nodes" if len(nodes) > _MOST_NAMED else ""
-    where = "" if len(nodes) == asked and asked > 1 else f" on {', '.join(nodes[:_MOST_NAMED])}{more}"
-    return f"GPU usage{where} is unknown: {fault}."
+    return "" if len(nodes) == asked and asked > 1 else f" on {', '.join(nodes[:_MOST_NAMED])}{more}"
 
 
 def _fault(api: Api, path: str) -> str | None:

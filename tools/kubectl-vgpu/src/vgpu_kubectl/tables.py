@@ -13,12 +13,13 @@ from rich.table import Table
 from vgpu_kubectl._model.source import BudgetUse
 from vgpu_kubectl.amounts import UNKNOWN, shown_gib, shown_percent, shown_replicas
 from vgpu_kubectl.cluster import WHOLE_PERCENT, ClassicNode, Gpu, Holder
+from vgpu_kubectl.documents import is_whole_gpu
 from vgpu_kubectl.summary import Group, is_compute_oversubscribed, is_memory_oversubscribed
 
 _BAR = 6  # so that a table fits into 80 columns
 _USED, _GIVEN, _FREE, _UNAVAILABLE = "█", "▒", "·", "×"
 _AMOUNTS = ("MEMORY", "USED", "ALLOC", "TOTAL", "COMPUTE", "USED", "ALLOC")
-_NUMBERS = ("USED", "ALLOC", "TOTAL", "BUDGET", "GPUS", "LARGEST FREE SHARE")
+_NUMBERS = ("USED", "PEAK", "ALLOC", "TOTAL", "BUDGET", "GPUS", "LARGEST FREE SHARE")
 _MAY_WRAP = ("PODS", "POD", "CLAIM", "SOURCE", "FINDING", "NODES")
 _MOST_PODS = 4
 _ROOM_FOR_MODELS = 110
@@ -109,20 +110,21 @@ def budget_table(uses: Sequence[BudgetUse]) -> Table:
 
 
 def holder_table(gpus: Sequence[Gpu], namespace: str = "") -> Table:
-    """Who has something of these GPUs: who uses the most comes first."""
-    table = new_table("NODE", "GPU", "POD", "MEMORY", "USED", "ALLOC", "COMPUTE", "USED", "ALLOC", "CLAIM")
+    """Who has something of these GPUs: who uses the most comes first. On a hidden GPU, a bar spans the allocation."""
+    table = new_table("NODE", "GPU", "POD", "MEMORY", "USED", "PEAK", "ALLOC", "COMPUTE", "USED", "ALLOC", "CLAIM")
     table.caption = "\n".join(_footnotes(gpu for gpu in gpus if any(namespace in ("", one.namespace) for one in gpu.holders)))
     table.caption_justify, table.caption_style = "left", "none"
     for gpu in gpus:
         memory_mark, compute_mark = _marks([gpu])
         for holder in _by_use(one for one in gpu.holders if namespace in ("", one.namespace)):
             memory = (
-                _bar(holder.memory_used_bytes, holder.memory_bytes, gpu.memory_bytes),
-                shown_gib(holder.memory_used_bytes),
-                "shared" if holder.replicas else memory_mark + shown_gib(holder.memory_bytes or None),
+                _bar(holder.memory_used_bytes, holder.memory_bytes, gpu.memory_bytes or holder.memory_bytes),
+                shown_gib(holder.memory_used_bytes).removesuffix(" GiB"),
+                shown_gib(holder.memory_peak_bytes).removesuffix(" GiB"),
+                "shared" if holder.replicas else memory_mark + _memory_of(holder),
             )
             compute = (
-                _bar(holder.compute_used_percent, holder.cores_percent, gpu.cores_percent),
+                _bar(holder.compute_used_percent, holder.cores_percent, (holder if gpu.is_hidden else gpu).cores_percent),
                 shown_percent(holder.compute_used_percent),
                 "shared" if holder.replicas else compute_mark + shown_percent(holder.cores_percent or None),
             )
@@ -138,6 +140,10 @@ def new_table(*headers: str) -> Table:
         if header in _NUMBERS:
             table.columns[-1].justify = "right"
     return table
+
+
+def _memory_of(holder: Holder) -> str:
+    return "all" if not holder.memory_bytes and is_whole_gpu(holder.device) else shown_gib(holder.memory_bytes or None)
 
 
 def _claim_of(holder: Holder) -> str:

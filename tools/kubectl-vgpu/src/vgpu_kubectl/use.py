@@ -7,9 +7,9 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
 from vgpu_kubectl.cluster import WHOLE_PERCENT, Cluster, Gpu, Holder
-from vgpu_state.usage import GpuUse, NodeUse, PartUse
+from vgpu_state.usage import ContainerUse, GpuUse, NodeUse, PartUse
 
-_Parts = dict[tuple[str, str, str, str], list[PartUse]]
+_Parts = dict[tuple[str, str, str], list[tuple[str, PartUse]]]  # each with its pod, by namespace, claim and device
 
 
 def with_use(cluster: Cluster, uses: Iterable[NodeUse]) -> Cluster:
@@ -70,37 +70,54 @@ def _lost(gpu: GpuUse, use: NodeUse) -> tuple[str, ...]:
 
 
 def _used(gpu: Gpu, use: NodeUse) -> Gpu:
-    """The GPU with what is used of it, in total and by each holder."""
+    """The GPU with its usage, in total and by holder. Without its ResourceSlice or its monitor, only the holders have usage."""
     found = next((one for one in use.gpus if one.uuid.lower() == gpu.uuid.lower()), None)
+    running, exited = _parts(use.containers, gpu), _parts(use.exited, gpu)
+    is_complete = found is not None and not use.unknown
+    gpu = replace(gpu, holders=tuple(_holder_used(one, running, exited, is_complete=is_complete) for one in gpu.holders))
     if found is None:
         return gpu
-    parts = _parts(use)
     return replace(
         gpu,
         physical_memory_bytes=found.mig_memory_bytes or found.memory_bytes,
         memory_used_bytes=found.memory_used_bytes,
         compute_used_percent=found.compute_used_percent,
-        holders=tuple(_holder_used(holder, parts, gpu.uuid, is_complete=not use.unknown) for holder in gpu.holders),
     )
 
 
-def _parts(use: NodeUse) -> _Parts:
-    found: defaultdict[tuple[str, str, str, str], list[PartUse]] = defaultdict(list)
-    for container in use.containers:
+def _parts(containers: Iterable[ContainerUse], gpu: Gpu) -> _Parts:
+    found: defaultdict[tuple[str, str, str], list[tuple[str, PartUse]]] = defaultdict(list)
+    for container in containers:
         for part in container.parts:
-            for claim in (*part.claim.split(","), *part.extensions):
-                found[part.gpu_uuid.lower(), container.namespace, claim, part.device].append(part)
+            if gpu.uuid.lower() in ("", part.gpu_uuid.lower()):
+                for claim in (*part.claim.split(","), *part.extensions):
+                    found[container.namespace, claim, part.device].append((container.pod, part))
     return found
 
 
-def _holder_used(holder: Holder, parts: _Parts, uuid: str, *, is_complete: bool) -> Holder:
-    # By identity: a part can have several of the claims, and the parts of two containers can be equal.
-    mine = {id(part): part for claim in holder.claims for part in parts.get((uuid.lower(), *claim, holder.device), ())}.values()
-    if not mine and not is_complete:
+def _holder_used(holder: Holder, running: _Parts, exited: _Parts, *, is_complete: bool) -> Holder:
+    """While none of its containers runs, a holder has the peak of those that exited."""
+    mine, earlier = _of_holder(holder, running), [one for one in _of_holder(holder, exited) if one[0] in holder.pods]
+    parts = [part for _, part in mine]
+    ages_s = [part.age_s for _, part in (*mine, *earlier) if part.age_s is not None]
+    if not (parts or ages_s or is_complete):
+        return holder
+    if ages_s and not {pod for pod, _ in (*mine, *earlier)}.issuperset(holder.pods):  # a sum without some pods would mislead
         return holder
     if "-mig-" in holder.device:
-        holder = replace(holder, cores_percent=next((part.compute_limit_percent for part in mine), 0) or holder.cores_percent)
-    return _with_parts(holder, mine)
+        holder = replace(
+            holder,
+            memory_bytes=holder.memory_bytes or next((part.memory_limit_bytes for part in parts), 0) or 0,
+            cores_percent=next((part.compute_limit_percent for part in parts), 0) or holder.cores_percent,
+        )
+    holder = replace(_with_parts(holder, parts), age_s=max(ages_s, default=None))
+    peaks = [part.memory_peak_bytes for _, part in earlier if part.memory_peak_bytes is not None]
+    return holder if parts else replace(holder, memory_peak_bytes=max(peaks, default=None))
+
+
+def _of_holder(holder: Holder, parts: _Parts) -> list[tuple[str, PartUse]]:
+    # By identity: a part can have several of the claims, and the parts of two containers can be equal.
+    return list({id(one[1]): one for claim in holder.claims for one in parts.get((*claim, holder.device), ())}.values())
 
 
 def _with_parts(holder: Holder, parts: Collection[PartUse]) -> Holder:

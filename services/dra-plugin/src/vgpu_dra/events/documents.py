@@ -43,6 +43,7 @@ class Reason(StrEnum):
     DRIVER_UPGRADE_BLOCKED = "VgpuDriverUpgradeBlocked"
     STARTUP_TAINT_KEPT = "VgpuStartupTaintKept"
     STARTUP_TAINT_REMOVED = "VgpuStartupTaintRemoved"
+    USAGE_NOT_PUBLISHED = "VgpuUsageNotPublished"
     CONFIGURATION_REJECTED = selection.REASON_REJECTED
     RESIZED = extension.REASON_RESIZED
     SHRINK_PENDING = extension.REASON_SHRINK_PENDING

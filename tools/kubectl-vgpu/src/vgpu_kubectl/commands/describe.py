@@ -9,7 +9,7 @@ from dataclasses import asdict
 from rich.console import RenderableType
 
 from vgpu_kubectl._model.source import Source
-from vgpu_kubectl.amounts import UNKNOWN, shown_gib, shown_percent, shown_replicas
+from vgpu_kubectl.amounts import UNKNOWN, _shown_duration, shown_gib, shown_percent, shown_replicas
 from vgpu_kubectl.documents import gpu_number
 from vgpu_kubectl.pod_parts import Amount, Part
 from vgpu_kubectl.tables import new_table
@@ -17,6 +17,7 @@ from vgpu_kubectl.terminal._answer import Answer
 from vgpu_state.usage import PartUse
 
 _Row = tuple[str, str, str, str]
+_IDLE_SHOWN_S = 900
 
 
 def describe(options: argparse.Namespace, source: Source) -> Answer:
@@ -66,14 +67,30 @@ def _rows(part: Part) -> Iterator[_Row]:
         yield "enforced", UNKNOWN, UNKNOWN, "no data from the node's monitor"
         yield "used", UNKNOWN, UNKNOWN, "no data from the node's monitor"
         return
-    if not part.use.is_memory_only:
-        yield _enforced(part.use)
-    if part.use.is_memory_only or part.use.driver_memory_limit_state:
-        yield _enforced_by_kernel(part.use)
-    used = shown_gib(part.use.memory_used_bytes), shown_percent(part.use.compute_used_percent)
-    yield "used", *used, "the GPU driver, via the node's monitor"
-    if part.use.virtual_memory_used_bytes:
-        yield "", shown_gib(part.use.virtual_memory_used_bytes), "", "of this in the node's main memory, not on the GPU"
+    yield from [("used", "-", "-", "the container is not running")] if part.has_exited else _usage_rows(part.use)
+    yield from _history_rows(part.use)
+
+
+def _usage_rows(use: PartUse) -> Iterator[_Row]:
+    if not use.is_memory_only:
+        yield _enforced(use)
+    if use.is_memory_only or use.driver_memory_limit_state:
+        yield _enforced_by_kernel(use)
+    via = "the node's monitor" if use.age_s is None else f"the claim's status, {_shown_duration(use.age_s)} ago"
+    yield "used", shown_gib(use.memory_used_bytes), shown_percent(use.compute_used_percent), f"the GPU driver, via {via}"
+    if use.virtual_memory_used_bytes:
+        yield "", shown_gib(use.virtual_memory_used_bytes), "", "of this in the node's main memory, not on the GPU"
+
+
+def _history_rows(use: PartUse) -> Iterator[_Row]:
+    if use.memory_peak_bytes is not None or use.compute_peak_percent is not None:
+        peaks = shown_gib(use.memory_peak_bytes), shown_percent(use.compute_peak_percent)
+        yield "peak", *peaks, f"observed for {_shown_duration(use.observed_s)}; compute is a one-minute mean"
+    if use.at_memory_limit_s or use.at_compute_limit_s:
+        times = _shown_duration(use.at_memory_limit_s), _shown_duration(use.at_compute_limit_s)
+        yield "at limit", *times, "time at 95 % of the limit or more"
+    if (use.idle_s or 0) >= _IDLE_SHOWN_S:
+        yield "idle", "", _shown_duration(use.idle_s), "time since it last computed"
 
 
 def _requested(asked: Amount, part: Part) -> tuple[str, str]:

@@ -35,6 +35,9 @@ from vgpu_kubectl.services import read_uses
 from vgpu_kubectl.use import with_use
 from vgpu_kubectl.why.budgets import charged_claims, parse_budgets, sum_charges
 from vgpu_kubectl.why.reading import find_taint_rules
+from vgpu_state.usage import NodeUse
+
+_WITHOUT_CLAIM = "Pods of the device plugin have no claim, so only the node's monitor has their usage."
 
 
 class ApiSource:
@@ -52,7 +55,11 @@ class ApiSource:
 
     def add_use(self, cluster: Cluster, nodes: Iterable[str]) -> tuple[Cluster, list[str]]:
         uses, notes = read_uses(self._api, nodes)
-        if self._api.hidden:
+        if not _read_from_claims(uses).isdisjoint(row.node for row in cluster.classic if row.pods):
+            notes.append(_WITHOUT_CLAIM)
+        if "resourceclaims" in self._api.hidden and any(gpu.holders for gpu in cluster.gpus):
+            notes.append(f"Only namespace {self._api.namespace} is shown. Other namespaces may use the same GPUs.")
+        elif self._api.hidden:
             notes.append(
                 f"You lack permission to list all {', '.join(sorted(self._api.hidden))}, so some allocations may be missing."
             )
@@ -77,7 +84,11 @@ class ApiSource:
         additions = additions_of(document, self._api.list_mine("resourceclaims") if claims else ())
         parts = with_additions([*parts_of(document, claims), *self._implicit_parts(document)], additions)
         node, full_name = document["spec"].get("nodeName", ""), f"{self._api.namespace}/{pod}"
-        uses, notes = read_uses(self._api, [node] if node and (parts or plugin_resources.held(document)) else [])
+        has_plugin_devices = bool(plugin_resources.held(document))
+        nodes = [node] if node and (parts or has_plugin_devices) else []
+        uses, notes = read_uses(self._api, nodes, namespace=self._api.namespace)
+        if has_plugin_devices and _read_from_claims(uses):
+            notes = [*(notes if parts else ()), _WITHOUT_CLAIM]
         for use in uses:
             parts = list(parts_with_use(parts, use, pod=full_name))
         parts += list(unreported_parts(document, parts))
@@ -139,3 +150,8 @@ class ApiSource:
     def _pods(self) -> Iterator[Object]:
         """Most clusters need no pods for this, so they are asked for only when the first one is used."""
         yield from self._api.list_everywhere("pods")
+
+
+def _read_from_claims(uses: Iterable[NodeUse]) -> set[str]:
+    """The nodes whose usage is from the claims' status."""
+    return {use.node for use in uses for one in (*use.containers, *use.exited) if one.parts and one.parts[0].age_s is not None}

@@ -23,15 +23,16 @@ _DRAINS_UNKNOWN = (
 
 
 def top(options: argparse.Namespace, source: Source) -> Answer:
-    """Each GPU, or the fullest nodes of a large cluster."""
+    """Each GPU, or the fullest nodes of a large cluster. A user who may not list ResourceSlices gets the pods instead."""
     cluster, namespace, reference = source.read(), namespace_filter(options), getattr(options, "gpu", "")
     budgets = source.budgets_of(cluster)
     listed = [one for one in budgets if namespace in ("", one.budget.namespace)]
     of_budgets: list[RenderableType] = ["", tables.budget_table(listed)] if listed else []
     of_budgets += [one.note for one in listed if one.note]
+    lists_pods = reference in POD or all(gpu.is_hidden for gpu in cluster.gpus)
     if reference not in ("", *NODE, *POD):
         cluster, notes = select(source, cluster, reference, namespace)
-    elif len(cluster.gpus) > _MOST_GPUS and not (options.all or options.output or reference in POD):
+    elif len(cluster.gpus) > _MOST_GPUS and not (options.all or options.output or lists_pods):
         return _top_nodes(cluster, source, of_budgets, namespace)
     else:
         nodes = {*(gpu.node for gpu in cluster.gpus), *(node.node for node in cluster.classic)}
@@ -41,7 +42,7 @@ def top(options: argparse.Namespace, source: Source) -> Answer:
     if getattr(options, "is_on_node", False):
         symbols, notes = tables.NODE_LEGEND, [_DRAINS_UNKNOWN, *notes]
     shown: list[RenderableType] = []
-    if gpus and reference in POD:
+    if gpus and lists_pods:
         shown.append(tables.holder_table(gpus, namespace))
     elif gpus:
         shown += [tables.GpuTable(gpus, namespace), tables.legend(gpus, symbols)]

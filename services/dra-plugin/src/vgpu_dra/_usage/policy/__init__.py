@@ -1,0 +1,1 @@
+"""Which usage belongs to which claim, and when to write it. Pure."""

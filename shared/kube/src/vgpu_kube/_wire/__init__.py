@@ -1,0 +1,1 @@
+"""The encodings of the API server: JSON and protobuf."""
