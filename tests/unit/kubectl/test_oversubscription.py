@@ -9,7 +9,8 @@ from rich.console import Console
 
 from vgpu_dra.rules import OfferRules, Ratios
 from vgpu_kubectl import tables
-from vgpu_kubectl.cluster import read_cluster
+from vgpu_kubectl.cluster import Cluster, read_cluster
+from vgpu_kubectl.node.availability import read_dra_state, with_unavailable
 from vgpu_kubectl.summary import by_node, fullness
 from vgpu_kubectl.use import gpus_of, with_use
 from vgpu_state.claims import DeviceKind
@@ -89,6 +90,21 @@ def test_node_marks_allocations_beyond_the_hardware_without_knowing_the_ratio() 
         console.print(tables.GpuTable(gpus), tables.legend(gpus))
 
     assert shown.get() == Mentions("*100.0", "* oversubscribed: a GPU with 80.0 GiB has 100.0 GiB allocated")
+
+
+def test_node_learns_the_allocatable_amounts_from_dra_plugin() -> None:
+    devices = [device for one in slices(cores=200) for device in one["spec"].get("devices", ())]
+    state = {
+        "published_devices": {one["name"]: [] for one in devices},
+        "published_capacities": {one["name"]: one["capacity"] for one in devices},
+    }
+
+    gpus = with_unavailable(Cluster(gpus=gpus_of(USE)), read_dra_state(state), {}).gpus
+
+    assert tables.legend(gpus).splitlines()[1:] == [
+        "* oversubscribed: a GPU has 200 % compute allocatable",
+        "* oversubscribed: a GPU with 80.0 GiB has 119.5 GiB allocatable",
+    ]
 
 
 def test_usage_is_measured_against_the_physical_memory() -> None:

@@ -79,6 +79,11 @@ class ControlPlane:
             return None
         return {device["name"]: device.get("taints", []) for devices in offer.gpus for device in devices}
 
+    def _published_capacities(self) -> dict[str, object]:
+        """For /debug/state: the capacities of each device in our ResourceSlices."""
+        gpus = self._publisher.published.gpus if self._publisher.published else ()
+        return {device["name"]: device.get("capacity", {}) for devices in gpus for device in devices}
+
     def offer_changed(self) -> None:
         """Has the ResourceSlices compared with the GPUs and their taints at once. Call it on the event loop."""
         self._publisher.offer_changed()

@@ -6,10 +6,10 @@ DeviceTaintRules and a cordon exist only at the API server, so they are not know
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from vgpu_kubectl.cluster import Cluster, Gpu, Object
-from vgpu_kubectl.documents import read_slices
+from vgpu_kubectl.documents import Offered, is_whole_gpu, read_slices
 from vgpu_state import driver
 
 
@@ -17,12 +17,13 @@ from vgpu_state import driver
 class DraState:
     """`owners` has the owner of each GPU by UUID, and `taints` those of each published GPU by number, or None if unknown.
 
-    `whole_only` has the numbers of the GPUs that accept no new shares.
+    `whole_only` has the numbers of the GPUs that accept no new shares. `offered` has the published capacities, by number.
     """
 
     owners: Mapping[str, str]
     taints: Mapping[int, tuple[str, ...]] | None
     whole_only: frozenset[int] = frozenset()
+    offered: Mapping[int, Offered] = field(default_factory=dict)
 
 
 def read_dra_state(document: Object) -> DraState:
@@ -30,12 +31,14 @@ def read_dra_state(document: Object) -> DraState:
     owners, published = document.get("owners") or {}, document.get("published_devices")
     if published is None:
         return DraState(owners=owners, taints=None)
-    devices = [{"name": name, "taints": taints} for name, taints in published.items()]
+    capacities = document.get("published_capacities") or {}
+    devices = [{"name": name, "taints": taints, "capacity": capacities.get(name)} for name, taints in published.items()]
     gpus = read_slices([{"spec": {"driver": driver.NAME, "devices": devices}}])
     return DraState(
         owners=owners,
         taints={number: gpu.taints for (_, number), gpu in gpus.items()},
         whole_only=frozenset(number for (_, number), gpu in gpus.items() if gpu.is_whole_only),
+        offered={number: gpu for (_, number), gpu in gpus.items()},
     )
 
 
@@ -47,9 +50,18 @@ def with_unavailable(cluster: Cluster, dra: DraState | None, advertised: Mapping
     whole_only = dra.whole_only if dra else frozenset()
     gpus = (
         replace(gpu, taints=gpu.taints or _reasons(gpu, dra, advertised.get(gpu.uuid)), is_whole_only=gpu.number in whole_only)
-        for gpu in cluster.gpus
+        for gpu in (_with_oversubscription(one, dra.offered.get(one.number) if dra else None) for one in cluster.gpus)
     )
     return replace(cluster, gpus=tuple(gpus))
+
+
+def _with_oversubscription(gpu: Gpu, offered: Offered | None) -> Gpu:
+    """The monitor knows only the hardware. More than that can be allocatable, but only as shares."""
+    is_whole = any(is_whole_gpu(one.device) and not one.has_admin_access for one in gpu.holders)
+    if offered is None or is_whole or gpu.mig_devices or not gpu.memory_bytes:
+        return gpu
+    memory, cores = max(gpu.memory_bytes, offered.memory_bytes), max(gpu.cores_percent, offered.cores_percent)
+    return replace(gpu, memory_bytes=memory, cores_percent=cores)
 
 
 def _reasons(gpu: Gpu, dra: DraState | None, advertised: int | None) -> tuple[str, ...]:
