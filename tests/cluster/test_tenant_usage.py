@@ -50,7 +50,6 @@ def test_viewer_sees_limits_usage_and_peaks_of_a_share_and_a_whole_gpu(namespace
     wait_until(lambda: shows(" 3.0 3.0 8.0 GiB ", f"default/{large} 20.0 20.0 all "), "top shows both pods' usage")
 
     described = kubectl_vgpu(cluster, "describe", small, config=viewer)
-    print(described, kubectl_vgpu(cluster, "top", config=viewer))
     assert "enforced 8.0 GiB 30 %" in described
     assert "the GPU driver, via the claim's status" in described
     assert "peak 3.0 GiB" in described
