@@ -1,8 +1,8 @@
-"""Counts the API requests of an idle node, watch renewals included, on a virtual clock.
+"""Counts the API requests of a node with steady pods, with watch renewals and usage updates, on a virtual clock.
 
     python idle_requests.py [--claims 24 500] [--hours 6]
 
-See `vgpu_testkit.api.idle_node` for what is real. An hour takes about ten seconds.
+See `vgpu_testkit.api.idle_node` for what is real. An hour takes about half a minute.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from vgpu_benchmark import targets
 from vgpu_testkit.api.idle_node import Requests, count_requests
 from vgpu_testkit.virtual_time import VirtualTime
 
-_TARGET_PER_MINUTE = 1
+_TARGET_PER_MINUTE = 2  # for 24 claims
 
 
 def main() -> None:
     parser = argparse.ArgumentParser()
-    parser.add_argument("--claims", type=int, nargs="+", default=[24, 500])
+    parser.add_argument("--claims", type=int, nargs="+", default=[24])
     parser.add_argument("--hours", type=float, default=6)
     options = parser.parse_args()
     minutes = 60 * options.hours

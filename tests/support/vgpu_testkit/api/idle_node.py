@@ -1,23 +1,26 @@
 """The API requests of an idle node, on a virtual clock.
 
 dra-plugin's control plane and background tasks run in this process with the shipped timers, as `vgpu_dra.app` wires them. The API
-server and kubelet's PodResources service are the simulated ones. The other containers of the pod have no API client.
+server, kubelet's PodResources service and the monitor are simulated. The node's other containers have no API client.
 """
 
 from __future__ import annotations
 
 import asyncio
+import random
 import uuid
 from collections import Counter
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 from kubernetes_asyncio import client
 
-from vgpu_daemon import run
+from vgpu_daemon import run, sockets
 from vgpu_daemon.grpc.client import PeerSocket
+from vgpu_daemon.http.connection import Answer
+from vgpu_daemon.http.server import HttpServer
 from vgpu_daemon.workers import Workers
 from vgpu_dra.calls import Calls
 from vgpu_dra.control_plane import ControlPlane
@@ -32,46 +35,93 @@ from vgpu_kube.connection import KubeApi
 from vgpu_simulator.kubelet.pod_resources import KubeletPod, PodResources
 from vgpu_simulator.kubelet.values import Device
 from vgpu_state import driver
-from vgpu_state.claims import ClaimRef
+from vgpu_state.claims import ClaimRecord, ClaimRef
 from vgpu_state.ids import ClaimUid, DeviceName, NodeName, PoolName, RequestName, ShareId
+from vgpu_state.usage import ContainerUse, NodeUse, PartUse, encode_usage
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.tree import DraTree
 from vgpu_testkit.virtual_time import VirtualTime
 
 _NODE = NodeName("node-a")
-_STARTUP_S = 120.0
+_STARTUP_S = 300.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Requests:
-    """Counts by verb: of the first two minutes, and of the idle time after them."""
+    """Counts by verb: of the first five minutes, and of the idle time after them."""
 
     startup: Counter[str]
     idle: Counter[str]
 
 
 async def count_requests(root: Path, time: VirtualTime, *, claims: int, idle_s: float) -> Requests:
-    """Starts on a node with so many prepared shares, each used by a pod. `root` must be short enough for sockets."""
+    """Starts on a node with so many prepared shares, each used by a pod that computes steadily.
+
+    `root` must be short enough for sockets.
+    """
     server, tree, cache = ApiServer(node=_NODE), DraTree(root=root / "node"), _PreparedDevices()
     kubelet = PodResources(root, cache, release="1.36", clock=lambda: time.now_s)  # type: ignore[arg-type]
     for number in range(claims):
         allocation = _allocation(number)
         claim, (result,) = allocation.claim, allocation.results
         tree.claims.prepare(allocation, asked_at_s=tree.now_s)
-        server.claims.put({"metadata": {"namespace": claim.namespace, "name": claim.name, "uid": claim.uid}})
+        server.claims.put(claim_document(tree.ledger.records[claim.uid]))
         cache[claim.name] = Device(
             request_names=("gpu",), pool_name=_NODE, device_name=result.device, cdi_device_ids=(), share_id=result.share_id
         )
         kubelet.note(KubeletPod(namespace=claim.namespace, name=f"pod-{number}", containers={"main": (claim.name,)}))
     await kubelet.start()
     try:
-        async with server.serve() as address, _running(root, tree, address, kubelet.socket):
+        noise = random.Random(0)
+        monitor = serving_monitor(root / "monitor.sock", lambda: _steady_usage(tree.ledger.records.values(), time.now_s, noise))
+        async with server.serve() as address, monitor, _running(root, tree, address, kubelet.socket):
             await time.advance(_STARTUP_S)
             startup = _counts(server)
             await time.advance(idle_s)
             return Requests(startup=startup, idle=_counts(server) - startup)
     finally:
         await kubelet.stop()
+
+
+def claim_document(record: ClaimRecord) -> dict[str, object]:
+    """The allocated ResourceClaim of a prepared claim."""
+    results = [
+        {"driver": driver.NAME, "pool": one.pool, "device": one.device, **({"shareID": one.share_id} if one.share_id else {})}
+        for one in record.results
+    ]
+    metadata = {"namespace": record.claim.namespace, "name": record.claim.name, "uid": record.claim.uid}
+    return {"metadata": metadata, "status": {"allocation": {"devices": {"results": results}}}}
+
+
+@asynccontextmanager
+async def serving_monitor(socket: Path, document: Callable[[], bytes]) -> AsyncIterator[None]:
+    """The monitor's HTTP server, with this usage document."""
+    server = HttpServer({"/usage": lambda: Answer(body=document())})
+    await server.listen(sockets.publish(socket, mode=0o600))
+    try:
+        yield
+    finally:
+        server.close()
+
+
+def _steady_usage(records: Iterable[ClaimRecord], now_s: float, noise: random.Random) -> bytes:
+    """Each sample of a container has 60 to 100 % compute, and 700 to 900 MiB."""
+    containers = []
+    for record in records:
+        part = PartUse(
+            gpu_uuid=record.results[0].gpu_uuid,
+            device=record.results[0].device,
+            claim=record.claim.name,
+            memory_used_bytes=noise.randint(700, 900) << 20,
+            memory_peak_bytes=900 << 20,
+            compute_used_percent=noise.randint(60, 100),
+            compute_peak_percent=85 if now_s >= 60 else None,
+            observed_s=int(now_s),
+            idle_s=0,
+        )
+        pod = record.claim.name.replace("claim", "pod")
+        containers.append(ContainerUse(namespace=record.claim.namespace, pod=pod, pod_uid="", container="main", parts=(part,)))
+    return encode_usage(NodeUse(node=_NODE, gpus=(), containers=tuple(containers)))
 
 
 class _PreparedDevices(dict[str, Device]):
@@ -117,6 +167,7 @@ async def _running(root: Path, tree: DraTree, address: str, socket: Path) -> Asy
         offer = NodeOffer(view, OfferRules(), metrics)
         plane = ControlPlane(_NODE, offer, metrics, plugin_devices=devices, pool=pool, api=KubeApi(connect))
         work = state.collectors(plane.claims, Calls(Workers(), metrics, plane.recorder), kubelet)
+        work["usage"] = plane._publish_usage(tree.ledger.records, root / "monitor.sock")
         async with run.beside({**work, "control plane": plane.serve()}):
             yield
 

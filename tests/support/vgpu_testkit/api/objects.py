@@ -110,10 +110,6 @@ class ObjectStore:
         return web.json_response({"metadata": {"resourceVersion": "1"}, "items": items})
 
 
-def claim_store() -> ObjectStore:
-    return ObjectStore(CLAIM, kind="claim", resource="resourceclaims.resource.k8s.io")
-
-
 def pod_store() -> ObjectStore:
     return ObjectStore(POD, kind="pod", resource="pods", refusals=pod_rules.refusals)
 

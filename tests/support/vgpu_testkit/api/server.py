@@ -22,8 +22,9 @@ from aiohttp import web
 
 from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.api import slice_rules
+from vgpu_testkit.api.claim_status import PROTOBUF, ClaimStore
 from vgpu_testkit.api.nodes import NodeStore
-from vgpu_testkit.api.objects import EventStore, Route, claim_store, pod_store, refusal, too_many_requests
+from vgpu_testkit.api.objects import EventStore, Route, pod_store, refusal, too_many_requests
 from vgpu_testkit.api.slice_gates import Gates
 
 SLICES = "/apis/resource.k8s.io/v1/resourceslices"
@@ -49,7 +50,7 @@ class ApiServer:
         self.requests: list[Request] = []
         self.watches = 0
         self.events = EventStore()
-        self.claims = claim_store()
+        self.claims = ClaimStore()
         self.pods = pod_store()
         self._objects: dict[str, dict[str, Any]] = {}
         self._history: list[tuple[int, dict[str, Any]]] = []
@@ -138,7 +139,7 @@ class ApiServer:
 
     def _verb(self, verb: str, answer: Callable[[web.Request, Any], web.Response]) -> Any:
         async def serve(request: web.Request) -> web.Response:
-            body = json.loads(await request.text() or "null")
+            body = await request.read() if request.content_type == PROTOBUF else json.loads(await request.text() or "null")
             named = "rehearse" if request.query.get("dryRun") == "All" else verb
             response = self._fault(named, request) or answer(request, body)
             self.requests.append(Request(verb=named, path=request.path, status=response.status))
