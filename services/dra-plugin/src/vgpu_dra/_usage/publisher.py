@@ -42,6 +42,7 @@ class UsagePublisher:
         self._socket = socket
         self._pacer = Pacer()
         self._invalid = Fault()
+        self._denial = Fault()
 
     async def serve(self) -> None:
         thread = ThreadPoolExecutor(1, thread_name_prefix="usage")
@@ -87,13 +88,16 @@ class UsagePublisher:
             except ApiAway:
                 self._pacer.note_unreachable(clock())
             except (ApiRefused, PreconditionFailed) as exc:
-                self._report_denial(exc)
+                self._report_denial(uid, exc)
                 self._pacer.note_denied(uid, clock())
             else:
                 self._pacer.note_written(uid, clock())
 
-    def _report_denial(self, error: Exception) -> None:
+    def _report_denial(self, uid: ClaimUid, error: Exception) -> None:
+        """Only a retry is reported, because the permission is briefly missing during a rollback or an uninstall."""
         if not self._pacer.has_denials:
+            self._denial.end()
+        if self._pacer.is_denied(uid) and self._denial.begins("denied"):
             _log.warning("usage not published", reason=str(error))
             self._recorder.node(Reason.USAGE_NOT_PUBLISHED, f"tenants cannot see their GPU usage; {_REMEDY}: {error}")
 

@@ -108,6 +108,9 @@ class Pacer:
     def has_denials(self) -> bool:
         return any(claim.is_denied for claim in self._claims.values())
 
+    def is_denied(self, uid: ClaimUid) -> bool:
+        return self._claims[uid].is_denied
+
     def observe(self, readings: Mapping[ClaimUid, list[Reading]], now_s: float) -> None:
         """Takes the current readings of all prepared claims, and forgets other claims."""
         known = self._claims
