@@ -370,6 +370,13 @@ def test_the_api_token_is_mounted_into_dra_plugin_alone_which_reads_claims_keeps
     assert rbac["ServiceAccount"]["automountServiceAccountToken"] is False
     assert rbac["ClusterRole"]["rules"] == [
         {"apiGroups": ["resource.k8s.io"], "resources": ["resourceclaims"], "verbs": ["get", "list"]},
+        {"apiGroups": ["resource.k8s.io"], "resources": ["resourceclaims/status"], "verbs": ["update"]},
+        {
+            "apiGroups": ["resource.k8s.io"],
+            "resources": ["resourceclaims/driver"],
+            "resourceNames": ["manager.nvidia.com"],
+            "verbs": ["associated-node:update"],
+        },
         {
             "apiGroups": ["resource.k8s.io"],
             "resources": ["resourceslices"],

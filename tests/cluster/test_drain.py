@@ -82,6 +82,7 @@ def test_drained_gpu_loses_its_pods_gets_no_new_ones_and_comes_back(namespace: N
     assert vgpu.devices() == devices
     # Events about the pods of earlier tests can still be updated.
     written, ours = [one["objectRef"] for one in vgpu.writes()[writes:]], (evicted, bystander, waiting)
+    written = [one for one in written if (one["resource"], one.get("subresource")) != ("resourceclaims", "status")]  # usage
     assert [one for one in written if one["resource"] != "events" or one["name"].startswith(ours)] == []
 
 

@@ -120,7 +120,7 @@ def test_describe_shows_what_each_container_is_held_to(everyone: Namespace) -> N
                 part["use"]["compute_limit_percent"],
             )
             for part in parts
-            if part["use"]
+            if part["use"] and not part["has_exited"]
         }
 
     assert found == _ENFORCED
