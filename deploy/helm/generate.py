@@ -45,6 +45,7 @@ _TEMPLATES = {
     "startup-taint": _Template("components/startup-taint", ("admission",)),
     "webhook-admission": _Template("components/webhook", ("admission", "budgets")),
     "webhook-rbac": _Template("components/webhook", ("rbac",)),
+    "webhook-short-form": _Template("components/webhook", ("short-form",)),
     "without-nri": _Template("components/without-nri", ("admission",), _DIRECTORIES),
 }
 

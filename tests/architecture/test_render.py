@@ -74,6 +74,7 @@ def test_base_renders_alone_and_is_complete() -> None:
         *("ValidatingAdmissionPolicy vgpu-manager-events", "ValidatingAdmissionPolicyBinding vgpu-manager-events"),
         *("ValidatingAdmissionPolicy vgpu-manager-usage", "ValidatingAdmissionPolicyBinding vgpu-manager-usage"),
         *("ValidatingAdmissionPolicy vgpu-manager-requests", "ValidatingAdmissionPolicyBinding vgpu-manager-requests"),
+        *("ValidatingAdmissionPolicy vgpu-manager-short-form", "ValidatingAdmissionPolicyBinding vgpu-manager-short-form"),
         *("ValidatingAdmissionPolicy vgpu-manager-extensions", "ValidatingAdmissionPolicyBinding vgpu-manager-extensions"),
         *("ValidatingAdmissionPolicy vgpu-manager-companions", "ValidatingAdmissionPolicyBinding vgpu-manager-companions"),
         *("ValidatingAdmissionPolicy vgpu-uninstall-warning", "ValidatingAdmissionPolicyBinding vgpu-uninstall-warning"),

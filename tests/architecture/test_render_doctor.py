@@ -129,6 +129,7 @@ def test_device_plugin_needs_no_dra(tmp_path: Path) -> None:
     [
         ("validatingwebhookconfigurations/vgpu-manager", Mentions("ValidatingWebhookConfiguration", "budgets are not enforced")),
         ("mutatingwebhookconfigurations/vgpu-manager", Mentions("MutatingWebhookConfiguration", "stay Pending")),
+        ("mutatingwebhookconfigurations/vgpu-manager-limits", Mentions("is missing", "manager.nvidia.com/memory are rejected")),
         ("deployments/vgpu-webhook pods/vgpu-webhook", Mentions("Deployment", "not validated", "budget", "legacy")),
         ("services/vgpu-webhook", Mentions("Service vgpu-webhook is missing", "not validated")),
         ("endpointslices/vgpu-webhook", Mentions("no ready endpoint", "not validated")),
@@ -203,7 +204,11 @@ def _with_packing(folder: Path) -> Installed:
 @pytest.mark.parametrize("change", [lambda client: client.pop("caBundle"), lambda client: client["service"].pop("path")])
 @pytest.mark.parametrize(
     ("name", "expected"),
-    [("vgpu-manager", Mentions("old-names")), ("vgpu-manager-packing", Mentions("vgpu-manager-packing", "not packed"))],
+    [
+        ("vgpu-manager", Mentions("old-names")),
+        ("vgpu-manager-limits", Mentions("short-form", "are rejected")),
+        ("vgpu-manager-packing", Mentions("vgpu-manager-packing", "not packed")),
+    ],
 )
 def test_entry_that_the_webhook_has_not_updated_is_reported(
     tmp_path: Path, change: Callable[[Object], None], name: str, expected: str

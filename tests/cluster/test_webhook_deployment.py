@@ -72,6 +72,11 @@ def _create(cluster: Cluster, namespace: str, name: str, query: str = "") -> Non
     cluster.api.create(f"/api/v1/namespaces/{namespace}/pods{query}", _pod(name))
 
 
+def _create_with_limits(cluster: Cluster, limits: Object) -> None:
+    spec = {"containers": [{"name": "main", "image": "x", "resources": {"limits": limits}}]}
+    cluster.api.create("/api/v1/namespaces/shop/pods?dryRun=All", {"metadata": {"name": "limited"}, "spec": spec})
+
+
 @contextmanager
 def _steady_creations(cluster: Cluster) -> Iterator[None]:
     """In the block, claims and pods are created one after the other. Each of them must be there at the end."""
@@ -256,6 +261,9 @@ def test_while_it_is_away_system_and_excluded_namespaces_are_not_even_asked_abou
     deployment.remove_webhook(installed)
 
     _create(installed, "shop", "unchecked", "?dryRun=All")
+    _create_with_limits(installed, {"memory": "1Gi", "manager.nvidia.com/memory": "0"})
+    with pytest.raises(ApiError, match=r"failed calling webhook .*short-form\.manager"):
+        _create_with_limits(installed, {"manager.nvidia.com/memory": "8Gi"})
     with _needed(installed):
         wait_until(lambda: not _is_asked(installed), "the API server misses the webhook")
         for namespace in ("kube-system", rollout.NAMESPACE, "excluded"):

@@ -239,6 +239,46 @@ spec:
   policyName: vgpu-manager-requests
   validationActions: [Deny]
 ---
+# Rejects a pod whose short form the webhook has not converted. It would stay Pending, and with a nodeName it would run without a
+# GPU, because kubelet ignores extended resources that its node lacks. Policies run after all mutating webhooks.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: vgpu-manager-short-form
+  labels:
+    app.kubernetes.io/name: vgpu-manager
+    app.kubernetes.io/part-of: vgpu-manager
+    {{- include "vgpu.labels" . | nindent 4 }}
+spec:
+  # Every new pod is evaluated, so an error in the policy must not reject it.
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [pods]
+        operations: [CREATE]
+  validations:
+    - expression: >-
+        !(object.spec.containers + object.spec.?initContainers.orValue([])).exists(container,
+        ['memory', 'cores', 'count'].exists(name, dyn(container).?resources.?limits[?('manager.nvidia.com/' + name)].orValue('0') != '0'))
+      message: >-
+        manager.nvidia.com/memory was not converted to a claim, so the pod would get no GPU; that needs components/webhook (Helm:
+        components.webhook=true), which skips kube-system, its own namespace, and namespaces with the label
+        manager.nvidia.com/webhook=off; use another namespace, or a ResourceClaimTemplate: docs/use/claims.md
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: vgpu-manager-short-form
+  labels:
+    app.kubernetes.io/name: vgpu-manager
+    app.kubernetes.io/part-of: vgpu-manager
+    {{- include "vgpu.labels" . | nindent 4 }}
+spec:
+  policyName: vgpu-manager-short-form
+  validationActions: [Deny]
+---
 # A claim with an Extension configuration changes the GPU limits of a running pod, so its author must be allowed to patch that pod.
 # Not `pods/resize`: the built-in role `edit` lacks it. The spec of a claim or template is immutable, so CREATE is sufficient.
 apiVersion: admissionregistration.k8s.io/v1

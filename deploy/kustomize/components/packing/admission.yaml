@@ -1,4 +1,4 @@
-# The API server calls configurations in the order of their names, so components/old-names has already converted a legacy pod.
+# The API server calls configurations in the order of their names, so legacy names and the short form are already converted.
 # These webhooks only add preferences. If they are unavailable, pods and claims are created as written.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration
@@ -60,6 +60,8 @@ webhooks:
         expression: >-
           [object.spec.?jobTemplate.orValue(object).spec.?template.orValue(object)].exists(pod,
           pod.spec.?resourceClaims.orValue([]).size() > 0 ||
+          (pod.spec.?containers.orValue([]) + pod.spec.?initContainers.orValue([])).exists(container,
+          'manager.nvidia.com/memory' in container.?resources.?limits.orValue({})) ||
           [pod.?metadata.?annotations.orValue({}), pod.?metadata.?labels.orValue({})].exists(keys,
           keys.exists(key, key == 'manager.nvidia.com/node-policy' || key.endsWith('/node-scheduler-policy'))))
     rules:

@@ -187,9 +187,27 @@ webhooks:
           object.spec.?jobTemplate.orValue(object).spec.?template.orValue(object)].exists(one,
           [one.?metadata.?annotations.orValue({}), one.?metadata.?labels.orValue({})].exists(keys, keys.exists(key,
           key.matches('(?i)manager[.]nv|(nvidia|compute|vgpu).*pol|vgpu.?comp') &&
-          !key.startsWith('manager.nvidia.com/old-names') && key != 'manager.nvidia.com/packing')))
+          !key.startsWith('manager.nvidia.com/old-names') && !key.startsWith('manager.nvidia.com/short-form') &&
+          key != 'manager.nvidia.com/packing')))
     rules:
       - {apiGroups: [resource.k8s.io], apiVersions: [v1], resources: [resourceclaims, resourceclaimtemplates], operations: [CREATE, UPDATE]}
       - {apiGroups: [apps], apiVersions: [v1], resources: [daemonsets, deployments, replicasets, statefulsets], operations: [CREATE, UPDATE]}
       - {apiGroups: [batch], apiVersions: [v1], resources: [cronjobs, jobs], operations: [CREATE, UPDATE]}
       - {apiGroups: [""], apiVersions: [v1], resources: [pods, replicationcontrollers], operations: [CREATE, UPDATE]}
+  # Enforces ResourceQuotas on the resources of the short form. Matches only pods that were converted from it.
+  - name: short-form-quota.manager.nvidia.com
+    admissionReviewVersions: [v1]
+    sideEffects: NoneOnDryRun
+    failurePolicy: Fail
+    timeoutSeconds: 5
+    clientConfig:
+      service: {name: vgpu-webhook, namespace: vgpu-manager}
+    namespaceSelector: *not-the-system
+    objectSelector:
+      matchExpressions:
+        - {key: manager.nvidia.com/short-form, operator: Exists}
+    rules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [pods]
+        operations: [CREATE]

@@ -1,4 +1,4 @@
-# The admission webhook, which rejects invalid claims and pods when they are created: docs/operate/webhook.md.
+# The admission webhook, which rejects invalid claims and pods, and converts the short form to claims: docs/operate/webhook.md.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
@@ -7,6 +7,7 @@ resources:
   - deployment.yaml
   - rbac.yaml
   - service.yaml
+  - short-form.yaml
 components:
   - ../../order/before-site
   - ../../quota-name

@@ -32,7 +32,8 @@ from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.config import Config
 from vgpu_webhook.entries.entries import Entries
 from vgpu_webhook.metrics import Metrics
-from vgpu_webhook.old_names.judge import OldNames
+from vgpu_webhook.old_names.judge import OldNames, _ShortForm
+from vgpu_webhook.old_names.policy import _short_rules
 from vgpu_webhook.old_names.quota.judge import QuotaJudge
 from vgpu_webhook.old_names.quota.status import QuotaStatus
 from vgpu_webhook.old_names.quota.usage import QuotaUsage
@@ -64,6 +65,10 @@ class App:
         )
         self._quota_usage = QuotaUsage(self._api, self._cluster, settings.old_names, unit_mib=settings.old_memory_unit_mib)
         self._quota_status = QuotaStatus(self._api, self._quota_usage, partial(self._entries.has_subject, "old-names"))
+        self._pods = PodJudge(Finder(self._api, self._cluster), self._cluster, settings.containers)
+        self._short_form = _ShortForm(self._api, self._cluster, self._pods._validate_planned)
+        self._short_usage = QuotaUsage(self._api, self._cluster, _short_rules.SETTINGS, unit_mib=1)
+        self._short_status = QuotaStatus(self._api, self._short_usage, partial(self._entries.has_subject, "short-form"))
         self._steering = PodSteering(self._api, self._cluster, settings.node_policy, legacy_domain=settings.old_names.domain)
         self._amount_of = partial(claim_amount, gpus=KnownGpus(self._cluster))
         self._budget_cache = Cache(self._api, self._cluster, self._amount_of)
@@ -73,7 +78,6 @@ class App:
     def _judges(self) -> Mapping[str, Judge]:
         """Who answers, by the first part of the entry's name in the components `webhook`, `old-names` and `packing`."""
         claims = ClaimJudge(self._cluster, larger_gpus_may_come=self._config.larger_gpus_may_come)
-        pods = PodJudge(Finder(self._api, self._cluster), self._cluster, self._config.containers)
         reservations = Reservations(self._api, self._config.namespace)
         budgets = BudgetJudge(
             self._api,
@@ -89,13 +93,16 @@ class App:
             "claims": claims,
             "memory-budget": budgets,
             "cores-budget": budgets,
-            "reservations": pods.judge_reservation,
-            "pods": pods.judge_new_pod,
-            "workloads": pods.judge_workload,
+            "reservations": self._pods.judge_reservation,
+            "pods": self._pods.judge_new_pod,
+            "workloads": self._pods.judge_workload,
             "metadata": metadata,
             "old-names": self._old_names.judge,
             "old-names-workloads": self._old_names.judge_workload,
             "old-names-quota": QuotaJudge(self._api, self._quota_usage, self._quota_status, self._config.namespace),
+            "short-form": self._short_form.judge,
+            "short-form-workloads": self._short_form.judge_workload,
+            "short-form-quota": QuotaJudge(self._api, self._short_usage, self._short_status, self._config.namespace),
             "packing": self._steering.judge,
             "packing-workloads": self._steering.judge_workload,
             "topology": ClaimGrouping(self._cluster, self._config.topology_policy),
@@ -119,6 +126,8 @@ class App:
             work |= {
                 "old names": self._old_names.serve(self._quota_status.is_installed),
                 "quotas": self._report_quotas(),
+                "short form": self._short_form.serve(self._short_status.is_installed),
+                "short-form quotas": self._short_status.serve(),
                 "reviews": self._answer(listener),
             }
             work |= {"packing": self._steering.serve(), "budgets": self._budget_cache.serve()}

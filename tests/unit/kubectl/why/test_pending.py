@@ -215,3 +215,33 @@ def test_scheduler_of_1_36_2_may_overlook_room(spec: Object, remedy: str | None)
 
     assert (found.fits, found.reasons) == ((None, [Mentions("1.36.2", "1.36.3", remedy)]) if remedy else (True, []))
     assert verdict(snapshot_of(SLICES), WANTED | {"spec": spec}).fits
+
+
+@pytest.mark.parametrize(
+    ("resource", "fact"),
+    [
+        ("manager.nvidia.com/memory", "were not converted to a claim"),
+        ("manager.nvidia.com/mem", "the short form has manager.nvidia.com/memory"),
+        ("nvidia.com/memory", "the short form has manager.nvidia.com/memory"),
+    ],
+)
+def test_unconverted_or_misspelt_short_form_is_explained(resource: str, fact: str) -> None:
+    assert verdict(snapshot_of(SLICES), limits={resource: "8Gi"}).reasons == [Mentions(resource, fact)]
+
+
+@pytest.mark.parametrize("has_claim", [True, False])
+def test_short_form_is_explained_by_its_limits(has_claim: bool) -> None:
+    pod = pod_for("new")
+    pod["metadata"]["annotations"] = {"manager.nvidia.com/short-form": '{"train": {"manager.nvidia.com/memory": "20Gi"}}'}
+    pod["spec"]["containers"] = [{"name": "train", "resources": {"claims": [{"name": "train"}]}}]
+    pod["spec"]["resourceClaims"] = [{"name": "train", "resourceClaimTemplateName": "vgpu-0123456789abcdef"}]
+    if has_claim:
+        pod["status"] = {"resourceClaimStatuses": [{"name": "train", "resourceClaimName": WANTED["metadata"]["name"]}]}
+
+    shortage, limits = judge_pending(pod, [WANTED if has_claim else {"spec": WANTED["spec"]}], FULL).reasons
+
+    assert shortage.startswith("container train needs 20.0 GiB")
+    assert limits == (
+        "container train has manager.nvidia.com/memory: 20Gi (manager.nvidia.com/cores defaults to 10); to request less, change "
+        "its limits and recreate the pod"
+    )

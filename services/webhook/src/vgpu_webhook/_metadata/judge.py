@@ -7,6 +7,7 @@ from itertools import chain, islice
 
 from vgpu_kube.compute_policy import POLICY_ANNOTATION, read_policy
 from vgpu_kube.documents import MOST_FINDINGS, JsonObject
+from vgpu_kube.pods import _short_form
 from vgpu_kube.requests.asked import Kind
 from vgpu_webhook._metadata.keys import Holder, explain_keys
 from vgpu_webhook.admission import Answer, Document, Review
@@ -23,7 +24,7 @@ class MetadataJudge:
 
     def __init__(self, cluster: ClusterView, *, legacy_resources: Collection[str], has_packing: Callable[[], bool]) -> None:
         self._cluster = cluster
-        self._legacy_resources = legacy_resources
+        self._legacy_resources = {*legacy_resources, *_short_form.NAMES.all}
         self._has_packing = has_packing
 
     async def __call__(self, review: Review) -> Answer:
@@ -47,8 +48,12 @@ class MetadataJudge:
         metadata, spec = _keys(pod), pod.get("spec") or {}
         containers = (*(spec.get("containers") or ()), *(spec.get("initContainers") or ()))
         limits = (name for one in containers for name in (one.get("resources") or {}).get("limits") or ())
-        is_legacy = MARK in metadata["labels"] or any(name in self._legacy_resources for name in limits)
-        yield from explain_keys(metadata, Holder.LEGACY_POD if is_legacy else Holder.POD)
+        resources = self._legacy_resources.intersection(limits)
+        is_short_form = _short_form.MARK in metadata["labels"] or bool(resources & _short_form.NAMES.all)
+        is_converted = is_short_form or MARK in metadata["labels"] or bool(resources)
+        yield from explain_keys(metadata, Holder.LEGACY_POD if is_converted else Holder.POD)
+        if is_short_form:
+            yield from read_policy(JsonObject(doc=metadata))[1]
         # Without the legacy annotations, for which components/old-names has its own warnings.
         ours = {kind: {k: v for k, v in keys.items() if "scheduler-policy" not in k} for kind, keys in metadata.items()}
         yield from self._of_placement(choose_node_policy({"metadata": ours}, {}, NodePolicy.NONE, legacy_domain=DEFAULT_DOMAIN))

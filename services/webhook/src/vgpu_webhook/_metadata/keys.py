@@ -9,6 +9,7 @@ from enum import Enum, auto
 
 from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL
 from vgpu_kube.compute_policy import POLICY_ANNOTATION
+from vgpu_kube.pods import _short_form
 from vgpu_state import driver
 from vgpu_webhook.admission import Document
 from vgpu_webhook.old_names.policy.pod_edits import MARK
@@ -28,14 +29,15 @@ _PLACES = {
     **_POLICIES,
     **dict.fromkeys((TRUSTED, MEMORY_LABEL, CORES_LABEL, f"{driver.NAME}/webhook"), "a label of the namespace"),
     **dict.fromkeys((f"{driver.NAME}/vgpu", f"{driver.NAME}/dra-plugin.config"), "a label of the node"),
+    **dict.fromkeys(sorted(_short_form.NAMES.all), "a resource in resources.limits of a container"),
 }
-_WRITTEN_BY_US = (MARK, LABEL)  # prefixes
+_WRITTEN_BY_US = (MARK, _short_form.MARK, LABEL)  # prefixes
 _SIMILAR = 0.8
 _NEARLY_EQUAL = 0.9
 
 
 class Holder(Enum):
-    """What has the metadata. A legacy pod passes its compute policy on to its claims. `OTHER` passes nothing on."""
+    """What has the metadata. A converted pod (`LEGACY_POD`) passes its compute policy on to its claims."""
 
     CLAIM = auto()
     POD = auto()

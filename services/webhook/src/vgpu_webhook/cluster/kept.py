@@ -21,7 +21,7 @@ from vgpu_state import driver
 from vgpu_webhook.admission import Document
 
 DAY_LABEL = f"{driver.NAME}/old-names-of"
-"""On a template for legacy resource names: the day on which pods were given it."""
+"""On a template for legacy resource names or the short form: the day on which pods were given it."""
 
 _METADATA = ("namespace", "name", "uid", "labels")
 # It takes 10 ms to compile so much. Meanwhile, nobody else gets an answer.

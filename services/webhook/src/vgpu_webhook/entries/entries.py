@@ -48,8 +48,8 @@ class _Configuration:
 
 
 _REQUIRED = (_Configuration(kind="validating", name=CONFIGURATION), _Configuration(kind="mutating", name=CONFIGURATION))
-# The ClusterRole of an earlier release does not permit this one. The webhook must work without it.
-_PACKING = _Configuration(kind="mutating", name=f"{CONFIGURATION}-packing")
+# The ClusterRole of an earlier release does not permit these. The webhook must work without them.
+_OPTIONAL = tuple(_Configuration(kind="mutating", name=f"{CONFIGURATION}-{name}") for name in ("limits", "packing"))
 
 
 class Entries:
@@ -62,9 +62,9 @@ class Entries:
         self._settling = asyncio.Lock()
         self._next_change = asyncio.Event()  # of a configuration. Then there is a new event for the one after that
         self._fault = Fault()
-        self._packing_fault = Fault()
+        self._optional_faults = {one: Fault() for one in _OPTIONAL}
         # An API server may not have heard yet that its paths were replaced, so those before are still good.
-        self._paths = {one: deque[Mapping[str, str]](maxlen=_KNOWN) for one in (*_REQUIRED, _PACKING)}
+        self._paths = {one: deque[Mapping[str, str]](maxlen=_KNOWN) for one in (*_REQUIRED, *_OPTIONAL)}
         self._configurations = {
             one: Watched[Document](api, one.collection, dict, fields=one.selector, on_change=partial(self._changed, one))
             for one in self._paths
@@ -148,12 +148,13 @@ class Entries:
             for one in _REQUIRED:
                 await self._configurations[one].wait_listed()
                 await self._ensure(one)
-            try:
-                await self._ensure(_PACKING)
-                self._packing_fault.end()
-            except ApiRefused as exc:
-                if self._packing_fault.begins(str(exc)):
-                    _log.error("failed to update webhook configurations", reason=str(exc))
+            for one, fault in self._optional_faults.items():
+                try:
+                    await self._ensure(one)
+                    fault.end()
+                except ApiRefused as exc:
+                    if fault.begins(str(exc)):
+                        _log.error("failed to update webhook configurations", reason=str(exc))
 
     async def _ensure(self, which: _Configuration) -> None:
         current = self._configurations[which].get("", which.name)

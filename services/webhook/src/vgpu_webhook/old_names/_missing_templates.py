@@ -15,12 +15,13 @@ from vgpu_daemon import run
 from vgpu_daemon.faults import Faults
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiAway, ApiRefused
+from vgpu_kube.pods._short_form import generated_templates
 from vgpu_state import driver
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Document
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.cluster.watched import Key, Watched
-from vgpu_webhook.old_names.policy._recreation import generated_templates, plan_template
+from vgpu_webhook.old_names.policy._recreation import plan_template
 from vgpu_webhook.old_names.policy.pod_changes import Circumstances
 from vgpu_webhook.old_names.policy.pod_edits import MARK
 from vgpu_webhook.old_names.template_store import TemplateStore
@@ -41,19 +42,20 @@ class _Waiting(NamedTuple):
 
 
 class MissingTemplates:
-    """Several replicas may run at once."""
+    """Watches the pods that have the label `mark`. Several replicas may run at once."""
 
-    def __init__(self, api: KubeApi, cluster: ClusterView, circumstances: Callable[[], Circumstances]) -> None:
+    def __init__(self, api: KubeApi, cluster: ClusterView, circumstances: Callable[[], Circumstances], mark: str = MARK) -> None:
+        self._mark = mark
         self._api = api
         self._cluster = cluster
         self._circumstances = circumstances
         self._store = TemplateStore(api, cluster.templates)
-        self._pods = Watched(api, "/api/v1/pods", _waiting, fields="spec.nodeName=", labels=MARK)
+        self._pods = Watched(api, "/api/v1/pods", _waiting, fields="spec.nodeName=", labels=mark)
         self._polls: dict[Key, int] = {}
         self._faults: Faults[Key] = Faults()
 
     async def serve(self, is_installed: Callable[[], bool]) -> None:
-        """Runs until cancelled. Without components/old-names, the webhook may not watch pods."""
+        """Runs until cancelled. It watches no pods unless the conversion `is_installed`."""
         await self._cluster.templates.wait_listed()
         while True:
             if is_installed():
@@ -79,7 +81,7 @@ class MissingTemplates:
 
     async def _recreate(self, namespace: str, name: str, *, pod: str) -> None:
         about = {"namespace": namespace, "pod": pod, "resource": f"resourceclaimtemplates/{name}"}
-        query = {"fieldSelector": f"metadata.name={pod}", "labelSelector": MARK}  # the webhook may list pods, but not get them
+        query = {"fieldSelector": f"metadata.name={pod}", "labelSelector": self._mark}
         try:
             for found in (await self._api.request("GET", f"/api/v1/namespaces/{namespace}/pods", query=query))["items"]:
                 if name in _waiting(found).templates:

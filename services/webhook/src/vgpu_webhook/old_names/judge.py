@@ -1,8 +1,8 @@
-"""A pod that asks for GPUs by the resource names of vgpu-manager or HAMi gets claims instead."""
+"""Converts a pod's GPU resources to claims: the legacy names of vgpu-manager and HAMi, or the short form."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -11,13 +11,14 @@ from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiAway, ApiRefused
 from vgpu_kube.requests.asked import Kind
 from vgpu_state.errors import MalformedInput
-from vgpu_webhook.admission import Answer, Review
+from vgpu_webhook.admission import Answer, Document, Review
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.cluster.workloads import as_warnings, pod_of
 from vgpu_webhook.old_names._missing_templates import MissingTemplates
+from vgpu_webhook.old_names.policy import _short_rules
 from vgpu_webhook.old_names.policy._recreation import plan_rescheduling
 from vgpu_webhook.old_names.policy.differences import explain_limit_range, explain_opt_outs
-from vgpu_webhook.old_names.policy.pod_changes import Circumstances, plan_changes
+from vgpu_webhook.old_names.policy.pod_changes import Changes, Circumstances, plan_changes
 from vgpu_webhook.old_names.policy.pod_edits import plan_repetition
 from vgpu_webhook.old_names.policy.settings import DEFAULTS, Settings
 from vgpu_webhook.old_names.template_store import TemplateStore
@@ -41,7 +42,8 @@ class OldNames:
         self._namespaces = cluster.namespaces
         self._unit_mib = unit_mib
         self._templates = TemplateStore(api, cluster.templates)
-        self._missing = MissingTemplates(api, cluster, self._circumstances)
+        self._missing = MissingTemplates(api, cluster, self._circumstances, settings.mark)
+        self._classes = cluster.classes
         self._hardware = cluster.hardware
         self._scheduler = cluster.scheduler
 
@@ -64,18 +66,24 @@ class OldNames:
         try:
             changes = plan_changes(review.object, review.namespace, self._circumstances())
             if changes is None:
-                return Answer(patch=plan_rescheduling(review.object))
+                return Answer(patch=plan_rescheduling(review.object, self._settings.mark))
             if conflicts := await self._limit_range_errors(review.namespace, changes.removed):
                 return Answer(refusals=conflicts)
-            for template in changes.templates:
-                await self._templates.ensure(template, is_dry_run=review.is_dry_run)
+            await self._ensure_templates(changes, is_dry_run=review.is_dry_run)
         except MalformedInput as exc:
             return Answer(refusals=(str(exc),))
         except ApiRefused as exc:
             return Answer(refusals=(f"cannot create a claim for the pod's GPUs: {exc.reason}",))
         except ApiAway as exc:
             return Answer(refusals=(f"cannot create a claim for the pod's GPUs yet, try again: {exc}",))
-        return Answer(patch=changes.patch, warnings=(*changes.remarks, *self._opt_outs(review), *self._without_shares()))
+        return Answer(patch=changes.patch, warnings=(*changes.remarks, *self._of_cluster(review)))
+
+    async def _ensure_templates(self, changes: Changes, *, is_dry_run: bool) -> None:
+        for template in changes.templates:
+            await self._templates.ensure(template, is_dry_run=is_dry_run)
+
+    def _of_cluster(self, review: Review) -> list[str]:
+        return [*self._opt_outs(review), *self._without_shares()]
 
     async def _limit_range_errors(self, namespace: str, removed: frozenset[str]) -> tuple[str, ...]:
         try:
@@ -106,4 +114,48 @@ class OldNames:
             settings=self._settings,
             has_packing=self._has_packing(),
             scheduler_defects=self._scheduler.assumed_defects,
+            class_resources={one["spec"]["extendedResourceName"] for one in self._classes},
         )
+
+
+class _ShortForm(OldNames):
+    """The same conversion with the settings and the messages of the short form.
+
+    `validate` returns the errors of a converted pod, given the templates that it references.
+    """
+
+    def __init__(
+        self, api: KubeApi, cluster: ClusterView, validate: Callable[[Document, Sequence[Document]], Awaitable[Answer]]
+    ) -> None:
+        super().__init__(api, cluster, unit_mib=1, settings=_short_rules.SETTINGS)
+        self._validate = validate
+
+    async def judge(self, review: Review) -> Answer:
+        if review.operation == "UPDATE" and (errors := tuple(_short_rules.explain_change(review.object, review.old_object))):
+            return Answer(refusals=errors)
+        return await super().judge(review)
+
+    async def judge_workload(self, review: Review) -> Answer:
+        """Includes the errors of the pod validator, which sees no claims in the workload itself."""
+        pod = pod_of(review.object)
+        answer = await self._convert(replace(review, object=pod, is_dry_run=True))
+        if not answer.refusals and (changes := plan_changes(pod, review.namespace, self._circumstances())):
+            spec = next(one["value"] for one in changes.patch if one["path"] == "/spec")
+            answer = replace(answer, refusals=(await self._validate({**pod, "spec": spec}, changes.templates)).refusals)
+        return as_warnings(answer)
+
+    async def serve(self, is_installed: Callable[[], bool] = lambda: False) -> None:
+        """Recreates missing templates, until cancelled. `OldNames` deletes the unused ones of both."""
+        await self._missing.serve(is_installed)
+
+    async def _ensure_templates(self, changes: Changes, *, is_dry_run: bool) -> None:
+        for template in changes.templates:
+            try:
+                await self._templates.ensure(template, is_dry_run=is_dry_run)
+            except ApiRefused as exc:
+                reason = next(_short_rules.explain_missing_shares(self._hardware.devices), exc.reason)
+                owner = changes.owners[template["metadata"]["name"]]
+                raise MalformedInput(_short_rules.explain_rejection(reason, *owner)) from exc
+
+    def _of_cluster(self, review: Review) -> list[str]:
+        return list(_short_rules.explain_missing_shares(self._hardware.devices))

@@ -12,6 +12,7 @@ import structlog
 
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiAway, ApiConflict, ApiNotFound, ApiRefused
+from vgpu_kube.pods import _short_form
 from vgpu_webhook.admission import Document
 from vgpu_webhook.cluster.kept import DAY_LABEL
 from vgpu_webhook.cluster.watched import Watched
@@ -65,9 +66,11 @@ class TemplateStore:
 
     async def _delete_unused(self, namespace: str, names: set[str]) -> None:
         """Deletes those that no pod names. A pod may wait for its claim for days, for example because a quota is used up."""
-        if unused := names - await self._used(namespace, {"labelSelector": MARK}):
-            # `kubectl debug --copy-to` drops the labels of the copy.
-            unused -= await self._used(namespace, {"fieldSelector": "spec.nodeName="})
+        unused = set(names)
+        # The last selector is for `kubectl debug --copy-to`, which drops the labels of the copy.
+        for selector in ({"labelSelector": MARK}, {"labelSelector": _short_form.MARK}, {"fieldSelector": "spec.nodeName="}):
+            if unused:
+                unused -= await self._used(namespace, selector)
         for name in unused:
             with suppress(ApiNotFound):
                 await self._api.request("DELETE", f"{_path(namespace)}/{name}")

@@ -30,8 +30,11 @@ class Finder:
         self._api = api
         self._cluster = cluster
 
-    async def claims_of(self, pod: PodRef, document: Document, *, newest: Document | None = None) -> list[UsedClaim]:
-        """The claims of the pod. `newest` is a claim that the API server is about to store."""
+    async def claims_of(
+        self, pod: PodRef, document: Document, *, newest: Document | None = None, planned: Sequence[Document] = ()
+    ) -> list[UsedClaim]:
+        """The claims of the pod. `newest` is a claim that the API server is about to store. `planned` are future templates."""
+        templates = {one["metadata"]["name"]: one for one in planned}
         root = JsonObject(doc=document, name=f"pod {pod}")
         made, sources = claim_names(root), {}
         for at in islice(root.inner("spec").entries("resourceClaims"), _MOST_CLAIMS):
@@ -39,7 +42,7 @@ class Finder:
             if entry in made:
                 if claim := await self._claim(pod.namespace, made[entry], newest):
                     sources[entry] = Source(name=f"{pod.namespace}/{made[entry]}", claim=claim)
-            elif found := await self._cluster.templates.find(pod.namespace, template):
+            elif found := templates.get(template) or await self._cluster.templates.find(pod.namespace, template):
                 is_converted = DAY_LABEL in found["metadata"].get("labels", ())
                 sources[entry] = Source(name=f"{entry} of template {template}", claim=found["spec"], is_converted=is_converted)
         return use_claims(pod, document, sources, self._cluster.read_requests)

@@ -62,6 +62,12 @@ class PodJudge:
             faults += await self._faults(pod, document, await self._finder.claims_of(pod, document, newest=review.object))
         return _answer(faults)
 
+    async def _validate_planned(self, document: Document, templates: Sequence[Document]) -> Answer:
+        """The errors of a workload's converted pod, whose `templates` do not exist yet."""
+        pod = pod_ref(document)
+        claims = await self._finder.claims_of(pod, document, planned=templates)
+        return _answer(_own_faults(document, claims, self._place(pod, document, claims)))
+
     async def _faults(self, pod: PodRef, document: Document, claims: Sequence[UsedClaim]) -> Sequence[str]:
         place = self._place(pod, document, claims)
         found = _own_faults(document, claims, place)

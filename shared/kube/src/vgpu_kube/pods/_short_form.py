@@ -6,6 +6,7 @@ The webhook replaces these resources with a claim when the pod is created, so a 
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
 
 from vgpu_kube.documents import Document, JsonObject
@@ -24,9 +25,16 @@ MARK = f"{driver.NAME}/short-form"
 DEFAULT_CORES_PERCENT = 10
 """What a container without `CORES` reserves. It may also use idle compute."""
 
+_TEMPLATE_NAME = re.compile(r"vgpu-[0-9a-f]{16}")
 
-def written_limits(pod: Document, mark: str = MARK) -> Mapping[str, Document]:
-    """The limits that the conversion has removed, by container, such as `{"main": {MEMORY: "8Gi"}}`.
+
+def written_limits(pod: Document) -> Mapping[str, Document]:
+    """The limits of the containers that got a share by the short form, such as `{"main": {MEMORY: "8Gi"}}`."""
+    return {name: one for name, one in read_record(pod, MARK).items() if "0" not in (one.get(MEMORY, "0"), one.get(COUNT))}
+
+
+def read_record(pod: Document, mark: str) -> Mapping[str, Document]:
+    """The GPU limits that the containers had before a conversion, by container.
 
     Empty if the annotation `mark` is missing or malformed. The pod's owner can edit it, so the values are unchecked.
     """
@@ -35,3 +43,21 @@ def written_limits(pod: Document, mark: str = MARK) -> Mapping[str, Document]:
     except (ValueError, RecursionError):
         return {}
     return found if isinstance(found, dict) and all(isinstance(one, dict) for one in found.values()) else {}
+
+
+def generated_templates(spec: Document) -> Mapping[str, str]:
+    """The names of the templates that the conversion gave a pod, by the pod's names for its claims."""
+    names = {one["name"]: one.get("resourceClaimTemplateName") or "" for one in spec.get("resourceClaims") or ()}
+    return {entry: name for entry, name in names.items() if _TEMPLATE_NAME.fullmatch(name)}
+
+
+def claim_owners(pod: Document) -> Mapping[str, str]:
+    """The container for which the short form added each entry of `spec.resourceClaims`. An init container may use it too."""
+    spec, written = pod["spec"], written_limits(pod)
+    generated = generated_templates(spec)
+    return {
+        used["name"]: container["name"]
+        for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ()))
+        for used in (container.get("resources") or {}).get("claims") or ()
+        if container["name"] in written and used["name"] in generated
+    }

@@ -26,7 +26,9 @@ from vgpu_testkit.cluster.vgpu import account
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, claim_spec, request
 
 _COMPONENTS = Path(__file__).parents[5] / "deploy/kustomize/components"
-_MANIFESTS = (_COMPONENTS / "webhook/admission.yaml", _COMPONENTS / "old-names/admission.yaml")
+_MANIFESTS = tuple(
+    _COMPONENTS / name for name in ("webhook/short-form.yaml", "webhook/admission.yaml", "old-names/admission.yaml")
+)
 _PACKING = _COMPONENTS / "packing/admission.yaml"
 _API = "/apis/admissionregistration.k8s.io/v1"
 _COLLECTIONS = {
@@ -62,7 +64,15 @@ def packing_webhook(cluster: Cluster, *arguments: str) -> Iterator[subprocess.Po
 
 def changes_old_names(cluster: Cluster, name: str = "asked") -> bool:
     """Whether the API server asks the webhook about a pod with old resource names, and trusts it."""
-    container = {"name": "main", "image": "none", "resources": {"limits": {"nvidia.com/vgpu-number": 1}}}
+    return _converts(cluster, name, {"nvidia.com/vgpu-number": 1})
+
+
+def converts_short_form(cluster: Cluster, name: str = "asked") -> bool:
+    return _converts(cluster, name, {"manager.nvidia.com/memory": "1Gi"})
+
+
+def _converts(cluster: Cluster, name: str, limits: Object) -> bool:
+    container = {"name": "main", "image": "none", "resources": {"limits": limits}}
     document = {"metadata": {"name": name}, "spec": {"containers": [container]}}
     try:
         return "resourceClaims" in cluster.api.create(f"{PODS}?dryRun=All", document)["spec"]
@@ -129,6 +139,7 @@ def _is_ready(cluster: Cluster, process: subprocess.Popen[bytes], probes: str, l
 def _asked(cluster: Cluster, turns: Sequence[str], manifests: Sequence[Path] = _MANIFESTS) -> Iterator[None]:
     """In the block, the API server asks each webhook about the objects for which its expression is true."""
     documents = [document for path in manifests for document in yaml.safe_load_all(path.read_text())]
+    documents = [one for one in documents if one["kind"] in _COLLECTIONS]
     try:
         for document in documents:
             entries = [_entry(cluster, one, number, turn) for number, turn in enumerate(turns) for one in document["webhooks"]]
@@ -136,6 +147,7 @@ def _asked(cluster: Cluster, turns: Sequence[str], manifests: Sequence[Path] = _
         # The API server learns each configuration, and then its paths, by a separate watch. So does each replica.
         for name in (f"asked-{number}" for number in range(len(turns))):
             wait_until(partial(changes_old_names, cluster, name), f"the API server has {name} mutated")
+            wait_until(partial(converts_short_form, cluster, name), f"the API server has the short form of {name} converted")
             wait_until(partial(validates_claims, cluster, name), f"the API server has {name} validated")
         yield
     finally:

@@ -15,6 +15,7 @@ from vgpu_state import driver
 NAME = "vgpu-webhook"
 CONFIGURATION = "vgpu-manager"
 PACKING_CONFIGURATION = f"{CONFIGURATION}-packing"
+_SHORT_FORM_CONFIGURATION = f"{CONFIGURATION}-limits"
 PROBE: Object = {
     "kind": "ResourceClaim",
     "metadata": {"generateName": "vgpu-doctor-"},
@@ -40,6 +41,7 @@ _OURS = rf'webhook "[\w-]+\.{re.escape(driver.NAME)}"'
 _CERTIFICATE = re.compile(rb"-----BEGINCERTIFICATE-----([^-]+)")
 _TERMS = {"In": "{} in ({})", "NotIn": "{} notin ({})", "Exists": "{}", "DoesNotExist": "!{}"}
 _UNVALIDATED = "claims and pods are not validated"
+_SHORT_FORM_REJECTED = f"pods with {driver.NAME}/memory are rejected"
 _DIFFER = f"differ from {_CLAIMS} in secret path, Service or caBundle"
 _UNREACHABLE = "check the caBundle, the webhook's log, and that the control plane can reach its pods: docs/operate/webhook.md"
 
@@ -109,6 +111,23 @@ def check_packing(packing: Object | None, claims_entry: Object) -> Iterator[Find
             "check the webhook's log, that its ClusterRole permits updating this configuration, and with cert-manager, that the "
             "configuration has the annotation: docs/operate/webhook.md",
         )
+
+
+def _check_short_form(configuration: Object | None, webhook: Webhook, claims_entry: Object) -> Iterator[Finding]:
+    """Its entries must reach the webhook as the probed one does. A release without the short form has no quota entry for it."""
+    subject = f"the MutatingWebhookConfiguration {_SHORT_FORM_CONFIGURATION}"
+    if configuration is None and _has_short_form(webhook):
+        yield wrong(f"{subject} is missing, so {_SHORT_FORM_REJECTED}", REINSTALL)
+    elif differing := _differing((configuration or {}).get("webhooks") or (), claims_entry):
+        yield wrong(
+            f"the entries {named(differing)} of {subject} {_DIFFER}, so {_SHORT_FORM_REJECTED}",
+            "check the webhook's log, that it has the ClusterRole vgpu-webhook-short-form, and with cert-manager, that the "
+            "configuration has the annotation: docs/operate/webhook.md",
+        )
+
+
+def _has_short_form(webhook: Webhook) -> bool:
+    return any(entry["name"].startswith("short-form-quota.") for entry in webhook.entries)
 
 
 def namespace_selector(entry: Object) -> str:
@@ -185,6 +204,8 @@ def _outage_effect(webhook: Webhook) -> str:
     effects = ["all new claims are rejected" if "claims" in closed else _UNVALIDATED]
     if closed & {"memory-budget", "cores-budget"}:
         effects.append("namespaces with a GPU budget cannot create claims or allocate GPUs")
+    if _has_short_form(webhook):
+        effects.append(_SHORT_FORM_REJECTED)
     if "old-names" in closed:
         effects.append("pods with legacy resource names are rejected")
     return "; ".join(effects)

@@ -36,6 +36,7 @@ def examine_webhook(api: Api, namespace: str) -> Iterator[Finding]:
     probed = webhook_checks.judge_probe(webhook, _probe(api, webhook.claims_entry))
     yield probed
     if probed.verdict is not Verdict.WRONG:
+        yield from _examine_short_form(api, webhook, webhook.claims_entry)
         yield from _examine_packing(api, webhook.claims_entry)
 
 
@@ -71,6 +72,16 @@ def _covered_namespace(api: Api, entry: Object) -> str:
         if names:
             return api.namespace if api.namespace in names else str(names[0])
     raise ApiFailed("no namespace that it validates is visible to you")
+
+
+def _examine_short_form(api: Api, webhook: Webhook, claims_entry: Object) -> Iterator[Finding]:
+    name = webhook_checks._SHORT_FORM_CONFIGURATION
+    try:
+        configuration = find(api, f"{ADMISSION}/mutatingwebhookconfigurations/{name}")
+    except Forbidden:
+        yield note(f"the MutatingWebhookConfiguration {name} was not checked: you lack permission to get it")
+    else:
+        yield from webhook_checks._check_short_form(configuration, webhook, claims_entry)
 
 
 def _examine_packing(api: Api, claims_entry: Object) -> Iterator[Finding]:

@@ -47,7 +47,10 @@ def judge_pending(pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> 
     if (verdict.fits is not False or verdict.fits_without) and (leak := _explain_leak(placement, pod, claims)):
         verdict = replace(verdict, reasons=[*verdict.reasons, leak], fits=False if verdict.fits_without else None)
     starting = _explain_starting(placement, pod) if verdict.fits is False else ()
-    return replace(verdict, reasons=[*_explain_held_back(pod, claims), *verdict.reasons, *starting])
+    # `Placement` names the requests of the short form "container NAME".
+    reasons = [one.replace("request container ", "container ") for one in verdict.reasons]
+    limits = resources._explain_short_form(pod) if verdict.fits is False or not has_claims else ()
+    return replace(verdict, reasons=[*_explain_held_back(pod, claims), *reasons, *starting, *limits])
 
 
 def placed_meanwhile(pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> str | None:
@@ -124,7 +127,7 @@ def _judge_requests(placement: Placement, pod: Object) -> Verdict | None:
     if scheduler != unknowns.DEFAULT_SCHEDULER and scheduling_condition(pod) and (names := resources.unserved(placement)):
         return Verdict(reasons=[f"cannot evaluate how the scheduler {scheduler} allocates {', '.join(names)}"])
     missing = [text for one in placement.requests if classes.is_complete for text in explain_class(one.asked, classes.selectors)]
-    if found := [*missing, *resources.explain_legacy_names(placement, pod)]:
+    if found := [*missing, *resources._explain_unconverted(placement), *resources.explain_legacy_names(placement, pod)]:
         return Verdict(reasons=found, fits=False)
     if found := list(unknowns.explain_hidden(placement)):
         return Verdict(reasons=found)

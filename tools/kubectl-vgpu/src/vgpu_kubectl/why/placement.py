@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from decimal import Decimal
 
 from vgpu_kube.extension import target_of_claim
+from vgpu_kube.pods import _short_form
 from vgpu_kube.requests.asked import Asked, Kind, common_kind
 from vgpu_kube.scheduling.allocator import allocate
 from vgpu_kube.scheduling.capacity import ZERO
@@ -14,7 +16,7 @@ from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import obstacle, selects_node
 from vgpu_kubectl._model.requests import extended_claim, parse_claim
 from vgpu_kubectl.cluster import Gpu, Object
-from vgpu_kubectl.pod_parts import allocation_results
+from vgpu_kubectl.pod_parts import allocation_results, claim_names
 from vgpu_kubectl.why.snapshot import Node, Snapshot, holders_of, read_pod
 from vgpu_state import driver
 
@@ -32,7 +34,8 @@ class Placement:
     def __init__(self, pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> None:
         self.pod, self.snapshot = read_pod(pod), snapshot
         classes = snapshot.classes
-        self.claims = [parse_claim(one, classes) for one in claims if not allocation_of(one)]
+        named = zip(claims, _short_form_owners(pod, claims), strict=True)
+        self.claims = [_named_after(owner, parse_claim(one, classes)) for one, owner in named if not allocation_of(one)]
         self.resources = {name: int(count) for name, count in self.pod.requests.items() if "/" in name}
         self.extended = {name: extended_claim(name, n, classes) for name, n in self.resources.items() if name in classes.extended}
         self.requests = [one for claim in (*self.claims, *self.extended.values()) for request in claim for one in request]
@@ -144,3 +147,20 @@ def fit_together(requests: Sequence[Sequence[Asked]], gpus: Sequence[Gpu]) -> bo
     from vgpu_kubectl.deprecated import placement
 
     return placement.fit_together(requests, gpus)
+
+
+def _short_form_owners(pod: Object, claims: Sequence[Object]) -> Iterator[str | None]:
+    """For each claim, the container whose short form it serves. The specs of templates have no name, only the pod's order."""
+    owners, made = _short_form.claim_owners(pod), claim_names(pod)
+    entries = {name: entry for entry, name in made.items() if name}
+    names = [(one.get("metadata") or {}).get("name") or "" for one in claims]
+    unmade = [entry for entry, name in made.items() if not name]
+    in_order = iter(unmade if len(unmade) == names.count("") else ())
+    return (owners.get(entries.get(name, "") if name else next(in_order, "")) for name in names)
+
+
+def _named_after(container: str | None, claim: Claim) -> Claim:
+    """The author of the short form has never seen the names of its requests."""
+    if container is None:
+        return claim
+    return [[replace(one, asked=replace(one.asked, request=f"container {container}")) for one in request] for request in claim]

@@ -1,9 +1,10 @@
-"""Explains requests for extended resources: those of device plugins, and legacy resource names. Pure."""
+"""Explains requests for extended resources: those of device plugins, the short form, and legacy resource names. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
+from vgpu_kube.pods import _short_form
 from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.documents import CLASSIC
@@ -63,9 +64,33 @@ def explain_resources(placement: Placement) -> Iterator[str]:
             )
 
 
+def _explain_unconverted(placement: Placement) -> Iterator[str]:
+    """A message if the pod still has resources of the short form. The admission policy rejects such a pod, if it is installed."""
+    if names := [name for name in unserved(placement) if name in _short_form.NAMES.all]:
+        yield (
+            f"its limits {', '.join(names)} were not converted to a claim: the pod is older than the webhook, or its namespace "
+            f"is kube-system, that of the webhook, or has the label {driver.NAME}/webhook=off; if the webhook is missing, add "
+            "components/webhook (Helm: components.webhook=true); then recreate the pod"
+        )
+
+
+def _explain_short_form(pod: Object) -> Iterator[str]:
+    """Where the amounts of a converted pod come from, and where to change them."""
+    is_controlled = any(one.get("controller") for one in pod["metadata"].get("ownerReferences") or ())
+    change = "in the pod template of its workload" if is_controlled else "and recreate the pod"
+    for container, limits in _short_form.written_limits(pod).items():
+        names = (_short_form.MEMORY, _short_form.CORES, _short_form.COUNT)
+        amounts = ", ".join(f"{name}: {limits[name]}" for name in names if name in limits)
+        if _short_form.CORES not in limits:
+            amounts += f" ({_short_form.CORES} defaults to {_short_form.DEFAULT_CORES_PERCENT})"
+        yield f"container {container} has {amounts}; to request less, change its limits {change}"
+
+
 def _hint(name: str, snapshot: Snapshot) -> str:
     if unhealthy := [one.name for one in snapshot.nodes if one.capacity.get(name)]:
         return f": those of {listed(unhealthy)} are unhealthy, or their device plugin is down; run `kubectl vgpu doctor`"
+    if name.startswith(f"{driver.NAME}/") or ("nvidia" in name and name.endswith(("/memory", "/cores", "/count"))):
+        return f"; the short form has {_short_form.MEMORY}, {_short_form.CORES} and {_short_form.COUNT}"
     if not name.startswith(NVIDIA):
         return ""
     others = sorted({key for node in snapshot.nodes for key, n in node.allocatable.items() if n and key.startswith(NVIDIA)})

@@ -11,6 +11,7 @@ from itertools import chain
 
 from vgpu_kube import share_size
 from vgpu_kube.documents import JsonObject, MalformedDocument
+from vgpu_kube.pods import _short_form
 from vgpu_kube.pods.legacy_names import HAMI, VGPU_MANAGER, Names
 from vgpu_state import container_abi
 from vgpu_state.claims import ComputePolicy
@@ -95,6 +96,8 @@ def means_hami(containers: Iterable[JsonObject], annotations: Collection[str], s
 def names_in(container: JsonObject, *, is_for_hami: bool, settings: Settings = DEFAULTS) -> Names | None:
     """The names by which the container asks for GPUs. None if it asks for none, or by names that others serve as well."""
     asked = limits_of(container).doc.keys()
+    if settings._is_short_form:
+        return _short_form.NAMES if _short_form.NAMES.all & asked else None
     if settings.vgpu_manager.all & asked:
         return settings.vgpu_manager
     return settings.hami if is_for_hami and settings.hami.all & asked else None

@@ -6,10 +6,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from vgpu_kube.documents import JsonObject
-from vgpu_state import driver
 from vgpu_webhook.admission import Document
 
-_PINNED = f"{driver.NAME}/old-names-node"
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 _NODE_LABELS = {("gpu", "on"), ("vgpu-manager", "device-plugin"), ("vgpu-manager", "dra-driver")}
 
@@ -52,10 +50,15 @@ def legacy_labels(spec: Document) -> set[str]:
     return selected | {one["key"] for term in _terms(spec) for one in term.get("matchExpressions", ()) if _is_legacy(one)}
 
 
-def _pin_record(spec: Document) -> dict[str, str]:
+def _pin_key(mark: str) -> str:
+    return f"{mark}-node"
+
+
+def _pin_record(spec: Document, mark: str) -> dict[str, str]:
     """The annotation that tells the affinity of `pinned_by_affinity` from one that the pod's author wrote."""
     node = spec.get("nodeName")
-    return {_PINNED: node} if node and not any(_name_is(node) in term.get("matchFields", ()) for term in _terms(spec)) else {}
+    is_ours = node and not any(_name_is(node) in term.get("matchFields", ()) for term in _terms(spec))
+    return {_pin_key(mark): spec["nodeName"]} if is_ours else {}
 
 
 def _unpinned(spec: Document, node: str) -> dict[str, Any]:

@@ -36,6 +36,7 @@ _EXCLUDING = {
 _EXACT = ("nvidia.com/use-gpuuuid", "nvidia.com/nouse-gpuuuid")  # HAMi compares whole UUIDs
 _TOPOLOGY, _NUMA_BIND = "nvidia.com/device-topology-mode", "nvidia.com/numa-bind"
 _MEMORY, _MODE = "nvidia.com/memory-scheduler-policy", "nvidia.com/vgpu-mode"
+_CHOOSING = frozenset((*_INCLUDING, *_EXCLUDING, _TOPOLOGY, _NUMA_BIND, _MEMORY, _MODE))
 _STUCK = "nvidia.com/stuck-grace-period"
 _NODE_POLICIES = ("nvidia.com/node-scheduler-policy", "hami.io/node-scheduler-policy")
 _GPU_POLICY, _TOPOLOGY_AWARE = "hami.io/gpu-scheduler-policy", "topology-aware"

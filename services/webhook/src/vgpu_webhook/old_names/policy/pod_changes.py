@@ -1,9 +1,9 @@
-"""A pod that asks for GPUs by old names → the templates of its claims, and the pod that asks for the same by claims. Pure."""
+"""A pod with legacy resource names or the short form → the templates of its claims, and the pod that uses them. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import date
 from itertools import chain, count
 from typing import Any
@@ -14,13 +14,13 @@ from vgpu_kube.scheduling._defects import SchedulerDefect
 from vgpu_state.claims import ComputePolicy
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Document
-from vgpu_webhook.old_names.policy import _safe_claims, differences, pod_edits
+from vgpu_webhook.old_names.policy import _safe_claims, _short_rules, differences, pod_edits
 from vgpu_webhook.old_names.policy.asks import Ask, limits_of, policy_of, read_ask
 from vgpu_webhook.old_names.policy.claim_templates import claim_template
 from vgpu_webhook.old_names.policy.init_claims import Claim, User, explain_claim, plan_claims
 from vgpu_webhook.old_names.policy.node_choice import _pin_record, pinned_by_affinity
 from vgpu_webhook.old_names.policy.placement import Placement, read_placement
-from vgpu_webhook.old_names.policy.pod_edits import KINDS, MARK
+from vgpu_webhook.old_names.policy.pod_edits import KINDS
 from vgpu_webhook.old_names.policy.settings import DEFAULTS, MOST_MEMORY_MIB, Settings
 
 _Asking = Sequence[tuple[JsonObject, Names]]
@@ -28,7 +28,10 @@ _Asking = Sequence[tuple[JsonObject, Names]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Circumstances:
-    """What decides beside the pod: the day, the sizes of the GPUs that are shared, and how many MiB a unit of memory has."""
+    """What decides beside the pod: the day, the sizes of the GPUs that are shared, and how many MiB a unit of memory has.
+
+    `class_resources` are the extended resources that DeviceClasses serve.
+    """
 
     day: date
     gpu_memories: Collection[int]
@@ -36,28 +39,37 @@ class Circumstances:
     settings: Settings = DEFAULTS
     has_packing: bool = False
     scheduler_defects: frozenset[SchedulerDefect] = frozenset()
+    class_resources: Collection[str] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Changes:
-    """What the pod needs. `templates` must exist before it does. `removed` has the resource names that the pod loses."""
+    """What the pod needs. `templates` must exist before it does. `removed` has the resource names that the pod loses.
+
+    `owners` has the name and limits of a container that uses each template, by the template's name.
+    """
 
     templates: tuple[Document, ...]
     patch: tuple[Document, ...]
     remarks: tuple[str, ...]
     removed: frozenset[str] = frozenset()
+    owners: Mapping[str, tuple[str, Document]] = field(default_factory=dict)
 
 
 def plan_changes(pod: Document, namespace: str, given: Circumstances) -> Changes | None:
-    """What changes in the pod. None if it asks for nothing by old names.
+    """What changes in the pod. None if it has none of the resources that `given.settings` converts.
 
     Raises:
         MalformedInput: no claim can say what the pod asks for.
     """
     root, settings = JsonObject(doc=pod), given.settings
     metadata, asking = root.inner("metadata"), pod_edits.find_asking(root, settings)
-    placement = read_placement(metadata, settings.domain, has_packing=given.has_packing)
-    converted = pod_edits.converted_limits(root)
+    if settings._is_short_form:
+        _short_rules.check_pod(root, given.class_resources)
+        placement = _short_rules.read_placement(metadata)
+    else:
+        placement = read_placement(metadata, settings.domain, has_packing=given.has_packing)
+    converted = pod_edits.converted_limits(root, settings.mark)
     new = [(container, names) for container, names in asking if container.text("name") not in converted]
     users = list(_users(new, placement, given))
     has_amounts = any(_has_amounts(*one) for one in asking)
@@ -66,31 +78,43 @@ def plan_changes(pod: Document, namespace: str, given: Circumstances) -> Changes
     claims = plan_claims(users, gpu_bytes=max(given.gpu_memories, default=MOST_MEMORY_MIB << 20))
     templates = [_template(claim, placement, namespace, given) for claim in claims]
     spec = _with_claims(pod_edits.spec_without_old_names(root, settings), claims, templates)
-    remarks = [*placement.remarks, *_of_containers(new, users, settings), *differences.explain_scheduling(spec)]
-    remarks += (*differences.explain_node_choice(root.inner("spec").doc, spec), *_of_converted(asking, converted))
+    remarks = [*placement.remarks, *_of_pod(root, spec, new, users, settings), *_of_converted(asking, converted)]
+    limits = {container.text("name"): limits_of(container).doc for container, _ in asking}
     for claim in claims:
-        remarks += (*explain_claim(claim), *_of_cores(claim, placement))
+        remarks += (*explain_claim(claim), *(() if settings._is_short_form else _of_cores(claim, placement)))
         remarks += _safe_claims.explain_spec(claim.ask, placement, given.gpu_memories, given.scheduler_defects)
     return Changes(
         templates=tuple({one["metadata"]["name"]: one for one in templates}.values()),
         patch=(
-            _added(metadata, "labels", {MARK: asking[0][1].stack}),
+            _added(metadata, "labels", {settings.mark: asking[0][1].stack}),
             _added(
                 metadata,
                 "annotations",
-                {MARK: pod_edits.asked_text(root, settings), **(_pin_record(pod["spec"]) if claims else {})},
+                {
+                    settings.mark: pod_edits.asked_text(root, settings),
+                    **(_pin_record(pod["spec"], settings.mark) if claims else {}),
+                },
             ),
             {"op": "replace", "path": "/spec", "value": spec},
         ),
         remarks=tuple(dict.fromkeys(remarks)),
         removed=frozenset(name for container, names in asking for name in filter(limits_of(container).has, names.all)),
+        owners={
+            template["metadata"]["name"]: (claim.owner.name, limits[claim.owner.name])
+            for claim, template in zip(claims, templates, strict=True)
+        },
     )
 
 
 def _users(asking: _Asking, placement: Placement, given: Circumstances) -> Iterator[User]:
     for position, (container, names) in enumerate(asking):
-        if ask := read_ask(container, names, mib=given.unit_mib, settings=given.settings):
-            policy = _policy(ask, policy_of(container, names, said=placement.policy, settings=given.settings))
+        if given.settings._is_short_form:
+            ask, asked = _short_rules.read_ask(container), placement.policy
+        else:
+            ask = read_ask(container, names, mib=given.unit_mib, settings=given.settings)
+            asked = policy_of(container, names, said=placement.policy, settings=given.settings)
+        if ask:
+            policy = _policy(ask, asked)
             yield User(name=container.text("name"), kind=pod_edits.kind_of(container), position=position, ask=ask, policy=policy)
 
 
@@ -113,8 +137,8 @@ def _policy(ask: Ask, asked: ComputePolicy) -> ComputePolicy:
     return ComputePolicy.FIXED if ask.cores_percent and asked is ComputePolicy.FIXED else ComputePolicy.BALANCE
 
 
-def _added(metadata: JsonObject, field: str, values: Mapping[str, str]) -> Document:
-    return {"op": "add", "path": f"/metadata/{field}", "value": {**metadata.inner(field).doc, **values}}
+def _added(metadata: JsonObject, kind: str, values: Mapping[str, str]) -> Document:
+    return {"op": "add", "path": f"/metadata/{kind}", "value": {**metadata.inner(kind).doc, **values}}
 
 
 def _with_claims(spec: Document, claims: Sequence[Claim], templates: Sequence[Document]) -> Document:
@@ -136,6 +160,19 @@ def _with_claim(container: Document, claim: str | None) -> Document:
         return container
     resources: dict[str, Any] = container["resources"]
     return {**container, "resources": {**resources, "claims": [*(resources.get("claims") or ()), {"name": claim}]}}
+
+
+def _of_pod(pod: JsonObject, converted: Document, asking: _Asking, users: Sequence[User], settings: Settings) -> Iterator[str]:
+    """The short form has no earlier meaning from which the result could differ."""
+    written = pod.inner("spec").doc
+    if settings._is_short_form:
+        yield from chain.from_iterable(_short_rules.explain_zero(container) for container, _ in asking)
+        yield from _short_rules.explain_annotations(pod.inner("metadata"), users)
+        yield from differences._of_node_name(written, converted)
+    else:
+        yield from _of_containers(asking, users, settings)
+        yield from differences.explain_scheduling(converted)
+        yield from differences.explain_node_choice(written, converted)
 
 
 def _of_containers(asking: _Asking, users: Sequence[User], settings: Settings) -> Iterator[str]:

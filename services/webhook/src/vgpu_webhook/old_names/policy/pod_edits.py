@@ -7,15 +7,15 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from vgpu_kube.documents import JsonObject
+from vgpu_kube.pods import _short_form
 from vgpu_kube.pods.legacy_names import HAMI_SCHEDULER, LEGACY_SCHEDULERS, Names
-from vgpu_state import driver
 from vgpu_state.claims import ContainerKind
 from vgpu_webhook.admission import Document
 from vgpu_webhook.old_names.policy.asks import limits_of, means_hami, names_in
-from vgpu_webhook.old_names.policy.node_choice import _PINNED, pinned_by_affinity, without_legacy_labels
+from vgpu_webhook.old_names.policy.node_choice import _pin_key, pinned_by_affinity, without_legacy_labels
 from vgpu_webhook.old_names.policy.settings import DEFAULTS, Settings
 
-MARK = f"{driver.NAME}/old-names"
+MARK = DEFAULTS.mark
 """On a pod that was changed: a label with the stack whose names it used, and an annotation with what it asked for."""
 
 KINDS = ("initContainers", "containers")
@@ -45,36 +45,35 @@ def has_legacy_scheduler(pod: JsonObject, settings: Settings) -> bool:
     return pod.inner("spec").text_or_none("schedulerName") in (*LEGACY_SCHEDULERS, settings.scheduler)
 
 
-def recorded_limits(pod: JsonObject) -> Mapping[str, Document]:
-    """The legacy limits that a converted pod had, by container. Empty if its annotation is missing or was overwritten."""
-    try:
-        found = json.loads(pod.inner("metadata").inner("annotations").doc.get(MARK, "{}"))
-    except (ValueError, RecursionError):
-        return {}
-    return found if isinstance(found, dict) and all(isinstance(one, dict) for one in found.values()) else {}
+def recorded_limits(pod: JsonObject, mark: str = MARK) -> Mapping[str, Document]:
+    """The GPU limits that a converted pod had, by container. Empty if its annotation is missing or was overwritten."""
+    return _short_form.read_record(pod.doc, mark)
 
 
-def converted_limits(pod: JsonObject) -> Mapping[str, Document]:
+def converted_limits(pod: JsonObject, mark: str = MARK) -> Mapping[str, Document]:
     """The `recorded_limits` of the containers that have their claim already.
 
     The API server calls the webhook again if a LimitRange or another webhook adds legacy names after the conversion.
     """
     with_claims = {one.text("name") for one in containers_of(pod) if one.inner("resources").has("claims")}
-    return {name: limits for name, limits in recorded_limits(pod).items() if name in with_claims}
+    return {name: limits for name, limits in recorded_limits(pod, mark).items() if name in with_claims}
 
 
 def asked_text(pod: JsonObject, settings: Settings = DEFAULTS) -> str:
     """What the containers of the pod ask for by old names."""
-    return json.dumps({**_asked(pod, settings), **converted_limits(pod)}, sort_keys=True)
+    return json.dumps({**_asked(pod, settings), **converted_limits(pod, settings.mark)}, sort_keys=True)
 
 
 def spec_without_old_names(pod: JsonObject, settings: Settings = DEFAULTS) -> dict[str, Any]:
     """The pod's spec, which asks for no GPU any more, and leads the pod to a node of ours."""
     names = {container.text("name"): names for container, names in find_asking(pod, settings)}
     spec = pod.inner("spec")
+    containers = {kind: [_without(one, names.get(one["name"])) for one in spec.doc[kind]] for kind in KINDS if spec.has(kind)}
+    if settings._is_short_form:  # its author means the node labels and the scheduler
+        return {**spec.doc, **containers}
     return {
         **without_legacy_labels(spec.doc),
-        **{kind: [_without(one, names.get(one["name"])) for one in spec.doc[kind]] for kind in KINDS if spec.has(kind)},
+        **containers,
         "schedulerName": "default-scheduler" if has_legacy_scheduler(pod, settings) else spec.text_or_none("schedulerName"),
     }
 
@@ -86,7 +85,7 @@ def plan_repetition(pod: Document, before: Document, settings: Settings = DEFAUL
     Nothing if the manifest asks for something else now. Then the API server says that the resources of a pod cannot be changed.
     """
     root, stored = JsonObject(doc=pod), JsonObject(doc=before)
-    recorded = recorded_limits(stored)
+    recorded = recorded_limits(stored, settings.mark)
     # The record can have more than the manifest: the defaults of a LimitRange, and injected containers.
     if not all(limits.items() <= recorded.get(name, {}).items() for name, limits in _asked(root, settings).items()):
         return ()
@@ -98,13 +97,13 @@ def plan_repetition(pod: Document, before: Document, settings: Settings = DEFAUL
             spec = {**pinned, "nodeName": old.get("nodeName", "")}
         elif pod["spec"].get("affinity") == affinity:  # earlier releases kept legacy labels in it
             spec["affinity"] = affinity
-    return (*_lost_marks(root, stored), {"op": "replace", "path": "/spec", "value": _with_claims_of(old, spec)})
+    return (*_lost_marks(root, stored, settings.mark), {"op": "replace", "path": "/spec", "value": _with_claims_of(old, spec)})
 
 
-def _lost_marks(pod: JsonObject, stored: JsonObject) -> Iterator[Document]:
+def _lost_marks(pod: JsonObject, stored: JsonObject, mark: str) -> Iterator[Document]:
     for field in ("labels", "annotations"):
         now, before = (one.inner("metadata").inner(field).doc for one in (pod, stored))
-        if lost := {key: before[key] for key in (MARK, _PINNED) if key in before and key not in now}:
+        if lost := {key: before[key] for key in (mark, _pin_key(mark)) if key in before and key not in now}:
             yield {"op": "add", "path": f"/metadata/{field}", "value": {**now, **lost}}
 
 
@@ -139,5 +138,10 @@ def _without(container: Document, names: Names | None) -> Document:
         return container
     resources = dict(container["resources"])
     for kind in ("limits", "requests"):
-        resources[kind] = {name: amount for name, amount in (resources.get(kind) or {}).items() if name not in names.all}
+        # In the short form, a 0 stays. Otherwise a LimitRange would add its default after the conversion.
+        resources[kind] = {
+            name: amount
+            for name, amount in (resources.get(kind) or {}).items()
+            if name not in names.all or (names is _short_form.NAMES and amount == "0")
+        }
     return {**container, "resources": resources}

@@ -9,9 +9,10 @@ import re
 from collections import Counter
 from dataclasses import dataclass, replace
 
+from vgpu_kube.pods import _short_form
 from vgpu_kube.pods.legacy_names import HAMI, VGPU_MANAGER, Names
 from vgpu_kube.share_size import LEAST_MEMORY_BYTES
-from vgpu_state import container_abi, ids
+from vgpu_state import container_abi, driver, ids
 from vgpu_state.errors import MalformedInput
 
 DEFAULT_DOMAIN = "nvidia.com"
@@ -39,7 +40,10 @@ _NUMBERS = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """`count_means_hami`: the count alone identifies a HAMi pod. `core_policy` and the `default_` fields are HAMi's."""
+    """`count_means_hami`: the count alone identifies a HAMi pod. `core_policy` and the `default_` fields are HAMi's.
+
+    `mark` is the label and annotation of converted pods. With that of the short form, only the short form is converted.
+    """
 
     hami: Names = HAMI
     vgpu_manager: Names = VGPU_MANAGER
@@ -51,10 +55,15 @@ class Settings:
     default_cores_percent: int = 0
     default_count: int = 1
     split_count: int = 10
+    mark: str = f"{driver.NAME}/old-names"
 
     @property
     def resources(self) -> frozenset[str]:
-        return self.hami.all | self.vgpu_manager.all
+        return _short_form.NAMES.all if self._is_short_form else self.hami.all | self.vgpu_manager.all
+
+    @property
+    def _is_short_form(self) -> bool:
+        return self.mark == _short_form.MARK
 
 
 DEFAULTS = Settings()

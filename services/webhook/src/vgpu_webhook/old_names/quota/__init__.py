@@ -1,1 +1,1 @@
-"""ResourceQuotas on legacy resource names. Kubernetes cannot enforce them, because a converted pod no longer has the names."""
+"""ResourceQuotas on legacy names and the short form. Kubernetes cannot enforce them: a converted pod lacks these resources."""

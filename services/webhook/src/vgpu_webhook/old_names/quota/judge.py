@@ -34,7 +34,8 @@ class QuotaJudge:
         self._usage = usage
         self._status = status
         self._clock = clock
-        self._leases = Leases(api, namespace, prefix="legacy-quota")
+        is_short_form = usage.accounting.settings._is_short_form
+        self._leases = Leases(api, namespace, prefix="short-form-quota" if is_short_form else "legacy-quota")
         self._batches = Batches(self._decide)
 
     async def __call__(self, review: Review) -> Answer:

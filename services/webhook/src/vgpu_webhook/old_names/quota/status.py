@@ -22,9 +22,8 @@ from vgpu_kube.pods.legacy_names import HAMI
 from vgpu_webhook.admission import Document
 from vgpu_webhook.cluster.gone import GoneUids
 from vgpu_webhook.cluster.watched import Key, Watched
-from vgpu_webhook.old_names.policy.pod_edits import MARK
 from vgpu_webhook.old_names.quota.policy._retries import controller_of
-from vgpu_webhook.old_names.quota.policy.charges import Charges, amount_in
+from vgpu_webhook.old_names.quota.policy.charges import Charges, _shown, amount_in
 from vgpu_webhook.old_names.quota.usage import NOT_TERMINATED, CountedPod, QuotaUsage
 
 _log = structlog.get_logger()
@@ -38,7 +37,7 @@ _NEVER_LOWERED = f"requests.{HAMI.count}"
 
 
 class QuotaStatus:
-    """`is_installed` returns whether components/old-names, which grants the permissions, is installed.
+    """`is_installed` returns whether the conversion is installed, and with it the permissions.
 
     `gone_pods` has the converted pods that have recently terminated. Several replicas may run at once.
     """
@@ -51,7 +50,8 @@ class QuotaStatus:
         self._outdated: set[str] = set()
         self._appeared: deque[tuple[float, str, str]] = deque()  # the time, the controller's UID and the pod's
         self._quotas = Watched(api, "/api/v1/resourcequotas", self._keep_quota, on_change=self._note)
-        self._pods = Watched(api, "/api/v1/pods", _keep_pod, fields=NOT_TERMINATED, labels=MARK, on_change=self._note_pod)
+        mark = usage.accounting.settings.mark
+        self._pods = Watched(api, "/api/v1/pods", _keep_pod, fields=NOT_TERMINATED, labels=mark, on_change=self._note_pod)
 
     async def serve(self) -> None:
         """Updates the quotas whenever the component is installed, until cancelled."""
@@ -96,7 +96,7 @@ class QuotaStatus:
             name, status, shown = quota["metadata"]["name"], quota.get("status") or {}, self._used(quota)
             actual = {key: max(total[name, key], shown[key] or 0) if key == _NEVER_LOWERED else total[name, key] for key in shown}
             if actual != shown:
-                used = {**status.get("used", {}), **{key: str(amount) for key, amount in actual.items()}}
+                used = {**status.get("used", {}), **{key: _shown(key, amount) for key, amount in actual.items()}}
                 body = {**quota, "status": {**status, "used": used}}
                 await self._api.request("PUT", f"/api/v1/namespaces/{namespace}/resourcequotas/{name}/status", body=body)
 

@@ -25,7 +25,7 @@ _PLUGIN_GPU = re.compile(r"nvidia\.com/(gpu(\.shared)?\Z|mig-)", re.ASCII)
 class Source:
     """A ResourceClaim, or the spec of the template of which it will be made. `name` is what the pod's author knows it by.
 
-    `is_converted`: the webhook created the template for legacy resource names.
+    `is_converted`: the webhook created the template for legacy resource names or the short form.
     """
 
     name: str

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping
 
-from vgpu_webhook.old_names.quota.policy.charges import Charges
+from vgpu_webhook.old_names.quota.policy.charges import Charges, _shown
 
 
 class Account:
@@ -31,8 +31,9 @@ class Account:
             (quota, key), reserved = limit, self._reserved[limit]
             used = self._stored[limit] + reserved
             if used + more > self._hard[limit]:
-                amounts = f"requested: {key}={charges[limit]}, used: {key}={used}, limited: {key}={self._hard[limit]}"
-                pending = f" ({reserved} is reserved for pods that were just submitted)" if reserved else ""
+                parts = {"requested": charges[limit], "used": used, "limited": self._hard[limit]}
+                amounts = ", ".join(f"{word}: {key}={_shown(key, amount)}" for word, amount in parts.items())
+                pending = f" ({_shown(key, reserved)} is reserved for pods that were just submitted)" if reserved else ""
                 yield f"exceeded quota: {quota}, {amounts}{pending}"
 
     def _more(self, pod: str, charges: Charges) -> Charges:

@@ -1,7 +1,9 @@
-"""What a pod, converted or not, uses of ResourceQuotas on legacy resource names. Pure.
+"""What a pod, converted or not, uses of ResourceQuotas on legacy resource names or the short form. Pure.
 
 Kubernetes enforces `requests.NAME` on the numbers in the pod. HAMi enforces `limits.NAME` for memory and cores, on the total over
 all GPUs and regardless of scopes. Neither enforces any other `limits.` key.
+
+The short form is charged its total over all GPUs, whichever prefix the key has, and scopes always apply.
 
 Source: HAMi pkg/device/quota.go and pkg/scheduler/webhook.go.
 """
@@ -13,11 +15,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from vgpu_kube.documents import JsonObject
+from vgpu_kube.pods import _short_form
 from vgpu_kube.pods.legacy_names import Names
 from vgpu_state.claims import ContainerKind
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Document
-from vgpu_webhook.old_names.policy import asks, pod_edits
+from vgpu_webhook.old_names.policy import _short_rules, asks, pod_edits
 from vgpu_webhook.old_names.policy.settings import Settings
 from vgpu_webhook.old_names.quota.policy.scopes import is_in_scope
 
@@ -25,6 +28,8 @@ Charges = Counter[tuple[str, str]]
 """Amounts by the name of a quota and a key of its `spec.hard`."""
 
 _UNLIMITED = 1 << 63
+_PREFIXES = ("requests.", "limits.", "")
+_UNITS = {"Gi": 1 << 30, "G": 10**9, "Mi": 1 << 20, "M": 10**6}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,17 +41,20 @@ class Accounting:
     gpu_bytes: Callable[[Document], int]
 
     def hard(self, quotas: Iterable[Document]) -> Mapping[tuple[str, str], int]:
-        """The limits on legacy resource names, by quota and key."""
+        """The limits on the converted resources, by quota and key."""
         hami = self.settings.hami
         keys = [f"limits.{hami.cores}", f"limits.{hami.memory}", *sorted(f"requests.{name}" for name in self.settings.resources)]
+        if self.settings._is_short_form:
+            keys = sorted(prefix + name for prefix in _PREFIXES for name in self.settings.resources)
         limits = {quota["metadata"]["name"]: JsonObject(doc=quota).inner("spec").inner("hard") for quota in quotas}
         amounts = {(name, key): amount_in(hard, key) for name, hard in limits.items() for key in filter(hard.has, keys)}
         return {limit: _UNLIMITED if amount is None else amount for limit, amount in amounts.items()}
 
     def charges(self, pod: Document, quotas: Sequence[Document]) -> Charges:
         """What the pod uses of these quotas."""
+        is_short_form = self.settings._is_short_form
         try:
-            usage = _peak(self._of_containers(JsonObject(doc=pod)))
+            usage = _peak((_of_short_form if is_short_form else self._of_containers)(JsonObject(doc=pod)))
         except MalformedInput:
             return Counter()  # an edited annotation on one pod must not block the whole namespace
         return Counter(
@@ -54,7 +62,7 @@ class Accounting:
                 (quota["metadata"]["name"], key): amount
                 for quota in quotas
                 for key, amount in usage.items()
-                if key in quota["spec"]["hard"] and (key.startswith("limits.") or is_in_scope(pod, quota))
+                if key in quota["spec"]["hard"] and ((key.startswith("limits.") and not is_short_form) or is_in_scope(pod, quota))
             }
         )
 
@@ -86,6 +94,24 @@ def amount_in(amounts: JsonObject, key: str) -> int | None:
         return int(amounts.exact_quantity(key))
     except MalformedInput:
         return None
+
+
+def _shown(key: str, amount: int) -> str:
+    """An amount of the quota's `key` as a quantity. Only the short form counts bytes."""
+    units = _UNITS if amount and key.endswith(_short_form.MEMORY) else {}
+    return next((f"{amount // size}{unit}" for unit, size in units.items() if not amount % size), str(amount))
+
+
+def _of_short_form(pod: JsonObject) -> Iterator[tuple[ContainerKind, Counter[str]]]:
+    recorded = _short_form.written_limits(pod.doc)
+    for container in pod_edits.containers_of(pod):
+        limits = recorded.get(container.text("name"), {})
+        if ask := _short_rules.read_ask(JsonObject(doc={"name": container.text("name"), "resources": {"limits": limits}})):
+            # The memory is not rounded up, so that two pods of 8G fit into 16G.
+            memory_bytes = JsonObject(doc=limits).quantity(_short_form.MEMORY)
+            each = {_short_form.MEMORY: memory_bytes, _short_form.CORES: ask.reserved_percent, _short_form.COUNT: 1}
+            totals = {prefix + name: ask.count * amount for prefix in _PREFIXES for name, amount in each.items()}
+            yield pod_edits.kind_of(container), Counter(totals)
 
 
 def _peak(containers: Iterable[tuple[ContainerKind, Counter[str]]]) -> Counter[str]:

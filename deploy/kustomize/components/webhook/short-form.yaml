@@ -1,0 +1,103 @@
+# Converts manager.nvidia.com/memory, cores and count in a container's limits to a claim: docs/use/claims.md.
+#
+# The API server calls configurations in the order of their names. This one must precede vgpu-manager-packing, which needs the claims.
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingWebhookConfiguration
+metadata:
+  name: vgpu-manager-limits
+  annotations:
+    # For AKS: see components/webhook.
+    admissions.enforcer/disabled: "true"
+webhooks:
+  - name: short-form.manager.nvidia.com
+    admissionReviewVersions: [v1]
+    sideEffects: NoneOnDryRun
+    # An unconverted pod would get no GPU. Its controller retries until the webhook is back.
+    failurePolicy: Fail
+    # A LimitRange or another webhook may add these resources.
+    reinvocationPolicy: IfNeeded
+    timeoutSeconds: 10
+    clientConfig:
+      service: {name: vgpu-webhook, namespace: vgpu-manager}
+    namespaceSelector: &not-the-system
+      matchExpressions:
+        - {key: kubernetes.io/metadata.name, operator: NotIn, values: [kube-system, vgpu-manager]}
+        - {key: manager.nvidia.com/webhook, operator: NotIn, values: ["off"]}
+    matchConditions:
+      # Applying the manifest again adds the resources to a converted pod. The webhook removes them again.
+      - name: is-new-or-was-converted
+        expression: request.operation == 'CREATE' || 'manager.nvidia.com/short-form' in oldObject.metadata.?labels.orValue({})
+      # No other pod waits for the webhook. Misspelt and misplaced resources match too, so that they get an error. 0 means no GPU.
+      # The last clause matches a converted pod that is created again, with a nodeName or with the affinity made of one.
+      - name: has-the-short-form
+        expression: &short-form >-
+          [object.spec.?jobTemplate.orValue(object).spec.?template.orValue(object)].exists(pod,
+          ([pod.spec] + pod.spec.?containers.orValue([]) + pod.spec.?initContainers.orValue([])).exists(holder,
+          [holder.?resources.?limits.orValue({}), holder.?resources.?requests.orValue({})].exists(names,
+          names.exists(name, name.startsWith('manager.nvidia.com/') && names[name] != '0')))) ||
+          request.operation == 'CREATE' && request.resource.resource == 'pods' && object.metadata.?annotations.orValue({}).exists(key,
+          key == 'manager.nvidia.com/short-form-node' || key == 'manager.nvidia.com/short-form' && has(object.spec.nodeName))
+    rules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [pods, pods/resize]
+        operations: [CREATE, UPDATE]
+  # Changes nothing. Shows the author of a workload the warnings and errors that its pods will get.
+  - name: short-form-workloads.manager.nvidia.com
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Ignore
+    timeoutSeconds: 5
+    clientConfig:
+      service: {name: vgpu-webhook, namespace: vgpu-manager}
+    namespaceSelector: *not-the-system
+    matchConditions:
+      - name: has-no-controller
+        expression: "!object.metadata.?ownerReferences.orValue([]).exists(owner, owner.?controller.orValue(false))"
+      - name: has-new-spec
+        expression: request.operation == 'CREATE' || object.spec != oldObject.spec
+      - name: has-the-short-form
+        expression: *short-form
+    rules:
+      - {apiGroups: [apps], apiVersions: [v1], resources: [daemonsets, deployments, replicasets, statefulsets], operations: [CREATE, UPDATE]}
+      - {apiGroups: [batch], apiVersions: [v1], resources: [cronjobs, jobs], operations: [CREATE, UPDATE]}
+      - {apiGroups: [""], apiVersions: [v1], resources: [replicationcontrollers], operations: [CREATE, UPDATE]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: vgpu-webhook-short-form
+rules:
+  # To maintain `caBundle` and `path` in the configuration above.
+  - apiGroups: [admissionregistration.k8s.io]
+    resources: [mutatingwebhookconfigurations]
+    resourceNames: [vgpu-manager-limits]
+    verbs: [list, watch, update]
+  # The webhook creates a template when the first pod needs it, and deletes it when no pod references it.
+  - apiGroups: [resource.k8s.io]
+    resources: [resourceclaimtemplates]
+    verbs: [create, delete]
+  # Kubernetes does not count converted pods, so the webhook enforces these quotas and reports their usage.
+  - apiGroups: [""]
+    resources: [resourcequotas]
+    verbs: [list, watch]
+  - apiGroups: [""]
+    resources: [resourcequotas/status]
+    verbs: [update]
+  # To explain why a LimitRange rejects converted pods.
+  - apiGroups: [""]
+    resources: [limitranges]
+    verbs: [list]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: vgpu-webhook-short-form
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: vgpu-webhook-short-form
+subjects:
+  - kind: ServiceAccount
+    name: vgpu-webhook
+    namespace: vgpu-manager

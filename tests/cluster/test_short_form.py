@@ -1,0 +1,127 @@
+"""The short form on the installed product, as a user types it."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import Iterator
+from functools import partial
+from typing import Any
+
+import pytest
+import yaml
+
+from vgpu_simulator.cluster.api import Object
+from vgpu_simulator.cluster.vgpu.rollout import kubectl
+from vgpu_simulator.node.manifests import GIB
+from vgpu_simulator.polling import wait_until
+from vgpu_testkit.cluster.vgpu.deployment import UNASKED, kubectl_vgpu
+from vgpu_testkit.cluster.vgpu.pods import STAY, TEMPLATES, Namespace
+from vgpu_testkit.cluster.vgpu.services import VgpuCluster
+from vgpu_testkit.cluster.vgpu.webhook import converts_short_form
+from vgpu_testkit.containerd import vgpu_node
+from vgpu_testkit.containerd.vgpu_node import Slice
+from vgpu_testkit.messages import Mentions
+
+MEMORY = "manager.nvidia.com/memory"
+_GATED = {"schedulingGates": [{"name": "test"}]}
+
+
+@pytest.fixture(scope="module", autouse=True)
+def converting(vgpu: VgpuCluster) -> Iterator[None]:
+    """The default namespace is not exempt."""
+    kubectl(vgpu.cluster, "label", "namespace", "default", f"{UNASKED}-")
+    wait_until(partial(converts_short_form, vgpu.cluster), "the API server calls the webhook", timeout_s=120)
+    yield
+    kubectl(vgpu.cluster, "label", "namespace", "default", f"{UNASKED}=off")
+
+
+def box(name: str = "main", /, **amounts: object) -> Object:
+    limits = {f"manager.nvidia.com/{key}": value for key, value in amounts.items()}
+    return {"name": name, "image": vgpu_node.IMAGE, "command": ["/bin/sh", "-c", STAY], "resources": {"limits": limits}}
+
+
+def pod(name: str, *containers: Object, **spec: Any) -> Object:
+    spec |= {"terminationGracePeriodSeconds": 0, "containers": list(containers)}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+
+
+def deployment(container: Object) -> Object:
+    template = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [container]}}
+    spec = {"selector": {"matchLabels": {"app": "web"}}, "template": template}
+    return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec}
+
+
+def apply(namespace: Namespace, document: Object, *options: str) -> str:
+    """The warnings and errors of `kubectl apply`."""
+    cluster = namespace.vgpu.cluster
+    command = [str(cluster.kubectl), f"--kubeconfig={cluster.admin_kubeconfig}", "apply", "--filename=-", *options]
+    return subprocess.run(command, input=json.dumps(document), capture_output=True, text=True, check=False).stderr
+
+
+def test_pod_runs_with_its_share_and_can_be_applied_again_and_resized(namespace: Namespace) -> None:
+    document = pod("short", box(memory="1.5Gi"), box("pair", memory="500Mi", cores=30, count=2))
+
+    assert apply(namespace, document) == ""
+
+    namespace.wait_running("short")
+    assert list(namespace.slices("short", "pair").values()) == [Slice(memory_bytes=500 << 20, cores_percent=30)] * 2
+    assert [one.memory_bytes for one in namespace.slices("short").values()] == [1536 << 20]
+    assert (apply(namespace, document), apply(namespace, document, "--server-side")) == ("", "")
+    document["spec"]["containers"][0] = box(memory="4Gi")
+    assert apply(namespace, document) == Mentions("cannot change from 1536Mi to 4Gi", "kubectl vgpu resize short")
+    kubectl_vgpu(namespace.vgpu.cluster, "resize", "short", "-c", "main", "--memory", "4Gi")
+    assert [one.memory_bytes for one in namespace.slices_now("short").values()] == [4 * GIB]
+
+
+def test_exported_pod_runs_again_without_its_template(namespace: Namespace) -> None:
+    cluster = namespace.vgpu.cluster
+    namespace.run(pod("old", box(memory="2Gi")))
+    exported = yaml.safe_load(kubectl(cluster, "get", "pod", "old", "--output=yaml"))
+    metadata = {"name": "new", **{kind: exported["metadata"][kind] for kind in ("labels", "annotations")}}
+    cluster.api.delete(TEMPLATES)
+
+    namespace.run({"metadata": metadata, "spec": exported["spec"]})
+
+    assert [one.memory_bytes for one in namespace.slices("new").values()] == [2 * GIB]
+
+
+def test_mistakes_are_explained_at_apply_time(namespace: Namespace) -> None:
+    def tried(document: Object) -> str:
+        return apply(namespace, document, "--dry-run=server")
+
+    assert tried(deployment(box(memory="8Gi"))) == ""
+    assert tried(deployment(box(memory=8))) == Mentions("Warning: its pods will be rejected", "did you mean 8Gi?")
+    assert tried(pod("p", box(memory="100Gi"))) == Mentions(f"container main ({MEMORY}: 100Gi): it needs 100.0 GiB of one GPU")
+    assert tried(pod("p", box(mem="8Gi"))) == Mentions(f"did you mean {MEMORY}?")
+    assert tried(pod("p", box() | {"resources": {"requests": {MEMORY: "8Gi"}}})) == Mentions("move it to resources.limits")
+    assert tried(pod("p", box(), resources={"limits": {MEMORY: "8Gi"}})) == Mentions("move it to that container")
+    assert namespace.vgpu.cluster.api.get(TEMPLATES)["items"] == []
+
+
+def test_pod_in_an_excluded_namespace_is_rejected_unless_it_needs_no_gpu(namespace: Namespace) -> None:
+    options, node = ("--dry-run=server", "--namespace=kube-system"), namespace.vgpu.cluster.node_name
+
+    assert apply(namespace, pod("p", box(memory="8Gi"), nodeName=node), *options) == Mentions("was not converted", "webhook=off")
+    assert apply(namespace, pod("p", box(memory=0), nodeName=node), *options) == ""
+
+
+def test_quota_counts_the_short_form_and_the_default_of_a_limit_range(
+    namespace: Namespace, request: pytest.FixtureRequest
+) -> None:
+    cluster, key = namespace.vgpu.cluster, f"requests.{MEMORY}"
+    quota, rule = "/api/v1/namespaces/default/resourcequotas/gpus", {"type": "Container", "default": {MEMORY: "2Gi"}}
+    request.addfinalizer(partial(kubectl, cluster, "delete", "--ignore-not-found", "quota/gpus", "limitrange/gpus"))
+    kubectl(cluster, "create", "quota", "gpus", f"--hard={key}=10Gi")
+    cluster.api.create("/api/v1/namespaces/default/limitranges", {"metadata": {"name": "gpus"}, "spec": {"limits": [rule]}})
+    cluster.api.wait_for(quota, lambda found: "used" in found["status"])
+    document = pod("first", box(memory="4Gi"), box("default"), box("proxy", memory=0), **_GATED)
+    wait_until(lambda: "LimitRange" in apply(namespace, document, "--dry-run=server"), "the API server knows the LimitRange")
+
+    namespace.create(document)
+
+    assert [one["name"] for one in namespace.pod("first")["spec"]["resourceClaims"]] == ["main", "default"]
+    cluster.api.wait_for(quota, lambda found: found["status"]["used"] == {key: "6Gi"})
+    assert apply(namespace, pod("second", box(memory="3Gi", count=2), **_GATED)) == Mentions(
+        f"exceeded quota: gpus, requested: {key}=6Gi, used: {key}=6Gi, limited: {key}=10Gi"
+    )
