@@ -16,7 +16,7 @@ from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.deployment import UNASKED
 from vgpu_testkit.cluster.vgpu.pods import Namespace
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
-from vgpu_testkit.cluster.vgpu.webhook import changes_old_names
+from vgpu_testkit.cluster.vgpu.webhook import changes_old_names, converts_short_form
 from vgpu_testkit.containerd.vgpu_node import Slice
 
 _ROOT = Path(__file__).parents[2]
@@ -41,6 +41,15 @@ def old_names(vgpu: VgpuCluster) -> Iterator[None]:
     wait_until(partial(changes_old_names, vgpu.cluster), "the API server asks the webhook")
     yield
     kubectl(vgpu.cluster, "delete", *manifests)
+    kubectl(vgpu.cluster, "label", "namespace", "default", f"{UNASKED}=off")
+
+
+@pytest.fixture
+def short_form(vgpu: VgpuCluster) -> Iterator[None]:
+    """In the test, the default namespace is not exempt."""
+    kubectl(vgpu.cluster, "label", "namespace", "default", f"{UNASKED}-")
+    wait_until(partial(converts_short_form, vgpu.cluster), "the API server calls the webhook")
+    yield
     kubectl(vgpu.cluster, "label", "namespace", "default", f"{UNASKED}=off")
 
 
@@ -80,6 +89,7 @@ def test_installed_webhook_has_the_permissions_to_report_quota_usage(
     api.wait_for(f"{quotas}/gpus", lambda quota: quota["status"].get("used") == {"limits.nvidia.com/gpumem": "1024"})
 
 
+@pytest.mark.usefixtures("short_form")
 def test_the_pod_of_the_quickstart_sees_a_gpu_with_8_gib(namespace: Namespace, tmp_path: Path) -> None:
     manifest = tmp_path / "first.yaml"
     page = (_ROOT / "docs/quickstart.md").read_text()
