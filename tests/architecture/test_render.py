@@ -37,7 +37,8 @@ def render(directory: Path) -> Objects:
 
 def _key(document: dict[str, Any]) -> str:
     kind, name = document["kind"], document["metadata"]["name"]
-    return f"{kind} {name}" if kind in _NAMED or name in ("vgpu-library", "vgpu-monitor", "vgpu-webhook") else kind
+    is_named = kind in _NAMED or name in ("vgpu-library", "vgpu-monitor", "vgpu-webhook", "vgpu-webhook-short-form")
+    return f"{kind} {name}" if is_named else kind
 
 
 def _pod(objects: Objects, key: str = "DaemonSet") -> dict[str, Any]:

@@ -67,7 +67,8 @@ def test_pod_runs_with_its_share_and_can_be_applied_again_and_resized(namespace:
     namespace.wait_running("short")
     assert list(namespace.slices("short", "pair").values()) == [Slice(memory_bytes=500 << 20, cores_percent=30)] * 2
     assert [one.memory_bytes for one in namespace.slices("short").values()] == [1536 << 20]
-    assert (apply(namespace, document), apply(namespace, document, "--server-side")) == ("", "")
+    assert apply(namespace, document) == ""
+    assert [apply(namespace, pod("gated", box(memory="1Gi"), **_GATED), "--server-side") for _ in range(2)] == ["", ""]
     document["spec"]["containers"][0] = box(memory="4Gi")
     assert apply(namespace, document) == Mentions("cannot change from 1536Mi to 4Gi", "kubectl vgpu resize short")
     kubectl_vgpu(namespace.vgpu.cluster, "resize", "short", "-c", "main", "--memory", "4Gi")
