@@ -210,7 +210,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
     known = {f"--{option.name}" for option in vars(options).values() if isinstance(option, Option)}
     known |= {option for of_command in known_options().values() for option in of_command}
     # Of any program, kube-apiserver, nvidia-ctk, kubectl and docker.
-    foreign = {"--help", "--field-selector", "--runtime-config", "--create-all"}
+    foreign = {"--help", "--limits", "--field-selector", "--runtime-config", "--create-all"}
     foreign |= {"--ignore-daemonsets", "--delete-emptydir-data", "--overwrite", "--build-arg", "--unix-socket", "--validate"}
     foreign |= {
         "docs/dev/code-map.md": {"--reuse-values"},
