@@ -105,7 +105,8 @@ def test_output_has_the_request_the_peak_the_size_what_it_frees_and_the_change(s
         "    kubectl vgpu resize tight -n default --memory 10Gi",
         "",
         "Advice for 4 of 5 shares frees 80Gi, 30 %.",
-        "TensorFlow fills any share unless memory growth is enabled, so it always looks tight: docs/use/right-size.md.",
+        "Peaks exclude refused allocations. If a program runs out of memory, use `kubectl vgpu why`.",
+        "TensorFlow fills any share by default, so it always looks tight: docs/use/right-size.md.",
     ]
 
 
@@ -157,6 +158,14 @@ def test_claim_that_holds_all_compute_gets_fewer_cores(shares):
 
     change = "use a copy of ResourceClaim notebook with `cores: 30`, and recreate pod notebook"
     assert shares.advice() == {"notebook": ("compute too large", 8, 30, [change])}
+
+
+def test_claim_that_holds_all_compute_grows_only_with_a_restart(shares):
+    shares.add(gib=8, peak_gib=8, cores=100, compute_peak_percent=90)
+
+    assert shares.advice()["notebook"][3] == [
+        "use a copy of ResourceClaim notebook with `memory: 10Gi`, and recreate pod notebook"
+    ]
 
 
 def test_throttled_share_gets_more_cores(shares):

@@ -21,7 +21,10 @@ from vgpu_kubectl.tables import new_table
 from vgpu_kubectl.terminal._answer import Answer
 
 _LEADS = {Effect.RESIZE: "Without a restart", Effect.RESTART: "With a restart", Effect.STOP: "If it is no longer needed"}
-_PREALLOCATION = "TensorFlow fills any share unless memory growth is enabled, so it always looks tight: docs/use/right-size.md."
+_CAVEATS = {
+    Finding.MEMORY_TOO_LARGE: "Peaks exclude refused allocations. If a program runs out of memory, use `kubectl vgpu why`.",
+    Finding.MEMORY_TOO_TIGHT: "TensorFlow fills any share by default, so it always looks tight: docs/use/right-size.md.",
+}
 
 
 def recommend(options: argparse.Namespace, api: Api) -> Answer:
@@ -32,8 +35,7 @@ def recommend(options: argparse.Namespace, api: Api) -> Answer:
     found = sorted((_for_cluster(one, api) for one in planned), key=lambda one: (-one.frees.memory_bytes, one.namespace, one.pod))
     shares = [one for workload in workloads for one in workload.shares]
     notes = [*_inconclusive(shares, options.min_observation), *notes]
-    if any(Finding.MEMORY_TOO_TIGHT in one.findings for one in found):
-        notes.append(_PREALLOCATION)
+    notes += (caveat for finding, caveat in _CAVEATS.items() if any(finding in one.findings for one in found))
     names = _names(found, shares, with_namespaces=not namespace)
     shown: list[RenderableType] = [_table(found, names), *_advice(found, names), ""] if found else []
     document = {"recommendations": [asdict(one) for one in found], "notes": notes}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 
+from vgpu_kubectl.cluster import WHOLE_PERCENT
 from vgpu_kubectl.errors import Rejected
 from vgpu_kubectl.resize.policy.plan import plan_resize
 from vgpu_kubectl.resize.policy.size import Size, memory_quantity
@@ -12,7 +13,8 @@ from vgpu_kubectl.resize.policy.target import Share, Target, containers_of
 
 def resize_command(target: Target, share: Share, size: Size) -> str:
     """The command that gives the share this size. Empty if it has that size, or if resize would reject it on an empty GPU."""
-    if size == share.limit:
+    leaves_no_compute = share.own.cores_percent >= WHOLE_PERCENT  # An extension needs a core too.
+    if size == share.limit or (leaves_no_compute and not size.fits_in(share.limit)):
         return ""
     memory_bytes = None if size.memory_bytes == share.limit.memory_bytes else size.memory_bytes
     cores_percent = None if size.cores_percent == share.limit.cores_percent else size.cores_percent
