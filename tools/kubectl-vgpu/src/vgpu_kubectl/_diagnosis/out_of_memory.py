@@ -85,7 +85,7 @@ def _find_share(api: Api, pod: Object, container: Object) -> _Share | None:
     target = None
     with suppress(ApiFailed):
         target = find_target(api, pod["metadata"]["name"], container["name"])
-    uses, _ = read_uses(api, [pod["spec"]["nodeName"]])
+    uses, _ = read_uses(api, [pod["spec"]["nodeName"]], namespace=pod["metadata"]["namespace"])
     identity = pod["metadata"].get("uid"), container["name"]
     found = (one for use in uses for one in (*use.containers, *use.exited) if (one.pod_uid, one.container) == identity)
     parts = [part for one in found for part in one.parts]

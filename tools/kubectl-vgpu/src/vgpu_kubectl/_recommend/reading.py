@@ -36,7 +36,7 @@ def read_workloads(api: Api, namespace: str, *, min_observed_s: float) -> tuple[
     full = api.in_full()
     pods, claims = full.list_all("pods", namespace=namespace), full.list_all("resourceclaims", namespace=namespace)
     targets = list(_targets([pod for pod in pods if claim_names(pod)], claims))
-    uses, notes = read_uses(api, sorted({one.node for one in targets}))
+    uses, notes = read_uses(api, sorted({one.node for one in targets}), namespace=namespace)
     by_node = {use.node: use for use in uses}
     controllers: dict[tuple[str, str], Controller | None] = {}
     found: dict[tuple[str, str], Workload] = {}
