@@ -41,8 +41,8 @@ _GROUPS = {
     "slice_rules webhook_migration webhook_old_names_without_nodes webhook_warnings why_oracle "
     "without_counters packing helm_upgrade",
     "workloads": "vgpu podresources kubectl_vgpu monitor tenant_usage drain devices examples recipes documented_manifests "
-    "short_form requests advice events other_stacks library removal without_nri doctor_outages extension_admission "
-    "webhook_claims webhook_old_names helm_platforms helm_openshift",
+    "short_form right_size requests advice events other_stacks library removal without_nri doctor_outages "
+    "extension_admission webhook_claims webhook_old_names helm_platforms helm_openshift",
     "rollouts": "deployment components typed_commands helm gpu_operator webhook_deployment site webhook_pods",
     "processes": "assignment_modes rolling vgpu_kills playground rollback upgrade token webhook_budgets pool_modes restore "
     "startup_taint",

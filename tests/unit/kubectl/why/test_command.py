@@ -66,6 +66,12 @@ def test_scheduling_gate_and_missing_objects_are_named(terminal: Terminal) -> No
     assert found == [Mentions("gate quota"), Mentions("ResourceClaimTemplate template"), Mentions("ResourceClaim typo")]
 
 
+def test_generated_template_is_not_the_users_to_create(terminal: Terminal) -> None:
+    claims = [{"name": "gpu", "resourceClaimTemplateName": "vgpu-0123456789abcdef"}]
+
+    assert reasons(terminal, resourceClaims=claims) == [Mentions("vgpu-0123456789abcdef", "the webhook recreates it")]
+
+
 def test_template_is_explained_until_its_claim_exists(terminal: Terminal) -> None:
     template = {"metadata": {"namespace": "default", "name": "template"}, "spec": waiting_claim(memory="100Gi")}
     terminal.objects["resourceclaimtemplates"] = [template]

@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from vgpu_kube.pods._short_form import CORES, MEMORY, written_limits
+from vgpu_kube.pods._short_form import CORES, MEMORY, read_record, written_limits
 from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
 from vgpu_kubectl.amounts import _memory_quantity
 from vgpu_kubectl.cluster import Object
@@ -117,7 +117,7 @@ def _resources(container: Object, kind: str) -> Object:
 
 
 def _recorded_limits(pod: Object, container: str) -> Object:
-    return dict(written_limits(pod).get(container) or written_limits(pod, _CONVERTED).get(container) or {})
+    return dict(written_limits(pod).get(container) or read_record(pod, _CONVERTED).get(container) or {})
 
 
 def _claim_sources(pod: Object, container: str) -> Iterator[str]:

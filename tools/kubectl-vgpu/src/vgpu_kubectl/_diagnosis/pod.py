@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from vgpu_kube.extension import target_of_claim
+from vgpu_kube.pods._short_form import generated_templates
 from vgpu_kube.scheduling.claims import allocation_of
 from vgpu_kubectl._diagnosis.out_of_memory import explain_out_of_memory
 from vgpu_kubectl._installed.remedies import tailor
@@ -154,7 +155,8 @@ def _read_claims(pod: Object, api: Api) -> tuple[list[Object], list[str]]:
                 found.append(api.get_mine("resourceclaimtemplates", template)["spec"])
         except NotFound:
             kind, name = ("ResourceClaim", claim) if claim else ("ResourceClaimTemplate", template)
-            missing.append(f"its {kind} {name} does not exist in the namespace {api.namespace}; create it")
+            remedy = "the webhook recreates it" if not claim and entry in generated_templates(pod["spec"]) else "create it"
+            missing.append(f"its {kind} {name} does not exist in the namespace {api.namespace}; {remedy}")
         except ApiFailed as failure:
             missing.append(str(failure))
     return found, missing
