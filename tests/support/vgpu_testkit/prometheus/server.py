@@ -11,7 +11,7 @@ import time
 import urllib.error
 import urllib.parse
 import urllib.request
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -39,7 +39,7 @@ def promtool(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
 class Prometheus:
     """One server with its configuration, data and log in `root`."""
 
-    def __init__(self, root: Path, *, port: int, config: Mapping[str, Any]) -> None:
+    def __init__(self, root: Path, *, port: int, config: Mapping[str, Any], flags: Sequence[str] = ()) -> None:
         self._log = root / "prometheus.log"
         self._address = f"127.0.0.1:{port}"
         (root / "prometheus.yml").write_text(yaml.safe_dump(dict(config)))
@@ -50,6 +50,7 @@ class Prometheus:
                     f"--config.file={root / 'prometheus.yml'}",
                     f"--storage.tsdb.path={root / 'data'}",
                     f"--web.listen-address={self._address}",
+                    *flags,
                 ],
                 stdin=subprocess.DEVNULL,
                 stdout=log,

@@ -18,6 +18,7 @@ _DATACLASSES = {
     "kubectl vgpu describe": {".parts[]": "vgpu_kubectl.pod_parts:Part"},
     "kubectl vgpu doctor": {".findings[]": "vgpu_kubectl.doctor.finding:Finding"},
     "kubectl vgpu recommend": {".recommendations[]": "vgpu_kubectl._recommend.plan:Recommendation"},
+    "kubectl vgpu report": {"": "vgpu_kubectl._report.policy.document:Report"},
     "kubectl vgpu selftest": {".checks[]": "vgpu_kubectl.selftest.policy.check:Check"},
     **{
         f"kubectl vgpu {name}": {".changes[]": "vgpu_kubectl.resize.policy.plan:Change"}

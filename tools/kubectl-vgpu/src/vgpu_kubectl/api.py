@@ -103,12 +103,12 @@ class Api:
         """The user's namespace."""
         return self._find_namespace()
 
-    def ask(self, path: str, *, timeout_s: float = _PATIENCE_S) -> tuple[int, bytes]:
+    def ask(self, path: str, *, timeout_s: float = _PATIENCE_S, most_bytes: int = _MOST_BYTES_OF_POD) -> tuple[int, bytes]:
         """The status and body of what a pod answers to a GET, or its log. `path` is that of the API server's proxy to the pod.
 
-        Anything may come from there. Of a long answer only a few MiB are read, and then it raises ApiFailed.
+        Anything may come from there. Of a long answer only `most_bytes` are read, and then it raises ApiFailed.
         """
-        status, page = self._http.request(path, timeout_s, _MOST_BYTES_OF_POD)
+        status, page = self._http.request(path, timeout_s, most_bytes)
         return status, page.text
 
     def read(self, path: str, *, timeout_s: float = _PATIENCE_S) -> bytes:

@@ -63,6 +63,8 @@ def _run(arguments: list[str]) -> int:
         sys.stdout.write(printable("\n".join([*completion.complete(arguments), ""])))
         return _GOOD
     options = _parse(cluster_parser(), arguments)
+    if options.command == "report":  # it needs no cluster if Prometheus has a URL
+        return _print(import_module(options.module).report(options), options)
     return _run_version(options) if options.command == "version" else _run_on_cluster(options)
 
 

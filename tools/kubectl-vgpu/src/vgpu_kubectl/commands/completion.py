@@ -48,11 +48,11 @@ def _candidates(before: Sequence[str], begun: str) -> Iterable[str]:
         return options if operand_positions([*before, ""], parser) else ()
     before = normalize(before, parser)
     if before[-1] in ("-o", "--output"):
-        return ("json", "yaml")
+        return ("csv", "json", "yaml") if before[0] == "report" else ("json", "yaml")
     if begun.startswith("-"):
         return options.get(before[0], ())
-    if before[-1] in _FREE_TEXT:
-        return ()
+    if before[-1] in _FREE_TEXT or before[0] == "report":
+        return ("namespace", "label:") if before[-1] == "--by" else ()
     kind = "pod/" if before[0] in (*_CHANGES, *_OF_PODS) else "node/"
     prefix = kind if begun.startswith(kind) else ""
     return [prefix + name for name in _names(before)]

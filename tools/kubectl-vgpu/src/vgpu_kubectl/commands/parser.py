@@ -6,6 +6,7 @@ import argparse
 from collections.abc import Callable
 
 from vgpu_kubectl._objects.names import parse_namespace
+from vgpu_kubectl._report.policy import arguments as report_arguments
 from vgpu_kubectl.arguments import references
 from vgpu_kubectl.arguments._durations import parse_duration_s
 from vgpu_kubectl.arguments._flags import kubectl_flags as kubectl_flags
@@ -44,6 +45,7 @@ def cluster_parser() -> argparse.ArgumentParser:
     _add_output(reason)
     _add_describe(commands, references.parse_pod)
     _add_recommend(commands)
+    _add_report(commands)
     _add_changes(commands, cluster)
     health = commands.add("doctor", "checks the installation and its nodes, and suggests fixes", "doctor node-a")
     health.add_argument("node", nargs="?", default="", type=references.parse_node, help="check only this node")
@@ -175,6 +177,23 @@ def _add_recommend(commands: _Commands) -> None:
     meaning = "how long a share must have been observed, or idle, to get advice (default: %(default)s)"
     added.add_argument("--min-observation", type=parse_duration_s, default="1h", metavar="DURATION", help=meaning)
     _add_output(added)
+
+
+def _add_report(commands: _Commands) -> None:
+    meaning = "allocated and used GPU-hours and GiB-hours of a period, from Prometheus"
+    added = commands.add("report", meaning, "report --since 2026-11 --until 2026-12 --by label:team -o csv")
+    added.set_defaults(module="vgpu_kubectl._report.command")
+    add = added.add_argument
+    meaning = "the start: a duration before the end, or a month, date or time in UTC (default: %(default)s)"
+    add("--since", type=report_arguments.parse_since, default="30d", metavar="START", help=meaning)
+    add("--until", type=report_arguments.parse_time, metavar="END", help="the end, which is not included (default: now)")
+    meaning = "namespace, or label:KEY for a pod label (default: %(default)s)"
+    add("--by", type=report_arguments.parse_by, default="namespace", metavar="GROUP", help=meaning)
+    meaning = (
+        "a URL, or a Service as NAMESPACE/NAME:PORT (default: KUBECTL_VGPU_PROMETHEUS, or the Prometheus Operator's Service)"
+    )
+    add("--prometheus", metavar="ADDRESS", help=meaning)
+    add("-o", "--output", choices=("csv", "json", "yaml"), help="machine-readable output format")
 
 
 def _add_changes(commands: _Commands, cluster: argparse.ArgumentParser) -> None:

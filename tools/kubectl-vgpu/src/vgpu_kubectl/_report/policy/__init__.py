@@ -1,0 +1,1 @@
+"""What to ask Prometheus, and what its answers mean. Pure."""
