@@ -152,7 +152,9 @@ def test_service_of_the_operator_is_found(terminal: Terminal) -> None:
 def test_failed_search_says_what_to_pass(terminal: Terminal, services: Any, words: str) -> None:
     terminal.objects["services"] = services
 
-    assert _error(terminal) == Mentions(words, "pass --prometheus")
+    error = _error(terminal)
+
+    assert (error, error) == (Mentions(words), Mentions("pass --prometheus"))
 
 
 @pytest.mark.parametrize(
