@@ -9,7 +9,6 @@ from vgpu_kubectl._report.policy.queries import label_name, one_of
 from vgpu_kubectl._report.policy.spans import Span, first_piece, plan_grids, shown_time
 from vgpu_kubectl.commands.parser import cluster_parser
 from vgpu_kubectl.errors import ApiFailed
-from vgpu_testkit.messages import Mentions
 
 _NOW_S = 1710504030  # 2024-03-15 12:00:30 UTC
 
