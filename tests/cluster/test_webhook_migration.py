@@ -28,11 +28,12 @@ _MUTATING = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations
 
 
 def _documented_overlay(cluster: Cluster, folder: Path) -> dict[str, Object]:
-    """The objects of an overlay with the manual's settings, by kind."""
+    """The objects of an overlay with the manual's settings, by kind, without those of the short form."""
     (example,) = re.findall(r"^```yaml\n(.*?)^```", (_ROOT / "docs/migrate/legacy-names.md").read_text(), re.M | re.S)
     text = f"resources: [vgpu/overlays/production]\n{example}"
     (folder / "kustomization.yaml").write_text(re.sub(r"\bvgpu/", f"{os.path.relpath(_ROOT, folder)}/deploy/kustomize/", text))
-    return {one["kind"]: one for one in yaml.safe_load_all(kubectl(cluster, "kustomize", str(folder)))}
+    objects = yaml.safe_load_all(kubectl(cluster, "kustomize", str(folder)))
+    return {one["kind"]: one for one in objects if one["metadata"]["name"] != "vgpu-manager-limits"}
 
 
 @pytest.fixture(scope="module", autouse=True)

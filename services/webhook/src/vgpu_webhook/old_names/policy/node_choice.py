@@ -6,8 +6,11 @@ from collections.abc import Sequence
 from typing import Any
 
 from vgpu_kube.documents import JsonObject
+from vgpu_kube.pods import _short_form
+from vgpu_state import driver
 from vgpu_webhook.admission import Document
 
+_PINNED, _PINNED_SHORT_FORM = f"{driver.NAME}/old-names-node", f"{driver.NAME}/short-form-node"
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 _NODE_LABELS = {("gpu", "on"), ("vgpu-manager", "device-plugin"), ("vgpu-manager", "dra-driver")}
 
@@ -51,7 +54,7 @@ def legacy_labels(spec: Document) -> set[str]:
 
 
 def _pin_key(mark: str) -> str:
-    return f"{mark}-node"
+    return _PINNED_SHORT_FORM if mark == _short_form.MARK else _PINNED
 
 
 def _pin_record(spec: Document, mark: str) -> dict[str, str]:
