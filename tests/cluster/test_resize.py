@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -176,6 +177,35 @@ def test_rejections_change_nothing(namespace: Namespace, editor: User, tmp_path:
 
     assert _extensions(namespace, name) == []
     assert _limits(namespace, name) == [Slice(memory_bytes=4 * GIB, cores_percent=20)]
+
+
+def test_advice_under_a_budget_can_be_followed_and_companions_stay_few(namespace: Namespace, editor: User) -> None:
+    (name,) = _notebooks(namespace, 3)
+    admin, resize = User(editor.cluster, editor.cluster.admin_kubeconfig), f"kubectl vgpu resize {name}"
+
+    def follow(flags: str, words: str) -> list[str]:
+        (line,) = (one for one in editor.type(f"{resize} {flags}", code=1).splitlines() if words in one)
+        advised: list[str] = re.findall(r"`(--[^`]+)`", line)
+        for one in advised:
+            editor.type(f"{resize} {one}")
+        return advised
+
+    def used_bytes() -> int | None:
+        (part,) = json.loads(admin.type(f"kubectl vgpu describe {name} -o json"))["parts"]
+        return part["use"] and part["use"]["memory_used_bytes"]
+
+    for gib in (5, 6, 7, 8):
+        editor.type(f"{resize} --memory {gib}Gi")
+    assert len(_extensions(namespace, name, PODS)) == 3
+    namespace.claim(claim_spec(request("gpu", memory="72Gi", cores="1", count=4)))  # 12Gi of the budget remain for the pod
+
+    assert follow("--memory 20Gi", "closest size") == ["--memory 12Gi"]
+    assert follow("--memory 11776Mi", "resize twice") == ["--memory 11Gi --cores 23", "--memory 11776Mi --cores 24"]
+    assert _limits(namespace, name) == [Slice(memory_bytes=11776 << 20, cores_percent=24)]
+
+    _cuda(namespace, name, "fill")
+    wait_until(lambda: used_bytes() == 11776 << 20, "the monitor reports the usage")
+    assert "uses 11776Mi of GPU 3, more than 4Gi" in admin.type(f"{resize} --reset --dry-run", code=1)
 
 
 def test_extensions_end_with_their_target_and_a_drain_completes(namespace: Namespace, editor: User) -> None:

@@ -102,8 +102,10 @@ def _apply(options: argparse.Namespace, api: Api, target: Target, uses: Uses, pl
             if plan.add is None:
                 raise
             obstacles += (read_obstacle(str(error), plan.add.size, no_room=plan.add.no_room),)
+            is_gpu_full = str(error) == plan.add.no_room  # the user has seen this attempt, unlike one that admission rejects
             plan = _plan(options, api, target, planner, obstacles)
-            tell("retrying with a smaller extension")
+            if is_gpu_full:
+                tell("the GPU has no room for that extension; retrying with another size")
         else:
             _warn(_lasting.warnings(api, target, plan))
             return answer
