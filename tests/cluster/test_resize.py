@@ -200,12 +200,11 @@ def test_advice_under_a_budget_can_be_followed_and_companions_stay_few(namespace
     namespace.claim(claim_spec(request("gpu", memory="72Gi", cores="1", count=4)))  # 12Gi of the budget remain for the pod
 
     assert follow("--memory 20Gi", "closest size") == ["--memory 12Gi"]
-    assert follow("--memory 11776Mi", "resize twice") == ["--memory 11Gi --cores 23", "--memory 11776Mi --cores 24"]
-    assert _limits(namespace, name) == [Slice(memory_bytes=11776 << 20, cores_percent=24)]
+    assert _limits(namespace, name) == [Slice(memory_bytes=12 * GIB, cores_percent=24)]
 
     _cuda(namespace, name, "fill")
-    wait_until(lambda: used_bytes() == 11776 << 20, "the monitor reports the usage")
-    assert "uses 11776Mi of GPU 3, more than 4Gi" in admin.type(f"{resize} --reset --dry-run", code=1)
+    wait_until(lambda: used_bytes() == 12 * GIB, "the monitor reports the usage")
+    assert "uses 12Gi of GPU 3, more than 4Gi" in admin.type(f"{resize} --reset --dry-run", code=1)
 
 
 def test_extensions_end_with_their_target_and_a_drain_completes(namespace: Namespace, editor: User) -> None:

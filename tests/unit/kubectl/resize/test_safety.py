@@ -186,6 +186,13 @@ def test_way_down_works_without_room(user: User, obstacle: str, gib: int, line: 
     assert user.follow(user.rejected(f"--memory {gib}Gi"), line) == commands
 
 
+def test_only_a_growth_is_told_to_try_a_smaller_size(user: User, gpu: CrowdedGpu) -> None:
+    user.grow(24)
+    gpu.leave_free(0)
+
+    assert ["try a smaller size" in user.rejected(f"--memory {gib}Gi") for gib in (30, 20)] == [True, False]
+
+
 def test_no_way_down_passes_below_the_usage(user: User, gpu: CrowdedGpu) -> None:
     user.grow(16, 24)
     gpu.report(memory_used_bytes=18 * GIB)

@@ -24,7 +24,7 @@ from vgpu_state import driver
 Free = Mapping[int, Size]
 """The free capacity of each GPU of a node that has shares, by number."""
 
-_ASK = "try a smaller size, or ask an administrator for the closest that fits, which the same command with --dry-run shows them"
+_ASK = "try a smaller size; with --dry-run, the same command shows an administrator the closest size that fits"
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +72,7 @@ def no_room_to_resize(share: Share, needed: Size, free: Size | None) -> str:
         return f"{problem}: {free.reason}"
     if share.own.cores_percent >= WHOLE_PERCENT and not (free and free.cores_percent):
         return f"{problem}: the pod's own claim has all 100 cores, so recreate the pod with fewer `cores`"
-    return f"{problem} of this size; {_ASK}" if free is None else f"{problem} of this size: only {free} are unallocated"
+    return f"{problem} of this size" + ("" if free is None else f": only {free} are unallocated")
 
 
 def no_room_to_attach(node: str, gpu: int | None, needed: Size, free: Free | None) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import astuple, dataclass, replace
 
 from vgpu_kube.pods._short_form import CORES, written_limits
+from vgpu_kubectl.cluster import WHOLE_PERCENT
 from vgpu_kubectl.errors import Rejected
 from vgpu_kubectl.resize.policy import capacity
 from vgpu_kubectl.resize.policy._choice import MAX_EXTENSIONS, Choice, listed
@@ -212,6 +213,8 @@ def _no_room_to_resize(target: Target, choice: Choice, step: Step, *, is_free_kn
     details = [*causes, *_explain_need(target, share, step)]
     if closest:
         details.append(f"the closest size that fits is `{closest[0]}`" + ("" if is_free_known else ", if the GPU has room"))
+    elif choice.is_growth and _full_gpu(share) in causes and share.own.cores_percent < WHOLE_PERCENT:
+        details.append(capacity._ASK)
     if not choice.is_growth or (len(share.extensions) >= MAX_EXTENSIONS and not closest):
         details += [*choice.explain_detour(after), *choice.explain_smaller_sizes(after)]
     return _NoRoom(listed(f"cannot resize {target} from {share.limit} to {after}", details), _advised(share, closest))
