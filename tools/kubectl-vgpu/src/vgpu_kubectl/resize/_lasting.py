@@ -9,7 +9,7 @@ from vgpu_kubectl._advice.changes import LastingChange
 from vgpu_kubectl._advice.lasting import find_controller, find_lasting_change, owner_of
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.errors import ApiFailed
-from vgpu_kubectl.resize.policy._reachable import Wanted
+from vgpu_kubectl.resize.policy._wanted import Wanted
 from vgpu_kubectl.resize.policy.plan import Change, Plan
 from vgpu_kubectl.resize.policy.size import MINIMUM, ZERO
 from vgpu_kubectl.resize.policy.target import Share, Target

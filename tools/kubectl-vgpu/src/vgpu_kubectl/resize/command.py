@@ -17,8 +17,8 @@ from vgpu_kubectl.resize.execution import Execution, _check_admitted, delete_com
 from vgpu_kubectl.resize.policy import manifests
 from vgpu_kubectl.resize.policy._choice import Choice, listed
 from vgpu_kubectl.resize.policy._obstacles import NotAdded, Obstacle, read_obstacle
-from vgpu_kubectl.resize.policy._reachable import Wanted
 from vgpu_kubectl.resize.policy._usage import UNKNOWN, Uses, explain_excess, shrink_warnings
+from vgpu_kubectl.resize.policy._wanted import Wanted
 from vgpu_kubectl.resize.policy.plan import (
     Addition,
     Change,

@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 
 from vgpu_kubectl.cluster import WHOLE_PERCENT
 from vgpu_kubectl.resize.policy._obstacles import Obstacle, least
-from vgpu_kubectl.resize.policy._reachable import Wanted
 from vgpu_kubectl.resize.policy._usage import UNKNOWN, MemoryUse
+from vgpu_kubectl.resize.policy._wanted import Wanted
 from vgpu_kubectl.resize.policy.size import MINIMUM, ZERO, Size, memory_quantity
 from vgpu_kubectl.resize.policy.steps import Step, plan_steps, smaller_sizes
 from vgpu_kubectl.resize.policy.target import Share

@@ -15,7 +15,7 @@ from vgpu_kubectl.cluster import WHOLE_PERCENT, Object
 from vgpu_kubectl.documents import gpu_number
 from vgpu_kubectl.errors import Rejected
 from vgpu_kubectl.resize.policy._obstacles import Obstacle, least, unavoidable
-from vgpu_kubectl.resize.policy._reachable import Wanted
+from vgpu_kubectl.resize.policy._wanted import Wanted
 from vgpu_kubectl.resize.policy.size import MINIMUM, Size
 from vgpu_kubectl.resize.policy.target import Share, inherited_request
 from vgpu_kubectl.transport.text import parse_items

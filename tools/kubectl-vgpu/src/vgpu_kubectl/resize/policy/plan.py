@@ -11,8 +11,8 @@ from vgpu_kubectl.errors import Rejected
 from vgpu_kubectl.resize.policy import capacity
 from vgpu_kubectl.resize.policy._choice import MAX_EXTENSIONS, Choice, listed
 from vgpu_kubectl.resize.policy._obstacles import Obstacle, least
-from vgpu_kubectl.resize.policy._reachable import Wanted
 from vgpu_kubectl.resize.policy._usage import explain_excess, explain_peak
+from vgpu_kubectl.resize.policy._wanted import Wanted
 from vgpu_kubectl.resize.policy.capacity import Free
 from vgpu_kubectl.resize.policy.size import MINIMUM, ZERO, Size
 from vgpu_kubectl.resize.policy.steps import Step
