@@ -241,7 +241,7 @@ def test_pod_without_a_gpu_can_open_one_only_while_it_is_attached(namespace: Nam
     assert namespace.inside(name, "sh", "-c", permitted).split() == [str(change["gpu"])]
     assert namespace.inside(name, "sh", "-c", "echo fill | cuda-shell").split() == ["3840"]
 
-    editor.type(f"kubectl vgpu detach {name}")
+    editor.type(f"kubectl vgpu detach {name} --force")  # the claim's status can still show the process that has exited
     assert namespace.inside(name, "sh", "-c", permitted).split() == []
     assert _extensions(namespace, name) == []
 
