@@ -239,3 +239,12 @@ def test_pods_are_scheduled_while_the_webhook_is_unavailable(site: _Site, shippe
     finally:
         site.api.patch(_CONFIGURATION, {"webhooks": entries})
         wait_until(is_steered, "the API server calls the webhook again")
+
+
+def test_short_form_is_packed_like_a_claim(site: _Site) -> None:
+    site.add_nodes("a")
+    container = {"name": "main", "image": "none", "resources": {"limits": {"manager.nvidia.com/memory": "4Gi"}}}
+    pod = site.pod(containers=[container], resourceClaims=[])
+
+    assert site.place(pod) == "a"
+    assert site.api.get(f"{site.pods}/{pod['metadata']['name']}")["metadata"]["labels"][_LABEL] == "binpack"
