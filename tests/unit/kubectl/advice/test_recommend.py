@@ -86,7 +86,7 @@ def test_output_has_the_request_the_peak_the_size_what_it_frees_and_the_change(s
     shares.add("right", gib=8, peak_gib=6)
 
     assert shares.lines() == [
-        "POD       FINDING           REQUEST     PEAK           IDLE  SUGGESTED   FREES",
+        "POD       FINDING           REQUEST              PEAK  IDLE  SUGGESTED   FREES",
         "web-0     memory too large  40Gi, 30 %  3.0 GiB, 25 %  -     4Gi, 30 %   36Gi",
         "web-1     memory too large  40Gi, 30 %  2.0 GiB, 25 %  -     4Gi, 30 %   36Gi",
         "notebook  idle              8Gi, 30 %   6.0 GiB, 25 %  3d    stop        8Gi, 30 %",
