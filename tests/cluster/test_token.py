@@ -242,11 +242,11 @@ def test_token_of_no_pod_writes_nothing(cluster: Cluster, tmp_path: Path, path: 
 
 @pytest.mark.usefixtures("token")
 def test_api_server_finds_no_fault_in_the_policies(cluster: Cluster) -> None:
-    names = ("slices", "events", "requests")
+    names = ("slices", "events", "usage", "requests")
     paths = [f"{_POLICIES}/vgpu-manager-{of}" for of in names]
     checked = [cluster.api.wait_for(path, lambda one: "typeChecking" in one.get("status", {})) for path in paths]
 
-    assert [one["status"]["typeChecking"] for one in checked] == [{}, {}, {}]
+    assert [one["status"]["typeChecking"] for one in checked] == [{}, {}, {}, {}]
 
 
 @pytest.mark.timeout(300)
