@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 
-from vgpu_state.objects._claim_usage import Reading, decode_data, encode_data
+from vgpu_state.objects._claim_usage import ClaimReading, decode_data, encode_data
 from vgpu_state.usage import PartUse
 
 # Never edit this. A new version gets its own constant.
@@ -16,7 +16,7 @@ VERSION_1 = (
     b'"memory_peak_bytes":3000,"memory_used_bytes":2000,"observed_s":600,"pod":"notebook","pod_uid":"uid-1","processes":1}],'
     b'"time":"2027-01-15T08:00:00Z","version":1}'
 )
-READING = Reading(
+READING = ClaimReading(
     pod="notebook",
     pod_uid="uid-1",
     container="main",

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from vgpu_state.objects._claim_usage import Reading, encode_data
+from vgpu_state.objects._claim_usage import ClaimReading, encode_data
 from vgpu_testkit.kubectl.documents import claim, classic_pod
 from vgpu_testkit.kubectl.program import proxied
 from vgpu_testkit.kubectl.terminal import USE, Terminal
@@ -19,11 +19,11 @@ VIEW = ["resourceslices", "resourceclaims", "nodes", "pods"]
 PART = replace(USE.containers[0].parts[0], memory_peak_bytes=3 * GIB, compute_peak_percent=25, observed_s=7200)
 
 
-def reading(pod: str = "notebook", *, has_exited: bool = False, **fields: Any) -> Reading:
-    return Reading(pod=pod, pod_uid="", container="main", part=replace(PART, **fields), has_exited=has_exited)
+def reading(pod: str = "notebook", *, has_exited: bool = False, **fields: Any) -> ClaimReading:
+    return ClaimReading(pod=pod, pod_uid="", container="main", part=replace(PART, **fields), has_exited=has_exited)
 
 
-def published(document: dict[str, Any], *readings: Reading, age_s: int) -> dict[str, Any]:
+def published(document: dict[str, Any], *readings: ClaimReading, age_s: int) -> dict[str, Any]:
     (result,) = document["status"]["allocation"]["devices"]["results"]
     data = json.loads(encode_data(readings, time_s=time.time() - age_s))
     document["status"]["devices"] = [{"driver": result["driver"], "pool": "node-a", "device": result["device"], "data": data}]

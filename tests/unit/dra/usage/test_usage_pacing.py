@@ -11,7 +11,7 @@ import pytest
 
 from vgpu_dra._usage.policy.pacing import Pacer
 from vgpu_state.ids import ClaimUid
-from vgpu_state.objects._claim_usage import Reading
+from vgpu_state.objects._claim_usage import ClaimReading
 from vgpu_state.usage import PartUse
 
 GIB = 1 << 30
@@ -28,13 +28,17 @@ PART = PartUse(
 )
 
 
-def reading(*, has_exited: bool = False, **fields: Any) -> list[Reading]:
-    return [Reading(pod="train", pod_uid="1", container="main", part=replace(PART, **fields), has_exited=has_exited)]
+def reading(*, has_exited: bool = False, **fields: Any) -> list[ClaimReading]:
+    return [ClaimReading(pod="train", pod_uid="1", container="main", part=replace(PART, **fields), has_exited=has_exited)]
 
 
 def writes(
-    at: Callable[[int], list[Reading]], *, until_s: int, claims: int = 1, is_denied: Callable[[str, int], bool] = lambda *_: False
-) -> list[tuple[int, str, Reading]]:
+    at: Callable[[int], list[ClaimReading]],
+    *,
+    until_s: int,
+    claims: int = 1,
+    is_denied: Callable[[str, int], bool] = lambda *_: False,
+) -> list[tuple[int, str, ClaimReading]]:
     """Each attempt to write, if the monitor is polled every three seconds."""
     pacer, found = Pacer(), []
     for now_s in range(0, until_s, 3):
@@ -46,7 +50,7 @@ def writes(
     return found
 
 
-def times(at: Callable[[int], list[Reading]], **options: Any) -> list[int]:
+def times(at: Callable[[int], list[ClaimReading]], **options: Any) -> list[int]:
     return [time_s for time_s, _, _ in writes(at, **options)]
 
 
@@ -104,7 +108,7 @@ def test_compute_is_written_as_the_mean_of_a_minute() -> None:
 def test_24_noisy_pods_write_once_in_two_minutes() -> None:
     noise = random.Random(1)
 
-    def noisy(_: int) -> list[Reading]:
+    def noisy(_: int) -> list[ClaimReading]:
         return reading(compute_used_percent=noise.randint(0, 100), memory_used_bytes=noise.randint(3700, 4096) << 20)
 
     assert len([one for one in times(noisy, until_s=7800, claims=24) if one >= 600]) == 59
@@ -147,7 +151,7 @@ def test_all_claims_are_written_once_a_retry_succeeds() -> None:
 
 
 def test_denied_claim_does_not_delay_another() -> None:
-    def at(now_s: int) -> list[Reading]:
+    def at(now_s: int) -> list[ClaimReading]:
         return reading(memory_limit_bytes=GIB if now_s >= 90 else 2 * GIB)
 
     found = writes(at, until_s=100, claims=2, is_denied=lambda uid, _: uid == "000")

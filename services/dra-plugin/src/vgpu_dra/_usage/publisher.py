@@ -23,7 +23,7 @@ from vgpu_state.claims import ClaimRecord, PreparedResult
 from vgpu_state.errors import PreconditionFailed
 from vgpu_state.ids import ClaimUid
 from vgpu_state.jsonshape import ShapeError
-from vgpu_state.objects._claim_usage import Reading, encode_data
+from vgpu_state.objects._claim_usage import ClaimReading, encode_data
 from vgpu_state.usage import decode_usage
 
 _log = structlog.get_logger()
@@ -102,8 +102,8 @@ class UsagePublisher:
             self._recorder.node(Reason.USAGE_NOT_PUBLISHED, f"tenants cannot see their GPU usage; {_REMEDY}: {error}")
 
 
-def _data_by_device(readings: Iterable[Reading], record: ClaimRecord) -> dict[PreparedResult, bytes]:
-    by_result: dict[PreparedResult, list[Reading]] = {}
+def _data_by_device(readings: Iterable[ClaimReading], record: ClaimRecord) -> dict[PreparedResult, bytes]:
+    by_result: dict[PreparedResult, list[ClaimReading]] = {}
     for reading in readings:
         if (result := result_of(reading, record)) is not None:
             by_result.setdefault(result, []).append(reading)

@@ -35,7 +35,7 @@ _NUMBERS = (
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Reading:
+class ClaimReading:
     """One container's usage of one device. The pod is in the claim's namespace. `pod_uid` is "" if it is unknown."""
 
     pod: str
@@ -45,7 +45,7 @@ class Reading:
     has_exited: bool = False
 
 
-def encode_data(readings: Iterable[Reading], *, time_s: float) -> bytes:
+def encode_data(readings: Iterable[ClaimReading], *, time_s: float) -> bytes:
     """The data of one device. Pods beyond the API's size limit are omitted, first those without a running container.
 
     Keys are sorted and there are no spaces. The API server re-encodes the data in that form when another client patches the
@@ -64,7 +64,7 @@ def encode_data(readings: Iterable[Reading], *, time_s: float) -> bytes:
     return _canonical(data)
 
 
-def decode_data(data: object) -> tuple[float, list[Reading]]:
+def decode_data(data: object) -> tuple[float, list[ClaimReading]]:
     """The Unix time of the write, and the readings. Unknown fields are ignored.
 
     Raises:
@@ -79,7 +79,7 @@ def decode_data(data: object) -> tuple[float, list[Reading]]:
     return time.timestamp(), [_reading(one) for one in jsonshape.mappings(data, "containers")]
 
 
-def _document(reading: Reading) -> dict[str, Any]:
+def _document(reading: ClaimReading) -> dict[str, Any]:
     part, names = reading.part, (*_TEXTS, *_FLAGS, *_NUMBERS, "extensions")
     fields = {name: getattr(part, name) for name in names if getattr(part, name) != getattr(_DEFAULTS, name)}
     fields |= {name: min(fields[name], _MAX_NUMBER) for name in _NUMBERS if name in fields}
@@ -91,12 +91,12 @@ def _canonical(document: object) -> bytes:
     return json.dumps(document, sort_keys=True, separators=(",", ":")).encode()
 
 
-def _reading(doc: Mapping[str, Any]) -> Reading:
+def _reading(doc: Mapping[str, Any]) -> ClaimReading:
     fields: dict[str, Any] = {"gpu_uuid": "", "device": jsonshape.text(doc, "device")}
     fields |= {name: jsonshape.text(doc, name) for name in _TEXTS if name in doc}
     fields |= {name: jsonshape.flag(doc, name) for name in _FLAGS if name in doc}
     fields |= {name: jsonshape.whole(doc, name) for name in _NUMBERS if name in doc}
-    return Reading(
+    return ClaimReading(
         pod=jsonshape.text(doc, "pod"),
         pod_uid=jsonshape.text(doc, "pod_uid"),
         container=jsonshape.text(doc, "container"),

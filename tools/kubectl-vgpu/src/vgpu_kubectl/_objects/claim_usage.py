@@ -10,7 +10,7 @@ from typing import NamedTuple
 from vgpu_kubectl.transport.text import Object, parse_items
 from vgpu_state import driver
 from vgpu_state.jsonshape import ShapeError
-from vgpu_state.objects._claim_usage import EXPIRY_S, Reading, decode_data
+from vgpu_state.objects._claim_usage import EXPIRY_S, ClaimReading, decode_data
 from vgpu_state.usage import ContainerUse, NodeUse, PartUse
 
 
@@ -20,7 +20,7 @@ class Published(NamedTuple):
     node: str
     namespace: str
     time_s: float
-    reading: Reading
+    reading: ClaimReading
 
 
 def published_in(page: bytes) -> list[Published]:
@@ -64,7 +64,7 @@ def _of_claim(claim: Object) -> Iterator[Published]:
                 yield Published(entry["pool"], claim["metadata"]["namespace"], time_s, reading)
 
 
-def _is_user(consumer: Object, reading: Reading) -> bool:
+def _is_user(consumer: Object, reading: ClaimReading) -> bool:
     """A claim that is reserved for a PodGroup does not name its pods."""
     return consumer["resource"] != "pods" or (consumer["name"] == reading.pod and reading.pod_uid in ("", consumer["uid"]))
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from vgpu_state.objects._claim_usage import Reading
+from vgpu_state.objects._claim_usage import ClaimReading
 from vgpu_state.usage import PartUse
 
 Key = tuple[str, str, str, str]
-Readings = Mapping[Key, Reading]
+Readings = Mapping[Key, ClaimReading]
 
 _IDLE_S = 900
 _MEMORY_STEP_BYTES = 64 << 20
@@ -18,7 +18,7 @@ _COMPUTE_STEP_PERCENT = 10
 _COMPUTE_STEP = 0.25  # of the limit
 
 
-def key_of(reading: Reading) -> Key:
+def key_of(reading: ClaimReading) -> Key:
     return reading.pod, reading.pod_uid, reading.container, reading.part.device
 
 

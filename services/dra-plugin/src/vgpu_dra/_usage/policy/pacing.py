@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 
 from vgpu_dra._usage.policy.changes import Key, Readings, has_deviation, has_event, key_of
 from vgpu_state.ids import ClaimUid
-from vgpu_state.objects._claim_usage import HEARTBEAT_S, Reading
+from vgpu_state.objects._claim_usage import HEARTBEAT_S, ClaimReading
 
 _FIRST_OBSERVED_S = 3  # the monitor's first sample of a container usually precedes its first allocation
 _FIRST_WAIT_S = 15.0
@@ -65,7 +65,7 @@ class _Claim:
     deviated_at_s: float = -math.inf
     rate: _RateLimit = field(default_factory=lambda: _RateLimit(burst=8, every_s=60.0))
 
-    def observe(self, readings: Iterable[Reading], now_s: float) -> None:
+    def observe(self, readings: Iterable[ClaimReading], now_s: float) -> None:
         by_key = {key_of(one): one for one in sorted(readings, key=lambda one: not one.has_exited)}  # a running one wins
         self.compute = {key: self.compute.get(key, deque()) for key in by_key}
         self.current = {key: _with_mean(one, self.compute[key], now_s) for key, one in by_key.items()}
@@ -111,14 +111,14 @@ class Pacer:
     def is_denied(self, uid: ClaimUid) -> bool:
         return self._claims[uid].is_denied
 
-    def observe(self, readings: Mapping[ClaimUid, list[Reading]], now_s: float) -> None:
+    def observe(self, readings: Mapping[ClaimUid, list[ClaimReading]], now_s: float) -> None:
         """Takes the current readings of all prepared claims, and forgets other claims."""
         known = self._claims
         self._claims = {uid: known.get(uid) or _Claim(first_seen_s=now_s) for uid in readings if readings[uid] or uid in known}
         for uid, claim in self._claims.items():
             claim.observe(readings[uid], now_s)
 
-    def plan_write(self, now_s: float) -> tuple[ClaimUid, list[Reading]] | None:
+    def plan_write(self, now_s: float) -> tuple[ClaimUid, list[ClaimReading]] | None:
         """The claim that has waited longest of those that are due, with what to write."""
         if now_s < self._outage.until_s or not self._rate.allows(now_s):
             return None
@@ -160,7 +160,7 @@ class Pacer:
         return claim
 
 
-def _with_mean(reading: Reading, samples: deque[tuple[float, int]], now_s: float) -> Reading:
+def _with_mean(reading: ClaimReading, samples: deque[tuple[float, int]], now_s: float) -> ClaimReading:
     """The reading with the mean compute usage of the last minute, because one sample says little. Updates `samples`."""
     if (percent := reading.part.compute_used_percent) is None:
         return reading
