@@ -14,6 +14,7 @@ from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.polling import wait_until
+from vgpu_testkit.cluster.retries import create_retrying
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, claim_spec, pod, request
@@ -63,7 +64,7 @@ def _create_all(cluster: Cluster, names: list[str]) -> list[str]:
 
     def create(name: str) -> str:
         try:
-            cluster.api.create(_CLAIMS, _claim(name, "10Gi"))
+            create_retrying(cluster.api, _CLAIMS, _claim(name, "10Gi"))
         except ApiError as error:
             if "is limited to 100 GiB of GPU memory" in str(error):
                 return ""

@@ -1,4 +1,4 @@
-"""Creates objects as a controller does: it retries after the transient errors of ResourceQuotas."""
+"""Creates objects as a controller does: it retries after the transient errors of ResourceQuotas and GPU budgets."""
 
 from __future__ import annotations
 
@@ -6,7 +6,12 @@ from vgpu_simulator.cluster.api import Api, ApiError, Object
 from vgpu_simulator.polling import wait_until
 
 # The API server reads quotas from a cache, which can lack their first status or the webhook's latest update.
-_TRANSIENT = ("status unknown for quota", "Operation cannot be fulfilled on resourcequotas")
+# If it lacks CPU time, the webhook cannot evaluate a budget before its deadline, and asks for a retry.
+_TRANSIENT = (
+    "status unknown for quota",
+    "Operation cannot be fulfilled on resourcequotas",
+    "the API server responds too slowly; retry",
+)
 
 
 def create_retrying(api: Api, path: str, document: Object) -> Object:
