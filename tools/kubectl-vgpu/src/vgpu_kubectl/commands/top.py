@@ -29,7 +29,7 @@ def top(options: argparse.Namespace, source: Source) -> Answer:
     listed = [one for one in budgets if namespace in ("", one.budget.namespace)]
     of_budgets: list[RenderableType] = ["", tables.budget_table(listed)] if listed else []
     of_budgets += [one.note for one in listed if one.note]
-    lists_pods = reference in POD or all(gpu.is_hidden for gpu in cluster.gpus)
+    lists_pods = reference in POD or (bool(cluster.gpus) and all(gpu.is_hidden for gpu in cluster.gpus))
     if reference not in ("", *NODE, *POD):
         cluster, notes = select(source, cluster, reference, namespace)
     elif len(cluster.gpus) > _MOST_GPUS and not (options.all or options.output or lists_pods):
