@@ -41,6 +41,8 @@ services:
       - {type: bind, source: /run/vgpu-manager/debug, target: /run/vgpu-manager/debug, bind: *created}
       # Not read by dra-plugin. It lets registry write there.
       - {type: bind, source: /run/vgpu-manager/registry, target: /run/vgpu-manager/registry, bind: *created}
+      # The monitor's socket. dra-plugin reads it only if it has an API server, to write the usage to the claims.
+      - {type: bind, source: /run/vgpu-manager/monitor, target: /run/vgpu-manager/monitor, read_only: true, bind: *created}
       # The same paths here and on the host, because dra-plugin tells kubelet the paths of its sockets.
       - {type: bind, source: /var/lib/kubelet/plugins/manager.nvidia.com, target: /var/lib/kubelet/plugins/manager.nvidia.com, bind: *created}
       - {type: bind, source: /var/lib/kubelet/plugins_registry, target: /var/lib/kubelet/plugins_registry, bind: *created}
@@ -64,7 +66,7 @@ services:
     volumes:
       - {type: bind, source: /etc/vgpu-manager, target: /etc/vgpu-manager, read_only: true, bind: *created}
       - {type: bind, source: /run/vgpu-manager/device-plugin, target: /run/vgpu-manager/device-plugin, read_only: true, bind: *created}
-      # For its debug socket, the only file that it makes.
+      # For its socket and its usage history.
       - {type: bind, source: /run/vgpu-manager/monitor, target: /run/vgpu-manager/monitor, bind: *created}
       - {type: bind, source: /var/lib/kubelet/pod-resources, target: /var/lib/kubelet/pod-resources, read_only: true, bind: *created}
       - {type: bind, source: /var/log/containers, target: /var/log/containers, read_only: true, bind: *created}

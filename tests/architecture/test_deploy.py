@@ -397,7 +397,7 @@ def test_what_the_account_writes_is_judged_by_policies_that_are_in_force_and_con
     account = f"request.userInfo.username.matches('^system:serviceaccount:[^:]+:{_pod()['serviceAccountName']}$')"
 
     assert specs["ValidatingAdmissionPolicyBinding"] == [
-        {"policyName": f"vgpu-manager-{written}", "validationActions": ["Deny"]} for written in ("slices", "events")
+        {"policyName": f"vgpu-manager-{written}", "validationActions": ["Deny"]} for written in ("slices", "events", "usage")
     ]
     for policy in specs["ValidatingAdmissionPolicy"]:
         assert policy["failurePolicy"] == "Fail"
