@@ -40,6 +40,7 @@ REPLACED = re.compile(
     "/vgpu-manager/spec/template/spec/(initContainers|volumes/no-claims)"  # the empty init container is gone
     "|/lifecycle/preStop"  # dra-plugin evicts at SIGTERM instead
     "|/matchConditions/|/old-names.manager.nvidia.com/rules/"  # the webhook handles more cases
+    "|/vgpu-dashboards/data/gpus.json"  # the dashboard has more panels
 )
 # The values to start from, and those whose effect is compared.
 CASES: list[tuple[Object, Object]] = [

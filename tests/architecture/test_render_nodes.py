@@ -175,7 +175,7 @@ def test_every_webhook_configuration_opts_out_of_the_admissions_enforcer_of_aks(
     objects = _render(overlay, ["old-names", "packing"])
 
     annotations = [one["metadata"]["annotations"] for one in objects if one["kind"].endswith("WebhookConfiguration")]
-    assert annotations == [{"admissions.enforcer/disabled": "true"}] * 3
+    assert annotations == [{"admissions.enforcer/disabled": "true"}] * 4
 
 
 def test_the_directory_components_read_a_config_map_of_the_user(overlay: Path) -> None:
