@@ -248,3 +248,15 @@ def test_tenant_who_cannot_list_all_namespaces_is_told_so(shares):
     done = shares.type("-A", hidden=["pods"])
 
     assert (done.returncode, "cannot list resource" in done.stderr) == (1, True)
+
+
+def test_idle_replica_beside_a_busy_one_frees_nothing(shares):
+    shares.add("web-0", gib=8, peak_gib=6)
+    shares.add("web-1", gib=8, peak_gib=6, idle_s=DAY)
+    shares.add("notebook")
+
+    lines = shares.lines()
+
+    assert lines[2] == "web-1     idle              8Gi, 30 %   6.0 GiB, 25 %  1d    8Gi, 30 %  -"
+    assert "Advice for 2 of 3 shares frees 36Gi." in lines
+    assert shares.found()[1]["frees"] == {"memory_bytes": 0, "cores_percent": 0}

@@ -62,7 +62,7 @@ def _table(found: Sequence[Recommendation], names: Sequence[str]) -> RenderableT
     for one, name in zip(found, names, strict=True):
         peak = f"{shown_gib(one.memory_peak_bytes)}, {shown_percent(one.compute_peak_percent)}"
         idle = _shown_duration(one.idle_s) if one.idle_s != 0 else "-"
-        suggested = "stop" if one.findings == (Finding.IDLE,) else _size(one.suggested)
+        suggested = "stop" if one.findings == (Finding.IDLE,) and one.actions else _size(one.suggested)
         table.add_row(name, ", ".join(one.findings), _size(one.request), peak, idle, suggested, _size(one.frees))
     return table
 

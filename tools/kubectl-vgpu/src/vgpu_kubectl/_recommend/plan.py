@@ -44,7 +44,7 @@ class Action:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Recommendation:
-    """`frees` is what the suggested size releases. If that equals the request of an idle share, it is all of the share."""
+    """`frees` is what the suggested size releases. If the only action is to stop an idle share, it is all of the share."""
 
     namespace: str
     pod: str
@@ -145,7 +145,7 @@ def _recommendation(
         at_memory_limit_s=use.at_memory_limit_s,
         at_compute_limit_s=use.at_compute_limit_s,
         suggested=suggested,
-        frees=limit if findings == (Finding.IDLE,) else saved,
+        frees=limit if findings == (Finding.IDLE,) and actions else saved,
         actions=actions,
     )
 
