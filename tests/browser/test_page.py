@@ -31,7 +31,7 @@ class EmptyPage(BaseHTTPRequestHandler):
 
 
 def cluster(*claims: Object) -> Cluster:
-    """Three GPUs on two nodes, one of them ill."""
+    """Three GPUs on two nodes, one of them unhealthy."""
     return read_cluster(SLICES, claims or (NOTEBOOK, TRAINER))
 
 
@@ -119,8 +119,8 @@ def test_the_address_keeps_the_search_but_not_the_key(page: Page) -> None:
     assert page.wait(lambda: names(page)) == ["default/trainer"]
 
 
-@pytest.mark.parametrize(("only", "node"), [("free", "node-a"), ("ill", "node-b")])
-def test_one_click_shows_what_is_free_or_ill(page: Page, only: str, node: str) -> None:
+@pytest.mark.parametrize(("only", "node"), [("free", "node-a"), ("unhealthy", "node-b")])
+def test_one_click_shows_what_is_free_or_unhealthy(page: Page, only: str, node: str) -> None:
     page.change(cluster())
     page.open()
     (button,) = page.all(f"[data-only={only}]")

@@ -31,7 +31,7 @@ def test_each_resource_has_a_row_that_search_and_filters_find(page: Page) -> Non
     assert page.texts("h1, #filters button") == ["11 devices on 1 node", "Free 8", "Unhealthy 1"]
     assert page.texts(".counted .rest") == ["2 of 4\nfree", "6 of 6\nfree"]
     assert page.texts(".trouble") == ["nvidia.com/mig-1g.10gb: 1 unhealthy"]
-    for query, resource in (("&q=shared", "nvidia.com/gpu.shared"), ("&only=ill", "nvidia.com/mig-1g.10gb")):
+    for query, resource in (("&q=shared", "nvidia.com/gpu.shared"), ("&only=unhealthy", "nvidia.com/mig-1g.10gb")):
         page.open(query)
         assert page.texts(".counted > span") == [resource]
 

@@ -5,7 +5,7 @@ import { element, write } from './elements.js';
 import { followNames, makeNames } from './names.js';
 import { count, duration, memory, memoryOf, percent } from './policy/amounts.js';
 import { share } from './policy/bars.js';
-import { isIll } from './policy/search.js';
+import { isUnhealthy } from './policy/search.js';
 import { tones } from './policy/tones.js';
 import { isKnown } from './policy/usage.js';
 import { fillChart, makeChart } from './usage/chart.js';
@@ -24,7 +24,7 @@ export function makeGpu() {
 /** Shows the GPU in its row. `lit` has the parts that a search means, or is null for all. */
 export function fillGpu(row, { gpu, lit }) {
   const [number, memoryBar, memoryUsed, computeBar, computeUsed] = row.children;
-  row.classList.toggle('ill', isIll(gpu));
+  row.classList.toggle('unhealthy', isUnhealthy(gpu));
   row.classList.toggle('closed', !gpu.has_room);
   write(number, String(gpu.number));
   explain(number, `GPU ${gpu.number}`, factsOfGpu(gpu), () => chartsOf(gpu));
@@ -101,7 +101,7 @@ function freeMemory(gpu) {
 }
 
 function whyUnavailable(gpu) {
-  if (isIll(gpu)) return 'unschedulable';
+  if (isUnhealthy(gpu)) return 'unschedulable';
   return gpu.given_percent >= gpu.compute_percent ? 'no compute left' : 'unavailable';
 }
 

@@ -7,7 +7,7 @@ import { drawMap, followMap } from './map.js';
 import { drawNodes, nodesNear } from './nodes.js';
 import { count } from './policy/amounts.js';
 import { total, unlisted } from './policy/bars.js';
-import { countFree, find, findNamespaces, findWaiting, formatAddress, isIll, parseAddress } from './policy/search.js';
+import { countFree, find, findNamespaces, findWaiting, formatAddress, isUnhealthy, parseAddress } from './policy/search.js';
 import { byUnused, idleOf, isKnown, namespacesOf, sharesOf } from './policy/usage.js';
 import { drawTotals, sizeOf, sizeOfFound } from './totals.js';
 import { drawIdle } from './usage/idle.js';
@@ -90,7 +90,7 @@ function drawNotes(list, notes) {
 function drawFilters(isTenant) {
   const { nodes } = cluster;
   const unhealthy = total(nodes.flatMap(unlisted).map((resource) => resource.unhealthy));
-  const counts = { free: total(nodes.map(countFree)), ill: all.gpus.filter(isIll).length + unhealthy, idle: all.idle.length };
+  const counts = { free: total(nodes.map(countFree)), unhealthy: all.gpus.filter(isUnhealthy).length + unhealthy, idle: all.idle.length };
   for (const button of at('filters').children) {
     const { only } = button.dataset;
     // Without usage, "Idle 0" would be a guess.

@@ -2,7 +2,7 @@
 import { arrange, mark } from './elements.js';
 import { goTo } from './nodes.js';
 import { columns, share, unlisted } from './policy/bars.js';
-import { isIll } from './policy/search.js';
+import { isUnhealthy } from './policy/search.js';
 
 const FEWEST = 12; // fewer nodes are seen at a glance without it
 const SVG = 'http://www.w3.org/2000/svg';
@@ -24,13 +24,13 @@ function makeTile({ node }) {
   tile.dataset.node = node.name;
   tile.append(...['title', 'path', 'path'].map((tag) => document.createElementNS(SVG, tag)));
   tile.firstChild.textContent = node.name;
-  tile.lastChild.setAttribute('class', 'ill');
+  tile.lastChild.setAttribute('class', 'unhealthy');
   return tile;
 }
 
 function fillTile(tile, { node }) {
   const { gpus } = node;
-  const [, givenAway, ill] = tile.children;
+  const [, givenAway, unhealthy] = tile.children;
   const heights = [
     ...gpus.map((gpu) => Math.max(share(gpu.given_mib, gpu.memory_mib), share(gpu.given_percent, gpu.compute_percent))),
     ...unlisted(node).map(({ count, free }) => 100 - share(free, count)),
@@ -38,5 +38,5 @@ function fillTile(tile, { node }) {
   mark(tile, 'viewBox', `0 0 ${heights.length * 4 - 1} 20`);
   mark(tile, 'preserveAspectRatio', 'none');
   mark(givenAway, 'd', columns(heights));
-  mark(ill, 'd', gpus.map((gpu, index) => (isIll(gpu) ? `M${index * 4} 0h3v6h-3z` : '')).join(''));
+  mark(unhealthy, 'd', gpus.map((gpu, index) => (isUnhealthy(gpu) ? `M${index * 4} 0h3v6h-3z` : '')).join(''));
 }

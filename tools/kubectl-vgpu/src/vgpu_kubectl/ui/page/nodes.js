@@ -4,7 +4,7 @@ import { arrange, element, write } from './elements.js';
 import { fillCounted, fillGpu, makeCounted, makeGpu, oversubscriptionOf } from './gpu.js';
 import { count, memory } from './policy/amounts.js';
 import { total } from './policy/bars.js';
-import { countFree, isIll } from './policy/search.js';
+import { countFree, isUnhealthy } from './policy/search.js';
 
 const NEAR = '600px 0px';
 
@@ -90,7 +90,7 @@ function freeOf(gpus, resources) {
 
 function troubles({ gpus, resources }) {
   return [
-    ...gpus.filter(isIll).map(({ number, taints }) => `GPU ${number} is unschedulable: ${taints.join(', ')}`),
+    ...gpus.filter(isUnhealthy).map(({ number, taints }) => `GPU ${number} is unschedulable: ${taints.join(', ')}`),
     ...resources.filter((one) => one.unhealthy).map(({ name, unhealthy }) => `${name}: ${unhealthy} unhealthy`),
   ].join('; ');
 }

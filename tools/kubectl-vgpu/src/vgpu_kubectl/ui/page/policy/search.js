@@ -1,7 +1,7 @@
 // Which GPUs a search finds, and how the page's address says so. Pure.
 import { total } from './bars.js';
 
-const FILTERS = { free: hasRoom, ill: isIll, idle: (gpu) => gpu.parts.some((part) => part.idle_s) };
+const FILTERS = { free: hasRoom, unhealthy: isUnhealthy, idle: (gpu) => gpu.parts.some((part) => part.idle_s) };
 
 /** Whether a new pod can get a part of the GPU. */
 function hasRoom(gpu) {
@@ -15,7 +15,7 @@ export function countFree({ gpus, resources }) {
 }
 
 /** Whether the GPU gets no new pods. */
-export function isIll(gpu) {
+export function isUnhealthy(gpu) {
   return Boolean(gpu.taints?.length);
 }
 
@@ -45,7 +45,7 @@ export function findNamespaces(namespaces, text) {
 /** What the address asks for, such as `?q=notebook&only=free`. */
 export function parseAddress(query) {
   const asked = new URLSearchParams(query);
-  const only = asked.get('only');
+  const only = asked.get('only') === 'ill' ? 'unhealthy' : asked.get('only'); // the name in addresses of release 0.1.0
   return { text: asked.get('q') ?? '', only: Object.hasOwn(FILTERS, only) ? only : '', view: asked.get('view') === 'pods' ? 'pods' : 'gpus' };
 }
 
@@ -72,7 +72,7 @@ function findIn(node, words, only) {
 }
 
 function isResourceMeant(node, { name, free, unhealthy, pods }, words, only) {
-  if (only === 'idle' || (only === 'ill' && !unhealthy) || (only === 'free' && !free)) return false;
+  if (only === 'idle' || (only === 'unhealthy' && !unhealthy) || (only === 'free' && !free)) return false;
   return holds([node.name, name, ...Object.keys(pods)].join(' '), words);
 }
 
