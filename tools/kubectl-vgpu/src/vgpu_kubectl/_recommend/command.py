@@ -12,7 +12,7 @@ from rich.text import Text
 
 from vgpu_kubectl._advice.changes import with_flags
 from vgpu_kubectl._recommend.findings import Finding
-from vgpu_kubectl._recommend.plan import Action, Effect, Observed, Recommendation, plan_workload
+from vgpu_kubectl._recommend.plan import Action, Effect, Observed, Recommendation, is_only_stop, plan_workload
 from vgpu_kubectl._recommend.reading import read_workloads
 from vgpu_kubectl.amounts import _shown_duration, shown_gib, shown_percent
 from vgpu_kubectl.api import Api
@@ -62,7 +62,7 @@ def _table(found: Sequence[Recommendation], names: Sequence[str]) -> RenderableT
     for one, name in zip(found, names, strict=True):
         peak = f"{shown_gib(one.memory_peak_bytes)}, {shown_percent(one.compute_peak_percent)}"
         idle = _shown_duration(one.idle_s) if one.idle_s != 0 else "-"
-        suggested = "stop" if one.findings == (Finding.IDLE,) and one.actions else _size(one.suggested)
+        suggested = "stop" if is_only_stop(one.findings, one.actions) else _size(one.suggested)
         table.add_row(name, ", ".join(one.findings), _size(one.request), peak, idle, suggested, _size(one.frees))
     return table
 

@@ -82,6 +82,11 @@ def plan_workload(shares: Sequence[Observed], controller: Controller | None) -> 
             yield _recommendation(one, one.use, findings, suggested, (str(controller or ""), tuple(actions)))
 
 
+def is_only_stop(findings: tuple[Finding, ...], actions: Sequence[Action]) -> bool:
+    """Whether the only advice is to stop an idle share. An idle replica beside a busy one has no action."""
+    return findings == (Finding.IDLE,) and bool(actions)
+
+
 def _without_minimums(one: Observed) -> Size:
     """The need, without the core or memory that an extension has only because it cannot be smaller."""
     need, own, limit, count = one.need.size, one.share.own, one.share.limit, len(one.share.extensions)
@@ -145,7 +150,7 @@ def _recommendation(
         at_memory_limit_s=use.at_memory_limit_s,
         at_compute_limit_s=use.at_compute_limit_s,
         suggested=suggested,
-        frees=limit if findings == (Finding.IDLE,) and actions else saved,
+        frees=limit if is_only_stop(findings, actions) else saved,
         actions=actions,
     )
 
