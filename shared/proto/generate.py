@@ -23,6 +23,7 @@ BETTERPROTO = {
     "dra_health_v1alpha1": "external/dra_health_v1alpha1.proto",
     "dra_v1": "external/dra_v1.proto",
     "dra_v1beta1": "external/dra_v1beta1.proto",
+    "gpu_setup": "vgpu/gpu_setup.proto",
     "pluginregistration": "external/pluginregistration.proto",
     "registrations": "vgpu/registrations.proto",
     "registry": "external/registry.proto",
