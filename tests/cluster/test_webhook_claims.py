@@ -166,10 +166,10 @@ def test_all_faults_of_a_configuration_are_told_at_once_with_their_paths(cluster
     assert _said(cluster, _configured()) == []
 
 
-def test_a_way_of_sharing_that_the_driver_lacks_is_refused(cluster: Cluster) -> None:
+def test_time_slicing_of_a_share_is_rejected(cluster: Cluster) -> None:
     said = _said(cluster, _configured(sharing={"strategy": "TimeSlicing"}))
 
-    _check_faults(said, ("spec.devices.config[0].opaque.parameters.sharing.strategy", "TimeSlicing"))
+    _check_faults(said, ("spec.devices.config[0]", "TimeSlicing", "a share has other tenants"))
 
 
 def test_one_alternative_that_a_gpu_can_serve_is_enough(cluster: Cluster) -> None:

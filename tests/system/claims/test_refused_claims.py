@@ -91,7 +91,7 @@ REFUSED: tuple[tuple[str, Change, tuple[str, ...]], ...] = (
     (
         "time slicing",
         config(sharing={"strategy": "TimeSlicing"}),
-        (WHO, f"{PARAMETERS}.sharing.strategy is TimeSlicing", "remove the configuration"),
+        (WHO, "config[0] configures TimeSlicing", "a share has other tenants"),
     ),
     ("configuration of a MIG device", config(kind="MigDeviceConfig"), (WHO, "request gpu", "a MigDeviceConfig", "type vgpu")),
     ("no request", result(request=None), (f"{RESULT}.request is missing",)),

@@ -233,6 +233,7 @@ EAGER = Granted(record=EAGER_RECORD, results=(TRAINER,))
 LIMITS = "8:1 /limits /etc/vgpu-manager/config ro"
 LIBRARY = "/etc/vgpu-manager/driver/libvgpu-control.so"
 CONFIG = "status.allocation.devices.config[0]"
+VFIO = {"apiVersion": "resource.nvidia.com/v1beta1", "kind": "VfioDeviceConfig"}
 TIME_SLICING = {"kind": "GpuConfig", "sharing": {"strategy": "TimeSlicing"}}
 IN_MIG_MODE = replace(INVENTORY, gpus=(replace(h100(5), is_mig=True),))
 IN_LAST_PLACE = replace(INVENTORY, gpus=(replace(h100(5), index=16),))
@@ -299,18 +300,24 @@ CLAIMS: Mapping[str, tuple[Refuse, str]] = {
         "has the compute policy none, but this node allows only fixed, balance; change the claim's annotation "
         "…/vgpu-compute-policy",
     ),
-    "time slicing": (
-        preparing(GPU, configs=configured(**TIME_SLICING)),
-        f"{CONFIG}.opaque.parameters.sharing.strategy is TimeSlicing, which this driver does not support; remove the "
-        "configuration",
+    "time slicing of a share": (
+        preparing(replace(SHARE, request=GPU.request), configs=configured(**TIME_SLICING)),
+        f"{CONFIG} configures TimeSlicing for request solver, but a share has other tenants on its GPU; request a whole GPU "
+        "(class gpu-manager), remove the entry, or limit its requests",
+    ),
+    "MPS on a MIG device": (
+        lambda: device_config.check_supported(*configured(kind="MigDeviceConfig", sharing={"strategy": "MPS"})),
+        f"{CONFIG} configures MPS, but this driver does not support MPS on MIG devices; remove the entry, or request a whole "
+        "GPU (class gpu-manager)",
     ),
     "a configuration of another device": (
         preparing(GPU, configs=configured(kind="MigDeviceConfig")),
         f"{CONFIG}: a MigDeviceConfig does not apply to request solver, whose device is of type gpu; remove the configuration",
     ),
     "a configuration by somebody who only looks": (
-        preparing(replace(GPU, has_admin_access=True), configs=configured(kind="GpuConfig")),
-        f"{CONFIG} is for request solver, which has adminAccess and cannot configure the GPU; remove the configuration",
+        preparing(replace(GPU, has_admin_access=True), configs=configured(**TIME_SLICING)),
+        f"{CONFIG} configures TimeSlicing for request solver, which has adminAccess and must not change GPUs that others use; "
+        "remove the entry, or limit its requests",
     ),
     "a configuration that is misspelt": (
         reading(allocated(config=[{"opaque": {"driver": "manager.nvidia.com", "parameters": {"kind": "GpuConfig"}}}])),
@@ -318,10 +325,10 @@ CLAIMS: Mapping[str, tuple[Refuse, str]] = {
     ),
     "a configuration for NVIDIA's driver on an alias class": (
         reading(
-            allocated(config=[{"opaque": {"driver": "gpu.nvidia.com", "parameters": {"kind": "Other"}}}]),
+            allocated(config=[{"opaque": {"driver": "gpu.nvidia.com", "parameters": VFIO}}]),
             spec={"devices": {"requests": [{"name": "gpu", "exactly": {"deviceClassName": "gpu.nvidia.com"}}]}},
         ),
-        f"{CONFIG} configures unknown parameters for the driver gpu.nvidia.com, but manager.nvidia.com serves request gpu "
+        f"{CONFIG} configures VFIO passthrough, but manager.nvidia.com serves request gpu "
         "and cannot apply it; remove the entry, see docs/migrate/from-nvidia-dra-driver.md",
     ),
     "a claim that no scheduler saw": (

@@ -166,6 +166,7 @@ def test_configuration_is_taken_as_its_kind(parameters: Any, kind: ConfigKind, s
             row(mps(defaultPerDevicePinnedMemoryLimit={"1": "1"})),
             f"{PARAMETERS}.sharing.mpsConfig.defaultPerDevicePinnedMemoryLimit.1 is '1'; expected at least 1Mi",
         ),
+        (row(mps(multiUser="yes")), f"{PARAMETERS}.sharing.mpsConfig.multiUser is of type str; expected true or false"),
         (row(mps(extra=1)), f"{PARAMETERS}.sharing.mpsConfig.'extra' is unknown"),
         (row(mps(**{"a\nb" * 100: 1})), f"{PARAMETERS}.sharing.mpsConfig.'a\\nba\\nb"),
         (
@@ -288,19 +289,100 @@ def test_configuration_that_names_a_request_of_another_type_is_refused(kind: Dev
         )
 
 
-@pytest.mark.parametrize("strategy", ["TimeSlicing", "MPS"])
-def test_way_of_sharing_that_is_not_built_is_refused(strategy: str) -> None:
-    (config,) = configs(row(gpu(sharing={"strategy": strategy})))
+NVIDIA = "gpu.nvidia.com"
+LONG = gpu(sharing={"strategy": "TimeSlicing", "timeSlicingConfig": {"interval": "Long"}})
+DEFAULT = gpu(sharing={"strategy": "TimeSlicing", "timeSlicingConfig": {"interval": "Default"}})
+MIG_MPS = mig(sharing={"strategy": "MPS"})
 
+
+def sharing_of(*entries: dict[str, Any], kind: DeviceKind = DeviceKind.GPU, is_admin: bool = False) -> DeviceConfig | None:
+    return device_config._sharing_of(configs(*entries), request=RequestName("r"), kind=kind, has_admin_access=is_admin)
+
+
+def explained(parameters: Any, *, kind: DeviceKind, is_admin: bool = False) -> list[str]:
+    entry = JsonObject(doc=row(parameters, driver=NVIDIA), path="config[0]")
+    return list(device_config.explain_nvidia_configs([entry], request="r", kind=kind, has_admin_access=is_admin))
+
+
+@pytest.mark.parametrize("driver", ["manager.nvidia.com", NVIDIA])
+def test_values_are_kept_under_either_driver_name(driver: str) -> None:
+    limits = {"defaultPinnedDeviceMemoryLimit": "10Gi", "defaultPerDevicePinnedMemoryLimit": {"1": "2Gi"}}
+
+    sliced = sharing_of(row(LONG, driver=driver))
+    served = sharing_of(row(mps(defaultActiveThreadPercentage=50, multiUser=True, **limits), driver=driver))
+
+    assert sliced is not None
+    assert served is not None
+    assert (sliced._interval, sliced._mps, served._interval) == ("Long", None, None)
+    assert served._mps == device_config._MpsConfig(
+        thread_percent=50, pinned_bytes=10 << 30, pinned_bytes_by_gpu=(("1", 2 << 30),), is_multi_user=True
+    )
+
+
+@pytest.mark.parametrize("parameters", [gpu(sharing={"strategy": "MPS"}), mps(defaultActiveThreadPercentage=0)])
+def test_mps_has_no_limits_by_default(parameters: Any) -> None:
+    (config,) = configs(row(parameters))
+
+    assert config._mps == device_config._MpsConfig(thread_percent=100, pinned_bytes=0, is_multi_user=False)
+
+
+@pytest.mark.parametrize("driver", ["manager.nvidia.com", NVIDIA])
+@pytest.mark.parametrize(
+    ("parameters", "kind", "is_admin"),
+    [
+        (DEFAULT, DeviceKind.GPU, False),
+        (gpu(sharing={"strategy": "TimeSlicing"}), DeviceKind.GPU, False),
+        (mig(sharing={"strategy": "TimeSlicing"}), DeviceKind.MIG, False),
+        (gpu(), DeviceKind.VGPU, False),
+        (gpu(), DeviceKind.GPU, True),
+    ],
+)
+def test_defaults_change_no_device(driver: str, parameters: Any, kind: DeviceKind, is_admin: bool) -> None:
+    assert sharing_of(row(parameters, driver=driver), kind=kind, is_admin=is_admin) is None
+
+
+@pytest.mark.parametrize(
+    ("parameters", "kind", "is_admin", "facts"),
+    [
+        (LONG, DeviceKind.VGPU, False, ("TimeSlicing for request r", "a share has other tenants", "class gpu-manager")),
+        (mps(), DeviceKind.VGPU, False, ("MPS for request r", "a share has other tenants", "class gpu-manager")),
+        (LONG, DeviceKind.GPU, True, ("TimeSlicing for request r", "adminAccess", "remove the entry")),
+        (mps(), DeviceKind.GPU, True, ("MPS for request r", "adminAccess", "remove the entry")),
+        (MIG_MPS, DeviceKind.MIG, False, ("does not support MPS on MIG devices", "class gpu-manager")),
+    ],
+)
+def test_sharing_is_only_for_whole_gpus_of_ones_own(
+    parameters: Any, kind: DeviceKind, is_admin: bool, facts: tuple[str, ...]
+) -> None:
     with pytest.raises(PreconditionFailed) as refusal:
+        sharing_of(row(parameters), kind=kind, is_admin=is_admin)
+
+    assert str(refusal.value) == Mentions("config[0]", *facts)
+    # Under NVIDIA's name the caller decides: it is an error for an alias class, and otherwise a warning.
+    assert sharing_of(row(parameters, driver=NVIDIA), kind=kind, is_admin=is_admin) is None
+    assert explained(parameters, kind=kind, is_admin=is_admin) == [Mentions("config[0]", *facts)]
+
+
+@pytest.mark.parametrize(("kind", "is_admin"), [(DeviceKind.VGPU, False), (DeviceKind.GPU, True), (DeviceKind.MIG, False)])
+def test_nvidias_default_interval_is_accepted_for_every_request(kind: DeviceKind, is_admin: bool) -> None:
+    assert sharing_of(row(DEFAULT, driver=NVIDIA, requests=["r"]), kind=kind, is_admin=is_admin) is None
+    assert explained(DEFAULT, kind=kind, is_admin=is_admin) == []
+
+
+@pytest.mark.parametrize("parameters", [None, {"kind": "ComputeDomainChannelConfig"}, mps(newField=1)])
+def test_invalid_entry_for_nvidias_driver_is_only_explained(parameters: Any) -> None:
+    """NVIDIA's driver may serve its requests, and know more fields."""
+    assert read(row(parameters, driver=NVIDIA)) == ((), ())
+    assert explained(parameters, kind=DeviceKind.GPU) == [Mentions("config[0].opaque.parameters", "expected")]
+
+
+def test_only_mps_on_mig_devices_is_never_supported() -> None:
+    *supported, unsupported = configs(row(gpu()), row(mig()), row(vfio()), row(LONG), row(mps()), row(MIG_MPS))
+
+    for config in supported:
         device_config.check_supported(config)
-
-    assert str(refusal.value) == Mentions(f"{PARAMETERS}.sharing.strategy is {strategy}", "not support")
-
-
-def test_configuration_without_sharing_is_supported() -> None:
-    for config in configs(row(gpu()), row(mig()), row(vfio())):
-        device_config.check_supported(config)
+    with pytest.raises(PreconditionFailed, match="MPS on MIG devices"):
+        device_config.check_supported(unsupported)
 
 
 def test_findings_are_limited_whatever_a_claim_holds() -> None:

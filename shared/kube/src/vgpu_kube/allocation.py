@@ -5,17 +5,17 @@ Source: resource.k8s.io/v1, ResourceClaim.status.allocation.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
 from decimal import Decimal
 from typing import Any
 
 from vgpu_kube.compute_policy import read_policy
-from vgpu_kube.device_config import NVIDIA_CLASSES, DeviceConfig, explain_nvidia_configs, read_configs
+from vgpu_kube.device_config import NVIDIA_CLASSES, DeviceConfig, applies_to, explain_nvidia_configs, read_configs
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.extension import parse_target
 from vgpu_state import driver, ids
-from vgpu_state.claims import ClaimRef, ComputePolicy, PodRef
+from vgpu_state.claims import ClaimRef, ComputePolicy, DeviceKind, PodRef
 from vgpu_state.errors import MalformedInput, PreconditionFailed
 from vgpu_state.ids import ClaimUid, DeviceName, PodUid, PoolName, RequestName, ShareId
 from vgpu_state.objects.extensions import Target
@@ -69,7 +69,7 @@ def parse_allocation(doc: Mapping[str, Any], *, expected_uid: ClaimUid) -> Alloc
 
     Raises:
         PreconditionFailed: the object has another uid (the claim was replaced), is not allocated, has no device of
-            this driver, or relies on configuration for NVIDIA's driver.
+            this driver, or relies on configuration for NVIDIA's driver that this driver cannot apply.
         MalformedInput: a field is missing or not of its form; the message has its path.
     """
     metadata = JsonObject(doc=doc, name=f"ResourceClaim {expected_uid}").inner("metadata")
@@ -90,11 +90,12 @@ def parse_allocation(doc: Mapping[str, Any], *, expected_uid: ClaimUid) -> Alloc
     policy, remarks = read_policy(metadata)
     requests = _requests(root.inner("spec").inner("devices"))
     results = _results(devices, claim, asked=requests)
-    _check_aliases(devices, claim, {one.request: requests[one.request] for one in results if one.request in requests})
+    aliased = _aliased(results, requests)
+    _check_aliases(devices, claim, aliased)
     return Allocation(
         claim=claim,
         results=results,
-        configs=_configs(devices),
+        configs=_configs(devices, aliased),
         policy=policy,
         is_being_deleted=metadata.has("deletionTimestamp"),
         remarks=remarks,
@@ -120,19 +121,27 @@ def reserved_pods(doc: Mapping[str, Any]) -> tuple[PodRef, ...]:
     return tuple(found.values())
 
 
-def _configs(devices: JsonObject) -> tuple[DeviceConfig, ...]:
+def _configs(devices: JsonObject, aliased: Mapping[AllocatedResult, DeviceKind]) -> tuple[DeviceConfig, ...]:
+    """An entry for NVIDIA's driver is optional unless it is for a request of an alias class: earlier releases ignored it."""
     configs, findings = read_configs(devices.entries("config"))
     if findings:
         raise MalformedInput(findings[0].sentence)
-    return configs
+    required = {entry.path for entry in devices.entries("config") if any(applies_to(entry, one.request) for one in aliased)}
+    return tuple(replace(one, _is_optional=one._is_for_nvidia and one.where not in required) for one in configs)
 
 
-def _check_aliases(devices: JsonObject, claim: ClaimRef, requests: Mapping[str, JsonObject]) -> None:
-    """Configuration for another driver is normally ignored, but a request of an alias class relies on it."""
-    for name, request in requests.items():
-        kind = NVIDIA_CLASSES.get(request.text_or_none("deviceClassName") or "")
-        if kind and (problem := next(explain_nvidia_configs(devices.entries("config"), request=name, kind=kind), None)):
-            raise PreconditionFailed(f"claim {claim} {problem}")
+def _aliased(results: Iterable[AllocatedResult], requests: Mapping[str, JsonObject]) -> dict[AllocatedResult, DeviceKind]:
+    """The results whose request names an alias of one of NVIDIA's DeviceClasses, with the kind of that class."""
+    classes = {one: requests[one.request].text_or_none("deviceClassName") for one in results if one.request in requests}
+    return {one: NVIDIA_CLASSES[name] for one, name in classes.items() if name in NVIDIA_CLASSES}
+
+
+def _check_aliases(devices: JsonObject, claim: ClaimRef, aliased: Mapping[AllocatedResult, DeviceKind]) -> None:
+    """Configuration for another driver never fails a claim, unless a request of an alias class relies on it."""
+    entries = devices.entries("config")
+    for one, kind in aliased.items():
+        for problem in explain_nvidia_configs(entries, request=one.request, kind=kind, has_admin_access=one.has_admin_access):
+            raise PreconditionFailed(f"claim {claim} {problem.removeprefix(f'claim {claim} ')}")
 
 
 def _requests(devices: JsonObject) -> Mapping[str, JsonObject]:

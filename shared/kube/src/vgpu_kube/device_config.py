@@ -1,16 +1,16 @@
 """The opaque configuration that a claim or its device class carries for this driver: read strictly, matched to requests. Pure.
 
-The kinds of configuration are those of NVIDIA's own DRA driver. They can ask for time slicing or MPS, which this driver does not
-have. A configuration that asks for neither is accepted and changes nothing.
+The kinds are those of NVIDIA's DRA driver, and an entry may name either driver. One that names NVIDIA's may also be meant for
+that driver, so it is no error here: `explain_nvidia_configs` reports what it cannot do for a request that this driver serves.
 
-ConfigSource: dra-driver-nvidia-gpu api/nvidia.com/resource/v1beta1; precedence: vgpu-manager pkg/kubeletplugin/device_state.go.
+Source: dra-driver-nvidia-gpu api/nvidia.com/resource/v1beta1; precedence: vgpu-manager pkg/kubeletplugin/device_state.go.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, StrEnum
 
 from vgpu_kube import extension
@@ -28,7 +28,8 @@ NVIDIA_CLASSES = {"gpu.nvidia.com": DeviceKind.GPU, "mig.nvidia.com": DeviceKind
 _LEAST_PINNED_BYTES = 1 << 20
 _INTERVALS = ("Default", "Short", "Medium", "Long")
 _BACKEND_POLICIES = ("LegacyOnly", "PreferIommuFD")
-_GPU_KEY = re.compile(r"(?:\d{1,3}|GPU-[0-9a-fA-F-]{36})\Z", re.ASCII)
+_GPU_KEY = re.compile(r"(?:\d{1,3}|GPU-[0-9a-f-]{36})\Z", re.ASCII | re.IGNORECASE)  # our attribute uuid is lowercase
+_NOT_ON_MIG = "but this driver does not support MPS on MIG devices; remove the entry, or request a whole GPU (class gpu-manager)"
 
 
 class ConfigKind(StrEnum):
@@ -61,10 +62,20 @@ _DEVICES_BY_KIND: Mapping[ConfigKind, frozenset[DeviceKind]] = {
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class DeviceConfig:
-    """One entry for this driver. `where` is its path in the claim.
+class _MpsConfig:
+    """`pinned_bytes_by_gpu` overrides `pinned_bytes` for a GPU, whose key is an index or a UUID. 0 bytes means no limit."""
 
-    Without `requests` it is for every request whose device fits the kind.
+    thread_percent: int = 100
+    pinned_bytes: int = 0
+    pinned_bytes_by_gpu: tuple[tuple[str, int], ...] = ()
+    is_multi_user: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeviceConfig:
+    """One entry. `where` is its path in the claim. Without `requests` it is for every request whose device fits the kind.
+
+    `_interval` is None for the default time slice. `_is_optional`: a node that cannot apply the entry ignores it.
     """
 
     kind: ConfigKind
@@ -72,10 +83,14 @@ class DeviceConfig:
     requests: frozenset[RequestName]
     sharing: Sharing | None
     where: str
+    _interval: str | None = None
+    _mps: _MpsConfig | None = None
+    _is_for_nvidia: bool = False
+    _is_optional: bool = False
 
 
 def read_configs(entries: Iterable[JsonObject]) -> tuple[tuple[DeviceConfig, ...], tuple[Finding, ...]]:
-    """The entries for this driver, and everything that is wrong with them. An entry overrides the ones before it.
+    """The valid entries for either driver, and all faults of those for this driver. An entry overrides the ones before it.
 
     `entries` come from an allocation, or from the spec of a claim or a device class. Where there is a finding, the configurations
     are incomplete and must not be used. An Extension is validated, but not returned: it configures no device.
@@ -92,13 +107,13 @@ def effective_config(configs: Sequence[DeviceConfig], *, request: RequestName, k
     An entry names requests by `main`, which includes all alternatives, or one alternative by `main/sub`.
 
     Raises:
-        MalformedInput: an entry names this request but is for devices of another kind.
+        MalformedInput: an entry for this driver names this request but is for devices of another kind.
     """
     found: DeviceConfig | None = None
     for config in configs:
         is_named = bool(config.requests & {request, ids.main_request(request)})
         fits = kind in _DEVICES_BY_KIND[config.kind]
-        if is_named and not fits:
+        if is_named and not fits and not config._is_for_nvidia:
             raise MalformedInput(
                 f"{config.where}: a {config.kind} does not apply to request {request}, whose device is of type {kind}; remove "
                 "the configuration"
@@ -109,29 +124,49 @@ def effective_config(configs: Sequence[DeviceConfig], *, request: RequestName, k
 
 
 def check_supported(config: DeviceConfig) -> None:
-    """Returns when this node can do what the configuration asks for.
+    """Raises PreconditionFailed if this driver cannot apply the configuration to any device."""
+    if config.kind is ConfigKind.MIG and config.sharing is Sharing.MPS:
+        raise PreconditionFailed(f"{config.where} configures MPS, {_NOT_ON_MIG}")
+
+
+def _sharing_of(
+    configs: Sequence[DeviceConfig], *, request: RequestName, kind: DeviceKind, has_admin_access: bool
+) -> DeviceConfig | None:
+    """The entry that gives the request's whole GPUs a time slice or an MPS daemon. None if its devices stay as they are.
 
     Raises:
-        PreconditionFailed: it asks for a way of sharing that this driver does not have.
+        MalformedInput: as `effective_config`.
+        PreconditionFailed: an entry for this driver cannot apply to such a request.
     """
-    if config.sharing is not None:
-        raise PreconditionFailed(
-            f"{config.where}.opaque.parameters.sharing.strategy is {config.sharing.value}, which this driver does not support; "
-            "remove the configuration"
-        )
+    config = effective_config(configs, request=request, kind=kind)
+    if config is None or config.sharing is None:
+        return None
+    obstacle = _obstacle(config, kind, has_admin_access=has_admin_access)
+    if obstacle and not config._is_for_nvidia:
+        raise PreconditionFailed(f"{config.where} configures {config.sharing} for request {request}, {obstacle}")
+    return config if not obstacle and (config._interval or config._mps) else None
 
 
-def explain_nvidia_configs(entries: Iterable[JsonObject], *, request: str, kind: DeviceKind) -> Iterator[str]:
-    """A message for each entry for NVIDIA's driver that would have changed the request's device. This driver cannot apply it."""
+def explain_nvidia_configs(
+    entries: Iterable[JsonObject], *, request: str, kind: DeviceKind, has_admin_access: bool = False
+) -> Iterator[str]:
+    """A message for each entry for NVIDIA's driver that would change the request's device, and that this driver cannot apply."""
     for entry in entries:
-        opaque = entry.inner("opaque")
-        if opaque.doc.get("driver") != NVIDIA_DRIVER or not applies_to(entry, request):
+        if entry.inner("opaque").doc.get("driver") != NVIDIA_DRIVER or not applies_to(entry, request):
             continue
-        if feature := _nvidia_feature(opaque.inner("parameters"), kind):
+        findings = Findings()
+        config = findings.attempt(_parse, entry, findings)
+        if config is None or findings.found:
+            yield findings.found[0].sentence
+        elif config.kind is ConfigKind.VFIO:
             yield (
-                f"{entry.path} configures {feature} for the driver {NVIDIA_DRIVER}, but {driver.NAME} serves request {request} "
-                "and cannot apply it; remove the entry, see docs/migrate/from-nvidia-dra-driver.md"
+                f"{entry.path} configures VFIO passthrough, but {driver.NAME} serves request {request} and cannot apply it; "
+                "remove the entry, see docs/migrate/from-nvidia-dra-driver.md"
             )
+        elif kind in _DEVICES_BY_KIND[config.kind] and (config._interval or config._mps):
+            obstacle = _obstacle(config, kind, has_admin_access=has_admin_access)
+            if obstacle is not None:
+                yield f"{entry.path} configures {config.sharing} for request {request}, {obstacle}"
 
 
 def applies_to(entry: JsonObject, request: str) -> bool:
@@ -140,54 +175,51 @@ def applies_to(entry: JsonObject, request: str) -> bool:
     return not named or request in named or request.partition("/")[0] in named
 
 
-def _nvidia_feature(parameters: JsonObject, device: DeviceKind) -> str | None:
-    """None for what a device does without configuration, which includes time-slicing with the default interval."""
-    findings = Findings()
-    parsed = findings.attempt(_parameters, parameters, findings)
-    if parsed is None or findings.found:
-        return "unknown parameters"
-    kind, sharing = parsed
-    if kind is ConfigKind.VFIO:
-        return "VFIO passthrough"
-    if device not in _DEVICES_BY_KIND[kind]:
-        return None
-    if sharing is Sharing.MPS:
-        return "MPS"
-    interval = parameters.inner("sharing").inner("timeSlicingConfig").text_or_none("interval")
-    return None if interval in (None, "Default") else f"the time-slicing interval {interval}"
+def _obstacle(config: DeviceConfig, kind: DeviceKind, *, has_admin_access: bool) -> str | None:
+    """Why the entry's strategy cannot apply to a request, as the end of a sentence. Time-slicing does nothing to a MIG device."""
+    if has_admin_access:
+        return "which has adminAccess and must not change GPUs that others use; remove the entry, or limit its requests"
+    if kind is DeviceKind.VGPU:
+        return (
+            "but a share has other tenants on its GPU; request a whole GPU (class gpu-manager), remove the entry, or limit its "
+            "requests"
+        )
+    return _NOT_ON_MIG if kind is DeviceKind.MIG and config.sharing is Sharing.MPS else None
 
 
 def _config(entry: JsonObject, findings: Findings) -> DeviceConfig | None:
-    opaque = entry.inner("opaque")
-    if opaque.text("driver") != driver.NAME or extension.is_extension(entry):
-        return None
+    named = entry.inner("opaque").text("driver")
+    if named == NVIDIA_DRIVER:
+        own = Findings()
+        config = own.attempt(_parse, entry, own)
+        return None if config is None or own.found else replace(config, _is_for_nvidia=True)
+    return _parse(entry, findings) if named == driver.NAME and not extension.is_extension(entry) else None
+
+
+def _parse(entry: JsonObject, findings: Findings) -> DeviceConfig:
     # Only an allocation says who wrote an entry.
     source = findings.attempt(entry.word_or_none, "source", [source.value for source in ConfigSource])
     requests = findings.attempt(entry.parsed_texts, "requests", ids.parse_request_name)
-    kind, sharing = _parameters(opaque.inner("parameters"), findings)
-    return DeviceConfig(
-        kind=kind,
+    parameters = entry.inner("opaque").inner("parameters")
+    findings.attempt(parameters.word, "apiVersion", (API_VERSION,))
+    config = DeviceConfig(
+        kind=ConfigKind(parameters.word("kind", list(ConfigKind))),
         source=ConfigSource(source or ConfigSource.CLAIM),
         requests=frozenset(requests or ()),
-        sharing=sharing,
+        sharing=None,
         where=entry.path,
     )
-
-
-def _parameters(parameters: JsonObject, findings: Findings) -> tuple[ConfigKind, Sharing | None]:
-    findings.attempt(parameters.word, "apiVersion", (API_VERSION,))
-    kind = ConfigKind(parameters.word("kind", list(ConfigKind)))
-    if kind is ConfigKind.VFIO:
+    if config.kind is ConfigKind.VFIO:
         findings.add(*parameters.unknown(("apiVersion", "kind", "iommu")))
         _check_iommu(parameters.inner("iommu"), findings)
-        return kind, None
+        return config
     findings.add(*parameters.unknown(("apiVersion", "kind", "sharing")))
-    return kind, _sharing(parameters.inner("sharing"), kind, findings) if parameters.has("sharing") else None
+    return _with_sharing(config, parameters.inner("sharing"), findings) if parameters.has("sharing") else config
 
 
-def _sharing(sharing: JsonObject, kind: ConfigKind, findings: Findings) -> Sharing:
+def _with_sharing(config: DeviceConfig, sharing: JsonObject, findings: Findings) -> DeviceConfig:
     # A MIG device has no time slices of its own to set.
-    ways = {Sharing.TIME_SLICING: "timeSlicingConfig"} if kind is ConfigKind.GPU else {}
+    ways = {Sharing.TIME_SLICING: "timeSlicingConfig"} if config.kind is ConfigKind.GPU else {}
     ways[Sharing.MPS] = "mpsConfig"
     findings.add(*sharing.unknown(("strategy", *ways.values())))
     strategy = Sharing(sharing.word("strategy", list(Sharing)))
@@ -195,32 +227,38 @@ def _sharing(sharing: JsonObject, kind: ConfigKind, findings: Findings) -> Shari
         if way is not strategy and sharing.has(field):
             findings.add(sharing.refusal(field, f"is incompatible with strategy {strategy}"))
     if strategy is Sharing.MPS:
-        _check_mps(sharing.inner("mpsConfig"), findings)
-    elif strategy in ways:
-        slices = sharing.inner("timeSlicingConfig")
-        findings.add(*slices.unknown(("interval",)))
-        findings.attempt(slices.word_or_none, "interval", _INTERVALS)
-    return strategy
+        return replace(config, sharing=strategy, _mps=_parse_mps(sharing.inner("mpsConfig"), findings))
+    slices = sharing.inner("timeSlicingConfig") if strategy in ways else JsonObject(doc={})
+    findings.add(*slices.unknown(("interval",)))
+    interval = findings.attempt(slices.word_or_none, "interval", _INTERVALS)
+    return replace(config, sharing=strategy, _interval=None if interval == "Default" else interval)
 
 
-def _check_mps(mps: JsonObject, findings: Findings) -> None:
-    known = ("defaultActiveThreadPercentage", "defaultPinnedDeviceMemoryLimit", "defaultPerDevicePinnedMemoryLimit")
+def _parse_mps(mps: JsonObject, findings: Findings) -> _MpsConfig:
+    known = ("defaultActiveThreadPercentage", "defaultPinnedDeviceMemoryLimit", "defaultPerDevicePinnedMemoryLimit", "multiUser")
     findings.add(*mps.unknown(known))
     percent = mps.doc.get("defaultActiveThreadPercentage")
     if percent is not None and (type(percent) is not int or not 0 <= percent <= 100):  # JSON true is an int
         findings.add(mps.refusal("defaultActiveThreadPercentage", f"is {ids.shown(str(percent))}; expected 0 to 100"))
-    findings.attempt(_check_pinned, mps, "defaultPinnedDeviceMemoryLimit")
-    by_gpu = mps.inner("defaultPerDevicePinnedMemoryLimit")
+    pinned = findings.attempt(_pinned_bytes, mps, "defaultPinnedDeviceMemoryLimit")
+    by_gpu, limits = mps.inner("defaultPerDevicePinnedMemoryLimit"), []
     for key in by_gpu.doc:
-        if _GPU_KEY.match(key):
-            findings.attempt(_check_pinned, by_gpu, key)
-        else:
+        if not _GPU_KEY.match(key):
             findings.add(by_gpu.refusal(ids.shown(key), "is not a valid GPU; expected an index or a GPU UUID"))
+        elif limit := findings.attempt(_pinned_bytes, by_gpu, key):
+            limits.append((key, limit))
+    return _MpsConfig(
+        thread_percent=percent or 100,  # NVIDIA's API allows 0, which its control daemon ignores
+        pinned_bytes=pinned or 0,
+        pinned_bytes_by_gpu=tuple(limits),
+        is_multi_user=bool(findings.attempt(mps.flag, "multiUser")),
+    )
 
 
-def _check_pinned(limits: JsonObject, field: str) -> None:
+def _pinned_bytes(limits: JsonObject, field: str) -> int:
     if limits.has(field) and limits.quantity(field) < _LEAST_PINNED_BYTES:
         raise limits.refusal(field, f"is {limits.doc[field]!r}; expected at least 1Mi")
+    return limits.quantity(field) if limits.has(field) else 0
 
 
 def _check_iommu(iommu: JsonObject, findings: Findings) -> None:

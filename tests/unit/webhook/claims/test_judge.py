@@ -127,12 +127,12 @@ async def test_malformed_configuration_is_rejected(bench: Bench) -> None:
     assert "GpuKonfig" in message
 
 
-async def test_unsupported_configuration_is_reported_once_for_all_requests(bench: Bench) -> None:
-    whole = claim(a=devices("gpu-manager"), b=devices("gpu-manager"))
+async def test_mps_is_admitted_for_whole_gpus_and_rejected_for_a_share(bench: Bench) -> None:
+    mixed = claim(a=devices("gpu-manager"), b=devices())
 
-    (message,) = (await create(bench, configured(whole, "GpuConfig", sharing={"strategy": "MPS"}))).refusals
+    (message,) = (await create(bench, configured(mixed, "GpuConfig", sharing={"strategy": "MPS"}))).refusals
 
-    assert "MPS" in message
+    assert "configures MPS for request b" in message
 
 
 async def test_more_shares_than_a_node_has_gpus_get_a_warning(bench: Bench) -> None:

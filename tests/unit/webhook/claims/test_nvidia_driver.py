@@ -97,11 +97,9 @@ async def test_portable_selectors_are_admitted(bench: Bench, selector: str) -> N
 @pytest.mark.parametrize(
     ("device_class", "entry", "fact"),
     [
-        (GPU, config(sharing=MPS), "MPS"),
         (MIG, config("MigDeviceConfig", sharing=MPS) | {"requests": ["a"]}, "MPS"),
-        (GPU, config(sharing={"strategy": "TimeSlicing", "timeSlicingConfig": {"interval": "Long"}}), "interval Long"),
         (GPU, config("VfioDeviceConfig"), "VFIO"),
-        (GPU, config(clocks=5), "unknown parameters"),
+        (GPU, config(clocks=5), "'clocks' is unknown"),
     ],
 )
 async def test_webhook_and_node_reject_configuration_that_would_be_lost(
@@ -116,21 +114,23 @@ async def test_webhook_and_node_reject_configuration_that_would_be_lost(
     "entry",
     [
         config(),
+        config(sharing=MPS),
+        config(sharing={"strategy": "TimeSlicing", "timeSlicingConfig": {"interval": "Long"}}),
         config(sharing={"strategy": "TimeSlicing"}),
         config("MigDeviceConfig", sharing=MPS),
         config(sharing=MPS) | {"requests": ["b"]},
     ],
 )
-async def test_configuration_without_effect_on_the_request_is_accepted(bench: Bench, entry: Object) -> None:
+async def test_configuration_that_applies_or_has_no_effect_is_accepted(bench: Bench, entry: Object) -> None:
     assert await create(bench, claim_with(GPU, config=[entry])) == Answer()
     assert prepared_devices(GPU, entry) == ["gpu-0"]
 
 
 async def test_other_classes_only_get_a_warning(bench: Bench) -> None:
-    answer = await create(bench, claim_with("gpu-manager", config=[config(sharing=MPS)]))
+    answer = await create(bench, claim_with("vgpu-manager", config=[config(sharing=MPS)]))
 
     assert (answer.refusals, answer.warnings) == ((), (Mentions("MPS"),))
-    assert prepared_devices("gpu-manager", config(sharing=MPS)) == ["gpu-0"]
+    assert prepared_devices("vgpu-manager", config(sharing=MPS)) == ["gpu-0"]
 
 
 async def test_claims_for_nvidias_own_class_are_left_alone(bench: Bench) -> None:

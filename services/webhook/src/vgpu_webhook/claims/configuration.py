@@ -39,10 +39,7 @@ def _explain_other_drivers(devices: JsonObject, requests: Sequence[Sequence[Aske
 
 def _unsupported(configs: Sequence[DeviceConfig], asked: Asked) -> Iterator[str]:
     try:
-        config = device_config.effective_config(
-            configs, request=ids.parse_request_name(asked.request), kind=DeviceKind(asked.kind)
-        )
-        if config is not None:
-            device_config.check_supported(config)
+        request, kind = ids.parse_request_name(asked.request), DeviceKind(asked.kind)
+        device_config._sharing_of(configs, request=request, kind=kind, has_admin_access=asked.has_admin_access)
     except (MalformedInput, PreconditionFailed) as exc:
         yield str(exc)

@@ -26,7 +26,9 @@ def explain_nvidia_names(devices: JsonObject, asked: Asked) -> Iterator[str]:
         return
     for problem in (*_of_selectors(asked), *_of_constraints(devices, asked), *_of_capacities(asked)):
         yield f"request {asked.request}: {problem}; {_PAGE}"
-    yield from explain_nvidia_configs(devices.entries("config"), request=asked.request, kind=DeviceKind(asked.kind))
+    yield from explain_nvidia_configs(
+        devices.entries("config"), request=asked.request, kind=DeviceKind(asked.kind), has_admin_access=asked.has_admin_access
+    )
 
 
 def _of_selectors(asked: Asked) -> Iterator[str]:

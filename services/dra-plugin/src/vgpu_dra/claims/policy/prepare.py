@@ -198,17 +198,14 @@ def _check_policy(allocation: Allocation, node: NodeNow) -> None:
 def _check_configs(allocation: Allocation, results: tuple[PreparedResult, ...]) -> None:
     for result in results:
         try:
-            config = device_config.effective_config(allocation.configs, request=result.request, kind=result.kind)
-            if config is None:
-                continue
-            device_config.check_supported(config)
+            device_config._sharing_of(
+                allocation.configs,
+                request=result.request,
+                kind=result.kind,
+                has_admin_access=isinstance(result, PreparedGpu) and result.has_admin_access,
+            )
         except (MalformedInput, PreconditionFailed) as exc:
             raise type(exc)(f"claim {allocation.claim} {exc}") from exc
-        if isinstance(result, PreparedGpu) and result.has_admin_access:
-            raise PreconditionFailed(
-                f"claim {allocation.claim} {config.where} is for request {result.request}, which has adminAccess and cannot "
-                "configure the GPU; remove the configuration"
-            )
 
 
 def _key(result: AllocatedResult, allocation: Allocation) -> GrantKey:
