@@ -26,7 +26,7 @@ def test_node_has_the_driver_libraries_under_the_name_of_their_version(node: Nod
 
     assert _names(libraries) == [
         *("libcuda.so.1", "libcuda.so.550.90.07", "libnvidia-ml.mock.json", "libnvidia-ml.so.1"),
-        *("libnvidia-ml.so.550.90.07", "libnvidia-ptxjitcompiler.so.1", "libnvidia-ptxjitcompiler.so.550.90.07"),
+        *("libnvidia-ml.so.550.90.07", "libnvidia-ptxjitcompiler.so.1", "libnvidia-ptxjitcompiler.so.550.90.07", "mock"),
     ]
     assert (libraries / "libcuda.so.1").resolve().read_bytes()[:4] == b"\x7fELF"
 

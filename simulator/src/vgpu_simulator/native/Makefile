@@ -11,7 +11,7 @@ CC = gcc
 CFLAGS = -std=c11 -O2 -Wall -Wextra -Werror -D_GNU_SOURCE -DMANAGER_DIR='"$(MANAGER_DIR)"'
 SHARED = -shared -fPIC -fvisibility=hidden -pthread
 
-NVML = $(wildcard nvml/*.c) json/json.c
+NVML = $(wildcard nvml/*.c) json/json.c json/json_text.c
 NVML += cuda/cgroup.c cuda/container.c cuda/ledger.c
 CUDA = $(wildcard cuda/*.c) $(addprefix nvml/,source.c state.c state_mig.c fields.c) json/json.c
 CLIENT = $(addprefix device_client/,main.c arguments.c call.c status.c http2.c hpack.c static_table.c huffman.c wire.c)

@@ -5,11 +5,13 @@ Owns the layout of that directory and the state file of the NVML mock. Knows not
 
 from __future__ import annotations
 
+import fcntl
 import json
 import os
 import shutil
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -45,9 +47,10 @@ class Node:
 
     def update_nvml(self, mutate: Callable[[dict[str, Any]], None]) -> None:
         """Changes the state of the NVML mock by `mutate`; every NVML call from then on sees it, in running processes too."""
-        state = json.loads(self.nvml_state.read_text())
-        mutate(state)
-        _publish(self, state)
+        with _locked(self.nvml_state.parent):
+            state = json.loads(self.nvml_state.read_text())
+            mutate(state)
+            _publish(self, state)
 
     def partition_gpu(self, gpu_uuid: str, *placements: tuple[int, int]) -> list[str]:
         """Puts a GPU into MIG mode with a device at each (board's profile id, first memory slice); their UUIDs, in that order.
@@ -59,7 +62,7 @@ class Node:
 
         def split(state: dict[str, Any]) -> None:
             gpu = next(g for g in state["gpus"] if g["uuid"] == gpu_uuid)
-            gpu.update(mig_mode=1, mig_devices=devices)
+            gpu.update(mig_mode=1, mig_devices=devices, empty_instances=[])
             mig.make_capabilities(self.proc_root, self.dev_root, minor=gpu["minor"], devices=devices)
 
         self.update_nvml(split)
@@ -70,7 +73,7 @@ class Node:
 
         def join(state: dict[str, Any]) -> None:
             gpu = next(g for g in state["gpus"] if g["uuid"] == gpu_uuid)
-            gpu.update(mig_mode=0, mig_devices=[])
+            gpu.update(mig_mode=0, mig_devices=[], empty_instances=[])
             mig.make_capabilities(self.proc_root, self.dev_root, minor=gpu["minor"], devices=[])
 
         self.update_nvml(join)
@@ -115,13 +118,17 @@ class Node:
 
     def unload_driver(self) -> None:
         """Takes the driver away: its library finds none, and the GPUs' device nodes are gone. `load_driver` brings one back."""
-        self.nvml_state.rename(self.nvml_state.with_suffix(".unloaded"))
+        with _locked(self.nvml_state.parent):
+            self.nvml_state.rename(self.nvml_state.with_suffix(".unloaded"))
         for node in self.dev_root.glob("nvidia*"):
             if not node.is_dir():  # the capabilities of MIG devices are not the GPU's
                 node.unlink()
 
     def load_driver(self, version: str, *, native: Path) -> None:
-        """Installs and loads a driver of this version, in place of the one that was unloaded. Its files have other names."""
+        """Installs and loads a driver of this version, in place of the one that was unloaded. Its files have other names.
+
+        MIG instances and time slices do not survive that.
+        """
         libraries = self.nvml_library.parent
         for file in libraries.glob("lib*"):
             if file != self.nvml_state.with_suffix(".unloaded"):
@@ -129,6 +136,8 @@ class Node:
         _install_driver(libraries, native, version)
         state = json.loads(self.nvml_state.with_suffix(".unloaded").read_text())
         state.update(driver_version=version, faults=[], events=[])
+        for gpu in state["gpus"]:
+            mig._reset(gpu, proc_root=self.proc_root, dev_root=self.dev_root)
         _publish(self, state)
         _make_device_nodes(self.dev_root, [gpu["minor"] for gpu in state["gpus"]])
 
@@ -138,7 +147,7 @@ class Node:
 
 
 def build_node(root: Path, *, fixture: str = "h100x8", native: Path) -> Node:
-    """A node with the GPUs of a fixture (`h100x8`, `a100x4`, `t4x1`) under `root`; `native` is what `make native` builds.
+    """A node with the GPUs of a fixture (such as `h100x8`) under `root`; `native` is what `make native` builds.
 
     Device nodes are character devices where the process may make some, else empty files.
     """
@@ -168,8 +177,24 @@ def build_node(root: Path, *, fixture: str = "h100x8", native: Path) -> Node:
     _publish(node, state)
     _make_device_nodes(node.dev_root, [gpu["minor"] for gpu in state["gpus"]])
     mig.make_driver_capabilities(node.proc_root, node.dev_root)
+    # The mock updates these when it creates a MIG instance. See native/nvml/store.h.
+    (libraries / "mock").mkdir()
+    (libraries / "mock/proc").symlink_to((node.proc_root / "driver").absolute())
+    (libraries / "mock/bin").symlink_to(node.smi.parent.absolute())
     _install_library_set(node.manager_dir, native)
     return node
+
+
+@contextmanager
+def _locked(directory: Path) -> Iterator[None]:
+    """Excludes the other writers of the state file in `directory`: the mock NVML and nvidia-smi."""
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        fcntl.flock(descriptor, fcntl.LOCK_UN)  # a child that was forked meanwhile has the descriptor too
+        os.close(descriptor)
 
 
 def _publish(node: Node, state: dict[str, Any]) -> None:

@@ -80,7 +80,7 @@ def make_device_node(path: Path, *, numbers: tuple[int, int] | None = None) -> N
 
 def make_driver_capabilities(proc_root: Path, dev_root: Path) -> None:
     """The capabilities of the driver as a whole, which are there without any MIG device, and its major numbers."""
-    (dev_root / "nvidia-caps").mkdir()
+    (dev_root / "nvidia-caps").mkdir(exist_ok=True)
     for name, minor in (("config", _CONFIG), ("monitor", _MONITOR)):
         _make_capability(_capabilities(proc_root) / "mig" / name, dev_root, minor=minor)
     (proc_root / "devices").write_text(_PROC_DEVICES)
@@ -100,13 +100,25 @@ def make_capabilities(proc_root: Path, dev_root: Path, *, minor: int, devices: S
         _make_capability(folder / f"gi{instance}/ci{compute}/access", dev_root, minor=number + 1 + compute)
 
 
+def _reset(gpu: dict[str, Any], *, proc_root: Path, dev_root: Path) -> None:
+    """Gives a GPU of the state file the effect of a reset: no instances, and the default time slice. It keeps its MIG mode.
+
+    Later MIG devices get new UUIDs. The real driver repeats them, but does not promise to.
+    """
+    gpu.pop("time_slice", None)
+    if gpu.get("mig_mode"):
+        gpu.update(mig_devices=[], empty_instances=[], processes=[], mig_epoch=gpu.get("mig_epoch", 0) + 1)
+        make_capabilities(proc_root, dev_root, minor=gpu["minor"], devices=[])
+
+
 def _capabilities(proc_root: Path) -> Path:
     return proc_root / "driver/nvidia/capabilities"
 
 
 def _make_capability(file: Path, dev_root: Path, *, minor: int) -> None:
     file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_text(f"DeviceFileMinor: {minor}\nDeviceFileMode: 292\nDeviceFileModify: 1\n")
+    mode = 0o400 if minor == _CONFIG else 0o444
+    file.write_text(f"DeviceFileMinor: {minor}\nDeviceFileMode: {mode}\nDeviceFileModify: 1\n")
     node = dev_root / "nvidia-caps" / f"nvidia-cap{minor}"
     if not node.exists():  # a GPU instance has several compute instances
         make_device_node(node)

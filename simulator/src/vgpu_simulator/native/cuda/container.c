@@ -1,5 +1,6 @@
 #include "container.h"
 
+#include "../nvml/state_mig.h"
 #include "abi.h"
 
 #include <dlfcn.h>
@@ -63,12 +64,11 @@ void container_hide_denied_gpus(struct state *state, const char *dev_dir)
     state->gpu_count = kept;
 }
 
-/* The minors are those that vgpu_simulator.node.mig gives the capabilities. */
 bool container_may_use_mig(const struct gpu *gpu, const struct mig_device *device)
 {
     char node[PATH_MAX];
     const char *dev_dir = getenv("VGPU_MOCK_DEV_DIR");
-    unsigned long long minor = 3 + (gpu->minor * 15 + device->gpu_instance) * 9 + 1 + device->compute_instance;
+    unsigned long long minor = instance_capability(gpu, device) + 1 + device->compute_instance;
     snprintf(node, sizeof node, "%s/nvidia-caps/nvidia-cap%llu", dev_dir ?: "/dev", minor);
     return (dev_dir == NULL && !container_has_mounted_library()) || access(node, R_OK) == 0;
 }

@@ -109,7 +109,7 @@ EXPORT CUresult cuDeviceGetName(char *name, int size, CUdevice ordinal)
         snprintf(name, (size_t)size, "%s", device->gpu->name);
     else
         snprintf(name, (size_t)size, "%s MIG %ug.%ugb", device->gpu->name, (unsigned)device->mig->profile.slices,
-                 (unsigned)(device->mig->profile.size * ((device->gpu->memory_mib + 1023) / 1024) / 8));
+                 (unsigned)(device->mig->profile.size * ((device->gpu->memory_mib + 1023) / 1024) / device->mig->profile.board_size));
     return CUDA_SUCCESS;
 }
 

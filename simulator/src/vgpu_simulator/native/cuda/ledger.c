@@ -65,9 +65,22 @@ static bool set_entry(uint64_t row, unsigned place, uint64_t length)
     return (length == 0 || fcntl(file, F_SETLK, &held) == 0) && fcntl(file, F_SETLK, &rest) == 0;
 }
 
+static unsigned place_of(const struct mig_device *mig)
+{
+    return mig == NULL ? 0 : (unsigned)((mig->gpu_instance + 1) << 3 | mig->compute_instance);
+}
+
 bool ledger_hold(uint64_t minor, const struct mig_device *mig, uint64_t mib)
 {
-    return set_entry(minor, mig == NULL ? 0 : (unsigned)((mig->gpu_instance + 1) << 3 | mig->compute_instance), mib);
+    return set_entry(minor, place_of(mig), mib);
+}
+
+bool ledger_is_used(uint64_t minor, const struct mig_device *mig)
+{
+    off_t start = (off_t)minor << GPU_SHIFT | (off_t)place_of(mig) << PLACE_SHIFT;
+    struct flock found = {.l_type = F_WRLCK, .l_start = start, .l_len = (off_t)1 << PLACE_SHIFT};
+    pthread_once(&once, open_file);
+    return fcntl(file, F_OFD_GETLK, &found) == 0 && found.l_type != F_UNLCK;
 }
 
 void ledger_set_utilization(uint64_t minor, unsigned percent)

@@ -22,7 +22,9 @@ typedef enum {
     NVML_ERROR_LIBRARY_NOT_FOUND = 12,
     NVML_ERROR_GPU_IS_LOST = 15,
     NVML_ERROR_LIB_RM_VERSION_MISMATCH = 18,
+    NVML_ERROR_IN_USE = 19,
     NVML_ERROR_MEMORY = 20,
+    NVML_ERROR_INSUFFICIENT_RESOURCES = 23,
     NVML_ERROR_ARGUMENT_VERSION_MISMATCH = 25,
     NVML_ERROR_UNKNOWN = 999,
 } nvmlReturn_t;
@@ -31,6 +33,7 @@ enum { NVML_NVLINK_DEVICE_TYPE_GPU = 0, NVML_NVLINK_DEVICE_TYPE_IBMNPU = 1, NVML
 
 typedef struct nvml_handle *nvmlDevice_t;
 typedef struct nvml_handle *nvmlGpuInstance_t;
+typedef struct nvml_handle *nvmlComputeInstance_t;
 typedef struct nvml_event_set *nvmlEventSet_t;
 
 typedef struct {
@@ -93,6 +96,8 @@ _Static_assert(sizeof(nvmlGpuFabricInfo_t) == 28, "layout of nvmlGpuFabricInfo_t
 #define NVML_GPU_FABRIC_STATE_COMPLETED 3u
 
 enum { NVML_GPU_INSTANCE_PROFILE_COUNT = 18 };
+enum { NVML_COMPUTE_INSTANCE_PROFILE_1_SLICE_REV1 = 7, NVML_COMPUTE_INSTANCE_PROFILE_COUNT = 9 };
+enum { NVML_COMPUTE_INSTANCE_ENGINE_PROFILE_COUNT = 1 };
 
 typedef struct {
     unsigned id, is_p2p_supported, slice_count, instance_count, multiprocessor_count, copy_engine_count, decoder_count, encoder_count,
@@ -106,6 +111,24 @@ typedef struct {
     unsigned id, profile_id, start, size;
 } nvmlGpuInstanceInfo_t;
 _Static_assert(sizeof(nvmlGpuInstanceInfo_t) == 24, "layout of nvmlGpuInstanceInfo_t");
+
+typedef struct {
+    unsigned start, size;
+} nvmlGpuInstancePlacement_t;
+_Static_assert(sizeof(nvmlGpuInstancePlacement_t) == 8, "layout of nvmlGpuInstancePlacement_t");
+
+typedef struct {
+    unsigned id, slice_count, instance_count, multiprocessor_count, shared_copy_engine_count, shared_decoder_count,
+        shared_encoder_count, shared_jpeg_count, shared_ofa_count;
+} nvmlComputeInstanceProfileInfo_t;
+_Static_assert(sizeof(nvmlComputeInstanceProfileInfo_t) == 36, "layout of nvmlComputeInstanceProfileInfo_t");
+
+typedef struct {
+    nvmlDevice_t device;
+    nvmlGpuInstance_t gpu_instance;
+    unsigned id, profile_id, start, size;
+} nvmlComputeInstanceInfo_t;
+_Static_assert(sizeof(nvmlComputeInstanceInfo_t) == 32, "layout of nvmlComputeInstanceInfo_t");
 
 typedef struct {
     unsigned multiprocessor_count, shared_copy_engine_count, shared_decoder_count, shared_encoder_count, shared_jpeg_count,

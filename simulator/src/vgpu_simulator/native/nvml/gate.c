@@ -1,18 +1,23 @@
 #include "gate.h"
 
+#include "privileges.h"
 #include "source.h"
+#include "state_mig.h"
+#include "store.h"
 
 #include <pthread.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 struct nvml_handle {
     struct nvml_handle *next;
     char uuid[TEXT_SIZE];
-    bool is_instance; /* of a GPU instance of the GPU `uuid` */
-    uint64_t gpu_instance;
+    unsigned kind; /* BY_INSTANCE or BY_COMPUTE_INSTANCE for an instance of the GPU `uuid`, else BY_HANDLE */
+    uint64_t gpu_instance, compute_instance, created_us;
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
@@ -28,8 +33,8 @@ static void sleep_ms(long ms)
 static struct nvml_handle *find_or_add(const struct nvml_handle *wanted)
 {
     for (struct nvml_handle *handle = handles; handle != NULL; handle = handle->next)
-        if (strcmp(handle->uuid, wanted->uuid) == 0 && handle->is_instance == wanted->is_instance &&
-            handle->gpu_instance == wanted->gpu_instance)
+        if (strcmp(handle->uuid, wanted->uuid) == 0 && handle->kind == wanted->kind && handle->created_us == wanted->created_us &&
+            handle->gpu_instance == wanted->gpu_instance && handle->compute_instance == wanted->compute_instance)
             return handle;
     struct nvml_handle *handle = malloc(sizeof *handle);
     if (handle == NULL)
@@ -54,9 +59,17 @@ nvmlDevice_t handle_of(const char *uuid)
     return intern((struct nvml_handle){0}, uuid);
 }
 
-nvmlGpuInstance_t instance_handle_of(const char *uuid, uint64_t gpu_instance)
+nvmlGpuInstance_t instance_handle_of(const char *uuid, const struct mig_device *instance)
 {
-    return intern((struct nvml_handle){.is_instance = true, .gpu_instance = gpu_instance}, uuid);
+    struct nvml_handle wanted = {.kind = BY_INSTANCE, .gpu_instance = instance->gpu_instance, .created_us = instance->created_us};
+    return intern(wanted, uuid);
+}
+
+nvmlComputeInstance_t compute_handle_of(const char *uuid, const struct mig_device *device)
+{
+    struct nvml_handle wanted = {.kind = BY_COMPUTE_INSTANCE, .gpu_instance = device->gpu_instance,
+                                 .compute_instance = device->compute_instance, .created_us = device->compute_created_us};
+    return intern(wanted, uuid);
 }
 
 unsigned gpu_count(const struct state *state)
@@ -93,10 +106,11 @@ static nvmlReturn_t find_instance(const struct state *state, const struct nvml_h
     found->gpu = gpu_with_uuid(state, handle->uuid);
     if (found->gpu == NULL)
         return NVML_ERROR_GPU_IS_LOST;
-    for (unsigned m = 0; found->mig == NULL && m < found->gpu->mig_device_count; m++)
-        if (found->gpu->mig_devices[m].gpu_instance == handle->gpu_instance)
-            found->mig = &found->gpu->mig_devices[m];
-    return found->mig == NULL ? NVML_ERROR_INVALID_ARGUMENT : NVML_SUCCESS;
+    bool is_compute = handle->kind == BY_COMPUTE_INSTANCE;
+    found->mig = is_compute ? find_compute_instance(found->gpu, handle->gpu_instance, handle->compute_instance)
+                            : find_gpu_instance(found->gpu, handle->gpu_instance);
+    bool is_same = found->mig != NULL && (is_compute ? found->mig->compute_created_us : found->mig->created_us) == handle->created_us;
+    return is_same ? NVML_SUCCESS : NVML_ERROR_INVALID_ARGUMENT;
 }
 
 static nvmlReturn_t find_by_handle(const struct state *state, const struct selector *selector, struct target *found)
@@ -104,9 +118,10 @@ static nvmlReturn_t find_by_handle(const struct state *state, const struct selec
     const struct nvml_handle *handle = handles;
     while (handle != NULL && handle != selector->handle)
         handle = handle->next;
-    if (handle == NULL || handle->is_instance != (selector->by == BY_INSTANCE))
+    bool is_instance = selector->by == BY_INSTANCE || selector->by == BY_COMPUTE_INSTANCE;
+    if (handle == NULL || handle->kind != (is_instance ? selector->by : BY_HANDLE))
         return NVML_ERROR_INVALID_ARGUMENT;
-    if (handle->is_instance)
+    if (is_instance)
         return find_instance(state, handle, found);
     if (find_by_uuid(state, handle->uuid, found) != NVML_SUCCESS)
         /* A MIG device that was removed leaves its handle meaning nothing; the GPU of another is off the bus. */
@@ -134,6 +149,7 @@ static nvmlReturn_t find_target(const struct state *state, const struct selector
     case BY_MIG_HANDLE:
     case BY_EITHER_HANDLE:
     case BY_INSTANCE:
+    case BY_COMPUTE_INSTANCE:
         return find_by_handle(state, selector, found);
     case BY_INDEX:
         if (selector->index >= gpu_count(state))
@@ -176,11 +192,30 @@ struct pass {
     void *context;
 };
 
+/* The state, after the files that follow it have caught up with it. */
+static const struct state *settled_state(void)
+{
+    static unsigned settled;
+    const struct state *state = source_state();
+    if (state != NULL && settled != source_generation()) {
+        settled = source_generation();
+        store_settle(source_path());
+        privileges_configure(state);
+    }
+    return state;
+}
+
+static _Noreturn void kill_caller(void)
+{
+    kill(getpid(), SIGKILL);
+    _exit(128 + SIGKILL); /* the first process of a container cannot signal itself */
+}
+
 /* With the lock held: what the call answers, or true in `hangs`. */
 static nvmlReturn_t judge(const struct pass *pass, bool *hangs)
 {
     struct target target = {0};
-    const struct state *state = source_state();
+    const struct state *state = settled_state();
     if (initialised == 0 && !pass->opens)
         return NVML_ERROR_UNINITIALIZED;
     if (state == NULL)
@@ -198,6 +233,8 @@ static nvmlReturn_t judge(const struct pass *pass, bool *hangs)
     const struct fault *fault = find_fault(state, pass->function, target.gpu == NULL ? NULL : target.gpu->uuid);
     if (fault == NULL && target.mig != NULL)
         fault = find_fault(state, pass->function, target.mig->uuid);
+    if (fault != NULL && fault->kill)
+        kill_caller();
     *hangs = fault != NULL && fault->hang;
     if (fault != NULL)
         return (nvmlReturn_t)fault->error;

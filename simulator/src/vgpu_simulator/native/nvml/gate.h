@@ -13,8 +13,8 @@
 /* What the callers of NVML name: a GPU, one of its MIG devices or GPU instances. A MIG device's handle is no GPU's, and the other way
  * round, except for BY_EITHER_HANDLE. */
 struct selector {
-    enum { BY_HANDLE, BY_MIG_HANDLE, BY_EITHER_HANDLE, BY_INSTANCE, BY_INDEX, BY_UUID, BY_BUS_ID } by;
-    nvmlDevice_t handle; /* or an nvmlGpuInstance_t */
+    enum { BY_HANDLE, BY_MIG_HANDLE, BY_EITHER_HANDLE, BY_INSTANCE, BY_COMPUTE_INSTANCE, BY_INDEX, BY_UUID, BY_BUS_ID } by;
+    nvmlDevice_t handle; /* or that of an instance */
     unsigned index;
     const char *uuid;
     const char *bus_id;
@@ -35,8 +35,9 @@ nvmlReturn_t gate_device(const char *function, nvmlDevice_t device, const void *
 /* The handle of a GPU or MIG device: one per UUID for the life of the process, so it stays valid when the file changes. */
 nvmlDevice_t handle_of(const char *uuid);
 
-/* The handle of a GPU instance of the GPU `uuid`, as lasting. */
-nvmlGpuInstance_t instance_handle_of(const char *uuid, uint64_t gpu_instance);
+/* The handles of an instance of the GPU `uuid`. They become invalid with it, even if another instance gets its ID. */
+nvmlGpuInstance_t instance_handle_of(const char *uuid, const struct mig_device *instance);
+nvmlComputeInstance_t compute_handle_of(const char *uuid, const struct mig_device *device);
 
 /* With the lock held, `use` sees the state of this moment and may change what it shares with other calls. The lock and a fresh
  * state are what it gets; init and faults are checked before. */

@@ -1,6 +1,8 @@
 /* Which GPU is which: handles, indexes, UUIDs, minors, bus addresses, what it can do. */
 #include "gate.h"
 
+#include "state_mig.h"
+
 #include <stdio.h>
 
 static nvmlReturn_t find_handle(const char *function, const struct selector *selector, nvmlDevice_t *device)
@@ -50,7 +52,7 @@ EXPORT nvmlReturn_t nvmlDeviceGetUUID(nvmlDevice_t device, char *uuid, unsigned 
     return put_text(mig.uuid[0] == '\0' ? gpu.uuid : mig.uuid, uuid, length);
 }
 
-/* A MIG device is named like "NVIDIA A100-SXM4-40GB MIG 3g.20gb". Its size counts eighths of the GPU's memory. */
+/* A MIG device is named like "NVIDIA A100-SXM4-40GB MIG 3g.20gb". */
 EXPORT nvmlReturn_t nvmlDeviceGetName(nvmlDevice_t device, char *name, unsigned length)
 {
     struct gpu gpu;
@@ -63,8 +65,8 @@ EXPORT nvmlReturn_t nvmlDeviceGetName(nvmlDevice_t device, char *name, unsigned 
     char compute[16] = "", text[2 * TEXT_SIZE];
     if (mig.compute_slices != mig.profile.slices)
         snprintf(compute, sizeof compute, "%uc.", (unsigned)mig.compute_slices);
-    unsigned gb = (unsigned)((gpu.memory_mib + 1023) / 1024 * mig.profile.size / 8);
-    snprintf(text, sizeof text, "%s MIG %s%ug.%ugb", gpu.name, compute, (unsigned)mig.profile.slices, gb);
+    unsigned gb = (unsigned)((gpu.memory_mib + 1023) / 1024 * mig.profile.size / mig.profile.board_size);
+    snprintf(text, sizeof text, "%s MIG %s%ug.%ugb%s", gpu.name, compute, (unsigned)mig.profile.slices, gb, profile_suffix(&mig.profile));
     return put_text(text, name, length);
 }
 

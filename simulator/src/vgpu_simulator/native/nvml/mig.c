@@ -1,5 +1,7 @@
-/* MIG: whether a GPU is partitioned, and the devices that exist on it. Making and removing them is not ours, so there is no call. */
+/* MIG: whether a GPU is partitioned, its profiles, and its MIG devices. */
 #include "gate.h"
+
+#include "privileges.h"
 
 EXPORT nvmlReturn_t nvmlDeviceGetMigMode(nvmlDevice_t device, unsigned *current, unsigned *pending)
 {
@@ -48,7 +50,7 @@ EXPORT nvmlReturn_t nvmlDeviceGetMigDeviceHandleByIndex(nvmlDevice_t device, uns
         return NVML_ERROR_NOT_SUPPORTED;
     if (index >= gpu.max_mig_devices)
         return NVML_ERROR_INVALID_ARGUMENT;
-    if (index >= gpu.mig_device_count)
+    if (index >= gpu.mig_device_count || !may_see_device(&gpu, &gpu.mig_devices[index]))
         return NVML_ERROR_NOT_FOUND;
     *mig_device = handle_of(gpu.mig_devices[index].uuid);
     return *mig_device == NULL ? NVML_ERROR_MEMORY : NVML_SUCCESS;
@@ -156,42 +158,6 @@ EXPORT nvmlReturn_t nvmlDeviceGetGpuInstanceProfileInfo(nvmlDevice_t device, uns
         .jpeg_count = (unsigned)call.found.jpeg_engines,
         .ofa_count = (unsigned)call.found.ofa_engines,
         .memory_size_mb = call.found.memory_mib,
-    };
-    return NVML_SUCCESS;
-}
-
-EXPORT nvmlReturn_t nvmlDeviceGetGpuInstanceById(nvmlDevice_t device, unsigned id, nvmlGpuInstance_t *instance)
-{
-    struct gpu gpu;
-    nvmlReturn_t status = gate_device(__func__, device, instance, &gpu);
-    if (status != NVML_SUCCESS)
-        return status;
-    if (!gpu.has_mig)
-        return NVML_ERROR_NOT_SUPPORTED;
-    for (unsigned i = 0; i < gpu.mig_device_count; i++) {
-        if (gpu.mig_devices[i].gpu_instance != id)
-            continue;
-        *instance = instance_handle_of(gpu.uuid, id);
-        return *instance == NULL ? NVML_ERROR_MEMORY : NVML_SUCCESS;
-    }
-    return NVML_ERROR_NOT_FOUND;
-}
-
-EXPORT nvmlReturn_t nvmlGpuInstanceGetInfo(nvmlGpuInstance_t instance, nvmlGpuInstanceInfo_t *info)
-{
-    struct gpu gpu;
-    struct mig_device mig;
-    nvmlReturn_t status = gate_mig(__func__, &(struct selector){.by = BY_INSTANCE, .handle = instance}, &gpu, &mig);
-    if (status != NVML_SUCCESS)
-        return status;
-    if (info == NULL)
-        return NVML_ERROR_INVALID_ARGUMENT;
-    *info = (nvmlGpuInstanceInfo_t){
-        .device = handle_of(gpu.uuid),
-        .id = (unsigned)mig.gpu_instance,
-        .profile_id = (unsigned)mig.profile_id,
-        .start = (unsigned)mig.start,
-        .size = (unsigned)mig.profile.size,
     };
     return NVML_SUCCESS;
 }

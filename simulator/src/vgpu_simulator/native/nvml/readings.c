@@ -3,6 +3,8 @@
 
 #include "../cuda/cgroup.h"
 #include "../cuda/ledger.h"
+#include "privileges.h"
+#include "state_mig.h"
 
 #include <string.h>
 #include <time.h>
@@ -11,6 +13,8 @@
 static nvmlReturn_t gate_either(const char *function, nvmlDevice_t device, const void *result, struct gpu *gpu, struct mig_device *mig)
 {
     nvmlReturn_t status = gate_mig(function, &(struct selector){.by = BY_EITHER_HANDLE, .handle = device}, gpu, mig);
+    if (status == NVML_SUCCESS && mig->uuid[0] == '\0' && in_mig_mode(gpu) && !may_monitor())
+        return NVML_ERROR_NO_PERMISSION;
     if (status == NVML_SUCCESS)
         ledger_add_to(gpu);
     return status == NVML_SUCCESS && result == NULL ? NVML_ERROR_INVALID_ARGUMENT : status;

@@ -20,6 +20,7 @@ static char path[PATH_MAX], library_version[NAME_MAX];
 static struct stat seen; /* of the file `current` was read from */
 static struct state current;
 static bool valid;
+static unsigned generation;
 
 /* At load time, while a relative name given to dlopen still means what it meant. */
 __attribute__((constructor)) static void choose_path(void)
@@ -58,6 +59,11 @@ __attribute__((constructor)) static void learn_version(void)
 const char *source_path(void)
 {
     return path;
+}
+
+unsigned source_generation(void)
+{
+    return generation;
 }
 
 const char *source_library_version(void)
@@ -112,6 +118,7 @@ const struct state *source_state(void)
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return NULL;
+    generation++;
     valid = fstat(fd, &seen) == 0 && parse_file(fd, (size_t)seen.st_size);
     close(fd);
     return valid ? &current : NULL;

@@ -11,6 +11,9 @@ const struct state *source_state(void);
 /* Where the JSON file is. */
 const char *source_path(void);
 
+/* A number that changes whenever source_state reads the file again. */
+unsigned source_generation(void);
+
 /* The driver version in the name of the library's file, "" when the file has none: the real library serves one driver only. */
 const char *source_library_version(void);
 

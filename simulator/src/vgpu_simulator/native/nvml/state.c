@@ -85,6 +85,8 @@ static bool read_gpu(const struct json *node, const struct state *state, struct 
         {"pci_subsystem_id", UINT, false, AT(pci_subsystem_id), 0},
         {"mig_mode", NULLABLE, false, AT(mig_mode), AT(has_mig)},             /* null, not supported */
         {"max_mig_devices", UINT, false, AT(max_mig_devices), 0},             /* 7 */
+        {"mig_epoch", UINT, false, AT(mig_epoch), 0},                         /* 0 */
+        {"time_slice", UINT, false, AT(time_slice), 0},                       /* 0 */
         {"numa_node", NULLABLE, false, AT(numa_node), AT(has_numa)},          /* null, not supported */
         {"fabric_clique", NULLABLE, false, AT(fabric_clique), AT(has_fabric)}, /* null, in no fabric of several nodes */
         {"ecc_corrected", NULLABLE, false, AT(ecc_corrected), AT(has_ecc)},   /* null, not supported */
@@ -100,7 +102,7 @@ static bool read_gpu(const struct json *node, const struct state *state, struct 
         {0},
     };
 #undef AT
-    static const char *const elsewhere[] = {"processes", "mig_devices", "ancestors", "nvlinks", NULL};
+    static const char *const elsewhere[] = {"processes", "mig_devices", "empty_instances", "ancestors", "nvlinks", NULL};
     gpu->brand = 14;
     gpu->max_mig_devices = 7;
     gpu->supported_events = 0x1 | 0x2 | 0x4 | 0x8 | 0x10 | 0x100;
@@ -122,13 +124,14 @@ static bool read_fault(const struct json *node, struct fault *fault, struct prob
         {"error", UINT, false, offsetof(struct fault, error), 0},
         {0},
     };
-    static const char *const elsewhere[] = {"hang", NULL};
+    static const char *const elsewhere[] = {"hang", "kill", NULL};
     if (!read_fields(node, fields, elsewhere, fault, why))
         return false;
-    const struct json *hang = json_member(node, "hang");
+    const struct json *hang = json_member(node, "hang"), *kill = json_member(node, "kill");
     fault->hang = hang != NULL && hang->kind == JSON_BOOL && hang->boolean;
-    if (fault->hang == (fault->error != 0))
-        return complain(why, fault->function, "a fault has an error or hangs");
+    fault->kill = kill != NULL && kill->kind == JSON_BOOL && kill->boolean;
+    if (fault->hang + fault->kill + (fault->error != 0) != 1)
+        return complain(why, fault->function, "a fault has an error, hangs or kills");
     return true;
 }
 
@@ -181,6 +184,7 @@ bool state_parse(const char *text, size_t length, struct state *state, char *why
         {"driver_version", TEXT, true, offsetof(struct state, driver_version), 0},
         {"nvml_version", TEXT, true, offsetof(struct state, nvml_version), 0},
         {"cuda_driver_version", UINT, true, offsetof(struct state, cuda_driver_version), 0},
+        {"hides_mig", UINT, false, offsetof(struct state, hides_mig), 0},
         {0},
     };
     static const char *const elsewhere[] = {"gpus", "mig_profiles", "faults", "events", NULL};

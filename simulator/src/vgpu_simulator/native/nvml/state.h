@@ -2,12 +2,15 @@
  *
  * {"driver_version": "550.90.07", "nvml_version": "12.550.90.07", "cuda_driver_version": 12040,
  *  "gpus":   [{"uuid", "name", "minor", "memory_mib", "pci_bus_id", "compute_capability": [9, 0], "architecture": 9, ...}],
- *  "mig_profiles": [{"profile": 0, "id": 19, "slices": 1, "size": 1, "instances": 7, "memory_mib", "multiprocessors", ...}],
- *  "faults": [{"function": "nvmlDeviceGetCount_v2" or "*", "gpu": uuid of it or of a MIG device, or absent, "error": 15 or "hang": true}],
+ *  "mig_profiles": [{"profile": 0, "id": 19, "slices": 1, "size": 1, "instances": 7, "starts": [0, 1], "memory_mib", ...}],
+ *  "faults": [{"function": "nvmlDeviceGetCount_v2" or "*", "gpu": uuid of it or of a MIG device, or absent, "error": 15}],
  *  "events": [{"id": 1, "gpu": uuid, "type": 8, "data": 79}]}
  *
+ * Instead of "error", a fault may have "hang": true, or "kill": true, which kills the caller before the call has any effect.
+ *
  * A GPU with "mig_mode": 1 may have "mig_devices": [{"uuid", "profile_id": 19, "start": 0, "gpu_instance": 7}]; all GPUs are of one
- * board, whose profiles the file lists. "profile" is NVML's number for a shape, "id" the board's.
+ * board, whose profiles the file lists. "profile" is NVML's number for a shape, "id" the board's. "empty_instances" are the GPU
+ * instances without a compute instance. The mock itself rewrites both lists, and "time_slice"; see store.h.
  *
  * A GPU may have "ancestors": [0, 10, 50], the level of what it has in common with each GPU by index, and "nvlinks":
  * ["0000:0F:00.0", "switch", "cpu", null], the far end of each link: the address of a GPU, an NVSwitch that does not show its
@@ -44,13 +47,17 @@ struct nvlink {
 struct mig_profile {
     uint64_t profile, id, slices, size, instances;
     uint64_t memory_mib, multiprocessors, copy_engines, decoders, encoders, jpeg_engines, ofa_engines;
+    uint64_t starts;                /* one bit for the first memory slice of each placement */
+    uint64_t board_size;            /* the memory slices of the whole GPU */
+    uint64_t slice_multiprocessors; /* of a compute instance with one slice: the fewest of any profile */
 };
 
-/* A compute instance together with the GPU instance that it is in. */
+/* A compute instance together with the GPU instance that it is in. Without a UUID, only the GPU instance. */
 struct mig_device {
     char uuid[TEXT_SIZE];
     uint64_t profile_id, start, gpu_instance;
     uint64_t compute_instance, compute_slices, multiprocessors;
+    uint64_t created_us, compute_created_us; /* IDs are reused, and these tell an instance from its successor */
     struct mig_profile profile;
 };
 
@@ -80,14 +87,16 @@ struct gpu {
     unsigned ancestor_count, nvlink_count;
     uint64_t ancestors[MAX_GPUS];
     struct nvlink nvlinks[MAX_NVLINKS];
-    unsigned mig_device_count;
-    struct mig_device mig_devices[MAX_MIG_DEVICES];
+    unsigned mig_device_count, empty_instance_count;
+    struct mig_device mig_devices[MAX_MIG_DEVICES], empty_instances[MAX_MIG_DEVICES];
+    uint64_t mig_epoch;  /* part of the UUIDs of new MIG devices */
+    uint64_t time_slice; /* 0 to 3, as in nvidia-smi compute-policy */
 };
 
 struct fault {
     char function[TEXT_SIZE]; /* "*": every function */
     char gpu[TEXT_SIZE];      /* empty: whatever the GPU */
-    bool hang;
+    bool hang, kill;
     uint64_t error;
 };
 
@@ -100,6 +109,7 @@ struct event {
 struct state {
     char driver_version[TEXT_SIZE], nvml_version[TEXT_SIZE];
     uint64_t cuda_driver_version;
+    uint64_t hides_mig; /* see privileges.h */
     unsigned gpu_count, mig_profile_count, fault_count, event_count;
     struct mig_profile mig_profiles[MAX_MIG_PROFILES];
     struct gpu gpus[MAX_GPUS];

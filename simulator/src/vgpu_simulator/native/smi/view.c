@@ -2,6 +2,7 @@
 #include "view.h"
 
 #include "../cuda/ledger.h"
+#include "../nvml/state_mig.h"
 #include "../vgpu/limits_file.h"
 
 #include <fcntl.h>
@@ -44,13 +45,11 @@ static bool has_node(const char *format, unsigned long long minor)
     return access(path, F_OK) == 0;
 }
 
-/* The minors are those that vgpu_simulator.node.mig gives the capabilities. */
 static void see_mig_devices(struct seen_gpu *seen)
 {
     for (unsigned i = 0; i < seen->gpu->mig_device_count; i++) {
         const struct mig_device *device = &seen->gpu->mig_devices[i];
-        uint64_t instance = 3 + (seen->gpu->minor * 15 + device->gpu_instance) * 9;
-        if (has_node("/dev/nvidia-caps/nvidia-cap%llu", instance + 1 + device->compute_instance))
+        if (has_node("/dev/nvidia-caps/nvidia-cap%llu", instance_capability(seen->gpu, device) + 1 + device->compute_instance))
             seen->mig_devices[seen->mig_count++] = device;
     }
 }
@@ -94,7 +93,7 @@ bool view_read(struct view *view)
 
 void view_profile(const struct gpu *gpu, const struct mig_device *device, char *name, size_t size)
 {
-    uint64_t gpu_gib = (gpu->memory_mib + 1023) / 1024; /* of which `size` eighths */
+    uint64_t gpu_gib = (gpu->memory_mib + 1023) / 1024;
     snprintf(name, size, "%llug.%llugb%s", (unsigned long long)device->profile.slices,
-             (unsigned long long)(device->profile.size * gpu_gib / 8), device->profile.profile == 7 ? "+me" : "");
+             (unsigned long long)(device->profile.size * gpu_gib / device->profile.board_size), profile_suffix(&device->profile));
 }
