@@ -71,6 +71,7 @@ _OPTIONS = (
     options._EVICT_FOR_DRIVER_UPGRADE,
     options._REMOVE_STARTUP_TAINT,
     options._PUBLISH_USAGE,
+    options._GPU_SETUP_DIR,
     options.HTTP_LISTEN,
     *_DEPRECATED,
 )
@@ -102,6 +103,7 @@ class Config:
     evicts_for_driver_upgrade: bool = False
     _removes_startup_taint: bool = False
     _monitor_socket: Path | None = None  # None if usage is not published
+    _gpu_setup_dir: Path | None = None  # None on a node without gpu-setup
 
     @property
     def pod_resources_socket(self) -> Path:
@@ -210,6 +212,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         evicts_for_driver_upgrade=options.flag(given, options._EVICT_FOR_DRIVER_UPGRADE),
         _removes_startup_taint=options.flag(given, options._REMOVE_STARTUP_TAINT),
         _monitor_socket=run_dir / "monitor" / "monitor.sock" if options.flag(given, options._PUBLISH_USAGE) else None,
+        _gpu_setup_dir=options.absolute_path(given, options._GPU_SETUP_DIR) if given["gpu-setup-dir"] else None,
     )
     if config._removes_startup_taint and isinstance(config.claims_from, Path):
         raise BadUsage("--remove-startup-taint needs an API server: set --claims-from=api, or set the option to false")

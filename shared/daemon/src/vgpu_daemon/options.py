@@ -154,6 +154,7 @@ _REMOVE_STARTUP_TAINT = Option(
 _PUBLISH_USAGE = Option(
     "publish-usage", "true", "`true` or `false`: write each claim's GPU usage from the monitor to its status, for tenants"
 )
+_GPU_SETUP_DIR = Option("gpu-setup-dir", "", "directory of gpu-setup's socket and MIG status; empty: the node has no gpu-setup")
 LABELS = Option(
     "labels",
     "off",

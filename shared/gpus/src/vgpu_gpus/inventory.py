@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 
+from vgpu_gpus._placements import MigPlacement
 from vgpu_gpus.process_view import ProcessView
-from vgpu_state import container_abi
+from vgpu_state import container_abi, driver
 from vgpu_state.claims import DeviceKind, PreparedHotplug, PreparedMig, PreparedResult
 from vgpu_state.errors import NotReady, PreconditionFailed
-from vgpu_state.ids import DeviceName, GpuUuid, MigUuid
+from vgpu_state.ids import ClaimUid, DeviceName, GpuUuid, MigUuid
 
 _SHARE_PREFIX = "vgpu-"
 WHOLE_CORES_PERCENT = 100
@@ -35,11 +36,11 @@ class Traits:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MigDevice:
-    """A MIG device that exists now: one compute instance in a GPU instance. We neither make nor remove MIG devices.
+    """A MIG device that exists now: one compute instance in a GPU instance.
 
     `index` is NVML's, among the MIG devices of the GPU. `profile` is NVIDIA's name ("1g.10gb", "1g.10gb+me"), `profile_id` the
     board's number for it (19). `start` and `size` are the place of the GPU instance in the GPU's memory slices. The counts of
-    units include those that the device shares.
+    units include those that the device shares. `owner` is the claim for which gpu-setup created it, and None for any other.
     """
 
     uuid: MigUuid
@@ -57,6 +58,7 @@ class MigDevice:
     encoders: int
     jpeg_engines: int
     ofa_engines: int
+    owner: ClaimUid | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,6 +71,9 @@ class Gpu:
 
     `name` is empty if NVML does not report it. `memory_bytes` is the total, and 0 if NVML reports no size, as for unified memory
     (GB10). `reserved_bytes` is the part that the driver and firmware reserve, None if it is unknown.
+
+    `mig_placements` has every profile at every start, for a GPU in MIG mode on a node with gpu-setup. `blocked_slices` are the
+    memory slices of GPU instances that gpu-setup did not create, or failed to destroy.
     """
 
     index: int
@@ -83,6 +88,8 @@ class Gpu:
     fabric: tuple[str, int] | None = None
     reserved_bytes: int | None = None
     nvlink_group: int | None = None
+    mig_placements: tuple[MigPlacement, ...] = ()
+    blocked_slices: frozenset[int] = frozenset()
 
     @property
     def allocatable_bytes(self) -> int:
@@ -97,7 +104,7 @@ class Gpu:
     def whole_device(self) -> DeviceName:
         return DeviceName(f"gpu-{self.minor}")
 
-    def mig_device(self, mig: MigDevice) -> DeviceName:
+    def mig_device(self, mig: MigDevice | MigPlacement) -> DeviceName:
         """Source: vgpu-manager pkg/kubeletplugin/deviceinfo.go, static MIG devices."""
         return DeviceName(f"gpu-{self.minor}-mig-{mig.profile_id}-{mig.start}-{mig.size}")
 
@@ -113,11 +120,15 @@ class Gpu:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Device:
-    """What a device name stands for: `gpu` and the way it is used. `mig` is set where the kind is MIG."""
+    """What a device name stands for: `gpu` and the way it is used.
+
+    A MIG device has `mig` if its instance exists, and `placement` if gpu-setup can create it. It may have both.
+    """
 
     kind: DeviceKind
     gpu: Gpu
     mig: MigDevice | None = None
+    placement: MigPlacement | None = None
 
     @property
     def uuid(self) -> GpuUuid | MigUuid:
@@ -169,7 +180,10 @@ class Inventory:
         for gpu in self.gpus:
             found[gpu.vgpu_device] = Device(kind=DeviceKind.VGPU, gpu=gpu)
             found[gpu.whole_device] = Device(kind=DeviceKind.GPU, gpu=gpu)
-            found |= {gpu.mig_device(m): Device(kind=DeviceKind.MIG, gpu=gpu, mig=m) for m in gpu.mig_devices}
+            migs = {gpu.mig_device(mig): mig for mig in gpu.mig_devices}
+            placements = {gpu.mig_device(placement): placement for placement in gpu.mig_placements}
+            for name in migs | placements:
+                found[name] = Device(kind=DeviceKind.MIG, gpu=gpu, mig=migs.get(name), placement=placements.get(name))
         return found
 
     def by_uuid(self, uuid: GpuUuid) -> Gpu | None:
@@ -182,6 +196,8 @@ class Inventory:
         """
         if isinstance(result, PreparedHotplug):
             return True
+        if result.device == driver._ADMIN_DEVICE:
+            return self.by_uuid(result.gpu_uuid) is not None
         device = self.devices().get(result.device)
         if device is None or device.gpu.uuid != result.gpu_uuid:
             return False

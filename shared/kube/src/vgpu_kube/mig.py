@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
+from typing import Any
 
 _COMPUTE = re.compile(r"(\d+)[cg]\.", re.ASCII)
 _SLICES = 7
@@ -17,3 +19,8 @@ def compute_percent(profile: str, model: str) -> int:
     found = _COMPUTE.match(profile)
     slices = 4 if any(name in model for name in _WITH_FOUR) else _SLICES
     return min(100 * int(found[1]) // slices, 100) if found else 100
+
+
+def _is_placement(attributes: Mapping[str, Any]) -> bool:
+    """Whether a device with these attributes, as in a ResourceSlice, is a MIG instance that is created on demand."""
+    return attributes.get("type") == {"string": "mig"} and attributes.get("uuid") == {"string": ""}

@@ -18,6 +18,9 @@ MEMORY_ONLY_CORES: Final = "1"  # the default; nothing enforces them, so a share
 # The name and the type of the device by which a container opts in to attached GPUs, and its DeviceClass.
 HOTPLUG_DEVICE: Final = "hotplug"
 HOTPLUG_CLASS: Final = "vgpu-hotplug"
+# The name and the type of the device that gives admin access to all GPUs of a node, and its DeviceClass.
+_ADMIN_DEVICE: Final = "admin"
+_ADMIN_CLASS: Final = "gpu-admin"
 # The taint of a device whose kind the node's pool no longer has. The device stays published for the claims that hold it.
 RETIRED_KIND_TAINT: Final = f"{NAME}/retired-kind"
 # The taint of a node that cannot serve yet. Cluster Autoscaler recognizes the prefix. components/startup-taint has the key too.

@@ -9,6 +9,7 @@ that it does not know. So a record is written in the oldest form that can hold i
 3. also eager claims, and containers whose processes do not register
 4. also extensions, and claims for the hotplug device
 5. also shares that the GPU driver limits; if the library limits them too, older versions may still use the record
+6. also dynamic MIG devices, the device `admin`, time-slicing and MPS
 """
 
 from __future__ import annotations
@@ -16,42 +17,35 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Mapping
-from typing import Any, assert_never
+from typing import Any
 
-from vgpu_state import ids, jsonshape
+from vgpu_state import driver, ids, jsonshape
 from vgpu_state.claims import (
     AssignmentMode,
     ClaimRecord,
     ClaimRef,
     ClaimState,
     ComputePolicy,
-    Consumed,
     ContainerKind,
-    DeviceKind,
     EagerAssignment,
     EagerContainer,
     EagerPartition,
     EagerReason,
     Enforcement,
-    Grant,
     PodRef,
-    PreparedGpu,
-    PreparedHotplug,
-    PreparedMig,
-    PreparedResult,
-    PreparedVgpu,
 )
 from vgpu_state.container_abi import CompatibilityMode
 from vgpu_state.errors import VgpuError
+from vgpu_state.objects._results_format import decode_result, encode_result
 from vgpu_state.objects.extensions import Extension, ExtensionState, Target
 
-READER = 5
+READER = 6
 _SHARES_ONLY = 1
 _EVERY_KIND = 2
 _EVERY_ASSIGNMENT = 3
 _RESIZING = 4
 _DRIVER_LIMITS = 5
-_HOTPLUG = "hotplug"
+_DEVICE_SETUP = 6
 MAX_BYTES = 1 << 20  # far more than a record needs: a claim has at most 32 results of some 600 bytes
 
 
@@ -66,7 +60,7 @@ def encode_record(record: ClaimRecord) -> bytes:
         "boot_id": record.boot_id,
         "state": record.state.value,
         "mode": record.mode.value,
-        "results": [_encode_result(r) for r in record.results],
+        "results": [encode_result(r) for r in record.results],
     }
     if record.policy is not ComputePolicy.FIXED:
         payload["compute_policy"] = record.policy.value
@@ -80,7 +74,7 @@ def encode_record(record: ClaimRecord) -> bytes:
         payload["stale"] = True  # an older version does not need it, so the form stays
     form = min_reader = _form(record)
     if record.enforcement is not Enforcement.LIBRARY:
-        payload["enforcement"], form = record.enforcement.value, _DRIVER_LIMITS
+        payload["enforcement"], form = record.enforcement.value, max(form, _DRIVER_LIMITS)
     envelope = {"schema": form, "min_reader": min_reader, "sha256": _checksum(payload), "payload": payload}
     return json.dumps(envelope, indent=2, sort_keys=True).encode()
 
@@ -128,7 +122,7 @@ def _decode(raw: bytes) -> ClaimRecord:
         extension=_decode_extension(payload) if "extension" in payload else None,
         enforcement=Enforcement(jsonshape.text(payload, "enforcement")) if "enforcement" in payload else Enforcement.LIBRARY,
         is_stale="stale" in payload and jsonshape.flag(payload, "stale"),
-        results=tuple(_decode_result(r) for r in jsonshape.mappings(payload, "results")),
+        results=tuple(decode_result(r) for r in jsonshape.mappings(payload, "results")),
     )
 
 
@@ -142,6 +136,8 @@ def _claim_ref(payload: Mapping[str, Any]) -> ClaimRef:
 
 
 def _form(record: ClaimRecord) -> int:
+    if record._dynamic_migs or any(result.device == driver._ADMIN_DEVICE for result in record.results):
+        return _DEVICE_SETUP
     if record.enforcement is Enforcement.DRIVER:
         return _DRIVER_LIMITS
     if record.extension is not None or record.is_hotplug:
@@ -224,66 +220,6 @@ def _decode_partition(doc: Mapping[str, Any]) -> EagerPartition:
         requests=tuple(ids.parse_request_name(r) for r in jsonshape.texts(doc, "requests")),
         register_uuid=ids.parse_register_uuid(register_uuid) if register_uuid else None,
     )
-
-
-def _encode_result(result: PreparedResult) -> dict[str, Any]:
-    doc = {
-        "request": result.request,
-        "pool": result.pool,
-        "device": result.device,
-        "share_id": result.share_id,
-        "gpu_uuid": result.gpu_uuid,
-        "cdi_device": result.cdi_device,
-    }
-    match result:
-        case PreparedHotplug(gpus=gpus, grant=grant):
-            return doc | {"kind": _HOTPLUG, "gpus": list(gpus), "grant": {"key": grant.key, "nonce": grant.nonce}}
-        case PreparedVgpu(consumed=consumed, grant=grant):
-            return doc | {
-                "consumed": {"cores": consumed.cores_percent, "memory_bytes": consumed.memory_bytes},
-                "grant": {"key": grant.key, "nonce": grant.nonce},
-            }
-        case PreparedGpu(has_admin_access=has_admin_access):
-            return doc | {"kind": DeviceKind.GPU.value, "admin_access": has_admin_access}
-        case PreparedMig(mig_uuid=mig_uuid):
-            return doc | {"kind": DeviceKind.MIG.value, "mig_uuid": mig_uuid}
-        case never:
-            assert_never(never)
-
-
-def _decode_result(doc: Mapping[str, Any]) -> PreparedResult:
-    common: dict[str, Any] = {
-        "request": ids.parse_request_name(jsonshape.text(doc, "request")),
-        "pool": ids.parse_pool_name(jsonshape.text(doc, "pool")),
-        "device": ids.parse_device_name(jsonshape.text(doc, "device")),
-        "share_id": ids.parse_share_id(jsonshape.text(doc, "share_id")),
-        "cdi_device": jsonshape.text(doc, "cdi_device"),
-    }
-    if doc.get("kind") == _HOTPLUG:
-        return PreparedHotplug(
-            **common, gpus=tuple(map(ids.parse_gpu_uuid, jsonshape.texts(doc, "gpus"))), grant=_decode_grant(doc)
-        )
-    common["gpu_uuid"] = ids.parse_gpu_uuid(jsonshape.text(doc, "gpu_uuid"))
-    # The first form has no field `kind`, because all its results are shares.
-    match DeviceKind(jsonshape.text(doc, "kind")) if "kind" in doc else DeviceKind.VGPU:
-        case DeviceKind.VGPU:
-            return PreparedVgpu(**common, consumed=_decode_consumed(doc), grant=_decode_grant(doc))
-        case DeviceKind.GPU:
-            return PreparedGpu(**common, has_admin_access=jsonshape.flag(doc, "admin_access"))
-        case DeviceKind.MIG:
-            return PreparedMig(**common, mig_uuid=ids.parse_mig_uuid(jsonshape.text(doc, "mig_uuid")))
-        case never:
-            assert_never(never)
-
-
-def _decode_consumed(doc: Mapping[str, Any]) -> Consumed:
-    consumed = jsonshape.mapping(doc, "consumed")
-    return Consumed(cores_percent=jsonshape.whole(consumed, "cores"), memory_bytes=jsonshape.whole(consumed, "memory_bytes"))
-
-
-def _decode_grant(doc: Mapping[str, Any]) -> Grant:
-    grant = jsonshape.mapping(doc, "grant")
-    return Grant(key=ids.parse_grant_key(jsonshape.text(grant, "key")), nonce=ids.parse_nonce(jsonshape.text(grant, "nonce")))
 
 
 def _checksum(payload: Mapping[str, Any]) -> str:
