@@ -230,6 +230,7 @@ def test_a_whole_gpu_is_an_extended_resource_where_the_user_wants_it(overlay: Pa
         "DeviceClass vgpu-manager": None,
         "DeviceClass gpu-manager": "nvidia.com/gpu",
         "DeviceClass mig-manager": None,
+        "DeviceClass gpu-admin": None,
     }
     assert objects["DeviceClass gpu-manager"]["spec"]["selectors"]
 

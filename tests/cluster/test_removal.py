@@ -34,4 +34,4 @@ def test_removed_product_leaves_three_folders_on_the_node_and_nothing_in_the_clu
 
 def _ours(cluster: Cluster) -> list[str]:
     names = kubectl(cluster, "get", _KINDS, "-A", "-o", "name").split()
-    return [name for name in names if any(ours in name for ours in ("vgpu", "/gpu-manager", "/mig-manager"))]
+    return [name for name in names if any(ours in name for ours in ("vgpu", "/gpu-admin", "/gpu-manager", "/mig-manager"))]

@@ -18,7 +18,7 @@ spec:
     - cel:
         expression: device.driver == 'manager.nvidia.com' && device.attributes['manager.nvidia.com'].type == 'gpu'
 ---
-# A MIG device. Only existing ones are offered. A claim chooses one by its attributes, such as `profile`.
+# A MIG device. A claim chooses one by its attributes, such as `profile`.
 apiVersion: resource.k8s.io/v1
 kind: DeviceClass
 metadata:
@@ -27,3 +27,13 @@ spec:
   selectors:
     - cel:
         expression: device.driver == 'manager.nvidia.com' && device.attributes['manager.nvidia.com'].type == 'mig'
+---
+# All GPUs of a node, for monitoring. It requires `adminAccess`, and occupies nothing.
+apiVersion: resource.k8s.io/v1
+kind: DeviceClass
+metadata:
+  name: gpu-admin
+spec:
+  selectors:
+    - cel:
+        expression: device.driver == 'manager.nvidia.com' && device.attributes['manager.nvidia.com'].type == 'admin'

@@ -51,6 +51,9 @@ def _kind(device_class: str, *selectors: str) -> Kind:
         ("with-library", (f"has({_OURS}.driverLimitsMemory)",), Kind.SHARE),
         ("vgpu-memory-only", (), Kind.SHARE),  # although no node has such a share yet
         ("gpu-manager", (), Kind.WHOLE),
+        ("gpu-admin", (), Kind.ADMIN),
+        ("all-of-ours", (f"{_OURS}.type == 'admin'",), Kind.ADMIN),
+        ("gpu-manager", (f"{_OURS}.type == 'admin'",), Kind.WHOLE),  # the class never matches that device
         ("mig-manager", (f"{_OURS}.profile == '1g.10gb'",), Kind.MIG),
         ("mig-manager", (f"has({_OURS}.profile) && {_OURS}.profile == '1g.10gb'",), Kind.MIG),
         ("vgpu-manager", (f"{_OURS}.?productName.orValue('') == 'NVIDIA H100 80GB HBM3'",), Kind.SHARE),

@@ -48,6 +48,20 @@ spec:
   selectors:
     - cel:
         expression: device.driver == 'manager.nvidia.com' && device.attributes['manager.nvidia.com'].type == 'mig'
+---
+# All GPUs of a node, for monitoring. It requires `adminAccess`, and occupies nothing.
+apiVersion: resource.k8s.io/v1
+kind: DeviceClass
+metadata:
+  name: gpu-admin
+  labels:
+    app.kubernetes.io/name: vgpu-manager
+    app.kubernetes.io/part-of: vgpu-manager
+    {{- include "vgpu.labels" . | nindent 4 }}
+spec:
+  selectors:
+    - cel:
+        expression: device.driver == 'manager.nvidia.com' && device.attributes['manager.nvidia.com'].type == 'admin'
 {{- if get $enabled "driver-memory-limits" }}
 ---
 # A share without the enforcement library.

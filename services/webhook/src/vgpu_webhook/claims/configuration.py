@@ -19,7 +19,7 @@ def explain_configuration(devices: JsonObject, requests: Sequence[Sequence[Asked
     configs, findings = device_config.read_configs(devices.entries("config"))
     if findings:
         return [finding.sentence for finding in findings]
-    ours = [asked for asked in chain.from_iterable(requests) if asked.kind not in (Kind.OTHER, Kind.UNKNOWN, Kind.HOTPLUG)]
+    ours = [asked for asked in chain.from_iterable(requests) if asked.kind in (Kind.SHARE, Kind.WHOLE, Kind.MIG)]
     # A configuration for several requests has the same fault for each.
     return list(dict.fromkeys(sentence for asked in ours for sentence in _unsupported(configs, asked)))
 

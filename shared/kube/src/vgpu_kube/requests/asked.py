@@ -27,6 +27,7 @@ class Kind(StrEnum):
     WHOLE = "gpu"
     MIG = "mig"
     HOTPLUG = "hotplug"  # permits attaching GPUs later, and consumes nothing
+    ADMIN = "admin"  # admin access to all GPUs of a node, which consumes nothing
     OTHER = "other"
     UNKNOWN = "unknown"
 

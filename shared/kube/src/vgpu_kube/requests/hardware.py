@@ -57,12 +57,14 @@ class SliceDevices:
     node: str
     devices: tuple[DeviceModel, ...]
     own: tuple[tuple[str, str, frozenset[DeviceModel]], ...]
+    _has_admin: bool = False
 
 
 def read_slice(document: Object) -> SliceDevices:
     """What the slice offers. Its taints do not matter: a GPU that is ill today may be well tomorrow."""
     spec = document["spec"]
-    devices = [device for device in spec.get("devices") or () if device["name"] != driver.HOTPLUG_DEVICE]
+    listed = spec.get("devices") or ()
+    devices = [device for device in listed if device["name"] not in (driver.HOTPLUG_DEVICE, driver._ADMIN_DEVICE)]
     found = tuple(_device(_text(device)) for device in devices)
     own: defaultdict[tuple[str, str], frozenset[DeviceModel]] = defaultdict(frozenset)
     for device, attributes in zip(found, (one.get("attributes") or {} for one in devices), strict=True):
@@ -70,7 +72,10 @@ def read_slice(document: Object) -> SliceDevices:
             key = name, sys.intern(attributes[name]["string"])  # nodes of one model have the same PCI addresses
             own[key] = _union(own[key], frozenset((device,)))
     return SliceDevices(
-        node=sys.intern(spec.get("nodeName", "")), devices=found, own=tuple((*key, some) for key, some in own.items())
+        node=sys.intern(spec.get("nodeName", "")),
+        devices=found,
+        own=tuple((*key, some) for key, some in own.items()),
+        _has_admin=any(device["name"] == driver._ADMIN_DEVICE for device in listed),
     )
 
 

@@ -25,7 +25,7 @@ _OURS = (
     *((kind, _of_type(driver.NAME, kind)) for kind in (Kind.SHARE, Kind.WHOLE, Kind.MIG)),
     (Kind.SHARE, _of_type(driver.NAME, Kind.SHARE, driver.MEMORY_ONLY)),
 )
-_HOTPLUG = _of_type(driver.NAME, Kind.HOTPLUG)
+_WITHOUT_CAPACITY = tuple((kind, _of_type(driver.NAME, kind)) for kind in (Kind.HOTPLUG, Kind.ADMIN))
 _ANY_OF_OURS = matching.CelDevice({"driver": driver.NAME})
 _OF_ANOTHER_DRIVER = _of_type("gpu.nvidia.com", Kind.WHOLE)
 
@@ -59,7 +59,6 @@ def classify(of_class: tuple[str, ...], own: tuple[str, ...], devices: frozenset
 
 def _kinds(expressions: tuple[str, ...], devices: frozenset[DeviceModel]) -> set[Kind]:
     found = {kind for kind, device in _OURS if matching.matches(expressions, device) is not False}
-    if not found and matching.matches(expressions, _HOTPLUG):
-        return {Kind.HOTPLUG}
+    found = found or {kind for kind, device in _WITHOUT_CAPACITY if matching.matches(expressions, device)}
     # `has(device.attributes[…].productName)` is false for a device of which only the kind is known.
     return found or {device.kind for device in devices if matching.matches(expressions, device.known)}
