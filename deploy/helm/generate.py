@@ -38,6 +38,7 @@ class _Template:
 _TEMPLATES = {
     "admission-policies": _Template("base", ("admission", "requests", "extensions", "uninstall"), _BASE_LABELS),
     "mps-uninstall-warning": _Template("components/mps", ("uninstall",)),
+    "nvidia-claims": _Template("components/nvidia-device-classes", ("admission",)),
     "old-dashboards": _Template("components/old-dashboards", ("rules",), _PROMETHEUS_LABELS),
     "old-names": _Template("components/old-names", ("admission", "rbac"), _OLD_NAMES_SETTINGS),
     "packing": _Template("components/packing", ("admission", "rbac")),

@@ -226,6 +226,12 @@ spec:
     - expression: variables.parts.size() == 0
       messageExpression: >-
         'a whole GPU has no capacity ' + variables.parts[0][0][0] + '; for a part of a GPU use the device class vgpu-manager'
+    # The scheduler allocates the device `admin` to any claim. Only adminAccess requires the namespace's label.
+    - expression: >-
+        variables.wishes.all(all, all.all(wish, wish.deviceClassName != 'gpu-admin' || wish.?adminAccess.orValue(false)))
+      message: >-
+        the device class gpu-admin gives access to all GPUs of a node; set adminAccess: true in the request, which requires the
+        label resource.kubernetes.io/admin-access=true on the namespace, or use the device class gpu-manager
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -1,6 +1,7 @@
 {{- /* Generated from deploy/kustomize/components/webhook by `make chart`. Do not edit. */}}
 {{- if include "vgpu.has" (list . "webhook") }}
 # Converts manager.nvidia.com/memory, cores and count in a container's limits to a claim: docs/use/claims.md.
+# The last entry translates claims for NVIDIA's DRA driver.
 #
 # The API server calls configurations in the order of their names. This one must precede vgpu-manager-packing, which needs the claims.
 apiVersion: admissionregistration.k8s.io/v1
@@ -66,6 +67,34 @@ webhooks:
       - {apiGroups: [apps], apiVersions: [v1], resources: [daemonsets, deployments, replicasets, statefulsets], operations: [CREATE, UPDATE]}
       - {apiGroups: [batch], apiVersions: [v1], resources: [cronjobs, jobs], operations: [CREATE, UPDATE]}
       - {apiGroups: [""], apiVersions: [v1], resources: [replicationcontrollers], operations: [CREATE, UPDATE]}
+  # Translates claims for NVIDIA's DRA driver, and redirects admin access to all GPUs: docs/migrate/from-nvidia-dra-driver.md.
+  - name: nvidia-claims.manager.nvidia.com
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    # These may be claims that NVIDIA's driver serves. Where it does not, components/nvidia-device-classes rejects untranslated ones.
+    failurePolicy: Ignore
+    reinvocationPolicy: IfNeeded
+    timeoutSeconds: 5
+    clientConfig:
+      service: {name: vgpu-webhook, namespace: {{ quote .Release.Namespace }}}
+    namespaceSelector: *not-the-system
+    matchConditions:
+      # A manifest that is applied again has the original names. The spec is immutable, so the webhook restores the stored one.
+      - name: has-new-spec
+        expression: request.operation == 'CREATE' || object.spec != oldObject.spec
+      - name: has-nvidias-names-or-admin-access
+        expression: >-
+          object.spec.?devices.?requests.orValue([]).exists(r, r.?exactly.?adminAccess.orValue(false) &&
+          r.exactly.deviceClassName in ['gpu.nvidia.com', 'gpu-manager'] ||
+          (has(r.exactly) ? [r.exactly] : r.?firstAvailable.orValue([])).exists(one, one.?selectors.orValue([]).exists(selector,
+          selector.?cel.?expression.orValue('').matches('gpu[.]nvidia[.]com|GPU-|MIG-')))) ||
+          object.spec.?devices.?constraints.orValue([]).exists(c,
+          c.?matchAttribute.orValue(c.?distinctAttribute.orValue('')).startsWith('gpu.nvidia.com/'))
+    rules:
+      - apiGroups: [resource.k8s.io]
+        apiVersions: [v1]
+        resources: [resourceclaims]
+        operations: [CREATE, UPDATE]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

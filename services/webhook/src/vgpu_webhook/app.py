@@ -27,6 +27,7 @@ from vgpu_webhook.budgets.reservations import Reservations
 from vgpu_webhook.certificates.mounted import MountedCertificate
 from vgpu_webhook.certificates.shared import SharedCertificate
 from vgpu_webhook.certificates.upkeep import Certificates
+from vgpu_webhook.claims._translation import ClaimTranslation
 from vgpu_webhook.claims.judge import ClaimJudge
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.config import Config
@@ -86,11 +87,13 @@ class App:
             self._cluster.gone_claims,
             sees_allocations=lambda: all(map(self._entries.has_subject, ALLOCATION_SUBJECTS)),
             cache=self._budget_cache,
+            _claim_spec=self._cluster._claim_spec,
         )
         has_packing = partial(self._entries.has_subject, "packing")
         metadata = MetadataJudge(self._cluster, legacy_resources=self._config.old_names.resources, has_packing=has_packing)
         return {
             "claims": claims,
+            "nvidia-claims": ClaimTranslation(self._cluster),
             "memory-budget": budgets,
             "cores-budget": budgets,
             "reservations": self._pods.judge_reservation,

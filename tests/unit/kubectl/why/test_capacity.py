@@ -8,6 +8,7 @@ import pytest
 
 from vgpu_dra.rules import OfferRules, Ratios
 from vgpu_kubectl._model.requests import read_classes
+from vgpu_kubectl.why.pending import judge_pending
 from vgpu_testkit.dra.values import gpu_uuid, h100
 from vgpu_testkit.kubectl.documents import Object, claim, device_class
 from vgpu_testkit.kubectl.scheduling import (
@@ -15,6 +16,7 @@ from vgpu_testkit.kubectl.scheduling import (
     XID,
     claim_for,
     l4,
+    pod_for,
     published,
     request,
     share,
@@ -174,3 +176,13 @@ def test_admin_access_needs_capacity_but_takes_none() -> None:
 
     user["status"]["allocation"]["devices"]["results"][0]["adminAccess"] = True
     assert verdict(snapshot_of(ONE, [user]), claim_for(WHOLE)).fits
+
+
+def test_template_for_nvidias_driver_is_read_as_the_webhook_translates_it() -> None:
+    cluster = snapshot_of(MIXED, [held("holder", 20, 10, gpu=5)], classes=read_classes([device_class("gpu.nvidia.com", "gpu")]))
+    spec = claim_for(request("gpu.nvidia.com", "device.attributes['gpu.nvidia.com'].productName == 'NVIDIA L4'"))["spec"]
+    pod = pod_for("new", resourceClaims=[{"name": "gpu", "resourceClaimTemplateName": "l4"}])
+
+    reasons = " ".join(judge_pending(pod, [{"spec": spec}], cluster).reasons)
+
+    assert reasons == Mentions("match 1 of the GPUs (NVIDIA L4)", "in use (node-a, GPU 5)")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -9,18 +10,23 @@ import yaml
 
 from vgpu_kube.allocation import parse_allocation
 from vgpu_kube.budgets import Amount, claim_amount
+from vgpu_kube.requests.topology import with_preferences
 from vgpu_state.errors import PreconditionFailed
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.webhook.bench import Bench
-from vgpu_testkit.webhook.objects import allocated, claim, creation, devices
-from vgpu_testkit.webhook.slices import Object, gpu, slice_of
-from vgpu_webhook.admission import Answer
+from vgpu_testkit.webhook.objects import allocated, claim, creation, devices, template_of, update
+from vgpu_testkit.webhook.slices import L4, Object, gpu, slice_of
+from vgpu_webhook.admission import Answer, Review
 from vgpu_webhook.budgets.gpus import KnownGpus
+from vgpu_webhook.budgets.judge import BudgetJudge
+from vgpu_webhook.budgets.reservations import Reservations
+from vgpu_webhook.claims._translation import ClaimTranslation
 from vgpu_webhook.claims.judge import ClaimJudge
 
 ALIASES = Path(__file__).parents[4] / "deploy/kustomize/components/nvidia-device-classes/deviceclasses.yaml"
 GPU, MIG = "gpu.nvidia.com", "mig.nvidia.com"
 OURS = "device.attributes['manager.nvidia.com']"
+THEIRS = "device.attributes['gpu.nvidia.com']"
 MPS = {"strategy": "MPS"}
 
 
@@ -34,6 +40,17 @@ async def aliases(bench: Bench) -> None:
 
 async def create(bench: Bench, document: Object) -> Answer:
     return await ClaimJudge(bench.view, larger_gpus_may_come=False)(creation("resourceclaims", document))
+
+
+async def create_template(bench: Bench, document: Object) -> Answer:
+    return await ClaimJudge(bench.view, larger_gpus_may_come=False)(creation("resourceclaimtemplates", template_of(document)))
+
+
+async def mutated(bench: Bench, review: Review) -> Object:
+    """The claim as the validators receive it."""
+    patch = (await ClaimTranslation(bench.view)(review)).patch
+    assert [(one["op"], one["path"]) for one in patch] in ([], [("replace", "/spec")])
+    return {**review.object, "spec": patch[0]["value"]} if patch else dict(review.object)
 
 
 def claim_with(device_class: str, **fields: object) -> Object:
@@ -68,17 +85,71 @@ async def test_memory_on_the_alias_takes_a_whole_gpu_of_the_budget(bench: Bench)
 @pytest.mark.parametrize(
     ("document", "fact"),
     [
-        (claim(a=devices(MIG, selector="device.attributes['gpu.nvidia.com'].profile == '1g.5gb'")), "manager.nvidia.com"),
-        (claim(a=devices(GPU, selector='!has(device.attributes["gpu.nvidia.com"].brand)')), "manager.nvidia.com"),
-        (claim(a=[devices(GPU), devices(GPU, selector="device.driver == 'gpu.nvidia.com'")]), "a/option-1"),
-        (claim(a=devices(GPU, selector=f"{OURS}.uuid != 'GPU-00000000-1111'")), "uppercase"),
-        (claim(a=devices(GPU, selector=f"{OURS}.addressingMode == 'HMM'")), "addressingMode"),
+        (claim(a=devices(GPU, selector=f"cel.bind(d, '{GPU}', device.attributes[d].brand == 'Nvidia')")), "use that name"),
+        (claim(a=[devices(GPU), devices(GPU, selector=f"{THEIRS}.addressingMode == 'HMM'")]), "a/option-1"),
+        (claim(a=devices(GPU, selector=f"{THEIRS}.index == 2")), "index, which this driver does not publish; use minor"),
         (claim(a=devices(MIG, shares="1")), "no capacity shares"),
-        (claim_with(MIG, constraints=[{"matchAttribute": "gpu.nvidia.com/parentUUID"}]), "use manager.nvidia.com/parentUUID"),
         (claim_with(GPU, constraints=[{"matchAttribute": "gpu.nvidia.com/partition2"}]), "does not publish"),
     ],
 )
-async def test_names_of_nvidias_driver_are_rejected(bench: Bench, document: Object, fact: str) -> None:
+async def test_what_cannot_be_translated_is_rejected_in_claims_and_templates(bench: Bench, document: Object, fact: str) -> None:
+    expected = (Mentions(fact, "docs/migrate/from-nvidia-dra-driver.md"),)
+
+    assert (await create(bench, await mutated(bench, creation("resourceclaims", document)))).refusals == expected
+    assert (await create_template(bench, document)).refusals == expected
+
+
+@pytest.mark.parametrize(
+    "document",
+    [
+        claim(a=devices(MIG, selector=f"{THEIRS}.profile == '1g.5gb'")),
+        claim(a=devices(GPU, selector=f"{THEIRS}.uuid == 'GPU-00000000-1111-2222-3333-444444444444'")),
+        claim(a=devices(GPU, selector=f"device.driver == '{GPU}' && {THEIRS}.productName != '{GPU}'")),
+        claim_with(MIG, constraints=[{"matchAttribute": "gpu.nvidia.com/parentUUID"}]),
+    ],
+)
+async def test_nvidias_names_are_admitted_in_claims_and_templates(bench: Bench, document: Object) -> None:
+    assert await create(bench, await mutated(bench, creation("resourceclaims", document))) == Answer()
+    assert await create_template(bench, document) == Answer()
+
+
+async def test_template_is_compared_with_the_gpus_as_its_claims_will_be(bench: Bench) -> None:
+    answer = await create_template(bench, claim(a=devices(GPU, selector=f"{THEIRS}.productName == 'NVIDIA L4'")))
+
+    assert answer.refusals == (Mentions("`productName` to be `NVIDIA L4`", "NVIDIA H100"),)
+
+
+async def test_template_is_charged_as_its_claims_will_be(bench: Bench) -> None:
+    await bench.put("resourceslices", slice_of("node-b", gpu(0, L4)))
+    await bench.put("namespaces", {"metadata": {"name": "lab", "labels": {"manager.nvidia.com/gpu-memory-budget": "30Gi"}}})
+    amount_of = partial(claim_amount, gpus=KnownGpus(bench.view))
+    judge = BudgetJudge(bench.api, Reservations(bench.api, "vgpu-manager"), amount_of, (), _claim_spec=bench.view._claim_spec)
+
+    async def refusals(model: str) -> tuple[str, ...]:
+        template = template_of(claim(a=devices(GPU, selector=f"{THEIRS}.productName.contains('{model}')")))
+        return (await judge(creation("resourceclaimtemplates", template))).refusals
+
+    assert (await refusals("L4"), await refusals("H100")) == ((), (Mentions("limited to 30 GiB"),))
+
+
+async def test_users_class_that_still_selects_nvidias_driver_gets_a_warning(bench: Bench) -> None:
+    selector = {"cel": {"expression": f"device.driver == '{GPU}' && {THEIRS}.type == 'mig'"}}
+    for name in ("small-mig", "vfio.gpu.nvidia.com"):
+        await bench.put("deviceclasses", {"metadata": {"name": name}, "spec": {"selectors": [selector]}})
+
+    assert await create(bench, claim_with("small-mig")) == Answer(warnings=(Mentions("small-mig", "the class's selectors"),))
+    assert await create(bench, claim_with("vfio.gpu.nvidia.com")) == Answer()
+
+
+@pytest.mark.parametrize(
+    ("document", "fact"),
+    [
+        (claim(a=devices(MIG, selector=f"{THEIRS}.profile == '1g.5gb'")), "manager.nvidia.com"),
+        (claim(a=devices(GPU, selector=f"{OURS}.uuid != 'GPU-00000000-1111'")), "uppercase"),
+        (claim_with(MIG, constraints=[{"matchAttribute": "gpu.nvidia.com/parentUUID"}]), "use manager.nvidia.com/parentUUID"),
+    ],
+)
+async def test_claim_that_missed_the_mutator_is_rejected(bench: Bench, document: Object, fact: str) -> None:
     assert (await create(bench, document)).refusals == (Mentions(fact, "docs/migrate/from-nvidia-dra-driver.md"),)
 
 
@@ -138,3 +209,117 @@ async def test_claims_for_nvidias_own_class_are_left_alone(bench: Bench) -> None
     await bench.put("deviceclasses", {"metadata": {"name": GPU}, "spec": {"selectors": [selector]}})
 
     assert await create(bench, claim_with(GPU, config=[config(sharing=MPS)])) == Answer()
+    await bench.put("resourceslices", admin_slice("node-a"))
+    for document in (pair(THEIRS), dcgm()):
+        assert await mutated(bench, creation("resourceclaims", document)) == document
+        assert await create(bench, document) == Answer()
+
+
+def pair(attributes: str, device_class: str = GPU) -> Object:
+    """A claim for two H100."""
+    return claim(a=devices(device_class, count=2, selector=f"{attributes}.productName.contains('H100')"))
+
+
+def dcgm(device_class: str = GPU, **fields: object) -> Object:
+    return claim(a={"deviceClassName": device_class, "allocationMode": "All", "adminAccess": True, **fields})
+
+
+def admin_slice(node: str) -> Object:
+    document = slice_of(node) | {"metadata": {"name": f"{node}-admin"}}
+    document["spec"]["devices"] = [{"name": "admin", "attributes": {"type": {"string": "admin"}}}]
+    return document
+
+
+async def test_only_requests_of_aliases_are_translated(bench: Bench) -> None:
+    def written(attributes: str, domain: str) -> Object:
+        selector, foreign = f"{attributes}.brand == 'Nvidia'", f"{THEIRS}.brand == 'Nvidia'"
+        document = claim(
+            a=devices(GPU, selector=selector),
+            b=[devices(MIG, selector=selector), devices("vfio.gpu.nvidia.com", selector=foreign)],
+            c=devices("gpu-manager", selector=foreign),
+        )
+        document["spec"]["devices"]["constraints"] = [
+            {"requests": ["a", "b/option-0"], "matchAttribute": f"{domain}/brand"},
+            {"requests": ["a"], "distinctAttribute": f"{domain}/uuid"},
+            {"requests": ["b"], "matchAttribute": "gpu.nvidia.com/brand"},
+            {"requests": ["a"], "matchAttribute": "resource.kubernetes.io/pcieRoot"},
+        ]
+        return document
+
+    assert await mutated(bench, creation("resourceclaims", written(THEIRS, GPU))) == written(OURS, "manager.nvidia.com")
+
+
+@pytest.mark.parametrize(
+    ("selector", "attributes"),
+    [
+        (f"device.driver == 'manager.nvidia.com' && {OURS}.type == 'gpu' && {OURS}.architecture == 'Hopper'", OURS),
+        (f"device.driver in ['{GPU}', 'manager.nvidia.com'] && device.attributes[device.driver].type == 'gpu'", THEIRS),
+    ],
+)
+async def test_users_class_is_like_an_alias_if_it_has_only_our_gpus(bench: Bench, selector: str, attributes: str) -> None:
+    await bench.put("deviceclasses", {"metadata": {"name": "own"}, "spec": {"selectors": [{"cel": {"expression": selector}}]}})
+
+    assert await mutated(bench, creation("resourceclaims", pair(THEIRS, "own"))) == pair(attributes, "own")
+
+
+@pytest.mark.parametrize(
+    ("stored", "applied"),
+    [
+        (pair(OURS), pair(THEIRS)),
+        ({"spec": with_preferences(pair(OURS)["spec"], "a")}, pair(THEIRS)),
+        (dcgm("gpu-admin"), dcgm()),  # although no node publishes the device now
+    ],
+)
+async def test_manifest_that_is_applied_again_gets_the_stored_spec(bench: Bench, stored: Object, applied: Object) -> None:
+    assert (await mutated(bench, update("resourceclaims", stored, applied)))["spec"] == stored["spec"]
+
+
+@pytest.mark.parametrize(
+    ("stored", "applied"),
+    [
+        (pair(THEIRS), pair(THEIRS)),  # created before the webhook
+        (dcgm(), dcgm()),
+        (pair(OURS), pair(THEIRS, MIG)),
+    ],
+)
+async def test_other_updates_are_left_to_the_api_server(bench: Bench, stored: Object, applied: Object) -> None:
+    await bench.put("resourceslices", admin_slice("node-a"))
+
+    assert await mutated(bench, update("resourceclaims", stored, applied)) == applied
+
+
+@pytest.mark.parametrize("device_class", [GPU, "gpu-manager"])
+async def test_admin_access_to_all_gpus_is_redirected_and_charged_nothing(bench: Bench, device_class: str) -> None:
+    await bench.put("resourceslices", admin_slice("node-a"))
+
+    document = await mutated(bench, creation("resourceclaims", dcgm(device_class)))
+
+    assert document == dcgm("gpu-admin")
+    assert await create(bench, document) == Answer()
+    assert claim_amount(document, KnownGpus(bench.view)) == Amount()
+
+
+@pytest.mark.parametrize(
+    "document",
+    [
+        dcgm(adminAccess=False),
+        dcgm(allocationMode="ExactCount", count=1),
+        dcgm(selectors=[{"cel": {"expression": f"{OURS}.minor < 4"}}]),
+        dcgm(capacity={"requests": {"memory": "40Gi"}}),
+        dcgm(MIG),
+        claim(a=dcgm()["spec"]["devices"]["requests"][0]["exactly"], b=devices(GPU)),
+    ],
+)
+async def test_narrower_or_ordinary_request_is_not_redirected(bench: Bench, document: Object) -> None:
+    await bench.put("resourceslices", admin_slice("node-a"))
+
+    assert await mutated(bench, creation("resourceclaims", document)) == document
+
+
+async def test_admin_access_is_not_redirected_while_a_node_lacks_the_device(bench: Bench) -> None:
+    share, whole = gpu(0)
+    await bench.put("resourceslices", admin_slice("node-a"))
+    await bench.put("resourceslices", slice_of("node-b", (share, whole | {"consumesCounters": [{"counterSet": "gpu-0"}]})))
+
+    assert await mutated(bench, creation("resourceclaims", dcgm())) == dcgm()
+    assert await create_template(bench, dcgm()) == Answer(warnings=(Mentions("stays Pending", "node node-b", "device admin"),))

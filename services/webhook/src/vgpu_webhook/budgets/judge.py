@@ -54,7 +54,7 @@ class BudgetJudge:
     Without a `cache`, each decision lists the namespace.
     """
 
-    def __init__(  # noqa: PLR0913 - the last three are optional keywords
+    def __init__(  # noqa: PLR0913 - the last four are optional keywords
         self,
         api: KubeApi,
         reservations: Reservations,
@@ -64,7 +64,9 @@ class BudgetJudge:
         pauses_s: Sequence[float] = _PAUSES_S,
         sees_allocations: Callable[[], bool] = lambda: False,
         cache: Cache | None = None,
+        _claim_spec: Callable[[Document], Document] = lambda spec: spec,
     ) -> None:
+        self._claim_spec = _claim_spec
         self._api = api
         self._reservations = reservations
         self._amount_of = amount_of
@@ -92,7 +94,7 @@ class BudgetJudge:
     async def _judge_template(self, review: Review) -> tuple[str, ...]:
         """Sentences if no claim of the template can ever fit."""
         try:
-            amount = self._amount_of(review.object["spec"])
+            amount = self._amount_of({"spec": self._claim_spec(review.object["spec"]["spec"])})
         except NotReady:
             return ()  # its claims may fit, and are judged when they are created
         if amount == Amount():

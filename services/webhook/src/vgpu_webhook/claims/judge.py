@@ -13,11 +13,12 @@ from vgpu_kube.requests.limits import explain_class
 from vgpu_kube.requests.other_kind import explain_other_kind
 from vgpu_kube.requests.topology import as_written
 from vgpu_webhook.admission import Answer, Review
+from vgpu_webhook.claims._admin_access import explain_blocked
 from vgpu_webhook.claims._scheduler_defects import explain_constraints, explain_crash
 from vgpu_webhook.claims.amounts import explain_amounts
 from vgpu_webhook.claims.configuration import _explain_other_drivers, explain_configuration
 from vgpu_webhook.claims.extensions import explain_extension, explain_hotplug
-from vgpu_webhook.claims.nvidia_driver import explain_nvidia_names
+from vgpu_webhook.claims.nvidia_driver import _explain_own_class, explain_nvidia_names
 from vgpu_webhook.claims.possible import explain_impossible, needs_other_kind
 from vgpu_webhook.cluster.oversized import explain_oversized
 from vgpu_webhook.cluster.view import ClusterView
@@ -36,14 +37,17 @@ class ClaimJudge:
     async def __call__(self, review: Review) -> Answer:
         spec = JsonObject(doc=review.object).inner("spec")
         if review.resource == "resourceclaimtemplates":
-            spec = spec.inner("spec")
+            spec = replace(spec.inner("spec"), doc=self._cluster._claim_spec(spec.inner("spec").doc))
         requests = self._cluster.read_requests(spec.doc)
         wrong, waiting = explain_configuration(spec.inner("devices"), requests), list[str]()
         wrong += [*explain_extension(spec.doc, requests), *explain_hotplug(requests)]
         defects, devices = self._cluster.scheduler.defects or (), self._cluster.hardware.devices
         wrong += explain_crash(requests, defects, devices)
         waiting += _explain_other_drivers(spec.inner("devices"), requests)
+        classes = self._cluster._selectors_of_class
+        waiting += explain_blocked(spec.doc, self._cluster.offers, classes)
         for asked in chain(*requests):
+            waiting += _explain_own_class(asked, classes)
             waiting += await self._explain_class(asked)
             wrong += [] if asked.has_admin_access else explain_amounts(asked)
             # Only an alias promises the meaning that NVIDIA's driver gave the claim.

@@ -1,5 +1,7 @@
 """Finds what a request for this driver's GPUs still addresses to NVIDIA's DRA driver. Pure.
 
+It sees claims and templates as `vgpu_kube.requests._nvidia` has translated them.
+
 Source: dra-driver-nvidia-gpu cmd/gpu-kubelet-plugin/deviceinfo.go.
 """
 
@@ -10,11 +12,11 @@ from collections.abc import Iterator
 
 from vgpu_kube.device_config import NVIDIA_DRIVER, applies_to, explain_nvidia_configs
 from vgpu_kube.documents import JsonObject
+from vgpu_kube.requests._nvidia import ClassSelectors, addresses_nvidia, has_aliases, is_for_both_drivers
 from vgpu_kube.requests.asked import Asked, Kind
 from vgpu_state import driver
 from vgpu_state.claims import DeviceKind
 
-_NAMES_NVIDIA = re.compile(rf"""['"]{re.escape(NVIDIA_DRIVER)}['"]""")
 _UPPERCASE_UUID = re.compile(r"""['"](?:GPU|MIG)-[0-9a-f]{4}""")
 _UNPUBLISHED = re.compile(r"""(?:\.\??|['"/])(addressingMode|gpuModuleID|partition\d+|index)\b""")
 _PAGE = "see docs/migrate/from-nvidia-dra-driver.md"
@@ -22,23 +24,36 @@ _PAGE = "see docs/migrate/from-nvidia-dra-driver.md"
 
 def explain_nvidia_names(devices: JsonObject, asked: Asked) -> Iterator[str]:
     """A message for each selector, constraint, capacity and configuration that would not do what it did under that driver."""
-    if asked.kind not in (Kind.SHARE, Kind.WHOLE, Kind.MIG):
+    if asked.kind not in (Kind.SHARE, Kind.WHOLE, Kind.MIG, Kind.ADMIN):
         return
+    kind = DeviceKind.GPU if asked.kind is Kind.ADMIN else DeviceKind(asked.kind)
     for problem in (*_of_selectors(asked), *_of_constraints(devices, asked), *_of_capacities(asked)):
         yield f"request {asked.request}: {problem}; {_PAGE}"
     yield from explain_nvidia_configs(
-        devices.entries("config"), request=asked.request, kind=DeviceKind(asked.kind), has_admin_access=asked.has_admin_access
+        devices.entries("config"), request=asked.request, kind=kind, has_admin_access=asked.has_admin_access
     )
+
+
+def _explain_own_class(asked: Asked, selectors_of_class: ClassSelectors) -> Iterator[str]:
+    """A warning if the request's class still selects NVIDIA's driver, although our aliases have replaced its classes."""
+    if asked.device_class.endswith(".nvidia.com") or not has_aliases(selectors_of_class):
+        return  # NVIDIA's driver may still serve it, such as vfio.gpu.nvidia.com
+    if any(map(addresses_nvidia, selectors_of_class(asked.device_class) or ())):
+        yield (
+            f"request {asked.request}: the device class {asked.device_class} selects devices of {NVIDIA_DRIVER}, but "
+            f"{driver.NAME} has replaced that driver; replace the name in the class's selectors; {_PAGE}"
+        )
 
 
 def _of_selectors(asked: Asked) -> Iterator[str]:
     for selector in asked.selectors:
-        if _NAMES_NVIDIA.search(selector) and driver.NAME in selector and "device.driver" in selector:
-            continue  # written for both drivers
-        if _NAMES_NVIDIA.search(selector):
+        if is_for_both_drivers(selector):
+            continue
+        if addresses_nvidia(selector):
             yield f"a selector names {NVIDIA_DRIVER}, but this driver and its attribute domain are {driver.NAME}; use that name"
         if unpublished := _UNPUBLISHED.search(selector):
-            yield f"a selector uses the attribute {unpublished[1]}, which this driver does not publish"
+            instead = "; use minor, the N of /dev/nvidiaN" if unpublished[1] == "index" else ""
+            yield f"a selector uses the attribute {unpublished[1]}, which this driver does not publish{instead}"
         if _UPPERCASE_UUID.search(selector) and "Ascii()" not in selector:
             yield "a selector has a UUID with an uppercase prefix, which matches no device; write gpu-… or mig-…"
 

@@ -7,6 +7,7 @@ from typing import Any
 
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiAway, ApiNotFound, ApiRefused
+from vgpu_kube.requests._nvidia import translate_claim
 from vgpu_kube.requests.asked import Asked, selectors_of
 from vgpu_kube.requests.hardware import Hardware, read_slice
 from vgpu_kube.requests.kinds import read_kinds
@@ -76,8 +77,18 @@ class ClusterView:
 
     def selectors(self, asked: Asked) -> tuple[str, ...]:
         """The CEL expressions that a device must match for the request: those of its class, if that exists, and its own."""
-        device_class = self.classes.get("", asked.device_class) or {"spec": {}}
-        return (*selectors_of(device_class["spec"]), *asked.selectors)
+        return (*(self._selectors_of_class(asked.device_class) or ()), *asked.selectors)
+
+    def _selectors_of_class(self, name: str) -> tuple[str, ...] | None:
+        device_class = self.classes.get("", name)
+        return None if device_class is None else selectors_of(device_class["spec"])
+
+    def _claim_spec(self, written: Document) -> Document:
+        """The spec that a claim gets from this one, such as a template's, once NVIDIA's names are translated.
+
+        Never apply it to a stored claim. The scheduler reads that as it is, also if it was not translated.
+        """
+        return translate_claim(written, self._selectors_of_class)
 
     async def has_class(self, name: str) -> bool:
         """Whether there is such a DeviceClass, as far as anybody knows.

@@ -14,7 +14,7 @@ from functools import lru_cache
 from vgpu_kube.cel import matching
 from vgpu_kube.cel._tokens import Token, parse_tokens
 from vgpu_kube.device_config import NVIDIA_CLASSES, NVIDIA_DRIVER
-from vgpu_kube.requests.asked import Kind, Object
+from vgpu_kube.requests.asked import Kind, Object, selectors_of
 from vgpu_kube.requests.kinds import classify
 from vgpu_state import driver
 
@@ -35,15 +35,17 @@ _DOMAIN_PLACES = tuple(
         (r"(?:[(?:,]|&&|\|\|)?", r"(?:[=!]= \w+ \. driver|in \w+ \. (?:attributes|capacity))(?! [.\[])"),
     )
 )
+_MOST_CHARACTERS = 32 << 10  # of all selectors. The webhook serves nobody else while it translates
 _CONTEXT = 24  # tokens on each side of a string
 
 
 def translate_claim(spec: Object, selectors_of_class: ClassSelectors) -> Object:
     """The claim spec with this driver's names in the requests that it serves for NVIDIA's. Idempotent."""
     devices = spec.get("devices") or {}
-    classes = dict(_classes(devices))
+    requests = dict(_requests(devices))
+    classes = {name: one.get("deviceClassName", "") for name, one in requests.items()}
     served = {name for name in set(classes.values()) if serves_for_nvidia(name, selectors_of_class)}
-    if not served:
+    if not served or sum(len(text) for one in requests.values() for text in selectors_of(one)) > _MOST_CHARACTERS:
         return spec
     changed = {"requests": [_translate_request(one, served) for one in devices["requests"]]}
     if devices.get("constraints"):
@@ -71,9 +73,9 @@ def has_aliases(selectors_of_class: ClassSelectors) -> bool:
 @lru_cache(maxsize=256)
 def translate_selector(selector: str) -> str:
     """The selector with this driver as driver name and attribute domain, and with its spelling of UUIDs."""
-    tokens = parse_tokens(selector)
-    if _is_for_both_drivers(tokens):
+    if is_for_both_drivers(selector):
         return selector
+    tokens = parse_tokens(selector)
     words = _words(tokens)
     names = {one.text for one in tokens}
     compares_uuids = not names.isdisjoint(("uuid", "parentUUID")) and "upperAscii" not in names
@@ -90,19 +92,27 @@ def addresses_nvidia(selector: str) -> bool:
 
     A string that is only compared with some value does not count.
     """
+    if NVIDIA_DRIVER not in selector or is_for_both_drivers(selector):
+        return False
     tokens = parse_tokens(selector)
     words = _words(tokens)
     places = (place for place, one in enumerate(tokens) if one.is_string and one.text == NVIDIA_DRIVER)
-    return not _is_for_both_drivers(tokens) and any(_is_domain(words, one) or not _is_compared(words, one) for one in places)
+    return any(_is_domain(words, one) or not _is_compared(words, one) for one in places)
 
 
-def _classes(devices: Object) -> Iterator[tuple[str, str]]:
-    """The name of each request, or `main/sub` of each alternative, with its class."""
+def is_for_both_drivers(selector: str) -> bool:
+    """Whether the selector reads `device.driver` and names both drivers. A translation would make it take the wrong branch."""
+    tokens = parse_tokens(selector) if NVIDIA_DRIVER in selector and driver.NAME in selector else []
+    return {NVIDIA_DRIVER, driver.NAME} <= {one.text for one in tokens if one.is_string} and "driver" in _words(tokens)
+
+
+def _requests(devices: Object) -> Iterator[tuple[str, Object]]:
+    """The `exactly` of each request by its name, and each alternative by `main/sub`."""
     for request in devices.get("requests") or ():
         if request.get("exactly"):
-            yield request.get("name", ""), request["exactly"].get("deviceClassName", "")
+            yield request.get("name", ""), request["exactly"]
         for one in request.get("firstAvailable") or ():
-            yield f"{request.get('name')}/{one.get('name')}", one.get("deviceClassName", "")
+            yield f"{request.get('name')}/{one.get('name')}", one
 
 
 def _classes_under(constraint: Object, classes: dict[str, str]) -> set[str]:
@@ -141,12 +151,6 @@ def _translate_constraint(constraint: Object) -> Object:
         if name.startswith(f"{NVIDIA_DRIVER}/")
     }
     return {**constraint, **ours}
-
-
-def _is_for_both_drivers(tokens: Sequence[Token]) -> bool:
-    """Such a selector branches on the driver's name, and a translation would send it down the wrong branch."""
-    strings = {one.text for one in tokens if one.is_string}
-    return {NVIDIA_DRIVER, driver.NAME} <= strings and "driver" in _words(tokens)
 
 
 def _words(tokens: Sequence[Token]) -> list[str]:

@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from vgpu_kube.pods.legacy_names import LEGACY_SCHEDULERS
+from vgpu_kube.requests._nvidia import translate_claim
 from vgpu_kube.requests.limits import explain_class
 from vgpu_kube.requests.topology import preferring_request
 from vgpu_kube.scheduling._defects import LEAK_REMEDY, PAGE, leaks_at
@@ -36,6 +37,7 @@ def judge_pending(pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> 
     """`claims` are those of the pod that exist, and the specs of templates whose claims do not exist yet."""
     if node := placed_meanwhile(pod, claims, snapshot):
         return Verdict(reasons=[f"the scheduler has just found room on {node}"], fits=True)
+    claims = [one if (one.get("metadata") or {}).get("name") else _as_admitted(one, snapshot) for one in claims]
     placement = Placement(pod, claims, snapshot)
     unchecked = unknowns.unchecked_rules(placement, pod)
     live = {one["metadata"].get("name") for one in claims if one.get("metadata") and "deletionTimestamp" not in one["metadata"]}
@@ -60,6 +62,11 @@ def placed_meanwhile(pod: Object, claims: Sequence[Object], snapshot: Snapshot) 
         if any(one.name == name for one in node.pods) or any(one.claim in waiting for one in node.holdings):
             return node.name
     return None
+
+
+def _as_admitted(template: Object, snapshot: Snapshot) -> Object:
+    """The claim of a template, in which the webhook will translate the names of NVIDIA's driver."""
+    return {**template, "spec": translate_claim(template["spec"], snapshot.classes.selectors.get)}
 
 
 def _explain_held_back(pod: Object, claims: Sequence[Object]) -> Iterator[str]:
