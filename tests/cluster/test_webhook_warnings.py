@@ -47,7 +47,7 @@ def test_a_claim_that_waits_for_a_larger_gpu_gets_a_warning(cluster: Cluster, tm
 def test_a_claim_that_waits_for_its_device_class_gets_a_warning(cluster: Cluster, tmp_path: Path) -> None:
     (warning,) = _warnings(cluster, tmp_path, {"name": "gpu", "exactly": {"deviceClassName": "vgpu"}})
 
-    assert re.match(r"Warning: request gpu .*class vgpu\b.*gpu-manager, mig-manager, vgpu-manager", warning)
+    assert re.match(r"Warning: request gpu .*class vgpu\b.*gpu-admin, gpu-manager, mig-manager, vgpu-manager", warning)
 
 
 def test_a_class_that_was_made_a_moment_ago_is_known(cluster: Cluster, tmp_path: Path) -> None:
