@@ -164,24 +164,6 @@ static nvmlReturn_t find_target(const struct state *state, const struct selector
     return NVML_ERROR_INVALID_ARGUMENT;
 }
 
-/* A fault that names a GPU meets only the calls about it and its MIG devices, one that names a MIG device those about that one; one
- * that names none meets them all. */
-static const struct fault *find_fault(const struct state *state, const char *function, const char *uuid)
-{
-    for (unsigned i = 0; i < state->fault_count; i++) {
-        const struct fault *fault = &state->faults[i];
-        bool here = strcmp(fault->function, "*") == 0 || strcmp(fault->function, function) == 0;
-        if (here && (fault->gpu[0] == '\0' || (uuid != NULL && strcmp(fault->gpu, uuid) == 0)))
-            return fault;
-    }
-    return NULL;
-}
-
-const struct fault *fault_of_gpu(const struct state *state, const char *function, const char *uuid)
-{
-    return find_fault(state, function, uuid);
-}
-
 struct pass {
     const char *function;
     bool opens;                      /* init: let through before there was an init, and counted when it succeeds */
@@ -230,9 +212,9 @@ static nvmlReturn_t judge(const struct pass *pass, bool *hangs)
         if (pass->mig != NULL)
             *pass->mig = target.mig == NULL ? (struct mig_device){0} : *target.mig;
     }
-    const struct fault *fault = find_fault(state, pass->function, target.gpu == NULL ? NULL : target.gpu->uuid);
+    const struct fault *fault = fault_of_gpu(state, pass->function, target.gpu == NULL ? NULL : target.gpu->uuid);
     if (fault == NULL && target.mig != NULL)
-        fault = find_fault(state, pass->function, target.mig->uuid);
+        fault = fault_of_gpu(state, pass->function, target.mig->uuid);
     if (fault != NULL && fault->kill)
         kill_caller();
     *hangs = fault != NULL && fault->hang;

@@ -46,9 +46,6 @@ nvmlReturn_t gate_locked(const char *function, nvmlReturn_t (*use)(const struct 
 /* Within gate_locked: how many GPUs this session counts. */
 unsigned gpu_count(const struct state *state);
 
-/* Within gate_locked: the fault that `function` meets on the GPU `uuid`, or NULL. */
-const struct fault *fault_of_gpu(const struct state *state, const char *function, const char *uuid);
-
 /* Copies text to a caller's buffer, or says that it does not fit. */
 nvmlReturn_t put_text(const char *text, char *buffer, unsigned size);
 

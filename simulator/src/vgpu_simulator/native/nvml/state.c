@@ -202,3 +202,16 @@ bool parse_bus_id(const char *text, struct bus_address *bus)
     char rest;
     return sscanf(text, "%8x:%2x:%2x.%1x%c", &bus->domain, &bus->bus, &bus->device, &bus->function, &rest) == 4;
 }
+
+/* A fault that names a GPU meets only the calls about it and its MIG devices, one that names a MIG device those about that one; one
+ * that names none meets them all. */
+const struct fault *fault_of_gpu(const struct state *state, const char *function, const char *uuid)
+{
+    for (unsigned i = 0; i < state->fault_count; i++) {
+        const struct fault *fault = &state->faults[i];
+        bool here = strcmp(fault->function, "*") == 0 || strcmp(fault->function, function) == 0;
+        if (here && (fault->gpu[0] == '\0' || (uuid != NULL && strcmp(fault->gpu, uuid) == 0)))
+            return fault;
+    }
+    return NULL;
+}

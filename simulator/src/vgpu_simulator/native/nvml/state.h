@@ -120,6 +120,9 @@ struct state {
 /* Fills `state` from JSON text; false with a sentence in `why` leaves it unusable. */
 bool state_parse(const char *text, size_t length, struct state *state, char *why, size_t why_size);
 
+/* The fault that `function` meets on the GPU `uuid`, or NULL. */
+const struct fault *fault_of_gpu(const struct state *state, const char *function, const char *uuid);
+
 /* "0000:0F:00.0" or "00000000:0f:00.0" as numbers. */
 bool parse_bus_id(const char *text, struct bus_address *bus);
 

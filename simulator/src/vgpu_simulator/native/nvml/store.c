@@ -205,6 +205,16 @@ nvmlReturn_t store_change(const char *path, const char *gpu_uuid, store_change_t
     return status;
 }
 
+bool store_read(const char *path, struct state *state)
+{
+    struct store store = lock_store(open_directory(path), path);
+    bool is_read = store.state != NULL;
+    if (is_read)
+        *state = *store.state;
+    unlock_store(&store);
+    return is_read;
+}
+
 void store_settle(const char *path)
 {
     int directory = open_directory(path);

@@ -19,6 +19,9 @@ typedef nvmlReturn_t store_change_t(const struct state *state, struct gpu *gpu, 
 /* Applies `change` to the current state in the file `path`. NVML_ERROR_UNKNOWN, with the reason on stderr, if it is read-only. */
 nvmlReturn_t store_change(const char *path, const char *gpu_uuid, store_change_t *change, void *context);
 
+/* Reads the file `path`; false if it is missing or invalid. */
+bool store_read(const char *path, struct state *state);
+
 /* Waits for a change that is in progress, or completes one that was interrupted. */
 void store_settle(const char *path);
 

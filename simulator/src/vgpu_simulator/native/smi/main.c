@@ -2,6 +2,7 @@
  *
  * Static, so that it runs in any image. Knows what people type to look at their GPUs, and refuses the rest.
  */
+#include "compute_policy.h"
 #include "query.h"
 #include "table.h"
 
@@ -14,6 +15,8 @@ static const char help[] = "nvidia-smi of a simulated node. It stands in for NVI
                            "  nvidia-smi                                    a table of the GPUs that this container was given\n"
                            "  nvidia-smi -L                                 their names and UUIDs, and their MIG devices\n"
                            "  nvidia-smi --query-gpu=FIELDS --format=csv[,noheader][,nounits]\n"
+                           "  nvidia-smi compute-policy [-i GPUS] --list    their time slices\n"
+                           "  nvidia-smi compute-policy [-i GPUS] --set-timeslice 0|1|2|3\n"
                            "  nvidia-smi --help\n\n"
                            "FIELDS are some of " QUERY_FIELDS ".\n";
 
@@ -41,6 +44,8 @@ int main(int argc, char **argv)
     static struct view view;
     char *fields = NULL, *format = NULL;
     bool is_list = false;
+    if (argc > 1 && strcmp(argv[1], "compute-policy") == 0)
+        return compute_policy(argv + 2);
     for (int i = 1; i < argc; i++)
         if (strcmp(argv[i], "-h") == 0 || strcmp(argv[i], "--help") == 0)
             return fputs(help, stdout) < 0;
