@@ -1,1 +1,1 @@
-"""CUDA's Multi-Process Service: one control daemon for each resource that is shared by it."""
+"""CUDA's Multi-Process Service: one control daemon for each extended resource, and for each claim configuration, that uses it."""

@@ -1,7 +1,7 @@
 """The process that runs the control daemons, `python -m vgpu_device.mps`. It is the container `mps`.
 
 A control daemon and all that it serves end with the container in which it was started. So this container does nothing else, and
-an update of device-plugin does not touch it.
+an update of device-plugin or dra-plugin does not touch it.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 from typing import NoReturn
 
@@ -19,6 +20,7 @@ from vgpu_device.mps import shared_memory
 from vgpu_device.mps.control_program import ControlProgram
 from vgpu_device.mps.supervisor import Supervisor
 from vgpu_gpus.nvml.library import NvmlLibrary
+from vgpu_state.files import _mps_paths
 
 _log = structlog.get_logger()
 
@@ -42,13 +44,15 @@ async def serve(root: Path, driver_root: Path, stop: asyncio.Event) -> None:
         StartFailed: the MPS root is missing, or this process may not mount.
     """
     _check_root(root)
-    lock = await locks.hold_unless_stopped(root / ".supervisor.lock", stop, on_wait=lambda: _stand_by(root))
-    if lock is None:
-        return
-    shared_memory.ensure_mounted(root)
-    _log.info("serving")
-    await Supervisor(root, ControlProgram(driver_root), NvmlLibrary(driver_root)).serve(stop)
-    os.close(lock)
+    with ExitStack() as held:
+        for name in (_mps_paths.CLAIMS_LOCK, _mps_paths.SUPERVISOR_LOCK):
+            lock = await locks.hold_unless_stopped(root / name, stop, on_wait=lambda: _stand_by(root))
+            if lock is None:
+                return
+            held.callback(os.close, lock)
+        shared_memory.ensure_mounted(root)
+        _log.info("serving")
+        await Supervisor(root, ControlProgram(driver_root), NvmlLibrary(driver_root)).serve(stop)
 
 
 def _check_root(root: Path) -> None:

@@ -29,6 +29,8 @@ from vgpu_state.ids import GpuUuid
 _log = structlog.get_logger()
 
 QUESTION = "get_default_active_thread_percentage"
+# With an option that it does not know, the program acts as the front end of a daemon. Source: drivers 535 and 550.
+_NO_DAEMON = "Cannot find MPS control daemon process"
 _SILENT_LOOKS = 3
 _DEATH_LOOKS, _DEATH_LOOK_S = 100, 0.02
 _LONGEST_LOG_BYTES = 1 << 20  # each question adds some 300 bytes, and the root is usually in memory
@@ -77,8 +79,7 @@ class ControlDaemon:
         replace_file_unsynced(self._record, encode_plans({self._resource: plan}), mode=0o644)
         compute_mode.ensure_exclusive(self._library, plan.gpus)
         if find_daemon(self._pipes) is None:
-            libraries = self._root / ".libraries"
-            self._program.start(plan.gpus, pipes=self._pipes, logs=self._logs, libraries=libraries)
+            self._start(plan)
         self._limit(plan)
         replace_file_unsynced(self._marker, b"", mode=0o644)
 
@@ -127,14 +128,31 @@ class ControlDaemon:
             remove_file(self._marker)
             self._kill()
 
+    @property
+    def _shared_memory(self) -> Path:
+        return paths.shared_memory(self._root)
+
+    def _start(self, plan: DaemonPlan) -> None:
+        options = ("-M",) if plan._is_multi_user else ()
+        try:
+            self._program.start(
+                plan.gpus, pipes=self._pipes, logs=self._logs, libraries=self._root / ".libraries", _options=options
+            )
+        except NotReady as exc:
+            if plan._is_multi_user and _NO_DAEMON in str(exc):
+                raise NotReady(
+                    "the nvidia-cuda-mps-control of this node's driver has no multi-user mode; remove multiUser from the "
+                    "claim, or upgrade the NVIDIA driver"
+                ) from exc
+            raise
+
     def _label(self) -> None:
         """Lets confined clients reach the pipes and the shared memory. A client that cannot is refused by the exclusive GPU."""
-        shared_memory = paths.shared_memory(self._root)
         if _selinux.read_label(self._pipes) is None:
             return
         errors: dict[PurePath, OSError] = {}
         # Not the files in the shared memory: their categories keep the clients apart.
-        for directory, depth in ((self._pipes, 1), (shared_memory, 0)):
+        for directory, depth in ((self._pipes, 1), (self._shared_memory, 0)):
             relabeling = _selinux.Relabeling(directory)
             relabeling.share(directory, depth=depth)
             errors |= relabeling.errors
@@ -173,7 +191,7 @@ class ControlDaemon:
 
     def _limit(self, plan: DaemonPlan) -> None:
         """Sets the limits for servers that start later, and for new clients of those that run."""
-        limits = [f"{ordinal} {mib}M" for ordinal, mib in enumerate(plan.memory_mib)]
+        limits = [f"{ordinal} {mib}M" for ordinal, mib in enumerate(plan.memory_mib) if mib]
         commands = [f"set_default_device_pinned_mem_limit {limit}" for limit in limits]
         for server in self._numbers("get_server_list"):
             commands += [f"set_device_pinned_mem_limit {server} {limit}" for limit in limits]
@@ -202,5 +220,5 @@ def read_record(root: Path, resource: str) -> DaemonPlan | None:
 
 
 def recorded_resources(root: Path) -> set[str]:
-    """The resources that have a daemon, or had one that was not ended in good order."""
+    """The resources and claims that have a daemon, or had one that was not ended in good order."""
     return {str(record.parent.relative_to(root)) for record in root.glob("*/*/daemon.json")}

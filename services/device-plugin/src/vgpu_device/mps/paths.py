@@ -10,12 +10,14 @@ from dataclasses import dataclass
 from pathlib import PurePath, PurePosixPath
 from typing import TypeVar
 
-_P = TypeVar("_P", bound=PurePath)
+from vgpu_state.files._mps_paths import ENV_PIPES as ENV_PIPES
+from vgpu_state.files._mps_paths import ROOT as ROOT
+from vgpu_state.files._mps_paths import SHARED_MEMORY as SHARED_MEMORY
+from vgpu_state.files._mps_paths import marker as marker
+from vgpu_state.files._mps_paths import pipes as pipes
+from vgpu_state.files._mps_paths import record as record
 
-ROOT = PurePosixPath("/mps")
-"""Where device-plugin and the daemons have the host's MPS root mounted."""
-ENV_PIPES = "CUDA_MPS_PIPE_DIRECTORY"
-SHARED_MEMORY = PurePosixPath("/dev/shm")
+_P = TypeVar("_P", bound=PurePath)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,23 +41,8 @@ def plans(root: _P) -> _P:
     return root / "daemons.json"
 
 
-def record(root: _P, resource: str) -> _P:
-    """The file that says what the daemon of a resource was last told to do."""
-    return root / resource / "daemon.json"
-
-
-def pipes(root: _P, resource: str) -> _P:
-    """The directory in which clients find the daemon of a resource. Containers may write here."""
-    return root / resource / "pipe"
-
-
 def logs(root: _P, resource: str) -> _P:
     return root / resource / "log"
-
-
-def marker(root: _P, resource: str) -> _P:
-    """The file that exists while the daemon of a resource serves."""
-    return root / resource / ".started"
 
 
 def shared_memory(root: _P) -> _P:

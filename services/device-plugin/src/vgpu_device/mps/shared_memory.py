@@ -7,13 +7,18 @@ from __future__ import annotations
 
 import ctypes
 import os
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from vgpu_daemon.run import StartFailed
 from vgpu_device.mps import paths
+from vgpu_state.durable import storage
 
-# include/uapi/linux/mount.h
-_NOSUID, _NODEV, _NOEXEC, _BIND, _RELATIME = 0x2, 0x4, 0x8, 0x1000, 0x200000
+# include/uapi/linux/mount.h and sched.h, and umount(2)
+_NOSUID, _NODEV, _NOEXEC, _BIND, _REC, _SLAVE, _RELATIME = 0x2, 0x4, 0x8, 0x1000, 0x4000, 0x80000, 0x200000
+_CLONE_NEWNS, _MNT_DETACH = 0x20000, 0x2
+_TMPFS_FLAGS = _NOSUID | _NODEV | _NOEXEC | _RELATIME
 
 
 def ensure_mounted(root: Path, *, own: Path = Path(paths.SHARED_MEMORY)) -> None:
@@ -27,17 +32,56 @@ def ensure_mounted(root: Path, *, own: Path = Path(paths.SHARED_MEMORY)) -> None
     """
     shared = paths.shared_memory(root)
     if not os.path.ismount(shared):
-        _mount("tmpfs", shared, kind=b"tmpfs", flags=_NOSUID | _NODEV | _NOEXEC | _RELATIME)
+        _mount("tmpfs", shared, kind=b"tmpfs", flags=_TMPFS_FLAGS)
     if not os.path.samefile(shared, own):
         _mount(str(shared), own, kind=None, flags=_BIND)
 
 
+def _ensure_tmpfs(directory: Path, *, options: str = "") -> None:
+    """Raises StorageFailed if it cannot be mounted."""
+    with storage("mount a tmpfs at", directory):
+        directory.mkdir(exist_ok=True)
+        if not os.path.ismount(directory):
+            _call("mount", b"tmpfs", os.fsencode(directory), b"tmpfs", ctypes.c_ulong(_TMPFS_FLAGS), options.encode())
+
+
+def _unmount(directory: Path) -> None:
+    """Raises StorageFailed if it stays mounted."""
+    with storage("unmount", directory):
+        if os.path.ismount(directory):
+            _call("umount2", os.fsencode(directory), _MNT_DETACH)
+
+
+def _run_with(shared: Path, start: Callable[[], None]) -> None:
+    """Calls `start` so that the programs it starts have `shared` as /dev/shm. MPS has no setting for that path.
+
+    A mount namespace belongs to a thread, so the rest of this process keeps its own.
+
+    Raises:
+        StorageFailed: this process may not mount.
+    """
+
+    def in_new_namespace() -> None:
+        with storage("mount as /dev/shm", shared):
+            _call("unshare", _CLONE_NEWNS)
+            # Otherwise the next mount would propagate to the host, and hide the shared memory of device-plugin's clients.
+            _call("mount", None, b"/", None, ctypes.c_ulong(_REC | _SLAVE), None)
+            _call("mount", os.fsencode(shared), os.fsencode(paths.SHARED_MEMORY), None, ctypes.c_ulong(_BIND), None)
+        start()
+
+    with ThreadPoolExecutor(max_workers=1) as thread:
+        thread.submit(in_new_namespace).result()
+
+
+def _call(function: str, *arguments: object) -> None:
+    if getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments) != 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
 def _mount(source: str, target: Path, *, kind: bytes | None, flags: int) -> None:
-    libc = ctypes.CDLL(None, use_errno=True)
     try:
         target.mkdir(exist_ok=True)
-        if libc.mount(os.fsencode(source), os.fsencode(target), kind, ctypes.c_ulong(flags), None) != 0:
-            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        _call("mount", os.fsencode(source), os.fsencode(target), kind, ctypes.c_ulong(flags), None)
     except OSError as exc:
         raise StartFailed(
             f"cannot mount {source} at {target}: {exc.strerror}; the container must be privileged, and have the MPS root "

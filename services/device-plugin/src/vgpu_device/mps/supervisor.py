@@ -1,10 +1,11 @@
-"""Keeps the control daemons as device-plugin plans them: starts, restarts and ends them."""
+"""Keeps the control daemons as device-plugin and dra-plugin plan them: starts, restarts and ends them."""
 
 from __future__ import annotations
 
 import asyncio
 import time
 from collections.abc import Callable
+from contextlib import nullcontext
 from pathlib import Path
 
 import structlog
@@ -14,12 +15,14 @@ from vgpu_daemon.faults import Faults
 from vgpu_daemon.waiting import is_set_within
 from vgpu_daemon.workers import Workers
 from vgpu_device.mps import paths
+from vgpu_device.mps._claim_daemon import ClaimDaemon, claim_daemons
 from vgpu_device.mps.control_daemon import ControlDaemon, recorded_resources
 from vgpu_device.mps.control_program import ControlProgram
 from vgpu_device.mps.plans import DaemonPlan, decode_plans
 from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_state.durable import storage
 from vgpu_state.errors import PreconditionFailed, VgpuError
+from vgpu_state.files._mps_paths import claim_of
 
 _log = structlog.get_logger()
 
@@ -63,6 +66,7 @@ class Supervisor:
         self._daemons: dict[str, ControlDaemon] = {}
         self._paces: dict[str, _Pace] = {}
         self._faults: Faults[str] = Faults()
+        self._withdrawn: set[str] = set()  # daemons of claims that are being removed
         self._looks = 0
 
     async def serve(self, stop: asyncio.Event) -> None:
@@ -78,23 +82,48 @@ class Supervisor:
 
     def look(self) -> None:
         """Brings each daemon in line with its plan, if an attempt is due. A fault of one does not concern the others."""
-        plans = self._read_plans()
-        if plans is None:
-            return
-        for resource in sorted(recorded_resources(self._root) - plans.keys()):
-            self._attempt(resource, self._daemon(resource).release)
-        for resource, plan in plans.items():
-            self._keep(resource, plan)
+        for name in claim_daemons(self._root):
+            self._follow_claim(name)
+        if (plans := self._read_plans()) is not None:
+            for resource in sorted(recorded_resources(self._root) - plans.keys()):
+                if claim_of(resource) is None:
+                    self._attempt(resource, self._daemon(resource).release)
+            for resource, plan in plans.items():
+                self._keep(resource, plan)
         self._looks += 1
 
     def end(self) -> None:
-        """Ends all daemons. Their clients have some seconds to end before."""
+        """Ends all daemons. Their clients have some seconds in total to exit, so that every GPU is restored in time."""
+        due_s = self._clock() + _CLIENTS_HAVE_S
         for resource in sorted(recorded_resources(self._root)):
             try:
-                self._daemon(resource).end(clients_have_s=_CLIENTS_HAVE_S)
+                self._daemon(resource).end(clients_have_s=max(round(due_s - self._clock()), 1))
                 _log.info("MPS daemon stopped", resource=resource)
             except VgpuError as exc:
                 _log.warning("MPS daemon not stopped", resource=resource, reason=str(exc))
+
+    def _follow_claim(self, name: str) -> None:
+        daemon = self._daemon(name)
+        assert isinstance(daemon, ClaimDaemon)
+        try:
+            plan = daemon.read_plan()
+        except VgpuError as exc:
+            if self._faults.begins(name, str(exc)):
+                _log.warning("MPS daemon plans ignored", resource=name, reason=str(exc))
+            return
+        if plan is not None:
+            self._keep(name, plan)
+            return
+        if name not in self._withdrawn:  # Unprepare must not wait for the backoff of failed starts
+            self._withdrawn.add(name)
+            self._paces[name] = _Pace(self._clock)
+        self._attempt(name, lambda: self._remove(name, daemon))
+
+    def _remove(self, name: str, daemon: ClaimDaemon) -> None:
+        daemon.remove()
+        del self._daemons[name], self._paces[name]
+        self._withdrawn.discard(name)
+        _log.info("MPS daemon stopped", resource=name)
 
     def _keep(self, resource: str, plan: DaemonPlan) -> None:
         daemon = self._daemon(resource)
@@ -118,8 +147,10 @@ class Supervisor:
         if not pace.is_due():
             return
         pace.begin()
+        daemon = self._daemon(resource)
         try:
-            act()
+            with daemon.reporting() if isinstance(daemon, ClaimDaemon) else nullcontext():
+                act()
             self._faults.end(resource)
         except VgpuError as exc:
             if self._faults.begins(resource, str(exc)):
@@ -127,7 +158,8 @@ class Supervisor:
 
     def _daemon(self, resource: str) -> ControlDaemon:
         if resource not in self._daemons:
-            self._daemons[resource] = ControlDaemon(resource, root=self._root, program=self._program, library=self._library)
+            kind = ControlDaemon if claim_of(resource) is None else ClaimDaemon
+            self._daemons[resource] = kind(resource, root=self._root, program=self._program, library=self._library)
             self._paces[resource] = _Pace(self._clock)
         return self._daemons[resource]
 

@@ -80,7 +80,7 @@ static int open_log(void)
 }
 
 /* In the background. Says a byte on `ready` once clients can connect, or the reason why not. */
-static int run_daemon(int ready)
+static int run_daemon(int ready, bool is_multi_user)
 {
     setsid();
     if (!take_lock()) {
@@ -94,6 +94,8 @@ static int run_daemon(int ready)
         dup2(nothing, fd);
     write_pid();
     dprintf(log, "Starting control daemon using socket %s\n", in_pipe_directory("control"));
+    if (is_multi_user)
+        dprintf(log, "Multi-user mode\n");
     dprintf(ready, "R");
     close(ready);
     serve(listener, log);
@@ -101,7 +103,7 @@ static int run_daemon(int ready)
     return 0;
 }
 
-static int start_daemon(void)
+static int start_daemon(bool is_multi_user)
 {
     int ready[2];
     char answer[128];
@@ -110,7 +112,7 @@ static int start_daemon(void)
     if (pipe2(ready, O_CLOEXEC) != 0)
         return 1;
     if (fork() == 0)
-        _exit(run_daemon(ready[1]));
+        _exit(run_daemon(ready[1], is_multi_user));
     close(ready[1]);
     ssize_t got = read(ready[0], answer, sizeof answer);
     if (got == 1 && answer[0] == 'R')
@@ -143,7 +145,10 @@ int main(int count, char **arguments)
     if (count == 1)
         return send_commands();
     if (count == 2 && strcmp(arguments[1], "-d") == 0)
-        return start_daemon();
-    fprintf(stderr, "the stand-in knows no option but -d\n");
+        return start_daemon(false);
+    /* Newer drivers have -M. Source: dra-driver-nvidia-gpu, templates/mps-control-daemon.tmpl.yaml. */
+    if (count == 3 && strcmp(arguments[1], "-d") == 0 && strcmp(arguments[2], "-M") == 0)
+        return start_daemon(true);
+    fprintf(stderr, "the stand-in knows no options but -d and -d -M\n");
     return 1;
 }

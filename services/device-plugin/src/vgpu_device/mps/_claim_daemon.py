@@ -1,0 +1,80 @@
+"""The control daemon of a ResourceClaim, which dra-plugin plans. `vgpu_state.files._mps_paths` describes the exchange.
+
+Its pipe directory and shared memory are file systems of their own. Other tenants cannot see them, the claim's containers cannot
+fill the node's /run, and an unmount discards whatever they left there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path, PurePosixPath
+
+from vgpu_device.mps import shared_memory
+from vgpu_device.mps.control_daemon import ControlDaemon
+from vgpu_state import durable, jsonshape
+from vgpu_state.errors import VgpuError
+from vgpu_state.files import _mps_paths
+from vgpu_state.objects._sharing import DaemonPlan, decode_plans
+from vgpu_state.reader import read_file
+
+_MAX_PLAN_BYTES = 1 << 16
+_PIPE_OPTIONS = "size=1m,nr_inodes=1024,mode=755"
+
+
+class ClaimDaemon(ControlDaemon):
+    """Writes each failure to a file, so that dra-plugin can return the reason to kubelet."""
+
+    def read_plan(self) -> DaemonPlan | None:
+        """None if dra-plugin has withdrawn the plan.
+
+        Raises:
+            VgpuError: the plan cannot be read.
+        """
+        raw = read_file(_mps_paths.claim_plan(PurePosixPath(self._root), self._resource), limit=_MAX_PLAN_BYTES)
+        if raw is None:
+            return None
+        if (plan := decode_plans(raw).get(self._resource)) is None:
+            raise jsonshape.FieldError(self._resource, "is missing")
+        return plan
+
+    def remove(self) -> None:
+        """Stops the daemon and any remaining client, restores the compute mode, and removes the directory last.
+
+        Raises:
+            NotReady: the compute mode cannot be restored.
+            StorageFailed: the directory cannot be removed.
+        """
+        self.end(clients_have_s=1)
+        for directory in (self._pipes, self._shared_memory):
+            shared_memory._unmount(directory)
+        durable.remove_tree(self._root / self._resource)
+
+    @contextmanager
+    def reporting(self) -> Iterator[None]:
+        """Wraps one attempt to start or remove the daemon."""
+        error = _mps_paths.claim_error(self._root, self._resource)
+        durable.remove_file(error)
+        try:
+            yield
+        except VgpuError as exc:
+            durable.replace_file_unsynced(error, str(exc).encode(errors="replace"), mode=0o644)
+            raise
+
+    @property
+    def _shared_memory(self) -> Path:
+        return _mps_paths.claim_shared_memory(self._root, self._resource)
+
+    def _make_directories(self) -> None:
+        shared_memory._ensure_tmpfs(self._pipes, options=_PIPE_OPTIONS)
+        shared_memory._ensure_tmpfs(self._shared_memory)
+        super()._make_directories()
+
+    def _start(self, plan: DaemonPlan) -> None:
+        shared_memory._run_with(self._shared_memory, partial(super()._start, plan))
+
+
+def claim_daemons(root: Path) -> list[str]:
+    """The names of the claims' daemons that are planned, or not yet removed."""
+    return sorted(str(directory.relative_to(root)) for directory in root.glob(_mps_paths.CLAIM_DAEMONS))
