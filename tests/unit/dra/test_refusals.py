@@ -20,7 +20,7 @@ from typing import Any
 
 import pytest
 
-from vgpu_dra.claims.policy import occupancy, prepare
+from vgpu_dra.claims.policy import _sharing, occupancy, prepare
 from vgpu_dra.claims.policy.prepare import NodeNow
 from vgpu_dra.partitions.policy import (
     assigners,
@@ -235,6 +235,7 @@ LIBRARY = "/etc/vgpu-manager/driver/libvgpu-control.so"
 CONFIG = "status.allocation.devices.config[0]"
 VFIO = {"apiVersion": "resource.nvidia.com/v1beta1", "kind": "VfioDeviceConfig"}
 TIME_SLICING = {"kind": "GpuConfig", "sharing": {"strategy": "TimeSlicing"}}
+LIMIT_OF_SECOND_GPU = {"defaultPerDevicePinnedMemoryLimit": {"1": "1Gi"}}
 IN_MIG_MODE = replace(INVENTORY, gpus=(replace(h100(5), is_mig=True),))
 IN_LAST_PLACE = replace(INVENTORY, gpus=(replace(h100(5), index=16),))
 
@@ -304,6 +305,16 @@ CLAIMS: Mapping[str, tuple[Refuse, str]] = {
         preparing(replace(SHARE, request=GPU.request), configs=configured(**TIME_SLICING)),
         f"{CONFIG} configures TimeSlicing for request solver, but a share has other tenants on its GPU; request a whole GPU "
         "(class gpu-manager), remove the entry, or limit its requests",
+    ),
+    "MPS on a node without its component": (
+        preparing(GPU, configs=configured(kind="GpuConfig", sharing={"strategy": "MPS"})),
+        f"{CONFIG} configures MPS, but this node does not run MPS control daemons; add components/mps (Helm: "
+        "components.mps=true)",
+    ),
+    "an MPS limit for a GPU that the claim lacks": (
+        preparing(GPU, configs=configured(kind="GpuConfig", sharing={"strategy": "MPS", "mpsConfig": LIMIT_OF_SECOND_GPU})),
+        f"{CONFIG} has a defaultPerDevicePinnedMemoryLimit for GPU 1, but applies to 0 ({WHOLE.gpu_uuid}); use one of these "
+        "indexes",
     ),
     "MPS on a MIG device": (
         lambda: device_config.check_supported(*configured(kind="MigDeviceConfig", sharing={"strategy": "MPS"})),
@@ -607,7 +618,7 @@ def test_refusal_tells_the_author_of_the_pod_what_to_do(situation: str) -> None:
 
 
 MODULES = (
-    *(prepare, occupancy, other_stacks, allocation, device_config, share_size),
+    *(prepare, _sharing, occupancy, other_stacks, allocation, device_config, share_size),
     *(assigners, container_rules, create_check, eager, holding, kubelet_listing, limits, start_check),
 )
 

@@ -72,6 +72,8 @@ _OPTIONS = (
     options._REMOVE_STARTUP_TAINT,
     options._PUBLISH_USAGE,
     options._GPU_SETUP_DIR,
+    options.MPS_DIR,
+    options._HOST_MPS_DIR,
     options.HTTP_LISTEN,
     *_DEPRECATED,
 )
@@ -104,6 +106,7 @@ class Config:
     _removes_startup_taint: bool = False
     _monitor_socket: Path | None = None  # None if usage is not published
     _gpu_setup_dir: Path | None = None  # None on a node without gpu-setup
+    _mps_dir: Path | None = None  # None on a node without components/mps
 
     @property
     def pod_resources_socket(self) -> Path:
@@ -184,6 +187,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
             compute_policies=policies,
             share_capabilities=capabilities,
             hotplug=offer.owners if offer.has_hotplug else None,
+            _host_mps_root=options.absolute_path(given, options._HOST_MPS_DIR) if given["host-mps-dir"] else None,
         ),
         offer=offer,
         paths=NodePaths(
@@ -213,6 +217,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         _removes_startup_taint=options.flag(given, options._REMOVE_STARTUP_TAINT),
         _monitor_socket=run_dir / "monitor" / "monitor.sock" if options.flag(given, options._PUBLISH_USAGE) else None,
         _gpu_setup_dir=options.absolute_path(given, options._GPU_SETUP_DIR) if given["gpu-setup-dir"] else None,
+        _mps_dir=options.absolute_path(given, options.MPS_DIR) if given["host-mps-dir"] else None,
     )
     if config._removes_startup_taint and isinstance(config.claims_from, Path):
         raise BadUsage("--remove-startup-taint needs an API server: set --claims-from=api, or set the option to false")

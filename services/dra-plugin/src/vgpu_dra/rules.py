@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from pathlib import PurePath
 
 from vgpu_gpus.driver.catalog import CUDA_ONLY, Capabilities
 from vgpu_gpus.inventory import Gpu
@@ -100,6 +101,7 @@ class NodeRules(ContainerRules):
     share_capabilities: Capabilities = CUDA_ONLY
     hotplug: Owners | None = None  # whose the GPUs are; None if no GPU may be attached to a running container
     is_memory_only: bool = False  # as in OfferRules; each claim's own class decides how it is prepared
+    _host_mps_root: PurePath | None = None  # None on a node without components/mps
 
 
 def parse_ratio(text: str) -> int:

@@ -60,6 +60,7 @@ SHARE_DRIVER_CAPABILITIES = Option(
 PROC_ROOT = Option("proc-root", "/proc", "mount point of the host's /proc")
 CGROUP_ROOT = Option("cgroup-root", "/sys/fs/cgroup", "mount point of the host's /sys/fs/cgroup")
 MPS_DIR = Option("mps-dir", "/mps", "directory of CUDA's Multi-Process Service; device-plugin and the clients need the same path")
+_HOST_MPS_DIR = Option("host-mps-dir", "", "--mps-dir as seen by the container runtime; empty: claims cannot configure MPS")
 CLAIMS_FROM = Option(
     "claims-from",
     "api",

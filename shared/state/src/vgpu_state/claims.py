@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 
 from vgpu_state.container_abi import CompatibilityMode
@@ -24,6 +24,7 @@ from vgpu_state.objects._results import PreparedHotplug as PreparedHotplug
 from vgpu_state.objects._results import PreparedMig as PreparedMig
 from vgpu_state.objects._results import PreparedResult as PreparedResult
 from vgpu_state.objects._results import PreparedVgpu as PreparedVgpu
+from vgpu_state.objects._sharing import ClaimSharing
 from vgpu_state.objects.extensions import Extension
 from vgpu_state.objects.refs import ClaimRef as ClaimRef
 from vgpu_state.objects.refs import PodRef as PodRef
@@ -143,6 +144,7 @@ class ClaimRecord:
     extension: Extension | None = None
     enforcement: Enforcement = Enforcement.LIBRARY
     results: tuple[PreparedResult, ...]
+    _sharing: ClaimSharing = field(default_factory=ClaimSharing)
 
     @property
     def mode(self) -> AssignmentMode:

@@ -101,6 +101,7 @@ class Manifest:
     pool: str = "node-a"
     annotations: Mapping[str, str] = field(default_factory=dict)
     reserved_for: tuple[PodManifest, ...] = ()
+    config: tuple[Mapping[str, Any], ...] = ()  # entries of spec.devices.config
 
     def document(self) -> dict[str, Any]:
         results = [share.result(pool=self.pool) for share in self.shares]
@@ -110,12 +111,14 @@ class Manifest:
             {"name": s.request} | ({"exactly": {"deviceClassName": s.device_class}} if s.device_class else {})
             for s in self.shares
         ]
+        config = {"config": list(self.config)} if self.config else {}
+        allocated = {"results": results} | ({"config": [{"source": "FromClaim", **c} for c in self.config]} if config else {})
         return {
             "apiVersion": "resource.k8s.io/v1",
             "kind": "ResourceClaim",
             "metadata": metadata | ({"annotations": dict(self.annotations)} if self.annotations else {}),
-            "spec": {"devices": {"requests": requests}},
-            "status": {"allocation": {"devices": {"results": results}}} | ({"reservedFor": consumers} if consumers else {}),
+            "spec": {"devices": {"requests": requests, **config}},
+            "status": {"allocation": {"devices": allocated}} | ({"reservedFor": consumers} if consumers else {}),
         }
 
     def write(self, directory: Path) -> None:

@@ -73,8 +73,3 @@ class ClaimDaemon(ControlDaemon):
 
     def _start(self, plan: DaemonPlan) -> None:
         shared_memory._run_with(self._shared_memory, partial(super()._start, plan))
-
-
-def claim_daemons(root: Path) -> list[str]:
-    """The names of the claims' daemons that are planned, or not yet removed."""
-    return sorted(str(directory.relative_to(root)) for directory in root.glob(_mps_paths.CLAIM_DAEMONS))

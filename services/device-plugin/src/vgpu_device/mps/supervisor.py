@@ -15,14 +15,14 @@ from vgpu_daemon.faults import Faults
 from vgpu_daemon.waiting import is_set_within
 from vgpu_daemon.workers import Workers
 from vgpu_device.mps import paths
-from vgpu_device.mps._claim_daemon import ClaimDaemon, claim_daemons
+from vgpu_device.mps._claim_daemon import ClaimDaemon
 from vgpu_device.mps.control_daemon import ControlDaemon, recorded_resources
 from vgpu_device.mps.control_program import ControlProgram
 from vgpu_device.mps.plans import DaemonPlan, decode_plans
 from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_state.durable import storage
 from vgpu_state.errors import PreconditionFailed, VgpuError
-from vgpu_state.files._mps_paths import claim_of
+from vgpu_state.files._mps_paths import claim_daemons, claim_of
 
 _log = structlog.get_logger()
 

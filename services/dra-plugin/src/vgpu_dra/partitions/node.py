@@ -102,7 +102,8 @@ class Node:
             raise CudaMissing(f"claim {record.claim}: {why}")
         edits = {r.grant.key: share_edits.device_edits(record, r, rules=self.rules) for r in record.vgpus}
         common = share_edits._common_edits(record, self.rules)
-        return ClaimSpec(record=record, files=files, share_files=share_files or files, edits=edits, common=common)
+        mps = {} if self.rules._host_mps_root is None else cdi_file._mps_edits(record, self.rules._host_mps_root)
+        return ClaimSpec(record=record, files=files, share_files=share_files or files, edits=edits, common=common, mps=mps)
 
     def device_path(self, gpu: Gpu) -> Path:
         """The GPU's device node, as this process sees it."""

@@ -18,7 +18,7 @@ from vgpu_dra.tree import cdi_file
 from vgpu_gpus import claim_file
 from vgpu_gpus.edits import DeviceNode, Edits, NodeFiles, encode_document, encode_edits
 from vgpu_state.claims import ClaimRecord, Enforcement, PreparedHotplug, PreparedMig, PreparedResult, PreparedVgpu
-from vgpu_state.ids import GrantKey
+from vgpu_state.ids import GpuUuid, GrantKey
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,7 +45,7 @@ class ClaimSpec:
     """What the containers of a claim get through CDI.
 
     Shares get `share_files` instead of `files`. `edits` has the additional edits of each share. `common` is the part of them that
-    is equal for all shares in the same spec.
+    is equal for all shares in the same spec. `mps` has the edits of each whole GPU that has an MPS control daemon.
     """
 
     record: ClaimRecord
@@ -53,10 +53,11 @@ class ClaimSpec:
     share_files: NodeFiles
     edits: Mapping[GrantKey, Edits]
     common: Edits
+    mps: Mapping[GpuUuid, Edits] = field(default_factory=dict)
 
     def encode_alone(self) -> bytes:
         """A complete spec for this claim alone, as earlier releases write it."""
-        return cdi_file.encode_spec(self.record, files=self.files, edits=self.edits, share_files=self.share_files)
+        return cdi_file.encode_spec(self.record, files=self.files, edits=self.edits, share_files=self.share_files, _mps=self.mps)
 
     def encode_gpu_list(self) -> bytes | None:
         """A spec that only names the GPUs of a memory-only claim. None for other claims.
@@ -92,7 +93,7 @@ class ClaimSpec:
 
     def _own_edits(self, result: PreparedResult) -> Edits:
         if not isinstance(result, PreparedVgpu):
-            return Edits()
+            return self.mps.get(result.gpu_uuid, Edits()) if result.occupies else Edits()
         edits = self.edits[result.grant.key]
         return replace(
             edits,

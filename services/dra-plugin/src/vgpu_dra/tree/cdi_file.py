@@ -8,16 +8,19 @@ all devices need the same: the runtime then applies them once to a container tha
 from __future__ import annotations
 
 from collections.abc import Mapping
+from pathlib import PurePath
 
 from vgpu_gpus.claim_file import VENDOR
 from vgpu_gpus.edits import DeviceNode, Edits, NodeFiles, encode_document, encode_edits
 from vgpu_kube.extension import COMPANION_DIR
 from vgpu_state.claims import ClaimRecord, PreparedHotplug, PreparedMig, PreparedResult, PreparedVgpu
 from vgpu_state.container_abi import Mount
-from vgpu_state.ids import ClaimUid, DeviceName, GrantKey, RequestName, ShareId
+from vgpu_state.files import _mps_paths
+from vgpu_state.ids import ClaimUid, DeviceName, GpuUuid, GrantKey, RequestName, ShareId
 from vgpu_state.layout import Layout
 
 KIND = f"{VENDOR}/claim"
+_WRITABLE = ("rw", "nosuid", "nodev", "noexec", "bind", "rprivate")
 
 
 def device_name(*, claim_uid: ClaimUid, request: RequestName, device: DeviceName, share_id: ShareId) -> str:
@@ -32,11 +35,17 @@ def device_id(name: str) -> str:
 
 
 def encode_spec(
-    record: ClaimRecord, *, files: NodeFiles, edits: Mapping[GrantKey, Edits], share_files: NodeFiles | None = None
+    record: ClaimRecord,
+    *,
+    files: NodeFiles,
+    edits: Mapping[GrantKey, Edits],
+    share_files: NodeFiles | None = None,
+    _mps: Mapping[GpuUuid, Edits] | None = None,
 ) -> bytes:
     """The content of the CDI file. Equal arguments give equal bytes.
 
-    Shares get `share_files` instead of `files`, if given. `edits` has the additional edits of each share.
+    Shares get `share_files` instead of `files`, if given. `edits` has the additional edits of each share, and `_mps` those
+    of whole GPUs.
     """
     given = [(result, (share_files or files) if isinstance(result, PreparedVgpu) else files) for result in record.results]
     drivers = {found.driver_edits() for _, found in given}
@@ -45,7 +54,7 @@ def encode_spec(
         {
             "name": result.cdi_device,
             "containerEdits": encode_edits(
-                (_own_edits(result, edits), Edits() if common else found.driver_edits()), nodes=_nodes(result, found)
+                (_own_edits(result, edits, _mps or {}), Edits() if common else found.driver_edits()), nodes=_nodes(result, found)
             ),
         }
         for result, found in given
@@ -65,8 +74,25 @@ def encode_companion_spec(record: ClaimRecord, *, host: Layout) -> bytes:
     return encode_document({"kind": KIND, "devices": devices})
 
 
-def _own_edits(result: PreparedResult, edits: Mapping[GrantKey, Edits]) -> Edits:
-    return edits[result.grant.key] if isinstance(result, PreparedVgpu) else Edits()
+def _mps_edits(record: ClaimRecord, host_root: PurePath) -> dict[GpuUuid, Edits]:
+    """What makes a container a client of the MPS control daemon of a GPU. It sees no other daemon's pipes or shared memory."""
+    edits: dict[GpuUuid, Edits] = {}
+    for number, plan in enumerate(record._sharing.mps):
+        daemon = _mps_paths.claim_daemon(record.claim.uid, number)
+        pipes = str(_mps_paths.pipes(_mps_paths.ROOT, daemon))
+        sources = {
+            pipes: _mps_paths.pipes(host_root, daemon),
+            str(_mps_paths.SHARED_MEMORY): _mps_paths.claim_shared_memory(host_root, daemon),
+        }
+        mounts = tuple(Mount(destination=inside, source=str(host), options=_WRITABLE) for inside, host in sources.items())
+        edits |= dict.fromkeys(plan.gpus, Edits(mounts=mounts, env=((_mps_paths.ENV_PIPES, pipes),)))
+    return edits
+
+
+def _own_edits(result: PreparedResult, edits: Mapping[GrantKey, Edits], mps: Mapping[GpuUuid, Edits]) -> Edits:
+    if isinstance(result, PreparedVgpu):
+        return edits[result.grant.key]
+    return mps.get(result.gpu_uuid, Edits()) if result.occupies else Edits()
 
 
 def _nodes(result: PreparedResult, files: NodeFiles) -> tuple[DeviceNode, ...]:

@@ -9,7 +9,7 @@ Source: k8s-device-plugin, cmd/mps-control-daemon/mps/root.go, for the paths of 
 
 from __future__ import annotations
 
-from pathlib import PurePath, PurePosixPath
+from pathlib import Path, PurePath, PurePosixPath
 from typing import TypeVar
 
 from vgpu_state.ids import ClaimUid
@@ -21,8 +21,6 @@ ROOT = PurePosixPath("/mps")
 ENV_PIPES = "CUDA_MPS_PIPE_DIRECTORY"
 SHARED_MEMORY = PurePosixPath("/dev/shm")
 CLAIMS = "dra"
-CLAIM_DAEMONS = f"{CLAIMS}/[!.]*"
-"""The glob pattern of the claims' daemons."""
 SUPERVISOR_LOCK = ".supervisor.lock"
 """Every release of `mps` holds this lock while it runs."""
 CLAIMS_LOCK = ".claims.lock"
@@ -32,6 +30,11 @@ CLAIMS_LOCK = ".claims.lock"
 def claim_daemon(claim: ClaimUid, number: int) -> str:
     """The name of a claim's daemon. `number` is its position in the claim's record."""
     return f"{CLAIMS}/{claim}-{number}"
+
+
+def claim_daemons(root: Path) -> list[str]:
+    """The names of the claims' daemons that are planned, or not yet removed."""
+    return sorted(str(directory.relative_to(root)) for directory in root.glob(f"{CLAIMS}/[!.]*"))
 
 
 def claim_of(daemon: str) -> ClaimUid | None:

@@ -37,6 +37,7 @@ from vgpu_state.claims import (
 from vgpu_state.container_abi import CompatibilityMode
 from vgpu_state.errors import VgpuError
 from vgpu_state.objects._results_format import decode_result, encode_result
+from vgpu_state.objects._sharing import ClaimSharing, decode_sharing, encode_sharing
 from vgpu_state.objects.extensions import Extension, ExtensionState, Target
 
 READER = 6
@@ -70,6 +71,8 @@ def encode_record(record: ClaimRecord) -> bytes:
         payload["eager"] = _encode_eager(record.eager)
     if record.extension is not None:
         payload["extension"] = _encode_extension(record.extension)
+    if record._sharing:
+        payload["sharing"] = encode_sharing(record._sharing)
     if record.is_stale:
         payload["stale"] = True  # an older version does not need it, so the form stays
     form = min_reader = _form(record)
@@ -123,6 +126,7 @@ def _decode(raw: bytes) -> ClaimRecord:
         enforcement=Enforcement(jsonshape.text(payload, "enforcement")) if "enforcement" in payload else Enforcement.LIBRARY,
         is_stale="stale" in payload and jsonshape.flag(payload, "stale"),
         results=tuple(decode_result(r) for r in jsonshape.mappings(payload, "results")),
+        _sharing=decode_sharing(jsonshape.mapping(payload, "sharing")) if "sharing" in payload else ClaimSharing(),
     )
 
 
@@ -136,7 +140,7 @@ def _claim_ref(payload: Mapping[str, Any]) -> ClaimRef:
 
 
 def _form(record: ClaimRecord) -> int:
-    if record._dynamic_migs or any(result.device == driver._ADMIN_DEVICE for result in record.results):
+    if record._dynamic_migs or record._sharing or any(result.device == driver._ADMIN_DEVICE for result in record.results):
         return _DEVICE_SETUP
     if record.enforcement is Enforcement.DRIVER:
         return _DRIVER_LIMITS

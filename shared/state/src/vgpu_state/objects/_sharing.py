@@ -31,6 +31,9 @@ class ClaimSharing:
     time_slices: tuple[tuple[GpuUuid, str], ...] = ()
     mps: tuple[DaemonPlan, ...] = ()
 
+    def __bool__(self) -> bool:
+        return bool(self.time_slices or self.mps)
+
 
 def encode_plans(plans: Mapping[str, DaemonPlan]) -> bytes:
     """The plans as JSON. The same plans give the same bytes."""

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from decimal import Decimal
 from typing import Any, assert_never
 
 from vgpu_dra.claims.policy import hotplug
 from vgpu_dra.claims.policy._enforcement import plan_enforcement
+from vgpu_dra.claims.policy._sharing import SharingSupport, plan_sharing
 from vgpu_dra.claims.policy.differences import only_in_one
 from vgpu_dra.rules import DEFAULT_POLICIES, Ratios
 from vgpu_dra.tree import cdi_file
 from vgpu_gpus.inventory import CHOOSE_AGAIN, Device, Gpu, Inventory, MigDevice
 from vgpu_gpus.owners import Owners
-from vgpu_kube import device_config, share_size
+from vgpu_kube import share_size
 from vgpu_kube.allocation import AllocatedResult, Allocation
 from vgpu_kube.compute_policy import POLICY_ANNOTATION
 from vgpu_kube.quantity import shown_bytes
@@ -54,6 +55,7 @@ class NodeNow:
     compute_policies: tuple[ComputePolicy, ...] = DEFAULT_POLICIES
     compatibility: CompatibilityMode = CompatibilityMode.CLIENT
     hotplug: Owners | None = None  # as in NodeRules
+    _sharing: SharingSupport = field(default_factory=SharingSupport)
 
 
 def plan_prepare(
@@ -89,7 +91,7 @@ def plan_prepare(
             f"claim {allocation.claim} is prepared with {then}, but its allocation now resolves to {now}; delete its pods, so "
             "that it is unprepared first"
         )
-    _check_configs(allocation, results)
+    sharing = plan_sharing(allocation, results, node._sharing)
     has_shares = any(isinstance(r, PreparedVgpu) for r in results)
     if has_shares:
         _check_policy(allocation, node)
@@ -102,6 +104,7 @@ def plan_prepare(
         enforcement=enforcement,
         compatibility=node.compatibility if has_shares else CompatibilityMode.CLIENT,
         results=results,
+        _sharing=sharing,
     )
 
 
@@ -193,19 +196,6 @@ def _check_policy(allocation: Allocation, node: NodeNow) -> None:
             f"claim {allocation.claim} has the compute policy {allocation.policy}, but this node allows only "
             f"{', '.join(node.compute_policies)}; change the claim's annotation …{POLICY_ANNOTATION}"
         )
-
-
-def _check_configs(allocation: Allocation, results: tuple[PreparedResult, ...]) -> None:
-    for result in results:
-        try:
-            device_config._sharing_of(
-                allocation.configs,
-                request=result.request,
-                kind=result.kind,
-                has_admin_access=isinstance(result, PreparedGpu) and result.has_admin_access,
-            )
-        except (MalformedInput, PreconditionFailed) as exc:
-            raise type(exc)(f"claim {allocation.claim} {exc}") from exc
 
 
 def _key(result: AllocatedResult, allocation: Allocation) -> GrantKey:
