@@ -70,7 +70,7 @@ def test_only_globals_and_labels_take_arbitrary_keys() -> None:
 @pytest.mark.parametrize(
     ("values", "message"),
     [
-        (enabled("mps"), "components.mps requires device-plugin: set components.device-plugin=true"),
+        (enabled("gds"), "components.gds requires device-plugin: set components.device-plugin=true"),
         (enabled("gpu-hotplug", "without-nri"), "components.gpu-hotplug conflicts with components.without-nri: disable one"),
         (enabled("gpu-operator") | {"driverRoot": "/opt"}, "components.gpu-operator conflicts with driverRoot"),
         (ALONE | enabled("webhook"), "components.webhook requires the DRA driver: disable it, or set devicePluginOnly=false"),

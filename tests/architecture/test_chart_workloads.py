@@ -45,6 +45,13 @@ def test_a_workload_s_own_scheduling_values_replace_the_common_ones() -> None:
         assert _of_pods(objects, field) == {name: _scheduling(name)[field] for name in WORKLOADS.values()}
 
 
+def test_mps_without_device_plugin_runs_on_the_nodes_of_dra_plugin() -> None:
+    objects = template(enabled("mps") | _scheduling("common") | {"draPlugin": _scheduling("dra")})
+
+    for field in ("nodeSelector", "affinity", "tolerations"):
+        assert _of_pods(objects, field)["vgpu-mps"] == _scheduling("dra")[field]
+
+
 def test_the_library_and_mps_run_on_the_nodes_of_the_services_that_need_them() -> None:
     objects = template(ALL | _scheduling("common") | {"draPlugin": _scheduling("dra"), "devicePlugin": _scheduling("classic")})
 

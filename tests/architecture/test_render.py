@@ -191,8 +191,9 @@ def test_gds_shows_device_plugin_what_it_looks_for(overlay: Path) -> None:
     assert {f"{driver_root}/run/udev", f"{driver_root}/etc/cufile.json"} <= mounted
 
 
-def test_mps_adds_its_daemons_and_lets_device_plugin_reach_them(overlay: Path) -> None:
-    _write(overlay, resources=["../device-plugin-only"], components=["../../components/mps"])
+@pytest.mark.parametrize(("base", "plugin"), [("device-plugin-only", "vgpu-device-plugin"), ("production", "vgpu-manager")])
+def test_mps_adds_its_daemons_and_lets_the_plugin_reach_them(overlay: Path, base: str, plugin: str) -> None:
+    _write(overlay, resources=[f"../{base}"], components=["../../components/mps"])
     outcome = subprocess.run([KUSTOMIZE.parent / "render.sh", overlay], capture_output=True, text=True, check=True)
     pods = {
         d["metadata"]["name"]: d["spec"]["template"]["spec"]
@@ -204,7 +205,10 @@ def test_mps_adds_its_daemons_and_lets_device_plugin_reach_them(overlay: Path) -
         name: {v["hostPath"]["path"] for v in pod["volumes"] if "hostPath" in v and v["name"] == "mps"}
         for name, pod in pods.items()
     }
-    assert places == {"vgpu-device-plugin": {"/run/nvidia/mps"}, "vgpu-mps": {"/run/nvidia/mps"}}
+    assert {name: paths for name, paths in places.items() if paths} == {
+        plugin: {"/run/nvidia/mps"},
+        "vgpu-mps": {"/run/nvidia/mps"},
+    }
 
 
 def test_the_network_policy_holds_for_every_port_with_metrics(overlay: Path) -> None:

@@ -6,7 +6,7 @@
 - {name: webhook, values: webhook, dra: true, default: true}
 - {name: library-set, values: librarySet, dra: true, default: true}
 - {name: device-plugin, values: devicePlugin}
-- {name: mps, values: mps, requires: [device-plugin]}
+- {name: mps, values: mps}
 - {name: gds, requires: [device-plugin], conflicts: [gke-cos, simulated-gpus]}
 - {name: gpu-labels, requires: [device-plugin]}
 - {name: privileged-device-plugin, requires: [device-plugin]}

@@ -1,10 +1,11 @@
-{{- /* The MPS control daemons, on device-plugin's nodes. deploy/kustomize/components/mps explains the fields. */}}
+{{- /* The MPS control daemons, on device-plugin's nodes, or without it on dra-plugin's. deploy/kustomize/components/mps explains the fields. */}}
 {{- if include "vgpu.has" (list . "mps") }}
 {{ include "vgpu.withExtras" (list . "vgpu.mps" (dict "mps" .Values.mps)) }}
 {{- end }}
 
 {{- define "vgpu.mps" }}
 {{- $own := .Values.mps | default dict }}
+{{- $plugin := ternary .Values.devicePlugin (.Values.draPlugin | default dict) (include "vgpu.has" (list . "device-plugin") | empty | not) }}
 {{- $driver := include "vgpu.driver" . }}
 {{- $withoutRuntime := include "vgpu.has" (list . "without-nvidia-runtime") }}
 apiVersion: apps/v1
@@ -41,12 +42,12 @@ spec:
       {{ . }}
       {{- end }}
       nodeSelector:
-        {{- include "vgpu.gpuNodeSelector" (list . ($own.nodeSelector | default .Values.devicePlugin.nodeSelector)) | nindent 8 }}
-      {{- with $own.affinity | default .Values.devicePlugin.affinity | default .Values.affinity }}
+        {{- include "vgpu.gpuNodeSelector" (list . ($own.nodeSelector | default $plugin.nodeSelector)) | nindent 8 }}
+      {{- with $own.affinity | default $plugin.affinity | default .Values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
       tolerations:
-        {{- with include "vgpu.tolerations" (list $own .Values.devicePlugin .Values) }} {{ include "vgpu.withStartupToleration" (list $ .) }}
+        {{- with include "vgpu.tolerations" (list $own $plugin .Values) }} {{ include "vgpu.withStartupToleration" (list $ .) }}
         {{- else }}
         - {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}
         - {key: CriticalAddonsOnly, operator: Exists}

@@ -118,6 +118,9 @@ spec:
             {{- if get $enabled "device-plugin" }}
             - {name: VGPU_DEVICE_PLUGIN_GPUS, value: {{ quote .Values.devicePlugin.gpus }}}
             {{- end }}
+            {{- if $enabled.mps }}
+            - {name: VGPU_HOST_MPS_DIR, value: /run/nvidia/mps}
+            {{- end }}
             {{- if get $enabled "startup-taint" }}
             - {name: VGPU_REMOVE_STARTUP_TAINT, value: "true"}
             {{- end }}
@@ -163,6 +166,9 @@ spec:
             - {name: kubelet-registration, mountPath: {{ $kubeletDir }}/plugins_registry}
             - {name: kubelet-pod-resources, mountPath: {{ $kubeletDir }}/pod-resources, readOnly: true}
             - {name: cdi, mountPath: /var/run/cdi}
+            {{- if $enabled.mps }}
+            - {name: mps, mountPath: /mps}
+            {{- end }}
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
             - {name: pool-config, mountPath: /pool-config, readOnly: true}
             {{- if get $enabled "driver-memory-limits" }}
@@ -281,6 +287,9 @@ spec:
         - {name: kubelet-registration, hostPath: {path: {{ $kubeletDir }}/plugins_registry, type: Directory}}
         - {name: kubelet-pod-resources, hostPath: {path: {{ $kubeletDir }}/pod-resources, type: Directory}}
         - {name: cdi, hostPath: {path: /var/run/cdi, type: DirectoryOrCreate}}
+        {{- if $enabled.mps }}
+        - {name: mps, hostPath: {path: /run/nvidia/mps, type: DirectoryOrCreate}}
+        {{- end }}
         - {name: cgroup, hostPath: {path: /sys/fs/cgroup, type: Directory}}
         - {name: pool-config, configMap: {name: vgpu-dra-plugin, optional: true}}
         - name: api-access

@@ -1,4 +1,4 @@
-# Like base/uninstall.yaml, for the MPS clients. Helm and kubectl both delete device-plugin's binding before this policy.
+# Like base/uninstall.yaml, for the MPS clients. Helm and kubectl both delete these bindings before this policy.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -10,7 +10,7 @@ spec:
       - apiGroups: [rbac.authorization.k8s.io]
         apiVersions: [v1]
         resources: [clusterrolebindings]
-        resourceNames: [vgpu-device-plugin-pools]
+        resourceNames: [vgpu-manager, vgpu-device-plugin-pools]
         operations: [DELETE]
   validations:
     - expression: "false"
