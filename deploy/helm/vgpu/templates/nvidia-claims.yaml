@@ -26,24 +26,24 @@ spec:
         params.metadata.name in ['gpu.nvidia.com', 'mig.nvidia.com'] && params.spec.?selectors.orValue([]).exists(selector,
         selector.cel.expression.startsWith("device.driver == 'manager.nvidia.com' &&"))
   variables:
-    - name: requests
-      expression: dyn(object).spec.?devices.?requests.orValue([])
-    # A selector that also names this driver was written for both.
-    - name: hasSelector
+    - name: constraints
       expression: >-
-        variables.requests.exists(r, (has(r.exactly) ? [r.exactly] : r.?firstAvailable.orValue([])).exists(one,
-        one.deviceClassName == params.metadata.name && one.?selectors.orValue([]).exists(selector,
-        selector.cel.expression.matches('((attributes|capacity) *[[][?]?|driver *==) *.gpu[.]nvidia[.]com[^.a-z]') &&
-        !selector.cel.expression.contains('manager.nvidia.com'))))
-    - name: hasConstraint
+        object.spec.?devices.?constraints.orValue([]).filter(c,
+        c.?matchAttribute.orValue(c.?distinctAttribute.orValue('')).startsWith('gpu.nvidia.com/')).map(c, c.?requests.orValue([]))
+    # An operand that starts like this is an error or false for each of our devices.
+    - name: neverTrue
       expression: >-
-        object.spec.?devices.?constraints.orValue([]).exists(c,
-        c.?matchAttribute.orValue(c.?distinctAttribute.orValue('')).startsWith('gpu.nvidia.com/') && variables.requests.exists(r,
-        [c.?requests.orValue([])].exists(named, [named.size() == 0 || r.name in named].exists(isNamed,
-        has(r.exactly) ? isNamed && r.exactly.deviceClassName == params.metadata.name : r.?firstAvailable.orValue([]).exists(one,
-        (isNamed || r.name + '/' + one.name in named) && one.deviceClassName == params.metadata.name)))))
+        r'^\s*device[.]((attributes|capacity)\[.gpu[.]nvidia[.]com.\]([.]\w+(\s*[^\w\s(]|\s+in\b|\s*$)|\[)|' +
+        r'driver\s*==\s*.gpu[.]nvidia[.]com.\s*(&&|$))'
   validations:
-    - expression: "!variables.hasSelector && !variables.hasConstraint"
+    # Only what is certain to fail is rejected. A selector may allow for a missing domain, and a request may have other alternatives.
+    - expression: >-
+        !object.spec.?devices.?requests.orValue([]).exists(r,
+        (has(r.exactly) ? [dyn(r.exactly)] : r.firstAvailable.map(one, dyn(one))).all(one,
+        one.deviceClassName == params.metadata.name && (
+        variables.constraints.exists(named, named.size() == 0 || r.name in named || r.name + '/' + one.?name.orValue('') in named) ||
+        one.?selectors.orValue([]).exists(selector, !selector.cel.expression.contains('?') &&
+        selector.cel.expression.split('||').all(operand, operand.matches(variables.neverTrue))))))
       message: >-
         gpu.nvidia.com in a selector or constraint was not translated, so the claim would never be allocated; that needs a running
         components/webhook (Helm: components.webhook=true), which skips kube-system, its own namespace, and namespaces with the

@@ -102,8 +102,7 @@ def addresses_nvidia(selector: str) -> bool:
 
 def is_for_both_drivers(selector: str) -> bool:
     """Whether the selector reads `device.driver` and names both drivers. A translation would make it take the wrong branch."""
-    tokens = parse_tokens(selector) if NVIDIA_DRIVER in selector and driver.NAME in selector else []
-    return {NVIDIA_DRIVER, driver.NAME} <= {one.text for one in tokens if one.is_string} and "driver" in _words(tokens)
+    return all(name in selector for name in (NVIDIA_DRIVER, driver.NAME, "device.driver"))
 
 
 def _requests(devices: Object) -> Iterator[tuple[str, Object]]:
