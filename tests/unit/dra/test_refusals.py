@@ -20,7 +20,7 @@ from typing import Any
 
 import pytest
 
-from vgpu_dra.claims.policy import _sharing, occupancy, prepare
+from vgpu_dra.claims.policy import _matching, _sharing, occupancy, prepare
 from vgpu_dra.claims.policy.prepare import NodeNow
 from vgpu_dra.partitions.policy import (
     assigners,
@@ -69,6 +69,7 @@ from vgpu_testkit.dra.values import (
     CDI_MOUNTS,
     CLAIM,
     CLAIM_UID,
+    DYNAMIC_INVENTORY,
     EAGER_RECORD,
     FACTS,
     GIB,
@@ -295,6 +296,19 @@ CLAIMS: Mapping[str, tuple[Refuse, str]] = {
     "a GPU that was cut up": (
         preparing(SHARE, inventory=IN_MIG_MODE),
         f"request trainer: GPU {gpu_uuid(5)} is in MIG mode, where only its MIG devices can be used; {AGAIN}",
+    ),
+    "admin without admin access": (
+        preparing(replace(GPU, device="admin")),
+        "request solver: the device admin gives access to all GPUs of the node, and requires adminAccess: true; for a GPU of "
+        "your own use the class gpu-manager",
+    ),
+    "admin on a node without GPUs of ours": (
+        preparing(replace(GPU, device="admin", has_admin_access=True), inventory=replace(INVENTORY, gpus=())),
+        f"request solver: all GPUs of this node belong to another GPU stack; {AGAIN}",
+    ),
+    "a placement on a node that has not opted in": (
+        preparing(replace(GPU, device="gpu-3-mig-19-2-1"), inventory=DYNAMIC_INVENTORY),
+        f"request solver: MIG device gpu-3-mig-19-2-1 does not exist, and this node does not create MIG instances; {AGAIN}",
     ),
     "no limit of compute": (
         preparing(SHARE, policy=ComputePolicy.NONE),
@@ -618,7 +632,7 @@ def test_refusal_tells_the_author_of_the_pod_what_to_do(situation: str) -> None:
 
 
 MODULES = (
-    *(prepare, _sharing, occupancy, other_stacks, allocation, device_config, share_size),
+    *(prepare, _matching, _sharing, occupancy, other_stacks, allocation, device_config, share_size),
     *(assigners, container_rules, create_check, eager, holding, kubelet_listing, limits, start_check),
 )
 

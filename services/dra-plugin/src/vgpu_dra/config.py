@@ -188,6 +188,8 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
             share_capabilities=capabilities,
             hotplug=offer.owners if offer.has_hotplug else None,
             _host_mps_root=options.absolute_path(given, options._HOST_MPS_DIR) if given["host-mps-dir"] else None,
+            _owners=offer.owners,
+            _has_dynamic_mig=gates.is_on(Gate.DYNAMIC_MIG),
         ),
         offer=offer,
         paths=NodePaths(

@@ -10,7 +10,9 @@ from typing import Any
 from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_daemon.kernel import boottime
 from vgpu_daemon.kernel.procfs import Procfs, has_only_cgroup_v2
+from vgpu_dra._gpu_setup.client import SetupClient
 from vgpu_dra.calls import Calls
+from vgpu_dra.claims._hardware.devices import Hardware
 from vgpu_dra.claims.api import ApiClaims
 from vgpu_dra.claims.orphans import OrphanedExtensions
 from vgpu_dra.claims.policy import occupancy
@@ -38,7 +40,16 @@ _LIST_S = 10.0
 class NodeState:
     """Constructing it does no I/O. `clock` gives seconds since boot. `ledger` is empty until `startup.recover` has filled it."""
 
-    def __init__(self, node: Node, tree: ClaimsTree, procfs: Procfs, ledger: Ledger, *, clock: Callable[[], float]) -> None:
+    def __init__(
+        self,
+        node: Node,
+        tree: ClaimsTree,
+        procfs: Procfs,
+        ledger: Ledger,
+        *,
+        clock: Callable[[], float],
+        _hardware: Hardware | None = None,
+    ) -> None:
         self.node = node
         self.tree = tree
         self.procfs = procfs
@@ -47,7 +58,7 @@ class NodeState:
         self.partitions = Partitions(ledger=ledger, files=tree, node=node, holders=holders, clock=clock)
         self.synchronization = Synchronization(ledger=ledger, partitions=self.partitions, holders=holders, files=tree, node=node)
         self.eager_bindings = EagerBindings(ledger=ledger, holders=holders, clock=clock)
-        self.claims = PreparedClaims(ledger=ledger, files=tree, node=node, holders=holders, clock=clock)
+        self.claims = PreparedClaims(ledger=ledger, files=tree, node=node, holders=holders, clock=clock, _hardware=_hardware)
         self.housekeeping = Housekeeping(
             trash=tree, ledger=ledger, claims=self.claims, is_inhabited=holders.is_inhabited, driver_limits=holders.driver_limits
         )
@@ -77,6 +88,8 @@ def configured(
     """The state of the node that `settings` describe. Asks the cgroup file system which cgroup versions the node has."""
     mode = compatibility_mode(settings.gates, has_only_cgroup_v2=has_only_cgroup_v2(settings.cgroup_root))
     rules = replace(settings.rules, compatibility=mode)
+    ledger = Ledger()
+    setup = None if settings._gpu_setup_dir is None else SetupClient(settings._gpu_setup_dir)
     return NodeState(
         Node(
             agent=settings.agent,
@@ -90,6 +103,7 @@ def configured(
         ),
         ClaimsTree(settings.agent, settings.cdi_dir),
         Procfs(proc_root=settings.proc_root, cgroup_root=settings.cgroup_root),
-        Ledger(),
+        ledger,
         clock=boottime.boottime_s,
+        _hardware=Hardware(ledger, setup),
     )

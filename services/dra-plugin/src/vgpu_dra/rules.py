@@ -102,6 +102,8 @@ class NodeRules(ContainerRules):
     hotplug: Owners | None = None  # whose the GPUs are; None if no GPU may be attached to a running container
     is_memory_only: bool = False  # as in OfferRules; each claim's own class decides how it is prepared
     _host_mps_root: PurePath | None = None  # None on a node without components/mps
+    _owners: Owners = field(default_factory=Owners)
+    _has_dynamic_mig: bool = False  # whether Prepare creates MIG instances for new claims
 
 
 def parse_ratio(text: str) -> int:

@@ -166,6 +166,7 @@ def recover(tree: ClaimsTree, reader: ClaimsReader, ledger: Ledger, *, boot_id: 
         gpus = tree.spec_gpus(uid)
         ledger.quarantine(uid, Quarantined(reason=reason, gpus=gpus, claim=reader.claim_ref(uid)))
         _log.error("claim quarantined", claim_uid=uid, reason=reason, gpus=sorted(gpus) or "unknown, none counts as used")
+    ledger._is_recovered = True
     _open_registrations(tree, ledger)
     _log.info(
         "recovered",

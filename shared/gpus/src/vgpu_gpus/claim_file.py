@@ -12,7 +12,7 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from vgpu_gpus.edits import GPU_NODE
-from vgpu_state.driver import HOTPLUG_DEVICE
+from vgpu_state.driver import _ADMIN_DEVICE, HOTPLUG_DEVICE
 from vgpu_state.errors import StorageFailed
 from vgpu_state.ids import ClaimUid
 from vgpu_state.reader import read_file
@@ -22,6 +22,7 @@ MAX_BYTES = 4 << 20
 _PREFIX = f"{VENDOR}-claim_"
 _SUFFIX = ".json"
 _HOTPLUG = re.compile(rf"-{HOTPLUG_DEVICE}(-[0-9a-f]{{8}}-[-0-9a-f]{{27}})?\Z")  # with or without a share ID
+_ADMIN = re.compile(rf"-{_ADMIN_DEVICE}-\d+\Z")  # ends with the GPU's minor number
 _UID_LENGTH = 36
 
 # The specs that claims share have these names in place of a claim UID. Earlier releases therefore delete them as orphans, before
@@ -79,5 +80,5 @@ def _claim_of_device(name: str) -> str:
 
 
 def _occupies(device: str, uid: ClaimUid) -> bool:
-    """Whether the claim holds the GPUs of this CDI device. A hotplug device has the nodes of all GPUs, but holds none."""
-    return _claim_of_device(device) == uid and not _HOTPLUG.search(device)
+    """Whether the claim holds the GPUs of this CDI device. `hotplug` and `admin` have the nodes of all GPUs, but hold none."""
+    return _claim_of_device(device) == uid and not _HOTPLUG.search(device) and not _ADMIN.search(device)

@@ -192,7 +192,8 @@ class Inventory:
     def has_kept(self, result: PreparedResult) -> bool:
         """Whether the name of the prepared device still stands for the same GPU or MIG device.
 
-        After a reboot it may not: the GPU was replaced, another one has its minor now, or MIG devices were made anew.
+        After a reboot it may not: the GPU was replaced, another one has its minor now, or MIG devices were recreated. A dynamic
+        MIG device needs only its placement.
         """
         if isinstance(result, PreparedHotplug):
             return True
@@ -201,14 +202,20 @@ class Inventory:
         device = self.devices().get(result.device)
         if device is None or device.gpu.uuid != result.gpu_uuid:
             return False
-        return not isinstance(result, PreparedMig) or (device.mig is not None and device.mig.uuid == result.mig_uuid)
+        if not isinstance(result, PreparedMig):
+            return True
+        return (
+            device.placement is not None if result.is_dynamic else device.mig is not None and device.mig.uuid == result.mig_uuid
+        )
 
     def lacks(self, result: PreparedResult) -> bool:
-        """Whether the GPU or MIG device that was prepared does not exist any more, under any name. Then nothing can run on it."""
+        """Whether the prepared GPU or static MIG device no longer exists, under any name. Then nothing can run on it."""
         if isinstance(result, PreparedHotplug):
             return False
         gpu = self.by_uuid(result.gpu_uuid)
-        return gpu is None or (isinstance(result, PreparedMig) and all(mig.uuid != result.mig_uuid for mig in gpu.mig_devices))
+        if gpu is None or not isinstance(result, PreparedMig) or result.is_dynamic:
+            return gpu is None
+        return all(mig.uuid != result.mig_uuid for mig in gpu.mig_devices)
 
     def gpu_of(self, result: PreparedResult, *, who: object) -> Gpu:
         """The GPU of a claim's prepared request.

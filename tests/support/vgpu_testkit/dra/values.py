@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import fields, replace
 from pathlib import PurePosixPath
 
 from vgpu_dra.partitions.policy.create_check import ContainerFacts, ShownDevice
 from vgpu_dra.rules import NodeRules
+from vgpu_gpus._placements import MigPlacement
 from vgpu_gpus.inventory import Gpu, Inventory, MigDevice, Traits
 from vgpu_kube.kubelet.device_lists import ListedDevice
 from vgpu_state.claims import (
@@ -146,6 +147,12 @@ SLICE = PreparedMig(
 # The same node with GPU 3 in MIG mode and one device on it.
 MIG_INVENTORY = replace(
     INVENTORY, gpus=tuple(replace(g, is_mig=True, mig_devices=(MIG,)) if g.index == 3 else g for g in INVENTORY.gpus)
+)
+# The same GPU without instances, on a node with gpu-setup. It has only these placements: 1g at 2 and 4, and 2g at 2.
+_ONE = MigPlacement(**{field.name: getattr(MIG, field.name) for field in fields(MigPlacement)})
+_PLACEMENTS = (_ONE, replace(_ONE, start=4), replace(_ONE, profile="2g.20gb", profile_id=14, size=2))
+DYNAMIC_INVENTORY = replace(
+    INVENTORY, gpus=tuple(replace(g, is_mig=True, mig_placements=_PLACEMENTS) if g.index == 3 else g for g in INVENTORY.gpus)
 )
 RECORD = ClaimRecord(claim=CLAIM, boot_id=BOOT_ID, state=ClaimState.PREPARED, results=(TRAINER, SERVER))
 # The same claim as it is prepared without NRI, for a pod whose containers `warm` (init) and `serve` take turns on one request.

@@ -14,6 +14,8 @@ from enum import Enum
 
 import structlog
 
+from vgpu_dra.claims._hardware.devices import Hardware
+from vgpu_dra.claims._writer import ClaimWriter
 from vgpu_dra.claims.eager_files import EagerFiles
 from vgpu_dra.claims.extensions import Extensions
 from vgpu_dra.claims.policy import hotplug, occupancy, prepare
@@ -22,15 +24,14 @@ from vgpu_dra.partitions.holders import PartitionHolders
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.partitions.policy import assigners, eager, pod_check
 from vgpu_dra.partitions.policy.assigner import THROUGH_NRI, Assignment
-from vgpu_dra.tree._spec_content import ClaimSpec
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_gpus.inventory import Inventory
 from vgpu_kube.allocation import Allocation
 from vgpu_state import claims
 from vgpu_state.claims import ClaimRecord
-from vgpu_state.errors import NotReady, PreconditionFailed, Superseded, VgpuError
-from vgpu_state.ids import ClaimUid, Nonce, PartitionName, RegisterUuid
+from vgpu_state.errors import NotReady, PreconditionFailed, Superseded
+from vgpu_state.ids import ClaimUid, Nonce, RegisterUuid
 
 _log = structlog.get_logger()
 
@@ -67,13 +68,15 @@ class PreparedClaims:
         node: Node,
         holders: PartitionHolders,
         clock: Callable[[], float],
+        _hardware: Hardware | None = None,
     ) -> None:
         self._ledger = ledger
-        self._files = files
         self._node = node
         self._holders = holders
         self._clock = clock
-        self._eager = EagerFiles(ledger=ledger, files=files, node=node, holders=holders)
+        self._hardware = _hardware or Hardware(ledger)
+        eager_files = EagerFiles(ledger=ledger, files=files, node=node, holders=holders)
+        self._writer = ClaimWriter(ledger=ledger, files=files, node=node, eager=eager_files, hardware=self._hardware, clock=clock)
         self.extensions = Extensions(ledger=ledger, files=files, node=node, holders=holders)
         self._busy_since: dict[ClaimUid, float] = {}
         self._prepared_at: dict[ClaimUid, float] = {}  # when kubelet's last Prepare of a claim was answered
@@ -88,7 +91,7 @@ class PreparedClaims:
         `assignment` says whether the claim will be lazy or eager. It has no effect on a claim that has a record.
 
         Raises:
-            VgpuError: the claim is refused. No files of it are left behind, unless only the limits of a pod failed.
+            VgpuError: the claim is rejected. Nothing of it stays, except after SetupPending or if only a pod's limits failed.
         """
         uid = allocation.claim.uid
         with self.extensions.locked(uid, allocation.target) as held, self._node.rules_lock.shared():
@@ -97,6 +100,7 @@ class PreparedClaims:
             self._ledger.check_usable(uid, who=f"claim {allocation.claim}")
             now = self._node_now()
             inventory, rules = now.inventory, self._node.rules
+            self._hardware.check_known(allocation, inventory)
             existing = self._existing(uid, inventory)
             record = prepare.plan_prepare(allocation, existing=existing, node=now, mint=mint_nonce)
             if allocation.target is not None:
@@ -110,14 +114,17 @@ class PreparedClaims:
             if record.state is not claims.ClaimState.PREPARED:
                 inventory.check_reachable(record.results, who=f"claim {allocation.claim}")
             self._busy_since.pop(uid, None)  # a later Unprepare waits again for the full time
-            spec = self._node._claim_spec(record, inventory)  # before any write: a missing device node rejects the claim
-            limits = self._eager.limits(record, inventory)
+            content = self._writer.plan(record, inventory)
             if existing is not None and existing.is_stale and record.state is not claims.ClaimState.PREPARED:
-                self._files.remove_claim(uid)  # else partitions of the old record would stay beside those of the new one
-                self._ledger.drop_claim(uid, now_s=self._clock())
+                self._writer.release(uid)
+                self._writer.remove(uid)  # else partitions of the old record would stay beside those of the new one
             self._reserve(record, now, assignment)
-            self._prepared_at[uid] = self._clock()
-            record = self._apply(record, spec, limits)
+            try:
+                record = self._writer.apply(content)
+            finally:
+                self._prepared_at[uid] = self._clock()
+                if uid not in self._ledger.records:  # it was undone
+                    del self._prepared_at[uid]
             self.extensions.apply(uid)
             self._holders.driver_limits.limit_eager_pod(record)
             return record
@@ -138,7 +145,7 @@ class PreparedClaims:
             return record is not None and not record.is_stale
 
     def restore_spec(self, uid: ClaimUid) -> bool:
-        """Writes the record, the CDI file and the eager partitions of a prepared claim again if they are missing or differ.
+        """Restores the record, CDI file, eager partitions and MIG instances of a prepared claim if they are missing or differ.
 
         Returns whether anything was written. The limits of a partition with a live holder stay as they are.
         """
@@ -150,10 +157,7 @@ class PreparedClaims:
             inventory = self._node.inventory()
             if record.is_stale and not all(map(inventory.has_kept, record.results)):
                 return False  # kubelet's next Prepare makes them for the devices of now
-            has_restored = self._files.restore_record(record)
-            has_restored |= self._eager.restore(record, self._eager.limits(record, inventory))
-            self._files.open_registrations(uid, self._ledger.partitions(uid))
-            has_restored |= self._files.write_spec(uid, self._node._claim_spec(record, inventory))
+            has_restored = self._writer.restore(record, inventory)
             self.extensions.repair(uid)
             return has_restored
 
@@ -162,6 +166,7 @@ class PreparedClaims:
 
         Raises:
             NotReady: a container of the claim still runs. After 60 s of such refusals the claim is removed all the same.
+                Also while its devices cannot be released.
             ShrinkPending: the claim is an extension, and its target still uses the share.
             StorageFailed: the disk failed. The claim is unchanged, or only its CDI file is gone.
         """
@@ -185,6 +190,8 @@ class PreparedClaims:
             compute_policies=rules.compute_policies,
             compatibility=rules.compatibility,
             hotplug=rules.hotplug,
+            _owners=rules._owners,
+            _has_dynamic_mig=rules._has_dynamic_mig,
         )
 
     def _existing(self, uid: ClaimUid, inventory: Inventory) -> ClaimRecord | None:
@@ -235,47 +242,13 @@ class PreparedClaims:
         return Removal.REMOVED
 
     def _remove(self, uid: ClaimUid) -> None:
+        self._writer.release(uid)
         for record in self._ledger.extensions_of(uid):
             self.extensions.orphan(record.claim.uid)
-        self._files.remove_claim(uid)
-        now = self._clock()
-        self._ledger.drop_claim(uid, now_s=now)
+        self._writer.remove(uid)
         self._busy_since.pop(uid, None)
         self._prepared_at.pop(uid, None)
-        self._remember_unprepared(uid, now)
-
-    def _apply(self, record: ClaimRecord, spec: ClaimSpec | bytes, limits: dict[PartitionName, bytes]) -> ClaimRecord:
-        uid = record.claim.uid
-        noted = self._ledger.records.get(uid)
-        if record.state is claims.ClaimState.PREPARED:
-            self._eager.restore(record, limits)
-            self._files.write_spec(uid, spec)
-            if record != noted:  # it was stale, or being released
-                self._files.write_record(record)
-                self._ledger.note_record(record)
-            return record
-        try:
-            # The record comes first, because it has all that is needed to undo the other steps.
-            self._files.write_record(record)
-            for name, content in limits.items():
-                self._files.make_partition(uid, name, limits=content, binding=None)
-            self._files.write_spec(uid, spec)
-            done = prepare.completed(record)
-            self._files.write_record(done)
-        except VgpuError:
-            self._undo(uid)
-            raise
-        self._ledger.note_record(done)
-        return done
-
-    def _undo(self, uid: ClaimUid) -> None:
-        try:
-            self._files.remove_claim(uid)
-            self._ledger.drop_claim(uid, now_s=self._clock())
-            self._prepared_at.pop(uid, None)
-        except VgpuError as exc:
-            # The record still says STARTED. Either kubelet's next try completes it, or the next start of this process undoes it.
-            _log.warning("cannot roll back partially prepared claim", claim_uid=uid, error=str(exc))
+        self._remember_unprepared(uid, self._clock())
 
     def _was_unprepared_since(self, uid: ClaimUid, asked_at_s: float) -> bool:
         with self._tombstones:

@@ -1,4 +1,4 @@
-"""Background work: empties the trash, and restores the files and kernel limits of claims. No call waits for it."""
+"""Background work: empties the trash, restores the files, devices and kernel limits of claims, and releases orphans."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Callable
 import structlog
 
 from vgpu_daemon import run
-from vgpu_daemon.faults import Faults
+from vgpu_daemon.faults import Fault, Faults
 from vgpu_daemon.workers import Errand
 from vgpu_dra.claims.prepared import PreparedClaims
 from vgpu_dra.partitions._driver_limits.cgroups import DriverLimits
@@ -42,6 +42,7 @@ class Housekeeping:
         self._is_inhabited = is_inhabited
         self._kept: Faults[str] = Faults()
         self._unrestored: Faults[ClaimUid] = Faults()
+        self._unreleased = Fault()
         self._emptying = Errand("trash", self._empty)
         self._restoring = Errand("specs", self._restore)
         self._driver_limits = driver_limits if driver_limits is not None and driver_limits.is_enabled else None
@@ -102,7 +103,17 @@ class Housekeeping:
         for name, reason in self._kept.replace(faults).items():
             _log.error("cannot empty trash directory", entry=name, reason=reason)
 
+    def _release_orphans(self) -> None:
+        try:
+            self._claims._hardware.release_orphans()
+        except VgpuError as exc:
+            if self._unreleased.begins(str(exc)):
+                _log.warning("cannot release the devices of orphaned claims", reason=str(exc))
+        else:
+            self._unreleased.end()
+
     def _restore(self) -> None:
+        self._release_orphans()
         faults: dict[ClaimUid, str] = {}
         for uid in list(self._ledger.records):
             try:

@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import replace
 from functools import partial
+from itertools import groupby
 from types import ModuleType
 from typing import Any, TypeVar
 
@@ -18,6 +19,7 @@ from grpclib.const import Handler
 from vgpu_daemon.grpc import fields
 from vgpu_daemon.grpc.server import unary
 from vgpu_dra.calls import Calls
+from vgpu_dra.claims._hardware.devices import SetupPending
 from vgpu_dra.claims.lookup import ClaimLookup
 from vgpu_dra.claims.policy.extending import ShrinkPending, _TargetMissing, _TerminatedTarget
 from vgpu_dra.claims.policy.occupancy import DeviceInUse
@@ -109,7 +111,7 @@ class DraNode:
         return record
 
     async def _take(self, prepare: Callable[[], ClaimRecord], queues: Collection[str]) -> ClaimRecord:
-        transient = (GpusUnknown, CudaMissing, DeviceInUse)
+        transient = (GpusUnknown, CudaMissing, DeviceInUse, SetupPending)
         return await retries.held(lambda: self._calls.workers.run(prepare, queues=queues), over=transient, for_s=TAKE_S)
 
     def _tell_extended(self, record: ClaimRecord) -> None:
@@ -234,14 +236,16 @@ class DraService:
     def _prepared(self, answer: ClaimRecord | str) -> Any:
         if isinstance(answer, str):
             return self._api.NodePrepareResourceResponse(error=answer)
-        return self._api.NodePrepareResourceResponse(devices=[self._device(result) for result in answer.results])
+        by_device = groupby(answer.results, key=lambda result: (result.request, result.device, result.share_id))
+        return self._api.NodePrepareResourceResponse(devices=[self._device(*results) for _, results in by_device])
 
-    def _device(self, result: PreparedResult) -> Any:
+    def _device(self, result: PreparedResult, *further: PreparedResult) -> Any:
+        """One allocated device. `further` are the other GPUs of the device `admin`."""
         device = self._api.Device(
             request_names=[ids.main_request(result.request)],
             pool_name=result.pool,
             device_name=result.device,
-            cdi_device_ids=[cdi_file.device_id(result.cdi_device)],
+            cdi_device_ids=[cdi_file.device_id(one.cdi_device) for one in (result, *further)],
         )
         if self._has_share_ids:
             device.share_id = result.share_id or None

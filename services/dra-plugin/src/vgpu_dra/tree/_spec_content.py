@@ -17,7 +17,7 @@ from typing import Any
 from vgpu_dra.tree import cdi_file
 from vgpu_gpus import claim_file
 from vgpu_gpus.edits import DeviceNode, Edits, NodeFiles, encode_document, encode_edits
-from vgpu_state.claims import ClaimRecord, Enforcement, PreparedHotplug, PreparedMig, PreparedResult, PreparedVgpu
+from vgpu_state.claims import ClaimRecord, Enforcement, PreparedHotplug, PreparedResult, PreparedVgpu
 from vgpu_state.ids import GpuUuid, GrantKey
 
 
@@ -117,7 +117,7 @@ def decode_shared_spec(raw: bytes) -> SharedSpec:
 def _gpu_nodes(result: PreparedResult, files: NodeFiles) -> Collection[DeviceNode]:
     if isinstance(result, PreparedHotplug):
         return [node for gpu, node in files.node_by_gpu.items() if gpu in result.gpus]
-    return files.nodes_of(result.gpu_uuid, result.mig_uuid if isinstance(result, PreparedMig) else None)
+    return cdi_file._device_nodes(result, files)
 
 
 def _encode(document: Mapping[str, Any]) -> bytes:

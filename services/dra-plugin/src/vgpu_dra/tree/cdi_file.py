@@ -13,6 +13,7 @@ from pathlib import PurePath
 from vgpu_gpus.claim_file import VENDOR
 from vgpu_gpus.edits import DeviceNode, Edits, NodeFiles, encode_document, encode_edits
 from vgpu_kube.extension import COMPANION_DIR
+from vgpu_state import driver
 from vgpu_state.claims import ClaimRecord, PreparedHotplug, PreparedMig, PreparedResult, PreparedVgpu
 from vgpu_state.container_abi import Mount
 from vgpu_state.files import _mps_paths
@@ -96,7 +97,10 @@ def _own_edits(result: PreparedResult, edits: Mapping[GrantKey, Edits], mps: Map
 
 
 def _nodes(result: PreparedResult, files: NodeFiles) -> tuple[DeviceNode, ...]:
-    if isinstance(result, PreparedHotplug):
-        return files.control_nodes
-    mig = result.mig_uuid if isinstance(result, PreparedMig) else None
-    return (*files.nodes_of(result.gpu_uuid, mig), *files.control_nodes)
+    return files.control_nodes if isinstance(result, PreparedHotplug) else (*_device_nodes(result, files), *files.control_nodes)
+
+
+def _device_nodes(result: PreparedResult, files: NodeFiles) -> tuple[DeviceNode, ...]:
+    """The nodes of the result's GPU or MIG device. `admin` may also read MIG instances, but not create or destroy them."""
+    nodes = files.nodes_of(result.gpu_uuid, result.mig_uuid if isinstance(result, PreparedMig) else None)
+    return (*nodes, files._mig_monitor) if result.device == driver._ADMIN_DEVICE and files._mig_monitor else nodes

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
+from vgpu_state import driver
 from vgpu_state.claims import ClaimRecord, ClaimState, PreparedHotplug, PreparedResult
 from vgpu_state.ids import ClaimUid
 from vgpu_state.objects._claim_usage import ClaimReading
@@ -37,6 +38,8 @@ def result_of(reading: ClaimReading, record: ClaimRecord) -> PreparedResult | No
         if isinstance(result, PreparedHotplug):
             if part.gpu_uuid in result.gpus:
                 return result
+        elif result.device == part.device == driver._ADMIN_DEVICE:
+            return result  # the first, because the status has one entry for all its GPUs
         elif (result.device, result.gpu_uuid) == (part.device, part.gpu_uuid):
             return result
     return None

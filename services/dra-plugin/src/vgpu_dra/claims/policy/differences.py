@@ -22,6 +22,6 @@ def _words(result: PreparedResult) -> str:
         case PreparedGpu(has_admin_access=has_admin_access):
             return f"{words} with adminAccess)" if has_admin_access else f"{words})"
         case PreparedMig(mig_uuid=mig_uuid):
-            return f"{words}, {mig_uuid})"
+            return f"{words}, {mig_uuid})" if mig_uuid else f"{words})"
         case never:
             assert_never(never)

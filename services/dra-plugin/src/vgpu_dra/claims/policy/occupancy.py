@@ -1,7 +1,8 @@
 """Checks that a claim's GPUs are free, or have room beside the other claims of this node. Pure.
 
 The scheduler checks the same. This is the last guard, in case it was wrong. A GPU is used in one way at a time: in shares, whole,
-or as MIG devices. A whole GPU or a MIG device belongs to one claim. The shares of a GPU together must not exceed what it offers.
+or as MIG devices. A whole GPU, a MIG device or a memory slice belongs to one claim. The shares of a GPU together must not exceed
+what it offers.
 
 Memory is checked against the GPU's total, although the published capacity excludes the driver's reserve. An allocation outlives
 the capacity under which it was made: earlier releases published the total, and the reserve changes with the driver's version.
@@ -15,6 +16,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 from vgpu_dra.claims.policy.prepare import NodeNow
+from vgpu_gpus._placements import memory_slices
 from vgpu_kube.quantity import shown_bytes
 from vgpu_state.claims import ClaimRecord, ClaimRef, DeviceKind, PreparedMig, PreparedResult, PreparedVgpu
 from vgpu_state.errors import PreconditionFailed
@@ -95,6 +97,8 @@ def _excludes(one: PreparedResult, other: PreparedResult) -> bool:
     match one, other:
         case [PreparedVgpu(), PreparedVgpu()]:
             return False
+        case [PreparedMig(is_dynamic=True), PreparedMig()] | [PreparedMig(), PreparedMig(is_dynamic=True)]:
+            return not memory_slices(one.device).isdisjoint(memory_slices(other.device))
         case [PreparedMig(mig_uuid=wanted), PreparedMig(mig_uuid=held)]:
             return wanted == held
         case _:

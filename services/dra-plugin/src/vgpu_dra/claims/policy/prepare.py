@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from decimal import Decimal
-from typing import Any, assert_never
+from typing import Any
 
 from vgpu_dra.claims.policy import hotplug
 from vgpu_dra.claims.policy._enforcement import plan_enforcement
+from vgpu_dra.claims.policy._matching import admin_gpus, describe, find_device, grant_key, is_allocated
 from vgpu_dra.claims.policy._sharing import SharingSupport, plan_sharing
 from vgpu_dra.claims.policy.differences import only_in_one
 from vgpu_dra.rules import DEFAULT_POLICIES, Ratios
@@ -19,7 +20,7 @@ from vgpu_kube import share_size
 from vgpu_kube.allocation import AllocatedResult, Allocation
 from vgpu_kube.compute_policy import POLICY_ANNOTATION
 from vgpu_kube.quantity import shown_bytes
-from vgpu_state import driver, grants
+from vgpu_state import driver
 from vgpu_state.claims import (
     ClaimRecord,
     ClaimState,
@@ -36,7 +37,7 @@ from vgpu_state.claims import (
 )
 from vgpu_state.container_abi import CompatibilityMode
 from vgpu_state.errors import MalformedInput, PreconditionFailed
-from vgpu_state.ids import GrantKey, Nonce
+from vgpu_state.ids import MigUuid, Nonce
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,6 +55,8 @@ class NodeNow:
     has_shares: bool = True
     compute_policies: tuple[ComputePolicy, ...] = DEFAULT_POLICIES
     compatibility: CompatibilityMode = CompatibilityMode.CLIENT
+    _owners: Owners = field(default_factory=Owners)
+    _has_dynamic_mig: bool = False
     hotplug: Owners | None = None  # as in NodeRules
     _sharing: SharingSupport = field(default_factory=SharingSupport)
 
@@ -80,8 +83,8 @@ def plan_prepare(
         raise PreconditionFailed(
             f"claim {allocation.claim} is being deleted and cannot be prepared for more pods; use a new claim"
         )
-    results = tuple(_prepared(r, allocation=allocation, node=node, mint=mint) for r in allocation.results)
-    if len({_key(r, allocation) for r in allocation.results}) < len(results):
+    results = tuple(one for result in allocation.results for one in _results(result, allocation, node, mint))
+    if len({grant_key(r, allocation) for r in allocation.results}) < len(results):
         raise MalformedInput(
             f"claim {allocation.claim} has the same request, device and shareID twice in its allocation; use a new claim"
         )
@@ -111,13 +114,16 @@ def plan_prepare(
 def keeps_record(existing: ClaimRecord, allocation: Allocation, node: NodeNow) -> bool:
     """Whether the record still holds for the claim. Then only its files are looked after.
 
-    A stale record must also fit the node as it is now: containers may find their processes in another way, and the driver
-    may have gained or lost its memory limits.
+    A stale record must also fit the node as it is now: containers may find their processes in another way, the driver may
+    have gained or lost its memory limits, and the device `admin` may stand for other GPUs.
 
     Raises:
         PreconditionFailed: a device of the claim is not on this node.
     """
-    if not _is_allocated(existing, allocation, node.inventory):
+    if not is_allocated(existing, allocation, node.inventory):
+        return False
+    watched = {result.gpu_uuid for result in existing.results if result.device == driver._ADMIN_DEVICE}
+    if existing.is_stale and watched and watched != {gpu.uuid for gpu in admin_gpus(node.inventory, node._owners)}:
         return False
     has_partitions = bool(existing.vgpus) and existing.extension is None
     if not existing.is_stale or not has_partitions:
@@ -131,8 +137,8 @@ def completed(record: ClaimRecord) -> ClaimRecord:
     return record if record.state is ClaimState.PREPARED else replace(record, state=ClaimState.PREPARED)
 
 
-def _prepared(result: AllocatedResult, *, allocation: Allocation, node: NodeNow, mint: Callable[[], Nonce]) -> PreparedResult:
-    where = _where(result, allocation)
+def _results(result: AllocatedResult, allocation: Allocation, node: NodeNow, mint: Callable[[], Nonce]) -> list[PreparedResult]:
+    """The record's results for one result of the allocation. Only the device `admin` has several."""
     common: dict[str, Any] = {
         "request": result.request,
         "pool": result.pool,
@@ -142,10 +148,28 @@ def _prepared(result: AllocatedResult, *, allocation: Allocation, node: NodeNow,
             claim_uid=allocation.claim.uid, request=result.request, device=result.device, share_id=result.share_id
         ),
     }
+    if result.device != driver._ADMIN_DEVICE:
+        return [_prepared(result, common, allocation=allocation, node=node, mint=mint)]
+    where = describe(result, allocation)
+    if not result.has_admin_access:
+        raise PreconditionFailed(
+            f"{where}: the device admin gives access to all GPUs of the node, and requires adminAccess: true; for a GPU of your "
+            "own use the class gpu-manager"
+        )
+    if not (gpus := admin_gpus(node.inventory, node._owners)):
+        raise PreconditionFailed(f"{where}: all GPUs of this node belong to another GPU stack; {CHOOSE_AGAIN}")
+    name = common.pop("cdi_device")
+    return [PreparedGpu(**common, cdi_device=f"{name}-{gpu.minor}", gpu_uuid=gpu.uuid, has_admin_access=True) for gpu in gpus]
+
+
+def _prepared(
+    result: AllocatedResult, common: dict[str, Any], *, allocation: Allocation, node: NodeNow, mint: Callable[[], Nonce]
+) -> PreparedResult:
+    where = describe(result, allocation)
     if result.device == driver.HOTPLUG_DEVICE:
         gpus = hotplug.attachable_gpus(allocation, node.inventory, node.hotplug)
-        return PreparedHotplug(**common, gpus=gpus, grant=Grant(key=_key(result, allocation), nonce=mint()))
-    device = _device(result, where=where, inventory=node.inventory)
+        return PreparedHotplug(**common, gpus=gpus, grant=Grant(key=grant_key(result, allocation), nonce=mint()))
+    device = find_device(result, where=where, inventory=node.inventory)
     common["gpu_uuid"] = device.gpu.uuid
     match device:
         case Device(kind=DeviceKind.VGPU):
@@ -158,36 +182,17 @@ def _prepared(result: AllocatedResult, *, allocation: Allocation, node: NodeNow,
             return PreparedVgpu(
                 **common,
                 consumed=_consumed(result, where=where, gpu=device.gpu, ratios=node.ratios.on(device.gpu.uuid)),
-                grant=Grant(key=_key(result, allocation), nonce=mint()),
+                grant=Grant(key=grant_key(result, allocation), nonce=mint()),
             )
         case Device(kind=DeviceKind.GPU):
             return PreparedGpu(**common, has_admin_access=result.has_admin_access)
-        case Device(kind=DeviceKind.MIG, mig=MigDevice(uuid=mig_uuid)):
+        case Device(mig=MigDevice(uuid=mig_uuid, owner=None)):
             return PreparedMig(**common, mig_uuid=mig_uuid)
-    raise AssertionError(f"a MIG device without its instances: {device}")
-
-
-def _device(result: AllocatedResult, *, where: str, inventory: Inventory) -> Device:
-    """The device of an allocation result, if the node can give it now."""
-    devices = inventory.devices()
-    device = devices.get(result.device)
-    if device is None:
-        kind = result.device.partition("-")[0]
-        known = ", ".join(name for name in devices if name.startswith(f"{kind}-")) or "none"
-        raise PreconditionFailed(f"{where}: device {result.device} is not on this node, which has {known}; {CHOOSE_AGAIN}")
-    if result.has_admin_access and device.kind is not DeviceKind.GPU:
+    if not node._has_dynamic_mig:
         raise PreconditionFailed(
-            f"{where}: {result.device} is requested with adminAccess, which only whole GPUs support; use the class gpu-manager"
+            f"{where}: MIG device {result.device} does not exist, and this node does not create MIG instances; {CHOOSE_AGAIN}"
         )
-    if device.gpu.is_mig and device.kind is not DeviceKind.MIG and not result.has_admin_access:
-        raise PreconditionFailed(
-            f"{where}: GPU {device.gpu.uuid} is in MIG mode, where only its MIG devices can be used; {CHOOSE_AGAIN}"
-        )
-    return device
-
-
-def _where(result: AllocatedResult, allocation: Allocation) -> str:
-    return f"claim {allocation.claim} request {result.request}"
+    return PreparedMig(**common, mig_uuid=MigUuid(""), is_dynamic=True)
 
 
 def _check_policy(allocation: Allocation, node: NodeNow) -> None:
@@ -196,16 +201,6 @@ def _check_policy(allocation: Allocation, node: NodeNow) -> None:
             f"claim {allocation.claim} has the compute policy {allocation.policy}, but this node allows only "
             f"{', '.join(node.compute_policies)}; change the claim's annotation …{POLICY_ANNOTATION}"
         )
-
-
-def _key(result: AllocatedResult, allocation: Allocation) -> GrantKey:
-    return grants.grant_key(
-        claim_uid=allocation.claim.uid,
-        request=result.request,
-        pool=result.pool,
-        device=result.device,
-        share_id=result.share_id,
-    )
 
 
 def _check_shareable(gpu: Gpu, *, where: str) -> None:
@@ -239,34 +234,3 @@ def _consumed(result: AllocatedResult, *, where: str, gpu: Gpu, ratios: Ratios) 
             f"{where}: memory is {shown_bytes(memory)}; a share of {result.device} has at most {shown_bytes(most_memory)}"
         )
     return Consumed(cores_percent=cores, memory_bytes=memory)
-
-
-def _is_allocated(existing: ClaimRecord, allocation: Allocation, inventory: Inventory) -> bool:
-    """Whether the record has the devices and shares that the allocation says.
-
-    Capacities that the claim does not name are not compared. They mean the whole GPU, of which the node's operator may now offer
-    more or less than at the first Prepare.
-    """
-    if (existing.extension and existing.extension.target) != allocation.target:
-        return False
-    if any(result.device == driver.HOTPLUG_DEVICE for result in allocation.results):
-        return list(existing.vgpu_by_key()) == [_key(result, allocation) for result in allocation.results]
-    return len(existing.results) == len(allocation.results) and all(
-        _is_same(prepared, result, _device(result, where=_where(result, allocation), inventory=inventory))
-        for prepared, result in zip(existing.results, allocation.results, strict=True)
-    )
-
-
-def _is_same(prepared: PreparedResult, result: AllocatedResult, device: Device) -> bool:
-    place = (prepared.request, prepared.pool, prepared.device, prepared.share_id, prepared.gpu_uuid, prepared.kind)
-    if place != (result.request, result.pool, result.device, result.share_id, device.gpu.uuid, device.kind):
-        return False
-    match prepared:
-        case PreparedVgpu(consumed=consumed):
-            return result.cores_percent in (None, consumed.cores_percent) and result.memory_bytes in (None, consumed.memory_bytes)
-        case PreparedGpu(has_admin_access=has_admin_access):
-            return has_admin_access == result.has_admin_access
-        case PreparedMig(mig_uuid=mig_uuid):
-            return device.mig is not None and device.mig.uuid == mig_uuid
-        case never:
-            assert_never(never)

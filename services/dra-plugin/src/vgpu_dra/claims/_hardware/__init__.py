@@ -1,0 +1,1 @@
+"""Changes GPUs for a claim at Prepare, and undoes that at Unprepare."""

@@ -1,0 +1,158 @@
+"""Sets up and releases the devices of claims, through gpu-setup.
+
+A claim's record exists from before the first change until after the last one is undone. gpu-setup has a journal of its own, so
+that what recovery finds half done can be released later: such a claim is an orphan.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+
+import structlog
+
+from vgpu_dra._gpu_setup.client import SetupClient
+from vgpu_dra.tree.ledger import Ledger
+from vgpu_gpus._placements import memory_slices
+from vgpu_gpus.inventory import CHOOSE_AGAIN, Inventory, MigDevice
+from vgpu_kube.allocation import Allocation
+from vgpu_state.claims import ClaimRecord, ClaimState, PreparedMig
+from vgpu_state.errors import NotReady, PreconditionFailed, VgpuError
+from vgpu_state.ids import ClaimUid, GpuUuid
+
+_log = structlog.get_logger()
+
+
+class SetupPending(NotReady):
+    """Raised while the devices cannot be set up yet. What has been done stays, so that a retry continues from there."""
+
+
+class Hardware:
+    """`setup` is None on a node without gpu-setup. The methods block, and the caller holds the lock of the claim."""
+
+    def __init__(self, ledger: Ledger, setup: SetupClient | None = None) -> None:
+        self._ledger = ledger
+        self._setup = setup
+        self._sweeping = threading.Lock()
+
+    def is_needed(self, record: ClaimRecord) -> bool:
+        """Whether the claim has anything to set up and release."""
+        return bool(record._dynamic_migs)
+
+    def check_known(self, allocation: Allocation, inventory: Inventory) -> None:
+        """Returns unless a MIG device of the claim may be missing only because gpu-setup has not started yet.
+
+        Raises:
+            SetupPending: gpu-setup has not reported the device's GPU.
+        """
+        if self._setup is None:
+            return
+        for gpu in inventory.gpus:
+            is_asked = any(result.device.startswith(f"{gpu.whole_device}-mig-") for result in allocation.results)
+            if is_asked and gpu.is_mig and not gpu.mig_placements and not gpu.mig_devices:
+                raise SetupPending(
+                    f"claim {allocation.claim}: gpu-setup has not reported the MIG devices of GPU {gpu.uuid}; check the pod "
+                    "vgpu-gpu-setup on this node"
+                )
+
+    def set_up(self, record: ClaimRecord, inventory: Inventory) -> tuple[ClaimRecord, Inventory]:
+        """Does what is missing. Returns the record and the inventory with the claim's instances. The ledger must have the claim.
+
+        Raises:
+            SetupPending: gpu-setup or the driver is unavailable, or slow.
+            PreconditionFailed: a device cannot be set up as the claim requires.
+        """
+        noted = self._ledger.records[record.claim.uid]
+        is_in_use = noted.state is ClaimState.PREPARED and not noted.is_stale
+        if not is_in_use:
+            with suppress(VgpuError):  # an orphan that is in the way gets a more precise error below
+                self.release_orphans()
+        results = list(record.results)
+        for position, result in enumerate(results):
+            if isinstance(result, PreparedMig) and result.is_dynamic and not (is_in_use and _exists(result, noted, inventory)):
+                mig = self._ensure_instance(result, record, inventory)
+                results[position] = replace(result, mig_uuid=mig.uuid)
+                inventory = _with_instance(inventory, result.gpu_uuid, mig)
+        return replace(record, results=tuple(results)), inventory
+
+    def release(self, uid: ClaimUid) -> None:
+        """Undoes `set_up`. What a quarantined or unknown claim has is left to `release_orphans`.
+
+        Raises:
+            NotReady: gpu-setup is unavailable, or an instance is still in use.
+        """
+        record = self._ledger.records.get(uid)
+        if record is None or not self.is_needed(record):
+            return
+        if self._setup is None:  # failing would keep the claim's pods Terminating
+            _log.warning("MIG instances not destroyed", claim_uid=uid, reason="this node no longer has gpu-setup")
+            return
+        with _naming(f"claim {record.claim}"):
+            self._setup.release(uid)
+
+    def release_orphans(self) -> None:
+        """Releases what gpu-setup holds for claims that this node does not have. Needs no claim's lock.
+
+        Raises:
+            NotReady: as `release`. The other orphans are released all the same.
+        """
+        if self._setup is None or not self._ledger._is_recovered:  # until then, every claim would look like an orphan
+            return
+        failures = []
+        # A Prepare notes its record and then waits for this lock, so nothing is released after it has been set up.
+        with self._sweeping:
+            for uid in self._setup.claims():
+                if uid not in self._ledger.records and uid not in self._ledger.quarantined:
+                    try:
+                        self._setup.release(uid)
+                        _log.info("devices of an orphaned claim released", claim_uid=uid)
+                    except VgpuError as exc:
+                        failures.append(exc)
+        if failures:
+            raise failures[0]
+
+    def _ensure_instance(self, result: PreparedMig, record: ClaimRecord, inventory: Inventory) -> MigDevice:
+        where = f"claim {record.claim} request {result.request}"
+        if self._setup is None:
+            raise PreconditionFailed(
+                f"{where}: this node cannot create MIG device {result.device}; add components/gpu-setup (Helm: "
+                "components.gpu-setup=true)"
+            )
+        device = inventory.devices().get(result.device)
+        if device is None or device.placement is None or device.gpu.uuid != result.gpu_uuid:
+            raise PreconditionFailed(f"{where}: GPU {result.gpu_uuid} no longer offers {result.device}; {CHOOSE_AGAIN}")
+        with _naming(f"{where}: cannot create MIG device {result.device}"):
+            placement = device.placement
+            return self._setup.ensure_instance(
+                record.claim.uid, device.gpu.uuid, profile_id=placement.profile_id, start=placement.start
+            )
+
+
+def _exists(result: PreparedMig, record: ClaimRecord, inventory: Inventory) -> bool:
+    """Whether the instance is known to exist. Then containers can restart also while gpu-setup is unavailable."""
+    device = inventory.devices().get(result.device)
+    found = device and device.mig and (device.mig.uuid, device.mig.owner)
+    return found == (result.mig_uuid, record.claim.uid)
+
+
+def _with_instance(inventory: Inventory, uuid: GpuUuid, mig: MigDevice) -> Inventory:
+    """The inventory as the next poll will find it. Instances that overlap the new one must be gone."""
+    gpus = list(inventory.gpus)
+    for position, gpu in enumerate(gpus):
+        if gpu.uuid == uuid:
+            taken = memory_slices(gpu.mig_device(mig))
+            others = (other for other in gpu.mig_devices if taken.isdisjoint(memory_slices(gpu.mig_device(other))))
+            gpus[position] = replace(gpu, mig_devices=(*others, mig))
+    return replace(inventory, gpus=tuple(gpus))
+
+
+@contextmanager
+def _naming(what: str) -> Iterator[None]:
+    try:
+        yield
+    except NotReady as exc:
+        raise SetupPending(f"{what}: {exc}") from exc
+    except PreconditionFailed as exc:
+        raise PreconditionFailed(f"{what}: {exc}") from exc
