@@ -60,7 +60,7 @@ def test_gates_are_read_as_kubernetes_reads_them_and_the_last_entry_of_a_name_co
             "'' is not a feature gate (expected one of VGPUSupport, NRISupport, DevicePluginClientMode, NVMLDeviceHealthCheck, ",
         ),
         ("nrisupport=true", "'nrisupport' is not a feature gate (expected one of VGPUSupport, "),
-        ("DynamicMIG=true", "DynamicMIG cannot be true: this version does not implement the gate, which is always false"),
+        ("DeviceMetadata=1", "DeviceMetadata cannot be true: this version does not implement the gate, which is always false"),
         (
             "IMEXDaemonsWithDNSNames=0",
             "IMEXDaemonsWithDNSNames cannot be false: this version does not implement the gate, which is always true",
@@ -93,17 +93,22 @@ def test_every_fault_is_in_one_message_in_a_fixed_order() -> None:
     assert [fault.partition(" (expected")[0].partition(": this version")[0] for fault in faults.split("; ")] == [
         "'Off' is not of the form Name=true or Name=false",
         "'Foo' is not a feature gate",
-        "MPSSupport cannot be true",
-        "DynamicMIG cannot be true",
         "PassthroughSupport cannot be true",
         "DeviceMetadata cannot be true",
         "ConsumableShares cannot be true",
     ]
 
 
+@pytest.mark.parametrize("gate", ["TimeSlicingSettings", "MPSSupport"])
+def test_nvidias_sharing_gates_are_accepted_and_change_no_rule(gate: str) -> None:
+    enabled, default = parse_config([f"--feature-gates={gate}=true"], {}), parse_config([], {})
+
+    assert (enabled.gates.states()[gate], enabled.offer, enabled.rules) == (True, default.offer, default.rules)
+
+
 def test_no_gate_that_is_not_built_is_offered_as_a_cure() -> None:
     with pytest.raises(MalformedInput) as refusal:
-        parse_feature_gates("VGPUSupport=false,DeviceMetadata=true,DynamicMIG=true")
+        parse_feature_gates("VGPUSupport=false,DeviceMetadata=true,PassthroughSupport=true")
 
     assert str(refusal.value).split("; ")[2:] == [
         "NRISupport requires VGPUSupport, which is disabled: enable both or disable both",

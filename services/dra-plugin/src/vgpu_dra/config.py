@@ -18,6 +18,7 @@ from vgpu_dra.rules import (
     NodeRules,
     OfferRules,
     Ratios,
+    _MigRules,
     parse_compute_policies,
     parse_ratio,
 )
@@ -71,6 +72,7 @@ _OPTIONS = (
     options._EVICT_FOR_DRIVER_UPGRADE,
     options._REMOVE_STARTUP_TAINT,
     options._PUBLISH_USAGE,
+    options._ADMIN_DEVICE,
     options._GPU_SETUP_DIR,
     options.MPS_DIR,
     options._HOST_MPS_DIR,
@@ -271,6 +273,8 @@ def _offer(given: Mapping[str, str], gates: FeatureGates) -> OfferRules:
         is_resizable=gates.is_on(Gate.NRI_SUPPORT),
         has_hotplug=gates.is_on(Gate.HOTPLUG),
         has_driver_limits=gates.is_on(Gate.DRIVER_LIMITS),
+        _mig=_MigRules(is_dynamic=gates.is_on(Gate.DYNAMIC_MIG)),
+        _has_admin_device=options.flag(given, options._ADMIN_DEVICE),
     )
 
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
+from contextlib import aclosing
 from functools import partial
 from pathlib import Path
 
@@ -23,6 +24,7 @@ from vgpu_dra.slices._stack_check import StackCheck
 from vgpu_dra.slices._startup_taint import StartupTaint
 from vgpu_dra.slices.api import ApiSlices
 from vgpu_dra.slices.node_offer import NodeOffer
+from vgpu_dra.slices.policy._dynamic_mig import MIG_MANAGER_LABEL
 from vgpu_dra.slices.policy._serving import Services
 from vgpu_dra.slices.publisher import SlicePublisher
 from vgpu_kube.allocation import Allocation
@@ -58,7 +60,7 @@ class ControlPlane:
         self._slices = ApiSlices(self._api, node)
         self._allocations = ApiAllocations(self._api, node)
         self._offer = offer
-        self._publisher = SlicePublisher(self._slices, offer.devices, metrics, node=node)
+        self._publisher = SlicePublisher(self._slices, offer.devices, metrics, node=node, _on_listed=offer._retirement.recover)
         self._stacks = StackCheck(self._slices, offer, self._publisher, plugin_devices)
         self.claims = ApiClaims(self._api)
         self.pods = ApiPods(self._api)
@@ -113,6 +115,11 @@ class ControlPlane:
                 running.create_task(self.recorder.serve(), name="events")
                 running.create_task(self._tell_faults(), name="faults")
                 running.create_task(self._follow_claims(), name="claims in use")
+                running.create_task(self._follow_mig_manager(), name="MIG Manager")
+                retirement = self._offer._retirement.serve(
+                    self._allocations, stored=lambda: self._publisher.published, on_change=self.offer_changed
+                )
+                running.create_task(retirement, name="retired placements")
                 if self._pool is not None:
                     running.create_task(self._pool.serve(self._labels, on_change=self.offer_changed), name="node pool")
                     switch = self._pool.switch.serve(
@@ -148,11 +155,22 @@ class ControlPlane:
                 Reason.SLICES_REFUSED: self._publisher.fault,
                 Reason.OTHER_STACK: self._offer.fault,
                 Reason.LIMITS_NOT_KEPT: self.limits_fault,
+                Reason.DYNAMIC_MIG_UNAVAILABLE: self._offer._mig_fault.reason,
                 Reason.CONFIGURATION_REJECTED: self._pool.fault if self._pool else None,
             }
             for reason, fault in told.replace({reason: fault for reason, fault in faults.items() if fault}).items():
                 self.recorder.node(reason, fault)
             await asyncio.sleep(_LOOK_S)
+
+    async def _follow_mig_manager(self) -> None:
+        """Publishes again when MIG Manager's label changes. The publisher alone would notice it only within ten minutes."""
+        await self._offer._wants_placements.wait()
+        layout = None
+        async with aclosing(self._labels(MIG_MANAGER_LABEL)) as updates:
+            async for update in updates:
+                if isinstance(update, str) and update != layout:
+                    layout = update
+                    self.offer_changed()
 
     async def _follow_claims(self) -> None:
         """Offers a GPU again when the claims have ended for which it was withheld."""

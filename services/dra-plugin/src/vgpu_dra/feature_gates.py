@@ -38,7 +38,8 @@ class Gate(StrEnum):
     DRIVER_LIMITS = "DriverMemoryLimits"
 
 
-_OPT_IN = (Gate.SHARED_SM_WATCHER, Gate.HOTPLUG, Gate.DRIVER_LIMITS)
+_WITHOUT_EFFECT = (Gate.TIME_SLICING, Gate.MPS)  # components/gpu-setup and components/mps enable these features
+_OPT_IN = (Gate.SHARED_SM_WATCHER, Gate.HOTPLUG, Gate.DRIVER_LIMITS, Gate.DYNAMIC_MIG, *_WITHOUT_EFFECT)
 _IMPLEMENTED = (Gate.VGPU_SUPPORT, Gate.NRI_SUPPORT, Gate.CLIENT_MODE, Gate.HEALTH_CHECK, *_OPT_IN)
 _ON_BY_DEFAULT = frozenset({*_IMPLEMENTED, Gate.IMEX_DNS_NAMES, Gate.CONTEXTUAL_LOGGING}) - {*_OPT_IN}
 _NEEDS = (

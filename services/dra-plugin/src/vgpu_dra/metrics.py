@@ -90,6 +90,12 @@ class Metrics:
             ("name",),
             registry=self.registry,
         )
+        self._dynamic_mig_unavailable = Gauge(
+            "vgpu_dra_dynamic_mig_unavailable",
+            "1 while dynamic MIG is enabled, but the node does not publish all requested placements",
+            ("reason",),
+            registry=self.registry,
+        )
         self._configuration_rejected = Gauge(
             "vgpu_dra_configuration_rejected",
             "1 while the configuration of the node's pool cannot be applied",

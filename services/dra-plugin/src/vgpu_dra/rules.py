@@ -18,6 +18,7 @@ from vgpu_state.layout import Layout
 _MIB = 1 << 20
 _WHOLE_PERCENT = 100
 _MAX_RATIO_PERCENT = 1000
+_MEDIA_SUFFIX = "+me"  # of a MIG profile with the media engines that a GPU has only once
 
 DEFAULT_POLICIES = (ComputePolicy.FIXED, ComputePolicy.BALANCE)  # not NONE: any user could lift the limit of their own claims
 
@@ -56,6 +57,23 @@ class Ratios:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class _MigRules:
+    """Whether MIG instances are created on demand, and of which profiles. None is every profile without a suffix.
+
+    Without `is_set_by_pool`, `is_dynamic` is the feature gate DynamicMIG, which also reaches nodes that have no use for MIG.
+    `published` are the placements that claims may hold, whether or not they are still offered.
+    """
+
+    is_dynamic: bool = False
+    is_set_by_pool: bool = False
+    profiles: frozenset[str] | None = None
+    published: frozenset[DeviceName] = frozenset()
+
+    def offers(self, profile: str) -> bool:
+        return self.is_dynamic and (profile.endswith("gb") if self.profiles is None else profile in self.profiles)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class OfferRules:
     """In which forms a GPU is offered to the scheduler: as shares, as a whole GPU, or both.
 
@@ -82,6 +100,8 @@ class OfferRules:
     allocated: frozenset[DeviceName] = frozenset()
     has_driver_limits: bool = False
     is_memory_only: bool = False
+    _mig: _MigRules = _MigRules()
+    _has_admin_device: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

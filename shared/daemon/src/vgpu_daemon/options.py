@@ -155,6 +155,9 @@ _REMOVE_STARTUP_TAINT = Option(
 _PUBLISH_USAGE = Option(
     "publish-usage", "true", "`true` or `false`: write each claim's GPU usage from the monitor to its status, for tenants"
 )
+_ADMIN_DEVICE = Option(
+    "admin-device", "false", "`true` or `false`: publish the device `admin`, for monitoring all GPUs of a node"
+)
 _GPU_SETUP_DIR = Option("gpu-setup-dir", "", "directory of gpu-setup's socket and MIG status; empty: the node has no gpu-setup")
 LABELS = Option(
     "labels",

@@ -23,5 +23,8 @@ _ADMIN_DEVICE: Final = "admin"
 _ADMIN_CLASS: Final = "gpu-admin"
 # The taint of a device whose kind the node's pool no longer has. The device stays published for the claims that hold it.
 RETIRED_KIND_TAINT: Final = f"{NAME}/retired-kind"
+# The taints of a MIG placement that the pool no longer offers, and of one that overlaps an instance which cannot be removed.
+_MIG_RETIRED_TAINT: Final = f"{NAME}/mig-retired"
+_MIG_BLOCKED_TAINT: Final = f"{NAME}/mig-blocked"
 # The taint of a node that cannot serve yet. Cluster Autoscaler recognizes the prefix. components/startup-taint has the key too.
 _STARTUP_TAINT: Final = "startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager"

@@ -44,6 +44,7 @@ class Reason(StrEnum):
     STARTUP_TAINT_KEPT = "VgpuStartupTaintKept"
     STARTUP_TAINT_REMOVED = "VgpuStartupTaintRemoved"
     USAGE_NOT_PUBLISHED = "VgpuUsageNotPublished"
+    DYNAMIC_MIG_UNAVAILABLE = "VgpuDynamicMigUnavailable"
     CONFIGURATION_REJECTED = selection.REASON_REJECTED
     RESIZED = extension.REASON_RESIZED
     SHRINK_PENDING = extension.REASON_SHRINK_PENDING

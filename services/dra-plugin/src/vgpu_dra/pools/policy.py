@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 
 import yaml
 
-from vgpu_dra.rules import OfferRules, Ratios, parse_ratio
+from vgpu_dra.rules import _MEDIA_SUFFIX, OfferRules, Ratios, parse_ratio
 from vgpu_kube.pools.selection import Fallback, Selection
 from vgpu_state import driver, jsonshape
 from vgpu_state.claims import ClaimRecord, DeviceKind
@@ -27,7 +28,11 @@ _KEYS: Mapping[str, Callable[[OfferRules, str], OfferRules]] = {
     "deviceMemoryRatio": lambda rules, text: replace(rules, ratios=replace(rules.ratios, memory_percent=parse_ratio(text))),
     "deviceKind": lambda rules, text: replace(rules, kind=_parse_kind(text, has_shares=rules.has_shares)),
     "memoryOnlyShares": lambda rules, text: replace(rules, is_memory_only=_parse_memory_only(text, rules)),
+    "mig": lambda rules, text: replace(rules, _mig=replace(rules._mig, is_dynamic=_parse_mig(text), is_set_by_pool=True)),
+    "migProfiles": lambda rules, text: replace(rules, _mig=replace(rules._mig, profiles=_parse_profiles(text))),
 }
+# Other suffixes, such as +gfx and +me.all, divide engines for which the ResourceSlices have no counters.
+_PROFILE = re.compile(rf"[1-8]g\.[1-9]\d{{0,3}}gb({re.escape(_MEDIA_SUFFIX)})?\Z", re.ASCII)
 _EXAMPLE = "expected keys with single values, such as `deviceMemoryRatio: 150`"
 
 
@@ -49,12 +54,13 @@ def parse_configuration(raw: bytes, *, flags: OfferRules) -> OfferRules:
     for key, value in _document(raw).items():
         if key not in _KEYS:
             raise MalformedInput(f"unknown key {shown(key)}; expected one of {', '.join(_KEYS)}")
-        if not isinstance(value, str):
-            raise MalformedInput(f"{key}: {_EXAMPLE}")
+        text = _text(key, value)
         try:
-            rules = _KEYS[key](rules, value)
+            rules = _KEYS[key](rules, text)
         except MalformedInput as exc:
             raise MalformedInput(f"{key} is {exc}") from exc
+    if rules._mig.profiles and not (rules._mig.is_dynamic or rules._mig.is_set_by_pool):
+        raise MalformedInput("migProfiles is set, but the pool has static MIG; add `mig: instances`")
     if rules.is_memory_only and rules.ratios.is_memory_oversubscribed:
         raise MalformedInput(
             f"memoryOnlyShares is true, but the memory ratio is {rules.ratios.memory_percent}, and oversubscription needs the "
@@ -145,6 +151,33 @@ def decode_progress(raw: bytes) -> Progress | None:
     except (ValueError, jsonshape.ShapeError) as exc:
         raise MalformedInput(f"invalid device kinds: {exc}") from exc
     return Progress(kind=DeviceKind(kind), claims=held)
+
+
+def _text(key: str, value: object) -> str:
+    if isinstance(value, str):
+        return value
+    if key != "migProfiles":
+        raise MalformedInput(f"{key}: {_EXAMPLE}")
+    if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
+        raise MalformedInput("migProfiles: expected a list of profiles, such as [1g.10gb, 3g.40gb]")
+    return ",".join(value)
+
+
+def _parse_mig(text: str) -> bool:
+    if text not in ("static", "instances"):
+        raise MalformedInput(f"{shown(text)}; expected static (existing MIG devices) or instances (created on demand)")
+    return text == "instances"
+
+
+def _parse_profiles(text: str) -> frozenset[str]:
+    if not text:
+        raise MalformedInput("empty; list at least one profile, or remove the key")
+    profiles = [word.strip() for word in text.split(",")]
+    if invalid := [profile for profile in profiles if not _PROFILE.match(profile)]:
+        raise MalformedInput(
+            f"invalid: {shown(invalid[0])} is not a supported profile; expected names such as 1g.10gb or 1g.10gb{_MEDIA_SUFFIX}"
+        )
+    return frozenset(profiles)
 
 
 def _parse_kind(text: str, *, has_shares: bool) -> DeviceKind | None:

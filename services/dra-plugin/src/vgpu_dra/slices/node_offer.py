@@ -5,6 +5,7 @@ Shares have a taint while the node cannot keep containers within their limits.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -14,8 +15,9 @@ import structlog
 from vgpu_daemon.faults import Fault
 from vgpu_dra._preconditions.runtime import Runtime
 from vgpu_dra.metrics import Metrics
-from vgpu_dra.rules import OfferRules
-from vgpu_dra.slices.policy import devices, other_stacks
+from vgpu_dra.rules import OfferRules, _MigRules
+from vgpu_dra.slices._retirement import Retirement
+from vgpu_dra.slices.policy import _dynamic_mig, devices, other_stacks
 from vgpu_dra.slices.policy.devices import Offer
 from vgpu_dra.slices.policy.features import Features
 from vgpu_dra.slices.policy.other_stacks import NodeFacts, NodeObject, OtherStack
@@ -59,6 +61,9 @@ class NodeOffer:
         self._runtime = Runtime()
         self._offer_beside: Callable[[Collection[DeviceName]], Offer] | None = None
         self._offered: Offer | None = None
+        self._retirement = Retirement()
+        self._mig_fault = Fault()
+        self._wants_placements = asyncio.Event()  # stays set
 
     @property
     def fault(self) -> str | None:
@@ -84,13 +89,15 @@ class NodeOffer:
         taints = other_stacks.with_taints(self._view.taints(), self._stacks)
         inventory = self._view.inventory()
         configured = self._rules if self._view.pool_rules is None else self._view.pool_rules(features)
-        rules = replace(configured, keeps_limits=self.limits_fault is None)
+        mig = self._mig_rules(configured, inventory, features, node)
+        rules = replace(configured, keeps_limits=self.limits_fault is None, _mig=mig)
 
         def offer_beside(used: Collection[DeviceName]) -> Offer:
             return devices.offer(inventory, rules=rules, features=features, taints=taints, used=used)
 
         self._offer_beside = offer_beside
         self._offered = offer_beside(self._view.used())
+        self._retirement.note(self._offered)
         return self._offered
 
     def is_outdated(self) -> bool:
@@ -127,6 +134,21 @@ class NodeOffer:
             NotReady: the GPUs are not known yet.
         """
         other_stacks.check_claim(allocation, self._stacks, inventory=self._view.inventory(), owners=self._rules.owners)
+
+    def _mig_rules(self, rules: OfferRules, inventory: Inventory, features: Features, node: NodeObject) -> _MigRules:
+        """The MIG rules that this node can follow. Reports why they differ from its pool's."""
+        obstacle = _dynamic_mig.find_obstacle(inventory, rules=rules, features=features, layout=node._mig_layout)
+        problem = obstacle or _dynamic_mig.find_gap(inventory, rules=rules)
+        self._metrics._dynamic_mig_unavailable.clear()
+        if problem is None:
+            self._mig_fault.end()
+        else:
+            self._metrics._dynamic_mig_unavailable.labels(problem.reason).set(1)
+            if self._mig_fault.begins(problem.message):
+                _log.warning("MIG placements are not published", reason=problem.message)
+        if rules._mig.is_dynamic and any(gpu.is_mig for gpu in inventory.gpus):
+            self._wants_placements.set()
+        return replace(rules._mig, is_dynamic=rules._mig.is_dynamic and obstacle is None, published=self._retirement.published)
 
     def _note_slices(self, of_others: Sequence[Document]) -> None:
         self._of_others = of_others

@@ -73,7 +73,7 @@ class SlicePublisher:
 
     `offer` returns the devices for an API server with the given features. It is also told of the Node, and of the slices that
     other drivers have there. It raises NotReady while the GPUs are not known. `published` is the last offer that the API server
-    has stored, and None before the first.
+    has stored, and None before the first. `_on_listed` gets our stored slices before each call of `offer`.
     """
 
     def __init__(
@@ -84,9 +84,11 @@ class SlicePublisher:
         *,
         node: NodeName,
         pace: PublishPace = PublishPace(),
+        _on_listed: Callable[[Sequence[StoredSlice]], None] = lambda _: None,
     ) -> None:
         self._api = api
         self._offer = offer
+        self._on_listed = _on_listed
         self._features = ServerFeatures(api, node=node, upgrade_s=pace.upgrade_s, clock=time.monotonic)
         self._metrics = metrics
         self._node = node
@@ -155,6 +157,7 @@ class SlicePublisher:
         if is_new:
             self._accepted = {}
         node, listed = await self._api.node(), await self._api.list()
+        self._on_listed(listed.slices)
         offer = self._offer(features, node, listed.of_others)
         self._note_withheld(offer.withheld)
         owner = pool.PoolOwner(node=self._node, node_uid=node.uid)

@@ -1,9 +1,9 @@
 """A device of a GPU as the API describes it: name, attributes, capacities. Pure.
 
 All of them are the same as upstream's, except for `worksWithoutNri`, `resizable`, `nvlinkGroup`, `driverLimitsMemory`,
-`memoryOnly`, the hotplug device, the least share, and the memory of shares, which excludes the driver's reserve. Upstream also
-allocates 0 percent of the compute, which the enforcement library takes as "no limit", and 1 MiB of memory, in which no program
-can run.
+`memoryOnly`, the hotplug and admin devices, MIG placements, the least share, and the memory of shares, which excludes the
+driver's reserve. Upstream also allocates 0 percent of the compute, which the enforcement library takes as "no limit", and 1 MiB
+of memory, in which no program can run.
 
 Source: vgpu-manager pkg/kubeletplugin/{vgpu,deviceinfo}.go.
 """
@@ -14,6 +14,7 @@ import re
 
 from vgpu_dra.rules import Ratios
 from vgpu_dra.slices.policy.slice_documents import Document
+from vgpu_gpus._placements import MigPlacement
 from vgpu_gpus.inventory import Gpu, Inventory, MigDevice
 from vgpu_kube.share_size import LEAST_MEMORY_BYTES
 from vgpu_state import driver
@@ -73,8 +74,18 @@ def whole(gpu: Gpu, inventory: Inventory) -> Document:
     }
 
 
-def mig(device: MigDevice, gpu: Gpu, inventory: Inventory) -> Document:
-    """A MIG device, for one claim alone."""
+def _admin() -> Document:
+    """The device for admin access to all GPUs. It has no counters, because the scheduler charges them to admin requests too."""
+    return {"name": driver._ADMIN_DEVICE, "attributes": {"type": {"string": driver._ADMIN_DEVICE}}}
+
+
+def mig(device: MigDevice | MigPlacement, gpu: Gpu, inventory: Inventory) -> Document:
+    """A MIG device or placement, for one claim alone.
+
+    A placement has an empty `uuid`: without the attribute, a selector on it would abort the allocation. It has no memorySlice
+    capacities, which would enlarge each of a node's many placements and repeat its counters.
+    """
+    uuid, slices = (device.uuid, range(device.start, device.start + device.size)) if isinstance(device, MigDevice) else ("", ())
     counts = {
         "multiprocessors": device.multiprocessors,
         "copyEngines": device.copy_engines,
@@ -82,14 +93,14 @@ def mig(device: MigDevice, gpu: Gpu, inventory: Inventory) -> Document:
         "encoders": device.encoders,
         "jpegEngines": device.jpeg_engines,
         "ofaEngines": device.ofa_engines,
-        **{f"memorySlice{i}": 1 for i in range(device.start, device.start + device.size)},
+        **{f"memorySlice{i}": 1 for i in slices},
     }
     return {
         "name": str(gpu.mig_device(device)),
         "attributes": {
             "type": {"string": "mig"},
             **_attributes(gpu, inventory),
-            "uuid": {"string": device.uuid.lower()},
+            "uuid": {"string": uuid.lower()},
             "parentUUID": {"string": gpu.uuid.lower()},
             "profile": {"string": device.profile},
         },

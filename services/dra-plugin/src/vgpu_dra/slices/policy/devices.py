@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from vgpu_dra.rules import OfferRules
-from vgpu_dra.slices.policy import device_documents, kinds
+from vgpu_dra.slices.policy import _counters, _dynamic_mig, device_documents, kinds
 from vgpu_dra.slices.policy.features import Features
 from vgpu_dra.slices.policy.kinds import Forms
 from vgpu_dra.slices.policy.slice_documents import Document
@@ -19,14 +19,14 @@ from vgpu_state import container_abi, driver
 from vgpu_state.claims import DeviceKind
 from vgpu_state.ids import DeviceName
 
-# MIG cuts a GPU's memory into at most this many slices; on a GPU with fewer, the others are never used. One number for
-# all GPUs keeps the counter sets, and so the pool's generation, as they are when a GPU gets other MIG devices.
-_MEMORY_SLICES = 8
 _MOST_TAINTS = 16  # the API's limit for a device
 # The shares are not just left out: the scheduler forgets that a device is in use when the slices do not have it. It would then
 # give away the whole GPU over the shares that run on it.
 _NO_LIMITS = Taint(key=f"{driver.NAME}/limits-not-kept", value="", effect=TaintEffect.NO_SCHEDULE)
 _RETIRED = Taint(key=driver.RETIRED_KIND_TAINT, value="", effect=TaintEffect.NO_SCHEDULE)
+
+_Names = Collection[DeviceName]
+_MigSlices = Mapping[Gpu, tuple[_dynamic_mig.Entry, ...]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,6 +37,9 @@ class Offer:
     one group. `counter_sets` has what each GPU has to give; every device consumes a part of it. `withheld` has a sentence for
     each device that exists but is not offered. `switching_to` is set while the other kind is being closed on all GPUs.
     `_lacks_limits`: shares are tainted or withheld because they would not be limited. `_has_plugin_gpus`: device-plugin has GPUs.
+
+    A GPU with MIG placements has its devices in a group of their own, after all others. `_placements` are those that new claims
+    may get, and `_retired_placements` those that are only published because claims may hold them.
     """
 
     gpus: tuple[tuple[Document, ...], ...]
@@ -45,6 +48,8 @@ class Offer:
     switching_to: DeviceKind | None = None
     _lacks_limits: bool = False
     _has_plugin_gpus: bool = False
+    _placements: frozenset[DeviceName] = frozenset()
+    _retired_placements: frozenset[DeviceName] = frozenset()
 
     @property
     def device_count(self) -> int:
@@ -68,12 +73,13 @@ def offer(
     counter_sets: list[Document] = []
     withheld: list[str] = []
     lacks_limits = False
+    dynamic = _dynamic_gpus(inventory, rules, features, taints, used)
     for gpu in inventory.gpus:
         forms = kinds.plan_forms(gpu, rules=rules, features=features, used=used)
         is_ours = rules.owners.owner_of(gpu) is Owner.DRA_PLUGIN
-        if forms.has_counters and (is_ours or rules.kind is None):
-            counter_sets.append(_counter_set(gpu))
-        if not is_ours:
+        if gpu in dynamic or (forms.has_counters and (is_ours or rules.kind is None)):
+            counter_sets.append(_counters.counter_set(gpu, has_media=any(one.has_media_engines for one in dynamic.get(gpu, ()))))
+        if not is_ours or gpu in dynamic:
             gpus.append(())  # the slices of the other GPUs keep their places
             continue
         found = list(_devices(gpu, inventory, rules=rules, forms=forms))
@@ -94,23 +100,53 @@ def offer(
             tainted, reasons = _without_tainted(gpu, of_gpu, tainted, used)
             withheld += reasons
         gpus.append(tuple(_tainted(device, found, features) for device, found in tainted))
-    return Offer(
-        gpus=_grouped(gpus, rules, features),
+    has_gpus = any(rules.owners.owner_of(gpu) is Owner.DRA_PLUGIN for gpu in inventory.gpus)
+    offered = Offer(
+        gpus=_grouped(gpus, rules, features, has_gpus=has_gpus),
         counter_sets=tuple(counter_sets),
         withheld=tuple(withheld),
         switching_to=kinds.single_kind(rules, features) if rules.is_switching else None,
         _lacks_limits=lacks_limits,
         _has_plugin_gpus=any(rules.owners.owner_of(gpu) is Owner.DEVICE_PLUGIN for gpu in inventory.gpus),
     )
+    return _with_mig_slices(offered, dynamic, inventory, features)
 
 
-def _grouped(gpus: list[tuple[Document, ...]], rules: OfferRules, features: Features) -> tuple[tuple[Document, ...], ...]:
-    """The groups of devices, with the hotplug device. One device for each GPU is little enough for one slice."""
+def _dynamic_gpus(inventory: Inventory, rules: OfferRules, features: Features, taints: Taints, used: _Names) -> _MigSlices:
+    """The GPUs that publish placements. Without counters and taints the scheduler would allocate overlapping ones."""
+    if not (features.has_counters and features.has_taints):
+        return {}
+    ours = (gpu for gpu in inventory.gpus if rules.owners.owner_of(gpu) is Owner.DRA_PLUGIN)
+    return {gpu: found for gpu in ours if (found := _dynamic_mig.plan_entries(gpu, rules=rules._mig, taints=taints, used=used))}
+
+
+def _with_mig_slices(offered: Offer, dynamic: _MigSlices, inventory: Inventory, features: Features) -> Offer:
+    """The last GPU comes first, because shares and whole GPUs are allocated from the first."""
+
+    def document(gpu: Gpu, entry: _dynamic_mig.Entry) -> Document:
+        shape = entry.shape
+        price = _counters.price(gpu, range(shape.start, shape.start + shape.size), has_media=entry.has_media_engines)
+        return _tainted({**device_documents.mig(shape, gpu, inventory), **price}, entry.taints, features)
+
+    groups = [tuple(document(gpu, entry) for entry in entries) for gpu, entries in dynamic.items()]
+    retired = frozenset(entry.name for entries in dynamic.values() for entry in entries if entry.is_retired)
+    placements = _dynamic_mig.placement_names([{"devices": group} for group in groups])
+    return replace(
+        offered, gpus=(*offered.gpus, *reversed(groups)), _placements=placements - retired, _retired_placements=retired
+    )
+
+
+def _grouped(
+    gpus: list[tuple[Document, ...]], rules: OfferRules, features: Features, *, has_gpus: bool
+) -> tuple[tuple[Document, ...], ...]:
+    """The groups of devices, with the hotplug and admin devices. One device for each GPU is little enough for one slice."""
     if rules.has_hotplug:
         has_shares = any(names_share(device["name"]) for devices in gpus for device in devices)
         has_library = rules.keeps_limits and not rules.is_memory_only
         can_share = has_library and has_shares and kinds.single_kind(rules, features) is not DeviceKind.GPU
         gpus = [*gpus, (device_documents.hotplug(),) if can_share else ()]
+    if rules._has_admin_device:
+        gpus = [*gpus, (device_documents._admin(),) if has_gpus else ()]
     if features.confuses_slice_devices:
         # For device N of a request, the scheduler checks the capacity of device N of the candidate's slice. So a shared device
         # must be alone in its slice, and the others must be together, or a request for two of them would crash the scheduler.
@@ -127,13 +163,13 @@ def _devices(gpu: Gpu, inventory: Inventory, *, rules: OfferRules, forms: Forms)
     if gpu.is_mig:
         # Nothing can run on the whole GPU in MIG mode, so neither the GPU nor shares of it are offered. MIG devices that exist
         # never compete for counters. They have them all the same, so that one rule holds for every device.
-        for mig in gpu.mig_devices:
+        for mig in (mig for mig in gpu.mig_devices if mig.owner is None):  # the others are destroyed with their claims
             device = device_documents.mig(mig, gpu, inventory)
             yield {**device, **_price(gpu, range(mig.start, mig.start + mig.size), forms)}
         return
     if forms.withheld:
         yield forms.withheld
-    price = _price(gpu, range(_MEMORY_SLICES), forms)
+    price = _price(gpu, _counters.ALL_SLICES, forms)
     for kind in forms.kinds:
         if kind is DeviceKind.GPU:
             yield {**device_documents.whole(gpu, inventory), **price}
@@ -186,27 +222,8 @@ def _reason_not_to_share(gpu: Gpu, rules: OfferRules) -> str | None:
     return None
 
 
-def _counter_set(gpu: Gpu) -> Document:
-    """The memory slices of a GPU, which alone decide which devices can exist side by side.
-
-    Other units, such as copy engines, are not counted: MIG devices that exist have theirs already.
-    """
-    return {"name": _counter_set_name(gpu), "counters": _counters(range(_MEMORY_SLICES))}
-
-
-def _price(gpu: Gpu, slices: range, forms: Forms) -> Mapping[str, object]:
-    if not forms.has_counters:
-        return {}
-    return {"consumesCounters": [{"counterSet": _counter_set_name(gpu), "counters": _counters(slices)}]}
-
-
-def _counters(slices: range) -> Document:
-    return {f"memory-slice-{i}": {"value": "1"} for i in slices}
-
-
-def _counter_set_name(gpu: Gpu) -> str:
-    """Source: vgpu-manager pkg/kubeletplugin/partitions.go."""
-    return f"gpu-{gpu.minor}-counter-set"
+def _price(gpu: Gpu, slices: range, forms: Forms) -> Document:
+    return _counters.price(gpu, slices) if forms.has_counters else {}
 
 
 def _tainted(device: Document, taints: tuple[Taint, ...], features: Features) -> Document:

@@ -14,6 +14,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import PurePath
 
+from vgpu_dra.slices.policy._dynamic_mig import MIG_MANAGER_LABEL
 from vgpu_dra.slices.policy.slice_documents import Document
 from vgpu_gpus.health.taints import Taint, TaintEffect, Taints
 from vgpu_gpus.inventory import CHOOSE_AGAIN, Gpu, Inventory
@@ -41,13 +42,14 @@ class NodeObject:
     """What a Node says: its uid, and the resources by which device plugins offer GPUs there.
 
     `had_device_plugin`: there was such a plugin, even if it offers nothing now. Pods may still have its GPUs.
-    `runtime` is the `containerRuntimeVersion` that kubelet reports.
+    `runtime` is the `containerRuntimeVersion` that kubelet reports. `_mig_layout` is what MIG Manager's label names.
     """
 
     uid: str
     gpu_resources: tuple[str, ...]
     had_device_plugin: bool = False
     runtime: str = ""
+    _mig_layout: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,6 +70,7 @@ def parse_node(document: JsonObject) -> NodeObject:
     Raises:
         MalformedInput: it is no Node.
     """
+    labels = document.inner("metadata").inner("labels")
     capacity = document.inner("status").inner("capacity")
     known = sorted(name for name in capacity.doc if name.startswith(_RESOURCES))
     return NodeObject(
@@ -75,6 +78,7 @@ def parse_node(document: JsonObject) -> NodeObject:
         gpu_resources=tuple(name for name in known if capacity.quantity(name) > 0),
         had_device_plugin=bool(known),
         runtime=document.inner("status").inner("nodeInfo").text_or_none("containerRuntimeVersion") or "",
+        _mig_layout=labels.text_or_none(MIG_MANAGER_LABEL) or "",
     )
 
 

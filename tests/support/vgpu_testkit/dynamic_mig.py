@@ -1,0 +1,69 @@
+"""GPUs in MIG mode on a node with gpu-setup, and the ResourceSlices that dra-plugin's own code publishes for them.
+
+The profiles are those of the mock NVML's fixtures: a100x4 (40 GB), a100-80gbx1, h100x8 and a30x1.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict, replace
+
+from vgpu_dra.pools.policy import parse_configuration
+from vgpu_dra.rules import OfferRules
+from vgpu_gpus._placements import MigPlacement
+from vgpu_gpus.inventory import Gpu, MigDevice
+from vgpu_gpus.nvml.mig import profile_name
+from vgpu_simulator.node.folders import FIXTURES
+from vgpu_state.ids import ClaimUid, MigUuid
+from vgpu_testkit.dra.values import MIB, h100
+from vgpu_testkit.kubectl.documents import Object
+from vgpu_testkit.kubectl.scheduling import published
+
+
+def dynamic_gpu(index: int, board: str = "h100x8") -> Gpu:
+    """A GPU in MIG mode without instances."""
+    fixture = json.loads((FIXTURES / f"{board}.json").read_text())
+    model = fixture["gpus"][0]
+    memory_bytes = model["memory_mib"] * MIB
+    placements = tuple(
+        MigPlacement(
+            profile=profile_name(
+                compute_slices=one["slices"],
+                slices=one["slices"],
+                memory_mib=one["memory_mib"],
+                gpu_memory_bytes=memory_bytes,
+                kind=one["profile"],
+            ),
+            profile_id=one["id"],
+            start=start,
+            memory_bytes=one["memory_mib"] * MIB,
+            encoders=0,
+            **{key: one[key] for key in ("size", "multiprocessors", "copy_engines", "decoders", "jpeg_engines", "ofa_engines")},
+        )
+        for one in fixture["mig_profiles"]
+        for start in one["starts"]
+    )
+    gpu = h100(index)
+    capability = tuple(model["compute_capability"])
+    traits = replace(gpu.traits, compute_capability=capability, architecture="Hopper" if capability == (9, 0) else "Ampere")
+    return replace(gpu, name=model["name"], memory_bytes=memory_bytes, traits=traits, is_mig=True, mig_placements=placements)
+
+
+def with_instance(gpu: Gpu, profile: str, start: int, *, owner: ClaimUid | None = None) -> Gpu:
+    """The GPU with one more instance. Without `owner`, an administrator created it."""
+    [placement] = [one for one in gpu.mig_placements if (one.profile, one.start) == (profile, start)]
+    uuid = MigUuid(f"MIG-5e5a3bb1-7d0c-4d58-9c1a-{gpu.index:08}{placement.profile_id:03}{start}")
+    numbers = {"index": len(gpu.mig_devices), "gpu_instance": start + 1, "compute_instance": 0}
+    mig = MigDevice(uuid=uuid, owner=owner, **numbers, **asdict(placement))
+    blocked = () if owner else range(start, start + placement.size)
+    return replace(gpu, mig_devices=(*gpu.mig_devices, mig), blocked_slices=gpu.blocked_slices.union(blocked))
+
+
+def pool_rules(configuration: str = "mig: instances", *, has_admin_device: bool = False) -> OfferRules:
+    """The rules of a pool with this YAML."""
+    return parse_configuration(configuration.encode(), flags=OfferRules(_has_admin_device=has_admin_device))
+
+
+def dynamic_node(node: str, board: str = "h100x8", *, gpus: int = 8, pool: str = "mig: instances", uid: str = "") -> list[Object]:
+    """The ResourceSlices of a node whose GPUs are all in MIG mode."""
+    return published(node, *(dynamic_gpu(index, board) for index in range(gpus)), rules=pool_rules(pool), uid=uid)
