@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import shutil
 import signal
 import sys
@@ -77,6 +78,15 @@ def _end(*_: object) -> None:
     raise KeyboardInterrupt
 
 
+def _wait_for_signal() -> None:
+    """Unlike signal.pause(), this also wakes for a signal that arrives just before it blocks, or in another thread."""
+    woken, wake = os.pipe()
+    os.set_blocking(wake, False)
+    signal.set_wakeup_fd(wake)
+    while True:
+        os.read(woken, 1)
+
+
 def main() -> int:
     """Returns 0 after Ctrl-C, and 1 if the playground could not be made."""
     parser = argparse.ArgumentParser(prog="make playground")
@@ -96,7 +106,7 @@ def main() -> int:
             )
             stack.callback(_ENVIRONMENT.unlink)
             print(commands(_ENVIRONMENT.relative_to(_REPOSITORY), version=playground.cluster.version, nodes=nodes), flush=True)
-            signal.pause()
+            _wait_for_signal()
     except KeyboardInterrupt:
         pass
     except (ClusterFailed, ContainerdFailed, KubectlFailed, NotSettled, FileNotFoundError) as failure:

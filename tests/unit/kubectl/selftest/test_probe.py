@@ -12,12 +12,20 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_kubectl.selftest.policy.attach_manifests import _WAIT
 from vgpu_kubectl.selftest.policy.check import Check
 from vgpu_kubectl.selftest.policy.cuda_checks import judge_log
 from vgpu_simulator.node.folders import Node
 from vgpu_testkit.node.probe_container import ProbeContainer
 
 _LIMIT = 2 << 30
+_PROBE = [sys.executable, "-m", "vgpu_dra.selftest", str(_LIMIT)]
+# Sends SIGTERM at the worst moment: after Python has looked for signals, and before a call that waits without a timeout.
+_LATE_SIGTERM = """
+int kill(int, int), getpid(void);
+void *dlsym(void *, const char *);
+int CALL(long a, long b, long c) { kill(getpid(), 15); return ((int (*)(long, long, long))dlsym((void *)-1, "CALL"))(a, b, c); }
+"""
 
 
 @pytest.fixture
@@ -34,11 +42,8 @@ def t4(container: ProbeContainer) -> Node:
 @contextmanager
 def _probe(node: Node, *, until: str = "end", **environment: str) -> Iterator[dict[str, Check]]:
     """The checks by name, while the probe still runs."""
-    command = [sys.executable, "-m", "vgpu_dra.selftest", str(_LIMIT)]
     env = {**os.environ, "LD_LIBRARY_PATH": str(node.nvml_library.parent), **environment}
-    with subprocess.Popen(
-        command, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, process_group=0
-    ) as probe:
+    with subprocess.Popen(_PROBE, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, process_group=0) as probe:
         assert probe.stdout
         try:
             log = ""
@@ -137,3 +142,26 @@ def test_a_call_that_hangs_fails_its_own_check(t4: Node, library: str) -> None:
 
     with _probe(t4, until="start", LD_PRELOAD=library) as checks:
         assert _failures(checks) == {"below-limit": "the probe stopped responding"}
+
+
+@pytest.mark.parametrize(
+    ("command", "call", "hangs"),
+    [(_PROBE, "pause", False), (_PROBE, "poll", True), ([sys.executable, *_WAIT[1:]], "sigwait", False)],
+    ids=["after-the-last-step", "while-a-worker-hangs", "companion"],
+)
+def test_sigterm_just_before_a_wait_is_not_lost(t4: Node, command: list[str], call: str, hangs: bool) -> None:
+    sender = t4.root / "late-sigterm.so"
+    source = _LATE_SIGTERM.replace("CALL", call)
+    subprocess.run(["gcc", "-shared", "-fPIC", "-xc", "-o", sender, "-"], input=source, text=True, check=True)
+    if hangs:
+        t4.hang("cuInit")
+    env = {**os.environ, "LD_LIBRARY_PATH": str(t4.nvml_library.parent), "LD_PRELOAD": str(sender)}
+
+    with subprocess.Popen(command, env=env, stdout=subprocess.DEVNULL, process_group=0) as process:
+        try:
+            ended = os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
+        finally:
+            os.killpg(process.pid, signal.SIGKILL)
+
+    assert ended
+    assert (ended.si_code, ended.si_status) == (os.CLD_EXITED, 0)

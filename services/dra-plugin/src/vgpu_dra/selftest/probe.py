@@ -6,6 +6,7 @@ import argparse
 import os
 import signal
 import sys
+import threading
 import time
 from dataclasses import replace
 from pathlib import Path
@@ -34,8 +35,7 @@ def main() -> None:
         plan = decode_plan(os.environ[PLAN_VARIABLE]) if PLAN_VARIABLE in os.environ else None
     except (ValueError, ShapeError) as error:
         parser.error(f"{PLAN_VARIABLE} is invalid ({error}); unset it, or run `kubectl vgpu selftest`")
-    # PID 1 ignores a signal without a handler. A normal exit would wait for a worker that hangs in the driver.
-    signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
+    _exit_on_sigterm()
     if options.attach:
         _wait_for_attach(options.attach)
     for result in run_trials(plan, options.limit_bytes, options.cgroup) if plan else ():
@@ -46,6 +46,21 @@ def main() -> None:
     _report(StepResult(step=ProbeStep.END))
     while True:
         signal.pause()
+
+
+def _exit_on_sigterm() -> None:
+    """Uses a thread, because a Python handler does not run if the signal arrives just before a blocking call.
+
+    Unlike a signal with the default action, a blocked one also reaches PID 1.
+    """
+
+    def wait() -> None:
+        signal.sigwait({signal.SIGTERM})
+        os._exit(0)  # a normal exit would wait for a worker that hangs in the driver
+
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+    os.register_at_fork(after_in_child=lambda: signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM}))
+    threading.Thread(target=wait, daemon=True).start()
 
 
 def _wait_for_attach(dev_dir: Path) -> None:

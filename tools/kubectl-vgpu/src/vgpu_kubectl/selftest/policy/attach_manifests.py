@@ -10,8 +10,8 @@ from vgpu_kubectl.resize.policy.target import Target
 from vgpu_kubectl.selftest.policy import manifests
 from vgpu_state import driver
 
-# Needs no shell in the image. PID 1 ignores a signal without a handler.
-_WAIT = ["python", "-c", "import signal; signal.signal(signal.SIGTERM, lambda *_: None); signal.pause()"]
+# Needs no shell in the image. PID 1 ignores a signal that is not blocked, and pause() misses one that arrives just before it.
+_WAIT = ["python", "-c", "from signal import *; pthread_sigmask(SIG_BLOCK, {SIGTERM}); sigwait({SIGTERM})"]
 
 
 def plan_waiting(pod: Object) -> Object:
