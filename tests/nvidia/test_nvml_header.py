@@ -10,11 +10,11 @@ from pathlib import Path
 import pynvml
 import pytest
 
-from vgpu_testkit.nvidia import c_abi, parts
-from vgpu_testkit.nvidia.nvml_errors import CALLS
+from vgpu_testkit.nvidia import c_abi, nvml_errors, parts
 
 pytestmark = pytest.mark.nvidia
 
+CALLS = nvml_errors.CALLS | nvml_errors.SETUP_CALLS
 ROOT = Path(__file__).parents[2]
 # The header documents a deprecated function only at its successor.
 DOCUMENTED_AT = {"nvmlDeviceGetTemperature": "nvmlDeviceGetTemperatureV"}

@@ -64,6 +64,7 @@ def test_mig_devices_are_read_with_what_they_have_by_the_place_of_their_memory(n
         "encoders": 0,
         "jpeg_engines": 3,
         "ofa_engines": 0,
+        "owner": None,
     }
 
 
@@ -194,5 +195,6 @@ def test_mig_devices_that_nvml_hides_are_told(node: Node) -> None:
 
     assert names(devices) == ["9-4-4"]
     assert unreadable == [
-        "GPU at NVML index 0: NVML hides 1 of its 2 MIG devices; only a privileged container may see all of them"
+        "GPU at NVML index 0: NVML hides 1 of its 2 MIG devices; only a privileged container may see all of them: add "
+        "components/gpu-setup (Helm: components.gpu-setup=true)"
     ]

@@ -20,6 +20,7 @@ from vgpu_daemon.run import StartFailed
 from vgpu_daemon.workers import Workers
 from vgpu_dra import config, debug, node_state, startup
 from vgpu_dra._preconditions import label_watch
+from vgpu_dra._wiring.gpus import gpu_watch
 from vgpu_dra._wiring.health import health_check
 from vgpu_dra._wiring.peers import PeerServices
 from vgpu_dra.calls import Calls
@@ -46,9 +47,8 @@ from vgpu_dra.pools.node_pool import NodePool
 from vgpu_dra.slices.node_offer import NodeOffer, NodeView
 from vgpu_gpus.nvml.events import EventListener
 from vgpu_gpus.nvml.library import NvmlLibrary
-from vgpu_gpus.nvml.reader import NvmlReader
 from vgpu_gpus.nvml.use import ProcessQuery
-from vgpu_gpus.watch import Gpus
+from vgpu_gpus.readings import Look
 from vgpu_state.errors import StorageFailed
 from vgpu_state.reader import ClaimsReader
 
@@ -69,10 +69,7 @@ class App:
         self._workers = Workers()
         self._nvml = NvmlLibrary(settings.paths.driver_root)
         self._health = health_check(settings, self._metrics)
-        reader = NvmlReader(self._nvml, proc_root=settings.proc_root)
-        self._gpus = Gpus(
-            lambda: self._state.node.driver_support.mark(reader.look()), on_change=self._gpus_changed, watcher=self._health
-        )
+        self._gpus = gpu_watch(settings, self._nvml, self._health, mark=self._mark, on_change=self._gpus_changed)
         self._state = state = node_state.configured(
             settings, boot_id=self._boot_id, inventory=self._gpus.inventory, gpu_processes=ProcessQuery(self._nvml).processes
         )
@@ -234,9 +231,11 @@ class App:
         is_used = rules.has_shares and not rules.is_memory_only and self._pool.needs_limits()
         return library_set._accepted_digest(self._settings.agent) if is_used else None
 
+    def _mark(self, look: Look) -> Look:
+        return self._state.node.driver_support.mark(look)
+
     def _gpus_changed(self) -> None:
         self._state.housekeeping.restore_specs_soon()
-        self._health.gpus_changed()
         self._offer_changed()
 
     def _offer_changed(self) -> None:

@@ -15,6 +15,7 @@ from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_daemon.http.endpoint import Endpoint
 from vgpu_daemon.kernel.boottime import boottime_s
 from vgpu_daemon.kernel.procfs import Procfs
+from vgpu_gpus._setup.file import StatusFile
 from vgpu_gpus.health.values import NodeHealth
 from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_gpus.nvml.use import UseReader
@@ -85,7 +86,8 @@ class App:
     def _make_sources(self) -> Sources:
         settings = self._config
         procfs = Procfs(proc_root=settings.proc_root, cgroup_root=settings.cgroup_root)
-        gpus = GpusInUse(UseReader(self._nvml), procfs)
+        setup = None if settings._gpu_setup_dir is None else StatusFile(settings._gpu_setup_dir, proc_root=settings.proc_root)
+        gpus = GpusInUse(UseReader(self._nvml, _setup=setup), procfs)
         health = SavedHealth(settings.health_files, proc_root=settings.proc_root)
         ledgers = VirtualMemoryLedgers(settings.proc_root, procfs)
         cgroups = CgroupMemory(settings.cgroup_root, procfs)

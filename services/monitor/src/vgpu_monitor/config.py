@@ -28,6 +28,7 @@ _OPTIONS = (
     options.USAGE_POLL,
     options.VIRTUAL_MEMORY,
     options.SHARED_LOADS,
+    options._GPU_SETUP_DIR,
     options.HTTP_LISTEN,
 )
 
@@ -48,6 +49,7 @@ class Config:
     shared_loads: Path | None
     http_listen: str
     cgroup_root: Path = Path(options.CGROUP_ROOT.default)
+    _gpu_setup_dir: Path | None = None  # None on a node without gpu-setup
 
     @property
     def directories(self) -> tuple[Path, ...]:
@@ -89,4 +91,5 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         shared_loads=options.absolute_path(given, options.SHARED_LOADS) if given[options.SHARED_LOADS.name] else None,
         http_listen=given[options.HTTP_LISTEN.name],
         cgroup_root=options.absolute_path(given, options.CGROUP_ROOT),
+        _gpu_setup_dir=options.absolute_path(given, options._GPU_SETUP_DIR) if given["gpu-setup-dir"] else None,
     )

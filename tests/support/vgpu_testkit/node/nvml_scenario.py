@@ -23,7 +23,7 @@ import ctypes, json, sys, threading
 import pynvml as n
 n.nvmlLib = ctypes.CDLL(sys.argv[1])
 def tell(value):
-    print(json.dumps(value), flush=True)
+    print(json.dumps(value, default=sorted), flush=True)
 def wait():
     sys.stdin.readline()
 def code(function, *arguments):

@@ -150,3 +150,20 @@ CALLS = {
     "nvmlEventSetWait_v2": Row("events.xids=[] events.failed=True", {"TIMEOUT": "events.xids=[]"}, also="GPU_IS_LOST", gpu=None),
     "nvmlEventSetFree": Row("", gpu=None),
 }
+
+# The calls that only gpu-setup makes. tests/system/gpu_setup creates one instance and releases another, and lists which failed.
+# A release on a lost GPU succeeds, and a later poll finishes it.
+_FAILS = "ensure=NotReady release=NotReady"
+_DEFERRED = {"GPU_IS_LOST RESET_REQUIRED": "ensure=NotReady"}
+SETUP_CALLS = {
+    "nvmlDeviceGetGpuInstancePossiblePlacements_v2": Row(_FAILS, {"NOT_SUPPORTED": "ensure=PreconditionFailed", **_DEFERRED}),
+    "nvmlDeviceGetGpuInstances": Row(_FAILS, _DEFERRED),
+    "nvmlGpuInstanceGetComputeInstanceProfileInfo": Row(_FAILS, _DEFERRED),
+    "nvmlGpuInstanceGetComputeInstances": Row(_FAILS, _DEFERRED),
+    "nvmlDeviceCreateGpuInstanceWithPlacement": Row(
+        "ensure=NotReady", {"INSUFFICIENT_RESOURCES NOT_SUPPORTED INVALID_ARGUMENT": "ensure=PreconditionFailed"}
+    ),
+    "nvmlGpuInstanceCreateComputeInstance": Row("ensure=NotReady", also="INSUFFICIENT_RESOURCES"),
+    "nvmlComputeInstanceDestroy": Row("release=NotReady", {"GPU_IS_LOST": ""}, also="IN_USE"),
+    "nvmlGpuInstanceDestroy": Row("release=NotReady", {"GPU_IS_LOST": ""}, also="IN_USE"),
+}

@@ -35,6 +35,7 @@ _COMMAND = re.compile(rf"(?<![\w/.-])({_PROGRAMS})(?:'s(?= --))?(?![\w'/.-])((?:
 # The programs that can print the messages of a package. Any service can print those of the shared packages.
 _PRINTED_BY = {
     "vgpu_dra.driver_upgrade": "vgpu-(driver-upgrade|dra-plugin)",
+    "vgpu_dra._gpu_setup": "vgpu-(gpu-setup|dra-plugin)",
     "vgpu_dra": "vgpu-dra-plugin",
     "vgpu_device.mps": "vgpu-(mps|device-plugin)",
     "vgpu_device": "vgpu-device-plugin",

@@ -11,7 +11,7 @@ from typing import TypeVar
 from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_daemon.grpc.status import PeerFailed
 from vgpu_gpus.inventory import MigDevice
-from vgpu_proto import _gpu_setup as messages
+from vgpu_proto._gen.gpu_setup.vgpu.gpusetup import v1 as messages
 from vgpu_state import ids
 from vgpu_state.errors import NotReady
 from vgpu_state.ids import ClaimUid, GpuUuid

@@ -16,7 +16,7 @@ from vgpu_state import ids
 from vgpu_state.errors import MalformedInput
 
 # NVML gives no error for a MIG device that a process may not open. It behaves as if there were none.
-_ADVICE = "only a privileged container may see all of them"
+_ADVICE = "only a privileged container may see all of them: add components/gpu-setup (Helm: components.gpu-setup=true)"
 _GIB = 1 << 30
 _MIB = 1 << 20
 _MEMORY_EIGHTHS = 8  # a profile's name counts memory in eighths of the board's

@@ -7,6 +7,7 @@ from typing import Any
 
 import pynvml
 
+from vgpu_gpus._setup.file import StatusFile
 from vgpu_gpus.inventory import Gpu, Inventory, Traits
 from vgpu_gpus.nvml import fabric, health, mig, pci
 from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, known, text
@@ -58,7 +59,8 @@ class NvmlReader:
     """Looks at all GPUs of the node. Opens the library's session, and opens a new one after the driver was replaced.
 
     NVML counts the GPUs only when a session is opened. If some are missing, `Search` looks for them beside the session.
-    Without `has_nvlink_groups` the links are not read, and no GPU has a group.
+    Without `has_nvlink_groups` the links are not read, and no GPU has a group. With `_setup`, MIG devices come from gpu-setup's
+    file only: an open handle of an instance would keep it from being destroyed.
     """
 
     def __init__(
@@ -68,7 +70,9 @@ class NvmlReader:
         sys_root: Path = Path("/sys"),
         proc_root: Path = Path("/proc"),
         has_nvlink_groups: bool = True,
+        _setup: StatusFile | None = None,
     ) -> None:
+        self._setup = _setup
         self._groups = NvlinkGroups() if has_nvlink_groups else None
         self._library = library
         self._sys_root = sys_root
@@ -114,8 +118,15 @@ class NvmlReader:
             try:
                 handle = pynvml.nvmlDeviceGetHandleByIndex(index)
                 gpu, left_out = self._read_gpu(handle, index)
-                readings[gpu.uuid] = health.read(handle)
+                reading = health.read(handle)
                 users |= health.read_users(handle)
+                if gpu.is_mig and self._setup is not None:
+                    if entry := self._setup.gpu(gpu.uuid):
+                        gpu, left_out, reading = entry.applied_to(gpu), entry.left_out, entry.completed(reading)
+                        users |= entry.users
+                    else:
+                        left_out = (f"MIG devices: {self._setup.fault() or 'gpu-setup has not reported them yet'}",)
+                readings[gpu.uuid] = reading
                 gpus.append(gpu)
                 unreadable += [f"GPU at NVML index {index}: {reason}" for reason in left_out]
             except (pynvml.NVMLError, MalformedInput) as exc:
@@ -156,7 +167,9 @@ class NvmlReader:
         is_mig = mig.is_partitioned(handle)
         instances = self._proc_root / f"driver/nvidia/capabilities/gpu{minor}/mig"
         mig_devices, left_out = (
-            mig.read_mig_devices(handle, gpu_memory_bytes=memory.total_bytes, instances=instances) if is_mig else ((), ())
+            mig.read_mig_devices(handle, gpu_memory_bytes=memory.total_bytes, instances=instances)
+            if is_mig and self._setup is None
+            else ((), ())
         )
         gpu = Gpu(
             index=index,

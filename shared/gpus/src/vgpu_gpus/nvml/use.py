@@ -5,11 +5,13 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
 import pynvml
 
+from vgpu_gpus._setup.file import StatusFile
 from vgpu_gpus.nvml import health, mig, pci
 from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, known, text
 from vgpu_gpus.use import GpuNow, MigNow, ProcessUse
@@ -28,9 +30,11 @@ class UseReader:
     """Looks at all GPUs of the node, each time anew. It opens and closes the library's session, which others may borrow.
 
     NVML counts the GPUs only when a session is opened, which takes a while. If one is missing, every twelfth look opens another.
+    With `_setup`, MIG devices come from gpu-setup's file only.
     """
 
-    def __init__(self, library: NvmlLibrary, *, clock: Callable[[], float] = time.time) -> None:
+    def __init__(self, library: NvmlLibrary, *, clock: Callable[[], float] = time.time, _setup: StatusFile | None = None) -> None:
+        self._setup = _setup
         self._library = library
         self._clock = clock
         self._since_us = int(clock() * 1_000_000) - _FIRST_SPAN_US
@@ -46,7 +50,7 @@ class UseReader:
         now_us = int(self._clock() * 1_000_000)
         try:
             self._library.open()
-            found, failures = _look(self._since_us)
+            found, failures = _look(self._since_us, self._setup)
         except pynvml.NVMLError as exc:
             if ends_session(exc):
                 self._library.close()
@@ -95,13 +99,19 @@ class ProcessQuery:
         return found
 
 
-def _look(since_us: int) -> tuple[tuple[GpuNow, ...], list[str]]:
+def _look(since_us: int, setup: StatusFile | None) -> tuple[tuple[GpuNow, ...], list[str]]:
     """The GPUs, and a sentence for each that does not answer."""
     found: list[GpuNow] = []
     failures: list[str] = []
     for index in range(pynvml.nvmlDeviceGetCount()):
         try:
-            found.append(_read(pynvml.nvmlDeviceGetHandleByIndex(index), index, since_us))
+            handle = pynvml.nvmlDeviceGetHandleByIndex(index)
+            gpu = _read(handle, index, since_us)
+            if setup is None:
+                gpu = replace(gpu, migs=known(partial(_read_migs, handle)) or ())
+            elif (entry := setup.gpu(gpu.use.uuid)) and known(partial(mig.is_partitioned, handle)):
+                gpu = entry.with_usage(gpu)
+            found.append(gpu)
         except pynvml.NVMLError as exc:
             failures.append(f"GPU at NVML index {index}: {exc}")
     return tuple(found), failures
@@ -126,7 +136,6 @@ def _read(gpu: Any, index: int, since_us: int) -> GpuNow:  # Any: pynvml's opaqu
         ),
         processes=processes,
         departed=departed,
-        migs=known(lambda: _read_migs(gpu)) or (),
         pci_bus_id=known(lambda: pci.bus_id(text(pynvml.nvmlDeviceGetPciInfo(gpu).busId))),
     )
 

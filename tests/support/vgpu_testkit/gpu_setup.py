@@ -1,0 +1,82 @@
+"""gpu-setup on a fake node: as a process, or as an object in the test's own process."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from vgpu_daemon.kernel import procfs
+from vgpu_dra._gpu_setup.client import SetupClient
+from vgpu_dra._gpu_setup.journal import Journal
+from vgpu_dra._gpu_setup.operations import Operations, Roots
+from vgpu_dra._gpu_setup.publisher import Publisher
+from vgpu_simulator.node.daemons import Daemon
+from vgpu_simulator.node.folders import Node
+from vgpu_testkit.node.mig_driver import PRIVILEGED, UNPRIVILEGED
+from vgpu_testkit.zygote.daemon import ForkedDaemon, forked
+from vgpu_testkit.zygote.timers import DEFAULTS, NEVER_S
+
+STATUS_AGE = "vgpu_gpus._setup.file:_OLD_S"
+_TIMERS = {
+    **DEFAULTS,
+    "vgpu_dra._gpu_setup.app:_PATIENCE_S": NEVER_S,
+    "vgpu_dra._gpu_setup.operations:_LOCK_S": NEVER_S,
+}
+
+
+def directory(node: Node) -> Path:
+    return node.run_dir / "gpu-setup"
+
+
+def client(node: Node) -> SetupClient:
+    """Its calls block, so an async test runs them with `asyncio.to_thread`."""
+    return SetupClient(directory(node))
+
+
+def peer_environment(node: Node) -> dict[str, str]:
+    """The variables of a dra-plugin or monitor that has no privileges, and uses gpu-setup instead."""
+    return {"VGPU_GPU_SETUP_DIR": str(directory(node)), **UNPRIVILEGED}
+
+
+def make_gpu_setup(node: Node, *, proc_root: Path, native: Path, poll_s: float = 0.05) -> ForkedDaemon:
+    """The process, not started. `proc_root` is dra-plugin's, such as `bench.host.proc_root`."""
+    _link_driver(node, proc_root)
+    (node.root / "logs").mkdir(exist_ok=True)
+    daemon = Daemon(
+        name="gpu-setup",
+        module="vgpu_dra._gpu_setup",
+        debug_socket=directory(node) / "debug.sock",
+        log=node.root / "logs/gpu-setup.log",
+        arguments=[],
+        environment={
+            "VGPU_GPU_SETUP_DIR": str(directory(node)),
+            "VGPU_RUN_DIR": str(node.run_dir),
+            "VGPU_DRIVER_ROOT": str(node.driver_root),
+            "VGPU_PROC_ROOT": str(proc_root),
+            "VGPU_USAGE_POLL": str(poll_s),
+            **PRIVILEGED,
+        },
+    )
+    return forked(daemon, native=native, timers=_TIMERS)
+
+
+def in_process(node: Node, *, proc_root: Path) -> Operations:
+    """A gpu-setup that has just started. It has the methods of `SetupClient`, and `poll`. A new object is a restart.
+
+    It loads the node's NVML into this process, which needs the environment `PRIVILEGED`. Use only one object at a time.
+    """
+    _link_driver(node, proc_root)
+    directory(node).mkdir(exist_ok=True)
+    boot_id = procfs.boot_id(proc_root)
+    journal, publisher = Journal(directory(node), boot_id=boot_id), Publisher(directory(node), boot_id=boot_id)
+    journal.load()
+    publisher.load(proc_root=proc_root)
+    operations = Operations(Roots(driver=node.driver_root, proc=proc_root), journal, publisher)
+    operations.poll()
+    return operations
+
+
+def _link_driver(node: Node, proc_root: Path) -> None:
+    """On a real node, the driver's files are in the same /proc as the boot ID."""
+    for name in ("driver", "devices"):
+        if not (proc_root / name).exists():
+            (proc_root / name).symlink_to(node.proc_root / name)
