@@ -84,7 +84,7 @@ def plan_prepare(
             f"claim {allocation.claim} is being deleted and cannot be prepared for more pods; use a new claim"
         )
     results = tuple(one for result in allocation.results for one in _results(result, allocation, node, mint))
-    if len({grant_key(r, allocation) for r in allocation.results}) < len(results):
+    if len({grant_key(r, allocation) for r in allocation.results}) < len(allocation.results):
         raise MalformedInput(
             f"claim {allocation.claim} has the same request, device and shareID twice in its allocation; use a new claim"
         )
