@@ -58,6 +58,7 @@ _LEGAL: dict[str, Object] = {
     "8 counter sets": _slice(sharedCounters=[{**_budget(memory="80Gi"), "name": f"set-{i}"} for i in range(8)]),
     "32 counters": _slice(sharedCounters=[_budget(**{f"c{i}": "1" for i in range(32)})]),
     "two costs": _with(lambda d: d["consumesCounters"].append({**_COST, "counterSet": "other"})),
+    "an empty string": _with(lambda d: d["attributes"].update(uuid={"string": ""})),
     "16 taints": _with(lambda d: d.update(taints=[{**_TAINT, "value": str(i)} for i in range(16)])),
     "a taint that tells": _with(lambda d: d["taints"][0].update(effect="None")),
     "a taint without a value": _with(lambda d: d["taints"][0].pop("value")),

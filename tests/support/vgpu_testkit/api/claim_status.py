@@ -66,6 +66,10 @@ class ClaimStore(ObjectStore):
     def routes(self) -> Iterator[Route]:
         yield from super().routes()
         yield "update claim status", "PUT", f"{CLAIM}/status", self._update_status
+        yield "list claims", "GET", "/apis/resource.k8s.io/v1/resourceclaims", self._list_all
+
+    def _list_all(self, _request: web.Request, _: Any) -> web.Response:
+        return web.json_response({"metadata": {"resourceVersion": str(self._version)}, "items": list(self.stored.values())})
 
     def put(self, document: dict[str, Any]) -> None:
         self._version += 1

@@ -145,7 +145,7 @@ def _value_refusals(value: dict[str, Any]) -> list[str]:
         return ["exactly one value must be specified"]
     ((kind, content),) = value.items()
     legal = {
-        "string": isinstance(content, str) and 0 < len(content) <= 64,
+        "string": isinstance(content, str) and len(content) <= 64,
         "version": isinstance(content, str) and len(content) <= 64 and bool(_SEMVER.match(content)),
         "int": isinstance(content, int) and not isinstance(content, bool),
         "bool": isinstance(content, bool),

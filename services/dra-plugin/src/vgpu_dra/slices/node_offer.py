@@ -63,6 +63,7 @@ class NodeOffer:
         self._offered: Offer | None = None
         self._retirement = Retirement()
         self._mig_fault = Fault()
+        self._mig_layout = ""
         self._wants_placements = asyncio.Event()  # stays set
 
     @property
@@ -114,6 +115,7 @@ class NodeOffer:
         Raises:
             NotReady: the GPUs are not known yet.
         """
+        self._mig_layout = node._mig_layout
         facts = NodeFacts(
             node=node, of_others=self._of_others, plugin_devices=self._plugin_devices, namesake=self._view.namesake()
         )
@@ -130,10 +132,12 @@ class NodeOffer:
         """Returns if a new claim may have its GPUs.
 
         Raises:
-            PreconditionFailed: the operator has left a GPU to another stack, or another stack offers it too.
+            PreconditionFailed: the operator has left a GPU to another stack, another stack offers it too, or MIG Manager
+                owns the instances that the claim needs.
             NotReady: the GPUs are not known yet.
         """
         other_stacks.check_claim(allocation, self._stacks, inventory=self._view.inventory(), owners=self._rules.owners)
+        _dynamic_mig.check_claim(allocation, self._view.inventory(), layout=self._mig_layout)
 
     def _mig_rules(self, rules: OfferRules, inventory: Inventory, features: Features, node: NodeObject) -> _MigRules:
         """The MIG rules that this node can follow. Reports why they differ from its pool's."""

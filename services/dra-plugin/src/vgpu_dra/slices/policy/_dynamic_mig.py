@@ -15,10 +15,12 @@ from vgpu_dra.slices.policy.features import Features
 from vgpu_dra.slices.policy.slice_documents import Document
 from vgpu_gpus._placements import MigPlacement
 from vgpu_gpus.health.taints import Taint, TaintEffect, Taints, join, keeping_away
-from vgpu_gpus.inventory import Gpu, Inventory, MigDevice
+from vgpu_gpus.inventory import CHOOSE_AGAIN, Gpu, Inventory, MigDevice
 from vgpu_gpus.owners import Owner
+from vgpu_kube.allocation import Allocation
 from vgpu_kube.mig import _is_placement
 from vgpu_state import driver
+from vgpu_state.errors import PreconditionFailed
 from vgpu_state.ids import DeviceName, shown
 
 MIG_MANAGER_LABEL = "nvidia.com/mig.config"
@@ -81,10 +83,7 @@ def find_obstacle(inventory: Inventory, *, rules: OfferRules, features: Features
             "DRAPartitionableDevices and DRADeviceTaints",
         )
     if layout not in _LAYOUTS_WITHOUT_INSTANCES:
-        return _obstacle(
-            "mig-manager",
-            f"the node label {MIG_MANAGER_LABEL} is {shown(layout)}, so MIG Manager owns the instances; set it to all-enabled",
-        )
+        return _obstacle("mig-manager", f"{_owned_by_manager(layout)}; drain the node and set the label to all-enabled")
     return None
 
 
@@ -107,6 +106,23 @@ def find_gap(inventory: Inventory, *, rules: OfferRules) -> Obstacle | None:
             "profiles", f"migProfiles lists {', '.join(missing)}, but the GPUs of this node have only {', '.join(known)}"
         )
     return None
+
+
+def check_claim(allocation: Allocation, inventory: Inventory, *, layout: str) -> None:
+    """Returns unless a new claim needs an instance on a node that MIG Manager has taken over since the allocation.
+
+    Raises:
+        PreconditionFailed: it does.
+    """
+    if layout in _LAYOUTS_WITHOUT_INSTANCES:
+        return
+    devices = inventory.devices()
+    for result in allocation.results:
+        if (device := devices.get(result.device)) and device.placement and not device.mig:
+            raise PreconditionFailed(
+                f"claim {allocation.claim} request {result.request}: cannot create MIG device {result.device}: "
+                f"{_owned_by_manager(layout)}; {CHOOSE_AGAIN}"
+            )
 
 
 def placement_names(specs: Sequence[Document]) -> frozenset[DeviceName]:
@@ -148,6 +164,10 @@ def _rank(entry: Entry) -> tuple[int, int, bool, bool, int]:
 
 def _mig_gpus(inventory: Inventory, rules: OfferRules) -> list[Gpu]:
     return [gpu for gpu in inventory.gpus if gpu.is_mig and rules.owners.owner_of(gpu) is Owner.DRA_PLUGIN]
+
+
+def _owned_by_manager(layout: str) -> str:
+    return f"the node label {MIG_MANAGER_LABEL} is {shown(layout)}, so MIG Manager owns the instances"
 
 
 def _obstacle(reason: str, problem: str) -> Obstacle:
