@@ -1,0 +1,82 @@
+"""A node that does not opt in to dynamic MIG or the admin device publishes the ResourceSlices that the last release does.
+
+The release's own code computes its side, from the same inventories, options and pool configurations.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from dataclasses import asdict, replace
+from itertools import product
+from pathlib import Path
+from typing import Any
+
+from vgpu_testkit.compatibility import commits, release
+from vgpu_testkit.dra.values import h100
+from vgpu_testkit.dynamic_mig import dynamic_gpu, with_instance
+
+# Runs under both versions. Each ignores the fields of the inventory that it does not know.
+_PUBLISH = """
+import dataclasses, json, sys
+from vgpu_dra import config
+from vgpu_dra.pools.policy import parse_configuration
+from vgpu_dra.slices.policy import devices, pool
+from vgpu_dra.slices.policy.features import Features
+from vgpu_gpus import inventory
+from vgpu_gpus.health.taints import Taint, TaintEffect
+
+def make(kind, values):
+    return kind(**{field.name: values[field.name] for field in dataclasses.fields(kind) if field.name in values})
+
+def gpu(values):
+    placement = getattr(inventory, "MigPlacement", dict)
+    return make(inventory.Gpu, values | {
+        "traits": make(inventory.Traits, values["traits"] | {"compute_capability": (9, 0)}),
+        "mig_devices": tuple(make(inventory.MigDevice, one) for one in values["mig_devices"]),
+        "mig_placements": tuple(placement(**one) for one in values["mig_placements"]),
+        "blocked_slices": frozenset(values["blocked_slices"]),
+    })
+
+given, found = json.load(sys.stdin), []
+node = inventory.Inventory(gpus=tuple(map(gpu, given["gpus"])), driver_version="550.90.07", cuda_version=(12, 4))
+xid = (Taint(key="manager.nvidia.com/xid", value="109", effect=TaintEffect.NO_SCHEDULE),)
+for argv, configuration, features, tainted in given["cases"]:
+    rules = parse_configuration(configuration.encode(), flags=config.parse_config(argv, {}).offer)
+    offer = devices.offer(node, rules=rules, features=make(Features, features), taints=dict.fromkeys(tainted, xid), used=())
+    found.append(pool.contents(offer.gpus, offer.counter_sets))
+json.dump({"source": devices.__file__, "slices": found}, sys.stdout)
+"""
+_PARTITIONED = with_instance(with_instance(dynamic_gpu(2), "1g.10gb+me", 2), "3g.40gb", 4)
+_WITHOUT_GPU_SETUP = replace(with_instance(dynamic_gpu(4), "7g.80gb", 0), mig_placements=(), blocked_slices=frozenset())
+_GPUS = (h100(0), h100(1), _PARTITIONED, dynamic_gpu(3), _WITHOUT_GPU_SETUP)
+_CASES = list(
+    product(
+        [[], ["--feature-gates=GPUHotplug=true"], ["--gpus=1,2"]],
+        ["", "deviceKind: vgpu\ndeviceMemoryRatio: 150", "deviceKind: gpu"],
+        [
+            {"has_counters": one, "has_taints": other, "has_informing_taints": other}
+            for one, other in product([True, False], repeat=2)
+        ],
+        [[], [_GPUS[0].uuid, _PARTITIONED.mig_devices[0].uuid]],
+    )
+)
+
+
+def _published(*sources: Path) -> Any:
+    given = json.dumps({"gpus": [asdict(gpu) for gpu in _GPUS], "cases": _CASES}, default=sorted)
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(map(str, sources))}
+    return json.loads(subprocess.check_output([sys.executable, "-c", _PUBLISH], input=given, text=True, env=environment))
+
+
+def test_a_node_that_does_not_opt_in_publishes_the_slices_of_the_last_release(tmp_path: Path) -> None:
+    commits.unpack(release.COMMIT, tmp_path, "services/dra-plugin", "shared")
+
+    released, today = _published(*tmp_path.glob("*/*/src")), _published()
+
+    assert (released["source"].startswith(str(tmp_path)), today["source"].startswith(str(tmp_path))) == (True, False)
+    assert [len(one.get("devices", ())) for one in released["slices"][0]] == [0, 2, 2, 2, 0, 1]
+    for case, before, now in zip(_CASES, released["slices"], today["slices"], strict=True):
+        assert now == before, case
