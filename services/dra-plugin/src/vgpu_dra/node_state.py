@@ -105,5 +105,5 @@ def configured(
         Procfs(proc_root=settings.proc_root, cgroup_root=settings.cgroup_root),
         ledger,
         clock=boottime.boottime_s,
-        _hardware=Hardware(ledger, setup),
+        _hardware=Hardware(ledger, setup, settings._mps_dir),
     )

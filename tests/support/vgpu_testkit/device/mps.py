@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import os
+import shutil
 import signal
 import socket
+import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -18,6 +21,7 @@ from vgpu_device.settings.values import GPU, SharingKind
 from vgpu_gpus.inventory import Gpu, MigDevice, Traits
 from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_simulator.node.folders import Node
+from vgpu_simulator.polling import until
 from vgpu_state.ids import GpuUuid
 
 H100 = [GpuUuid(f"GPU-5e5a3bb1-7d0c-4d58-9c1a-00000000000{index}") for index in range(8)]
@@ -90,3 +94,69 @@ class MpsNode:
         for resource in recorded_resources(self.root):
             if self.pid(resource):
                 self.kill(resource)
+
+
+class MpsPod:
+    """The process of the vgpu-mps pod, with a short poll. Its mounts are in a namespace that outlives it, as the host's does.
+
+    `inside` is the node with the MPS root as that namespace shows it.
+    """
+
+    _PROGRAM = "from vgpu_device.mps import app, supervisor; supervisor.LOOK_S = 0.03; app.main()"
+
+    def __init__(self, node: Node, root: Path) -> None:
+        root.mkdir(exist_ok=True)
+        self.root = root
+        self._node = node
+        self._process: subprocess.Popen[bytes] | None = None
+        self._log = root.with_name("mps.log")
+        self.boot()
+
+    def boot(self) -> None:
+        command = ["unshare", "--map-root-user", "--mount", "sh", "-c", "echo; exec cat"]
+        self._host = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        assert self._host.stdout is not None
+        assert self._host.stdout.readline() == b"\n"
+        driver = self._node.driver_root
+        root = Path(f"/proc/{self._host.pid}/root{self.root}")
+        self.inside = MpsNode(node=self._node, root=root, program=ControlProgram(driver), library=NvmlLibrary(driver))
+
+    async def start(self) -> None:
+        async def serves() -> bool:
+            assert self._process is not None
+            assert self._process.poll() is None, self._log.read_text()
+            return '"event": "serving"' in self._log.read_text()
+
+        enter = ["nsenter", f"--target={self._host.pid}", "--user", "--mount", "--preserve-credentials"]
+        options = [f"--mps-dir={self.root}", f"--driver-root={self._node.driver_root}"]
+        with self._log.open("wb") as log:
+            self._process = subprocess.Popen([*enter, sys.executable, "-c", self._PROGRAM, *options], stdout=log, stderr=log)
+        await until(serves)
+
+    def stop(self) -> None:
+        assert self._process is not None
+        self._process.terminate()
+        assert self._process.wait() == 0
+
+    def kill(self) -> None:
+        """Kills the process and its daemons, as the end of their container does."""
+        if self._process is not None:
+            self._process.kill()
+            self._process.wait()
+        self.inside.clear()
+
+    def power_off(self) -> None:
+        """Leaves no process, mount, file or compute mode."""
+        self.kill()
+        self._host.communicate()
+        shutil.rmtree(self.root)
+        self.root.mkdir()
+        for mode in self._node.nvml_state.parent.glob(f"{self._node.nvml_state.name}.compute-mode.*"):
+            mode.unlink()
+
+    def ask(self, daemon: str, *commands: str) -> list[str]:
+        return self.inside.program.ask(paths.pipes(self.inside.root, daemon), *commands)
+
+    def daemons(self) -> list[str]:
+        """Every directory of a claim, also an unfinished one."""
+        return sorted(f"dra/{one.name}" for one in self.root.glob("dra/*"))

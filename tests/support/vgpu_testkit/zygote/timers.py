@@ -43,6 +43,7 @@ _DEADLINES = (
     MONITOR_SOURCE_DEADLINE,
     "vgpu_device.kubelet.resource_socket:_STREAM_S",
     "vgpu_device.app:_FIRST_INVENTORY_S",
+    "vgpu_dra.claims._hardware.sharing:_PATIENCE_S",
     "vgpu_dra.claims.upkeep:Housekeeping.serve.every_s",
     "vgpu_dra.partitions.pod_resources_client:_ALL_S",
     "vgpu_dra.partitions.pod_resources_client:PAUSE_S",

@@ -192,6 +192,7 @@ class PreparedClaims:
             hotplug=rules.hotplug,
             _owners=rules._owners,
             _has_dynamic_mig=rules._has_dynamic_mig,
+            _sharing=self._hardware.sharing.support(),
         )
 
     def _existing(self, uid: ClaimUid, inventory: Inventory) -> ClaimRecord | None:

@@ -1,4 +1,4 @@
-"""Sets up and releases the devices of claims, through gpu-setup.
+"""Sets up and releases the devices of claims, through gpu-setup and the vgpu-mps pod.
 
 A claim's record exists from before the first change until after the last one is undone. gpu-setup has a journal of its own, so
 that what recovery finds half done can be released later: such a claim is an orphan.
@@ -10,10 +10,12 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from pathlib import Path
 
 import structlog
 
 from vgpu_dra._gpu_setup.client import SetupClient
+from vgpu_dra.claims._hardware.sharing import Sharing
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_gpus._placements import memory_slices
 from vgpu_gpus.inventory import CHOOSE_AGAIN, Inventory, MigDevice
@@ -32,14 +34,15 @@ class SetupPending(NotReady):
 class Hardware:
     """`setup` is None on a node without gpu-setup. The methods block, and the caller holds the lock of the claim."""
 
-    def __init__(self, ledger: Ledger, setup: SetupClient | None = None) -> None:
+    def __init__(self, ledger: Ledger, setup: SetupClient | None = None, mps_root: Path | None = None) -> None:
         self._ledger = ledger
         self._setup = setup
+        self.sharing = Sharing(setup, mps_root)
         self._sweeping = threading.Lock()
 
     def is_needed(self, record: ClaimRecord) -> bool:
         """Whether the claim has anything to set up and release."""
-        return bool(record._dynamic_migs)
+        return bool(record._dynamic_migs or record._sharing)
 
     def check_known(self, allocation: Allocation, inventory: Inventory) -> None:
         """Returns unless a MIG device of the claim may be missing only because gpu-setup has not started yet.
@@ -75,43 +78,56 @@ class Hardware:
                 mig = self._ensure_instance(result, record, inventory)
                 results[position] = replace(result, mig_uuid=mig.uuid)
                 inventory = _with_instance(inventory, result.gpu_uuid, mig)
+        with _naming(f"claim {record.claim}"):
+            self.sharing.set_up(record, is_in_use=is_in_use)
         return replace(record, results=tuple(results)), inventory
 
     def release(self, uid: ClaimUid) -> None:
-        """Undoes `set_up`. What a quarantined or unknown claim has is left to `release_orphans`.
+        """Undoes `set_up`. What gpu-setup holds for a quarantined or unknown claim is left to `release_orphans`.
 
         Raises:
-            NotReady: gpu-setup is unavailable, or an instance is still in use.
+            NotReady: gpu-setup is unavailable, an instance is still in use, or an MPS control daemon has not stopped.
         """
         record = self._ledger.records.get(uid)
-        if record is None or not self.is_needed(record):
+        with _naming(f"claim {record.claim if record else uid}"):
+            self.sharing.release(uid)
+        if record is None or not (record._dynamic_migs or record._sharing.time_slices):
             return
         if self._setup is None:  # failing would keep the claim's pods Terminating
-            _log.warning("MIG instances not destroyed", claim_uid=uid, reason="this node no longer has gpu-setup")
+            _log.warning("MIG instances and time slices not released", claim_uid=uid, reason="this node no longer has gpu-setup")
             return
         with _naming(f"claim {record.claim}"):
             self._setup.release(uid)
 
     def release_orphans(self) -> None:
-        """Releases what gpu-setup holds for claims that this node does not have. Needs no claim's lock.
+        """Releases what was set up for claims that this node does not have. Needs no claim's lock.
 
         Raises:
             NotReady: as `release`. The other orphans are released all the same.
         """
-        if self._setup is None or not self._ledger._is_recovered:  # until then, every claim would look like an orphan
+        if not self._ledger._is_recovered:  # until then, every claim would look like an orphan
             return
-        failures = []
         # A Prepare notes its record and then waits for this lock, so nothing is released after it has been set up.
         with self._sweeping:
-            for uid in self._setup.claims():
-                if uid not in self._ledger.records and uid not in self._ledger.quarantined:
-                    try:
-                        self._setup.release(uid)
-                        _log.info("devices of an orphaned claim released", claim_uid=uid)
-                    except VgpuError as exc:
-                        failures.append(exc)
+            failures = [*self._sweep(self.sharing), *(() if self._setup is None else self._sweep(self._setup))]
         if failures:
             raise failures[0]
+
+    def _sweep(self, holder: Sharing | SetupClient) -> list[VgpuError]:
+        """Releases the orphans of one component. Returns the failures."""
+        try:
+            uids = holder.claims()
+        except VgpuError as exc:
+            return [exc]
+        failures = []
+        for uid in uids:
+            if uid not in self._ledger.records and uid not in self._ledger.quarantined:
+                try:
+                    holder.release(uid)
+                    _log.info("devices of an orphaned claim released", claim_uid=uid)
+                except VgpuError as exc:
+                    failures.append(exc)
+        return failures
 
     def _ensure_instance(self, result: PreparedMig, record: ClaimRecord, inventory: Inventory) -> MigDevice:
         where = f"claim {record.claim} request {result.request}"

@@ -1,0 +1,50 @@
+"""The daemons of claims, with NVIDIA's real nvidia-cuda-mps-control. Without a GPU it starts no server, but it keeps limits."""
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from vgpu_dra.claims._hardware.sharing import Sharing
+from vgpu_simulator.node.folders import build_node
+from vgpu_state.errors import PreconditionFailed
+from vgpu_state.objects._sharing import ClaimSharing, DaemonPlan
+from vgpu_testkit.device.mps import H100, MpsPod
+from vgpu_testkit.dra.values import RECORD
+from vgpu_testkit.nvidia import real_driver
+
+pytestmark = pytest.mark.nvidia
+
+PLAN = DaemonPlan(gpus=(H100[2], H100[0]), memory_mib=(10240, 512), thread_percent=50)
+DAEMON = f"dra/{RECORD.claim.uid}-0"
+
+
+@pytest.fixture(params=["535", "550"])
+async def pod(request, short_dir, native, tmp_path_factory):
+    node = build_node(tmp_path_factory.mktemp("mps") / "node", native=native)
+    real_driver.install_driver(node, request.param)
+    pod = MpsPod(node, short_dir / "m")
+    await pod.start()
+    yield pod
+    pod.power_off()
+
+
+async def set_up(pod, plan):
+    await asyncio.to_thread(Sharing(None, pod.root).set_up, replace(RECORD, _sharing=ClaimSharing(mps=(plan,))))
+
+
+async def test_daemon_has_the_claims_limits_until_it_is_released(pod):
+    await set_up(pod, PLAN)
+
+    questions = ("get_default_active_thread_percentage", *(f"get_default_device_pinned_mem_limit {gpu}" for gpu in (0, 1)))
+    assert pod.ask(DAEMON, *questions) == ["50.0", "10G", "512M"]
+    assert pod.inside.exclusive_gpus() == [0, 2]
+
+    await asyncio.to_thread(Sharing(None, pod.root).release, RECORD.claim.uid)
+
+    assert (pod.daemons(), pod.inside.exclusive_gpus()) == ([], [])
+
+
+async def test_driver_without_multi_user_mode_rejects_it(pod):
+    with pytest.raises(PreconditionFailed, match="has no multi-user mode; remove multiUser from the claim"):
+        await set_up(pod, replace(PLAN, _is_multi_user=True))
