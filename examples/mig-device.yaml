@@ -1,4 +1,4 @@
-# A MIG device with the profile 1g.10gb. It must exist already: create it with nvidia-smi or NVIDIA's MIG manager.
+# A MIG device with the profile 1g.10gb. A node with dynamic MIG creates it; on other nodes it must exist already.
 apiVersion: resource.k8s.io/v1
 kind: ResourceClaimTemplate
 metadata:
