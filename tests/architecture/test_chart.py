@@ -25,6 +25,7 @@ PLATFORMS = ("gpu-operator", "simulated-gpus", "k0s", "microk8s", "talos", "gke-
 PLATFORMS += ("bottlerocket", "openshift")
 # Each adds something that a platform or a setting must change.
 ADDITIONS = ("device-plugin", "mps", "shared-loads", "without-nri", "old-names", "packing", "reserved-nvidia-runtime")
+ADDITIONS += ("gpu-setup",)
 SITE = {
     "imageRegistry": "registry.example.com:5000/gpu",
     "imageTag": "1.10",
@@ -209,7 +210,7 @@ def _kustomize(
 
 def _remove_unused_accounts(objects: dict[str, Object]) -> None:
     """components/openshift has them whether or not their pods are installed."""
-    for name in ("vgpu-device-plugin", "vgpu-monitor", "vgpu-mps", "vgpu-simulator"):
+    for name in ("vgpu-device-plugin", "vgpu-monitor", "vgpu-mps", "vgpu-gpu-setup", "vgpu-simulator"):
         if f"DaemonSet/{name}" not in objects:
             for key in (f"ServiceAccount/{name}", f"Role/{name}-host", f"RoleBinding/{name}-host"):
                 objects.pop(key, None)

@@ -121,6 +121,7 @@ def test_there_is_one_kustomization_for_each_thing_that_can_be_chosen() -> None:
         "components/gpu-hotplug",
         "components/gpu-labels",
         "components/gpu-operator",
+        "components/gpu-setup",
         "components/grafana",
         "components/k0s",
         "components/kubelet-dir",
@@ -207,6 +208,7 @@ def test_only_components_make_a_container_privileged_and_say_so_for_one_each() -
         for path in (
             *KUSTOMIZE.rglob("daemonset.yaml"),
             KUSTOMIZE / "components/mps/mps.yaml",
+            KUSTOMIZE / "components/gpu-setup/gpu-setup.yaml",
             KUSTOMIZE / "components/without-nvidia-runtime/monitor.yaml",
             KUSTOMIZE / "components/without-nvidia-runtime/device-plugin.yaml",
         )
@@ -220,6 +222,7 @@ def test_only_components_make_a_container_privileged_and_say_so_for_one_each() -
         ("components/without-nvidia-runtime", "device-plugin"),
         ("components/privileged-device-plugin", "device-plugin"),
         ("components/mps", "mps"),
+        ("components/gpu-setup", "gpu-setup"),
     }
     assert [s for s, c in _compose().items() if c.get("privileged")] == []
 

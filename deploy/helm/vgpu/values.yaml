@@ -26,7 +26,7 @@ managerDir: ""  # default: /etc/vgpu-manager
 # For the pods that open GPUs. Default: nvidia, unless a component removes it. "" selects the node's default runtime.
 runtimeClassName: null
 
-# draPlugin, monitor, webhook, devicePlugin, mps and librarySet each take the next five values too. Their own replace these.
+# draPlugin, monitor, webhook, devicePlugin, mps, gpuSetup and librarySet each take the next five values too. Their own replace these.
 # For the DaemonSets. Replaces {manager.nvidia.com/vgpu: "true"}.
 nodeSelector: {}
 # For the DaemonSets, in addition to the selector.
@@ -63,6 +63,7 @@ components:
   driver-memory-limits: false  # experimental
   eager-claims: false
   gpu-hotplug: false
+  gpu-setup: false
   shared-loads: false
   without-nri: false
   without-nvidia-runtime: false
@@ -98,7 +99,7 @@ components:
   old-names: false
   privileged-device-plugin: false
 
-# Each of the seven services takes these values. docs/reference/flags.md lists the flags and variables.
+# Each of the eight services takes these values. docs/reference/flags.md lists the flags and variables.
 #
 #   resources: {limits: {memory: 1Gi}}  # merged into the defaults
 #   extraArgs: [--gpu-poll=5]
@@ -144,6 +145,8 @@ devicePlugin:
     fallbackStrategies: []
 mps:
   enabled: null
+# Runs on dra-plugin's nodes, with components.gpu-setup.
+gpuSetup: {}
 
 # Settings of components.
 librarySet:

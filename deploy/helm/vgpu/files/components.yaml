@@ -7,6 +7,7 @@
 - {name: library-set, values: librarySet, dra: true, default: true}
 - {name: device-plugin, values: devicePlugin}
 - {name: mps, values: mps}
+- {name: gpu-setup, values: gpuSetup, dra: true}
 - {name: gds, requires: [device-plugin], conflicts: [gke-cos, simulated-gpus]}
 - {name: gpu-labels, requires: [device-plugin]}
 - {name: privileged-device-plugin, requires: [device-plugin]}

@@ -83,7 +83,7 @@
 
 {{- define "vgpu.validate.updates" }}
   {{- $strategies := dict "updateStrategy" .Values.updateStrategy }}
-  {{- range list "draPlugin" "monitor" "webhook" "devicePlugin" "mps" "librarySet" }}
+  {{- range list "draPlugin" "monitor" "webhook" "devicePlugin" "mps" "gpuSetup" "librarySet" }}
     {{- $_ := set $strategies (print . ".updateStrategy") (get $.Values . | default dict).updateStrategy }}
   {{- end }}
   {{- range $name, $strategy := $strategies }}
@@ -107,7 +107,7 @@
   {{- $changed := include "vgpu.changedValues" (list "" (omit .Values "global")) | splitList " " }}
   {{- $missing := list }}
   {{- if .Values.devicePluginOnly }}
-    {{- $values := "draPlugin|nriPlugin|registry|webhook|librarySet|packing|oldNamesSettings" }}
+    {{- $values := "draPlugin|nriPlugin|registry|webhook|gpuSetup|librarySet|packing|oldNamesSettings" }}
     {{- $missing = append $missing (list $values "the DRA driver: set devicePluginOnly=false") }}
     {{- if not $enabled.monitor }}
       {{- $missing = append $missing (list "kubeletDir" "the DRA driver or the monitor: set components.monitor=true") }}

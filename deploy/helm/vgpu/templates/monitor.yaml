@@ -81,6 +81,9 @@ spec:
             - {name: VGPU_DRIVER_ROOT, value: {{ if eq $driver "operator" }}/run/nvidia/driver{{ else }}/driver-root{{ end }}}
             - {name: NVIDIA_VISIBLE_DEVICES, value: {{ if or $privileged (eq $driver "simulator") }}void{{ else }}all{{ end }}}
             - {name: NVIDIA_DRIVER_CAPABILITIES, value: utility}
+            {{- if get $enabled "gpu-setup" }}
+            - {name: VGPU_GPU_SETUP_DIR, value: /run/vgpu-manager/gpu-setup}
+            {{- end }}
             {{- if ne $kubeletDir "/var/lib/kubelet" }}
             - {name: VGPU_KUBELET_DIR, value: {{ $kubeletDir }}}
             {{- end }}
@@ -119,6 +122,9 @@ spec:
             - {name: run, mountPath: /run/vgpu-manager/monitor}
             - {name: kubelet-pod-resources, mountPath: {{ $kubeletDir }}/pod-resources, readOnly: true}
             - {name: container-logs, mountPath: /var/log/containers, readOnly: true}
+            {{- if get $enabled "gpu-setup" }}
+            - {name: gpu-setup, mountPath: /run/vgpu-manager/gpu-setup/status, readOnly: true}
+            {{- end }}
             {{- if eq $driver "operator" }}
             - {name: operator-run, mountPath: /run/nvidia, readOnly: true, mountPropagation: HostToContainer}
             {{- else if eq $driver "simulator" }}
@@ -142,6 +148,9 @@ spec:
         - {name: run, hostPath: {path: /run/vgpu-manager/monitor, type: DirectoryOrCreate}}
         - {name: kubelet-pod-resources, hostPath: {path: {{ $kubeletDir }}/pod-resources, type: Directory}}
         - {name: container-logs, hostPath: {path: /var/log/containers, type: DirectoryOrCreate}}
+        {{- if get $enabled "gpu-setup" }}
+        - {name: gpu-setup, hostPath: {path: /run/vgpu-manager/gpu-setup/status, type: DirectoryOrCreate}}
+        {{- end }}
         {{- if eq $driver "operator" }}
         - {name: operator-run, hostPath: {path: /run/nvidia, type: DirectoryOrCreate}}
         {{- else if eq $driver "simulator" }}

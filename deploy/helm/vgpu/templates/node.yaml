@@ -115,6 +115,9 @@ spec:
             - {name: NVIDIA_VISIBLE_DEVICES, value: {{ if or $privileged (eq $driver "simulator") }}void{{ else }}all{{ end }}}
             - {name: NVIDIA_DRIVER_CAPABILITIES, value: utility}
             - {name: VGPU_CONFIG_DIR, value: /pool-config}
+            {{- if get $enabled "gpu-setup" }}
+            - {name: VGPU_GPU_SETUP_DIR, value: /run/vgpu-manager/gpu-setup}
+            {{- end }}
             {{- if get $enabled "device-plugin" }}
             - {name: VGPU_DEVICE_PLUGIN_GPUS, value: {{ quote .Values.devicePlugin.gpus }}}
             {{- end }}
@@ -166,6 +169,9 @@ spec:
             - {name: kubelet-registration, mountPath: {{ $kubeletDir }}/plugins_registry}
             - {name: kubelet-pod-resources, mountPath: {{ $kubeletDir }}/pod-resources, readOnly: true}
             - {name: cdi, mountPath: /var/run/cdi}
+            {{- if get $enabled "gpu-setup" }}
+            - {name: gpu-setup, mountPath: /run/vgpu-manager/gpu-setup, readOnly: true}
+            {{- end }}
             {{- if $enabled.mps }}
             - {name: mps, mountPath: /mps}
             {{- end }}
@@ -287,6 +293,9 @@ spec:
         - {name: kubelet-registration, hostPath: {path: {{ $kubeletDir }}/plugins_registry, type: Directory}}
         - {name: kubelet-pod-resources, hostPath: {path: {{ $kubeletDir }}/pod-resources, type: Directory}}
         - {name: cdi, hostPath: {path: /var/run/cdi, type: DirectoryOrCreate}}
+        {{- if get $enabled "gpu-setup" }}
+        - {name: gpu-setup, hostPath: {path: /run/vgpu-manager/gpu-setup, type: DirectoryOrCreate}}
+        {{- end }}
         {{- if $enabled.mps }}
         - {name: mps, hostPath: {path: /run/nvidia/mps, type: DirectoryOrCreate}}
         {{- end }}

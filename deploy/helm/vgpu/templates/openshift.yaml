@@ -4,7 +4,7 @@ extraVolumes. deploy/kustomize/components/openshift explains the fields.
 */}}
 {{- if .Values.components.openshift }}
 {{- $accounts := dict }}
-{{- range list "node" "library" "monitor" "device-plugin" "mps" "simulator" }}
+{{- range list "node" "library" "monitor" "device-plugin" "mps" "gpu-setup" "simulator" }}
   {{- with (include (print $.Template.BasePath "/" . ".yaml") $ | fromYaml).spec }}
     {{- $name := .template.spec.serviceAccountName }}
     {{- $_ := set $accounts $name (append (get $accounts $name | default list) .template.spec) }}

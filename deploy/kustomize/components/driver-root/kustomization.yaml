@@ -14,6 +14,8 @@ patches:
     target: {kind: DaemonSet, name: vgpu-device-plugin, annotationSelector: driverRoot!=unset}
   - path: mps.yaml
     target: {kind: DaemonSet, name: vgpu-mps, annotationSelector: driverRoot!=unset}
+  - path: gpu-setup.yaml
+    target: {kind: DaemonSet, name: vgpu-gpu-setup, annotationSelector: driverRoot!=unset}
 replacements:
   - source: {kind: ConfigMap, name: vgpu-node-paths, fieldPath: data.driverRoot}
     targets:
@@ -29,5 +31,8 @@ replacements:
           - spec.template.spec.volumes.[name=driver-root].hostPath.path
           - spec.template.spec.containers.[name=device-plugin].env.[name=NVIDIA_DRIVER_ROOT].value
       - select: {kind: DaemonSet, name: vgpu-mps, annotationSelector: driverRoot!=unset}
+        fieldPaths:
+          - spec.template.spec.volumes.[name=driver-root].hostPath.path
+      - select: {kind: DaemonSet, name: vgpu-gpu-setup, annotationSelector: driverRoot!=unset}
         fieldPaths:
           - spec.template.spec.volumes.[name=driver-root].hostPath.path

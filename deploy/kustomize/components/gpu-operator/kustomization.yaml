@@ -19,5 +19,7 @@ patches:
     target: {kind: DaemonSet, name: vgpu-device-plugin}
   - path: mps.yaml
     target: {kind: DaemonSet, name: vgpu-mps}
+  - path: gpu-setup.yaml
+    target: {kind: DaemonSet, name: vgpu-gpu-setup}
   - path: clusterrole.yaml
     target: {kind: ClusterRole, name: vgpu-manager}

@@ -14,7 +14,7 @@ components:
   - ../manager-dir
 patches:
   - path: scc.yaml
-    target: {kind: SecurityContextConstraints, name: vgpu-(manager|monitor|device-plugin|mps|simulator)-host}
+    target: {kind: SecurityContextConstraints, name: vgpu-(manager|monitor|device-plugin|mps|gpu-setup|simulator)-host}
   # OpenShift assigns a user and an fsGroup from the namespace's range.
   - target: {kind: Deployment, name: vgpu-webhook}
     patch: |
@@ -71,6 +71,15 @@ patches:
         template:
           metadata: {annotations: {openshift.io/required-scc: vgpu-mps-host}}
           spec: {serviceAccountName: vgpu-mps}
+  - target: {kind: DaemonSet, name: vgpu-gpu-setup}
+    patch: |
+      apiVersion: apps/v1
+      kind: DaemonSet
+      metadata: {name: any}
+      spec:
+        template:
+          metadata: {annotations: {openshift.io/required-scc: vgpu-gpu-setup-host}}
+          spec: {serviceAccountName: vgpu-gpu-setup}
   - target: {kind: DaemonSet, name: vgpu-simulator}
     patch: |
       apiVersion: apps/v1

@@ -53,3 +53,20 @@ metadata: {name: vgpu-simulator-host, namespace: vgpu-manager}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: vgpu-simulator-host}
 subjects:
   - {kind: ServiceAccount, name: vgpu-simulator, namespace: vgpu-manager}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: vgpu-gpu-setup, namespace: vgpu-manager}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: vgpu-gpu-setup-host, namespace: vgpu-manager}
+rules:
+  - {apiGroups: [security.openshift.io], resources: [securitycontextconstraints], resourceNames: [vgpu-gpu-setup-host], verbs: [use]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: vgpu-gpu-setup-host, namespace: vgpu-manager}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: vgpu-gpu-setup-host}
+subjects:
+  - {kind: ServiceAccount, name: vgpu-gpu-setup, namespace: vgpu-manager}

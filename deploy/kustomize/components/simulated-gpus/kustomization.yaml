@@ -16,6 +16,8 @@ patches:
     target: {kind: DaemonSet, name: vgpu-device-plugin}
   - path: mps.yaml
     target: {kind: DaemonSet, name: vgpu-mps}
+  - path: gpu-setup.yaml
+    target: {kind: DaemonSet, name: vgpu-gpu-setup}
   # components/library-set would replace the stand-in with a library that needs the real driver.
   - patch: "{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: vgpu-library}, $patch: delete}"
     target: {kind: DaemonSet, name: vgpu-library}

@@ -1,5 +1,5 @@
 # For autoscaled node pools: dra-plugin removes the taint startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager from its node
-# once the node can serve GPU pods. See docs/operate/autoscaling.md. List it after monitor, device-plugin and mps.
+# once the node can serve GPU pods. See docs/operate/autoscaling.md. List it after the components that add pods.
 #
 # It lets dra-plugin patch Nodes. admission.yaml limits that to this taint on its own node.
 apiVersion: kustomize.config.k8s.io/v1alpha1
@@ -15,7 +15,7 @@ patches:
   - path: clusterrole.yaml
     target: {kind: ClusterRole, name: vgpu-manager}
   # components/site replaces the tolerations, and restores ours by this label. vgpu-library and vgpu-simulator tolerate every taint.
-  - target: {kind: DaemonSet, name: vgpu-(manager|monitor|device-plugin|mps)}
+  - target: {kind: DaemonSet, name: vgpu-(manager|monitor|device-plugin|mps|gpu-setup)}
     patch: |
       apiVersion: apps/v1
       kind: DaemonSet
