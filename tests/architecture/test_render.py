@@ -94,7 +94,7 @@ def test_base_has_a_class_for_each_type_of_device() -> None:
     objects = render(KUSTOMIZE / "base")
 
     assert {kind: found["spec"] for kind, found in objects.items() if kind.startswith("DeviceClass")} == {
-        f"DeviceClass {type_}-manager": {
+        f"DeviceClass {name}": {
             "selectors": [
                 {
                     "cel": {
@@ -104,7 +104,7 @@ def test_base_has_a_class_for_each_type_of_device() -> None:
                 }
             ]
         }
-        for type_ in ("vgpu", "gpu", "mig")
+        for type_, name in {"vgpu": "vgpu-manager", "gpu": "gpu-manager", "mig": "mig-manager", "admin": "gpu-admin"}.items()
     }
 
 
