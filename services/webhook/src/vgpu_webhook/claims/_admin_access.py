@@ -61,7 +61,8 @@ def explain_blocked(spec: Document, slices: Iterable[SliceDevices], selectors_of
     if without and any(device.has_counters for one in slices for device in one.devices):
         yield (
             f"request {spec['devices']['requests'][0]['name']} stays Pending on a node whose GPUs are in use, because node "
-            f"{min(without)} does not publish the device admin; enable it on all GPU nodes: docs/operate/gpu-operator.md"
+            f"{min(without)} does not publish the device admin; set dra-plugin's --admin-device to true on all GPU nodes: "
+            "docs/operate/gpu-operator.md"
         )
 
 
