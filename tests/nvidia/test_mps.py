@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from vgpu_dra.claims._hardware.sharing import Sharing
+from vgpu_dra.claims._hardware.sharing import SharingSetup
 from vgpu_simulator.node.folders import build_node
 from vgpu_state.errors import PreconditionFailed
 from vgpu_state.objects._sharing import ClaimSharing, DaemonPlan
@@ -30,7 +30,7 @@ async def pod(request, short_dir, native, tmp_path_factory):
 
 
 async def set_up(pod, plan):
-    await asyncio.to_thread(Sharing(None, pod.root).set_up, replace(RECORD, _sharing=ClaimSharing(mps=(plan,))))
+    await asyncio.to_thread(SharingSetup(None, pod.root).set_up, replace(RECORD, _sharing=ClaimSharing(mps=(plan,))))
 
 
 async def test_daemon_has_the_claims_limits_until_it_is_released(pod):
@@ -40,7 +40,7 @@ async def test_daemon_has_the_claims_limits_until_it_is_released(pod):
     assert pod.ask(DAEMON, *questions) == ["50.0", "10G", "512M"]
     assert pod.inside.exclusive_gpus() == [0, 2]
 
-    await asyncio.to_thread(Sharing(None, pod.root).release, RECORD.claim.uid)
+    await asyncio.to_thread(SharingSetup(None, pod.root).release, RECORD.claim.uid)
 
     assert (pod.daemons(), pod.inside.exclusive_gpus()) == ([], [])
 

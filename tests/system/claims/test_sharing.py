@@ -8,21 +8,22 @@ import shutil
 import uuid
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
 
+from vgpu_device.mps.daemons import MpsDaemons
 from vgpu_simulator.kubelet.values import KubeletRefusal
 from vgpu_simulator.node.manifests import Manifest, whole
 from vgpu_simulator.polling import until
 from vgpu_testkit import gpu_setup
-from vgpu_testkit.device.mps import H100, MpsPod
+from vgpu_testkit.device.mps import H100, MpsPod, device, shared
 from vgpu_testkit.dra.bench import DraBench, kubelet_claim
 from vgpu_testkit.dra.calls import ConnectionBroke
-from vgpu_testkit.dra.sharing import config, mps, time_slicing
 from vgpu_testkit.faults.crash_control import CrashControl
 from vgpu_testkit.node.mig_driver import MigDriver
+from vgpu_testkit.sharing import config, mps, time_slicing
 from vgpu_testkit.zygote.daemon import ForkedDaemon
 
 LIMITS = mps(defaultActiveThreadPercentage=50, defaultPinnedDeviceMemoryLimit="10Gi")
@@ -34,7 +35,7 @@ CLAIM = Manifest(
 MPS_ONLY = Manifest(name="mps", shares=(whole("gpu", "gpu-4"),), config=(config(mps()),))
 DAEMON = f"dra/{CLAIM.uid}-0"
 APPLIED = ({1: "Long"}, [2], [DAEMON])
-NOTHING = ({}, [], [])
+NOTHING: tuple[dict[int, str], list[int], list[str]] = ({}, [], [])
 
 
 @dataclass
@@ -116,6 +117,28 @@ async def test_each_daemon_has_its_own_shared_memory_and_lifetime(node: SharingN
     assert [os.listdir(f"/proc/{pid}/root/dev/shm") for pid in pids] == [["mine"], []]
     await node.bench.unprepare(CLAIM)
     assert (node.state(), node.pod.inside.pid(other)) == (({}, [4], [other]), pids[1])
+
+
+async def test_multi_user_reaches_the_control_program(node: SharingNode) -> None:
+    replace(MPS_ONLY, config=(config(mps(multiUser=True)),)).write(node.bench.claims)
+    await node.bench.start()
+
+    await node.bench.prepare(MPS_ONLY)
+
+    assert "Multi-user mode" in (node.pod.root / f"dra/{MPS_ONLY.uid}-0/log/control.log").read_text()
+
+
+async def test_claim_and_device_plugin_leave_each_others_daemons_alone(node: SharingNode) -> None:
+    of_plugin = MpsDaemons(node.pod.root, node.pod.inside.program)
+    of_plugin.ensure([shared(device(4))])
+    await eventually(node.pod.inside.has_marker)
+    await node.bench.start()
+    await node.bench.prepare(CLAIM)
+
+    assert "still belongs to the MPS daemon of nvidia.com/gpu" in await node.prepare_error(MPS_ONLY)
+    assert node.pod.inside.exclusive_gpus() == [2, 4]
+    of_plugin.ensure([])
+    await eventually(lambda: node.state() == APPLIED)
 
 
 async def test_restart_of_dra_plugin_needs_neither_component_and_keeps_the_daemon(node: SharingNode) -> None:

@@ -12,7 +12,7 @@ from vgpu_daemon.kernel import boottime
 from vgpu_daemon.kernel.procfs import Procfs, has_only_cgroup_v2
 from vgpu_dra._gpu_setup.client import SetupClient
 from vgpu_dra.calls import Calls
-from vgpu_dra.claims._hardware.devices import Hardware
+from vgpu_dra.claims._hardware.devices import DeviceSetup
 from vgpu_dra.claims.api import ApiClaims
 from vgpu_dra.claims.orphans import OrphanedExtensions
 from vgpu_dra.claims.policy import occupancy
@@ -48,7 +48,7 @@ class NodeState:
         ledger: Ledger,
         *,
         clock: Callable[[], float],
-        _hardware: Hardware | None = None,
+        _hardware: DeviceSetup | None = None,
     ) -> None:
         self.node = node
         self.tree = tree
@@ -105,5 +105,5 @@ def configured(
         Procfs(proc_root=settings.proc_root, cgroup_root=settings.cgroup_root),
         ledger,
         clock=boottime.boottime_s,
-        _hardware=Hardware(ledger, setup, settings._mps_dir),
+        _hardware=DeviceSetup(ledger, setup, settings._mps_dir),
     )

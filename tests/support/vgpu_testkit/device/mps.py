@@ -127,11 +127,14 @@ class MpsPod:
             assert self._process.poll() is None, self._log.read_text()
             return '"event": "serving"' in self._log.read_text()
 
+        self._spawn()
+        await until(serves)
+
+    def _spawn(self) -> None:
         enter = ["nsenter", f"--target={self._host.pid}", "--user", "--mount", "--preserve-credentials"]
         options = [f"--mps-dir={self.root}", f"--driver-root={self._node.driver_root}"]
         with self._log.open("wb") as log:
             self._process = subprocess.Popen([*enter, sys.executable, "-c", self._PROGRAM, *options], stdout=log, stderr=log)
-        await until(serves)
 
     def stop(self) -> None:
         assert self._process is not None

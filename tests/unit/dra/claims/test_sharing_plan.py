@@ -18,8 +18,8 @@ from vgpu_state.errors import MalformedInput, PreconditionFailed
 from vgpu_state.files.records import decode_record, encode_record
 from vgpu_state.ids import ClaimUid, Nonce
 from vgpu_state.objects._sharing import ClaimSharing, DaemonPlan
-from vgpu_testkit.dra.sharing import NVIDIA, config, mps, time_slicing
 from vgpu_testkit.dra.values import BOOT_ID, INVENTORY, gpu_uuid, h100
+from vgpu_testkit.sharing import NVIDIA, config, mps, time_slicing
 
 BOTH = SharingSupport(why_no_time_slicing=None, why_no_mps=None)
 NEITHER = SharingSupport()

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 import structlog
 
-from vgpu_dra.claims._hardware.devices import Hardware, SetupPending
+from vgpu_dra.claims._hardware.devices import DeviceSetup, SetupPending
 from vgpu_dra.claims.eager_files import EagerFiles
 from vgpu_dra.claims.policy import prepare
 from vgpu_dra.partitions.node import Node
@@ -40,7 +40,7 @@ class ClaimWriter:
     files: ClaimsTree
     node: Node
     eager: EagerFiles
-    hardware: Hardware
+    hardware: DeviceSetup
     clock: Callable[[], float]
 
     def plan(self, record: ClaimRecord, inventory: Inventory) -> ClaimContent:

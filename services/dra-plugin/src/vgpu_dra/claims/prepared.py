@@ -15,7 +15,7 @@ from enum import Enum
 
 import structlog
 
-from vgpu_dra.claims._hardware.devices import Hardware
+from vgpu_dra.claims._hardware.devices import DeviceSetup
 from vgpu_dra.claims._writer import ClaimWriter
 from vgpu_dra.claims.eager_files import EagerFiles
 from vgpu_dra.claims.extensions import Extensions
@@ -69,13 +69,13 @@ class PreparedClaims:
         node: Node,
         holders: PartitionHolders,
         clock: Callable[[], float],
-        _hardware: Hardware | None = None,
+        _hardware: DeviceSetup | None = None,
     ) -> None:
         self._ledger = ledger
         self._node = node
         self._holders = holders
         self._clock = clock
-        self._hardware = _hardware or Hardware(ledger)
+        self._hardware = _hardware or DeviceSetup(ledger)
         eager_files = EagerFiles(ledger=ledger, files=files, node=node, holders=holders)
         self._writer = ClaimWriter(ledger=ledger, files=files, node=node, eager=eager_files, hardware=self._hardware, clock=clock)
         self.extensions = Extensions(ledger=ledger, files=files, node=node, holders=holders)

@@ -15,7 +15,7 @@ from pathlib import Path
 import structlog
 
 from vgpu_dra._gpu_setup.client import SetupClient
-from vgpu_dra.claims._hardware.sharing import Sharing
+from vgpu_dra.claims._hardware.sharing import SharingSetup
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_gpus._placements import memory_slices
 from vgpu_gpus.inventory import CHOOSE_AGAIN, Inventory, MigDevice
@@ -31,13 +31,13 @@ class SetupPending(NotReady):
     """Raised while the devices cannot be set up yet. What has been done stays, so that a retry continues from there."""
 
 
-class Hardware:
+class DeviceSetup:
     """`setup` is None on a node without gpu-setup. The methods block, and the caller holds the lock of the claim."""
 
     def __init__(self, ledger: Ledger, setup: SetupClient | None = None, mps_root: Path | None = None) -> None:
         self._ledger = ledger
         self._setup = setup
-        self.sharing = Sharing(setup, mps_root)
+        self.sharing = SharingSetup(setup, mps_root)
         self._sweeping = threading.Lock()
 
     def is_needed(self, record: ClaimRecord) -> bool:
@@ -113,7 +113,7 @@ class Hardware:
         if failures:
             raise failures[0]
 
-    def _sweep(self, holder: Sharing | SetupClient) -> list[VgpuError]:
+    def _sweep(self, holder: SharingSetup | SetupClient) -> list[VgpuError]:
         """Releases the orphans of one component. Returns the failures."""
         try:
             uids = holder.claims()

@@ -32,7 +32,7 @@ _NO_POD = (
 _SEE_LOG = "see the log of this node's vgpu-mps pod"
 
 
-class Sharing:
+class SharingSetup:
     """`setup` and `mps_root` are None on a node without that component."""
 
     def __init__(self, setup: SetupClient | None, mps_root: Path | None) -> None:
