@@ -218,4 +218,4 @@ async def test_node_that_lost_gpu_setup_lets_pods_terminate(mig: MigBench) -> No
     await mig.bench.start()
 
     assert (await mig.unprepare(claim), mig.devices()) == ("", [ONE])
-    assert "MIG instances not destroyed" in mig.bench.dra.log.read_text()
+    assert "this node no longer has gpu-setup" in mig.bench.dra.log.read_text()

@@ -103,8 +103,8 @@ class ClaimWriter:
     def _set_up(self, content: ClaimContent) -> tuple[ClaimRecord, ClaimSpec | bytes]:
         if not self.hardware.is_needed(content.record):
             return content.record, content.spec
-        record, inventory = self.hardware.set_up(content.record, content.inventory)
-        return record, self.node._claim_spec(record, inventory)
+        record = self.hardware.set_up(content.record, content.inventory)
+        return record, self.node._claim_spec(record, self.node.inventory())  # now with the new instances
 
     def _store(self, record: ClaimRecord) -> bool:
         is_new = record != self.ledger.records.get(record.claim.uid)

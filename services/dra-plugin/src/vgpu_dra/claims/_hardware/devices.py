@@ -17,12 +17,11 @@ import structlog
 from vgpu_dra._gpu_setup.client import SetupClient
 from vgpu_dra.claims._hardware.sharing import SharingSetup
 from vgpu_dra.tree.ledger import Ledger
-from vgpu_gpus._placements import memory_slices
 from vgpu_gpus.inventory import CHOOSE_AGAIN, Inventory, MigDevice
 from vgpu_kube.allocation import Allocation
 from vgpu_state.claims import ClaimRecord, ClaimState, PreparedMig
 from vgpu_state.errors import NotReady, PreconditionFailed, VgpuError
-from vgpu_state.ids import ClaimUid, GpuUuid
+from vgpu_state.ids import ClaimUid
 
 _log = structlog.get_logger()
 
@@ -60,8 +59,8 @@ class DeviceSetup:
                     "vgpu-gpu-setup on this node"
                 )
 
-    def set_up(self, record: ClaimRecord, inventory: Inventory) -> tuple[ClaimRecord, Inventory]:
-        """Does what is missing. Returns the record and the inventory with the claim's instances. The ledger must have the claim.
+    def set_up(self, record: ClaimRecord, inventory: Inventory) -> ClaimRecord:
+        """Does what is missing, and returns the record with the UUIDs of its instances. The ledger must have the claim.
 
         Raises:
             SetupPending: gpu-setup or the driver is unavailable, or slow.
@@ -77,10 +76,9 @@ class DeviceSetup:
             if isinstance(result, PreparedMig) and result.is_dynamic and not (is_in_use and _exists(result, noted, inventory)):
                 mig = self._ensure_instance(result, record, inventory)
                 results[position] = replace(result, mig_uuid=mig.uuid)
-                inventory = _with_instance(inventory, result.gpu_uuid, mig)
         with _naming(f"claim {record.claim}"):
             self.sharing.set_up(record, is_in_use=is_in_use)
-        return replace(record, results=tuple(results)), inventory
+        return replace(record, results=tuple(results))
 
     def release(self, uid: ClaimUid) -> None:
         """Undoes `set_up`. What gpu-setup holds for a quarantined or unknown claim is left to `release_orphans`.
@@ -151,17 +149,6 @@ def _exists(result: PreparedMig, record: ClaimRecord, inventory: Inventory) -> b
     device = inventory.devices().get(result.device)
     found = device and device.mig and (device.mig.uuid, device.mig.owner)
     return found == (result.mig_uuid, record.claim.uid)
-
-
-def _with_instance(inventory: Inventory, uuid: GpuUuid, mig: MigDevice) -> Inventory:
-    """The inventory as the next poll will find it. Instances that overlap the new one must be gone."""
-    gpus = list(inventory.gpus)
-    for position, gpu in enumerate(gpus):
-        if gpu.uuid == uuid:
-            taken = memory_slices(gpu.mig_device(mig))
-            others = (other for other in gpu.mig_devices if taken.isdisjoint(memory_slices(gpu.mig_device(other))))
-            gpus[position] = replace(gpu, mig_devices=(*others, mig))
-    return replace(inventory, gpus=tuple(gpus))
 
 
 @contextmanager
