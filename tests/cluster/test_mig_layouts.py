@@ -39,7 +39,7 @@ class _Nodes:
     def submit(self, pod: str, node: str, *requests: Object) -> None:
         claim = claim_for(*requests, constraints=[{"matchAttribute": "manager.nvidia.com/parentUUID"}], name=pod)
         self._create(_CLAIMS, claim)
-        spec = {"nodeSelector": {"mig-test": node}, "tolerations": _NO_KUBELET, "terminationGracePeriodSeconds": 0}
+        spec: Object = {"nodeSelector": {"mig-test": node}, "tolerations": _NO_KUBELET, "terminationGracePeriodSeconds": 0}
         self._create(_PODS, pod_for(pod, claim, **spec))
 
     def allocated(self, pod: str) -> list[tuple[int, ...]]:

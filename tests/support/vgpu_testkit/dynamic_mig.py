@@ -53,8 +53,8 @@ def with_instance(gpu: Gpu, profile: str, start: int, *, owner: ClaimUid | None 
     """The GPU with one more instance. Without `owner`, an administrator created it."""
     [placement] = [one for one in gpu.mig_placements if (one.profile, one.start) == (profile, start)]
     uuid = MigUuid(f"MIG-5e5a3bb1-7d0c-4d58-9c1a-{gpu.index:08}{placement.profile_id:03}{start}")
-    numbers = {"index": len(gpu.mig_devices), "gpu_instance": start + 1, "compute_instance": 0}
-    mig = MigDevice(uuid=uuid, owner=owner, **numbers, **asdict(placement))
+    index = len(gpu.mig_devices)
+    mig = MigDevice(uuid=uuid, owner=owner, index=index, gpu_instance=start + 1, compute_instance=0, **asdict(placement))
     blocked = () if owner else range(start, start + placement.size)
     return replace(gpu, mig_devices=(*gpu.mig_devices, mig), blocked_slices=gpu.blocked_slices.union(blocked))
 
