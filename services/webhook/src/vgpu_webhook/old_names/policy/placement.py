@@ -142,7 +142,7 @@ def _differences(said: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     if said.get(_TOPOLOGY) == "link-strict":
         yield _TOPOLOGY, ": GPUs of one NVLink group or PCIe root are preferred, but not required"
     if _is_mig(said):
-        yield _MODE, ": the container gets all of an existing MIG device with enough memory, which may not be the smallest"
+        yield _MODE, ": the container gets all of a MIG device with enough memory, which may not be the smallest"
     elif said.get(_MODE, "hami-core") != "hami-core":
         yield _MODE, ": only hami-core or mig can be selected; the container gets a share, as with hami-core"
     if _STUCK in said:
