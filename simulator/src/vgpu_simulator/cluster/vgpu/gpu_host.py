@@ -43,9 +43,15 @@ def furnished(machine: Machine, node: Node) -> Iterator[None]:
     # The driver's libraries cover a directory in which the host has one file, the loader of all its programs.
     shutil.copy(_LOADER, node.nvml_library.parent / _LOADER.name)
     tools = node.driver_root / "usr/bin"
+    # An overlay does not notice that a file below it was replaced, as nvidia-smi is after each change. So it gets a link.
+    links = node.root / "links"
+    links.mkdir(exist_ok=True)
+    if not (links / "nvidia-smi").is_symlink():
+        (links / "nvidia-smi").symlink_to("../lib64/mock/bin/nvidia-smi")
     with without_driver(machine, node, dev=node.dev_root):
         run_on(machine, "mount", "--rbind", str(node.nvml_library.parent), str(_LOADER.parent))
-        run_on(machine, "mount", "-t", "overlay", "vgpu-tools", "-o", f"lowerdir={tools}:/usr/bin", "/usr/bin")
+        _mount_for_the_mock(machine, {"bin": tools, "proc": node.proc_root / "driver"})
+        run_on(machine, "mount", "-t", "overlay", "vgpu-tools", "-o", f"lowerdir={links}:{tools}:/usr/bin", "/usr/bin")
         try:
             yield
         finally:
@@ -66,7 +72,12 @@ def without_driver(machine: Machine, node: Node, *, dev: Path) -> Iterator[None]
     for name in ("pts", "shm"):
         run_on(machine, "mount", "--rbind", f"/dev/{name}", str(dev / name))
     with standard_paths(machine), _mounted(machine, places):
-        yield
+        # It has the major number of the capabilities, for MIG instances that have no device nodes on the host.
+        run_on(machine, "mount", "--bind", str(node.proc_root / "devices"), "/proc/devices")
+        try:
+            yield
+        finally:
+            run_on(machine, "umount", "--lazy", "/proc/devices")
 
 
 def standard_paths(machine: Machine) -> AbstractContextManager[None]:
@@ -78,6 +89,15 @@ def standard_paths(machine: Machine) -> AbstractContextManager[None]:
         Path("/proc", machine.namespace.first_process): "/proc/1",
     }
     return _mounted(machine, places)
+
+
+def _mount_for_the_mock(machine: Machine, sources: dict[str, Path]) -> None:
+    """Replaces the links beside the mock NVML with mounts, which also work in a pod that sees only the node's /usr."""
+    mock = _LOADER.parent / "mock"
+    run_on(machine, "mount", "-t", "tmpfs", "vgpu-mock", str(mock))
+    for name, source in sources.items():
+        run_on(machine, "mkdir", str(mock / name))
+        run_on(machine, "mount", "--bind", str(source), str(mock / name))
 
 
 @contextmanager
