@@ -177,6 +177,8 @@ simulatedGpus:
   count: 8
   # How many of them are in MIG mode.
   migCount: 0
+  # static: each of those has a 1g and a 3g device. empty: they have no instances, for dynamic MIG.
+  migLayout: static
 
 # `helm test`. See docs/use/selftest.md.
 selfTest:

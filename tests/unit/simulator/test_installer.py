@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ctypes
+import json
 import os
 import shutil
 import subprocess
@@ -13,8 +14,16 @@ import pytest
 
 from vgpu_simulator.installer import driver_root
 from vgpu_simulator.installer.gpus import InstallFailed, read_state
+from vgpu_testkit.node.mig_driver import PRIVILEGED
 
 SETTINGS = {"NODE_NAME": "node-a", "GPU_MODEL": "h100", "GPU_COUNT": "2", "MIG_GPU_COUNT": "0"}
+EMPTY = {"MIG_GPU_COUNT": "1", "MIG_LAYOUT": "empty"}
+_CREATE_7G = """
+import ctypes, pynvml as n
+n.nvmlInit()
+place = ctypes.byref(n.c_nvmlGpuInstancePlacement_t(0, 8))
+n.nvmlGpuInstanceCreateComputeInstance(n.nvmlDeviceCreateGpuInstanceWithPlacement(n.nvmlDeviceGetHandleByIndex(1), 0, place), 4)
+"""
 
 
 def install(root: Path, native: Path, **changed: str) -> None:
@@ -58,12 +67,55 @@ def test_uuids_differ_between_gpus_and_nodes() -> None:
 
 def test_restart_replaces_no_file_that_a_container_has(tmp_path: Path, native: Path) -> None:
     install(tmp_path, native)
-    before = {path: path.stat().st_ino for path in tmp_path.glob("usr/*/*")}
+    before = {path: path.stat().st_ino for path in tmp_path.glob("usr/*/*") if path.is_file()}
 
     install(tmp_path, native)
 
     assert len(before) == 10
     assert {path: path.stat().st_ino for path in before} == before
+
+
+def create_7g(root: Path) -> None:
+    subprocess.run([sys.executable, "-c", _CREATE_7G], env={"LD_LIBRARY_PATH": f"{root}/usr/lib64", **PRIVILEGED}, check=True)
+
+
+def instances(root: Path) -> tuple[list[int], list[int], list[str]]:
+    """The profile IDs on GPU 1 according to NVML and to new containers, and its capability files."""
+    texts = (root / "usr/lib64/libnvidia-ml.mock.json").read_bytes(), (root / "usr/bin/nvidia-smi").read_bytes()
+    gpus = [json.loads(text.rpartition(b"\0")[2])["gpus"][1] for text in texts]
+    of_nvml, of_containers = ([one["profile_id"] for one in gpu["mig_devices"]] for gpu in gpus)
+    folder = root / "proc/driver/nvidia/capabilities/gpu1/mig"
+    return of_nvml, of_containers, sorted(str(file.relative_to(folder)) for file in folder.rglob("access"))
+
+
+def test_a_created_instance_has_device_nodes_and_survives_a_restart(tmp_path: Path, native: Path) -> None:
+    install(tmp_path, native, **EMPTY)
+    create_7g(tmp_path)
+    folder = tmp_path / "proc/driver/nvidia/capabilities/gpu1/mig/gi0"
+    folder.chmod(0o1755)  # as gpu-setup marks it
+    assert [(tmp_path / f"dev/nvidia-caps/nvidia-cap{minor}").exists() for minor in (2, 138, 139)] == [True, True, True]
+
+    install(tmp_path, native, **EMPTY)
+
+    assert instances(tmp_path) == ([0], [0], ["gi0/access", "gi0/ci0/access"])
+    assert (folder / "access").read_text().startswith("DeviceFileMinor: 138\n")
+    assert folder.stat().st_mode & 0o7777 == 0o1755
+
+
+@pytest.mark.parametrize(("boot_id", "model"), [("second", "h100"), ("first", "a100")], ids=["reboot", "other-gpus"])
+def test_created_instances_end_with_the_boot_or_the_gpus(
+    tmp_path: Path, native: Path, monkeypatch: pytest.MonkeyPatch, boot_id: str, model: str
+) -> None:
+    root, boot_file = tmp_path / "root", tmp_path / "boot_id"
+    monkeypatch.setattr(driver_root, "_BOOT_ID", boot_file)
+    boot_file.write_text("first")
+    install(root, native, **EMPTY)
+    create_7g(root)
+    boot_file.write_text(boot_id)
+
+    install(root, native, GPU_MODEL=model, **EMPTY)
+
+    assert instances(root) == ([], [], [])
 
 
 def test_no_device_node_opens_a_real_gpu(tmp_path: Path, native: Path) -> None:
@@ -87,6 +139,7 @@ def test_placeholders_for_device_nodes_are_an_error(tmp_path: Path) -> None:
         *(({"GPU_COUNT": bad}, f"GPU_COUNT is '{bad}'; set it to an integer from 1 to 16") for bad in ("", "0", "17", "2.5")),
         ({"MIG_GPU_COUNT": "3"}, "MIG_GPU_COUNT is '3'; set it to an integer from 0 to 2"),
         ({"GPU_MODEL": "t4", "MIG_GPU_COUNT": "1"}, "MIG_GPU_COUNT is 1, but the model t4 does not support MIG; set it to 0"),
+        ({"MIG_LAYOUT": "1g"}, "MIG_LAYOUT is '1g'; set it to one of static, empty"),
         ({"NODE_NAME": ""}, "NODE_NAME is empty; set it to the pod's spec.nodeName"),
     ],
 )

@@ -151,7 +151,7 @@ that of an earlier chart, so any pinned image counts as the default.
 {{- define "vgpu.changedValues" }}
   {{- $prefix := first . }}
   {{- $defaults := list "webhook.replicas=2" "devicePlugin.gpus=all" "networkPolicy.monitoringNamespace=monitoring" }}
-  {{- $defaults = concat $defaults (list "simulatedGpus.model=h100" "simulatedGpus.count=8" "simulatedGpus.migCount=0") }}
+  {{- $defaults = concat $defaults (list "simulatedGpus.model=h100" "simulatedGpus.count=8" "simulatedGpus.migCount=0" "simulatedGpus.migLayout=static") }}
   {{- $defaults = concat $defaults (list "selfTest.memory=2Gi" "selfTest.timeout=120s") }}
   {{- $defaults = append $defaults "librarySet.image=ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest" }}
   {{- range $key, $value := last . }}

@@ -60,6 +60,7 @@ spec:
             - {name: GPU_MODEL, value: {{ .Values.simulatedGpus.model }}}
             - {name: GPU_COUNT, value: {{ quote .Values.simulatedGpus.count }}}
             - {name: MIG_GPU_COUNT, value: {{ quote .Values.simulatedGpus.migCount }}}
+            - {name: MIG_LAYOUT, value: {{ .Values.simulatedGpus.migLayout | default "static" }}}
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             - {name: NVIDIA_VISIBLE_DEVICES, value: void}

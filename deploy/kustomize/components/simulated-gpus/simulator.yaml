@@ -42,6 +42,8 @@ spec:
             - {name: GPU_COUNT, value: "8"}
             # How many of them are in MIG mode.
             - {name: MIG_GPU_COUNT, value: "0"}
+            # static: each of those has a 1g and a 3g device. empty: they have no instances, for dynamic MIG.
+            - {name: MIG_LAYOUT, value: static}
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             - {name: NVIDIA_VISIBLE_DEVICES, value: void}

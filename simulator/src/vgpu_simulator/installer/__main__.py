@@ -1,4 +1,4 @@
-"""Installs the GPUs that NODE_NAME, GPU_MODEL, GPU_COUNT and MIG_GPU_COUNT describe. See docs/use/simulated-gpus.md."""
+"""Installs the GPUs that the environment describes. docs/use/simulated-gpus.md lists the variables."""
 
 from __future__ import annotations
 

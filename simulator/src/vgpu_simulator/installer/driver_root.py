@@ -8,12 +8,15 @@ from pathlib import Path
 
 from vgpu_simulator.installer.gpus import InstallFailed, State
 from vgpu_simulator.node import mig
+from vgpu_simulator.node.folders import _locked
 
 # Not NVIDIA's 195: nodes of kind share their host's kernel, where that number may open a real GPU.
 _MAJOR = mig.UVM_MAJOR + 1
 _CONTROL_MINORS = {"nvidiactl": 255, "nvidia-uvm": 253, "nvidia-uvm-tools": 252}
 _STAND_IN_MARK = b"vgpu-simulator stand-in"  # in native/vgpu/control.c
 _STATE = "usr/lib64/libnvidia-ml.mock.json"
+_INSTALLED = "usr/lib64/mock/installed"
+_BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 _COPIED = (
     "library-set/ld.so.preload",
     "library-set/libvgpu-control.so",
@@ -36,12 +39,20 @@ def check_replaces_nothing_real(root: Path, *, manager_dir: Path) -> None:
 
 
 def ensure_driver(root: Path, state: State, *, native: Path) -> None:
-    """Gives `root` the libraries, programs and /proc files of these GPUs. `native` has the compiled files."""
-    text = json.dumps(state, indent=1).encode()
-    _ensure_file(root / _STATE, text)
+    """Gives `root` the libraries, programs and /proc files of these GPUs. `native` has the compiled files.
+
+    MIG instances and time slices that were set since the last run are kept, unless the GPUs differ or the node has rebooted.
+    """
+    libraries = (root / _STATE).parent
+    libraries.mkdir(parents=True, exist_ok=True)
+    with _locked(libraries):
+        _ensure_state(root, state)
+        # Containers read the state from the end of this program, the only file that they get beside the libraries.
+        _ensure_file(root / "usr/bin/nvidia-smi", (native / "nvidia-smi").read_bytes() + b"\0" + (root / _STATE).read_bytes())
     _ensure_device_nodes(root, state)
-    # Containers read the state from the end of this program, the only file that they get beside the libraries.
-    _ensure_file(root / "usr/bin/nvidia-smi", (native / "nvidia-smi").read_bytes() + b"\0" + text)
+    # The mock updates these when it creates a MIG instance. See native/nvml/store.h.
+    _ensure_link(libraries / "mock/proc", "../../../proc/driver")
+    _ensure_link(libraries / "mock/bin", "../../bin")
     _ensure_link(root / "proc/sys", "/proc/sys")  # device-plugin reads the boot ID below its --proc-root
     for name in _COPIED:
         _ensure_file(root / name, (native / Path(name).name).read_bytes())
@@ -53,7 +64,7 @@ def ensure_driver(root: Path, state: State, *, native: Path) -> None:
 
 def check_device_nodes(root: Path) -> None:
     """Raises InstallFailed if this process could create only placeholders, which a container runtime rejects. Removes them."""
-    placeholders = [node for node in (root / "dev").glob("nvidia*") if node.is_file()]
+    placeholders = [node for node in (root / "dev").rglob("nvidia*") if node.is_file()]
     for node in placeholders:
         node.unlink()
     if placeholders:
@@ -64,9 +75,22 @@ def _is_foreign(path: Path, state: Path) -> bool:
     return not path.is_dir() and path != _staged(state)
 
 
+def _ensure_state(root: Path, state: State) -> None:
+    text = json.dumps(state, indent=1).encode()
+    installed, wanted = root / _INSTALLED, _BOOT_ID.read_bytes() + text
+    if (root / _STATE).exists() and installed.exists() and installed.read_bytes() == wanted:
+        return
+    installed.unlink(missing_ok=True)
+    _ensure_file(root / _STATE, text)
+    (root / "dev/nvidia-caps").mkdir(parents=True, exist_ok=True)
+    for gpu in state["gpus"]:
+        mig.make_capabilities(root / "proc", root / "dev", minor=gpu["minor"], devices=gpu.get("mig_devices", ()))
+    _ensure_file(installed, wanted)
+
+
 def _ensure_device_nodes(root: Path, state: State) -> None:
     dev = root / "dev"
-    (dev / "nvidia-caps").mkdir(parents=True, exist_ok=True)
+    mig.make_driver_capabilities(root / "proc", dev)
     minors = _CONTROL_MINORS | {f"nvidia{gpu['minor']}": gpu["minor"] for gpu in state["gpus"]}
     for node in dev.glob("nvidia[0-9]*"):
         if node.name not in minors:
@@ -74,8 +98,11 @@ def _ensure_device_nodes(root: Path, state: State) -> None:
     for name, minor in minors.items():
         if not (dev / name).exists():
             mig.make_device_node(dev / name, numbers=(_MAJOR, minor))
+    # Also for instances that do not exist yet: dra-plugin would look for their major number in the node's real /proc/devices.
     for gpu in state["gpus"]:
-        mig.make_capabilities(root / "proc", dev, minor=gpu["minor"], devices=gpu.get("mig_devices", ()))
+        for minor in mig._capability_minors(gpu["minor"]) if gpu.get("mig_mode") else ():
+            if not (node := dev / f"nvidia-caps/nvidia-cap{minor}").exists():
+                mig.make_device_node(node)
 
 
 def _ensure_file(path: Path, content: bytes) -> None:

@@ -14,7 +14,8 @@ State = dict[str, Any]
 
 _FIXTURE_OF = {"a100": "a100x4", "h100": "h100x8", "t4": "t4x1"}
 _MAX_GPUS = 16  # the slots of the enforcement library's limits file
-_MIG_DEVICES = ((19, 0), (9, 4))  # the profile ID and first memory slice of a 1g and a 3g device
+# The profile ID and first memory slice of each device: a 1g and a 3g, or none.
+_MIG_LAYOUTS = {"static": ((19, 0), (9, 4)), "empty": ()}
 
 
 class InstallFailed(Exception):
@@ -38,10 +39,13 @@ def read_state(environment: Mapping[str, str]) -> State:
     mig_count = _parse_count(environment, "MIG_GPU_COUNT", range(count + 1))
     if mig_count and "mig_profiles" not in state:
         raise InstallFailed(f"MIG_GPU_COUNT is {mig_count}, but the model {model} does not support MIG; set it to 0")
+    layout = _MIG_LAYOUTS.get(environment.get("MIG_LAYOUT", "static").strip().lower())
+    if layout is None:
+        raise InstallFailed(f"MIG_LAYOUT is {environment['MIG_LAYOUT']!r}; set it to one of {', '.join(_MIG_LAYOUTS)}")
     links = {} if fixture == _FIXTURE_OF["t4"] else {"nvlinks": ["switch"]}  # the other models are on an NVSwitch board
     gpus = [_gpu(state["gpus"][0] | links, node, index) for index in range(count)]
     for gpu in gpus[count - mig_count :]:
-        devices = [mig.device(gpu["uuid"], profile_id=profile, start=start) for profile, start in _MIG_DEVICES]
+        devices = [mig.device(gpu["uuid"], profile_id=profile, start=start) for profile, start in layout]
         gpu.update(mig_mode=1, mig_devices=devices)
     return state | {"gpus": gpus}
 
