@@ -173,6 +173,39 @@ def test_the_keyboard_reaches_each_part_and_its_details(page: Page) -> None:
     assert page.run("return document.querySelectorAll('.node:first-child [tabindex=\"0\"]').length") == 1
 
 
+@pytest.mark.parametrize("has_mouse", [False, True], ids=["alone", "with-a-resting-mouse"])
+def test_the_details_stay_with_the_keyboard_when_it_scrolls_the_page(page: Page, has_mouse: bool) -> None:
+    claims = [claim(f"c{number}", f"pod-{number}", device=f"vgpu-{number}", gib=80) for number in range(16)]
+    page.change(read_cluster([slice_of("node-a", *map(share_device, range(16)))], claims))
+    page.open()
+    page.all(".number")[0].send_keys(Keys.ARROW_RIGHT)
+    if has_mouse:
+        ActionChains(page.browser).move_to_element(page.all(".part")[0]).perform()
+    page.run("window.before = scrollY")
+
+    shown = []
+    for _ in range(15):
+        ActionChains(page.browser).send_keys(Keys.ARROW_DOWN).perform()
+        page.wait_for_frame()  # it brings the scroll event, and pointer events for whatever is now under the mouse
+        shown += page.texts("#details strong")
+
+    assert page.run("return scrollY > before")
+    assert shown == [f"default/pod-{number}" for number in range(1, 16)]
+    page.run("scrollTo(0, 0)")
+    page.wait(lambda: not page.texts("#details strong"))
+
+
+def test_a_mouse_that_moves_takes_the_details_from_the_keyboard(page: Page) -> None:
+    page.change(cluster())
+    page.open()
+    page.all(".number")[0].send_keys(Keys.ARROW_RIGHT)
+    page.wait_for_frame()
+
+    ActionChains(page.browser).move_to_element(page.all(".memory .part")[1]).perform()
+
+    assert page.texts("#details strong") == ["default/trainer"]
+
+
 def test_a_phone_needs_no_sideways_scrolling(page: Page) -> None:
     page.emulate(width=360)
     long = "a-pod-with-a-name-" + "of-many-letters-" * 14

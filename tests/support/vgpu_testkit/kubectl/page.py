@@ -107,6 +107,10 @@ class Page:
         self.browser.get(self.server.address + query)
         self.wait(lambda: self.run("return document.body.dataset.connection"))
         # The browser says only with its next frame which nodes are near the window. Then they get their bars.
+        self.wait_for_frame()
+
+    def wait_for_frame(self) -> None:
+        """Returns when the browser has drawn the page, and has sent the events that come with a frame."""
         self.browser.execute_async_script(
             "requestAnimationFrame(() => requestAnimationFrame(() => setTimeout(arguments[arguments.length - 1])))"
         )

@@ -24,13 +24,26 @@ export function followPointer(area) {
     if (piece && known.has(piece)) show(piece);
     else hide();
   };
-  area.addEventListener('pointerover', open);
+  // The keyboard scrolls the page under a resting mouse. That causes pointerover and pointerleave, but no pointermove.
+  area.addEventListener('pointerover', (event) => isOfKeyboard() || open(event));
+  area.addEventListener('pointermove', (event) => isOfKeyboard() && open(event));
   area.addEventListener('focusin', open);
   area.addEventListener('click', open);
-  area.addEventListener('pointerleave', hide);
+  area.addEventListener('pointerleave', () => isOfKeyboard() || hide());
   area.addEventListener('focusout', hide);
-  addEventListener('scroll', hide, { passive: true });
+  addEventListener('scroll', followScroll, { passive: true });
   addEventListener('keydown', (event) => event.key === 'Escape' && hide());
+}
+
+function isOfKeyboard() {
+  return Boolean(target?.matches(':focus-visible'));
+}
+
+/** Moving the focus can scroll the page, and the event for that comes a frame after the card is shown. */
+function followScroll() {
+  const piece = isOfKeyboard() && target.getBoundingClientRect();
+  if (piece && piece.bottom > 0 && piece.top < innerHeight) place(document.getElementById('details'), piece);
+  else hide();
 }
 
 function show(piece) {
