@@ -10,6 +10,9 @@ from pathlib import Path
 import pynvml
 import pytest
 
+from vgpu_simulator.node.folders import build_node
+from vgpu_testkit.node.mig_driver import MigDriver
+from vgpu_testkit.node.nvml_scenario import hear_once
 from vgpu_testkit.nvidia import c_abi, nvml_errors, parts
 
 pytestmark = pytest.mark.nvidia
@@ -18,8 +21,44 @@ CALLS = nvml_errors.CALLS | nvml_errors.SETUP_CALLS
 ROOT = Path(__file__).parents[2]
 # The header documents a deprecated function only at its successor.
 DOCUMENTED_AT = {"nvmlDeviceGetTemperature": "nvmlDeviceGetTemperatureV"}
-# The wrapper calls this one for version=2, and we pass version=1.
-NOT_CALLED = {"nvmlDeviceGetGpuInstanceProfileInfoV"}
+# The wrappers call these for version=2, and we pass version=1.
+NOT_CALLED = {"nvmlDeviceGetGpuInstanceProfileInfoV", "nvmlGpuInstanceGetComputeInstanceProfileInfoV"}
+# Makes each call about MIG instances fail in every way that it can. GPU 0 has a 3g device in use, and GPU 1 is not in MIG mode.
+PROVOKE_ERRORS = """
+import os
+os.environ["VGPU_MOCK_PRIVILEGED"] = "1"
+n.nvmlInit()
+gpu, plain = map(n.nvmlDeviceGetHandleByIndex, (0, 1))
+instance = n.nvmlDeviceGetGpuInstanceById(gpu, 1)
+compute = n.nvmlGpuInstanceGetComputeInstanceById(instance, 0)
+out, taken = ctypes.create_string_buffer(256), (ctypes.c_uint * 2)(0, 4)
+calls = {
+    "nvmlDeviceGetGpuInstancePossiblePlacements_v2": [(gpu, 9, out, out), (gpu, 99, out, out)],
+    "nvmlDeviceCreateGpuInstanceWithPlacement": [(gpu, 9, taken, out), (plain, 9, taken, out)],
+    "nvmlDeviceGetGpuInstances": [(gpu, 9, out, out), (plain, 9, out, out)],
+    "nvmlDeviceGetGpuInstanceById": [(gpu, 2, out), (plain, 1, out)],
+    "nvmlGpuInstanceGetInfo": [(instance, out)],
+    "nvmlGpuInstanceDestroy": [(instance,)],
+    "nvmlGpuInstanceGetComputeInstanceProfileInfo": [(instance, 4, 0, out)],
+    "nvmlGpuInstanceCreateComputeInstance": [(instance, 0, out), (instance, 4, out)],
+    "nvmlGpuInstanceGetComputeInstances": [(instance, 2, out, out), (instance, 4, out, out)],
+    "nvmlGpuInstanceGetComputeInstanceById": [(instance, 1, out)],
+    "nvmlComputeInstanceGetInfo_v2": [(compute, out)],
+    "nvmlComputeInstanceDestroy": [(compute,)],
+}
+names = {code: name.removeprefix("NVML_ERROR_") for name, code in vars(n).items() if name.startswith("NVML_ERROR_")}
+found = {function: set() for function in calls}
+def call_all():
+    for function, cases in calls.items():
+        codes = {getattr(n.nvmlLib, function)(handle, *rest) for first, *rest in cases for handle in (first, None)}
+        found[function] |= {names[code] for code in codes - {0}}
+call_all()
+os.environ["VGPU_MOCK_PRIVILEGED"] = "0"
+call_all()
+n.nvmlShutdown()
+call_all()
+tell(found)
+"""
 
 
 def documented_errors() -> dict[str, set[str]]:
@@ -89,3 +128,25 @@ def test_each_function_of_the_mock_has_the_signature_in_the_header(native: Path)
     assert set(mock) == exported
     assert [one.target_bytes for one in header["nvmlDeviceGetMemoryInfo_v2"]] == [None, 40]
     assert c_abi.mismatches(mock, header) == {}
+
+
+def test_the_mock_fails_calls_about_instances_with_the_documented_errors(tmp_path: Path, native: Path) -> None:
+    node = build_node(tmp_path / "node", native=native)
+    driver = MigDriver(node)
+    node.partition_gpu(driver.gpus[0], (9, 0))
+    sources = (ROOT / "simulator/src/vgpu_simulator/native/nvml").glob("*_instances.c")
+    header = documented_errors()
+
+    with driver.in_use(driver.gpus[0], 0):
+        provoked = hear_once(node, PROVOKE_ERRORS)
+
+    assert set(provoked) == {name for file in sources for name in re.findall(r"EXPORT nvmlReturn_t (\w+)", file.read_text())}
+    assert {function: errors for function, got in provoked.items() if (errors := header[function] ^ set(got))} == {
+        # The header does not say that these require a privileged user.
+        "nvmlGpuInstanceGetInfo": {"NO_PERMISSION"},
+        "nvmlGpuInstanceGetComputeInstanceProfileInfo": {"NO_PERMISSION"},
+        "nvmlComputeInstanceGetInfo_v2": {"NO_PERMISSION"},
+        # Only a GPU in MIG mode has a GPU instance to pass.
+        "nvmlGpuInstanceDestroy": {"NOT_SUPPORTED"},
+        "nvmlGpuInstanceGetComputeInstanceById": {"NOT_SUPPORTED"},
+    }
