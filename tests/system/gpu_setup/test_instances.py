@@ -14,6 +14,8 @@ from pathlib import Path
 import pynvml
 import pytest
 
+from vgpu_daemon import run
+from vgpu_daemon._shutdown.barrier import Barrier
 from vgpu_dra._gpu_setup.client import SetupClient
 from vgpu_gpus._setup.file import StatusFile
 from vgpu_gpus._setup.status import GpuStatus
@@ -226,6 +228,7 @@ def test_a_failure_at_any_file_call_leaves_no_instance_behind(
     ("function", "left"),
     [
         ("nvmlDeviceCreateGpuInstanceWithPlacement", []),
+        ("nvmlGpuInstanceGetInfo", [False]),
         ("nvmlGpuInstanceCreateComputeInstance", [False]),
         ("nvmlDeviceGetAttributes_v2", [True]),
         ("nvmlComputeInstanceDestroy", [True]),
@@ -248,15 +251,15 @@ def test_a_kill_at_an_nvml_call_leaves_no_instance_behind(
     assert driver.instances() == []
 
 
-def test_an_unmarked_instance_is_kept_although_its_creation_was_journaled(
-    setup: Daemon, client: SetupClient, driver: MigDriver, idle_bench: DraBench
+@pytest.mark.parametrize(("profile_id", "has_compute_instance"), [(TWO_G, True), (ONE_G_20GB, False)])
+def test_an_administrators_instance_is_kept_after_a_crash_before_our_creation(
+    setup: Daemon, client: SetupClient, driver: MigDriver, idle_bench: DraBench, profile_id: int, has_compute_instance: bool
 ) -> None:
-    """A kill between creation and mark looks the same, so that instance is kept too."""
     restart(setup)
     driver.kill_caller_of("nvmlDeviceCreateGpuInstanceWithPlacement")
     assert outcome(lambda: client.ensure_instance(A, GPU, profile_id=TWO_G, start=2)) == "NotReady"
     idle_bench.node.heal()
-    theirs = driver.create(GPU, TWO_G, 2, has_compute_instance=False)
+    theirs = driver.create(GPU, profile_id, 2, has_compute_instance=has_compute_instance)
 
     restart(setup)
     client.release(A)
@@ -300,6 +303,43 @@ def test_an_nvml_error_has_the_outcome_in_the_table_and_leaves_nothing_behind(
     assert found == SETUP_CALLS[function].outcomes
 
 
+def test_a_driver_upgrade_is_not_blocked_and_needs_no_restart(
+    setup: Daemon, client: SetupClient, driver: MigDriver, idle_bench: DraBench, native: Path
+) -> None:
+    restart(setup)
+    client.ensure_instance(A, GPU, profile_id=TWO_G, start=2)
+
+    idle_bench.node.unload_driver()
+    client.release(A)
+    assert outcome(lambda: client.ensure_instance(B, GPU, profile_id=TWO_G, start=2)) == "NotReady"
+    idle_bench.node.load_driver("580.65.06", native=native)
+
+    assert client.ensure_instance(B, GPU, profile_id=TWO_G, start=2).owner == B
+    assert (driver.placements(), client.claims()) == ([(TWO_G, 2)], {B})
+
+
+async def test_after_sigterm_it_serves_until_dra_plugin_has_evicted_its_tenants(
+    setup: Daemon, client: SetupClient, idle_bench: DraBench
+) -> None:
+    is_waiting, is_evicted = asyncio.Event(), asyncio.Event()
+
+    async def evict() -> None:
+        is_waiting.set()
+        await is_evicted.wait()
+
+    directory = idle_bench.node.run_dir / "partitions"
+    directory.mkdir()
+    async with run.beside({"barrier": Barrier(evict).serve(directory)}):
+        setup.start()
+        await setup.ready()
+        stopping = asyncio.create_task(asyncio.to_thread(setup.stop))
+        await is_waiting.wait()
+
+        assert await asyncio.to_thread(client.claims) == frozenset()
+        is_evicted.set()
+        assert await stopping == 0
+
+
 def test_the_probe_reports_missing_privileges(setup: Daemon) -> None:
     def probe() -> tuple[int, str]:
         command = [sys.executable, "-m", "vgpu_dra._gpu_setup.probe", "/readyz"]
@@ -324,6 +364,26 @@ def test_only_root_can_call_and_everyone_can_read_the_status(setup: Daemon, idle
     modes = [(gpu_setup.directory(idle_bench.node) / name).stat().st_mode for name in ("gpu-setup.sock", "status/gpus.json")]
 
     assert list(map(stat.S_IMODE, modes)) == [0o600, 0o644]
+
+
+def test_a_journal_of_schema_1_is_continued(setup: Daemon, client: SetupClient, driver: MigDriver, idle_bench: DraBench) -> None:
+    driver.create(GPU, TWO_G, 2, has_compute_instance=False)
+    gpu_setup.directory(idle_bench.node).mkdir()
+    (gpu_setup.directory(idle_bench.node) / "journal.json").write_text(
+        f"""{{"schema": 1, "boot_id": "11111111-1111-4111-8111-111111111111",
+        "instances": [{{"claim": "{A}", "gpu": "{GPU}", "profile_id": 14, "start": 2,
+                       "is_creating": true, "is_released": false}}],
+        "time_slices": [{{"claim": "{B}", "gpu": "{WHOLE_GPU}", "interval": "Long", "is_released": false}}]}}"""
+    )
+
+    restart(setup)
+
+    assert (driver.instances(), driver.time_slice(WHOLE_GPU), client.claims()) == ([], "Long", {B})
+
+
+def test_a_call_without_gpu_setup_names_its_pod(client: SetupClient) -> None:
+    with pytest.raises(NotReady, match=r"^gpu-setup is unavailable: .*; check the pod vgpu-gpu-setup on this node$"):
+        client.claims()
 
 
 def test_a_corrupt_journal_stops_the_start_with_advice(setup: Daemon, idle_bench: DraBench) -> None:

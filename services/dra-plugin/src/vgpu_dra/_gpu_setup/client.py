@@ -10,6 +10,7 @@ from typing import TypeVar
 
 from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_daemon.grpc.status import PeerFailed
+from vgpu_gpus._setup.file import ADVICE
 from vgpu_gpus.inventory import MigDevice
 from vgpu_proto._gen.gpu_setup.vgpu.gpusetup import v1 as messages
 from vgpu_state import ids
@@ -72,4 +73,8 @@ class SetupClient:
         try:
             return asyncio.run(call())
         except PeerFailed as exc:
-            raise NotReady(f"gpu-setup failed: {exc}") from exc
+            raise NotReady(f"gpu-setup failed: {exc}; {ADVICE}") from exc
+        except NotReady as exc:
+            if str(exc).startswith("gpu-setup "):  # the connection failed; gpu-setup's own errors start otherwise
+                raise NotReady(f"{exc}; {ADVICE}") from exc
+            raise

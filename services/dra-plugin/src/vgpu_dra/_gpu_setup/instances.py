@@ -2,6 +2,9 @@
 
 An instance is ours only if the journal has an entry for its placement and it has our mark. The entry is written first, and every
 operation starts by comparing the journal with the GPU. So the next operation or poll destroys what a crash left unfinished.
+
+A crash inside NVML's create call leaves an instance without the mark. It is ours if it is empty and its entry is still
+`is_creating`, because the placement was free when that entry was written.
 """
 
 from __future__ import annotations
@@ -61,9 +64,14 @@ class GpuInstances:
         status = self._gpu.read_status(now_ms=int(boottime_s() * 1000))
         instances: dict[GpuInstance, InstanceEntry | None] = dict.fromkeys(self._gpu.read_instances() if status else ())
         entries = self._journal.instances(self._gpu.uuid)
-        marked = {(one.profile_id, one.start): one for one in (self._gpu.marked(instances) if entries else ())}
+        marked = self._gpu.marked(instances) if entries else []
+        by_placement = {(one.profile_id, one.start): one for one in instances}
         for entry in entries:
-            if instance := marked.get((entry.profile_id, entry.start)):
+            instance = by_placement.get((entry.profile_id, entry.start))
+            if instance and instance in marked:
+                instances[instance] = finished = replace(entry, is_creating=False)
+                self._journal.put(finished)
+            elif instance and entry.is_creating and not instance.compute_instances:
                 instances[instance] = entry
             else:
                 self._journal.remove(entry)
@@ -97,13 +105,15 @@ class GpuInstances:
                 return
             if not instance.slices.isdisjoint(range(placement.start, placement.start + placement.size)):
                 raise self._taken(placement, instance, survey)
-        self._journal.put(wanted)
+        self._journal.put(replace(wanted, is_creating=True))
         try:
             self._gpu.create(placement)
         except VgpuError:
             with suppress(VgpuError):  # the next poll retries
+                self._journal.put(wanted)  # an unmarked instance that is there now is not ours
                 self.clean()
             raise
+        self._journal.put(wanted)
 
     def _placement(self, status: GpuStatus | None, wanted: InstanceEntry) -> MigPlacement:
         if status is None:

@@ -15,12 +15,16 @@ from vgpu_state.jsonshape import ShapeError
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InstanceEntry:
-    """A claim's instance. The entry is written before the instance is created, and removed after it was destroyed."""
+    """A claim's instance. The entry is written before the instance is created, and removed after it was destroyed.
+
+    `is_creating` holds until the instance is known to have its mark.
+    """
 
     claim: ClaimUid
     gpu: GpuUuid
     profile_id: int
     start: int
+    is_creating: bool = False
     is_released: bool = False
 
 
