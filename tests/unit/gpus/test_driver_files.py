@@ -177,6 +177,19 @@ def test_mig_device_without_both_of_its_nodes_is_left_out(
     assert find_node_files(MIG_INVENTORY, paths(tmp_path)).caps_by_mig == {}
 
 
+def test_mig_nodes_are_found_where_the_legacy_runtime_hides_the_capabilities(tmp_path: Path) -> None:
+    install(tmp_path / "dev", "nvidia3", *(f"nvidia-caps/nvidia-cap{minor}" for minor in (2, 489, 490)))
+    install(tmp_path / "proc", "driver/nvidia/params", "driver/nvidia-caps/mig-minors")
+    table = "config 1\nmonitor 2\ngpu2/gi9/access 354\ngpu3/gi9/access 489\ngpu3/gi9/ci0/access 490\ngpu3/gi9/ci1/access 491\n"
+    (tmp_path / "proc/driver/nvidia-caps/mig-minors").write_text(table)
+
+    files = find_node_files(MIG_INVENTORY, paths(tmp_path))
+
+    assert [node.path for node in files.caps_by_mig[MIG.uuid]] == [f"/dev/nvidia-caps/nvidia-cap{n}" for n in (489, 490)]
+    assert files._mig_monitor is not None
+    assert files._mig_monitor.path == "/dev/nvidia-caps/nvidia-cap2"
+
+
 def test_devices_are_named_by_minor_and_gpus_known_by_uuid() -> None:
     inventory = Inventory(gpus=(h100(0, minor=3), h100(1, minor=0)), driver_version=VERSION, cuda_version=(12, 4))
 

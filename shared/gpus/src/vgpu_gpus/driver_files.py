@@ -178,7 +178,7 @@ def _capability_node(file: Path, paths: NodePaths) -> DeviceNode | None:
 
     Source: the NVIDIA kernel driver; the file has the line "DeviceFileMinor: 12" and two on the node's mode.
     """
-    minor = _read_number(file, _CAPABILITY_MINOR)
+    minor = _capability_minor(file, paths.proc_root)
     if minor is None:
         return None
     name = f"nvidia-caps/nvidia-cap{minor}"
@@ -186,6 +186,18 @@ def _capability_node(file: Path, paths: NodePaths) -> DeviceNode | None:
         return paths.device_node(name)
     major = _read_number(paths.proc_root / "devices", _CAPABILITY_MAJOR)
     return None if major is None else replace(paths.device_node(name), numbers=(major, minor))
+
+
+def _capability_minor(file: Path, proc_root: Path) -> int | None:
+    """NVIDIA's legacy runtime hook hides the capability files. The driver also has a table of all minors, which stays visible.
+
+    Source: open-gpu-kernel-modules, kernel-open/nvidia/nv-caps.c; its lines are like "monitor 2" and "gpu0/gi1/ci0/access 13".
+    """
+    root = proc_root / _CAPABILITIES
+    if os.path.isdir(root):
+        return _read_number(file, _CAPABILITY_MINOR)
+    name = str(file.relative_to(root)).replace("mig/", "")
+    return _read_number(proc_root / "driver/nvidia-caps/mig-minors", re.compile(rf"^{name} (\d{{1,7}})$", re.MULTILINE))
 
 
 def _read_number(path: Path, pattern: re.Pattern[str]) -> int | None:
