@@ -203,6 +203,33 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'vgpu_monitor_source_up{node="a", source="gpu_setup"}', values: "1x10 0x30"}
+      - {series: 'vgpu_gpu_stuck_mig_instances{node="b", gpu="3"}', values: "0x10 2x30"}
+      - {series: 'vgpu_gpu_stuck_mig_instances{node="b", gpu="4"}', values: "0x40"}
+    alert_rule_test:
+      - {alertname: VgpuGpuSetupUnavailable, eval_time: 14m}
+      - {alertname: VgpuMigInstanceStuck, eval_time: 15m}
+      - {alertname: VgpuUseNotKnown, eval_time: 30m}
+      - alertname: VgpuGpuSetupUnavailable
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, node: a}
+            exp_annotations:
+              summary: >-
+                gpu-setup on node a is unavailable. Pods with dynamic MIG devices or time slices cannot start or finish
+                terminating.
+              runbook: docs/operate/alerts.md#vgpugpusetupunavailable
+      - alertname: VgpuMigInstanceStuck
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, node: b}
+            exp_annotations:
+              summary: >-
+                MIG instances on node b that cannot be destroyed: 2.
+              runbook: docs/operate/alerts.md#vgpumiginstancestuck
+
+  - interval: 1m
+    input_series:
       - {series: 'vgpu_monitor_source_up{node="a", source="nvml"}', values: "1x10 0x30"}
       - {series: 'vgpu_monitor_source_up{node="a", source="claims"}', values: "1x40"}
       - {series: 'up{job="vgpu-manager", node="b", container="monitor"}', values: "1x10 0x30"}

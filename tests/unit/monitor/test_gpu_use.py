@@ -58,6 +58,10 @@ def test_a_mig_device_is_given_with_its_size() -> None:
     assert given(replace(gpu(3), migs=(mig,)), results=(SLICE,)) == [(10 * GIB, 14)]
 
 
+def test_a_dynamic_mig_device_counts_only_once_its_instance_exists() -> None:
+    assert given(gpu(3), results=(replace(SLICE, mig_uuid="", is_dynamic=True),)) == [(0, 0)]
+
+
 def test_a_mig_device_that_nvml_hides_has_no_size() -> None:
     assert given(gpu(3), results=(SLICE,)) == [(None, None)]
 

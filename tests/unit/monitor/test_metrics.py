@@ -115,6 +115,14 @@ def test_container_keeps_its_samples_while_its_gpu_is_unknown() -> None:
     assert all('gpu="",' in name and 'model="",' in name for name in found)
 
 
+def test_a_holder_of_the_admin_device_is_no_container_of_the_gpu() -> None:
+    admin = replace(CONTAINER, pod="dcgm", parts=(replace(PART, device="admin", has_admin_access=True),))
+
+    found = samples(replace(USAGE, containers=(CONTAINER, admin)))
+
+    assert [value for name, value in found.items() if name.startswith("vgpu_gpu_containers")] == [1]
+
+
 def test_admin_access_has_a_sample() -> None:
     admin = replace(USAGE, containers=(replace(CONTAINER, parts=(replace(PART, has_admin_access=True),)),))
 

@@ -127,6 +127,23 @@ spec:
             summary: >-
               Unhealthy GPUs or MIG devices on node {{`{{ $labels.node }}`}}: {{`{{ $value }}`}}. They accept no new pods.
             runbook: docs/operate/alerts.md#vgpugpuunhealthy
+        - alert: VgpuGpuSetupUnavailable
+          expr: min by (node) (vgpu_monitor_source_up{source="gpu_setup"}) == 0
+          for: 5m
+          labels: {severity: critical}
+          annotations:
+            summary: >-
+              gpu-setup on node {{`{{ $labels.node }}`}} is unavailable. Pods with dynamic MIG devices or time slices cannot start or
+              finish terminating.
+            runbook: docs/operate/alerts.md#vgpugpusetupunavailable
+        - alert: VgpuMigInstanceStuck
+          expr: sum by (node) (vgpu_gpu_stuck_mig_instances) > 0
+          for: 10m
+          labels: {severity: warning}
+          annotations:
+            summary: >-
+              MIG instances on node {{`{{ $labels.node }}`}} that cannot be destroyed: {{`{{ $value }}`}}.
+            runbook: docs/operate/alerts.md#vgpumiginstancestuck
         - alert: VgpuPodsRefused
           expr: sum by (node, reason) (increase(vgpu_dra_events_total{reason=~"(prepare|ensure|record_start)_refused"}[10m])) > 0
           for: 30m
@@ -172,7 +189,7 @@ spec:
             runbook: docs/operate/alerts.md#vgpusettingswrong
         - alert: VgpuUseNotKnown
           expr: >-
-            min by (node, source) (vgpu_monitor_source_up) == 0
+            min by (node, source) (vgpu_monitor_source_up{source!="gpu_setup"}) == 0
             or label_replace(max by (node) (up{job="vgpu-manager", container="monitor"}), "source", "monitor", "", "") == 0
           for: 10m
           labels: {severity: warning}

@@ -37,7 +37,7 @@ from vgpu_monitor.shared_loads import SharedLoads
 from vgpu_monitor.sources._driver_memory import CgroupMemory
 from vgpu_monitor.sources.claims import ClaimsTree
 from vgpu_monitor.sources.container_names import ContainerNames
-from vgpu_monitor.sources.gpus import GpusInUse
+from vgpu_monitor.sources.gpus import GpusInUse, _stuck_instances
 from vgpu_monitor.sources.health import SavedHealth
 from vgpu_monitor.sources.source import PATIENCE_S, Source, threaded
 from vgpu_monitor.sources.virtual_memory import VirtualMemoryLedgers
@@ -60,6 +60,7 @@ class Sources:
     names: Source[Mapping[RuntimeId, NamedContainer]]
     virtual_memory: Source[VirtualMemory]
     driver_memory: Source[DriverMemory] | None = None  # optional for the callers of earlier releases
+    _gpu_setup: Source[Mapping[str, int]] | None = None
 
     def __iter__(self) -> Iterator[Source[Any]]:
         return (source for field in fields(self) if (source := getattr(self, field.name)) is not None)
@@ -108,6 +109,7 @@ class App:
                 lambda: cgroups.look(self._sources.claims.value or (), self._known_gpus),
                 tells="the kernel's GPU memory limit",
             ),
+            _gpu_setup=None if setup is None else _setup_source(setup),
         )
 
     async def serve(self, stop: asyncio.Event) -> None:
@@ -121,7 +123,11 @@ class App:
             live=lambda: None,
             ready=self._readiness,
             directories=lambda: settings.directories,
-            metrics=make_registry(lambda: self._metrics_usage, lambda: {one.name: one.fault is None for one in self._sources}),
+            metrics=make_registry(
+                lambda: self._metrics_usage,
+                lambda: {one.name: one.fault is None for one in self._sources},
+                _stuck=lambda: (self._sources._gpu_setup and self._sources._gpu_setup.value) or {},
+            ),
             debug={"sources": lambda: {source.name: source.fault for source in self._sources}},
         )
         documents = {usage.PATH: lambda: usage.encode_usage(self._usage)}
@@ -199,6 +205,10 @@ class App:
             advertised=None if known.listed.value is None else self._advertised,
             driver_memory=None if known.driver_memory is None else known.driver_memory.value,
         )
+
+
+def _setup_source(setup: StatusFile) -> Source[Mapping[str, int]]:
+    return threaded("gpu_setup", lambda: _stuck_instances(setup), tells="MIG usage", gaps=setup.fault)
 
 
 def main() -> NoReturn:

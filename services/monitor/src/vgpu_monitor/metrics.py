@@ -8,6 +8,7 @@ from prometheus_client import CollectorRegistry
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
+from vgpu_state import driver
 from vgpu_state.usage import ContainerUse, GpuUse, NodeUse, PartUse
 
 _GPU_LABELS = ("node", "gpu", "uuid", "model")
@@ -79,15 +80,20 @@ _CONTAINER_COUNTERS: Mapping[str, tuple[str, Callable[[PartUse], int]]] = {
 }
 
 
-def make_registry(usage: Callable[[], NodeUse], sources: Callable[[], Mapping[str, bool]]) -> CollectorRegistry:
+def make_registry(
+    usage: Callable[[], NodeUse], sources: Callable[[], Mapping[str, bool]], *, _stuck: Callable[[], Mapping[str, int]] = dict
+) -> CollectorRegistry:
     """The metrics of `usage`, and whether each of the `sources` tells what it should. One of them is "health"."""
     registry = CollectorRegistry()
-    registry.register(_UsageCollector(usage, sources))
+    registry.register(_UsageCollector(usage, sources, _stuck))
     return registry
 
 
 class _UsageCollector(Collector):
-    def __init__(self, usage: Callable[[], NodeUse], sources: Callable[[], Mapping[str, bool]]) -> None:
+    def __init__(
+        self, usage: Callable[[], NodeUse], sources: Callable[[], Mapping[str, bool]], stuck: Callable[[], Mapping[str, int]]
+    ) -> None:
+        self._stuck = stuck
         self._usage = usage
         self._sources = sources
 
@@ -99,6 +105,7 @@ class _UsageCollector(Collector):
         yield from _of_gpus(usage)
         if sources["health"]:
             yield _healthy(usage)
+        yield _stuck_instances(usage, self._stuck())
         yield from _of_containers(usage)
         up = GaugeMetricFamily("vgpu_monitor_source_up", "1 if the data source is working, otherwise 0", labels=["source"])
         for name, is_up in sources.items():
@@ -130,12 +137,22 @@ def _healthy(usage: NodeUse) -> GaugeMetricFamily:
     return family
 
 
+def _stuck_instances(usage: NodeUse, by_uuid: Mapping[str, int]) -> GaugeMetricFamily:
+    family = GaugeMetricFamily(
+        "vgpu_gpu_stuck_mig_instances", "Dynamic MIG instances that gpu-setup failed to destroy", labels=_GPU_LABELS
+    )
+    for gpu in usage.gpus:
+        if gpu.uuid in by_uuid:
+            family.add_metric(_gpu_labels(usage, gpu), by_uuid[gpu.uuid])
+    return family
+
+
 def _gpu_labels(usage: NodeUse, gpu: GpuUse) -> list[str]:
     return [usage.node, str(gpu.index), gpu.uuid, gpu.model]
 
 
 def _has_part(container: ContainerUse, gpu: GpuUse) -> bool:
-    return any(part.gpu_uuid == gpu.uuid for part in container.parts)
+    return any(part.gpu_uuid == gpu.uuid and part.device != driver._ADMIN_DEVICE for part in container.parts)
 
 
 def _of_containers(usage: NodeUse) -> Iterator[GaugeMetricFamily | CounterMetricFamily]:

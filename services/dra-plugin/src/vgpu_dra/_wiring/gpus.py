@@ -34,6 +34,8 @@ def gpu_watch(
     reader = NvmlReader(nvml, proc_root=settings.proc_root, _setup=file)
     if file is None:
         return Gpus(lambda: mark(reader.look()), on_change=gpus_changed, watcher=health)
+    if isinstance(health, HealthMonitor):
+        health._follow(file)
     gpus = GpusWithSetup(lambda: mark(reader.look()), on_change=gpus_changed, watcher=health)
     gpus.follow(file, on_instances=on_change)
     return gpus

@@ -85,7 +85,7 @@ def _size(result: PreparedResult, gpu: GpuNow) -> _Size | None:
         case PreparedGpu():
             return _sizes(gpu)[gpu.use.uuid]
         case PreparedMig(mig_uuid=uuid):
-            return _sizes(gpu).get(uuid)
+            return _sizes(gpu).get(uuid) if uuid else (0, 0)  # Prepare has not created the instance yet
 
 
 def _sizes(gpu: GpuNow) -> dict[str, _Size]:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from vgpu_daemon.kernel.cgroup import ContainerCgroup
 from vgpu_daemon.kernel.procfs import Procfs
+from vgpu_gpus._setup.file import StatusFile
 from vgpu_gpus.nvml.use import UseReader
 from vgpu_monitor.policy.facts import GpuFacts
 from vgpu_state.ids import RuntimeId
@@ -43,3 +44,9 @@ class GpusInUse:
             for pid, place in found.items()
             if isinstance(place, ContainerCgroup) and place.container_id is not None
         }
+
+
+def _stuck_instances(setup: StatusFile) -> Mapping[str, int]:
+    """By the UUID of each GPU in MIG mode, how many instances gpu-setup failed to destroy."""
+    status = setup.last()
+    return {gpu.uuid: gpu.stuck_instances for gpu in (status.gpus if status else ())}

@@ -14,8 +14,8 @@ from pathlib import Path
 from vgpu_daemon.kernel import boottime, procfs
 from vgpu_gpus._setup import encoding
 from vgpu_gpus._setup.status import PATH, GpuStatus, Status
-from vgpu_gpus.inventory import Inventory, MigDevice
-from vgpu_state.ids import GpuUuid
+from vgpu_gpus.inventory import Inventory
+from vgpu_state.ids import GpuUuid, MigUuid
 from vgpu_state.jsonshape import ShapeError
 
 _OLD_S = 30.0  # six polls, which is more than a restart of gpu-setup takes
@@ -33,7 +33,7 @@ class StatusFile:
         self._version: tuple[int, ...] = ()
         self._status: Status | None = None
         self._unreadable = ""
-        self._created: Mapping[tuple[GpuUuid, int], MigDevice] = {}
+        self._uuids: Mapping[GpuUuid, Mapping[int, MigUuid]] = {}
 
     def last(self) -> Status | None:
         """The last valid content since this boot, however old."""
@@ -65,10 +65,10 @@ class StatusFile:
         gpus = (entries[gpu.uuid].applied_to(gpu) if gpu.is_mig and gpu.uuid in entries else gpu for gpu in inventory.gpus)
         return replace(inventory, gpus=tuple(gpus))
 
-    def last_created(self, gpu: GpuUuid, gpu_instance: int) -> MigDevice | None:
-        """The last instance with this ID that gpu-setup created. It may have been destroyed since."""
+    def uuids(self) -> Mapping[GpuUuid, Mapping[int, MigUuid]]:
+        """By GPU and instance ID, the last MIG device that had this ID. It may have been destroyed since."""
         self.last()
-        return self._created.get((gpu, gpu_instance))
+        return self._uuids
 
     def _gpus(self) -> tuple[GpuStatus, ...]:
         status = self.last()
@@ -85,5 +85,6 @@ class StatusFile:
         status = encoding.decode(Status, self._path.read_bytes())
         if status.boot_id != procfs.boot_id(self._proc_root):
             raise ShapeError("it is from an earlier boot")
-        created = {(gpu.uuid, mig.gpu_instance): mig for gpu in status.gpus for mig in gpu.devices if mig.owner}
-        self._version, self._status, self._unreadable, self._created = version, status, "", {**self._created, **created}
+        now = {gpu.uuid: {mig.gpu_instance: mig.uuid for mig in gpu.devices} for gpu in status.gpus}
+        self._uuids = {gpu: {**self._uuids.get(gpu, {}), **migs} for gpu, migs in now.items()}
+        self._version, self._status, self._unreadable = version, status, ""

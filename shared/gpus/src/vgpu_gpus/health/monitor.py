@@ -9,12 +9,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any, Protocol
 
 import structlog
 
 from vgpu_daemon.faults import Fault
 from vgpu_daemon.workers import Workers
+from vgpu_gpus._setup.file import StatusFile
 from vgpu_gpus.health import diagnosis, encoding, values
 from vgpu_gpus.health.file import HealthFile
 from vgpu_gpus.health.taints import Taints
@@ -65,6 +67,7 @@ class HealthMonitor:
         self._clock = clock
         self._node = self._told = NodeHealth(boot_id="", gpus={})
         self._migs: Mapping[GpuUuid, Mapping[int, MigUuid]] = {}  # by GPU instance
+        self._setup: StatusFile | None = None
         self._saved = b""
         self._unsaved = Fault()
         self._is_due = asyncio.Event()
@@ -99,7 +102,7 @@ class HealthMonitor:
         if self.quiet_s > UNKNOWN_S:
             return State(condition=Condition.UNKNOWN, message=_WEDGED)
         own = self._told.devices.get(uuid, DeviceHealth()).state
-        parent = next((gpu for gpu, migs in self._migs.items() if uuid in migs.values()), None)
+        parent = next((gpu for gpu, migs in self._known_migs().items() if uuid in migs.values()), None)
         return own if parent is None else values.worse(self._told.gpus.get(parent, DeviceHealth()).state, own)
 
     @property
@@ -144,6 +147,8 @@ class HealthMonitor:
     # `Gpus` calls these three after each look.
 
     def looked(self, look: Look) -> None:
+        if self._setup is not None:  # an instance that was created during the poll keeps its errors
+            look = replace(look, inventory=self._setup.amend(look.inventory))
         self._last_look = look
         self._looked_at = self._clock()
         self._counters.looked()
@@ -168,7 +173,7 @@ class HealthMonitor:
         if event.kind is EventKind.XID:
             rated = self._rules.judge(event.code)
             counted = rated.value
-            mig = None if event.gpu_instance is None else self._migs.get(event.gpu, {}).get(event.gpu_instance)
+            mig = None if event.gpu_instance is None else self._known_migs().get(event.gpu, {}).get(event.gpu_instance)
             node = diagnosis.heard_xid(node, event.gpu, event.code, rated=rated, mig=mig)
         elif event.kind is EventKind.UNCORRECTED_ECC and self._rules.looks_beyond_xids:
             node = diagnosis.heard_uncorrectable(node, event.gpu)
@@ -194,6 +199,13 @@ class HealthMonitor:
     def show(self) -> dict[str, Any]:
         """For /debug/health: the reported health, and how many looks in a row each device was clean."""
         return {"quiet_s": round(self.quiet_s, 1), "gpus": self._show(self._told.gpus), "migs": self._show(self._told.migs)}
+
+    def _follow(self, setup: StatusFile) -> None:
+        """Takes the MIG devices from gpu-setup, because an instance can have an error before a poll has seen it."""
+        self._setup = setup
+
+    def _known_migs(self) -> Mapping[GpuUuid, Mapping[int, MigUuid]]:
+        return self._migs if self._setup is None else self._setup.uuids()
 
     def _show(self, devices: Mapping[GpuUuid, DeviceHealth] | Mapping[MigUuid, DeviceHealth]) -> dict[str, Any]:
         now = self._node.devices
