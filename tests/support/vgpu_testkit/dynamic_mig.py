@@ -10,7 +10,7 @@ from dataclasses import asdict, replace
 
 from vgpu_dra.pools.policy import parse_configuration
 from vgpu_dra.rules import OfferRules
-from vgpu_gpus._placements import MigPlacement
+from vgpu_gpus._setup.placements import MigPlacement
 from vgpu_gpus.inventory import Gpu, MigDevice
 from vgpu_gpus.nvml.mig import profile_name
 from vgpu_simulator.node.folders import FIXTURES

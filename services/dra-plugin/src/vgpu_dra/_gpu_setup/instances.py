@@ -16,9 +16,9 @@ import structlog
 
 from vgpu_daemon.kernel.boottime import boottime_s
 from vgpu_dra._gpu_setup.journal import InstanceEntry, Journal
-from vgpu_gpus._placements import MigPlacement
 from vgpu_gpus._setup.gpu import ManagedGpu
 from vgpu_gpus._setup.instances import GpuInstance
+from vgpu_gpus._setup.placements import MigPlacement
 from vgpu_gpus._setup.status import GpuStatus
 from vgpu_state.errors import NotReady, PreconditionFailed, VgpuError
 from vgpu_state.ids import ClaimUid

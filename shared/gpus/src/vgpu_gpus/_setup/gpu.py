@@ -10,9 +10,9 @@ from typing import Any
 
 import pynvml
 
-from vgpu_gpus._placements import MigPlacement
 from vgpu_gpus._setup import instances, marks
 from vgpu_gpus._setup.instances import GpuInstance
+from vgpu_gpus._setup.placements import MigPlacement
 from vgpu_gpus._setup.status import GpuStatus
 from vgpu_gpus.nvml import health, mig, use
 from vgpu_gpus.nvml.library import NvmlLibrary, text

@@ -14,7 +14,7 @@ from typing import Any
 
 import pynvml
 
-from vgpu_gpus._placements import MigPlacement
+from vgpu_gpus._setup.placements import MigPlacement
 from vgpu_gpus.nvml import mig
 
 _MOST = 64  # of instances or placements in one list; no GPU has more than 8

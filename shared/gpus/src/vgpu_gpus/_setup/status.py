@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from vgpu_gpus._placements import MigPlacement
+from vgpu_gpus._setup.placements import MigPlacement
 from vgpu_gpus.inventory import Gpu, MigDevice
 from vgpu_gpus.readings import Reading
 from vgpu_gpus.use import GpuNow, MigNow, ProcessUse

@@ -16,7 +16,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 from vgpu_dra.claims.policy.prepare import NodeNow
-from vgpu_gpus._placements import memory_slices
+from vgpu_gpus._setup.placements import memory_slices
 from vgpu_kube.quantity import shown_bytes
 from vgpu_state.claims import ClaimRecord, ClaimRef, DeviceKind, PreparedMig, PreparedResult, PreparedVgpu
 from vgpu_state.errors import PreconditionFailed

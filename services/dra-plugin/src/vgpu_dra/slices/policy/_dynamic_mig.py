@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from vgpu_dra.rules import _MEDIA_SUFFIX, OfferRules, _MigRules
 from vgpu_dra.slices.policy.features import Features
 from vgpu_dra.slices.policy.slice_documents import Document
-from vgpu_gpus._placements import MigPlacement
+from vgpu_gpus._setup.placements import MigPlacement
 from vgpu_gpus.health.taints import Taint, TaintEffect, Taints, join, keeping_away
 from vgpu_gpus.inventory import CHOOSE_AGAIN, Gpu, Inventory, MigDevice
 from vgpu_gpus.owners import Owner
