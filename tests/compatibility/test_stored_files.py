@@ -20,7 +20,19 @@ from vgpu_simulator.node.manifests import GIB, Manifest
 from vgpu_state.container_abi import Mount
 from vgpu_state.files import bindings, records, vgpu_config
 from vgpu_testkit.compatibility import commits, snapshots
-from vgpu_testkit.compatibility.scenarios import ATTACH, CGROUP_MODE, EAGER, FURTHER, HOME, LEAN, MIXED, OPT_IN, RESIZE, SHARE
+from vgpu_testkit.compatibility.scenarios import (
+    ATTACH,
+    CGROUP_MODE,
+    EAGER,
+    FURTHER,
+    HOME,
+    LEAN,
+    MIXED,
+    OPT_IN,
+    RESIZE,
+    SET_UP,
+    SHARE,
+)
 
 COMMITS = sorted(file.stem for file in snapshots.STORED.glob("*.yaml"))
 GPU = "GPU-5e5a3bb1-7d0c-4d58-9c1a-00000000000"
@@ -164,6 +176,19 @@ def test_record_5_says_what_limits_its_shares(stored: Path) -> None:
 
     assert (both.enforcement, both.policy, both.vgpus[0].consumed.memory_bytes) == ("both", "fixed", 8 * GIB)
     assert (lean.enforcement, lean.policy, lean.vgpus[0].consumed.memory_bytes) == ("driver", "none", 8 * GIB)
+
+
+def test_record_6_has_its_dynamic_mig_device_sharing_and_admin_access(stored: Path) -> None:
+    record = records.decode_record(_read(stored / "f46af77", SET_UP, "claim.json"))
+
+    mig, _, _, *watched = record.results
+    (daemon,) = record._sharing.mps
+    assert (mig.device, mig.is_dynamic, mig.mig_uuid) == ("gpu-3-mig-9-4-4", True, "MIG-5e5a3bb1-7d0c-4d58-9c1a-000900040003")
+    assert [(one.device, one.gpu_uuid, one.occupies) for one in watched] == [("admin", f"{GPU}{n}", False) for n in range(8)]
+    assert record._sharing.time_slices == ((f"{GPU}4", "Long"),)
+    assert daemon == DaemonPlan(gpus=(f"{GPU}5",), memory_mib=(10240,), thread_percent=50)
+    name = f"dra/{SET_UP.uid}-0"
+    assert decode_plans((stored / f"f46af77/mps/{name}/plan.json").read_bytes()) == {name: daemon}
 
 
 @pytest.mark.parametrize(("name", "claims"), [("shared.vgpu", [SHARE, MIXED]), ("shared.gpu", [MIXED])])

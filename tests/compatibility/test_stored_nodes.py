@@ -22,12 +22,14 @@ from vgpu_testkit.compatibility.scenarios import (
     OPT_IN,
     RESIZE,
     SERVE,
+    SET_UP,
     SHARE,
     TRAIN,
     WARM,
 )
 from vgpu_testkit.dra import driver_limits
 from vgpu_testkit.dra.bench import DraBench, make_bench, make_kubelet
+from vgpu_testkit.node.mig_driver import MigDriver
 
 # By commit: the claims, the running containers, and the numbers of the tainted GPUs. The first container uses the first claim.
 NODES = {
@@ -41,6 +43,7 @@ NODES = {
     "8c4f05f": ([LEAN, SHARE], [SERVE, TRAIN], []),
     "c30dc43": ([SHARE, MIXED], [TRAIN, SERVE], []),
     "9ef2653": ([SHARE, MIXED], [TRAIN, SERVE], []),
+    "f46af77": ([SHARE, SET_UP], [TRAIN], []),
 }
 
 
@@ -54,7 +57,9 @@ async def bench(short_dir: Path, native: Path) -> AsyncIterator[DraBench]:
 
 
 @pytest.mark.parametrize("commit", sorted(file.stem for file in snapshots.STORED.glob("*.yaml")))
-async def test_dra_plugin_keeps_serves_and_unprepares_the_claims_of(commit: str, bench: DraBench, native: Path) -> None:
+async def test_dra_plugin_keeps_serves_and_unprepares_the_claims_of(
+    commit: str, bench: DraBench, native: Path, request: pytest.FixtureRequest
+) -> None:
     claims, containers, tainted = NODES[commit]
     snapshots.restore(commit, bench.node.root)
     for container in containers:
@@ -64,6 +69,14 @@ async def test_dra_plugin_keeps_serves_and_unprepares_the_claims_of(commit: str,
         for container in (*containers, containers[0].again()):
             kernel.make(container.cgroup)
         bench.dra.environment["VGPU_FEATURE_GATES"] = driver_limits.GATE
+    driver = MigDriver(bench.node)
+    static = driver.placements()
+    if SET_UP in claims:
+        setup = scenarios.use_device_setup(bench)
+        request.addfinalizer(setup.kill)
+        setup.start()
+        await setup.ready()
+        assert driver.time_slice(driver.gpus[4]) == "Long"  # from the journal
     tree = bench.node.manager_dir / "claims"
     before = {file: file.read_bytes() for file in tree.glob("[!.]*/**/*") if file.suffix in (".json", ".config")}
 
@@ -92,3 +105,4 @@ async def test_dra_plugin_keeps_serves_and_unprepares_the_claims_of(commit: str,
         bench.end(container)
     await bench.unprepare(*claims)
     assert [*tree.glob("[!.]*"), *bench.node.cdi_dir.iterdir()] == []
+    assert (driver.placements(), driver.time_slice(driver.gpus[4])) == (static, "Default")

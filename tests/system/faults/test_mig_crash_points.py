@@ -92,6 +92,7 @@ async def test_gpu_setup_killed_before_any_nvml_call_that_changes_the_gpu(mig: M
     await mig.start()
     for step, function in (
         (mig.prepare, "nvmlDeviceCreateGpuInstanceWithPlacement"),
+        (mig.prepare, "nvmlGpuInstanceGetInfo"),
         (mig.prepare, "nvmlGpuInstanceCreateComputeInstance"),
         (mig.unprepare, "nvmlComputeInstanceDestroy"),
         (mig.unprepare, "nvmlGpuInstanceDestroy"),

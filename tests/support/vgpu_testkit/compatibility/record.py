@@ -30,7 +30,8 @@ def main() -> None:
         asyncio.run(_play(bench, chosen.scenario))
         node = bench.node
         paths = [path for pattern in _STATE for path in node.manager_dir.glob(pattern)]
-        paths += node.run_dir.glob("monitor/history.json")
+        paths += [*node.run_dir.glob("monitor/history.json"), *node.run_dir.glob("gpu-setup/journal.json")]
+        paths += node.root.glob("mps/dra/*/*")
         snapshot = snapshots.encode_snapshot(node.root, [*paths, *node.cdi_dir.iterdir(), *node.root.glob("handover/**/*")])
     file.write_text(f"# Written by the code of {chosen.commit}. Scenarios: {' '.join(chosen.scenario)}. Do not edit.\n{snapshot}")
     print(f"wrote {file}")

@@ -15,7 +15,9 @@ from grpclib.exceptions import GRPCError
 from vgpu_simulator import polling
 from vgpu_simulator.node.daemons import Daemon, make_monitor
 from vgpu_simulator.node.manifests import Consumer, Manifest, PodManifest, whole
+from vgpu_testkit import gpu_setup, sharing
 from vgpu_testkit.compatibility import commits
+from vgpu_testkit.device.mps import MpsPod
 from vgpu_testkit.dra import driver_limits
 from vgpu_testkit.dra.bench import DRIVER, Container, DraBench, half_a_gpu, kubelet_claim
 from vgpu_testkit.dra.calls import STOPPED
@@ -44,6 +46,19 @@ OPT_IN = replace(_claim(8, "opt-in"), shares=(HOTPLUG,))
 RESIZE = extension("resize", device="vgpu-0", uid="af0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10")
 ATTACH = extension("attach", device="vgpu-7", uid="bf0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10", container="notebook")
 LEAN = driver_limits.memory_only(_claim(2, "lean"))
+SET_UP = replace(
+    _claim(9, "set-up"),
+    shares=(
+        whole("slice", "gpu-3-mig-9-4-4"),
+        whole("sliced", "gpu-4"),
+        whole("served", "gpu-5"),
+        whole("all", "admin", has_admin_access=True),
+    ),
+    config=(
+        sharing.config(sharing.time_slicing("Long"), "sliced"),
+        sharing.config(sharing.mps(defaultActiveThreadPercentage=50, defaultPinnedDeviceMemoryLimit="10Gi"), "served"),
+    ),
+)
 
 # nri-plugin and device-plugin write these files with the same calls.
 _HANDOVER = """
@@ -104,8 +119,17 @@ def dra_plugin_from(code: Path, bench: DraBench) -> Any:
 def furnish(bench: DraBench) -> None:
     """Creates the MIG device and the API objects that the scenarios use."""
     bench.node.partition_gpu("GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000003", (19, 2))
-    for manifest in (SHARE, MIXED, HOME, FURTHER, EAGER, CGROUP_MODE, OPT_IN, RESIZE, ATTACH, LEAN):
+    for manifest in (SHARE, MIXED, HOME, FURTHER, EAGER, CGROUP_MODE, OPT_IN, RESIZE, ATTACH, LEAN, SET_UP):
         replace(manifest, reserved_for=(POD,)).write(bench.claims)
+
+
+def use_device_setup(bench: DraBench) -> Daemon:
+    """Configures dra-plugin for gpu-setup and MPS. Returns gpu-setup, of the same commit, which the caller starts."""
+    setup = gpu_setup.make_gpu_setup(bench.node, proc_root=bench.host.proc_root, native=commits.REPOSITORY / "build/native")
+    code = {name: value for name, value in bench.dra.environment.items() if name == "PYTHONPATH"}
+    bench.dra.environment |= gpu_setup.peer_environment(bench.node)
+    bench.dra.environment |= {"VGPU_MPS_DIR": str(bench.node.root / "mps"), "VGPU_HOST_MPS_DIR": "/run/nvidia/mps"}
+    return replace(Daemon(**{one.name: getattr(setup, one.name) for one in fields(Daemon)}), environment=setup.environment | code)
 
 
 async def _share(bench: DraBench) -> None:
@@ -153,6 +177,24 @@ async def _driver_limits(bench: DraBench) -> None:
     for claim, container in ((SHARE, TRAIN), (LEAN, SERVE)):
         await _prepare(bench, claim)
         await driver_limits.start(bench, kernel, claim, container)
+
+
+async def _device_setup(bench: DraBench) -> None:
+    await _share(bench)
+    setup, pod = use_device_setup(bench), MpsPod(bench.node, bench.node.root / "mps")
+    try:
+        setup.start()
+        await asyncio.gather(setup.ready(), pod.start())
+        await _restart(bench, gates="DynamicMIG=true")
+        await _prepare(bench, SET_UP)
+        plans = {file: file.read_bytes() for file in pod.root.glob("dra/*/plan*")}
+    finally:
+        await asyncio.to_thread(bench.dra.stop)
+        setup.kill()
+        pod.power_off()
+    for file, content in plans.items():
+        file.parent.mkdir(parents=True)
+        file.write_bytes(content)
 
 
 async def _xid(bench: DraBench) -> None:
@@ -221,6 +263,7 @@ SCENARIOS = {
     "resize": _resize,
     "attach": _attach,
     "driver-limits": _driver_limits,
+    "device-setup": _device_setup,
     "xid": _xid,
     "history": _history,
     "handover": _handover,
