@@ -14,11 +14,16 @@ from vgpu_state.errors import MalformedInput
 
 
 def explain_amounts(asked: Asked) -> Iterator[str]:
-    """A sentence for each fault of what the request asks of a share or of a whole GPU."""
+    """A sentence for each fault of what a request without admin access specifies."""
     who = f"request {asked.request}"
     if asked.kind is Kind.WHOLE:
         for name in (*asked.unknown, *(("cores",) if asked.cores is not None else ())):
             yield f"{who}: a whole GPU has no capacity {name}; for a part of a GPU use the device class vgpu-manager"
+    elif asked.kind is Kind.ADMIN and not asked.has_admin_access:
+        yield (
+            f"{who}: the device class {asked.device_class} gives access to all GPUs of a node; set adminAccess: true, which "
+            "requires the label resource.kubernetes.io/admin-access=true on the namespace, or use the device class gpu-manager"
+        )
     elif asked.kind is Kind.SHARE:
         yield from explain_capacities(asked)
         yield from _explain_size(asked, who)

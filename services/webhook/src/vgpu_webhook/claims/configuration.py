@@ -13,13 +13,15 @@ from vgpu_state import driver, ids
 from vgpu_state.claims import DeviceKind
 from vgpu_state.errors import MalformedInput, PreconditionFailed
 
+_CONFIGURABLE = {Kind.SHARE: DeviceKind.VGPU, Kind.WHOLE: DeviceKind.GPU, Kind.MIG: DeviceKind.MIG, Kind.ADMIN: DeviceKind.GPU}
+
 
 def explain_configuration(devices: JsonObject, requests: Sequence[Sequence[Asked]]) -> list[str]:
     """A sentence with the path for each fault. `devices` is that part of the claim's spec."""
     configs, findings = device_config.read_configs(devices.entries("config"))
     if findings:
         return [finding.sentence for finding in findings]
-    ours = [asked for asked in chain.from_iterable(requests) if asked.kind in (Kind.SHARE, Kind.WHOLE, Kind.MIG)]
+    ours = [asked for asked in chain.from_iterable(requests) if asked.kind in _CONFIGURABLE]
     # A configuration for several requests has the same fault for each.
     return list(dict.fromkeys(sentence for asked in ours for sentence in _unsupported(configs, asked)))
 
@@ -39,7 +41,7 @@ def _explain_other_drivers(devices: JsonObject, requests: Sequence[Sequence[Aske
 
 def _unsupported(configs: Sequence[DeviceConfig], asked: Asked) -> Iterator[str]:
     try:
-        request, kind = ids.parse_request_name(asked.request), DeviceKind(asked.kind)
+        request, kind = ids.parse_request_name(asked.request), _CONFIGURABLE[asked.kind]
         device_config._sharing_of(configs, request=request, kind=kind, has_admin_access=asked.has_admin_access)
     except (MalformedInput, PreconditionFailed) as exc:
         yield str(exc)

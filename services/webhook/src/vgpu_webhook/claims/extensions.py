@@ -15,6 +15,7 @@ _NOT_SHARES = {
     Kind.WHOLE: "a whole GPU",
     Kind.MIG: "a MIG device",
     Kind.HOTPLUG: "the hotplug device",
+    Kind.ADMIN: "admin access",
     Kind.OTHER: "a device of another driver",
 }
 

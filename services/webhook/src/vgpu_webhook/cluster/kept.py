@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 from weakref import WeakValueDictionary
 
-from vgpu_kube import extension
+from vgpu_kube import device_config, extension
 from vgpu_kube.budgets import ClaimOrigin, is_allocated, read_origin
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.requests.asked import selectors_of
@@ -80,14 +80,15 @@ def judged_spec(spec: Document) -> Document:
     """The requests and constraints in the spec of a claim. If the selectors are very long, they count as if there were none.
 
     A request may then seem to get more devices than it can, so nobody is refused for what a selector says. Of the
-    configuration, only the fact remains that the claim is an extension.
+    configuration, only two facts remain: that the claim is an extension, and which requests use MPS.
     """
     devices = spec.get("devices") or {}
     requests = devices.get("requests") or []
     wishes = [wish for one in requests for wish in (one.get("exactly") or {}, *(one.get("firstAvailable") or ()))]
     if sum(map(len, {selector for wish in wishes for selector in selectors_of(wish)})) > _MOST_SELECTORS:
         requests = [_without_selectors(one) for one in requests]
-    config = {"config": [_EXTENSION]} if has_extension(spec) else {}
+    entries = [_EXTENSION] if has_extension(spec) else _mps_entries(spec)
+    config = {"config": entries} if entries else {}
     return {"devices": {"requests": requests, "constraints": devices.get("constraints") or [], **config}}
 
 
@@ -104,6 +105,25 @@ def _keep_claim_for_budgets(document: Document) -> Document:
 def _version_of(document: Document) -> int:
     """The resourceVersion. 0 for an object that is not stored."""
     return int(document.get("metadata", {}).get("resourceVersion") or 0)
+
+
+def _mps_entries(spec: Document) -> list[Document]:
+    """The GpuConfig entries without their settings, if one configures MPS. The others can override it."""
+    configs, _ = device_config.read_configs(JsonObject(doc=spec).inner("devices").entries("config"))
+    if all(one._mps is None for one in configs):
+        return []
+    plain = {"apiVersion": device_config.API_VERSION, "kind": "GpuConfig"}
+    return [
+        {
+            "requests": sorted(one.requests),
+            "opaque": {
+                "driver": device_config.NVIDIA_DRIVER if one._is_for_nvidia else driver.NAME,
+                "parameters": plain if one._mps is None else {**plain, "sharing": {"strategy": "MPS"}},
+            },
+        }
+        for one in configs
+        if one.kind is device_config.ConfigKind.GPU
+    ]
 
 
 def _compact(document: Document) -> Document:

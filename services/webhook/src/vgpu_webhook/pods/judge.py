@@ -19,6 +19,7 @@ from vgpu_webhook.admission import Answer, Document, Review
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.cluster.workloads import as_warnings, pod_of
 from vgpu_webhook.pods.found import Finder
+from vgpu_webhook.pods.policy._mps import explain_mps
 from vgpu_webhook.pods.policy._replicas import explain_replicas
 from vgpu_webhook.pods.policy.hotplug import explain_privileges
 from vgpu_webhook.pods.policy.pod_rules import Place, faults_beside, faults_of_pod
@@ -42,7 +43,7 @@ class PodJudge:
         """Judges a pod that is being created."""
         pod, document = pod_ref(review.object), review.object
         claims = await self._finder.claims_of(pod, document)
-        return _answer(await self._faults(pod, document, claims), explain_waste(document, claims))
+        return _answer(await self._faults(pod, document, claims), self._warnings(document, claims))
 
     async def judge_workload(self, review: Review) -> Answer:
         """Warns about the pods of a workload. Other pods on its claims are ignored, because its new pods may replace them."""
@@ -50,7 +51,7 @@ class PodJudge:
         pod = pod_ref(document)
         claims = await self._finder.claims_of(pod, document)
         faults = _own_faults(document, claims, self._place(pod, document, claims))
-        warnings = chain(explain_replicas(review.resource, review.object, claims), explain_waste(document, claims))
+        warnings = chain(explain_replicas(review.resource, review.object, claims), self._warnings(document, claims))
         return as_warnings(_answer(faults, warnings))
 
     async def judge_reservation(self, review: Review) -> Answer:
@@ -75,6 +76,9 @@ class PodJudge:
             found += faults_beside(claim, await self._finder.other_users(claim), place)
         return found
 
+    def _warnings(self, document: Document, claims: Sequence[UsedClaim]) -> Iterable[str]:
+        return chain(explain_mps(claims).warnings, explain_waste(document, claims))
+
     def _place(self, pod: PodRef, document: Document, claims: Sequence[UsedClaim]) -> Place:
         namespace = self._cluster.namespaces.get("", pod.namespace) or {"metadata": {}}
         is_trusted = (namespace["metadata"].get("labels") or {}).get(TRUSTED) == "true"
@@ -87,7 +91,8 @@ class PodJudge:
 
 
 def _own_faults(document: Document, claims: Sequence[UsedClaim], place: Place) -> list[str]:
-    return [*islice(faults_of_pod(claims, place), MOST_FINDINGS), *explain_privileges(document, claims)]
+    found = islice(faults_of_pod(claims, place), MOST_FINDINGS)
+    return [*found, *explain_privileges(document, claims), *explain_mps(claims).refusals]
 
 
 def _answer(faults: Iterable[str], warnings: Iterable[str] = ()) -> Answer:

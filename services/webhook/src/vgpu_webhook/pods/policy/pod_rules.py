@@ -20,7 +20,7 @@ from vgpu_state.errors import PreconditionFailed
 from vgpu_state.ids import ContainerName, RequestName
 from vgpu_webhook.pods.policy.used_claims import UsedClaim
 
-_WITHOUT_LIMITS = {Kind.WHOLE: "whole GPU", Kind.MIG: "MIG device"}
+_WITHOUT_LIMITS = {Kind.WHOLE: "whole GPU", Kind.MIG: "MIG device", Kind.ADMIN: "admin access"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

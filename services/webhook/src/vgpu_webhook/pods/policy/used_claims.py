@@ -116,6 +116,8 @@ def _kind_given(of_driver: str, device: str) -> Kind:
         return Kind.OTHER
     if device == driver.HOTPLUG_DEVICE:
         return Kind.HOTPLUG
+    if device == driver._ADMIN_DEVICE:
+        return Kind.ADMIN
     if device.startswith("vgpu-"):
         return Kind.SHARE
     return Kind.MIG if "-mig-" in device else Kind.WHOLE

@@ -1,0 +1,82 @@
+"""A process connects to one MPS daemon, so a container's GPUs must all belong to it."""
+
+from __future__ import annotations
+
+import pytest
+
+from vgpu_kube.cel.matching import class_selector
+from vgpu_testkit.messages import Mentions
+from vgpu_testkit.webhook.bench import Bench
+from vgpu_testkit.webhook.objects import claim, container, creation, devices, pod, template_of
+from vgpu_testkit.webhook.slices import DRIVER, Object
+from vgpu_webhook.admission import Answer
+from vgpu_webhook.config import parse_config
+from vgpu_webhook.pods.found import Finder
+from vgpu_webhook.pods.judge import PodJudge
+
+WHOLE = devices("gpu-manager")
+
+
+@pytest.fixture
+async def judge(bench: Bench) -> PodJudge:
+    await bench.start_view()
+    return PodJudge(Finder(bench.api, bench.view), bench.view, parse_config([], {}).containers)
+
+
+def entry(*requests: str, driver: str = DRIVER, strategy: str = "MPS") -> Object:
+    parameters = {"apiVersion": "resource.nvidia.com/v1beta1", "kind": "GpuConfig", "sharing": {"strategy": strategy}}
+    return {"requests": list(requests), "opaque": {"driver": driver, "parameters": parameters}}
+
+
+def configured(document: Object, *entries: Object) -> Object:
+    document["spec"]["devices"]["config"] = list(entries)
+    return document
+
+
+async def answer(judge: PodJudge, document: Object) -> Answer:
+    return await judge.judge_new_pod(creation("pods", document))
+
+
+async def test_container_with_two_mps_entries_is_rejected(bench: Bench, judge: PodJudge) -> None:
+    await bench.put("resourceclaims", configured(claim(a=WHOLE, b=WHOLE), entry("a"), entry("b")))
+
+    assert (await answer(judge, pod(container()))).refusals == (
+        "container main has two MPS configurations, for request a of claim lab/gpus and request b of claim lab/gpus, but a process "
+        "connects to only one MPS daemon; use one claim with one MPS entry for both requests, or one container per request: "
+        "docs/use/sharing.md",
+    )
+    assert await answer(judge, pod(container("one", request="a"), container("two", request="b"))) == Answer()
+
+
+@pytest.mark.parametrize("entries", [[entry("a", "b")], [entry()], [entry("a"), entry("b"), entry()]])
+async def test_one_entry_for_both_requests_is_admitted(bench: Bench, judge: PodJudge, entries: list[Object]) -> None:
+    await bench.put("resourceclaims", configured(claim(a=WHOLE, b=WHOLE), *entries))
+
+    assert await answer(judge, pod(container())) == Answer()
+
+
+async def test_two_claims_from_one_template_have_two_daemons(bench: Bench, judge: PodJudge) -> None:
+    await bench.put("resourceclaimtemplates", template_of(configured(claim(a=WHOLE), entry())))
+    entries = [{"name": name, "resourceClaimTemplateName": "gpus"} for name in ("x", "y")]
+    both = {"name": "main", "resources": {"claims": [{"name": "x"}, {"name": "y"}]}}
+
+    assert (await answer(judge, pod(both, resourceClaims=entries))).refusals == (Mentions("two MPS", "claim x", "claim y"),)
+
+
+async def test_entries_for_nvidias_driver_are_rejected_only_with_an_alias_class(bench: Bench, judge: PodJudge) -> None:
+    selectors = [{"cel": {"expression": class_selector("gpu")}}]
+    await bench.put("deviceclasses", {"metadata": {"name": "gpu.nvidia.com"}, "spec": {"selectors": selectors}})
+    entries, alias = [entry(name, driver="gpu.nvidia.com") for name in "ab"], devices("gpu.nvidia.com")
+
+    await bench.put("resourceclaims", configured(claim(a=WHOLE, b=WHOLE), *entries))
+    assert await answer(judge, pod(container())) == Answer(warnings=(Mentions("two MPS"),))
+
+    await bench.put("resourceclaims", configured(claim(a=alias, b=alias), *entries))
+    assert await answer(judge, pod(container())) == Answer(refusals=(Mentions("two MPS"),))
+
+
+@pytest.mark.parametrize("entries", [[entry("a")], [entry(), entry("b", strategy="TimeSlicing")]])
+async def test_gpu_without_the_mps_entry_gets_a_warning(bench: Bench, judge: PodJudge, entries: list[Object]) -> None:
+    await bench.put("resourceclaims", configured(claim(a=WHOLE, b=WHOLE), *entries))
+
+    assert await answer(judge, pod(container())) == Answer(warnings=(Mentions("MPS for request a", "does not see", "request b"),))
