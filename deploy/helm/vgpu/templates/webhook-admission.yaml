@@ -42,7 +42,12 @@ webhooks:
       service: {name: vgpu-webhook, namespace: {{ quote .Release.Namespace }}}
     namespaceSelector: *not-the-system
     matchConditions:
-      - {name: has-claims, expression: "has(object.spec.resourceClaims) && object.spec.resourceClaims.size() > 0"}
+      # The scheduler generates a claim for extended resources. Those that may be MIG devices are subject to the search limit.
+      - name: has-claims
+        expression: >-
+          object.spec.?resourceClaims.orValue([]).size() > 0 ||
+          (object.spec.containers + object.spec.?initContainers.orValue([])).exists(one,
+          one.?resources.?limits.orValue({}).exists(name, name.matches('^deviceclass[.]resource[.]kubernetes[.]io/|/.*mig')))
     rules:
       - apiGroups: [""]
         apiVersions: [v1]

@@ -78,7 +78,9 @@ class App:
 
     def _judges(self) -> Mapping[str, Judge]:
         """Who answers, by the first part of the entry's name in the components `webhook`, `old-names` and `packing`."""
-        claims = ClaimJudge(self._cluster, larger_gpus_may_come=self._config.larger_gpus_may_come)
+        claims = ClaimJudge(
+            self._cluster, larger_gpus_may_come=self._config.larger_gpus_may_come, _validate_owner=self._pods._validate_owner
+        )
         reservations = Reservations(self._api, self._config.namespace)
         budgets = BudgetJudge(
             self._api,

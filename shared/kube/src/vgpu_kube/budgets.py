@@ -1,13 +1,14 @@
 """The budget of a namespace for GPU memory and compute, and how much of it a claim takes. Pure.
 
 A claim that has its devices takes what it was given. Until then it takes what it asks for, and never less than it can get.
+The exception is dynamic MIG, where it takes the smallest adequate profile. A larger one must fit when it is allocated.
 A deferred claim, such as that of a pod with a scheduling gate, takes nothing until it is allocated.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Protocol
 
 from vgpu_kube import share_size
@@ -22,6 +23,7 @@ CORES_LABEL = f"{driver.NAME}/gpu-cores-budget"
 UNSCHEDULED_PODS = "spec.nodeName=,status.phase=Pending"
 """The field selector for the pods that `Deferrals` needs."""
 _EXTENSION_LABEL = ("app.kubernetes.io/name", "vgpu-extension")
+_NOT_GPUS = (driver.HOTPLUG_DEVICE, driver._ADMIN_DEVICE)
 _MIB = 1 << 20
 
 
@@ -219,6 +221,8 @@ def claim_amount(claim: Document, gpus: GpuSizes) -> Amount:
     if len(known) == len(given):
         return sum(known, Amount())
     requests = gpus.read_requests(claim["spec"])
+    if allocation:
+        requests = [[replace(asked, _is_allocated=True) for asked in alternatives] for alternatives in requests]
     return sum((_largest_wish(alternatives, gpus) for alternatives in requests), Amount())
 
 
@@ -231,9 +235,9 @@ def _memory_budget(text: str) -> int:
 
 
 def _results(allocation: Document) -> Iterator[Document]:
-    """What the claim was given of our GPUs. Admin access and the hotplug device take nothing from others."""
+    """What the claim was given of our GPUs. Admin access and the devices `hotplug` and `admin` take nothing from others."""
     for result in (allocation.get("devices") or {}).get("results") or ():
-        if result["driver"] == driver.NAME and not result.get("adminAccess") and result["device"] != driver.HOTPLUG_DEVICE:
+        if result["driver"] == driver.NAME and not result.get("adminAccess") and result["device"] not in _NOT_GPUS:
             yield result
 
 
@@ -249,7 +253,7 @@ def _largest_wish(alternatives: Iterable[Asked], gpus: GpuSizes) -> Amount:
     """What a request takes if it gets the alternative that takes the most."""
     most = Amount()
     for asked in alternatives:
-        if asked.kind not in (Kind.OTHER, Kind.HOTPLUG) and not asked.has_admin_access:
+        if asked.kind not in (Kind.OTHER, Kind.HOTPLUG, Kind.ADMIN) and not asked.has_admin_access:
             largest, of_a_node = gpus.largest(asked)
             most = most.or_more(_part(asked, largest).times(asked.count or of_a_node))
     return most

@@ -41,9 +41,9 @@ async def test_container_with_two_mps_entries_is_rejected(bench: Bench, judge: P
     await bench.put("resourceclaims", configured(claim(a=WHOLE, b=WHOLE), entry("a"), entry("b")))
 
     assert (await answer(judge, pod(container()))).refusals == (
-        "container main has two MPS configurations, for request a of claim lab/gpus and request b of claim lab/gpus, but a process "
-        "connects to only one MPS daemon; use one claim with one MPS entry for both requests, or one container per request: "
-        "docs/use/sharing.md",
+        "container main has two MPS configurations, for request a of claim lab/gpus and request b of claim lab/gpus, but a "
+        "process connects to only one MPS daemon; use one claim with one MPS entry for both requests, or one container per "
+        "request: docs/use/sharing.md",
     )
     assert await answer(judge, pod(container("one", request="a"), container("two", request="b"))) == Answer()
 

@@ -12,8 +12,10 @@ from vgpu_kube.requests.asked import Asked, selectors_of
 from vgpu_kube.requests.limits import explain_class
 from vgpu_kube.requests.other_kind import explain_other_kind
 from vgpu_kube.requests.topology import as_written
-from vgpu_webhook.admission import Answer, Review
+from vgpu_webhook._search.guard import explain_search
+from vgpu_webhook.admission import Answer, Judge, Review
 from vgpu_webhook.claims._admin_access import explain_blocked
+from vgpu_webhook.claims._placements import validate_placements
 from vgpu_webhook.claims._scheduler_defects import explain_constraints, explain_crash
 from vgpu_webhook.claims.amounts import explain_amounts
 from vgpu_webhook.claims.configuration import _explain_other_drivers, explain_configuration
@@ -24,13 +26,19 @@ from vgpu_webhook.cluster.oversized import explain_oversized
 from vgpu_webhook.cluster.view import ClusterView
 
 
+async def _admit(_review: Review) -> Answer:
+    return Answer()
+
+
 class ClaimJudge:
     """Judges each new claim and template.
 
     With `larger_gpus_may_come`, a claim that no GPU can serve gets a warning and waits, such as for the cluster's autoscaler.
+    `_validate_owner` validates a generated claim together with the other claims of its pod.
     """
 
-    def __init__(self, cluster: ClusterView, *, larger_gpus_may_come: bool) -> None:
+    def __init__(self, cluster: ClusterView, *, larger_gpus_may_come: bool, _validate_owner: Judge = _admit) -> None:
+        self._validate_owner = _validate_owner
         self._cluster = cluster
         self._larger_gpus_may_come = larger_gpus_may_come
 
@@ -54,11 +62,16 @@ class ClaimJudge:
             (wrong if asked.device_class in NVIDIA_CLASSES else waiting).extend(
                 explain_nvidia_names(spec.inner("devices"), asked)
             )
+        for found in (validate_placements(one, classes, self._cluster.hardware) for one in requests):
+            wrong += found.refusals
+            waiting += found.warnings
+        wrong = wrong or explain_search(self._cluster, {"": spec.doc}) or [*(await self._validate_owner(review)).refusals]
         if not wrong:
             impossible = chain.from_iterable(self._explain_impossible(request) for request in requests)
             (waiting if self._larger_gpus_may_come else wrong).extend(impossible)
         if not wrong:
-            waiting += chain.from_iterable(map(explain_oversized, chain(*requests)))
+            has_dynamic_mig = bool(self._cluster.hardware._dynamic_nodes)
+            waiting += chain.from_iterable(explain_oversized(one, _has_dynamic_mig=has_dynamic_mig) for one in chain(*requests))
             waiting += chain.from_iterable(map(self._explain_other_kind, requests))
             waiting += chain.from_iterable(map(self._explain_too_few_gpus, requests))
             waiting += explain_constraints(as_written(spec.doc), requests, defects, devices) if defects else ()

@@ -11,10 +11,13 @@ from dataclasses import replace
 from itertools import chain, islice
 
 from vgpu_kube.allocation import reserved_pods
+from vgpu_kube.budgets import owning_pod
 from vgpu_kube.documents import MOST_FINDINGS
+from vgpu_kube.pods._resource_claims import ENTRY_ANNOTATION
 from vgpu_kube.pods.claims import pod_ref
 from vgpu_kube.pods.container_rules import ContainerRules
 from vgpu_state.claims import PodRef
+from vgpu_webhook._search.guard import explain_search
 from vgpu_webhook.admission import Answer, Document, Review
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.cluster.workloads import as_warnings, pod_of
@@ -43,14 +46,15 @@ class PodJudge:
         """Judges a pod that is being created."""
         pod, document = pod_ref(review.object), review.object
         claims = await self._finder.claims_of(pod, document)
-        return _answer(await self._faults(pod, document, claims), self._warnings(document, claims))
+        faults = [*await self._faults(pod, document, claims), *self._explain_search(document, claims)]
+        return _answer(faults, self._warnings(document, claims))
 
     async def judge_workload(self, review: Review) -> Answer:
         """Warns about the pods of a workload. Other pods on its claims are ignored, because its new pods may replace them."""
         document = pod_of(review.object)
         pod = pod_ref(document)
         claims = await self._finder.claims_of(pod, document)
-        faults = _own_faults(document, claims, self._place(pod, document, claims))
+        faults = _own_faults(document, claims, self._place(pod, document, claims)) + self._explain_search(document, claims)
         warnings = chain(explain_replicas(review.resource, review.object, claims), self._warnings(document, claims))
         return as_warnings(_answer(faults, warnings))
 
@@ -62,6 +66,19 @@ class PodJudge:
         for pod, document in (await self._finder.pods(arriving)).items():
             faults += await self._faults(pod, document, await self._finder.claims_of(pod, document, newest=review.object))
         return _answer(faults)
+
+    async def _validate_owner(self, review: Review) -> Answer:
+        """Applies the search limit to the pod of a generated claim. The pod may have been created before its templates."""
+        owner = owning_pod(review.object) if self._cluster.hardware._dynamic_nodes else None
+        if owner is None or ENTRY_ANNOTATION not in (review.object["metadata"].get("annotations") or {}):
+            return Answer()
+        wanted = pod_ref({"metadata": {"namespace": review.namespace, "name": owner["name"], "uid": owner["uid"]}})
+        for pod, document in (await self._finder.pods([wanted])).items():
+            return _answer(self._explain_search(document, await self._finder.claims_of(pod, document)))
+        return Answer()
+
+    def _explain_search(self, document: Document, claims: Sequence[UsedClaim]) -> list[str]:
+        return explain_search(self._cluster, {one.entries[0]: one.source.claim["spec"] for one in claims}, pod=document)
 
     async def _validate_planned(self, document: Document, templates: Sequence[Document]) -> Answer:
         """The errors of a workload's converted pod, whose `templates` do not exist yet."""
@@ -77,7 +94,8 @@ class PodJudge:
         return found
 
     def _warnings(self, document: Document, claims: Sequence[UsedClaim]) -> Iterable[str]:
-        return chain(explain_mps(claims).warnings, explain_waste(document, claims))
+        waste = explain_waste(document, claims, _has_dynamic_mig=bool(self._cluster.hardware._dynamic_nodes))
+        return chain(explain_mps(claims).warnings, waste)
 
     def _place(self, pod: PodRef, document: Document, claims: Sequence[UsedClaim]) -> Place:
         namespace = self._cluster.namespaces.get("", pod.namespace) or {"metadata": {}}

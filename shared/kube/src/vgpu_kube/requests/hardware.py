@@ -13,12 +13,14 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from vgpu_kube.cel import matching, syntax
+from vgpu_kube.mig import _is_placement
 from vgpu_kube.quantity import parse_quantity
 from vgpu_kube.requests.asked import Kind, Object
 from vgpu_state import driver
 
 _OF_ONE_GPU = ("uuid", "parentUUID", "resource.kubernetes.io/pciBusID", "resource.kubernetes.io/pcieRoot")
 _SHORT_NAMES = tuple(name.rpartition("/")[2] for name in _OF_ONE_GPU)
+_NO_UUID = ("uuid", {"string": ""})
 _MOST_KEPT = 1 << 14
 
 
@@ -26,7 +28,8 @@ _MOST_KEPT = 1 << 14
 class DeviceModel:
     """A device by which nodes offer a GPU or a part of it. `number` is the N of /dev/nvidiaN.
 
-    `attributes` and `known`, which selectors look at, lack what only one GPU has, such as its UUID.
+    `attributes` and `known`, which selectors look at, lack what only one GPU has, such as its UUID. A MIG placement
+    has no UUID, and keeps the empty attribute. `_counters` are the names of the GPU's counters that the device consumes.
     """
 
     name: str
@@ -36,6 +39,8 @@ class DeviceModel:
     attributes: Mapping[str, object]
     known: matching.CelDevice
     has_counters: bool = False
+    _is_placement: bool = False
+    _counters: frozenset[str] = frozenset()
 
     @property
     def number(self) -> int:
@@ -68,7 +73,7 @@ def read_slice(document: Object) -> SliceDevices:
     found = tuple(_device(_text(device)) for device in devices)
     own: defaultdict[tuple[str, str], frozenset[DeviceModel]] = defaultdict(frozenset)
     for device, attributes in zip(found, (one.get("attributes") or {} for one in devices), strict=True):
-        for name in (one for one in _OF_ONE_GPU if one in attributes):
+        for name in (one for one in _OF_ONE_GPU if attributes.get(one, {}).get("string")):
             key = name, sys.intern(attributes[name]["string"])  # nodes of one model have the same PCI addresses
             own[key] = _union(own[key], frozenset((device,)))
     return SliceDevices(
@@ -91,6 +96,8 @@ class Hardware:
         self._past: dict[Node, str] = {}
         self._kinds: dict[Node, str] = {}
         self._devices: frozenset[DeviceModel] = frozenset()
+        self._placements: dict[str, Counter[DeviceModel]] = {}
+        self._dynamic: frozenset[Node] = frozenset()
         self._has_changed = False
         self.own: defaultdict[str, dict[str, frozenset[DeviceModel]]] = defaultdict(dict)
         """The attributes that only one GPU has, with the devices that have each value."""
@@ -106,6 +113,12 @@ class Hardware:
         """The different devices of all nodes."""
         self._sum_up()
         return self._devices
+
+    @property
+    def _dynamic_nodes(self) -> frozenset[Node]:
+        """The different nodes that publish MIG placements, or did before they were removed: an autoscaler may restore them."""
+        self._sum_up()
+        return self._dynamic
 
     def device(self, node: str, name: str) -> DeviceModel | None:
         """A device that a node offers now. None if it does not."""
@@ -132,6 +145,8 @@ class Hardware:
     def note(self, _key: object, before: SliceDevices | None, now: SliceDevices | None) -> None:
         """Takes up a change of a slice. None stands for a slice that is not there."""
         self._has_changed = True
+        self._count_placements(now, 1)
+        self._count_placements(before, -1)
         if now is not None:
             self._slices[now.node] += before is None
             self._nodes[now.node] |= {device.name: device for device in now.devices}
@@ -142,6 +157,12 @@ class Hardware:
             if not self._slices[before.node]:
                 del self._slices[before.node]
                 self._past[frozenset(self._nodes.pop(before.node).values())] = before.node
+
+    def _count_placements(self, devices: SliceDevices | None, sign: int) -> None:
+        if devices is None or not (change := {one: sign for one in devices.devices if one._is_placement}):
+            return
+        if counts := self._placements.pop(devices.node, Counter()) + Counter(change):
+            self._placements[devices.node] = counts
 
     def _pins(self, condition: syntax.Expr) -> bool:
         required = syntax.required_values(condition)
@@ -155,6 +176,11 @@ class Hardware:
         if self._has_changed:
             self._kinds = self._past | {frozenset(devices.values()): name for name, devices in self._nodes.items()}
             self._devices = frozenset().union(*self._kinds)
+            removed = (node for node, name in self._past.items() if name not in self._nodes)
+            self._dynamic = frozenset(node for node in removed if any(one._is_placement for one in node)).union(
+                frozenset(placements).union(one for one in self.devices_of(name) if not one._is_placement)
+                for name, placements in self._placements.items()
+            )
             self._has_changed = False
 
 
@@ -177,15 +203,17 @@ def _union(one: frozenset[DeviceModel], other: frozenset[DeviceModel]) -> frozen
 
 def _text(device: Object) -> str:
     """The device without what only one GPU has: the same text for all equal devices."""
-    attributes = {name: value for name, value in (device.get("attributes") or {}).items() if name not in _OF_ONE_GPU}
+    typed = device.get("attributes") or {}
+    attributes = {name: value for name, value in typed.items() if name not in _OF_ONE_GPU or (name, value) == _NO_UUID}
     capacity = {name: one["value"] for name, one in (device.get("capacity") or {}).items()}
-    is_shared, has_counters = device.get("allowMultipleAllocations", False), bool(device.get("consumesCounters"))
-    return json.dumps([device["name"], attributes, capacity, is_shared, has_counters], sort_keys=True)
+    is_shared = device.get("allowMultipleAllocations", False)
+    counters = [sorted(one.get("counters") or ()) for one in device.get("consumesCounters") or ()]
+    return json.dumps([device["name"], attributes, capacity, is_shared, counters], sort_keys=True)
 
 
 @lru_cache(maxsize=_MOST_KEPT)
 def _device(text: str) -> DeviceModel:
-    name, typed, capacity, is_shared, has_counters = json.loads(text)
+    name, typed, capacity, is_shared, counters = json.loads(text)
     attributes = {attribute: next(iter(value.values())) for attribute, value in typed.items()}
     kind = attributes.get("type")
     sizes = {key: {"value": value} for key, value in capacity.items()}
@@ -196,5 +224,7 @@ def _device(text: str) -> DeviceModel:
         cores_percent=parse_quantity(capacity.get("cores", "100"), field="cores"),
         attributes=attributes,
         known=matching.read_device(driver.NAME, {"attributes": typed, "capacity": sizes, "allowMultipleAllocations": is_shared}),
-        has_counters=has_counters,
+        has_counters=bool(counters),
+        _is_placement=_is_placement(typed),
+        _counters=frozenset().union(*counters),
     )

@@ -6,6 +6,7 @@ from functools import lru_cache, reduce
 
 from vgpu_kube.budgets import Amount
 from vgpu_kube.mig import compute_percent
+from vgpu_kube.requests._placements import first_choices
 from vgpu_kube.requests.asked import Asked, Kind
 from vgpu_kube.requests.hardware import DeviceModel, Hardware, Node
 from vgpu_kube.requests.limits import WHOLE_PERCENT
@@ -44,6 +45,24 @@ def size_of(device: DeviceModel) -> Amount:
     if device.kind is Kind.MIG:
         cores = compute_percent(str(device.attributes.get("profile")), str(device.attributes.get("productName")))
     return Amount(memory_bytes=device.memory_bytes, cores_percent=cores)
+
+
+def _largest_for(asked: Asked, selectors: tuple[str, ...], hardware: Hardware) -> tuple[Amount, int]:
+    """As `largest`, but of each GPU's MIG placements, a pending request counts only those that the scheduler tries first."""
+    most, of_a_node = largest(asked.kind, selectors, hardware)
+    if asked.kind not in (Kind.MIG, Kind.UNKNOWN) or asked._is_allocated or not asked.count or not hardware._dynamic_nodes:
+        return most, of_a_node
+    nodes, among = frozenset(hardware.nodes), hardware.pinned(selectors)
+    return _largest_first_choice(selectors, asked.kind, asked.memory_bytes or 0, nodes, among) or most, of_a_node
+
+
+@lru_cache(maxsize=1024)
+def _largest_first_choice(
+    selectors: tuple[str, ...], kind: Kind, least_bytes: int, nodes: frozenset[Node], among: frozenset[DeviceModel]
+) -> Amount | None:
+    matching = {one for one in among if kind in (one.kind, Kind.UNKNOWN) and one.may_match(selectors)}
+    found = {size_of(one) for node in nodes for one in first_choices(node & matching, selectors, least_bytes)}
+    return reduce(Amount.or_more, found) if found else None
 
 
 @lru_cache(maxsize=64)

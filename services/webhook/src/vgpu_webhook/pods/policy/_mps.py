@@ -33,14 +33,8 @@ class _Use:
 
 def explain_mps(claims: Sequence[UsedClaim]) -> Answer:
     """An error for each container with two daemons, and a warning for each with a GPU that its daemon does not serve."""
-    by_container: defaultdict[str, list[_Use]] = defaultdict(list)
-    for claim in claims:
-        for request, use in _uses(claim):
-            for container in claim.user.containers:
-                if None in container.references or request in container.references:
-                    by_container[container.name].append(use)
     errors, warnings = [], []
-    for name, uses in by_container.items():
+    for name, uses in _by_container(claims).items():
         daemons = list({one.daemon: one for one in uses if one.daemon}.values())
         binding = list({one.daemon: one for one in uses if one.daemon and one.is_binding}.values())
         if len(binding) > 1:
@@ -52,6 +46,16 @@ def explain_mps(claims: Sequence[UsedClaim]) -> Answer:
                 f"container {name} uses MPS for {daemons[0].words}, so CUDA does not see the GPUs of {plain.words}; {_ADVICE}"
             )
     return Answer(refusals=tuple(errors), warnings=tuple(warnings))
+
+
+def _by_container(claims: Sequence[UsedClaim]) -> dict[str, list[_Use]]:
+    found: defaultdict[str, list[_Use]] = defaultdict(list)
+    for claim in claims:
+        for request, use in _uses(claim):
+            for container in claim.user.containers:
+                if None in container.references or request in container.references:
+                    found[container.name].append(use)
+    return found
 
 
 def _two_daemons(container: str, uses: Sequence[_Use]) -> str:

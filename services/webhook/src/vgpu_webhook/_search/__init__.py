@@ -1,0 +1,1 @@
+"""The search limit: rejects requests for MIG placements that could stall the scheduler."""

@@ -1,0 +1,37 @@
+"""Claims for MIG devices, and a webhook that knows nodes with dynamic MIG."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from vgpu_testkit.webhook.bench import Bench
+from vgpu_testkit.webhook.objects import claim, creation, devices
+from vgpu_testkit.webhook.slices import DRIVER, Object
+from vgpu_webhook.admission import Answer
+from vgpu_webhook.claims.judge import ClaimJudge
+
+OURS = f"device.attributes['{DRIVER}']"
+SAME_GPU = {"matchAttribute": f"{DRIVER}/parentUUID"}
+
+
+def mig(profile: str = "", count: int = 1, **capacity: str) -> Object:
+    return devices("mig-manager", selector=profile and f"{OURS}.profile == '{profile}'", count=count, **capacity)
+
+
+def mig_claim(*requests: Object | list[Object], constraint: Object | None = None, name: str = "gpus") -> Object:
+    """A claim with the requests r0, r1 and so on."""
+    document = claim(name, **{f"r{number}": one for number, one in enumerate(requests)})
+    document["spec"]["devices"]["constraints"] = [constraint] if constraint else []
+    return document
+
+
+async def publish(bench: Bench, slices: Iterable[Object]) -> list[Object]:
+    """Stores dra-plugin's slices, and returns them when the watches have delivered them."""
+    named = (one | {"metadata": {"name": one["metadata"]["generateName"]}} for one in slices)
+    stored = [bench.server.put("resourceslices", one) for one in named]
+    await bench.settle()
+    return stored
+
+
+async def validate(bench: Bench, document: Object, resource: str = "resourceclaims") -> Answer:
+    return await ClaimJudge(bench.view, larger_gpus_may_come=False)(creation(resource, document))
