@@ -112,7 +112,7 @@ def test_request_policy_rounds_and_limits(ratio: int, cores: list[str], fits: bo
 
 
 def test_search_gives_up_without_a_verdict() -> None:
-    found = verdict(snapshot_of(published("node-a", *map(h100, range(8)))), claim_for(*[WHOLE] * 9))
+    found = verdict(snapshot_of(published("node-a", *map(h100, range(8)))), claim_for(*[share(50, 10)] * 9))
 
     assert (found.fits, found.reasons) == (None, [Mentions("too many combinations")])
 

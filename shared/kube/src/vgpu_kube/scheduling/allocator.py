@@ -10,14 +10,16 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 
-from vgpu_kube.scheduling.capacity import ZERO, Amounts, consumption
+from vgpu_kube.scheduling._packing import Demand, cannot_fit
+from vgpu_kube.scheduling.capacity import ZERO, Amounts
 from vgpu_kube.scheduling.claims import Claim, DeviceUse, Request
-from vgpu_kube.scheduling.devices import DeviceId, PoolDevice
+from vgpu_kube.scheduling.devices import DeviceId, Pool, PoolDevice
 from vgpu_kube.scheduling.nodes import untolerated
 
 MAX_DEVICES = 32  # of one claim
 DISTINCT_DEVICES_SINCE = (1, 36)  # older schedulers can allocate a shared device to one request several times
 _MAX_STEPS = 50_000
+_FEW_DEVICES = 2  # for so many, the plain search is fast on any node
 
 
 class Undecided(Exception):
@@ -31,6 +33,7 @@ class Usage:
         self.consumed: defaultdict[DeviceId, list[Amounts]] = defaultdict(list)
         for one in allocations:
             self.consumed[one.device].append(one.consumed)
+        self._counters_left: dict[Pool, dict[tuple[str, str], Decimal]] = {}
 
     def free(self, device: PoolDevice, capacity: str) -> Decimal:
         """What is left of a capacity of a shared device."""
@@ -44,9 +47,26 @@ class Usage:
         """Whether the pool's counters allow one more allocation. A shared device consumes them only once."""
         if not device.counters or (device.is_shared and self.consumed[device.id]):
             return True
-        users = [device, *(one for one in device.pool.devices if self.consumed[one.id] and one.overlaps(device))]
-        totals = device.pool.counters
-        return all(sum(one.counters.get(name, ZERO) for one in users) <= totals.get(name, ZERO) for name in device.counters)
+        left = self._left(device.pool)
+        return all(amount <= left.get(name, ZERO) for name, amount in device.counters.items())
+
+    def _take(self, device: PoolDevice, consumed: Amounts) -> None:
+        if not self.consumed[device.id]:
+            _add_counters(self._left(device.pool), device, sign=-1)
+        self.consumed[device.id].append(consumed)
+
+    def _release(self, device: PoolDevice) -> None:
+        """Undoes the last `_take` of the device."""
+        self.consumed[device.id].pop()
+        if not self.consumed[device.id]:
+            _add_counters(self._left(device.pool), device, sign=1)
+
+    def _left(self, pool: Pool) -> dict[tuple[str, str], Decimal]:
+        if pool not in self._counters_left:
+            self._counters_left[pool] = left = dict(pool.counters)
+            for device in (one for one in pool.devices if self.consumed.get(one.id)):
+                _add_counters(left, device, sign=-1)
+        return self._counters_left[pool]
 
 
 def allocate(
@@ -54,15 +74,27 @@ def allocate(
 ) -> list[PoolDevice] | None:
     """Devices that satisfy all claims at once, or None. A device on which a selector fails counts as not matching.
 
+    Of more than two devices the largest are placed first, so the scheduler may choose others.
+
     Raises:
         Undecided: the search is too long, or the scheduler would abort it.
     """
-    search = _Search(devices, Usage(allocations), stride=0 if repeats_devices else 1)
+    used = list(allocations)
     requests = [(number, alternatives) for number, claim in enumerate(claims) for alternatives in claim]
-    # Without this, the search would try every combination of the requests before one that can never fit.
-    if len(requests) > 1 and not all(any(map(search.has_enough, alternatives)) for _, alternatives in requests):
-        return None
-    return [one.device for one in search.chosen] if search.place(requests) else None
+    may_reorder = _may_reorder(requests)
+    if may_reorder and len(claims) > 1:
+        alone = (allocate([one], devices, used, repeats_devices=repeats_devices) for one in claims)
+        if any(one is None for one in alone):
+            return None
+    usage = Usage(used)
+    for group in _matching_groups(claims, devices) if may_reorder else [devices]:
+        search = _Search(group, usage, stride=0 if repeats_devices else 1)
+        # Without this, the search would try every combination of the requests before one that can never fit.
+        if len(requests) > 1 and not all(any(map(search.has_enough, alternatives)) for _, alternatives in requests):
+            continue
+        if search.place_largest_first(requests) if may_reorder else search.place(requests):
+            return [one.device for one in search.chosen]
+    return None
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +108,30 @@ _Requests = Sequence[tuple[int, Sequence[Request]]]
 _Candidates = Sequence[tuple[PoolDevice, Amounts]]
 
 
+def _may_reorder(requests: _Requests) -> bool:
+    """Whether the search may be long, and its order does not decide whether it succeeds."""
+    asked = [one.asked for _, alternatives in requests for one in alternatives]
+    return sum(one.count for one in asked) > _FEW_DEVICES and all(one.count and not one.has_admin_access for one in asked)
+
+
+def _matching_groups(claims: Sequence[Claim], devices: Sequence[PoolDevice]) -> Iterable[Sequence[PoolDevice]]:
+    """The devices by their value of a matchAttribute that binds all requests, such as parentUUID. Without one, all together."""
+    constraints = [set(one.constraints) for claim in claims for alternatives in claim for one in alternatives]
+    common = sorted(one for one in set.intersection(*constraints) if not one.is_distinct)
+    values = [one.known.attribute(common[0].attribute) for one in devices] if common and len(claims) == 1 else []
+    if not values or any(isinstance(one, list) for one in values):
+        return [devices]
+    groups: defaultdict[object, list[PoolDevice]] = defaultdict(list)
+    for value, device in zip(values, devices, strict=True):
+        groups[value].append(device)
+    return groups.values()
+
+
+def _add_counters(left: dict[tuple[str, str], Decimal], device: PoolDevice, *, sign: int) -> None:
+    for name, amount in device.counters.items():
+        left[name] = left.get(name, ZERO) + sign * amount
+
+
 class _Search:
     """Backtracking. `stride` is 0 if a request can get the same device again."""
 
@@ -87,8 +143,17 @@ class _Search:
         self._steps = 0
 
     def has_enough(self, request: Request) -> bool:
-        available = sum(self._is_available(_Choice(0, request, one), consumed) for one, consumed in self._candidates(request))
-        return available >= max(request.asked.count * self._stride, 1)
+        return len(self._available(request)) >= max(request.asked.count * self._stride, 1)
+
+    def place_largest_first(self, requests: _Requests) -> bool:
+        """In the claim's order, the search would try every combination of small MIG devices before it fails on a large one."""
+        demands = {
+            alternatives[0]: Demand(
+                min(one.asked.count for one in alternatives), [device for one in alternatives for device in self._available(one)]
+            )
+            for _, alternatives in requests
+        }
+        return not cannot_fit(demands.values()) and self.place(sorted(requests, key=lambda one: -demands[one[1][0]].size))
 
     def place(self, requests: _Requests) -> bool:
         if not requests:
@@ -104,9 +169,11 @@ class _Search:
                 return True
         return False
 
+    def _available(self, request: Request) -> list[PoolDevice]:
+        return [one for one, consumed in self._candidates(request) if self._is_available(_Choice(0, request, one), consumed)]
+
     def _candidates(self, request: Request) -> _Candidates:
-        sized = ((one, consumption(request.capacity, one.capacities)) for one in request.select(self._devices))
-        return [(one, consumed) for one, consumed in sized if consumed is not None]
+        return [(one, consumed) for one in self._devices if (consumed := request._consumption(one)) is not None]
 
     def _choose(self, request: Request, candidates: _Candidates, count: int, requests: _Requests) -> bool:
         if not count:
@@ -117,10 +184,10 @@ class _Search:
             choice = _Choice(requests[0][0], request, device)
             if self._is_available(choice, consumed) and self._meets_constraints(choice):
                 self.chosen.append(choice)
-                self._usage.consumed[device.id].append(consumed)
+                self._usage._take(device, consumed)
                 if self._choose(request, candidates[index + stride :], count - 1, requests):
                     return True
-                self._usage.consumed[device.id].pop()
+                self._usage._release(device)
                 self.chosen.pop()
         return False
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from vgpu_kube.cel import matching
 from vgpu_kube.requests.asked import Asked, Object
-from vgpu_kube.scheduling.capacity import Amounts, read_amounts
+from vgpu_kube.scheduling.capacity import Amounts, consumption, read_amounts
 from vgpu_kube.scheduling.devices import DeviceId, PoolDevice
 
 
@@ -38,6 +38,7 @@ class Request:
     constraints: tuple[Constraint, ...]
     unsupported: tuple[str, ...]
     _results: dict[PoolDevice, matching.Result] = field(default_factory=dict)
+    _consumed: dict[PoolDevice, Amounts | None] = field(default_factory=dict, init=False, repr=False)
 
     def evaluate(self, device: PoolDevice) -> matching.Result:
         if device not in self._results:
@@ -46,6 +47,12 @@ class Request:
 
     def select(self, devices: Iterable[PoolDevice]) -> list[PoolDevice]:
         return [one for one in devices if self.evaluate(one) is True]
+
+    def _consumption(self, device: PoolDevice) -> Amounts | None:
+        """What the request consumes of the device. None if the device does not match, or is too small."""
+        if device not in self._consumed:
+            self._consumed[device] = consumption(self.capacity, device.capacities) if self.evaluate(device) is True else None
+        return self._consumed[device]
 
 
 Claim = Sequence[Sequence[Request]]
