@@ -26,7 +26,7 @@ from vgpu_kubectl.commands.why import why
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.vgpu import account
-from vgpu_testkit.kubectl.random_workloads import random_node, random_pod, random_slices
+from vgpu_testkit.kubectl.random_workloads import random_mig_pod, random_mig_slices, random_node, random_pod, random_slices
 from vgpu_testkit.kubectl.scheduling import ATTRIBUTES, claim_for, l4, pod_for, published, request, share
 from vgpu_testkit.messages import Mentions
 
@@ -167,6 +167,18 @@ def test_why_predicts_the_scheduler(oracle: _Oracle, seed: int) -> None:
 
     print("outcomes:", dict(outcomes))
     assert outcomes["undecided"] < _PODS_PER_SEED / 2
+
+
+@pytest.mark.parametrize("seed", range(int(os.environ.get("VGPU_ORACLE_SEEDS", "2"))))
+def test_why_predicts_the_scheduler_on_mig_placements(oracle: _Oracle, seed: int) -> None:
+    random = Random(seed)
+    node = {"metadata": {"name": f"{_NAME}-mig-{seed}"}, "status": {"capacity": {"pods": "110"}}}
+    oracle.add_node(node, lambda made: random_mig_slices(random, made))
+
+    outcomes = Counter(oracle.compare(*random_mig_pod(random, f"mig-{seed}-{number}")) for number in range(_PODS_PER_SEED))
+
+    print("outcomes:", dict(outcomes))
+    assert not outcomes["undecided"]
 
 
 def test_only_claims_that_request_them_get_driver_limits_or_memory_only_shares(oracle: _Oracle) -> None:

@@ -86,6 +86,15 @@ _KINDS = [
         runs=[
             Run(pod="watched/p", during=_ALL, device="gpu-0"),
             Run(pod="admin/marked", during=_ALL, device="gpu-0", given_gib=0, admin_access=1),
+            *(Run(pod="admin/dcgm", during=_ALL, gpu=gpu, device="admin", given_gib=0, admin_access=1) for gpu in (0, 1)),
+            *(
+                _share(f"on-demand/{pod}", during, gpu=1, device=f"gpu-1-mig-{place}", gib=gib, cores=cores, used_cores=None)
+                for pod, during, place, gib, cores in (
+                    ("p", (0, 60), "19-6-1", 10, 14),
+                    ("q", (60, 120), "19-6-1", 10, 14),
+                    ("r", (120, 240), "9-4-4", 40, 42),
+                )
+            ),
         ],
         interval_s=30,
     ),
@@ -226,6 +235,7 @@ def _near(*hours: float | None) -> Any:
         ("sliced-b", (0.0292, 0, 2.333, 3.5)),  # half a GPU for 3.5 minutes
         ("mig", (0.56, None, 40, 8)),
         ("mig-sliced", (1.12, None, 80, 16)),
+        ("on-demand", (1.12, None, 100, 8)),
         ("unified", (4, 0, None, 0)),
         ("replicas", (0.75, 0.3, 24, 6)),
     ],
@@ -235,7 +245,7 @@ def test_hours_agree_with_the_history(kinds: Any, namespace: str, hours: tuple[f
 
 
 def test_total_is_marked_where_a_row_is_unknown(kinds: Any) -> None:
-    assert [kinds["total"][name] for name in _AMOUNTS] == _near(24.055, 6.05, 1236, 160.5)
+    assert [kinds["total"][name] for name in _AMOUNTS] == _near(25.175, 6.05, 1336, 168.5)
     assert kinds["total"]["incomplete"] == ["gpu_hours_used", "gib_hours_allocated"]
     assert kinds["gaps"] == []
     assert kinds["notes"] == ["Not in any row: 8.00 GiB-hours of claims whose containers were not running."]

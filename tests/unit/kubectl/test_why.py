@@ -190,8 +190,8 @@ def test_an_unknown_device_class_is_named_with_those_that_exist() -> None:
     assert why(cluster, device_class="shares") == [Mentions("no node publishes any")]
     assert why(cluster, device_class="mig.nvidia.com") == [Mentions("mig-manager", "components/nvidia-device-classes")]
     assert why(replace(cluster, classes=OURS), device_class="vgpu-manger") == [
-        "request gpu names the device class vgpu-manger, which you lack permission to read; the usual ones are gpu-manager, "
-        "mig-manager, vgpu-hotplug, vgpu-manager"
+        "request gpu names the device class vgpu-manger, which you lack permission to read; the usual ones are gpu-admin, "
+        "gpu-manager, mig-manager, vgpu-hotplug, vgpu-manager"
     ]
 
 

@@ -272,7 +272,7 @@ class App:
                 "lost_gpus": self._gpus.lost,
                 "owners": self._gpus.owners_of_gpus(self._settings.offer.owners),
                 "published_devices": None if self._control_plane is None else self._control_plane.published_devices(),
-                "published_capacities": {} if self._control_plane is None else self._control_plane._published_capacities(),
+                **({} if self._control_plane is None else self._control_plane._show_devices()),
                 "boot_id": self._boot_id,
                 "nri_session": self._state.partitions.synchronized_session,
                 "is_nri_alive": self._peers.lease.is_alive(),

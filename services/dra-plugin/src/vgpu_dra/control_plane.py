@@ -81,10 +81,14 @@ class ControlPlane:
             return None
         return {device["name"]: device.get("taints", []) for devices in offer.gpus for device in devices}
 
-    def _published_capacities(self) -> dict[str, object]:
-        """For /debug/state: the capacities of each device in our ResourceSlices."""
+    def _show_devices(self) -> dict[str, object]:
+        """For /debug/state: the capacities of each device in our ResourceSlices, and the attributes of the MIG devices."""
         gpus = self._publisher.published.gpus if self._publisher.published else ()
-        return {device["name"]: device.get("capacity", {}) for devices in gpus for device in devices}
+        devices = {device["name"]: device for some in gpus for device in some}
+        return {
+            "published_capacities": {name: one.get("capacity", {}) for name, one in devices.items()},
+            "published_mig_attributes": {name: one["attributes"] for name, one in devices.items() if "-mig-" in name},
+        }
 
     def offer_changed(self) -> None:
         """Has the ResourceSlices compared with the GPUs and their taints at once. Call it on the event loop."""

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from random import Random
 
 from vgpu_dra.rules import OfferRules, Ratios
 from vgpu_testkit.dra.values import gpu_uuid, h100
+from vgpu_testkit.dynamic_mig import dynamic_gpu, pool_rules, with_instance
 from vgpu_testkit.kubectl.documents import Object
 from vgpu_testkit.kubectl.scheduling import ATTRIBUTES, XID, claim_for, l4, pod_for, published, request, share, with_mig
 
 _REPLICAS = "nvidia.com/gpu.shared"
+_PROFILES = ("1g.10gb", "1g.10gb+me", "1g.20gb", "2g.20gb", "3g.40gb", "4g.40gb", "7g.80gb")
 _SELECTORS = (
     f"{ATTRIBUTES}.productName == 'NVIDIA L4'",
     f"{ATTRIBUTES}.minor == 5",
@@ -54,6 +57,37 @@ def random_pod(random: Random, name: str) -> tuple[Object, list[Object]]:
     tolerations = [{"key": "team", "operator": "Exists"}] if random.random() < 0.6 else []
     selector = {"zone": "a"} if random.random() < 0.15 else {}
     return pod_for(name, *claims, limits=limits, tolerations=tolerations, nodeSelector=selector), claims
+
+
+def random_mig_slices(random: Random, node: Object) -> list[Object]:
+    """Two GPUs with placements, of which some are blocked or unhealthy, and one with shares."""
+    gpus = [dynamic_gpu(index, random.choice(["h100x8", "a100-80gbx1"])) for index in (0, 1)]
+    gpus[1] = random.choice([gpus[1], with_instance(gpus[1], "2g.20gb", 2), replace(gpus[1], blocked_slices=frozenset({0}))])
+    rules = pool_rules(
+        random.choice(["mig: instances", f"mig: instances\nmigProfiles: {list(_PROFILES)}"]), has_admin_device=True
+    )
+    tainted = gpus[1:] if random.random() < 0.2 else []
+    return published(node["metadata"]["name"], *gpus, h100(2), tainted=tainted, rules=rules, uid=node["metadata"]["uid"])
+
+
+def random_mig_pod(random: Random, name: str) -> tuple[Object, list[Object]]:
+    """A pod for up to three MIG devices, for five on one GPU, or for admin access. The scheduler's search for these is short."""
+    counts = random.choice([[1], [1], [1], [1], [2], [1, 1], [1, 2], [1, 1, 1], [3, 1, 1], []])
+    requests = [_mig_request(random) | {"count": count} for count in counts]
+    requests = requests or [request(random.choice(["gpu-admin", "gpu-manager"]), allocationMode="All", adminAccess=True)]
+    is_on_one_gpu = sum(counts) > 3 or (counts and random.random() < 0.3)
+    constraints = [{"matchAttribute": "manager.nvidia.com/parentUUID"}] if is_on_one_gpu else []
+    if counts == [1] and random.random() < 0.3:
+        found = claim_for([requests[0], share(8, 10)], name=name)
+    else:
+        found = claim_for(*requests, constraints=constraints, name=name)
+    return pod_for(name, found), [found]
+
+
+def _mig_request(random: Random) -> Object:
+    if random.random() < 0.3:
+        return request("mig-manager", capacity={"requests": {"memory": random.choice(["5Gi", "10Gi", "19Gi", "20Gi", "80Gi"])}})
+    return request("mig-manager", f"{ATTRIBUTES}.profile == '{random.choices(_PROFILES, [6, 1, 2, 3, 2, 2, 1])[0]}'")
 
 
 def _claim(random: Random, name: str) -> Object:

@@ -32,6 +32,7 @@ _FUNCTIONS = {
     "monitor /usage": ("vgpu_state.usage", "encode_usage"),
     "device-plugin /debug/health": ("vgpu_gpus.health.monitor", "show", "_show"),
     "dra-plugin /debug/health": ("vgpu_gpus.health.monitor", "show", "_show"),
+    "dra-plugin /debug/state": ("vgpu_dra.control_plane", "_show_devices"),
     "dra-plugin /debug/calls": ("vgpu_dra.calls", "run"),
     "dra-plugin /debug/claims": ("vgpu_dra.debug", "claims", "_claim", "_eager"),
     "dra-plugin /debug/partitions": ("vgpu_dra.debug", "partitions"),

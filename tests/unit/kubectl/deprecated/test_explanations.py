@@ -169,7 +169,8 @@ def test_an_unknown_device_class_is_named_with_those_that_exist() -> None:
     assert "no node publishes any" in message
     assert explain_requests(parse_requests(waiting_claim(device_class="other"), classes), (), classes) == []
     assert explain_words(parse_requests(waiting_claim(device_class="vgpu-manger"))) == [
-        "request gpu names the device class vgpu-manger; the usual ones are gpu-manager, mig-manager, vgpu-hotplug, vgpu-manager"
+        "request gpu names the device class vgpu-manger; the usual ones are gpu-admin, gpu-manager, mig-manager, "
+        "vgpu-hotplug, vgpu-manager"
     ]
 
 

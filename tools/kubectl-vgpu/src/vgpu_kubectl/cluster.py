@@ -11,8 +11,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from vgpu_kube.share_size import LEAST_MEMORY_BYTES
-from vgpu_kubectl._objects import plugin_resources
+from vgpu_kubectl._objects import dynamic_mig, plugin_resources
+from vgpu_kubectl._objects.dynamic_mig import DynamicMig
+from vgpu_kubectl._objects.holder import Holder as Holder
 from vgpu_kubectl.documents import (
+    _ALL_GPUS,
     CLASSIC,
     Given,
     NodeResources,
@@ -29,47 +32,7 @@ WHOLE_PERCENT = 100
 _HIDDEN = Offered(uuid="", model="", memory_bytes=0, cores_percent=0)
 
 
-# A large cluster has 40 000 of each of these two. They are not frozen, because they would take five times as long to make.
-@dataclass(slots=True, kw_only=True)
-class Holder:
-    """Pods that have a part of a GPU by one claim. None of them if the claim waits for its pod.
-
-    `memory_bytes` and `cores_percent` are what they may use together, and the other two what they use now, None if that is not
-    known. `device` is what they have it by, such as "vgpu-3". `claim` is empty if they have it from a device plugin, as
-    `resource`. With time-slicing or MPS they hold `replicas` of the device, and the amounts are those of the whole device.
-
-    The amounts include the claims in `extensions`. On an attached GPU, `claim` is the first of these.
-    `memory_peak_bytes` is the sum of the containers' peaks, and `idle_s` the time since the last of them computed.
-    `age_s` is the age of usage that was read from the claims' status.
-    """
-
-    namespace: str
-    claim: str
-    pods: tuple[str, ...]
-    device: str
-    memory_bytes: int
-    cores_percent: int
-    has_admin_access: bool = False
-    memory_used_bytes: int | None = None
-    compute_used_percent: int | None = None
-    extensions: tuple[str, ...] = ()
-    resource: str = ""
-    replicas: int = 0
-    memory_peak_bytes: int | None = None
-    idle_s: int | None = None
-    age_s: int | None = None
-
-    @property
-    def claims(self) -> frozenset[tuple[str, str]]:
-        """The namespace and name of each claim that the amounts include."""
-        return frozenset((self.namespace, name) for name in (*self.claim.split(","), *self.extensions))
-
-    @property
-    def names(self) -> tuple[str, ...]:
-        """The pods with their namespace, or the claim if there is none."""
-        return tuple(f"{self.namespace}/{pod}" for pod in self.pods) or (f"{self.namespace}/{self.claim} (claim)",)
-
-
+# Not frozen, like Holder: a large cluster has 40 000.
 @dataclass(slots=True, kw_only=True)
 class Gpu:
     """One GPU. `number` is the N of /dev/nvidiaN. `taints` are the reasons why it gets no new pods.
@@ -77,6 +40,9 @@ class Gpu:
     `mig_devices` is how many it is divided into, or 0. `memory_bytes` is 0 if the user may not see the GPU, but has a claim on
     it. What is used is None if it is not known. `is_whole_only` means that its node accepts no new shares of it.
     `memory_bytes` is allocatable, so with oversubscription it exceeds `physical_memory_bytes`, which is 0 if unknown.
+
+    A GPU with `dynamic_mig` creates instances on demand. Its `mig_devices` are those that exist, and its `memory_bytes` is the
+    most that its instances can have together.
     """
 
     node: str
@@ -92,6 +58,11 @@ class Gpu:
     compute_used_percent: int | None = None
     is_whole_only: bool = False
     physical_memory_bytes: int = 0
+    dynamic_mig: DynamicMig | None = None
+
+    @property
+    def _is_mig(self) -> bool:
+        return bool(self.mig_devices or self.dynamic_mig)
 
     @property
     def given_bytes(self) -> int:
@@ -119,6 +90,8 @@ class Gpu:
         """Whether a new pod can get a part of it that no other pod has. `ClassicNode` counts free replicas."""
         if self.taints or self.is_hidden:
             return False
+        if self.dynamic_mig:
+            return bool(self.dynamic_mig.available_bytes)
         if self.mig_devices:
             return len(self._occupants()) < self.mig_devices
         if self.is_whole_only:
@@ -128,7 +101,9 @@ class Gpu:
     @property
     def available_bytes(self) -> int:
         """The unallocated memory, if a pod can get it."""
-        return self.free_bytes if self.has_room else 0
+        if not self.has_room:
+            return 0
+        return min(self.free_bytes, self.dynamic_mig.available_bytes) if self.dynamic_mig else self.free_bytes
 
     @property
     def available_percent(self) -> int:
@@ -193,8 +168,9 @@ def join_parts(
         for place, found in held.items():
             given[place] += found
     _detach_stale_extensions(list(given.values()))
+    admins = {node: given.pop((node, number)) for node, number in list(given) if number == _ALL_GPUS}
     places = sorted(offered.keys() | given.keys())
-    gpus = [_gpu(place, offered.get(place, _HIDDEN), given.get(place, ())) for place in places]
+    gpus = [_gpu(one, offered.get(one, _HIDDEN), [*given.get(one, ()), *admins.get(one[0], ())]) for one in places]
     return Cluster(gpus=tuple(gpus), classic=_classic({name: one for some in nodes for name, one in some.items()}, pods))
 
 
@@ -249,6 +225,9 @@ def _gpu(place: Place, offered: Offered, given: Sequence[Given]) -> Gpu:
     migs = dict(offered.mig_bytes)
     memory = sum(migs.values()) if migs else offered.memory_bytes
     percent = {device: WHOLE_PERCENT // len(migs) for device in migs} | dict(offered.mig_percent)
+    dynamic = dynamic_mig.lay_out(offered.migs, {one.device for one in given if not one.has_admin_access})
+    if dynamic:
+        memory = dynamic_mig.most_bytes(offered.mig_bytes)
     holders = [_holder(one, migs.get(one.device, memory), percent.get(one.device, unsized_percent(one.device))) for one in given]
     return Gpu(
         node=node,
@@ -257,11 +236,12 @@ def _gpu(place: Place, offered: Offered, given: Sequence[Given]) -> Gpu:
         model=offered.model,
         memory_bytes=memory,
         cores_percent=offered.cores_percent or WHOLE_PERCENT,
-        mig_devices=len(migs),
+        mig_devices=len(dynamic.instances if dynamic else migs),
         holders=merge_extensions(holders),
-        taints=offered.taints,
+        taints=dynamic_mig.common_taints(offered.migs) if dynamic else offered.taints,
         is_whole_only=offered.is_whole_only,
         physical_memory_bytes=memory if migs else physical,
+        dynamic_mig=dynamic,
     )
 
 

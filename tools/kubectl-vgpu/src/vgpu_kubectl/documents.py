@@ -8,14 +8,16 @@ from __future__ import annotations
 import json
 import re
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple
 
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.extension import parse_target
+from vgpu_kube.mig import _is_placement
 from vgpu_kubectl._objects import mig, plugin_resources
+from vgpu_kubectl._objects.dynamic_mig import PublishedMig
 from vgpu_kubectl.amounts import quantity as quantity
 from vgpu_kubectl.transport.text import Object, parse_items, split_items
 from vgpu_state import driver
@@ -28,8 +30,10 @@ NodeResources = dict[str, dict[str, plugin_resources.Advertised]]  # by node and
 CLASSIC = "nvidia.com/gpu"
 _DEVICE = re.compile(r"(vgpu|gpu)-(\d+)(-mig-.*)?\Z", re.ASCII)
 _MIG = "-mig-"
+_ALL_GPUS = -1  # the number in the Place of the device `admin`
 _PARSED = b'"taints":', _MIG.encode(), b"\\"  # a page with one of these has more to tell than `_plain_gpus` looks for
 _RESOURCE_KEY = re.compile(f'"{plugin_resources.NAME.pattern}"'.encode())
+_RETIRED = (driver.RETIRED_KIND_TAINT, driver._MIG_RETIRED_TAINT)
 _STATUS = '"status":'
 _parse_begin = json.JSONDecoder().raw_decode
 
@@ -38,7 +42,7 @@ class Offered(NamedTuple):
     """What devices say of their GPU. `mig_bytes` has its MIG devices with their memory, `mig_percent` with their compute.
 
     `whole_bytes` is the physical memory if the whole GPU is published. `memory_ratio` scales that of shares, in percent.
-    `is_whole_only` means that the GPU has no shares, or only retired ones.
+    `is_whole_only` means that the GPU has no shares, or only retired ones. `migs` describes the devices in `mig_bytes`.
     """
 
     uuid: str
@@ -51,6 +55,7 @@ class Offered(NamedTuple):
     whole_bytes: int = 0
     is_whole_only: bool = False
     memory_ratio: int = 100
+    migs: tuple[PublishedMig, ...] = ()
 
     def joined(self, other: Offered) -> Offered:
         """This GPU with what further devices say."""
@@ -58,6 +63,7 @@ class Offered(NamedTuple):
         return self._replace(
             mig_bytes=self.mig_bytes + other.mig_bytes,
             mig_percent=self.mig_percent + other.mig_percent,
+            migs=self.migs + other.migs,
             whole_bytes=self.whole_bytes or other.whole_bytes,
             is_whole_only=self.is_whole_only and other.is_whole_only,
             taints=taints,
@@ -123,7 +129,8 @@ def read_claims(claims: Iterable[Object]) -> dict[Place, list[Given]]:
     for claim in claims:
         results = (((claim.get("status") or {}).get("allocation") or {}).get("devices") or {}).get("results") or ()
         for result in results:
-            number = gpu_number(result.get("device", ""))
+            is_admin = result.get("device") == driver._ADMIN_DEVICE and result.get("adminAccess")
+            number = _ALL_GPUS if is_admin else gpu_number(result.get("device", ""))
             if result.get("driver") != driver.NAME or number is None:
                 continue
             given, others = _given(claim, result), found[result["pool"], number]
@@ -212,6 +219,7 @@ def _offered(device: Object) -> Offered:
     uuid = attributes.get("parentUUID") or attributes.get("uuid") or {}
     model, profile = ((attributes.get(key) or {}).get("string", "") for key in ("productName", "profile"))
     name, memory = device["name"], _capacity(device, "memory")
+    taints = tuple(sorted({_shown_taint(taint) for taint in device.get("taints") or () if _closes_gpu(taint)}))
     return Offered(
         uuid=uuid.get("string", ""),
         model=model,
@@ -222,7 +230,8 @@ def _offered(device: Object) -> Offered:
         whole_bytes=memory if is_whole_gpu(name) else 0,
         is_whole_only=is_whole_gpu(name) or _is_retired(device),
         memory_ratio=(attributes.get("memoryRatio") or {}).get("int") or 100,
-        taints=tuple(sorted({_shown_taint(taint) for taint in device.get("taints") or () if _closes_gpu(taint)})),
+        taints=taints,
+        migs=(PublishedMig(name, profile, memory, _is_placement(attributes), taints, _is_retired(device)),) if profile else (),
     )
 
 
@@ -232,16 +241,16 @@ def _capacity(device: Object, name: str) -> int:
 
 
 def _is_retired(device: Object) -> bool:
-    """Whether the node of this device switches to the other kind."""
-    return any(taint.get("key") == driver.RETIRED_KIND_TAINT for taint in device.get("taints") or ())
+    """Whether the node of this device switches to the other kind, or no longer offers this MIG placement."""
+    return any(taint.get("key") in _RETIRED for taint in device.get("taints") or ())
 
 
 def _closes_gpu(taint: Object) -> bool:
     """A GPU whose one kind is retired stays available in the other kind."""
-    return taint.get("effect") != "None" and taint.get("key") != driver.RETIRED_KIND_TAINT
+    return taint.get("effect") != "None" and taint.get("key") not in _RETIRED
 
 
-def _shown_taint(taint: Object) -> str:
+def _shown_taint(taint: Mapping[str, str]) -> str:
     return f"{taint['key'].rpartition('/')[2]} {taint.get('value', '')}".strip()
 
 

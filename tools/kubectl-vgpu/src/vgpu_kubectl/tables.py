@@ -11,6 +11,7 @@ from rich.segment import Segment
 from rich.table import Table
 
 from vgpu_kubectl._model.source import BudgetUse
+from vgpu_kubectl._objects import dynamic_mig
 from vgpu_kubectl.amounts import UNKNOWN, shown_gib, shown_percent, shown_replicas
 from vgpu_kubectl.cluster import WHOLE_PERCENT, ClassicNode, Gpu, Holder
 from vgpu_kubectl.documents import is_whole_gpu
@@ -20,7 +21,7 @@ _BAR = 6  # so that a table fits into 80 columns
 _USED, _GIVEN, _FREE, _UNAVAILABLE = "█", "▒", "·", "×"
 _AMOUNTS = ("MEMORY", "USED", "ALLOC", "TOTAL", "COMPUTE", "USED", "ALLOC")
 _NUMBERS = ("USED", "PEAK", "ALLOC", "TOTAL", "BUDGET", "GPUS", "LARGEST FREE SHARE")
-_MAY_WRAP = ("PODS", "POD", "CLAIM", "SOURCE", "FINDING", "NODES")
+_MAY_WRAP = ("PODS", "POD", "CLAIM", "SOURCE", "FINDING", "NODES", "MIG INSTANCES", "STILL FITS")
 _MOST_PODS = 4
 _ROOM_FOR_MODELS = 110
 _MOST_ROWS = 200
@@ -59,6 +60,15 @@ def legend(gpus: Iterable[Gpu], symbols: str = LEGEND) -> str:
     shown = list(gpus)
     bars = f"{symbols}  {_UNAVAILABLE} unallocated but unavailable" if any(_unavailable(shown)) else symbols
     return "\n".join([bars, *_footnotes(shown)])
+
+
+def _dynamic_mig_tables(gpus: Iterable[Gpu]) -> list[Table]:
+    """A row for each GPU that creates MIG instances on demand. No table if there is none."""
+    table = new_table("NODE", "GPU", "MIG INSTANCES", "FREE SLICES", "STILL FITS")
+    for gpu in sorted(gpus, key=lambda one: (one.node, one.number)):
+        if gpu.dynamic_mig:
+            table.add_row(gpu.node, str(gpu.number), *dynamic_mig.shown(gpu.dynamic_mig, is_schedulable=not gpu.taints))
+    return [table] if table.rows else []
 
 
 def node_table(nodes: Sequence[Group]) -> Table:
@@ -117,16 +127,17 @@ def holder_table(gpus: Sequence[Gpu], namespace: str = "") -> Table:
     for gpu in gpus:
         memory_mark, compute_mark = _marks([gpu])
         for holder in _by_use(one for one in gpu.holders if namespace in ("", one.namespace)):
+            memory_bytes, cores_percent = (0, 0) if holder.has_admin_access else (holder.memory_bytes, holder.cores_percent)
             memory = (
-                _bar(holder.memory_used_bytes, holder.memory_bytes, gpu.memory_bytes or holder.memory_bytes),
+                _bar(holder.memory_used_bytes, memory_bytes, gpu.memory_bytes or holder.memory_bytes),
                 shown_gib(holder.memory_used_bytes).removesuffix(" GiB"),
                 shown_gib(holder.memory_peak_bytes).removesuffix(" GiB"),
-                "shared" if holder.replicas else memory_mark + _memory_of(holder),
+                _without_amount(holder) or memory_mark + _memory_of(holder),
             )
             compute = (
-                _bar(holder.compute_used_percent, holder.cores_percent, (holder if gpu.is_hidden else gpu).cores_percent),
+                _bar(holder.compute_used_percent, cores_percent, (holder if gpu.is_hidden else gpu).cores_percent),
                 shown_percent(holder.compute_used_percent),
-                "shared" if holder.replicas else compute_mark + shown_percent(holder.cores_percent or None),
+                _without_amount(holder) or compute_mark + shown_percent(holder.cores_percent or None),
             )
             table.add_row(gpu.node, str(gpu.number), _few(holder.names), *memory, *compute, _claim_of(holder))
     return table
@@ -140,6 +151,10 @@ def new_table(*headers: str) -> Table:
         if header in _NUMBERS:
             table.columns[-1].justify = "right"
     return table
+
+
+def _without_amount(holder: Holder) -> str:
+    return "admin" if holder.has_admin_access else "shared" if holder.replicas else ""
 
 
 def _memory_of(holder: Holder) -> str:
@@ -170,7 +185,7 @@ def _aligned(headers: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 def _amounts(of: Gpu | Group) -> tuple[str, ...]:
     memory, used = shown_gib(of.memory_bytes or None), shown_gib(of.memory_used_bytes)
     gpus = of.gpus if isinstance(of, Group) else (of,)
-    holders = [one for gpu in gpus for one in gpu.holders]
+    holders = [one for gpu in gpus for one in gpu.holders if not one.has_admin_access]
     lost_memory, lost_compute = _unavailable(gpus)
     memory_mark, compute_mark = _marks(gpus)
     given = shown_gib(of.given_bytes if all(one.memory_bytes for one in holders) else None).removesuffix(" GiB")
@@ -207,10 +222,10 @@ def _footnotes(gpus: Iterable[Gpu]) -> list[str]:
 
 def _unavailable(gpus: Iterable[Gpu]) -> tuple[float, float]:
     """The fractions of the unallocated memory and compute that no pod can get."""
-    free = [(gpu.free_bytes, gpu.free_percent, gpu.has_room) for gpu in gpus if not gpu.is_hidden]
-    memory = sum(amount for amount, _, has_room in free if not has_room) / (sum(amount for amount, _, _ in free) or 1)
-    compute = sum(amount for _, amount, has_room in free if not has_room) / (sum(amount for _, amount, _ in free) or 1)
-    return memory, compute
+    shown = [gpu for gpu in gpus if not gpu.is_hidden]
+    memory, compute = sum(gpu.free_bytes for gpu in shown), sum(gpu.free_percent for gpu in shown)
+    lost_memory = memory - sum(gpu.available_bytes for gpu in shown)
+    return lost_memory / (memory or 1), (compute - sum(gpu.available_percent for gpu in shown)) / (compute or 1)
 
 
 def _bar(used: int | None, given: int, whole: int, unavailable: float = 0) -> str:
@@ -232,7 +247,8 @@ def _part(amount: int, whole: int) -> str:
 
 
 def _pods_of(gpu: Gpu, namespace: str) -> str:
-    names = _pod_names([name for holder in _by_use(gpu.holders) for name in holder.names], namespace)
+    holders = sorted(_by_use(gpu.holders), key=lambda one: one.has_admin_access)
+    names = _pod_names([f"{name} (admin)" if one.has_admin_access else name for one in holders for name in one.names], namespace)
     return f"{names} unschedulable: {', '.join(gpu.taints)}".strip() if gpu.taints else names
 
 

@@ -79,7 +79,7 @@ def _used(gpu: Gpu, use: NodeUse) -> Gpu:
         return gpu
     return replace(
         gpu,
-        physical_memory_bytes=found.mig_memory_bytes or found.memory_bytes,
+        physical_memory_bytes=gpu.memory_bytes if gpu.dynamic_mig else found.mig_memory_bytes or found.memory_bytes,
         memory_used_bytes=found.memory_used_bytes,
         compute_used_percent=found.compute_used_percent,
     )

@@ -106,7 +106,7 @@ def _on_node(pod: Object, claims: Sequence[Object], api: Api) -> list[str]:
         return [f"it is not pending: it is running on {node}", *faults]
     events = current_events(pod, _events_with_claims(pod, claims, api))
     told = [f"Kubernetes reports: {one}" for one in latest_warnings(since_registration(events, driver.ready_since))]
-    found = [*troubles, *told, *meanings([*troubles, *told]), *faults]
+    found = [*troubles, *told, *meanings([*troubles, *told]), *faults, *_driver.read_helper_faults(api, node, told)]
     return found or [f"it is scheduled to {node}, and nothing is known to block it; it may start any moment"]
 
 

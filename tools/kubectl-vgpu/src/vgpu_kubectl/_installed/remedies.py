@@ -19,7 +19,7 @@ from vgpu_kubectl.errors import ApiFailed
 
 _CHANGE = re.compile(r"\b(add|remove) components/([\w-]+) \(Helm: ([\w.-]+=\w+)\)")
 _RELEASE = "meta.helm.sh/release-name"
-_DAEMON_SETS = {"monitor": "vgpu-monitor", "library-set": "vgpu-library"}
+_DAEMON_SETS = {"monitor": "vgpu-monitor", "library-set": "vgpu-library", "gpu-setup": "vgpu-gpu-setup", "mps": "vgpu-mps"}
 # The Helm chart has these rules in terms of components.
 _REQUIRED_SERVICE = {"gpu-hotplug": "nri-plugin", "old-names": "webhook"}
 _CONFLICTING_SERVICE = {"extended-resource": "device-plugin"}

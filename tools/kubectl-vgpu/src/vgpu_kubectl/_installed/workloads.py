@@ -9,7 +9,7 @@ from vgpu_kubectl.transport.text import Object
 SELECTOR = "app.kubernetes.io/part-of=vgpu-manager"
 PLUGINS = frozenset({"dra-plugin", "device-plugin"})  # without one of these containers, a node offers no GPUs
 REINSTALL = "apply the manifests of the release again, or run `helm upgrade`"  # the remedy for a missing object
-_NAMES = ("vgpu-manager", "vgpu-device-plugin", "vgpu-library", "vgpu-mps")
+_NAMES = ("vgpu-manager", "vgpu-device-plugin", "vgpu-library", "vgpu-mps", "vgpu-gpu-setup")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

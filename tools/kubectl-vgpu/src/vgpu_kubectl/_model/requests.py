@@ -17,7 +17,13 @@ from vgpu_kubectl.documents import CLASSIC, asked_classic
 from vgpu_state import driver
 
 _IMPLICIT_RESOURCE = "deviceclass.resource.kubernetes.io/"
-_INSTALLED = {"vgpu-manager": Kind.SHARE, "gpu-manager": Kind.WHOLE, "mig-manager": Kind.MIG, driver.HOTPLUG_CLASS: Kind.HOTPLUG}
+_INSTALLED = {
+    "vgpu-manager": Kind.SHARE,
+    "gpu-manager": Kind.WHOLE,
+    "mig-manager": Kind.MIG,
+    driver.HOTPLUG_CLASS: Kind.HOTPLUG,
+    driver._ADMIN_CLASS: Kind.ADMIN,
+}
 _TYPE = re.compile(r"\.type\s*==\s*['\"](vgpu|gpu|mig)['\"]")
 # No device has two types, and these selectors need no CEL library.
 _NONE_OF_OURS = (class_selector(Kind.SHARE), class_selector(Kind.WHOLE))

@@ -53,9 +53,8 @@ def is_finished(pod: Object) -> bool:
 
 def places_of(claim: Object) -> set[Place]:
     """The GPUs that are allocated to the claim."""
-    return {
-        (one["pool"], gpu_number(one["device"])) for one in allocation_results(claim) if one["device"] != driver.HOTPLUG_DEVICE
-    }
+    results = (one for one in allocation_results(claim) if one["device"] not in (driver.HOTPLUG_DEVICE, driver._ADMIN_DEVICE))
+    return {(one["pool"], gpu_number(one["device"])) for one in results}
 
 
 def lost_gpus(slices: Iterable[Object]) -> set[Place]:

@@ -14,6 +14,7 @@ from vgpu_kubectl.documents import gpu_number
 from vgpu_kubectl.pod_parts import Amount, Part
 from vgpu_kubectl.tables import new_table
 from vgpu_kubectl.terminal._answer import Answer
+from vgpu_state import driver
 from vgpu_state.usage import PartUse
 
 _Row = tuple[str, str, str, str]
@@ -25,7 +26,7 @@ def describe(options: argparse.Namespace, source: Source) -> Answer:
     found = source.describe(options.pod)
     shown: list[RenderableType] = [f"Pod {found.pod}{f' on {found.node}' if found.node else ''}"]
     for part in found.parts:
-        shown += ["", _title(part), _table(part)]
+        shown += ["", _title(part), *(() if part.device == driver._ADMIN_DEVICE else (_table(part),))]
     if not found.parts:
         shown.append("No GPU is allocated to it.")
     document = {"pod": found.pod, "node": found.node, "parts": [asdict(part) for part in found.parts], "notes": found.notes}
@@ -35,6 +36,8 @@ def describe(options: argparse.Namespace, source: Source) -> Answer:
 def _title(part: Part) -> str:
     if not part.device:
         return f"Container {part.container}: {part.count} × {part.resource} of {part.node}"
+    if part.device == driver._ADMIN_DEVICE:
+        return f"Container {part.container}: admin access to all GPUs of {part.node}, by claim {', '.join(part.claims)}"
     number = gpu_number(part.device)
     gpu = part.use.gpu_uuid if number is None and part.use else f"GPU {number}"
     by = (

@@ -12,7 +12,7 @@ from vgpu_kubectl._installed.location import VARIABLE
 from vgpu_kubectl._installed.remedies import tailor
 from vgpu_kubectl._installed.workloads import PLUGINS, REINSTALL, Installation
 from vgpu_kubectl.api import Api
-from vgpu_kubectl.cluster import Object
+from vgpu_kubectl.cluster import Object, read_cluster
 from vgpu_kubectl.doctor import (
     _autoscaler_checks,
     _enforcement_checks,
@@ -22,6 +22,7 @@ from vgpu_kubectl.doctor import (
     workload_checks,
 )
 from vgpu_kubectl.doctor._allocation_checks import Allocations
+from vgpu_kubectl.doctor._devices import dynamic_mig
 from vgpu_kubectl.doctor._restore_checks import Leftovers
 from vgpu_kubectl.doctor.finding import Finding, Verdict, good, note, wrong
 from vgpu_kubectl.errors import Forbidden, NotFound
@@ -43,7 +44,7 @@ _MAX_PODS = 5000  # in some clusters, a second scheduler has all pods
 
 def doctor(options: argparse.Namespace, api: Api) -> Answer:
     """The findings, those that are wrong last, so that they are seen. `is_good` is False if one is wrong."""
-    api = api.with_cache("resourceslices")  # five checks need them
+    api = api.with_cache("resourceslices")  # several checks need them
     installation = None
     with suppress(Forbidden):
         installation = read_installation(api, options.node)
@@ -82,7 +83,7 @@ def examine_cluster(api: Api, installation: Installation | None = None) -> Itera
         yield from workload_checks.check_daemon_sets(installation)
         yield from _if_allowed("ConfigMaps", lambda: _examine_plugins(api, installation, has_dra=has_dra))
         yield from _if_allowed("RBAC objects and RuntimeClasses", lambda: _examine_dependencies(api, installation))
-        yield from _if_allowed("the webhook's objects", lambda: examine_webhook(api, installation.namespace))
+        yield from _if_allowed("the webhook's objects", lambda: _examine_webhook(api, installation, has_dra=has_dra))
 
 
 def examine_nodes(api: Api, only: str = "", installation: Installation | None = None) -> Iterator[Finding]:
@@ -100,6 +101,10 @@ def examine_nodes(api: Api, only: str = "", installation: Installation | None = 
             yield from examine_autoscaling(api, installation, only)
         reports, unread = _enforcement.read_reports(api, installation)
         yield from (*_enforcement_checks.check_enforcement(reports), *unread)
+        if "dra-plugin" in installation.services:
+            with suppress(Forbidden):  # the check of the GPUs has reported that
+                obstacles = {node: report.mig_obstacle for node, report in reports.items() if report.mig_obstacle}
+                yield from nodes._examine_dynamic_mig(api, installation, only, obstacles)
     solved = {node: report.solved for node, report in reports.items()}
     yield from _if_allowed("Events of nodes", lambda: nodes._examine_current_events(api, only, installation, solved))
 
@@ -117,6 +122,8 @@ def _examine_classes(api: Api, names: set[str]) -> Iterator[Finding]:
     yield cluster_checks.check_classes(names)
     if driver.HOTPLUG_CLASS not in names:
         yield from cluster_checks.check_without_hotplug_class(api.list_everywhere("resourceslices"))
+    if driver._ADMIN_CLASS not in names:
+        yield from cluster_checks._check_without_admin_class(api.list_everywhere("resourceslices"))
 
 
 def _examine_policies(api: Api, installation: Installation | None) -> Iterator[Finding]:
@@ -195,6 +202,14 @@ def _examine_dependencies(api: Api, installation: Installation) -> Iterator[Find
         for kind, root in roots.items():
             if not find(api, f"{root}/{kind.lower()}s/{name}"):
                 yield wrong(f"the {kind} {name} is missing, so {accounts[name]}", REINSTALL)
+
+
+def _examine_webhook(api: Api, installation: Installation, *, has_dra: bool) -> Iterator[Finding]:
+    finding = None
+    for finding in examine_webhook(api, installation.namespace):
+        yield finding
+    if finding is None and has_dra:
+        yield from dynamic_mig.check_without_webhook(read_cluster(api.list_everywhere("resourceslices"), ()).gpus)
 
 
 def _if_allowed(what: str, check: Callable[[], Iterable[Finding]]) -> Iterator[Finding]:

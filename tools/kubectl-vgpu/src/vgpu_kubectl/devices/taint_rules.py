@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from vgpu_kube.scheduling.devices import DeviceId, selects_device
 from vgpu_kube.scheduling.nodes import untolerated
+from vgpu_kubectl._objects import dynamic_mig
 from vgpu_kubectl.cluster import Cluster, Gpu, Object
 from vgpu_state import driver
 
@@ -34,9 +35,12 @@ def _tainted(gpu: Gpu, rules: Sequence[Object]) -> Gpu:
         return {rule["metadata"]["name"] for rule in rules if selects_device(rule["spec"].get("deviceSelector"), device_id)}
 
     kind = "gpu" if gpu.is_whole_only else "vgpu"
-    found = names("" if gpu.mig_devices else f"{kind}-{gpu.number}")  # only a rule without a device selects ""
+    found = names("" if gpu._is_mig else f"{kind}-{gpu.number}")  # only a rule without a device selects ""
     devices = {_selector(rule).get("device", "") for rule in rules}
     of_migs = [some for one in devices if one.startswith(f"gpu-{gpu.number}-mig-") and (some := names(one))]
+    if gpu.dynamic_mig and not found:
+        tainted = {one: [f"{KIND} {name}" for name in names(one)] for one in devices if one.startswith(f"gpu-{gpu.number}-mig-")}
+        return replace(gpu, dynamic_mig=dynamic_mig.with_taints(gpu.dynamic_mig, tainted))
     if 0 < gpu.mig_devices <= len(of_migs):
         found.update(*of_migs)
     return replace(gpu, taints=(*gpu.taints, *(f"{KIND} {name}" for name in sorted(found)))) if found else gpu

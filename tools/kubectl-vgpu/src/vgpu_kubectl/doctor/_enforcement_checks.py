@@ -16,10 +16,12 @@ _Key = TypeVar("_Key", bound=Hashable)
 _REQUIREMENT = re.compile(rb'^vgpu_dra_driver_limits_missing\{requirement="([\w-]{1,64})"\} ([01])(?:\.0)?$', re.MULTILINE)
 _BUILD = re.compile(rb'^vgpu_dra_library_info\{sha256="([0-9a-f]{64})"\} 1(?:\.0)?$', re.MULTILINE)
 _DEFECT = re.compile(rb'^vgpu_dra_library_defect\{defect="([\w-]{1,64})"\} 1(?:\.0)?$', re.MULTILINE)
+_MIG_OBSTACLE = re.compile(rb'^vgpu_dra_dynamic_mig_unavailable\{reason="([\w-]{1,64})"\} 1(?:\.0)?$', re.MULTILINE)
 
 _GAUGES = {
     "VgpuClaimQuarantined": b"vgpu_dra_quarantined_claims",
     "VgpuConfigurationRejected": b"vgpu_dra_configuration_rejected",
+    "VgpuDynamicMigUnavailable": b"vgpu_dra_dynamic_mig_unavailable",
     "VgpuOtherGpuStack": b"vgpu_dra_other_gpu_stacks",
 }
 
@@ -41,23 +43,26 @@ class Report:
 
     `missing` has the unmet requirements of memory limits in the kernel, and is None if dra-plugin does not report them. `build`
     is the library's SHA-256, or "" without a library. `solved` has the reasons of Events that the report supersedes.
+    `mig_obstacle` is the reason why the node lacks MIG placements that its pool requests, or empty.
     """
 
     missing: frozenset[str] | None
     build: str
     defects: frozenset[str]
     solved: frozenset[str] = frozenset()
+    mig_obstacle: str = ""
 
 
 def parse_report(metrics: bytes) -> Report:
     """The report in Prometheus' text format. Malformed lines are ignored."""
     requirements = _REQUIREMENT.findall(metrics)
-    build = _BUILD.search(metrics)
+    build, obstacle = _BUILD.search(metrics), _MIG_OBSTACLE.search(metrics)
     return Report(
         missing=frozenset(name.decode() for name, value in requirements if value == b"1") if requirements else None,
         build=build[1].decode() if build else "",
         defects=frozenset(name.decode() for name in _DEFECT.findall(metrics)),
         solved=frozenset(_solved(metrics)),
+        mig_obstacle=obstacle[1].decode() if obstacle else "",
     )
 
 

@@ -16,7 +16,8 @@ _OF_READINESS = ("VgpuResourceSlicesRefused", "VgpuNriSessionAway")
 
 def unless_disproved_by_slices(events: Iterable[Object], slices: Sequence[Object]) -> Iterator[Object]:
     with_shares = nodes_with_shares(slices)
-    healthy = {gpu.uuid.lower() for gpu in read_cluster(slices, ()).gpus if gpu.uuid and not gpu.taints}
+    gpus = (gpu for gpu in read_cluster(slices, ()).gpus if not (gpu.dynamic_mig and gpu.dynamic_mig.taints))
+    healthy = {gpu.uuid.lower() for gpu in gpus if gpu.uuid and not gpu.taints}
     for event in events:
         has_limits = event["reason"] == "VgpuLimitsNotKept" and event["involvedObject"]["name"] in with_shares
         has_recovered = event["reason"] == _UNHEALTHY and not healthy.isdisjoint(event.get("message", "").lower().split())

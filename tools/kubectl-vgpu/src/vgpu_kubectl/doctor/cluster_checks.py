@@ -13,6 +13,7 @@ from vgpu_kubectl.doctor.finding import Finding, good, named, note, wrong
 from vgpu_kubectl.documents import has_hotplug_device
 from vgpu_state import driver
 
+_NOT_GPUS = (driver.HOTPLUG_DEVICE, driver._ADMIN_DEVICE)
 DEVICE_CLASSES = ("gpu-manager", "mig-manager", "vgpu-manager")
 POLICIES = ("vgpu-manager-events", "vgpu-manager-requests", "vgpu-manager-slices")
 EXTENSION_POLICY = "vgpu-manager-extensions"
@@ -80,6 +81,12 @@ def check_without_hotplug_class(slices: Iterable[Object]) -> Iterator[Finding]:
         yield wrong(f"the device class {driver.HOTPLUG_CLASS} is missing, so pods that opt in to attach stay Pending", REINSTALL)
 
 
+def _check_without_admin_class(slices: Iterable[Object]) -> Iterator[Finding]:
+    ours = (one["spec"] for one in slices if one["spec"].get("driver") == driver.NAME)
+    if any(device["name"] == driver._ADMIN_DEVICE for spec in ours for device in spec.get("devices") or ()):
+        yield wrong(f"the device class {driver._ADMIN_CLASS} is missing, so admin access waits for idle GPUs", REINSTALL)
+
+
 def check_without_extension_policy(slices: Iterable[Object]) -> Iterator[Finding]:
     """For a cluster that lacks EXTENSION_POLICY. Releases whose nodes reject extensions do not need it."""
     devices = (
@@ -95,7 +102,7 @@ def check_claims(claims: Iterable[Object], *, now: datetime) -> Iterator[Finding
     for claim in claims:
         status, metadata = claim.get("status") or {}, claim["metadata"]
         results = ((status.get("allocation") or {}).get("devices") or {}).get("results") or ()
-        if not any(result.get("driver") == driver.NAME and result["device"] != driver.HOTPLUG_DEVICE for result in results):
+        if not any(result.get("driver") == driver.NAME and result["device"] not in _NOT_GPUS for result in results):
             continue
         name = f"{metadata['namespace']}/{metadata['name']}"
         if _is_old(metadata.get("deletionTimestamp"), now):

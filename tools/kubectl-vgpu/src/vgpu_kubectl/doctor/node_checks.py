@@ -21,6 +21,8 @@ _TAINT_ADVICE = {
     "limits-not-kept": "the node cannot enforce limits; its Event VgpuLimitsNotKept and dra-plugin's log have the reason: "
     "docs/operate/alerts.md#vgpulimitsnotkept",
     "other-gpu-stack": "remove the other GPU stack from the node, or give it other GPUs: docs/migrate/coexistence.md",
+    "mig-blocked": "an instance that is not published occupies their memory slices; check gpu-setup's log and "
+    "`nvidia-smi mig -lgi`: docs/operate/mig.md",
     taint_rules.KIND: "delete the rule when the maintenance is finished: docs/operate/gpu-health.md#drain-a-gpu",
 }
 _ILL = "reset or replace the GPU: docs/operate/gpu-health.md"
@@ -106,9 +108,13 @@ def check_gpus(gpus: Collection[Gpu], serving: Iterable[str]) -> Iterator[Findin
         for taint in gpu.taints:
             tainted[taint].append(f"{gpu.node}/{gpu.number}")
     for taint, places in sorted(tainted.items()):
-        yield wrong(f"these GPUs are unschedulable ({taint}): {named(places)}", _TAINT_ADVICE.get(taint.partition(" ")[0], _ILL))
+        yield wrong(f"these GPUs are unschedulable ({taint}): {named(places)}", _advice_for(taint))
     if gpus and not tainted:
         yield good(f"all GPUs are schedulable ({len(gpus)}), and no other GPU stack advertises them")
+
+
+def _advice_for(taint: str) -> str:
+    return _TAINT_ADVICE.get(taint.partition(" ")[0], _ILL)
 
 
 def nodes_with_shares(slices: Iterable[Object]) -> set[str]:

@@ -17,6 +17,7 @@ EFFECTS = {
     "device-plugin": "pods that request nvidia.com/gpu or MIG resources cannot start",
     "monitor": "GPU usage is unknown",
     "mps": "GPUs cannot be shared through MPS",
+    "gpu-setup": "MIG instances cannot be created or destroyed, and time slices cannot be set",
     "idle": "the enforcement library is not installed or updated",
 }
 """What fails without a container."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -16,6 +17,8 @@ from vgpu_kubectl.services import is_ready
 from vgpu_state import driver
 
 UNINSTALLED = f"the DRA driver {driver.NAME} is not installed; install vgpu-manager: docs/operate/install.md"
+# By a word in the error of Prepare: the container that is needed. Its component has the same name.
+_HELPERS = {"gpu-setup": "gpu-setup", "MPS": "mps"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,6 +40,20 @@ def read_driver(api: Api, node: str) -> Driver:
     if ready := [changed_at(pod, "Ready") for pod in pods.values() if is_ready(pod)]:
         return Driver(ready_since=min(ready))
     return Driver(faults=tuple(f"{name} on {node} is not ready: {fault}" for (_, name), fault in _faults(api, pods).items()))
+
+
+def read_helper_faults(api: Api, node: str, warnings: Iterable[str]) -> Iterator[str]:
+    """What is wrong with gpu-setup or the MPS daemon on the node, if a failed Prepare names it and the user can see its pod."""
+    failures = " ".join(one for one in warnings if "Prepare" in one)
+    needed = [service for word, service in _HELPERS.items() if word in failures]
+    with suppress(ApiFailed):
+        installed = read_installation(api, node).pods if needed else ()
+        for service in needed:
+            pods = {pod["metadata"]["name"]: pod for pod in installed if service in services_of(pod)}
+            if not pods:
+                yield f"no {service} pod runs on {node}; add components/{service} (Helm: components.{service}=true)"
+            elif not any(map(is_ready, pods.values())):
+                yield from (f"{name} on {node} is not ready: {fault}" for (_, name), fault in _faults(api, pods).items())
 
 
 def is_uninstalled(api: Api) -> bool:

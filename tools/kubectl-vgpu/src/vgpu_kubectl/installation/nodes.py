@@ -14,6 +14,7 @@ from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object, read_cluster
 from vgpu_kubectl.devices.taint_rules import with_taint_rules
 from vgpu_kubectl.doctor import _autoscaler_checks, _event_checks, _restore_checks, node_checks, volume_checks, workload_checks
+from vgpu_kubectl.doctor._devices import dynamic_mig
 from vgpu_kubectl.doctor.finding import Finding, Verdict, named, note
 from vgpu_kubectl.errors import ApiFailed, Forbidden, NotFound
 from vgpu_kubectl.installation.reading import on_node
@@ -68,6 +69,11 @@ def examine_gpus(api: Api, installation: Installation, only: str) -> Iterator[Fi
         found = {name: advertised(node) for node in nodes if (name := node["metadata"]["name"]) in with_plugin}
         found |= api.at_once(lambda node: _current(api, installation, node, found[node]), found, within_s=2 * _TIMEOUT_S)
         yield from node_checks.check_resources(found, published={gpu.node for gpu in gpus})
+
+
+def _examine_dynamic_mig(api: Api, installation: Installation, only: str, obstacles: Mapping[str, str]) -> Iterator[Finding]:
+    gpus = read_cluster(_slices(api, only), ()).gpus
+    return dynamic_mig.check_nodes(gpus, node_checks.services_by_node(installation.pods), obstacles)
 
 
 def examine_events(api: Api, only: str, *, library_checked: Collection[str] = ()) -> Iterator[Finding]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
+from vgpu_kubectl._objects import dynamic_mig
 from vgpu_kubectl.cluster import Cluster, Gpu, Object
 from vgpu_kubectl.documents import Offered, is_whole_gpu, read_slices
 from vgpu_state import driver
@@ -31,12 +32,15 @@ def read_dra_state(document: Object) -> DraState:
     owners, published = document.get("owners") or {}, document.get("published_devices")
     if published is None:
         return DraState(owners=owners, taints=None)
-    capacities = document.get("published_capacities") or {}
-    devices = [{"name": name, "taints": taints, "capacity": capacities.get(name)} for name, taints in published.items()]
+    capacities, attributes = document.get("published_capacities") or {}, document.get("published_mig_attributes") or {}
+    devices = [
+        {"name": name, "taints": taints, "capacity": capacities.get(name), "attributes": attributes.get(name)}
+        for name, taints in published.items()
+    ]
     gpus = read_slices([{"spec": {"driver": driver.NAME, "devices": devices}}])
     return DraState(
         owners=owners,
-        taints={number: gpu.taints for (_, number), gpu in gpus.items()},
+        taints={number: _taints(gpu) for (_, number), gpu in gpus.items()},
         whole_only=frozenset(number for (_, number), gpu in gpus.items() if gpu.is_whole_only),
         offered={number: gpu for (_, number), gpu in gpus.items()},
     )
@@ -50,9 +54,34 @@ def with_unavailable(cluster: Cluster, dra: DraState | None, advertised: Mapping
     whole_only = dra.whole_only if dra else frozenset()
     gpus = (
         replace(gpu, taints=gpu.taints or _reasons(gpu, dra, advertised.get(gpu.uuid)), is_whole_only=gpu.number in whole_only)
-        for gpu in (_with_oversubscription(one, dra.offered.get(one.number) if dra else None) for one in cluster.gpus)
+        for gpu in (_with_offered(one, dra.offered.get(one.number) if dra else None) for one in cluster.gpus)
     )
     return replace(cluster, gpus=tuple(gpus))
+
+
+def _taints(gpu: Offered) -> tuple[str, ...]:
+    return dynamic_mig.common_taints(gpu.migs) if any(one.is_placement for one in gpu.migs) else gpu.taints
+
+
+def _with_offered(gpu: Gpu, offered: Offered | None) -> Gpu:
+    """The monitor knows only the MIG instances that exist, and a claim's record does not have their size."""
+    allocated = {one.device for one in gpu.holders if not one.has_admin_access}
+    layout = dynamic_mig.lay_out(offered.migs, allocated) if offered else None
+    if offered is None or layout is None:
+        return _with_oversubscription(gpu, offered)
+    sizes, percent, memory = dict(offered.mig_bytes), dict(offered.mig_percent), dynamic_mig.most_bytes(offered.mig_bytes)
+    holders = tuple(
+        replace(one, memory_bytes=sizes[one.device], cores_percent=percent[one.device]) if one.device in percent else one
+        for one in gpu.holders
+    )
+    return replace(
+        gpu,
+        dynamic_mig=layout,
+        mig_devices=len(layout.instances),
+        memory_bytes=memory,
+        physical_memory_bytes=memory,
+        holders=holders,
+    )
 
 
 def _with_oversubscription(gpu: Gpu, offered: Offered | None) -> Gpu:

@@ -12,6 +12,7 @@ from vgpu_kubectl.documents import gpu_number, is_whole_gpu
 from vgpu_kubectl.errors import ApiFailed
 from vgpu_kubectl.pod_parts import Amount, Part, as_addition, with_additions
 from vgpu_kubectl.use import total
+from vgpu_state import driver
 from vgpu_state.claims import Binding, ClaimRecord, HolderState, PreparedResult, PreparedVgpu
 from vgpu_state.errors import StorageFailed, VgpuError
 from vgpu_state.layout import Layout
@@ -52,12 +53,19 @@ def read_claims(manager_dir: PurePosixPath) -> tuple[list[KnownClaim], list[str]
     return found, faults
 
 
-def cluster_of(claims: Iterable[KnownClaim]) -> Cluster:
-    """The GPUs on which there are claims. The tree does not know how large they are."""
+def cluster_of(claims: Iterable[KnownClaim], gpus: Iterable[Gpu] = ()) -> Cluster:
+    """The GPUs on which there are claims. The tree does not know how large they are.
+
+    The device `admin` does not have a GPU's number in its name. Its claims are shown on `gpus`, and on those with other claims.
+    """
+    results = [(claim, result) for claim in claims if not claim.record.is_hotplug for result in claim.record.results]
+    numbers = {gpu.uuid: gpu.number for gpu in gpus}
+    numbers |= {one.gpu_uuid: gpu_number(one.device) or 0 for _, one in results if one.device != driver._ADMIN_DEVICE}
     by_gpu: defaultdict[tuple[str, int, str], list[Holder]] = defaultdict(list)
-    for claim in claims:
-        for result in () if claim.record.is_hotplug else claim.record.results:
-            place = str(result.pool), gpu_number(result.device) or 0, str(result.gpu_uuid)
+    for claim, result in results:
+        if result.gpu_uuid in numbers:
+            number = gpu_number(result.device)
+            place = str(result.pool), numbers[result.gpu_uuid] if number is None else number, str(result.gpu_uuid)
             by_gpu[place].append(_holder(claim, result))
     return Cluster(
         gpus=tuple(

@@ -42,7 +42,8 @@ class NodeSource:
         if isinstance(use, NodeUse):
             self._notes = [*(f"{sentence}." for sentence in use.unknown), *faults]
             advertised = {gpu.uuid: gpu.advertised_devices for gpu in use.gpus}
-            return with_unavailable(with_holders(gpus_of(use), cluster_of(claims)), dra, advertised)
+            gpus = gpus_of(use)
+            return with_unavailable(with_holders(gpus, cluster_of(claims, gpus)), dra, advertised)
         self._notes = [f"Based on the claim records, so GPUs without claims are not shown: {use}.", *faults]
         return with_unavailable(cluster_of(claims), dra, {})
 

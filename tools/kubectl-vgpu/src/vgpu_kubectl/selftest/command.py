@@ -35,6 +35,8 @@ def selftest(options: argparse.Namespace, api: Api) -> Answer:
     job = ProbeJob(api)
     run = Run(api, job, node=options.node, limit_bytes=options.memory, timeout_s=options.timeout, scope=scope)
     checks = _run_and_delete(run, job)
+    if checks[-1].result == "pass":
+        checks += run._checks_after_cleanup()
     if run.scope.kind == _kinds.SHARE and _has_passed([check for check in checks if check.name != "monitor"]):
         job = ProbeJob(api)
         attach = AttachRun(api, job, node=run.node, limit_bytes=options.memory, timeout_s=options.timeout)
@@ -64,7 +66,7 @@ def _in_order(checks: Sequence[Check], scope: _kinds.Scope) -> list[Check]:
     if scope.kind in ("", _kinds.SHARE):
         return with_skipped(checks)
     of_kind = ("below-limit", "above-limit", "second-process", "monitor") if scope.is_share else ("device", "kernel")
-    return with_skipped(checks, ("pod", "cuda", *of_kind))
+    return with_skipped(checks, ("pod", "cuda", *of_kind, *(("above-limit", "monitor", "destroyed") if scope.is_dynamic else ())))
 
 
 def _lines(checks: Sequence[Check]) -> Iterator[str]:

@@ -2,23 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 
 from vgpu_kubectl import services
 from vgpu_kubectl._diagnosis.pod import diagnose
 from vgpu_kubectl.api import Api
-from vgpu_kubectl.cluster import Object
+from vgpu_kubectl.cluster import Object, read_cluster
 from vgpu_kubectl.doctor.node_checks import LABEL
+from vgpu_kubectl.documents import gpu_number
 from vgpu_kubectl.errors import ApiFailed, Forbidden, NotFound
 from vgpu_kubectl.installation.reading import on_node
 from vgpu_kubectl.selftest import _offers
 from vgpu_kubectl.selftest.job import ProbeJob, poll
 from vgpu_kubectl.selftest.policy import _kinds, manifests, monitor_check, pod_check
+from vgpu_kubectl.selftest.policy._verdicts import instance
 from vgpu_kubectl.selftest.policy._verdicts.device import judge_device
 from vgpu_kubectl.selftest.policy._verdicts.share import judge_share
 from vgpu_kubectl.selftest.policy.check import Check, failed, passed, skipped
 from vgpu_state.files.selftest_log import ProbeStep, decode_results
+from vgpu_state.usage import NodeUse
 
 _BLOCKED_S = 15  # longer than the scheduler's backoff: the pod can be unschedulable only because it is older than its claim
 _MONITOR_TIMEOUT_S = 5
@@ -41,6 +44,7 @@ class Run:
         self._job = job
         self._limit_bytes = limit_bytes
         self._timeout_s = timeout_s
+        self._instance_gpu: int | None = None  # the number of the GPU on which the monitor has seen the pod's dynamic instance
 
     def checks(self) -> Iterator[Check]:
         """Runs the test. The caller deletes the Job."""
@@ -55,7 +59,9 @@ class Run:
 
     def _steps(self) -> Iterator[Check]:
         node = self._read_node()
-        self.scope = scope = replace(self.scope, kind=_offers.choose_kind(self._api, node, self.scope.kind))
+        kind = _offers.choose_kind(self._api, node, self.scope.kind)
+        is_dynamic = kind == _kinds.MIG and _kinds.has_placements(self._read_slices())
+        self.scope = scope = replace(self.scope, kind=kind, is_dynamic=is_dynamic)
         plan = _kinds.plan_trials(scope, self._timeout_s)
         trials_s = self._timeout_s + _kinds.compute_duration_s(plan)
         lifetime_s = self._timeout_s * 3 // 2 + trials_s + _MONITOR_TIMEOUT_S
@@ -71,6 +77,32 @@ class Run:
             yield skipped("compute", "only the kind `share` has a compute limit")
         if scope.is_share and ProbeStep.SECOND_ABOVE in decode_results(log):
             yield self._wait_for_monitor(pod, log)
+        if scope.is_dynamic:
+            yield self._wait_for_instance(pod)
+
+    def _checks_after_cleanup(self) -> Iterator[Check]:
+        """Whether the dynamic instance is gone. Only a monitor that has seen it can tell."""
+        if self._instance_gpu is None:
+            return
+        try:
+            yield self._poll_monitor("destroyed", self._judge_destroyed)
+        except ApiFailed as failure:
+            yield failed("destroyed", str(failure), pod_check.DOCTOR)
+
+    def _judge_destroyed(self, usage: NodeUse) -> Check:
+        gpus = read_cluster(self._read_slices(), self._api.list_everywhere("resourceclaims")).gpus
+        gpu = next((one for one in gpus if (one.node, one.number) == (self.node, self._instance_gpu)), None)
+        if "resourceclaims" in self._api.hidden:
+            return skipped("destroyed", "you lack permission to list all resourceclaims, which account for the other instances")
+        if gpu is None:
+            return failed("destroyed", f"GPU {self._instance_gpu} is no longer published", pod_check.DOCTOR)
+        return instance.judge_destroyed(usage, gpu)
+
+    def _wait_for_instance(self, pod: Object) -> Check:
+        check = self._poll_monitor("monitor", lambda usage: instance.judge_created(usage, pod["metadata"]["uid"]))
+        if check.result == "pass" and (device := self._read_allocated()):
+            self._instance_gpu = gpu_number(device["name"])
+        return check
 
     def _plan_pod(self, node: Object | None) -> tuple[Object, Object]:
         """The spec of a pod that runs the basic steps, and that of the installed pod which it is modeled on."""
@@ -140,17 +172,22 @@ class Run:
         return self._api.list_everywhere("resourceslices", **on_node(self.node or ""))
 
     def _wait_for_monitor(self, pod: Object, log: str) -> Check:
-        """Retries until the reading is right, because the monitor polls the GPU at intervals."""
-        node, uid = pod["spec"]["nodeName"], pod["metadata"]["uid"]
+        uid = pod["metadata"]["uid"]
         least_bytes = monitor_check.least_usage_bytes(decode_results(log), self._read_slices(), self._limit_bytes)
+        return self._poll_monitor(
+            "monitor", lambda usage: monitor_check.judge_usage(usage, uid, least_bytes=least_bytes, limit_bytes=self._limit_bytes)
+        )
+
+    def _poll_monitor(self, name: str, judge: Callable[[NodeUse], Check]) -> Check:
+        """Retries until the reading is right, because the monitor polls the GPU at intervals."""
         for _ in poll(self._timeout_s / 2):
-            usage = services.read_use(self._api, node, timeout_s=_MONITOR_TIMEOUT_S)
+            usage = services.read_use(self._api, self.node or "", timeout_s=_MONITOR_TIMEOUT_S)
             if not isinstance(usage, str):
-                check = monitor_check.judge_usage(usage, uid, least_bytes=least_bytes, limit_bytes=self._limit_bytes)
+                check = judge(usage)
             elif usage in services.WITHOUT_MONITOR:
-                check = skipped("monitor", usage)
+                check = skipped(name, usage)
             else:
-                check = failed("monitor", usage, monitor_check.REMEDY)
+                check = failed(name, usage, monitor_check.REMEDY)
             if check.result != "fail":
                 break
         return check

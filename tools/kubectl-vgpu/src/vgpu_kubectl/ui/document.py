@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Container, Iterable, Mapping
+from dataclasses import replace
 from itertools import groupby
 
 from vgpu_kube.documents import MutableDocument
 from vgpu_kubectl._advice.sizes import is_idle
 from vgpu_kubectl._model.source import BudgetUse
+from vgpu_kubectl._objects import dynamic_mig
 from vgpu_kubectl.cluster import ClassicNode, Cluster, Gpu, Holder
 from vgpu_kubectl.summary import is_compute_oversubscribed, is_memory_oversubscribed
 from vgpu_kubectl.ui._trend import describe_trend
@@ -28,6 +30,9 @@ def _describe_page(cluster: Cluster, uses: Iterable[NodeUse], budgets: Iterable[
     monitored = {use.node: use.gpus for use in uses if use.gpus}
     shown = {gpu.uuid.lower() for gpu in cluster.gpus}  # a monitor also reports GPUs that belong to another stack
     reports = {gpu.uuid.lower(): gpu for gpus in monitored.values() for gpu in gpus if gpu.uuid.lower() in shown}
+    for gpu in cluster.gpus:
+        if gpu.dynamic_mig and (report := reports.get(gpu.uuid.lower())):  # its instances of the moment are not its capacity
+            reports[gpu.uuid.lower()] = replace(report, mig_memory_bytes=gpu.memory_bytes)
     return {
         "nodes": _nodes(cluster, monitored, reports),
         "budgets": [_budget(one) for one in budgets],
@@ -80,6 +85,7 @@ def _gpu(gpu: Gpu, reports: _Reports) -> Document:
         **_said(
             taints=gpu.taints,
             mig_devices=gpu.mig_devices or None,
+            dynamic_mig=_dynamic_mig(gpu),
             memory_used_mib=_mib(gpu.memory_used_bytes),
             compute_used_percent=gpu.compute_used_percent,
             physical_mib=_mib(gpu.physical_memory_bytes or None),
@@ -89,6 +95,14 @@ def _gpu(gpu: Gpu, reports: _Reports) -> Document:
             trend=describe_trend([report]) if report else None,
         ),
     }
+
+
+def _dynamic_mig(gpu: Gpu) -> Document | None:
+    if gpu.dynamic_mig is None:
+        return None
+    instances, free_slices, fits = dynamic_mig.shown(gpu.dynamic_mig, is_schedulable=not gpu.taints)
+    profiles = {one.device: one.profile for one in gpu.dynamic_mig.instances}
+    return {"instances": instances, "free_slices": free_slices, "fits": fits, "profiles": profiles}
 
 
 def _part(holder: Holder, sharers: int) -> Document:

@@ -79,9 +79,16 @@ def _fewest_on(placement: Placement, node: Node, groups: Sequence[Sequence[Names
     everyone = list(chain(*sorted(groups, key=len, reverse=True)))
     if not everyone or not placement.fits(node, NOBODY.union(*everyone)):
         return NOBODY
-    starts = [*([names] for names in chain(*groups)), *groups, everyone]
-    ways = (_minimal(placement, node, one) for one in starts if placement.fits(node, NOBODY.union(*one)))
+    ways = _ways(placement, node, [[names] for names in chain(*groups)])
+    if all(len(gone) > 1 for gone in ways):
+        ways += _ways(placement, node, [*groups, everyone])
     return min(ways, key=lambda gone: (len(gone), -len(allocations_on(node, gone))))
+
+
+def _ways(placement: Placement, node: Node, starts: Sequence[Sequence[Names]]) -> list[Names]:
+    """MIG placements overlap, so most starts occur many times."""
+    distinct = dict.fromkeys(tuple(dict.fromkeys(one)) for one in starts if one)
+    return [_minimal(placement, node, one) for one in distinct if placement.fits(node, NOBODY.union(*one))]
 
 
 def _minimal(placement: Placement, node: Node, holders: Sequence[Names]) -> Names:

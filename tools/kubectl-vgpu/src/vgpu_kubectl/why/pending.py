@@ -18,6 +18,7 @@ from vgpu_kubectl._model.events import scheduling_condition
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.pod_parts import claim_names
 from vgpu_kubectl.why import advice, resources, shares, unknowns
+from vgpu_kubectl.why._devices import admin, dynamic_mig
 from vgpu_kubectl.why.placement import Placement
 from vgpu_kubectl.why.snapshot import Snapshot, full_name
 
@@ -164,6 +165,7 @@ def _judge_room(placement: Placement, pod: Object, unchecked: Sequence[str], *, 
         reasons += advice.explain_priority(placement, pod)
     if holders and placement.requests and "devicetaintrules" in placement.snapshot.hidden:
         reasons.append("this assumes that no DeviceTaintRule applies; you lack permission to list them")
+    reasons += [*admin.explain_busy(placement), *dynamic_mig.explain_room(placement)]
     reasons += [*shares.explain_unavailable(placement), *_explain_excluded(placement)]
     return Verdict(reasons=reasons, fits=False, fits_without=holders)
 

@@ -64,6 +64,9 @@ class Placement:
     def fits_alone(self, request: Request, node: Node) -> bool:
         return self._allocate([[[request]]], node, NOBODY) is not None
 
+    def _fits_when_idle(self, request: Request, node: Node) -> bool:
+        return self._allocate([[[request]]], node, NOBODY.union(*(one.holders for one in node.holdings))) is not None
+
     def check_constraints(self) -> None:
         """Raises Undecided if allocationMode All violates a constraint on any node: that error also blocks the other nodes."""
         for request in (one for one in self.requests if one.constraints and not one.asked.count):

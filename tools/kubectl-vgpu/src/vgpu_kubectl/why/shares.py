@@ -22,12 +22,14 @@ from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import untolerated
 from vgpu_kubectl._model.requests import OURS, Classes
 from vgpu_kubectl.cluster import Cluster, Gpu, Object
-from vgpu_kubectl.documents import gpu_number
+from vgpu_kubectl.documents import _shown_taint
+from vgpu_kubectl.why._devices import admin, dynamic_mig
+from vgpu_kubectl.why._devices.words import listed as listed
+from vgpu_kubectl.why._devices.words import shown_place as shown_place
 from vgpu_kubectl.why.placement import Placement, allocations_on
 from vgpu_kubectl.why.snapshot import Node
 from vgpu_state import driver
 
-_MAX_NAMED = 5
 _ByNode = dict[Node, list[PoolDevice]]
 
 
@@ -40,7 +42,8 @@ def explain_placement(placement: Placement) -> list[str]:
     requests = [request for claim in (*placement.claims, *by_dra) for request in claim]
     unserved = [request for request in requests if not any(placement.fits_alone(one, node) for one in request for node in nodes)]
     if unserved or len(requests) < 2 or any(placement.allocate(node) is not None for node in nodes):
-        return [message for request in unserved for one in request for message in _explain(one, placement)]
+        found = [message for request in unserved for one in request for message in _explain(one, placement)]
+        return list(dict.fromkeys(found))
     wishes = "; ".join(f"{request[0].asked.request}: {_wish(request[0].asked)}" for request in requests)
     return [
         f"each request fits alone, but no node has room for all of them at once{_under(placement.requests)} ({wishes}); "
@@ -54,12 +57,11 @@ def explain_unavailable(placement: Placement) -> Iterator[str]:
     pairs = ((request, node) for request in placement.requests for node in placement.eligible)
     selected = ((request, one) for request, node in pairs for one in request.select(node.devices))
     for request, device in selected:
-        taints = untolerated(device.taints, request.tolerations)
+        taints = () if dynamic_mig.is_placement(device) else untolerated(device.taints, request.tolerations)
         if any(one["key"] == driver.RETIRED_KIND_TAINT for one in taints):
             switching.add(device.node)
         elif taints:
-            shown = (f"{one['key'].rpartition('/')[2]} {one.get('value', '')}".strip() for one in taints)
-            tainted[shown_place(device)] = ", ".join(shown)
+            tainted[shown_place(device)] = ", ".join(map(_shown_taint, taints))
         if device.pool.missing_slices:
             incomplete.add(device.node)
     if tainted:
@@ -87,15 +89,6 @@ def explain_selectors(asked: Asked, devices: Sequence[PoolDevice]) -> list[str]:
     ]
 
 
-def shown_place(device: PoolDevice) -> str:
-    number = gpu_number(device.id.device) if device.id.driver == driver.NAME else None
-    return f"{device.node}, device {device.id.device}" if number is None else f"{device.node}, GPU {number}"
-
-
-def listed(names: Sequence[str], separator: str = ", ") -> str:
-    return separator.join(names[:_MAX_NAMED]) + (f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else "")
-
-
 def explain_requests(requests: Sequence[Sequence[Asked]], gpus: Sequence[Gpu], classes: Classes = OURS) -> list[str]:
     """Deprecated: use `explain_placement`."""
     from vgpu_kubectl.deprecated import shares
@@ -118,13 +111,44 @@ def explain_classic(pod: Object, cluster: Cluster) -> str | None:
 
 
 def _explain(request: Request, placement: Placement) -> list[str]:
-    asked, who = request.asked, f"request {request.asked.request}"
+    asked = request.asked
     everywhere = [one for node in placement.nodes for one in node.devices]
     of_class = [
         one for one in everywhere if evaluate(placement.snapshot.classes.selectors[asked.device_class], one.known) is True
     ]
     if misspelt := list(explain_capacities(asked)):
         return misspelt
+    if found := admin.explain_unpublished(asked, placement) or _explain_dynamic_mig(request, of_class, placement):
+        return found
+    return _explain_devices(request, of_class, everywhere, placement)
+
+
+def _explain_dynamic_mig(request: Request, of_class: Sequence[PoolDevice], placement: Placement) -> list[str]:
+    """Nothing if the request matches no placement that the pod could use, for another reason than its profile."""
+    asked, nodes = request.asked, placement.eligible
+    if not any(map(dynamic_mig.is_placement, of_class)):
+        return []
+    if found := list(dynamic_mig.explain_profile(asked, of_class)):
+        return found
+    matching = {node: some for node in nodes if (some := request.select(node.devices))}
+    placements = [(node, one) for node, some in matching.items() for one in some if dynamic_mig.is_placement(one)]
+    if asked.kind is not Kind.MIG or not placements:
+        return []
+    devices = [one for some in matching.values() for one in some]
+    if impossible := dynamic_mig.explain_size(asked, devices) or dynamic_mig.explain_all(asked, devices):
+        return [impossible]
+    large = [(node, one) for node, one in placements if request._consumption(one) is not None and not one.pool.missing_slices]
+    usable = [(node, one) for node, one in large if not dynamic_mig.closing_taints(one, request)]
+    if usable and asked.count == 1 and not any(placement.fits_alone(replace(request, constraints=()), one) for one in matching):
+        return [dynamic_mig.explain_slices(asked, usable)]
+    never = _explain_never(asked, matching, placement, "")
+    return never or [f"request {asked.request} needs {_wish(asked)}{_shortage(request, matching, placement)}"]
+
+
+def _explain_devices(
+    request: Request, of_class: Sequence[PoolDevice], everywhere: Sequence[PoolDevice], placement: Placement
+) -> list[str]:
+    asked, who = request.asked, f"request {request.asked.request}"
     anywhere = request.select(of_class)
     if not anywhere and _matches_other_kind(asked, everywhere, placement.snapshot.classes):
         # Without device taints, a node that cannot enforce limits also publishes only whole GPUs.
@@ -163,7 +187,7 @@ def _explain_unpublished(asked: Asked, devices: Sequence[PoolDevice]) -> str:
             f"{who} needs a share, and GPUs with unified memory ({whole[0].known.attribute('productName')}) have none; use the "
             "device class gpu-manager, or time-slicing"
         )
-    hints = {Kind.MIG: "; create some with nvidia-smi or NVIDIA's MIG manager", Kind.OTHER: ""}
+    hints = {Kind.MIG: f"; enable dynamic MIG, or create instances in advance: {dynamic_mig.PAGE}", Kind.OTHER: ""}
     return f"{who} needs {_wish(asked)}, but no node publishes any{hints.get(asked.kind, ': run `kubectl vgpu doctor`')}"
 
 

@@ -6,8 +6,10 @@ from argparse import ArgumentTypeError
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
+from vgpu_kube.mig import _is_placement
 from vgpu_kubectl._objects import plugin_resources
 from vgpu_kubectl.cluster import Object
+from vgpu_kubectl.documents import _is_retired
 from vgpu_kubectl.selftest.policy.check import mib
 from vgpu_state import driver
 from vgpu_state.files._selftest_trials import LAUNCH_FUNCTIONS, PLAN_VARIABLE, TrialPlan, encode_plan
@@ -18,14 +20,16 @@ CLASSES = {SHARE: "vgpu-manager", MEMORY_ONLY: driver.MEMORY_ONLY_CLASS, GPU: "g
 COMPUTE_PERCENT = 30
 _KINDS_BY_TYPE = {"vgpu": SHARE, "gpu": GPU, "mig": MIG}
 _WINDOW_MS = 10_000
+_PLACEMENT = f"device.attributes['{driver.NAME}'].uuid == ''"  # a GPU publishes its smallest profile first
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scope:
-    """What to test. `kind` is empty until the user or the run has chosen one."""
+    """What to test. `kind` is empty until the user or the run has chosen one. `is_dynamic`: the MIG device is a placement."""
 
     kind: str = ""
     has_compute: bool = False
+    is_dynamic: bool = False
 
     @property
     def is_share(self) -> bool:
@@ -60,9 +64,16 @@ def published(slices: Iterable[Object]) -> list[str]:
     found = {
         MEMORY_ONLY if attribute(one, driver.MEMORY_ONLY) else _KINDS_BY_TYPE.get(str(attribute(one, "type")))
         for _, one in _devices(slices)
-        if not any(taint["key"] == driver.RETIRED_KIND_TAINT for taint in one.get("taints") or ())
+        if not _is_retired(one)
     }
     return [kind for kind in CLASSES if kind in found]
+
+
+def has_placements(slices: Iterable[Object]) -> bool:
+    """Whether a node of these ResourceSlices creates MIG instances for new claims."""
+    placements = (one for _, one in _devices(slices) if _is_placement(one.get("attributes") or {}))
+    closed = (driver._MIG_RETIRED_TAINT, driver._MIG_BLOCKED_TAINT)
+    return any(all(taint["key"] not in closed for taint in one.get("taints") or ()) for one in placements)
 
 
 def advertised(nodes: Iterable[Object]) -> list[str]:
@@ -111,6 +122,8 @@ def adapt_claim(claim: Object, scope: Scope) -> Object:
     metadata = claim["metadata"]
     if scope.is_share:
         exactly = request["exactly"] | exactly
+    if scope.is_dynamic:
+        exactly["selectors"] = [{"cel": {"expression": _PLACEMENT}}]
     if scope.measures_compute:
         exactly |= {"capacity": {"requests": request["exactly"]["capacity"]["requests"] | {"cores": str(COMPUTE_PERCENT)}}}
         metadata = metadata | {"annotations": {"nvidia.com/vgpu-compute-policy": "fixed"}}

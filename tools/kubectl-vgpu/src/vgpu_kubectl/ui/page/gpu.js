@@ -7,7 +7,7 @@ import { count, duration, memory, memoryOf, percent } from './policy/amounts.js'
 import { share } from './policy/bars.js';
 import { isUnhealthy } from './policy/search.js';
 import { tones } from './policy/tones.js';
-import { isKnown } from './policy/usage.js';
+import { isKnown, occupied } from './policy/usage.js';
 import { fillChart, makeChart } from './usage/chart.js';
 
 export function makeGpu() {
@@ -38,22 +38,23 @@ export function fillGpu(row, { gpu, lit }) {
     key: `${part.names[0]} ${part.claim} ${part.device}`,
     look: [looks[index], part.idle_s && 'idle', lit && !lit.has(part) && 'dim'].filter(Boolean).join(' '),
     title: part.names.join(', '),
-    facts: factsOfPart(part),
+    facts: [...factsOfPart(part), ['MIG profile', gpu.dynamic_mig?.profiles[part.device]]],
   }));
   fillBar(memoryBar, gpu.parts.map((part, index) => ({
     ...pieces[index],
-    size: (part.memory_mib || 1) / (part.sharers || 1), // unified memory has no size, and its holder fills the bar
+    // Unified memory has no size, and its holder fills the bar.
+    size: part.admin ? 0 : (part.memory_mib || 1) / (part.sharers || 1),
     use: share(part.memory_used_mib, part.memory_mib),
     peak: share(part.memory_peak_mib, part.memory_mib),
-    label: shortName(part),
-    amount: [part.memory_mib && memory(part.memory_mib), part.sharers && 'shared', part.idle_s && 'idle'].filter(Boolean).join(' '),
+    label: part.admin ? `${shortName(part)} (admin)` : shortName(part),
+    amount: part.admin ? '' : amountOf(part, gpu),
   })), { whole: gpu.memory_mib, rest: gpu.has_room ? freeMemory(gpu) : [whyUnavailable(gpu)] });
   followNames(memoryBar);
   fillBar(computeBar, gpu.parts.map((part, index) => ({
     ...pieces[index],
-    size: part.compute_percent / (part.sharers || 1),
+    size: occupied(part, 'compute_percent'),
     use: share(part.compute_used_percent, part.compute_percent),
-    label: part.sharers ? 'shared' : known(part.compute_percent, percent),
+    label: part.admin ? '' : part.sharers ? 'shared' : known(part.compute_percent, percent),
   })), { whole: gpu.compute_percent, rest: gpu.has_room ? [percent(gpu.available_percent)] : [], tag: 'span' });
 }
 
@@ -102,7 +103,13 @@ function freeMemory(gpu) {
 
 function whyUnavailable(gpu) {
   if (isUnhealthy(gpu)) return 'unschedulable';
+  if (gpu.dynamic_mig) return 'no profile fits';
   return gpu.given_percent >= gpu.compute_percent ? 'no compute left' : 'unavailable';
+}
+
+function amountOf(part, gpu) {
+  const size = gpu.dynamic_mig?.profiles[part.device] ?? (part.memory_mib && memory(part.memory_mib));
+  return [size, part.sharers && 'shared', part.idle_s && 'idle'].filter(Boolean).join(' ');
 }
 
 function shortName({ names }) {
@@ -112,9 +119,9 @@ function shortName({ names }) {
 
 function factsOfPart(part) {
   return [
-    ['Memory', withUse(known(part.memory_mib, memory), part.memory_used_mib, memory)],
+    ['Memory', withUse(part.admin ? '' : known(part.memory_mib, memory), part.memory_used_mib, memory)],
     ['Peak memory', isKnown(part.memory_peak_mib) ? memory(part.memory_peak_mib) : ''],
-    ['Compute', withUse(known(part.compute_percent, percent), part.compute_used_percent, percent)],
+    ['Compute', withUse(part.admin ? '' : known(part.compute_percent, percent), part.compute_used_percent, percent)],
     ['Idle', part.idle_s ? `for ${duration(part.idle_s)}` : ''],
     ['Claim', part.extensions?.includes(part.claim) ? '' : part.claim],
     ['Extensions', (part.extensions ?? []).join(', ')],
@@ -133,7 +140,10 @@ function factsOfGpu(gpu) {
     ['Compute', withUse(`${percent(gpu.given_percent)} allocated`, gpu.compute_used_percent, percent)],
     ['Oversubscribed', oversubscriptionOf(gpu)],
     ['Taints', (gpu.taints ?? []).join(', ')],
-    ['MIG', gpu.mig_devices ? count(gpu.mig_devices, 'MIG device') : ''],
+    ['MIG', gpu.dynamic_mig ? 'dynamic' : gpu.mig_devices ? count(gpu.mig_devices, 'MIG device') : ''],
+    ['Instances', gpu.dynamic_mig?.instances],
+    ['Free slices', gpu.dynamic_mig?.free_slices],
+    ['Still fits', gpu.dynamic_mig?.fits],
     ['UUID', gpu.uuid],
   ];
 }
@@ -143,5 +153,5 @@ function known(amount, shown) {
 }
 
 function withUse(amount, used, shown) {
-  return typeof used === 'number' ? `${amount}, ${shown(used)} used` : amount;
+  return [amount, typeof used === 'number' && `${shown(used)} used`].filter(Boolean).join(', ');
 }

@@ -72,7 +72,8 @@ function summarise({ gpus, resources }) {
   const names = [...models].map(([model, number]) => `${number} × ${model.replace(/^NVIDIA /, '') || 'GPU'}`).join(', ');
   const migs = total(gpus.map((gpu) => gpu.mig_devices ?? 0));
   const word = gpus.some((gpu) => gpu.is_memory_oversubscribed && gpu.available_mib) ? 'allocatable' : 'free';
-  return `${freeOf(gpus, resources)} ${word} · ${names}${migs ? ` · ${count(migs, 'MIG device')}` : ''}`;
+  const dynamic = gpus.some((gpu) => gpu.dynamic_mig) && 'dynamic MIG';
+  return [`${freeOf(gpus, resources)} ${word}`, names, dynamic, migs && count(migs, 'MIG device')].filter(Boolean).join(' · ');
 }
 
 function oversubscription({ gpus }) {

@@ -11,7 +11,8 @@ const LABELS = ['Memory used', 'Peak', 'Allocated', 'Compute used', 'Allocated']
 export function drawPods(panel, shares) {
   const rows = limited(panel, shares, { first: 50, step: 200, redraw: () => drawPods(panel, shares) });
   panel.hidden = !shares.length;
-  arrange(panel.querySelector('tbody'), rows, { key: ({ part, place }) => `${part.names[0]} ${place}`, make: makeRow, fill: fillRow });
+  const key = ({ part, place }) => `${part.names[0]} ${place} ${part.device}`; // a pod can have several MIG devices of one GPU
+  arrange(panel.querySelector('tbody'), rows, { key, make: makeRow, fill: fillRow });
 }
 
 function makeRow() {

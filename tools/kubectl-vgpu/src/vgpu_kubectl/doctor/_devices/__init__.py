@@ -1,0 +1,1 @@
+"""Checks of the devices that a node publishes only on request."""

@@ -1,0 +1,1 @@
+"""Explanations for the devices that are neither shares nor whole GPUs."""
