@@ -124,7 +124,7 @@ class Cluster:
         """The scheduler's CPU time from the pod's creation to its first decision."""
         name, scheduler = f"case-{next(self._numbers)}", self._plane.pid("kube-scheduler")
         self._api.create(_CLAIMS, case.claim(name))
-        container = {"name": "main", "image": "never-pulled", "resources": {"claims": [{"name": "gpu"}]}}
+        container = {"name": "main", "image": "never-pulled"}  # the scheduler allocates the claim even if no container uses it
         spec = {"containers": [container], "resourceClaims": [{"name": "gpu", "resourceClaimName": name}]}
         before_ms = cpu_ms(scheduler)
         self._api.create(PODS, {"metadata": {"name": name}, "spec": {**spec, "nodeSelector": {"state": case.state}}})

@@ -9,12 +9,15 @@ from vgpu_testkit.dynamic_mig import dynamic_node
 from vgpu_testkit.kubectl.scheduling import published, with_mig
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.nvidia.mig_layouts import LAYOUTS, PROFILE_IDS
+from vgpu_testkit.webhook import legacy
 from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.mig import OURS, SAME_GPU, mig, mig_claim, publish, validate
 from vgpu_testkit.webhook.objects import creation, devices, metadata, pod, template_of
 from vgpu_testkit.webhook.slices import Object
+from vgpu_webhook.admission import Answer
 from vgpu_webhook.claims.judge import ClaimJudge
 from vgpu_webhook.config import parse_config
+from vgpu_webhook.old_names.judge import OldNames
 from vgpu_webhook.pods.found import Finder
 from vgpu_webhook.pods.judge import PodJudge
 
@@ -81,7 +84,7 @@ async def test_five_devices_with_the_largest_last_are_rejected_with_the_order_th
         ),
         (
             mig_claim(mig(count=7)),
-            f"select one profile in each request, such as {OURS}.profile == '1g.10gb'",
+            f"select one profile in each request, such as {OURS}.profile == '1g.10gb', or request at most 4 such devices",
             mig_claim(mig("1g.10gb", 7)),
         ),
         (mig_claim(mig("2g.20gb", 25)), "request at most 11 such devices per pod", mig_claim(mig("2g.20gb", 11))),
@@ -250,3 +253,15 @@ async def test_extended_resources_are_limited(bench: Bench, pods: PodJudge, reso
     assert await create(20) == (Mentions(f"request at most {most} such devices per pod"),)
     assert await create(most) == ()
     assert await create(most, most) == (STALL,)
+
+
+@pytest.mark.usefixtures("h100")
+@pytest.mark.parametrize(("count", "expected"), [(4, ()), (8, (Mentions("request at most 4 such devices per pod"),))])
+async def test_hami_pod_in_mig_mode_is_limited_by_its_template(bench: Bench, count: int, expected: tuple[str, ...]) -> None:
+    hami = legacy.pod(legacy.box(gpu=count, gpumem=8000), annotations={"nvidia.com/vgpu-mode": "mig"})
+    await OldNames(bench.api, bench.view, unit_mib=1).judge(creation("pods", hami))
+    (name,) = bench.server.names("resourceclaimtemplates")
+    template = bench.server.get("resourceclaimtemplates", name, "lab")
+
+    assert await validate(bench, template, "resourceclaimtemplates") == Answer(refusals=expected)
+    assert not template["spec"]["spec"]["devices"]["constraints"]  # distinct UUIDs would exclude a second placement

@@ -96,3 +96,17 @@ async def test_pod_is_not_told_to_avoid_a_memory_request(bench: Bench) -> None:
 
 async def test_cores_still_get_their_warning(bench: Bench) -> None:
     assert (await validate(bench, mig_claim(mig(cores="20")))).warnings == (Mentions("never be allocated", "cores"),)
+
+
+async def test_distinct_uuids_get_a_warning_because_placements_have_none(bench: Bench) -> None:
+    distinct = {"distinctAttribute": "manager.nvidia.com/uuid"}
+    warning = (
+        "requests r0, r1: distinctAttribute manager.nvidia.com/uuid allows only one MIG device that is created on demand, "
+        "because those have no UUID yet; remove the constraint, or use manager.nvidia.com/parentUUID for different GPUs"
+    )
+    share = devices(memory="1Gi", cores="10")
+
+    assert (await validate(bench, mig_claim(mig(), mig(), constraint=distinct))).warnings == (warning,)
+    assert (await validate(bench, mig_claim(mig(count=2), constraint=distinct))).warnings == (Mentions("r0", "no UUID"),)
+    assert await validate(bench, mig_claim(mig(), share, constraint=distinct)) == Answer()
+    assert await validate(bench, mig_claim(mig(), mig(), constraint={**distinct, "requests": ["r0"]})) == Answer()

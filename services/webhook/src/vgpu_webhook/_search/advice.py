@@ -43,8 +43,8 @@ def advise(steps: _Steps, nodes: frozenset[Node]) -> str:
             changed, words = remedy(before, node)
             advice += [words] if changed != before else []
         if is_admitted(changed, nodes):
-            return ", and ".join(advice)
-    return _fewer(steps, nodes)
+            return ", or ".join(filter(None, (", and ".join(advice), _fewer(steps, nodes))))
+    return _fewer(steps, nodes) or "request fewer devices or alternatives per pod, and list the largest profile first"
 
 
 def _limit(node: Node) -> int:
@@ -110,8 +110,9 @@ def _on_one_gpu(steps: _Steps, node: Node) -> tuple[_Steps, str]:
 
 
 def _fewer(steps: _Steps, nodes: frozenset[Node]) -> str:
+    """The advice to lower the count of a pod's only request. Empty if it has several."""
     first, *others = (option for step in steps for option in step.options)
     for count in range(first.count - 1, 0, -1) if not others else ():
         if is_admitted((replace(steps[0], options=(replace(first, count=count),)),), nodes):
             return f"request at most {count} such devices per pod"
-    return "request fewer devices or alternatives per pod, and list the largest profile first"
+    return ""

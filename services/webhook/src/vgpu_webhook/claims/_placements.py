@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
+from itertools import chain
 
 from vgpu_kube.quantity import shown_bytes, shown_gib
 from vgpu_kube.requests._placements import STATIC_ONLY, model_of, profile_of, rank, select
 from vgpu_kube.requests.asked import Asked, Kind
 from vgpu_kube.requests.hardware import DeviceModel, Hardware
-from vgpu_webhook.admission import Answer
+from vgpu_kube.scheduling.claims import Constraint, read_claim
+from vgpu_state import driver
+from vgpu_webhook.admission import Answer, Document
 
 _NAMED_GB = re.compile(r"\.(\d+)gb", re.ASCII)
 
@@ -35,6 +39,21 @@ def validate_placements(
         if asked.kind is Kind.MIG and not placements and not others:
             unmatched.append(_explain_no_profile(asked, published))
     return Answer(refusals=tuple(errors), warnings=(*warnings, *(unmatched if len(unmatched) == len(alternatives) else ())))
+
+
+def explain_distinct_uuids(spec: Document, requests: Sequence[Sequence[Asked]], hardware: Hardware) -> Iterator[str]:
+    """A warning for each constraint that needs different UUIDs of several MIG devices, if the cluster has placements."""
+    bound: defaultdict[Constraint, dict[str, int]] = defaultdict(dict)
+    for one in chain(*read_claim(spec, requests, {})) if hardware._dynamic_nodes else ():
+        for constraint in one.constraints if one.asked.kind is Kind.MIG and STATIC_ONLY not in one.selectors else ():
+            bound[constraint][one.asked.request.partition("/")[0]] = one.asked.count
+    for constraint, counts in bound.items():
+        if constraint.is_distinct and constraint.attribute == f"{driver.NAME}/uuid" and sum(counts.values()) > 1:
+            yield (
+                f"request{'s' * (len(counts) > 1)} {', '.join(counts)}: distinctAttribute {constraint.attribute} allows only one "
+                "MIG device that is created on demand, because those have no UUID yet; remove the constraint, or use "
+                f"{driver.NAME}/parentUUID for different GPUs"
+            )
 
 
 def _explain_near_miss(asked: Asked, placements: Collection[DeviceModel]) -> Iterator[str]:

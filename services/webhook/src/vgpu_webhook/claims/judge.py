@@ -15,7 +15,7 @@ from vgpu_kube.requests.topology import as_written
 from vgpu_webhook._search.guard import explain_search
 from vgpu_webhook.admission import Answer, Judge, Review
 from vgpu_webhook.claims._admin_access import explain_blocked
-from vgpu_webhook.claims._placements import validate_placements
+from vgpu_webhook.claims._placements import explain_distinct_uuids, validate_placements
 from vgpu_webhook.claims._scheduler_defects import explain_constraints, explain_crash
 from vgpu_webhook.claims.amounts import explain_amounts
 from vgpu_webhook.claims.configuration import _explain_other_drivers, explain_configuration
@@ -74,6 +74,7 @@ class ClaimJudge:
             waiting += chain.from_iterable(explain_oversized(one, _has_dynamic_mig=has_dynamic_mig) for one in chain(*requests))
             waiting += chain.from_iterable(map(self._explain_other_kind, requests))
             waiting += chain.from_iterable(map(self._explain_too_few_gpus, requests))
+            waiting += explain_distinct_uuids(as_written(spec.doc), requests, self._cluster.hardware)
             waiting += explain_constraints(as_written(spec.doc), requests, defects, devices) if defects else ()
         return Answer(refusals=tuple(dict.fromkeys(wrong)), warnings=tuple(dict.fromkeys(waiting)))
 

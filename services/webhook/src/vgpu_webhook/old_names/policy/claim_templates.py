@@ -49,7 +49,8 @@ def claim_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int]) ->
         near = [f"{_REQUEST}/{_wish_name(rank * len(wishes) + i)}" for i in range(len(wishes))]
         constraints.append({"requests": near, "matchAttribute": attribute})
     # This must come last, or older schedulers can allocate one GPU twice: see `vgpu_kube.requests.topology.with_preferences`.
-    constraints.append({"requests": [_REQUEST], "distinctAttribute": f"{driver.NAME}/uuid"})
+    if not placement.is_mig:  # MIG devices are distinct anyway, and those that are created on demand all have an empty UUID
+        constraints.append({"requests": [_REQUEST], "distinctAttribute": f"{driver.NAME}/uuid"})
     return {"devices": {"requests": [_request(wishes * (len(preferred) + 1))], "constraints": constraints}}
 
 
