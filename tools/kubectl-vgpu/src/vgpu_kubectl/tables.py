@@ -224,8 +224,14 @@ def _unavailable(gpus: Iterable[Gpu]) -> tuple[float, float]:
     """The fractions of the unallocated memory and compute that no pod can get."""
     shown = [gpu for gpu in gpus if not gpu.is_hidden]
     memory, compute = sum(gpu.free_bytes for gpu in shown), sum(gpu.free_percent for gpu in shown)
-    lost_memory = memory - sum(gpu.available_bytes for gpu in shown)
-    return lost_memory / (memory or 1), (compute - sum(gpu.available_percent for gpu in shown)) / (compute or 1)
+    lost_compute = compute - sum(gpu.available_percent for gpu in shown)
+    return sum(map(_unavailable_bytes, shown)) / (memory or 1), lost_compute / (compute or 1)
+
+
+def _unavailable_bytes(gpu: Gpu) -> int:
+    """Small MIG profiles add up to a little less than the largest one. That is ignored while it would not show in the bar."""
+    lost = gpu.free_bytes - gpu.available_bytes
+    return 0 if gpu.has_room and 2 * _BAR * lost < gpu.memory_bytes else lost
 
 
 def _bar(used: int | None, given: int, whole: int, unavailable: float = 0) -> str:
