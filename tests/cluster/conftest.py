@@ -4,7 +4,8 @@ A test of the services takes `namespace`, and its pods and claims are deleted af
 consecutive modules share that installation. A module can override the fixture `vgpu` to return:
 
 * `disposable`, if it does not restore the installation;
-* `processes`, to stop the services or change their options.
+* `processes`, to stop the services or change their options;
+* `with_gpu_setup`, for dynamic MIG, sharing settings, the device `admin` and NVIDIA's class names.
 
 A module that takes only `cluster` finds none of our services running. Each pytest process has its own cluster, so a test restores
 whatever it changes outside the default namespace.
@@ -26,6 +27,7 @@ from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.programs import DEFAULT_RELEASE
 from vgpu_simulator.containerd.daemon import find_containerds
 from vgpu_testkit.cluster.vgpu import account
+from vgpu_testkit.cluster.vgpu.gpu_setup import deployed_with_gpu_setup
 from vgpu_testkit.cluster.vgpu.installation import SharedInstallation
 from vgpu_testkit.cluster.vgpu.pods import Namespace, opened
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster, installed
@@ -45,7 +47,7 @@ _GROUPS = {
     "extension_admission webhook_claims webhook_old_names helm_platforms helm_openshift",
     "rollouts": "deployment components typed_commands helm gpu_operator webhook_deployment site webhook_pods",
     "processes": "assignment_modes rolling vgpu_kills playground rollback upgrade token webhook_budgets pool_modes restore "
-    "startup_taint",
+    "startup_taint nvidia_claims dynamic_mig sharing",
 }
 _GROUP_OF = {f"test_{module}": group for group, modules in _GROUPS.items() for module in modules.split()}
 
@@ -112,13 +114,14 @@ def make_cluster(containerd_program: Path, stack: ExitStack) -> Cluster:
 
 
 @pytest.fixture(scope="session")
-def running_cluster(containerd_program: Path, installation: SharedInstallation) -> Iterator[Cluster]:
+def running_cluster(containerd_program: Path, installations: dict[str, SharedInstallation]) -> Iterator[Cluster]:
     """A cluster that lives as long as the run; tests use `cluster`, which has every component running."""
     with ExitStack() as stack:
         cluster = make_cluster(containerd_program, stack)
         stack.enter_context(mounted_tmpfs(cluster.root))
         stack.callback(cluster.stop)
-        stack.callback(installation.remove)
+        for installation in installations.values():
+            stack.callback(installation.remove)
         cluster.start()
         yield cluster
 
@@ -161,21 +164,36 @@ def installation() -> SharedInstallation:
     return SharedInstallation(_HERE / "overlay")
 
 
+@pytest.fixture(scope="session")
+def installations(installation: SharedInstallation) -> dict[str, SharedInstallation]:
+    """By the fixture that uses each. At most one is installed."""
+    return {"shared": installation, "with_gpu_setup": SharedInstallation(_HERE / "overlay-gpu-setup", deployed_with_gpu_setup)}
+
+
 @pytest.fixture(scope="module", autouse=True)
-def isolated_module(request: pytest.FixtureRequest, installation: SharedInstallation) -> Iterator[None]:
-    """Removes the shared installation before a module that does not use it, and after a module with a failure."""
+def isolated_module(request: pytest.FixtureRequest, installations: dict[str, SharedInstallation]) -> Iterator[None]:
+    """Removes a shared installation before a module that does not use it, and after a module with a failure."""
     session, failures = request.session, request.session.testsfailed
-    if not any("shared" in getattr(item, "fixturenames", ()) for item in session.items if item.path == request.path):
-        installation.remove()
+    used = {name for item in session.items if item.path == request.path for name in getattr(item, "fixturenames", ())}
+    for name in installations.keys() - used:
+        installations[name].remove()
     yield
     if session.testsfailed > failures:
-        installation.remove()
+        for installation in installations.values():
+            installation.remove()
 
 
 @pytest.fixture(scope="module")
 def shared(installation: SharedInstallation, running_cluster: Cluster, native: Path) -> Iterator[VgpuCluster]:
     """The product, installed by its manifests and images. The next module reuses it."""
     with installation.use(running_cluster, native) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def with_gpu_setup(installations: dict[str, SharedInstallation], running_cluster: Cluster, native: Path) -> Iterator[VgpuCluster]:
+    """overlay-gpu-setup, with the webhook enabled in `default`. Of eight A100-40GB, 4 to 7 are in MIG mode without instances."""
+    with installations["with_gpu_setup"].use(running_cluster, native) as running:
         yield running
 
 

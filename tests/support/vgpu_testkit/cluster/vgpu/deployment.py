@@ -6,7 +6,7 @@ import json
 import os
 import subprocess
 import sys
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -77,16 +77,24 @@ def gpu_node(cluster: Cluster, native: Path) -> Iterator[Node]:
 
 
 @contextmanager
-def deployed(cluster: Cluster, native: Path, kustomization: Path = PLAYGROUND) -> Iterator[VgpuCluster]:
-    """In the block, the product runs on the cluster's node; afterwards it is gone."""
+def deployed(
+    cluster: Cluster,
+    native: Path,
+    kustomization: Path = PLAYGROUND,
+    *,
+    set_up_gpus: Callable[[Node], None] = lambda _node: None,
+    shares: int = 8,
+) -> Iterator[VgpuCluster]:
+    """In the block, the product runs on the cluster's node; afterwards it is gone. `shares` GPUs are not in MIG mode."""
     with gpu_node(cluster, native) as node:
+        set_up_gpus(node)
         vgpu_node.import_demo_image(cluster.containerd, native, node.root / "image.tar")
         kubectl(cluster, "label", "--overwrite", "node", cluster.node_name, LABEL)
         try:
             # What the webhook refuses is to reach the node here: these tests are about what the node does then.
             kubectl(cluster, "label", "--overwrite", "namespace", "default", f"{UNASKED}=off")
             install(cluster, kustomization)
-            running = VgpuCluster(cluster=cluster, stack=pod_stack(cluster, node))
+            running = VgpuCluster(cluster=cluster, stack=pod_stack(cluster, node), shares=shares)
             running.settle()
             yield running
             assert running.denied_writes() == []

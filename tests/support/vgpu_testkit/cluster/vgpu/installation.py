@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.vgpu.deployment import deployed
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 
+_Deploy = Callable[[Cluster, Path, Path], AbstractContextManager[VgpuCluster]]
+
 
 class SharedInstallation:
     """Installs a kustomization at the first `use`, and keeps it until `remove`."""
 
-    def __init__(self, kustomization: Path) -> None:
+    def __init__(self, kustomization: Path, deploy: _Deploy = deployed) -> None:
+        self._deploy = deploy
         self._kustomization = kustomization
         self._stack = ExitStack()
         self._running: VgpuCluster | None = None
@@ -24,7 +27,7 @@ class SharedInstallation:
     def use(self, cluster: Cluster, native: Path) -> Iterator[VgpuCluster]:
         """The running product. Afterwards the simulated GPUs are restored, and the default namespace has no Events."""
         if self._running is None:
-            self._running = self._stack.enter_context(deployed(cluster, native, self._kustomization))
+            self._running = self._stack.enter_context(self._deploy(cluster, native, self._kustomization))
         running = self._running
         node = running.stack.node
         gpus = json.loads(node.nvml_state.read_text())["gpus"]

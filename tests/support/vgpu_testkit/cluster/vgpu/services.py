@@ -40,6 +40,8 @@ class VgpuCluster:
 
     cluster: Cluster
     stack: Stack
+    shares: int = 8
+    """How many GPUs are published for shares."""
 
     def settle(self) -> None:
         """Returns when every service is ready, nri-plugin is synchronized and the node's devices are published.
@@ -51,7 +53,7 @@ class VgpuCluster:
             asyncio.run(daemon.ready(timeout_s=_READY_S))
         wait_until(self._is_synchronized, "nri-plugin's session is known to dra-plugin")
         self.wait_published()
-        wait_until(lambda: self._vgpus() == 8, "the node's eight vGPUs are published, and can enforce limits")
+        wait_until(lambda: self._vgpus() == self.shares, "the node's vGPUs are published, and can enforce limits")
 
     def wait_published(self) -> None:
         """Returns when the ResourceSlices are those of the running dra-plugin. It is ready before it replaces its predecessor's.
