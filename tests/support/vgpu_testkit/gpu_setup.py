@@ -6,7 +6,7 @@ from pathlib import Path
 
 from vgpu_daemon.kernel import procfs
 from vgpu_dra._gpu_setup.client import SetupClient
-from vgpu_dra._gpu_setup.journal import Journal
+from vgpu_dra._gpu_setup.journal import SetupJournal
 from vgpu_dra._gpu_setup.operations import Operations, Roots
 from vgpu_dra._gpu_setup.publisher import Publisher
 from vgpu_simulator.node.daemons import Daemon
@@ -67,7 +67,7 @@ def in_process(node: Node, *, proc_root: Path) -> Operations:
     _link_driver(node, proc_root)
     directory(node).mkdir(exist_ok=True)
     boot_id = procfs.boot_id(proc_root)
-    journal, publisher = Journal(directory(node), boot_id=boot_id), Publisher(directory(node), boot_id=boot_id)
+    journal, publisher = SetupJournal(directory(node), boot_id=boot_id), Publisher(directory(node), boot_id=boot_id)
     journal.load()
     publisher.load(proc_root=proc_root)
     operations = Operations(Roots(driver=node.driver_root, proc=proc_root), journal, publisher)

@@ -24,7 +24,7 @@ from vgpu_daemon.http.endpoint import Endpoint
 from vgpu_daemon.kernel import procfs
 from vgpu_daemon.workers import Workers
 from vgpu_dra._gpu_setup import client, probe
-from vgpu_dra._gpu_setup.journal import Journal
+from vgpu_dra._gpu_setup.journal import SetupJournal
 from vgpu_dra._gpu_setup.operations import Operations, Roots
 from vgpu_dra._gpu_setup.publisher import Publisher
 from vgpu_dra._gpu_setup.service import SetupService
@@ -74,7 +74,7 @@ class SetupApp:
         self._settings = settings
         with durable.storage("read the boot ID below", settings.roots.proc):
             boot_id = procfs.boot_id(settings.roots.proc)
-        self._journal = Journal(settings.directory, boot_id=boot_id)
+        self._journal = SetupJournal(settings.directory, boot_id=boot_id)
         self._publisher = Publisher(settings.directory, boot_id=boot_id)
         self._operations = Operations(settings.roots, self._journal, self._publisher)
         self._poller = ThreadPoolExecutor(1, thread_name_prefix="nvml")

@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 import structlog
 
 from vgpu_daemon.kernel.boottime import boottime_s
-from vgpu_dra._gpu_setup.journal import InstanceEntry, Journal
+from vgpu_dra._gpu_setup.journal import InstanceEntry, SetupJournal
 from vgpu_gpus._setup.gpu import ManagedGpu
 from vgpu_gpus._setup.instances import GpuInstance
 from vgpu_gpus._setup.placements import MigPlacement
@@ -55,7 +55,7 @@ class Survey:
 class GpuInstances:
     """Every method raises NotReady if NVML fails, and StorageFailed if the journal cannot be written."""
 
-    def __init__(self, gpu: ManagedGpu, journal: Journal) -> None:
+    def __init__(self, gpu: ManagedGpu, journal: SetupJournal) -> None:
         self._gpu = gpu
         self._journal = journal
 

@@ -48,7 +48,7 @@ class _Content:
     time_slices: tuple[TimeSliceEntry, ...] = ()
 
 
-class Journal:
+class SetupJournal:
     """Thread-safe. A change that cannot be saved raises StorageFailed and has no effect."""
 
     def __init__(self, directory: Path, *, boot_id: str) -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 import structlog
 
 from vgpu_dra._gpu_setup.instances import GpuInstances
-from vgpu_dra._gpu_setup.journal import InstanceEntry, Journal
+from vgpu_dra._gpu_setup.journal import InstanceEntry, SetupJournal
 from vgpu_dra._gpu_setup.publisher import Publisher
 from vgpu_dra._gpu_setup.time_slices import TimeSlices
 from vgpu_gpus._setup.gpu import GpuGone, Sessions
@@ -40,7 +40,7 @@ class Roots:
 class Operations:
     """Thread-safe. The operations raise what `SetupClient` documents, and StorageFailed."""
 
-    def __init__(self, roots: Roots, journal: Journal, publisher: Publisher) -> None:
+    def __init__(self, roots: Roots, journal: SetupJournal, publisher: Publisher) -> None:
         self._roots = roots
         self._journal = journal
         self._publisher = publisher

@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from vgpu_daemon.kernel.child_process import run_with_timeout
-from vgpu_dra._gpu_setup.journal import Journal, TimeSliceEntry
+from vgpu_dra._gpu_setup.journal import SetupJournal, TimeSliceEntry
 from vgpu_gpus._setup.gpu import GpuGone
 from vgpu_gpus.driver.root import DriverRoot
 from vgpu_gpus.driver_files import find_nvml, why_no_driver
@@ -34,7 +34,7 @@ class _OutcomeUnknown(NotReady):
 class TimeSlices:
     """The caller holds the GPU's lock. Every method raises NotReady if nvidia-smi fails, and StorageFailed."""
 
-    def __init__(self, journal: Journal, driver_root: Path) -> None:
+    def __init__(self, journal: SetupJournal, driver_root: Path) -> None:
         self._journal = journal
         self._driver_root = driver_root
         self._applied: dict[GpuUuid, int | None] = {}  # with the driver load at that time
