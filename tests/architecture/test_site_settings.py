@@ -17,6 +17,7 @@ pytestmark = pytest.mark.render
 ROOT = Path(__file__).parents[2]
 KUSTOMIZE = ROOT / "deploy/kustomize"
 GPU_CLIENTS = ("vgpu-device-plugin", "vgpu-manager", "vgpu-monitor", "vgpu-mps")
+DRIVER_USERS = tuple(sorted((*GPU_CLIENTS, "vgpu-gpu-setup")))  # gpu-setup is privileged, and needs no runtime class
 
 _PLATFORMS = {"bottlerocket", "gke-cos", "gpu-operator", "k0s", "microk8s", "openshift", "simulated-gpus", "talos"}
 _IN_OTHERS = {"eager-claims", "monitor", "resources", "webhook"}
@@ -134,7 +135,7 @@ def test_pods_keep_the_service_accounts_that_hold_users_pull_secrets(overlay: Ov
     subjects = {one["metadata"]["name"]: one["subjects"] for one in objects if one["kind"] == "ClusterRoleBinding"}
     accounts = {name: pod.get("serviceAccountName", "default") for name, pod in _pods(objects).items()}
     assert accounts == {
-        **dict.fromkeys(("vgpu-device-plugin", "vgpu-monitor", "vgpu-mps"), "default"),
+        **dict.fromkeys(("vgpu-device-plugin", "vgpu-gpu-setup", "vgpu-monitor", "vgpu-mps"), "default"),
         **dict.fromkeys(("vgpu-library", "vgpu-manager"), "vgpu-manager"),
         "vgpu-webhook": "vgpu-webhook",
     }
@@ -145,7 +146,7 @@ def test_all_our_images_come_from_the_registry_with_the_pull_secrets(changed: li
     others = _values(changed, at=r"\.image$", matching=r"^(?!registry\.example\.com:5000/gpu/vgpu-[a-z-]+:1\.10$)")
 
     assert others <= {"ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest"}
-    assert [pod["imagePullSecrets"] for pod in _pods(changed).values()] == [[{"name": "first"}, {"name": "second"}]] * 6
+    assert [pod["imagePullSecrets"] for pod in _pods(changed).values()] == [[{"name": "first"}, {"name": "second"}]] * 7
 
 
 def test_no_default_host_directory_remains(changed: list[Object]) -> None:
@@ -170,7 +171,7 @@ def test_all_pods_tolerate_the_taint_and_node_pods_follow_the_selector(changed: 
         assert others in ([{"key": "dedicated", "operator": "Exists"}], [{"operator": "Exists"}]), name
     assert "nodeSelector" not in pods.pop("vgpu-webhook")
     for name, pod in pods.items():
-        assert pod["nodeSelector"] == {"example.com/gpu": "true"} | (operator if name in GPU_CLIENTS else {}), name
+        assert pod["nodeSelector"] == {"example.com/gpu": "true"} | (operator if name in DRIVER_USERS else {}), name
 
 
 def test_the_runtime_class_is_used_by_gpu_clients_and_reserved_for_them(changed: list[Object]) -> None:
@@ -185,7 +186,7 @@ def test_no_default_driver_root_remains(overlay: Overlay, platform: list[str]) -
     objects = overlay.render([*FEATURES, *platform, "site"], "driverRoot: /opt/nvidia")
 
     assert _values(objects, matching="^/(usr|etc/OpenCL|etc/vulkan|home/kubernetes/bin/nvidia)") == set()
-    assert tuple(name for name, pod in _pods(objects).items() if "/opt/nvidia" in _values([pod], at="hostPath")) == GPU_CLIENTS
+    assert tuple(name for name, pod in _pods(objects).items() if "/opt/nvidia" in _values([pod], at="hostPath")) == DRIVER_USERS
 
 
 def test_empty_values_remove_the_defaults(overlay: Overlay) -> None:
