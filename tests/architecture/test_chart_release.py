@@ -83,7 +83,7 @@ CASES: list[tuple[Object, Object]] = [
     (PLAIN, {"packing": {"enabled": True}}),
     (PLAIN, PLUGIN | enabled("device-plugin", "mps", "packing")),
     (PLUGIN | {"selfTest": {"enabled": False}}, {"devicePluginOnly": True}),
-    (PLAIN | enabled("simulated-gpus"), {"simulatedGpus": {"model": "a100", "count": 2, "migCount": 1, "migLayout": "empty"}}),
+    (PLAIN | enabled("simulated-gpus"), {"simulatedGpus": {"model": "a100", "count": 2, "migCount": 1}}),
 ]
 
 

@@ -235,9 +235,11 @@ def test_components_take_their_settings() -> None:
 
 
 def test_simulated_gpus_take_their_settings() -> None:
-    objects = template(enabled("simulated-gpus") | {"simulatedGpus": {"model": "a100", "count": 2, "migCount": 1}})
+    gpus = {"model": "a100", "count": 2, "migCount": 1, "migLayout": "empty"}
+    objects = template(enabled("simulated-gpus") | {"simulatedGpus": gpus})
 
     assert _env(objects, "driver").items() >= {("GPU_MODEL", "a100"), ("GPU_COUNT", "2"), ("MIG_GPU_COUNT", "1")}
+    assert _env(objects, "driver")["MIG_LAYOUT"] == "empty"
 
 
 def test_the_self_test_takes_its_settings() -> None:
