@@ -36,5 +36,7 @@ Open a second terminal in this folder and type:
 
 {lines}
 
+To try MIG instances that are created on demand, see "Dynamic MIG" in docs/use/simulated-gpus.md.
+
 Ctrl-C in this terminal stops the playground. Nothing of it stays on this machine.
 """

@@ -230,6 +230,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         "docs/use/doctor.md": {"--reset-then-reuse-values", "--set"},
         "docs/use/kubectl-vgpu.md": {"--version"},  # of the program, not of a command
         "docs/use/recipes.md": {"--gpu-memory-utilization"},  # of vLLM
+        "docs/use/simulated-gpus.md": {"--for"},
     }.get(name, set())
     if name == "docs/reference/performance.md":
         known |= {flag for one in (ROOT / "benchmarks").rglob("*.py") for flag in re.findall(r"--[a-z-]+", one.read_text())}

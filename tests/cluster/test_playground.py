@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -209,6 +210,39 @@ def test_selftest_fails_with_a_library_that_enforces_nothing(native: Path) -> No
         ("memory-counted", "fail", remedy),
     ]
     assert _selftest_objects() == ""
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.usefixtures("playground")
+def test_the_documented_commands_create_a_mig_instance_on_demand(tmp_path: Path) -> None:
+    def placements() -> int:
+        slices = json.loads(_type("kubectl get resourceslices --field-selector spec.nodeName=node-a -o json"))["items"]
+        devices = [device for one in slices for device in one["spec"].get("devices") or ()]
+        return sum(device["attributes"].get("uuid") == {"string": ""} and not device.get("taints") for device in devices)
+
+    def instances() -> list[str]:
+        where = "-n vgpu-manager -l app.kubernetes.io/name=vgpu-gpu-setup --field-selector spec.nodeName=node-a"
+        find = "find /driver-root/proc/driver -name 'gi*' -printf '%P\\n'"
+        return _type(f"kubectl exec -n vgpu-manager $(kubectl get pods {where} -o name) -- {find}").split()
+
+    section = (_ROOT / "docs/use/simulated-gpus.md").read_text().partition("## Dynamic MIG")[2].partition("\n## ")[0]
+    (tmp_path / "mig").mkdir()
+    (tmp_path / "mig/kustomization.yaml").write_text(section.split("```")[1].removeprefix("yaml\n"))
+    (tmp_path / "deploy").symlink_to(_ROOT / "deploy")
+    shutil.copytree(_ROOT / "examples", tmp_path / "examples")
+    commands = [f"cd {tmp_path} && {command}" for command in re.findall(r"^\$ (.*)", section, re.M)]
+    _type("kubectl cordon node-b")
+    for command in commands[:3]:
+        _type(command)
+    wait_until(lambda: placements() == 36, "two GPUs publish their placements")
+    assert instances() == []
+
+    *_, listed = map(_type, commands[3:])
+
+    assert re.findall(r"MIG (\S+) +Device", listed) == ["1g.10gb"]
+    assert instances() == ["nvidia/capabilities/gpu7/mig/gi13"]
+    _type("kubectl delete pod mig-1g")
+    wait_until(lambda: instances() == [], "the instance is destroyed")
 
 
 @pytest.mark.timeout(120)
