@@ -26,8 +26,8 @@ from vgpu_simulator._crio.daemon import find_crio
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.programs import DEFAULT_RELEASE
 from vgpu_simulator.containerd.daemon import find_containerds
+from vgpu_testkit.cluster.gpu_setup import deployed_with_gpu_setup
 from vgpu_testkit.cluster.vgpu import account
-from vgpu_testkit.cluster.vgpu.gpu_setup import deployed_with_gpu_setup
 from vgpu_testkit.cluster.vgpu.installation import SharedInstallation
 from vgpu_testkit.cluster.vgpu.pods import Namespace, opened
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster, installed

@@ -17,9 +17,9 @@ from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import KubectlFailed, kubectl
 from vgpu_simulator.polling import wait_until
+from vgpu_testkit.cluster.gpu_setup import enable_webhook
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.deployment import UNASKED
-from vgpu_testkit.cluster.vgpu.gpu_setup import enable_webhook
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SLEEP, Box, Namespace, pod, request
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.cluster.vgpu.webhook import validates_claims
@@ -162,7 +162,8 @@ def test_four_replicas_get_four_mig_profiles_of_one_gpu_each(namespace: Namespac
     """gpu-test4."""
     profiles = {"a": "1g.5gb", "b": "1g.5gb", "c": "2g.10gb", "d": "3g.20gb"}
     requests = {name: _of(_MIG, f"{_ATTRIBUTES}.profile == '{profile}'") for name, profile in profiles.items()}
-    template = namespace.template(_spec(constraints=({"requests": [], "matchAttribute": f"{_GPU}/parentUUID"},), **requests))
+    same_gpu = {"requests": [], "matchAttribute": f"{_GPU}/parentUUID"}
+    template = namespace.template(_spec(config=(), constraints=(same_gpu,), **requests))
 
     replicas = [_start(namespace, template, a="a", b="b", c="c", d="d") for _ in range(4)]
     namespace.wait_running(*replicas)
