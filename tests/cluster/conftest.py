@@ -47,7 +47,7 @@ _GROUPS = {
     "extension_admission webhook_claims webhook_old_names helm_platforms helm_openshift",
     "rollouts": "deployment components typed_commands helm gpu_operator webhook_deployment site webhook_pods",
     "processes": "assignment_modes rolling vgpu_kills playground rollback upgrade token webhook_budgets pool_modes restore "
-    "startup_taint nvidia_claims dynamic_mig sharing",
+    "startup_taint nvidia_claims dynamic_mig kubectl_mig sharing",
 }
 _GROUP_OF = {f"test_{module}": group for group, modules in _GROUPS.items() for module in modules.split()}
 

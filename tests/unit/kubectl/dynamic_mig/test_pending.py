@@ -165,3 +165,9 @@ def test_a_search_that_timed_out_is_explained(terminal: Terminal) -> None:
     terminal.objects["events"] = [EVENT | {"message": message}]
 
     assert Mentions("too many combinations", "parentUUID") in json_output(terminal, why, pod="trainer")["reasons"]
+
+
+def test_profiles_on_gpus_that_the_selectors_exclude_are_not_suggested() -> None:
+    wanted = request("mig-manager", f"{ATTRIBUTES}.profile == '7g.80gb' && {ATTRIBUTES}.minor == 0")
+
+    assert on(dynamic_node("node-a", gpus=2), HOLES, wanted).reasons[1:] == [STILL_FITS]

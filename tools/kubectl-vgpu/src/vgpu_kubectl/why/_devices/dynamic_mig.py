@@ -113,7 +113,8 @@ def explain_room(placement: Placement) -> Iterator[str]:
     ]
     yield from _explain_taints(wanted)
     yield from _explain_static(nodes, {_slices(one) for _, one in wanted})
-    if sizes := _sizes(one for node in nodes for one in _available(node)):
+    places = {shown_place(one) for request in requests for node in nodes for one in request.select(node.devices)}
+    if sizes := _sizes(one for node in nodes for one in _available(node) if not places or shown_place(one) in places):
         yield f"one MIG device of these profiles would fit: {_shown_sizes(sizes)}"
 
 
