@@ -11,8 +11,8 @@ from vgpu_simulator.cluster.api import ApiError
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SLEEP, Box, Namespace, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
-from vgpu_testkit.sharing import config, mps, time_slicing
 from vgpu_testkit.node.mig_driver import MigDriver
+from vgpu_testkit.sharing import config, mps, time_slicing
 
 _PAGE = Path(__file__).parents[2] / "docs/use/sharing.md"
 _CUDA = """

@@ -129,6 +129,7 @@ async def test_multi_user_reaches_the_control_program(node: SharingNode) -> None
 
 
 async def test_claim_and_device_plugin_leave_each_others_daemons_alone(node: SharingNode) -> None:
+    node.bench.dra.environment["VGPU_DEVICE_PLUGIN_GPUS"] = "7"
     of_plugin = MpsDaemons(node.pod.root, node.pod.inside.program)
     of_plugin.ensure([shared(device(4))])
     await eventually(node.pod.inside.has_marker)
@@ -139,6 +140,17 @@ async def test_claim_and_device_plugin_leave_each_others_daemons_alone(node: Sha
     assert node.pod.inside.exclusive_gpus() == [2, 4]
     of_plugin.ensure([])
     await eventually(lambda: node.state() == APPLIED)
+
+
+async def test_daemons_of_an_uninstalled_device_plugin_release_their_gpus(node: SharingNode) -> None:
+    MpsDaemons(node.pod.root, node.pod.inside.program).ensure([shared(device(2))])
+    await eventually(node.pod.inside.has_marker)
+
+    await node.bench.start()
+
+    await eventually(lambda: node.state() == NOTHING)
+    await node.bench.prepare(CLAIM)
+    assert node.state() == APPLIED
 
 
 async def test_restart_of_dra_plugin_needs_neither_component_and_keeps_the_daemon(node: SharingNode) -> None:

@@ -173,6 +173,7 @@ class App:
         except StorageFailed as exc:
             raise StartFailed(f"cannot recover the claims tree: {exc}") from exc
         await self._workers.run(self._pool.recover)
+        await self._workers.run(partial(state.claims._hardware.sharing.withdraw_orphaned_plans, self._settings.offer.owners))
         self._metrics.events.labels("claim_quarantined").inc(len(state.ledger.quarantined))
         startup.tell_quarantined(state.ledger, self._recorder)
         state.housekeeping.empty_trash_soon()

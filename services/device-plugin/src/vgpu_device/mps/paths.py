@@ -15,6 +15,7 @@ from vgpu_state.files._mps_paths import ROOT as ROOT
 from vgpu_state.files._mps_paths import SHARED_MEMORY as SHARED_MEMORY
 from vgpu_state.files._mps_paths import marker as marker
 from vgpu_state.files._mps_paths import pipes as pipes
+from vgpu_state.files._mps_paths import plans as plans
 from vgpu_state.files._mps_paths import record as record
 
 _P = TypeVar("_P", bound=PurePath)
@@ -34,11 +35,6 @@ def client_paths(resource: str, *, host_root: PurePosixPath) -> ClientPaths:
         env=((ENV_PIPES, str(pipes(ROOT, resource))),),
         mounts=((pipes(ROOT, resource), pipes(host_root, resource)), (SHARED_MEMORY, shared_memory(host_root))),
     )
-
-
-def plans(root: _P) -> _P:
-    """The file in which device-plugin says which daemons there should be."""
-    return root / "daemons.json"
 
 
 def logs(root: _P, resource: str) -> _P:

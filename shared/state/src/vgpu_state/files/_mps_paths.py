@@ -43,6 +43,11 @@ def claim_of(daemon: str) -> ClaimUid | None:
     return ClaimUid(name.rpartition("-")[0]) if directory == CLAIMS else None
 
 
+def plans(root: _P) -> _P:
+    """The file in which device-plugin says which daemons there should be."""
+    return root / "daemons.json"
+
+
 def record(root: _P, resource: str) -> _P:
     """The file with the plan that a daemon last applied. It exists while its GPUs may be in exclusive mode."""
     return root / resource / "daemon.json"

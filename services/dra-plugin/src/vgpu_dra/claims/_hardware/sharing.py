@@ -12,15 +12,20 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
+import structlog
+
 from vgpu_dra._gpu_setup.client import SetupClient
 from vgpu_dra.claims.policy._sharing import NO_GPU_SETUP, NO_MPS, SharingSupport
+from vgpu_gpus.owners import Owners
 from vgpu_state import durable
 from vgpu_state.claims import ClaimRecord
-from vgpu_state.errors import NotReady, PreconditionFailed
+from vgpu_state.errors import NotReady, PreconditionFailed, StorageFailed
 from vgpu_state.files import _mps_paths
 from vgpu_state.ids import ClaimUid
 from vgpu_state.objects._sharing import DaemonPlan, encode_plans
 from vgpu_state.reader import read_file
+
+_log = structlog.get_logger()
 
 _PATIENCE_S = 10.0  # the pod polls once a second, and continues for kubelet's retry
 _POLL_S = 0.05
@@ -83,6 +88,18 @@ class SharingSetup:
         """The claims that have daemons to release."""
         return frozenset() if self._mps is None else self._mps.claims()
 
+    def withdraw_orphaned_plans(self, owners: Owners) -> None:
+        """Ends the daemons of a device-plugin that was uninstalled, once they have no clients.
+
+        Its plans would otherwise keep the GPUs in exclusive mode until the next reboot.
+        """
+        if self._mps is None or owners.expects_device_plugin:
+            return
+        try:
+            self._mps.withdraw_resource_plans()
+        except StorageFailed as exc:
+            _log.warning("MPS daemon plans of device-plugin not withdrawn", error=str(exc))
+
 
 class _MpsPod:
     def __init__(self, root: Path) -> None:
@@ -120,6 +137,11 @@ class _MpsPod:
             if not self._is_removed(name) and (is_running or _mps_paths.record(self._root, name).exists()):
                 reason = (self._error(name) or _SEE_LOG) if is_running else _NO_POD
                 raise NotReady(f"the MPS control daemon has not released its GPUs: {reason}")
+
+    def withdraw_resource_plans(self) -> None:
+        # A missing file means that device-plugin has not started yet, and stops no daemon.
+        if (path := _mps_paths.plans(self._root)).exists():
+            durable.replace_file_unsynced(path, encode_plans({}), mode=0o644)
 
     def _write_plan(self, name: str, content: bytes, due_s: float) -> None:
         path = _mps_paths.claim_plan(self._root, name)
