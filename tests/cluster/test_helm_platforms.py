@@ -125,6 +125,7 @@ def test_an_uninstall_warns_about_gpu_pods_and_needs_no_image_or_node(release: R
     output = release.uninstall()
 
     assert (output.count(UNINSTALL_WARNING), output.count(MPS_WARNING)) == (1, 1)
+    assert output.count("pods whose claims configure MPS terminate") == 1
     assert 'release "vgpu" uninstalled' in output
 
 

@@ -13,7 +13,9 @@ spec:
         resourceNames: [vgpu-manager, vgpu-device-plugin-pools]
         operations: [DELETE]
   validations:
-    - expression: "false"
+    - expression: oldObject.metadata.name != 'vgpu-manager'
+      message: CUDA programs in pods whose claims configure MPS terminate, because the MPS control daemons are being uninstalled.
+    - expression: oldObject.metadata.name != 'vgpu-device-plugin-pools'
       message: >-
         the MPS control daemons are being uninstalled. CUDA programs in pods that share a GPU through MPS terminate with them.
 ---
