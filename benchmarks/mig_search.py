@@ -186,18 +186,22 @@ def _report(cluster: Cluster, found: Sequence[Case], node_counts: Sequence[int])
     """Prints the table, and returns the cost of the worst case on one node."""
     costs = {case: cluster.median_ms(case) for case in found}
     ranked = sorted(costs, key=costs.__getitem__, reverse=True)
-    rows = [("One device", _SINGLE, cluster.median_ms(_SINGLE)), ("gpu-test4", _GPU_TEST4, cluster.median_ms(_GPU_TEST4))]
-    rows += [("Admitted", case, costs[case]) for case in ranked]
+    print("| Case | Claim | Scheduler CPU |\n|---|---|---|")
+    for title, case in (("One device", _SINGLE), ("gpu-test4", _GPU_TEST4)):
+        _print_row(title, case, cluster.median_ms(case))
+    for case in ranked:
+        _print_row("Admitted", case, costs[case])
     nodes = 1
     for wanted in sorted(node_counts):
         for _ in range(wanted - nodes):
             cluster.add_node(ranked[0].state)
         nodes = wanted
-        rows.append((f"Admitted, on {nodes} nodes", ranked[0], cluster.median_ms(ranked[0])))
-    print("| Case | Claim | Scheduler CPU |\n|---|---|---|")
-    for title, case, cost_ms in rows:
-        print(f"| {title} | {case} | {cost_ms:.0f} ms |")
+        _print_row(f"Admitted, on {nodes} nodes", ranked[0], cluster.median_ms(ranked[0]))
     return costs[ranked[0]]
+
+
+def _print_row(title: str, case: Case, cost_ms: float) -> None:
+    print(f"| {title} | {case} | {cost_ms:.0f} ms |", flush=True)
 
 
 def _grown(cluster: Cluster, rng: random.Random) -> Case:
