@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+import signal
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -11,7 +13,7 @@ import pytest
 from vgpu_simulator import polling
 from vgpu_simulator.node.manifests import Manifest
 from vgpu_testkit import gpu_setup
-from vgpu_testkit.dra.bench import DraBench
+from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
 from vgpu_testkit.mig_bench import MigBench
 
 ONE, TWO, THREE = "gpu-0-mig-19-2-1", "gpu-0-mig-14-2-2", "gpu-1-mig-9-4-4"
@@ -175,6 +177,29 @@ async def test_without_gpu_setup_prepared_claims_go_on_and_others_wait(mig: MigB
 
     await mig.start()
     assert (await mig.prepare(new), await mig.unprepare(running), mig.devices()) == ("", "", [THREE])
+
+
+@pytest.mark.parametrize("operation", ["prepare", "unprepare"])
+async def test_claims_that_wait_for_a_hung_gpu_delay_no_share(mig: MigBench, operation: str) -> None:
+    """There are more of them than dra-plugin has threads."""
+    claims = [mig.claim(f"claim-{start}", f"gpu-0-mig-19-{start}-1") for start in range(6)]
+    half_a_gpu().write(mig.bench.claims)
+    await mig.start()
+    if operation == "unprepare":
+        await mig.bench.prepare(*claims)
+    mig.setup.process.send_signal(signal.SIGSTOP)
+    waiting = [asyncio.create_task(getattr(mig, operation)(claim)) for claim in claims]
+
+    async def have_arrived() -> bool:
+        records = [file.read_text() for file in mig.bench.node.manager_dir.glob("claims/*/claim.json")]
+        return any('"started"' in text or '"stale"' in text for text in records)
+
+    await polling.until(have_arrived)
+    assert [one.device_name for one in await mig.bench.prepare(half_a_gpu())] == ["vgpu-5"]
+    await mig.bench.ensure(half_a_gpu(), Container())
+
+    mig.setup.process.send_signal(signal.SIGCONT)
+    assert await asyncio.gather(*waiting) == [""] * 6
 
 
 async def test_successor_that_waits_for_the_writer_lock_releases_nothing(mig: MigBench) -> None:

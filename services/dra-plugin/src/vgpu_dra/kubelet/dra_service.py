@@ -93,6 +93,7 @@ class DraNode:
                 await self._ask(lambda: self._lookup.check_gpus(allocation), late, by_s=found_by)
                 late = f"claim {ref}: nri-plugin has no session, and the claim's pods could not be read"
                 assignment = await self._ask(lambda: self._lookup.assignment(doc, allocation), late, by_s=found_by)
+            queues = (*queues, *self._claims._hardware.queues_for(ref.uid, allocation))
             prepare = partial(self._claims.prepare, asked_at_s=asked_at, assignment=assignment)
             try:
                 record = await self._take(partial(prepare, allocation), queues)
@@ -153,6 +154,7 @@ class DraNode:
             raise NotReady(f"{late} within {FETCH_S:g} s{last}") from exc
 
     async def _unprepare(self, ref: ClaimRef, queues: Collection[str]) -> str:
+        queues = (*queues, *self._claims._hardware.queues_for(ref.uid))
         try:
             is_forced = await self._calls.workers.run(lambda: self._claims.unprepare(ref.uid), queues=queues)
         except ShrinkPending as exc:

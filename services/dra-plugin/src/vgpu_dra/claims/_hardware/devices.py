@@ -17,6 +17,7 @@ import structlog
 from vgpu_dra._gpu_setup.client import SetupClient
 from vgpu_dra.claims._hardware.sharing import SharingSetup
 from vgpu_dra.tree.ledger import Ledger
+from vgpu_gpus._setup.placements import memory_slices
 from vgpu_gpus.inventory import CHOOSE_AGAIN, Inventory, MigDevice
 from vgpu_kube.allocation import Allocation
 from vgpu_state.claims import ClaimRecord, ClaimState, PreparedMig
@@ -24,6 +25,8 @@ from vgpu_state.errors import NotReady, PreconditionFailed, VgpuError
 from vgpu_state.ids import ClaimUid
 
 _log = structlog.get_logger()
+
+_QUEUES = 2
 
 
 class SetupPending(NotReady):
@@ -37,11 +40,25 @@ class DeviceSetup:
         self._ledger = ledger
         self._setup = setup
         self.sharing = SharingSetup(setup, mps_root)
+        self._has_component = setup is not None or mps_root is not None
         self._sweeping = threading.Lock()
 
     def is_needed(self, record: ClaimRecord) -> bool:
         """Whether the claim has anything to set up and release."""
         return bool(record._dynamic_migs or record._sharing)
+
+    def queues_for(self, uid: ClaimUid, allocation: Allocation | None = None) -> tuple[str, ...]:
+        """The worker queue for a call that may wait for gpu-setup or MPS. Empty for any other. Unprepare has no `allocation`.
+
+        There are fewer of these queues than threads, so that a slow or hung GPU never delays the containers of shares.
+        """
+        if allocation is not None:
+            has_mig = self._setup is not None and any(memory_slices(result.device) for result in allocation.results)
+            may_wait = has_mig or any(config._mps or config._interval for config in allocation.configs)
+        else:
+            record = self._ledger.records.get(uid)
+            may_wait = self._has_component if record is None else self.is_needed(record)
+        return (f"device setup {int(uid[-1], 16) % _QUEUES}",) if may_wait else ()
 
     def check_known(self, allocation: Allocation, inventory: Inventory) -> None:
         """Returns unless a MIG device of the claim may be missing only because gpu-setup has not started yet.
