@@ -195,6 +195,20 @@ def test_the_details_stay_with_the_keyboard_when_it_scrolls_the_page(page: Page,
     page.wait(lambda: not page.texts("#details strong"))
 
 
+def test_the_details_stay_while_the_mouse_is_on_their_part_after_a_scroll(page: Page) -> None:
+    claims = [claim(f"c{number}", f"pod-{number}", device=f"vgpu-{number}", gib=80) for number in range(16)]
+    page.change(read_cluster([slice_of("node-a", *map(share_device, range(16)))], claims))
+    page.open()
+    ActionChains(page.browser).move_to_element(page.all(".memory .part")[8]).perform()
+
+    page.run("scrollBy(0, -1)")
+    page.wait_for_frame()
+
+    assert page.texts("#details strong") == ["default/pod-8"]
+    page.run("scrollTo(0, 0)")
+    page.wait(lambda: page.texts("#details strong") != ["default/pod-8"])
+
+
 def test_a_mouse_that_moves_takes_the_details_from_the_keyboard(page: Page) -> None:
     page.change(cluster())
     page.open()

@@ -39,9 +39,9 @@ function isOfKeyboard() {
   return Boolean(target?.matches(':focus-visible'));
 }
 
-/** Moving the focus can scroll the page, and the event for that comes a frame after the card is shown. */
+/** The scroll event comes a frame late, so the focus or the mouse may already have opened the card at the new position. */
 function followScroll() {
-  const piece = isOfKeyboard() && target.getBoundingClientRect();
+  const piece = target?.matches(':focus-visible, :hover') && target.getBoundingClientRect();
   if (piece && piece.bottom > 0 && piece.top < innerHeight) place(document.getElementById('details'), piece);
   else hide();
 }
