@@ -68,6 +68,7 @@ async def test_each_version_defines_every_cdi_id_once_and_with_the_same_edits(be
 async def test_release_still_finds_the_gpu_of_a_memory_only_claim(bench: DraBench, released: Daemon, native: Path) -> None:
     today = bench.dra
     driver_limits.install_driver(bench, native)
+    scenarios.furnish(bench)  # a driver reload destroys the MIG device
     await _restart(bench, today, gates=driver_limits.GATE)
     await bench.prepare(LEAN)
 
