@@ -41,6 +41,7 @@ REPLACED = re.compile(
     "|/lifecycle/preStop"  # dra-plugin evicts at SIGTERM instead
     "|/matchConditions/|/old-names.manager.nvidia.com/rules/"  # the webhook handles more cases
     "|/vgpu-dashboards/data/gpus.json"  # the dashboard has more panels
+    '|"alert": "VgpuUseNotKnown"'  # it excludes the new source gpu_setup, which has an alert of its own
 )
 # The values to start from, and those whose effect is compared.
 CASES: list[tuple[Object, Object]] = [
