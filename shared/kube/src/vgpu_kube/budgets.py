@@ -23,7 +23,6 @@ CORES_LABEL = f"{driver.NAME}/gpu-cores-budget"
 UNSCHEDULED_PODS = "spec.nodeName=,status.phase=Pending"
 """The field selector for the pods that `Deferrals` needs."""
 _EXTENSION_LABEL = ("app.kubernetes.io/name", "vgpu-extension")
-_NOT_GPUS = (driver.HOTPLUG_DEVICE, driver._ADMIN_DEVICE)
 _MIB = 1 << 20
 
 
@@ -237,7 +236,7 @@ def _memory_budget(text: str) -> int:
 def _results(allocation: Document) -> Iterator[Document]:
     """What the claim was given of our GPUs. Admin access and the devices `hotplug` and `admin` take nothing from others."""
     for result in (allocation.get("devices") or {}).get("results") or ():
-        if result["driver"] == driver.NAME and not result.get("adminAccess") and result["device"] not in _NOT_GPUS:
+        if result["driver"] == driver.NAME and not result.get("adminAccess") and result["device"] not in driver._NOT_GPUS:
             yield result
 
 

@@ -1,12 +1,14 @@
-"""How much of the compute of its GPU a MIG device has, by what a ResourceSlice says of it. Pure."""
+"""Which part of its GPU a MIG device has, according to its name and attributes in a ResourceSlice. Pure."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import Any
 
 _COMPUTE = re.compile(r"(\d+)[cg]\.", re.ASCII)
+_NAME = re.compile(r"gpu-\d+-mig-\d+-(\d{1,2})-(\d{1,2})\Z", re.ASCII)
 _SLICES = 7
 _WITH_FOUR = ("A30", "RTX PRO")
 
@@ -24,3 +26,10 @@ def compute_percent(profile: str, model: str) -> int:
 def _is_placement(attributes: Mapping[str, Any]) -> bool:
     """Whether a device with these attributes, as in a ResourceSlice, is a MIG instance that is created on demand."""
     return attributes.get("type") == {"string": "mig"} and attributes.get("uuid") == {"string": ""}
+
+
+@lru_cache(maxsize=4096)
+def _memory_slices(device: str) -> range:
+    """Those of a device named gpu-MINOR-mig-PROFILE-START-SIZE. Empty for any other device."""
+    found = _NAME.match(device)
+    return range(int(found[1]), int(found[1]) + int(found[2])) if found else range(0)

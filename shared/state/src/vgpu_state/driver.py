@@ -21,6 +21,8 @@ HOTPLUG_CLASS: Final = "vgpu-hotplug"
 # The name and the type of the device that gives admin access to all GPUs of a node, and its DeviceClass.
 _ADMIN_DEVICE: Final = "admin"
 _ADMIN_CLASS: Final = "gpu-admin"
+# The devices that stand for no particular GPU, and occupy none.
+_NOT_GPUS: Final = (HOTPLUG_DEVICE, _ADMIN_DEVICE)
 # The taint of a device whose kind the node's pool no longer has. The device stays published for the claims that hold it.
 RETIRED_KIND_TAINT: Final = f"{NAME}/retired-kind"
 # The taints of a MIG placement that the pool no longer offers, and of one that overlaps an instance which cannot be removed.

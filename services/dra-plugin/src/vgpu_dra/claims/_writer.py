@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 import structlog
@@ -29,7 +29,7 @@ class ClaimContent:
     record: ClaimRecord
     inventory: Inventory
     spec: ClaimSpec | bytes
-    limits: Mapping[PartitionName, bytes]
+    limits: dict[PartitionName, bytes]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,8 +45,9 @@ class ClaimWriter:
 
     def plan(self, record: ClaimRecord, inventory: Inventory) -> ClaimContent:
         """Changes nothing, so a missing device node rejects the claim before any write. Raises what `Node._claim_spec` raises."""
-        existing = tuple(result for result in record.results if result not in record._dynamic_migs)
-        spec = self.node._claim_spec(replace(record, results=existing) if record._dynamic_migs else record, inventory)
+        dynamic = record._dynamic_migs
+        existing = replace(record, results=tuple(one for one in record.results if one not in dynamic)) if dynamic else record
+        spec = self.node._claim_spec(existing, inventory)
         return ClaimContent(record=record, inventory=inventory, spec=spec, limits=self.eager.limits(record, inventory))
 
     def apply(self, content: ClaimContent) -> ClaimRecord:
@@ -96,7 +97,7 @@ class ClaimWriter:
 
     def _write_prepared(self, content: ClaimContent) -> bool:
         record, spec = self._set_up(content)
-        has_written = self.eager.restore(record, dict(content.limits))
+        has_written = self.eager.restore(record, content.limits)
         has_written |= self.files.write_spec(record.claim.uid, spec)
         return self._store(record) or has_written  # it differs if it was stale or being released, or an instance is new
 

@@ -69,7 +69,7 @@ def read_slice(document: Object) -> SliceDevices:
     """What the slice offers. Its taints do not matter: a GPU that is ill today may be well tomorrow."""
     spec = document["spec"]
     listed = spec.get("devices") or ()
-    devices = [device for device in listed if device["name"] not in (driver.HOTPLUG_DEVICE, driver._ADMIN_DEVICE)]
+    devices = [device for device in listed if device["name"] not in driver._NOT_GPUS]
     found = tuple(_device(_text(device)) for device in devices)
     own: defaultdict[tuple[str, str], frozenset[DeviceModel]] = defaultdict(frozenset)
     for device, attributes in zip(found, (one.get("attributes") or {} for one in devices), strict=True):

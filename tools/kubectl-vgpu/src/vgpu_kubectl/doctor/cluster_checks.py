@@ -13,7 +13,6 @@ from vgpu_kubectl.doctor.finding import Finding, good, named, note, wrong
 from vgpu_kubectl.documents import has_hotplug_device
 from vgpu_state import driver
 
-_NOT_GPUS = (driver.HOTPLUG_DEVICE, driver._ADMIN_DEVICE)
 DEVICE_CLASSES = ("gpu-manager", "mig-manager", "vgpu-manager")
 POLICIES = ("vgpu-manager-events", "vgpu-manager-requests", "vgpu-manager-slices")
 EXTENSION_POLICY = "vgpu-manager-extensions"
@@ -102,7 +101,7 @@ def check_claims(claims: Iterable[Object], *, now: datetime) -> Iterator[Finding
     for claim in claims:
         status, metadata = claim.get("status") or {}, claim["metadata"]
         results = ((status.get("allocation") or {}).get("devices") or {}).get("results") or ()
-        if not any(result.get("driver") == driver.NAME and result["device"] not in _NOT_GPUS for result in results):
+        if not any(result.get("driver") == driver.NAME and result["device"] not in driver._NOT_GPUS for result in results):
             continue
         name = f"{metadata['namespace']}/{metadata['name']}"
         if _is_old(metadata.get("deletionTimestamp"), now):

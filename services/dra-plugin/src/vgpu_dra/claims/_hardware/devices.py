@@ -17,9 +17,10 @@ import structlog
 from vgpu_dra._gpu_setup.client import SetupClient
 from vgpu_dra.claims._hardware.sharing import SharingSetup
 from vgpu_dra.tree.ledger import Ledger
-from vgpu_gpus._setup.placements import memory_slices
+from vgpu_gpus._setup.file import ADVICE
 from vgpu_gpus.inventory import CHOOSE_AGAIN, Inventory, MigDevice
 from vgpu_kube.allocation import Allocation
+from vgpu_kube.mig import _memory_slices
 from vgpu_state.claims import ClaimRecord, ClaimState, PreparedMig
 from vgpu_state.errors import NotReady, PreconditionFailed, VgpuError
 from vgpu_state.ids import ClaimUid
@@ -53,7 +54,7 @@ class DeviceSetup:
         There are fewer of these queues than threads, so that a slow or hung GPU never delays the containers of shares.
         """
         if allocation is not None:
-            has_mig = self._setup is not None and any(memory_slices(result.device) for result in allocation.results)
+            has_mig = self._setup is not None and any(_memory_slices(result.device) for result in allocation.results)
             may_wait = has_mig or any(config._mps or config._interval for config in allocation.configs)
         else:
             record = self._ledger.records.get(uid)
@@ -69,11 +70,10 @@ class DeviceSetup:
         if self._setup is None:
             return
         for gpu in inventory.gpus:
-            is_asked = any(result.device.startswith(f"{gpu.whole_device}-mig-") for result in allocation.results)
-            if is_asked and gpu.is_mig and not gpu.mig_placements and not gpu.mig_devices:
+            is_unreported = gpu.is_mig and not gpu.mig_placements and not gpu.mig_devices
+            if is_unreported and any(result.device.startswith(f"{gpu.whole_device}-mig-") for result in allocation.results):
                 raise SetupPending(
-                    f"claim {allocation.claim}: gpu-setup has not reported the MIG devices of GPU {gpu.uuid}; check the pod "
-                    "vgpu-gpu-setup on this node"
+                    f"claim {allocation.claim}: gpu-setup has not reported the MIG devices of GPU {gpu.uuid}; {ADVICE}"
                 )
 
     def set_up(self, record: ClaimRecord, inventory: Inventory) -> ClaimRecord:

@@ -11,8 +11,6 @@ from vgpu_gpus.health.taints import TaintEffect
 from vgpu_gpus.inventory import names_share
 from vgpu_state import driver
 
-_WITHOUT_GPU = (driver.HOTPLUG_DEVICE, driver._ADMIN_DEVICE)
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Services:
@@ -33,7 +31,7 @@ def why_not_serving(published: Offer | None, services: Services, node: NodeObjec
         return f"dra-plugin is not ready: {services.unready}"
     if published is None:
         return "the ResourceSlices are not published; see dra-plugin's log"
-    devices = [device for group in published.gpus for device in group if device["name"] not in _WITHOUT_GPU]
+    devices = [device for group in published.gpus for device in group if device["name"] not in driver._NOT_GPUS]
     allocatable = [device for device in devices if not _blocking_taints(device)]
     shares = [device for device in allocatable if names_share(device["name"])]
     if published._lacks_limits or (shares and services.limits_fault):

@@ -8,13 +8,14 @@ from dataclasses import dataclass
 from itertools import combinations
 
 from vgpu_kube.cel import matching, syntax
+from vgpu_kube.mig import _memory_slices
 from vgpu_kube.quantity import shown_gib
 from vgpu_kube.requests.asked import Asked, Kind, Object
 from vgpu_kube.scheduling.allocator import Usage
 from vgpu_kube.scheduling.claims import Request
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import untolerated
-from vgpu_kubectl._objects.dynamic_mig import memory_slices, shown_slices
+from vgpu_kubectl._objects.dynamic_mig import shown_slices
 from vgpu_kubectl.documents import _shown_taint
 from vgpu_kubectl.why._devices.words import listed, shown_place
 from vgpu_kubectl.why.placement import Placement, allocations_on
@@ -189,4 +190,4 @@ def _profile(device: PoolDevice) -> str:
 
 
 def _slices(device: PoolDevice) -> range:
-    return memory_slices(device.id.device)
+    return _memory_slices(device.id.device)
