@@ -15,6 +15,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import TracebackType
@@ -109,7 +110,8 @@ class ZygoteProcess:
     def send_signal(self, number: signal.Signals) -> None:
         """Sends a signal, unless the child has ended."""
         if self._pidfd is not None and self.is_running:
-            signal.pidfd_send_signal(self._pidfd, number)
+            with suppress(ProcessLookupError):  # it ended, and the zygote reaped it, since the check
+                signal.pidfd_send_signal(self._pidfd, number)
 
     def wait(self, timeout_s: float) -> int:
         """The exit code, negative for a signal.
