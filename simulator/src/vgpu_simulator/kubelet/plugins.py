@@ -134,6 +134,8 @@ class Plugins:
     async def usable(self, driver: str) -> Plugin:
         """The most recently registered connected instance, waiting for one that is being dialled.
 
+        kubelet registers a plugin before it notifies it, so an instance whose notification is in flight is awaited too.
+
         Raises:
             KubeletRefusal: the driver is not registered, or no instance can be reached.
         """
@@ -147,5 +149,5 @@ class Plugins:
         raise KubeletRefusal(f"DRA driver {driver} has no connected plugin instance")
 
     def _is_undecided(self, driver: str) -> bool:
-        plugins = self.announced(driver)
+        plugins = self.of_driver(driver)
         return not any(p.is_connected for p in plugins) and any(p.is_connecting for p in plugins)

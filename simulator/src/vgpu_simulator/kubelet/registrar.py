@@ -113,6 +113,8 @@ class Registrar:
             await asyncio.sleep(max(0.0, backoff.not_before - time.monotonic()))
             try:
                 plugin = await self._register(socket)
+            except _SocketReplaced:
+                return None  # the next scan follows the new socket
             except EndpointTaken as refusal:
                 self._record(Refused(socket=socket, reason=refusal.reason))
                 return None
@@ -128,6 +130,9 @@ class Registrar:
 
     async def _register(self, socket: str) -> Plugin:
         async with wire.dialled(socket, self._timings) as channel:
+            # Registering the new socket here would notify its plugin, and the next scan would deregister it again.
+            if find_sockets(self._directory).get(socket) != self._followed[socket].stamp:
+                raise _SocketReplaced
             offer = await wire.get_info(channel, socket=socket, timeout_s=self._timings.get_info_s)
             try:
                 plugin = self._admit(socket, offer)
@@ -166,6 +171,10 @@ class Registrar:
     def _record(self, verdict: Registration) -> None:
         self._verdicts.append(verdict)
         self._changes.ring()
+
+
+class _SocketReplaced(Exception):
+    """Raised when a dial reached a newer socket than the one that the last scan found at that path."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
