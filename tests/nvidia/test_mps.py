@@ -5,11 +5,12 @@ from dataclasses import replace
 
 import pytest
 
+from vgpu_device.mps import paths
 from vgpu_dra.claims._hardware.sharing import SharingSetup
 from vgpu_simulator.node.folders import build_node
 from vgpu_state.errors import PreconditionFailed
 from vgpu_state.objects._sharing import ClaimSharing, DaemonPlan
-from vgpu_testkit.device.mps import H100, MpsPod
+from vgpu_testkit.device.mps import H100, MpsPod, is_running
 from vgpu_testkit.dra.values import RECORD
 from vgpu_testkit.nvidia import real_driver
 
@@ -43,6 +44,16 @@ async def test_daemon_has_the_claims_limits_until_it_is_released(pod):
     await asyncio.to_thread(SharingSetup(None, pod.root).release, RECORD.claim.uid)
 
     assert (pod.daemons(), pod.inside.exclusive_gpus()) == ([], [])
+
+
+async def test_daemon_whose_lock_a_client_has_deleted_ends_with_its_claim(pod):
+    await set_up(pod, PLAN)
+    pid = pod.inside.pid(DAEMON)
+    (paths.pipes(pod.inside.root, DAEMON) / "control_lock").unlink()
+
+    await asyncio.to_thread(SharingSetup(None, pod.root).release, RECORD.claim.uid)
+
+    assert (is_running(pid), pod.daemons(), pod.inside.exclusive_gpus()) == (False, [], [])
 
 
 async def test_driver_without_multi_user_mode_rejects_it(pod):

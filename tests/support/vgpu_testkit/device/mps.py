@@ -42,6 +42,14 @@ def shared(*devices: Device, replicas: int = 4, name: str = GPU) -> Resource:
     return Resource(name=name, devices=devices, replicas=replicas, shared_by=SharingKind.MPS, fails_above_one=True)
 
 
+def is_running(pid: int) -> bool:
+    """False also for a zombie: nothing may reap an orphan here."""
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] not in "ZX"
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MpsNode:
     """The MPS root of a fake node, and the driver that the daemons are started from."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -14,7 +15,7 @@ from vgpu_device.mps.control_program import ControlProgram
 from vgpu_device.mps.plans import DaemonPlan, plan_daemons
 from vgpu_device.settings.values import GPU
 from vgpu_state.errors import NotReady, PreconditionFailed
-from vgpu_testkit.device.mps import H100, MpsNode, device, shared
+from vgpu_testkit.device.mps import H100, MpsNode, device, is_running, shared
 from vgpu_testkit.host.opened import watch_opens
 
 NO_PERMISSION, UNKNOWN = 4, 999
@@ -113,6 +114,43 @@ def test_gpus_are_freed_if_the_daemon_was_killed_before(mps: MpsNode) -> None:
     mps.daemon().release()
 
     assert mps.exclusive_gpus() == []
+
+
+@pytest.mark.parametrize("file", ["control_lock", "control"])
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_no_process_outlives_a_daemon_whose_file_was_deleted(mps: MpsNode, file: str, is_restarted: bool) -> None:
+    """A client that runs as root can delete the files in the pipe directory. A server that stays would occupy the GPU."""
+    other = mps.daemon("nvidia.com/gpu.shared")
+    other.ensure(plan(1))
+    mps.daemon().ensure(plan(0))
+    with mps.client():
+        processes = [mps.pid(), int(*mps.ask("get_server_list"))]
+    (paths.pipes(mps.root, GPU) / file).unlink()
+    if is_restarted:
+        with suppress(NotReady):
+            mps.daemon().ensure(plan(0))
+
+    mps.daemon().end(clients_have_s=1)
+
+    assert [is_running(pid) for pid in processes] == [False, False]
+    assert (other.serves(plan(1)), mps.exclusive_gpus()) == (True, [1])
+
+
+def test_a_process_of_another_container_is_never_killed(mps: MpsNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The pod shares the host's PID namespace, and NVIDIA's own MPS pod uses the same paths."""
+    mps.daemon().ensure(plan(0))
+    pid = mps.pid()
+    (paths.pipes(mps.root, GPU) / "control_lock").unlink()
+    read_bytes = Path.read_bytes
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            Path, "read_bytes", lambda path: b"0::/other\n" if path == Path(f"/proc/{pid}/cgroup") else read_bytes(path)
+        )
+
+        mps.daemon().end(clients_have_s=1)
+
+    assert is_running(pid)
+    os.kill(pid, signal.SIGKILL)
 
 
 def test_a_daemon_that_nobody_recorded_is_replaced(mps: MpsNode) -> None:

@@ -18,7 +18,7 @@ import structlog
 from vgpu_daemon.faults import Fault
 from vgpu_daemon.kernel import _selinux
 from vgpu_device.mps import paths
-from vgpu_device.mps.control_program import ControlProgram, find_daemon
+from vgpu_device.mps.control_program import ControlProgram, _find_processes, find_daemon
 from vgpu_device.mps.plans import DaemonPlan, decode_plans, encode_plans
 from vgpu_gpus.nvml import compute_mode
 from vgpu_gpus.nvml.library import NvmlLibrary
@@ -99,10 +99,10 @@ class ControlDaemon:
         self.end(clients_have_s=1)
 
     def end(self, *, clients_have_s: int) -> None:
-        """Ends the daemon, and after so many seconds also its clients. The GPUs are for every process then.
+        """Stops the daemon, and its clients after `clients_have_s`. Then restores the GPUs' default compute mode.
 
         Raises:
-            NotReady: a GPU cannot be given its usual mode.
+            NotReady: the compute mode cannot be restored.
         """
         remove_file(self._marker)
         if find_daemon(self._pipes) is not None:
@@ -110,7 +110,7 @@ class ControlDaemon:
                 self._program.ask(self._pipes, f"quit -t {clients_have_s}", later_s=clients_have_s)
             except NotReady as exc:
                 _log.warning("MPS daemon failed to quit", resource=self._resource, reason=str(exc))
-            self._kill()
+        self._kill()
         compute_mode.ensure_default(self._library, self.gpus)
         remove_file(self._record)
 
@@ -168,19 +168,20 @@ class ControlDaemon:
                     os.truncate(log, 0)  # the daemon appends
 
     def _kill(self) -> None:
-        """Kills the daemon if it lives, and waits until the kernel has freed its lock."""
+        """Kills the daemon and its servers if they are running, and waits until the kernel has released the daemon's lock."""
         for _ in range(_DEATH_LOOKS):
-            pid = find_daemon(self._pipes)
-            if not pid:
+            pids = [pid for pid in (find_daemon(self._pipes), *_find_processes(self._logs)) if pid]
+            if not pids:
                 return
-            try:
-                os.kill(pid, signal.SIGKILL)
-            except ProcessLookupError:
-                pass
-            except PermissionError:
-                reason = "signals are denied; run the MPS container privileged, or delete its pod"
-                _log.error("MPS daemon cannot be killed", resource=self._resource, pid=pid, reason=reason)
-                return
+            for pid in pids:
+                try:
+                    os.kill(pid, signal.SIGKILL)
+                except ProcessLookupError:
+                    pass
+                except PermissionError:
+                    reason = "signals are denied; run the MPS container privileged, or delete its pod"
+                    _log.error("MPS daemon cannot be killed", resource=self._resource, pid=pid, reason=reason)
+                    return
             time.sleep(_DEATH_LOOK_S)
 
     def _make_directories(self) -> None:

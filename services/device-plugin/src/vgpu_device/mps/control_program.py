@@ -18,6 +18,7 @@ import shutil
 import struct
 import subprocess
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from vgpu_daemon.kernel.child_process import run_with_timeout
@@ -30,6 +31,7 @@ from vgpu_state.ids import GpuUuid
 
 _NAME = "nvidia-cuda-mps-control"
 _LIBRARIES = re.compile(r"lib(cuda|nvidia-.*)\.so.*")
+_ENV_LOGS = "CUDA_MPS_LOG_DIRECTORY"
 _START_S = 30.0
 _FLOCK = "hhqqi4x"  # struct flock on 64-bit Linux: type, whence, start, length, pid
 
@@ -55,7 +57,7 @@ class ControlProgram:
             [program, "-d", *_options],
             env={
                 ENV_PIPES: str(pipes),
-                "CUDA_MPS_LOG_DIRECTORY": str(logs),
+                _ENV_LOGS: str(logs),
                 "CUDA_VISIBLE_DEVICES": ",".join(gpus),
                 "LD_LIBRARY_PATH": str(libraries),
                 "PATH": self._path,
@@ -133,3 +135,18 @@ def find_daemon(pipes: Path) -> int | None:
         os.close(fd)
     kind, _, _, _, pid = struct.unpack(_FLOCK, held)
     return None if kind == fcntl.F_UNLCK else int(pid)
+
+
+def _find_processes(logs: Path) -> list[int]:
+    """The PIDs of this container's daemons that log to this directory, and of their servers.
+
+    Unlike `find_daemon`, it does not depend on a file that clients can delete. The cgroup is compared first, because the pod
+    sees every process of the host.
+    """
+    cgroup, variable = Path("/proc/self/cgroup").read_bytes(), os.fsencode(f"{_ENV_LOGS}={logs}")
+    found = []
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):  # it has exited
+            if (process / "cgroup").read_bytes() == cgroup and variable in (process / "environ").read_bytes().split(b"\0"):
+                found.append(int(process.name))
+    return found
