@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from pathlib import Path
 
+from vgpu_gpus._setup import marks
 from vgpu_state.files import records
 from vgpu_testkit.device.bench import GPU, DeviceBench
 from vgpu_testkit.dra.values import RECORD
 from vgpu_testkit.kubelet.device_manager import DeviceManager
+from vgpu_testkit.node.mig_driver import MigDriver
 
 GPU5 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000005"
 
@@ -63,3 +66,24 @@ async def test_a_node_whose_last_gpu_has_moved_shows_none_at_once(bench: DeviceB
     predecessor.stop()
 
     await kubelet.until(lambda: kubelet.capacity(GPU) == 0)
+
+
+async def test_mig_devices_of_a_gpu_with_dynamic_instances_are_not_opened(bench: DeviceBench, kubelet: DeviceManager) -> None:
+    """An open handle could keep gpu-setup from destroying its instance. GPU 1 has moved to dra-plugin with static ones."""
+    gpus = MigDriver(bench.node).gpus
+    for gpu in gpus[:3]:
+        bench.node.partition_gpu(gpu, (19, 0))
+    for minor in (0, 2):
+        marks.mark(bench.node.proc_root / f"driver/nvidia/capabilities/gpu{minor}/mig", 7)
+    kill = {"function": "nvmlDeviceGetMigDeviceHandleByIndex", "gpu": gpus[2], "kill": True}
+    bench.node.update_nvml(lambda state: state["faults"].append(kill))
+    bench.configure(flags={"migStrategy": "mixed"})
+    bench.plugin.environment["VGPU_DEVICE_PLUGIN_GPUS"] = "0"
+    bench.plugin.start()
+
+    await bench.plugin.ready()
+
+    await kubelet.has_healthy("nvidia.com/mig-1g.10gb", 1)
+    assert (await bench.plugin.debug("state"))["unreadable_gpus"] == []
+    names = {one["name"] for spec in bench.node.cdi_dir.glob("*.json") for one in json.loads(spec.read_text())["devices"]}
+    assert sorted(name for name in names if ":" in name) == ["0:0", "1:0"]

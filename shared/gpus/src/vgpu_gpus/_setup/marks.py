@@ -39,3 +39,11 @@ def read_marks(instances: Path) -> dict[int, bool]:
         return {int(one.name[2:]): bool(one.stat().st_mode & stat.S_ISVTX) for one in instances.glob("gi[0-9]*")}
     except OSError as exc:
         raise NotReady(f"cannot read {instances}: {exc.strerror}") from exc
+
+
+def has_marks(instances: Path) -> bool:
+    """Whether gpu-setup may have an instance on the GPU. True also if an instance disappears while the directory is read."""
+    try:
+        return any(read_marks(instances).values())
+    except NotReady:
+        return True

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pynvml
 
+from vgpu_gpus._setup import marks
 from vgpu_gpus._setup.file import StatusFile
 from vgpu_gpus.inventory import Gpu, Inventory, Traits
 from vgpu_gpus.nvml import fabric, health, mig, pci
 from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, known, text
 from vgpu_gpus.nvml.search import Search
 from vgpu_gpus.nvml.topology import NvlinkGroups
+from vgpu_gpus.owners import Owner, Owners
 from vgpu_gpus.process_view import read_view
 from vgpu_gpus.readings import Look, Reading
 from vgpu_state import ids
@@ -60,7 +63,8 @@ class NvmlReader:
 
     NVML counts the GPUs only when a session is opened. If some are missing, `Search` looks for them beside the session.
     Without `has_nvlink_groups` the links are not read, and no GPU has a group. With `_setup`, MIG devices come from gpu-setup's
-    file only: an open handle of an instance would keep it from being destroyed.
+    file only: an open handle of an instance would keep it from being destroyed. device-plugin lacks that file, and passes
+    `_owners` instead: it skips the MIG devices of another owner's GPU while gpu-setup has an instance there.
     """
 
     def __init__(
@@ -71,8 +75,10 @@ class NvmlReader:
         proc_root: Path = Path("/proc"),
         has_nvlink_groups: bool = True,
         _setup: StatusFile | None = None,
+        _owners: Owners | None = None,
     ) -> None:
         self._setup = _setup
+        self._owners = _owners
         self._groups = NvlinkGroups() if has_nvlink_groups else None
         self._library = library
         self._sys_root = sys_root
@@ -165,12 +171,6 @@ class NvmlReader:
         memory = health.read_memory(handle)
         minor = pynvml.nvmlDeviceGetMinorNumber(handle)
         is_mig = mig.is_partitioned(handle)
-        instances = self._proc_root / f"driver/nvidia/capabilities/gpu{minor}/mig"
-        mig_devices, left_out = (
-            mig.read_mig_devices(handle, gpu_memory_bytes=memory.total_bytes, instances=instances)
-            if is_mig and self._setup is None
-            else ((), ())
-        )
         gpu = Gpu(
             index=index,
             minor=minor,
@@ -180,11 +180,19 @@ class NvmlReader:
             reserved_bytes=memory.reserved_bytes,
             traits=_read_traits(handle, sys_root=self._sys_root),
             is_mig=bool(is_mig),
-            mig_devices=mig_devices,
             has_mig_mode=is_mig is not None,
             fabric=fabric.read_fabric(handle),
         )
-        return gpu, left_out
+        instances = self._proc_root / f"driver/nvidia/capabilities/gpu{minor}/mig"
+        if not is_mig or not self._may_open_migs(gpu, instances):
+            return gpu, ()
+        mig_devices, left_out = mig.read_mig_devices(handle, gpu_memory_bytes=memory.total_bytes, instances=instances)
+        return replace(gpu, mig_devices=mig_devices), left_out
+
+    def _may_open_migs(self, gpu: Gpu, instances: Path) -> bool:
+        if self._owners is None:
+            return self._setup is None
+        return self._owners.owner_of(gpu) is Owner.DEVICE_PLUGIN or not marks.has_marks(instances)
 
 
 def _read_traits(handle: Any, *, sys_root: Path) -> Traits:  # Any: pynvml's opaque pointer
