@@ -35,29 +35,16 @@ class Traits:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class MigDevice:
-    """A MIG device that exists now: one compute instance in a GPU instance.
+class MigDevice(MigPlacement):
+    """A MIG device that exists now: one compute instance in a GPU instance at a placement.
 
-    `index` is NVML's, among the MIG devices of the GPU. `profile` is NVIDIA's name ("1g.10gb", "1g.10gb+me"), `profile_id` the
-    board's number for it (19). `start` and `size` are the place of the GPU instance in the GPU's memory slices. The counts of
-    units include those that the device shares. `owner` is the claim for which gpu-setup created it, and None for any other.
+    `index` is NVML's, among the MIG devices of the GPU. `owner` is the claim for which gpu-setup created it, and None otherwise.
     """
 
     uuid: MigUuid
     index: int
     gpu_instance: int
     compute_instance: int
-    profile: str
-    profile_id: int
-    start: int
-    size: int
-    memory_bytes: int
-    multiprocessors: int
-    copy_engines: int
-    decoders: int
-    encoders: int
-    jpeg_engines: int
-    ofa_engines: int
     owner: ClaimUid | None = None
 
 
@@ -104,7 +91,7 @@ class Gpu:
     def whole_device(self) -> DeviceName:
         return DeviceName(f"gpu-{self.minor}")
 
-    def mig_device(self, mig: MigDevice | MigPlacement) -> DeviceName:
+    def mig_device(self, mig: MigPlacement) -> DeviceName:
         """Source: vgpu-manager pkg/kubeletplugin/deviceinfo.go, static MIG devices."""
         return DeviceName(f"gpu-{self.minor}-mig-{mig.profile_id}-{mig.start}-{mig.size}")
 

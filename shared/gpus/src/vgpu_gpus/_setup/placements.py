@@ -7,7 +7,11 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MigPlacement:
-    """A profile at one of its starts. The fields have the values that `MigDevice` has for an instance created there."""
+    """A profile at one of its starts.
+
+    `profile` is NVIDIA's name ("1g.10gb", "1g.10gb+me"), and `profile_id` the board's number for it (19). `start` and `size`
+    count the GPU's memory slices. The counts of engines include shared ones.
+    """
 
     profile: str
     profile_id: int
@@ -20,3 +24,7 @@ class MigPlacement:
     encoders: int
     jpeg_engines: int
     ofa_engines: int
+
+    @property
+    def _slices(self) -> range:
+        return range(self.start, self.start + self.size)

@@ -36,7 +36,7 @@ class Entry:
     """One device of a GPU's MIG slice: a placement, or an instance that gpu-setup did not create."""
 
     name: DeviceName
-    shape: MigPlacement | MigDevice
+    shape: MigPlacement
     taints: tuple[Taint, ...]
     is_retired: bool = False
 
@@ -133,12 +133,12 @@ def placement_names(specs: Sequence[Document]) -> frozenset[DeviceName]:
 
 def _placement_entry(gpu: Gpu, placement: MigPlacement, rules: _MigRules, taints: Taints) -> Entry:
     is_retired = not rules.offers(placement.profile)
-    blocked = () if gpu.blocked_slices.isdisjoint(_slices(placement)) else (_BLOCKED,)
+    blocked = () if gpu.blocked_slices.isdisjoint(placement._slices) else (_BLOCKED,)
     found = (*_health(gpu, placement, taints), *blocked, *((_RETIRED,) if is_retired else ()))
     return Entry(name=gpu.mig_device(placement), shape=placement, taints=found, is_retired=is_retired)
 
 
-def _health(gpu: Gpu, shape: MigPlacement | MigDevice, taints: Taints) -> tuple[Taint, ...]:
+def _health(gpu: Gpu, shape: MigPlacement, taints: Taints) -> tuple[Taint, ...]:
     """The taints of the GPU, of the device's own instance, and those of overlapping instances that keep claims away.
 
     An instance's errors are stored under its UUID, so they end with the instance.
@@ -147,19 +147,15 @@ def _health(gpu: Gpu, shape: MigPlacement | MigDevice, taints: Taints) -> tuple[
     for mig in gpu.mig_devices:
         if gpu.mig_device(mig) == gpu.mig_device(shape):
             groups.append(taints.get(mig.uuid, ()))
-        elif not _slices(mig).isdisjoint(_slices(shape)):
+        elif not set(mig._slices).isdisjoint(shape._slices):
             groups.append(keeping_away(taints.get(mig.uuid, ())))
     return join(*groups)
-
-
-def _slices(shape: MigPlacement | MigDevice) -> frozenset[int]:
-    return frozenset(range(shape.start, shape.start + shape.size))
 
 
 def _rank(entry: Entry) -> tuple[int, int, bool, bool, int]:
     """Of equal sizes, the GPU's only media engines are allocated last, and an instance that exists first."""
     shape = entry.shape
-    return shape.memory_bytes, shape.multiprocessors, entry.has_media_engines, isinstance(shape, MigPlacement), -shape.start
+    return shape.memory_bytes, shape.multiprocessors, entry.has_media_engines, not isinstance(shape, MigDevice), -shape.start
 
 
 def _mig_gpus(inventory: Inventory, rules: OfferRules) -> list[Gpu]:

@@ -79,13 +79,13 @@ def _admin() -> Document:
     return {"name": driver._ADMIN_DEVICE, "attributes": {"type": {"string": driver._ADMIN_DEVICE}}}
 
 
-def mig(device: MigDevice | MigPlacement, gpu: Gpu, inventory: Inventory) -> Document:
+def mig(device: MigPlacement, gpu: Gpu, inventory: Inventory) -> Document:
     """A MIG device or placement, for one claim alone.
 
     A placement has an empty `uuid`: without the attribute, a selector on it would abort the allocation. It has no memorySlice
     capacities, which would enlarge each of a node's many placements and repeat its counters.
     """
-    uuid, slices = (device.uuid, range(device.start, device.start + device.size)) if isinstance(device, MigDevice) else ("", ())
+    uuid, slices = (device.uuid, device._slices) if isinstance(device, MigDevice) else ("", ())
     counts = {
         "multiprocessors": device.multiprocessors,
         "copyEngines": device.copy_engines,

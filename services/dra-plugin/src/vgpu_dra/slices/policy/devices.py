@@ -125,7 +125,7 @@ def _with_mig_slices(offered: Offer, dynamic: _MigSlices, inventory: Inventory, 
 
     def document(gpu: Gpu, entry: _dynamic_mig.Entry) -> Document:
         shape = entry.shape
-        price = _counters.price(gpu, range(shape.start, shape.start + shape.size), has_media=entry.has_media_engines)
+        price = _counters.price(gpu, shape._slices, has_media=entry.has_media_engines)
         return _tainted({**device_documents.mig(shape, gpu, inventory), **price}, entry.taints, features)
 
     groups = [tuple(document(gpu, entry) for entry in entries) for gpu, entries in dynamic.items()]
@@ -165,7 +165,7 @@ def _devices(gpu: Gpu, inventory: Inventory, *, rules: OfferRules, forms: Forms)
         # never compete for counters. They have them all the same, so that one rule holds for every device.
         for mig in (mig for mig in gpu.mig_devices if mig.owner is None):  # the others are destroyed with their claims
             device = device_documents.mig(mig, gpu, inventory)
-            yield {**device, **_price(gpu, range(mig.start, mig.start + mig.size), forms)}
+            yield {**device, **_price(gpu, mig._slices, forms)}
         return
     if forms.withheld:
         yield forms.withheld
