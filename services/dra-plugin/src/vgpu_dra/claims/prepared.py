@@ -9,7 +9,6 @@ import secrets
 import threading
 import uuid
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import replace
 from enum import Enum
 
@@ -31,7 +30,7 @@ from vgpu_gpus.inventory import Inventory
 from vgpu_kube.allocation import Allocation
 from vgpu_state import claims
 from vgpu_state.claims import ClaimRecord
-from vgpu_state.errors import NotReady, PreconditionFailed, Superseded, VgpuError
+from vgpu_state.errors import NotReady, PreconditionFailed, Superseded
 from vgpu_state.ids import ClaimUid, Nonce, RegisterUuid
 
 _log = structlog.get_logger()
@@ -244,14 +243,10 @@ class PreparedClaims:
         return Removal.REMOVED
 
     def _remove(self, uid: ClaimUid) -> None:
-        has_record = uid in self._ledger.records
         self._writer.release(uid)
         for record in self._ledger.extensions_of(uid):
             self.extensions.orphan(record.claim.uid)
         self._writer.remove(uid)
-        if not has_record:  # it was quarantined, or recovery undid it, so it may have left devices set up
-            with suppress(VgpuError):  # upkeep retries, and logs the error
-                self._hardware.release_orphans()
         self._busy_since.pop(uid, None)
         self._prepared_at.pop(uid, None)
         self._remember_unprepared(uid, self._clock())

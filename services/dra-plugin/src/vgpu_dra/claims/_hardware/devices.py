@@ -98,14 +98,18 @@ class DeviceSetup:
         return replace(record, results=tuple(results))
 
     def release(self, uid: ClaimUid) -> None:
-        """Undoes `set_up`. What gpu-setup holds for a quarantined or unknown claim is left to `release_orphans`.
+        """Undoes `set_up`. If gpu-setup fails for a quarantined or unknown claim, `release_orphans` retries later.
 
         Raises:
             NotReady: gpu-setup is unavailable, an instance is still in use, or an MPS control daemon has not stopped.
         """
         record = self._ledger.records.get(uid)
-        with _naming(f"claim {record.claim if record else uid}"):
-            self.sharing.release(uid)
+        if record is None or record._sharing.mps:
+            with _naming(f"claim {record.claim if record else uid}"):
+                self.sharing.release(uid)
+        if record is None and self._setup is not None:
+            with suppress(VgpuError):
+                self._setup.release(uid)
         if record is None or not (record._dynamic_migs or record._sharing.time_slices):
             return
         if self._setup is None:  # failing would keep the claim's pods Terminating
