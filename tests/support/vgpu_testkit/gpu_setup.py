@@ -1,14 +1,10 @@
-"""gpu-setup on a fake node: as a process, or as an object in the test's own process."""
+"""gpu-setup as a process on a fake node."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
-from vgpu_daemon.kernel import procfs
 from vgpu_dra._gpu_setup.client import SetupClient
-from vgpu_dra._gpu_setup.journal import SetupJournal
-from vgpu_dra._gpu_setup.operations import Operations, Roots
-from vgpu_dra._gpu_setup.publisher import Publisher
 from vgpu_simulator.node.daemons import Daemon
 from vgpu_simulator.node.folders import Node
 from vgpu_testkit.node.mig_driver import PRIVILEGED, UNPRIVILEGED
@@ -57,22 +53,6 @@ def make_gpu_setup(node: Node, *, proc_root: Path, native: Path, poll_s: float =
         },
     )
     return forked(daemon, native=native, timers=_TIMERS)
-
-
-def in_process(node: Node, *, proc_root: Path) -> Operations:
-    """A gpu-setup that has just started. It has the methods of `SetupClient`, and `poll`. A new object is a restart.
-
-    It loads the node's NVML into this process, which needs the environment `PRIVILEGED`. Use only one object at a time.
-    """
-    _link_driver(node, proc_root)
-    directory(node).mkdir(exist_ok=True)
-    boot_id = procfs.boot_id(proc_root)
-    journal, publisher = SetupJournal(directory(node), boot_id=boot_id), Publisher(directory(node), boot_id=boot_id)
-    journal.load()
-    publisher.load(proc_root=proc_root)
-    operations = Operations(Roots(driver=node.driver_root, proc=proc_root), journal, publisher)
-    operations.poll()
-    return operations
 
 
 def _link_driver(node: Node, proc_root: Path) -> None:

@@ -25,7 +25,7 @@ from vgpu_state.ids import ClaimUid, GpuUuid
 from vgpu_testkit import gpu_setup
 from vgpu_testkit.dra.bench import DraBench
 from vgpu_testkit.faults.crash_control import CrashControl
-from vgpu_testkit.node.mig_driver import PRIVILEGED, UNPRIVILEGED, MigDriver
+from vgpu_testkit.node.mig_driver import UNPRIVILEGED, MigDriver
 from vgpu_testkit.nvidia.nvml_errors import SETUP_CALLS
 
 GPU, OTHER_GPU, WHOLE_GPU = (GpuUuid(f"GPU-5e5a3bb1-7d0c-4d58-9c1a-{index:012}") for index in range(3))
@@ -396,18 +396,3 @@ def test_a_corrupt_journal_stops_the_start_with_advice(setup: Daemon, idle_bench
     assert setup.process is not None
     assert setup.process.wait(60) != 0
     assert "journal.json: expected an object with schema 1; run the version that wrote it" in setup.log_tail()
-
-
-def test_the_in_process_form_continues_the_journal(
-    driver: MigDriver, idle_bench: DraBench, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    for name, value in PRIVILEGED.items():
-        monkeypatch.setenv(name, value)
-    monkeypatch.setattr(pynvml, "nvmlLib", None)
-    node, proc_root = idle_bench.node, idle_bench.host.proc_root
-    gpu_setup.in_process(node, proc_root=proc_root).ensure_instance(A, GPU, profile_id=ONE_G_20GB, start=6)
-    assert driver.placements() == [(ONE_G_20GB, 6)]
-
-    gpu_setup.in_process(node, proc_root=proc_root).release(A)
-
-    assert driver.placements() == []
