@@ -45,9 +45,10 @@ _GROUPS = {
     "workloads": "vgpu podresources kubectl_vgpu monitor tenant_usage drain devices examples recipes documented_manifests "
     "short_form right_size requests advice events other_stacks library removal without_nri doctor_outages "
     "extension_admission webhook_claims webhook_old_names helm_platforms helm_openshift",
-    "rollouts": "deployment components typed_commands helm gpu_operator webhook_deployment site webhook_pods",
+    "rollouts": "deployment components typed_commands helm gpu_operator webhook_deployment site webhook_pods "
+    "nvidia_claims dynamic_mig kubectl_mig sharing",
     "processes": "assignment_modes rolling vgpu_kills playground rollback upgrade token webhook_budgets pool_modes restore "
-    "startup_taint nvidia_claims dynamic_mig kubectl_mig sharing",
+    "startup_taint",
 }
 _GROUP_OF = {f"test_{module}": group for group, modules in _GROUPS.items() for module in modules.split()}
 
