@@ -292,13 +292,13 @@ async def test_chmod_of_the_socket_is_not_a_new_socket(kubelet_dir: Path) -> Non
             assert first.info_calls == 1
 
 
-async def test_plugin_is_usable_once_it_is_notified_of_its_registration(kubelet_dir: Path) -> None:
+async def test_plugin_is_usable_once_it_is_notified_of_its_registration(kubelet_dir: Path, virtual_time: VirtualTime) -> None:
     """kubelet registers a plugin before it notifies it, so a plugin that reports ready at the notification can be called."""
     notified = asyncio.Event()
 
     async def answer_late() -> None:
         notified.set()
-        await asyncio.sleep(1)
+        await virtual_time.advance(1)
 
     endpoint, service = endpoint_of(kubelet_dir), sample.ServiceV1()
     registration = sample.Registration(sample.plugin_info(endpoint, "v1.DRAPlugin"), before_status=answer_late)
@@ -313,7 +313,7 @@ async def test_plugin_is_usable_once_it_is_notified_of_its_registration(kubelet_
     assert service.prepared == [(CLAIM_A.uid,)]
 
 
-async def test_socket_that_replaces_a_dead_one_is_registered_once(kubelet_dir: Path) -> None:
+async def test_socket_that_replaces_a_dead_one_is_registered_once(kubelet_dir: Path, virtual_time: VirtualTime) -> None:
     """The dial that waits for the dead socket reaches its replacement before the next scan does."""
     socket = registration_socket(kubelet_dir)
     socket.parent.mkdir(parents=True, exist_ok=True)
@@ -321,10 +321,10 @@ async def test_socket_that_replaces_a_dead_one_is_registered_once(kubelet_dir: P
     os.utime(socket, (0, 0))
     registration = sample.Registration(sample.plugin_info("/a.sock", "v1.DRAPlugin"))
     async with Kubelet(kubelet_dir, timings=Timings(poll_s=1.0)) as kubelet:
-        await asyncio.sleep(0.25)
+        await virtual_time.advance(0.25)
         socket.unlink()
         async with sample.served(socket, registration):
-            await asyncio.sleep(3)
+            await virtual_time.advance(3)
 
             assert [type(verdict) for verdict in kubelet.registrations] == [Accepted]
             assert registration.statuses == [(True, "")]
