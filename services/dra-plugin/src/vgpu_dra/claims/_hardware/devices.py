@@ -104,13 +104,13 @@ class DeviceSetup:
             NotReady: gpu-setup is unavailable, an instance is still in use, or an MPS control daemon has not stopped.
         """
         record = self._ledger.records.get(uid)
-        if record is None or record._sharing.mps:
-            with _naming(f"claim {record.claim if record else uid}"):
+        if record is None:
+            self._release_unrecorded(uid)
+            return
+        if record._sharing.mps:
+            with _naming(f"claim {record.claim}"):
                 self.sharing.release(uid)
-        if record is None and self._setup is not None:
-            with suppress(VgpuError):
-                self._setup.release(uid)
-        if record is None or not (record._dynamic_migs or record._sharing.time_slices):
+        if not (record._dynamic_migs or record._sharing.time_slices):
             return
         if self._setup is None:  # failing would keep the claim's pods Terminating
             _log.warning("MIG instances and time slices not released", claim_uid=uid, reason="this node no longer has gpu-setup")
@@ -131,6 +131,14 @@ class DeviceSetup:
             failures = [*self._sweep(self.sharing), *(() if self._setup is None else self._sweep(self._setup))]
         if failures:
             raise failures[0]
+
+    def _release_unrecorded(self, uid: ClaimUid) -> None:
+        """Without a record, either component may have set something up."""
+        with _naming(f"claim {uid}"):
+            self.sharing.release(uid)
+        if self._setup is not None:
+            with suppress(VgpuError):
+                self._setup.release(uid)
 
     def _sweep(self, holder: SharingSetup | SetupClient) -> list[VgpuError]:
         """Releases the orphans of one component. Returns the failures."""
