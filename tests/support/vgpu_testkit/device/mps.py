@@ -22,6 +22,7 @@ from vgpu_gpus.inventory import Gpu, MigDevice, Traits
 from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_simulator.node.folders import Node
 from vgpu_simulator.polling import until
+from vgpu_simulator.runtime.proc import _read_member
 from vgpu_state.ids import GpuUuid
 
 H100 = [GpuUuid(f"GPU-5e5a3bb1-7d0c-4d58-9c1a-00000000000{index}") for index in range(8)]
@@ -44,10 +45,7 @@ def shared(*devices: Device, replicas: int = 4, name: str = GPU) -> Resource:
 
 def is_running(pid: int) -> bool:
     """False also for a zombie: nothing may reap an orphan here."""
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] not in "ZX"
-    except (FileNotFoundError, ProcessLookupError):
-        return False
+    return _read_member(pid) is not None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
