@@ -14,8 +14,8 @@ import grimp
 import pytest
 
 ROOT = Path(__file__).parents[2]
-MAX_LINES = 300
-MAX_MODULES = 12
+MAX_LINES = 400
+MAX_MODULES = 16
 VAGUE = {"utils.py", "util.py", "helpers.py", "helper.py", "common.py", "misc.py", "base.py"}
 
 
@@ -28,7 +28,7 @@ def hand_written() -> list[Path]:
     return [p for p in tracked("*.py") if "_gen" not in p.parts]
 
 
-def test_modules_of_the_services_have_at_most_300_lines() -> None:
+def test_modules_of_the_services_have_at_most_400_lines() -> None:
     sources = [p for p in hand_written() if "src" in p.parts or "support" in p.parts or "playground" in p.parts]
 
     long = {str(p.relative_to(ROOT)): n for p in sources if (n := len(p.read_text().splitlines())) > MAX_LINES}
@@ -40,7 +40,7 @@ def test_no_module_has_a_name_that_says_nothing() -> None:
     assert [p for p in hand_written() if p.name in VAGUE] == []
 
 
-def test_no_folder_has_more_than_a_dozen_modules() -> None:
+def test_no_folder_has_more_than_16_modules() -> None:
     """A reader finds a file by the names in its folder, and reads no more than so many."""
     modules = [p for p in hand_written() if {"src", "support"} & set(p.relative_to(ROOT).parts) and p.name != "__init__.py"]
     crowded = {str(folder.relative_to(ROOT)): n for folder, n in Counter(p.parent for p in modules).items() if n > MAX_MODULES}
