@@ -35,7 +35,7 @@ spec:
         seLinuxOptions: {type: spc_t, level: s0}
       initContainers:
         - name: driver
-          image: vgpu-simulator:0.2.0
+          image: vgpu-simulator:0.3.0
           imagePullPolicy: IfNotPresent
           env:
             - {name: GPU_MODEL, value: h100}
@@ -61,7 +61,7 @@ spec:
             - {name: simulator, mountPath: /driver-root}
             - {name: manager, mountPath: /etc/vgpu-manager, readOnly: true}
         - name: install
-          image: vgpu-dra-plugin:0.2.0
+          image: vgpu-dra-plugin:0.3.0
           imagePullPolicy: IfNotPresent
           env:
             - {name: NVIDIA_VISIBLE_DEVICES, value: void}
@@ -83,7 +83,7 @@ spec:
       containers:
         # A DaemonSet's pod cannot complete. It is Ready once the files are installed.
         - name: idle
-          image: vgpu-simulator:0.2.0
+          image: vgpu-simulator:0.3.0
           imagePullPolicy: IfNotPresent
           env:
             - {name: NVIDIA_VISIBLE_DEVICES, value: void}
