@@ -92,6 +92,9 @@ def test_mistakes_are_explained_at_apply_time(namespace: Namespace) -> None:
         return apply(namespace, document, "--dry-run=server")
 
     assert tried(deployment(box(memory="8Gi"))) == ""
+    privileged = box(memory="8Gi") | {"securityContext": {"privileged": True}}
+    assert tried(deployment(privileged)) == Mentions("Warning: its pods will be rejected", "privileged")
+    assert tried(pod("p", privileged)) == Mentions("denied the request", "privileged")
     assert tried(deployment(box(memory=8))) == Mentions("Warning: its pods will be rejected", "did you mean 8Gi?")
     assert tried(pod("p", box(memory="100Gi"))) == Mentions(f"container main ({MEMORY}: 100Gi): it needs 100.0 GiB of one GPU")
     assert tried(pod("p", box(mem="8Gi"))) == Mentions(f"did you mean {MEMORY}?")

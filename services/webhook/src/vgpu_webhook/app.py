@@ -99,7 +99,7 @@ class App:
             "memory-budget": budgets,
             "cores-budget": budgets,
             "reservations": self._pods.judge_reservation,
-            "pods": self._pods.judge_new_pod,
+            "pods": partial(self._pods.judge_new_pod, planners=(self._short_form.plan_templates, self._old_names.plan_templates)),
             "workloads": self._pods.judge_workload,
             "metadata": metadata,
             "old-names": self._old_names.judge,

@@ -253,16 +253,36 @@ async def test_manifest_can_be_applied_again_but_not_with_another_amount(mutator
     ("container", "warnings"),
     [
         (box(memory="8Gi"), ()),
+        (box("Not_a_name", memory="8Gi"), (Mentions("its pods will be rejected", "Not_a_name"),)),
         (box(memory=8), (Mentions("its pods will be rejected", "did you mean 8Gi?"),)),
         (box(memory="8Gi") | {"securityContext": {"privileged": True}}, (Mentions("its pods will be rejected", "privileged"),)),
     ],
 )
-async def test_workload_gets_the_errors_of_its_pods(bench: Bench, mutator: _ShortForm, container: Object, warnings: Any) -> None:
-    answer = await mutator.judge_workload(
-        creation("deployments", {"metadata": metadata("web"), "spec": {"template": pod(container)}})
-    )
+@pytest.mark.parametrize(
+    "identity",
+    [metadata("web"), {"namespace": "lab", "name": "web"}, {"namespace": "lab", "generateName": "web-"}, {"namespace": "lab"}],
+    ids=["stored", "new", "generated name", "no name"],
+)
+async def test_workload_gets_the_errors_of_its_pods(bench, mutator, container, warnings, identity) -> None:
+    answer = await mutator.judge_workload(creation("deployments", {"metadata": identity, "spec": {"template": pod(container)}}))
 
     assert (answer.refusals, answer.warnings, answer.patch) == ((), warnings, ())
+    assert bench.server.names("resourceclaimtemplates") == []
+
+
+@pytest.mark.parametrize("container", [box(memory="8Gi"), legacy.box(gpumem=8000)], ids=["short form", "legacy names"])
+async def test_dry_run_rejects_a_privileged_pod_although_its_template_is_not_created(bench, mutator, container) -> None:
+    converters = (mutator, OldNames(bench.api, bench.view, unit_mib=1))
+    rules = ContainerRules(private_paths=(), runtime_handlers=("",), allows_privileged=False)
+    document = named("train", container | {"securityContext": {"privileged": True}})
+    for converter in converters:
+        document = patched(document, (await converter.judge(creation("pods", document, is_dry_run=True))).patch)
+
+    answer = await PodJudge(Finder(bench.api, bench.view), bench.view, rules).judge_new_pod(
+        creation("pods", document, is_dry_run=True), planners=[one.plan_templates for one in converters]
+    )
+
+    assert answer.refusals == (Mentions("container main of pod lab/train", "privileged"),)
     assert bench.server.names("resourceclaimtemplates") == []
 
 

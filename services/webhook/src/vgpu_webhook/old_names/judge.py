@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 
 from vgpu_daemon import run
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiAway, ApiRefused
+from vgpu_kube.pods._short_form import generated_templates
 from vgpu_kube.requests.asked import Kind
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Answer, Document, Review
@@ -16,7 +18,7 @@ from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.cluster.workloads import as_warnings, pod_of
 from vgpu_webhook.old_names._missing_templates import MissingTemplates
 from vgpu_webhook.old_names.policy import _short_rules
-from vgpu_webhook.old_names.policy._recreation import plan_rescheduling
+from vgpu_webhook.old_names.policy._recreation import plan_rescheduling, plan_template
 from vgpu_webhook.old_names.policy.differences import explain_limit_range, explain_opt_outs
 from vgpu_webhook.old_names.policy.pod_changes import Changes, Circumstances, plan_changes
 from vgpu_webhook.old_names.policy.pod_edits import plan_repetition
@@ -56,6 +58,14 @@ class OldNames:
     async def judge_workload(self, review: Review) -> Answer:
         """Warnings about the conversion of a workload's pods. Changes nothing."""
         return as_warnings(await self.judge(replace(review, operation="CREATE", object=pod_of(review.object), is_dry_run=True)))
+
+    def plan_templates(self, pod: Document) -> list[Document]:
+        """Those templates of a converted pod that its annotation describes."""
+        templates = []
+        for name in set(generated_templates(pod["spec"]).values()):
+            with suppress(MalformedInput):  # the other conversion's template, or one that the pod's author has named
+                templates.append(plan_template(pod, name, self._circumstances()))
+        return templates
 
     async def serve(self, is_installed: Callable[[], bool] = lambda: False) -> None:
         """Deletes unused templates and recreates missing ones, until cancelled. `is_installed` refers to components/old-names."""

@@ -6,7 +6,7 @@ scheduler, which writes the sentence into an Event of the pod, and tries again l
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from itertools import chain, islice
 
@@ -17,6 +17,7 @@ from vgpu_kube.pods._resource_claims import ENTRY_ANNOTATION
 from vgpu_kube.pods.claims import pod_ref
 from vgpu_kube.pods.container_rules import ContainerRules
 from vgpu_state.claims import PodRef
+from vgpu_state.errors import MalformedInput
 from vgpu_webhook._search.guard import explain_search
 from vgpu_webhook.admission import Answer, Document, Review
 from vgpu_webhook.cluster.view import ClusterView
@@ -42,10 +43,11 @@ class PodJudge:
         self._cluster = cluster
         self._rules = rules
 
-    async def judge_new_pod(self, review: Review) -> Answer:
-        """Judges a pod that is being created."""
+    async def judge_new_pod(self, review: Review, planners: Iterable[Callable[[Document], Sequence[Document]]] = ()) -> Answer:
+        """Validates a new pod. A dry run creates no templates for a converted pod, so `planners` supply them."""
         pod, document = pod_ref(review.object), review.object
-        claims = await self._finder.claims_of(pod, document)
+        planned = [template for plan in planners for template in plan(document)] if review.is_dry_run else []
+        claims = await self._finder.claims_of(pod, document, planned=planned)
         faults = [*await self._faults(pod, document, claims), *self._explain_search(document, claims)]
         return _answer(faults, self._warnings(document, claims))
 
@@ -82,8 +84,11 @@ class PodJudge:
 
     async def _validate_planned(self, document: Document, templates: Sequence[Document]) -> Answer:
         """The errors of a workload's converted pod, whose `templates` do not exist yet."""
-        pod = pod_ref(document)
-        claims = await self._finder.claims_of(pod, document, planned=templates)
+        try:
+            pod = pod_ref(document)
+            claims = await self._finder.claims_of(pod, document, planned=templates)
+        except MalformedInput as exc:  # the API server validates the workload only after the mutating webhooks
+            return Answer(refusals=(str(exc),))
         return _answer(_own_faults(document, claims, self._place(pod, document, claims)))
 
     async def _faults(self, pod: PodRef, document: Document, claims: Sequence[UsedClaim]) -> Sequence[str]:

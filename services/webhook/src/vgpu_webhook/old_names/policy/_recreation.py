@@ -61,6 +61,6 @@ def _unconverted(pod: Document, mark: str) -> Document:
     for kind in KINDS:
         spec[kind] = [{**one, "resources": {"limits": recorded.get(one["name"], {})}} for one in spec.get(kind) or ()]
     spec["resourceClaims"] = [one for one in spec["resourceClaims"] if one["name"] not in ours]
-    if metadata["labels"][mark] == HAMI.stack:  # the scheduler's name may have been the only sign of HAMi
+    if (metadata.get("labels") or {}).get(mark) == HAMI.stack:  # the scheduler's name may have been the only sign of HAMi
         spec["schedulerName"] = HAMI_SCHEDULER
     return {"metadata": metadata, "spec": spec}
