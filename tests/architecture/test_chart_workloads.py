@@ -215,3 +215,19 @@ def test_exactly_the_pods_with_host_paths_have_the_selinux_type_for_them() -> No
 
     assert len(with_host_paths) == 6
     assert options == {key: {"type": "spc_t", "level": "s0"} for key in with_host_paths} | {"vgpu-webhook": None}
+
+
+def test_mps_can_set_the_compute_mode_of_simulated_gpus() -> None:
+    pod = template(enabled("simulated-gpus", "mps"))["DaemonSet/vgpu-mps"]["spec"]["template"]["spec"]
+
+    assert {"name": "simulator", "mountPath": "/driver-root"} in pod["containers"][0]["volumeMounts"]
+
+
+def test_every_pod_is_labelled_as_part_of_the_product() -> None:
+    objects = template(enabled("simulated-gpus", "mps", "gpu-setup", "device-plugin")) | template({})
+
+    pods = {key: one["spec"]["template"] for key, one in objects.items() if one["kind"] in ("DaemonSet", "Deployment")}
+    assert len(pods) == 8
+    assert [
+        key for key, pod in pods.items() if pod["metadata"]["labels"].get("app.kubernetes.io/part-of") != "vgpu-manager"
+    ] == []

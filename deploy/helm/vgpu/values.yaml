@@ -99,6 +99,10 @@ components:
   old-names: false
   privileged-device-plugin: false
 
+# dra-plugin's feature gates, such as {DynamicMIG: true}, in addition to those that components set.
+# See docs/reference/feature-gates.md.
+featureGates: {}
+
 # Each of the eight services takes these values. docs/reference/flags.md lists the flags and variables.
 #
 #   resources: {limits: {memory: 1Gi}}  # merged into the defaults

@@ -66,14 +66,15 @@ spec:
             # If the NVIDIA driver is not in the host's /usr, use components/gpu-operator or components/driver-root.
             - {name: VGPU_DRIVER_ROOT, value: /driver-root}
             - {name: VGPU_HOST_DRIVER_ROOT, value: /}
-            # components/without-nri, cgroup-mode, shared-loads and driver-memory-limits each change one of these. If your overlay
-            # sets VGPU_FEATURE_GATES itself, it must contain their gates.
+            # components/without-nri, cgroup-mode, shared-loads and driver-memory-limits each set one of these four.
             - {name: NRI_SUPPORT, value: "true"}
             - {name: CLIENT_MODE, value: "true"}
             - {name: SHARED_LOADS, value: "false"}
             - {name: OPTIONAL_GATES, value: ""}
+            # For your overlay, such as DynamicMIG=true. No component sets it.
+            - {name: EXTRA_FEATURE_GATES, value: ""}
             - name: VGPU_FEATURE_GATES
-              value: "NRISupport=$(NRI_SUPPORT),DevicePluginClientMode=$(CLIENT_MODE),SharedSMUtilizationWatcher=$(SHARED_LOADS),$(OPTIONAL_GATES)"
+              value: "NRISupport=$(NRI_SUPPORT),DevicePluginClientMode=$(CLIENT_MODE),SharedSMUtilizationWatcher=$(SHARED_LOADS),$(OPTIONAL_GATES),$(EXTRA_FEATURE_GATES)"
             # New claims wait while nri-plugin is away. components/eager-claims changes this.
             - {name: VGPU_REQUIRE_NRI, value: "true"}
             # Makes NVIDIA's container runtime add the device nodes of all GPUs. The driver's libraries are read from

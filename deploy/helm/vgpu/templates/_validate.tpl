@@ -1,7 +1,6 @@
 {{/* Rejects what values.schema.json cannot, or cannot explain. validate.yaml calls it. */}}
 
 {{- define "vgpu.validate" }}
-  {{- $enabled := include "vgpu.enabled" . | fromYaml }}
   {{- $version := .Capabilities.KubeVersion.Version }}
   {{- if and (not .Values.devicePluginOnly) (semverCompare "<1.34.0-0" $version) }}
     {{- fail (printf "the DRA driver requires Kubernetes 1.34 or newer, not %s: upgrade the cluster, or set devicePluginOnly=true (for helm template, pass --kube-version)" $version) }}
@@ -14,13 +13,10 @@
       {{- fail (printf "commonLabels cannot set app.kubernetes.io/%s, by which Helm and the kubectl plugin find the objects: remove it" .) }}
     {{- end }}
   {{- end }}
-  {{- range $name, $config := .Values.draPlugin.config.map }}
-    {{- if and $config.memoryOnlyShares (not (get $enabled "driver-memory-limits")) }}
-      {{- fail (printf "draPlugin.config.map.%s has memoryOnlyShares: set components.driver-memory-limits=true" $name) }}
-    {{- end }}
-  {{- end }}
   {{- include "vgpu.validate.components" . }}
   {{- include "vgpu.validate.effects" . }}
+  {{- include "vgpu.validate.featureGates" . }}
+  {{- include "vgpu.validate.pools" . }}
   {{- include "vgpu.validate.devicePlugin" . }}
   {{- include "vgpu.validate.updates" . }}
   {{- if eq (int .Values.webhook.port) 9406 }}{{ fail "webhook.port is 9406, which serves the probes: choose another port" }}{{ end }}
@@ -60,6 +56,20 @@
       {{- if and $.Values.driverRoot (has $name (list "gpu-operator" "simulated-gpus" "gds")) }}
         {{- fail (printf "components.%s conflicts with driverRoot: remove one of them" $name) }}
       {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- define "vgpu.validate.pools" }}
+  {{- $enabled := include "vgpu.enabled" . | fromYaml }}
+  {{- $gates := print (include "vgpu.featureGates" .) (pick .Values.draPlugin "extraArgs" "extraEnv" | toJson) }}
+  {{- range $name, $config := .Values.draPlugin.config.map }}
+    {{- if and $config.memoryOnlyShares (not (get $enabled "driver-memory-limits")) }}
+      {{- fail (printf "draPlugin.config.map.%s has memoryOnlyShares: set components.driver-memory-limits=true" $name) }}
+    {{- else if and (eq ($config.mig | default "") "instances") (not (get $enabled "gpu-setup")) }}
+      {{- fail (printf "draPlugin.config.map.%s has mig: instances: set components.gpu-setup=true" $name) }}
+    {{- else if and $config.migProfiles (not $config.mig) (not (contains "DynamicMIG=true" $gates)) }}
+      {{- fail (printf "draPlugin.config.map.%s has migProfiles, but static MIG: add mig: instances" $name) }}
     {{- end }}
   {{- end }}
 {{- end }}

@@ -32,6 +32,7 @@ spec:
       labels:
         app.kubernetes.io/name: vgpu-mps
         app.kubernetes.io/component: node
+        app.kubernetes.io/part-of: vgpu-manager
         {{- include "vgpu.labels" . | nindent 8 }}
       annotations:
         cluster-autoscaler.kubernetes.io/enable-ds-eviction: "false"
@@ -83,7 +84,7 @@ spec:
             {{- if eq $driver "operator" }}
             - {name: operator-run, mountPath: /run/nvidia, readOnly: true, mountPropagation: HostToContainer}
             {{- else if eq $driver "simulator" }}
-            - {name: simulator, mountPath: /driver-root, readOnly: true}
+            - {name: simulator, mountPath: /driver-root}
             {{- else if eq $driver "directory" }}
             - {name: driver-root, mountPath: /driver-root, readOnly: true, mountPropagation: HostToContainer}
             {{- else }}

@@ -109,8 +109,9 @@ spec:
             - {name: CLIENT_MODE, value: {{ not (get $enabled "cgroup-mode") | quote }}}
             - {name: SHARED_LOADS, value: {{ get $enabled "shared-loads" | quote }}}
             - {name: OPTIONAL_GATES, value: "{{ if get $enabled "driver-memory-limits" }}DriverMemoryLimits=true{{ end }}"}
+            - {name: EXTRA_FEATURE_GATES, value: {{ include "vgpu.featureGates" . | quote }}}
             - name: VGPU_FEATURE_GATES
-              value: "NRISupport=$(NRI_SUPPORT),DevicePluginClientMode=$(CLIENT_MODE),SharedSMUtilizationWatcher=$(SHARED_LOADS),$(OPTIONAL_GATES)"
+              value: "NRISupport=$(NRI_SUPPORT),DevicePluginClientMode=$(CLIENT_MODE),SharedSMUtilizationWatcher=$(SHARED_LOADS),$(OPTIONAL_GATES),$(EXTRA_FEATURE_GATES)"
             - {name: VGPU_REQUIRE_NRI, value: {{ not (get $enabled "eager-claims") | quote }}}
             - {name: NVIDIA_VISIBLE_DEVICES, value: {{ if or $privileged (eq $driver "simulator") }}void{{ else }}all{{ end }}}
             - {name: NVIDIA_DRIVER_CAPABILITIES, value: utility}

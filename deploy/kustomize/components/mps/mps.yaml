@@ -15,6 +15,7 @@ spec:
       labels:
         app.kubernetes.io/name: vgpu-mps
         app.kubernetes.io/component: node
+        app.kubernetes.io/part-of: vgpu-manager
       annotations:
         # Cluster Autoscaler would evict this pod together with its clients, which would lose their grace period.
         cluster-autoscaler.kubernetes.io/enable-ds-eviction: "false"

@@ -13,7 +13,8 @@ spec:
             - {name: NVIDIA_VISIBLE_DEVICES, value: void}
           volumeMounts:
             - {mountPath: /driver-root/usr, $patch: delete}
-            - {name: simulator, mountPath: /driver-root, readOnly: true}
+            # Writable, because the simulated driver keeps the compute mode in a file.
+            - {name: simulator, mountPath: /driver-root}
       volumes:
         - {name: driver-usr, $patch: delete}
         - name: simulator
