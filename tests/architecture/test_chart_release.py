@@ -33,15 +33,12 @@ OPTIONS = {
 COMPONENTS = (
     "cgroup-mode compute-only-shares default-nvidia-runtime eager-claims gds gke-cos gpu-hotplug gpu-labels gpu-operator "
     "grafana k0s microk8s monitor-virtual-memory nvidia-device-classes old-dashboards privileged-device-plugin shared-loads "
-    "simulated-gpus talos without-nri without-nvidia-runtime"
+    "simulated-gpus talos without-nri without-nvidia-runtime bottlerocket driver-memory-limits gpu-setup openshift startup-taint"
 )
 # What today's chart does differently, whatever the values are.
 REPLACED = re.compile(
-    "/vgpu-manager/spec/template/spec/(initContainers|volumes/no-claims)"  # the empty init container is gone
-    "|/lifecycle/preStop"  # dra-plugin evicts at SIGTERM instead
-    "|/matchConditions/|/old-names.manager.nvidia.com/rules/"  # the webhook handles more cases
-    "|/vgpu-dashboards/data/gpus.json"  # the dashboard has more panels
-    '|"alert": "VgpuUseNotKnown"'  # it excludes the new source gpu_setup, which has an alert of its own
+    "/labels/(helm.sh/chart|app.kubernetes.io/version)$"
+    "|^/Job/vgpu-label-namespace/metadata/name$"  # it ends in a hash of the Job
 )
 # The values to start from, and those whose effect is compared.
 CASES: list[tuple[Object, Object]] = [
@@ -85,6 +82,14 @@ CASES: list[tuple[Object, Object]] = [
     (PLAIN, PLUGIN | enabled("device-plugin", "mps", "packing")),
     (PLUGIN | {"selfTest": {"enabled": False}}, {"devicePluginOnly": True}),
     (PLAIN | enabled("simulated-gpus"), {"simulatedGpus": {"model": "a100", "count": 2, "migCount": 1}}),
+    (PLAIN | enabled("simulated-gpus"), {"simulatedGpus": {"migCount": 1, "migLayout": "empty"}}),
+    (FULL, {"global": {"imageRegistry": "example.com", "imagePullSecrets": ["login"]}, "commonLabels": {"team": "gpu"}}),
+    (FULL, {"image": {"digest": {"vgpu-webhook": "sha256:" + "0" * 64}}, "updateStrategy": {"type": "OnDelete"}}),
+    (FULL, {"webhook": {"port": 8443, "certManager": {"enabled": True, "issuerRef": {"kind": "Issuer", "name": "own"}}}}),
+    (FULL, {"selfTest": {"kind": "share", "compute": True}}),
+    (FULL | enabled("gpu-setup"), {"gpuSetup": OPTIONS}),
+    (PLAIN, {"monitor": {"enabled": False}, "webhook": {"enabled": False}}),
+    (PLAIN, {"devicePlugin": {"enabled": True}, "mps": {"enabled": True}}),
 ]
 
 

@@ -22,7 +22,8 @@ from vgpu_testkit.cluster import cert_manager
 from vgpu_testkit.cluster.vgpu import deployment, releases
 from vgpu_testkit.cluster.vgpu.releases import ENFORCE, NAMESPACE, UNINSTALL_WARNING, Release
 from vgpu_testkit.cluster.vgpu.webhook import validates_claims
-from vgpu_testkit.compatibility import release as last_release
+from vgpu_testkit.compatibility import commits
+from vgpu_testkit.compatibility.release import COMMIT_0_1_0
 from vgpu_testkit.helm import CHART, MAJORS, HelmFailed, helm, parse_objects
 
 ADMISSION = "/apis/admissionregistration.k8s.io/v1"
@@ -82,7 +83,8 @@ def test_a_rendering_reports_a_stricter_pod_security_level_and_can_be_applied_ag
 
 def test_helm_4_upgrades_and_rolls_back_beside_the_admissions_enforcer_of_aks(release: Release, tmp_path: Path) -> None:
     cluster = release.cluster
-    release.helm("install", last_release.write_chart(tmp_path), WITHOUT_PODS, "--set=components.old-names=true")
+    commits.unpack(COMMIT_0_1_0, tmp_path, "deploy")  # its webhooks do not opt out
+    release.helm("install", tmp_path / "deploy/helm/vgpu", WITHOUT_PODS, "--set=components.old-names=true")
     assert _enforce_like_aks(cluster) == 2
 
     with pytest.raises(HelmFailed, match='conflicts with "admissionsenforcer"'):

@@ -4,24 +4,35 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
 from vgpu_state import __version__
 from vgpu_testkit.cluster.vgpu import releases
-from vgpu_testkit.cluster.vgpu.pods import SCRIPT, Box, Namespace, claim_spec, pod, request, slices_in
-from vgpu_testkit.cluster.vgpu.releases import NAMESPACE, SIMULATED_NODE, Release
+from vgpu_testkit.cluster.vgpu.pods import SCRIPT, SLEEP, Box, Namespace, only, pod, slices_in
+from vgpu_testkit.cluster.vgpu.releases import NAMESPACE, SIMULATED_GPU_SETUP, SIMULATED_NODE, Release
+from vgpu_testkit.cluster.vgpu.webhook import converts_short_form
 from vgpu_testkit.compatibility import release as last_release
 from vgpu_testkit.containerd.vgpu_node import Slice
 from vgpu_testkit.helm import CHART
+from vgpu_testkit.node.mig_driver import MigDriver
+from vgpu_testkit.sharing import config, mps, time_slicing
 
 LIMITS = [Slice(memory_bytes=4 * GIB, cores_percent=20)]
-VALUES = (SIMULATED_NODE, "--set=webhook.replicas=1,podLabels.team=gpu")
+MIG_GPU = 7
+VALUES = (
+    SIMULATED_NODE,
+    SIMULATED_GPU_SETUP,
+    "--set=webhook.replicas=1,podLabels.team=gpu,components.gpu-setup=true,components.mps=true",
+    '--set-json=draPlugin.extraArgs=["--feature-gates=DynamicMIG=true"]',
+)
 
 
 @pytest.fixture
@@ -34,7 +45,9 @@ def workloads(old_chart: Path, cluster: Cluster, native: Path) -> Iterator[Names
     """The default namespace, on a labelled GPU node that has the images of both releases. Nothing is installed."""
     with releases.uninstalled_node(cluster, native) as namespace:
         last_release.tag_images(cluster)
-        yield namespace
+        node = namespace.vgpu.stack.node
+        node.partition_gpu(MigDriver(node).gpus[MIG_GPU])
+        yield Namespace(vgpu=replace(namespace.vgpu, shares=7))
 
 
 @pytest.mark.timeout(900)
@@ -42,37 +55,81 @@ def workloads(old_chart: Path, cluster: Cluster, native: Path) -> Iterator[Names
 def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(
     cluster: Cluster, workloads: Namespace, old_chart: Path, major: int, values: str
 ) -> None:
-    release = Release(cluster, major)
-    release.helm("install", old_chart, "--create-namespace", "--wait", *VALUES)
-    _wait_active(workloads, "0.1.0")
-    old = _run(workloads)
+    release, wait = Release(cluster, major), "--wait=legacy" if major == 4 else "--wait"  # vgpu-mps is updated on deletion
+    release.helm("install", old_chart, "--create-namespace", wait, *VALUES)
+    _wait_active(workloads, last_release.VERSION)
+    old, old_devices = _run_share(workloads), _run_devices(workloads)
     before, written = {old: _state(workloads, old)}, _written_by_webhook(cluster)
+    set_up = _set_up(workloads, old_devices)
 
-    release.helm("upgrade", CHART, "--wait", values)
+    release.helm("upgrade", CHART, wait, values)
 
     _wait_active(workloads, __version__)
     assert {name: _state(workloads, name) for name in before} == before
-    assert _written_by_webhook(cluster).items() >= written.items()
-    new = _run(workloads)
-    before[new] = _state(workloads, new)
-
-    release.helm("rollback", "--wait")
-
-    _wait_active(workloads, "0.1.0")
-    assert {name: _state(workloads, name) for name in before} == before
+    assert _set_up(workloads, old_devices) == set_up
     assert _written_by_webhook(cluster) == written
+    kubectl(cluster, "label", "pod", old, "upgraded=true")
+    _release_devices(workloads, old_devices)
+    new, new_devices = _run_share(workloads), _run_devices(workloads)
+    before[new], set_up = _state(workloads, new), _set_up(workloads, new_devices)
+
+    release.helm("rollback", wait)
+
+    _wait_active(workloads, last_release.VERSION)
+    assert {name: _state(workloads, name) for name in before} == before
+    assert _set_up(workloads, new_devices) == set_up
+    assert _written_by_webhook(cluster) == written
+    _release_devices(workloads, new_devices)
 
 
 def _written_by_webhook(cluster: Cluster) -> Object:
-    """By name, because this release has more webhook entries."""
+    """The certificate, and each entry's CA bundle."""
     written = releases.written_by_webhook(cluster)
     return {"certificate": written["certificate"]} | {name: client["caBundle"] for name, client in written["clients"].items()}
 
 
-def _run(workloads: Namespace) -> str:
-    name = workloads.run(pod(workloads.template(claim_spec(request("gpu", memory="4Gi", cores="20"))), Box()))
+def _run_share(workloads: Namespace) -> str:
+    """A pod with the short form."""
+    wait_until(lambda: converts_short_form(workloads.vgpu.cluster), "the API server calls the webhook", timeout_s=120)
+    document = pod({})
+    del document["spec"]["resourceClaims"]
+    limits = {"manager.nvidia.com/memory": "4Gi", "manager.nvidia.com/cores": "20"}
+    document["spec"]["containers"][0]["resources"] = {"limits": limits}
+    name = workloads.run(document)
     assert list(workloads.slices(name).values()) == LIMITS
     return name
+
+
+def _run_devices(workloads: Namespace) -> str:
+    """A pod with a dynamic MIG device, a time-sliced GPU and a GPU with MPS."""
+    requests = [{"name": name, "exactly": {"deviceClassName": "gpu-manager"}} for name in ("sliced", "served")]
+    requests.append(only({"name": "mig", "exactly": {"deviceClassName": "mig-manager"}}, "profile == '1g.10gb'"))
+    entries = [config(time_slicing("Long"), "sliced"), config(mps(), "served")]
+    used = workloads.template({"devices": {"requests": requests, "config": entries}})
+    name = workloads.run(pod(used, *(Box(name=one["name"], uses=(one["name"],), script=SLEEP) for one in requests)))
+    assert _changes(workloads) == (1, ["Long"], 1)
+    return name
+
+
+def _release_devices(workloads: Namespace, name: str) -> None:
+    workloads.delete(name, grace_s=1)
+    wait_until(lambda: _changes(workloads) == (0, [], 0), "this version has undone what the other one set up")
+
+
+def _changes(workloads: Namespace) -> tuple[int, list[str], int]:
+    """The number of MIG instances, the time slices that are not the default, and the number of GPUs in exclusive mode."""
+    driver = MigDriver(workloads.vgpu.stack.node)
+    return len(driver.instances()), driver.changed_time_slices(), driver.count_exclusive_gpus()
+
+
+def _set_up(workloads: Namespace, name: str) -> Object:
+    """What must not change for the pod of `_run_devices`."""
+    return {
+        "containers": [(one["containerID"], one["state"]) for one in workloads.pod(name)["status"]["containerStatuses"]],
+        "changes": _changes(workloads),
+        "instances": MigDriver(workloads.vgpu.stack.node).instances(),
+        "daemon": workloads.inside(name, "sh", "-c", "ls -i $CUDA_MPS_PIPE_DIRECTORY/control", container="served"),
+    }
 
 
 def _wait_active(workloads: Namespace, version: str) -> None:

@@ -1,4 +1,4 @@
-"""Today's dra-plugin and that of the last release take turns on one node. kubelet keeps the CDI IDs of the first Prepare.
+"""Today's dra-plugin and that of an earlier release take turns on one node. kubelet keeps the CDI IDs of the first Prepare.
 
 These tests need the Git history, but no cluster.
 """
@@ -25,8 +25,8 @@ CLAIMS = (SHARE, MIXED, OPT_IN, EAGER)
 
 
 @pytest.fixture
-def released(bench: DraBench, tmp_path: Path) -> Daemon:
-    commits.unpack(release.COMMIT, tmp_path, "services", "shared")
+def released(bench: DraBench, tmp_path: Path, commit: str) -> Daemon:
+    commits.unpack(commit, tmp_path, "services", "shared")
     return scenarios.dra_plugin_from(tmp_path, bench)
 
 
@@ -40,7 +40,17 @@ async def bench(short_dir: Path, native: Path) -> AsyncIterator[DraBench]:
         bench.dra.kill()
 
 
-async def test_each_version_defines_every_cdi_id_once_and_with_the_same_edits(bench: DraBench, released: Daemon) -> None:
+@pytest.mark.parametrize(
+    ("commit", "its_files"),
+    [
+        (release.COMMIT, {cdi_specs.SHARES, cdi_specs.WHOLE}),
+        (release.COMMIT_0_1_0, {f"k8s.manager.nvidia.com-claim_{claim.uid}.json" for claim in CLAIMS}),
+    ],
+    ids=[release.VERSION, "0.1.0"],
+)
+async def test_each_version_defines_every_cdi_id_once_and_with_the_same_edits(
+    bench: DraBench, released: Daemon, its_files: set[str]
+) -> None:
     today = bench.dra
     await _restart(bench, today, gates="GPUHotplug=true")
     devices = await bench.prepare(SHARE, MIXED, OPT_IN)
@@ -50,12 +60,11 @@ async def test_each_version_defines_every_cdi_id_once_and_with_the_same_edits(be
     edits = _edits(bench)
     assert (len(ids), _files(bench)) == (6, {cdi_specs.SHARES, cdi_specs.WHOLE})
 
-    own_files = {f"k8s.manager.nvidia.com-claim_{claim.uid}.json" for claim in CLAIMS}
     for version, is_emptied, files in (
-        (released, False, own_files),
-        (today, False, own_files),
+        (released, False, its_files),
+        (today, False, its_files),
         (today, True, {cdi_specs.SHARES, cdi_specs.WHOLE}),
-        (released, True, own_files),
+        (released, True, its_files),
     ):
         await _restart(bench, version, gates="GPUHotplug=true", is_emptied=is_emptied)
         await polling.until(lambda: asyncio.to_thread(lambda: set(cdi_apply.read_folder(bench.node.cdi_dir).devices) == ids))
@@ -65,7 +74,8 @@ async def test_each_version_defines_every_cdi_id_once_and_with_the_same_edits(be
     assert _files(bench) == set()
 
 
-async def test_release_still_finds_the_gpu_of_a_memory_only_claim(bench: DraBench, released: Daemon, native: Path) -> None:
+@pytest.mark.parametrize("commit", [release.COMMIT_0_1_0])
+async def test_0_1_0_still_finds_the_gpu_of_a_memory_only_claim(bench: DraBench, released: Daemon, native: Path) -> None:
     today = bench.dra
     driver_limits.install_driver(bench, native)
     scenarios.furnish(bench)  # a driver reload destroys the MIG device
@@ -101,7 +111,7 @@ def _edits(bench: DraBench) -> dict[str, dict[str, list[str]]]:
     """What a container with each device gets, in any order. An edit that is applied twice is listed twice."""
     return {
         device["name"]: {
-            key: sorted(str(edit) for edit in edits if edit != "OMP_TOOL=disabled")  # the release does not set it
+            key: sorted(str(edit) for edit in edits if edit != "OMP_TOOL=disabled")  # 0.1.0 does not set it
             for key, edits in device["containerEdits"].items()
         }
         for claim in CLAIMS

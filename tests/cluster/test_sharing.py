@@ -30,9 +30,8 @@ def vgpu(with_gpu_setup: VgpuCluster) -> VgpuCluster:
 
 def _changes(vgpu: VgpuCluster) -> tuple[list[str], int]:
     """The time slices that are not the default, and the number of GPUs in exclusive mode."""
-    driver, state = MigDriver(vgpu.stack.node), vgpu.stack.node.nvml_state
-    modes = [file.read_text() for file in state.parent.glob(f"{state.name}.compute-mode.*")]
-    return [one for one in map(driver.time_slice, driver.gpus) if one != "Default"], modes.count("3\n")
+    driver = MigDriver(vgpu.stack.node)
+    return driver.changed_time_slices(), driver.count_exclusive_gpus()
 
 
 def test_settings_hold_while_the_pod_runs_and_are_undone_with_it(vgpu: VgpuCluster, namespace: Namespace) -> None:

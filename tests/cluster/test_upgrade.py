@@ -33,7 +33,6 @@ SHARE = request("gpu", memory="4Gi", cores="20")
 SMALL = Slice(memory_bytes=4 * GIB, cores_percent=20)
 GROWN = Slice(memory_bytes=8 * GIB, cores_percent=25)
 WHOLE = {"name": "gpu", "exactly": {"deviceClassName": "gpu-manager"}}
-NEW_METRIC = 'vgpu_dra_driver_limits_missing{requirement="feature_gate"}'
 
 
 @pytest.fixture
@@ -48,7 +47,6 @@ def empty_node(old_overlay: Path, cluster: Cluster, native: Path) -> Iterator[Na
     with deployment.gpu_node(cluster, native) as node:
         node.update_nvml(lambda state: state["gpus"][1].update(reserved_mib=559))
         vgpu_node.import_demo_image(cluster.containerd, native, node.root / "image.tar")
-        release.import_library_image(cluster, native, node.root / "library.tar")
         release.tag_images(cluster)
         kubectl(cluster, "label", "--overwrite", "node", cluster.node_name, rollout.LABEL)
         namespace = Namespace(vgpu=VgpuCluster(cluster=cluster, stack=pod_stack(cluster, node)))
@@ -63,7 +61,7 @@ def empty_node(old_overlay: Path, cluster: Cluster, native: Path) -> Iterator[Na
 @pytest.mark.timeout(900)
 def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(empty_node: Namespace, old_overlay: Path) -> None:
     namespace, vgpu = empty_node, empty_node.vgpu
-    _apply(vgpu, old_overlay, is_release=True)
+    _apply(vgpu, old_overlay, release.VERSION)
     share, leaving, resized, shrinking = (_create(namespace, SHARE, gpu=0) for _ in range(4))
     full = _create(namespace, request("gpu", memory="81000Mi", cores="50"), gpu=1)
     whole = _create(namespace, WHOLE, gpu=2)
@@ -74,10 +72,10 @@ def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(empty_node: Name
     full_size = Slice(memory_bytes=81000 << 20, cores_percent=50)
     limits = {share: {0: SMALL}, resized: {0: GROWN}, shrinking: {0: GROWN}, full: {1: full_size}}
     assert {name: namespace.slices_now(name) for name in limits} == limits
-    wait_for_doctor(vgpu.cluster, "dra-plugin does not report them", is_good=True)
+    wait_for_doctor(vgpu.cluster, "the enforcement library is build", is_good=True)
     before = {name: _state(namespace, name) for name in (*limits, whole)}
 
-    _apply(vgpu, rollout.PLAYGROUND, is_release=False)
+    _apply(vgpu, rollout.PLAYGROUND, __version__)
 
     assert {name: _state(namespace, name) for name in before} == before
     assert {name: _register(namespace, name) for name in limits} == limits
@@ -97,7 +95,7 @@ def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(empty_node: Name
     wait_for_doctor(vgpu.cluster, "the enforcement library is build", "the kernel cannot enforce", is_good=True)
     before |= {name: _state(namespace, name) for name in (shrinking, new)}
 
-    _apply(vgpu, old_overlay, is_release=True)
+    _apply(vgpu, old_overlay, release.VERSION)
 
     last = _create(namespace, SHARE, gpu=3)
     assert {name: _state(namespace, name) for name in before} == before
@@ -114,20 +112,20 @@ def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(empty_node: Name
     assert vgpu.denied_writes() == []
 
 
-def _apply(vgpu: VgpuCluster, overlay: Path, *, is_release: bool) -> None:
-    """Rolls out every workload. A metric that the release lacks proves which version is active."""
+def _apply(vgpu: VgpuCluster, overlay: Path, version: str) -> None:
+    """Rolls out every workload, and waits until dra-plugin's code has this version."""
     rollout.install(vgpu.cluster, overlay)
     for workload in ("daemonset/vgpu-monitor", "deployment/vgpu-webhook"):
         kubectl(vgpu.cluster, "rollout", "status", workload, "-n", rollout.NAMESPACE, "--timeout=120s")
     vgpu.settle()
     wait_until(
-        lambda: (NEW_METRIC not in asyncio.run(vgpu.stack.dra.metrics())) == is_release,
-        f"the active dra-plugin is {release.COMMIT if is_release else 'the working tree'}",
+        lambda: f'vgpu_build_info{{version="{version}"}}' in asyncio.run(vgpu.stack.dra.metrics()),
+        f"the active dra-plugin is {version}",
     )
     (services,) = vgpu.cluster.api.get(PODS)["items"]
     assert {one["restartCount"] for one in services["status"]["containerStatuses"]} == {0}
     tags = {one["image"].rpartition(":")[2] for one in services["spec"]["containers"]}
-    assert tags == {"0.1.0" if is_release else __version__}
+    assert tags == {version}
 
 
 def _create(namespace: Namespace, requested: Object, *, gpu: int) -> str:

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from datetime import UTC, datetime, timedelta
 
 from cryptography import x509
@@ -13,28 +12,12 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
-from vgpu_simulator.cluster.vgpu.rollout import kubectl
-
-_KINDS = {"certificates": "Certificate", "issuers": "Issuer"}
+from vgpu_testkit.cluster import crds
 
 
-@contextmanager
-def custom_resources(cluster: Cluster) -> Iterator[None]:
+def custom_resources(cluster: Cluster) -> AbstractContextManager[None]:
     """In the block, the API server stores Certificates and Issuers."""
-    version = {"name": "v1", "served": True, "storage": True}
-    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
-    for plural, kind in _KINDS.items():
-        spec = {"group": "cert-manager.io", "scope": "Namespaced", "names": {"plural": plural, "kind": kind}}
-        cluster.api.create(
-            "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
-            {"metadata": {"name": f"{plural}.cert-manager.io"}, "spec": spec | {"versions": [version | {"schema": schema}]}},
-        )
-    names = [f"crd/{plural}.cert-manager.io" for plural in _KINDS]
-    try:
-        kubectl(cluster, "wait", "--for=condition=Established", *names)
-        yield
-    finally:
-        kubectl(cluster, "delete", *names)
+    return crds.custom_resources(cluster, "cert-manager.io", "Certificate", "Issuer")
 
 
 def issue(cluster: Cluster, namespace: str, name: str) -> bytes:

@@ -1,4 +1,4 @@
-"""An earlier release, ready for `kubectl apply -k` or `helm install` on a test cluster.
+"""The last release, ready for `kubectl apply -k` or `helm install` on a test cluster.
 
 Building its images would take minutes. Instead, its source is mounted into today's images, and comes first on PYTHONPATH.
 """
@@ -15,20 +15,19 @@ from typing import Any
 import yaml
 
 from vgpu_simulator.cluster.kubernetes import Cluster
-from vgpu_simulator.containerd import image
 from vgpu_state import __version__
 from vgpu_testkit.compatibility import commits, versions
 
-COMMIT = "4d309e48"
+COMMIT = "1b1b6a5b"
+VERSION = versions.released()[COMMIT]
+COMMIT_0_1_0 = "4d309e48"
+"""For tests of what the product still does for an upgrade from that release, or a rollback to it."""
 
 _WORKLOADS = ("base/daemonset.yaml", "components/monitor/daemonset.yaml", "components/webhook/deployment.yaml")
-_LIBRARY_IMAGE = "ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest"
-_LIBRARY = {
-    "/installed/driver/libvgpu-control.so.v1.0.0": "libvgpu-control.so",
-    "/installed/ld.so.preload": "ld.so.preload",
-    "/installed/registry/device-client": "device-client",
+_CONTAINER = {
+    "env": [{"name": "PYTHONPATH", "value": "/release:/opt/vgpu"}],
+    "volumeMounts": [{"name": "release", "mountPath": "/release", "readOnly": True}],
 }
-_ENV = [{"name": "PYTHONPATH", "value": "/release:/opt/vgpu"}]
 
 
 def write_overlay(folder: Path) -> None:
@@ -46,31 +45,24 @@ def write_overlay(folder: Path) -> None:
 def write_chart(folder: Path) -> Path:
     """Unpacks the release into `folder` and returns its chart, whose pods run the release's code.
 
-    The mounts go into the manifests that the chart loads. As values, `--reuse-values` would carry them into an upgrade.
+    The mounts go into the chart's template. As values, `--reuse-values` would carry them into an upgrade.
     """
-    code = _unpack(folder)
-    for manifest in (folder / "deploy/kustomize" / workload for workload in _WORKLOADS):
-        added = _patch(manifest, code)["spec"]["template"]["spec"]
-        workload, *others = yaml.safe_load_all(manifest.read_text())
-        pod = workload["spec"]["template"]["spec"]
-        pod["volumes"] = pod["volumes"] + added["volumes"]
-        for container, patch in zip(pod["containers"], added["containers"], strict=True):
-            container |= {field: container[field] + patch[field] for field in ("env", "volumeMounts")}
-        manifest.write_text(yaml.safe_dump_all([workload, *others]))
-    return folder / "deploy/helm/vgpu"
-
-
-def import_library_image(cluster: Cluster, native: Path, archive: Path) -> None:
-    """Gives the node the image from which the release installs the enforcement library, with the stand-in."""
-    image.write_image(archive, name=_LIBRARY_IMAGE, files={place: native / name for place, name in _LIBRARY.items()})
-    cluster.containerd.import_image(archive)
+    code, chart = _unpack(folder), folder / "deploy/helm/vgpu"
+    extras = chart / "templates/_extras.tpl"
+    before, loop, after = extras.read_text().partition("{{- range $container := $pod.spec.containers }}")
+    merges = (
+        f'{{{{- include "vgpu.merge" (list {target} (fromJson `{json.dumps(added)}`)) }}}}'
+        for target, added in (("$container", _CONTAINER), ("$pod.spec", {"volumes": [_volume(code)]}))
+    )
+    extras.write_text("".join((before, loop, *merges, after)))
+    return chart
 
 
 def tag_images(cluster: Cluster) -> None:
     """Gives today's images the release's tag too, which its manifests name."""
     for name in subprocess.check_output([commits.REPOSITORY / "deploy/images.sh"], text=True).split():
         repository = f"docker.io/library/{name}"
-        cluster.containerd.tag_image(f"{repository}:{__version__}", f"{repository}:{versions.released()[COMMIT]}")
+        cluster.containerd.tag_image(f"{repository}:{__version__}", f"{repository}:{VERSION}")
 
 
 def _unpack(folder: Path) -> Path:
@@ -85,10 +77,9 @@ def _unpack(folder: Path) -> Path:
 
 def _patch(manifest: Path, code: Path) -> dict[str, Any]:
     workload = next(yaml.safe_load_all(manifest.read_text()))
-    containers = [container["name"] for container in workload["spec"]["template"]["spec"]["containers"]]
-    mount = {"name": "release", "mountPath": "/release", "readOnly": True}
-    pod = {
-        "containers": [{"name": container, "env": _ENV, "volumeMounts": [mount]} for container in containers],
-        "volumes": [{"name": "release", "hostPath": {"path": str(code), "type": "Directory"}}],
-    }
-    return {**workload, "spec": {"template": {"spec": pod}}}
+    containers = [{"name": one["name"], **_CONTAINER} for one in workload["spec"]["template"]["spec"]["containers"]]
+    return {**workload, "spec": {"template": {"spec": {"containers": containers, "volumes": [_volume(code)]}}}}
+
+
+def _volume(code: Path) -> dict[str, Any]:
+    return {"name": "release", "hostPath": {"path": str(code), "type": "Directory"}}

@@ -75,6 +75,15 @@ class MigDriver:
         """Default, Short, Medium or Long."""
         return _TIME_SLICES[int(_gpu(self._state(), gpu).get("time_slice", 0))]
 
+    def changed_time_slices(self) -> list[str]:
+        """The time slices of all GPUs that are not the default."""
+        return [one for one in map(self.time_slice, self.gpus) if one != "Default"]
+
+    def count_exclusive_gpus(self) -> int:
+        """How many GPUs are in the compute mode EXCLUSIVE_PROCESS."""
+        state = self._node.nvml_state
+        return [file.read_text() for file in state.parent.glob(f"{state.name}.compute-mode.*")].count("3\n")
+
     def create(self, gpu: str, profile_id: int, start: int, *, has_compute_instance: bool = True) -> Instance:
         """Adds an instance beside the others, as `nvidia-smi mig -cgi` does. Only for the profiles of A100 and H100.
 

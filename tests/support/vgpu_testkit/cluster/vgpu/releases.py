@@ -31,6 +31,9 @@ _HOST_PROC = {
     "extraVolumeMounts": [{"name": "host-proc", "mountPath": "/host-proc", "readOnly": True}],
 }
 SIMULATED_NODE = f"--set-json=draPlugin={json.dumps(_HOST_PROC)}"
+# gpu-setup marks its MIG instances there.
+_WRITABLE_HOST_PROC = _HOST_PROC | {"extraVolumeMounts": [{"name": "host-proc", "mountPath": "/host-proc"}]}
+SIMULATED_GPU_SETUP = f"--set-json=gpuSetup={json.dumps(_WRITABLE_HOST_PROC)}"
 
 
 @dataclass(frozen=True, slots=True)
