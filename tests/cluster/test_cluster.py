@@ -16,7 +16,9 @@ from vgpu_simulator.cluster import cgroups
 from vgpu_simulator.cluster.api import Api, ApiError
 from vgpu_simulator.cluster.kubernetes import Cluster, is_ready
 from vgpu_simulator.cluster.programs import DEFAULT_RELEASE
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS, run_pod, script_pod
+from vgpu_testkit.logs import watched
 
 _START = """
 import sys
@@ -39,6 +41,25 @@ def test_node_is_ready_and_runs_the_release_asked_for(cluster: Cluster) -> None:
 
 def test_pod_runs_to_its_end_and_its_log_is_read(cluster: Cluster) -> None:
     assert run_pod(cluster, script_pod("echo the words of the pod")) == "the words of the pod\n"
+
+
+def test_tracebacks_of_init_and_restarted_containers_are_found_after_their_pod_is_deleted(cluster: Cluster) -> None:
+    header, long = "Traceback (most recent call last):", "x" * 20_000  # the runtime splits a line of this length
+    pod = script_pod(f"""echo '{{"event": "{long}", "exception": "ValueError"}}'; exit 1""")
+    init = script_pod(f"echo '{header}' >&2; echo KeyError >&2")["spec"]["containers"][0] | {"name": "init"}
+    pod["spec"] |= {"restartPolicy": "Always", "initContainers": [init]}
+    name = cluster.api.create(PODS, pod)["metadata"]["name"]
+    cluster.api.wait_for(
+        f"{PODS}/{name}", lambda found: any(one["restartCount"] > 1 for one in found["status"].get("containerStatuses", ()))
+    )
+
+    cluster.api.delete(f"{PODS}/{name}", grace_s=0)
+    wait_until(lambda: not list(cluster.root.glob(f"pod-logs/default_{name}_*/*/*.log")), "kubelet has removed the logs")
+
+    assert [(one.service, one.text) for one in watched.take_failures()][:3] == [
+        (f"default/{name}/init", f"{header}\nKeyError"),
+        *[(f"default/{name}/main", f'{{"event": "{long}"}}\nValueError')] * 2,
+    ]
 
 
 def test_pod_has_a_network_of_its_own_and_reaches_the_api_server_as_any_pod_does(cluster: Cluster) -> None:

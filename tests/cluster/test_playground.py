@@ -18,6 +18,7 @@ import pytest
 
 from vgpu_simulator.host import cgroup_trees
 from vgpu_simulator.polling import wait_until
+from vgpu_testkit.logs.pod_logs import watch_pods
 
 _ROOT = Path(__file__).parents[2]
 _ENVIRONMENT = _ROOT / "build/playground/env"
@@ -34,7 +35,8 @@ def playground(native: Path) -> Iterator[tuple[subprocess.Popen[str], str]]:
         words = ""
         while (line := process.stdout.readline()) and "Ctrl-C" not in line:
             words += line
-        yield process, words
+        with watch_pods(_folder()), watch_pods(_folder() / "1"):
+            yield process, words
         if process.poll() is None:
             process.send_signal(signal.SIGINT)
 

@@ -24,6 +24,7 @@ from vgpu_simulator.node.folders import Node
 from vgpu_simulator.polling import until
 from vgpu_simulator.runtime.proc import _read_member
 from vgpu_state.ids import GpuUuid
+from vgpu_testkit.logs.watched import watch_process
 
 H100 = [GpuUuid(f"GPU-5e5a3bb1-7d0c-4d58-9c1a-00000000000{index}") for index in range(8)]
 """The GPUs of the fixture `h100x8`."""
@@ -139,6 +140,8 @@ class MpsPod:
     def _spawn(self) -> None:
         enter = ["nsenter", f"--target={self._host.pid}", "--user", "--mount", "--preserve-credentials"]
         options = [f"--mps-dir={self.root}", f"--driver-root={self._node.driver_root}"]
+        self._log.unlink(missing_ok=True)
+        watch_process("mps", self._log)
         with self._log.open("wb") as log:
             self._process = subprocess.Popen([*enter, sys.executable, "-c", self._PROGRAM, *options], stdout=log, stderr=log)
 

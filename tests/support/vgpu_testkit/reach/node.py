@@ -29,6 +29,7 @@ from vgpu_simulator.node.manifests import Share
 from vgpu_simulator.pods import ContainerSpec, Mount, Pod
 from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
+from vgpu_testkit.logs.failures import find_failures
 from vgpu_testkit.reach import deployed, probe
 
 _PYTHON_IMAGE = "localhost/vgpu/python:1"
@@ -62,6 +63,8 @@ def main() -> None:
     finally:
         stack.stop()
         containerd.stop()
+    failures = {one.name: find_failures(one.log.read_text().splitlines()) for one in stack.daemons}
+    assert not any(failures.values()), failures  # this is not pytest's process, so nothing else reads the logs
     print(json.dumps(reached))
 
 

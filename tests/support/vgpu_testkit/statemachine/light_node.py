@@ -33,6 +33,7 @@ from vgpu_state.layout import Layout
 from vgpu_testkit.dra.calls import ConnectionBroke, DraCalls
 from vgpu_testkit.dra.extensions import HOTPLUG_ON
 from vgpu_testkit.faults.crash_control import CrashControl
+from vgpu_testkit.logs.watched import watch_process
 from vgpu_testkit.registry import calls
 from vgpu_testkit.statemachine.light_runtime import LightRuntime
 from vgpu_testkit.zygote.daemon import forked
@@ -66,6 +67,7 @@ class Service:
 
     def start(self) -> None:
         assert not self.is_up, f"{self.name} runs already"
+        watch_process(self.name, self.start_order.log)
         self.process = self.zygote.start(self.start_order)
 
     def kill(self) -> None:

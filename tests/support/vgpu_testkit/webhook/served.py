@@ -19,6 +19,7 @@ from vgpu_daemon import run
 from vgpu_daemon.http.endpoint import Endpoint
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiAway
+from vgpu_testkit.logs import watched
 from vgpu_webhook.admission import Answer, Judge, Review
 from vgpu_webhook.certificates.mounted import MountedCertificate
 from vgpu_webhook.certificates.policy.pair import Pair, make_pair
@@ -121,6 +122,9 @@ async def served(folder: Path, judges: Mapping[str, Judge], limits: Limits | Non
             await certificates.wait_there()
             async with run.beside({"reviews": server.serve(listener, certificates.context)}):
                 yield found
+    for subject in judges:
+        if metrics.registry.get_sample_value("vgpu_webhook_reviews_total", {"subject": subject, "answer": "failed"}):
+            watched.report(watched.Failure(service="webhook", text=f"a failed review of {subject}; see the captured output"))
 
 
 async def _allow(_: Review) -> Answer:

@@ -15,6 +15,7 @@ from typing import Any
 
 from vgpu_simulator import polling
 from vgpu_simulator.node.daemons import Daemon, Stack
+from vgpu_testkit.logs.watched import watch_process
 from vgpu_testkit.zygote import service
 from vgpu_testkit.zygote.timers import DEFAULTS
 from vgpu_testkit.zygote.zygote import Start, Zygote, ZygoteProcess
@@ -37,6 +38,7 @@ class ForkedDaemon(Daemon):
             super().start()
             return
         assert self.process is None or self.process.poll() is not None, f"{self.name} runs already"
+        watch_process(self.name, self.log)
         process: Any = _Forked(self.zygote.start(self.start_order(f"{self.module}.app:main")))  # Any: used as a Popen
         self.process = process
 

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import AsyncIterator
 from pathlib import Path
 
 import aiohttp
 import pytest
+from structlog.processors import format_exc_info
+from structlog.testing import capture_logs
 
+from vgpu_testkit.logs.failures import find_failures
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.webhook.api_server import ApiServer
 from vgpu_testkit.webhook.served import REVIEW, Served, served
@@ -70,10 +74,21 @@ async def test_answer_has_what_the_judge_says(server: Served) -> None:
         ("late", "the vGPU webhook timed out after 0.1s: the rule's own reason"),
     ],
 )
+@pytest.mark.expects_traceback("a failed review")
 async def test_api_server_hears_why_a_rule_fails_and_follows_its_failure_policy(server: Served, subject: str, text: str) -> None:
     assert await server.ask(f"/{subject}") == (500, text)
     asked = {"subject": subject, "answer": "failed"}
     assert server.metrics.registry.get_sample_value("vgpu_webhook_reviews_total", asked) == 1
+
+
+@pytest.mark.expects_traceback("a failed review")
+async def test_log_shows_each_review_that_counts_as_failed(server: Served) -> None:
+    """The cluster tests find failed reviews in the log, because the counter ends with its process."""
+    for subject in _JUDGES:
+        with capture_logs(processors=[format_exc_info]) as entries:
+            await server.ask(f"/{subject}")
+        counted = server.metrics.registry.get_sample_value("vgpu_webhook_reviews_total", {"subject": subject, "answer": "failed"})
+        assert len(find_failures(map(json.dumps, entries))) == counted == (subject in ("late", "failed", "hanging"))
 
 
 async def test_nonsense_is_refused_and_the_next_question_answered(server: Served) -> None:

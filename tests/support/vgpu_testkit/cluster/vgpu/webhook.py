@@ -24,6 +24,7 @@ from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
 from vgpu_testkit.cluster.vgpu import account
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, claim_spec, request
+from vgpu_testkit.logs.watched import watch_process
 
 _COMPONENTS = Path(__file__).parents[5] / "deploy/kustomize/components"
 _MANIFESTS = tuple(
@@ -112,6 +113,7 @@ def _running(cluster: Cluster, number: int, arguments: Sequence[str]) -> Iterato
         f"--http-listen={probes}",
     )
     log = folder / "log"
+    watch_process("webhook", log)
     with log.open("ab") as output:
         process = subprocess.Popen(
             [*cluster.command_prefix, sys.executable, "-m", "vgpu_webhook", *options, *arguments],
