@@ -83,8 +83,8 @@ def _prose(page: str) -> str:
 
 
 def _links(page: str) -> set[str]:
-    """The targets of the page's links, from the repository root."""
-    links = re.findall(r"\]\(([^):]+)\)", _prose(page))
+    """The targets of the page's links and images, from the repository root."""
+    links = re.findall(r"\]\(([^):]+)\)", _prose(page)) + re.findall(r'<img src="([^":]+)"', _prose(page))
     return {page + link if link.startswith("#") else os.path.normpath(Path(page).parent / link) for link in links}
 
 
@@ -190,12 +190,19 @@ def test_pages_named_in_source_manifests_and_alerts_exist() -> None:
     assert {(file, page) for file, page in named if page not in foreign and not _resolves(page)} == set()
 
 
-def test_every_page_is_within_two_clicks_of_the_readme() -> None:
-    reached = {"README.md"}
+def test_readme_links_the_index_which_lists_every_page_for_users() -> None:
+    for_users = {page for page in DOCUMENTS if page.startswith("docs/") and not page.startswith("docs/dev/")}
+
+    assert "docs/README.md" in _links("README.md")
+    assert for_users - _links("docs/README.md") == {"docs/README.md"}
+
+
+def test_every_page_is_within_two_clicks_of_the_index() -> None:
+    reached = {"docs/README.md"}
     for _ in range(2):
         reached |= {link.partition("#")[0] for page in reached & DOCUMENTS.keys() for link in _links(page)}
 
-    assert DOCUMENTS.keys() - reached == set()
+    assert DOCUMENTS.keys() - reached - {"README.md"} == set()
 
 
 def test_every_documented_command_runs_on_the_cluster_or_has_a_reason_not_to() -> None:
