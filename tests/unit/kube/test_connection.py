@@ -8,6 +8,7 @@ import subprocess
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing, asynccontextmanager
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +24,7 @@ from vgpu_state.claims import ClaimRef
 from vgpu_state.errors import PreconditionFailed
 from vgpu_testkit.api.environment import cluster_environment
 from vgpu_testkit.dra.values import CLAIM_UID
+from vgpu_testkit.virtual_time import VirtualTime
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 
@@ -323,3 +325,18 @@ def test_the_slow_import_of_the_client_leaves_the_event_loop_free_for_kubelet(tm
     env = {"KUBECONFIG": str(tmp_path / "missing")}
 
     assert subprocess.check_output([sys.executable, "-c", _IMPORTING_THREADS], env=env, text=True) == "{False}\n"
+
+
+async def test_time_follows_the_date_of_successful_responses(virtual_time: VirtualTime) -> None:
+    async def answer(request: web.Request) -> web.Response:
+        return web.json_response({}, status=int(request.query["status"]), headers={"Date": request.query["date"]})
+
+    async with answering(answer) as api:
+        await api.request("GET", "/version", query={"status": "200", "date": "Sat, 03 Feb 2001 04:05:06 GMT"})
+        with pytest.raises(ApiAway):
+            await api.request("GET", "/version", query={"status": "502", "date": "Thu, 01 Jan 1970 00:00:00 GMT"})
+        await virtual_time.advance(60)
+        assert api.now().replace(microsecond=0) == datetime(2001, 2, 3, 4, 6, 6, tzinfo=UTC)
+
+        await api.request("GET", "/version", query={"status": "200", "date": "today"})
+        assert api.now().year > 2025

@@ -11,8 +11,11 @@ import asyncio
 import importlib
 import json
 import os
+import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import aclosing, suppress
+from datetime import UTC, datetime, timedelta
+from email.utils import parsedate_to_datetime
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
@@ -87,6 +90,19 @@ class KubeApi:
         self._connect = connect
         self._client: Any = None
         self._connecting = asyncio.Lock()
+        self._date = ("", 0.0)  # the last Date header, and the monotonic time of its arrival
+
+    def now(self) -> datetime:
+        """The API server's time, to about a second, on which clients with different clocks agree.
+
+        It is the local time until a successful response has had a valid Date header.
+        """
+        text, received_s = self._date
+        try:
+            sent = parsedate_to_datetime(text).replace(tzinfo=UTC)
+        except ValueError:
+            return datetime.now(UTC)
+        return sent + timedelta(seconds=time.monotonic() - received_s + 0.5)  # the header omits the fraction of the second
 
     async def prepare(self) -> None:
         """Makes the client, so that the first request need not wait for it. If this fails, the request will say why."""
@@ -194,6 +210,7 @@ class KubeApi:
             _request_timeout=limit,
         )
         if response.status < 300:
+            self._date = (response.headers.get("Date", ""), time.monotonic())
             return response
         what = f"{'watch' if 'watch' in (query or ()) else method} {path}"
         async with response:

@@ -9,12 +9,15 @@ from __future__ import annotations
 import asyncio
 import json
 import re
+import time
 import uuid
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from copy import deepcopy
 from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+from email.utils import format_datetime
 from typing import Any, Self
 
 from vgpu_daemon.waiting import is_set_within
@@ -39,13 +42,14 @@ _BY_NAME_ONLY = ("secrets", "mutatingwebhookconfigurations", "validatingwebhookc
 class ApiServer:
     """`failures` has the status with which requests such as "list pods" fail, until the test removes it.
 
-    A 429 asks the client to wait for `retry_after_s`.
+    A 429 asks the client to wait for `retry_after_s`. More than `most_requests` fail the test.
     """
 
     def __init__(self) -> None:
         self.requests: list[str] = []
         self.failures: dict[str, int] = {}
         self.retry_after_s = 1
+        self.most_requests = _MOST_REQUESTS
         self.version: str | None = "v1.37.2"  # None: reading it is forbidden
         self._objects: defaultdict[str, dict[tuple[str, str], Object]] = defaultdict(dict)
         self._history: list[tuple[str, Object | None, Object]] = []  # the resource version is the length
@@ -53,6 +57,18 @@ class ApiServer:
         self._are_watches_delayed = False
         self._breaks = 0
         self._changed = asyncio.Event()
+        self.set_clock(datetime.now(UTC))
+
+    def set_clock(self, now: datetime) -> None:
+        """Sets the time in the responses' Date header. It advances with the virtual clock."""
+        self._clock_origin = now - timedelta(seconds=time.monotonic())
+
+    def now(self) -> datetime:
+        return self._clock_origin + timedelta(seconds=time.monotonic())
+
+    def versions(self, resource: str) -> list[Object]:
+        """Every version that was stored, the oldest first."""
+        return [event["object"] for kind, _, event in self._history if kind == resource and event["type"] != "DELETED"]
 
     def client(self) -> KubeApi:
         async def connect() -> ApiServer:
@@ -103,6 +119,11 @@ class ApiServer:
     ) -> _Response:
         """The method of kubernetes-asyncio's ApiClient that `KubeApi` calls."""
         await asyncio.sleep(0)
+        response = self._respond(path, method, query_params, body)
+        response.headers = {**response.headers, "Date": format_datetime(self.now(), usegmt=True)}
+        return response
+
+    def _respond(self, path: str, method: str, query_params: Iterable[tuple[str, str]], body: Any) -> _Response:
         if path == "/version":
             return _Response(200, {"gitVersion": self.version}) if self.version else _failure(403, "/version is forbidden")
         found = _PATH.fullmatch(path)
@@ -115,7 +136,7 @@ class ApiServer:
         request = f"{verb} {target.resource}"
         self.requests.append(request)
         # A client in a busy loop would stop the virtual clock, and the test would hang.
-        assert len(self.requests) < _MOST_REQUESTS, f"the client floods the API server: {self.requests[-4:]}"
+        assert len(self.requests) < self.most_requests, f"the client floods the API server: {self.requests[-4:]}"
         if request in self.failures:
             failure = _failure(self.failures[request], f"cannot {request}")
             failure.headers = {"Retry-After": str(self.retry_after_s)} if failure.status == 429 else {}
@@ -139,6 +160,8 @@ class ApiServer:
                 return _failure(409, "the object has been modified")
             stored = self._write(target, body)
         elif verb == "delete":
+            if (body or {}).get("preconditions", {}).get("uid") not in (None, stored["metadata"]["uid"]):
+                return _failure(409, "Precondition failed: the UID differs")
             self.delete(target.resource, target.name, target.namespace)
         return _Response(200, stored)
 

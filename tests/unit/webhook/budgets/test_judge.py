@@ -44,6 +44,7 @@ class Response:
 
     status: int
     body: object
+    headers: dict[str, str] = field(default_factory=dict)
 
     @property
     def content(self) -> Self:

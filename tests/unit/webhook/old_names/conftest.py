@@ -7,10 +7,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from vgpu_webhook.old_names import judge, template_store
+from vgpu_testkit.webhook.bench import Bench
+from vgpu_webhook.old_names import judge
 
 
 @pytest.fixture
-def tenth_of_march(monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in (judge, template_store):
-        monkeypatch.setattr(module, "datetime", SimpleNamespace(now=datetime(2026, 3, 10, tzinfo=UTC).astimezone))
+def tenth_of_march(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    now = datetime(2026, 3, 10, 12, tzinfo=UTC)
+    bench.server.set_clock(now)
+    monkeypatch.setattr(judge, "datetime", SimpleNamespace(now=now.astimezone))

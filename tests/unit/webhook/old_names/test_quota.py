@@ -7,9 +7,11 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from structlog.testing import capture_logs
 
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.webhook.bench import Bench
+from vgpu_testkit.webhook.clocks import Clocks
 from vgpu_testkit.webhook.legacy import box, patched, pod
 from vgpu_testkit.webhook.objects import creation, metadata
 from vgpu_testkit.webhook.slices import L4, Object, gpu, slice_of
@@ -30,7 +32,7 @@ class Replica:
         self._mutator = OldNames(bench.api, bench.view, unit_mib=unit_mib, settings=parse_settings(settings))
         usage = QuotaUsage(bench.api, bench.view, parse_settings(settings), unit_mib=unit_mib)
         self.status = QuotaStatus(bench.api, usage, lambda: self.is_installed)
-        self._judge = QuotaJudge(bench.api, usage, self.status, "vgpu-manager", lambda: bench.time.now_s)
+        self._judge = QuotaJudge(bench.api, usage, self.status, "vgpu-manager")
 
     async def converted(self, name: str, document: Object | None = None) -> Object:
         document = document or pod(SMALL)
@@ -157,10 +159,10 @@ async def test_concurrent_pods_on_two_replicas_do_not_exceed_the_quota(bench: Be
 
 async def test_reservation_allows_a_retry_and_expires_if_the_pod_is_never_stored(bench: Bench, replica: Replica) -> None:
     assert await replica.admit("dry", is_dry_run=True) == await replica.admit("a") == await replica.admit("a") == ()
-    await bench.time.advance(44)
+    await bench.time.advance(43)
     assert await replica.admit("b") == (Mentions("3000 is reserved"),)
 
-    await bench.time.advance(2)
+    await bench.time.advance(4)
 
     assert await replica.admit("b") == ()
 
@@ -252,6 +254,66 @@ async def test_replica_does_not_overwrite_the_estimate_of_one_that_knows_other_g
     set_quota(bench, {key: "99999"}, {key: "23034"})  # from a replica that started after the large node was removed
 
     assert await shown(bench) == {key: "23034"}
+
+
+async def test_replicas_that_calculate_different_usage_settle_on_the_higher(bench: Bench, replica: Replica) -> None:
+    key, whole = "requests.nvidia.com/gpucores", pod(box(gpumem_percentage=100))  # 100 cores, but 0 without a default count
+    set_quota(bench, {key: "500"})
+    await bench.start({"status": Replica(bench, "defaultGPUNum=0").status.serve()})
+
+    with capture_logs() as logs:
+        await bench.put("pods", await replica.converted("a", whole))
+        await bench.time.advance(10)
+        bench.server.requests.clear()
+        await bench.time.advance(100)
+        assert bench.server.requests.count("update resourcequotas") == 0
+        await bench.time.advance(200)
+        assert bench.server.requests.count("update resourcequotas") == 2  # the resync lowers it once
+
+    assert await shown(bench) == {key: "100"}
+    assert [(one["log_level"], one["namespace"]) for one in logs] == [("warning", "lab")]
+    bench.server.delete("pods", "a", "lab")
+    assert await shown(bench) == {key: "0"}
+
+
+async def test_usage_that_is_too_high_is_corrected_within_five_minutes(bench: Bench, replica: Replica) -> None:
+    await bench.put("pods", await replica.converted("a"))
+    await bench.time.advance(2)
+    set_quota(bench, {MEMORY: "4k"}, {MEMORY: "9000"})
+
+    await bench.time.advance(300)
+
+    assert await shown(bench) == {MEMORY: "3000"}
+
+
+async def test_usage_that_is_always_reset_is_restored_every_10_s_but_follows_pods_at_once(bench: Bench, replica: Replica) -> None:
+    await bench.put("pods", await replica.converted("a"))
+    await bench.time.advance(2.5)
+    bench.server.requests.clear()
+
+    with capture_logs() as logs:
+        for _ in range(200):
+            set_quota(bench, {MEMORY: "4k"}, {MEMORY: "0"})
+            await bench.time.advance(1)
+
+    assert [bench.server.requests.count(one) for one in ("update resourcequotas", "list pods")] == [39, 39]
+    assert [(one["log_level"], one["resource"]) for one in logs] == [("warning", "namespaces/lab/resourcequotas")]
+    await bench.put("pods", await replica.converted("b"))
+    await bench.time.advance(1)
+    assert bench.server.get("resourcequotas", "gpus", "lab")["status"]["used"] == {MEMORY: "6000"}
+
+
+@pytest.mark.parametrize("minutes_ahead", [5, -5])
+async def test_reservation_lasts_45_s_for_a_replica_with_another_clock(
+    bench: Bench, replica: Replica, monkeypatch: pytest.MonkeyPatch, minutes_ahead: int
+) -> None:
+    with Clocks(bench.server, monkeypatch).ahead(minutes=minutes_ahead):
+        assert await Replica(bench).admit("a") == ()
+
+    await bench.time.advance(43)
+    assert await replica.admit("b") == (Mentions("3000 is reserved"),)
+    await bench.time.advance(4)
+    assert await replica.admit("b") == ()
 
 
 @pytest.mark.parametrize("stored", [0, 1])

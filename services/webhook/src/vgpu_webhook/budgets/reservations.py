@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import Any
@@ -42,11 +41,11 @@ class Record(Lease):
 
 
 class Reservations:
-    """The Leases. `namespace` is the webhook's own."""
+    """The Leases. `namespace` is the webhook's own. The default `clock` is the API server's, which all replicas share."""
 
-    def __init__(self, api: KubeApi, namespace: str, clock: Callable[[], float] = time.time) -> None:
-        self._clock = clock
-        self._leases = Leases(api, namespace, prefix="gpu-budget")
+    def __init__(self, api: KubeApi, namespace: str, clock: Callable[[], float] | None = None) -> None:
+        self._clock = clock or (lambda: api.now().timestamp())
+        self._leases = Leases(api, namespace, prefix="gpu-budget", new_end_s=lambda: self._clock() + _LASTS_S)
 
     async def read(self, place: Document) -> Record:
         """The reservations of a namespace, which is given as its document."""

@@ -15,6 +15,7 @@ from vgpu_kube.connection import KubeApi
 from vgpu_webhook.admission import Document
 from vgpu_webhook.certificates.policy.pair import BadCertificate, Pair, is_due, make_pair, parse_pair
 from vgpu_webhook.cluster.watched import Watched
+from vgpu_webhook.cluster.write_limit import WriteLimit
 
 _log = structlog.get_logger()
 
@@ -31,6 +32,7 @@ class SharedCertificate:
         path = f"/api/v1/namespaces/{namespace}/secrets"
         self._path = f"{path}/{NAME}"
         self._secrets = Watched[Document](api, path, dict, fields=f"metadata.name={NAME}", on_change=lambda *_: on_change())
+        self._limit = WriteLimit(f"secrets/{NAME}", burst=5, interval_s=600)
 
     def background(self) -> dict[str, Coroutine[Any, Any, None]]:
         """What keeps this up to date. Runs until cancelled."""
@@ -43,6 +45,7 @@ class SharedCertificate:
             BadCertificate: the Secret does not exist.
             ApiConflict: another replica has written a new pair just now. It is on its way here.
             ApiAway, ApiRefused: the new pair cannot be written.
+            WriteDeferred: too many pairs were written recently.
         """
         await self._secrets.wait_listed()
         secret = self._secrets.get(self._namespace, NAME)
@@ -52,19 +55,27 @@ class SharedCertificate:
         stored, host = _stored(secret, now), f"{NAME}.{self._namespace}.svc"
         if stored is not None and not is_due(stored, now) and _is_for(stored, host):
             return stored
-        made = make_pair(host, now)
+        self._limit.check()
+        made = make_pair(host, now, replaces=_file(secret, "tls.crt"))
         await self._api.request("PUT", self._path, body={**secret, "data": _data(made)})
+        self._limit.note_write()
         _log.info("certificate generated")
         return made
 
 
 def _stored(secret: Document, now: datetime) -> Pair | None:
-    data = secret.get("data") or {}
+    certificate, key, authority = (_file(secret, name) for name in ("tls.crt", "tls.key", "ca.crt"))
     try:
-        certificate, key, authority = (base64.b64decode(data.get(name, "")) for name in ("tls.crt", "tls.key", "ca.crt"))
         return parse_pair(certificate=certificate, key=key, authority=authority, now=now)
-    except (BadCertificate, binascii.Error):
+    except BadCertificate:
         return None
+
+
+def _file(secret: Document, name: str) -> bytes:
+    try:
+        return base64.b64decode((secret.get("data") or {}).get(name, ""))
+    except binascii.Error:
+        return b""
 
 
 def _is_for(pair: Pair, host: str) -> bool:

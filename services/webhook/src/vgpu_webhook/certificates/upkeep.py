@@ -14,6 +14,7 @@ from vgpu_daemon.faults import Fault
 from vgpu_daemon.waiting import is_set_within
 from vgpu_kube.errors import ApiAway, ApiConflict, ApiRefused
 from vgpu_webhook.certificates.policy.pair import BadCertificate, Pair
+from vgpu_webhook.cluster.write_limit import WriteDeferred
 from vgpu_webhook.entries.entries import Entries
 from vgpu_webhook.metrics import Metrics
 
@@ -66,6 +67,8 @@ class Certificates:
                 self._fault.end()
             except ApiConflict:
                 pass  # somebody else was first, and what has changed is on its way here
+            except WriteDeferred as exc:
+                self._fault.begins(str(exc))
             except (BadCertificate, ApiAway, ApiRefused) as exc:
                 if self._fault.begins(str(exc)):
                     _log.error("certificate renewal failed", reason=str(exc))

@@ -7,7 +7,8 @@ where no tenant can change it. The tenant's namespace owns it, so both are delet
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+import math
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from vgpu_kube.connection import Document, KubeApi
@@ -15,6 +16,7 @@ from vgpu_kube.errors import ApiConflict, ApiNotFound
 from vgpu_state import driver
 
 _ANNOTATION = f"{driver.NAME}/reservations"
+_TOLERANCE_S = 60.0  # for the clocks of several API servers
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -27,25 +29,29 @@ class Lease:
 
 
 class Leases:
-    """The Leases whose names start with `prefix`. `namespace` is the webhook's own."""
+    """The Leases whose names start with `prefix`. `namespace` is the webhook's own.
 
-    def __init__(self, api: KubeApi, namespace: str, *, prefix: str) -> None:
+    `new_end_s` returns when a reservation that is made now expires. Each reservation has that time in its field `end`.
+    """
+
+    def __init__(self, api: KubeApi, namespace: str, *, prefix: str, new_end_s: Callable[[], float] = lambda: math.inf) -> None:
+        self._new_end_s = new_end_s
         self._api = api
         self._prefix = prefix
         self._path = f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases"
 
     async def read(self, place: Document) -> tuple[Lease, Mapping[str, Document]]:
-        """The Lease of a Namespace object, and its reservations by UID."""
-        metadata = place["metadata"]
-        # A recreated namespace has a new UID, and therefore starts without reservations.
-        name = f"{self._prefix}-{metadata['uid']}"
-        owner = {"apiVersion": "v1", "kind": "Namespace", "name": metadata["name"], "uid": metadata["uid"]}
-        try:
-            stored = (await self._api.request("GET", f"{self._path}/{name}"))["metadata"]
-        except ApiNotFound:
-            return Lease(name=name, owner=owner, version=None), {}
-        reservations = json.loads((stored.get("annotations") or {}).get(_ANNOTATION, "{}"))
-        return Lease(name=name, owner=owner, version=stored["resourceVersion"]), reservations
+        """The Lease of a Namespace object, and its reservations by UID.
+
+        A reservation from a clock that was ahead is shortened in the Lease first. It could otherwise hold its room for days.
+        """
+        while True:
+            lease, reservations = await self._get(place)
+            end_s = self._new_end_s()
+            late = {uid: {**one, "end": end_s} for uid, one in reservations.items() if one["end"] > end_s + _TOLERANCE_S}
+            if not late:
+                return lease, reservations
+            await self.replace(lease, {**reservations, **late})
 
     async def replace(self, lease: Lease, reservations: Mapping[str, Document]) -> bool:
         """Stores the reservations. False, and no change, if another replica has written since the Lease was read."""
@@ -60,3 +66,15 @@ class Leases:
         except ApiConflict:
             return False
         return True
+
+    async def _get(self, place: Document) -> tuple[Lease, Mapping[str, Document]]:
+        metadata = place["metadata"]
+        # A recreated namespace has a new UID, and therefore starts without reservations.
+        name = f"{self._prefix}-{metadata['uid']}"
+        owner = {"apiVersion": "v1", "kind": "Namespace", "name": metadata["name"], "uid": metadata["uid"]}
+        try:
+            stored = (await self._api.request("GET", f"{self._path}/{name}"))["metadata"]
+        except ApiNotFound:
+            return Lease(name=name, owner=owner, version=None), {}
+        reservations = json.loads((stored.get("annotations") or {}).get(_ANNOTATION, "{}"))
+        return Lease(name=name, owner=owner, version=stored["resourceVersion"]), reservations

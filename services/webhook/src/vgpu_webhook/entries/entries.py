@@ -8,7 +8,6 @@ from collections import deque
 from collections.abc import Coroutine, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from functools import partial
 from typing import Any
 
@@ -20,7 +19,8 @@ from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiAway, ApiConflict, ApiRefused
 from vgpu_webhook.admission import Document
 from vgpu_webhook.cluster.watched import Key, Watched
-from vgpu_webhook.entries.policy.paths import secret_paths, with_secret_paths
+from vgpu_webhook.cluster.write_limit import WriteDeferred, WriteLimit
+from vgpu_webhook.entries.policy.paths import secret_paths, with_secret_paths, without_future_paths
 from vgpu_webhook.entries.policy.trust import with_trust
 
 _log = structlog.get_logger()
@@ -40,6 +40,10 @@ class _Configuration:
     @property
     def collection(self) -> str:
         return f"/apis/admissionregistration.k8s.io/v1/{self.kind}webhookconfigurations"
+
+    @property
+    def resource(self) -> str:
+        return f"{self.kind}webhookconfigurations/{self.name}"
 
     @property
     def selector(self) -> str:
@@ -65,6 +69,8 @@ class Entries:
         self._optional_faults = {one: Fault() for one in _OPTIONAL}
         # An API server may not have heard yet that its paths were replaced, so those before are still good.
         self._paths = {one: deque[Mapping[str, str]](maxlen=_KNOWN) for one in (*_REQUIRED, *_OPTIONAL)}
+        self._limits = {one: WriteLimit(one.resource, burst=10, interval_s=30) for one in self._paths}
+        self._published: dict[_Configuration, bytes] = {}  # the authority that each has had, if only until it was reverted
         self._configurations = {
             one: Watched[Document](api, one.collection, dict, fields=one.selector, on_change=partial(self._changed, one))
             for one in self._paths
@@ -73,7 +79,7 @@ class Entries:
     @property
     def refusal(self) -> str:
         """Why the API server could not be told something lately. "" while all is well."""
-        return self._fault.reason
+        return self._fault.reason or next((one.conflict for one in self._limits.values() if one.conflict), "")
 
     @property
     def fault(self) -> str | None:
@@ -98,9 +104,13 @@ class Entries:
 
         Raises:
             ApiAway, ApiRefused: the API server cannot be told.
+            WriteDeferred: a configuration that another client keeps reverting has not had this authority yet.
         """
         self._authority = authority
         await self._settle()
+        for one, limit in self._limits.items():
+            if limit.conflict and self._published.get(one) != authority:
+                raise WriteDeferred(limit.conflict)
 
     async def subject_at(self, path: str) -> str | None:
         """What is asked at this path, such as `pods`. None if it was not the API server that asked."""
@@ -143,7 +153,7 @@ class Entries:
             await is_set_within(change, _LOOK_S)
 
     async def _settle(self) -> None:
-        """Returns when all entries are right."""
+        """Returns when all entries are right, except those whose update is deferred."""
         async with self._settling:
             for one in _REQUIRED:
                 await self._configurations[one].wait_listed()
@@ -158,18 +168,25 @@ class Entries:
 
     async def _ensure(self, which: _Configuration) -> None:
         current = self._configurations[which].get("", which.name)
-        while current is not None and (wanted := self._right(current)) != current:
-            current = await self._write(which, wanted)
+        authority = self._authority
+        with suppress(WriteDeferred):  # the next poll retries
+            while current is not None and (wanted := self._right(current, authority)) != current:
+                self._limits[which].check()
+                current = await self._write(which, wanted)
+            self._published[which] = authority
 
-    def _right(self, configuration: Document) -> Document:
-        now = datetime.now(UTC)
-        trusting = with_trust(configuration, self._authority, now) if self._authority else configuration
+    def _right(self, configuration: Document, authority: bytes) -> Document:
+        now = self._api.now()
+        if not self._has_settled:  # only then, because a replica of 0.2.0 with that clock would restore them at once
+            configuration = without_future_paths(configuration, now)
+        trusting = with_trust(configuration, authority, now) if authority else configuration
         return with_secret_paths(trusting, now, secrets.token_hex(16))
 
     async def _write(self, which: _Configuration, wanted: Document) -> Document | None:
         """Replaces the configuration. Returns what the API server has now, which may be what another replica has written."""
         try:
             current = await self._api.request("PUT", f"{which.collection}/{which.name}", body=wanted)
+            self._limits[which].note_write()
             _log.info("CA bundle and paths of webhook configurations updated", resource=which.collection)
         except ApiConflict:  # the watch is late, or even silent, if the API server at its end has died
             found = (await self._api.request("GET", which.collection, query={"fieldSelector": which.selector}))["items"]

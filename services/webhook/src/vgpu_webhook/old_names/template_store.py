@@ -6,7 +6,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import aclosing, suppress
-from datetime import UTC, date, datetime, timedelta
+from datetime import date, timedelta
 
 import structlog
 
@@ -21,6 +21,8 @@ from vgpu_webhook.old_names.policy.pod_edits import MARK
 _log = structlog.get_logger()
 
 _PAUSE_S = 3600.0
+# The selectors find the usual users of a template cheaply. All pods are listed only for what remains.
+_POD_QUERIES: tuple[Mapping[str, str], ...] = ({"labelSelector": MARK}, {"labelSelector": _short_form.MARK}, {})
 
 
 class TemplateStore:
@@ -47,33 +49,36 @@ class TemplateStore:
         """Deletes what no pod needs any more, until cancelled."""
         await self._known.wait_listed()
         while True:
-            for namespace, names in self._outdated(datetime.now(UTC).date()).items():
+            for namespace, uids in self._outdated(self._api.now().date()).items():
                 try:
-                    await self._delete_unused(namespace, names)
+                    await self._delete_unused(namespace, uids)
                 except (ApiAway, ApiRefused) as exc:
                     _log.warning("old templates cannot be deleted", namespace=namespace, reason=str(exc))
             await asyncio.sleep(_PAUSE_S)
 
-    def _outdated(self, today: date) -> Mapping[str, set[str]]:
-        """By namespace, the templates that no new pod is given. A pod may have got one of yesterday just before midnight."""
-        yesterday = str(today - timedelta(days=1))
-        found: dict[str, set[str]] = defaultdict(set)
+    def _outdated(self, today: date) -> Mapping[str, Mapping[str, str]]:
+        """The UIDs of the generated templates that no new pod is given, by namespace and name.
+
+        A user's copy keeps the label, so the name must be a generated one too.
+        """
+        found: dict[str, dict[str, str]] = defaultdict(dict)
         for template in self._known:
             metadata = template["metadata"]
-            if metadata.get("labels", {}).get(DAY_LABEL, yesterday) < yesterday:
-                found[metadata["namespace"]].add(metadata["name"])
+            if _short_form.is_generated_name(metadata["name"]) and _is_of_another_day(metadata.get("labels", {}), today):
+                found[metadata["namespace"]][metadata["name"]] = metadata["uid"]
         return found
 
-    async def _delete_unused(self, namespace: str, names: set[str]) -> None:
-        """Deletes those that no pod names. A pod may wait for its claim for days, for example because a quota is used up."""
-        unused = set(names)
-        # The last selector is for `kubectl debug --copy-to`, which drops the labels of the copy.
-        for selector in ({"labelSelector": MARK}, {"labelSelector": _short_form.MARK}, {"fieldSelector": "spec.nodeName="}):
+    async def _delete_unused(self, namespace: str, uids: Mapping[str, str]) -> None:
+        """Deletes those that no pod references. A pod may wait for its claim for days, for example because of a quota."""
+        unused = set(uids)
+        for query in _POD_QUERIES:
             if unused:
-                unused -= await self._used(namespace, selector)
-        for name in unused:
-            with suppress(ApiNotFound):
-                await self._api.request("DELETE", f"{_path(namespace)}/{name}")
+                unused -= await self._used(namespace, query)
+        for name in sorted(unused):
+            options = {"apiVersion": "v1", "kind": "DeleteOptions", "preconditions": {"uid": uids[name]}}
+            with suppress(ApiNotFound, ApiConflict):  # another replica was first, and the name may be in use again
+                await self._api.request("DELETE", f"{_path(namespace)}/{name}", body=options)
+                _log.info("unused template deleted", namespace=namespace, resource=f"resourceclaimtemplates/{name}")
 
     async def _used(self, namespace: str, selector: Mapping[str, str]) -> set[str]:
         used: set[str] = set()
@@ -82,6 +87,14 @@ class TemplateStore:
                 for pod in page["items"]:
                     used |= {claim.get("resourceClaimTemplateName", "") for claim in pod["spec"].get("resourceClaims", ())}
         return used
+
+
+def _is_of_another_day(labels: Mapping[str, str], today: date) -> bool:
+    """A pod may have got yesterday's template just before midnight. One from beyond tomorrow comes from a wrong clock."""
+    try:
+        return abs(date.fromisoformat(labels.get(DAY_LABEL, "")) - today) > timedelta(days=1)
+    except ValueError:
+        return False
 
 
 def _path(namespace: str) -> str:

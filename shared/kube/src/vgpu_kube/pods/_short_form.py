@@ -51,6 +51,11 @@ def generated_templates(spec: Document) -> Mapping[str, str]:
     return {entry: name for entry, name in names.items() if _TEMPLATE_NAME.fullmatch(name)}
 
 
+def is_generated_name(template: str) -> bool:
+    """Whether a ResourceClaimTemplate has a name of the form that the conversion generates."""
+    return _TEMPLATE_NAME.fullmatch(template) is not None
+
+
 def claim_owners(pod: Document) -> Mapping[str, str]:
     """The container for which the short form added each entry of `spec.resourceClaims`. An init container may use it too."""
     spec, written = pod["spec"], written_limits(pod)

@@ -18,6 +18,7 @@ from vgpu_state.errors import VgpuError
 _LASTS = timedelta(days=365)
 _RENEWED_BEFORE_END = timedelta(days=180)
 _CLOCKS_DIFFER = timedelta(hours=1)
+_SUBJECT = "vgpu-webhook"
 
 T = TypeVar("T")
 
@@ -72,20 +73,25 @@ def is_due(pair: Pair, now: datetime) -> bool:
     return pair.ends_at - now < _RENEWED_BEFORE_END
 
 
-def make_pair(host: str, now: datetime) -> Pair:
-    """A new certificate for `host`, of a new authority. Nobody keeps the authority's key, so it never signs anything else."""
+def make_pair(host: str, now: datetime, *, replaces: bytes = b"") -> Pair:
+    """A new certificate for `host`, of a new authority. Nobody keeps the authority's key, so it never signs anything else.
+
+    It is valid whenever the certificate that it `replaces` was, if that is one of ours. Otherwise two replicas whose clocks
+    differ by months would replace each other's certificates for ever: one finds them due, the other not yet valid.
+    """
+    validity = _validity(now, replaces)
     authority_key, key = ec.generate_private_key(ec.SECP256R1()), ec.generate_private_key(ec.SECP256R1())
     # Two authorities of one name would be hard to tell apart in `caBundle`.
     issuer = _name(f"vgpu-webhook {now:%F %T}")
     of_authority = x509.SubjectKeyIdentifier.from_public_key(authority_key.public_key())
     authority = (
-        _begun(issuer, issuer, authority_key.public_key(), now)
+        _begun(issuer, issuer, authority_key.public_key(), validity)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(of_authority, critical=False)
         .sign(authority_key, hashes.SHA256())
     )
     certificate = (
-        _begun(_name("vgpu-webhook"), issuer, key.public_key(), now)
+        _begun(_name(_SUBJECT), issuer, key.public_key(), validity)
         .add_extension(x509.SubjectAlternativeName([x509.DNSName(host)]), critical=False)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(of_authority), critical=False)
@@ -99,15 +105,28 @@ def make_pair(host: str, now: datetime) -> Pair:
     )
 
 
-def _begun(subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, now: datetime) -> x509.CertificateBuilder:
+def _validity(now: datetime, replaces: bytes) -> tuple[datetime, datetime]:
+    begins_at, ends_at = now - _CLOCKS_DIFFER, now + _LASTS
+    try:
+        previous = x509.load_pem_x509_certificate(replaces)
+    except ValueError:
+        return begins_at, ends_at
+    if previous.subject != _name(_SUBJECT):
+        return begins_at, ends_at
+    return min(begins_at, previous.not_valid_before_utc), max(ends_at, previous.not_valid_after_utc)
+
+
+def _begun(
+    subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, validity: tuple[datetime, datetime]
+) -> x509.CertificateBuilder:
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - _CLOCKS_DIFFER)
-        .not_valid_after(now + _LASTS)
+        .not_valid_before(validity[0])
+        .not_valid_after(validity[1])
     )
 
 

@@ -39,6 +39,18 @@ def with_secret_paths(configuration: Document, now: datetime, random_hex: str) -
     return configuration if after == before else {**configuration, "webhooks": after}
 
 
+def without_future_paths(configuration: Document, now: datetime) -> Document:
+    """The configuration without the paths of a clock that was more than a day ahead, which would not be replaced in time."""
+    before = configuration.get("webhooks") or []
+    after = [{**one, "clientConfig": _at(one["clientConfig"], "")} if _is_future(one, now) else one for one in before]
+    return configuration if after == before else {**configuration, "webhooks": after}
+
+
+def _is_future(entry: Document, now: datetime) -> bool:
+    path = _PATH.fullmatch(_path(entry["clientConfig"]))
+    return path is not None and int(path[1]) - now.timestamp() > _LASTS.total_seconds()
+
+
 def _secret(entry: Document, word: str, now: datetime) -> Document:
     subject, client = entry["name"].partition(".")[0], entry["clientConfig"]
     path = _PATH.fullmatch(_path(client))

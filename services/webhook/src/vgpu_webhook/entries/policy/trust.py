@@ -13,12 +13,14 @@ from vgpu_webhook.admission import Document
 
 # cert-manager's injector writes `caBundle` where an annotation of this kind tells it to.
 _INJECTED = "cert-manager.io/inject-"
+# Beside the wanted authorities. Replicas that serve different certificates must not evict each other's.
+_MOST_OTHERS = 8
 
 
 def with_trust(configuration: Document, authority: bytes, now: datetime) -> Document:
-    """The configuration in which each entry trusts the authority. If all did, it is the same.
+    """The configuration in which each entry trusts the authority. It is the same if all did, and none has too many others.
 
-    Authorities that an entry has trusted stay until they end: a replica may still show a certificate of theirs.
+    The others that were added last stay until they expire, because a replica may still serve a certificate of theirs.
     """
     if any(name.startswith(_INJECTED) for name in configuration["metadata"].get("annotations") or ()):
         return configuration
@@ -30,9 +32,9 @@ def with_trust(configuration: Document, authority: bytes, now: datetime) -> Docu
 
 def _trusting(entry: Document, wanted: Sequence[x509.Certificate], now: datetime) -> Document:
     trusted = _authorities(entry["clientConfig"].get("caBundle") or "")
-    if set(wanted) <= set(trusted):
+    if set(wanted) <= set(trusted) and len(trusted) <= len(wanted) + _MOST_OTHERS:
         return entry
-    kept = [one for one in trusted if one not in wanted and one.not_valid_after_utc > now]
+    kept = [one for one in trusted if one not in wanted and one.not_valid_after_utc > now][:_MOST_OTHERS]
     bundle = b"".join(one.public_bytes(Encoding.PEM) for one in (*wanted, *kept))
     return {**entry, "clientConfig": {**entry["clientConfig"], "caBundle": base64.b64encode(bundle).decode()}}
 

@@ -6,7 +6,6 @@ therefore sees either the pod or its reservation.
 
 from __future__ import annotations
 
-import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
@@ -25,17 +24,18 @@ _RESERVED_S = 45.0
 
 
 class QuotaJudge:
-    """`namespace` is the webhook's own."""
+    """`namespace` is the webhook's own. The default `clock` is the API server's, which all replicas share."""
 
     def __init__(
-        self, api: KubeApi, usage: QuotaUsage, status: QuotaStatus, namespace: str, clock: Callable[[], float] = time.time
+        self, api: KubeApi, usage: QuotaUsage, status: QuotaStatus, namespace: str, clock: Callable[[], float] | None = None
     ) -> None:
         self._api = api
         self._usage = usage
         self._status = status
-        self._clock = clock
+        self._clock = clock or (lambda: api.now().timestamp())
         is_short_form = usage.accounting.settings._is_short_form
-        self._leases = Leases(api, namespace, prefix="short-form-quota" if is_short_form else "legacy-quota")
+        prefix = "short-form-quota" if is_short_form else "legacy-quota"
+        self._leases = Leases(api, namespace, prefix=prefix, new_end_s=lambda: self._clock() + _RESERVED_S)
         self._batches = Batches(self._decide)
 
     async def __call__(self, review: Review) -> Answer:

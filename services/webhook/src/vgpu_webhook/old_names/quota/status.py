@@ -3,6 +3,9 @@
 `kubectl describe quota` shows it, and the API server checks unconverted pods against it. The quota controller resets `requests.`
 keys whenever it recalculates a quota. It ignores status updates, so restoring them causes no loop.
 
+Replicas can calculate different values, for example with different settings. The highest stays: a replica lowers a value only
+when its own result has changed, or at a resync.
+
 Source: kubernetes pkg/controller/resourcequota/resource_quota_controller.go.
 """
 
@@ -12,6 +15,7 @@ import asyncio
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
 
 import structlog
 
@@ -22,6 +26,7 @@ from vgpu_kube.pods.legacy_names import HAMI
 from vgpu_webhook.admission import Document
 from vgpu_webhook.cluster.gone import GoneUids
 from vgpu_webhook.cluster.watched import Key, Watched
+from vgpu_webhook.cluster.write_limit import WriteDeferred, WriteLimit
 from vgpu_webhook.old_names.quota.policy._retries import controller_of
 from vgpu_webhook.old_names.quota.policy.charges import Charges, _shown, amount_in
 from vgpu_webhook.old_names.quota.usage import NOT_TERMINATED, CountedPod, QuotaUsage
@@ -34,6 +39,17 @@ _RESYNC_S = 300.0  # unconverted pods are not watched
 # Kubernetes also counts claims for this key if a DeviceClass has the name as its extendedResourceName. Only its controller can
 # tell whether a higher value is outdated.
 _NEVER_LOWERED = f"requests.{HAMI.count}"
+_HIGHER = "if the usage keeps changing, check that the webhook's replicas have the same version and settings"
+
+
+@dataclass(slots=True, kw_only=True)
+class _Reported:
+    """What this replica remembers of a namespace. `total` is its last result."""
+
+    limit: WriteLimit
+    total: Charges | None = None
+    is_resync_due: bool = False
+    has_warned: bool = False
 
 
 class QuotaStatus:
@@ -48,6 +64,8 @@ class QuotaStatus:
         self._api = api
         self._usage = usage
         self._outdated: set[str] = set()
+        self._overwritten: set[str] = set()  # namespaces in which only a quota has changed
+        self._reported: dict[str, _Reported] = {}
         self._appeared: deque[tuple[float, str, str]] = deque()  # the time, the controller's UID and the pod's
         self._quotas = Watched(api, "/api/v1/resourcequotas", self._keep_quota, on_change=self._note)
         mark = usage.accounting.settings.mark
@@ -72,33 +90,64 @@ class QuotaStatus:
 
     async def _resync(self) -> None:
         while True:
-            self._outdated |= {namespace for namespace, _ in self._quotas}
+            namespaces = {namespace for namespace, _ in self._quotas}
+            self._outdated |= namespaces
+            self._reported = {namespace: one for namespace, one in self._reported.items() if namespace in namespaces}
+            for one in self._reported.values():
+                one.is_resync_due = True
             await asyncio.sleep(_RESYNC_S)
 
     async def _update_while_installed(self) -> None:
         while self.is_installed():
-            due, self._outdated, pause_s = self._outdated, set(), _PAUSE_S
+            outdated, due, pause_s = self._outdated, self._outdated | self._overwritten, _PAUSE_S
+            self._outdated, self._overwritten = set(), set()
             for namespace in due and due & {namespace for namespace, used in self._quotas if used}:
                 try:
-                    await self._update(namespace)
-                except (ApiConflict, ApiNotFound):
-                    self._outdated.add(namespace)
+                    await (self._update(namespace) if namespace in outdated else self._restore(namespace))
+                except (ApiConflict, ApiNotFound, WriteDeferred):
+                    (self._outdated if namespace in outdated else self._overwritten).add(namespace)
                 except (ApiAway, ApiRefused) as exc:
                     _log.warning("failed to update the usage of ResourceQuotas", namespace=namespace, reason=str(exc))
                     self._outdated.add(namespace)
                     pause_s = _RETRY_S
             await asyncio.sleep(pause_s)
 
+    async def _restore(self, namespace: str) -> None:
+        """Like `_update`, but at a limited rate, because the other client may react to it."""
+        self._reported_for(namespace).limit.check()
+        await self._update(namespace)
+
     async def _update(self, namespace: str) -> None:
-        quotas = await self._usage.quotas(namespace)
-        total: Charges = sum((pod.charges for pod in await self._usage.pods(namespace, quotas, time.time())), Counter())
-        for quota in quotas:
-            name, status, shown = quota["metadata"]["name"], quota.get("status") or {}, self._used(quota)
-            actual = {key: max(total[name, key], shown[key] or 0) if key == _NEVER_LOWERED else total[name, key] for key in shown}
-            if actual != shown:
-                used = {**status.get("used", {}), **{key: _shown(key, amount) for key, amount in actual.items()}}
-                body = {**quota, "status": {**status, "used": used}}
-                await self._api.request("PUT", f"/api/v1/namespaces/{namespace}/resourcequotas/{name}/status", body=body)
+        reported, quotas = self._reported_for(namespace), await self._usage.quotas(namespace)
+        pods = await self._usage.pods(namespace, quotas, self._api.now().timestamp())
+        total: Charges = sum((pod.charges for pod in pods), Counter())
+        is_repeated = total == reported.total and not reported.is_resync_due
+        changed = [(quota, used) for quota in quotas if (used := self._plan_used(quota, total, is_repeated=is_repeated))]
+        for quota, used in changed:
+            name, status = quota["metadata"]["name"], quota.get("status") or {}
+            body = {**quota, "status": {**status, "used": {**status.get("used", {}), **used}}}
+            await self._api.request("PUT", f"/api/v1/namespaces/{namespace}/resourcequotas/{name}/status", body=body)
+            if is_repeated:
+                reported.limit.note_write()
+        if total == reported.total and not reported.has_warned and any(self._is_higher(quota, total) for quota in quotas):
+            reported.has_warned = True
+            _log.warning("another client reports a higher usage of a ResourceQuota", namespace=namespace, reason=_HIGHER)
+        reported.total, reported.is_resync_due = total, False
+
+    def _reported_for(self, namespace: str) -> _Reported:
+        limit = WriteLimit(f"namespaces/{namespace}/resourcequotas", burst=20, interval_s=10)
+        return self._reported.setdefault(namespace, _Reported(limit=limit))
+
+    def _plan_used(self, quota: Document, total: Charges, *, is_repeated: bool) -> Mapping[str, str]:
+        """The values of `status.used` that must change."""
+        name, shown = quota["metadata"]["name"], self._used(quota)
+        least = {key: amount or 0 for key, amount in shown.items() if is_repeated or key == _NEVER_LOWERED}
+        actual = {key: max(total[name, key], least.get(key, 0)) for key in shown}
+        return {key: _shown(key, amount) for key, amount in actual.items() if amount != shown[key]}
+
+    def _is_higher(self, quota: Document, total: Charges) -> bool:
+        name = quota["metadata"]["name"]
+        return any((amount or 0) > total[name, key] for key, amount in self._used(quota).items() if key != _NEVER_LOWERED)
 
     def _used(self, quota: Document) -> Mapping[str, int | None]:
         used = JsonObject(doc=quota).inner("status").inner("used")
@@ -110,12 +159,12 @@ class QuotaStatus:
         used = {key: 0 if amount and key.startswith("limits.") else amount for key, amount in self._used(quota).items()}
         return quota["metadata"]["namespace"], used
 
-    def _note(self, key: Key, _before: object, _now: object) -> None:
-        self._outdated.add(key[0])
+    def _note(self, key: Key, before: object, _now: object) -> None:
+        (self._outdated if before is None else self._overwritten).add(key[0])
 
     def _note_pod(self, key: Key, before: Document | None, now: Document | None) -> None:
         self.gone_pods.note(key, before, now)
-        self._note(key, before, now)
+        self._outdated.add(key[0])
         if before is None and now is not None and now["controller"]:
             self._appeared.append((time.monotonic(), now["controller"], now["metadata"]["uid"]))
             while self._appeared[0][0] < time.monotonic() - _NEW_S:
