@@ -93,17 +93,39 @@ def test_templates_go_when_no_pod_needs_them(cluster: Cluster) -> None:
     api.create(
         TEMPLATES, {"metadata": {"name": "of-a-user"}, "spec": {"spec": claim_spec(request("vgpu", memory="1Gi", cores="10"))}}
     )
-    _template(cluster, "of-today", day=str(datetime.now(UTC).date()))
-    _template(cluster, "in-use", day="2026-01-01")
-    _template(cluster, "unused", day="2026-01-01")
-    waiting = _pod("waiting", resourceClaims=[{"name": "main", "resourceClaimTemplateName": "in-use"}])
+    of_today, in_use, of_own_pod, unused = (f"vgpu-{number:016}" for number in range(4))  # deleted in this order
+    _template(cluster, of_today, day=str(datetime.now(UTC).date()))
+    for name in ("copy-of-a-user", in_use, of_own_pod, unused):
+        _template(cluster, name, day="2026-01-01")
+    api.create(PODS, _pod("own", nodeName="none", resourceClaims=[{"name": "main", "resourceClaimTemplateName": of_own_pod}]))
+    waiting = _pod("waiting", resourceClaims=[{"name": "main", "resourceClaimTemplateName": in_use}])
     waiting["metadata"]["labels"] = {"manager.nvidia.com/old-names": "hami"}
     api.create(PODS, waiting)
 
     with webhook(cluster):
-        wait_until(lambda: not api.exists(f"{TEMPLATES}/unused"), "the template is gone")
+        wait_until(lambda: not api.exists(f"{TEMPLATES}/{unused}"), "the template is gone")
 
-    assert {"in-use", "of-a-user", "of-today"} <= {one["metadata"]["name"] for one in api.get(TEMPLATES)["items"]}
+    kept = {one["metadata"]["name"] for one in api.get(TEMPLATES)["items"]}
+    assert {"copy-of-a-user", "of-a-user", in_use, of_own_pod, of_today} <= kept
+
+
+def test_object_count_quota_limits_the_templates_of_rejected_pods(cluster: Cluster) -> None:
+    api, namespace = cluster.api, "/api/v1/namespaces/podless"
+    hard = {"pods": "0", "count/resourceclaimtemplates.resource.k8s.io": "2"}
+    api.create("/api/v1/namespaces", {"metadata": {"name": "podless"}})
+    api.create(f"{namespace}/resourcequotas", {"metadata": {"name": "few"}, "spec": {"hard": hard}})
+    api.wait_for(f"{namespace}/resourcequotas/few", lambda quota: len(quota["status"].get("used", ())) == 2)
+    wait_until(lambda: api.exists(f"{namespace}/serviceaccounts/default"), "the namespace has its account")
+
+    with webhook(cluster):
+        for gib, exceeded in enumerate(("pods=1", "pods=1", "count/resourceclaimtemplates"), start=1):
+            document = _pod("rejected")
+            document["spec"]["containers"][0]["resources"] = {"limits": {"manager.nvidia.com/memory": f"{gib}Gi"}}
+            with pytest.raises(ApiError, match=f"exceeded quota: few, requested: {exceeded}"):
+                api.create(f"{namespace}/pods", document)
+
+    assert len(api.get(f"{RESOURCES}/namespaces/podless/resourceclaimtemplates")["items"]) == 2
+    api.delete(namespace)
 
 
 def test_only_pods_with_old_names_wait_for_the_webhook(cluster: Cluster) -> None:
