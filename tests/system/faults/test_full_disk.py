@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
-import subprocess
-from collections.abc import AsyncIterator
+import uuid
+from collections.abc import Iterator
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 from grpclib.const import Status
@@ -14,9 +14,12 @@ from grpclib.exceptions import GRPCError
 
 from vgpu_simulator.kubelet.values import KubeletRefusal
 from vgpu_simulator.node.manifests import Consumer, PodManifest
+from vgpu_state.files import pids, vgpu_config
 from vgpu_testkit.dra.bench import Container, DraBench, half_a_gpu
 from vgpu_testkit.dra.eager_operations import WITHOUT_NRI
+from vgpu_testkit.dra.extensions import extension
 from vgpu_testkit.faults import trees
+from vgpu_testkit.faults.small_disk import SmallDisk, small_disk
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root may mount a file system")
 
@@ -28,88 +31,146 @@ PODS = tuple(
 PREPARED = replace(half_a_gpu("prepared", device="vgpu-1", uid="11111111-0f8a-4f57-9d0e-6a6d1b2c7e10"), reserved_for=PODS[:1])
 REFUSED = replace(half_a_gpu("refused", device="vgpu-2", uid="22222222-0f8a-4f57-9d0e-6a6d1b2c7e10"), reserved_for=PODS[1:])
 
+EXHAUSTED = pytest.mark.parametrize("of", ["blocks", "inodes"])
+
 
 @pytest.fixture
-async def small(bench: DraBench, request: pytest.FixtureRequest) -> AsyncIterator[DraBench]:
-    """The claims/ tree is on a tmpfs of 1 MiB; PREPARED is prepared. A test's parameter are further variables of dra-plugin."""
-    bench.dra.environment |= getattr(request, "param", {})
-    claims = bench.node.manager_dir / "claims"
-    claims.mkdir(mode=0o711)
-    _run("mount", "-t", "tmpfs", "-o", "size=1m,mode=0711", "tmpfs", str(claims))
-    try:
-        for manifest in (PREPARED, REFUSED, *PODS):
-            manifest.write(bench.claims)
-        await bench.start()
-        await bench.prepare(PREPARED)
-        yield bench
+def disk(bench: DraBench) -> Iterator[SmallDisk]:
+    """The file system of the state directory."""
+    with small_disk(bench.node.manager_dir) as mounted:
+        yield mounted
         bench.dra.kill()
-    finally:
-        _run("umount", "--lazy", str(claims))
 
 
-async def test_full_disk_refuses_what_is_new_and_keeps_what_is_there(small: DraBench) -> None:
+@pytest.fixture
+async def small(bench: DraBench, disk: SmallDisk, request: pytest.FixtureRequest) -> DraBench:
+    """PREPARED is prepared. A test's parameter are further variables of dra-plugin."""
+    bench.dra.environment |= getattr(request, "param", {})
+    for manifest in (PREPARED, REFUSED, *PODS):
+        manifest.write(bench.claims)
+    await bench.start()
+    await bench.prepare(PREPARED)
+    return bench
+
+
+async def start_container(bench: DraBench) -> None:
+    await bench.ensure(PREPARED, CONTAINER)
+    bench.run(CONTAINER)
+    await bench.record_start(CONTAINER)
+
+
+def listed(bench: DraBench) -> tuple[int, ...]:
+    (path,) = bench.claim_dir(PREPARED).glob("*/config/pids.config")
+    return pids.decode_pids(path.read_bytes())
+
+
+async def test_full_disk_refuses_what_is_new_and_keeps_what_is_there(small: DraBench, disk: SmallDisk) -> None:
     before = small.picture()
-    filler = _fill(small.node.manager_dir / "claims")
 
-    with pytest.raises(KubeletRefusal, match=rf"{small.claim_dir(REFUSED)}\S*: ENOSPC \(No space left on device\)"):
-        await small.prepare(REFUSED)
-    with pytest.raises(GRPCError, match=r"config/vgpu.config: ENOSPC|binding.json: ENOSPC|_train: ENOSPC") as refusal:
-        await small.ensure(PREPARED, CONTAINER)
+    with disk.full():
+        with pytest.raises(KubeletRefusal, match=rf"{small.claim_dir(REFUSED)}\S*: ENOSPC \(No space left on device\)"):
+            await small.prepare(REFUSED)
+        with pytest.raises(GRPCError, match=r"config/vgpu.config: ENOSPC|binding.json: ENOSPC|_train: ENOSPC") as refusal:
+            await small.ensure(PREPARED, CONTAINER)
+        assert refusal.value.status is Status.INTERNAL
+        assert trees.halves(*small.roots) == []
+        await small.prepare(PREPARED)
 
-    assert refusal.value.status is Status.INTERNAL
-    assert trees.halves(*small.roots) == []
-    await small.prepare(PREPARED)
-    filler.unlink()
     await small.until_trash_is_empty()
     assert small.picture() == before
     await small.prepare(REFUSED)
     await small.ensure(PREPARED, CONTAINER)
 
 
-@pytest.mark.parametrize("small", [WITHOUT_NRI], indirect=True)
-async def test_full_disk_without_nri_refuses_claims_and_registrations_and_keeps_what_is_there(small: DraBench) -> None:
+@EXHAUSTED
+async def test_running_container_gets_new_pid_lists(small: DraBench, disk: SmallDisk, of: str) -> None:
+    await start_container(small)
+
+    with disk.full(of):
+        for processes in (tuple(range(4_000_000, 4_000_500)), (77, 4_000_000), (5,), (5, 600)):
+            assert await small.record_pids(PREPARED, CONTAINER, *processes)
+            assert listed(small) == processes
+        assert not await small.record_pids(PREPARED, CONTAINER, 5, 600)
+
+    await small.record_pids(PREPARED, CONTAINER, 5, 601)
+    assert (small.claim_dir(PREPARED) / CONTAINER.partition / "config/pids.config").read_bytes() == b"5\n601\n"
+
+
+async def test_container_that_keeps_its_pid_list_locked_does_not_block_the_update(small: DraBench, disk: SmallDisk) -> None:
+    await start_container(small)
+
+    with disk.full(), (small.claim_dir(PREPARED) / CONTAINER.partition / "config/pids.config").open() as file:
+        fcntl.flock(file, fcntl.LOCK_SH)
+        await small.record_pids(PREPARED, CONTAINER, 7)
+
+    assert listed(small) == (7,)
+
+
+@EXHAUSTED
+@pytest.mark.parametrize("is_from_0_2_0", [False, True])
+@pytest.mark.parametrize("small", [WITHOUT_NRI], indirect=True, ids=["without NRI"])
+async def test_first_process_of_a_running_container_registers(
+    small: DraBench, disk: SmallDisk, of: str, is_from_0_2_0: bool
+) -> None:
+    if is_from_0_2_0:
+        for spare in list(small.claim_dir(PREPARED).glob("*/.spare-*")):
+            spare.unlink()
+        await small.prepare(PREPARED)  # restores the files, as a start does
     small.create(PREPARED, CONTAINER)
     small.run(CONTAINER)
-    before = small.picture()
-    filler = _fill(small.node.manager_dir / "claims")
 
-    with pytest.raises(KubeletRefusal, match=rf"{small.claim_dir(REFUSED)}\S*: ENOSPC \(No space left on device\)"):
-        await small.prepare(REFUSED)
-    with pytest.raises(GRPCError, match=r"pids.config: ENOSPC") as refusal:
+    with disk.full(of):
+        await small.prepare(PREPARED)
         await small.register(PREPARED, CONTAINER)
 
-    assert refusal.value.status is Status.INTERNAL
-    assert trees.halves(*small.roots) == []
-    filler.unlink()
-    await small.until_trash_is_empty()
-    assert small.picture() == before
-    await small.register(PREPARED, CONTAINER)
-    await small.prepare(REFUSED)
+        assert (listed(small), trees.halves(*small.roots)) == ((CONTAINER.pid,), [])
+        small.dra.kill()
+        await small.start()
+        assert [one["container_id"] for one in await small.dra.debug("partitions")] == [CONTAINER.runtime_id]
 
 
+@EXHAUSTED
 @pytest.mark.parametrize("small", [{}, WITHOUT_NRI], indirect=True, ids=["with NRI", "without NRI"])
-async def test_full_disk_still_lets_claims_go(small: DraBench) -> None:
-    filler = _fill(small.node.manager_dir / "claims")
+@pytest.mark.parametrize("event", ["nothing", "restart", "reboot"])
+async def test_full_disk_still_lets_claims_go(small: DraBench, disk: SmallDisk, of: str, event: str) -> None:
+    with disk.full(of):
+        if event != "nothing":
+            small.dra.kill()
+            if event == "reboot":
+                small.host.boot(str(uuid.uuid4()))
+            await small.start()
 
-    await small.unprepare(PREPARED)
+        await small.unprepare(PREPARED)
 
-    assert not small.claim_dir(PREPARED).exists()
-    assert not small.cdi_devices(PREPARED)
-    filler.unlink()
-
-
-def _run(*command: str) -> None:
-    subprocess.run(command, check=True)
+        assert not small.claim_dir(PREPARED).exists()
+        assert not small.cdi_devices(PREPARED)
 
 
-def _fill(folder: Path) -> Path:
-    """Fills the file system with one file."""
-    filler = folder / ".filler"
-    with filler.open("wb", buffering=0) as file:
-        for size in (1 << 16, 1 << 12):
-            try:
-                while True:
-                    file.write(bytes(size))
-            except OSError:
-                continue
-    return filler
+async def test_second_start_after_a_reboot_on_a_full_disk_is_no_reboot(small: DraBench, disk: SmallDisk) -> None:
+    """Only a reboot allows deleting a claim whose record is corrupt."""
+    with disk.full():
+        small.dra.kill()
+        small.host.boot(str(uuid.uuid4()))
+        await small.start()
+    await small.prepare(PREPARED)
+    small.dra.kill()
+    (small.claim_dir(PREPARED) / "claim.json").write_text("{")
+
+    await small.start()
+
+    with pytest.raises(KubeletRefusal, match="is quarantined"):
+        await small.prepare(PREPARED)
+
+
+@EXHAUSTED
+async def test_extension_of_a_running_container_is_unprepared(small: DraBench, disk: SmallDisk, of: str) -> None:
+    more = extension(device="vgpu-1")
+    more.write(small.claims)
+    await start_container(small)
+    await small.prepare(more)
+
+    with disk.full(of):
+        await small.unprepare(more)
+
+    limits = vgpu_config.decode_limits((small.claim_dir(PREPARED) / CONTAINER.partition / "config/vgpu.config").read_bytes())
+    assert (limits.slots[1].memory_bytes >> 30, small.claim_dir(more).exists()) == (8, False)

@@ -137,3 +137,13 @@ def test_tree_that_is_a_link_or_a_file_is_removed_itself(tmp_path: Path) -> None
 
     assert names(tmp_path) == ["kept"]
     assert names(tmp_path / "kept") == ["file"]
+
+
+def test_overwrite_that_does_not_fit_keeps_the_old_content(tmp_path, full_disk) -> None:
+    path = tmp_path / "pids.config"
+    path.write_bytes(b"1\n")
+
+    with full_disk(4), pytest.raises(StorageFailed, match=r"pids.config: ENOSPC"):
+        durable.overwrite_file(path, b"22\n33\n")
+
+    assert path.read_bytes() == b"1\n"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 import structlog
@@ -20,7 +21,7 @@ from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Ledger, Quarantined
 from vgpu_dra.tree.registration_sockets import name_of
 from vgpu_gpus.driver_files import unlinked_nodes
-from vgpu_state import layout
+from vgpu_state import durable, layout
 from vgpu_state.claims import Binding, ClaimRecord
 from vgpu_state.errors import StorageFailed
 from vgpu_state.files.bindings import BindingUnusable
@@ -143,7 +144,7 @@ def recover(tree: ClaimsTree, reader: ClaimsReader, ledger: Ledger, *, boot_id: 
     """Fills the ledger from the disk and makes every claim fully prepared or fully undone.
 
     Raises:
-        StorageFailed: the disk refused.
+        StorageFailed: the disk failed. A full disk is not a failure: `finish_recovery` writes later what did not fit.
     """
     has_rebooted = tree.note_boot(boot_id)
     removed = tree.remove_leftovers()
@@ -155,8 +156,8 @@ def recover(tree: ClaimsTree, reader: ClaimsReader, ledger: Ledger, *, boot_id: 
     orphans = [uid for uid in tree.spec_claims() if uid not in known]
     for orphan in orphans:
         tree.remove_spec(orphan)
-    for record in (*plan.kept.values(), *plan.renewed.values()):
-        ledger.note_record(record)
+    for uid, record in {**plan.kept, **plan.renewed}.items():
+        ledger.note_record(replace(record, is_stale=True) if tree.is_marked_stale(uid) else record)
     for uid, bindings in plan.bindings.items():
         for name, binding in bindings.items():
             ledger.bind(uid, name, binding, now_s=clock())
@@ -181,6 +182,16 @@ def recover(tree: ClaimsTree, reader: ClaimsReader, ledger: Ledger, *, boot_id: 
     )
 
 
+def finish_recovery(tree: ClaimsTree, *, boot_id: str) -> None:
+    """Writes what `recover` omitted on a full disk, apart from the files of claims. Idempotent.
+
+    Raises:
+        StorageFailed: the disk failed.
+    """
+    tree.note_boot(boot_id)
+    tree.open_shared_registration()
+
+
 def _carry_out(plan: RecoveryPlan, tree: ClaimsTree) -> None:
     for uid, partition in plan.discarded:
         tree.discard_partition(uid, partition)
@@ -189,7 +200,8 @@ def _carry_out(plan: RecoveryPlan, tree: ClaimsTree) -> None:
     for uid in plan.undone:
         tree.remove_claim(uid)
     for record in plan.renewed.values():
-        tree.write_record(record)
+        with durable.unless_full():  # the record is then renewed again at the next start, unless Prepare has written it
+            tree.write_record(record)
 
 
 def _open_registrations(tree: ClaimsTree, ledger: Ledger) -> None:
@@ -197,7 +209,8 @@ def _open_registrations(tree: ClaimsTree, ledger: Ledger) -> None:
     partitions = {uid: ledger.partitions(uid) for uid in ledger.records}
     known = {layout.REGISTRY, *(name_of(uid, name) for uid, names in partitions.items() for name in names)}
     tree.sockets.forget(lambda name: name not in known)
-    tree.open_shared_registration()
+    with durable.unless_full():
+        tree.open_shared_registration()
     for uid, names in partitions.items():
         try:
             tree.let_registry_read(uid, {*names, *ledger.bindings(uid)})

@@ -6,10 +6,12 @@ and the next start removes it.
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import os
 import stat
 import struct
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import PurePath
@@ -18,6 +20,8 @@ from vgpu_state.errors import StorageFailed
 from vgpu_state.layout import TEMPORARY_PREFIX
 
 _WRITE = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC
+_LOCK_ATTEMPTS = 50
+_LOCK_RETRY_S = 0.001
 
 
 @contextmanager
@@ -27,6 +31,16 @@ def storage(action: str, path: PurePath) -> Iterator[None]:
         yield
     except OSError as exc:
         raise StorageFailed(action=action, path=str(path), error=exc) from exc
+
+
+@contextmanager
+def unless_full() -> Iterator[None]:
+    """Abandons the block without an error if the file system is full."""
+    try:
+        yield
+    except StorageFailed as exc:
+        if not exc.is_full:
+            raise
 
 
 def replace_file(path: PurePath, content: bytes, *, mode: int, temporary: PurePath | None = None) -> None:
@@ -64,6 +78,32 @@ def write_in_place(path: PurePath, writes: Sequence[tuple[int, bytes]]) -> None:
                     done += os.pwrite(fd, content[done:], offset + done)
         finally:
             os.close(fd)
+
+
+def overwrite_file(path: PurePath, content: bytes) -> None:
+    """Overwrites a small file, under an exclusive flock. This needs no new inode, and no new block while the content fits.
+
+    `content` must be at least as long as the file. If it does not fit, the file keeps its old content.
+    """
+    with storage("write", path):
+        fd = os.open(path, os.O_RDWR | os.O_NOFOLLOW | os.O_CLOEXEC)
+        try:
+            before = os.pread(fd, len(content), 0)
+            _lock_briefly(fd)
+            if os.pwrite(fd, content, 0) < len(content):
+                os.pwrite(fd, before, 0)
+                os.ftruncate(fd, len(before))
+                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        finally:
+            os.close(fd)
+
+
+def replace_with_spare(path: PurePath, content: bytes, *, spare: PurePath) -> None:
+    """As `replace_file_unsynced`, but uses up the inode and the blocks of the file `spare`, whose mode it keeps."""
+    write_in_place(spare, [(0, content)])
+    with storage("write", path):
+        os.truncate(spare, len(content))
+        os.rename(spare, path)
 
 
 def touch(path: PurePath) -> None:
@@ -132,6 +172,15 @@ def remove_tree(path: PurePath) -> None:
             for name in directories:
                 _remove_directory(name, fd)
         _remove_directory(os.fspath(path), None)
+
+
+def _lock_briefly(fd: int) -> None:
+    """Gives up after 50 ms, because a container can hold a shared lock forever."""
+    for _ in range(_LOCK_ATTEMPTS):
+        with suppress(BlockingIOError):
+            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return
+        time.sleep(_LOCK_RETRY_S)
 
 
 def _remove_directory(name: str, fd: int | None) -> None:

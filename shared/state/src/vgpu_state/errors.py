@@ -41,3 +41,8 @@ class StorageFailed(VgpuError):
         super().__init__(f"cannot {action} {path}: {name} ({error.strerror})")
         self.path = path
         self.errno_name = name
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the file system has no free block or inode, or the quota is exceeded."""
+        return self.errno_name in ("ENOSPC", "EDQUOT")

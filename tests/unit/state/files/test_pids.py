@@ -42,3 +42,9 @@ def test_list_that_the_library_cannot_use_is_refused(found: list[int], words: st
 
 def test_what_is_no_pid_is_skipped_when_reading() -> None:
     assert pids.decode_pids(b"12\n\nx\n-3\n0\n345") == (12, 345)
+
+
+@pytest.mark.parametrize(("size", "padded"), [(0, b"5\n17\n"), (5, b"5\n17\n"), (6, b"05\n17\n"), (9, b"5\n17\n0\n0\n")])
+def test_padding_keeps_the_pids(size: int, padded: bytes) -> None:
+    assert pids.pad_pids(b"5\n17\n", size_bytes=size) == padded
+    assert pids.decode_pids(padded) == (5, 17)

@@ -70,7 +70,7 @@ class GpuInstances:
             instance = by_placement.get((entry.profile_id, entry.start))
             if instance and instance in marked:
                 instances[instance] = finished = replace(entry, is_creating=False)
-                self._journal.put(finished)
+                self._journal.update(finished)
             elif instance and entry.is_creating and not instance.compute_instances:
                 instances[instance] = entry
             else:

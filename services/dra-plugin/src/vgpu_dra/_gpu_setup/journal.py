@@ -49,11 +49,16 @@ class _Content:
 
 
 class SetupJournal:
-    """Thread-safe. A change that cannot be saved raises StorageFailed and has no effect."""
+    """Thread-safe. A change that cannot be saved raises StorageFailed and has no effect.
+
+    On a full disk, `update` and `remove` change only the memory, so that claims can be released. A crash before `flush` brings
+    their entries back, and dra-plugin releases these again as orphans.
+    """
 
     def __init__(self, directory: Path, *, boot_id: str) -> None:
         self._path = directory / "journal.json"
         self._content = _Content(boot_id=boot_id)
+        self._is_saved = True
         self._lock = threading.Lock()
 
     def load(self) -> None:
@@ -88,24 +93,44 @@ class SetupJournal:
         """Adds the entry, or replaces the one for the same placement or time slice."""
         with self._lock:
             if entry not in self.entries():
-                self._save([*self._without(entry), entry])
+                self._save(self._with_entries([*self._without(entry), entry]))
+
+    def update(self, entry: Entry) -> None:
+        """As `put`, for a change that does not announce a new instance or time slice."""
+        with self._lock:
+            if entry not in self.entries():
+                self._save_or_keep(self._with_entries([*self._without(entry), entry]))
 
     def remove(self, entry: Entry) -> None:
         with self._lock:
-            self._save(self._without(entry))
+            self._save_or_keep(self._with_entries(self._without(entry)))
+
+    def flush(self) -> None:
+        """Saves the changes that a full disk has kept in memory, if there is space now."""
+        with self._lock:
+            if not self._is_saved:
+                self._save_or_keep(self._content)
 
     def _without(self, entry: Entry) -> list[Entry]:
         return [other for other in self.entries() if _subject(other) != _subject(entry)]
 
-    def _save(self, entries: list[Entry]) -> None:
-        content = _Content(
+    def _with_entries(self, entries: list[Entry]) -> _Content:
+        return _Content(
             boot_id=self._content.boot_id,
             instances=tuple(entry for entry in entries if isinstance(entry, InstanceEntry)),
             time_slices=tuple(entry for entry in entries if isinstance(entry, TimeSliceEntry)),
         )
+
+    def _save_or_keep(self, content: _Content) -> None:
+        with durable.unless_full():
+            self._save(content)
+            return
+        self._content, self._is_saved = content, False
+
+    def _save(self, content: _Content) -> None:
         # Synced although a reboot voids it: where /run is on a disk, a power cut must not leave an unusable file.
         durable.replace_file(self._path, encoding.encode(content), mode=0o600)
-        self._content = content
+        self._content, self._is_saved = content, True
 
 
 def _subject(entry: Entry) -> tuple[GpuUuid, int | None]:

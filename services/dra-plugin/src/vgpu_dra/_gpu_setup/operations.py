@@ -20,6 +20,7 @@ from vgpu_gpus._setup.status import GpuStatus
 from vgpu_gpus.inventory import MigDevice
 from vgpu_gpus.nvml import pci
 from vgpu_gpus.nvml.library import NvmlLibrary
+from vgpu_state import durable
 from vgpu_state.errors import NotReady, VgpuError
 from vgpu_state.ids import ClaimUid, GpuUuid
 
@@ -81,7 +82,8 @@ class Operations:
                 failures.append(exc)
         if failures:
             raise failures[0]
-        self._publisher.flush()
+        with durable.unless_full():  # a later poll writes the file
+            self._publisher.flush()
 
     def claims(self) -> frozenset[ClaimUid]:
         return frozenset(entry.claim for entry in self._journal.entries())
@@ -90,7 +92,7 @@ class Operations:
         """Finishes what earlier operations left, and publishes every GPU.
 
         Raises:
-            StorageFailed: the status file cannot be written.
+            StorageFailed: the journal or the status file cannot be written.
         """
         reached: list[GpuUuid] = []
         try:
@@ -101,6 +103,7 @@ class Operations:
             failures = [str(exc)]
         for gpu in {entry.gpu for entry in self._journal.entries()}.difference(reached):
             self._time_slices.note_unreachable(gpu)
+        self._journal.flush()
         self._publisher.polled(fault="; ".join(failures))
 
     def _poll(self, gpu: GpuUuid) -> str:
@@ -121,13 +124,14 @@ class Operations:
         with self._locked(gpu):
             for entry in self._journal.entries():
                 if (entry.claim, entry.gpu) == (claim, gpu):
-                    self._journal.put(replace(entry, is_released=True))
+                    self._journal.update(replace(entry, is_released=True))
             self._time_slices.reconcile(gpu, driver_load=self._driver_load())
             if not self._journal.instances(gpu):
                 return
             with self._sessions.opened():
                 survey, failures = self._instances(gpu).clean()
-            self._publish(gpu, survey.published())
+            with durable.unless_full():
+                self._publish(gpu, survey.published())
         if claim in failures:
             raise failures[claim]
 

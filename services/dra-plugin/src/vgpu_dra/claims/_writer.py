@@ -15,6 +15,7 @@ from vgpu_dra.tree._spec_content import ClaimSpec
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_gpus.inventory import Inventory
+from vgpu_state import durable
 from vgpu_state.claims import ClaimRecord, ClaimState
 from vgpu_state.errors import VgpuError
 from vgpu_state.ids import ClaimUid, PartitionName
@@ -62,6 +63,7 @@ class ClaimWriter:
             record, spec = self._set_up(content)
             for name, limits in content.limits.items():
                 self.files.make_partition(uid, name, limits=limits, binding=None)
+            self.eager.ensure_spares(record)
             self.files.write_spec(uid, spec)
             done = prepare.completed(record)
             self.files.write_record(done)
@@ -87,7 +89,7 @@ class ClaimWriter:
         """Undoes what was set up on the claim's devices. The record stays, so they are occupied until this has succeeded."""
         record = self.ledger.records.get(uid)
         if record is not None and record.state is ClaimState.PREPARED and self.hardware.is_needed(record):
-            self._store(replace(record, is_stale=True))  # else `restore` would set them up again after a failure or a crash
+            self._mark_stale(replace(record, is_stale=True))  # else `restore` would set them up again after a failure or a crash
         self.hardware.release(uid)
 
     def remove(self, uid: ClaimUid) -> None:
@@ -113,6 +115,16 @@ class ClaimWriter:
             self.files.write_record(record)
             self.ledger.note_record(record)
         return is_new
+
+    def _mark_stale(self, stale: ClaimRecord) -> None:
+        """Succeeds on a full disk, because the claim's pods cannot terminate, and free their space, before Unprepare."""
+        with durable.unless_full():
+            self._store(stale)
+            return
+        # If even this fails, a restart sets the devices up again, and kubelet's retry releases them.
+        with durable.unless_full():
+            self.files.mark_stale(stale.claim.uid)
+        self.ledger.note_record(stale)
 
     def _undo(self, uid: ClaimUid) -> None:
         try:

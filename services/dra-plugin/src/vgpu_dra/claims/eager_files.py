@@ -45,4 +45,11 @@ class EagerFiles:
             else:
                 continue
             has_restored = True
+        self.ensure_spares(record)
         return has_restored
+
+    def ensure_spares(self, record: ClaimRecord) -> None:
+        """Reserves what the partitions need for a registration on a full disk."""
+        for partition in record.eager_partitions:
+            if partition.register_uuid:
+                self._files.ensure_spares(record.claim.uid, partition.name)

@@ -1,6 +1,6 @@
 """The steps that Prepare and Unprepare add for extensions and their targets.
 
-A record is always written before the limits that follow from it, so `apply` completes whatever a crash has interrupted.
+A record is written before the limits that follow from it, so `apply` completes whatever a crash has interrupted.
 """
 
 from __future__ import annotations
@@ -140,8 +140,10 @@ class Extensions:
             try:
                 self._files.write_record(record)
                 self._unsaved.pop(uid, None)
-            except StorageFailed:
-                if self.has_live_target(extension):  # otherwise a full disk would block the pod deletions that free it
+            except StorageFailed as exc:
+                # A full disk must not block the pod deletions that free it. A restart raises the limits again, which is safe:
+                # the record occupies its share until it is removed.
+                if not exc.is_full and self.has_live_target(extension):
                     raise
                 self._unsaved = {u: r for u, r in list(self._unsaved.items()) if u in self._ledger.records} | {uid: record}
             self._ledger.note_record(record)

@@ -99,7 +99,7 @@ class SpecFiles:
                 if any(uid in spec.devices for uid in self._removed):
                     self._store(name, spec)
         except StorageFailed as exc:
-            if exc.errno_name != "ENOSPC":
+            if not exc.is_full:
                 raise
             _log.warning("unprepared claims stay in the CDI spec until the disk has free space", error=str(exc))
         else:

@@ -7,6 +7,7 @@ Knows the layout of the files and the order of the steps, and decides nothing. W
 from __future__ import annotations
 
 import os
+import stat
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
@@ -23,6 +24,7 @@ from vgpu_state import container_abi, durable, layout
 from vgpu_state.claims import Binding, ClaimRecord, PodRef
 from vgpu_state.errors import StorageFailed
 from vgpu_state.files import bindings, records
+from vgpu_state.files.pids import pad_pids
 from vgpu_state.ids import ClaimUid, PartitionName
 from vgpu_state.layout import Layout
 from vgpu_state.reader import read_file
@@ -35,6 +37,10 @@ _REGISTRY_MODE = 0o711
 _CONFIG_MODE = 0o755
 _CONFIG_FILE_MODE = 0o644
 _PRIVATE_MODE = 0o600
+# Without NRI, a container gets its binding and PID list only at its first CUDA call. These files reserve the space for them.
+_SPARE_BINDING = ".spare-binding"
+_SPARE_PIDS = ".spare-pids"
+_SPARE_BYTES = 4096
 
 
 class ClaimsTree:
@@ -90,7 +96,12 @@ class ClaimsTree:
         """Notes in which boot of the node dra-plugin runs. Returns whether the last one that noted it ran in another boot."""
         noted = read_file(self._agent.boot, limit=1 << 10)
         if noted != boot_id.encode():
-            durable.replace_file_unsynced(self._agent.boot, boot_id.encode(), mode=_PRIVATE_MODE)
+            try:
+                durable.replace_file_unsynced(self._agent.boot, boot_id.encode(), mode=_PRIVATE_MODE)
+            except StorageFailed as exc:
+                if not exc.is_full:
+                    raise
+                durable.remove_file(self._agent.boot)  # else the next start in this boot would look like a reboot
         return noted not in (None, boot_id.encode())  # an earlier version noted nothing
 
     def write_record(self, record: ClaimRecord) -> None:
@@ -99,6 +110,14 @@ class ClaimsTree:
         if not os.path.isdir(directory):
             durable.make_directory(directory, mode=_CLAIM_MODE)
         durable.replace_file_unsynced(self._agent.record(record.claim.uid), records.encode_record(record), mode=_PRIVATE_MODE)
+
+    def mark_stale(self, uid: ClaimUid) -> None:
+        """Marks the record as stale with its sticky bit, which needs no free space. The next `write_record` clears it."""
+        durable.set_mode(self._agent.record(uid), _PRIVATE_MODE | stat.S_ISVTX)
+
+    def is_marked_stale(self, uid: ClaimUid) -> bool:
+        with durable.storage("stat", self._agent.record(uid)):
+            return bool(os.stat(self._agent.record(uid)).st_mode & stat.S_ISVTX)
 
     def restore_record(self, record: ClaimRecord) -> bool:
         """Writes the claim's record if somebody removed it, with the directories above it. Returns whether it was written."""
@@ -150,6 +169,14 @@ class ClaimsTree:
         if binding is not None:
             durable.write_new_file(directory / layout.BINDING, bindings.encode_binding(binding), mode=_BINDING_MODE)
 
+    def ensure_spares(self, uid: ClaimUid, name: PartitionName) -> None:
+        """Reserves space for the binding and the PID list of an eager partition, if there is space."""
+        partition = Path(self._agent.partition(uid, name))
+        for spare, mode in ((partition / _SPARE_BINDING, _BINDING_MODE), (partition / _SPARE_PIDS, _CONFIG_FILE_MODE)):
+            if not spare.exists():
+                with durable.unless_full():
+                    durable.replace_file_unsynced(spare, bytes(_SPARE_BYTES), mode=mode)
+
     def open_registrations(self, uid: ClaimUid, names: Iterable[PartitionName]) -> None:
         """Makes the registration sockets of a claim's partitions, except those that this process has open already."""
         for name in names:
@@ -175,15 +202,29 @@ class ClaimsTree:
         durable.replace_file_unsynced(self._agent.limits(uid, name), limits, mode=_CONFIG_FILE_MODE)
 
     def write_binding(self, uid: ClaimUid, name: PartitionName, binding: Binding) -> None:
-        path = self._agent.binding(uid, name)
-        durable.replace_file_unsynced(path, bindings.encode_binding(binding), mode=_BINDING_MODE)
+        spare = self._agent.partition(uid, name) / _SPARE_BINDING
+        _replace_or_use_spare(self._agent.binding(uid, name), bindings.encode_binding(binding), mode=_BINDING_MODE, spare=spare)
 
     def write_pids(self, uid: ClaimUid, name: PartitionName, pids: bytes) -> bool:
-        """Writes the PID list if it differs. Returns whether it did. A container sees the new list at its next open."""
+        """Writes the PID list if it differs. Returns whether it did. A container sees the new list at its next open.
+
+        On a full disk the list is overwritten in place. The library reads it under a shared flock, but waits only 1 ms for
+        that. So the list is padded rather than truncated: one write changes it, and no block is lost to another writer.
+
+        Source: vgpu-manager, library/src/util.c, get_container_pids_by_filepath.
+        """
         path = self._agent.pids(uid, name)
-        if read_file(path, limit=64 << 10) == pids:
+        found = read_file(path, limit=64 << 10)
+        if found is None:
+            _replace_or_use_spare(path, pids, mode=_CONFIG_FILE_MODE, spare=self._agent.partition(uid, name) / _SPARE_PIDS)
+            return True
+        padded = pad_pids(pids, size_bytes=len(found))
+        if found == padded:
             return False
-        durable.replace_file_unsynced(path, pids, mode=_CONFIG_FILE_MODE)
+        with durable.unless_full():
+            durable.replace_file_unsynced(path, pids, mode=_CONFIG_FILE_MODE)
+            return True
+        durable.overwrite_file(path, padded)
         return True
 
     def read_limits(self, uid: ClaimUid, name: PartitionName) -> bytes | None:
@@ -252,6 +293,15 @@ class ClaimsTree:
 
     def remove_spec(self, uid: str) -> None:
         self._specs.remove(uid)
+
+
+def _replace_or_use_spare(path: PurePosixPath, content: bytes, *, mode: int, spare: PurePosixPath) -> None:
+    try:
+        durable.replace_file_unsynced(path, content, mode=mode)
+    except StorageFailed as exc:
+        if not (exc.is_full and os.path.exists(spare)):
+            raise
+        durable.replace_with_spare(path, content, spare=spare)
 
 
 def _open_registration(partition: PurePosixPath) -> Listener:

@@ -70,7 +70,8 @@ class LiveFiles:
 
     def dismiss_companion(self, uid: ClaimUid) -> None:
         """Removes that file. The directory stays, so that a companion that starts later can exit too."""
-        durable.remove_file(self._companion(uid) / ACTIVE_FILE)
+        with durable.unless_full():  # a Prepare on a full disk may not have created the directory
+            durable.remove_file(self._companion(uid) / ACTIVE_FILE)
 
     def is_companion_kept(self, uid: ClaimUid) -> bool:
         return Path(self._agent.companion(uid), ACTIVE_FILE).exists()

@@ -31,6 +31,12 @@ def encode_pids(pids: Collection[int]) -> bytes:
     return b"".join(b"%d\n" % pid for pid in unique)
 
 
+def pad_pids(encoded: bytes, *, size_bytes: int) -> bytes:
+    """The same list in at least `size_bytes`. The library skips lines with 0 silently, and accepts a leading zero."""
+    lines, odd = divmod(max(size_bytes - len(encoded), 0), 2)
+    return b"0" * odd + encoded + b"0\n" * lines
+
+
 def decode_pids(raw: bytes) -> tuple[int, ...]:
     """The PIDs in a list. Other text is skipped, as the library does."""
     return tuple(int(line) for line in raw.split() if line.isdigit() and int(line) > 0)
