@@ -38,7 +38,10 @@ async def test_start_killed_before_any_call_is_made_good_by_the_next(
 
     counted = [call.name for call in calls]
     assert {"mkdir", "flock", "rename", "fsync", "unlink", "rmdir", "write"} <= set(counted)
-    for number, call in enumerate(calls, start=1):
+    # The disk check opens files without a name in these directories, so a crash there leaves nothing.
+    of_check = ("/claims", "/cdi", "(deleted)")
+    points = {n: one for n, one in enumerate(calls, start=1) if one.name.startswith("mkdir") or not one.path.endswith(of_check)}
+    for number, call in points.items():
         where = f"start, before call {number} of {len(calls)}: {call.name} {call.path}"
         for root, copy in saved:
             shutil.rmtree(root)
@@ -54,7 +57,7 @@ async def test_start_killed_before_any_call_is_made_good_by_the_next(
         assert bench.picture() == clean, where
         bench.dra.kill()
     with capsys.disabled():
-        print(f"\nstart: {len(calls)} points, {len(calls)} ok")
+        print(f"\nstart: {len(points)} points, {len(points)} ok")
 
 
 async def _leave_a_mess(bench: DraBench) -> None:

@@ -122,6 +122,20 @@ def test_event_about_limits_is_reported_only_while_the_node_offers_no_shares(hea
     assert _findings(healthy, expected=0) == [Mentions("components/library-set")]
 
 
+def test_full_disk_is_reported_with_its_node_and_directory_while_it_lasts(healthy: Terminal) -> None:
+    ours = {"involvedObject": {"kind": "Node", "name": "node-a"}, "reportingComponent": "vgpu-dra-plugin"}
+    healthy.objects["events"] = [{**EVENT, **ours, "reason": "VgpuDiskUnwritable", "message": "cannot write to /srv/vgpu"}]
+    assert _findings(healthy, expected=0) == []
+
+    taint = {"key": "manager.nvidia.com/disk-unwritable", "value": "ENOSPC", "effect": "NoSchedule"}
+    healthy.objects["resourceslices"] = [slice_of("node-a", share_device(3, taints=(taint,)))]
+    assert _findings(healthy, expected=1) == [Mentions("node-a", "/srv/vgpu"), Mentions("disk-unwritable ENOSPC", "node-a/3")]
+    assert healthy.type("doctor").stdout == Mentions("free space", "failure-modes.md")
+
+    healthy.objects["resourceslices"] = [slice_of("node-a")]  # a cluster without device taints
+    assert Mentions("node-a", "/srv/vgpu") in _findings(healthy, expected=1)
+
+
 def test_gpu_that_a_device_taint_rule_selects_is_unschedulable(healthy: Terminal) -> None:
     spec = {"deviceSelector": {"pool": "node-a"}, "taint": {"key": "example.com/drain", "effect": "NoSchedule"}}
     healthy.objects["devicetaintrules"] = [{"metadata": {"name": "repair"}, "spec": spec}]

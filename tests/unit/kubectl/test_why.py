@@ -107,6 +107,15 @@ def test_ill_gpus_are_named_and_those_with_a_remark_are_not() -> None:
     ]
 
 
+def test_node_with_a_full_disk_is_named() -> None:
+    full = {"key": "manager.nvidia.com/disk-unwritable", "value": "ENOSPC", "effect": "NoSchedule"}
+
+    assert why(snapshot_of([slice_of("node-a", share_device(0, taints=(full,)))], []), memory="20Gi", cores="10")[1:] == [
+        "these GPUs are unschedulable: node-a, GPU 0 (disk-unwritable ENOSPC)",
+        "the disk is full or read-only on node-a; `kubectl vgpu doctor node-a` names the directory",
+    ]
+
+
 def test_a_cluster_without_gpus_is_said_to_have_none() -> None:
     assert why(snapshot_of([]), memory="8Gi", cores="10") == [
         "request gpu needs 8.0 GiB and 10 % of the compute of a GPU, but no node publishes any: run `kubectl vgpu doctor`"

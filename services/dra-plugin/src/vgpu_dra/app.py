@@ -6,6 +6,7 @@ import asyncio
 import os
 import sys
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -31,6 +32,7 @@ from vgpu_dra.control_plane import ControlPlane
 from vgpu_dra.events.documents import Reason
 from vgpu_dra.events.recorder import NoRecorder, Recorder
 from vgpu_dra.feature_gates import Gate
+from vgpu_dra.health.disk_watch import DiskWatch
 from vgpu_dra.health.reporter import HealthReporter
 from vgpu_dra.kubelet.dra_service import DraNode
 from vgpu_dra.kubelet.health_service import HealthReports
@@ -45,11 +47,12 @@ from vgpu_dra.peers import sockets
 from vgpu_dra.peers.handover_service import HandoverService, inheriting
 from vgpu_dra.pools.node_pool import NodePool
 from vgpu_dra.slices.node_offer import NodeOffer, NodeView
+from vgpu_gpus.health.taints import Taints
 from vgpu_gpus.nvml.events import EventListener
 from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_gpus.nvml.use import ProcessQuery
 from vgpu_gpus.readings import Look
-from vgpu_state.errors import StorageFailed
+from vgpu_state.errors import NotReady, StorageFailed
 from vgpu_state.reader import ClaimsReader
 
 _log = structlog.get_logger()
@@ -91,6 +94,12 @@ class App:
         self._library = LibraryWatch(
             Path(settings.agent.library), self._library_digest, on_defects=partial(self._recorder.node, Reason.LIBRARY_DEFECTS)
         )
+        self._disk = DiskWatch(
+            {Path(settings.agent.claims): settings.rules.host.root, settings.cdi_dir: settings.cdi_dir},
+            self._workers,
+            on_change=self._offer_changed,
+            on_fault=partial(self._recorder.node, Reason.DISK_UNWRITABLE),
+        )
 
         # For kubelet.
         lookup = ClaimLookup(source, self._peers.mode, ClaimConsumers(pods, self._workers), self._control_plane)
@@ -108,7 +117,7 @@ class App:
             return manifests, manifests, None
         view = NodeView(
             inventory=self._gpus.inventory,
-            taints=self._health.taints,
+            taints=self._taints,
             used=self._state.devices_in_use,
             limits_fault=lambda: self._limits.fault,
             namesake=lambda: self._kubelet.namesake(),
@@ -176,6 +185,7 @@ class App:
         await self._workers.run(partial(state.claims._hardware.sharing.withdraw_orphaned_plans, self._settings.offer.owners))
         self._metrics.events.labels("claim_quarantined").inc(len(state.ledger.quarantined))
         startup.tell_quarantined(state.ledger, self._recorder)
+        await self._disk.poll()  # before the first ResourceSlices are written, and before the trash frees any space
         state.housekeeping.empty_trash_soon()
         await self._health.load(self._workers, boot_id=self._boot_id)
         state.housekeeping.restore_specs_soon()
@@ -209,6 +219,7 @@ class App:
             ),
             "housekeeping": self._state.housekeeping.serve(),
             "limits": self._limits.serve(every_s=self._settings.gpu_poll_s),
+            "disk": self._disk.serve(every_s=self._settings.gpu_poll_s, on_recovery=self._finish_recovery),
             "labels": label_watch.serve(self._state.node._labels, self._workers),
             "library": self._library.serve(every_s=self._settings.gpu_poll_s),
             **self._peers.barrier_servers(),
@@ -225,6 +236,17 @@ class App:
                     lambda: self._peers.services(unready=self._readiness(), limits_fault=plane.limits_fault), self._limits.look
                 )
         return work
+
+    def _finish_recovery(self) -> None:
+        startup.finish_recovery(self._state.tree, boot_id=self._boot_id)
+
+    def _taints(self) -> Taints:
+        """The taints of unhealthy devices, and that of an unwritable disk on every GPU."""
+        found = dict(self._health.taints())
+        if (taint := self._disk.taint) is not None:
+            with suppress(NotReady):  # the GPUs are not known yet
+                found |= {gpu.uuid: (*found.get(gpu.uuid, ()), taint) for gpu in self._gpus.inventory().gpus}
+        return found
 
     def _library_digest(self) -> str | None:
         """None on a node whose shares do not use the library, or that has none."""
@@ -258,7 +280,7 @@ class App:
         self._metrics.show_gates(self._settings.gates.states())
         dev_root, health, gpus, plane = self._settings.paths.dev_root, self._health, self._gpus, self._control_plane
         self._metrics.watch_gpus(dev_root, quiet_s=lambda: health.quiet_s, unreadable=lambda: len(gpus.unreadable))
-        self._metrics.watch_taints(health.taints)
+        self._metrics.watch_taints(self._taints)
         self._metrics.watch_limits(lambda: self._limits.fault if plane is None else plane.limits_fault)
         self._metrics._watch_library(self._library)
         self._metrics._watch_driver_limits(self._state.node.missing_for_driver_limits)

@@ -15,6 +15,7 @@ from vgpu_dra.tree.ledger import Ledger
 from vgpu_gpus.driver_files import unlinked_nodes
 from vgpu_gpus.health import taints
 from vgpu_gpus.health.taints import TaintEffect, Taints
+from vgpu_state import driver
 from vgpu_state.claims import EagerReason
 
 _SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 45)
@@ -154,14 +155,14 @@ class Metrics:
         self.registry.register(_ByLabel(gauge, missing))
 
     def watch_taints(self, of_devices: Callable[[], Taints]) -> None:
-        """Adds a gauge that counts the ill GPUs and MIG devices at each scrape."""
+        """Adds a gauge that counts the tainted GPUs and MIG devices at each scrape."""
         tainted = Gauge(
             "vgpu_dra_tainted_gpus",
             "GPUs and MIG devices with a taint of their own, by the taint's key and effect",
             ("key", "effect"),
             registry=self.registry,
         )
-        for key, effect in product(taints.KEYS, TaintEffect):
+        for key, effect in product((*taints.KEYS, driver.DISK_TAINT), TaintEffect):
             tainted.labels(key, effect).set_function(partial(_tainted, of_devices, key, effect))
 
     def watch(self, ledger: Ledger) -> None:

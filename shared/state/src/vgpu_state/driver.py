@@ -25,6 +25,8 @@ _ADMIN_CLASS: Final = "gpu-admin"
 _NOT_GPUS: Final = (HOTPLUG_DEVICE, _ADMIN_DEVICE)
 # The taint of a device whose kind the node's pool no longer has. The device stays published for the claims that hold it.
 RETIRED_KIND_TAINT: Final = f"{NAME}/retired-kind"
+# The taint of all devices of a node whose state or CDI directory is full or read-only. Its value is the name of the errno.
+DISK_TAINT: Final = f"{NAME}/disk-unwritable"
 # The taints of a MIG placement that the pool no longer offers, and of one that overlaps an instance which cannot be removed.
 _MIG_RETIRED_TAINT: Final = f"{NAME}/mig-retired"
 _MIG_BLOCKED_TAINT: Final = f"{NAME}/mig-blocked"

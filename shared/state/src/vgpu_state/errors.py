@@ -6,6 +6,8 @@ container or field, what is allowed, and what to do.
 
 from __future__ import annotations
 
+FULL_ERRNOS = ("ENOSPC", "EDQUOT")
+
 
 class VgpuError(Exception):
     """The base class of all errors that this project raises on purpose."""
@@ -45,4 +47,4 @@ class StorageFailed(VgpuError):
     @property
     def is_full(self) -> bool:
         """Whether the file system has no free block or inode, or the quota is exceeded."""
-        return self.errno_name in ("ENOSPC", "EDQUOT")
+        return self.errno_name in FULL_ERRNOS

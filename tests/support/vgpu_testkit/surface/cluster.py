@@ -42,7 +42,7 @@ def labels() -> Iterator[str]:
 
 def taints() -> Iterator[str]:
     """Keys of device taints."""
-    yield from (*KEYS, other_stacks.TAINT, _NO_LIMITS.key)
+    yield from (*KEYS, other_stacks.TAINT, _NO_LIMITS.key, driver.DISK_TAINT)
 
 
 def events() -> Iterator[str]:

@@ -72,7 +72,7 @@ def test_prepare_makes_a_partition_for_all_that_share_a_request(node: DraTree) -
             *(
                 f"{CLAIM_UID}/{p.name}{below}"
                 for p in (TRAIN_PARTITION, SERVE_PARTITION)
-                for below in ("", "/config", "/config/vgpu.config", *REGISTRATION)
+                for below in ("", "/.spare-binding", "/.spare-pids", "/config", "/config/vgpu.config", *REGISTRATION)
             ),
             CDI_FILE,
         ]

@@ -103,6 +103,18 @@ def test_terminating_pod_waits_for_its_node(terminal: Terminal, pod: Object, nod
     assert reasons(terminal) == [Mentions("kubelet", "node-a", fact)]
 
 
+@pytest.mark.parametrize(
+    ("error", "expected"),
+    [("EROFS", [UNPREPARE, Mentions("node-a", "EROFS", "doctor")]), ("ENOSPC", [Mentions("waits for kubelet")])],
+)
+def test_terminating_pod_waits_for_a_read_only_disk_but_not_for_a_full_one(terminal, pod, error, expected) -> None:
+    pod["metadata"]["deletionTimestamp"] = LATER
+    taint = {"key": "manager.nvidia.com/disk-unwritable", "value": error, "effect": "NoSchedule"}
+    terminal.objects["resourceslices"] = [slice_of("node-a", share_device(3, taints=(taint,)))]
+
+    assert reasons(terminal) == expected
+
+
 def test_terminating_companion_after_an_uninstall_names_the_driver_and_not_the_shrink(terminal: Terminal, pod: Object) -> None:
     pod["metadata"]["deletionTimestamp"] = LATER
     terminal.objects["resourceclaims"][0] = extension_claim("small")

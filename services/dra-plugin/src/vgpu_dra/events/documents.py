@@ -38,6 +38,7 @@ class Reason(StrEnum):
     NRI_AWAY = "VgpuNriSessionAway"
     OTHER_STACK = "VgpuOtherGpuStack"
     LIMITS_NOT_KEPT = "VgpuLimitsNotKept"
+    DISK_UNWRITABLE = "VgpuDiskUnwritable"
     LIBRARY_DEFECTS = "VgpuLibraryDefects"
     DRIVER_UPGRADE_EVICTION = "VgpuEvictedForDriverUpgrade"
     DRIVER_UPGRADE_BLOCKED = "VgpuDriverUpgradeBlocked"

@@ -71,7 +71,8 @@ class LiveFiles:
     def dismiss_companion(self, uid: ClaimUid) -> None:
         """Removes that file. The directory stays, so that a companion that starts later can exit too."""
         with durable.unless_full():  # a Prepare on a full disk may not have created the directory
-            durable.remove_file(self._companion(uid) / ACTIVE_FILE)
+            self._companion(uid)
+        durable.remove_file(self._agent.companion(uid) / ACTIVE_FILE)
 
     def is_companion_kept(self, uid: ClaimUid) -> bool:
         return Path(self._agent.companion(uid), ACTIVE_FILE).exists()

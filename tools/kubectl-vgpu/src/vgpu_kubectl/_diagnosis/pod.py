@@ -80,7 +80,7 @@ def _terminating(pod: Object, claims: Sequence[Object], api: Api) -> list[str]:
     if node := pod["spec"].get("nodeName"):
         around = termination.Surroundings(
             node_fault=_driver.read_node_fault(api, node),
-            driver_faults=_driver.read_driver(api, node).faults if claims else (),
+            driver_faults=(*_driver.read_driver(api, node).faults, *_driver.read_disk_faults(api, node)) if claims else (),
             shrink=list(_pending_shrinks(claims, api, now)),
         )
     return termination.explain_termination(pod, claims, around, now=now)

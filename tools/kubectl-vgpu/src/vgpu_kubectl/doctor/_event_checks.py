@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from vgpu_kubectl._model.events import is_before
 from vgpu_kubectl._objects.conditions import is_true
 from vgpu_kubectl.cluster import Object, read_cluster
-from vgpu_kubectl.doctor.node_checks import nodes_with_shares
+from vgpu_kubectl.doctor.node_checks import nodes_with_shares, nodes_with_writable_disks
 
 _UNHEALTHY = "VgpuGpuUnhealthy"
 # The pod is not ready while one of these lasts.
@@ -15,13 +15,13 @@ _OF_READINESS = ("VgpuResourceSlicesRefused", "VgpuNriSessionAway")
 
 
 def unless_disproved_by_slices(events: Iterable[Object], slices: Sequence[Object]) -> Iterator[Object]:
-    with_shares = nodes_with_shares(slices)
+    solved_on = {"VgpuLimitsNotKept": nodes_with_shares(slices), "VgpuDiskUnwritable": nodes_with_writable_disks(slices)}
     gpus = (gpu for gpu in read_cluster(slices, ()).gpus if not (gpu.dynamic_mig and gpu.dynamic_mig.taints))
     healthy = {gpu.uuid.lower() for gpu in gpus if gpu.uuid and not gpu.taints}
     for event in events:
-        has_limits = event["reason"] == "VgpuLimitsNotKept" and event["involvedObject"]["name"] in with_shares
+        is_solved = event["involvedObject"]["name"] in solved_on.get(event["reason"], ())
         has_recovered = event["reason"] == _UNHEALTHY and not healthy.isdisjoint(event.get("message", "").lower().split())
-        if not has_limits and not has_recovered:
+        if not is_solved and not has_recovered:
             yield event
 
 

@@ -20,6 +20,8 @@ _MONITOR = "monitor"
 _TAINT_ADVICE = {
     "limits-not-kept": "the node cannot enforce limits; its Event VgpuLimitsNotKept and dra-plugin's log have the reason: "
     "docs/operate/alerts.md#vgpulimitsnotkept",
+    "disk-unwritable": "free space on the node's file system, or make it writable; its Event VgpuDiskUnwritable names the "
+    "directory: docs/operate/failure-modes.md#full-or-read-only-disk",
     "other-gpu-stack": "remove the other GPU stack from the node, or give it other GPUs: docs/migrate/coexistence.md",
     "mig-blocked": "an instance that is not published occupies their memory slices; check gpu-setup's log and "
     "`nvidia-smi mig -lgi`: docs/operate/mig.md",
@@ -125,6 +127,16 @@ def nodes_with_shares(slices: Iterable[Object]) -> set[str]:
         for device in spec.get("devices") or ()
         if device["name"].startswith("vgpu-")
         and all(taint["key"] != f"{driver.NAME}/limits-not-kept" for taint in device.get("taints") or ())
+    }
+
+
+def nodes_with_writable_disks(slices: Iterable[Object]) -> set[str]:
+    """The nodes that can prepare claims now. The others taint their devices, or do not publish them."""
+    return {
+        spec.get("nodeName", "")
+        for spec in (one["spec"] for one in slices if one["spec"].get("driver") == driver.NAME)
+        for device in spec.get("devices") or ()
+        if device["name"] != driver.HOTPLUG_DEVICE and all(one["key"] != driver.DISK_TAINT for one in device.get("taints") or ())
     }
 
 

@@ -15,6 +15,7 @@ from vgpu_kubectl.installation.nodes import _faults
 from vgpu_kubectl.installation.reading import on_node, read_installation
 from vgpu_kubectl.services import is_ready
 from vgpu_state import driver
+from vgpu_state.errors import FULL_ERRNOS
 
 UNINSTALLED = f"the DRA driver {driver.NAME} is not installed; install vgpu-manager: docs/operate/install.md"
 # By a word in the error of Prepare: the container that is needed. Its component has the same name.
@@ -78,6 +79,16 @@ def read_node_fault(api: Api, node: str) -> str:
 def read_slices(api: Api, node: str) -> list[Object]:
     """The driver's ResourceSlices of the node, as far as the user can see them."""
     return [one for one in api.list_everywhere("resourceslices", **on_node(node)) if one["spec"].get("driver") == driver.NAME]
+
+
+def read_disk_faults(api: Api, node: str) -> tuple[str, ...]:
+    """Why the node's disk blocks Unprepare, according to its device taints. A disk that is only full does not."""
+    devices = (device for one in read_slices(api, node) for device in one["spec"].get("devices") or ())
+    errors = {one.get("value", "") for device in devices for one in device.get("taints") or () if one["key"] == driver.DISK_TAINT}
+    return tuple(
+        f"dra-plugin cannot write to the disk of {node} ({error}); `kubectl vgpu doctor {node}` names the directory"
+        for error in sorted(errors.difference(FULL_ERRNOS))
+    )
 
 
 def _faults_by_slices(api: Api, node: str) -> tuple[str, ...]:

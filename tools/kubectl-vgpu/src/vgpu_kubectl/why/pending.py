@@ -166,7 +166,7 @@ def _judge_room(placement: Placement, pod: Object, unchecked: Sequence[str], *, 
     if holders and placement.requests and "devicetaintrules" in placement.snapshot.hidden:
         reasons.append("this assumes that no DeviceTaintRule applies; you lack permission to list them")
     reasons += [*admin.explain_busy(placement), *dynamic_mig.explain_room(placement)]
-    reasons += [*shares.explain_unavailable(placement), *_explain_excluded(placement)]
+    reasons += [*shares.explain_unavailable(placement), *shares.explain_disks(placement), *_explain_excluded(placement)]
     return Verdict(reasons=reasons, fits=False, fits_without=holders)
 
 

@@ -75,6 +75,21 @@ def explain_unavailable(placement: Placement) -> Iterator[str]:
         yield f"the ResourceSlices of {listed(sorted(incomplete))} are incomplete; if that lasts, run `kubectl vgpu doctor`"
 
 
+def explain_disks(placement: Placement) -> Iterator[str]:
+    """The nodes whose matching devices are tainted because dra-plugin cannot write there."""
+    names = sorted(
+        {
+            device.node
+            for request in placement.requests
+            for node in placement.eligible
+            for device in request.select(node.devices)
+            if any(one["key"] == driver.DISK_TAINT for one in untolerated(device.taints, request.tolerations))
+        }
+    )
+    if names:
+        yield f"the disk is full or read-only on {listed(names)}; `kubectl vgpu doctor {names[0]}` names the directory"
+
+
 def explain_selectors(asked: Asked, devices: Sequence[PoolDevice]) -> list[str]:
     """What the request's own selectors require, and none of our devices among these has."""
     ours = [one for one in devices if one.id.driver == driver.NAME]

@@ -102,7 +102,7 @@ def offer(
         gpus.append(tuple(_tainted(device, found, features) for device, found in tainted))
     has_gpus = any(rules.owners.owner_of(gpu) is Owner.DRA_PLUGIN for gpu in inventory.gpus)
     offered = Offer(
-        gpus=_grouped(gpus, rules, features, has_gpus=has_gpus),
+        gpus=_grouped(gpus, rules, features, admin=_admin_devices(taints, features) if has_gpus else ()),
         counter_sets=tuple(counter_sets),
         withheld=tuple(withheld),
         switching_to=kinds.single_kind(rules, features) if rules.is_switching else None,
@@ -136,8 +136,14 @@ def _with_mig_slices(offered: Offer, dynamic: _MigSlices, inventory: Inventory, 
     )
 
 
+def _admin_devices(taints: Taints, features: Features) -> tuple[Document, ...]:
+    """The admin device is also for unhealthy GPUs. Only an unwritable disk closes it, because Prepare would fail."""
+    of_disk = join(taint for found in taints.values() for taint in found if taint.key == driver.DISK_TAINT)
+    return (_tainted(device_documents._admin(), of_disk, features),) if features.has_taints or not of_disk else ()
+
+
 def _grouped(
-    gpus: list[tuple[Document, ...]], rules: OfferRules, features: Features, *, has_gpus: bool
+    gpus: list[tuple[Document, ...]], rules: OfferRules, features: Features, *, admin: tuple[Document, ...]
 ) -> tuple[tuple[Document, ...], ...]:
     """The groups of devices, with the hotplug and admin devices. One device for each GPU is little enough for one slice."""
     if rules.has_hotplug:
@@ -146,7 +152,7 @@ def _grouped(
         can_share = has_library and has_shares and kinds.single_kind(rules, features) is not DeviceKind.GPU
         gpus = [*gpus, (device_documents.hotplug(),) if can_share else ()]
     if rules._has_admin_device:
-        gpus = [*gpus, (device_documents._admin(),) if has_gpus else ()]
+        gpus = [*gpus, admin]
     if features.confuses_slice_devices:
         # For device N of a request, the scheduler checks the capacity of device N of the candidate's slice. So a shared device
         # must be alone in its slice, and the others must be together, or a request for two of them would crash the scheduler.
