@@ -11,7 +11,7 @@ unexport PYTHONDONTWRITEBYTECODE
 PLOT := build/plot
 SYFT := build/syft
 
-.PHONY: help venv native demo test test-pip browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu resize-time packages playground cluster kueue test-kueue placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
+.PHONY: help venv native demo test test-faults test-simulator test-pip browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu resize-time packages playground cluster kueue test-kueue placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
 
 help:  ## what each target does
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 18
@@ -40,9 +40,18 @@ build/demo/.ready: $(addsuffix /requirements.lock,services services/dra-plugin t
 demo: $(DEMO_VENV)/.ready native  ## the main job on a mock 8×H100 node (DEMO_RUNTIME=containerd-1.7|containerd-2|stand-in chooses)
 	$(DEMO_VENV)/bin/python -m vgpu_demo --native build/native --report demo.json
 
-test: $(READY) native  ## all tests that need neither root nor containerd
-	$(BIN)/python -m pytest -n 3 --dist worksteal -m "not render and not published" \
+LOCAL_TESTS = $(BIN)/python -m pytest -n 3 --dist worksteal -m "not render and not published"
+FAULT_TESTS := tests/system/faults tests/statemachine
+SIMULATOR_TESTS := $(addprefix tests/unit/,native kubelet runtime simulator demo placement)
+test: $(READY) native  ## the tests that need neither root nor containerd, except those of the next two targets
+	$(LOCAL_TESTS) $(addprefix --ignore ,$(FAULT_TESTS) $(SIMULATOR_TESTS)) \
 	  $(addprefix --ignore tests/,browser cluster containerd images kueue nvidia prometheus schedulers vm)
+
+test-faults: $(READY) native  ## crashes, full disks, invalid input and random call sequences
+	$(LOCAL_TESTS) $(FAULT_TESTS)
+
+test-simulator: $(READY) native  ## the tests of the simulator, the demo and the placement benchmark
+	$(LOCAL_TESTS) $(SIMULATOR_TESTS)
 
 test-pip:  ## each way to install with pip, and vgpu-demo from there without root
 	bash tests/pip/run.sh $(PYTHON)
@@ -66,17 +75,20 @@ containerd-newest:  ## the newest containerd into the same folder, from its Go m
 	bash tests/containerd/build.sh
 
 CONTAINERD_TESTS = $(BIN)/python -m pytest -n 3 --dist loadgroup --no-loadscope-reorder -m containerd
-test-containerd: $(READY) native  ## the tests on containerd 1.7 and 2.1 (root, after `make containerd nvidia`)
-	$(CONTAINERD_TESTS) -k "not newest" -m "containerd and not crio" tests/containerd
+CONTAINERD_MODULES = $(or $(ONLY:%=tests/containerd/test_%.py),tests/containerd)
+CONTAINERD_FILTER_1.7 := and 1.7
+CONTAINERD_FILTER_2 := and not 1.7
+test-containerd: $(READY) native  ## the tests on containerd 1.7 and 2.1 (root, after `make containerd nvidia`; CONTAINERD=1.7|2 and ONLY select)
+	$(CONTAINERD_TESTS) -k "not newest $(CONTAINERD_FILTER_$(CONTAINERD))" -m "containerd and not crio" $(CONTAINERD_MODULES)
 
 test-containerd-newest: $(READY) native containerd-newest  ## the same tests on the newest containerd (ONLY="main_job resize" selects modules)
-	$(CONTAINERD_TESTS) -k newest $(or $(ONLY:%=tests/containerd/test_%.py),tests/containerd)
+	$(CONTAINERD_TESTS) -k newest $(CONTAINERD_MODULES)
 
 crio:  ## CRI-O into a cache folder, from its Go module, with conmon and skopeo (root, Debian 12, Go)
 	bash tests/crio/build.sh
 
 test-crio: $(READY) native crio  ## the same tests on CRI-O (root, after `make containerd nvidia`; ONLY selects modules)
-	$(CONTAINERD_TESTS) -m crio $(or $(ONLY:%=tests/containerd/test_%.py),tests/containerd)
+	$(CONTAINERD_TESTS) -m crio $(CONTAINERD_MODULES)
 
 vm:  ## a Debian 13 guest with systemd, AppArmor, SELinux, runc and crun into a cache folder (root, Debian 12)
 	bash tests/vm/install.sh
