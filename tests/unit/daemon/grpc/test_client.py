@@ -174,7 +174,7 @@ async def test_connection_that_breaks_while_it_is_made_is_not_ready(peer: PeerSo
 
         loop.call_soon(drop_when_dialled)
 
-        assert await refusal(peer) == f"dra-plugin dropped the connection during setup ({socket_path})"
+        assert await refusal(peer) == f"dra-plugin dropped the connection: closed during setup ({socket_path})"
 
 
 async def test_call_whose_connection_breaks_is_answered_by_the_next_process(

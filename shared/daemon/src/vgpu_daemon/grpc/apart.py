@@ -11,6 +11,8 @@ import asyncio
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
+from grpclib.exceptions import StreamTerminatedError
+
 _T = TypeVar("_T")
 _END_S = 1.0  # how long a cancelled call may take to end; after that it is left alone
 
@@ -20,6 +22,7 @@ async def run_apart(call: Coroutine[Any, Any, _T], *, timeout_s: float | None = 
 
     Raises:
         TimeoutError: the call did not end within `timeout_s` seconds.
+        StreamTerminatedError: the peer closed the connection.
     """
     task = asyncio.get_running_loop().create_task(call)
     task.add_done_callback(_take_notice)
@@ -31,7 +34,13 @@ async def run_apart(call: Coroutine[Any, Any, _T], *, timeout_s: float | None = 
             await asyncio.wait((task,), timeout=_END_S)
     if not done:
         raise TimeoutError(f"the call timed out after {timeout_s} s")
-    return task.result()
+    try:
+        return task.result()
+    except AttributeError as exc:
+        # grpclib uses a connection although it was lost before its first bytes, and fails on its missing transport.
+        if exc.name != "_transport":
+            raise
+        raise StreamTerminatedError("closed during setup") from exc
 
 
 def _take_notice(task: asyncio.Task[Any]) -> None:

@@ -127,9 +127,4 @@ class PeerSocket:
             raise NotReady(self._refusal) from exc
         except StreamTerminatedError as exc:
             raise _ConnectionBroke(f"{self._peer} dropped the connection: {exc} ({self._path})") from exc
-        except AttributeError as exc:
-            # grpclib uses a connection although it was lost before its first bytes, and fails on its missing transport.
-            if exc.name != "_transport":
-                raise
-            raise _ConnectionBroke(f"{self._peer} dropped the connection during setup ({self._path})") from exc
         return answer
