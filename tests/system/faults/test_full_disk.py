@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import fcntl
 import os
+import signal
+import socket
 import uuid
 from collections.abc import Iterator
 from dataclasses import replace
@@ -174,3 +177,19 @@ async def test_extension_of_a_running_container_is_unprepared(small: DraBench, d
 
     limits = vgpu_config.decode_limits((small.claim_dir(PREPARED) / CONTAINER.partition / "config/vgpu.config").read_bytes())
     assert (limits.slots[1].memory_bytes >> 30, small.claim_dir(more).exists()) == (8, False)
+
+
+async def test_rolling_update_without_inodes_keeps_the_registration_socket(small: DraBench, disk: SmallDisk) -> None:
+    await start_container(small)
+    directory = os.open(small.claim_dir(PREPARED) / CONTAINER.partition / "registry", os.O_PATH)  # the path is too long
+
+    with disk.full("inodes"), socket.socket(socket.AF_UNIX) as client:
+        predecessor = small.dra.succeed()
+        await small.dra.stands_by()
+        await asyncio.to_thread(predecessor.end, signal.SIGTERM)
+        await small.serving()
+
+        assert client.connect_ex(f"/proc/self/fd/{directory}/socket.sock") == 0
+        small.end(CONTAINER)
+        await small.unprepare(PREPARED)
+    os.close(directory)
