@@ -18,6 +18,6 @@ components:
 #  - vgpu/components/network-policy
 #  - vgpu/components/packing
 #  - vgpu/components/prometheus
-  # With device-plugin, mps, shared-loads or without-nri, keep overlays/production and list your platform's component here.
+  # With device-plugin, mps, gpu-setup, shared-loads or without-nri, keep overlays/production and list your platform's component here.
   # Applies site.yaml. Keep it last.
   - vgpu/components/site

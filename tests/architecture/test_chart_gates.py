@@ -3,15 +3,22 @@
 from __future__ import annotations
 
 import json
+import os
 import re
+import subprocess
+from pathlib import Path
 
 import pytest
+import yaml
 
 from vgpu_dra.config import parse_config
 from vgpu_dra.feature_gates import FeatureGates, Gate
 from vgpu_dra.pools.policy import parse_configuration
+from vgpu_kube.pools.selection import Fallback
+from vgpu_simulator.installer import gpus
 from vgpu_state.errors import MalformedInput
-from vgpu_testkit.helm import CHART, MAJORS, HelmFailed, Object, enabled, template
+from vgpu_testkit.helm import CHART, MAJORS, HelmFailed, Object, enabled, parse_objects, template
+from vgpu_webhook.config import NodePolicy, TopologyPolicy
 
 pytestmark = pytest.mark.render
 
@@ -160,3 +167,33 @@ def test_the_variables_of_the_components_can_be_overridden(name: str, value: str
 def test_what_cannot_work_is_rejected(gates: Object, values: Object, message: str) -> None:
     with pytest.raises(HelmFailed, match=re.escape(message)):
         template(values | {"featureGates": gates})
+
+
+def test_a_gate_of_an_overlay_is_added_to_those_of_the_components(tmp_path: Path) -> None:
+    root = os.path.relpath(CHART.parents[1] / "kustomize", tmp_path)
+    pod = {"containers": [{"name": "dra-plugin", "env": [{"name": "EXTRA_FEATURE_GATES", "value": "DynamicMIG=true"}]}]}
+    metadata = {"name": "vgpu-manager", "namespace": "vgpu-manager"}
+    patch = {"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": metadata, "spec": {"template": {"spec": pod}}}
+    lists = {"resources": [f"{root}/overlays/production"], "components": [f"{root}/components/{name}" for name in WITH_GATES]}
+    (tmp_path / "kustomization.yaml").write_text(json.dumps(lists | {"patches": [{"patch": json.dumps(patch)}]}))
+
+    objects = parse_objects(subprocess.check_output([CHART.parents[1] / "render.sh", tmp_path], text=True))
+
+    assert _changed_gates(objects) == THEIR_GATES | {"DynamicMIG": True}
+
+
+def test_the_chart_knows_the_defaults_of_the_gates() -> None:
+    gates = yaml.safe_load((CHART / "files/feature-gates.yaml").read_text())
+
+    assert {name: gate["default"] for name, gate in gates.items()} == FeatureGates().states()
+
+
+def test_the_other_lists_of_the_schema_are_those_of_the_code() -> None:
+    fallbacks = SCHEMA["devicePlugin"]["properties"]["config"]["properties"]["fallbackStrategies"]
+    packing, simulated = SCHEMA["packing"]["properties"], SCHEMA["simulatedGpus"]["properties"]
+
+    assert set(fallbacks["items"]["enum"]) == set(Fallback)
+    assert set(packing["nodePolicy"]["enum"]) == {"", *NodePolicy}
+    assert set(packing["topologyPolicy"]["enum"]) == {"", *TopologyPolicy}
+    assert set(simulated["model"]["enum"]) == set(gpus._FIXTURE_OF)
+    assert set(simulated["migLayout"]["enum"]) == set(gpus._MIG_LAYOUTS)

@@ -1,0 +1,85 @@
+"""The manual's values render, and its kustomizations build. tests/cluster/test_manual_examples.py applies its manifests."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+
+from vgpu_device.settings.parse import parse_settings
+from vgpu_dra.config import parse_config
+from vgpu_dra.pools.policy import parse_configuration
+from vgpu_testkit.examples import PAGES, ROOT, Kind, examples, parse_examples
+from vgpu_testkit.helm import CHART, MAJORS, helm, parse_objects, template
+
+pytestmark = pytest.mark.render
+
+VALUES, KUSTOMIZATIONS = examples(Kind.VALUES), examples(Kind.KUSTOMIZATION)
+KEYS = "|".join(yaml.safe_load((CHART / "values.yaml").read_text()))
+# Every KEY=VALUE of our chart, after --set or in prose.
+SETTINGS = sorted(
+    {one for page in PAGES for one in re.findall(rf"(?<![\w./-])(?:{KEYS})(?:\.[\w-]+)*=[\w./-]*\w", page.read_text())}
+    - {"components.NAME=true"}
+)
+# What the text around a setting tells the reader to set too.
+CONTEXT = {"simulatedGpus.": "components.simulated-gpus=true", "featureGates.DynamicMIG": "components.gpu-setup=true"}
+
+
+def test_every_yaml_block_is_classified() -> None:
+    assert [one.kind for one in parse_examples("page", "```yaml\nfeatureGate: {}\n```")] == [Kind.UNKNOWN]
+    assert examples(Kind.UNKNOWN) == {}, "add the block's keys to vgpu_testkit.examples"
+    assert [place.partition(":")[0] for place in examples(Kind.OTHER_CHART)] == ["docs/operate/autoscaling.md"]
+
+
+@pytest.mark.parametrize("major", MAJORS)
+@pytest.mark.parametrize("place", VALUES)
+def test_values_render(place: str, major: int) -> None:
+    (values,) = VALUES[place]
+
+    assert "DaemonSet/vgpu-manager" in template(values, major=major)
+
+
+@pytest.mark.parametrize("setting", SETTINGS)
+def test_a_setting_renders(setting: str) -> None:
+    context = [f"--set={other}" for prefix, other in CONTEXT.items() if setting.startswith(prefix)]
+
+    assert "kind: DaemonSet" in helm("template", "vgpu", CHART, "--kube-version=1.37.2", f"--set={setting}", *context)
+
+
+@pytest.mark.parametrize("place", KUSTOMIZATIONS)
+def test_a_kustomization_builds(place: str, tmp_path: Path) -> None:
+    (fields,), ((site,),) = KUSTOMIZATIONS[place], examples(Kind.SITE_SETTINGS).values()
+    text = yaml.safe_dump({"resources": ["vgpu/overlays/production"], **fields})
+    root = os.path.relpath(ROOT / "deploy/kustomize", tmp_path)
+    (tmp_path / "kustomization.yaml").write_text(re.sub(r"(?m)^- (vgpu|\.\./deploy/kustomize)/", f"- {root}/", text))
+    (tmp_path / "site.yaml").write_text(yaml.safe_dump(site))
+
+    done = subprocess.run([ROOT / "deploy/render.sh", tmp_path], capture_output=True, text=True, check=False)
+
+    assert done.returncode == 0, done.stderr
+    assert "DaemonSet/vgpu-manager" in parse_objects(done.stdout)
+
+
+def test_the_plugins_accept_the_configurations_of_node_pools() -> None:
+    flags = parse_config(["--feature-gates=DriverMemoryLimits=true"], {}).offer
+    readers = {
+        "vgpu-dra-plugin": lambda text: parse_configuration(text.encode(), flags=flags),
+        "vgpu-device-plugin": lambda text: parse_settings([], {}, text),
+    }
+    maps = [one for block in examples(Kind.MANIFESTS).values() for one in block if one["kind"] == "ConfigMap"]
+
+    parsed = [readers[one["metadata"]["name"]](text) for one in maps for text in one["data"].values()]
+
+    assert len(parsed) >= 5
+
+
+def test_the_manual_sets_feature_gates_only_in_the_variable_that_no_component_sets() -> None:
+    named = set(re.findall(r"\w+_GATES", str([VALUES, KUSTOMIZATIONS])))
+    of_components = [path for path in ROOT.glob("deploy/kustomize/**/*.yaml") if "name: EXTRA_FEATURE_GATES" in path.read_text()]
+
+    assert named == {"EXTRA_FEATURE_GATES"}
+    assert of_components == [ROOT / "deploy/kustomize/base/daemonset.yaml"]

@@ -1,0 +1,102 @@
+"""The manual's YAML blocks, each classified by its top-level keys. Fragments are completed."""
+
+from __future__ import annotations
+
+import re
+import textwrap
+from dataclasses import dataclass
+from enum import Enum, auto
+from pathlib import Path
+
+import yaml
+
+from vgpu_testkit.helm import CHART, Object
+
+ROOT = Path(__file__).parents[3]
+PAGES = [ROOT / "README.md", CHART / "README.md", *sorted([*ROOT.glob("docs/**/*.md"), *ROOT.glob("recipes/**/*.md")])]
+
+_VALUES = set(yaml.safe_load((CHART / "values.yaml").read_text()))
+_KUSTOMIZATION = {"namespace", "resources", "components", "patches", "images", "configMapGenerator"}
+_GPU_OPERATOR = {"daemonsets", "node-feature-discovery"}
+
+
+class Kind(Enum):
+    VALUES = auto()
+    KUSTOMIZATION = auto()
+    SITE_SETTINGS = auto()
+    MANIFESTS = auto()
+    OTHER_CHART = auto()
+    UNKNOWN = auto()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Example:
+    """`place` is PAGE:LINE."""
+
+    place: str
+    kind: Kind
+    documents: list[Object]
+
+
+def examples(kind: Kind) -> dict[str, list[Object]]:
+    """The documents of each such block, by its place."""
+    found = (one for page in PAGES for one in parse_examples(str(page.relative_to(ROOT)), page.read_text()))
+    return {one.place: one.documents for one in found if one.kind is kind}
+
+
+def parse_examples(page: str, markdown: str) -> list[Example]:
+    found = []
+    for block in re.finditer(r"^ *```ya?ml\n(.*?)^ *```", markdown, re.M | re.S):
+        kind, documents = _classify(list(yaml.safe_load_all(textwrap.dedent(block[1]))))
+        line = markdown.count("\n", 0, block.start()) + 1
+        found.append(Example(place=f"{page}:{line}", kind=kind, documents=documents))
+    return found
+
+
+def _classify(documents: list[Object]) -> tuple[Kind, list[Object]]:
+    first = documents[0]
+    if not isinstance(first, dict):
+        return Kind.UNKNOWN, documents
+    if "apiVersion" in first:
+        return Kind.SITE_SETTINGS if first.get("kind") == "SiteSettings" else Kind.MANIFESTS, documents
+    if first.keys() <= _KUSTOMIZATION and not any(isinstance(value, dict) for value in first.values()):
+        return Kind.KUSTOMIZATION, documents
+    if manifest := _complete_pod(first) or _complete_claim(first):
+        return Kind.MANIFESTS, [manifest]
+    if first.keys() <= {"mig", "migProfiles"}:
+        return Kind.VALUES, [{"components": {"gpu-setup": True}, "draPlugin": {"config": {"map": {"pool": first}}}}]
+    if first.keys() & _VALUES:
+        return Kind.VALUES, documents
+    return Kind.OTHER_CHART if first.keys() <= _GPU_OPERATOR else Kind.UNKNOWN, documents
+
+
+def _complete_pod(fragment: Object) -> Object | None:
+    container = {"name": "main", "image": "docker.io/library/debian:12-slim"}
+    if fragment.keys() == {"resources"}:
+        spec = {"containers": [container | fragment]}
+    elif fragment.keys() == {"tolerations"}:
+        spec = {"containers": [container], **fragment}
+    elif fragment.keys() == {"key", "operator", "effect"}:
+        spec = {"containers": [container], "tolerations": [fragment]}
+    else:
+        return None
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "example"}, "spec": spec}
+
+
+def _complete_claim(fragment: Object) -> Object | None:
+    request = {"name": "gpu", "exactly": {"deviceClassName": "gpu-manager"}}
+    if fragment.keys() == {"exactly"}:
+        devices = {"requests": [request | fragment]}
+    elif fragment.keys() == {"constraints"}:
+        devices = {"requests": [request], **fragment}
+    elif fragment.keys() == {"sharing"}:
+        parameters = {"apiVersion": "resource.nvidia.com/v1beta1", "kind": "GpuConfig", **fragment}
+        devices = {"requests": [request], "config": [{"opaque": {"driver": "manager.nvidia.com", "parameters": parameters}}]}
+    else:
+        return None
+    return {
+        "apiVersion": "resource.k8s.io/v1",
+        "kind": "ResourceClaim",
+        "metadata": {"name": "example"},
+        "spec": {"devices": devices},
+    }
