@@ -21,9 +21,11 @@ def test_pods_reach_the_daemon_that_shares_their_gpu(cluster: Cluster, native: P
         devices.configure(flags={"plugin": {"deviceListStrategy": "cdi-cri"}}, sharing=sharing)
         devices.wait_allocatable(32)
 
-        log = run_pod(cluster, gpu_pod('ls "$CUDA_MPS_PIPE_DIRECTORY"; df /dev/shm | tail -1', limits={GPU: 1}))
+        script = 'ls "$CUDA_MPS_PIPE_DIRECTORY"; touch "$CUDA_MPS_PIPE_DIRECTORY/file" 2>&1; df /dev/shm | tail -1'
+        log = run_pod(cluster, gpu_pod(script, limits={GPU: 1}))
 
         assert "control" in log
+        assert "Read-only file system" in log
         assert "tmpfs" in log
         assert "of 32" in kubectl_vgpu(cluster, "top")
         report = kubectl_vgpu(cluster, "selftest")

@@ -10,6 +10,7 @@ from vgpu_dra.claims._hardware.sharing import SharingSetup
 from vgpu_simulator.node.folders import build_node
 from vgpu_state.errors import PreconditionFailed
 from vgpu_state.objects._sharing import ClaimSharing, DaemonPlan
+from vgpu_testkit.device import mps_clients
 from vgpu_testkit.device.mps import H100, MpsPod, is_running
 from vgpu_testkit.dra.values import RECORD
 from vgpu_testkit.nvidia import real_driver
@@ -21,9 +22,19 @@ DAEMON = f"dra/{RECORD.claim.uid}-0"
 
 
 @pytest.fixture(params=["535", "550"])
-async def pod(request, short_dir, native, tmp_path_factory):
+def node(request, native, tmp_path_factory):
     node = build_node(tmp_path_factory.mktemp("mps") / "node", native=native)
     real_driver.install_driver(node, request.param)
+    return node
+
+
+@pytest.fixture
+def driver_root(node):
+    return node.driver_root
+
+
+@pytest.fixture
+async def pod(node, short_dir):
     pod = MpsPod(node, short_dir / "m")
     await pod.start()
     yield pod
@@ -59,3 +70,11 @@ async def test_daemon_whose_lock_a_client_has_deleted_ends_with_its_claim(pod):
 async def test_driver_without_multi_user_mode_rejects_it(pod):
     with pytest.raises(PreconditionFailed, match="has no multi-user mode; remove multiUser from the claim"):
         await set_up(pod, replace(PLAN, _is_multi_user=True))
+
+
+class TestSignals(mps_clients.Signals):
+    pass
+
+
+class TestFiles(mps_clients.Files):
+    pass

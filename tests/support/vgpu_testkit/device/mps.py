@@ -145,6 +145,17 @@ class MpsPod:
         with self._log.open("wb") as log:
             self._process = subprocess.Popen([*enter, sys.executable, "-c", self._PROGRAM, *options], stdout=log, stderr=log)
 
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Lets a test change several files between two of the pod's steps."""
+        assert self._process is not None
+        self._process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, self._process.pid, os.WSTOPPED)
+        try:
+            yield
+        finally:
+            self._process.send_signal(signal.SIGCONT)
+
     def stop(self) -> None:
         assert self._process is not None
         self._process.terminate()

@@ -175,7 +175,9 @@ def test_a_client_of_mps_gets_the_way_to_the_daemon_of_its_resource() -> None:
     assert found == ContainerAnswer(
         env={"CUDA_MPS_PIPE_DIRECTORY": "/mps/nvidia.com/gpu/pipe"},
         mounts=(
-            ContainerMount(container_path="/mps/nvidia.com/gpu/pipe", host_path="/run/nvidia/mps/nvidia.com/gpu/pipe"),
+            ContainerMount(
+                container_path="/mps/nvidia.com/gpu/pipe", host_path="/run/nvidia/mps/nvidia.com/gpu/pipe", is_read_only=True
+            ),
             ContainerMount(container_path="/dev/shm", host_path="/run/nvidia/mps/shm"),
         ),
         cdi_devices=(f"{PREFIX}/gpu={gpu_uuid(0)}",),

@@ -191,7 +191,7 @@ def test_a_daemon_that_cannot_be_killed_gets_no_new_pods(mps: MpsNode, monkeypat
     daemon.end_if_silent()
 
     with monkeypatch.context() as patched:
-        patched.setattr(os, "kill", deny)
+        patched.setattr(signal, "pidfd_send_signal", deny)
         daemon.end_if_silent()
 
     assert (mps.pid(), mps.has_marker()) == (pid, False)

@@ -13,7 +13,7 @@ from pathlib import PurePosixPath
 
 from vgpu_device.answers import cdi_file
 from vgpu_device.answers.host_files import HostFiles
-from vgpu_device.mps.paths import client_paths
+from vgpu_device.mps.paths import SHARED_MEMORY, client_paths
 from vgpu_device.resources.values import Device, Resource
 from vgpu_device.settings.values import IdStrategy, ListStrategy, Settings, SharingKind
 from vgpu_gpus.edits import DeviceNode
@@ -170,7 +170,11 @@ def _device_nodes(devices: Iterable[Device], files: HostFiles) -> tuple[DeviceNo
 def _as_mps_client(resource: str, root: PurePosixPath) -> ContainerAnswer:
     """The way to the control daemon of the resource, whose files are below `root` on the host."""
     paths = client_paths(resource, host_root=root)
-    mounts = (ContainerMount(container_path=str(inside), host_path=str(host)) for inside, host in paths.mounts)
+    # Clients only connect to the daemon's sockets. With a writable mount, root could replace them, or fill the node's /run.
+    mounts = (
+        ContainerMount(container_path=str(inside), host_path=str(host), is_read_only=inside != SHARED_MEMORY)
+        for inside, host in paths.mounts
+    )
     return ContainerAnswer(env=dict(paths.env), mounts=tuple(mounts))
 
 

@@ -8,11 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from functools import partial
 from pathlib import Path, PurePosixPath
 
 from vgpu_device.mps import shared_memory
-from vgpu_device.mps.control_daemon import ControlDaemon
+from vgpu_device.mps.confined_daemon import ConfinedDaemon
 from vgpu_state import durable, jsonshape
 from vgpu_state.errors import VgpuError
 from vgpu_state.files import _mps_paths
@@ -23,7 +22,7 @@ _MAX_PLAN_BYTES = 1 << 16
 _PIPE_OPTIONS = "size=1m,nr_inodes=1024,mode=755"
 
 
-class ClaimDaemon(ControlDaemon):
+class ClaimDaemon(ConfinedDaemon):
     """Writes each failure to a file, so that dra-plugin can return the reason to kubelet."""
 
     def read_plan(self) -> DaemonPlan | None:
@@ -70,6 +69,3 @@ class ClaimDaemon(ControlDaemon):
         shared_memory._ensure_tmpfs(self._pipes, options=_PIPE_OPTIONS)
         shared_memory._ensure_tmpfs(self._shared_memory)
         super()._make_directories()
-
-    def _start(self, plan: DaemonPlan) -> None:
-        shared_memory._run_with(self._shared_memory, partial(super()._start, plan))

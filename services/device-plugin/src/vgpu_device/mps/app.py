@@ -17,6 +17,7 @@ import structlog
 
 from vgpu_daemon import locks, logs, options, run
 from vgpu_device.mps import shared_memory
+from vgpu_device.mps.confined_daemon import ConfinedDaemon
 from vgpu_device.mps.control_program import ControlProgram
 from vgpu_device.mps.supervisor import Supervisor
 from vgpu_gpus.nvml.library import NvmlLibrary
@@ -52,7 +53,7 @@ async def serve(root: Path, driver_root: Path, stop: asyncio.Event) -> None:
             held.callback(os.close, lock)
         shared_memory.ensure_mounted(root)
         _log.info("serving")
-        await Supervisor(root, ControlProgram(driver_root), NvmlLibrary(driver_root)).serve(stop)
+        await Supervisor(root, ControlProgram(driver_root), NvmlLibrary(driver_root), resource_daemon=ConfinedDaemon).serve(stop)
 
 
 def _check_root(root: Path) -> None:

@@ -3,13 +3,13 @@
 Below the MPS root, `<resource>/daemon.json` says which GPUs may be in exclusive mode. It is written before the first of them
 is, and removed after the last one is back. `<resource>/.started` is written last and removed first. So whatever was killed at
 whatever moment, the next `ensure` or `end` knows what there is to finish.
+
+Clients can change the pipe directory. So a process counts as the daemon only if `DaemonProcesses` identifies it.
 """
 
 from __future__ import annotations
 
 import os
-import signal
-import time
 from contextlib import suppress
 from pathlib import Path, PurePath
 
@@ -17,13 +17,14 @@ import structlog
 
 from vgpu_daemon.faults import Fault
 from vgpu_daemon.kernel import _selinux
-from vgpu_device.mps import paths
-from vgpu_device.mps.control_program import ControlProgram, _find_processes, find_daemon
+from vgpu_device.mps import paths, pipe_directory
+from vgpu_device.mps.control_program import ControlProgram, find_daemon
 from vgpu_device.mps.plans import DaemonPlan, decode_plans, encode_plans
+from vgpu_device.mps.processes import DaemonProcesses
 from vgpu_gpus.nvml import compute_mode
 from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_state.durable import remove_file, replace_file_unsynced, storage
-from vgpu_state.errors import NotReady, PreconditionFailed, VgpuError
+from vgpu_state.errors import NotReady, PreconditionFailed, StorageFailed, VgpuError
 from vgpu_state.ids import GpuUuid
 
 _log = structlog.get_logger()
@@ -32,7 +33,6 @@ QUESTION = "get_default_active_thread_percentage"
 # With an option that it does not know, the program acts as the front end of a daemon. Source: drivers 535 and 550.
 _NO_DAEMON = "Cannot find MPS control daemon process"
 _SILENT_LOOKS = 3
-_DEATH_LOOKS, _DEATH_LOOK_S = 100, 0.02
 _LONGEST_LOG_BYTES = 1 << 20  # each question adds some 300 bytes, and the root is usually in memory
 
 
@@ -48,6 +48,7 @@ class ControlDaemon:
         self._logs = paths.logs(root, resource)
         self._marker = paths.marker(root, resource)
         self._record = paths.record(root, resource)
+        self._processes = DaemonProcesses(self._logs)
         self._silent_looks = 0
         self._label_fault = Fault()
 
@@ -60,13 +61,13 @@ class ControlDaemon:
     def serves(self, plan: DaemonPlan) -> bool:
         """Whether the daemon lives and has served as planned since it was started. It is not asked."""
         is_as_planned = self._marker.exists() and read_record(self._root, self._resource) == plan
-        return is_as_planned and find_daemon(self._pipes) is not None
+        return is_as_planned and self._holds_lock()
 
     def ensure(self, plan: DaemonPlan) -> None:
         """Returns when the daemon serves as planned.
 
-        A daemon that has the right GPUs goes on, whoever started it, and its clients notice nothing. New limits hold for new
-        clients.
+        A daemon that has the right GPUs goes on, also if an earlier process of this container started it, and its clients
+        notice nothing. New limits hold for new clients.
 
         Raises:
             NotReady: the daemon cannot be started, or does not answer.
@@ -78,7 +79,8 @@ class ControlDaemon:
         self._make_directories()
         replace_file_unsynced(self._record, encode_plans({self._resource: plan}), mode=0o644)
         compute_mode.ensure_exclusive(self._library, plan.gpus)
-        if find_daemon(self._pipes) is None:
+        if not self._holds_lock():
+            self._clear()
             self._start(plan)
         self._limit(plan)
         replace_file_unsynced(self._marker, b"", mode=0o644)
@@ -91,7 +93,7 @@ class ControlDaemon:
             NotReady: the daemon does not answer, or a GPU cannot be given its usual mode.
         """
         remove_file(self._marker)
-        if find_daemon(self._pipes) is not None and (clients := self._count_clients()):
+        if self._holds_lock() and (clients := self._count_clients()):
             raise PreconditionFailed(
                 f"{clients} processes still use the MPS daemon of {self._resource} with its previous configuration; it stops "
                 "when they exit, so delete their pods if you cannot wait"
@@ -105,10 +107,10 @@ class ControlDaemon:
             NotReady: the compute mode cannot be restored.
         """
         remove_file(self._marker)
-        if find_daemon(self._pipes) is not None:
+        if self._holds_lock():
             try:
-                self._program.ask(self._pipes, f"quit -t {clients_have_s}", later_s=clients_have_s)
-            except NotReady as exc:
+                self._ask(f"quit -t {clients_have_s}", later_s=clients_have_s)
+            except (NotReady, StorageFailed) as exc:
                 _log.warning("MPS daemon failed to quit", resource=self._resource, reason=str(exc))
         self._kill()
         compute_mode.ensure_default(self._library, self.gpus)
@@ -118,19 +120,39 @@ class ControlDaemon:
         """Asks the daemon, and kills it after the third question in a row that it did not answer."""
         self._cut_logs()
         try:
-            self._program.ask(self._pipes, QUESTION)
-            self._silent_looks = 0
+            self._ask(QUESTION)
         except NotReady as exc:
-            self._silent_looks += 1
             _log.warning("MPS daemon not responding", resource=self._resource, reason=str(exc), attempt=self._silent_looks)
-        if self._silent_looks >= _SILENT_LOOKS:
-            self._silent_looks = 0
-            remove_file(self._marker)
-            self._kill()
+        except StorageFailed as exc:
+            _log.warning("MPS daemon not checked", resource=self._resource, reason=str(exc))
 
     @property
     def _shared_memory(self) -> Path:
         return paths.shared_memory(self._root)
+
+    def _holds_lock(self) -> bool:
+        return (pid := find_daemon(self._pipes)) is not None and self._processes.includes(pid)
+
+    def _ask(self, *commands: str, later_s: float = 0.0) -> list[str]:
+        """The daemon's answer. Kills it after the third failure in a row, so that no step waits for it forever."""
+        try:
+            answers = self._program.ask(self._pipes, *commands, later_s=later_s, is_daemon=self._processes.includes)
+        except NotReady:
+            self._silent_looks += 1
+            if self._silent_looks >= _SILENT_LOOKS:
+                remove_file(self._marker)
+                self._kill()
+            raise
+        self._silent_looks = 0
+        return answers
+
+    def _clear(self) -> None:
+        """Leaves no process and no file of an earlier daemon, which still runs if a client has deleted its lock."""
+        self._kill()
+        if pids := self._processes.find():
+            raise NotReady(f"process {pids[0]} of the previous MPS daemon of {self._resource} has not exited yet")
+        pipe_directory.clear(self._pipes)
+        self._silent_looks = 0
 
     def _start(self, plan: DaemonPlan) -> None:
         options = ("-M",) if plan._is_multi_user else ()
@@ -168,21 +190,11 @@ class ControlDaemon:
                     os.truncate(log, 0)  # the daemon appends
 
     def _kill(self) -> None:
-        """Kills the daemon and its servers if they are running, and waits until the kernel has released the daemon's lock."""
-        for _ in range(_DEATH_LOOKS):
-            pids = [pid for pid in (find_daemon(self._pipes), *_find_processes(self._logs)) if pid]
-            if not pids:
-                return
-            for pid in pids:
-                try:
-                    os.kill(pid, signal.SIGKILL)
-                except ProcessLookupError:
-                    pass
-                except PermissionError:
-                    reason = "signals are denied; run the MPS container privileged, or delete its pod"
-                    _log.error("MPS daemon cannot be killed", resource=self._resource, pid=pid, reason=reason)
-                    return
-            time.sleep(_DEATH_LOOK_S)
+        try:
+            self._processes.kill()
+        except PermissionError:
+            reason = "signals are denied; run the MPS container privileged, or delete its pod"
+            _log.error("MPS daemon cannot be killed", resource=self._resource, reason=reason)
 
     def _make_directories(self) -> None:
         with storage("create directories under", self._root):
@@ -198,7 +210,7 @@ class ControlDaemon:
             commands += [f"set_device_pinned_mem_limit {server} {limit}" for limit in limits]
             commands.append(f"set_active_thread_percentage {server} {plan.thread_percent}")
         commands += [f"set_default_active_thread_percentage {plan.thread_percent}", QUESTION]
-        answers = self._program.ask(self._pipes, *commands)
+        answers = self._ask(*commands)
         if answers[-1:] != [f"{plan.thread_percent}.0"]:
             raise NotReady(f"the MPS daemon of {self._resource} rejected its limits: {'; '.join(answers)}")
 
@@ -206,7 +218,7 @@ class ControlDaemon:
         return sum(len(self._numbers(f"get_client_list {server}")) for server in self._numbers("get_server_list"))
 
     def _numbers(self, command: str) -> list[int]:
-        return [int(line) for line in self._program.ask(self._pipes, command) if line.strip().isdecimal()]
+        return [int(line) for line in self._ask(command) if line.strip().isdecimal()]
 
 
 def read_record(root: Path, resource: str) -> DaemonPlan | None:

@@ -17,13 +17,14 @@ import re
 import shutil
 import struct
 import subprocess
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from vgpu_daemon.kernel.child_process import run_with_timeout
 from vgpu_daemon.kernel.tenant_files import open_regular
 from vgpu_device.mps.paths import ENV_PIPES
+from vgpu_device.mps.pipe_directory import pin_sockets
+from vgpu_device.mps.processes import ENV_LOGS
 from vgpu_gpus.driver.root import PROGRAM_SEARCH, DriverRoot
 from vgpu_gpus.driver_files import find_nvml
 from vgpu_state.errors import NotReady
@@ -31,7 +32,7 @@ from vgpu_state.ids import GpuUuid
 
 _NAME = "nvidia-cuda-mps-control"
 _LIBRARIES = re.compile(r"lib(cuda|nvidia-.*)\.so.*")
-_ENV_LOGS = "CUDA_MPS_LOG_DIRECTORY"
+_MAX_OUTPUT_BYTES, _MAX_REASON = 1 << 16, 300
 _START_S = 30.0
 _FLOCK = "hhqqi4x"  # struct flock on 64-bit Linux: type, whence, start, length, pid
 
@@ -57,7 +58,7 @@ class ControlProgram:
             [program, "-d", *_options],
             env={
                 ENV_PIPES: str(pipes),
-                _ENV_LOGS: str(logs),
+                ENV_LOGS: str(logs),
                 "CUDA_VISIBLE_DEVICES": ",".join(gpus),
                 "LD_LIBRARY_PATH": str(libraries),
                 "PATH": self._path,
@@ -65,15 +66,20 @@ class ControlProgram:
             within_s=_START_S,
         )
 
-    def ask(self, pipes: Path, *commands: str, later_s: float = 0.0) -> list[str]:
-        """The lines that the daemon answers. Some commands have no answer, others have several lines.
+    def ask(self, pipes: Path, *commands: str, later_s: float = 0.0, is_daemon: Callable[[int], bool] | None = None) -> list[str]:
+        """The lines that the daemon answers, up to 64 KiB. Some commands have no answer, others have several lines.
 
-        `later_s` is how much longer the daemon may take, because the command itself makes it wait.
+        `later_s` is how much longer the daemon may take, because the command itself makes it wait. With `is_daemon`, the commands
+        go only to a process whose PID it accepts. Without it, the answer may be a client's.
 
         Raises:
             NotReady: there is no program or no daemon, or the daemon does not answer in time.
+            StorageFailed: the MPS root is full.
         """
-        return self._run([self._find()], env={ENV_PIPES: str(pipes)}, commands=commands, within_s=self._answer_s + later_s)
+        program = self._find()
+        with pin_sockets(pipes, is_daemon) as pinned:
+            within_s = self._answer_s + later_s
+            return self._run([program], env={ENV_PIPES: pinned.directory}, commands=commands, within_s=within_s, fds=pinned.fds)
 
     @property
     def _path(self) -> str:
@@ -88,17 +94,27 @@ class ControlProgram:
             )
         return program
 
-    def _run(self, command: list[str], *, env: Mapping[str, str], within_s: float, commands: Sequence[str] = ()) -> list[str]:
+    def _run(
+        self,
+        command: list[str],
+        *,
+        env: Mapping[str, str],
+        within_s: float,
+        commands: Sequence[str] = (),
+        fds: Sequence[int] = (),
+    ) -> list[str]:
         """The lines that the program prints."""
         words = "".join(f"{line}\n" for line in commands)
         try:
-            done = run_with_timeout(command, env=env, timeout_s=within_s, stdin=words)
+            done = run_with_timeout(
+                command, env=env, timeout_s=within_s, stdin=words, pass_fds=fds, max_output_bytes=_MAX_OUTPUT_BYTES
+            )
         except subprocess.TimeoutExpired as exc:
             raise NotReady(f"{_NAME} timed out after {within_s:g} s") from exc
         except OSError as exc:
             raise NotReady(f"cannot run {command[0]}: {exc.strerror}") from exc
         if done.returncode != 0:
-            reason = (done.stdout + done.stderr).strip() or f"exit code {done.returncode}"
+            reason = (done.stdout + done.stderr).strip()[:_MAX_REASON] or f"exit code {done.returncode}"
             raise NotReady(f"{_NAME} failed: {reason}")
         return done.stdout.splitlines()
 
@@ -120,10 +136,10 @@ class ControlProgram:
 
 
 def find_daemon(pipes: Path) -> int | None:
-    """The PID of the daemon that serves in this directory. None if there is none.
+    """The PID that holds the daemon's lock in this directory. None if no process does.
 
-    A daemon holds a lock on a file, and the kernel says who does. So a daemon that hangs is found, too, and a PID file that was
-    left behind misleads nobody. The PID is 0 if the daemon is in a PID namespace that this process does not see.
+    A daemon that hangs is found too. A client can replace the file and lock it, so the PID is untrusted. It is 0 if the holder is
+    in a PID namespace that this process does not see. The kernel reports -1 for an open file description lock.
     """
     try:
         fd = open_regular(pipes / "control_lock")
@@ -134,19 +150,4 @@ def find_daemon(pipes: Path) -> int | None:
     finally:
         os.close(fd)
     kind, _, _, _, pid = struct.unpack(_FLOCK, held)
-    return None if kind == fcntl.F_UNLCK else int(pid)
-
-
-def _find_processes(logs: Path) -> list[int]:
-    """The PIDs of this container's daemons that log to this directory, and of their servers.
-
-    Unlike `find_daemon`, it does not depend on a file that clients can delete. The cgroup is compared first, because the pod
-    sees every process of the host.
-    """
-    cgroup, variable = Path("/proc/self/cgroup").read_bytes(), os.fsencode(f"{_ENV_LOGS}={logs}")
-    found = []
-    for process in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):  # it has exited
-            if (process / "cgroup").read_bytes() == cgroup and variable in (process / "environ").read_bytes().split(b"\0"):
-                found.append(int(process.name))
-    return found
+    return None if kind == fcntl.F_UNLCK or pid < 0 else int(pid)

@@ -15,7 +15,7 @@ from vgpu_device.mps.control_program import ControlProgram
 from vgpu_device.mps.plans import DaemonPlan, encode_plans, plan_daemons
 from vgpu_device.resources.values import Resource
 from vgpu_state.durable import replace_file_unsynced, storage
-from vgpu_state.errors import NotReady
+from vgpu_state.errors import NotReady, StorageFailed
 from vgpu_state.ids import GpuUuid
 
 
@@ -54,7 +54,7 @@ class MpsDaemons:
             return f"the MPS daemon of {resource} is not ready yet; see the log of the `mps` container"
         try:
             self._program.ask(paths.pipes(self._root, resource), QUESTION)
-        except NotReady as exc:
+        except (NotReady, StorageFailed) as exc:
             return f"the MPS daemon of {resource} is not responding: {exc}"
         return None
 

@@ -23,7 +23,7 @@ _P = TypeVar("_P", bound=PurePath)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClientPaths:
-    """What a container needs to be a client. Each mount is a path in the container and a path on the host, and is writable."""
+    """What a container needs to be a client. Each mount is a path in the container and a path on the host."""
 
     env: tuple[tuple[str, str], ...]
     mounts: tuple[tuple[PurePosixPath, PurePosixPath], ...]

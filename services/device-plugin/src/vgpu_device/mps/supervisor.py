@@ -54,11 +54,18 @@ class _Pace:
 
 
 class Supervisor:
-    """All control daemons below `root`."""
+    """All control daemons below `root`. Those of device-plugin's resources have the class `resource_daemon`."""
 
     def __init__(
-        self, root: Path, program: ControlProgram, library: NvmlLibrary, *, clock: Callable[[], float] = time.monotonic
+        self,
+        root: Path,
+        program: ControlProgram,
+        library: NvmlLibrary,
+        *,
+        clock: Callable[[], float] = time.monotonic,
+        resource_daemon: type[ControlDaemon] = ControlDaemon,
     ) -> None:
+        self._resource_daemon = resource_daemon
         self._root = root
         self._program = program
         self._library = library
@@ -158,7 +165,7 @@ class Supervisor:
 
     def _daemon(self, resource: str) -> ControlDaemon:
         if resource not in self._daemons:
-            kind = ControlDaemon if claim_of(resource) is None else ClaimDaemon
+            kind = self._resource_daemon if claim_of(resource) is None else ClaimDaemon
             self._daemons[resource] = kind(resource, root=self._root, program=self._program, library=self._library)
             self._paces[resource] = _Pace(self._clock)
         return self._daemons[resource]

@@ -1,0 +1,16 @@
+"""A control daemon as the MPS pod runs it: in a mount namespace in which its clients' files cannot redirect it."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from vgpu_device.mps import shared_memory
+from vgpu_device.mps.control_daemon import ControlDaemon
+from vgpu_device.mps.plans import DaemonPlan
+
+
+class ConfinedDaemon(ControlDaemon):
+    """Requires CAP_SYS_ADMIN."""
+
+    def _start(self, plan: DaemonPlan) -> None:
+        shared_memory.run_confined(partial(super()._start, plan), pipes=self._pipes, shared=self._shared_memory)
