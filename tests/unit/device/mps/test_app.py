@@ -19,11 +19,14 @@ Start = Callable[[], subprocess.Popen[str]]
 
 @pytest.fixture
 def start(mps: MpsNode) -> Iterator[Start]:
-    processes: list[subprocess.Popen[str]] = []
+    # The processes share a user namespace, as in one container. Otherwise they could not identify each other's daemons.
+    owner = ["unshare", "--map-root-user", "sh", "-c", "echo; exec cat"]
+    processes = [subprocess.Popen(owner, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)]
+    assert processes[0].stdout.readline() == "\n"
 
     def begin() -> subprocess.Popen[str]:
         command = [sys.executable, "-m", "vgpu_device.mps", f"--mps-dir={mps.root}", f"--driver-root={mps.node.driver_root}"]
-        namespace = ["unshare", "--map-root-user", "--mount"]
+        namespace = ["nsenter", f"--target={processes[0].pid}", "--user", "--preserve-credentials", "unshare", "--mount"]
         processes.append(subprocess.Popen([*namespace, *command], stdout=subprocess.PIPE, text=True))
         return processes[-1]
 
