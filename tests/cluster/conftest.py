@@ -37,10 +37,11 @@ _HERE = Path(__file__).parent
 
 # With `--dist loadgroup`, each of the four processes runs one group in this order, so a module follows the same modules in every
 # run. The groups take about equally long. A module that discards the shared installation follows those that keep it.
-# test_crio is in no group: it starts a cluster of its own, in the process that finishes first.
+# test_all_components and test_crio are in no group: each starts a cluster of its own, in a process that finishes early.
 _GROUPS = {
     "device-plugin": "gpu_owners every_kind_of_pod device_plugin mps resize admission claim_consumers cluster health idle "
     "slice_rules webhook_migration webhook_old_names_without_nodes webhook_warnings why_oracle mig_layouts "
+    "claim_protection webhook_neighbours "
     "without_counters packing helm_upgrade",
     "workloads": "vgpu podresources kubectl_vgpu monitor tenant_usage drain devices examples recipes documented_manifests "
     "short_form right_size requests advice events other_stacks library removal without_nri doctor_outages "
@@ -48,7 +49,7 @@ _GROUPS = {
     "rollouts": "deployment components typed_commands helm gpu_operator webhook_deployment site webhook_pods "
     "nvidia_claims dynamic_mig kubectl_mig sharing",
     "processes": "assignment_modes rolling vgpu_kills playground rollback upgrade token webhook_budgets pool_modes restore "
-    "startup_taint",
+    "startup_taint write_policies",
 }
 _GROUP_OF = {f"test_{module}": group for group, modules in _GROUPS.items() for module in modules.split()}
 
