@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
+import signal
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from pathlib import Path
@@ -147,3 +149,21 @@ def test_overwrite_that_does_not_fit_keeps_the_old_content(tmp_path, full_disk) 
         durable.overwrite_file(path, b"22\n33\n")
 
     assert path.read_bytes() == b"1\n"
+
+
+@pytest.mark.parametrize(
+    "write", [lambda path: durable.write_in_place(path, [(0, b"2")]), lambda path: durable.overwrite_file(path, b"2")]
+)
+def test_a_readers_lease_fails_a_write_instead_of_blocking_it(tmp_path, write) -> None:
+    """Root in a container can take a lease through its read-only mount. The kernel breaks one only after 45 s."""
+    path = tmp_path / "file"
+    path.write_bytes(b"1")
+    with path.open("rb") as reader:
+        fcntl.fcntl(reader, fcntl.F_SETSIG, signal.SIGURG)  # ignored by default, unlike SIGIO
+        fcntl.fcntl(reader, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+
+        with pytest.raises(StorageFailed, match="Resource temporarily unavailable"):
+            write(path)
+
+    write(path)
+    assert path.read_bytes() == b"2"

@@ -23,6 +23,9 @@ _WRITE = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC
 _LOCK_ATTEMPTS = 50
 _LOCK_RETRY_S = 0.001
 
+# O_NONBLOCK: a container that takes a lease on its file would otherwise block a worker thread for 45 s.
+_IN_PLACE = os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC
+
 
 @contextmanager
 def storage(action: str, path: PurePath) -> Iterator[None]:
@@ -68,7 +71,7 @@ def write_in_place(path: PurePath, writes: Sequence[tuple[int, bytes]]) -> None:
     Readers can wait for the end with a lock on the first byte written.
     """
     with storage("write", path):
-        fd = os.open(path, os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
+        fd = os.open(path, os.O_WRONLY | _IN_PLACE)
         try:
             with suppress(OSError):  # never wait: a container can hold a read lock forever
                 fcntl.fcntl(fd, fcntl.F_OFD_SETLK, struct.pack("hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, writes[0][0], 1, 0))
@@ -86,7 +89,7 @@ def overwrite_file(path: PurePath, content: bytes) -> None:
     `content` must be at least as long as the file. If it does not fit, the file keeps its old content.
     """
     with storage("write", path):
-        fd = os.open(path, os.O_RDWR | os.O_NOFOLLOW | os.O_CLOEXEC)
+        fd = os.open(path, os.O_RDWR | _IN_PLACE)
         try:
             before = os.pread(fd, len(content), 0)
             _lock_briefly(fd)
