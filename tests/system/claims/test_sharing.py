@@ -99,6 +99,7 @@ async def test_prepare_applies_both_strategies_and_unprepare_undoes_them(node: S
         "served-gpu-2": {f"/mps/{DAEMON}/pipe": f"/run/nvidia/mps/{DAEMON}/pipe", "/dev/shm": f"/run/nvidia/mps/{DAEMON}/shm"},
         "plain-gpu-3": {},
     }
+    assert [mount["options"][0] for mount in edits["served-gpu-2"]["mounts"][-2:]] == ["ro", "rw"]
     assert [name for name in edits if f"CUDA_MPS_PIPE_DIRECTORY=/mps/{DAEMON}/pipe" in edits[name]["env"]] == ["served-gpu-2"]
 
     await node.bench.unprepare(CLAIM)

@@ -21,7 +21,7 @@ from vgpu_state.ids import ClaimUid, DeviceName, GpuUuid, GrantKey, RequestName,
 from vgpu_state.layout import Layout
 
 KIND = f"{VENDOR}/claim"
-_WRITABLE = ("rw", "nosuid", "nodev", "noexec", "bind", "rprivate")
+_BIND = ("nosuid", "nodev", "noexec", "bind", "rprivate")
 
 
 def device_name(*, claim_uid: ClaimUid, request: RequestName, device: DeviceName, share_id: ShareId) -> str:
@@ -81,11 +81,12 @@ def _mps_edits(record: ClaimRecord, host_root: PurePath) -> dict[GpuUuid, Edits]
     for number, plan in enumerate(record._sharing.mps):
         daemon = _mps_paths.claim_daemon(record.claim.uid, number)
         pipes = str(_mps_paths.pipes(_mps_paths.ROOT, daemon))
-        sources = {
-            pipes: _mps_paths.pipes(host_root, daemon),
-            str(_mps_paths.SHARED_MEMORY): _mps_paths.claim_shared_memory(host_root, daemon),
-        }
-        mounts = tuple(Mount(destination=inside, source=str(host), options=_WRITABLE) for inside, host in sources.items())
+        memory = _mps_paths.claim_shared_memory(host_root, daemon)
+        mounts = (
+            # Clients only connect to the daemon's sockets. With a writable mount, root could replace them.
+            Mount(destination=pipes, source=str(_mps_paths.pipes(host_root, daemon)), options=("ro", *_BIND)),
+            Mount(destination=str(_mps_paths.SHARED_MEMORY), source=str(memory), options=("rw", *_BIND)),
+        )
         edits |= dict.fromkeys(plan.gpus, Edits(mounts=mounts, env=((_mps_paths.ENV_PIPES, pipes),)))
     return edits
 
