@@ -219,6 +219,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
     # Of any program, kube-apiserver, nvidia-ctk, kubectl and docker.
     foreign = {"--help", "--limits", "--field-selector", "--runtime-config", "--create-all"}
     foreign |= {"--ignore-daemonsets", "--delete-emptydir-data", "--overwrite", "--build-arg", "--unix-socket", "--validate"}
+    foreign |= {"--copy-to", "--same-node", "--full"}  # of kubectl debug and .ci/run
     foreign |= {
         "docs/dev/code-map.md": {"--reuse-values"},
         "docs/dev/testing.md": {"--shell"},
@@ -229,7 +230,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
             *("--max-node-startup-time", "--scale-down-unready-time", "--scale-down-utilization-threshold"),
             "--ignore-dra-requests",
         },
-        "docs/operate/backup.md": {"--exclude-namespaces", "--exclude-resources", "--copy-to", "--force-conflicts"},
+        "docs/operate/backup.md": {"--exclude-namespaces", "--exclude-resources", "--force-conflicts"},
         "docs/operate/distributions.md": {"--root-dir", "--data-dir", "--kubelet-root-dir"},
         "docs/operate/helm.md": {"--kube-version", "--set", "--skip-tests", "--wait"},
         "docs/operate/upgrade.md": {"--set", "--wait"},

@@ -41,7 +41,7 @@ _HERE = Path(__file__).parent
 _GROUPS = {
     "device-plugin": "gpu_owners every_kind_of_pod device_plugin mps resize admission claim_consumers cluster health idle "
     "slice_rules webhook_migration webhook_old_names_without_nodes webhook_warnings why_oracle mig_layouts "
-    "claim_protection webhook_neighbours "
+    "manual_examples claim_protection webhook_neighbours "
     "without_counters packing helm_upgrade",
     "workloads": "vgpu podresources kubectl_vgpu monitor tenant_usage drain devices examples recipes documented_manifests "
     "short_form right_size requests advice events other_stacks library removal without_nri doctor_outages "
