@@ -24,7 +24,7 @@ def healthy(terminal: Terminal) -> Terminal:
     terminal.objects["pods"] = [our_pod("dra-plugin", node="node-a", port=9401), our_pod("monitor", node="node-a", port=9405)]
     terminal.objects["events"] = []
     terminal.answers[program.proxied("dra-plugin", 9401, "metrics")] = dra_metrics()
-    names = [f"vgpu-manager-{name}" for name in ("events", "requests", "slices")]
+    names = [f"vgpu-manager-{name}" for name in ("claim-protection", "events", "requests", "slices")]
     terminal.answers[POLICIES] = {"items": [{"metadata": {"name": name}} for name in names]}
     specs = [{"policyName": name, "validationActions": ["Deny"]} for name in names]
     terminal.objects["validatingadmissionpolicybindings"] = [{"spec": spec} for spec in specs]
@@ -89,10 +89,20 @@ def test_what_is_missing_or_left_over_is_found(healthy: Terminal) -> None:
         "wrong: the device classes vgpu-manager are missing, so claims cannot reference them",
         "wrong: the admission policies vgpu-manager-events, vgpu-manager-requests, vgpu-manager-slices are missing, which "
         "weakens node isolation",
+        "wrong: the admission policies vgpu-manager-claim-protection are missing, so their bindings enforce nothing",
         "wrong: these claims were deleted, and still hold a GPU: default/gone",
         "wrong: these claims hold a GPU, and no pod uses them: default/unused",
         "wrong: these GPU nodes have no vgpu-manager pod, so GPU pods cannot start there: node-b",
         "wrong: these GPUs are unschedulable (other-gpu-stack nvidia.com_gpu): node-a/3",
+    ]
+
+
+def test_a_release_without_claim_protection_gets_a_note(healthy: Terminal) -> None:
+    del healthy.answers[POLICIES]["items"][0], healthy.objects["validatingadmissionpolicybindings"][0]
+
+    assert _findings(healthy, expected=0) == [
+        "note: the admission policy vgpu-manager-claim-protection is missing, so users can release the claim of a running pod "
+        "and exceed their budget"
     ]
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from vgpu_kubectl.commands.doctor import doctor
 from vgpu_kubectl.doctor.scheduler_checks import check_schedulers, read_schedulers
-from vgpu_testkit.kubectl.documents import Object, claim, waiting_claim
+from vgpu_testkit.kubectl.documents import Object, claim
 from vgpu_testkit.kubectl.in_process import json_output
 from vgpu_testkit.kubectl.terminal import Terminal
 from vgpu_testkit.messages import Mentions
@@ -103,7 +103,7 @@ def test_only_active_pods_with_our_claims_reveal_an_unknown_scheduler(terminal: 
     extended = pod("by-name", "custom", "none")
     extended["status"]["extendedResourceClaimStatus"] = {"resourceClaimName": "held"}
     terminal.objects["deployments"] = []
-    terminal.objects["resourceclaims"] = [waiting_claim(), claim("held", "running", device="gpu-0"), foreign]
+    terminal.objects["resourceclaims"] += [claim("held", "running", device="gpu-0"), foreign]
     terminal.objects["pods"] += [
         extended,
         pod("waiting", "custom", "waiting"),

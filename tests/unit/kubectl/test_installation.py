@@ -57,6 +57,21 @@ def test_namespace_is_found(terminal: Terminal, with_pods: list[str], bound: lis
     assert namespace_of(terminal) == expected
 
 
+def test_binding_of_the_device_plugin_takes_precedence_over_labels(terminal: Terminal) -> None:
+    terminal.objects["pods"] = [pod_in("gpus"), pod_in("a-tenant")]
+    binding = {"metadata": {"name": "vgpu-device-plugin-pools"}, "subjects": [{"namespace": "gpus"}]}
+    terminal.objects["clusterrolebindings"] = [binding]
+
+    assert namespace_of(terminal) == "gpus"
+
+
+def test_tenant_cannot_hide_the_installation_behind_a_full_page(terminal: Terminal) -> None:
+    terminal.objects["pods"] = [*[pod_in("a-tenant")] * 500, pod_in("gpus")]
+
+    with pytest.raises(ApiFailed, match=r"\(a-tenant, gpus\); set KUBECTL_VGPU_NAMESPACE"):
+        namespace_of(terminal)
+
+
 def test_variable_resolves_an_ambiguity(terminal: Terminal, monkeypatch: pytest.MonkeyPatch) -> None:
     terminal.objects["pods"] = [pod_in("a"), pod_in("b")]
     with pytest.raises(ApiFailed, match=r"\(a, b\); set KUBECTL_VGPU_NAMESPACE"):

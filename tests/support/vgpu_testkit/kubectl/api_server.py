@@ -160,7 +160,7 @@ def _selected(objects: list[Object], resource: str, query: dict[str, str]) -> li
     for term in filter(None, query.get("fieldSelector", "").split(",")):
         left, _, value = term.partition("=")
         field, is_equal = left.removesuffix("!"), not left.endswith("!")
-        if field not in ("metadata.name", *_SELECTABLE.get(resource, ())):
+        if field not in ("metadata.name", "metadata.namespace", *_SELECTABLE.get(resource, ())):
             raise Refused(400, "BadRequest", f'field label not supported: "{field}"')
         objects = [one for one in objects if (_field(one, field) == value) == is_equal]
     for term in filter(None, query.get("labelSelector", "").split(",")):

@@ -146,6 +146,7 @@ def test_service_of_the_operator_is_found(terminal: Terminal) -> None:
     [
         (None, "may not list Services"),
         ([], "found no Service"),
+        ([_service("without-ports") | {"spec": {"clusterIP": "None"}}], "found no Service"),
         ([_service("a"), _service("b")], "one of a/prometheus-operated:9090, b/prometheus-operated:9090"),
     ],
 )
@@ -179,3 +180,17 @@ def test_partial_response_is_stated_in_each_format(terminal: Terminal) -> None:
 
     for form in ((), ("-ocsv",), ("-ojson",)):
         assert terminal.type(*arguments, *form).stdout == Mentions("may be partial. Prometheus warned: no store")
+
+
+def test_discovered_service_is_named_in_each_format(terminal: Terminal) -> None:
+    series = {"metric": {"node": "a", "source": "nvml", "namespace": "x"}, "value": [0, "1"]}
+    terminal.objects["services"] = [_service("monitoring")]
+    terminal.answers[f"{_PROXY}/api/v1/query"] = {"status": "success", "data": {"result": [series]}}
+    terminal.answers[f"{_PROXY}/api/v1/query_range"] = _EMPTY
+
+    for form in ((), ("-ocsv",), ("-ojson",)):
+        assert terminal.type("report", "--since", "1m", *form).stdout == Mentions(
+            "The data is from the Service monitoring/prometheus-operated:9090", "--prometheus"
+        )
+    chosen = terminal.type("report", "--since", "1m", "--prometheus", "monitoring/prometheus-operated:9090").stdout
+    assert ("TOTAL" in chosen, "The data is from" in chosen) == (True, False)

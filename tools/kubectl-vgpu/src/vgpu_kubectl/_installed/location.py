@@ -11,11 +11,11 @@ from vgpu_kubectl._installed.workloads import SELECTOR, is_ours
 from vgpu_kubectl._objects.names import parse_namespace
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.errors import ApiFailed, Forbidden, NotFound
+from vgpu_kubectl.transport.text import Object
 
 DEFAULT_NAMESPACE = "vgpu-manager"
 VARIABLE = "KUBECTL_VGPU_NAMESPACE"
-_BINDING = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/vgpu-manager"
-_QUERY = urlencode({"labelSelector": SELECTOR, "limit": 500})
+_BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
 
 
 def find_installation(api: Api) -> str:
@@ -33,7 +33,7 @@ def find_installation(api: Api) -> str:
     if confirmed := next((namespace for namespace in expected if _is_seen_in(api, namespace)), None):
         return confirmed
     try:
-        found = _search(api, "")
+        found = _search(api)
     except Forbidden as denial:
         if _is_seen_in(api, api.namespace):
             return api.namespace
@@ -51,22 +51,35 @@ def _validated(namespace: str) -> str:
 
 
 def _bound_namespaces(api: Api) -> list[str]:
-    """The namespace of dra-plugin's service account. device-plugin has none."""
-    with suppress(Forbidden, NotFound):
-        return [one["namespace"] for one in api.get(_BINDING).get("subjects") or () if one.get("namespace")]
+    """The namespace of dra-plugin's service account, or else of device-plugin's."""
+    for name in ("vgpu-manager", "vgpu-device-plugin-pools"):
+        with suppress(Forbidden, NotFound):
+            return [one["namespace"] for one in api.get(f"{_BINDINGS}/{name}").get("subjects") or () if one.get("namespace")]
     return []
 
 
 def _is_seen_in(api: Api, namespace: str) -> bool:
     with suppress(Forbidden):
-        return bool(_search(api, f"/namespaces/{namespace}"))
+        return any(map(is_ours, _read_workloads(api, f"/namespaces/{namespace}").get("items") or ()))
     return False
 
 
-def _search(api: Api, scope: str) -> list[str]:
-    """The namespaces with our workloads. DaemonSets are preferred: they are few, and exist even without pods."""
+def _search(api: Api) -> list[str]:
+    """The namespaces with our workloads. One that fills a page is left out of the next request, so that it hides no other."""
+    found, seen = set[str](), set[str]()
+    while True:
+        page = _read_workloads(api, "", fieldSelector=",".join(f"metadata.namespace!={one}" for one in sorted(seen)))
+        workloads = page.get("items") or ()
+        found |= {one["metadata"]["namespace"] for one in workloads if is_ours(one)}
+        seen |= {one["metadata"]["namespace"] for one in workloads}
+        if not workloads or not page.get("metadata", {}).get("continue"):
+            return sorted(found)
+
+
+def _read_workloads(api: Api, scope: str, **selectors: str) -> Object:
+    """The first page of those with our label. DaemonSets are preferred: they are few, and exist even without pods."""
+    query = urlencode({"labelSelector": SELECTOR, "limit": 500, **selectors})
     try:
-        found = api.get(f"/apis/apps/v1{scope}/daemonsets?{_QUERY}")
+        return api.get(f"/apis/apps/v1{scope}/daemonsets?{query}")
     except (Forbidden, NotFound):
-        found = api.get(f"/api/v1{scope}/pods?{_QUERY}")
-    return sorted({one["metadata"]["namespace"] for one in found.get("items") or () if is_ours(one)})
+        return api.get(f"/api/v1{scope}/pods?{query}")

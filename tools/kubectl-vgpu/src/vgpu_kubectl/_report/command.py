@@ -83,6 +83,11 @@ def _label_remedy(label: str) -> str:
 
 
 def _notes(server: Prometheus, pieces: Sequence[Piece], label: str, namespace: str) -> Iterator[str]:
+    if server.is_discovered:
+        yield (
+            f"The data is from the Service {server.name}, which was found by its label. Anyone who can create Services can set "
+            "that label, so check the namespace, or pass --prometheus."
+        )
     yield from (f"The data may be partial. Prometheus warned: {one}" for one in sorted(server.warnings))
     names = {name for piece in pieces for within, name in piece.groups if namespace in ("", within)}
     if label and names and names <= {UNLABELED, UNLISTED}:

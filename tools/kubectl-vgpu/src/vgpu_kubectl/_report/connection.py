@@ -35,7 +35,9 @@ def open_prometheus(address: str, kubectl_flags: Sequence[str]) -> Iterator[Prom
         raise ApiFailed(f"invalid address of Prometheus; {_FORMS}, such as http://localhost:9090 or monitoring/prometheus:9090")
     else:
         with open_api(kubectl_flags) as api:
-            yield _at_service(api, address or _find_service(api))
+            server = _at_service(api, address or _find_service(api))
+            server.is_discovered = not address
+            yield server
 
 
 def _at_url(address: str, token: str) -> Prometheus:
@@ -74,7 +76,7 @@ def _parse_url(address: str) -> tuple[str, str]:
 
 
 def _find_service(api: Api) -> str:
-    """The Service that the Prometheus Operator creates in each namespace with a Prometheus."""
+    """The Service that the Prometheus Operator creates in each namespace with a Prometheus. A tenant can create one too."""
     try:
         services = list(api.list_all("services", labelSelector="operated-prometheus=true"))
     except Forbidden:
@@ -82,7 +84,7 @@ def _find_service(api: Api) -> str:
     found = [
         f"{one['metadata']['namespace']}/prometheus-operated:{one['spec']['ports'][0]['port']}"
         for one in services
-        if one["metadata"]["name"] == "prometheus-operated"
+        if one["metadata"]["name"] == "prometheus-operated" and one["spec"].get("ports")
     ]
     if not found:
         raise ApiFailed(f"found no Service of the Prometheus Operator; {_FORMS}")

@@ -23,12 +23,16 @@ class TooLarge(ApiFailed):
 
 
 class Prometheus:
-    """`get` returns the status and body for a path. `warnings` collects those of all responses. Each query raises ApiFailed."""
+    """`get` returns the status and body for a path. `warnings` collects those of all responses. Each query raises ApiFailed.
+
+    `is_discovered` means that the user did not choose this server.
+    """
 
     def __init__(
         self, get: Callable[[str], tuple[int, bytes]], *, name: str, login_advice: str, secrets: Iterable[str] = ()
     ) -> None:
         self.name = name
+        self.is_discovered = False
         self.warnings: set[str] = set()
         self._get = get
         self._login_advice = login_advice

@@ -25,6 +25,7 @@ from vgpu_kubectl.doctor._allocation_checks import Allocations
 from vgpu_kubectl.doctor._devices import dynamic_mig
 from vgpu_kubectl.doctor._restore_checks import Leftovers
 from vgpu_kubectl.doctor.finding import Finding, Verdict, good, note, wrong
+from vgpu_kubectl.doctor.lost_claims import LostClaims
 from vgpu_kubectl.errors import Forbidden, NotFound
 from vgpu_kubectl.installation import _enforcement, nodes
 from vgpu_kubectl.installation._autoscaler import examine_autoscaling
@@ -129,6 +130,8 @@ def _examine_classes(api: Api, names: set[str]) -> Iterator[Finding]:
 def _examine_policies(api: Api, installation: Installation | None) -> Iterator[Finding]:
     names = _names(items(api, f"{ADMISSION}/validatingadmissionpolicies"))
     found = [cluster_checks.check_policies(names)]
+    if found[0].verdict is Verdict.GOOD and cluster_checks.CLAIM_POLICY not in names:
+        found = [cluster_checks.NO_CLAIM_POLICY]
     if cluster_checks.EXTENSION_POLICY not in names:
         found += cluster_checks.check_without_extension_policy(api.list_everywhere("resourceslices"))
     if installation and _autoscaler_checks.removes_taint(installation) and _autoscaler_checks.POLICY not in names:
@@ -139,17 +142,19 @@ def _examine_policies(api: Api, installation: Installation | None) -> Iterator[F
 
 
 def _examine_claims(api: Api, version: str, installation: Installation | None) -> Iterator[Finding]:
-    """Leftover claims, and the schedulers that may allocate ours. Claims and pods are read once, and few are kept."""
+    """Leftover and lost claims, and the schedulers that may allocate ours. Claims and pods are read once, and few are kept."""
     ours: set[str] = set()
     of_second_schedulers: list[Object] = []
     now, services = datetime.now(UTC), node_checks.services_by_node(installation.pods if installation else ())
     served = {node for node, names in services.items() if "dra-plugin" in names} if installation else None
-    pods = _note_second_schedulers(api.list_everywhere("pods"), of_second_schedulers)
+    lost = LostClaims()
+    pods = lost.note_pods(_note_second_schedulers(api.list_everywhere("pods"), of_second_schedulers))
     allocations = Allocations(pods, api.list_everywhere("resourceslices"), served, now=now)
     leftovers = Leftovers(now)
 
     def read_claims() -> Iterator[Object]:
         for claim in api.in_full().list_everywhere("resourceclaims"):
+            lost.add(claim)
             if scheduler_checks.is_our_claim(claim):
                 ours.add(full_name(claim))
                 allocations.add(claim, knows_pods="pods" not in api.hidden)
@@ -157,11 +162,26 @@ def _examine_claims(api: Api, version: str, installation: Installation | None) -
             yield claim
 
     found = [*cluster_checks.check_claims(read_claims(), now=now), *allocations.findings(), *leftovers.findings()]
+    found += _examine_lost_claims(api, lost)
     yield from [one for one in found if one.verdict is not Verdict.GOOD] or found
     schedulers = list(scheduler_checks.read_schedulers(api.list_everywhere("deployments")))
     yield from scheduler_checks.check_schedulers(schedulers, scheduler_checks.group_pods(of_second_schedulers, ours), version)
     if "deployments" in api.hidden:
         yield _unchecked("the Deployments of second schedulers")
+
+
+def _examine_lost_claims(api: Api, lost: LostClaims) -> Iterator[Finding]:
+    """Sends no request unless a pod seems to have lost a claim."""
+    if lost.namespaces() and "resourceslices" not in api.hidden:
+        specs = (one["spec"] for one in api.list_everywhere("resourceslices"))
+        lost.keep_nodes({spec.get("nodeName", "") for spec in specs if spec.get("driver") == driver.NAME})
+    namespaces = lost.namespaces()
+    with suppress(Forbidden, NotFound):
+        if namespaces and "resourceclaims" in api.hidden:
+            namespaces &= {api.namespace}
+            # The first list is also empty if the user may not even list the claims of their own namespace.
+            next(api.list_all("resourceclaims", namespace=api.namespace, limit="1"), None)
+        yield from lost.findings(pod for namespace in namespaces for pod in api.list_all("pods", namespace=namespace))
 
 
 def _note_second_schedulers(pods: Iterable[Object], found: list[Object]) -> Iterator[Object]:

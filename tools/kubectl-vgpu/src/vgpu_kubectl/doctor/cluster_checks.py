@@ -16,6 +16,12 @@ from vgpu_state import driver
 DEVICE_CLASSES = ("gpu-manager", "mig-manager", "vgpu-manager")
 POLICIES = ("vgpu-manager-events", "vgpu-manager-requests", "vgpu-manager-slices")
 EXTENSION_POLICY = "vgpu-manager-extensions"
+CLAIM_POLICY = "vgpu-manager-claim-protection"
+# Only a note, because this command also checks releases before 0.3.0.
+NO_CLAIM_POLICY = note(
+    f"the admission policy {CLAIM_POLICY} is missing, so users can release the claim of a running pod and exceed their budget",
+    f"upgrade to 0.3.0 or later; if you have, {REINSTALL}",
+)
 OLDEST, FULL_SUPPORT = (1, 34, 0), (1, 36, 2)  # docs/reference/compatibility.md
 _PREFIX = "vgpu-manager-"
 _SOON = timedelta(minutes=5)
