@@ -36,7 +36,7 @@ class _Template:
 
 
 _TEMPLATES = {
-    "admission-policies": _Template("base", ("admission", "requests", "extensions", "uninstall"), _BASE_LABELS),
+    "admission-policies": _Template("base", ("admission", "requests", "claims", "extensions", "uninstall"), _BASE_LABELS),
     "mps-uninstall-warning": _Template("components/mps", ("uninstall",)),
     "nvidia-claims": _Template("components/nvidia-device-classes", ("admission",)),
     "old-dashboards": _Template("components/old-dashboards", ("rules",), _PROMETHEUS_LABELS),
@@ -45,7 +45,7 @@ _TEMPLATES = {
     "prometheus": _Template("components/prometheus", ("podmonitor", "alerts"), _PROMETHEUS_LABELS),
     "startup-taint": _Template("components/startup-taint", ("admission",)),
     "webhook-admission": _Template("components/webhook", ("admission", "budgets")),
-    "webhook-rbac": _Template("components/webhook", ("rbac",)),
+    "webhook-rbac": _Template("components/webhook", ("rbac", "writes")),
     "webhook-short-form": _Template("components/webhook", ("short-form",)),
     "without-nri": _Template("components/without-nri", ("admission",), _DIRECTORIES),
 }

@@ -79,6 +79,10 @@ def test_base_renders_alone_and_is_complete() -> None:
         *("ValidatingAdmissionPolicy vgpu-manager-extensions", "ValidatingAdmissionPolicyBinding vgpu-manager-extensions"),
         *("ValidatingAdmissionPolicy vgpu-manager-companions", "ValidatingAdmissionPolicyBinding vgpu-manager-companions"),
         *("ValidatingAdmissionPolicy vgpu-uninstall-warning", "ValidatingAdmissionPolicyBinding vgpu-uninstall-warning"),
+        "ValidatingAdmissionPolicy vgpu-manager-claim-protection",
+        "ValidatingAdmissionPolicyBinding vgpu-manager-claim-protection",
+        "ValidatingAdmissionPolicy vgpu-manager-device-plugin-events",
+        "ValidatingAdmissionPolicyBinding vgpu-manager-device-plugin-events",
     }
     assert objects["DaemonSet"]["metadata"]["namespace"] == objects["Namespace"]["metadata"]["name"] == "vgpu-manager"
     assert objects["DaemonSet"]["spec"]["selector"]["matchLabels"] == {

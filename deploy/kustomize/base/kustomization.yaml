@@ -7,6 +7,7 @@ resources:
   - rbac.yaml
   - admission.yaml
   - requests.yaml
+  - claims.yaml
   - extensions.yaml
   - uninstall.yaml
   - deviceclasses.yaml

@@ -154,6 +154,47 @@ spec:
   policyName: vgpu-manager-usage
   validationActions: [Deny]
 ---
+# device-plugin has this account in the Helm chart and on OpenShift. Alone it also runs on clusters without admission policies.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: vgpu-manager-device-plugin-events
+  labels:
+    app.kubernetes.io/name: vgpu-manager
+    app.kubernetes.io/part-of: vgpu-manager
+    {{- include "vgpu.labels" . | nindent 4 }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [events], operations: [CREATE]}
+  matchConditions:
+    - name: by-device-plugin
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:vgpu-device-plugin$')
+  variables:
+    - name: node
+      expression: request.userInfo.extra[?'authentication.kubernetes.io/node-name'][?0].orValue('')
+  validations:
+    - expression: >-
+        variables.node != '' && request.namespace == 'default' && [dyn(object)].all(event,
+        event.involvedObject.kind == 'Node' && event.involvedObject.name == variables.node &&
+        event.source.component == 'vgpu-device-plugin' && event.source.host == variables.node &&
+        event.reportingComponent == 'vgpu-device-plugin' && event.reportingInstance == variables.node)
+      message: device-plugin may create only Events about its own node that name vgpu-device-plugin and that node as their source
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: vgpu-manager-device-plugin-events
+  labels:
+    app.kubernetes.io/name: vgpu-manager
+    app.kubernetes.io/part-of: vgpu-manager
+    {{- include "vgpu.labels" . | nindent 4 }}
+spec:
+  policyName: vgpu-manager-device-plugin-events
+  validationActions: [Deny]
+---
 # Refuses a request for a GPU or a share of one that nobody can mean, such as `memory: 8192`, which is 8 KiB. Its author reads why
 # as the answer to `kubectl apply`. Without the policy the scheduler gives the least share, or finds no GPU and does not say why.
 #
@@ -283,6 +324,51 @@ metadata:
     {{- include "vgpu.labels" . | nindent 4 }}
 spec:
   policyName: vgpu-manager-short-form
+  validationActions: [Deny]
+---
+# Kubernetes keeps an allocated claim only by a finalizer, which the role `edit` can remove. Without its claim, a running pod keeps
+# its GPU, but the scheduler, quotas and budgets no longer count it.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: vgpu-manager-claim-protection
+  labels:
+    app.kubernetes.io/name: vgpu-manager
+    app.kubernetes.io/part-of: vgpu-manager
+    {{- include "vgpu.labels" . | nindent 4 }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [resource.k8s.io], apiVersions: [v1], resources: [resourceclaims], operations: [UPDATE]}
+  matchConditions:
+    # Also without a reservation: the scheduler adds the finalizer only when it allocates the claim.
+    - name: is-allocated
+      expression: oldObject.?status.?allocation.?devices.?results.orValue([]).exists(result, result.driver == 'manager.nvidia.com')
+    - name: removes-the-finalizer
+      expression: >-
+        'resource.kubernetes.io/delete-protection' in oldObject.metadata.?finalizers.orValue([]) &&
+        !('resource.kubernetes.io/delete-protection' in object.metadata.?finalizers.orValue([]))
+  validations:
+    # Schedulers, kube-controller-manager and cluster administrators can deallocate the claim anyway.
+    - expression: >-
+        ['update', 'patch'].exists(verb, authorizer.group('resource.k8s.io').resource('resourceclaims').subresource('status')
+        .namespace(request.namespace).name(request.name).check(verb).allowed())
+      reason: Forbidden
+      message: >-
+        this claim is allocated a GPU, so it must keep the finalizer resource.kubernetes.io/delete-protection; delete the pods in
+        its status.reservedFor, and Kubernetes removes the finalizer; to change its metadata, use kubectl apply instead of replace
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: vgpu-manager-claim-protection
+  labels:
+    app.kubernetes.io/name: vgpu-manager
+    app.kubernetes.io/part-of: vgpu-manager
+    {{- include "vgpu.labels" . | nindent 4 }}
+spec:
+  policyName: vgpu-manager-claim-protection
   validationActions: [Deny]
 ---
 # A claim with an Extension configuration changes the GPU limits of a running pod, so its author must be allowed to patch that pod.

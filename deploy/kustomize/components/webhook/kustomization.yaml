@@ -8,6 +8,7 @@ resources:
   - rbac.yaml
   - service.yaml
   - short-form.yaml
+  - writes.yaml
 components:
   - ../../order/before-site
   - ../../quota-name

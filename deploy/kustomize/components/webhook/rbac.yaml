@@ -1,4 +1,4 @@
-# What the webhook needs: it reads what is known of claims, and looks after its own certificate.
+# What the webhook needs: it reads what is known of claims, and maintains its own certificate. writes.yaml restricts its writes.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -37,7 +37,7 @@ _TOKEN_S = 24 * 3600
 
 def install(cluster: Cluster) -> None:
     """Creates what base has beside the DaemonSet. Bears repetition: an earlier module of tests may have done it."""
-    of_base = [f"base/{name}.yaml" for name in ("rbac", "admission", "requests", "extensions", "deviceclasses")]
+    of_base = [f"base/{name}.yaml" for name in ("rbac", "admission", "requests", "claims", "extensions", "deviceclasses")]
     for file in ("namespace/namespace.yaml", *of_base):
         for document in yaml.safe_load_all((_DEPLOY / file).read_text()):
             _create(cluster, document)

@@ -1,0 +1,151 @@
+# What the webhook may write, where RBAC allows too much. Like the policies of base, these match the name of the service account in
+# any namespace. They stay after a rollback with kubectl, so they must admit what earlier releases write.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: vgpu-manager-webhook-templates
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [resource.k8s.io], apiVersions: [v1], resources: [resourceclaimtemplates], operations: [CREATE, UPDATE, DELETE]}
+  matchConditions:
+    - name: by-the-webhook
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:vgpu-webhook$')
+  variables:
+    # `object` is null when a template is deleted.
+    - name: devices
+      expression: "object == null ? {} : dyn(object).spec.spec.?devices.orValue({})"
+  validations:
+    - expression: "[object, oldObject].all(template, template == null || template.metadata.name.matches('^vgpu-[0-9a-f]{16}$'))"
+      message: the webhook may write only ResourceClaimTemplates with a generated name, which is vgpu- and 16 hexadecimal digits
+      reason: Forbidden
+    - expression: object == null || request.namespace != 'kube-system'
+      message: the webhook may not create ResourceClaimTemplates in kube-system
+      reason: Forbidden
+    - expression: >-
+        !has(variables.devices.config) && variables.devices.?requests.orValue([]).all(r,
+        (has(r.exactly) ? [r.exactly] : r.firstAvailable).all(one,
+        one.deviceClassName in ['vgpu-manager', 'mig-manager'] && !one.?adminAccess.orValue(false)))
+      message: the webhook's templates may request only vgpu-manager and mig-manager, without a configuration or admin access
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: vgpu-manager-webhook-templates
+spec:
+  policyName: vgpu-manager-webhook-templates
+  validationActions: [Deny]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: vgpu-manager-webhook-quotas
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [resourcequotas/status], operations: [UPDATE]}
+  matchConditions:
+    - name: by-the-webhook
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:vgpu-webhook$')
+  variables:
+    - name: used
+      expression: dyn(object).?status.?used.orValue({})
+    - name: oldUsed
+      expression: dyn(oldObject).?status.?used.orValue({})
+  validations:
+    # A status update of a quota also stores the metadata. With an owner that does not exist, the quota would be deleted.
+    - expression: >-
+        dyn(object).?status.?hard == dyn(oldObject).?status.?hard &&
+        [dyn(object.metadata), dyn(oldObject.metadata)].all(metadata, metadata.all(field, field == 'managedFields' ||
+        dyn(object.metadata)[?field] == dyn(oldObject.metadata)[?field]))
+      message: the webhook may change only status.used of a ResourceQuota
+      reason: Forbidden
+    # Legacy resource names are configurable, so any extended resource can be one.
+    - expression: >-
+        [variables.used, variables.oldUsed].all(used, used.all(key, variables.used[?key] == variables.oldUsed[?key] ||
+        key.matches('^(manager[.]nvidia[.]com|(requests|limits)[.][^/]+)/') && !key.matches('[.](kubernetes|k8s)[.]io/')))
+      message: the webhook may change only the usage of extended resources in a ResourceQuota
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: vgpu-manager-webhook-quotas
+spec:
+  policyName: vgpu-manager-webhook-quotas
+  validationActions: [Deny]
+---
+# With other rules, the webhook could read, deny or mutate any object of the cluster.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: vgpu-manager-webhook-configurations
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [admissionregistration.k8s.io]
+        apiVersions: [v1]
+        resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations]
+        operations: [UPDATE]
+  matchConditions:
+    - name: by-the-webhook
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:vgpu-webhook$')
+  variables:
+    - name: entries
+      expression: dyn(object).?webhooks.orValue([])
+    - name: oldEntries
+      expression: dyn(oldObject).?webhooks.orValue([])
+  validations:
+    - expression: >-
+        object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences &&
+        object.metadata.?finalizers == oldObject.metadata.?finalizers
+      message: the webhook may not change the owners or finalizers of its webhook configurations
+      reason: Forbidden
+    # This iterates over the fields, so it covers those of later Kubernetes releases. Names are unique.
+    - expression: >-
+        variables.entries.map(entry, entry.name) == variables.oldEntries.map(entry, entry.name) &&
+        variables.entries.all(entry, variables.oldEntries.all(old, old.name != entry.name ||
+        [entry, old].all(one, one.all(field, field == 'clientConfig' || entry[?field] == old[?field])) &&
+        ['namespace', 'name', 'port'].all(field, entry.clientConfig.?service[?field] == old.clientConfig.?service[?field]) &&
+        entry.clientConfig.?url.orValue('').find('^https://[^/]*') == old.clientConfig.?url.orValue('').find('^https://[^/]*')))
+      message: the webhook may change only caBundle and the path in its webhook configurations
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: vgpu-manager-webhook-configurations
+spec:
+  policyName: vgpu-manager-webhook-configurations
+  validationActions: [Deny]
+---
+# RBAC cannot restrict names by a prefix, and other programs in the webhook's namespace may elect their leaders by Leases.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: vgpu-manager-webhook-leases
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [coordination.k8s.io], apiVersions: [v1], resources: [leases], operations: [CREATE, UPDATE, DELETE]}
+  matchConditions:
+    - name: by-the-webhook
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:vgpu-webhook$')
+  validations:
+    - expression: >-
+        [object, oldObject].all(lease, lease == null || lease.metadata.name.matches('^(gpu-budget|legacy-quota|short-form-quota)-'))
+      message: the webhook may write only the Leases of GPU budgets and quotas
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: vgpu-manager-webhook-leases
+spec:
+  policyName: vgpu-manager-webhook-leases
+  validationActions: [Deny]
