@@ -476,7 +476,7 @@ def test_the_webhook_may_write_only_its_own_objects_and_what_has_the_api_server_
 
 def test_packing_fails_open_and_follows_the_conversion_of_legacy_names() -> None:
     (packing,) = _documents(WEBHOOK.parent / "packing/admission.yaml")
-    (legacy,) = _documents(WEBHOOK.parent / "old-names/admission.yaml")
+    legacy, *_ = _documents(WEBHOOK.parent / "old-names/admission.yaml")
     short_form = _documents(WEBHOOK / "short-form.yaml")[0]
 
     assert legacy["metadata"]["name"] < short_form["metadata"]["name"] < packing["metadata"]["name"]

@@ -305,6 +305,18 @@ spec:
         apiVersions: [v1]
         resources: [pods]
         operations: [CREATE]
+  variables:
+    # The containers that were sent with the short form, and have lost both it and the record of its conversion. The webhook cannot
+    # recognize them. `managedFields` lists what the client sent, and admission does not change it.
+    - name: lost
+      expression: >-
+        (object.spec.containers + object.spec.?initContainers.orValue([])).filter(container,
+        dyn(object.metadata).?managedFields.orValue([]).exists(entry, ['f:containers', 'f:initContainers'].exists(kind,
+        entry.?fieldsV1[?'f:spec'][?kind][?('k:{"name":"' + container.name + '"}')][?'f:resources'][?'f:limits'].orValue({})
+        .exists(key, key == 'f:manager.nvidia.com/memory'))) &&
+        !dyn(container).?resources.?limits.orValue({}).exists(name, name.startsWith('manager.nvidia.com/')) &&
+        !object.metadata.?annotations[?'manager.nvidia.com/short-form'].orValue('').contains('"' + container.name + '":') &&
+        dyn(container).?resources.?claims.orValue([]).size() == 0)
   validations:
     - expression: >-
         !(object.spec.containers + object.spec.?initContainers.orValue([])).exists(container,
@@ -312,7 +324,12 @@ spec:
       message: >-
         manager.nvidia.com/memory was not converted to a claim, so the pod would get no GPU; that needs components/webhook (Helm:
         components.webhook=true), which skips kube-system, its own namespace, and namespaces with the label
-        manager.nvidia.com/webhook=off; use another namespace, or a ResourceClaimTemplate: docs/use/claims.md
+        manager.nvidia.com/webhook=off, and misses limits that a later mutating webhook adds; use another namespace, or a
+        ResourceClaimTemplate: docs/use/claims.md
+    - expression: variables.lost.size() == 0
+      messageExpression: >-
+        'container ' + variables.lost[0].name + ' would run without its GPU share; another mutating webhook has probably removed ' +
+        'its limits or claims; update that webhook, or exclude this pod from it: docs/operate/webhook.md#other-webhooks'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -43,9 +43,11 @@ webhooks:
     namespaceSelector: *not-the-system
     matchConditions:
       # The scheduler generates a claim for extended resources. Those that may be MIG devices are subject to the search limit.
+      # `managedFields` lists the claims that the client sent, also if another webhook has dropped them.
       - name: has-claims
         expression: >-
           object.spec.?resourceClaims.orValue([]).size() > 0 ||
+          object.metadata.?managedFields.orValue([]).exists(entry, entry.?fieldsV1[?'f:spec'][?'f:resourceClaims'].hasValue()) ||
           (object.spec.containers + object.spec.?initContainers.orValue([])).exists(one,
           one.?resources.?limits.orValue({}).exists(name, name.matches('^deviceclass[.]resource[.]kubernetes[.]io/|/.*mig')))
     rules:
@@ -127,7 +129,7 @@ webhooks:
       - {apiGroups: [apps], apiVersions: [v1], resources: [daemonsets, deployments, replicasets, statefulsets], operations: [CREATE, UPDATE]}
       - {apiGroups: [batch], apiVersions: [v1], resources: [cronjobs, jobs], operations: [CREATE, UPDATE]}
       - {apiGroups: [""], apiVersions: [v1], resources: [replicationcontrollers], operations: [CREATE, UPDATE]}
-  # Enforces ResourceQuotas on legacy resource names. Matches only pods that components/old-names has converted.
+  # For pods that components/old-names has converted: rejects one that has lost its claims, and enforces ResourceQuotas.
   - name: old-names-quota.manager.nvidia.com
     admissionReviewVersions: [v1]
     sideEffects: NoneOnDryRun
@@ -136,9 +138,12 @@ webhooks:
     clientConfig:
       service: {name: vgpu-webhook, namespace: {{ quote .Release.Namespace }}}
     namespaceSelector: *not-the-system
-    objectSelector:
-      matchExpressions:
-        - {key: manager.nvidia.com/old-names, operator: Exists}
+    matchConditions:
+      # Another webhook may have dropped either of the two.
+      - name: was-converted
+        expression: >-
+          'manager.nvidia.com/old-names' in object.metadata.?labels.orValue({}) ||
+          'manager.nvidia.com/old-names' in object.metadata.?annotations.orValue({})
     rules:
       - apiGroups: [""]
         apiVersions: [v1]
@@ -203,7 +208,7 @@ webhooks:
       - {apiGroups: [apps], apiVersions: [v1], resources: [daemonsets, deployments, replicasets, statefulsets], operations: [CREATE, UPDATE]}
       - {apiGroups: [batch], apiVersions: [v1], resources: [cronjobs, jobs], operations: [CREATE, UPDATE]}
       - {apiGroups: [""], apiVersions: [v1], resources: [pods, replicationcontrollers], operations: [CREATE, UPDATE]}
-  # Enforces ResourceQuotas on the resources of the short form. Matches only pods that were converted from it.
+  # For pods that were converted from the short form: rejects one that has lost its claims, and enforces ResourceQuotas.
   - name: short-form-quota.manager.nvidia.com
     admissionReviewVersions: [v1]
     sideEffects: NoneOnDryRun
@@ -212,9 +217,12 @@ webhooks:
     clientConfig:
       service: {name: vgpu-webhook, namespace: {{ quote .Release.Namespace }}}
     namespaceSelector: *not-the-system
-    objectSelector:
-      matchExpressions:
-        - {key: manager.nvidia.com/short-form, operator: Exists}
+    matchConditions:
+      # Another webhook may have dropped either of the two.
+      - name: was-converted
+        expression: >-
+          'manager.nvidia.com/short-form' in object.metadata.?labels.orValue({}) ||
+          'manager.nvidia.com/short-form' in object.metadata.?annotations.orValue({})
     rules:
       - apiGroups: [""]
         apiVersions: [v1]

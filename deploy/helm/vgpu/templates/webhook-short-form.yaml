@@ -19,7 +19,7 @@ webhooks:
     sideEffects: NoneOnDryRun
     # An unconverted pod would get no GPU. Its controller retries until the webhook is back.
     failurePolicy: Fail
-    # A LimitRange or another webhook may add these resources.
+    # A LimitRange or another webhook may add these resources, and another webhook may drop the claims.
     reinvocationPolicy: IfNeeded
     timeoutSeconds: 10
     clientConfig:
@@ -33,15 +33,25 @@ webhooks:
       - name: is-new-or-was-converted
         expression: request.operation == 'CREATE' || 'manager.nvidia.com/short-form' in oldObject.metadata.?labels.orValue({})
       # No other pod waits for the webhook. Misspelt and misplaced resources match too, so that they get an error. 0 means no GPU.
-      # The last clause matches a converted pod that is created again, with a nodeName or with the affinity made of one.
+      # The last clause matches converted pods. A new one is a copy, or has come back from another webhook that may have dropped its
+      # claims. An update matches if it changes the number of claims, extended resources or their tolerations. So updates of labels,
+      # finalizers and scheduling gates do not wait for the webhook.
       - name: has-the-short-form
         expression: &short-form >-
           [object.spec.?jobTemplate.orValue(object).spec.?template.orValue(object)].exists(pod,
           ([pod.spec] + pod.spec.?containers.orValue([]) + pod.spec.?initContainers.orValue([])).exists(holder,
           [holder.?resources.?limits.orValue({}), holder.?resources.?requests.orValue({})].exists(names,
           names.exists(name, name.startsWith('manager.nvidia.com/') && names[name] != '0')))) ||
-          request.operation == 'CREATE' && request.resource.resource == 'pods' && object.metadata.?annotations.orValue({}).exists(key,
-          key == 'manager.nvidia.com/short-form-node' || key == 'manager.nvidia.com/short-form' && has(object.spec.nodeName))
+          request.resource.resource == 'pods' && (request.operation == 'CREATE' ?
+          object.metadata.?annotations.orValue({}).exists(key, key in ['manager.nvidia.com/short-form', 'manager.nvidia.com/short-form-node']) ||
+          has(object.spec.nodeName) &&
+          object.spec.?resourceClaims.orValue([]).exists(one, one.?resourceClaimTemplateName.orValue('').matches('^vgpu-[0-9a-f]{16}$')) :
+          [[object, oldObject].map(pod, (pod.spec.?containers.orValue([]) + pod.spec.?initContainers.orValue([])).map(container,
+          [container.?resources.?claims.orValue([]).size(),
+          container.?resources.?limits.orValue({}).filter(name, name.contains('/')).size()]) +
+          [[pod.spec.?resourceClaims.orValue([]).size(), pod.spec.?tolerations.orValue([]).filter(toleration,
+          oldObject.metadata.?annotations[?'manager.nvidia.com/short-form'].orValue('')
+          .contains('"' + toleration.?key.orValue('') + '"')).size()]])].exists(counts, counts[0] != counts[1]))
     rules:
       - apiGroups: [""]
         apiVersions: [v1]
@@ -119,7 +129,7 @@ rules:
   - apiGroups: [""]
     resources: [resourcequotas/status]
     verbs: [update]
-  # To explain why a LimitRange rejects converted pods.
+  # To recognize the defaults of a LimitRange, and to explain why one rejects converted pods.
   - apiGroups: [""]
     resources: [limitranges]
     verbs: [list]

@@ -93,6 +93,8 @@ class App:
         )
         has_packing = partial(self._entries.has_subject, "packing")
         metadata = MetadataJudge(self._cluster, legacy_resources=self._config.old_names.resources, has_packing=has_packing)
+        legacy_quota = QuotaJudge(self._api, self._quota_usage, self._quota_status, self._config.namespace)
+        short_quota = QuotaJudge(self._api, self._short_usage, self._short_status, self._config.namespace)
         return {
             "claims": claims,
             "nvidia-claims": ClaimTranslation(self._cluster),
@@ -104,10 +106,10 @@ class App:
             "metadata": metadata,
             "old-names": self._old_names.judge,
             "old-names-workloads": self._old_names.judge_workload,
-            "old-names-quota": QuotaJudge(self._api, self._quota_usage, self._quota_status, self._config.namespace),
+            "old-names-quota": partial(self._old_names.validate_final, legacy_quota),
             "short-form": self._short_form.judge,
             "short-form-workloads": self._short_form.judge_workload,
-            "short-form-quota": QuotaJudge(self._api, self._short_usage, self._short_status, self._config.namespace),
+            "short-form-quota": partial(self._short_form.validate_final, short_quota),
             "packing": self._steering.judge,
             "packing-workloads": self._steering.judge_workload,
             "topology": ClaimGrouping(self._cluster, self._config.topology_policy),

@@ -17,7 +17,7 @@ from vgpu_testkit.webhook.legacy import patched, pod
 from vgpu_testkit.webhook.objects import creation, metadata, update
 from vgpu_testkit.webhook.slices import Object, gpu, slice_of
 from vgpu_webhook.old_names.judge import OldNames, _ShortForm
-from vgpu_webhook.old_names.policy._recreation import plan_rescheduling, plan_template
+from vgpu_webhook.old_names.policy._recreation import plan_template, rescheduled
 from vgpu_webhook.old_names.policy._short_rules import SETTINGS, explain_rejection
 from vgpu_webhook.old_names.policy.pod_changes import Changes, Circumstances, plan_changes
 from vgpu_webhook.old_names.quota.judge import QuotaJudge
@@ -206,7 +206,7 @@ def test_restored_pod_gets_its_template_and_is_scheduled_again() -> None:
     (template,), stored = changes(document).templates, converted(document)
     stored["metadata"]["namespace"], stored["spec"]["nodeName"] = "lab", "node-a"
 
-    restored = patched(stored, plan_rescheduling(stored, MARK))
+    restored = rescheduled(stored, MARK)
 
     assert plan_template(stored, template["metadata"]["name"], GIVEN) == template
     assert ("nodeName" in restored["spec"], restored["metadata"]["annotations"][f"{MARK}-node"]) == (False, "node-a")

@@ -13,13 +13,13 @@ from vgpu_kube.errors import ApiAway, ApiRefused
 from vgpu_kube.pods._short_form import generated_templates
 from vgpu_kube.requests.asked import Kind
 from vgpu_state.errors import MalformedInput
-from vgpu_webhook.admission import Answer, Document, Review
+from vgpu_webhook.admission import Answer, Document, Judge, Review
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.cluster.workloads import as_warnings, pod_of
 from vgpu_webhook.old_names._missing_templates import MissingTemplates
-from vgpu_webhook.old_names.policy import _short_rules
-from vgpu_webhook.old_names.policy._recreation import plan_rescheduling, plan_template
-from vgpu_webhook.old_names.policy.differences import explain_limit_range, explain_opt_outs
+from vgpu_webhook.old_names.policy import _short_rules, limit_ranges, lost_claims
+from vgpu_webhook.old_names.policy._recreation import plan_patch, plan_template, rescheduled
+from vgpu_webhook.old_names.policy.differences import _of_node_name, explain_limit_range, explain_opt_outs
 from vgpu_webhook.old_names.policy.pod_changes import Changes, Circumstances, plan_changes
 from vgpu_webhook.old_names.policy.pod_edits import plan_repetition
 from vgpu_webhook.old_names.policy.settings import DEFAULTS, Settings
@@ -51,9 +51,17 @@ class OldNames:
 
     async def judge(self, review: Review) -> Answer:
         """The pod with claims. A pod without legacy names, such as one that is already converted, keeps its resources."""
+        if review.resource == "pods/resize":
+            return await self._resize(review)
         if review.operation == "UPDATE":
-            return Answer(patch=plan_repetition(review.object, review.old_object, self._settings))
-        return await self._convert(review)
+            return self._update(review.object, review.old_object)
+        answer, _ = await self._convert(review)
+        return answer
+
+    async def validate_final(self, quota: Judge, review: Review) -> Answer:
+        """Rejects a new pod that has lost a share after its conversion. `quota` decides on any other."""
+        errors = tuple(lost_claims.explain_loss(review.object, self._settings))
+        return Answer(refusals=errors) if errors else await quota(review)
 
     async def judge_workload(self, review: Review) -> Answer:
         """Warnings about the conversion of a workload's pods. Changes nothing."""
@@ -72,21 +80,43 @@ class OldNames:
         async with run.beside({"missing templates": self._missing.serve(is_installed)}):
             await self._templates.serve()
 
-    async def _convert(self, review: Review) -> Answer:
+    async def _convert(self, review: Review) -> tuple[Answer, Changes | None]:
         try:
-            changes = plan_changes(review.object, review.namespace, self._circumstances())
-            if changes is None:
-                return Answer(patch=plan_rescheduling(review.object, self._settings.mark))
-            if conflicts := await self._limit_range_errors(review.namespace, changes.removed):
-                return Answer(refusals=conflicts)
-            await self._ensure_templates(changes, is_dry_run=review.is_dry_run)
+            return await self._convert_or_raise(review)
         except MalformedInput as exc:
-            return Answer(refusals=(str(exc),))
+            error = str(exc)
         except ApiRefused as exc:
-            return Answer(refusals=(f"cannot create a claim for the pod's GPUs: {exc.reason}",))
+            error = f"cannot create a claim for the pod's GPUs: {exc.reason}"
         except ApiAway as exc:
-            return Answer(refusals=(f"cannot create a claim for the pod's GPUs yet, try again: {exc}",))
-        return Answer(patch=changes.patch, warnings=(*changes.remarks, *self._of_cluster(review)))
+            error = f"cannot create a claim for the pod's GPUs yet, try again: {exc}"
+        return Answer(refusals=(error,)), None
+
+    async def _convert_or_raise(self, review: Review) -> tuple[Answer, Changes | None]:
+        written, settings = review.object, self._settings
+        ranges: Sequence[Document] = ()
+        with suppress(ApiAway, ApiRefused):  # the API server enforces their bounds anyway, but with a vaguer message
+            ranges = await self._limit_ranges(review.namespace)
+        pod = lost_claims.repaired(rescheduled(written, settings.mark), settings, limit_ranges.read_defaults(ranges, settings))
+        warnings = (*_of_node_name(written["spec"], pod["spec"]), *lost_claims.explain_repair(written, pod, settings))
+        changes = plan_changes(pod, review.namespace, self._circumstances())
+        if changes is None:
+            return Answer(patch=tuple(plan_patch(written, pod)), warnings=warnings), None
+        if conflicts := tuple(error for one in ranges for error in explain_limit_range(one, changes.removed)):
+            return Answer(refusals=conflicts), None
+        await self._ensure_templates(changes, is_dry_run=review.is_dry_run)
+        return Answer(patch=changes.patch, warnings=(*warnings, *changes.remarks, *self._of_cluster(review))), changes
+
+    def _update(self, pod: Document, stored: Document) -> Answer:
+        return Answer(patch=plan_repetition(pod, stored, self._settings))
+
+    async def _resize(self, review: Review) -> Answer:
+        try:
+            defaults = limit_ranges.read_defaults(await self._limit_ranges(review.namespace), self._settings)
+        except (ApiAway, ApiRefused) as exc:
+            return Answer(refusals=(f"cannot read the LimitRanges of namespace {review.namespace}, try again: {exc}",))
+        pod, stored = review.object, review.old_object
+        answer = self._update(limit_ranges.without_defaults(pod, stored, defaults), stored)
+        return replace(answer, warnings=tuple(limit_ranges.explain_ignored(pod, stored, defaults, self._settings.mark)))
 
     async def _ensure_templates(self, changes: Changes, *, is_dry_run: bool) -> None:
         for template in changes.templates:
@@ -95,12 +125,8 @@ class OldNames:
     def _of_cluster(self, review: Review) -> list[str]:
         return [*self._opt_outs(review), *self._without_shares()]
 
-    async def _limit_range_errors(self, namespace: str, removed: frozenset[str]) -> tuple[str, ...]:
-        try:
-            found = await self._api.request("GET", f"/api/v1/namespaces/{namespace}/limitranges")
-        except (ApiAway, ApiRefused):
-            return ()  # the API server rejects such a pod anyway, but says only that it has no limit
-        return tuple(error for one in found["items"] for error in explain_limit_range(one, removed))
+    async def _limit_ranges(self, namespace: str) -> list[Document]:
+        return list((await self._api.request("GET", f"/api/v1/namespaces/{namespace}/limitranges"))["items"])
 
     def _opt_outs(self, review: Review) -> list[str]:
         labelled = (review.object, self._namespaces.get("", review.namespace) or {})
@@ -140,16 +166,11 @@ class _ShortForm(OldNames):
         super().__init__(api, cluster, unit_mib=1, settings=_short_rules.SETTINGS)
         self._validate = validate
 
-    async def judge(self, review: Review) -> Answer:
-        if review.operation == "UPDATE" and (errors := tuple(_short_rules.explain_change(review.object, review.old_object))):
-            return Answer(refusals=errors)
-        return await super().judge(review)
-
     async def judge_workload(self, review: Review) -> Answer:
         """Includes the errors of the pod validator, which sees no claims in the workload itself."""
         pod = pod_of(review.object)
-        answer = await self._convert(replace(review, object=pod, is_dry_run=True))
-        if not answer.refusals and (changes := plan_changes(pod, review.namespace, self._circumstances())):
+        answer, changes = await self._convert(replace(review, object=pod, is_dry_run=True))
+        if changes:
             spec = next(one["value"] for one in changes.patch if one["path"] == "/spec")
             answer = replace(answer, refusals=(await self._validate({**pod, "spec": spec}, changes.templates)).refusals)
         return as_warnings(answer)
@@ -157,6 +178,10 @@ class _ShortForm(OldNames):
     async def serve(self, is_installed: Callable[[], bool] = lambda: False) -> None:
         """Recreates missing templates, until cancelled. `OldNames` deletes the unused ones of both."""
         await self._missing.serve(is_installed)
+
+    def _update(self, pod: Document, stored: Document) -> Answer:
+        errors = tuple(_short_rules.explain_change(pod, stored))
+        return Answer(refusals=errors) if errors else super()._update(pod, stored)
 
     async def _ensure_templates(self, changes: Changes, *, is_dry_run: bool) -> None:
         for template in changes.templates:

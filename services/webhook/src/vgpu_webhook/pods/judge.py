@@ -25,6 +25,7 @@ from vgpu_webhook.cluster.workloads import as_warnings, pod_of
 from vgpu_webhook.pods.found import Finder
 from vgpu_webhook.pods.policy._mps import explain_mps
 from vgpu_webhook.pods.policy._replicas import explain_replicas
+from vgpu_webhook.pods.policy.dropped_claims import explain_dropped_entries, explain_dropped_references
 from vgpu_webhook.pods.policy.hotplug import explain_privileges
 from vgpu_webhook.pods.policy.pod_rules import Place, faults_beside, faults_of_pod
 from vgpu_webhook.pods.policy.used_claims import UsedClaim, gpus_beside_claims
@@ -49,7 +50,8 @@ class PodJudge:
         planned = [template for plan in planners for template in plan(document)] if review.is_dry_run else []
         claims = await self._finder.claims_of(pod, document, planned=planned)
         faults = [*await self._faults(pod, document, claims), *self._explain_search(document, claims)]
-        return _answer(faults, self._warnings(document, claims))
+        faults += explain_dropped_references(document, claims)
+        return _answer(faults, chain(explain_dropped_entries(document), self._warnings(document, claims)))
 
     async def judge_workload(self, review: Review) -> Answer:
         """Warns about the pods of a workload. Other pods on its claims are ignored, because its new pods may replace them."""

@@ -30,7 +30,12 @@ _TEMPLATE_NAME = re.compile(r"vgpu-[0-9a-f]{16}")
 
 def written_limits(pod: Document) -> Mapping[str, Document]:
     """The limits of the containers that got a share by the short form, such as `{"main": {MEMORY: "8Gi"}}`."""
-    return {name: one for name, one in read_record(pod, MARK).items() if "0" not in (one.get(MEMORY, "0"), one.get(COUNT))}
+    return {name: one for name, one in read_record(pod, MARK).items() if is_share(one)}
+
+
+def is_share(limits: Document) -> bool:
+    """Whether a container with these limits gets a share."""
+    return "0" not in (limits.get(MEMORY, "0"), limits.get(COUNT))
 
 
 def read_record(pod: Document, mark: str) -> Mapping[str, Document]:

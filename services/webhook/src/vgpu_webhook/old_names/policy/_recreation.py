@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.pods._short_form import generated_templates
 from vgpu_kube.pods.legacy_names import HAMI, HAMI_SCHEDULER
+from vgpu_kube.pods.managed_fields import sent_fields
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Document
 from vgpu_webhook.old_names.policy.node_choice import _pin_key, _pin_record, _unpinned, pinned_by_affinity
@@ -12,21 +15,28 @@ from vgpu_webhook.old_names.policy.pod_changes import Circumstances, plan_change
 from vgpu_webhook.old_names.policy.pod_edits import KINDS, MARK, recorded_limits
 
 
-def plan_rescheduling(pod: Document, mark: str = MARK) -> tuple[Document, ...]:
-    """The patch that makes the affinity of a converted pod follow its `nodeName`.
+def rescheduled(pod: Document, mark: str = MARK) -> Document:
+    """The converted pod with an affinity that follows its `nodeName`.
 
-    An exported pod has a `nodeName`, but only the scheduler allocates its new claims. A backup tool removes `nodeName`, because
-    the node may not exist, but not the affinity that was made of it.
+    An exported pod has a `nodeName`, but only the scheduler allocates its new claims. So has the copy that `kubectl debug` makes,
+    which lacks the annotations. A backup tool removes `nodeName`, because the node may not exist, but not the affinity.
     """
     spec, annotations = pod["spec"], dict(pod["metadata"].get("annotations") or {})
-    if mark not in annotations or not generated_templates(spec) or not (spec.get("nodeName") or _has_lost_node_name(pod, mark)):
-        return ()
+    if not generated_templates(spec) or not (spec.get("nodeName") or _has_lost_node_name(pod, mark)):
+        return pod
     if node := annotations.pop(_pin_key(mark), None):
         spec = _unpinned(spec, node)
-    return (
-        {"op": "add", "path": "/metadata/annotations", "value": annotations | _pin_record(spec, mark)},
-        {"op": "replace", "path": "/spec", "value": pinned_by_affinity(spec)},
-    )
+    metadata = {**pod["metadata"], "annotations": annotations | _pin_record(spec, mark)}
+    return {**pod, "metadata": metadata, "spec": pinned_by_affinity(spec)}
+
+
+def plan_patch(pod: Document, changed: Document) -> Iterator[Document]:
+    """The JSON Patch that gives the pod the labels, annotations and spec of `changed`."""
+    for field in ("labels", "annotations"):
+        if (value := changed["metadata"].get(field)) != pod["metadata"].get(field):
+            yield {"op": "add", "path": f"/metadata/{field}", "value": value}
+    if changed["spec"] != pod["spec"]:
+        yield {"op": "replace", "path": "/spec", "value": changed["spec"]}
 
 
 def plan_template(pod: Document, name: str, given: Circumstances) -> Document:
@@ -47,12 +57,9 @@ def plan_template(pod: Document, name: str, given: Circumstances) -> Document:
 
 
 def _has_lost_node_name(pod: Document, mark: str) -> bool:
-    """False in a reinvocation. `managedFields` lists what the client sent, and not what admission has changed."""
-    sent = (one.get("fieldsV1") or {} for one in pod["metadata"].get("managedFields") or ())
-    return any(
-        f"f:{_pin_key(mark)}" in one.get("f:metadata", {}).get("f:annotations", ()) and "f:nodeName" not in one.get("f:spec", ())
-        for one in sent
-    )
+    """False in a reinvocation, where admission and not the client has added the annotation."""
+    has_record = f"f:{_pin_key(mark)}" in sent_fields(pod, "f:metadata", "f:annotations")
+    return has_record and "f:nodeName" not in sent_fields(pod, "f:spec")
 
 
 def _unconverted(pod: Document, mark: str) -> Document:

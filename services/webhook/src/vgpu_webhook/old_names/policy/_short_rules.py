@@ -114,7 +114,7 @@ def explain_annotations(metadata: JsonObject, users: Sequence[User]) -> Iterator
 def explain_change(pod: Document, before: Document) -> Iterator[str]:
     """Errors for an update with other amounts. The API server would print only a diff of the whole spec."""
     recorded = pod_edits.recorded_limits(JsonObject(doc=before), MARK)
-    for who, limits in pod_edits._asked(JsonObject(doc=pod), SETTINGS).items():
+    for who, limits in pod_edits.added_limits(JsonObject(doc=pod), JsonObject(doc=before), SETTINGS).items():
         for name, amount in limits.items():
             if amount != (old := recorded.get(who, {}).get(name, "unset")):
                 can_resize = name in recorded.get(who, {}) and name != COUNT

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from vgpu_kube.documents import JsonObject
@@ -26,6 +26,24 @@ def containers_of(pod: JsonObject) -> list[JsonObject]:
     return [container for kind in KINDS for container in pod.inner("spec").entries(kind)]
 
 
+def limits_by_container(pod: JsonObject) -> Mapping[str, Document]:
+    return {one.text("name"): limits_of(one).doc for one in containers_of(pod)}
+
+
+def map_containers(spec: Document, change: Callable[[Document], Document]) -> dict[str, Any]:
+    """The pod spec with each container changed."""
+    return {**spec, **{kind: [change(one) for one in spec[kind]] for kind in KINDS if spec.get(kind)}}
+
+
+def generated_claims(pod: JsonObject) -> Mapping[str, set[str]]:
+    """For each container, the entries of `spec.resourceClaims` that it uses and that a conversion has added."""
+    generated = _short_form.generated_templates(pod.inner("spec").doc).keys()
+    return {
+        one.text("name"): generated & {claim.text("name") for claim in one.inner("resources").entries("claims")}
+        for one in containers_of(pod)
+    }
+
+
 def kind_of(container: JsonObject) -> ContainerKind:
     """The kind of a container that `containers_of` has returned."""
     if not container.path.startswith("spec.initContainers"):
@@ -38,7 +56,13 @@ def find_asking(pod: JsonObject, settings: Settings = DEFAULTS) -> list[tuple[Js
     annotations, containers = pod.inner("metadata").inner("annotations").doc, containers_of(pod)
     has_scheduler = pod.inner("spec").text_or_none("schedulerName") in (HAMI_SCHEDULER, settings.scheduler)
     is_for_hami = has_scheduler or means_hami(containers, annotations, settings)
-    return [(one, names) for one in containers if (names := names_in(one, is_for_hami=is_for_hami, settings=settings))]
+    # The conversion removes the other signs of HAMi, and a LimitRange may then add the count again.
+    were_hami = {name for name, limits in recorded_limits(pod, settings.mark).items() if settings.hami.count in limits}
+    return [
+        (one, names)
+        for one in containers
+        if (names := names_in(one, is_for_hami=is_for_hami or one.text("name") in were_hami, settings=settings))
+    ]
 
 
 def has_legacy_scheduler(pod: JsonObject, settings: Settings) -> bool:
@@ -51,17 +75,27 @@ def recorded_limits(pod: JsonObject, mark: str = MARK) -> Mapping[str, Document]
 
 
 def converted_limits(pod: JsonObject, mark: str = MARK) -> Mapping[str, Document]:
-    """The `recorded_limits` of the containers that have their claim already.
+    """The `recorded_limits` of the containers that have their claim already. A copy of a pod may have claims but no record.
 
     The API server calls the webhook again if a LimitRange or another webhook adds legacy names after the conversion.
     """
-    with_claims = {one.text("name") for one in containers_of(pod) if one.inner("resources").has("claims")}
-    return {name: limits for name, limits in recorded_limits(pod, mark).items() if name in with_claims}
+    recorded = recorded_limits(pod, mark)
+    return {name: recorded.get(name, {}) for name, used in generated_claims(pod).items() if used}
 
 
 def asked_text(pod: JsonObject, settings: Settings = DEFAULTS) -> str:
     """What the containers of the pod ask for by old names."""
-    return json.dumps({**_asked(pod, settings), **converted_limits(pod, settings.mark)}, sort_keys=True)
+    asked = {**_asked(pod, settings), **converted_limits(pod, settings.mark)}
+    return json.dumps({name: limits for name, limits in asked.items() if limits}, sort_keys=True)
+
+
+def added_limits(pod: JsonObject, stored: JsonObject, settings: Settings) -> Mapping[str, Document]:
+    """The GPU limits of an update by container, except the amounts of 0 that the stored pod has too."""
+    before = limits_by_container(stored)
+    return {
+        who: {name: amount for name, amount in limits.items() if not amount == "0" == before.get(who, {}).get(name)}
+        for who, limits in _asked(pod, settings).items()
+    }
 
 
 def spec_without_old_names(pod: JsonObject, settings: Settings = DEFAULTS) -> dict[str, Any]:
@@ -87,9 +121,9 @@ def plan_repetition(pod: Document, before: Document, settings: Settings = DEFAUL
     root, stored = JsonObject(doc=pod), JsonObject(doc=before)
     recorded = recorded_limits(stored, settings.mark)
     # The record can have more than the manifest: the defaults of a LimitRange, and injected containers.
-    if not all(limits.items() <= recorded.get(name, {}).items() for name, limits in _asked(root, settings).items()):
+    if not all(limits.items() <= recorded.get(name, {}).items() for name, limits in added_limits(root, stored, settings).items()):
         return ()
-    spec, old = spec_without_old_names(root, settings), stored.inner("spec").doc
+    spec, old = _with_plugin_changes(spec_without_old_names(root, settings), root, stored, settings), stored.inner("spec").doc
     if (affinity := old.get("affinity")) is not None:
         pinned = pinned_by_affinity(spec)
         # Only the node affinity is compared: components/packing adds a pod affinity, and restores it after this webhook.
@@ -98,6 +132,29 @@ def plan_repetition(pod: Document, before: Document, settings: Settings = DEFAUL
         elif pod["spec"].get("affinity") == affinity:  # earlier releases kept legacy labels in it
             spec["affinity"] = affinity
     return (*_lost_marks(root, stored, settings.mark), {"op": "replace", "path": "/spec", "value": _with_claims_of(old, spec)})
+
+
+def _with_plugin_changes(spec: Document, pod: JsonObject, stored: JsonObject, settings: Settings) -> dict[str, Any]:
+    """The spec with what Kubernetes' admission plugins have left in the stored pod. An update must not remove it.
+
+    LimitRanger adds defaults of 0 after the conversion. PodNodeSelector and RuntimeClass add their node labels again, which may
+    be legacy ones. ExtendedResourceToleration tolerates each resource, but does so again only if the update has the resource.
+    """
+    old, before, recorded = stored.inner("spec").doc, limits_by_container(stored), recorded_limits(stored, settings.mark)
+
+    def with_zeros(container: Document) -> Document:
+        limits, resources = before.get(container["name"], {}), container.get("resources") or {}
+        zeros = {name: "0" for name in settings.resources if limits.get(name) == "0"}
+        amounts = {kind: {**zeros, **(resources.get(kind) or {})} for kind in ("limits", "requests") if zeros}
+        return {**container, "resources": {**resources, **amounts}}
+
+    changed = map_containers(spec, with_zeros)
+    if labels := dict(pod.inner("spec").inner("nodeSelector").doc.items() & (old.get("nodeSelector") or {}).items()):
+        changed["nodeSelector"] = {**spec["nodeSelector"], **labels}
+    names, tolerations = {name for limits in recorded.values() for name in limits}, spec.get("tolerations") or []
+    if lost := [one for one in old.get("tolerations") or () if one.get("key") in names and one not in tolerations]:
+        changed["tolerations"] = [*tolerations, *lost]
+    return changed
 
 
 def _lost_marks(pod: JsonObject, stored: JsonObject, mark: str) -> Iterator[Document]:

@@ -1,0 +1,40 @@
+"""Finds the claims that a pod's author wrote, and that a mutating webhook has removed. Pure.
+
+Only their names are left, in `managedFields`. That is too little to restore them.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+
+from vgpu_kube.documents import JsonObject
+from vgpu_kube.pods.managed_fields import name_key, sent_fields, sent_resources
+from vgpu_kube.requests.asked import Kind
+from vgpu_webhook.admission import Document
+from vgpu_webhook.pods.policy.used_claims import UsedClaim
+
+_CAUSE = "another mutating webhook has probably removed it; update that webhook, or exclude this pod from it"
+_PAGE = "docs/operate/webhook.md#other-webhooks"
+
+
+def explain_dropped_references(pod: Document, claims: Sequence[UsedClaim]) -> Iterator[str]:
+    """Errors for containers that have lost all their claims, one of which is for our GPUs."""
+    ours = [entry for claim in claims if set(claim.kinds.values()) - {Kind.OTHER, Kind.UNKNOWN} for entry in claim.entries]
+    spec = JsonObject(doc=pod).inner("spec")
+    for container in (*spec.entries("initContainers"), *spec.entries("containers")):
+        if container.inner("resources").entries("claims"):
+            continue
+        who = container.text("name")
+        sent = sent_resources(pod, who, "claims")
+        for entry in ours:
+            if name_key(entry) in sent:
+                yield f"container {who} would get no GPU, because resources.claims lacks claim {entry}; {_CAUSE}: {_PAGE}"
+
+
+def explain_dropped_entries(pod: Document) -> Iterator[str]:
+    """Warnings if the pod has lost all its claims. They may have been another driver's, so the pod is not rejected."""
+    if not pod["spec"].get("resourceClaims"):
+        for key in sorted(sent_fields(pod, "f:spec", "f:resourceClaims")):
+            if found := re.fullmatch(name_key("(.*)"), key):
+                yield f"claim {found[1]} is missing from spec.resourceClaims, so the pod runs without it; {_CAUSE}: {_PAGE}"
