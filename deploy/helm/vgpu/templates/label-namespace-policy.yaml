@@ -16,7 +16,7 @@ spec:
       - {apiGroups: [""], apiVersions: [v1], resources: [namespaces], operations: [UPDATE]}
   matchConditions:
     - name: by-the-hook
-      expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:vgpu-label-namespace'
+      expression: request.userInfo.username == 'system:serviceaccount:' + {{ quote .Release.Namespace }} + ':vgpu-label-namespace'
   validations:
     - expression: >-
         [dyn(object.metadata), dyn(oldObject.metadata)].all(metadata, metadata.all(field, field in ['labels', 'managedFields'] ||

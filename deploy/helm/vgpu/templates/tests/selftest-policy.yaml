@@ -18,7 +18,7 @@ spec:
       - {apiGroups: [resource.k8s.io], apiVersions: [v1], resources: [resourceclaims], operations: [CREATE]}
   matchConditions:
     - name: by-the-self-test
-      expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:vgpu-test'
+      expression: request.userInfo.username == 'system:serviceaccount:' + {{ quote .Release.Namespace }} + ':vgpu-test'
   variables:
     # Lists of at most one item. `dyn` keeps the API server from checking the fields' names against all three kinds.
     - name: pods
