@@ -22,26 +22,29 @@ from vgpu_testkit.messages import Mentions
 
 MEMORY, GPUMEM, GPU = "manager.nvidia.com/memory", "nvidia.com/gpumem", "nvidia.com/gpu"
 _FORMS = ({MEMORY: "3Gi"}, {GPUMEM: "3072"})
-_DEPLOY = Path(__file__).parents[2] / "deploy/kustomize"
+_OLD_NAMES = Path(__file__).parents[2] / "deploy/kustomize/components/old-names/admission.yaml"
 _LIMIT_RANGES = "/api/v1/namespaces/default/limitranges"
 
 
 @pytest.fixture(scope="module", autouse=True)
 def converting(running_cluster: Cluster) -> Iterator[None]:
-    """The webhook as a process, and the admission policies for the short form and legacy names."""
-    files = (_DEPLOY / "base/requests.yaml", _DEPLOY / "components/old-names/admission.yaml")
-    documents = [one for path in files for one in yaml.safe_load_all(path.read_text()) if "AdmissionPolicy" in one["kind"]]
-    policies = {"apiVersion": "v1", "kind": "List", "items": documents}
-    assert kubectl(running_cluster, "create", "--filename=-", document=policies) == ""
+    """The webhook as a process, with the policies of base and of components/old-names."""
+    _, *documents = yaml.safe_load_all(_OLD_NAMES.read_text())
+    policy = {"apiVersion": "v1", "kind": "List", "items": documents}
+    limits = {"f:resources": {"f:limits": {f"f:{GPUMEM}": {}}}}
+    fields = {"fieldsType": "FieldsV1", "fieldsV1": {"f:spec": {"f:containers": {'k:{"name":"main"}': limits}}}}
+    stripped = pod({})
+    stripped["metadata"]["managedFields"] = [{"manager": "test", "operation": "Update", "apiVersion": "v1", **fields}]
+    assert kubectl(running_cluster, "create", "--filename=-", document=policy) == ""
     try:
-        wait_until(
-            lambda: "not converted" in kubectl(running_cluster, "create", "--dry-run=server", "-f-", document=pod(_FORMS[0])),
-            "the API server enforces the policies",
-        )
         with webhook(running_cluster):
+            wait_until(
+                lambda: "old-names" in kubectl(running_cluster, "create", "--dry-run=server", "-f-", document=stripped),
+                "the API server enforces the policy",
+            )
             yield
     finally:
-        kubectl(running_cluster, "delete", "--filename=-", document=policies)
+        kubectl(running_cluster, "delete", "--filename=-", document=policy)
 
 
 @pytest.fixture(autouse=True)
