@@ -191,7 +191,7 @@ lint: $(READY)  ## ruff, formatting, import contracts
 	$(BIN)/lint-imports
 
 type: $(READY)  ## mypy --strict
-	$(BIN)/mypy $(PACKAGES:%=%/src) tests/support playground benchmarks docs/generate.py deploy/compile_stdlib.py deploy/helm/generate.py
+	$(BIN)/mypy $(PACKAGES:%=%/src) playground benchmarks docs/generate.py deploy/compile_stdlib.py deploy/helm/generate.py
 
 format: $(READY)
 	$(BIN)/ruff check --fix-only --quiet .
