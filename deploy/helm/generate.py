@@ -36,7 +36,9 @@ class _Template:
 
 
 _TEMPLATES = {
-    "admission-policies": _Template("base", ("admission", "requests", "claims", "extensions", "uninstall"), _BASE_LABELS),
+    "admission-policies": _Template(
+        "base", ("admission", "device-plugin-events", "requests", "claims", "extensions", "uninstall"), _BASE_LABELS
+    ),
     "mps-uninstall-warning": _Template("components/mps", ("uninstall",)),
     "nvidia-claims": _Template("components/nvidia-device-classes", ("admission",)),
     "old-dashboards": _Template("components/old-dashboards", ("rules",), _PROMETHEUS_LABELS),

@@ -6,6 +6,7 @@ resources:
   - ../namespace
   - rbac.yaml
   - admission.yaml
+  - device-plugin-events.yaml
   - requests.yaml
   - claims.yaml
   - extensions.yaml

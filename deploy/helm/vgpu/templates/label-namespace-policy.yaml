@@ -12,11 +12,14 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    namespaceSelector:
+      matchLabels:
+        kubernetes.io/metadata.name: {{ quote .Release.Namespace }}
     resourceRules:
       - {apiGroups: [""], apiVersions: [v1], resources: [namespaces], operations: [UPDATE]}
   matchConditions:
     - name: by-the-hook
-      expression: request.userInfo.username == 'system:serviceaccount:' + {{ quote .Release.Namespace }} + ':vgpu-label-namespace'
+      expression: request.userInfo.username == 'system:serviceaccount:' + object.metadata.name + ':vgpu-label-namespace'
   validations:
     - expression: >-
         [dyn(object.metadata), dyn(oldObject.metadata)].all(metadata, metadata.all(field, field in ['labels', 'managedFields'] ||

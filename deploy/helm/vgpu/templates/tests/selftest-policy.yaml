@@ -12,13 +12,16 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConstraints:
+    namespaceSelector:
+      matchLabels:
+        kubernetes.io/metadata.name: {{ quote .Release.Namespace }}
     resourceRules:
       - {apiGroups: [batch], apiVersions: [v1], resources: [jobs], operations: [CREATE, DELETE]}
       - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE, UPDATE]}
       - {apiGroups: [resource.k8s.io], apiVersions: [v1], resources: [resourceclaims], operations: [CREATE]}
   matchConditions:
     - name: by-the-self-test
-      expression: request.userInfo.username == 'system:serviceaccount:' + {{ quote .Release.Namespace }} + ':vgpu-test'
+      expression: request.userInfo.username == 'system:serviceaccount:' + request.namespace + ':vgpu-test'
   variables:
     # Lists of at most one item. `dyn` keeps the API server from checking the fields' names against all three kinds.
     - name: pods
