@@ -343,3 +343,15 @@ async def test_garbage_hurts_nobody_else_and_leaves_nothing(serving: Serving, so
 def resident_bytes() -> int:
     with open("/proc/self/statm") as statm:
         return int(statm.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+
+
+async def test_stop_right_after_a_client_has_said_goodbye(serving: Serving, socket_path: Path) -> None:
+    """At a client's GOAWAY, grpclib drops the transport at once. asyncio reports the end of the connection later."""
+    async with serving() as server, Channel(path=str(socket_path)) as channel:
+        await method(channel)(REQUEST)
+        (connection,) = server.connections
+        connection.processor.close("Received GOAWAY frame")
+
+        await server.stop(1)
+
+        assert list(server.connections) == []

@@ -110,7 +110,7 @@ class Connection(H2Protocol):
 
         The client may make the calls after the stream `last_processed` again. None stands for the last one that has arrived.
         """
-        if self._is_closed:
+        if self._is_closed or self.connection.is_closing():  # after a client's GOAWAY, grpclib has no transport
             return
         inner = cast(Any, self.connection)
         last = inner._connection.highest_inbound_stream_id if last_processed is None else last_processed
