@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.pods._short_form import generated_templates
 from vgpu_kube.pods.legacy_names import HAMI, HAMI_SCHEDULER
-from vgpu_kube.pods.managed_fields import sent_fields
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Document
 from vgpu_webhook.old_names.policy.node_choice import _pin_key, _pin_record, _unpinned, pinned_by_affinity
@@ -57,9 +56,15 @@ def plan_template(pod: Document, name: str, given: Circumstances) -> Document:
 
 
 def _has_lost_node_name(pod: Document, mark: str) -> bool:
-    """False in a reinvocation, where admission and not the client has added the annotation."""
-    has_record = f"f:{_pin_key(mark)}" in sent_fields(pod, "f:metadata", "f:annotations")
-    return has_record and "f:nodeName" not in sent_fields(pod, "f:spec")
+    """False in a reinvocation, where admission and not the client has added the annotation.
+
+    Each manager counts alone: a restored pod still lists the manager that first sent it with a `nodeName`.
+    """
+    sent = (one.get("fieldsV1") or {} for one in pod["metadata"].get("managedFields") or ())
+    return any(
+        f"f:{_pin_key(mark)}" in one.get("f:metadata", {}).get("f:annotations", ()) and "f:nodeName" not in one.get("f:spec", ())
+        for one in sent
+    )
 
 
 def _unconverted(pod: Document, mark: str) -> Document:
