@@ -39,6 +39,8 @@ COMPONENTS = (
 REPLACED = re.compile(
     "/labels/(helm.sh/chart|app.kubernetes.io/version)$"
     "|^/Job/vgpu-label-namespace/metadata/name$"  # it ends in a hash of the Job
+    "|/matchConditions/asks-by-old-names/"  # it also matches pods that have lost their claims
+    "|/mps/volumeMounts//driver-root/readOnly"  # the simulated driver keeps the compute mode there
 )
 # The values to start from, and those whose effect is compared.
 CASES: list[tuple[Object, Object]] = [

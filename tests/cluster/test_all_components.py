@@ -36,13 +36,18 @@ LEFT_OUT = {
     *("cgroup-mode", "without-nri"),  # they remove registry and nri-plugin
 }
 COMPONENTS = {one["name"] for one in yaml.safe_load((CHART / "files/components.yaml").read_text())} - LEFT_OUT
+MPS_REPLICAS = """
+version: v1
+flags: {plugin: {deviceListStrategy: cdi-cri}}
+sharing: {mps: {resources: [{name: nvidia.com/gpu, replicas: 2}]}}
+"""
 # GPU 0 is device-plugin's, with two MPS replicas. GPU 7 is in MIG mode.
 VALUES = enabled(*COMPONENTS) | {
     "featureGates": {"DynamicMIG": True},
     "simulatedGpus": {"migCount": 1, "migLayout": "empty"},
     "devicePlugin": {
         "gpus": "0",
-        "config": {"map": {"mps": "{version: v1, sharing: {mps: {resources: [{name: nvidia.com/gpu, replicas: 2}]}}}"}},
+        "config": {"map": {"mps": MPS_REPLICAS}},
     },
     "oldNamesSettings": {"resourceCountName": "nvidia.com/vgpu"},
 }

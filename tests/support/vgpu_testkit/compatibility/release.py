@@ -54,7 +54,7 @@ def write_chart(folder: Path) -> Path:
         f'{{{{- include "vgpu.merge" (list {target} (fromJson `{json.dumps(added)}`)) }}}}'
         for target, added in (("$container", _CONTAINER), ("$pod.spec", {"volumes": [_volume(code)]}))
     )
-    extras.write_text("".join((before, loop, *merges, after)))
+    extras.write_text("".join((before, loop, "{{- if $container.volumeMounts }}", *merges, "{{- end }}", after)))
     return chart
 
 
