@@ -144,3 +144,14 @@ async def test_throttled_lookup_is_retried_only_while_the_review_can_still_be_an
         assert await server.ask("/claims") == (200, {"uid": "7", "allowed": True})
 
     assert len(api_server.requests) == attempts
+
+
+async def test_malformed_http_is_rejected_without_a_traceback(server: Served, caplog: pytest.LogCaptureFixture) -> None:
+    """Any pod can reach the port, and could fill the log."""
+    reader, writer = await server.connect()
+
+    writer.write(b"POST /advice HTTP/1.1\r\nHost: a\r\nContent-Length: many\r\n\r\n")
+
+    assert (await reader.readline()).split()[1] == b"400"
+    writer.transport.abort()
+    assert [record for record in caplog.records if record.exc_info] == []

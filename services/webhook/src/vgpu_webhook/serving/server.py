@@ -6,6 +6,7 @@ If a judge fails or hangs, the API server is told that the webhook has failed. I
 from __future__ import annotations
 
 import asyncio
+import logging
 import socket
 import ssl
 import time
@@ -15,6 +16,7 @@ from dataclasses import dataclass
 
 import structlog
 from aiohttp import web
+from aiohttp.http import HttpProcessingError
 
 from vgpu_daemon import waiting
 from vgpu_kube.documents import MalformedDocument
@@ -74,7 +76,9 @@ class AdmissionServer:
         """Answers until cancelled. Requests under way are answered first."""
         app = web.Application(client_max_size=_LARGEST_BYTES)
         app.router.add_post("/{path:.*}", self._answer)
-        self._runner = web.AppRunner(app, access_log=None, shutdown_timeout=self._limits.judge_s, lingering_time=0)
+        logger = logging.getLogger(__name__)
+        logger.addFilter(_is_our_error)
+        self._runner = web.AppRunner(app, access_log=None, logger=logger, shutdown_timeout=self._limits.judge_s, lingering_time=0)
         await self._runner.setup()
         try:
             await self._guests.admit(listener, context, self._make_connection)
@@ -158,3 +162,8 @@ class AdmissionServer:
 def _address(guest: web.RequestHandler) -> str:
     peer = guest.transport.get_extra_info("peername") if guest.transport is not None else None
     return str(peer[0]) if peer else ""
+
+
+def _is_our_error(record: logging.LogRecord) -> bool:
+    """aiohttp logs a traceback for malformed HTTP, with which any pod could fill the log."""
+    return not (record.exc_info and isinstance(record.exc_info[1], HttpProcessingError))
