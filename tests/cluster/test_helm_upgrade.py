@@ -133,14 +133,15 @@ def _set_up(workloads: Namespace, name: str) -> Object:
 
 
 def _wait_active(workloads: Namespace, version: str) -> None:
-    """Waits until only pods of this version are left, with the label from the installation's values."""
-    pods = f"/api/v1/namespaces/{NAMESPACE}/pods?labelSelector=app.kubernetes.io/component in (node,monitor,webhook)"
+    """Waits until the four services that roll out have only pods of this version, with the label from the first values."""
+    pods = f"/api/v1/namespaces/{NAMESPACE}/pods?labelSelector=app.kubernetes.io/name notin (vgpu-mps,vgpu-library)"
 
     def running() -> list[tuple[str, str]]:
         found = workloads.vgpu.cluster.api.get(pods.replace(" ", "+"))["items"]
+        found = [one for one in found if one["metadata"]["ownerReferences"][0]["kind"] != "Job"]
         return [(one["spec"]["containers"][0]["image"].split(":")[-1], one["metadata"]["labels"]["team"]) for one in found]
 
-    wait_until(lambda: running() == [(version, "gpu")] * 3, f"only the pods of {version} are left", timeout_s=120)
+    wait_until(lambda: running() == [(version, "gpu")] * 4, f"only the pods of {version} are left", timeout_s=120)
     workloads.vgpu.settle()
 
 

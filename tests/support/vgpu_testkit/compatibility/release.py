@@ -54,7 +54,9 @@ def write_chart(folder: Path) -> Path:
         f'{{{{- include "vgpu.merge" (list {target} (fromJson `{json.dumps(added)}`)) }}}}'
         for target, added in (("$container", _CONTAINER), ("$pod.spec", {"volumes": [_volume(code)]}))
     )
-    extras.write_text("".join((before, loop, "{{- if $container.volumeMounts }}", *merges, "{{- end }}", after)))
+    extras.write_text(
+        "".join((before, loop, "{{- if and $container.env $container.volumeMounts }}", *merges, "{{- end }}", after))
+    )
     return chart
 
 
