@@ -89,7 +89,7 @@ CASES: list[tuple[Object, Object]] = [
     (FULL, {"image": {"digest": {"vgpu-webhook": "sha256:" + "0" * 64}}, "updateStrategy": {"type": "OnDelete"}}),
     (FULL, {"webhook": {"port": 8443, "certManager": {"enabled": True, "issuerRef": {"kind": "Issuer", "name": "own"}}}}),
     (FULL, {"selfTest": {"kind": "share", "compute": True}}),
-    (FULL | enabled("gpu-setup"), {"gpuSetup": OPTIONS}),
+    (PLAIN | enabled("gpu-setup"), {"gpuSetup": OPTIONS}),
     (PLAIN, {"monitor": {"enabled": False}, "webhook": {"enabled": False}}),
     (PLAIN, {"devicePlugin": {"enabled": True}, "mps": {"enabled": True}}),
 ]
