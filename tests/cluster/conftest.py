@@ -37,19 +37,20 @@ _HERE = Path(__file__).parent
 
 # With `--dist loadgroup`, each of the four processes runs one group in this order, so a module follows the same modules in every
 # run. The groups take about equally long. A module that discards the shared installation follows those that keep it.
+# test_manual_examples comes first: the policies that other modules leave reject the short form, because no webhook runs.
 # test_all_components and test_crio are in no group: each starts a cluster of its own, in a process that finishes early.
 _GROUPS = {
     "device-plugin": "gpu_owners every_kind_of_pod device_plugin mps resize admission claim_consumers cluster health idle "
     "slice_rules webhook_migration webhook_old_names_without_nodes webhook_warnings why_oracle mig_layouts "
-    "manual_examples claim_protection webhook_neighbours "
+    "claim_protection webhook_neighbours "
     "without_counters packing helm_upgrade",
     "workloads": "vgpu podresources kubectl_vgpu monitor tenant_usage drain devices examples recipes documented_manifests "
     "short_form right_size requests advice events other_stacks library removal without_nri doctor_outages "
     "extension_admission webhook_claims webhook_old_names helm_platforms helm_openshift",
     "rollouts": "deployment components typed_commands helm gpu_operator webhook_deployment site webhook_pods "
     "nvidia_claims dynamic_mig kubectl_mig sharing",
-    "processes": "assignment_modes rolling vgpu_kills playground rollback upgrade token webhook_budgets pool_modes restore "
-    "startup_taint write_policies",
+    "processes": "manual_examples assignment_modes rolling vgpu_kills playground rollback upgrade token webhook_budgets "
+    "pool_modes restore startup_taint write_policies",
 }
 _GROUP_OF = {f"test_{module}": group for group, modules in _GROUPS.items() for module in modules.split()}
 
