@@ -117,7 +117,9 @@ def test_a_share_holds_its_limit_beside_every_other_kind_of_pod(installed: Clust
     wait_until(lambda: kubectl(cluster, "get", "pods,resourceclaims", "-o", "name") == "", "every claim is released")
     ours = cluster.api.get(f"/api/v1/namespaces/{NAMESPACE}/pods")["items"]
     assert {one["restartCount"] for pod in ours for one in pod["status"]["containerStatuses"]} == {0}
-    assert 0 not in assert_clean_logs(*(f"{NAMESPACE}/*/{service}" for service in SERVICES)).values()
+    lines = assert_clean_logs(*(f"{NAMESPACE}/*/{service}" for service in SERVICES))
+    del lines[f"{NAMESPACE}/*/monitor"]  # it logs only failures
+    assert 0 not in lines.values()
 
 
 def _deployment() -> Object:
