@@ -60,7 +60,7 @@ class _Watched(ApiHandler):
             return
         self.send_response(200)
         self.end_headers()
-        claims = self._api.objects("resourceclaims") if url.path.endswith("/resourceclaims") else []
+        claims = self.api.objects("resourceclaims") if url.path.endswith("/resourceclaims") else []
         with suppress(OSError):
             for claim in itertools.cycle(claims):
                 claim["metadata"]["resourceVersion"] = "101"

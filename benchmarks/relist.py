@@ -84,7 +84,7 @@ class _Cluster(ApiServer):
 class _Expiring(ApiHandler):
     """A watch of claims or slices has no events until it expires."""
 
-    _api: _Cluster
+    api: _Cluster
 
     def do_GET(self) -> None:  # noqa: N802 - the library calls it so
         url = urlsplit(self.path)
@@ -94,13 +94,13 @@ class _Expiring(ApiHandler):
         self.send_response(200)
         self.end_headers()
         resource = url.path.rpartition("/")[2]
-        expired = self._api.expired if resource in _LARGE else threading.Event()
-        self._api.watches[resource] += 1
+        expired = self.api.expired if resource in _LARGE else threading.Event()
+        self.api.watches[resource] += 1
         if expired.wait(int(parse_qs(url.query)["timeoutSeconds"][0])):
             with suppress(OSError):
                 self.wfile.write(json.dumps(_EXPIRED).encode() + b"\n")
         else:
-            self._api.watches[resource] -= 1  # the next watch continues this one
+            self.api.watches[resource] -= 1  # the next watch continues this one
 
 
 def main() -> None:

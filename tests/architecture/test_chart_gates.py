@@ -75,7 +75,7 @@ def test_dra_plugin_reads_a_pool_with_dynamic_mig(profiles: object, major: int) 
     objects = template(enabled("gpu-setup") | _pool(mig="instances", migProfiles=profiles), major=major)
 
     text = objects["ConfigMap/vgpu-dra-plugin"]["data"]["pool"]
-    mig = parse_configuration(text.encode(), flags=_config(objects).offer)._mig
+    mig = parse_configuration(text.encode(), flags=_config(objects).offer).mig
     assert (mig.is_dynamic, mig.profiles) == (True, {"1g.10gb+me", "3g.40gb"})
 
 
@@ -91,7 +91,7 @@ def test_the_chart_accepts_a_pool_that_dra_plugin_accepts(values: Object) -> Non
     objects = template(values)
 
     text = objects["ConfigMap/vgpu-dra-plugin"]["data"]["pool"]
-    assert parse_configuration(text.encode(), flags=_config(objects).offer)._mig.is_dynamic == ("featureGates" in values)
+    assert parse_configuration(text.encode(), flags=_config(objects).offer).mig.is_dynamic == ("featureGates" in values)
 
 
 def test_the_chart_has_the_feature_gates_of_dra_plugin() -> None:

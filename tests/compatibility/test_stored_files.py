@@ -182,10 +182,10 @@ def test_record_6_has_its_dynamic_mig_device_sharing_and_admin_access(stored: Pa
     record = records.decode_record(_read(stored / "f46af77", SET_UP, "claim.json"))
 
     mig, _, _, *watched = record.results
-    (daemon,) = record._sharing.mps
+    (daemon,) = record.sharing.mps
     assert (mig.device, mig.is_dynamic, mig.mig_uuid) == ("gpu-3-mig-9-4-4", True, "MIG-5e5a3bb1-7d0c-4d58-9c1a-000900040003")
     assert [(one.device, one.gpu_uuid, one.occupies) for one in watched] == [("admin", f"{GPU}{n}", False) for n in range(8)]
-    assert record._sharing.time_slices == ((f"{GPU}4", "Long"),)
+    assert record.sharing.time_slices == ((f"{GPU}4", "Long"),)
     assert daemon == DaemonPlan(gpus=(f"{GPU}5",), memory_mib=(10240,), thread_percent=50)
     name = f"dra/{SET_UP.uid}-0"
     assert decode_plans((stored / f"f46af77/mps/{name}/plan.json").read_bytes()) == {name: daemon}

@@ -42,7 +42,7 @@ async def pod(node, short_dir):
 
 
 async def set_up(pod, plan):
-    await asyncio.to_thread(SharingSetup(None, pod.root).set_up, replace(RECORD, _sharing=ClaimSharing(mps=(plan,))))
+    await asyncio.to_thread(SharingSetup(None, pod.root).set_up, replace(RECORD, sharing=ClaimSharing(mps=(plan,))))
 
 
 async def test_daemon_has_the_claims_limits_until_it_is_released(pod):
@@ -69,7 +69,7 @@ async def test_daemon_whose_lock_a_client_has_deleted_ends_with_its_claim(pod):
 
 async def test_driver_without_multi_user_mode_rejects_it(pod):
     with pytest.raises(PreconditionFailed, match="has no multi-user mode; remove multiUser from the claim"):
-        await set_up(pod, replace(PLAN, _is_multi_user=True))
+        await set_up(pod, replace(PLAN, is_multi_user=True))
 
 
 class TestSignals(mps_clients.Signals):

@@ -61,7 +61,7 @@ def with_instance(gpu: Gpu, profile: str, start: int, *, owner: ClaimUid | None 
 
 def pool_rules(configuration: str = "mig: instances", *, has_admin_device: bool = False) -> OfferRules:
     """The rules of a pool with this YAML."""
-    return parse_configuration(configuration.encode(), flags=OfferRules(_has_admin_device=has_admin_device))
+    return parse_configuration(configuration.encode(), flags=OfferRules(has_admin_device=has_admin_device))
 
 
 def dynamic_node(node: str, board: str = "h100x8", *, gpus: int = 8, pool: str = "mig: instances", uid: str = "") -> list[Object]:

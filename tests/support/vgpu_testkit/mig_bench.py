@@ -9,7 +9,7 @@ import uuid
 from pathlib import Path
 
 from vgpu_simulator import polling
-from vgpu_simulator.node.folders import _locked
+from vgpu_simulator.node.folders import locked
 from vgpu_simulator.node.manifests import Manifest, whole
 from vgpu_testkit import gpu_setup
 from vgpu_testkit.dra.bench import DraBench, kubelet_claim
@@ -81,7 +81,7 @@ class MigBench:
     def reachable(self, claim: Manifest) -> list[str]:
         """The instances whose two access nodes are in the claim's CDI devices, according to the driver's files."""
         nodes = {node["path"] for device in self.bench.cdi_devices(claim) for node in device["containerEdits"]["deviceNodes"]}
-        with _locked(self.bench.node.nvml_state.parent):  # the mock writes its state and the access files one after the other
+        with locked(self.bench.node.nvml_state.parent):  # the mock writes its state and the access files one after the other
             return [self.name(one) for one in self.driver.instances() if one.uuid and self._access_nodes(one) <= nodes]
 
     async def until_devices(self, expected: list[str]) -> None:

@@ -186,8 +186,8 @@ def test_mig_nodes_are_found_where_the_legacy_runtime_hides_the_capabilities(tmp
     files = find_node_files(MIG_INVENTORY, paths(tmp_path))
 
     assert [node.path for node in files.caps_by_mig[MIG.uuid]] == [f"/dev/nvidia-caps/nvidia-cap{n}" for n in (489, 490)]
-    assert files._mig_monitor is not None
-    assert files._mig_monitor.path == "/dev/nvidia-caps/nvidia-cap2"
+    assert files.mig_monitor is not None
+    assert files.mig_monitor.path == "/dev/nvidia-caps/nvidia-cap2"
 
 
 def test_devices_are_named_by_minor_and_gpus_known_by_uuid() -> None:

@@ -296,7 +296,7 @@ MIG_MPS = mig(sharing={"strategy": "MPS"})
 
 
 def sharing_of(*entries: dict[str, Any], kind: DeviceKind = DeviceKind.GPU, is_admin: bool = False) -> DeviceConfig | None:
-    return device_config._sharing_of(configs(*entries), request=RequestName("r"), kind=kind, has_admin_access=is_admin)
+    return device_config.sharing_of(configs(*entries), request=RequestName("r"), kind=kind, has_admin_access=is_admin)
 
 
 def explained(parameters: Any, *, kind: DeviceKind, is_admin: bool = False) -> list[str]:
@@ -313,8 +313,8 @@ def test_values_are_kept_under_either_driver_name(driver: str) -> None:
 
     assert sliced is not None
     assert served is not None
-    assert (sliced._interval, sliced._mps, served._interval) == ("Long", None, None)
-    assert served._mps == device_config._MpsConfig(
+    assert (sliced.interval, sliced.mps, served.interval) == ("Long", None, None)
+    assert served.mps == device_config.MpsConfig(
         thread_percent=50, pinned_bytes=10 << 30, pinned_bytes_by_gpu=(("1", 2 << 30),), is_multi_user=True
     )
 
@@ -323,7 +323,7 @@ def test_values_are_kept_under_either_driver_name(driver: str) -> None:
 def test_mps_has_no_limits_by_default(parameters: Any) -> None:
     (config,) = configs(row(parameters))
 
-    assert config._mps == device_config._MpsConfig(thread_percent=100, pinned_bytes=0, is_multi_user=False)
+    assert config.mps == device_config.MpsConfig(thread_percent=100, pinned_bytes=0, is_multi_user=False)
 
 
 @pytest.mark.parametrize("driver", ["manager.nvidia.com", NVIDIA])

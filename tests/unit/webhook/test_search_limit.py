@@ -232,7 +232,7 @@ async def test_pod_that_precedes_its_templates_is_validated_with_its_generated_c
     generated = mig_claim(G1)
     owner = {"apiVersion": "v1", "kind": "Pod", "name": "train", "uid": early["metadata"]["uid"], "controller": True}
     generated["metadata"] |= {"ownerReferences": [owner], "annotations": {"resource.kubernetes.io/pod-claim-name": "c0"}}
-    claims = ClaimJudge(bench.view, larger_gpus_may_come=False, _validate_owner=pods._validate_owner)
+    claims = ClaimJudge(bench.view, larger_gpus_may_come=False, validate_owner=pods.validate_owner)
 
     assert (await claims(creation("resourceclaims", generated))).refusals == expected
 

@@ -65,7 +65,7 @@ class App:
             poll_s=settings.gpu_poll_s,
             clock=boottime.boottime_s,
         )
-        reader = NvmlReader(self._nvml, proc_root=settings.proc_root, has_nvlink_groups=False, _owners=settings.owners)
+        reader = NvmlReader(self._nvml, proc_root=settings.proc_root, has_nvlink_groups=False, owners=settings.owners)
         self._gpus = Gpus(reader.look, on_change=self._gpus_changed, watcher=self._health)
         self._file = self._settings_source(on_change=lambda: self._offers.renew_soon())
         self._claimed = ClaimedGpus(settings.agent, settings.cdi_dir, lambda: self._gpus.inventory().gpus)

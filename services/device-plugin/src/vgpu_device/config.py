@@ -22,7 +22,7 @@ from vgpu_state.ids import NodeName
 from vgpu_state.layout import Layout
 
 PROG = "vgpu-device-plugin"
-_OPTIONS = (
+OPTIONS = (
     options.MANAGER_DIR,
     options.RUN_DIR,
     options.KUBELET_DIR,
@@ -97,7 +97,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
     try:
         own = parse_command_line(argv).others
         first = parse_settings(argv, environ)
-        given = options.parse(PROG, _OPTIONS, own, environ, describe_flags())
+        given = options.parse(PROG, OPTIONS, own, environ, describe_flags())
         return Config(
             parse=partial(parse_settings, argv, environ),
             first=first.settings,

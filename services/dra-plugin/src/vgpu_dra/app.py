@@ -182,7 +182,7 @@ class App:
         except StorageFailed as exc:
             raise StartFailed(f"cannot recover the claims tree: {exc}") from exc
         await self._workers.run(self._pool.recover)
-        await self._workers.run(partial(state.claims._hardware.sharing.withdraw_orphaned_plans, self._settings.offer.owners))
+        await self._workers.run(partial(state.claims.hardware.sharing.withdraw_orphaned_plans, self._settings.offer.owners))
         self._metrics.events.labels("claim_quarantined").inc(len(state.ledger.quarantined))
         startup.tell_quarantined(state.ledger, self._recorder)
         await self._disk.poll()  # before the first ResourceSlices are written, and before the trash frees any space
@@ -220,7 +220,7 @@ class App:
             "housekeeping": self._state.housekeeping.serve(),
             "limits": self._limits.serve(every_s=self._settings.gpu_poll_s),
             "disk": self._disk.serve(every_s=self._settings.gpu_poll_s, on_recovery=self._finish_recovery),
-            "labels": label_watch.serve(self._state.node._labels, self._workers),
+            "labels": label_watch.serve(self._state.node.labels, self._workers),
             "library": self._library.serve(every_s=self._settings.gpu_poll_s),
             **self._peers.barrier_servers(),
         }
@@ -229,10 +229,10 @@ class App:
         if (plane := self._control_plane) is not None:
             work |= self._state.collectors(plane.claims, self._calls, self._pod_resources)
             work["control plane"] = plane.serve()
-            if self._settings._monitor_socket is not None:
-                work["usage"] = plane._publish_usage(self._state.ledger.records, self._settings._monitor_socket)
-            if self._settings._removes_startup_taint:
-                work["startup taint"] = plane._remove_startup_taint(
+            if self._settings.monitor_socket is not None:
+                work["usage"] = plane.publish_usage(self._state.ledger.records, self._settings.monitor_socket)
+            if self._settings.removes_startup_taint:
+                work["startup taint"] = plane.remove_startup_taint(
                     lambda: self._peers.services(unready=self._readiness(), limits_fault=plane.limits_fault), self._limits.look
                 )
         return work
@@ -252,7 +252,7 @@ class App:
         """None on a node whose shares do not use the library, or that has none."""
         rules = self._state.node.rules
         is_used = rules.has_shares and not rules.is_memory_only and self._pool.needs_limits()
-        return library_set._accepted_digest(self._settings.agent) if is_used else None
+        return library_set.accepted_digest(self._settings.agent) if is_used else None
 
     def _mark(self, look: Look) -> Look:
         return self._state.node.driver_support.mark(look)
@@ -282,8 +282,8 @@ class App:
         self._metrics.watch_gpus(dev_root, quiet_s=lambda: health.quiet_s, unreadable=lambda: len(gpus.unreadable))
         self._metrics.watch_taints(self._taints)
         self._metrics.watch_limits(lambda: self._limits.fault if plane is None else plane.limits_fault)
-        self._metrics._watch_library(self._library)
-        self._metrics._watch_driver_limits(self._state.node.missing_for_driver_limits)
+        self._metrics.watch_library(self._library)
+        self._metrics.watch_driver_limits(self._state.node.missing_for_driver_limits)
 
     def _debug(self) -> dict[str, Callable[[], Any]]:
         return {
@@ -295,7 +295,7 @@ class App:
                 "lost_gpus": self._gpus.lost,
                 "owners": self._gpus.owners_of_gpus(self._settings.offer.owners),
                 "published_devices": None if self._control_plane is None else self._control_plane.published_devices(),
-                **({} if self._control_plane is None else self._control_plane._show_devices()),
+                **({} if self._control_plane is None else self._control_plane.show_devices()),
                 "boot_id": self._boot_id,
                 "nri_session": self._state.partitions.synchronized_session,
                 "is_nri_alive": self._peers.lease.is_alive(),

@@ -15,10 +15,10 @@ from vgpu_daemon.run import BadUsage
 from vgpu_dra.feature_gates import FeatureGates, Gate, parse_feature_gates
 from vgpu_dra.kubelet.paths import KubeletPaths
 from vgpu_dra.rules import (
+    MigRules,
     NodeRules,
     OfferRules,
     Ratios,
-    _MigRules,
     parse_compute_policies,
     parse_ratio,
 )
@@ -39,7 +39,7 @@ _log = structlog.get_logger()
 
 PROG = "vgpu-dra-plugin"
 _DEPRECATED = (options.HOST_ROOT, options.LIBRARY_VERSION)
-_OPTIONS = (
+OPTIONS = (
     options.MANAGER_DIR,
     options.HOST_MANAGER_DIR,
     options.RUN_DIR,
@@ -69,13 +69,13 @@ _OPTIONS = (
     options.DEVICE_KIND_WITHOUT_COUNTERS,
     options.FEATURE_GATES,
     options.REQUIRE_NRI,
-    options._EVICT_FOR_DRIVER_UPGRADE,
-    options._REMOVE_STARTUP_TAINT,
-    options._PUBLISH_USAGE,
-    options._ADMIN_DEVICE,
-    options._GPU_SETUP_DIR,
+    options.EVICT_FOR_DRIVER_UPGRADE,
+    options.REMOVE_STARTUP_TAINT,
+    options.PUBLISH_USAGE,
+    options.ADMIN_DEVICE,
+    options.GPU_SETUP_DIR,
     options.MPS_DIR,
-    options._HOST_MPS_DIR,
+    options.HOST_MPS_DIR,
     options.HTTP_LISTEN,
     *_DEPRECATED,
 )
@@ -105,10 +105,10 @@ class Config:
     deposit: Deposit | None
     config_dir: Path | None = None  # only with an API server, which has the label
     evicts_for_driver_upgrade: bool = False
-    _removes_startup_taint: bool = False
-    _monitor_socket: Path | None = None  # None if usage is not published
-    _gpu_setup_dir: Path | None = None  # None on a node without gpu-setup
-    _mps_dir: Path | None = None  # None on a node without components/mps
+    removes_startup_taint: bool = False
+    monitor_socket: Path | None = None  # None if usage is not published
+    gpu_setup_dir: Path | None = None  # None on a node without gpu-setup
+    mps_dir: Path | None = None  # None on a node without components/mps
 
     @property
     def pod_resources_socket(self) -> Path:
@@ -156,7 +156,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
     Raises:
         BadUsage: a value is malformed. The message names the option.
     """
-    given = options.parse(PROG, _OPTIONS, argv, environ)
+    given = options.parse(PROG, OPTIONS, argv, environ)
     _warn_of_deprecated(given)
     host = Layout(PurePosixPath(options.absolute_path(given, options.HOST_MANAGER_DIR)))
     cdi_dir = options.absolute_path(given, options.CDI_DIR)
@@ -189,9 +189,9 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
             compute_policies=policies,
             share_capabilities=capabilities,
             hotplug=offer.owners if offer.has_hotplug else None,
-            _host_mps_root=options.absolute_path(given, options._HOST_MPS_DIR) if given["host-mps-dir"] else None,
-            _owners=offer.owners,
-            _has_dynamic_mig=gates.is_on(Gate.DYNAMIC_MIG),
+            host_mps_root=options.absolute_path(given, options.HOST_MPS_DIR) if given["host-mps-dir"] else None,
+            owners=offer.owners,
+            has_dynamic_mig=gates.is_on(Gate.DYNAMIC_MIG),
         ),
         offer=offer,
         paths=NodePaths(
@@ -217,13 +217,13 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         requires_nri=offer.needs_nri,
         deposit=Deposit.of_keeper(environ),
         config_dir=options.absolute_path(given, options.CONFIG_DIR) if has_pools else None,
-        evicts_for_driver_upgrade=options.flag(given, options._EVICT_FOR_DRIVER_UPGRADE),
-        _removes_startup_taint=options.flag(given, options._REMOVE_STARTUP_TAINT),
-        _monitor_socket=run_dir / "monitor" / "monitor.sock" if options.flag(given, options._PUBLISH_USAGE) else None,
-        _gpu_setup_dir=options.absolute_path(given, options._GPU_SETUP_DIR) if given["gpu-setup-dir"] else None,
-        _mps_dir=options.absolute_path(given, options.MPS_DIR) if given["host-mps-dir"] else None,
+        evicts_for_driver_upgrade=options.flag(given, options.EVICT_FOR_DRIVER_UPGRADE),
+        removes_startup_taint=options.flag(given, options.REMOVE_STARTUP_TAINT),
+        monitor_socket=run_dir / "monitor" / "monitor.sock" if options.flag(given, options.PUBLISH_USAGE) else None,
+        gpu_setup_dir=options.absolute_path(given, options.GPU_SETUP_DIR) if given["gpu-setup-dir"] else None,
+        mps_dir=options.absolute_path(given, options.MPS_DIR) if given["host-mps-dir"] else None,
     )
-    if config._removes_startup_taint and isinstance(config.claims_from, Path):
+    if config.removes_startup_taint and isinstance(config.claims_from, Path):
         raise BadUsage("--remove-startup-taint needs an API server: set --claims-from=api, or set the option to false")
     if config.requires_nri and not gates.is_on(Gate.NRI_SUPPORT):
         raise BadUsage(
@@ -273,8 +273,8 @@ def _offer(given: Mapping[str, str], gates: FeatureGates) -> OfferRules:
         is_resizable=gates.is_on(Gate.NRI_SUPPORT),
         has_hotplug=gates.is_on(Gate.HOTPLUG),
         has_driver_limits=gates.is_on(Gate.DRIVER_LIMITS),
-        _mig=_MigRules(is_dynamic=gates.is_on(Gate.DYNAMIC_MIG)),
-        _has_admin_device=options.flag(given, options._ADMIN_DEVICE),
+        mig=MigRules(is_dynamic=gates.is_on(Gate.DYNAMIC_MIG)),
+        has_admin_device=options.flag(given, options.ADMIN_DEVICE),
     )
 
 

@@ -60,12 +60,12 @@ class ControlPlane:
         self._slices = ApiSlices(self._api, node)
         self._allocations = ApiAllocations(self._api, node)
         self._offer = offer
-        self._publisher = SlicePublisher(self._slices, offer.devices, metrics, node=node, _on_listed=offer._retirement.recover)
+        self._publisher = SlicePublisher(self._slices, offer.devices, metrics, node=node, on_listed=offer.retirement.recover)
         self._stacks = StackCheck(self._slices, offer, self._publisher, plugin_devices)
         self.claims = ApiClaims(self._api)
         self.pods = ApiPods(self._api)
         self.recorder = EventRecorder(ApiEvents(self._api), metrics, node=node)
-        metrics._configuration_rejected.set_function(lambda: bool(pool and pool.fault))
+        metrics.configuration_rejected.set_function(lambda: bool(pool and pool.fault))
 
     @property
     def fault(self) -> str | None:
@@ -81,7 +81,7 @@ class ControlPlane:
             return None
         return {device["name"]: device.get("taints", []) for devices in offer.gpus for device in devices}
 
-    def _show_devices(self) -> dict[str, object]:
+    def show_devices(self) -> dict[str, object]:
         """For /debug/state: the capacities of each device in our ResourceSlices, and the attributes of the MIG devices."""
         gpus = self._publisher.published.gpus if self._publisher.published else ()
         devices = {device["name"]: device for some in gpus for device in some}
@@ -120,7 +120,7 @@ class ControlPlane:
                 running.create_task(self._tell_faults(), name="faults")
                 running.create_task(self._follow_claims(), name="claims in use")
                 running.create_task(self._follow_mig_manager(), name="MIG Manager")
-                retirement = self._offer._retirement.serve(
+                retirement = self._offer.retirement.serve(
                     self._allocations, stored=lambda: self._publisher.published, on_change=self.offer_changed
                 )
                 running.create_task(retirement, name="retired placements")
@@ -137,18 +137,18 @@ class ControlPlane:
         finally:
             await self._api.close()
 
-    async def _remove_startup_taint(self, services: Callable[[], Services], check_limits: Callable[[], Awaitable[None]]) -> None:
+    async def remove_startup_taint(self, services: Callable[[], Services], check_limits: Callable[[], Awaitable[None]]) -> None:
         """Removes it whenever the node has it and can serve, until cancelled. Run it beside `serve`."""
         await StartupTaint(
             self._api,
             self._node,
             self.recorder,
-            published=lambda: self._publisher.published if self._publisher._is_watching else None,
+            published=lambda: self._publisher.published if self._publisher.is_watching else None,
             services=services,
             check_limits=check_limits,
         ).serve()
 
-    async def _publish_usage(self, records: Mapping[ClaimUid, ClaimRecord], monitor_socket: Path) -> None:
+    async def publish_usage(self, records: Mapping[ClaimUid, ClaimRecord], monitor_socket: Path) -> None:
         """Writes the usage of these claims to their status, until cancelled. Run it beside `serve`."""
         await UsagePublisher(self._api, self.recorder, records=records, socket=monitor_socket).serve()
 
@@ -159,7 +159,7 @@ class ControlPlane:
                 Reason.SLICES_REFUSED: self._publisher.fault,
                 Reason.OTHER_STACK: self._offer.fault,
                 Reason.LIMITS_NOT_KEPT: self.limits_fault,
-                Reason.DYNAMIC_MIG_UNAVAILABLE: self._offer._mig_fault.reason,
+                Reason.DYNAMIC_MIG_UNAVAILABLE: self._offer.mig_fault.reason,
                 Reason.CONFIGURATION_REJECTED: self._pool.fault if self._pool else None,
             }
             for reason, fault in told.replace({reason: fault for reason, fault in faults.items() if fault}).items():
@@ -168,7 +168,7 @@ class ControlPlane:
 
     async def _follow_mig_manager(self) -> None:
         """Publishes again when MIG Manager's label changes. The publisher alone would notice it only within ten minutes."""
-        await self._offer._wants_placements.wait()
+        await self._offer.wants_placements.wait()
         layout = None
         async with aclosing(self._labels(MIG_MANAGER_LABEL)) as updates:
             async for update in updates:

@@ -91,13 +91,13 @@ class Metrics:
             ("name",),
             registry=self.registry,
         )
-        self._dynamic_mig_unavailable = Gauge(
+        self.dynamic_mig_unavailable = Gauge(
             "vgpu_dra_dynamic_mig_unavailable",
             "1 while dynamic MIG is enabled, but the node does not publish all requested placements",
             ("reason",),
             registry=self.registry,
         )
-        self._configuration_rejected = Gauge(
+        self.configuration_rejected = Gauge(
             "vgpu_dra_configuration_rejected",
             "1 while the configuration of the node's pool cannot be applied",
             registry=self.registry,
@@ -134,7 +134,7 @@ class Metrics:
             lambda: fault() is not None,
         )
 
-    def _watch_library(self, library: LibraryWatch) -> None:
+    def watch_library(self, library: LibraryWatch) -> None:
         info = Gauge("vgpu_dra_library_info", "1, with the SHA-256 of the valid enforcement library", ("sha256",), registry=None)
         self.registry.register(_ByLabel(info, lambda: {library.digest: 1} if library.digest else {}))
         defect = Gauge(
@@ -145,7 +145,7 @@ class Metrics:
         )
         self.registry.register(_ByLabel(defect, lambda: dict.fromkeys(library.defects, 1)))
 
-    def _watch_driver_limits(self, missing: Callable[[], Mapping[str, bool]]) -> None:
+    def watch_driver_limits(self, missing: Callable[[], Mapping[str, bool]]) -> None:
         gauge = Gauge(
             "vgpu_dra_driver_limits_missing",
             "1 for each requirement of memory limits in the kernel that this node lacks, 0 for each that it meets",

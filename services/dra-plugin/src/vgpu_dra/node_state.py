@@ -48,7 +48,7 @@ class NodeState:
         ledger: Ledger,
         *,
         clock: Callable[[], float],
-        _hardware: DeviceSetup | None = None,
+        hardware: DeviceSetup | None = None,
     ) -> None:
         self.node = node
         self.tree = tree
@@ -58,7 +58,7 @@ class NodeState:
         self.partitions = Partitions(ledger=ledger, files=tree, node=node, holders=holders, clock=clock)
         self.synchronization = Synchronization(ledger=ledger, partitions=self.partitions, holders=holders, files=tree, node=node)
         self.eager_bindings = EagerBindings(ledger=ledger, holders=holders, clock=clock)
-        self.claims = PreparedClaims(ledger=ledger, files=tree, node=node, holders=holders, clock=clock, _hardware=_hardware)
+        self.claims = PreparedClaims(ledger=ledger, files=tree, node=node, holders=holders, clock=clock, hardware=hardware)
         self.housekeeping = Housekeeping(
             trash=tree, ledger=ledger, claims=self.claims, is_inhabited=holders.is_inhabited, driver_limits=holders.driver_limits
         )
@@ -89,7 +89,7 @@ def configured(
     mode = compatibility_mode(settings.gates, has_only_cgroup_v2=has_only_cgroup_v2(settings.cgroup_root))
     rules = replace(settings.rules, compatibility=mode)
     ledger = Ledger()
-    setup = None if settings._gpu_setup_dir is None else SetupClient(settings._gpu_setup_dir)
+    setup = None if settings.gpu_setup_dir is None else SetupClient(settings.gpu_setup_dir)
     return NodeState(
         Node(
             agent=settings.agent,
@@ -105,5 +105,5 @@ def configured(
         Procfs(proc_root=settings.proc_root, cgroup_root=settings.cgroup_root),
         ledger,
         clock=boottime.boottime_s,
-        _hardware=DeviceSetup(ledger, setup, settings._mps_dir),
+        hardware=DeviceSetup(ledger, setup, settings.mps_dir),
     )

@@ -18,7 +18,7 @@ from vgpu_state.layout import Layout
 _MIB = 1 << 20
 _WHOLE_PERCENT = 100
 _MAX_RATIO_PERCENT = 1000
-_MEDIA_SUFFIX = "+me"  # of a MIG profile with the media engines that a GPU has only once
+MEDIA_SUFFIX = "+me"  # of a MIG profile with the media engines that a GPU has only once
 
 DEFAULT_POLICIES = (ComputePolicy.FIXED, ComputePolicy.BALANCE)  # not NONE: any user could lift the limit of their own claims
 
@@ -57,7 +57,7 @@ class Ratios:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _MigRules:
+class MigRules:
     """Whether MIG instances are created on demand, and of which profiles. None is every profile without a suffix.
 
     Without `is_set_by_pool`, `is_dynamic` is the feature gate DynamicMIG, which also reaches nodes that have no use for MIG.
@@ -100,8 +100,8 @@ class OfferRules:
     allocated: frozenset[DeviceName] = frozenset()
     has_driver_limits: bool = False
     is_memory_only: bool = False
-    _mig: _MigRules = _MigRules()
-    _has_admin_device: bool = False
+    mig: MigRules = MigRules()
+    has_admin_device: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -121,9 +121,9 @@ class NodeRules(ContainerRules):
     share_capabilities: Capabilities = CUDA_ONLY
     hotplug: Owners | None = None  # whose the GPUs are; None if no GPU may be attached to a running container
     is_memory_only: bool = False  # as in OfferRules; each claim's own class decides how it is prepared
-    _host_mps_root: PurePath | None = None  # None on a node without components/mps
-    _owners: Owners = field(default_factory=Owners)
-    _has_dynamic_mig: bool = False  # whether Prepare creates MIG instances for new claims
+    host_mps_root: PurePath | None = None  # None on a node without components/mps
+    owners: Owners = field(default_factory=Owners)
+    has_dynamic_mig: bool = False  # whether Prepare creates MIG instances for new claims
 
 
 def parse_ratio(text: str) -> int:

@@ -148,7 +148,7 @@ def recover(tree: ClaimsTree, reader: ClaimsReader, ledger: Ledger, *, boot_id: 
     """
     has_rebooted = tree.note_boot(boot_id)
     removed = tree.remove_leftovers()
-    tree._load_specs()
+    tree.load_specs()
     found = {uid: _found(reader, uid) for uid in reader.claim_uids()}
     plan = plan_recovery(found, boot_id=boot_id, has_rebooted=has_rebooted)
     _carry_out(plan, tree)
@@ -167,7 +167,7 @@ def recover(tree: ClaimsTree, reader: ClaimsReader, ledger: Ledger, *, boot_id: 
         gpus = tree.spec_gpus(uid)
         ledger.quarantine(uid, Quarantined(reason=reason, gpus=gpus, claim=reader.claim_ref(uid)))
         _log.error("claim quarantined", claim_uid=uid, reason=reason, gpus=sorted(gpus) or "unknown, none counts as used")
-    ledger._is_recovered = True
+    ledger.is_recovered = True
     _open_registrations(tree, ledger)
     _log.info(
         "recovered",

@@ -37,7 +37,7 @@ from vgpu_monitor.shared_loads import SharedLoads
 from vgpu_monitor.sources._driver_memory import CgroupMemory
 from vgpu_monitor.sources.claims import ClaimsTree
 from vgpu_monitor.sources.container_names import ContainerNames
-from vgpu_monitor.sources.gpus import GpusInUse, _stuck_instances
+from vgpu_monitor.sources.gpus import GpusInUse, stuck_instances
 from vgpu_monitor.sources.health import SavedHealth
 from vgpu_monitor.sources.source import PATIENCE_S, Source, threaded
 from vgpu_monitor.sources.virtual_memory import VirtualMemoryLedgers
@@ -60,7 +60,7 @@ class Sources:
     names: Source[Mapping[RuntimeId, NamedContainer]]
     virtual_memory: Source[VirtualMemory]
     driver_memory: Source[DriverMemory] | None = None  # optional for the callers of earlier releases
-    _gpu_setup: Source[Mapping[str, int]] | None = None
+    gpu_setup: Source[Mapping[str, int]] | None = None
 
     def __iter__(self) -> Iterator[Source[Any]]:
         return (source for field in fields(self) if (source := getattr(self, field.name)) is not None)
@@ -87,8 +87,8 @@ class App:
     def _make_sources(self) -> Sources:
         settings = self._config
         procfs = Procfs(proc_root=settings.proc_root, cgroup_root=settings.cgroup_root)
-        setup = None if settings._gpu_setup_dir is None else StatusFile(settings._gpu_setup_dir, proc_root=settings.proc_root)
-        gpus = GpusInUse(UseReader(self._nvml, _setup=setup), procfs)
+        setup = None if settings.gpu_setup_dir is None else StatusFile(settings.gpu_setup_dir, proc_root=settings.proc_root)
+        gpus = GpusInUse(UseReader(self._nvml, setup=setup), procfs)
         health = SavedHealth(settings.health_files, proc_root=settings.proc_root)
         ledgers = VirtualMemoryLedgers(settings.proc_root, procfs)
         cgroups = CgroupMemory(settings.cgroup_root, procfs)
@@ -109,7 +109,7 @@ class App:
                 lambda: cgroups.look(self._sources.claims.value or (), self._known_gpus),
                 tells="the kernel's GPU memory limit",
             ),
-            _gpu_setup=None if setup is None else _setup_source(setup),
+            gpu_setup=None if setup is None else _setup_source(setup),
         )
 
     async def serve(self, stop: asyncio.Event) -> None:
@@ -126,7 +126,7 @@ class App:
             metrics=make_registry(
                 lambda: self._metrics_usage,
                 lambda: {one.name: one.fault is None for one in self._sources},
-                _stuck=lambda: (self._sources._gpu_setup and self._sources._gpu_setup.value) or {},
+                stuck=lambda: (self._sources.gpu_setup and self._sources.gpu_setup.value) or {},
             ),
             debug={"sources": lambda: {source.name: source.fault for source in self._sources}},
         )
@@ -208,7 +208,7 @@ class App:
 
 
 def _setup_source(setup: StatusFile) -> Source[Mapping[str, int]]:
-    return threaded("gpu_setup", lambda: _stuck_instances(setup), tells="MIG usage", gaps=setup.fault)
+    return threaded("gpu_setup", lambda: stuck_instances(setup), tells="MIG usage", gaps=setup.fault)
 
 
 def main() -> NoReturn:

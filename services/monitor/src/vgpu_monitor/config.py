@@ -16,7 +16,7 @@ from vgpu_state.ids import NodeName
 from vgpu_state.layout import Layout
 
 PROG = "vgpu-monitor"
-_OPTIONS = (
+OPTIONS = (
     options.MANAGER_DIR,
     options.RUN_DIR,
     options.KUBELET_DIR,
@@ -28,7 +28,7 @@ _OPTIONS = (
     options.USAGE_POLL,
     options.VIRTUAL_MEMORY,
     options.SHARED_LOADS,
-    options._GPU_SETUP_DIR,
+    options.GPU_SETUP_DIR,
     options.HTTP_LISTEN,
 )
 
@@ -49,7 +49,7 @@ class Config:
     shared_loads: Path | None
     http_listen: str
     cgroup_root: Path = Path(options.CGROUP_ROOT.default)
-    _gpu_setup_dir: Path | None = None  # None on a node without gpu-setup
+    gpu_setup_dir: Path | None = None  # None on a node without gpu-setup
 
     @property
     def directories(self) -> tuple[Path, ...]:
@@ -73,7 +73,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
     Raises:
         BadUsage: a value is malformed. The message names the option.
     """
-    given = options.parse(PROG, _OPTIONS, argv, environ)
+    given = options.parse(PROG, OPTIONS, argv, environ)
     try:
         node = ids.parse_node_name(given[options.NODE_NAME.name] or socket.gethostname().lower())
     except MalformedInput as exc:
@@ -91,5 +91,5 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         shared_loads=options.absolute_path(given, options.SHARED_LOADS) if given[options.SHARED_LOADS.name] else None,
         http_listen=given[options.HTTP_LISTEN.name],
         cgroup_root=options.absolute_path(given, options.CGROUP_ROOT),
-        _gpu_setup_dir=options.absolute_path(given, options._GPU_SETUP_DIR) if given["gpu-setup-dir"] else None,
+        gpu_setup_dir=options.absolute_path(given, options.GPU_SETUP_DIR) if given["gpu-setup-dir"] else None,
     )

@@ -81,11 +81,11 @@ _CONTAINER_COUNTERS: Mapping[str, tuple[str, Callable[[PartUse], int]]] = {
 
 
 def make_registry(
-    usage: Callable[[], NodeUse], sources: Callable[[], Mapping[str, bool]], *, _stuck: Callable[[], Mapping[str, int]] = dict
+    usage: Callable[[], NodeUse], sources: Callable[[], Mapping[str, bool]], *, stuck: Callable[[], Mapping[str, int]] = dict
 ) -> CollectorRegistry:
     """The metrics of `usage`, and whether each of the `sources` tells what it should. One of them is "health"."""
     registry = CollectorRegistry()
-    registry.register(_UsageCollector(usage, sources, _stuck))
+    registry.register(_UsageCollector(usage, sources, stuck))
     return registry
 
 
@@ -152,7 +152,7 @@ def _gpu_labels(usage: NodeUse, gpu: GpuUse) -> list[str]:
 
 
 def _has_part(container: ContainerUse, gpu: GpuUse) -> bool:
-    return any(part.gpu_uuid == gpu.uuid and part.device != driver._ADMIN_DEVICE for part in container.parts)
+    return any(part.gpu_uuid == gpu.uuid and part.device != driver.ADMIN_DEVICE for part in container.parts)
 
 
 def _of_containers(usage: NodeUse) -> Iterator[GaugeMetricFamily | CounterMetricFamily]:

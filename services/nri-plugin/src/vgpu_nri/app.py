@@ -93,7 +93,7 @@ async def serve(config: Config, stop: asyncio.Event, *, timing: Timing) -> None:
             work = _serve_alone(config, shown, link=link, heir=heir, health=health)
             serving = tasks.create_task(work, name="runtime")
             await stop.wait()
-            link._stop_connecting()
+            link.stop_connecting()
             await barrier.wait_for_release(config.partitions_socket.parent)
             await link.drain(_DRAIN_S)
             serving.cancel()

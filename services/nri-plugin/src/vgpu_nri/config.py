@@ -11,7 +11,7 @@ from vgpu_daemon import options, sockets
 from vgpu_daemon.keeper import Deposit
 
 PROG: Final = "vgpu-nri-plugin"
-_OPTIONS = (options.RUN_DIR, options.NRI_SOCKET, options.HTTP_LISTEN)
+OPTIONS = (options.RUN_DIR, options.NRI_SOCKET, options.HTTP_LISTEN)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,7 +62,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
     Raises:
         BadUsage: a path is too long for a socket. The message names the option.
     """
-    given = options.parse(PROG, _OPTIONS, argv, environ)
+    given = options.parse(PROG, OPTIONS, argv, environ)
     config = Config(
         run_dir=Path(given["run-dir"]),
         nri_socket=given["nri-socket"],

@@ -89,7 +89,7 @@ def claims_of(container: VgpuContainer) -> tuple[ClaimUid, ...]:
     return tuple(sorted({grants.parse_grant(key, value).claim_uid for key, value in container.grants}))
 
 
-def _starting_container(subject: Subject) -> VgpuContainer:
+def starting_container(subject: Subject) -> VgpuContainer:
     """The container with its final env. It had a grant when it was created, and must not use its partition without one.
 
     Raises:

@@ -86,7 +86,7 @@ class Lease:
     async def _redeliver(self) -> None:
         for runtime_id, stage in self._ledger.releases_to_retry():
             try:
-                start_error = self._ledger._start_error(runtime_id)
+                start_error = self._ledger.start_error(runtime_id)
                 await self._partitions.release(runtime_id, stage, deadline_s=_RELEASE_S, start_error=start_error)
             except NotReady:
                 break  # dra-plugin is away, and would not receive the others either

@@ -201,11 +201,11 @@ class PluginService:
 
     async def _record_start(self, subject: Subject, deadline_s: float) -> _Done:
         """Asks dra-plugin also about a container that was created while nri-plugin was away: it decides whether it may start."""
-        with self._ledger._keeping_start_error(subject.runtime_id, MalformedInput):
-            container = hook_rules._starting_container(subject)
+        with self._ledger.keeping_start_error(subject.runtime_id, MalformedInput):
+            container = hook_rules.starting_container(subject)
         held = self._ledger.live.get(container.runtime_id)
         unplaced_in = None if held is not None and held.partition else self._session.id
-        with self._ledger._keeping_start_error(subject.runtime_id, NotReady):  # dra-plugin writes the Event for other errors
+        with self._ledger.keeping_start_error(subject.runtime_id, NotReady):  # dra-plugin writes the Event for other errors
             await self._partitions.record_start(container, unplaced_in=unplaced_in, deadline_s=deadline_s, env=subject.limit_env)
         self._ledger.hold(container, session_id=self._session.id)
         return _Done(hook="start", payload=wire.EMPTY, runtime_id=container.runtime_id)
@@ -228,7 +228,7 @@ class PluginService:
         outcome, reason = telemetry.OK, ""
         try:
             with self._ledger.sending(runtime_id):
-                start_error = self._ledger._start_error(runtime_id)
+                start_error = self._ledger.start_error(runtime_id)
                 await self._partitions.release(runtime_id, stage, deadline_s=deadline_s, start_error=start_error)
         except (NotReady, status.PeerFailed) as exc:
             outcome, reason = telemetry.UNDELIVERED, str(exc)

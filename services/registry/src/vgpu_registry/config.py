@@ -11,7 +11,7 @@ from vgpu_state.layout import Layout
 
 PROG = "vgpu-registry"
 
-_OPTIONS = (options.MANAGER_DIR, options.RUN_DIR, options.PROC_ROOT, options.CGROUP_ROOT, options.HTTP_LISTEN)
+OPTIONS = (options.MANAGER_DIR, options.RUN_DIR, options.PROC_ROOT, options.CGROUP_ROOT, options.HTTP_LISTEN)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,7 +51,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
     Raises:
         BadUsage: a path is too long for a socket. The message names the option.
     """
-    value = options.parse(PROG, _OPTIONS, argv, environ)
+    value = options.parse(PROG, OPTIONS, argv, environ)
     config = Config(
         layout=Layout(PurePosixPath(value[options.MANAGER_DIR.name])),
         run_dir=Path(value[options.RUN_DIR.name]),

@@ -91,7 +91,7 @@ def encode_answer(uid: str, answer: Answer) -> bytes:
     return json.dumps({"apiVersion": _API_VERSION, "kind": "AdmissionReview", "response": response}).encode()
 
 
-def _is_from_control_plane(review: Review) -> bool:
+def is_from_control_plane(review: Review) -> bool:
     """Whether one of Kubernetes' own controllers sent the request. Unlike an owner reference, a tenant cannot forge that."""
     return review.user in _CONTROL_PLANE or review.user.startswith(_CONTROLLER_ACCOUNTS)
 

@@ -33,7 +33,7 @@ from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.config import Config
 from vgpu_webhook.entries.entries import Entries
 from vgpu_webhook.metrics import Metrics
-from vgpu_webhook.old_names.judge import OldNames, _ShortForm
+from vgpu_webhook.old_names.judge import OldNames, ShortForm
 from vgpu_webhook.old_names.policy import _short_rules
 from vgpu_webhook.old_names.quota.judge import QuotaJudge
 from vgpu_webhook.old_names.quota.status import QuotaStatus
@@ -67,7 +67,7 @@ class App:
         self._quota_usage = QuotaUsage(self._api, self._cluster, settings.old_names, unit_mib=settings.old_memory_unit_mib)
         self._quota_status = QuotaStatus(self._api, self._quota_usage, partial(self._entries.has_subject, "old-names"))
         self._pods = PodJudge(Finder(self._api, self._cluster), self._cluster, settings.containers)
-        self._short_form = _ShortForm(self._api, self._cluster, self._pods._validate_planned)
+        self._short_form = ShortForm(self._api, self._cluster, self._pods.validate_planned)
         self._short_usage = QuotaUsage(self._api, self._cluster, _short_rules.SETTINGS, unit_mib=1)
         self._short_status = QuotaStatus(self._api, self._short_usage, partial(self._entries.has_subject, "short-form"))
         self._steering = PodSteering(self._api, self._cluster, settings.node_policy, legacy_domain=settings.old_names.domain)
@@ -79,7 +79,7 @@ class App:
     def _judges(self) -> Mapping[str, Judge]:
         """Who answers, by the first part of the entry's name in the components `webhook`, `old-names` and `packing`."""
         claims = ClaimJudge(
-            self._cluster, larger_gpus_may_come=self._config.larger_gpus_may_come, _validate_owner=self._pods._validate_owner
+            self._cluster, larger_gpus_may_come=self._config.larger_gpus_may_come, validate_owner=self._pods.validate_owner
         )
         reservations = Reservations(self._api, self._config.namespace)
         budgets = BudgetJudge(
@@ -89,7 +89,7 @@ class App:
             self._cluster.gone_claims,
             sees_allocations=lambda: all(map(self._entries.has_subject, ALLOCATION_SUBJECTS)),
             cache=self._budget_cache,
-            _claim_spec=self._cluster._claim_spec,
+            claim_spec=self._cluster.claim_spec,
         )
         has_packing = partial(self._entries.has_subject, "packing")
         metadata = MetadataJudge(self._cluster, legacy_resources=self._config.old_names.resources, has_packing=has_packing)

@@ -16,7 +16,7 @@ from vgpu_webhook.old_names.policy.settings import DEFAULTS, Settings, parse_set
 from vgpu_webhook.packing.policy.choice import NodePolicy, TopologyPolicy
 
 PROG = "vgpu-webhook"
-_OPTIONS = (
+OPTIONS = (
     options.RUN_DIR,
     options.WEBHOOK_LISTEN,
     options.CERTIFICATE_DIR,
@@ -72,7 +72,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
     Raises:
         BadUsage: a value is malformed. The message names the option.
     """
-    given = options.parse(PROG, _OPTIONS, argv, environ)
+    given = options.parse(PROG, OPTIONS, argv, environ)
     return Config(
         run_dir=options.absolute_path(given, options.RUN_DIR),
         listen=given[options.WEBHOOK_LISTEN.name],

@@ -42,7 +42,7 @@ from vgpu_daemon.kernel import own_process
 _MOST_KILLS, _WITHIN_S = 3, 600.0
 _AWAITED = (signal.SIGTERM, signal.SIGINT, signal.SIGCHLD)
 _DEPOSIT = "VGPU_KEEPER_SOCKETS"
-_STOPPING = "VGPU_KEEPER_STOPPING"  # set for a service whose predecessor had been told to stop
+STOPPING = "VGPU_KEEPER_STOPPING"  # set for a service whose predecessor had been told to stop
 _MAX_NAME_BYTES = 4096
 
 
@@ -158,12 +158,12 @@ def _await_end(child: int, *, writer: int) -> int:
                 os.kill(child, number)
             except PermissionError:
                 os.write(writer, bytes([number]))
-            os.environ[_STOPPING] = "true"
+            os.environ[STOPPING] = "true"
             continue
         ended, status = os.waitpid(child, os.WNOHANG)
         if ended:
             code = os.waitstatus_to_exitcode(status)
-            return 128 - code if _STOPPING in os.environ and -code in _AWAITED else code
+            return 128 - code if STOPPING in os.environ and -code in _AWAITED else code
 
 
 if __name__ == "__main__":

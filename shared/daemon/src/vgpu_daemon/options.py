@@ -60,7 +60,7 @@ SHARE_DRIVER_CAPABILITIES = Option(
 PROC_ROOT = Option("proc-root", "/proc", "mount point of the host's /proc")
 CGROUP_ROOT = Option("cgroup-root", "/sys/fs/cgroup", "mount point of the host's /sys/fs/cgroup")
 MPS_DIR = Option("mps-dir", "/mps", "directory of CUDA's Multi-Process Service; device-plugin and the clients need the same path")
-_HOST_MPS_DIR = Option("host-mps-dir", "", "--mps-dir as seen by the container runtime; empty: claims cannot configure MPS")
+HOST_MPS_DIR = Option("host-mps-dir", "", "--mps-dir as seen by the container runtime; empty: claims cannot configure MPS")
 CLAIMS_FROM = Option(
     "claims-from",
     "api",
@@ -141,24 +141,22 @@ REQUIRE_NRI = Option(
     "false",
     "`true` or `false`: while nri-plugin is unavailable, reject new claims with shares instead of preparing them without NRI",
 )
-_EVICT_FOR_DRIVER_UPGRADE = Option(
+EVICT_FOR_DRIVER_UPGRADE = Option(
     "evict-for-driver-upgrade",
     "false",
     "`true` or `false`: when the GPU Operator stops this pod to replace the driver, first evict the pods with claims and wait "
     "for them; set it with components/gpu-operator",
 )
-_REMOVE_STARTUP_TAINT = Option(
+REMOVE_STARTUP_TAINT = Option(
     "remove-startup-taint",
     "false",
     "`true` or `false`: remove this node's startup taint once it can serve GPU pods; set it with components/startup-taint",
 )
-_PUBLISH_USAGE = Option(
+PUBLISH_USAGE = Option(
     "publish-usage", "true", "`true` or `false`: write each claim's GPU usage from the monitor to its status, for tenants"
 )
-_ADMIN_DEVICE = Option(
-    "admin-device", "false", "`true` or `false`: publish the device `admin`, for monitoring all GPUs of a node"
-)
-_GPU_SETUP_DIR = Option("gpu-setup-dir", "", "directory of gpu-setup's socket and MIG status; empty: the node has no gpu-setup")
+ADMIN_DEVICE = Option("admin-device", "false", "`true` or `false`: publish the device `admin`, for monitoring all GPUs of a node")
+GPU_SETUP_DIR = Option("gpu-setup-dir", "", "directory of gpu-setup's socket and MIG status; empty: the node has no gpu-setup")
 LABELS = Option(
     "labels",
     "off",

@@ -12,7 +12,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Mapp
 from contextlib import asynccontextmanager
 from typing import Any, NoReturn
 
-from vgpu_daemon.keeper import _STOPPING
+from vgpu_daemon.keeper import STOPPING
 from vgpu_daemon.kernel.own_process import keep_others_out, leave
 from vgpu_state.errors import VgpuError
 
@@ -91,6 +91,6 @@ async def _until_done(main: Callable[[asyncio.Event], Awaitable[None]]) -> None:
 
     loop.add_signal_handler(signal.SIGTERM, stop.set)
     loop.add_signal_handler(signal.SIGINT, on_interrupt)
-    if _STOPPING in os.environ:
+    if STOPPING in os.environ:
         stop.set()
     await main(stop)

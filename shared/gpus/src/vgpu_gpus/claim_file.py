@@ -12,7 +12,7 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from vgpu_gpus.edits import GPU_NODE
-from vgpu_state.driver import _ADMIN_DEVICE, HOTPLUG_DEVICE
+from vgpu_state.driver import ADMIN_DEVICE, HOTPLUG_DEVICE
 from vgpu_state.errors import StorageFailed
 from vgpu_state.ids import ClaimUid
 from vgpu_state.reader import read_file
@@ -22,16 +22,16 @@ MAX_BYTES = 4 << 20
 _PREFIX = f"{VENDOR}-claim_"
 _SUFFIX = ".json"
 _HOTPLUG = re.compile(rf"-{HOTPLUG_DEVICE}(-[0-9a-f]{{8}}-[-0-9a-f]{{27}})?\Z")  # with or without a share ID
-_ADMIN = re.compile(rf"-{_ADMIN_DEVICE}-\d+\Z")  # ends with the GPU's minor number
+_ADMIN = re.compile(rf"-{ADMIN_DEVICE}-\d+\Z")  # ends with the GPU's minor number
 _UID_LENGTH = 36
 
 # The specs that claims share have these names in place of a claim UID. Earlier releases therefore delete them as orphans, before
 # they write one spec per claim. A spec that stayed would define each device twice, and the runtime rejects such a device.
-_SHARED_WHOLE = "shared.gpu"  # whole GPUs and MIG devices
-_SHARED_VGPU = "shared.vgpu"
-_SHARED_MEMORY_ONLY = "shared.memory-only"
-_SHARED_NAMES = (_SHARED_WHOLE, _SHARED_VGPU, _SHARED_MEMORY_ONLY)
-_MAX_SHARED_BYTES = 64 << 20
+SHARED_WHOLE = "shared.gpu"  # whole GPUs and MIG devices
+SHARED_VGPU = "shared.vgpu"
+SHARED_MEMORY_ONLY = "shared.memory-only"
+SHARED_NAMES = (SHARED_WHOLE, SHARED_VGPU, SHARED_MEMORY_ONLY)
+MAX_SHARED_BYTES = 64 << 20
 
 
 def spec_path(directory: PurePosixPath, uid: ClaimUid) -> PurePosixPath:
@@ -44,7 +44,7 @@ def read_gpu_minors(directory: PurePosixPath, uid: ClaimUid) -> frozenset[int]:
     return own.union(
         *(
             _read_gpu_minors(spec_path(directory, ClaimUid(name)), is_wanted=lambda device: _occupies(device["name"], uid))
-            for name in _SHARED_NAMES
+            for name in SHARED_NAMES
         )
     )
 
@@ -67,18 +67,18 @@ def is_temporary(name: str) -> bool:
 
 def _read_gpu_minors(path: PurePosixPath, *, is_wanted: Callable[[Any], bool]) -> frozenset[int]:
     try:
-        devices = filter(is_wanted, json.loads(read_file(path, limit=_MAX_SHARED_BYTES) or b"")["devices"])
+        devices = filter(is_wanted, json.loads(read_file(path, limit=MAX_SHARED_BYTES) or b"")["devices"])
         nodes = [node["path"] for device in devices for node in device["containerEdits"]["deviceNodes"]]
         return frozenset(int(match.group(1)) for node in nodes if (match := GPU_NODE.match(node)))
     except (StorageFailed, ValueError, KeyError, TypeError, RecursionError):
         return frozenset()
 
 
-def _claim_of_device(name: str) -> str:
+def claim_of_device(name: str) -> str:
     """The claim UID with which the name of a CDI device starts, as text."""
     return name[:_UID_LENGTH]
 
 
 def _occupies(device: str, uid: ClaimUid) -> bool:
     """Whether the claim holds the GPUs of this CDI device. `hotplug` and `admin` have the nodes of all GPUs, but hold none."""
-    return _claim_of_device(device) == uid and not _HOTPLUG.search(device) and not _ADMIN.search(device)
+    return claim_of_device(device) == uid and not _HOTPLUG.search(device) and not _ADMIN.search(device)

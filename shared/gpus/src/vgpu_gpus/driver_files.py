@@ -102,7 +102,7 @@ def find_node_files(
         graphics_by_gpu={gpu.uuid: nodes for gpu in inventory.gpus if (nodes := _graphics_nodes(gpu, paths, capabilities))},
         libraries=find_mounts(root, inventory.driver_version, capabilities, host_root=paths.host_driver_root, icd_root=icd_root),
         hooks=() if toolkit is None else toolkit.hooks(inventory, (*cached_dirs, LIBRARY_DIRS[0])),
-        _mig_monitor=_capability_node(paths.proc_root / _CAPABILITIES / "mig/monitor", paths),
+        mig_monitor=_capability_node(paths.proc_root / _CAPABILITIES / "mig/monitor", paths),
     )
 
 

@@ -69,7 +69,7 @@ class NodeFiles:
     graphics_by_gpu: dict[GpuUuid, tuple[DeviceNode, ...]] = field(default_factory=dict)
     libraries: tuple[Mount, ...] = ()
     hooks: tuple[CdiHook, ...] = ()
-    _mig_monitor: DeviceNode | None = None  # lets a process read all instances of a GPU in MIG mode
+    mig_monitor: DeviceNode | None = None  # lets a process read all instances of a GPU in MIG mode
 
     def nodes_of(self, gpu: GpuUuid, mig: MigUuid | None = None) -> tuple[DeviceNode, ...]:
         """The device nodes that open a whole GPU, or a MIG device of it.

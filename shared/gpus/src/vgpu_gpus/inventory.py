@@ -184,7 +184,7 @@ class Inventory:
         """
         if isinstance(result, PreparedHotplug):
             return True
-        if result.device == driver._ADMIN_DEVICE:
+        if result.device == driver.ADMIN_DEVICE:
             return self.by_uuid(result.gpu_uuid) is not None
         device = self.devices().get(result.device)
         if device is None or device.gpu.uuid != result.gpu_uuid:
@@ -240,7 +240,7 @@ class Inventory:
         Raises:
             NotReady: a GPU is lost. It may come back, with another index or another driver's libraries.
         """
-        for result in _needing_gpus(tuple(results), unavailable=self.lost):
+        for result in needing_gpus(tuple(results), unavailable=self.lost):
             if result.gpu_uuid in self.lost:
                 raise NotReady(
                     f"{who}: GPU {result.gpu_uuid} of request {result.request} is lost: NVML cannot reach it now; {CHOOSE_AGAIN}"
@@ -252,7 +252,7 @@ def names_share(device: DeviceName) -> bool:
     return device.startswith(_SHARE_PREFIX)
 
 
-def _needing_gpus(results: Sequence[PreparedResult], *, unavailable: Collection[GpuUuid]) -> list[PreparedResult]:
+def needing_gpus(results: Sequence[PreparedResult], *, unavailable: Collection[GpuUuid]) -> list[PreparedResult]:
     """The results whose GPU a container cannot start without.
 
     The hotplug device needs none. Admin access, as for monitoring, skips unavailable GPUs while the claim has another one.

@@ -51,7 +51,7 @@ class Gpus:
         self._watcher = watcher
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="nvml")
         self._pending: Future[Look] | None = None
-        self._inventory: Inventory | None = None
+        self.cached_inventory: Inventory | None = None
         self._users: frozenset[int] = frozenset()
         self._is_wanted = asyncio.Event()
         self._fault = Fault()
@@ -68,9 +68,9 @@ class Gpus:
         Raises:
             GpusUnknown: it was never read. The message says why.
         """
-        if self._inventory is None:
+        if self.cached_inventory is None:
             raise GpusUnknown(f"the GPUs of this node are not known: {self.fault}")
-        return self._inventory
+        return self.cached_inventory
 
     def users(self) -> frozenset[int]:
         """The PIDs of the processes that used a GPU at the last look that succeeded."""
@@ -79,16 +79,20 @@ class Gpus:
     @property
     def unreadable(self) -> tuple[str, ...]:
         """Why GPUs are left out of the inventory, a sentence each. This is no fault of the process: the other GPUs serve."""
-        return () if self._inventory is None else self._inventory.unreadable
+        return () if self.cached_inventory is None else self.cached_inventory.unreadable
 
     @property
     def lost(self) -> tuple[GpuUuid, ...]:
         """The GPUs of the inventory that cannot be reached, in NVML's order."""
-        return () if self._inventory is None else tuple(g.uuid for g in self._inventory.gpus if g.uuid in self._inventory.lost)
+        return (
+            ()
+            if self.cached_inventory is None
+            else tuple(g.uuid for g in self.cached_inventory.gpus if g.uuid in self.cached_inventory.lost)
+        )
 
     def owners_of_gpus(self, owners: Owners) -> dict[GpuUuid, Owner]:
         """Which of our services offers each GPU. Empty while no GPU is known."""
-        return {} if self._inventory is None else {gpu.uuid: owners.owner_of(gpu) for gpu in self._inventory.gpus}
+        return {} if self.cached_inventory is None else {gpu.uuid: owners.owner_of(gpu) for gpu in self.cached_inventory.gpus}
 
     def look_soon(self) -> None:
         """Makes `serve` look at once. Must be called on the event loop."""
@@ -114,8 +118,8 @@ class Gpus:
             look = waiting.result()
         except (NotReady, OSError) as exc:  # an I/O error under the driver root must not end the process
             self._note(str(exc))
-            if self._inventory is not None:
-                self._become(self._inventory.all_lost())
+            if self.cached_inventory is not None:
+                self.become(self.cached_inventory.all_lost())
             self._watcher.unreachable(str(exc))
             return
         if look.shortfall:
@@ -124,7 +128,7 @@ class Gpus:
             self._fault.end()
         self._users = look.users
         found = look.inventory
-        self._become(found if self._inventory is None else found.keeping(self._inventory))
+        self.become(found if self.cached_inventory is None else found.keeping(self.cached_inventory))
         self._watcher.looked(look)
 
     async def serve(self, *, every_s: float = REFRESH_S) -> None:
@@ -134,10 +138,10 @@ class Gpus:
             self._is_wanted.clear()
             await self.refresh(patience_s=REFRESH_S)
 
-    def _become(self, inventory: Inventory) -> None:
-        if inventory == self._inventory:
+    def become(self, inventory: Inventory) -> None:
+        if inventory == self.cached_inventory:
             return
-        self._inventory = inventory
+        self.cached_inventory = inventory
         _log.info("GPU inventory", gpus=len(inventory.gpus), lost=self.lost, driver_version=inventory.driver_version)
         for reason in inventory.unreadable:
             _log.error("GPU not readable", reason=reason)
@@ -145,4 +149,4 @@ class Gpus:
 
     def _note(self, fault: str) -> None:
         if self._fault.begins(fault):
-            _log.warning("GPU inventory incomplete or not refreshed", reason=fault, is_cached=self._inventory is not None)
+            _log.warning("GPU inventory incomplete or not refreshed", reason=fault, is_cached=self.cached_inventory is not None)

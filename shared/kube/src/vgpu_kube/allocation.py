@@ -127,7 +127,7 @@ def _configs(devices: JsonObject, aliased: Mapping[AllocatedResult, DeviceKind])
     if findings:
         raise MalformedInput(findings[0].sentence)
     required = {entry.path for entry in devices.entries("config") if any(applies_to(entry, one.request) for one in aliased)}
-    return tuple(replace(one, _is_optional=one._is_for_nvidia and one.where not in required) for one in configs)
+    return tuple(replace(one, is_optional=one.is_for_nvidia and one.where not in required) for one in configs)
 
 
 def _aliased(results: Iterable[AllocatedResult], requests: Mapping[str, JsonObject]) -> dict[AllocatedResult, DeviceKind]:

@@ -110,13 +110,13 @@ class Deferrals:
     """
 
     def __init__(self, claims: Iterable[ClaimOrigin], pods: Iterable[UnscheduledPod]) -> None:
-        self._pods: dict[str, UnscheduledPod] = {}
-        self._users: dict[str, dict[str, UnscheduledPod]] = {}
-        self._owned: dict[str, dict[str, ClaimOrigin]] = {}
+        self.pods: dict[str, UnscheduledPod] = {}
+        self.users: dict[str, dict[str, UnscheduledPod]] = {}
+        self.owned: dict[str, dict[str, ClaimOrigin]] = {}
         for pod in pods:
-            self._add_pod(pod)
+            self.add_pod(pod)
         for claim in claims:
-            self._add_claim(claim)
+            self.add_claim(claim)
 
     def is_deferred(self, claim: ClaimOrigin) -> bool:
         """Whether an existing, unallocated claim takes nothing."""
@@ -136,24 +136,24 @@ class Deferrals:
 
     def claims_of(self, pod_uid: str) -> frozenset[str]:
         """The names of the claims of an unscheduled pod. Empty for any other UID."""
-        pod = self._pods.get(pod_uid)
-        return frozenset() if pod is None else pod.claims.union(self._owned.get(pod_uid, ()))
+        pod = self.pods.get(pod_uid)
+        return frozenset() if pod is None else pod.claims.union(self.owned.get(pod_uid, ()))
 
-    def _add_pod(self, pod: UnscheduledPod) -> None:
-        self._pods[pod.uid] = pod
+    def add_pod(self, pod: UnscheduledPod) -> None:
+        self.pods[pod.uid] = pod
         for name in pod.claims:
-            self._users.setdefault(name, {})[pod.uid] = pod
+            self.users.setdefault(name, {})[pod.uid] = pod
 
-    def _add_claim(self, claim: ClaimOrigin) -> None:
+    def add_claim(self, claim: ClaimOrigin) -> None:
         if claim.owner:
-            self._owned.setdefault(claim.owner, {})[claim.name] = claim
+            self.owned.setdefault(claim.owner, {})[claim.name] = claim
 
     def _pods_of(self, claim: ClaimOrigin) -> list[UnscheduledPod]:
-        owners = [self._pods[claim.owner]] if claim.owner in self._pods else []
-        return [*owners, *self._users.get(claim.name, {}).values()]
+        owners = [self.pods[claim.owner]] if claim.owner in self.pods else []
+        return [*owners, *self.users.get(claim.name, {}).values()]
 
     def _lacks_claims(self, pod: UnscheduledPod) -> bool:
-        return bool(pod.unresolved - {claim.entry for claim in self._owned.get(pod.uid, {}).values()})
+        return bool(pod.unresolved - {claim.entry for claim in self.owned.get(pod.uid, {}).values()})
 
 
 def read_unscheduled_pod(pod: Document) -> UnscheduledPod:
@@ -221,7 +221,7 @@ def claim_amount(claim: Document, gpus: GpuSizes) -> Amount:
         return sum(known, Amount())
     requests = gpus.read_requests(claim["spec"])
     if allocation:
-        requests = [[replace(asked, _is_allocated=True) for asked in alternatives] for alternatives in requests]
+        requests = [[replace(asked, is_allocated=True) for asked in alternatives] for alternatives in requests]
     return sum((_largest_wish(alternatives, gpus) for alternatives in requests), Amount())
 
 
@@ -236,7 +236,7 @@ def _memory_budget(text: str) -> int:
 def _results(allocation: Document) -> Iterator[Document]:
     """What the claim was given of our GPUs. Admin access and the devices `hotplug` and `admin` take nothing from others."""
     for result in (allocation.get("devices") or {}).get("results") or ():
-        if result["driver"] == driver.NAME and not result.get("adminAccess") and result["device"] not in driver._NOT_GPUS:
+        if result["driver"] == driver.NAME and not result.get("adminAccess") and result["device"] not in driver.NOT_GPUS:
             yield result
 
 

@@ -121,7 +121,7 @@ class KubeApi:
         """
         return decode_document(await self._exchange(method, path, query=query, body=body), what=f"{method} {path}")
 
-    async def _request_protobuf(self, method: str, path: str, body: bytes = b"") -> bytes:
+    async def request_protobuf(self, method: str, path: str, body: bytes = b"") -> bytes:
         """Like `request`, with both bodies in protobuf encoding."""
         return await self._exchange(method, path, query=None, body=body)
 

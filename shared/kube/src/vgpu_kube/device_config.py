@@ -62,7 +62,7 @@ _DEVICES_BY_KIND: Mapping[ConfigKind, frozenset[DeviceKind]] = {
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _MpsConfig:
+class MpsConfig:
     """`pinned_bytes_by_gpu` overrides `pinned_bytes` for a GPU, whose key is an index or a UUID. 0 bytes means no limit."""
 
     thread_percent: int = 100
@@ -75,7 +75,7 @@ class _MpsConfig:
 class DeviceConfig:
     """One entry. `where` is its path in the claim. Without `requests` it is for every request whose device fits the kind.
 
-    `_interval` is None for the default time slice. `_is_optional`: a node that cannot apply the entry ignores it.
+    `interval` is None for the default time slice. `is_optional`: a node that cannot apply the entry ignores it.
     """
 
     kind: ConfigKind
@@ -83,10 +83,10 @@ class DeviceConfig:
     requests: frozenset[RequestName]
     sharing: Sharing | None
     where: str
-    _interval: str | None = None
-    _mps: _MpsConfig | None = None
-    _is_for_nvidia: bool = False
-    _is_optional: bool = False
+    interval: str | None = None
+    mps: MpsConfig | None = None
+    is_for_nvidia: bool = False
+    is_optional: bool = False
 
 
 def read_configs(entries: Iterable[JsonObject]) -> tuple[tuple[DeviceConfig, ...], tuple[Finding, ...]]:
@@ -113,7 +113,7 @@ def effective_config(configs: Sequence[DeviceConfig], *, request: RequestName, k
     for config in configs:
         is_named = bool(config.requests & {request, ids.main_request(request)})
         fits = kind in _DEVICES_BY_KIND[config.kind]
-        if is_named and not fits and not config._is_for_nvidia:
+        if is_named and not fits and not config.is_for_nvidia:
             raise MalformedInput(
                 f"{config.where}: a {config.kind} does not apply to request {request}, whose device is of type {kind}; remove "
                 "the configuration"
@@ -129,7 +129,7 @@ def check_supported(config: DeviceConfig) -> None:
         raise PreconditionFailed(f"{config.where} configures MPS, {_NOT_ON_MIG}")
 
 
-def _sharing_of(
+def sharing_of(
     configs: Sequence[DeviceConfig], *, request: RequestName, kind: DeviceKind, has_admin_access: bool
 ) -> DeviceConfig | None:
     """The entry that gives the request's whole GPUs a time slice or an MPS daemon. None if its devices stay as they are.
@@ -142,9 +142,9 @@ def _sharing_of(
     if config is None or config.sharing is None:
         return None
     obstacle = _obstacle(config, kind, has_admin_access=has_admin_access)
-    if obstacle and not config._is_for_nvidia:
+    if obstacle and not config.is_for_nvidia:
         raise PreconditionFailed(f"{config.where} configures {config.sharing} for request {request}, {obstacle}")
-    return config if not obstacle and (config._interval or config._mps) else None
+    return config if not obstacle and (config.interval or config.mps) else None
 
 
 def explain_nvidia_configs(
@@ -163,7 +163,7 @@ def explain_nvidia_configs(
                 f"{entry.path} configures VFIO passthrough, but {driver.NAME} serves request {request} and cannot apply it; "
                 "remove the entry, see docs/migrate/from-nvidia-dra-driver.md"
             )
-        elif kind in _DEVICES_BY_KIND[config.kind] and (config._interval or config._mps):
+        elif kind in _DEVICES_BY_KIND[config.kind] and (config.interval or config.mps):
             obstacle = _obstacle(config, kind, has_admin_access=has_admin_access)
             if obstacle is not None:
                 yield f"{entry.path} configures {config.sharing} for request {request}, {obstacle}"
@@ -192,7 +192,7 @@ def _config(entry: JsonObject, findings: Findings) -> DeviceConfig | None:
     if named == NVIDIA_DRIVER:
         own = Findings()
         config = own.attempt(_parse, entry, own)
-        return None if config is None or own.found else replace(config, _is_for_nvidia=True)
+        return None if config is None or own.found else replace(config, is_for_nvidia=True)
     return _parse(entry, findings) if named == driver.NAME and not extension.is_extension(entry) else None
 
 
@@ -227,14 +227,14 @@ def _with_sharing(config: DeviceConfig, sharing: JsonObject, findings: Findings)
         if way is not strategy and sharing.has(field):
             findings.add(sharing.refusal(field, f"is incompatible with strategy {strategy}"))
     if strategy is Sharing.MPS:
-        return replace(config, sharing=strategy, _mps=_parse_mps(sharing.inner("mpsConfig"), findings))
+        return replace(config, sharing=strategy, mps=_parse_mps(sharing.inner("mpsConfig"), findings))
     slices = sharing.inner("timeSlicingConfig") if strategy in ways else JsonObject(doc={})
     findings.add(*slices.unknown(("interval",)))
     interval = findings.attempt(slices.word_or_none, "interval", _INTERVALS)
-    return replace(config, sharing=strategy, _interval=None if interval == "Default" else interval)
+    return replace(config, sharing=strategy, interval=None if interval == "Default" else interval)
 
 
-def _parse_mps(mps: JsonObject, findings: Findings) -> _MpsConfig:
+def _parse_mps(mps: JsonObject, findings: Findings) -> MpsConfig:
     known = ("defaultActiveThreadPercentage", "defaultPinnedDeviceMemoryLimit", "defaultPerDevicePinnedMemoryLimit", "multiUser")
     findings.add(*mps.unknown(known))
     percent = mps.doc.get("defaultActiveThreadPercentage")
@@ -247,7 +247,7 @@ def _parse_mps(mps: JsonObject, findings: Findings) -> _MpsConfig:
             findings.add(by_gpu.refusal(ids.shown(key), "is not a valid GPU; expected an index or a GPU UUID"))
         elif limit := findings.attempt(_pinned_bytes, by_gpu, key):
             limits.append((key, limit))
-    return _MpsConfig(
+    return MpsConfig(
         thread_percent=percent or 100,  # NVIDIA's API allows 0, which its control daemon ignores
         pinned_bytes=pinned or 0,
         pinned_bytes_by_gpu=tuple(limits),

@@ -23,13 +23,13 @@ def compute_percent(profile: str, model: str) -> int:
     return min(100 * int(found[1]) // slices, 100) if found else 100
 
 
-def _is_placement(attributes: Mapping[str, Any]) -> bool:
+def is_placement(attributes: Mapping[str, Any]) -> bool:
     """Whether a device with these attributes, as in a ResourceSlice, is a MIG instance that is created on demand."""
     return attributes.get("type") == {"string": "mig"} and attributes.get("uuid") == {"string": ""}
 
 
 @lru_cache(maxsize=4096)
-def _memory_slices(device: str) -> range:
+def memory_slices(device: str) -> range:
     """Those of a device named gpu-MINOR-mig-PROFILE-START-SIZE. Empty for any other device."""
     found = _NAME.match(device)
     return range(int(found[1]), int(found[1]) + int(found[2])) if found else range(0)

@@ -144,7 +144,7 @@ class ClaimRecord:
     extension: Extension | None = None
     enforcement: Enforcement = Enforcement.LIBRARY
     results: tuple[PreparedResult, ...]
-    _sharing: ClaimSharing = field(default_factory=ClaimSharing)
+    sharing: ClaimSharing = field(default_factory=ClaimSharing)
 
     @property
     def mode(self) -> AssignmentMode:
@@ -166,7 +166,7 @@ class ClaimRecord:
         return tuple(r for r in self.results if isinstance(r, PreparedVgpu))
 
     @property
-    def _dynamic_migs(self) -> tuple[PreparedMig, ...]:
+    def dynamic_migs(self) -> tuple[PreparedMig, ...]:
         """The results whose MIG instance exists only while the claim is prepared."""
         return tuple(r for r in self.results if isinstance(r, PreparedMig) and r.is_dynamic)
 

@@ -19,16 +19,16 @@ MEMORY_ONLY_CORES: Final = "1"  # the default; nothing enforces them, so a share
 HOTPLUG_DEVICE: Final = "hotplug"
 HOTPLUG_CLASS: Final = "vgpu-hotplug"
 # The name and the type of the device that gives admin access to all GPUs of a node, and its DeviceClass.
-_ADMIN_DEVICE: Final = "admin"
-_ADMIN_CLASS: Final = "gpu-admin"
+ADMIN_DEVICE: Final = "admin"
+ADMIN_CLASS: Final = "gpu-admin"
 # The devices that stand for no particular GPU, and occupy none.
-_NOT_GPUS: Final = (HOTPLUG_DEVICE, _ADMIN_DEVICE)
+NOT_GPUS: Final = (HOTPLUG_DEVICE, ADMIN_DEVICE)
 # The taint of a device whose kind the node's pool no longer has. The device stays published for the claims that hold it.
 RETIRED_KIND_TAINT: Final = f"{NAME}/retired-kind"
 # The taint of all devices of a node whose state or CDI directory is full or read-only. Its value is the name of the errno.
 DISK_TAINT: Final = f"{NAME}/disk-unwritable"
 # The taints of a MIG placement that the pool no longer offers, and of one that overlaps an instance which cannot be removed.
-_MIG_RETIRED_TAINT: Final = f"{NAME}/mig-retired"
-_MIG_BLOCKED_TAINT: Final = f"{NAME}/mig-blocked"
+MIG_RETIRED_TAINT: Final = f"{NAME}/mig-retired"
+MIG_BLOCKED_TAINT: Final = f"{NAME}/mig-blocked"
 # The taint of a node that cannot serve yet. Cluster Autoscaler recognizes the prefix. components/startup-taint has the key too.
-_STARTUP_TAINT: Final = "startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager"
+STARTUP_TAINT: Final = "startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager"

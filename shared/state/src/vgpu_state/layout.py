@@ -123,7 +123,7 @@ class Layout:
         """The container's own device node for a GPU that can be attached to it."""
         return _join(self.partition(uid, name), "gates", f"nvidia{minor}")
 
-    def _start_hook(self, uid: ClaimUid, name: PartitionName, runtime_id: RuntimeId) -> PurePosixPath:
+    def start_hook(self, uid: ClaimUid, name: PartitionName, runtime_id: RuntimeId) -> PurePosixPath:
         """The program that a container on CRI-O must run before its command."""
         return _join(self.partition(uid, name), f"start-{runtime_id}")
 

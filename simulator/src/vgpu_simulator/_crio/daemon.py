@@ -34,7 +34,7 @@ class Crio(RuntimeProcess):
         """Gives an image an additional name."""
         self._copy(self._stored(name), further)
 
-    def _configure(self) -> tuple[str | Path, ...]:
+    def configure(self) -> tuple[str | Path, ...]:
         places = Places(root=self.root, socket=self.socket, nri_socket=self.nri_socket, cdi_dir=self.cdi_dir)
         config, overrides = self.root / "crio.conf", self.root / "crio.conf.d"
         overrides.mkdir(exist_ok=True)
@@ -46,30 +46,30 @@ class Crio(RuntimeProcess):
             path.write_text(text)
             path.chmod(0o755)
         config.write_text(
-            configuration.render(places, self._program.parent, nri=self.nri, request_timeout=self._request_timeout, cni=self._cni)
+            configuration.render(places, self.program.parent, nri=self.nri, request_timeout=self.request_timeout, cni=self.cni)
         )
         return "--config", config, "--config-dir", overrides, "--registries-conf", registries
 
-    def _answers(self) -> bool:
+    def answers(self) -> bool:
         try:
-            self._run("crio", "status", "--socket", str(self.socket), "info")
+            self.run("crio", "status", "--socket", str(self.socket), "info")
         except RuntimeFailed:
             return False
         return True
 
-    def _has_image(self, name: str) -> bool:
+    def has_image(self, name: str) -> bool:
         index = self.root / "root/overlay-images/images.json"
         return index.exists() and any(name in stored.get("names", ()) for stored in json.loads(index.read_text()))
 
-    def _bundles(self) -> Iterator[Path]:
+    def bundles(self) -> Iterator[Path]:
         return (self.root / "state/overlay-containers").glob("*/userdata")
 
-    def _is_monitor(self, arguments: list[bytes]) -> bool:
+    def is_monitor(self, arguments: list[bytes]) -> bool:
         return arguments[0].endswith(b"/conmon") and str(self.root / "exits").encode() in arguments
 
     def _copy(self, source: str, name: str) -> None:
         """CRI-O can only pull from registries, so skopeo writes into its store."""
-        self._run("skopeo", "--insecure-policy", "--tmpdir", str(self.root), "copy", "--quiet", source, self._stored(name))
+        self.run("skopeo", "--insecure-policy", "--tmpdir", str(self.root), "copy", "--quiet", source, self._stored(name))
 
     def _stored(self, name: str) -> str:
         return f"containers-storage:[overlay@{self.root}/root+{self.root}/state:{configuration.STORAGE_OPTION}]{name}"

@@ -21,7 +21,7 @@ from vgpu_simulator.cluster.api import Api, Object
 from vgpu_simulator.cluster.certificates import Certificates
 from vgpu_simulator.cluster.components import API_PORT, control_plane
 from vgpu_simulator.cluster.config import Settings
-from vgpu_simulator.cluster.machine import KUBELET, Machine, _runtime_of
+from vgpu_simulator.cluster.machine import KUBELET, Machine, runtime_of
 from vgpu_simulator.cluster.namespace import Network
 from vgpu_simulator.cluster.process import ClusterFailed, ClusterProcess
 from vgpu_simulator.cluster.programs import DEFAULT_RELEASE, find_programs
@@ -57,7 +57,7 @@ class Cluster:
         if programs is None:
             raise ClusterFailed(f"Kubernetes {release} is not built: run make cluster K8S={release}")
         self.root = root
-        self._runtime_name = _runtime_of(containerd).name
+        self._runtime_name = runtime_of(containerd).name
         self.node_name = node_name
         self.version = programs.version
         self._settings = Settings(

@@ -73,7 +73,7 @@ class Machine:
         self.namespace.start()
         for path, text in config.files(settings).items():
             path.write_text(text)
-        self._containerd = _runtime_of(self._program)(
+        self._containerd = runtime_of(self._program)(
             self._program,
             settings.root / "c",
             cdi_dir=self.cdi_dir,
@@ -108,5 +108,5 @@ class Machine:
         shutil.rmtree(self.settings.root / "c/state", ignore_errors=True)
 
 
-def _runtime_of(program: Path) -> type[RuntimeProcess]:
+def runtime_of(program: Path) -> type[RuntimeProcess]:
     return Crio if program.name == "crio" else Containerd

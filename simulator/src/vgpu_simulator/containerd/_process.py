@@ -69,12 +69,12 @@ class RuntimeProcess(ABC):
         self.socket = root / f"{self.name}.sock"
         self.nri_socket = root / "nri/nri.sock"
         self.cdi_dir = cdi_dir or root / "cdi"
-        self._version = version_of(program)
-        self.version_text = f"{self.name} {self._version}"
-        self._program = program
+        self.version = version_of(program)
+        self.version_text = f"{self.name} {self.version}"
+        self.program = program
         self.nri = nri
-        self._request_timeout = request_timeout
-        self._cni = cni
+        self.request_timeout = request_timeout
+        self.cni = cni
         self._command_prefix = command_prefix
         self._log = root / f"{self.name}.log"
         self._process: subprocess.Popen[bytes] | None = None
@@ -97,15 +97,15 @@ class RuntimeProcess(ABC):
         self.cdi_dir.mkdir(parents=True, exist_ok=True)
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
-                [*self._command_prefix, self._program, *self._configure()],
+                [*self._command_prefix, self.program, *self.configure()],
                 env=self._environment(),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
                 start_new_session=True,
             )
-        self._wait_until(self._answers, "answer")
-        if not self._has_image(image.BASE_IMAGE):
+        self.wait_until(self.answers, "answer")
+        if not self.has_image(image.BASE_IMAGE):
             archive = self.root / "base-image.tar"
             image.write_image(archive)
             self.import_image(archive)
@@ -113,11 +113,11 @@ class RuntimeProcess(ABC):
 
     def kill(self) -> None:
         """Kills only the runtime, with SIGKILL. Containers keep running."""
-        self._signal(signal.SIGKILL)
+        self.signal(signal.SIGKILL)
 
     def restart(self) -> None:
         """Restarts only the runtime, as its service manager does. Containers keep running."""
-        self._signal(signal.SIGTERM)
+        self.signal(signal.SIGTERM)
         self.start()
 
     def stop(self) -> None:
@@ -125,7 +125,7 @@ class RuntimeProcess(ABC):
 
         The files in the folder stay. Idempotent.
         """
-        self._signal(signal.SIGTERM)
+        self.signal(signal.SIGTERM)
         pod_uids = self._pods_left()
         for pid in self._monitors():
             with contextlib.suppress(ProcessLookupError):
@@ -165,31 +165,31 @@ class RuntimeProcess(ABC):
         return f"of{self.root}".replace("/", "-")
 
     @abstractmethod
-    def _configure(self) -> tuple[str | Path, ...]:
+    def configure(self) -> tuple[str | Path, ...]:
         """Writes the configuration; the arguments with which the runtime reads it."""
 
     @abstractmethod
-    def _answers(self) -> bool: ...
+    def answers(self) -> bool: ...
 
     @abstractmethod
-    def _has_image(self, name: str) -> bool: ...
+    def has_image(self, name: str) -> bool: ...
 
     @abstractmethod
-    def _bundles(self) -> Iterator[Path]:
+    def bundles(self) -> Iterator[Path]:
         """The OCI bundles of the containers that the runtime has not removed."""
 
     @abstractmethod
-    def _is_monitor(self, arguments: list[bytes]) -> bool:
+    def is_monitor(self, arguments: list[bytes]) -> bool:
         """Whether this is the command line of one of this runtime's shims or conmons, which outlive it."""
 
-    def _run(self, *command: str) -> str:
+    def run(self, *command: str) -> str:
         """The output of a tool that is installed beside the runtime."""
         done = subprocess.run(command, env=self._environment(), capture_output=True, text=True, check=False)
         if done.returncode != 0:
             raise RuntimeFailed(f"{' '.join(command)}: {done.stderr.strip()}\n{self.log_tail()}")
         return done.stdout
 
-    def _signal(self, number: signal.Signals) -> None:
+    def signal(self, number: signal.Signals) -> None:
         """Signals the runtime's process, if it runs, and waits until it exits."""
         if self._process is None or self.pid is None:
             return
@@ -201,7 +201,7 @@ class RuntimeProcess(ABC):
             self._process.wait()
             raise RuntimeFailed(f"{self.version_text} did not exit within {PATIENCE_S:g} s\n{self.log_tail()}") from None
 
-    def _wait_until(self, holds: Callable[[], bool], what: str) -> None:
+    def wait_until(self, holds: Callable[[], bool], what: str) -> None:
         deadline = time.monotonic() + PATIENCE_S
         while not holds():
             if self.pid is None:
@@ -212,11 +212,11 @@ class RuntimeProcess(ABC):
 
     def _environment(self) -> dict[str, str]:
         # The runtime finds its helpers through PATH, and they must be of the same release.
-        return {**os.environ, "PATH": f"{self._program.parent}:/usr/sbin:/usr/bin:/sbin:/bin"}
+        return {**os.environ, "PATH": f"{self.program.parent}:/usr/sbin:/usr/bin:/sbin:/bin"}
 
     def _pods_left(self) -> set[str]:
         pod_uids = set()
-        for bundle in self._bundles():
+        for bundle in self.bundles():
             with contextlib.suppress(FileNotFoundError, json.JSONDecodeError):
                 cgroup = Path(json.loads((bundle / "config.json").read_text())["linux"]["cgroupsPath"])
                 pod_uids.add(cgroup.parent.name.removeprefix("pod"))
@@ -225,7 +225,7 @@ class RuntimeProcess(ABC):
     def _monitors(self) -> Iterator[int]:
         for folder in Path("/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):
-                if self._is_monitor((folder / "cmdline").read_bytes().split(b"\0")):
+                if self.is_monitor((folder / "cmdline").read_bytes().split(b"\0")):
                     yield int(folder.name)
 
 

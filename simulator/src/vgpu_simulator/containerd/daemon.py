@@ -49,7 +49,7 @@ class Containerd(RuntimeProcess):
 
     def stop(self) -> None:
         """Terminates containerd, its shims and the containers, and removes their cgroups, mounts and sockets."""
-        self._signal(signal.SIGTERM)
+        self.signal(signal.SIGTERM)
         shim_sockets = self._shim_sockets()
         super().stop()
         for shim_socket in shim_sockets:
@@ -60,31 +60,31 @@ class Containerd(RuntimeProcess):
         before = self._images_known_to_cri()
         self._ctr("images", "import", str(archive))
         # CRI hears of it by an event; its label on the image says that it has.
-        self._wait_until(lambda: self._images_known_to_cri() >= before | self._images(), "take the image")
+        self.wait_until(lambda: self._images_known_to_cri() >= before | self._images(), "take the image")
 
     def tag_image(self, name: str, further: str) -> None:
         """Gives an image a further name."""
         self._ctr("images", "tag", "--force", name, further)
-        self._wait_until(lambda: further in self._images_known_to_cri(), "take the name")
+        self.wait_until(lambda: further in self._images_known_to_cri(), "take the name")
 
-    def _configure(self) -> tuple[str | Path, ...]:
+    def configure(self) -> tuple[str | Path, ...]:
         places = configuration.Places(root=self.root, socket=self.socket, nri_socket=self.nri_socket, cdi_dir=self.cdi_dir)
-        major = int(self._version.partition(".")[0])
+        major = int(self.version.partition(".")[0])
         config = self.root / "config.toml"
-        config.write_text(configuration.render(major, places, nri=self.nri, request_timeout=self._request_timeout, cni=self._cni))
+        config.write_text(configuration.render(major, places, nri=self.nri, request_timeout=self.request_timeout, cni=self.cni))
         return "-c", config
 
-    def _has_image(self, name: str) -> bool:
+    def has_image(self, name: str) -> bool:
         return name in self._images()
 
-    def _bundles(self) -> Iterator[Path]:
+    def bundles(self) -> Iterator[Path]:
         return (self.root / "state/io.containerd.runtime.v2.task/k8s.io").glob("*")
 
-    def _is_monitor(self, arguments: list[bytes]) -> bool:
+    def is_monitor(self, arguments: list[bytes]) -> bool:
         return arguments[0].endswith(_SHIM.encode()) and str(self.socket).encode() in arguments
 
     def _ctr(self, *arguments: str) -> str:
-        return self._run("ctr", "-a", str(self.socket), "-n", "k8s.io", *arguments)
+        return self.run("ctr", "-a", str(self.socket), "-n", "k8s.io", *arguments)
 
     def _images(self) -> set[str]:
         return set(self._ctr("images", "ls", "-q").split())
@@ -92,7 +92,7 @@ class Containerd(RuntimeProcess):
     def _images_known_to_cri(self) -> set[str]:
         return {line.split()[0] for line in self._ctr("images", "ls").splitlines() if "io.cri-containerd.image=managed" in line}
 
-    def _answers(self) -> bool:
+    def answers(self) -> bool:
         try:
             self._ctr("version")
         except RuntimeFailed:
@@ -101,7 +101,7 @@ class Containerd(RuntimeProcess):
 
     def _shim_sockets(self) -> set[Path]:
         sockets = set()
-        for bundle in self._bundles():
+        for bundle in self.bundles():
             for note in ("address", "bootstrap.json"):  # 1.7 and 2.x
                 with contextlib.suppress(FileNotFoundError):
                     sockets |= {Path(path) for path in re.findall(r"unix://([^\s\"]+)", (bundle / note).read_text())}

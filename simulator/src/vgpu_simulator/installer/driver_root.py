@@ -8,7 +8,7 @@ from pathlib import Path
 
 from vgpu_simulator.installer.gpus import InstallFailed, State
 from vgpu_simulator.node import mig
-from vgpu_simulator.node.folders import _locked
+from vgpu_simulator.node.folders import locked
 
 # Not NVIDIA's 195: nodes of kind share their host's kernel, where that number may open a real GPU.
 _MAJOR = mig.UVM_MAJOR + 1
@@ -45,7 +45,7 @@ def ensure_driver(root: Path, state: State, *, native: Path) -> None:
     """
     libraries = (root / _STATE).parent
     libraries.mkdir(parents=True, exist_ok=True)
-    with _locked(libraries):
+    with locked(libraries):
         _ensure_state(root, state)
         # Containers read the state from the end of this program, the only file that they get beside the libraries.
         _ensure_file(root / "usr/bin/nvidia-smi", (native / "nvidia-smi").read_bytes() + b"\0" + (root / _STATE).read_bytes())
@@ -100,7 +100,7 @@ def _ensure_device_nodes(root: Path, state: State) -> None:
             mig.make_device_node(dev / name, numbers=(_MAJOR, minor))
     # Also for instances that do not exist yet: dra-plugin would look for their major number in the node's real /proc/devices.
     for gpu in state["gpus"]:
-        for minor in mig._capability_minors(gpu["minor"]) if gpu.get("mig_mode") else ():
+        for minor in mig.capability_minors(gpu["minor"]) if gpu.get("mig_mode") else ():
             if not (node := dev / f"nvidia-caps/nvidia-cap{minor}").exists():
                 mig.make_device_node(node)
 

@@ -47,7 +47,7 @@ class Node:
 
     def update_nvml(self, mutate: Callable[[dict[str, Any]], None]) -> None:
         """Changes the state of the NVML mock by `mutate`; every NVML call from then on sees it, in running processes too."""
-        with _locked(self.nvml_state.parent):
+        with locked(self.nvml_state.parent):
             state = json.loads(self.nvml_state.read_text())
             mutate(state)
             _publish(self, state)
@@ -118,7 +118,7 @@ class Node:
 
     def unload_driver(self) -> None:
         """Takes the driver away: its library finds none, and the GPUs' device nodes are gone. `load_driver` brings one back."""
-        with _locked(self.nvml_state.parent):
+        with locked(self.nvml_state.parent):
             self.nvml_state.rename(self.nvml_state.with_suffix(".unloaded"))
         for node in self.dev_root.glob("nvidia*"):
             if not node.is_dir():  # the capabilities of MIG devices are not the GPU's
@@ -137,7 +137,7 @@ class Node:
         state = json.loads(self.nvml_state.with_suffix(".unloaded").read_text())
         state.update(driver_version=version, faults=[], events=[])
         for gpu in state["gpus"]:
-            mig._reset(gpu, proc_root=self.proc_root, dev_root=self.dev_root)
+            mig.reset(gpu, proc_root=self.proc_root, dev_root=self.dev_root)
         _publish(self, state)
         _make_device_nodes(self.dev_root, [gpu["minor"] for gpu in state["gpus"]])
 
@@ -186,7 +186,7 @@ def build_node(root: Path, *, fixture: str = "h100x8", native: Path) -> Node:
 
 
 @contextmanager
-def _locked(directory: Path) -> Iterator[None]:
+def locked(directory: Path) -> Iterator[None]:
     """Excludes the other writers of the state file in `directory`: the mock NVML and nvidia-smi."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:

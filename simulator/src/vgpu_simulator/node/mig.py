@@ -100,13 +100,13 @@ def make_capabilities(proc_root: Path, dev_root: Path, *, minor: int, devices: S
         _make_capability(folder / f"gi{instance}/ci{compute}/access", dev_root, minor=number + 1 + compute)
 
 
-def _capability_minors(gpu_minor: int) -> range:
+def capability_minors(gpu_minor: int) -> range:
     """The minor numbers of the capabilities of all instances that this GPU can have."""
     count = _INSTANCES * (_COMPUTE_INSTANCES + 1)
     return range(3 + gpu_minor * count, 3 + (gpu_minor + 1) * count)
 
 
-def _reset(gpu: dict[str, Any], *, proc_root: Path, dev_root: Path) -> None:
+def reset(gpu: dict[str, Any], *, proc_root: Path, dev_root: Path) -> None:
     """Gives a GPU of the state file the effect of a reset: no instances, and the default time slice. It keeps its MIG mode.
 
     Later MIG devices get new UUIDs. The real driver repeats them, but does not promise to.

@@ -167,7 +167,7 @@ async def _running(root: Path, tree: DraTree, address: str, socket: Path) -> Asy
         offer = NodeOffer(view, OfferRules(), metrics)
         plane = ControlPlane(_NODE, offer, metrics, plugin_devices=devices, pool=pool, api=KubeApi(connect))
         work = state.collectors(plane.claims, Calls(Workers(), metrics, plane.recorder), kubelet)
-        work["usage"] = plane._publish_usage(tree.ledger.records, root / "monitor.sock")
+        work["usage"] = plane.publish_usage(tree.ledger.records, root / "monitor.sock")
         async with run.beside({**work, "control plane": plane.serve()}):
             yield
 

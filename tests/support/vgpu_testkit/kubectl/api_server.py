@@ -125,7 +125,7 @@ class ApiHandler(BaseHTTPRequestHandler):
     """Answers over HTTP, to requests for one host only if `host` names one."""
 
     def __init__(self, request: Any, address: Any, server: BaseServer, *, api: ApiServer, host: str = "") -> None:
-        self._api = api
+        self.api = api
         self._host = host
         super().__init__(request, address, server)
 
@@ -133,9 +133,9 @@ class ApiHandler(BaseHTTPRequestHandler):
         if self._host and self.headers["Host"] != self._host:
             code, body, is_compressed = 403, b"Forbidden", False
         elif "gzip" in self.headers.get("Accept-Encoding", ""):
-            code, body, is_compressed = self._api.compressed(self.path)
+            code, body, is_compressed = self.api.compressed(self.path)
         else:
-            code, body, is_compressed = *self._api.answer(self.path), False
+            code, body, is_compressed = *self.api.answer(self.path), False
         self.send_response(code)
         if code == 429:
             self.send_header("Retry-After", "1")

@@ -104,12 +104,12 @@ def serving(api: WritableApi, folder: Path) -> Iterator[None]:
 
 
 class _Handler(ApiHandler):
-    _api: WritableApi
+    api: WritableApi
 
     def _write(self) -> None:
         sent = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         try:
-            code, response = 200, self._api.write(self.command, self.path, sent)
+            code, response = 200, self.api.write(self.command, self.path, sent)
         except Refused as refused:
             code, response = refused.code, refused.status
         self.send_response(code)

@@ -129,7 +129,7 @@ class MigDriver:
             for one in state["gpus"]:
                 if gpu in (None, one["uuid"]):
                     epoch = one.get("mig_epoch", 0)
-                    mig._reset(one, proc_root=self._node.proc_root, dev_root=self._node.dev_root)
+                    mig.reset(one, proc_root=self._node.proc_root, dev_root=self._node.dev_root)
                     if keeps_uuids:
                         one["mig_epoch"] = epoch
 

@@ -62,13 +62,13 @@ class _Unit(RuntimeProcess):
 
     @property
     def pid(self) -> int | None:
-        return int(run("systemctl", "show", "--value", "--property=MainPID", self._program.name)) or None
+        return int(run("systemctl", "show", "--value", "--property=MainPID", self.program.name)) or None
 
     def stop(self) -> None:
-        run("systemctl", "stop", self._program.name)
+        run("systemctl", "stop", self.program.name)
 
     def log_tail(self, lines: int = 30) -> str:
-        return run("journalctl", f"--unit={self._program.name}", f"--lines={lines}")
+        return run("journalctl", f"--unit={self.program.name}", f"--lines={lines}")
 
     def _start_unit(self) -> None:
         _write("/etc/cni/net.d/none.conflist", _NETWORK)
@@ -79,7 +79,7 @@ class _Unit(RuntimeProcess):
             target.mkdir(exist_ok=True)
             run("ln", "-sfT", str(target), str(self.root / link))
         restore_labels("/etc/cni", "/opt/cni", "/var/lib/kubelet", POD_LOGS, self.root)
-        name = self._program.name
+        name = self.program.name
         run("systemd-run", f"--unit={name}", "--collect", "-pType=notify", "-pDelegate=yes", "-pKillMode=process", name)
 
 

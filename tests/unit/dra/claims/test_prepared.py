@@ -31,7 +31,7 @@ class FailingFiles(ClaimsTree):
 
     def __init__(self, node: DraTree, fails: set[int]) -> None:
         super().__init__(node.agent, node.cdi_dir)
-        self._load_specs()
+        self.load_specs()
         self._fails = fails
         self.calls = 0
 

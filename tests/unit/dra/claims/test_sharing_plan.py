@@ -30,7 +30,7 @@ GPU_0, GPU_1, GPU_2 = map(gpu_uuid, range(3))
 def plan(*entries: dict[str, Any], results: tuple[Share, ...] = THREE, support: SharingSupport = BOTH) -> ClaimRecord:
     claim = Manifest(name="shared", shares=results, config=entries)
     inventory = replace(INVENTORY, gpus=tuple(map(h100, range(4))))
-    node = prepare.NodeNow(inventory=inventory, ratios=Ratios(), boot_id=BOOT_ID, _sharing=support)
+    node = prepare.NodeNow(inventory=inventory, ratios=Ratios(), boot_id=BOOT_ID, sharing=support)
     allocation = parse_allocation(claim.document(), expected_uid=ClaimUid(claim.uid))
     return prepare.plan_prepare(allocation, existing=None, node=node, mint=lambda: Nonce("0" * 32))
 
@@ -38,21 +38,21 @@ def plan(*entries: dict[str, Any], results: tuple[Share, ...] = THREE, support: 
 def test_each_request_gets_the_last_entry_that_applies_to_it() -> None:
     record = plan(config(time_slicing("Long")), config(mps(defaultActiveThreadPercentage=50), "b"))
 
-    assert record._sharing == ClaimSharing(
+    assert record.sharing == ClaimSharing(
         time_slices=((GPU_2, "Long"), (GPU_0, "Long")), mps=(DaemonPlan(gpus=(GPU_1,), memory_mib=(0,), thread_percent=50),)
     )
 
 
 def test_each_mps_entry_gets_one_daemon_with_all_its_gpus() -> None:
-    assert [one.gpus for one in plan(config(mps()))._sharing.mps] == [(GPU_2, GPU_0, GPU_1)]
-    assert [one.gpus for one in plan(config(mps(), "a"), config(mps(), "b"))._sharing.mps] == [(GPU_2, GPU_0), (GPU_1,)]
+    assert [one.gpus for one in plan(config(mps())).sharing.mps] == [(GPU_2, GPU_0, GPU_1)]
+    assert [one.gpus for one in plan(config(mps(), "a"), config(mps(), "b")).sharing.mps] == [(GPU_2, GPU_0), (GPU_1,)]
 
 
 @pytest.mark.parametrize("key", ["1", GPU_0, GPU_0.lower()])
 def test_limit_of_one_gpu_overrides_the_default(key: str) -> None:
     limits = mps(defaultPinnedDeviceMemoryLimit="10Gi", defaultPerDevicePinnedMemoryLimit={key: "1G"})
 
-    assert plan(config(limits))._sharing.mps[0].memory_mib == (10240, 953, 10240)
+    assert plan(config(limits)).sharing.mps[0].memory_mib == (10240, 953, 10240)
 
 
 @pytest.mark.parametrize("key", ["2", GPU_1])
@@ -80,14 +80,14 @@ class TestWithoutComponent:
             plan(config(sharing, driver=NVIDIA), results=(aliased,), support=NEITHER)
 
     def test_entry_for_nvidias_driver_is_ignored_on_other_classes(self, sharing: dict[str, Any], component: str) -> None:
-        assert plan(config(sharing, driver=NVIDIA), support=NEITHER)._sharing == ClaimSharing()
+        assert plan(config(sharing, driver=NVIDIA), support=NEITHER).sharing == ClaimSharing()
 
 
 @pytest.mark.parametrize("sharing", [time_slicing("Short"), mps()])
 def test_share_never_gets_a_strategy(sharing: dict[str, Any]) -> None:
     share = (Share(request="a", device="vgpu-0"),)
 
-    assert plan(config(sharing, driver=NVIDIA), results=share)._sharing == ClaimSharing()
+    assert plan(config(sharing, driver=NVIDIA), results=share).sharing == ClaimSharing()
     with pytest.raises(PreconditionFailed, match="a share has other tenants"):
         plan(config(sharing), results=share)
 

@@ -126,7 +126,7 @@ def test_claims_with_many_combinations_get_a_verdict(requests: list[Object], con
 
 @pytest.mark.parametrize(("has_device", "ending"), [(True, "all GPUs of a node"), (False, "#the-admin-device")])
 def test_admin_access_to_a_busy_gpu_is_sent_to_gpu_admin(has_device: bool, ending: str) -> None:
-    slices = published("node-a", h100(0), rules=OfferRules(_has_admin_device=has_device))
+    slices = published("node-a", h100(0), rules=OfferRules(has_admin_device=has_device))
     busy = [claim("small", "small", device="vgpu-0", gib=1, cores=1)]
 
     *_, reason = on(slices, busy, ALL_GPUS).reasons

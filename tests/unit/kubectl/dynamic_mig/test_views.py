@@ -13,7 +13,7 @@ from vgpu_kubectl.cluster import Cluster, Gpu, read_cluster
 from vgpu_kubectl.devices.taint_rules import with_taint_rules
 from vgpu_kubectl.node.claims_tree import KnownClaim, cluster_of
 from vgpu_kubectl.summary import by_node
-from vgpu_kubectl.ui.document import _describe_page
+from vgpu_kubectl.ui.document import describe_page
 from vgpu_kubectl.use import gpus_of, with_use
 from vgpu_state.ids import ClaimUid, DeviceName
 from vgpu_state.usage import encode_usage
@@ -84,7 +84,7 @@ def test_admin_access_has_no_amount(fragmented: Terminal) -> None:
 
 
 def test_admin_access_leaves_the_gpus_of_its_node_free() -> None:
-    rules = OfferRules(_has_admin_device=True)
+    rules = OfferRules(has_admin_device=True)
     slices = [*published("node-a", h100(4), h100(5), rules=rules), *published("node-b", h100(4), rules=rules)]
 
     gpus = read_cluster(slices, [admin_claim("dcgm", "dcgm")]).gpus
@@ -163,7 +163,7 @@ def test_a_taint_rule_closes_the_gpu_or_one_placement(selector: Object, taints: 
 
 
 def test_the_trend_is_relative_to_the_gpu_and_not_to_its_instances() -> None:
-    page = _describe_page(with_use(read_cluster(SLICES, CLAIMS), [USE]), [USE], ())
+    page = describe_page(with_use(read_cluster(SLICES, CLAIMS), [USE]), [USE], ())
 
     assert page["nodes"][0]["gpus"][0]["trend"]["memory_percent"][-1] == 10  # 8 of 79.25 GiB
     assert page["trend"]["memory_percent"][-1] == 5

@@ -12,7 +12,7 @@ from vgpu_testkit.messages import Mentions
 from vgpu_testkit.webhook.legacy import patched
 from vgpu_testkit.webhook.objects import creation, metadata, update
 from vgpu_webhook.admission import Answer
-from vgpu_webhook.old_names.judge import OldNames, _ShortForm
+from vgpu_webhook.old_names.judge import OldNames, ShortForm
 
 MEMORY, COUNT, GPUMEM, GPU = "manager.nvidia.com/memory", "manager.nvidia.com/count", "nvidia.com/gpumem", "nvidia.com/gpu"
 
@@ -23,7 +23,7 @@ class Admission:
     def __init__(self, bench, mark):
         self.bench, self.mark = bench, f"manager.nvidia.com/{mark}"
         is_short = mark == "short-form"
-        self.judge = _ShortForm(bench.api, bench.view, None) if is_short else OldNames(bench.api, bench.view, unit_mib=1)
+        self.judge = ShortForm(bench.api, bench.view, None) if is_short else OldNames(bench.api, bench.view, unit_mib=1)
         self.memory, self.count, self._unit = (MEMORY, COUNT, "Mi") if is_short else (GPUMEM, GPU, "")
 
     def mib(self, amount):

@@ -16,7 +16,7 @@ from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.legacy import patched, pod
 from vgpu_testkit.webhook.objects import creation, metadata, update
 from vgpu_testkit.webhook.slices import Object, gpu, slice_of
-from vgpu_webhook.old_names.judge import OldNames, _ShortForm
+from vgpu_webhook.old_names.judge import OldNames, ShortForm
 from vgpu_webhook.old_names.policy._recreation import plan_template, rescheduled
 from vgpu_webhook.old_names.policy._short_rules import SETTINGS, explain_rejection
 from vgpu_webhook.old_names.policy.pod_changes import Changes, Circumstances, plan_changes
@@ -221,7 +221,7 @@ def test_rejection_of_the_template_names_the_limits() -> None:
 
 
 @pytest.fixture
-async def mutator(bench: Bench) -> _ShortForm:
+async def mutator(bench: Bench) -> ShortForm:
     bench.server.put("namespaces", {"metadata": {"name": "lab"}})
     await bench.start_view()
     pods = PodJudge(
@@ -229,14 +229,14 @@ async def mutator(bench: Bench) -> _ShortForm:
         bench.view,
         ContainerRules(private_paths=(), runtime_handlers=("",), allows_privileged=False),
     )
-    return _ShortForm(bench.api, bench.view, pods._validate_planned)
+    return ShortForm(bench.api, bench.view, pods.validate_planned)
 
 
 def named(name: str, *containers: Object) -> Object:
     return pod(*containers) | {"metadata": metadata(name)}
 
 
-async def test_manifest_can_be_applied_again_but_not_with_another_amount(mutator: _ShortForm) -> None:
+async def test_manifest_can_be_applied_again_but_not_with_another_amount(mutator: ShortForm) -> None:
     stored = converted(named("train", box(memory="8Gi")))
 
     def applied(memory: str) -> Object:
@@ -286,7 +286,7 @@ async def test_dry_run_rejects_a_privileged_pod_although_its_template_is_not_cre
     assert bench.server.names("resourceclaimtemplates") == []
 
 
-async def test_nodes_without_ordinary_shares_get_a_warning(bench: Bench, mutator: _ShortForm) -> None:
+async def test_nodes_without_ordinary_shares_get_a_warning(bench: Bench, mutator: ShortForm) -> None:
     share, whole = gpu(0)
     review = creation("pods", named("train", box(memory="8Gi")))
 
@@ -298,7 +298,7 @@ async def test_nodes_without_ordinary_shares_get_a_warning(bench: Bench, mutator
     assert (await mutator.judge(review)).warnings == (Mentions(MEMORY, "vgpu-memory-only"),)
 
 
-async def test_converter_of_legacy_names_ignores_the_short_form(bench: Bench, mutator: _ShortForm) -> None:
+async def test_converter_of_legacy_names_ignores_the_short_form(bench: Bench, mutator: ShortForm) -> None:
     answer = await OldNames(bench.api, bench.view, unit_mib=1).judge(creation("pods", named("train", box(memory="8Gi"))))
 
     assert answer.patch == ()

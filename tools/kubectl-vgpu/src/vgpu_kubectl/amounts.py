@@ -33,12 +33,12 @@ def shown_replicas(count: int) -> str:
     return "1 replica" if count == 1 else f"{count} replicas"
 
 
-def _memory_quantity(amount_bytes: int) -> str:
+def format_quantity(amount_bytes: int) -> str:
     """The amount as a manifest or `--memory` accepts it. Shares are allocated in whole Mi."""
     return f"{amount_bytes >> 20}Mi" if amount_bytes % (1 << 30) else f"{amount_bytes >> 30}Gi"
 
 
-def _shown_duration(seconds: float | None) -> str:
+def shown_duration(seconds: float | None) -> str:
     """A duration as kubectl shows ages, such as "45s", "12m", "5h10m" or "3d4h"."""
     if seconds is None:
         return UNKNOWN

@@ -15,7 +15,7 @@ from vgpu_kubectl._objects import dynamic_mig, plugin_resources
 from vgpu_kubectl._objects.dynamic_mig import DynamicMig
 from vgpu_kubectl._objects.holder import Holder as Holder
 from vgpu_kubectl.documents import (
-    _ALL_GPUS,
+    ALL_GPUS,
     CLASSIC,
     Given,
     NodeResources,
@@ -61,7 +61,7 @@ class Gpu:
     dynamic_mig: DynamicMig | None = None
 
     @property
-    def _is_mig(self) -> bool:
+    def is_mig(self) -> bool:
         return bool(self.mig_devices or self.dynamic_mig)
 
     @property
@@ -168,7 +168,7 @@ def join_parts(
         for place, found in held.items():
             given[place] += found
     _detach_stale_extensions(list(given.values()))
-    admins = {node: given.pop((node, number)) for node, number in list(given) if number == _ALL_GPUS}
+    admins = {node: given.pop((node, number)) for node, number in list(given) if number == ALL_GPUS}
     places = sorted(offered.keys() | given.keys())
     gpus = [_gpu(one, offered.get(one, _HIDDEN), [*given.get(one, ()), *admins.get(one[0], ())]) for one in places]
     return Cluster(gpus=tuple(gpus), classic=_classic({name: one for some in nodes for name, one in some.items()}, pods))

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.extension import parse_target
-from vgpu_kube.mig import _is_placement
+from vgpu_kube.mig import is_placement
 from vgpu_kubectl._objects import mig, plugin_resources
 from vgpu_kubectl._objects.dynamic_mig import PublishedMig
 from vgpu_kubectl.amounts import quantity as quantity
@@ -30,10 +30,10 @@ NodeResources = dict[str, dict[str, plugin_resources.Advertised]]  # by node and
 CLASSIC = "nvidia.com/gpu"
 _DEVICE = re.compile(r"(vgpu|gpu)-(\d+)(-mig-.*)?\Z", re.ASCII)
 _MIG = "-mig-"
-_ALL_GPUS = -1  # the number in the Place of the device `admin`
+ALL_GPUS = -1  # the number in the Place of the device `admin`
 _PARSED = b'"taints":', _MIG.encode(), b"\\"  # a page with one of these has more to tell than `_plain_gpus` looks for
 _RESOURCE_KEY = re.compile(f'"{plugin_resources.NAME.pattern}"'.encode())
-_RETIRED = (driver.RETIRED_KIND_TAINT, driver._MIG_RETIRED_TAINT)
+_RETIRED = (driver.RETIRED_KIND_TAINT, driver.MIG_RETIRED_TAINT)
 _STATUS = '"status":'
 _parse_begin = json.JSONDecoder().raw_decode
 
@@ -129,8 +129,8 @@ def read_claims(claims: Iterable[Object]) -> dict[Place, list[Given]]:
     for claim in claims:
         results = (((claim.get("status") or {}).get("allocation") or {}).get("devices") or {}).get("results") or ()
         for result in results:
-            is_admin = result.get("device") == driver._ADMIN_DEVICE and result.get("adminAccess")
-            number = _ALL_GPUS if is_admin else gpu_number(result.get("device", ""))
+            is_admin = result.get("device") == driver.ADMIN_DEVICE and result.get("adminAccess")
+            number = ALL_GPUS if is_admin else gpu_number(result.get("device", ""))
             if result.get("driver") != driver.NAME or number is None:
                 continue
             given, others = _given(claim, result), found[result["pool"], number]
@@ -219,7 +219,7 @@ def _offered(device: Object) -> Offered:
     uuid = attributes.get("parentUUID") or attributes.get("uuid") or {}
     model, profile = ((attributes.get(key) or {}).get("string", "") for key in ("productName", "profile"))
     name, memory = device["name"], _capacity(device, "memory")
-    taints = tuple(sorted({_shown_taint(taint) for taint in device.get("taints") or () if _closes_gpu(taint)}))
+    taints = tuple(sorted({shown_taint(taint) for taint in device.get("taints") or () if _closes_gpu(taint)}))
     return Offered(
         uuid=uuid.get("string", ""),
         model=model,
@@ -228,10 +228,10 @@ def _offered(device: Object) -> Offered:
         mig_bytes=((name, memory),) if _MIG in name else (),
         mig_percent=((name, mig.compute_percent(profile, model=model)),) if profile else (),
         whole_bytes=memory if is_whole_gpu(name) else 0,
-        is_whole_only=is_whole_gpu(name) or _is_retired(device),
+        is_whole_only=is_whole_gpu(name) or is_retired(device),
         memory_ratio=(attributes.get("memoryRatio") or {}).get("int") or 100,
         taints=taints,
-        migs=(PublishedMig(name, profile, memory, _is_placement(attributes), taints, _is_retired(device)),) if profile else (),
+        migs=(PublishedMig(name, profile, memory, is_placement(attributes), taints, is_retired(device)),) if profile else (),
     )
 
 
@@ -240,7 +240,7 @@ def _capacity(device: Object, name: str) -> int:
     return quantity(found["value"]) if found else 0
 
 
-def _is_retired(device: Object) -> bool:
+def is_retired(device: Object) -> bool:
     """Whether the node of this device switches to the other kind, or no longer offers this MIG placement."""
     return any(taint.get("key") in _RETIRED for taint in device.get("taints") or ())
 
@@ -250,7 +250,7 @@ def _closes_gpu(taint: Object) -> bool:
     return taint.get("effect") != "None" and taint.get("key") not in _RETIRED
 
 
-def _shown_taint(taint: Mapping[str, str]) -> str:
+def shown_taint(taint: Mapping[str, str]) -> str:
     return f"{taint['key'].rpartition('/')[2]} {taint.get('value', '')}".strip()
 
 

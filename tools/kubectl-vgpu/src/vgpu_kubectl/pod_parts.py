@@ -118,13 +118,13 @@ def with_use(parts: Iterable[Part], use: NodeUse, *, pod: str) -> Iterator[Part]
         last = exited.get((part.container, part.device))
         is_of_this_pod = last is not None and not set(part.claims).isdisjoint(last.claim.split(","))
         current = known.pop((part.container, part.device), None)
-        if part.device == driver._ADMIN_DEVICE:  # the monitor has a reading for each GPU
+        if part.device == driver.ADMIN_DEVICE:  # the monitor has a reading for each GPU
             yield part
             continue
         yield replace(part, use=last, has_exited=True) if is_of_this_pod and current is None else replace(part, use=current)
     for (container, device), one in known.items():
         claims = tuple(one.claim.split(",")) if one.claim else ()
-        reading = None if device == driver._ADMIN_DEVICE else one
+        reading = None if device == driver.ADMIN_DEVICE else one
         yield Part(container=container, node=use.node, device=device, claims=claims, use=reading, resource=one.resource)
 
 

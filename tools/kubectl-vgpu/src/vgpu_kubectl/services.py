@@ -13,7 +13,7 @@ from vgpu_kubectl._installed.remedies import tailor
 from vgpu_kubectl._installed.workloads import is_ours
 from vgpu_kubectl._objects import claim_usage
 from vgpu_kubectl._objects.conditions import is_true
-from vgpu_kubectl.amounts import _shown_duration
+from vgpu_kubectl.amounts import shown_duration
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.errors import ApiFailed, Forbidden
@@ -155,7 +155,7 @@ def _age_notes(published: Iterable[NodeUse]) -> list[str]:
     ages_s = [part.age_s or 0 for use in published for one in (*use.containers, *use.exited) for part in one.parts]
     if not ages_s:
         return []
-    return [f"Usage is from the claims' status and up to {_shown_duration(max(ages_s))} old. Nodes update it when it changes."]
+    return [f"Usage is from the claims' status and up to {shown_duration(max(ages_s))} old. Nodes update it when it changes."]
 
 
 def _where(nodes: Sequence[str], asked: int) -> str:

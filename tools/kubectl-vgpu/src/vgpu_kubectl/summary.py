@@ -55,7 +55,7 @@ class Group:
     @property
     def largest_free_bytes(self) -> int:
         """The largest part that one pod could get."""
-        return max((gpu.available_bytes for gpu in self.gpus if not gpu._is_mig), default=0)
+        return max((gpu.available_bytes for gpu in self.gpus if not gpu.is_mig), default=0)
 
 
 def by_node(gpus: Iterable[Gpu]) -> list[Group]:
@@ -78,12 +78,12 @@ def fullness(amounts: Gpu | Group) -> tuple[float, float]:
 
 def is_memory_oversubscribed(gpu: Gpu) -> bool:
     """Whether more memory is allocatable or allocated than the GPU has. MIG devices cannot be oversubscribed."""
-    return not gpu._is_mig and 0 < gpu.physical_memory_bytes < max(gpu.memory_bytes, gpu.given_bytes)
+    return not gpu.is_mig and 0 < gpu.physical_memory_bytes < max(gpu.memory_bytes, gpu.given_bytes)
 
 
 def is_compute_oversubscribed(gpu: Gpu) -> bool:
     """The same for compute."""
-    return not gpu._is_mig and max(gpu.cores_percent, gpu.given_percent) > WHOLE_PERCENT
+    return not gpu.is_mig and max(gpu.cores_percent, gpu.given_percent) > WHOLE_PERCENT
 
 
 def _grouped(gpus: Iterable[Gpu], name: Callable[[Gpu], str]) -> list[Group]:

@@ -62,7 +62,7 @@ def legend(gpus: Iterable[Gpu], symbols: str = LEGEND) -> str:
     return "\n".join([bars, *_footnotes(shown)])
 
 
-def _dynamic_mig_tables(gpus: Iterable[Gpu]) -> list[Table]:
+def dynamic_mig_tables(gpus: Iterable[Gpu]) -> list[Table]:
     """A row for each GPU that creates MIG instances on demand. No table if there is none."""
     table = new_table("NODE", "GPU", "MIG INSTANCES", "FREE SLICES", "STILL FITS")
     for gpu in sorted(gpus, key=lambda one: (one.node, one.number)):

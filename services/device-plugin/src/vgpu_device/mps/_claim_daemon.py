@@ -31,11 +31,11 @@ class ClaimDaemon(ConfinedDaemon):
         Raises:
             VgpuError: the plan cannot be read.
         """
-        raw = read_file(_mps_paths.claim_plan(PurePosixPath(self._root), self._resource), limit=_MAX_PLAN_BYTES)
+        raw = read_file(_mps_paths.claim_plan(PurePosixPath(self.root), self.resource), limit=_MAX_PLAN_BYTES)
         if raw is None:
             return None
-        if (plan := decode_plans(raw).get(self._resource)) is None:
-            raise jsonshape.FieldError(self._resource, "is missing")
+        if (plan := decode_plans(raw).get(self.resource)) is None:
+            raise jsonshape.FieldError(self.resource, "is missing")
         return plan
 
     def remove(self) -> None:
@@ -46,14 +46,14 @@ class ClaimDaemon(ConfinedDaemon):
             StorageFailed: the directory cannot be removed.
         """
         self.end(clients_have_s=1)
-        for directory in (self._pipes, self._shared_memory):
-            shared_memory._unmount(directory)
-        durable.remove_tree(self._root / self._resource)
+        for directory in (self.pipes, self.shared_memory):
+            shared_memory.unmount(directory)
+        durable.remove_tree(self.root / self.resource)
 
     @contextmanager
     def reporting(self) -> Iterator[None]:
         """Wraps one attempt to start or remove the daemon."""
-        error = _mps_paths.claim_error(self._root, self._resource)
+        error = _mps_paths.claim_error(self.root, self.resource)
         durable.remove_file(error)
         try:
             yield
@@ -62,10 +62,10 @@ class ClaimDaemon(ConfinedDaemon):
             raise
 
     @property
-    def _shared_memory(self) -> Path:
-        return _mps_paths.claim_shared_memory(self._root, self._resource)
+    def shared_memory(self) -> Path:
+        return _mps_paths.claim_shared_memory(self.root, self.resource)
 
-    def _make_directories(self) -> None:
-        shared_memory._ensure_tmpfs(self._pipes, options=_PIPE_OPTIONS)
-        shared_memory._ensure_tmpfs(self._shared_memory)
-        super()._make_directories()
+    def make_directories(self) -> None:
+        shared_memory.ensure_tmpfs(self.pipes, options=_PIPE_OPTIONS)
+        shared_memory.ensure_tmpfs(self.shared_memory)
+        super().make_directories()

@@ -12,5 +12,5 @@ from vgpu_device.mps.plans import DaemonPlan
 class ConfinedDaemon(ControlDaemon):
     """Requires CAP_SYS_ADMIN."""
 
-    def _start(self, plan: DaemonPlan) -> None:
-        shared_memory.run_confined(partial(super()._start, plan), pipes=self._pipes, shared=self._shared_memory)
+    def start(self, plan: DaemonPlan) -> None:
+        shared_memory.run_confined(partial(super().start, plan), pipes=self.pipes, shared=self.shared_memory)

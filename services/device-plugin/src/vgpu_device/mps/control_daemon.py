@@ -40,11 +40,11 @@ class ControlDaemon:
     """The daemon of `resource`, whose files are below `root`. Its methods block, and one may run at a time."""
 
     def __init__(self, resource: str, *, root: Path, program: ControlProgram, library: NvmlLibrary) -> None:
-        self._resource = resource
-        self._root = root
+        self.resource = resource
+        self.root = root
         self._program = program
         self._library = library
-        self._pipes = paths.pipes(root, resource)
+        self.pipes = paths.pipes(root, resource)
         self._logs = paths.logs(root, resource)
         self._marker = paths.marker(root, resource)
         self._record = paths.record(root, resource)
@@ -55,12 +55,12 @@ class ControlDaemon:
     @property
     def gpus(self) -> tuple[GpuUuid, ...]:
         """The GPUs that may be in exclusive mode for this daemon."""
-        recorded = read_record(self._root, self._resource)
+        recorded = read_record(self.root, self.resource)
         return () if recorded is None else recorded.gpus
 
     def serves(self, plan: DaemonPlan) -> bool:
         """Whether the daemon lives and has served as planned since it was started. It is not asked."""
-        is_as_planned = self._marker.exists() and read_record(self._root, self._resource) == plan
+        is_as_planned = self._marker.exists() and read_record(self.root, self.resource) == plan
         return is_as_planned and self._holds_lock()
 
     def ensure(self, plan: DaemonPlan) -> None:
@@ -76,12 +76,12 @@ class ControlDaemon:
         remove_file(self._marker)
         if self.gpus != plan.gpus:
             self.release()
-        self._make_directories()
-        replace_file_unsynced(self._record, encode_plans({self._resource: plan}), mode=0o644)
+        self.make_directories()
+        replace_file_unsynced(self._record, encode_plans({self.resource: plan}), mode=0o644)
         compute_mode.ensure_exclusive(self._library, plan.gpus)
         if not self._holds_lock():
             self._clear()
-            self._start(plan)
+            self.start(plan)
         self._limit(plan)
         replace_file_unsynced(self._marker, b"", mode=0o644)
 
@@ -95,7 +95,7 @@ class ControlDaemon:
         remove_file(self._marker)
         if self._holds_lock() and (clients := self._count_clients()):
             raise PreconditionFailed(
-                f"{clients} processes still use the MPS daemon of {self._resource} with its previous configuration; it stops "
+                f"{clients} processes still use the MPS daemon of {self.resource} with its previous configuration; it stops "
                 "when they exit, so delete their pods if you cannot wait"
             )
         self.end(clients_have_s=1)
@@ -111,7 +111,7 @@ class ControlDaemon:
             try:
                 self._ask(f"quit -t {clients_have_s}", later_s=clients_have_s)
             except (NotReady, StorageFailed) as exc:
-                _log.warning("MPS daemon failed to quit", resource=self._resource, reason=str(exc))
+                _log.warning("MPS daemon failed to quit", resource=self.resource, reason=str(exc))
         self._kill()
         compute_mode.ensure_default(self._library, self.gpus)
         remove_file(self._record)
@@ -122,21 +122,21 @@ class ControlDaemon:
         try:
             self._ask(QUESTION)
         except NotReady as exc:
-            _log.warning("MPS daemon not responding", resource=self._resource, reason=str(exc), attempt=self._silent_looks)
+            _log.warning("MPS daemon not responding", resource=self.resource, reason=str(exc), attempt=self._silent_looks)
         except StorageFailed as exc:
-            _log.warning("MPS daemon not checked", resource=self._resource, reason=str(exc))
+            _log.warning("MPS daemon not checked", resource=self.resource, reason=str(exc))
 
     @property
-    def _shared_memory(self) -> Path:
-        return paths.shared_memory(self._root)
+    def shared_memory(self) -> Path:
+        return paths.shared_memory(self.root)
 
     def _holds_lock(self) -> bool:
-        return (pid := find_daemon(self._pipes)) is not None and self._processes.includes(pid)
+        return (pid := find_daemon(self.pipes)) is not None and self._processes.includes(pid)
 
     def _ask(self, *commands: str, later_s: float = 0.0) -> list[str]:
         """The daemon's answer. Kills it after the third failure in a row, so that no step waits for it forever."""
         try:
-            answers = self._program.ask(self._pipes, *commands, later_s=later_s, is_daemon=self._processes.includes)
+            answers = self._program.ask(self.pipes, *commands, later_s=later_s, is_daemon=self._processes.includes)
         except NotReady:
             self._silent_looks += 1
             if self._silent_looks >= _SILENT_LOOKS:
@@ -150,31 +150,29 @@ class ControlDaemon:
         """Leaves no process and no file of an earlier daemon, which still runs if a client has deleted its lock."""
         self._kill()
         if pids := self._processes.find():
-            raise NotReady(f"process {pids[0]} of the previous MPS daemon of {self._resource} has not exited yet")
-        pipe_directory.clear(self._pipes)
+            raise NotReady(f"process {pids[0]} of the previous MPS daemon of {self.resource} has not exited yet")
+        pipe_directory.clear(self.pipes)
         self._silent_looks = 0
 
-    def _start(self, plan: DaemonPlan) -> None:
-        options = ("-M",) if plan._is_multi_user else ()
+    def start(self, plan: DaemonPlan) -> None:
+        options = ("-M",) if plan.is_multi_user else ()
         try:
-            self._program.start(
-                plan.gpus, pipes=self._pipes, logs=self._logs, libraries=self._root / ".libraries", _options=options
-            )
+            self._program.start(plan.gpus, pipes=self.pipes, logs=self._logs, libraries=self.root / ".libraries", options=options)
         except NotReady as exc:
-            if plan._is_multi_user and _NO_DAEMON in str(exc):
+            if plan.is_multi_user and _NO_DAEMON in str(exc):
                 raise NotReady(
                     "the nvidia-cuda-mps-control of this node's driver has no multi-user mode; remove multiUser from the "
                     "claim, or upgrade the NVIDIA driver"
                 ) from exc
             raise
 
-    def _label(self) -> None:
+    def label(self) -> None:
         """Lets confined clients reach the pipes and the shared memory. A client that cannot is refused by the exclusive GPU."""
-        if _selinux.read_label(self._pipes) is None:
+        if _selinux.read_label(self.pipes) is None:
             return
         errors: dict[PurePath, OSError] = {}
         # Not the files in the shared memory: their categories keep the clients apart.
-        for directory, depth in ((self._pipes, 1), (self._shared_memory, 0)):
+        for directory, depth in ((self.pipes, 1), (self.shared_memory, 0)):
             relabeling = _selinux.Relabeling(directory)
             relabeling.share(directory, depth=depth)
             errors |= relabeling.errors
@@ -194,13 +192,13 @@ class ControlDaemon:
             self._processes.kill()
         except PermissionError:
             reason = "signals are denied; run the MPS container privileged, or delete its pod"
-            _log.error("MPS daemon cannot be killed", resource=self._resource, reason=reason)
+            _log.error("MPS daemon cannot be killed", resource=self.resource, reason=reason)
 
-    def _make_directories(self) -> None:
-        with storage("create directories under", self._root):
-            for directory in (self._pipes, self._logs):
+    def make_directories(self) -> None:
+        with storage("create directories under", self.root):
+            for directory in (self.pipes, self._logs):
                 directory.mkdir(mode=0o755, parents=True, exist_ok=True)
-        self._label()
+        self.label()
 
     def _limit(self, plan: DaemonPlan) -> None:
         """Sets the limits for servers that start later, and for new clients of those that run."""
@@ -212,7 +210,7 @@ class ControlDaemon:
         commands += [f"set_default_active_thread_percentage {plan.thread_percent}", QUESTION]
         answers = self._ask(*commands)
         if answers[-1:] != [f"{plan.thread_percent}.0"]:
-            raise NotReady(f"the MPS daemon of {self._resource} rejected its limits: {'; '.join(answers)}")
+            raise NotReady(f"the MPS daemon of {self.resource} rejected its limits: {'; '.join(answers)}")
 
     def _count_clients(self) -> int:
         return sum(len(self._numbers(f"get_client_list {server}")) for server in self._numbers("get_server_list"))

@@ -44,7 +44,7 @@ class ControlProgram:
         self._driver_root = driver_root
         self._answer_s = answer_s
 
-    def start(self, gpus: Sequence[GpuUuid], *, pipes: Path, logs: Path, libraries: Path, _options: Sequence[str] = ()) -> None:
+    def start(self, gpus: Sequence[GpuUuid], *, pipes: Path, logs: Path, libraries: Path, options: Sequence[str] = ()) -> None:
         """Starts a daemon, and returns when clients can connect. The daemon counts its GPUs in the order of `gpus`, from 0.
 
         `libraries` is the directory for the links. Daemons that run already may use it, too.
@@ -55,7 +55,7 @@ class ControlProgram:
         program = self._find()
         self._link_libraries(libraries)
         self._run(
-            [program, "-d", *_options],
+            [program, "-d", *options],
             env={
                 ENV_PIPES: str(pipes),
                 ENV_LOGS: str(logs),

@@ -44,7 +44,7 @@ def ensure_mounted(root: Path, *, own: Path = Path(paths.SHARED_MEMORY)) -> None
         _mount(str(shared), own, kind=None, flags=_BIND)
 
 
-def _ensure_tmpfs(directory: Path, *, options: str = "") -> None:
+def ensure_tmpfs(directory: Path, *, options: str = "") -> None:
     """Raises StorageFailed if it cannot be mounted."""
     with storage("mount a tmpfs at", directory):
         directory.mkdir(exist_ok=True)
@@ -52,7 +52,7 @@ def _ensure_tmpfs(directory: Path, *, options: str = "") -> None:
             _call("mount", b"tmpfs", os.fsencode(directory), b"tmpfs", ctypes.c_ulong(_TMPFS_FLAGS), options.encode())
 
 
-def _unmount(directory: Path) -> None:
+def unmount(directory: Path) -> None:
     """Raises StorageFailed if it stays mounted."""
     with storage("unmount", directory):
         if os.path.ismount(directory):

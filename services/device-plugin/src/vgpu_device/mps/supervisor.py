@@ -139,7 +139,7 @@ class Supervisor:
             return
         self._paces[resource].settle()
         if self._looks % _LOOKS_BETWEEN_QUESTIONS == 0:
-            daemon._label()  # a relabel of the host undoes it
+            daemon.label()  # a relabel of the host undoes it
             daemon.end_if_silent()
 
     def _ensure(self, resource: str, plan: DaemonPlan) -> None:

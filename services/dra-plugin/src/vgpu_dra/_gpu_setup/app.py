@@ -34,7 +34,7 @@ from vgpu_state.errors import StorageFailed
 _log = structlog.get_logger()
 
 PROG = "vgpu-gpu-setup"
-_DIRECTORY = replace(options._GPU_SETUP_DIR, default=probe.DIRECTORY, meaning="directory of the socket, journal and status file")
+_DIRECTORY = replace(options.GPU_SETUP_DIR, default=probe.DIRECTORY, meaning="directory of the socket, journal and status file")
 _OPTIONS = (_DIRECTORY, options.RUN_DIR, options.DRIVER_ROOT, options.PROC_ROOT, options.USAGE_POLL)
 _PATIENCE_S = 10.0
 _DRAIN_S = 10.0

@@ -103,7 +103,7 @@ class GpuInstances:
             if entry and replace(entry, is_released=False) == wanted and instance.compute_instances:
                 self._journal.put(wanted)  # a claim that is prepared again keeps an instance that was too busy to be destroyed
                 return
-            if not instance.slices.isdisjoint(placement._slices):
+            if not instance.slices.isdisjoint(placement.slices):
                 raise self._taken(placement, instance, survey)
         self._journal.put(replace(wanted, is_creating=True))
         try:

@@ -55,7 +55,7 @@ class ClaimStatuses:
                 with suppress(ApiConflict):
                     await self._update(claim, cached, data)
                     return
-            await self._update(claim, await self._api._request_protobuf("GET", path), data)
+            await self._update(claim, await self._api.request_protobuf("GET", path), data)
         except ApiNotFound:
             return
         except ApiConflict as exc:
@@ -72,7 +72,7 @@ class ClaimStatuses:
         others = [entry for entry in _entries(stored) if not _is_ours(entry)]
         status = protobuf.with_values(protobuf.value(stored, _STATUS), _DEVICES, [*others, *map(_entry, data.items())])
         updated = protobuf.rewrap(body, protobuf.with_values(stored, _STATUS, [status]))
-        response = await self._api._request_protobuf("PUT", f"{claim_path(claim.namespace, claim.name)}/status", updated)
+        response = await self._api.request_protobuf("PUT", f"{claim_path(claim.namespace, claim.name)}/status", updated)
         if not any(map(_is_ours, _entries(protobuf.unwrap(response)))):
             raise PreconditionFailed(
                 "the API server dropped status.devices: its feature gate DRAResourceClaimDeviceStatus is off"

@@ -29,13 +29,13 @@ def gpu_watch(
         health.gpus_changed()
         on_change()
 
-    directory = settings._gpu_setup_dir
+    directory = settings.gpu_setup_dir
     file = None if directory is None else StatusFile(directory, proc_root=settings.proc_root)
-    reader = NvmlReader(nvml, proc_root=settings.proc_root, _setup=file)
+    reader = NvmlReader(nvml, proc_root=settings.proc_root, setup=file)
     if file is None:
         return Gpus(lambda: mark(reader.look()), on_change=gpus_changed, watcher=health)
     if isinstance(health, HealthMonitor):
-        health._follow(file)
+        health.follow(file)
     gpus = GpusWithSetup(lambda: mark(reader.look()), on_change=gpus_changed, watcher=health)
     gpus.follow(file, on_instances=on_change)
     return gpus

@@ -45,10 +45,10 @@ class ClaimWriter:
     clock: Callable[[], float]
 
     def plan(self, record: ClaimRecord, inventory: Inventory) -> ClaimContent:
-        """Changes nothing, so a missing device node rejects the claim before any write. Raises what `Node._claim_spec` raises."""
-        dynamic = record._dynamic_migs
+        """Changes nothing, so a missing device node rejects the claim before any write. Raises what `Node.claim_spec` raises."""
+        dynamic = record.dynamic_migs
         existing = replace(record, results=tuple(one for one in record.results if one not in dynamic)) if dynamic else record
-        spec = self.node._claim_spec(existing, inventory)
+        spec = self.node.claim_spec(existing, inventory)
         return ClaimContent(record=record, inventory=inventory, spec=spec, limits=self.eager.limits(record, inventory))
 
     def apply(self, content: ClaimContent) -> ClaimRecord:
@@ -107,7 +107,7 @@ class ClaimWriter:
         if not self.hardware.is_needed(content.record):
             return content.record, content.spec
         record = self.hardware.set_up(content.record, content.inventory)
-        return record, self.node._claim_spec(record, self.node.inventory())  # now with the new instances
+        return record, self.node.claim_spec(record, self.node.inventory())  # now with the new instances
 
     def _store(self, record: ClaimRecord) -> bool:
         is_new = record != self.ledger.records.get(record.claim.uid)

@@ -68,15 +68,15 @@ class PreparedClaims:
         node: Node,
         holders: PartitionHolders,
         clock: Callable[[], float],
-        _hardware: DeviceSetup | None = None,
+        hardware: DeviceSetup | None = None,
     ) -> None:
         self._ledger = ledger
         self._node = node
         self._holders = holders
         self._clock = clock
-        self._hardware = _hardware or DeviceSetup(ledger)
+        self.hardware = hardware or DeviceSetup(ledger)
         eager_files = EagerFiles(ledger=ledger, files=files, node=node, holders=holders)
-        self._writer = ClaimWriter(ledger=ledger, files=files, node=node, eager=eager_files, hardware=self._hardware, clock=clock)
+        self._writer = ClaimWriter(ledger=ledger, files=files, node=node, eager=eager_files, hardware=self.hardware, clock=clock)
         self.extensions = Extensions(ledger=ledger, files=files, node=node, holders=holders)
         self._busy_since: dict[ClaimUid, float] = {}
         self._prepared_at: dict[ClaimUid, float] = {}  # when kubelet's last Prepare of a claim was answered
@@ -100,7 +100,7 @@ class PreparedClaims:
             self._ledger.check_usable(uid, who=f"claim {allocation.claim}")
             now = self._node_now()
             inventory, rules = now.inventory, self._node.rules
-            self._hardware.check_known(allocation, inventory)
+            self.hardware.check_known(allocation, inventory)
             existing = self._existing(uid, inventory)
             record = prepare.plan_prepare(allocation, existing=existing, node=now, mint=mint_nonce)
             if allocation.target is not None:
@@ -190,9 +190,9 @@ class PreparedClaims:
             compute_policies=rules.compute_policies,
             compatibility=rules.compatibility,
             hotplug=rules.hotplug,
-            _owners=rules._owners,
-            _has_dynamic_mig=rules._has_dynamic_mig,
-            _sharing=self._hardware.sharing.support(),
+            owners=rules.owners,
+            has_dynamic_mig=rules.has_dynamic_mig,
+            sharing=self.hardware.sharing.support(),
         )
 
     def _existing(self, uid: ClaimUid, inventory: Inventory) -> ClaimRecord | None:

@@ -105,7 +105,7 @@ class Housekeeping:
 
     def _release_orphans(self) -> None:
         try:
-            self._claims._hardware.release_orphans()
+            self._claims.hardware.release_orphans()
         except VgpuError as exc:
             if self._unreleased.begins(str(exc)):
                 _log.warning("cannot release the devices of orphaned claims", reason=str(exc))

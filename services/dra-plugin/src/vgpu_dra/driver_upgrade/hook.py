@@ -30,7 +30,7 @@ from vgpu_state.ids import NodeName
 
 PROG = "vgpu-driver-upgrade"
 
-_STATE_FILE = Path("/run/nvidia/nvidia-driver.state")
+STATE_FILE = Path("/run/nvidia/nvidia-driver.state")
 _TIMEOUT_S = 240.0  # within the grace period in components/gpu-operator
 _POLL_S = 2.0
 _FIRST_READ_S = 10.0
@@ -43,7 +43,7 @@ def main() -> NoReturn:
         given = options.parse(PROG, (options.NODE_NAME,), sys.argv[1:], os.environ)
         api = KubeApi(partial(connect, user_agent=documents.COMPONENT))
         try:
-            await Departure(api, ids.parse_node_name(given[options.NODE_NAME.name]), state_file=_STATE_FILE).wait()
+            await Departure(api, ids.parse_node_name(given[options.NODE_NAME.name]), state_file=STATE_FILE).wait()
         finally:
             await api.close()
 

@@ -21,7 +21,7 @@ from vgpu_daemon.grpc.server import unary
 from vgpu_dra.calls import Calls
 from vgpu_dra.claims._hardware.devices import SetupPending
 from vgpu_dra.claims.lookup import ClaimLookup
-from vgpu_dra.claims.policy.extending import ShrinkPending, _TargetMissing, _TerminatedTarget
+from vgpu_dra.claims.policy.extending import ShrinkPending, TargetMissing, TerminatedTarget
 from vgpu_dra.claims.policy.occupancy import DeviceInUse
 from vgpu_dra.claims.prepared import PreparedClaims
 from vgpu_dra.events.documents import Reason, Severity
@@ -93,15 +93,15 @@ class DraNode:
                 await self._ask(lambda: self._lookup.check_gpus(allocation), late, by_s=found_by)
                 late = f"claim {ref}: nri-plugin has no session, and the claim's pods could not be read"
                 assignment = await self._ask(lambda: self._lookup.assignment(doc, allocation), late, by_s=found_by)
-            queues = (*queues, *self._claims._hardware.queues_for(ref.uid, allocation))
+            queues = (*queues, *self._claims.hardware.queues_for(ref.uid, allocation))
             prepare = partial(self._claims.prepare, asked_at_s=asked_at, assignment=assignment)
             try:
                 record = await self._take(partial(prepare, allocation), queues)
-            except _TargetMissing as exc:
+            except TargetMissing as exc:
                 late = f"claim {ref}: the claims of its target could not be listed"
                 if not await self._ask(partial(self._lookup.has_terminated, exc.target.pod), late, by_s=found_by):
                     raise
-                terminated = _TerminatedTarget(pod=exc.target.pod, container=exc.target.container)
+                terminated = TerminatedTarget(pod=exc.target.pod, container=exc.target.container)
                 record = await self._take(partial(prepare, replace(allocation, target=terminated)), queues)
         except VgpuError as exc:
             if isinstance(exc, StorageFailed):
@@ -154,7 +154,7 @@ class DraNode:
             raise NotReady(f"{late} within {FETCH_S:g} s{last}") from exc
 
     async def _unprepare(self, ref: ClaimRef, queues: Collection[str]) -> str:
-        queues = (*queues, *self._claims._hardware.queues_for(ref.uid))
+        queues = (*queues, *self._claims.hardware.queues_for(ref.uid))
         try:
             is_forced = await self._calls.workers.run(lambda: self._claims.unprepare(ref.uid), queues=queues)
         except ShrinkPending as exc:

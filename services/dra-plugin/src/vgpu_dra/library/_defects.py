@@ -21,7 +21,7 @@ WORKAROUNDS = {
 }
 
 _OVERSUBSCRIBED = replace(
-    probe._LIMITS, slots={index: replace(slot, memory_bytes=2 * slot.memory_bytes) for index, slot in probe._LIMITS.slots.items()}
+    probe.LIMITS, slots={index: replace(slot, memory_bytes=2 * slot.memory_bytes) for index, slot in probe.LIMITS.slots.items()}
 )
 
 
@@ -75,12 +75,12 @@ def _run_checks(library: bytes, timeout_s: float) -> subprocess.CompletedProcess
     # Only what the interpreter may need is inherited: other variables could configure the library.
     env = dict(CONTROL_ENV, LD_LIBRARY_PATH=os.environ.get("LD_LIBRARY_PATH", ""), PYTHONPATH=str(Path(__file__).parents[2]))
     with (
-        probe._read_only_file(library) as library_fd,
-        probe._read_only_file(encode_limits(probe._LIMITS)) as limits_fd,
-        probe._read_only_file(encode_limits(_OVERSUBSCRIBED)) as oversubscribed_fd,
+        probe.read_only_file(library) as library_fd,
+        probe.read_only_file(encode_limits(probe.LIMITS)) as limits_fd,
+        probe.read_only_file(encode_limits(_OVERSUBSCRIBED)) as oversubscribed_fd,
     ):
         files = (library_fd, limits_fd, oversubscribed_fd)
-        arguments = (timeout_s, *files, probe._UUID, probe._LIMIT_BYTES)
+        arguments = (timeout_s, *files, probe.UUID, probe.LIMIT_BYTES)
         return subprocess.run(
             [sys.executable, "-PSB", "-m", "vgpu_dra.library._defect_checks", *map(str, arguments)],
             env=env,

@@ -53,14 +53,14 @@ class StubGpu:
     def load(self, head: bytes) -> ctypes.CDLL:
         """Loads the driver as a shared object for the machine of the ELF header `head`."""
         own = {**self._memory_functions(), **self._graph_functions()}
-        own |= dict.fromkeys(_NO_EFFECT, probe_child._returning())
+        own |= dict.fromkeys(_NO_EFFECT, probe_child.returning())
         own["cuGetProcAddress"] = self._get_proc_address
-        own["cuDriverGetVersion"] = probe_child._returning(struct.pack("i", CUDA_VERSION))
+        own["cuDriverGetVersion"] = probe_child.returning(struct.pack("i", CUDA_VERSION))
         own["nvmlDeviceGetComputeRunningProcesses"] = self._list_processes
-        functions = probe_child._stub_driver(self._uuid)
+        functions = probe_child.stub_driver(self._uuid)
         functions |= {name + version: function for name, function in own.items() for version in ("", "_v2", "_v3")}
         recorded = {name: self._recorded(name, function) for name, function in functions.items()}
-        self._driver = probe_child._load(recorded, head=head, needed=b"libc.so.6", signature=Call)
+        self._driver = probe_child.load(recorded, head=head, needed=b"libc.so.6", signature=Call)
         return self._driver
 
     def _recorded(self, name: str, function: Callable[..., int]) -> Callable[..., int]:

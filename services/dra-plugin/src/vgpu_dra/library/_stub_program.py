@@ -27,8 +27,8 @@ class StubProgram:
     def __init__(self, library_fd: str, limits_fd: str, oversubscribed_fd: str, uuid: str, limit_bytes: str) -> None:
         self.limit_bytes = int(limit_bytes)
         self.part_bytes = self.limit_bytes * 3 // 10 // (2 * MIB) * (2 * MIB)  # three fit, and a fourth does not
-        self.limits, self.oversubscribed = probe_child._path_of(int(limits_fd)), probe_child._path_of(int(oversubscribed_fd))
-        self._path, self._head = probe_child._path_of(int(library_fd)), os.pread(int(library_fd), 64, 0)
+        self.limits, self.oversubscribed = probe_child.path_of(int(limits_fd)), probe_child.path_of(int(oversubscribed_fd))
+        self._path, self._head = probe_child.path_of(int(library_fd)), os.pread(int(library_fd), 64, 0)
         self.gpu = StubGpu(uuid)
         self.driver = self.gpu.load(self._head)
         self.resolve = self.by_proc_address
@@ -36,10 +36,10 @@ class StubProgram:
     def load(self) -> None:
         cgroup = os.memfd_create("cgroup")
         os.write(cgroup, b"0::/\n")  # how the library recognizes the container's processes in NVML's list
-        own = (b"/etc/vgpu-manager/.host_proc/%d/cgroup" % os.getpid(), probe_child._path_of(cgroup))
+        own = (b"/etc/vgpu-manager/.host_proc/%d/cgroup" % os.getpid(), probe_child.path_of(cgroup))
         session = (f"{SESSION_DIR}/config/vgpu.config".encode(), self.oversubscribed)
-        view = probe_child._container_view(self._path, self.limits, self.driver._handle, own, session)
-        library = probe_child._load(view, head=self._head, needed=self._path)
+        view = probe_child.container_view(self._path, self.limits, self.driver._handle, own, session)
+        library = probe_child.load(view, head=self._head, needed=self._path)
         self.dlsym = ctypes.CFUNCTYPE(ctypes.c_void_p, ctypes.c_void_p, ctypes.c_char_p)(("dlsym", library))
 
     def start(self) -> None:
@@ -55,7 +55,7 @@ class StubProgram:
         os.write(plugin, probe_child.encode_shared_object(symbols, head=self._head, needed=b"libc.so.6", relocations=relocation))
         library = ctypes.CDLL(self._path.decode(), os.RTLD_NOLOAD)  # its dlopen is libc's unless it has its own
         dlopen = ctypes.CFUNCTYPE(ctypes.POINTER(ctypes.c_size_t), ctypes.c_char_p, ctypes.c_int)(("dlopen", library))
-        base = dlopen(probe_child._path_of(plugin), os.RTLD_NOW | os.RTLD_DEEPBIND)[0]  # link_map.l_addr
+        base = dlopen(probe_child.path_of(plugin), os.RTLD_NOW | os.RTLD_DEEPBIND)[0]  # link_map.l_addr
         return ctypes.c_size_t.from_address(base + offset).value == own_address
 
     def by_dlsym(self, name: str) -> int:

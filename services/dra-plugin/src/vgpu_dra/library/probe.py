@@ -20,10 +20,10 @@ from vgpu_state.files.vgpu_config import Limits, Slot, encode_limits
 TIMEOUT_S = 10.0
 
 _CHILD = Path(__file__).with_name("probe_child.py")
-_UUID = "GPU-01234567-89ab-cdef-0123-456789abcdef"
-_LIMIT_BYTES = 5000 << 20  # needs more than 32 bits
+UUID = "GPU-01234567-89ab-cdef-0123-456789abcdef"
+LIMIT_BYTES = 5000 << 20  # needs more than 32 bits
 _OUT_OF_MEMORY = 2
-_LIMITS = Limits(
+LIMITS = Limits(
     pod_uid="",
     pod_name="",
     pod_namespace="",
@@ -32,7 +32,7 @@ _LIMITS = Limits(
     cuda_version=(12, 4),
     compatibility_mode=CompatibilityMode.CGROUP_V2,  # needs no registry
     # Not slot 0, which a library with another slot size would still read correctly.
-    slots={5: Slot(uuid=_UUID, memory_bytes=_LIMIT_BYTES, real_memory_bytes=_LIMIT_BYTES, cores_percent=0, ceiling_percent=0)},
+    slots={5: Slot(uuid=UUID, memory_bytes=LIMIT_BYTES, real_memory_bytes=LIMIT_BYTES, cores_percent=0, ceiling_percent=0)},
 )
 
 
@@ -55,8 +55,8 @@ def probe_library(library: bytes, *, timeout_s: float = TIMEOUT_S) -> str | None
 def _run_child(library: bytes, timeout_s: float) -> subprocess.CompletedProcess[str]:
     # Only what the interpreter may need is inherited: other variables could configure the library.
     env = dict(CONTROL_ENV, LD_LIBRARY_PATH=os.environ.get("LD_LIBRARY_PATH", ""))
-    with _read_only_file(library) as library_fd, _read_only_file(encode_limits(_LIMITS)) as limits_fd:
-        arguments = (_CHILD, timeout_s, library_fd, limits_fd, _UUID, _LIMIT_BYTES // 2, _LIMIT_BYTES + (1 << 20))
+    with read_only_file(library) as library_fd, read_only_file(encode_limits(LIMITS)) as limits_fd:
+        arguments = (_CHILD, timeout_s, library_fd, limits_fd, UUID, LIMIT_BYTES // 2, LIMIT_BYTES + (1 << 20))
         return subprocess.run(
             [sys.executable, "-ISB", *map(str, arguments)],
             env=env,
@@ -70,7 +70,7 @@ def _run_child(library: bytes, timeout_s: float) -> subprocess.CompletedProcess[
 
 
 @contextmanager
-def _read_only_file(content: bytes) -> Iterator[int]:
+def read_only_file(content: bytes) -> Iterator[int]:
     with open(os.memfd_create("probe", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING), "wb") as file:
         file.write(content)
         file.flush()
@@ -84,8 +84,8 @@ def _judge_outcome(outcome: subprocess.CompletedProcess[str]) -> str | None:
         how = signal.strsignal(-outcome.returncode) if outcome.returncode < 0 else f"exit status {outcome.returncode}"
         return f"terminates a CUDA program ({how}){_first_error(outcome.stderr)}"
     total, below, above = map(int, report.groups())
-    if total != _LIMIT_BYTES:
-        return f"reports {total >> 20} MiB under a memory limit of {_LIMIT_BYTES >> 20} MiB"
+    if total != LIMIT_BYTES:
+        return f"reports {total >> 20} MiB under a memory limit of {LIMIT_BYTES >> 20} MiB"
     if below != 0:
         return f"denies an allocation below the memory limit (CUDA error {below})"
     if above != _OUT_OF_MEMORY:

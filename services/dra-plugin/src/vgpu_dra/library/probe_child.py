@@ -36,9 +36,9 @@ def main(timeout_s: str, library_fd: str, limits_fd: str, uuid: str, *sizes: str
     signal.setitimer(signal.ITIMER_REAL, float(timeout_s))
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     head = os.pread(int(library_fd), 64, 0)
-    path = _path_of(int(library_fd))
-    driver = _load(_stub_driver(uuid), head=head, needed=b"libc.so.6")
-    library = _load(_container_view(path, _path_of(int(limits_fd)), driver._handle), head=head, needed=path)
+    path = path_of(int(library_fd))
+    driver = load(stub_driver(uuid), head=head, needed=b"libc.so.6")
+    library = load(container_view(path, path_of(int(limits_fd)), driver._handle), head=head, needed=path)
     lookup = ctypes.CFUNCTYPE(ctypes.c_void_p, ctypes.c_void_p, ctypes.c_char_p)(("dlsym", library))
 
     def call(name: bytes, first: int, second: int) -> int:
@@ -53,34 +53,34 @@ def main(timeout_s: str, library_fd: str, limits_fd: str, uuid: str, *sizes: str
     os._exit(0)  # the library's threads must not call into an interpreter that is shutting down
 
 
-def _stub_driver(uuid: str) -> Functions:
+def stub_driver(uuid: str) -> Functions:
     """CUDA and NVML for one idle GPU. Each function also has the versioned names that a library may prefer."""
     zero, one, handle, memory = struct.pack("i", 0), struct.pack("i", 1), struct.pack("P", 1), struct.pack("Q", _GPU_BYTES)
     functions = {
-        "cuInit": _returning(),
-        "cuDriverGetVersion": _returning(struct.pack("i", 12040)),
-        "cuDeviceGetCount": _returning(one),
-        "cuDeviceGet": _returning(zero),
-        "cuDeviceGetAttribute": _returning(one),
-        "cuDeviceGetUuid": _returning(bytes.fromhex(uuid.removeprefix("GPU").replace("-", ""))),
-        "cuDeviceTotalMem": _returning(memory),
-        "cuCtxGetDevice": _returning(zero),
-        "cuMemGetInfo": _returning(memory, memory),
-        "cuMemAlloc": _returning(handle),
-        "nvmlInit": _returning(),
-        "nvmlInitWithFlags": _returning(),
-        "nvmlDeviceGetCount": _returning(one),
-        "nvmlDeviceGetHandleByIndex": _returning(b"", handle),
-        "nvmlDeviceGetHandleByUUID": _returning(b"", handle),
-        "nvmlDeviceGetIndex": _returning(b"", zero),
-        "nvmlDeviceGetUUID": _returning(b"", uuid.encode() + b"\0"),
-        "nvmlDeviceGetComputeRunningProcesses": _returning(b"", zero),
-        "nvmlDeviceGetGraphicsRunningProcesses": _returning(b"", zero),
+        "cuInit": returning(),
+        "cuDriverGetVersion": returning(struct.pack("i", 12040)),
+        "cuDeviceGetCount": returning(one),
+        "cuDeviceGet": returning(zero),
+        "cuDeviceGetAttribute": returning(one),
+        "cuDeviceGetUuid": returning(bytes.fromhex(uuid.removeprefix("GPU").replace("-", ""))),
+        "cuDeviceTotalMem": returning(memory),
+        "cuCtxGetDevice": returning(zero),
+        "cuMemGetInfo": returning(memory, memory),
+        "cuMemAlloc": returning(handle),
+        "nvmlInit": returning(),
+        "nvmlInitWithFlags": returning(),
+        "nvmlDeviceGetCount": returning(one),
+        "nvmlDeviceGetHandleByIndex": returning(b"", handle),
+        "nvmlDeviceGetHandleByUUID": returning(b"", handle),
+        "nvmlDeviceGetIndex": returning(b"", zero),
+        "nvmlDeviceGetUUID": returning(b"", uuid.encode() + b"\0"),
+        "nvmlDeviceGetComputeRunningProcesses": returning(b"", zero),
+        "nvmlDeviceGetGraphicsRunningProcesses": returning(b"", zero),
     }
     return {name + version: function for name, function in functions.items() for version in ("", "_v2", "_v3")}
 
 
-def _returning(*outputs: bytes) -> Callable[..., int]:
+def returning(*outputs: bytes) -> Callable[..., int]:
     """A driver call that succeeds, and stores each output where the argument at its position points. b"" marks an input."""
 
     def call(*pointers: int) -> int:
@@ -92,7 +92,7 @@ def _returning(*outputs: bytes) -> Callable[..., int]:
     return call
 
 
-def _container_view(library: bytes, limits: bytes, driver: int, *others: tuple[bytes, bytes]) -> Functions:
+def container_view(library: bytes, limits: bytes, driver: int, *others: tuple[bytes, bytes]) -> Functions:
     """Replacements for libc's calls, which show the library a container's files and the stub driver instead of the node's.
 
     `others` are more files, each as its path in the container and its path here.
@@ -103,7 +103,7 @@ def _container_view(library: bytes, limits: bytes, driver: int, *others: tuple[b
 
     def translate(path: bytes) -> bytes:
         if path.startswith(b"/tmp/") and path not in files:  # locks and ledgers
-            files[path] = _path_of(os.memfd_create("scratch"))
+            files[path] = path_of(os.memfd_create("scratch"))
         # The empty path does not exist. With hostPID, the library would read settings from the environment of the node's init.
         return files.get(path, b"" if path.startswith((b"/etc/vgpu-manager", b"/proc/1/")) else path)
 
@@ -121,7 +121,7 @@ def _container_view(library: bytes, limits: bytes, driver: int, *others: tuple[b
     return {name: redirected(name) for name in (*_PATH_CALLS, "dlopen") if hasattr(libc, name)}
 
 
-def _load(
+def load(
     functions: Functions, *, head: bytes, needed: bytes, signature: Callable[..., ctypes._FuncPointer] = _Call
 ) -> ctypes.CDLL:
     """Loads a shared object that exports `functions`. With RTLD_DEEPBIND, `needed` binds to them instead of libc's."""
@@ -131,7 +131,7 @@ def _load(
     fd = os.memfd_create("stub")
     os.write(fd, encode_shared_object(addresses, head=head, needed=needed))
     try:
-        return ctypes.CDLL(_path_of(fd).decode(), os.RTLD_DEEPBIND | os.RTLD_NODELETE)
+        return ctypes.CDLL(path_of(fd).decode(), os.RTLD_DEEPBIND | os.RTLD_NODELETE)
     except OSError as exc:
         sys.exit(str(exc).replace(needed.decode(), "the library"))
 
@@ -167,7 +167,7 @@ def encode_shared_object(addresses: dict[str, int], *, head: bytes, needed: byte
     return header + segments + dynamic + relocations + symbols + hashes + strings
 
 
-def _path_of(fd: int) -> bytes:
+def path_of(fd: int) -> bytes:
     return b"/proc/self/fd/%d" % fd
 
 

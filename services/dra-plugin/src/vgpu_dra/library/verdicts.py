@@ -21,7 +21,7 @@ class Verdicts:
         self._clock = clock
         self._lock = threading.Lock()
         self._identity: tuple[object, ...] = ()
-        self._accepted_digest = b""
+        self.accepted_digest = b""
         self._fault: str | None = None
         self._retry_at_s = 0.0
 
@@ -41,9 +41,9 @@ class Verdicts:
 
     def _judge(self, content: bytes) -> str | None:
         digest = hashlib.sha256(content).digest()
-        if digest == self._accepted_digest:
+        if digest == self.accepted_digest:
             return None
         fault = self._probe(content)
         if fault is None:
-            self._accepted_digest = digest
+            self.accepted_digest = digest
         return fault

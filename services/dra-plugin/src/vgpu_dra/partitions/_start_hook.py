@@ -35,7 +35,7 @@ def path_in_container(runtime_id: RuntimeId) -> str:
 
 def with_hook(placement: Placement, runtime_id: RuntimeId, *, host: Layout) -> Placement:
     """The placement, with the container's hook mounted."""
-    source = host._start_hook(placement.claim_uid, placement.name, runtime_id)
+    source = host.start_hook(placement.claim_uid, placement.name, runtime_id)
     mount = Mount(destination=path_in_container(runtime_id), source=str(source))
     return replace(placement, adjustment=replace(placement.adjustment, mounts=(*placement.adjustment.mounts, mount)))
 

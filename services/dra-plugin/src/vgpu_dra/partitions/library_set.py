@@ -37,10 +37,10 @@ def check(agent: Layout) -> None:
         raise PreconditionFailed(f"{library} {fault}; {_INSTALL}")
 
 
-def _accepted_digest(agent: Layout) -> str:
+def accepted_digest(agent: Layout) -> str:
     """The SHA-256 of the library, in hexadecimal. Raises as `check`."""
     check(agent)
-    return _VERDICTS._accepted_digest.hex()
+    return _VERDICTS.accepted_digest.hex()
 
 
 def _check_access(path: PurePath, *, bits: int) -> None:

@@ -20,7 +20,7 @@ from vgpu_dra.tree.shared_lock import SharedLock
 from vgpu_gpus.driver.root import DriverRoots
 from vgpu_gpus.driver_files import NodePaths, find_node_files, why_cuda_fails
 from vgpu_gpus.edits import NodeFiles
-from vgpu_gpus.inventory import Gpu, Inventory, _needing_gpus
+from vgpu_gpus.inventory import Gpu, Inventory, needing_gpus
 from vgpu_gpus.use import ProcessUse
 from vgpu_state.claims import ClaimRecord, Enforcement, PreparedHotplug, PreparedMig, PreparedResult
 from vgpu_state.errors import NotReady, PreconditionFailed
@@ -67,7 +67,7 @@ class Node:
             agent=agent, host=rules.host, proc_root=paths.proc_root, checks_starts=requires_nri, clock=time.monotonic
         )
         self.note_runtime = self._preconditions.note_runtime
-        self._labels = self._preconditions.labels
+        self.labels = self._preconditions.labels
 
     def inventory(self) -> Inventory:
         """The GPUs of this node.
@@ -78,11 +78,11 @@ class Node:
         return self._inventory()
 
     def spec(self, record: ClaimRecord, inventory: Inventory) -> bytes:
-        """A CDI spec for this claim alone. Raises what `_claim_spec` raises."""
-        spec = self._claim_spec(record, inventory)
+        """A CDI spec for this claim alone. Raises what `claim_spec` raises."""
+        spec = self.claim_spec(record, inventory)
         return spec if isinstance(spec, bytes) else spec.encode_alone()
 
-    def _claim_spec(self, record: ClaimRecord, inventory: Inventory) -> ClaimSpec | bytes:
+    def claim_spec(self, record: ClaimRecord, inventory: Inventory) -> ClaimSpec | bytes:
         """The claim's CDI devices, for the driver files that the node has now. An extension has no driver, and its own spec.
 
         Raises:
@@ -101,8 +101,8 @@ class Node:
         if why := why_cuda_fails(inventory.driver_version, self._paths, root_at=root_at):
             raise CudaMissing(f"claim {record.claim}: {why}")
         edits = {r.grant.key: share_edits.device_edits(record, r, rules=self.rules) for r in record.vgpus}
-        common = share_edits._common_edits(record, self.rules)
-        mps = {} if self.rules._host_mps_root is None else cdi_file._mps_edits(record, self.rules._host_mps_root)
+        common = share_edits.common_edits(record, self.rules)
+        mps = {} if self.rules.host_mps_root is None else cdi_file.mps_edits(record, self.rules.host_mps_root)
         return ClaimSpec(record=record, files=files, share_files=share_files or files, edits=edits, common=common, mps=mps)
 
     def device_path(self, gpu: Gpu) -> Path:
@@ -176,13 +176,13 @@ class Node:
         library_set.check(self._agent)
         self._preconditions.check_library_loads()
 
-    def _ensure_labels(self, record: ClaimRecord, name: PartitionName) -> None:
+    def ensure_labels(self, record: ClaimRecord, name: PartitionName) -> None:
         """Returns if SELinux lets the container with this partition use its files. Raises PreconditionFailed otherwise."""
         partition = self._agent.partition(record.claim.uid, name)
         if record.enforcement is Enforcement.DRIVER:
-            self._labels.ensure_partition(partition)
+            self.labels.ensure_partition(partition)
         else:
-            self._labels.ensure_limits(partition)
+            self.labels.ensure_limits(partition)
 
     def _share_files(self, record: ClaimRecord, inventory: Inventory) -> NodeFiles:
         has_library = record.enforcement is not Enforcement.DRIVER
@@ -195,7 +195,7 @@ class Node:
     def _checked_files(self, record: ClaimRecord, files: NodeFiles, inventory: Inventory) -> NodeFiles:
         """`files`, if they have the device nodes that the claim needs."""
         missing = {result.gpu_uuid for result in record.results} - files.node_by_gpu.keys()
-        for result in _needing_gpus(record.results, unavailable=missing):
+        for result in needing_gpus(record.results, unavailable=missing):
             self._check_nodes(result, files, inventory, who=f"claim {record.claim}")
         # kubelet keeps the CDI ID of a skipped GPU, and CDI rejects a device without edits. All containers get this node.
         skipped = {result.gpu_uuid for result in record.results if not isinstance(result, PreparedHotplug)} & missing

@@ -53,7 +53,7 @@ class Partitions:
     def ensure(self, facts: ContainerFacts, *, session: int, needs_start_hook: bool = False) -> Assigned:
         """Gives the container its partition. A repeated call for the same runtime id has the same answer and writes nothing.
 
-        A container that `needs_start_hook` cannot run before `_approve_start`.
+        A container that `needs_start_hook` cannot run before `approve_start`.
 
         Raises:
             VgpuError: the container is refused. The message names it, what was found and what is allowed.
@@ -64,7 +64,7 @@ class Partitions:
             inventory, rules = self._node.inventory(), self._node.rules
             paths = {device.path for device in facts.devices}
             present = [gpu for gpu in inventory.gpus if f"/dev/nvidia{gpu.minor}" in paths]
-            granted = gates._restricted_to(granted, present)
+            granted = gates.restricted_to(granted, present)
             assigner = assigners.assigner_among(facts.pod, facts.name, granted)
             placement = self._placement(facts.pod, facts.name, granted)
             create_check.check_container(facts, granted, rules=rules, inventory=inventory)
@@ -88,7 +88,7 @@ class Partitions:
                 self.limits.initialize(held, present)  # also in a repeated call: the first may have been interrupted here
             if needs_start_hook:
                 program = _start_hook.program(platform.machine())
-                self._files.live._make_start_hook(placement.claim_uid, placement.name, facts.runtime_id, program)
+                self._files.live.make_start_hook(placement.claim_uid, placement.name, facts.runtime_id, program)
                 placement = _start_hook.with_hook(placement, facts.runtime_id, host=rules.host)
             return Assigned(
                 claim_uid=placement.claim_uid,
@@ -114,15 +114,15 @@ class Partitions:
             if binding.state is HolderState.STOPPED:
                 raise Superseded(f"{binding} was stopped; it cannot start again")
             cgroup = self._holders.cgroup_of(binding, pid)
-            gated = self.limits._with_existing_gates(held, granted)
+            gated = self.limits.with_existing_gates(held, granted)
             placement = self._placement(binding.pod, binding.container, gated)
-            if self._files.live._has_start_hook(held.uid, held.name, runtime_id):
+            if self._files.live.has_start_hook(held.uid, held.name, runtime_id):
                 placement = _start_hook.with_hook(placement, runtime_id, host=self._node.rules.host)
             self._holders.check_capabilities(pid, who=binding)
             self._holders.check_mounts(granted, pid, adjustment=placement.adjustment, who=binding)
             if final_spec is not None:
                 start_check.check_final_spec(final_spec, gated, rules=self._node.rules, inventory=self._node.inventory())
-            self._node._ensure_labels(granted[0].record, held.name)
+            self._node.ensure_labels(granted[0].record, held.name)
             for uid, reference in self._holders.each(held)[1:]:
                 if reference.cgroup != cgroup:
                     self._holders.write(uid, held.name, replace(reference, cgroup=cgroup))
@@ -130,11 +130,11 @@ class Partitions:
             self._holders.write_started(held.uid, held.name, started, pid)
             return started
 
-    def _approve_start(self, runtime_id: RuntimeId) -> None:
+    def approve_start(self, runtime_id: RuntimeId) -> None:
         """Lets the container pass its start hook, if it has one. Call it after `record_start` with the final spec."""
         with self._ledger.claims_held(self._bound(runtime_id).claims):
             held = self._bound(runtime_id)
-            self._files.live._approve_start(held.uid, held.name, runtime_id)
+            self._files.live.approve_start(held.uid, held.name, runtime_id)
 
     def record_pids(
         self, uid: ClaimUid, name: PartitionName, runtime_id: RuntimeId, *, gpu_users: frozenset[int] = frozenset()
@@ -185,7 +185,7 @@ class Partitions:
         """The pod of a container that has a partition."""
         return self._ledger.pod_of(runtime_id)
 
-    def _binding_of(self, runtime_id: RuntimeId) -> Binding | None:
+    def binding_of(self, runtime_id: RuntimeId) -> Binding | None:
         held = self._ledger.find(runtime_id)
         return held.binding if held else None
 

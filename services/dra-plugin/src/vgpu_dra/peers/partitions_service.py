@@ -112,7 +112,7 @@ class PartitionsService:
             if self._state.pod_of(started.runtime_id) is None and started.facts is not None:
                 self._synchronization.adopt(started.facts, wire.session(request.session))
         binding = self._state.record_start(ids.parse_runtime_id(request.runtime_id), request.pid, wire.final_spec(request))
-        self._state._approve_start(binding.runtime_id)
+        self._state.approve_start(binding.runtime_id)
         return binding
 
     async def release(self, request: partitions.ReleasePartitionRequest) -> partitions.ReleasePartitionResponse:
@@ -176,7 +176,7 @@ class PartitionsService:
 
     def _tell_start_error(self, runtime_id: RuntimeId, error: str) -> None:
         """Writes an Event for a start that failed in nri-plugin. If the runtime passes the error on, kubelet has written one."""
-        if error and self._runtime.ignores_rejected_starts and (binding := self._state._binding_of(runtime_id)):
+        if error and self._runtime.ignores_rejected_starts and (binding := self._state.binding_of(runtime_id)):
             self._calls.recorder.pod(binding.pod, Reason.START_REFUSED, f"the start of {binding} was not validated: {error}")
 
     def _tell(self, pod: PodRef | None, reason: Reason, refusal: VgpuError) -> None:

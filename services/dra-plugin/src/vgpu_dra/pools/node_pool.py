@@ -62,7 +62,7 @@ class NodePool:
             parse = partial(policy.parse_configuration, flags=flags)
             self._configuration = PoolConfiguration(files, policy.SELECTION, parse, on_change=self._is_due.set)
             self._rules = None
-            node.rules = replace(node.rules, _has_dynamic_mig=False)  # the pool may override the feature gate
+            node.rules = replace(node.rules, has_dynamic_mig=False)  # the pool may override the feature gate
 
     @property
     def fault(self) -> str | None:
@@ -122,7 +122,7 @@ class NodePool:
                 self._is_due.clear()
                 wanted, before = self._configuration.value, self._rules
                 if wanted is not None:
-                    self._node.rules = replace(self._node.rules, _has_dynamic_mig=wanted._mig.is_dynamic)
+                    self._node.rules = replace(self._node.rules, has_dynamic_mig=wanted.mig.is_dynamic)
                     await self._follow_enforcement(wanted)
                     self._rules = await workers.run(partial(self._apply, wanted)) or before
                 if self._rules != before:

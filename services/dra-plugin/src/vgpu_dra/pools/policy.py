@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 
 import yaml
 
-from vgpu_dra.rules import _MEDIA_SUFFIX, OfferRules, Ratios, parse_ratio
+from vgpu_dra.rules import MEDIA_SUFFIX, OfferRules, Ratios, parse_ratio
 from vgpu_kube.pools.selection import Fallback, Selection
 from vgpu_state import driver, jsonshape
 from vgpu_state.claims import ClaimRecord, DeviceKind
@@ -28,11 +28,11 @@ _KEYS: Mapping[str, Callable[[OfferRules, str], OfferRules]] = {
     "deviceMemoryRatio": lambda rules, text: replace(rules, ratios=replace(rules.ratios, memory_percent=parse_ratio(text))),
     "deviceKind": lambda rules, text: replace(rules, kind=_parse_kind(text, has_shares=rules.has_shares)),
     "memoryOnlyShares": lambda rules, text: replace(rules, is_memory_only=_parse_memory_only(text, rules)),
-    "mig": lambda rules, text: replace(rules, _mig=replace(rules._mig, is_dynamic=_parse_mig(text), is_set_by_pool=True)),
-    "migProfiles": lambda rules, text: replace(rules, _mig=replace(rules._mig, profiles=_parse_profiles(text))),
+    "mig": lambda rules, text: replace(rules, mig=replace(rules.mig, is_dynamic=_parse_mig(text), is_set_by_pool=True)),
+    "migProfiles": lambda rules, text: replace(rules, mig=replace(rules.mig, profiles=_parse_profiles(text))),
 }
 # Other suffixes, such as +gfx and +me.all, divide engines for which the ResourceSlices have no counters.
-_PROFILE = re.compile(rf"[1-8]g\.[1-9]\d{{0,3}}gb({re.escape(_MEDIA_SUFFIX)})?\Z", re.ASCII)
+_PROFILE = re.compile(rf"[1-8]g\.[1-9]\d{{0,3}}gb({re.escape(MEDIA_SUFFIX)})?\Z", re.ASCII)
 _EXAMPLE = "expected keys with single values, such as `deviceMemoryRatio: 150`"
 
 
@@ -59,7 +59,7 @@ def parse_configuration(raw: bytes, *, flags: OfferRules) -> OfferRules:
             rules = _KEYS[key](rules, text)
         except MalformedInput as exc:
             raise MalformedInput(f"{key} is {exc}") from exc
-    if rules._mig.profiles and not (rules._mig.is_dynamic or rules._mig.is_set_by_pool):
+    if rules.mig.profiles and not (rules.mig.is_dynamic or rules.mig.is_set_by_pool):
         raise MalformedInput("migProfiles is set, but the pool has static MIG; add `mig: instances`")
     if rules.is_memory_only and rules.ratios.is_memory_oversubscribed:
         raise MalformedInput(
@@ -175,7 +175,7 @@ def _parse_profiles(text: str) -> frozenset[str]:
     profiles = [word.strip() for word in text.split(",")]
     if invalid := [profile for profile in profiles if not _PROFILE.match(profile)]:
         raise MalformedInput(
-            f"invalid: {shown(invalid[0])} is not a supported profile; expected names such as 1g.10gb or 1g.10gb{_MEDIA_SUFFIX}"
+            f"invalid: {shown(invalid[0])} is not a supported profile; expected names such as 1g.10gb or 1g.10gb{MEDIA_SUFFIX}"
         )
     return frozenset(profiles)
 

@@ -54,8 +54,8 @@ class Retirement:
 
     def note(self, offer: Offer) -> None:
         """Call it before the offer is written."""
-        self.published |= offer._placements
-        self._retired = offer._retired_placements & self.published
+        self.published |= offer.placements
+        self._retired = offer.retired_placements & self.published
         self._closed &= self._retired
         if self._retired:
             self._is_due.set()
@@ -68,7 +68,7 @@ class Retirement:
             await asyncio.sleep(_POLL_S)
             if not self._retired:
                 self._is_due.clear()
-            elif (offer := stored()) is not None and self._retired <= offer._retired_placements:
+            elif (offer := stored()) is not None and self._retired <= offer.retired_placements:
                 try:
                     await self._release(api, on_change)
                 except (ApiAway, ApiRefused) as exc:

@@ -101,10 +101,10 @@ class StackCheck:
 
         async def read() -> None:
             listed = await self._api.list()
-            if not self._publisher._is_watching:  # otherwise its list may be the newer one
-                self._offer._note_slices(listed.of_others)
+            if not self._publisher.is_watching:  # otherwise its list may be the newer one
+                self._offer.note_slices(listed.of_others)
 
-        return "" if self._publisher._is_watching else await _failure_of(read())
+        return "" if self._publisher.is_watching else await _failure_of(read())
 
     async def _read_node(self) -> None:
         node = await self._api.node()

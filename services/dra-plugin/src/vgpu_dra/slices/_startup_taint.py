@@ -21,8 +21,8 @@ from vgpu_dra.slices.policy.slice_documents import Document
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.errors import ApiConflict, ApiRefused
-from vgpu_kube.pools.label_watch import _watch_node
-from vgpu_state.driver import _STARTUP_TAINT
+from vgpu_kube.pools.label_watch import watch_node
+from vgpu_state.driver import STARTUP_TAINT
 from vgpu_state.errors import VgpuError
 from vgpu_state.ids import NodeName
 
@@ -42,7 +42,7 @@ class _Node:
 
     @property
     def other_taints(self) -> list[Document]:
-        return [taint for taint in self.taints if taint["key"] != _STARTUP_TAINT]
+        return [taint for taint in self.taints if taint["key"] != STARTUP_TAINT]
 
     @property
     def is_tainted(self) -> bool:
@@ -91,7 +91,7 @@ class StartupTaint:
 
     async def _watch(self) -> None:
         failure = Fault()
-        async with aclosing(_watch_node(self._api, self._name, _parse)) as nodes:
+        async with aclosing(watch_node(self._api, self._name, _parse)) as nodes:
             async for node in nodes:
                 if isinstance(node, _Node):
                     failure.end()
@@ -146,7 +146,7 @@ class StartupTaint:
             patch = {"metadata": {"resourceVersion": node.version}, "spec": {"taints": node.other_taints or None}}
             await self._api.request("PATCH", path, body=patch)
             _log.info("startup taint removed")
-            self._recorder.node(Reason.STARTUP_TAINT_REMOVED, f"removed the taint {_STARTUP_TAINT}", Severity.NORMAL)
+            self._recorder.node(Reason.STARTUP_TAINT_REMOVED, f"removed the taint {STARTUP_TAINT}", Severity.NORMAL)
 
     def _report(self, reason: str, *, now_s: float, is_late: bool) -> None:
         if self._logged.begins(reason):

@@ -15,7 +15,7 @@ import structlog
 from vgpu_daemon.faults import Fault
 from vgpu_dra._preconditions.runtime import Runtime
 from vgpu_dra.metrics import Metrics
-from vgpu_dra.rules import OfferRules, _MigRules
+from vgpu_dra.rules import MigRules, OfferRules
 from vgpu_dra.slices._retirement import Retirement
 from vgpu_dra.slices.policy import _dynamic_mig, devices, other_stacks
 from vgpu_dra.slices.policy.devices import Offer
@@ -61,10 +61,10 @@ class NodeOffer:
         self._runtime = Runtime()
         self._offer_beside: Callable[[Collection[DeviceName]], Offer] | None = None
         self._offered: Offer | None = None
-        self._retirement = Retirement()
-        self._mig_fault = Fault()
+        self.retirement = Retirement()
+        self.mig_fault = Fault()
         self._mig_layout = ""
-        self._wants_placements = asyncio.Event()  # stays set
+        self.wants_placements = asyncio.Event()  # stays set
 
     @property
     def fault(self) -> str | None:
@@ -91,14 +91,14 @@ class NodeOffer:
         inventory = self._view.inventory()
         configured = self._rules if self._view.pool_rules is None else self._view.pool_rules(features)
         mig = self._mig_rules(configured, inventory, features, node)
-        rules = replace(configured, keeps_limits=self.limits_fault is None, _mig=mig)
+        rules = replace(configured, keeps_limits=self.limits_fault is None, mig=mig)
 
         def offer_beside(used: Collection[DeviceName]) -> Offer:
             return devices.offer(inventory, rules=rules, features=features, taints=taints, used=used)
 
         self._offer_beside = offer_beside
         self._offered = offer_beside(self._view.used())
-        self._retirement.note(self._offered)
+        self.retirement.note(self._offered)
         return self._offered
 
     def is_outdated(self) -> bool:
@@ -115,7 +115,7 @@ class NodeOffer:
         Raises:
             NotReady: the GPUs are not known yet.
         """
-        self._mig_layout = node._mig_layout
+        self._mig_layout = node.mig_layout
         facts = NodeFacts(
             node=node, of_others=self._of_others, plugin_devices=self._plugin_devices, namesake=self._view.namesake()
         )
@@ -139,20 +139,20 @@ class NodeOffer:
         other_stacks.check_claim(allocation, self._stacks, inventory=self._view.inventory(), owners=self._rules.owners)
         _dynamic_mig.check_claim(allocation, self._view.inventory(), layout=self._mig_layout)
 
-    def _mig_rules(self, rules: OfferRules, inventory: Inventory, features: Features, node: NodeObject) -> _MigRules:
+    def _mig_rules(self, rules: OfferRules, inventory: Inventory, features: Features, node: NodeObject) -> MigRules:
         """The MIG rules that this node can follow. Reports why they differ from its pool's."""
-        obstacle = _dynamic_mig.find_obstacle(inventory, rules=rules, features=features, layout=node._mig_layout)
+        obstacle = _dynamic_mig.find_obstacle(inventory, rules=rules, features=features, layout=node.mig_layout)
         problem = obstacle or _dynamic_mig.find_gap(inventory, rules=rules)
-        self._metrics._dynamic_mig_unavailable.clear()
+        self._metrics.dynamic_mig_unavailable.clear()
         if problem is None:
-            self._mig_fault.end()
+            self.mig_fault.end()
         else:
-            self._metrics._dynamic_mig_unavailable.labels(problem.reason).set(1)
-            if self._mig_fault.begins(problem.message):
+            self._metrics.dynamic_mig_unavailable.labels(problem.reason).set(1)
+            if self.mig_fault.begins(problem.message):
                 _log.warning("MIG placements are not published", reason=problem.message)
-        if rules._mig.is_dynamic and any(gpu.is_mig for gpu in inventory.gpus):
-            self._wants_placements.set()
-        return replace(rules._mig, is_dynamic=rules._mig.is_dynamic and obstacle is None, published=self._retirement.published)
+        if rules.mig.is_dynamic and any(gpu.is_mig for gpu in inventory.gpus):
+            self.wants_placements.set()
+        return replace(rules.mig, is_dynamic=rules.mig.is_dynamic and obstacle is None, published=self.retirement.published)
 
-    def _note_slices(self, of_others: Sequence[Document]) -> None:
+    def note_slices(self, of_others: Sequence[Document]) -> None:
         self._of_others = of_others

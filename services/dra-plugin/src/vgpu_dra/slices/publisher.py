@@ -73,7 +73,7 @@ class SlicePublisher:
 
     `offer` returns the devices for an API server with the given features. It is also told of the Node, and of the slices that
     other drivers have there. It raises NotReady while the GPUs are not known. `published` is the last offer that the API server
-    has stored, and None before the first. `_on_listed` gets our stored slices before each call of `offer`.
+    has stored, and None before the first. `on_listed` gets our stored slices before each call of `offer`.
     """
 
     def __init__(
@@ -84,11 +84,11 @@ class SlicePublisher:
         *,
         node: NodeName,
         pace: PublishPace = PublishPace(),
-        _on_listed: Callable[[Sequence[StoredSlice]], None] = lambda _: None,
+        on_listed: Callable[[Sequence[StoredSlice]], None] = lambda _: None,
     ) -> None:
         self._api = api
         self._offer = offer
-        self._on_listed = _on_listed
+        self._on_listed = on_listed
         self._features = ServerFeatures(api, node=node, upgrade_s=pace.upgrade_s, clock=time.monotonic)
         self._metrics = metrics
         self._node = node
@@ -111,7 +111,7 @@ class SlicePublisher:
             self._patience.reschedule(asyncio.get_running_loop().time())
 
     @property
-    def _is_watching(self) -> bool:
+    def is_watching(self) -> bool:
         """Whether the offer follows the slices of other drivers."""
         return self.published is not None and not self._failure.reason
 

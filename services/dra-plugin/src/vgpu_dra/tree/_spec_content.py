@@ -57,7 +57,7 @@ class ClaimSpec:
 
     def encode_alone(self) -> bytes:
         """A complete spec for this claim alone, as earlier releases write it."""
-        return cdi_file.encode_spec(self.record, files=self.files, edits=self.edits, share_files=self.share_files, _mps=self.mps)
+        return cdi_file.encode_spec(self.record, files=self.files, edits=self.edits, share_files=self.share_files, mps=self.mps)
 
     def encode_gpu_list(self) -> bytes | None:
         """A spec that only names the GPUs of a memory-only claim. None for other claims.
@@ -74,11 +74,11 @@ class ClaimSpec:
     def parts(self) -> dict[str, SharedSpec]:
         """The claim's part of each shared spec that has devices of it, by the spec's name."""
         is_memory_only = self.record.enforcement is Enforcement.DRIVER
-        shares = claim_file._SHARED_MEMORY_ONLY if is_memory_only else claim_file._SHARED_VGPU
+        shares = claim_file.SHARED_MEMORY_ONLY if is_memory_only else claim_file.SHARED_VGPU
         whole = [result for result in self.record.results if not isinstance(result, PreparedVgpu)]
         groups = (
             (shares, self.record.vgpus, self.share_files, self.common),
-            (claim_file._SHARED_WHOLE, whole, self.files, Edits()),
+            (claim_file.SHARED_WHOLE, whole, self.files, Edits()),
         )
         return {name: self._part(results, files, common) for name, results, files, common in groups if results}
 
@@ -108,7 +108,7 @@ def decode_shared_spec(raw: bytes) -> SharedSpec:
     try:
         document = json.loads(raw)
         for device in document.pop("devices"):
-            by_claim.setdefault(claim_file._claim_of_device(device["name"]), []).append(_encode(device))
+            by_claim.setdefault(claim_file.claim_of_device(device["name"]), []).append(_encode(device))
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
         return SharedSpec()
     return SharedSpec(head=_encode(document), devices={uid: b",".join(devices) for uid, devices in by_claim.items()})
@@ -117,7 +117,7 @@ def decode_shared_spec(raw: bytes) -> SharedSpec:
 def _gpu_nodes(result: PreparedResult, files: NodeFiles) -> Collection[DeviceNode]:
     if isinstance(result, PreparedHotplug):
         return [node for gpu, node in files.node_by_gpu.items() if gpu in result.gpus]
-    return cdi_file._device_nodes(result, files)
+    return cdi_file.device_nodes(result, files)
 
 
 def _encode(document: Mapping[str, Any]) -> bytes:

@@ -28,7 +28,7 @@ class SpecFiles:
 
     def __init__(self, directory: PurePosixPath) -> None:
         self._directory = directory
-        self._shared = dict.fromkeys(claim_file._SHARED_NAMES, SharedSpec())  # as last written
+        self._shared = dict.fromkeys(claim_file.SHARED_NAMES, SharedSpec())  # as last written
         self._removed: set[str] = set()  # claims that are gone, but still in a shared spec
         self._lock = threading.Lock()
 
@@ -89,7 +89,7 @@ class SpecFiles:
     def _read(self, name: str) -> bytes:
         """Empty if the spec is missing or unreadable. It is then written again, so that it does not block all claims."""
         try:
-            return read_file(self._path(name), limit=claim_file._MAX_SHARED_BYTES) or b""
+            return read_file(self._path(name), limit=claim_file.MAX_SHARED_BYTES) or b""
         except StorageFailed:
             return b""
 

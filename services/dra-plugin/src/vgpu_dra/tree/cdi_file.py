@@ -41,11 +41,11 @@ def encode_spec(
     files: NodeFiles,
     edits: Mapping[GrantKey, Edits],
     share_files: NodeFiles | None = None,
-    _mps: Mapping[GpuUuid, Edits] | None = None,
+    mps: Mapping[GpuUuid, Edits] | None = None,
 ) -> bytes:
     """The content of the CDI file. Equal arguments give equal bytes.
 
-    Shares get `share_files` instead of `files`, if given. `edits` has the additional edits of each share, and `_mps` those
+    Shares get `share_files` instead of `files`, if given. `edits` has the additional edits of each share, and `mps` those
     of whole GPUs.
     """
     given = [(result, (share_files or files) if isinstance(result, PreparedVgpu) else files) for result in record.results]
@@ -55,7 +55,7 @@ def encode_spec(
         {
             "name": result.cdi_device,
             "containerEdits": encode_edits(
-                (_own_edits(result, edits, _mps or {}), Edits() if common else found.driver_edits()), nodes=_nodes(result, found)
+                (_own_edits(result, edits, mps or {}), Edits() if common else found.driver_edits()), nodes=_nodes(result, found)
             ),
         }
         for result, found in given
@@ -75,10 +75,10 @@ def encode_companion_spec(record: ClaimRecord, *, host: Layout) -> bytes:
     return encode_document({"kind": KIND, "devices": devices})
 
 
-def _mps_edits(record: ClaimRecord, host_root: PurePath) -> dict[GpuUuid, Edits]:
+def mps_edits(record: ClaimRecord, host_root: PurePath) -> dict[GpuUuid, Edits]:
     """What makes a container a client of the MPS control daemon of a GPU. It sees no other daemon's pipes or shared memory."""
     edits: dict[GpuUuid, Edits] = {}
-    for number, plan in enumerate(record._sharing.mps):
+    for number, plan in enumerate(record.sharing.mps):
         daemon = _mps_paths.claim_daemon(record.claim.uid, number)
         pipes = str(_mps_paths.pipes(_mps_paths.ROOT, daemon))
         memory = _mps_paths.claim_shared_memory(host_root, daemon)
@@ -98,10 +98,10 @@ def _own_edits(result: PreparedResult, edits: Mapping[GrantKey, Edits], mps: Map
 
 
 def _nodes(result: PreparedResult, files: NodeFiles) -> tuple[DeviceNode, ...]:
-    return files.control_nodes if isinstance(result, PreparedHotplug) else (*_device_nodes(result, files), *files.control_nodes)
+    return files.control_nodes if isinstance(result, PreparedHotplug) else (*device_nodes(result, files), *files.control_nodes)
 
 
-def _device_nodes(result: PreparedResult, files: NodeFiles) -> tuple[DeviceNode, ...]:
+def device_nodes(result: PreparedResult, files: NodeFiles) -> tuple[DeviceNode, ...]:
     """The nodes of the result's GPU or MIG device. `admin` may also read MIG instances, but not create or destroy them."""
     nodes = files.nodes_of(result.gpu_uuid, result.mig_uuid if isinstance(result, PreparedMig) else None)
-    return (*nodes, files._mig_monitor) if result.device == driver._ADMIN_DEVICE and files._mig_monitor else nodes
+    return (*nodes, files.mig_monitor) if result.device == driver.ADMIN_DEVICE and files.mig_monitor else nodes

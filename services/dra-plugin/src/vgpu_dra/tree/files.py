@@ -278,14 +278,14 @@ class ClaimsTree:
             removed.append(f"{self._cdi_dir}/{name}")
         return removed
 
-    def _load_specs(self) -> None:
+    def load_specs(self) -> None:
         """Takes over the CDI specs of the previous process. Must come before the first change of a claim."""
         self._specs.load()
 
     def spec_claims(self) -> list[str]:
         """The UIDs, as text, of all claims that have CDI devices."""
         named = {uid for n in _names(self._cdi_dir) if (uid := claim_file.claim_of_file(n)) is not None}
-        return sorted(named.difference(claim_file._SHARED_NAMES) | self._specs.shared_claims())
+        return sorted(named.difference(claim_file.SHARED_NAMES) | self._specs.shared_claims())
 
     def spec_gpus(self, uid: ClaimUid) -> frozenset[int]:
         """The minor numbers of the GPUs in the claim's CDI devices. Empty if their spec is missing or cannot be read."""

@@ -68,7 +68,7 @@ class Ledger:
         self._locks: dict[ClaimUid, threading.Lock] = {}
         self._waiting: dict[ClaimUid, int] = {}
         self._guard = threading.Lock()
-        self._is_recovered = False  # whether it has every claim that is on disk
+        self.is_recovered = False  # whether it has every claim that is on disk
 
     @contextmanager
     def claim(self, uid: ClaimUid) -> Iterator[None]:

@@ -48,20 +48,20 @@ class LiveFiles:
     def close_gate(self, uid: ClaimUid, name: PartitionName, minor: int) -> None:
         durable.set_mode(Path(self._agent.gate(uid, name, minor)), 0)
 
-    def _make_start_hook(self, uid: ClaimUid, name: PartitionName, runtime_id: RuntimeId, program: bytes) -> None:
+    def make_start_hook(self, uid: ClaimUid, name: PartitionName, runtime_id: RuntimeId, program: bytes) -> None:
         """Creates the container's hook, not executable. Removes those of an eager partition's earlier holders."""
-        hook = Path(self._agent._start_hook(uid, name, runtime_id))
+        hook = Path(self._agent.start_hook(uid, name, runtime_id))
         if not hook.exists():
             for earlier in list(hook.parent.glob(hook.name.replace(runtime_id, "*"))):
                 durable.remove_file(earlier)
             durable.replace_file_unsynced(hook, program, mode=0o444)
 
-    def _has_start_hook(self, uid: ClaimUid, name: PartitionName, runtime_id: RuntimeId) -> bool:
-        return Path(self._agent._start_hook(uid, name, runtime_id)).exists()
+    def has_start_hook(self, uid: ClaimUid, name: PartitionName, runtime_id: RuntimeId) -> bool:
+        return Path(self._agent.start_hook(uid, name, runtime_id)).exists()
 
-    def _approve_start(self, uid: ClaimUid, name: PartitionName, runtime_id: RuntimeId) -> None:
+    def approve_start(self, uid: ClaimUid, name: PartitionName, runtime_id: RuntimeId) -> None:
         """Makes the container's hook executable, if it has one."""
-        durable.set_mode(self._agent._start_hook(uid, name, runtime_id), 0o555)
+        durable.set_mode(self._agent.start_hook(uid, name, runtime_id), 0o555)
 
     def keep_companion(self, uid: ClaimUid) -> None:
         """Creates the file that keeps the extension's companion running."""

@@ -46,7 +46,7 @@ class GpusInUse:
         }
 
 
-def _stuck_instances(setup: StatusFile) -> Mapping[str, int]:
+def stuck_instances(setup: StatusFile) -> Mapping[str, int]:
     """By the UUID of each GPU in MIG mode, how many instances gpu-setup failed to destroy."""
     status = setup.last()
     return {gpu.uuid: gpu.stuck_instances for gpu in (status.gpus if status else ())}

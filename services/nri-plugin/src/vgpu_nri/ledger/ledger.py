@@ -85,7 +85,7 @@ class Ledger:
         self._files.keep(container)
 
     @contextmanager
-    def _keeping_start_error(self, runtime_id: str, kind: type[Exception]) -> Iterator[None]:
+    def keeping_start_error(self, runtime_id: str, kind: type[Exception]) -> Iterator[None]:
         """Remembers such an error of the block, until the container's release has taken it to dra-plugin for an Event."""
         try:
             yield
@@ -94,7 +94,7 @@ class Ledger:
             _bound(self._start_errors)
             raise
 
-    def _start_error(self, runtime_id: str) -> str:
+    def start_error(self, runtime_id: str) -> str:
         return self._start_errors.get(runtime_id, "")
 
     def release(self, runtime_id: str, stage: Stage) -> None:

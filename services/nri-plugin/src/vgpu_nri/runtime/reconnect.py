@@ -120,7 +120,7 @@ class RuntimeLink:
             if self._trunk.in_flight:
                 await asyncio.wait(self._trunk.in_flight, timeout=grace_s)
 
-    def _stop_connecting(self) -> None:
+    def stop_connecting(self) -> None:
         """Keeps the current session, but opens no other. For a container that kubelet is stopping.
 
         containerd synchronizes a new plugin only after all running StopContainer calls, and blocks new calls until then. The

@@ -98,8 +98,8 @@ def _with_counts(steps: _Steps, _node: Node) -> tuple[_Steps, str]:
 def _on_one_gpu(steps: _Steps, node: Node) -> tuple[_Steps, str]:
     """Changes nothing if the MIG devices already have a constraint, are in several claims, or need more than a GPU."""
     ours = {step: found for step in steps if (found := placements(step, node))}
-    needed = sum(step.options[0].count * min(len(one._counters) for one in found) for step, found in ours.items())
-    available = len({counter for found in ours.values() for one in found for counter in one._counters})
+    needed = sum(step.options[0].count * min(len(one.counters) for one in found) for step, found in ours.items())
+    available = len({counter for found in ours.values() for one in found for counter in one.counters})
     is_constrained = any(option.bindings for step in ours for option in step.options)
     if is_constrained or len({step.claim for step in ours}) != 1 or needed > available:
         return steps, ""

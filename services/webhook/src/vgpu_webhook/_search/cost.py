@@ -98,11 +98,11 @@ def _contain(devices: frozenset[DeviceModel], parts: frozenset[DeviceModel]) -> 
     """Whether each device has all the counters of one of the parts."""
     shapes = defaultdict[int, list[frozenset[str]]](list)
     for one in parts:
-        shapes[one.number] += [one._counters] if _is_mig(one) and one._counters else []
-    return all(any(part <= one._counters for part in shapes[one.number]) for one in devices)
+        shapes[one.number] += [one.counters] if _is_mig(one) and one.counters else []
+    return all(any(part <= one.counters for part in shapes[one.number]) for one in devices)
 
 
 @lru_cache(maxsize=1024)
 def _overlap(devices: frozenset[DeviceModel]) -> int:
     """The most devices that need one counter."""
-    return max(Counter((one.number, counter) for one in devices for counter in one._counters).values(), default=1)
+    return max(Counter((one.number, counter) for one in devices for counter in one.counters).values(), default=1)

@@ -20,13 +20,13 @@ _PAGE = "docs/operate/webhook.md#search-limit"
 
 def explain_search(cluster: ClusterView, specs: Mapping[str, Document], *, pod: Document | None = None) -> list[str]:
     """An error if the claims exceed the limit on a node whose placements they match. `specs` are in the pod's order, by name."""
-    if not cluster.hardware._dynamic_nodes:
+    if not cluster.hardware.dynamic_nodes:
         return []
     steps = steps_of(cluster, specs if pod is None else {**specs, "": extended_claim(pod, cluster.classes)})
-    nodes = frozenset(node for node in cluster.hardware._dynamic_nodes if any(placements(step, node) for step in steps))
+    nodes = frozenset(node for node in cluster.hardware.dynamic_nodes if any(placements(step, node) for step in steps))
     if is_admitted(steps, nodes):
         return []
-    static = frozenset(one for one in cluster.hardware.devices if one.kind is Kind.MIG and not one._is_placement)
+    static = frozenset(one for one in cluster.hardware.devices if one.kind is Kind.MIG and not one.is_placement)
     has_static = any(candidates(option, static) for step in steps if step.request for option in step.options)
     escape = f"; for static MIG devices only, add the selector {STATIC_ONLY}" if has_static else ""
     return [

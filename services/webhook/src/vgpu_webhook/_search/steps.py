@@ -112,7 +112,7 @@ def certain(option: Option, node: Node) -> frozenset[DeviceModel]:
 
 
 def placements(step: Step, node: Node) -> list[DeviceModel]:
-    return [one for option in step.options for one in candidates(option, node) if one._is_placement]
+    return [one for option in step.options for one in candidates(option, node) if one.is_placement]
 
 
 def _has(device: DeviceModel, capacity: str, amount: Decimal) -> bool:

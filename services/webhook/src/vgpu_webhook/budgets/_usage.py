@@ -32,10 +32,10 @@ from vgpu_state.errors import NotReady
 from vgpu_webhook.budgets.policy._ledger import Ledger, LedgerDemands
 from vgpu_webhook.budgets.policy.demands import Demands, ObservedClaim
 from vgpu_webhook.budgets.policy.room import Claim
-from vgpu_webhook.budgets.reservations import Record, _Floor
-from vgpu_webhook.cluster.kept import _BudgetFacts, _version_of
+from vgpu_webhook.budgets.reservations import Floor, Record
+from vgpu_webhook.cluster.kept import BudgetFacts, version_of
 from vgpu_webhook.cluster.view import ClusterView
-from vgpu_webhook.cluster.watched import Key, _Versioned
+from vgpu_webhook.cluster.watched import Key, Versioned
 
 _MOST_LISTED = 200
 
@@ -50,7 +50,7 @@ class Usage:
 
     demands: Demands
     stored: Sequence[Claim]
-    floor: _Floor | None
+    floor: Floor | None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,7 +75,7 @@ class Cache:
         self._claims = cluster.claims
         self._gone = cluster.gone_claims
         self._amount_of = amount_of
-        self._pods = _Versioned(api, "/api/v1/pods", _keep_pod, fields=UNSCHEDULED_PODS)
+        self._pods = Versioned(api, "/api/v1/pods", _keep_pod, fields=UNSCHEDULED_PODS)
         self._ledgers: dict[str, Ledger] = {}
         self._is_needed = asyncio.Event()
         self._claims.listeners.append(self._note_claim)
@@ -101,9 +101,9 @@ class Cache:
         """A consistent read that transfers at most one claim."""
         page = await self._api.request("GET", claims_path(namespace), query={"limit": "1"})
         rest = page["metadata"].get("remainingItemCount") if page["metadata"].get("continue") else 0
-        return Census(namespace=namespace, version=_version_of(page), count=None if rest is None else len(page["items"]) + rest)
+        return Census(namespace=namespace, version=version_of(page), count=None if rest is None else len(page["items"]) + rest)
 
-    async def usage(self, census: Census, record: Record, floor: _Floor) -> Usage | None:
+    async def usage(self, census: Census, record: Record, floor: Floor) -> Usage | None:
         """The usage at `floor` or later. None if a watch has stalled or failed, and the namespace can be listed instead."""
         self._is_needed.set()
         namespace = census.namespace
@@ -111,7 +111,7 @@ class Cache:
             return None
         # An expired reservation leaves the Lease, although its write may be stored and the watch late.
         unseen = {one.claim.name for one in record.expired if not self._has_seen(namespace, one.claim)}
-        floor |= _Floor(claims=max(await asyncio.gather(*(self._version_now(namespace, one) for one in unseen)), default=0))
+        floor |= Floor(claims=max(await asyncio.gather(*(self._version_now(namespace, one) for one in unseen)), default=0))
         if not await self._reach(census, floor):
             return None
         ledger, find = self._ledger(namespace), partial(self._find, namespace)
@@ -121,10 +121,10 @@ class Cache:
         return Usage(
             demands=LedgerDemands(ledger, find),
             stored=[self._observe_kept(one).claim for one in kept],
-            floor=floor | _Floor(claims=max((one["budget"].version for one in kept), default=0)),
+            floor=floor | Floor(claims=max((one["budget"].version for one in kept), default=0)),
         )
 
-    async def _reach(self, census: Census, floor: _Floor) -> bool:
+    async def _reach(self, census: Census, floor: Floor) -> bool:
         def has_claims() -> bool:
             is_complete = self._claims.version >= census.version or len(self._ledger(census.namespace)) == census.count
             return is_complete and self._claims.version >= floor.claims
@@ -147,7 +147,7 @@ class Cache:
 
     async def _version_now(self, namespace: str, name: str) -> int:
         try:
-            return _version_of(await self._api.request("GET", f"{claims_path(namespace)}/{quote(name, safe='')}"))
+            return version_of(await self._api.request("GET", f"{claims_path(namespace)}/{quote(name, safe='')}"))
         except ApiNotFound:
             return 0
 
@@ -156,7 +156,7 @@ class Cache:
         return None if kept is None else self._observe_kept(kept)
 
     def _observe_kept(self, kept: Document) -> ObservedClaim:
-        facts: _BudgetFacts = kept["budget"]
+        facts: BudgetFacts = kept["budget"]
         # A kept claim always has an allocation, which may be empty.
         found = observe(kept if facts.is_allocated else {**kept, "status": {}}, self._amount_of)
         return ObservedClaim(claim=found.claim, origin=facts.origin, unknown=found.unknown)
@@ -203,7 +203,7 @@ async def list_usage(api: KubeApi, namespace: str, amount_of: AmountOf, *, can_d
         # After the claims: a generated claim whose pod is missing from the list would be deferred.
         path = f"/api/v1/namespaces/{namespace}/pods"
         pods, pods_version = await _list(api, path, {"fieldSelector": UNSCHEDULED_PODS}, read_unscheduled_pod)
-    floor = _Floor(claims=claims_version, pods=pods_version)
+    floor = Floor(claims=claims_version, pods=pods_version)
     return Usage(demands=Demands(claims, pods), stored=[one.claim for one in claims], floor=floor)
 
 
@@ -223,7 +223,7 @@ async def _list(api: KubeApi, path: str, query: dict[str, str], read: Callable[[
     async with aclosing(api.pages(path, query=query)) as pages:
         async for page in pages:
             found += map(read, page["items"])
-            version = max([version, *map(_version_of, page["items"])])
+            version = max([version, *map(version_of, page["items"])])
     return found, version
 
 

@@ -27,7 +27,7 @@ class KnownGpus:
         Raises:
             NotReady: there is no such GPU yet, and the request does not say how much it takes.
         """
-        found = sizes._largest_for(asked, self._cluster.selectors(asked), self._cluster.hardware)
+        found = sizes.largest_for(asked, self._cluster.selectors(asked), self._cluster.hardware)
         if not found[1] and not sizes.has_fixed_size(asked):
             raise NotReady(
                 f"request {asked.request} has no upper bound, because no matching GPU is known yet; wait for one, or request a "

@@ -18,14 +18,14 @@ from vgpu_kube.budgets import Amount, GpuBudget, is_allocated, owning_pod, parse
 from vgpu_kube.connection import Document, KubeApi
 from vgpu_kube.errors import ApiAway, ApiNotFound, ApiRefused
 from vgpu_state.errors import MalformedInput, NotReady
-from vgpu_webhook.admission import Answer, Review, _is_from_control_plane
+from vgpu_webhook.admission import Answer, Review, is_from_control_plane
 from vgpu_webhook.budgets._usage import Cache, Usage, list_usage, observe
 from vgpu_webhook.budgets.policy.demands import ObservedClaim, Write, judge_writes
 from vgpu_webhook.budgets.policy.room import Verdict, open_reservations
-from vgpu_webhook.budgets.policy.sentences import _for_extension, explain_failure, explain_refusal
-from vgpu_webhook.budgets.reservations import Record, Reservations, _Floor
+from vgpu_webhook.budgets.policy.sentences import explain_failure, explain_refusal, for_extension
+from vgpu_webhook.budgets.reservations import Floor, Record, Reservations
 from vgpu_webhook.cluster.batches import Batches
-from vgpu_webhook.cluster.kept import _version_of, has_extension
+from vgpu_webhook.cluster.kept import has_extension, version_of
 
 ALLOCATION_SUBJECTS = ("memory-budget.allocations", "cores-budget.allocations")
 """How the names of the webhook entries for allocations begin."""
@@ -44,7 +44,7 @@ _STALLED = "the webhook's watch of ResourceClaims or pods is behind the API serv
 class _Write(Write):
     """`floor` has the versions of the claim and the pod that the write is about."""
 
-    floor: _Floor
+    floor: Floor
 
 
 class BudgetJudge:
@@ -64,9 +64,9 @@ class BudgetJudge:
         pauses_s: Sequence[float] = _PAUSES_S,
         sees_allocations: Callable[[], bool] = lambda: False,
         cache: Cache | None = None,
-        _claim_spec: Callable[[Document], Document] = lambda spec: spec,
+        claim_spec: Callable[[Document], Document] = lambda spec: spec,
     ) -> None:
-        self._claim_spec = _claim_spec
+        self._claim_spec = claim_spec
         self._api = api
         self._reservations = reservations
         self._amount_of = amount_of
@@ -87,7 +87,7 @@ class BudgetJudge:
             if review.resource == "resourceclaimtemplates":
                 return Answer(refusals=await self._judge_template(review))
             refusals = await self._judge_claim(review)
-            return Answer(refusals=_for_extension(refusals) if refusals and has_extension(review.object["spec"]) else refusals)
+            return Answer(refusals=for_extension(refusals) if refusals and has_extension(review.object["spec"]) else refusals)
         except (ApiAway, ApiRefused, MalformedInput, NotReady) as exc:
             return Answer(refusals=(explain_failure(review.namespace, exc),))
 
@@ -135,7 +135,7 @@ class BudgetJudge:
             observed=observed,
             consumers=tuple(one["uid"] for one in consumers),
             is_dry_run=review.is_dry_run,
-            floor=_Floor(claims=_version_of(review.old_object), pods=_version_of(pod or {})),
+            floor=Floor(claims=version_of(review.old_object), pods=version_of(pod or {})),
         )
 
     def _with_slot(self, review: Review, observed: ObservedClaim) -> ObservedClaim:
@@ -144,7 +144,7 @@ class BudgetJudge:
         Source: kubernetes, pkg/controller/resourceclaim/controller.go
         """
         origin = observed.origin
-        if not (origin.owner and _is_from_control_plane(review) and self._sees_allocations()):
+        if not (origin.owner and is_from_control_plane(review) and self._sees_allocations()):
             return observed
         return replace(observed, claim=replace(observed.claim, slot=f"{origin.owner}/{origin.entry}"))
 
@@ -199,7 +199,7 @@ class BudgetJudge:
                 return cached
         elif not census.is_short:
             # An older replica dropped reservations at unknown versions, all before the census.
-            await self._reservations.replace(replace(record, floor=_Floor(claims=census.version)), record.reservations, ())
+            await self._reservations.replace(replace(record, floor=Floor(claims=census.version)), record.reservations, ())
             return None
         return await list_usage(self._api, namespace, self._amount_of, can_defer=True)
 

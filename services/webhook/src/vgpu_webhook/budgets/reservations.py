@@ -21,14 +21,14 @@ _EXPIRED = {"name": "", "memory": 0, "cores": 0, "end": 0}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Floor:
+class Floor:
     """The resource versions that a replica's watches must reach to see every admitted write that has no reservation."""
 
     claims: int = 0
     pods: int = 0
 
-    def __or__(self, other: _Floor) -> _Floor:
-        return _Floor(claims=max(self.claims, other.claims), pods=max(self.pods, other.pods))
+    def __or__(self, other: Floor) -> Floor:
+        return Floor(claims=max(self.claims, other.claims), pods=max(self.pods, other.pods))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,7 +37,7 @@ class Record(Lease):
 
     reservations: tuple[Reservation, ...]
     expired: tuple[Reservation, ...] = ()
-    floor: _Floor | None = None
+    floor: Floor | None = None
 
 
 class Reservations:
@@ -51,14 +51,14 @@ class Reservations:
         """The reservations of a namespace, which is given as its document."""
         lease, stored = await self._leases.read(place)
         reservations, now_s = [_decode(key, fields) for key, fields in stored.items() if key != _FLOOR], self._clock()
-        floor = _Floor(claims=stored[_FLOOR]["claims"], pods=stored[_FLOOR]["pods"]) if _FLOOR in stored else None
+        floor = Floor(claims=stored[_FLOOR]["claims"], pods=stored[_FLOOR]["pods"]) if _FLOOR in stored else None
         return Record(
             name=lease.name,
             owner=lease.owner,
             version=lease.version,
             reservations=tuple(one for one in reservations if one.end_s > now_s),
             expired=tuple(one for one in reservations if one.end_s <= now_s),
-            floor=_Floor() if lease.version is None else floor,
+            floor=Floor() if lease.version is None else floor,
         )
 
     async def replace(self, record: Record, kept: Sequence[Reservation], new: Iterable[Claim]) -> bool:

@@ -42,13 +42,13 @@ def requests_all_gpus(spec: Document, selectors_of_class: ClassSelectors) -> boo
 def can_redirect(slices: Iterable[SliceDevices], selectors_of_class: ClassSelectors) -> bool:
     """Whether gpu-admin can be allocated on every node with GPUs. A claim does not say for which node it is."""
     with_admin, without = _nodes(slices)
-    return bool(with_admin) and not without and selectors_of_class(driver._ADMIN_CLASS) is not None
+    return bool(with_admin) and not without and selectors_of_class(driver.ADMIN_CLASS) is not None
 
 
 def redirected(spec: Document) -> Document:
     """The spec of a claim for which `requests_all_gpus` holds, with the class gpu-admin."""
     (request,) = spec["devices"]["requests"]
-    exactly = {**request["exactly"], "deviceClassName": driver._ADMIN_CLASS}
+    exactly = {**request["exactly"], "deviceClassName": driver.ADMIN_CLASS}
     return {**spec, "devices": {**spec["devices"], "requests": [{**request, "exactly": exactly}]}}
 
 
@@ -70,7 +70,7 @@ def _nodes(slices: Iterable[SliceDevices]) -> tuple[set[str], set[str]]:
     """The nodes that publish the device `admin`, and those that publish GPUs without it."""
     with_admin, with_gpus = set[str](), set[str]()
     for one in slices:
-        if one._has_admin:
+        if one.has_admin:
             with_admin.add(one.node)
         if one.devices:
             with_gpus.add(one.node)

@@ -22,7 +22,7 @@ def validate_placements(
     alternatives: Sequence[Asked], selectors_of_class: Callable[[str], tuple[str, ...] | None], hardware: Hardware
 ) -> Answer:
     """The errors and warnings of one request. There are none in a cluster without dynamic MIG."""
-    published = {one for node in hardware._dynamic_nodes for one in node if one._is_placement}
+    published = {one for node in hardware.dynamic_nodes for one in node if one.is_placement}
     errors, warnings, unmatched = list[str](), list[str](), list[str]()
     for asked in alternatives if published else ():
         of_class = selectors_of_class(asked.device_class)
@@ -31,7 +31,7 @@ def validate_placements(
         selectors = (*of_class, *asked.selectors)
         selected = select(hardware.pinned(selectors), selectors)
         adequate = {one for one in selected if one.memory_bytes >= (asked.memory_bytes or 0)}
-        placements, others = adequate & published, {one for one in adequate if not one._is_placement}
+        placements, others = adequate & published, {one for one in adequate if not one.is_placement}
         if asked.count:
             warnings += _explain_near_miss(asked, selected & published)
         elif placements:
@@ -44,7 +44,7 @@ def validate_placements(
 def explain_distinct_uuids(spec: Document, requests: Sequence[Sequence[Asked]], hardware: Hardware) -> Iterator[str]:
     """A warning for each constraint that needs different UUIDs of several MIG devices, if the cluster has placements."""
     bound: defaultdict[Constraint, dict[str, int]] = defaultdict(dict)
-    for one in chain(*read_claim(spec, requests, {})) if hardware._dynamic_nodes else ():
+    for one in chain(*read_claim(spec, requests, {})) if hardware.dynamic_nodes else ():
         for constraint in one.constraints if one.asked.kind is Kind.MIG and STATIC_ONLY not in one.selectors else ():
             bound[constraint][one.asked.request.partition("/")[0]] = one.asked.count
     for constraint, counts in bound.items():

@@ -23,18 +23,18 @@ class ClaimTranslation:
         return Answer(patch=() if spec == written else ({"op": "replace", "path": "/spec", "value": spec},))
 
     def _on_create(self, written: Document) -> Document:
-        classes = self._cluster._selectors_of_class
+        classes = self._cluster.selectors_of_class
         if requests_all_gpus(written, classes) and can_redirect(self._cluster.offers, classes):
             return redirected(written)
-        return self._cluster._claim_spec(written)
+        return self._cluster.claim_spec(written)
 
     def _on_update(self, written: Document, stored: Document) -> Document:
         """The stored spec, if the claim's manifest was applied again. Otherwise the API server reports the immutable spec.
 
         The nodes may have changed since the claim was created, so they do not decide.
         """
-        is_admin = requests_all_gpus(written, self._cluster._selectors_of_class)
-        spec = redirected(written) if is_admin else self._cluster._claim_spec(written)
+        is_admin = requests_all_gpus(written, self._cluster.selectors_of_class)
+        spec = redirected(written) if is_admin else self._cluster.claim_spec(written)
         if name := topology.preferring_request(stored):  # components/packing has changed the claim too
             is_same = topology.without_preferences(spec, name) == topology.without_preferences(stored, name)
             return stored if is_same else written

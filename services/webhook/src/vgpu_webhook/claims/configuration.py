@@ -26,7 +26,7 @@ def explain_configuration(devices: JsonObject, requests: Sequence[Sequence[Asked
     return list(dict.fromkeys(sentence for asked in ours for sentence in _unsupported(configs, asked)))
 
 
-def _explain_other_drivers(devices: JsonObject, requests: Sequence[Sequence[Asked]]) -> Iterator[str]:
+def explain_other_drivers(devices: JsonObject, requests: Sequence[Sequence[Asked]]) -> Iterator[str]:
     """A warning for each entry that names another driver, although this one serves all its requests. Kubernetes ignores it."""
     for entry in devices.entries("config"):
         named = entry.inner("opaque").text_or_none("driver")
@@ -42,6 +42,6 @@ def _explain_other_drivers(devices: JsonObject, requests: Sequence[Sequence[Aske
 def _unsupported(configs: Sequence[DeviceConfig], asked: Asked) -> Iterator[str]:
     try:
         request, kind = ids.parse_request_name(asked.request), _CONFIGURABLE[asked.kind]
-        device_config._sharing_of(configs, request=request, kind=kind, has_admin_access=asked.has_admin_access)
+        device_config.sharing_of(configs, request=request, kind=kind, has_admin_access=asked.has_admin_access)
     except (MalformedInput, PreconditionFailed) as exc:
         yield str(exc)

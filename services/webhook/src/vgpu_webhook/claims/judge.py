@@ -18,9 +18,9 @@ from vgpu_webhook.claims._admin_access import explain_blocked
 from vgpu_webhook.claims._placements import explain_distinct_uuids, validate_placements
 from vgpu_webhook.claims._scheduler_defects import explain_constraints, explain_crash
 from vgpu_webhook.claims.amounts import explain_amounts
-from vgpu_webhook.claims.configuration import _explain_other_drivers, explain_configuration
+from vgpu_webhook.claims.configuration import explain_configuration, explain_other_drivers
 from vgpu_webhook.claims.extensions import explain_extension, explain_hotplug
-from vgpu_webhook.claims.nvidia_driver import _explain_own_class, explain_nvidia_names
+from vgpu_webhook.claims.nvidia_driver import explain_nvidia_names, explain_own_class
 from vgpu_webhook.claims.possible import explain_impossible, needs_other_kind
 from vgpu_webhook.cluster.oversized import explain_oversized
 from vgpu_webhook.cluster.view import ClusterView
@@ -34,28 +34,28 @@ class ClaimJudge:
     """Judges each new claim and template.
 
     With `larger_gpus_may_come`, a claim that no GPU can serve gets a warning and waits, such as for the cluster's autoscaler.
-    `_validate_owner` validates a generated claim together with the other claims of its pod.
+    `validate_owner` validates a generated claim together with the other claims of its pod.
     """
 
-    def __init__(self, cluster: ClusterView, *, larger_gpus_may_come: bool, _validate_owner: Judge = _admit) -> None:
-        self._validate_owner = _validate_owner
+    def __init__(self, cluster: ClusterView, *, larger_gpus_may_come: bool, validate_owner: Judge = _admit) -> None:
+        self._validate_owner = validate_owner
         self._cluster = cluster
         self._larger_gpus_may_come = larger_gpus_may_come
 
     async def __call__(self, review: Review) -> Answer:
         spec = JsonObject(doc=review.object).inner("spec")
         if review.resource == "resourceclaimtemplates":
-            spec = replace(spec.inner("spec"), doc=self._cluster._claim_spec(spec.inner("spec").doc))
+            spec = replace(spec.inner("spec"), doc=self._cluster.claim_spec(spec.inner("spec").doc))
         requests = self._cluster.read_requests(spec.doc)
         wrong, waiting = explain_configuration(spec.inner("devices"), requests), list[str]()
         wrong += [*explain_extension(spec.doc, requests), *explain_hotplug(requests)]
         defects, devices = self._cluster.scheduler.defects or (), self._cluster.hardware.devices
         wrong += explain_crash(requests, defects, devices)
-        waiting += _explain_other_drivers(spec.inner("devices"), requests)
-        classes = self._cluster._selectors_of_class
+        waiting += explain_other_drivers(spec.inner("devices"), requests)
+        classes = self._cluster.selectors_of_class
         waiting += explain_blocked(spec.doc, self._cluster.offers, classes)
         for asked in chain(*requests):
-            waiting += _explain_own_class(asked, classes)
+            waiting += explain_own_class(asked, classes)
             waiting += await self._explain_class(asked)
             wrong += [] if asked.has_admin_access else explain_amounts(asked)
             # Only an alias promises the meaning that NVIDIA's driver gave the claim.
@@ -70,8 +70,8 @@ class ClaimJudge:
             impossible = chain.from_iterable(self._explain_impossible(request) for request in requests)
             (waiting if self._larger_gpus_may_come else wrong).extend(impossible)
         if not wrong:
-            has_dynamic_mig = bool(self._cluster.hardware._dynamic_nodes)
-            waiting += chain.from_iterable(explain_oversized(one, _has_dynamic_mig=has_dynamic_mig) for one in chain(*requests))
+            has_dynamic_mig = bool(self._cluster.hardware.dynamic_nodes)
+            waiting += chain.from_iterable(explain_oversized(one, has_dynamic_mig=has_dynamic_mig) for one in chain(*requests))
             waiting += chain.from_iterable(map(self._explain_other_kind, requests))
             waiting += chain.from_iterable(map(self._explain_too_few_gpus, requests))
             waiting += explain_distinct_uuids(as_written(spec.doc), requests, self._cluster.hardware)

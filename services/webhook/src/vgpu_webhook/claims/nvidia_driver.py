@@ -34,7 +34,7 @@ def explain_nvidia_names(devices: JsonObject, asked: Asked) -> Iterator[str]:
     )
 
 
-def _explain_own_class(asked: Asked, selectors_of_class: ClassSelectors) -> Iterator[str]:
+def explain_own_class(asked: Asked, selectors_of_class: ClassSelectors) -> Iterator[str]:
     """A warning if the request's class still selects NVIDIA's driver, although our aliases have replaced its classes."""
     if asked.device_class.endswith(".nvidia.com") or not has_aliases(selectors_of_class):
         return  # NVIDIA's driver may still serve it, such as vfio.gpu.nvidia.com

@@ -37,7 +37,7 @@ class _Shared(dict[str, Any]):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _BudgetFacts:
+class BudgetFacts:
     """What a budget must know of a claim beyond `keep_claim`."""
 
     origin: ClaimOrigin
@@ -97,12 +97,12 @@ def has_extension(spec: Document) -> bool:
     return any(map(extension.is_extension, JsonObject(doc=spec).inner("devices").entries("config")))
 
 
-def _keep_claim_for_budgets(document: Document) -> Document:
-    facts = _BudgetFacts(origin=read_origin(document), version=_version_of(document), is_allocated=is_allocated(document))
+def keep_claim_for_budgets(document: Document) -> Document:
+    facts = BudgetFacts(origin=read_origin(document), version=version_of(document), is_allocated=is_allocated(document))
     return {**keep_claim(document), "budget": facts}
 
 
-def _version_of(document: Document) -> int:
+def version_of(document: Document) -> int:
     """The resourceVersion. 0 for an object that is not stored."""
     return int(document.get("metadata", {}).get("resourceVersion") or 0)
 
@@ -110,15 +110,15 @@ def _version_of(document: Document) -> int:
 def _mps_entries(spec: Document) -> list[Document]:
     """The GpuConfig entries without their settings, if one configures MPS. The others can override it."""
     configs, _ = device_config.read_configs(JsonObject(doc=spec).inner("devices").entries("config"))
-    if all(one._mps is None for one in configs):
+    if all(one.mps is None for one in configs):
         return []
     plain = {"apiVersion": device_config.API_VERSION, "kind": "GpuConfig"}
     return [
         {
             "requests": sorted(one.requests),
             "opaque": {
-                "driver": device_config.NVIDIA_DRIVER if one._is_for_nvidia else driver.NAME,
-                "parameters": plain if one._mps is None else {**plain, "sharing": {"strategy": "MPS"}},
+                "driver": device_config.NVIDIA_DRIVER if one.is_for_nvidia else driver.NAME,
+                "parameters": plain if one.mps is None else {**plain, "sharing": {"strategy": "MPS"}},
             },
         }
         for one in configs

@@ -11,7 +11,7 @@ from vgpu_kube.requests.limits import WHOLE_PERCENT
 _INDIVISIBLE = {Kind.WHOLE: "GPU", Kind.MIG: "MIG device"}
 
 
-def explain_oversized(asked: Asked, *, _has_dynamic_mig: bool = False) -> Iterator[str]:
+def explain_oversized(asked: Asked, *, has_dynamic_mig: bool = False) -> Iterator[str]:
     """At most one warning. A request without capacities evidently means a whole device, and admin access reserves nothing.
 
     With dynamic MIG, `memory` is how a request chooses the size of its instance.
@@ -22,7 +22,7 @@ def explain_oversized(asked: Asked, *, _has_dynamic_mig: bool = False) -> Iterat
     who = f"request {asked.request}"
     if asked.kind is Kind.MIG and cores is not None:
         yield f"{who} will never be allocated: a MIG device has no capacity cores; select its attribute profile instead"
-    elif asked.kind is Kind.WHOLE or (asked.kind is Kind.MIG and not _has_dynamic_mig):
+    elif asked.kind is Kind.WHOLE or (asked.kind is Kind.MIG and not has_dynamic_mig):
         yield (
             f"{who} takes a whole {_INDIVISIBLE[asked.kind]}: in the device class {asked.device_class}, a capacity is only a "
             "minimum size; for a share use the class vgpu-manager, for a minimum size a selector"

@@ -16,8 +16,8 @@ from vgpu_state import driver
 from vgpu_webhook.admission import Document
 from vgpu_webhook.cluster._scheduler import Scheduler
 from vgpu_webhook.cluster.gone import GoneUids
-from vgpu_webhook.cluster.kept import _keep_claim_for_budgets, judged_spec, keep_class, keep_metadata, keep_template
-from vgpu_webhook.cluster.watched import Watched, _Versioned
+from vgpu_webhook.cluster.kept import judged_spec, keep_claim_for_budgets, keep_class, keep_metadata, keep_template
+from vgpu_webhook.cluster.watched import Versioned, Watched
 
 _DEVICES = "/apis/resource.k8s.io/v1"
 
@@ -31,10 +31,10 @@ class ClusterView:
         self.scheduler = Scheduler(api)
         self.classes = Watched(api, f"{_DEVICES}/deviceclasses", keep_class)
         self.gone_claims = GoneUids()
-        self.claims = _Versioned(api, f"{_DEVICES}/resourceclaims", _keep_claim_for_budgets)
+        self.claims = Versioned(api, f"{_DEVICES}/resourceclaims", keep_claim_for_budgets)
         self.claims.listeners.append(self.gone_claims.note)
         self.templates = Watched(api, f"{_DEVICES}/resourceclaimtemplates", keep_template)
-        self.namespaces = _Versioned(api, "/api/v1/namespaces", keep_metadata)
+        self.namespaces = Versioned(api, "/api/v1/namespaces", keep_metadata)
         self.runtime_classes = Watched(api, "/apis/node.k8s.io/v1/runtimeclasses", lambda document: str(document["handler"]))
         self.offers = Watched(
             api,
@@ -77,18 +77,18 @@ class ClusterView:
 
     def selectors(self, asked: Asked) -> tuple[str, ...]:
         """The CEL expressions that a device must match for the request: those of its class, if that exists, and its own."""
-        return (*(self._selectors_of_class(asked.device_class) or ()), *asked.selectors)
+        return (*(self.selectors_of_class(asked.device_class) or ()), *asked.selectors)
 
-    def _selectors_of_class(self, name: str) -> tuple[str, ...] | None:
+    def selectors_of_class(self, name: str) -> tuple[str, ...] | None:
         device_class = self.classes.get("", name)
         return None if device_class is None else selectors_of(device_class["spec"])
 
-    def _claim_spec(self, written: Document) -> Document:
+    def claim_spec(self, written: Document) -> Document:
         """The spec that a claim gets from this one, such as a template's, once NVIDIA's names are translated.
 
         Never apply it to a stored claim. The scheduler reads that as it is, also if it was not translated.
         """
-        return translate_claim(written, self._selectors_of_class)
+        return translate_claim(written, self.selectors_of_class)
 
     async def has_class(self, name: str) -> bool:
         """Whether there is such a DeviceClass, as far as anybody knows.

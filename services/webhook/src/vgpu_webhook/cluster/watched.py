@@ -162,7 +162,7 @@ class Watched(Generic[T]):
             self._on_change(key, before, now)
 
 
-class _Versioned(Watched[T]):
+class Versioned(Watched[T]):
     """Also knows up to which resourceVersion it has all changes. `listeners` are called like `on_change`.
 
     Resource versions of one resource are ordered as integers. Source: Kubernetes KEP-5504

@@ -19,7 +19,7 @@ from vgpu_webhook.cluster.workloads import as_warnings, pod_of
 from vgpu_webhook.old_names._missing_templates import MissingTemplates
 from vgpu_webhook.old_names.policy import _short_rules, limit_ranges, lost_claims
 from vgpu_webhook.old_names.policy._recreation import plan_patch, plan_template, rescheduled
-from vgpu_webhook.old_names.policy.differences import _of_node_name, explain_limit_range, explain_opt_outs
+from vgpu_webhook.old_names.policy.differences import explain_limit_range, explain_opt_outs, of_node_name
 from vgpu_webhook.old_names.policy.pod_changes import Changes, Circumstances, plan_changes
 from vgpu_webhook.old_names.policy.pod_edits import plan_repetition
 from vgpu_webhook.old_names.policy.settings import DEFAULTS, Settings
@@ -97,7 +97,7 @@ class OldNames:
         with suppress(ApiAway, ApiRefused):  # the API server enforces their bounds anyway, but with a vaguer message
             ranges = await self._limit_ranges(review.namespace)
         pod = lost_claims.repaired(rescheduled(written, settings.mark), settings, limit_ranges.read_defaults(ranges, settings))
-        warnings = (*_of_node_name(written["spec"], pod["spec"]), *lost_claims.explain_repair(written, pod, settings))
+        warnings = (*of_node_name(written["spec"], pod["spec"]), *lost_claims.explain_repair(written, pod, settings))
         changes = plan_changes(pod, review.namespace, self._circumstances())
         if changes is None:
             return Answer(patch=tuple(plan_patch(written, pod)), warnings=warnings), None
@@ -154,7 +154,7 @@ class OldNames:
         )
 
 
-class _ShortForm(OldNames):
+class ShortForm(OldNames):
     """The same conversion with the settings and the messages of the short form.
 
     `validate` returns the errors of a converted pod, given the templates that it references.

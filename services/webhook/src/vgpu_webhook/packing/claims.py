@@ -10,7 +10,7 @@ from vgpu_webhook.admission import Answer, Review
 from vgpu_webhook.cluster.kept import has_extension
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.packing.policy.choice import TopologyPolicy, choose_topology_policy
-from vgpu_webhook.packing.policy.grouping import _plan_ungrouping, plan_grouping, plan_regrouping
+from vgpu_webhook.packing.policy.grouping import plan_grouping, plan_regrouping, plan_ungrouping
 
 
 class ClaimGrouping:
@@ -27,7 +27,7 @@ class ClaimGrouping:
         choice = choose_topology_policy(claim, self._cluster.namespaces.get("", review.namespace) or {}, self._default)
         if SchedulerDefect.LEAKS_COUNTERS in self._cluster.scheduler.assumed_defects:
             # The alternatives would use up GPUs that the last one needs. A claim from a backup can have them already.
-            return Answer(patch=_plan_ungrouping(claim), warnings=choice.warnings)
+            return Answer(patch=plan_ungrouping(claim), warnings=choice.warnings)
         if choice.policy is TopologyPolicy.NONE or has_extension(claim["spec"]):
             return Answer(warnings=choice.warnings)
         return Answer(patch=plan_grouping(claim, self._cluster.read_requests(claim["spec"])), warnings=choice.warnings)

@@ -44,7 +44,7 @@ class Finder:
                     sources[entry] = Source(name=f"{pod.namespace}/{made[entry]}", claim=claim)
             elif found := templates.get(template) or await self._cluster.templates.find(pod.namespace, template):
                 is_converted = DAY_LABEL in found["metadata"].get("labels", ())
-                claim = {"spec": self._cluster._claim_spec(found["spec"]["spec"])}
+                claim = {"spec": self._cluster.claim_spec(found["spec"]["spec"])}
                 sources[entry] = Source(name=f"{entry} of template {template}", claim=claim, is_converted=is_converted)
         return use_claims(pod, document, sources, self._cluster.read_requests)
 

@@ -71,9 +71,9 @@ class PodJudge:
             faults += await self._faults(pod, document, await self._finder.claims_of(pod, document, newest=review.object))
         return _answer(faults)
 
-    async def _validate_owner(self, review: Review) -> Answer:
+    async def validate_owner(self, review: Review) -> Answer:
         """Applies the search limit to the pod of a generated claim. The pod may have been created before its templates."""
-        owner = owning_pod(review.object) if self._cluster.hardware._dynamic_nodes else None
+        owner = owning_pod(review.object) if self._cluster.hardware.dynamic_nodes else None
         if owner is None or ENTRY_ANNOTATION not in (review.object["metadata"].get("annotations") or {}):
             return Answer()
         wanted = pod_ref({"metadata": {"namespace": review.namespace, "name": owner["name"], "uid": owner["uid"]}})
@@ -84,7 +84,7 @@ class PodJudge:
     def _explain_search(self, document: Document, claims: Sequence[UsedClaim]) -> list[str]:
         return explain_search(self._cluster, {one.entries[0]: one.source.claim["spec"] for one in claims}, pod=document)
 
-    async def _validate_planned(self, document: Document, templates: Sequence[Document]) -> Answer:
+    async def validate_planned(self, document: Document, templates: Sequence[Document]) -> Answer:
         """The errors of a workload's converted pod, whose `templates` do not exist yet."""
         try:
             pod = pod_ref(document)
@@ -101,7 +101,7 @@ class PodJudge:
         return found
 
     def _warnings(self, document: Document, claims: Sequence[UsedClaim]) -> Iterable[str]:
-        waste = explain_waste(document, claims, _has_dynamic_mig=bool(self._cluster.hardware._dynamic_nodes))
+        waste = explain_waste(document, claims, has_dynamic_mig=bool(self._cluster.hardware.dynamic_nodes))
         return chain(explain_mps(claims).warnings, waste)
 
     def _place(self, pod: PodRef, document: Document, claims: Sequence[UsedClaim]) -> Place:

@@ -122,8 +122,8 @@ class ManagedGpu:
                 devices=devices,
                 left_out=left_out,
                 reading=health.read(handle),
-                processes=use._processes(handle, 0)[0],
-                migs=use._read_migs(handle),
+                processes=use.read_processes(handle, 0)[0],
+                migs=use.read_migs(handle),
             )
 
     def marked(self, listed: Collection[GpuInstance]) -> list[GpuInstance]:

@@ -26,5 +26,5 @@ class MigPlacement:
     ofa_engines: int
 
     @property
-    def _slices(self) -> range:
+    def slices(self) -> range:
         return range(self.start, self.start + self.size)

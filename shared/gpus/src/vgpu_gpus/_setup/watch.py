@@ -32,12 +32,12 @@ class GpusWithSetup(Gpus):
     async def _watch_file(self) -> None:
         before = None
         while True:
-            now = None if self._inventory is None else self.inventory()
+            now = None if self.cached_inventory is None else self.inventory()
             if now != before:
                 self._on_instances()
             before = now
             await asyncio.sleep(_FOLLOW_S)
 
-    def _become(self, inventory: Inventory) -> None:
+    def become(self, inventory: Inventory) -> None:
         gpus = (replace(gpu, mig_devices=(), blocked_slices=frozenset()) for gpu in inventory.gpus)
-        super()._become(replace(inventory, gpus=tuple(gpus)))
+        super().become(replace(inventory, gpus=tuple(gpus)))

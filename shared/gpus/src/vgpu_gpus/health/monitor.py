@@ -200,7 +200,7 @@ class HealthMonitor:
         """For /debug/health: the reported health, and how many looks in a row each device was clean."""
         return {"quiet_s": round(self.quiet_s, 1), "gpus": self._show(self._told.gpus), "migs": self._show(self._told.migs)}
 
-    def _follow(self, setup: StatusFile) -> None:
+    def follow(self, setup: StatusFile) -> None:
         """Takes the MIG devices from gpu-setup, because an instance can have an error before a poll has seen it."""
         self._setup = setup
 

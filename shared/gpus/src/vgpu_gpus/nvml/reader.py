@@ -62,9 +62,9 @@ class NvmlReader:
     """Looks at all GPUs of the node. Opens the library's session, and opens a new one after the driver was replaced.
 
     NVML counts the GPUs only when a session is opened. If some are missing, `Search` looks for them beside the session.
-    Without `has_nvlink_groups` the links are not read, and no GPU has a group. With `_setup`, MIG devices come from gpu-setup's
+    Without `has_nvlink_groups` the links are not read, and no GPU has a group. With `setup`, MIG devices come from gpu-setup's
     file only: an open handle of an instance would keep it from being destroyed. device-plugin lacks that file, and passes
-    `_owners` instead: it skips the MIG devices of another owner's GPU while gpu-setup has an instance there.
+    `owners` instead: it skips the MIG devices of another owner's GPU while gpu-setup has an instance there.
     """
 
     def __init__(
@@ -74,11 +74,11 @@ class NvmlReader:
         sys_root: Path = Path("/sys"),
         proc_root: Path = Path("/proc"),
         has_nvlink_groups: bool = True,
-        _setup: StatusFile | None = None,
-        _owners: Owners | None = None,
+        setup: StatusFile | None = None,
+        owners: Owners | None = None,
     ) -> None:
-        self._setup = _setup
-        self._owners = _owners
+        self._setup = setup
+        self._owners = owners
         self._groups = NvlinkGroups() if has_nvlink_groups else None
         self._library = library
         self._sys_root = sys_root

@@ -30,11 +30,11 @@ class UseReader:
     """Looks at all GPUs of the node, each time anew. It opens and closes the library's session, which others may borrow.
 
     NVML counts the GPUs only when a session is opened, which takes a while. If one is missing, every twelfth look opens another.
-    With `_setup`, MIG devices come from gpu-setup's file only.
+    With `setup`, MIG devices come from gpu-setup's file only.
     """
 
-    def __init__(self, library: NvmlLibrary, *, clock: Callable[[], float] = time.time, _setup: StatusFile | None = None) -> None:
-        self._setup = _setup
+    def __init__(self, library: NvmlLibrary, *, clock: Callable[[], float] = time.time, setup: StatusFile | None = None) -> None:
+        self._setup = setup
         self._library = library
         self._clock = clock
         self._since_us = int(clock() * 1_000_000) - _FIRST_SPAN_US
@@ -91,7 +91,7 @@ class ProcessQuery:
     def _read(self, uuid: str) -> tuple[ProcessUse, ...]:
         try:
             with self._library.borrowed():
-                found, _ = _processes(pynvml.nvmlDeviceGetHandleByUUID(uuid), 0)
+                found, _ = read_processes(pynvml.nvmlDeviceGetHandleByUUID(uuid), 0)
         except pynvml.NVMLError as exc:
             raise NotReady(f"NVML error: {exc}") from exc
         if found is None:
@@ -108,7 +108,7 @@ def _look(since_us: int, setup: StatusFile | None) -> tuple[tuple[GpuNow, ...], 
             handle = pynvml.nvmlDeviceGetHandleByIndex(index)
             gpu = _read(handle, index, since_us)
             if setup is None:
-                gpu = replace(gpu, migs=known(partial(_read_migs, handle)) or ())
+                gpu = replace(gpu, migs=known(partial(read_migs, handle)) or ())
             elif (entry := setup.gpu(gpu.use.uuid)) and known(partial(mig.is_partitioned, handle)):
                 gpu = entry.with_usage(gpu)
             found.append(gpu)
@@ -121,7 +121,7 @@ def _read(gpu: Any, index: int, since_us: int) -> GpuNow:  # Any: pynvml's opaqu
     memory = health.read_memory(gpu)
     load = known(lambda: pynvml.nvmlDeviceGetUtilizationRates(gpu))
     milliwatts = known(lambda: pynvml.nvmlDeviceGetPowerUsage(gpu))
-    processes, departed = _processes(gpu, since_us)
+    processes, departed = read_processes(gpu, since_us)
     return GpuNow(
         use=GpuUse(
             index=index,
@@ -140,7 +140,7 @@ def _read(gpu: Any, index: int, since_us: int) -> GpuNow:  # Any: pynvml's opaqu
     )
 
 
-def _read_migs(gpu: Any) -> tuple[MigNow, ...]:
+def read_migs(gpu: Any) -> tuple[MigNow, ...]:
     if not mig.is_partitioned(gpu):
         return ()
     slices = pynvml.nvmlDeviceGetMaxMigDeviceCount(gpu)  # a GPU can have as many devices as it has slices of compute
@@ -155,11 +155,11 @@ def _read_mig(gpu: Any, index: int, slices: int) -> MigNow:
         uuid=text(pynvml.nvmlDeviceGetUUID(device)),
         memory_bytes=has.memorySizeMB << 20,
         cores_percent=100 * has.computeInstanceSliceCount // slices,
-        processes=_processes(device, 0)[0],
+        processes=read_processes(device, 0)[0],
     )
 
 
-def _processes(gpu: Any, since_us: int) -> tuple[tuple[ProcessUse, ...] | None, tuple[ProcessUse, ...]]:
+def read_processes(gpu: Any, since_us: int) -> tuple[tuple[ProcessUse, ...] | None, tuple[ProcessUse, ...]]:
     """The processes on the GPU, and those that only the utilization samples still show."""
     compute = known(lambda: pynvml.nvmlDeviceGetComputeRunningProcesses_v3(gpu))
     graphics = known(lambda: pynvml.nvmlDeviceGetGraphicsRunningProcesses_v3(gpu))

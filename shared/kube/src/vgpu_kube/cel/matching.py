@@ -120,7 +120,7 @@ def _by_domain(driver_name: str, values: Mapping[str, object]) -> dict[str, dict
 def _own_selectors() -> dict[str, tuple[str, str, object]]:
     """The attribute, operator and value of each selector that we write."""
     return {
-        **{class_selector(one): ("type", "==", one) for one in ("vgpu", "gpu", "mig", *driver._NOT_GPUS)},
+        **{class_selector(one): ("type", "==", one) for one in ("vgpu", "gpu", "mig", *driver.NOT_GPUS)},
         **{f"{sign}has({_OURS}.{driver.MEMORY_ONLY})": (driver.MEMORY_ONLY, "has", not sign) for sign in ("", "!")},
         **{minor_selector(operator, one): ("minor", operator, one) for operator in ("==", "!=") for one in range(256)},
     }

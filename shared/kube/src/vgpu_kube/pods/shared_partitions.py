@@ -27,7 +27,7 @@ _WHY = "without NRI its partitions are created at Prepare"
 # Why two containers cannot use one request at once.
 _RULE = "only one container at a time may hold a vGPU request"
 ONE_HOLDER = f"{_RULE}; use a separate request for each container"
-_CLAIM_PER_POD = "give each pod its own claim with resourceClaimTemplateName instead of resourceClaimName"
+CLAIM_PER_POD = "give each pod its own claim with resourceClaimTemplateName instead of resourceClaimName"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -86,7 +86,7 @@ def plan_partitions(claim: ClaimRef, requests: Collection[RequestName], pods: Se
             f"claim {claim}: no container of the pods in its status.reservedFor refers to it; {_WHY}, for those containers; name "
             "the claim in resources.claims of a container"
         )
-    users = [p for p in consumers if any(_edges(c, requests) for c in p.containers)]
+    users = [p for p in consumers if any(edges(c, requests) for c in p.containers)]
     if len(users) > 1:
         return _refused(several_pods(claim, [p.pod for p in users]))
     user = (users or consumers)[0]
@@ -100,10 +100,10 @@ def plan_partitions(claim: ClaimRef, requests: Collection[RequestName], pods: Se
 def users_at_once(user: ConsumerPod, requests: Collection[RequestName], *, claim: object) -> Iterator[str]:
     """A sentence for each two containers of the pod that can run at once and use a common request. This never works."""
     for a, b in _at_once(user.containers, requests):
-        if shared := _edges(a, requests) & _edges(b, requests):
+        if shared := edges(a, requests) & edges(b, requests):
             yield (
                 f"claim {claim}: containers {a.name} and {b.name} of pod {user.pod} can run concurrently and share "
-                f"{_named(shared)}; {ONE_HOLDER}"
+                f"{named(shared)}; {ONE_HOLDER}"
             )
 
 
@@ -113,19 +113,19 @@ def held_requests(user: ConsumerPod, other: ConsumerPod, requests: Collection[Re
     The other pod's init containers end, and then hold nothing.
     """
     lasting = [container for container in other.containers if container.kind is not ContainerKind.INIT]
-    holders = {request: container for container in lasting for request in _edges(container, requests)}
+    holders = {request: container for container in lasting for request in edges(container, requests)}
     for container in user.containers:
-        if held := sorted(_edges(container, requests) & holders.keys()):
+        if held := sorted(edges(container, requests) & holders.keys()):
             who, holder = f"container {container.name} of pod {user.pod}", f"container {holders[held[0]].name} of pod {other.pod}"
             yield held_by_another(who, held[0], claim=claim, holder=holder)
 
 
 def held_by_another(who: object, request: RequestName, *, claim: object, holder: object) -> str:
     """Why a container cannot have a request that a container of another pod holds."""
-    return f"{who} needs request {request} of claim {claim}, which {holder} holds; {_RULE}; {_CLAIM_PER_POD}"
+    return f"{who} needs request {request} of claim {claim}, which {holder} holds; {_RULE}; {CLAIM_PER_POD}"
 
 
-def _held_in_pod(who: object, request: RequestName, *, claim: object, holder: object) -> str:
+def held_in_pod(who: object, request: RequestName, *, claim: object, holder: object) -> str:
     """The same if the holder is a container of the same pod."""
     return f"{who} needs request {request} of claim {claim}, which {holder} holds; {ONE_HOLDER}"
 
@@ -134,10 +134,10 @@ def joined_users(user: ConsumerPod, requests: Collection[RequestName], *, claim:
     """A sentence for each two containers that can run at once, and whose requests a third one joins. This works only with NRI."""
     for component in _components(user.containers, requests):
         for a, b in _at_once(component.containers, requests):
-            if not _edges(a, requests) & _edges(b, requests):
+            if not edges(a, requests) & edges(b, requests):
                 yield (
                     f"claim {claim}: containers {a.name} and {b.name} of pod {user.pod} can run concurrently, but other "
-                    f"containers join their requests into one partition, covering {_named(component.requests)}; {_WHY}, one for "
+                    f"containers join their requests into one partition, covering {named(component.requests)}; {_WHY}, one for "
                     "all containers that share a request; do not use requests of both in another container"
                 )
 
@@ -168,14 +168,14 @@ def _kind(container: ConsumerContainer) -> ContainerKind:
     return ContainerKind.APP if container.kind is ContainerKind.APP else ContainerKind.INIT
 
 
-def _edges(container: ConsumerContainer, requests: Collection[RequestName]) -> set[RequestName]:
+def edges(container: ConsumerContainer, requests: Collection[RequestName]) -> set[RequestName]:
     return set(requests) if None in container.references else set(requests).intersection(r for r in container.references if r)
 
 
 def _components(containers: Iterable[ConsumerContainer], requests: Collection[RequestName]) -> list[Component]:
     found: list[tuple[list[ConsumerContainer], set[RequestName]]] = []
     for container in containers:
-        joined, over = [container], _edges(container, requests)
+        joined, over = [container], edges(container, requests)
         if not over:
             continue
         apart = []
@@ -200,13 +200,13 @@ def _at_once(
 
     A pod may have thousands of init containers. Two of them never run at once, so they are not compared with each other.
     """
-    users = sorted((c for c in containers if _edges(c, requests)), key=lambda c: (_kind(c), c.name))
+    users = sorted((c for c in containers if edges(c, requests)), key=lambda c: (_kind(c), c.name))
     lasting = [c for c in users if c.kind is not ContainerKind.INIT]
     init = [c for c in users if c.kind is ContainerKind.INIT]
     return (pair for pair in chain(combinations(lasting, 2), product(lasting, init)) if can_run_at_once(*pair))
 
 
-def _named(requests: Iterable[RequestName]) -> str:
+def named(requests: Iterable[RequestName]) -> str:
     names = sorted(requests)
     more = f" and {len(names) - _MOST_NAMED} more" if len(names) > _MOST_NAMED else ""
     return f"request{'s' if len(names) > 1 else ''} {', '.join(names[:_MOST_NAMED])}{more}"

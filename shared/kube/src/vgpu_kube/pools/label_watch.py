@@ -26,12 +26,12 @@ _FIRST_EVENT_S = 10.0
 
 async def watch_label(api: KubeApi, node: NodeName, label: str) -> AsyncGenerator[str | VgpuError, None]:
     """Yields the label's value, empty without the label, whenever the Node changes. Yields each error too, and retries."""
-    async with aclosing(_watch_node(api, node, lambda found: _value(found, label))) as values:
+    async with aclosing(watch_node(api, node, lambda found: _value(found, label))) as values:
         async for value in values:
             yield value
 
 
-async def _watch_node(api: KubeApi, node: NodeName, parse: Callable[[JsonObject], _T]) -> AsyncGenerator[_T | VgpuError, None]:
+async def watch_node(api: KubeApi, node: NodeName, parse: Callable[[JsonObject], _T]) -> AsyncGenerator[_T | VgpuError, None]:
     """Yields the parsed Node whenever it changes. Yields each error too, and retries."""
     query = {"fieldSelector": f"metadata.name={node}"}
     delays = backoff.delays_s()

@@ -29,12 +29,12 @@ def first_choices(devices: Collection[DeviceModel], selectors: tuple[str, ...], 
 
     dra-plugin publishes the placements of a GPU by ascending size, and the scheduler takes the first that fits.
     """
-    adequate = [one for one in devices if not one._is_placement or one.memory_bytes >= least_bytes]
+    adequate = [one for one in devices if not one.is_placement or one.memory_bytes >= least_bytes]
     smallest: dict[int, tuple[int, int]] = {}
     for one in adequate:
-        if one._is_placement and matching.matches(selectors, one.known):
+        if one.is_placement and matching.matches(selectors, one.known):
             smallest[one.number] = min(rank(one), smallest.get(one.number, rank(one)))
-    return {one for one in adequate if not one._is_placement or rank(one) <= smallest.get(one.number, rank(one))}
+    return {one for one in adequate if not one.is_placement or rank(one) <= smallest.get(one.number, rank(one))}
 
 
 def rank(device: DeviceModel) -> tuple[int, int]:

@@ -50,7 +50,7 @@ class Asked:
     selectors: tuple[str, ...] = ()
     is_distinct: bool = False
     has_admin_access: bool = False
-    _is_allocated: bool = False  # it has its devices, but their size is not known
+    is_allocated: bool = False  # it has its devices, but their size is not known
 
     @property
     def memory_bytes(self) -> int | None:

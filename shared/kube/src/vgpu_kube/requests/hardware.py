@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from vgpu_kube.cel import matching, syntax
-from vgpu_kube.mig import _is_placement
+from vgpu_kube.mig import is_placement
 from vgpu_kube.quantity import parse_quantity
 from vgpu_kube.requests.asked import Kind, Object
 from vgpu_state import driver
@@ -29,7 +29,7 @@ class DeviceModel:
     """A device by which nodes offer a GPU or a part of it. `number` is the N of /dev/nvidiaN.
 
     `attributes` and `known`, which selectors look at, lack what only one GPU has, such as its UUID. A MIG placement
-    has no UUID, and keeps the empty attribute. `_counters` are the names of the GPU's counters that the device consumes.
+    has no UUID, and keeps the empty attribute. `counters` are the names of the GPU's counters that the device consumes.
     """
 
     name: str
@@ -39,8 +39,8 @@ class DeviceModel:
     attributes: Mapping[str, object]
     known: matching.CelDevice
     has_counters: bool = False
-    _is_placement: bool = False
-    _counters: frozenset[str] = frozenset()
+    is_placement: bool = False
+    counters: frozenset[str] = frozenset()
 
     @property
     def number(self) -> int:
@@ -62,14 +62,14 @@ class SliceDevices:
     node: str
     devices: tuple[DeviceModel, ...]
     own: tuple[tuple[str, str, frozenset[DeviceModel]], ...]
-    _has_admin: bool = False
+    has_admin: bool = False
 
 
 def read_slice(document: Object) -> SliceDevices:
     """What the slice offers. Its taints do not matter: a GPU that is ill today may be well tomorrow."""
     spec = document["spec"]
     listed = spec.get("devices") or ()
-    devices = [device for device in listed if device["name"] not in driver._NOT_GPUS]
+    devices = [device for device in listed if device["name"] not in driver.NOT_GPUS]
     found = tuple(_device(_text(device)) for device in devices)
     own: defaultdict[tuple[str, str], frozenset[DeviceModel]] = defaultdict(frozenset)
     for device, attributes in zip(found, (one.get("attributes") or {} for one in devices), strict=True):
@@ -80,7 +80,7 @@ def read_slice(document: Object) -> SliceDevices:
         node=sys.intern(spec.get("nodeName", "")),
         devices=found,
         own=tuple((*key, some) for key, some in own.items()),
-        _has_admin=any(device["name"] == driver._ADMIN_DEVICE for device in listed),
+        has_admin=any(device["name"] == driver.ADMIN_DEVICE for device in listed),
     )
 
 
@@ -96,7 +96,7 @@ class Hardware:
         self._past: dict[Node, str] = {}
         self._kinds: dict[Node, str] = {}
         self._devices: frozenset[DeviceModel] = frozenset()
-        self._placements: dict[str, Counter[DeviceModel]] = {}
+        self.placements: dict[str, Counter[DeviceModel]] = {}
         self._dynamic: frozenset[Node] = frozenset()
         self._has_changed = False
         self.own: defaultdict[str, dict[str, frozenset[DeviceModel]]] = defaultdict(dict)
@@ -115,7 +115,7 @@ class Hardware:
         return self._devices
 
     @property
-    def _dynamic_nodes(self) -> frozenset[Node]:
+    def dynamic_nodes(self) -> frozenset[Node]:
         """The different nodes that publish MIG placements, or did before they were removed: an autoscaler may restore them."""
         self._sum_up()
         return self._dynamic
@@ -159,10 +159,10 @@ class Hardware:
                 self._past[frozenset(self._nodes.pop(before.node).values())] = before.node
 
     def _count_placements(self, devices: SliceDevices | None, sign: int) -> None:
-        if devices is None or not (change := {one: sign for one in devices.devices if one._is_placement}):
+        if devices is None or not (change := {one: sign for one in devices.devices if one.is_placement}):
             return
-        if counts := self._placements.pop(devices.node, Counter()) + Counter(change):
-            self._placements[devices.node] = counts
+        if counts := self.placements.pop(devices.node, Counter()) + Counter(change):
+            self.placements[devices.node] = counts
 
     def _pins(self, condition: syntax.Expr) -> bool:
         required = syntax.required_values(condition)
@@ -177,9 +177,9 @@ class Hardware:
             self._kinds = self._past | {frozenset(devices.values()): name for name, devices in self._nodes.items()}
             self._devices = frozenset().union(*self._kinds)
             removed = (node for node, name in self._past.items() if name not in self._nodes)
-            self._dynamic = frozenset(node for node in removed if any(one._is_placement for one in node)).union(
-                frozenset(placements).union(one for one in self.devices_of(name) if not one._is_placement)
-                for name, placements in self._placements.items()
+            self._dynamic = frozenset(node for node in removed if any(one.is_placement for one in node)).union(
+                frozenset(placements).union(one for one in self.devices_of(name) if not one.is_placement)
+                for name, placements in self.placements.items()
             )
             self._has_changed = False
 
@@ -225,6 +225,6 @@ def _device(text: str) -> DeviceModel:
         attributes=attributes,
         known=matching.read_device(driver.NAME, {"attributes": typed, "capacity": sizes, "allowMultipleAllocations": is_shared}),
         has_counters=bool(counters),
-        _is_placement=_is_placement(typed),
-        _counters=frozenset().union(*counters),
+        is_placement=is_placement(typed),
+        counters=frozenset().union(*counters),
     )

@@ -47,10 +47,10 @@ def size_of(device: DeviceModel) -> Amount:
     return Amount(memory_bytes=device.memory_bytes, cores_percent=cores)
 
 
-def _largest_for(asked: Asked, selectors: tuple[str, ...], hardware: Hardware) -> tuple[Amount, int]:
+def largest_for(asked: Asked, selectors: tuple[str, ...], hardware: Hardware) -> tuple[Amount, int]:
     """As `largest`, but of each GPU's MIG placements, a pending request counts only those that the scheduler tries first."""
     most, of_a_node = largest(asked.kind, selectors, hardware)
-    if asked.kind not in (Kind.MIG, Kind.UNKNOWN) or asked._is_allocated or not asked.count or not hardware._dynamic_nodes:
+    if asked.kind not in (Kind.MIG, Kind.UNKNOWN) or asked.is_allocated or not asked.count or not hardware.dynamic_nodes:
         return most, of_a_node
     nodes, among = frozenset(hardware.nodes), hardware.pinned(selectors)
     return _largest_first_choice(selectors, asked.kind, asked.memory_bytes or 0, nodes, among) or most, of_a_node

@@ -173,7 +173,7 @@ class _Search:
         return [one for one, consumed in self._candidates(request) if self._is_available(_Choice(0, request, one), consumed)]
 
     def _candidates(self, request: Request) -> _Candidates:
-        return [(one, consumed) for one in self._devices if (consumed := request._consumption(one)) is not None]
+        return [(one, consumed) for one in self._devices if (consumed := request.consumption(one)) is not None]
 
     def _choose(self, request: Request, candidates: _Candidates, count: int, requests: _Requests) -> bool:
         if not count:

@@ -48,7 +48,7 @@ class Request:
     def select(self, devices: Iterable[PoolDevice]) -> list[PoolDevice]:
         return [one for one in devices if self.evaluate(one) is True]
 
-    def _consumption(self, device: PoolDevice) -> Amounts | None:
+    def consumption(self, device: PoolDevice) -> Amounts | None:
         """What the request consumes of the device. None if the device does not match, or is too small."""
         if device not in self._consumed:
             self._consumed[device] = consumption(self.capacity, device.capacities) if self.evaluate(device) is True else None

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from vgpu_kube.requests.asked import Object
-from vgpu_state.driver import _STARTUP_TAINT
+from vgpu_state.driver import STARTUP_TAINT
 
 _KEEPING_AWAY = ("NoSchedule", "NoExecute")
-_STARTING = "it still has the startup taint"
+STARTING = "it still has the startup taint"
 
 
 def obstacle(pod: Object, node: Object) -> str | None:
@@ -24,13 +24,13 @@ def obstacle(pod: Object, node: Object) -> str | None:
         if labels.get(name) != value:
             return f"it lacks the label {name}={value} of the pod's nodeSelector"
     blocking = untolerated(spec.get("taints") or (), tolerations)
-    if taints := [one for one in blocking if one["key"] != _STARTUP_TAINT]:
+    if taints := [one for one in blocking if one["key"] != STARTUP_TAINT]:
         value = f"={taints[0]['value']}" if taints[0].get("value") else ""
         return f"the pod does not tolerate its taint {taints[0]['key']}{value}"
     affinity = (pod["spec"].get("affinity") or {}).get("nodeAffinity") or {}
     if not selects_node(affinity.get("requiredDuringSchedulingIgnoredDuringExecution"), node):
         return "the pod's node affinity excludes it"
-    return _STARTING if blocking else None  # last, because it is the only obstacle that ends by itself
+    return STARTING if blocking else None  # last, because it is the only obstacle that ends by itself
 
 
 def untolerated(taints: Iterable[Object], tolerations: Sequence[Object]) -> list[Object]:
@@ -53,8 +53,8 @@ def selects_labels(selector: Object, labels: Object) -> bool:
 _CORDONED: Object = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
 
 
-def _has_startup_taint(node: Object) -> bool:
-    return any(one["key"] == _STARTUP_TAINT for one in (node.get("spec") or {}).get("taints") or ())
+def has_startup_taint(node: Object) -> bool:
+    return any(one["key"] == STARTUP_TAINT for one in (node.get("spec") or {}).get("taints") or ())
 
 
 def _tolerates(toleration: Object, taint: Object) -> bool:

@@ -71,8 +71,8 @@ def encode_record(record: ClaimRecord) -> bytes:
         payload["eager"] = _encode_eager(record.eager)
     if record.extension is not None:
         payload["extension"] = _encode_extension(record.extension)
-    if record._sharing:
-        payload["sharing"] = encode_sharing(record._sharing)
+    if record.sharing:
+        payload["sharing"] = encode_sharing(record.sharing)
     if record.is_stale:
         payload["stale"] = True  # an older version does not need it, so the form stays
     form = min_reader = _form(record)
@@ -126,7 +126,7 @@ def _decode(raw: bytes) -> ClaimRecord:
         enforcement=Enforcement(jsonshape.text(payload, "enforcement")) if "enforcement" in payload else Enforcement.LIBRARY,
         is_stale="stale" in payload and jsonshape.flag(payload, "stale"),
         results=tuple(decode_result(r) for r in jsonshape.mappings(payload, "results")),
-        _sharing=decode_sharing(jsonshape.mapping(payload, "sharing")) if "sharing" in payload else ClaimSharing(),
+        sharing=decode_sharing(jsonshape.mapping(payload, "sharing")) if "sharing" in payload else ClaimSharing(),
     )
 
 
@@ -140,7 +140,7 @@ def _claim_ref(payload: Mapping[str, Any]) -> ClaimRef:
 
 
 def _form(record: ClaimRecord) -> int:
-    if record._dynamic_migs or record._sharing or any(result.device == driver._ADMIN_DEVICE for result in record.results):
+    if record.dynamic_migs or record.sharing or any(result.device == driver.ADMIN_DEVICE for result in record.results):
         return _DEVICE_SETUP
     if record.enforcement is Enforcement.DRIVER:
         return _DRIVER_LIMITS

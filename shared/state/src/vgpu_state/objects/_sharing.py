@@ -15,13 +15,13 @@ from vgpu_state.ids import GpuUuid, parse_gpu_uuid
 class DaemonPlan:
     """One MPS control daemon. `memory_mib` has what a client may use of each of `gpus`, in the same order; 0 means no limit.
 
-    `_is_multi_user`: processes of different UIDs are served at the same time.
+    `is_multi_user`: processes of different UIDs are served at the same time.
     """
 
     gpus: tuple[GpuUuid, ...]
     memory_mib: tuple[int, ...]
     thread_percent: int
-    _is_multi_user: bool = False
+    is_multi_user: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,7 +76,7 @@ def decode_sharing(doc: Mapping[str, Any]) -> ClaimSharing:
 
 def _encode_plan(plan: DaemonPlan) -> dict[str, Any]:
     doc = {"gpus": plan.gpus, "memory_mib": plan.memory_mib, "thread_percent": plan.thread_percent}
-    return doc | {"multi_user": True} if plan._is_multi_user else doc
+    return doc | {"multi_user": True} if plan.is_multi_user else doc
 
 
 def _decode_plan(plan: Mapping[str, Any]) -> DaemonPlan:
@@ -88,5 +88,5 @@ def _decode_plan(plan: Mapping[str, Any]) -> DaemonPlan:
         gpus=gpus,
         memory_mib=tuple(memory),
         thread_percent=jsonshape.whole(plan, "thread_percent"),
-        _is_multi_user="multi_user" in plan and jsonshape.flag(plan, "multi_user"),
+        is_multi_user="multi_user" in plan and jsonshape.flag(plan, "multi_user"),
     )

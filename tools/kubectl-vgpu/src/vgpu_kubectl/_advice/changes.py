@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from vgpu_kube.pods._short_form import CORES, MEMORY, read_record, written_limits
 from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
-from vgpu_kubectl.amounts import _memory_quantity
+from vgpu_kubectl.amounts import format_quantity
 from vgpu_kubectl.cluster import Object
 from vgpu_state import driver
 
@@ -45,7 +45,7 @@ def plan_change(
     pod: Object, controller: Controller | None, container: str, *, memory_bytes: int | None, cores_percent: int | None
 ) -> LastingChange:
     """The amounts are totals per GPU. None leaves one unchanged."""
-    amounts = {MEMORY: memory_bytes and _memory_quantity(memory_bytes), CORES: cores_percent}
+    amounts = {MEMORY: memory_bytes and format_quantity(memory_bytes), CORES: cores_percent}
     wanted = {name: str(amount) for name, amount in amounts.items() if amount}
     written = _container(_written_spec(pod, controller), container)
     limits = _resources(written, "limits") if written else _recorded_limits(pod, container)

@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 from vgpu_kubectl._advice import sizes
 from vgpu_kubectl._advice.changes import with_flags
 from vgpu_kubectl._advice.lasting import find_lasting_change
-from vgpu_kubectl.amounts import _memory_quantity, quantity, shown_gib
+from vgpu_kubectl.amounts import format_quantity, quantity, shown_gib
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.errors import ApiFailed
@@ -55,7 +55,7 @@ def explain_out_of_memory(api: Api, pod: Object) -> Iterator[str]:
                 yield f"{happened}; no GPU share is known for it; it needs more GPU memory or must use less"
             else:
                 peak = "unknown" if share.peak_bytes is None else shown_gib(share.peak_bytes)
-                yield f"{happened}; its share is {_memory_quantity(share.limit_bytes)}, and its peak usage is {peak}"
+                yield f"{happened}; its share is {format_quantity(share.limit_bytes)}, and its peak usage is {peak}"
                 yield from _remedies(api, pod, name, error, share)
 
 
@@ -130,7 +130,7 @@ def _remedies(api: Api, pod: Object, container: str, error: OutOfMemory, share: 
         return
     size = sizes.fitting_memory_bytes(needed or share.limit_bytes * 3 // 2)
     size = min(size, share.gpu_bytes >> 20 << 20) if share.gpu_bytes else size
-    fits = f"{_memory_quantity(size)} fits that allocation" if needed else f"the log has no amount; try {_memory_quantity(size)}"
+    fits = f"{format_quantity(size)} fits that allocation" if needed else f"the log has no amount; try {format_quantity(size)}"
     commands = [with_flags(one, api.kubectl_flags) for one in _resize_commands(share.target, size) if one]
     lasting = find_lasting_change(api, pod, container, memory_bytes=size)
     edit = f"{lasting.edit}: `{lasting.command}`" if lasting.command else lasting.edit

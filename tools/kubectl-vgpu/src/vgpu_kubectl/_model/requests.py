@@ -22,7 +22,7 @@ _INSTALLED = {
     "gpu-manager": Kind.WHOLE,
     "mig-manager": Kind.MIG,
     driver.HOTPLUG_CLASS: Kind.HOTPLUG,
-    driver._ADMIN_CLASS: Kind.ADMIN,
+    driver.ADMIN_CLASS: Kind.ADMIN,
 }
 _TYPE = re.compile(r"\.type\s*==\s*['\"](vgpu|gpu|mig)['\"]")
 # No device has two types, and these selectors need no CEL library.

@@ -53,7 +53,7 @@ def is_finished(pod: Object) -> bool:
 
 def places_of(claim: Object) -> set[Place]:
     """The GPUs that are allocated to the claim."""
-    results = (one for one in allocation_results(claim) if one["device"] not in driver._NOT_GPUS)
+    results = (one for one in allocation_results(claim) if one["device"] not in driver.NOT_GPUS)
     return {(one["pool"], gpu_number(one["device"])) for one in results}
 
 

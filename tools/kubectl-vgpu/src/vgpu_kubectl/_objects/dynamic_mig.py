@@ -11,11 +11,11 @@ from dataclasses import dataclass, replace
 from itertools import groupby
 from typing import NamedTuple
 
-from vgpu_kube.mig import _memory_slices
+from vgpu_kube.mig import memory_slices
 from vgpu_state import driver
 
 _NONE = "none"
-_BLOCKED = driver._MIG_BLOCKED_TAINT.rpartition("/")[2]
+_BLOCKED = driver.MIG_BLOCKED_TAINT.rpartition("/")[2]
 
 
 class PublishedMig(NamedTuple):
@@ -69,13 +69,13 @@ def lay_out(published: Sequence[PublishedMig], allocated: Collection[str]) -> Dy
     if not any(one.is_placement for one in published):
         return None
     existing = sorted((one for one in published if not one.is_placement or one.name in allocated), key=_start)
-    taken = {number for name in (*allocated, *(one.name for one in existing)) for number in _memory_slices(name)}
+    taken = {number for name in (*allocated, *(one.name for one in existing)) for number in memory_slices(name)}
     static = _slices_of(one for one in published if not one.is_placement)
     # A static instance accounts for the placements that it blocks. Any others are blocked by an instance that is not published.
-    unexplained = [one for one in published if _BLOCKED not in one.taints or static.isdisjoint(_memory_slices(one.name))]
+    unexplained = [one for one in published if _BLOCKED not in one.taints or static.isdisjoint(memory_slices(one.name))]
     stuck = _slices_of(unexplained) - _slices_of(one for one in published if _BLOCKED not in one.taints)
     free = _slices_of(published) - taken - stuck
-    fitting = [one for one in published if one.is_placement and _is_open(one) and taken.isdisjoint(_memory_slices(one.name))]
+    fitting = [one for one in published if one.is_placement and _is_open(one) and taken.isdisjoint(memory_slices(one.name))]
     taints = {taint for one in unexplained for taint in one.taints}.difference(common_taints(published))
     instances = tuple(_instance(one, allocated) for one in existing)
     profiles = _by_profile(fitting)
@@ -112,7 +112,7 @@ def common_taints(published: Sequence[PublishedMig]) -> tuple[str, ...]:
 def most_bytes(devices: Iterable[tuple[str, int]]) -> int:
     """The most memory that some of these devices, each with its name and memory, can have side by side."""
     best = {0: 0}  # by the end of the last device
-    for slices, memory_bytes in sorted(((_memory_slices(name), size) for name, size in devices), key=lambda one: one[0].stop):
+    for slices, memory_bytes in sorted(((memory_slices(name), size) for name, size in devices), key=lambda one: one[0].stop):
         before = max(total for stop, total in best.items() if stop <= slices.start)
         best[slices.stop] = max(best.get(slices.stop, 0), before + memory_bytes)
     return max(best.values())
@@ -134,11 +134,11 @@ def shown_slices(slices: Iterable[int]) -> str:
 
 
 def _slices_of(devices: Iterable[PublishedMig]) -> set[int]:
-    return {number for one in devices for number in _memory_slices(one.name)}
+    return {number for one in devices for number in memory_slices(one.name)}
 
 
 def _start(device: PublishedMig) -> int:
-    return _memory_slices(device.name).start
+    return memory_slices(device.name).start
 
 
 def _is_open(device: PublishedMig) -> bool:
@@ -150,7 +150,7 @@ def _instance(device: PublishedMig, allocated: Collection[str]) -> MigInstance:
         device=device.name,
         profile=device.profile,
         memory_bytes=device.memory_bytes,
-        slices=tuple(_memory_slices(device.name)),
+        slices=tuple(memory_slices(device.name)),
         is_static=not device.is_placement,
         is_available=_is_open(device) and device.name not in allocated,
     )

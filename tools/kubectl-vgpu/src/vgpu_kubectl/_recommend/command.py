@@ -14,7 +14,7 @@ from vgpu_kubectl._advice.changes import with_flags
 from vgpu_kubectl._recommend.findings import Finding
 from vgpu_kubectl._recommend.plan import Action, Effect, Observed, Recommendation, is_only_stop, plan_workload
 from vgpu_kubectl._recommend.reading import read_workloads
-from vgpu_kubectl.amounts import _shown_duration, shown_gib, shown_percent
+from vgpu_kubectl.amounts import shown_duration, shown_gib, shown_percent
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.resize.policy.size import ZERO, Size, memory_quantity
 from vgpu_kubectl.tables import new_table
@@ -61,7 +61,7 @@ def _table(found: Sequence[Recommendation], names: Sequence[str]) -> RenderableT
     table = new_table("POD", "FINDING", "REQUEST", "PEAK", "IDLE", "SUGGESTED", "FREES")
     for one, name in zip(found, names, strict=True):
         peak = f"{shown_gib(one.memory_peak_bytes)}, {shown_percent(one.compute_peak_percent)}"
-        idle = _shown_duration(one.idle_s) if one.idle_s != 0 else "-"
+        idle = shown_duration(one.idle_s) if one.idle_s != 0 else "-"
         suggested = "stop" if is_only_stop(one.findings, one.actions) else _size(one.suggested)
         table.add_row(name, ", ".join(one.findings), _size(one.request), peak, idle, suggested, _size(one.frees))
     return table
@@ -85,8 +85,8 @@ def _advice(found: Sequence[Recommendation], names: Sequence[str]) -> Iterator[R
 
 def _history(one: Recommendation) -> str:
     times = {"memory": one.at_memory_limit_s, "compute": one.at_compute_limit_s}
-    at_limits = (f", {_shown_duration(seconds)} at its {kind} limit" for kind, seconds in times.items() if seconds)
-    return f"observed for {_shown_duration(one.observed_s)}{''.join(at_limits)}"
+    at_limits = (f", {shown_duration(seconds)} at its {kind} limit" for kind, seconds in times.items() if seconds)
+    return f"observed for {shown_duration(one.observed_s)}{''.join(at_limits)}"
 
 
 def _summary(found: Sequence[Recommendation], shares: Sequence[Observed], namespace: str) -> str:
@@ -103,8 +103,8 @@ def _inconclusive(shares: Sequence[Observed], min_observed_s: float) -> Iterator
     short = [use.observed_s for use in uses if use and use.memory_peak_bytes is not None]
     if short:
         yield (
-            f"Observed too briefly for a size: {_shares(len(short))} ({_shown_duration(max(short))} at most). "
-            f"--min-observation is {_shown_duration(min_observed_s)}."
+            f"Observed too briefly for a size: {_shares(len(short))} ({shown_duration(max(short))} at most). "
+            f"--min-observation is {shown_duration(min_observed_s)}."
         )
     if len(uses) > len(short):
         yield f"Without usage history: {_shares(len(uses) - len(short))}."

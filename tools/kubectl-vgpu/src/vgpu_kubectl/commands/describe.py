@@ -9,7 +9,7 @@ from dataclasses import asdict
 from rich.console import RenderableType
 
 from vgpu_kubectl._model.source import Source
-from vgpu_kubectl.amounts import UNKNOWN, _shown_duration, shown_gib, shown_percent, shown_replicas
+from vgpu_kubectl.amounts import UNKNOWN, shown_duration, shown_gib, shown_percent, shown_replicas
 from vgpu_kubectl.documents import gpu_number
 from vgpu_kubectl.pod_parts import Amount, Part
 from vgpu_kubectl.tables import new_table
@@ -26,7 +26,7 @@ def describe(options: argparse.Namespace, source: Source) -> Answer:
     found = source.describe(options.pod)
     shown: list[RenderableType] = [f"Pod {found.pod}{f' on {found.node}' if found.node else ''}"]
     for part in found.parts:
-        shown += ["", _title(part), *(() if part.device == driver._ADMIN_DEVICE else (_table(part),))]
+        shown += ["", _title(part), *(() if part.device == driver.ADMIN_DEVICE else (_table(part),))]
     if not found.parts:
         shown.append("No GPU is allocated to it.")
     document = {"pod": found.pod, "node": found.node, "parts": [asdict(part) for part in found.parts], "notes": found.notes}
@@ -36,7 +36,7 @@ def describe(options: argparse.Namespace, source: Source) -> Answer:
 def _title(part: Part) -> str:
     if not part.device:
         return f"Container {part.container}: {part.count} × {part.resource} of {part.node}"
-    if part.device == driver._ADMIN_DEVICE:
+    if part.device == driver.ADMIN_DEVICE:
         return f"Container {part.container}: admin access to all GPUs of {part.node}, by claim {', '.join(part.claims)}"
     number = gpu_number(part.device)
     gpu = part.use.gpu_uuid if number is None and part.use else f"GPU {number}"
@@ -79,7 +79,7 @@ def _usage_rows(use: PartUse) -> Iterator[_Row]:
         yield _enforced(use)
     if use.is_memory_only or use.driver_memory_limit_state:
         yield _enforced_by_kernel(use)
-    via = "the node's monitor" if use.age_s is None else f"the claim's status, {_shown_duration(use.age_s)} ago"
+    via = "the node's monitor" if use.age_s is None else f"the claim's status, {shown_duration(use.age_s)} ago"
     yield "used", shown_gib(use.memory_used_bytes), shown_percent(use.compute_used_percent), f"the GPU driver, via {via}"
     if use.virtual_memory_used_bytes:
         yield "", shown_gib(use.virtual_memory_used_bytes), "", "of this in the node's main memory, not on the GPU"
@@ -88,12 +88,12 @@ def _usage_rows(use: PartUse) -> Iterator[_Row]:
 def _history_rows(use: PartUse) -> Iterator[_Row]:
     if use.memory_peak_bytes is not None or use.compute_peak_percent is not None:
         peaks = shown_gib(use.memory_peak_bytes), shown_percent(use.compute_peak_percent)
-        yield "peak", *peaks, f"observed for {_shown_duration(use.observed_s)}; compute is a one-minute mean"
+        yield "peak", *peaks, f"observed for {shown_duration(use.observed_s)}; compute is a one-minute mean"
     if use.at_memory_limit_s or use.at_compute_limit_s:
-        times = _shown_duration(use.at_memory_limit_s), _shown_duration(use.at_compute_limit_s)
+        times = shown_duration(use.at_memory_limit_s), shown_duration(use.at_compute_limit_s)
         yield "at limit", *times, "time at 95 % of the limit or more"
     if (use.idle_s or 0) >= _IDLE_SHOWN_S:
-        yield "idle", "", _shown_duration(use.idle_s), "time since it last computed"
+        yield "idle", "", shown_duration(use.idle_s), "time since it last computed"
 
 
 def _requested(asked: Amount, part: Part) -> tuple[str, str]:

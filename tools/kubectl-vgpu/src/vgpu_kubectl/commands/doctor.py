@@ -105,9 +105,9 @@ def examine_nodes(api: Api, only: str = "", installation: Installation | None = 
         if "dra-plugin" in installation.services:
             with suppress(Forbidden):  # the check of the GPUs has reported that
                 obstacles = {node: report.mig_obstacle for node, report in reports.items() if report.mig_obstacle}
-                yield from nodes._examine_dynamic_mig(api, installation, only, obstacles)
+                yield from nodes.examine_dynamic_mig(api, installation, only, obstacles)
     solved = {node: report.solved for node, report in reports.items()}
-    yield from _if_allowed("Events of nodes", lambda: nodes._examine_current_events(api, only, installation, solved))
+    yield from _if_allowed("Events of nodes", lambda: nodes.examine_current_events(api, only, installation, solved))
 
 
 def _class_names(api: Api) -> set[str] | None:
@@ -123,8 +123,8 @@ def _examine_classes(api: Api, names: set[str]) -> Iterator[Finding]:
     yield cluster_checks.check_classes(names)
     if driver.HOTPLUG_CLASS not in names:
         yield from cluster_checks.check_without_hotplug_class(api.list_everywhere("resourceslices"))
-    if driver._ADMIN_CLASS not in names:
-        yield from cluster_checks._check_without_admin_class(api.list_everywhere("resourceslices"))
+    if driver.ADMIN_CLASS not in names:
+        yield from cluster_checks.check_without_admin_class(api.list_everywhere("resourceslices"))
 
 
 def _examine_policies(api: Api, installation: Installation | None) -> Iterator[Finding]:

@@ -46,7 +46,7 @@ def top(options: argparse.Namespace, source: Source) -> Answer:
         shown.append(tables.holder_table(gpus, namespace))
     elif gpus:
         shown += [tables.GpuTable(gpus, namespace), tables.legend(gpus, symbols)]
-        shown += [one for table in tables._dynamic_mig_tables(gpus) for one in ("", table)]
+        shown += [one for table in tables.dynamic_mig_tables(gpus) for one in ("", table)]
     if cluster.classic:
         shown.append(tables.classic_table(cluster.classic, namespace))
     shown = shown or ["No node has GPUs that are visible to you."]

@@ -31,7 +31,7 @@ def who(options: argparse.Namespace, source: Source) -> Answer:
         shown.append(f"Allocations outside namespace {namespace}: {others}. Use -A to list them.")
     if gpus and not holders and not any(row.pods for row in classic):
         shown.append(f"Nothing is allocated on {options.gpu}.")
-    shown += [one for table in tables._dynamic_mig_tables(gpus) for one in ("", table)]
+    shown += [one for table in tables.dynamic_mig_tables(gpus) for one in ("", table)]
     if classic:
         shown.append(tables.classic_table(classic, namespace))
     document = {"gpus": [dataclasses.asdict(gpu) for gpu in gpus], "classic": [dataclasses.asdict(node) for node in classic]}

@@ -35,7 +35,7 @@ def _tainted(gpu: Gpu, rules: Sequence[Object]) -> Gpu:
         return {rule["metadata"]["name"] for rule in rules if selects_device(rule["spec"].get("deviceSelector"), device_id)}
 
     kind = "gpu" if gpu.is_whole_only else "vgpu"
-    found = names("" if gpu._is_mig else f"{kind}-{gpu.number}")  # only a rule without a device selects ""
+    found = names("" if gpu.is_mig else f"{kind}-{gpu.number}")  # only a rule without a device selects ""
     devices = {_selector(rule).get("device", "") for rule in rules}
     of_migs = [some for one in devices if one.startswith(f"gpu-{gpu.number}-mig-") and (some := names(one))]
     if gpu.dynamic_mig and not found:

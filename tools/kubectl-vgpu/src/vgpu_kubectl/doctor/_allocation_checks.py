@@ -11,7 +11,7 @@ from vgpu_kube.extension import target_of_claim
 from vgpu_kubectl._model import usability
 from vgpu_kubectl._objects.conditions import changed_at
 from vgpu_kubectl.cluster import Object
-from vgpu_kubectl.doctor.cluster_checks import _is_old
+from vgpu_kubectl.doctor.cluster_checks import is_old
 from vgpu_kubectl.doctor.finding import Finding, Verdict, named
 from vgpu_kubectl.why.snapshot import full_name
 
@@ -73,7 +73,7 @@ class Allocations:
             return None
         # The pod of a new allocation may be newer than the list of pods.
         since = claim["status"]["allocation"].get("allocationTimestamp") or claim["metadata"].get("creationTimestamp")
-        absent = _Cause.NO_POD if _is_old(since, self._now) else None
+        absent = _Cause.NO_POD if is_old(since, self._now) else None
         causes = [self._causes.get((one["uid"], claim["metadata"]["name"]), absent) for one in users]
         return causes[0] if all(causes) else None
 
@@ -82,10 +82,10 @@ def _judge_pod(pod: Object, containers: Collection[str], now: datetime) -> _Caus
     """Why the pod does not use a claim that these containers reference. States that pass count only after some minutes."""
     metadata = pod["metadata"]
     if "deletionTimestamp" in metadata:
-        return _Cause.TERMINATING if _is_old(metadata["deletionTimestamp"], now) else None
+        return _Cause.TERMINATING if is_old(metadata["deletionTimestamp"], now) else None
     if not containers:
         return _Cause.UNREFERENCED
     if usability.is_finished(pod):
-        return _Cause.FINISHED if _is_old(changed_at(pod, "Ready") or None, now) else None
+        return _Cause.FINISHED if is_old(changed_at(pod, "Ready") or None, now) else None
     is_idle = set(containers).isdisjoint(usability.running_containers(pod))
-    return _Cause.NOT_RUNNING if is_idle and _is_old(changed_at(pod, "PodScheduled") or None, now) else None
+    return _Cause.NOT_RUNNING if is_idle and is_old(changed_at(pod, "PodScheduled") or None, now) else None

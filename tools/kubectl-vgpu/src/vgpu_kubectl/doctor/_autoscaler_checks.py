@@ -9,13 +9,13 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
 
-from vgpu_kube.scheduling.nodes import _has_startup_taint, untolerated
+from vgpu_kube.scheduling.nodes import has_startup_taint, untolerated
 from vgpu_kubectl._installed.workloads import REINSTALL, Installation, services_of
 from vgpu_kubectl._model.events import last_seen
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.doctor.finding import Finding, named, note, wrong
 from vgpu_kubectl.doctor.node_checks import services_by_node
-from vgpu_state.driver import _STARTUP_TAINT
+from vgpu_state.driver import STARTUP_TAINT
 
 KEPT = "VgpuStartupTaintKept"
 POLICY = "vgpu-manager-startup-taint"
@@ -78,7 +78,7 @@ def check_startup_taints(
     services, of_all = services_by_node(installation.pods), _fault_of_installation(installation)
     stuck: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
     starting = []
-    for node in filter(_has_startup_taint, nodes):
+    for node in filter(has_startup_taint, nodes):
         name = node["metadata"]["name"]
         if of_all:
             stuck[of_all].append(name)
@@ -101,7 +101,7 @@ def _fault_of_installation(installation: Installation) -> tuple[str, str] | None
     """Why no node can lose the taint, and the remedy. The monitor is not needed for that."""
     if not removes_taint(installation) and installation.daemon_sets is not None:
         return "nothing removes it", "add components/startup-taint (Helm: components.startup-taint=true)"
-    taint = [{"key": _STARTUP_TAINT, "value": "true", "effect": "NoSchedule"}]
+    taint = [{"key": STARTUP_TAINT, "value": "true", "effect": "NoSchedule"}]
     needed = (one for one in installation.daemon_sets or () if "monitor" not in services_of(one))
     names = [one["metadata"]["name"] for one in needed if untolerated(taint, _tolerations(one))]
     return (f"these DaemonSets do not tolerate it: {named(names)}", f"add the toleration: {_PAGE}#tolerations") if names else None

@@ -10,7 +10,7 @@ from datetime import datetime
 from vgpu_kube.extension import target_of_claim
 from vgpu_kube.pods._resource_claims import ENTRY_ANNOTATION, EXTENDED_RESOURCE_ANNOTATION
 from vgpu_kubectl.cluster import Object
-from vgpu_kubectl.doctor.cluster_checks import _is_old
+from vgpu_kubectl.doctor.cluster_checks import is_old
 from vgpu_kubectl.doctor.finding import Finding, named, note, wrong
 from vgpu_state import driver
 
@@ -44,7 +44,7 @@ class Leftovers:
             return
         if target := target_of_claim(claim):
             # A companion takes a moment to exit after its target. One that cannot run its command never does.
-            if not is_owned or _is_old(metadata.get("creationTimestamp"), self._now):
+            if not is_owned or is_old(metadata.get("creationTimestamp"), self._now):
                 companions = tuple(one["name"] for one in users) or (name,)
                 found = _Extension(
                     name=name, target_uid=target.pod.uid, companions=companions, is_allocated="allocation" in status

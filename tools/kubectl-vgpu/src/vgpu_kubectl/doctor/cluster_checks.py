@@ -86,10 +86,10 @@ def check_without_hotplug_class(slices: Iterable[Object]) -> Iterator[Finding]:
         yield wrong(f"the device class {driver.HOTPLUG_CLASS} is missing, so pods that opt in to attach stay Pending", REINSTALL)
 
 
-def _check_without_admin_class(slices: Iterable[Object]) -> Iterator[Finding]:
+def check_without_admin_class(slices: Iterable[Object]) -> Iterator[Finding]:
     ours = (one["spec"] for one in slices if one["spec"].get("driver") == driver.NAME)
-    if any(device["name"] == driver._ADMIN_DEVICE for spec in ours for device in spec.get("devices") or ()):
-        yield wrong(f"the device class {driver._ADMIN_CLASS} is missing, so admin access waits for idle GPUs", REINSTALL)
+    if any(device["name"] == driver.ADMIN_DEVICE for spec in ours for device in spec.get("devices") or ()):
+        yield wrong(f"the device class {driver.ADMIN_CLASS} is missing, so admin access waits for idle GPUs", REINSTALL)
 
 
 def check_without_extension_policy(slices: Iterable[Object]) -> Iterator[Finding]:
@@ -107,12 +107,12 @@ def check_claims(claims: Iterable[Object], *, now: datetime) -> Iterator[Finding
     for claim in claims:
         status, metadata = claim.get("status") or {}, claim["metadata"]
         results = ((status.get("allocation") or {}).get("devices") or {}).get("results") or ()
-        if not any(result.get("driver") == driver.NAME and result["device"] not in driver._NOT_GPUS for result in results):
+        if not any(result.get("driver") == driver.NAME and result["device"] not in driver.NOT_GPUS for result in results):
             continue
         name = f"{metadata['namespace']}/{metadata['name']}"
-        if _is_old(metadata.get("deletionTimestamp"), now):
+        if is_old(metadata.get("deletionTimestamp"), now):
             (shrinking if target_of_claim(claim) else stuck).append(name)
-        elif not status.get("reservedFor") and _is_old((status["allocation"]).get("allocationTimestamp"), now):
+        elif not status.get("reservedFor") and is_old((status["allocation"]).get("allocationTimestamp"), now):
             unused.append(name)
     yield from _pending_shrinks(shrinking)
     if stuck:
@@ -133,5 +133,5 @@ def _pending_shrinks(names: list[str]) -> Iterator[Finding]:
         yield note(f"these extensions were deleted, and still hold their share: {named(names)}", advice)
 
 
-def _is_old(moment: str | None, now: datetime) -> bool:
+def is_old(moment: str | None, now: datetime) -> bool:
     return moment is not None and now - datetime.fromisoformat(moment).astimezone(UTC) > _SOON

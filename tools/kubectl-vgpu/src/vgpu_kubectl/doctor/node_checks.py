@@ -110,12 +110,12 @@ def check_gpus(gpus: Collection[Gpu], serving: Iterable[str]) -> Iterator[Findin
         for taint in gpu.taints:
             tainted[taint].append(f"{gpu.node}/{gpu.number}")
     for taint, places in sorted(tainted.items()):
-        yield wrong(f"these GPUs are unschedulable ({taint}): {named(places)}", _advice_for(taint))
+        yield wrong(f"these GPUs are unschedulable ({taint}): {named(places)}", advice_for(taint))
     if gpus and not tainted:
         yield good(f"all GPUs are schedulable ({len(gpus)}), and no other GPU stack advertises them")
 
 
-def _advice_for(taint: str) -> str:
+def advice_for(taint: str) -> str:
     return _TAINT_ADVICE.get(taint.partition(" ")[0], _ILL)
 
 

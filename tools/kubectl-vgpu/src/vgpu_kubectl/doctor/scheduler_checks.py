@@ -18,7 +18,7 @@ from vgpu_kubectl.why.snapshot import full_name
 from vgpu_kubectl.why.unknowns import DEFAULT_SCHEDULER, scheduler_of
 from vgpu_state import driver
 
-_CLASSES = (*DEVICE_CLASSES, driver.HOTPLUG_CLASS, driver._ADMIN_CLASS, *NVIDIA_CLASSES)
+_CLASSES = (*DEVICE_CLASSES, driver.HOTPLUG_CLASS, driver.ADMIN_CLASS, *NVIDIA_CLASSES)
 _HANDLES_COUNTERS = (1, 36, 3)
 _PAGE = "docs/use/doctor.md#second-schedulers"
 # GKE sets the second name itself, for a profile of the cluster's own scheduler.

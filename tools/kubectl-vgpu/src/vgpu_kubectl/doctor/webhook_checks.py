@@ -15,7 +15,7 @@ from vgpu_state import driver
 NAME = "vgpu-webhook"
 CONFIGURATION = "vgpu-manager"
 PACKING_CONFIGURATION = f"{CONFIGURATION}-packing"
-_SHORT_FORM_CONFIGURATION = f"{CONFIGURATION}-limits"
+SHORT_FORM_CONFIGURATION = f"{CONFIGURATION}-limits"
 PROBE: Object = {
     "kind": "ResourceClaim",
     "metadata": {"generateName": "vgpu-doctor-"},
@@ -113,9 +113,9 @@ def check_packing(packing: Object | None, claims_entry: Object) -> Iterator[Find
         )
 
 
-def _check_short_form(configuration: Object | None, webhook: Webhook, claims_entry: Object) -> Iterator[Finding]:
+def check_short_form(configuration: Object | None, webhook: Webhook, claims_entry: Object) -> Iterator[Finding]:
     """Its entries must reach the webhook as the probed one does. A release without the short form has no quota entry for it."""
-    subject = f"the MutatingWebhookConfiguration {_SHORT_FORM_CONFIGURATION}"
+    subject = f"the MutatingWebhookConfiguration {SHORT_FORM_CONFIGURATION}"
     if configuration is None and _has_short_form(webhook):
         yield wrong(f"{subject} is missing, so {_SHORT_FORM_REJECTED}", REINSTALL)
     elif differing := _differing((configuration or {}).get("webhooks") or (), claims_entry):

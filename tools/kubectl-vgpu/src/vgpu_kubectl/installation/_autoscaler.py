@@ -6,14 +6,14 @@ from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 
-from vgpu_kube.scheduling.nodes import _has_startup_taint
+from vgpu_kube.scheduling.nodes import has_startup_taint
 from vgpu_kubectl._installed.workloads import Installation
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.doctor import _autoscaler_checks, node_checks
 from vgpu_kubectl.doctor.finding import Finding
 from vgpu_kubectl.errors import Forbidden
-from vgpu_kubectl.installation.nodes import _node_events
+from vgpu_kubectl.installation.nodes import node_events
 from vgpu_kubectl.installation.reading import find
 
 _STATUS = "/api/v1/namespaces/kube-system/configmaps/cluster-autoscaler-status"  # the autoscaler's default
@@ -27,7 +27,7 @@ def examine_autoscaling(api: Api, installation: Installation, only: str) -> Iter
     for node in [api.get(f"/api/v1/nodes/{only}")] if only else api.list_all("nodes"):
         if "dra-plugin" in services.get(node["metadata"]["name"], ()) and _autoscaler_checks.misleading_label(node):
             labelled.append(node)
-        if _has_startup_taint(node):
+        if has_startup_taint(node):
             tainted.append(node)
     if labelled:
         yield from _autoscaler_checks.check_labels(labelled, has_autoscaler=_has_autoscaler(api))
@@ -43,5 +43,5 @@ def _has_autoscaler(api: Api) -> bool:
 
 def _events(api: Api, only: str) -> list[Object]:
     with suppress(Forbidden):  # the check of the Events says so
-        return _node_events(api, only)
+        return node_events(api, only)
     return []

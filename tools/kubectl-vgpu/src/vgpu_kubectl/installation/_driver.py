@@ -11,7 +11,7 @@ from vgpu_kubectl._objects.conditions import changed_at, find_condition
 from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.errors import ApiFailed, NotFound
-from vgpu_kubectl.installation.nodes import _faults
+from vgpu_kubectl.installation.nodes import faults
 from vgpu_kubectl.installation.reading import on_node, read_installation
 from vgpu_kubectl.services import is_ready
 from vgpu_state import driver
@@ -40,7 +40,7 @@ def read_driver(api: Api, node: str) -> Driver:
         return Driver(faults=(_explain_absence(api, installation, node),))
     if ready := [changed_at(pod, "Ready") for pod in pods.values() if is_ready(pod)]:
         return Driver(ready_since=min(ready))
-    return Driver(faults=tuple(f"{name} on {node} is not ready: {fault}" for (_, name), fault in _faults(api, pods).items()))
+    return Driver(faults=tuple(f"{name} on {node} is not ready: {fault}" for (_, name), fault in faults(api, pods).items()))
 
 
 def read_helper_faults(api: Api, node: str, warnings: Iterable[str]) -> Iterator[str]:
@@ -54,7 +54,7 @@ def read_helper_faults(api: Api, node: str, warnings: Iterable[str]) -> Iterator
             if not pods:
                 yield f"no {service} pod runs on {node}; add components/{service} (Helm: components.{service}=true)"
             elif not any(map(is_ready, pods.values())):
-                yield from (f"{name} on {node} is not ready: {fault}" for (_, name), fault in _faults(api, pods).items())
+                yield from (f"{name} on {node} is not ready: {fault}" for (_, name), fault in faults(api, pods).items())
 
 
 def is_uninstalled(api: Api) -> bool:

@@ -50,7 +50,7 @@ def examine_pods(api: Api, installation: Installation) -> Iterator[Finding]:
     if rolling:
         yield note(f"these pods are starting or terminating beside a ready one: {named(rolling)}")
     if installation.pods:
-        yield from node_checks.check_readiness(_faults(api, {name: pod for name, pod in unready.items() if name not in rolling}))
+        yield from node_checks.check_readiness(faults(api, {name: pod for name, pod in unready.items() if name not in rolling}))
     if unready:
         events = api.list_all("events", namespace=installation.namespace, fieldSelector="reason=FailedMount")
         yield from volume_checks.check_volumes(installation.pods, events)
@@ -71,14 +71,14 @@ def examine_gpus(api: Api, installation: Installation, only: str) -> Iterator[Fi
         yield from node_checks.check_resources(found, published={gpu.node for gpu in gpus})
 
 
-def _examine_dynamic_mig(api: Api, installation: Installation, only: str, obstacles: Mapping[str, str]) -> Iterator[Finding]:
+def examine_dynamic_mig(api: Api, installation: Installation, only: str, obstacles: Mapping[str, str]) -> Iterator[Finding]:
     gpus = read_cluster(_slices(api, only), ()).gpus
     return dynamic_mig.check_nodes(gpus, node_checks.services_by_node(installation.pods), obstacles)
 
 
 def examine_events(api: Api, only: str, *, library_checked: Collection[str] = ()) -> Iterator[Finding]:
     """Deprecated: `doctor` also compares the Events with the nodes' pods and metrics."""
-    events = _node_events(api, only)
+    events = node_events(api, only)
     return node_checks.tell_events(
         one for one in events if one["reason"] != _DEFECTS or one["involvedObject"]["name"] not in library_checked
     )
@@ -92,18 +92,18 @@ def _with_selectors(finding: Finding, installation: Installation) -> Finding:
     return replace(finding, advice="; ".join([finding.advice, *needs])) if finding.verdict is Verdict.WRONG else finding
 
 
-def _examine_current_events(
+def examine_current_events(
     api: Api, only: str, installation: Installation | None, solved: Mapping[str, Collection[str]]
 ) -> Iterator[Finding]:
     """The warnings of dra-plugin about nodes that are not known to be over. The startup taint has its own check."""
-    events: Iterable[Object] = [one for one in _node_events(api, only) if one["reason"] != _autoscaler_checks.KEPT]
+    events: Iterable[Object] = [one for one in node_events(api, only) if one["reason"] != _autoscaler_checks.KEPT]
     if installation:
         pods = [pod for pod in installation.pods if "dra-plugin" in services_of(pod)]
         events = _event_checks.unless_disproved_by_pods(events, pods, solved)
     return node_checks.tell_events(events)
 
 
-def _node_events(api: Api, only: str) -> list[Object]:
+def node_events(api: Api, only: str) -> list[Object]:
     selector = "involvedObject.kind=Node,type=Warning,reportingComponent=vgpu-dra-plugin"
     if only:
         selector += f",involvedObject.name={only}"
@@ -130,7 +130,7 @@ def _current(api: Api, installation: Installation, node: str, resources: dict[st
     return resources
 
 
-def _faults(api: Api, unready: dict[str, Object]) -> dict[tuple[str, str], str]:
+def faults(api: Api, unready: dict[str, Object]) -> dict[tuple[str, str], str]:
     """Why the pods are not ready, by node and container: from `/readyz`, and from their status."""
     found: dict[tuple[str, str], str] = {}
     reported = read_faults(api, unready.values())

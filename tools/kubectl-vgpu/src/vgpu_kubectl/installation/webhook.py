@@ -75,13 +75,13 @@ def _covered_namespace(api: Api, entry: Object) -> str:
 
 
 def _examine_short_form(api: Api, webhook: Webhook, claims_entry: Object) -> Iterator[Finding]:
-    name = webhook_checks._SHORT_FORM_CONFIGURATION
+    name = webhook_checks.SHORT_FORM_CONFIGURATION
     try:
         configuration = find(api, f"{ADMISSION}/mutatingwebhookconfigurations/{name}")
     except Forbidden:
         yield note(f"the MutatingWebhookConfiguration {name} was not checked: you lack permission to get it")
     else:
-        yield from webhook_checks._check_short_form(configuration, webhook, claims_entry)
+        yield from webhook_checks.check_short_form(configuration, webhook, claims_entry)
 
 
 def _examine_packing(api: Api, claims_entry: Object) -> Iterator[Finding]:

@@ -60,7 +60,7 @@ def cluster_of(claims: Iterable[KnownClaim], gpus: Iterable[Gpu] = ()) -> Cluste
     """
     results = [(claim, result) for claim in claims if not claim.record.is_hotplug for result in claim.record.results]
     numbers = {gpu.uuid: gpu.number for gpu in gpus}
-    numbers |= {one.gpu_uuid: gpu_number(one.device) or 0 for _, one in results if one.device != driver._ADMIN_DEVICE}
+    numbers |= {one.gpu_uuid: gpu_number(one.device) or 0 for _, one in results if one.device != driver.ADMIN_DEVICE}
     by_gpu: defaultdict[tuple[str, int, str], list[Holder]] = defaultdict(list)
     for claim, result in results:
         if result.gpu_uuid in numbers:

@@ -13,7 +13,7 @@ from vgpu_kubectl.arguments._flags import kubectl_flags
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.errors import Rejected
 from vgpu_kubectl.resize import _lasting, lookup
-from vgpu_kubectl.resize.execution import Execution, _check_admitted, delete_command
+from vgpu_kubectl.resize.execution import Execution, check_admitted, delete_command
 from vgpu_kubectl.resize.policy import manifests
 from vgpu_kubectl.resize.policy._choice import Choice, listed
 from vgpu_kubectl.resize.policy._obstacles import NotAdded, Obstacle, read_obstacle
@@ -22,12 +22,12 @@ from vgpu_kubectl.resize.policy._wanted import Wanted
 from vgpu_kubectl.resize.policy.plan import (
     Addition,
     Change,
+    NeedsNewPod,
+    NoRoom,
     Plan,
-    _choose_share,
-    _NeedsNewPod,
-    _NoRoom,
-    _plan_attach,
-    _plan_choice,
+    choose_share,
+    plan_attach_with_obstacles,
+    plan_choice,
     plan_detach,
     plan_reset,
 )
@@ -45,21 +45,21 @@ def resize(options: argparse.Namespace, api: Api) -> Answer:
     target = _find_target(options, api)
     if options.reset:
         return _delete_extensions(options, api, target, plan_reset(target, gpu=options.gpu))
-    share, wanted = _choose_share(target, options.gpu), Wanted(options.memory, options.cores)
+    share, wanted = choose_share(target, options.gpu), Wanted(options.memory, options.cores)
     free = lookup.find_free(api, target)
     # Applying manifests cannot delete the extensions that a merge replaces.
     choice = Choice(share=share, wanted=wanted, is_forced=_is_forced(options), merges=not (options.dry_run and options.output))
-    uses = {} if choice.is_growth and not share.extensions else lookup._find_uses(api, target)
+    uses = {} if choice.is_growth and not share.extensions else lookup.find_uses(api, target)
     choice = replace(choice, use=uses.get(share.gpu, UNKNOWN))
     try:
-        return _apply(options, api, target, uses, lambda met: _plan_choice(target, free, replace(choice, obstacles=met)))
-    except _NeedsNewPod as error:
+        return _apply(options, api, target, uses, lambda met: plan_choice(target, free, replace(choice, obstacles=met)))
+    except NeedsNewPod as error:
         raise Rejected(listed(str(error), [_lasting.explain_change(api, target, error.wanted)])) from error
 
 
 def attach(options: argparse.Namespace, api: Api) -> Answer:
     target, size = _find_target(options, api), Size(options.memory, options.cores)
-    planner = partial(_plan_attach, target, lookup.find_free(api, target), gpu=options.gpu, size=size)
+    planner = partial(plan_attach_with_obstacles, target, lookup.find_free(api, target), gpu=options.gpu, size=size)
     return _apply(options, api, target, {}, planner)
 
 
@@ -80,7 +80,7 @@ def _is_forced(options: argparse.Namespace) -> bool:
 
 
 def _delete_extensions(options: argparse.Namespace, api: Api, target: Target, plan: Plan) -> Answer:
-    uses = lookup._find_uses(api, target) if plan.remove else {}
+    uses = lookup.find_uses(api, target) if plan.remove else {}
     for share, after in _changed_shares(target, plan):
         if not _is_forced(options) and (use := uses.get(share.gpu, UNKNOWN)).forbids(share, after):
             raise Rejected(explain_excess(target, share, use, after))
@@ -115,11 +115,11 @@ def _plan(options: argparse.Namespace, api: Api, target: Target, planner: _Plann
     """If there is no plan, the size that the error advises has passed admission."""
     try:
         return planner(obstacles)
-    except _NoRoom as error:
+    except NoRoom as error:
         if (advised := error.advised) is None or options.dry_run == "client":
             raise
         try:
-            _check_admitted(api, list(_manifests(options, api, target, advised)))
+            check_admitted(api, list(_manifests(options, api, target, advised)))
         except NotAdded as rejection:
             obstacle = read_obstacle(str(rejection), advised.size, no_room=advised.no_room)
             if obstacle not in obstacles:
@@ -157,7 +157,7 @@ def _manifests(options: argparse.Namespace, api: Api, target: Target, addition: 
 def _dry_run(options: argparse.Namespace, api: Api, target: Target, plan: Plan) -> Answer:
     documents = list(_manifests(options, api, target, plan.add))
     if options.dry_run == "server":
-        _check_admitted(api, documents)
+        check_admitted(api, documents)
     if plan.remove:
         when = "once the new companion pod is running" if documents else "there is nothing to apply"
         tell(f"this change deletes extensions; {when}: run `{delete_command(api.namespace, plan.remove)}`")

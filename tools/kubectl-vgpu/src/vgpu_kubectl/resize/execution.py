@@ -52,7 +52,7 @@ class Execution:
         _delete(self._api, self._target.in_phase(Phase.UNUSED))  # they count against quotas and budgets
         if plan.add:
             # A claim that the budget admits and a quota then rejects would hold its room in the budget for 90 s.
-            _check_admitted(self._api, documents)
+            check_admitted(self._api, documents)
             claim, companion = documents
             replaced = f", to replace {', '.join(one.claim for one in plan.remove)}" if plan.remove else ""
             self._report(f"reserving {plan.add.size} with companion pod {companion['metadata']['name']}{replaced}")
@@ -187,7 +187,7 @@ def delete_command(namespace: str, extensions: Sequence[Extension]) -> str:
     return f"kubectl delete -n {namespace} --ignore-not-found {names}"
 
 
-def _check_admitted(api: Api, documents: Sequence[Object]) -> None:
+def check_admitted(api: Api, documents: Sequence[Object]) -> None:
     """Returns if the API server would create the claim and the companion of an extension."""
     for resource, document in zip(("resourceclaims", "pods"), documents, strict=False):
         with _admission():

@@ -64,7 +64,7 @@ def check_permitted(api: Api, target: Target) -> None:
             )
 
 
-def _find_uses(api: Api, target: Target) -> Uses:
+def find_uses(api: Api, target: Target) -> Uses:
     """Empty if the usage is unknown. A monitor has only a second to respond, so it gets a second chance."""
     read = partial(services.read_uses, api, [target.node], namespace=api.namespace)
     return read_memory_uses(target, read()[0] or read()[0])

@@ -22,29 +22,29 @@ class AttachRun(Run):
     def checks(self) -> Iterator[Check]:
         return (replace(check, name="attach") if check.name == "pod" else check for check in super().checks())
 
-    def _steps(self) -> Iterator[Check]:
-        if not any(map(has_hotplug_device, self._read_slices())):
-            if "resourceslices" in self._api.hidden:
+    def steps(self) -> Iterator[Check]:
+        if not any(map(has_hotplug_device, self.read_slices())):
+            if "resourceslices" in self.api.hidden:
                 yield skipped("attach", "whether it is enabled is unknown, because you lack permission to list resourceslices")
             return
-        self._job.create_without_gpu(
-            attach_manifests.plan_waiting(self._plan_pod(self._read_node())[0]), lifetime_s=self._timeout_s * 3
+        self.job.create_without_gpu(
+            attach_manifests.plan_waiting(self.plan_pod(self.read_node())[0]), lifetime_s=self.timeout_s * 3
         )
-        pod, log = self._wait_for_probe(ProbeStep.BEFORE_ATTACH)
+        pod, log = self.wait_for_probe(ProbeStep.BEFORE_ATTACH)
         yield (closed := attach_checks.judge_closed(log))
         if closed.result == "fail":
             return
         yield (attached := self._attach(pod))
         if attached.result == "pass":
-            yield from attach_checks.judge_attached(self._wait_for_probe()[1], self._limit_bytes)
+            yield from attach_checks.judge_attached(self.wait_for_probe()[1], self.limit_bytes)
 
     def _attach(self, pod: Object) -> Check:
-        name, waiting = self._job.attach(pod, self._limit_bytes), ""
-        for elapsed_s in poll(self._timeout_s):
-            companion = self._api.get_mine("pods", name)
+        name, waiting = self.job.attach(pod, self.limit_bytes), ""
+        for elapsed_s in poll(self.timeout_s):
+            companion = self.api.get_mine("pods", name)
             if progress.is_prepared(companion):
-                return passed("attach", f"attached a {mib(self._limit_bytes)} share to a running pod without a GPU")
-            events = list(self._api.list_mine("events", fieldSelector=f"involvedObject.name={name}"))
+                return passed("attach", f"attached a {mib(self.limit_bytes)} share to a running pod without a GPU")
+            events = list(self.api.list_mine("events", fieldSelector=f"involvedObject.name={name}"))
             try:
                 waiting = progress.judge_waiting(companion, events, elapsed_s=elapsed_s, no_room="")
             except Rejected as rejection:

@@ -36,7 +36,7 @@ def selftest(options: argparse.Namespace, api: Api) -> Answer:
     run = Run(api, job, node=options.node, limit_bytes=options.memory, timeout_s=options.timeout, scope=scope)
     checks = _run_and_delete(run, job)
     if checks[-1].result == "pass":
-        checks += run._checks_after_cleanup()
+        checks += run.checks_after_cleanup()
     if run.scope.kind == _kinds.SHARE and _has_passed([check for check in checks if check.name != "monitor"]):
         job = ProbeJob(api)
         attach = AttachRun(api, job, node=run.node, limit_bytes=options.memory, timeout_s=options.timeout)

@@ -40,16 +40,16 @@ class Run:
     ) -> None:
         self.node = node
         self.scope = scope
-        self._api = api
-        self._job = job
-        self._limit_bytes = limit_bytes
-        self._timeout_s = timeout_s
+        self.api = api
+        self.job = job
+        self.limit_bytes = limit_bytes
+        self.timeout_s = timeout_s
         self._instance_gpu: int | None = None  # the number of the GPU on which the monitor has seen the pod's dynamic instance
 
     def checks(self) -> Iterator[Check]:
         """Runs the test. The caller deletes the Job."""
         try:
-            yield from self._steps()
+            yield from self.steps()
         except _offers.NotRunning as failure:
             yield failure.check
         except Forbidden as failure:
@@ -57,22 +57,22 @@ class Run:
         except ApiFailed as failure:
             yield failed("pod", str(failure), "check --context and --namespace, then run `kubectl vgpu doctor`")
 
-    def _steps(self) -> Iterator[Check]:
-        node = self._read_node()
-        kind = _offers.choose_kind(self._api, node, self.scope.kind)
-        is_dynamic = kind == _kinds.MIG and _kinds.has_placements(self._read_slices())
+    def steps(self) -> Iterator[Check]:
+        node = self.read_node()
+        kind = _offers.choose_kind(self.api, node, self.scope.kind)
+        is_dynamic = kind == _kinds.MIG and _kinds.has_placements(self.read_slices())
         self.scope = scope = replace(self.scope, kind=kind, is_dynamic=is_dynamic)
-        plan = _kinds.plan_trials(scope, self._timeout_s)
-        trials_s = self._timeout_s + _kinds.compute_duration_s(plan)
-        lifetime_s = self._timeout_s * 3 // 2 + trials_s + _MONITOR_TIMEOUT_S
-        spec = _kinds.adapt_pod(*self._plan_pod(node), scope, plan)
-        self._job.create(spec, limit_bytes=self._limit_bytes, lifetime_s=lifetime_s, scope=scope)
-        pod, log = self._wait_for_probe(trials_s=trials_s)
-        yield passed("pod", f"runs on {self.node} with {_kinds.describe(scope.kind, self._limit_bytes)}")
+        plan = _kinds.plan_trials(scope, self.timeout_s)
+        trials_s = self.timeout_s + _kinds.compute_duration_s(plan)
+        lifetime_s = self.timeout_s * 3 // 2 + trials_s + _MONITOR_TIMEOUT_S
+        spec = _kinds.adapt_pod(*self.plan_pod(node), scope, plan)
+        self.job.create(spec, limit_bytes=self.limit_bytes, lifetime_s=lifetime_s, scope=scope)
+        pod, log = self.wait_for_probe(trials_s=trials_s)
+        yield passed("pod", f"runs on {self.node} with {_kinds.describe(scope.kind, self.limit_bytes)}")
         if scope.is_share:
-            yield from judge_share(log, scope, self._limit_bytes, self._read_allocated())
+            yield from judge_share(log, scope, self.limit_bytes, self._read_allocated())
         else:
-            yield from judge_device(log, scope.kind, device=self._read_allocated(), node=self._read_node())
+            yield from judge_device(log, scope.kind, device=self._read_allocated(), node=self.read_node())
         if scope.has_compute and not scope.measures_compute:
             yield skipped("compute", "only the kind `share` has a compute limit")
         if scope.is_share and ProbeStep.SECOND_ABOVE in decode_results(log):
@@ -80,7 +80,7 @@ class Run:
         if scope.is_dynamic:
             yield self._wait_for_instance(pod)
 
-    def _checks_after_cleanup(self) -> Iterator[Check]:
+    def checks_after_cleanup(self) -> Iterator[Check]:
         """Whether the dynamic instance is gone. Only a monitor that has seen it can tell."""
         if self._instance_gpu is None:
             return
@@ -90,9 +90,9 @@ class Run:
             yield failed("destroyed", str(failure), pod_check.DOCTOR)
 
     def _judge_destroyed(self, usage: NodeUse) -> Check:
-        gpus = read_cluster(self._read_slices(), self._api.list_everywhere("resourceclaims")).gpus
+        gpus = read_cluster(self.read_slices(), self.api.list_everywhere("resourceclaims")).gpus
         gpu = next((one for one in gpus if (one.node, one.number) == (self.node, self._instance_gpu)), None)
-        if "resourceclaims" in self._api.hidden:
+        if "resourceclaims" in self.api.hidden:
             return skipped("destroyed", "you lack permission to list all resourceclaims, which account for the other instances")
         if gpu is None:
             return failed("destroyed", f"GPU {self._instance_gpu} is no longer published", pod_check.DOCTOR)
@@ -104,50 +104,50 @@ class Run:
             self._instance_gpu = gpu_number(device["name"])
         return check
 
-    def _plan_pod(self, node: Object | None) -> tuple[Object, Object]:
+    def plan_pod(self, node: Object | None) -> tuple[Object, Object]:
         """The spec of a pod that runs the basic steps, and that of the installed pod which it is modeled on."""
-        installed = _offers.read_installed(self._api, self.node or "", self.scope)
+        installed = _offers.read_installed(self.api, self.node or "", self.scope)
         namespace = self._read_namespace()
-        spec = manifests.plan_pod(installed, node, claim=self._job.name, limit_bytes=self._limit_bytes, namespace=namespace)
+        spec = manifests.plan_pod(installed, node, claim=self.job.name, limit_bytes=self.limit_bytes, namespace=namespace)
         return spec, installed
 
     def _read_namespace(self) -> Object | None:
         """Only OpenShift needs it, and lets every member of a project read it. Creating the Job reports a missing one."""
         try:
-            return self._api.get(f"/api/v1/namespaces/{self._api.namespace}")
+            return self.api.get(f"/api/v1/namespaces/{self.api.namespace}")
         except (Forbidden, NotFound):
             return None
 
-    def _read_node(self) -> Object | None:
+    def read_node(self) -> Object | None:
         if not self.node:
             return None
         try:
-            return self._api.get(f"/api/v1/nodes/{self.node}")
+            return self.api.get(f"/api/v1/nodes/{self.node}")
         except NotFound as error:
             remedy = f"name a node from `kubectl get nodes -l {LABEL}=true`"
             raise _offers.NotRunning(failed("pod", f"node {self.node} does not exist", remedy)) from error
         except Forbidden:
-            self._api.hidden.add("nodes")
+            self.api.hidden.add("nodes")
             return {"metadata": {"name": self.node}}  # the DaemonSet's tolerations usually suffice
 
     def _read_allocated(self) -> Object | None:
         if self.scope.is_resource:
             return None
-        return _kinds.find_allocated(self._api.get_mine("resourceclaims", self._job.name), self._read_slices())
+        return _kinds.find_allocated(self.api.get_mine("resourceclaims", self.job.name), self.read_slices())
 
-    def _wait_for_probe(self, last: ProbeStep = ProbeStep.END, *, trials_s: int = 0) -> tuple[Object, str]:
+    def wait_for_probe(self, last: ProbeStep = ProbeStep.END, *, trials_s: int = 0) -> tuple[Object, str]:
         """The running pod and its log, which is incomplete after a timeout. A pod that has started gets `trials_s` more."""
         pod, log, remedy, unblocked_s = None, "", "", 0.0
-        for elapsed_s in poll(self._timeout_s + trials_s):
-            pod = self._job.read_pod()
+        for elapsed_s in poll(self.timeout_s + trials_s):
+            pod = self.job.read_pod()
             if pod is None:
-                remedy = pod_check.REJECTED if self._job.read_warnings() else ""
+                remedy = pod_check.REJECTED if self.job.read_warnings() else ""
             else:
                 self.node = pod["spec"].get("nodeName", self.node)
                 remedy, log = pod_check.remedy_if_blocked(pod), self._read_log(pod)
             if not remedy:
                 unblocked_s = elapsed_s
-            is_late = elapsed_s >= self._timeout_s and not (pod and pod_check.has_started(pod))
+            is_late = elapsed_s >= self.timeout_s and not (pod and pod_check.has_started(pod))
             if last in decode_results(log) or is_late or elapsed_s - unblocked_s > _BLOCKED_S:
                 break
         if pod is None or not pod_check.has_started(pod):
@@ -155,33 +155,33 @@ class Run:
         return pod, log
 
     def _read_log(self, pod: Object) -> str:
-        log = self._job.read_log(pod) if pod_check.has_started(pod) else ""
+        log = self.job.read_log(pod) if pod_check.has_started(pod) else ""
         if pod_check.has_ended(pod):
             raise _offers.NotRunning(pod_check.judge_ended(pod, log))
         return log
 
     def _explain(self, pod: Object | None, remedy: str) -> Check:
         if pod is None:
-            return failed("pod", "; ".join(["the Job has no pod", *self._job.read_warnings()]), remedy)
-        if self.scope.is_share and (unavailable := pod_check.judge_shares(self._read_slices())):
+            return failed("pod", "; ".join(["the Job has no pod", *self.job.read_warnings()]), remedy)
+        if self.scope.is_share and (unavailable := pod_check.judge_shares(self.read_slices())):
             return unavailable
-        reasons = diagnose(self._api, pod["metadata"]["name"]).reasons
+        reasons = diagnose(self.api, pod["metadata"]["name"]).reasons
         return failed("pod", f"did not start: {'; '.join(reasons)}", remedy)
 
-    def _read_slices(self) -> Iterator[Object]:
-        return self._api.list_everywhere("resourceslices", **on_node(self.node or ""))
+    def read_slices(self) -> Iterator[Object]:
+        return self.api.list_everywhere("resourceslices", **on_node(self.node or ""))
 
     def _wait_for_monitor(self, pod: Object, log: str) -> Check:
         uid = pod["metadata"]["uid"]
-        least_bytes = monitor_check.least_usage_bytes(decode_results(log), self._read_slices(), self._limit_bytes)
+        least_bytes = monitor_check.least_usage_bytes(decode_results(log), self.read_slices(), self.limit_bytes)
         return self._poll_monitor(
-            "monitor", lambda usage: monitor_check.judge_usage(usage, uid, least_bytes=least_bytes, limit_bytes=self._limit_bytes)
+            "monitor", lambda usage: monitor_check.judge_usage(usage, uid, least_bytes=least_bytes, limit_bytes=self.limit_bytes)
         )
 
     def _poll_monitor(self, name: str, judge: Callable[[NodeUse], Check]) -> Check:
         """Retries until the reading is right, because the monitor polls the GPU at intervals."""
-        for _ in poll(self._timeout_s / 2):
-            usage = services.read_use(self._api, self.node or "", timeout_s=_MONITOR_TIMEOUT_S)
+        for _ in poll(self.timeout_s / 2):
+            usage = services.read_use(self.api, self.node or "", timeout_s=_MONITOR_TIMEOUT_S)
             if not isinstance(usage, str):
                 check = judge(usage)
             elif usage in services.WITHOUT_MONITOR:

@@ -25,7 +25,7 @@ _MIB = 1 << 20
 _Reports = Mapping[str, GpuUse]  # by UUID, in lowercase
 
 
-def _describe_page(cluster: Cluster, uses: Iterable[NodeUse], budgets: Iterable[BudgetUse]) -> Document:
+def describe_page(cluster: Cluster, uses: Iterable[NodeUse], budgets: Iterable[BudgetUse]) -> Document:
     """The nodes, the budgets and the trend of all GPUs. `cluster` already has the current usage from `uses`."""
     monitored = {use.node: use.gpus for use in uses if use.gpus}
     shown = {gpu.uuid.lower() for gpu in cluster.gpus}  # a monitor also reports GPUs that belong to another stack

@@ -10,7 +10,7 @@ from vgpu_kubectl.api import Api
 from vgpu_kubectl.cluster import Cluster, Object, read_cluster
 from vgpu_kubectl.devices.taint_rules import with_taint_rules
 from vgpu_kubectl.ui._usage import RecentUsage
-from vgpu_kubectl.ui.document import Document, _describe_page, in_natural_order
+from vgpu_kubectl.ui.document import Document, describe_page, in_natural_order
 from vgpu_kubectl.ui.unclaimed import note_names, templates_of_other_drivers, with_unclaimed
 from vgpu_kubectl.ui.waiting import Name, explain_pending, note_claims
 from vgpu_kubectl.use import with_use
@@ -56,7 +56,7 @@ class Reading:
         cluster = with_taint_rules(cluster, find_taint_rules(api))
         names = sorted({*(gpu.node for gpu in cluster.gpus), *(node.node for node in cluster.classic)}, key=in_natural_order)
         uses, notes = self._usage.refresh(names, near)
-        page = _describe_page(with_use(cluster, uses), uses, self._find_budgets(cluster))
+        page = describe_page(with_use(cluster, uses), uses, self._find_budgets(cluster))
         empty = _NO_RIGHTS if "resourceslices" in api.hidden else _NO_GPUS
         return {**page, "waiting": waiting, "notes": [*self._permission_notes(), *notes], "empty": empty}
 

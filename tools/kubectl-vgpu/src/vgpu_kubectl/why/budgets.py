@@ -106,7 +106,7 @@ class _Known:
         for result in (matching.evaluate(selectors, one.known) for one in devices):
             if isinstance(result, matching.Unknown):
                 self.doubt = f"an upper bound, because a selector cannot be evaluated: {result.reason}"
-        return sizes._largest_for(asked, selectors, self._hardware)
+        return sizes.largest_for(asked, selectors, self._hardware)
 
     def size(self, pool: str, device: str) -> Amount | None:
         if (pool, device) in self._whole:

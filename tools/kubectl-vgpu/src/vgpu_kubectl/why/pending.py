@@ -13,7 +13,7 @@ from vgpu_kube.requests.topology import preferring_request
 from vgpu_kube.scheduling._defects import LEAK_REMEDY, PAGE, leaks_at
 from vgpu_kube.scheduling.allocator import Undecided
 from vgpu_kube.scheduling.claims import allocation_of
-from vgpu_kube.scheduling.nodes import _STARTING, obstacle
+from vgpu_kube.scheduling.nodes import STARTING, obstacle
 from vgpu_kubectl._model.events import scheduling_condition
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.pod_parts import claim_names
@@ -52,7 +52,7 @@ def judge_pending(pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> 
     starting = _explain_starting(placement, pod) if verdict.fits is False else ()
     # `Placement` names the requests of the short form "container NAME".
     reasons = [one.replace("request container ", "container ") for one in verdict.reasons]
-    limits = resources._explain_short_form(pod) if verdict.fits is False or not has_claims else ()
+    limits = resources.explain_short_form(pod) if verdict.fits is False or not has_claims else ()
     return replace(verdict, reasons=[*_explain_held_back(pod, claims), *reasons, *starting, *limits])
 
 
@@ -101,7 +101,7 @@ def _explain_starting(placement: Placement, pod: Object) -> Iterator[str]:
     """The nodes that may take the pod once they lose the startup taint. A new one has not published its GPUs yet."""
     if placement.needed:  # the pod is tied to the node of other pods
         return
-    names = [one.name for one in placement.snapshot.nodes if obstacle(pod, one.document) == _STARTING]
+    names = [one.name for one in placement.snapshot.nodes if obstacle(pod, one.document) == STARTING]
     if names:
         yield (
             f"these nodes have the startup taint until they can serve GPU pods: {shares.listed(names)}; do not tolerate it; "
@@ -135,7 +135,7 @@ def _judge_requests(placement: Placement, pod: Object) -> Verdict | None:
     if scheduler != unknowns.DEFAULT_SCHEDULER and scheduling_condition(pod) and (names := resources.unserved(placement)):
         return Verdict(reasons=[f"cannot evaluate how the scheduler {scheduler} allocates {', '.join(names)}"])
     missing = [text for one in placement.requests if classes.is_complete for text in explain_class(one.asked, classes.selectors)]
-    if found := [*missing, *resources._explain_unconverted(placement), *resources.explain_legacy_names(placement, pod)]:
+    if found := [*missing, *resources.explain_unconverted(placement), *resources.explain_legacy_names(placement, pod)]:
         return Verdict(reasons=found, fits=False)
     if found := list(unknowns.explain_hidden(placement)):
         return Verdict(reasons=found)

@@ -64,7 +64,7 @@ class Placement:
     def fits_alone(self, request: Request, node: Node) -> bool:
         return self._allocate([[[request]]], node, NOBODY) is not None
 
-    def _fits_when_idle(self, request: Request, node: Node) -> bool:
+    def fits_when_idle(self, request: Request, node: Node) -> bool:
         return self._allocate([[[request]]], node, NOBODY.union(*(one.holders for one in node.holdings))) is not None
 
     def check_constraints(self) -> None:

@@ -64,7 +64,7 @@ def explain_resources(placement: Placement) -> Iterator[str]:
             )
 
 
-def _explain_unconverted(placement: Placement) -> Iterator[str]:
+def explain_unconverted(placement: Placement) -> Iterator[str]:
     """A message if the pod still has resources of the short form. The admission policy rejects such a pod, if it is installed."""
     if names := [name for name in unserved(placement) if name in _short_form.NAMES.all]:
         yield (
@@ -74,7 +74,7 @@ def _explain_unconverted(placement: Placement) -> Iterator[str]:
         )
 
 
-def _explain_short_form(pod: Object) -> Iterator[str]:
+def explain_short_form(pod: Object) -> Iterator[str]:
     """Where the amounts of a converted pod come from, and where to change them."""
     is_controlled = any(one.get("controller") for one in pod["metadata"].get("ownerReferences") or ())
     change = "in the pod template of its workload" if is_controlled else "and recreate the pod"

@@ -22,7 +22,7 @@ from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import untolerated
 from vgpu_kubectl._model.requests import OURS, Classes
 from vgpu_kubectl.cluster import Cluster, Gpu, Object
-from vgpu_kubectl.documents import _shown_taint
+from vgpu_kubectl.documents import shown_taint
 from vgpu_kubectl.why._devices import admin, dynamic_mig
 from vgpu_kubectl.why._devices.words import listed as listed
 from vgpu_kubectl.why._devices.words import shown_place as shown_place
@@ -61,7 +61,7 @@ def explain_unavailable(placement: Placement) -> Iterator[str]:
         if any(one["key"] == driver.RETIRED_KIND_TAINT for one in taints):
             switching.add(device.node)
         elif taints:
-            tainted[shown_place(device)] = ", ".join(map(_shown_taint, taints))
+            tainted[shown_place(device)] = ", ".join(map(shown_taint, taints))
         if device.pool.missing_slices:
             incomplete.add(device.node)
     if tainted:
@@ -152,7 +152,7 @@ def _explain_dynamic_mig(request: Request, of_class: Sequence[PoolDevice], place
     devices = [one for some in matching.values() for one in some]
     if impossible := dynamic_mig.explain_size(asked, devices) or dynamic_mig.explain_all(asked, devices):
         return [impossible]
-    large = [(node, one) for node, one in placements if request._consumption(one) is not None and not one.pool.missing_slices]
+    large = [(node, one) for node, one in placements if request.consumption(one) is not None and not one.pool.missing_slices]
     usable = [(node, one) for node, one in large if not dynamic_mig.closing_taints(one, request)]
     if usable and asked.count == 1 and not any(placement.fits_alone(replace(request, constraints=()), one) for one in matching):
         return [dynamic_mig.explain_slices(asked, usable)]

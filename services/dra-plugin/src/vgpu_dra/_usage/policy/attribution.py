@@ -38,7 +38,7 @@ def result_of(reading: ClaimReading, record: ClaimRecord) -> PreparedResult | No
         if isinstance(result, PreparedHotplug):
             if part.gpu_uuid in result.gpus:
                 return result
-        elif result.device == part.device == driver._ADMIN_DEVICE:
+        elif result.device == part.device == driver.ADMIN_DEVICE:
             return result  # the first, because the status has one entry for all its GPUs
         elif (result.device, result.gpu_uuid) == (part.device, part.gpu_uuid):
             return result

@@ -20,7 +20,7 @@ from vgpu_dra.tree.ledger import Ledger
 from vgpu_gpus._setup.file import ADVICE
 from vgpu_gpus.inventory import CHOOSE_AGAIN, Inventory, MigDevice
 from vgpu_kube.allocation import Allocation
-from vgpu_kube.mig import _memory_slices
+from vgpu_kube.mig import memory_slices
 from vgpu_state.claims import ClaimRecord, ClaimState, PreparedMig
 from vgpu_state.errors import NotReady, PreconditionFailed, VgpuError
 from vgpu_state.ids import ClaimUid
@@ -46,7 +46,7 @@ class DeviceSetup:
 
     def is_needed(self, record: ClaimRecord) -> bool:
         """Whether the claim has anything to set up and release."""
-        return bool(record._dynamic_migs or record._sharing)
+        return bool(record.dynamic_migs or record.sharing)
 
     def queues_for(self, uid: ClaimUid, allocation: Allocation | None = None) -> tuple[str, ...]:
         """The worker queue for a call that may wait for gpu-setup or MPS. Empty for any other. Unprepare has no `allocation`.
@@ -54,8 +54,8 @@ class DeviceSetup:
         There are fewer of these queues than threads, so that a slow or hung GPU never delays the containers of shares.
         """
         if allocation is not None:
-            has_mig = self._setup is not None and any(_memory_slices(result.device) for result in allocation.results)
-            may_wait = has_mig or any(config._mps or config._interval for config in allocation.configs)
+            has_mig = self._setup is not None and any(memory_slices(result.device) for result in allocation.results)
+            may_wait = has_mig or any(config.mps or config.interval for config in allocation.configs)
         else:
             record = self._ledger.records.get(uid)
             may_wait = self._has_component if record is None else self.is_needed(record)
@@ -107,10 +107,10 @@ class DeviceSetup:
         if record is None:
             self._release_unrecorded(uid)
             return
-        if record._sharing.mps:
+        if record.sharing.mps:
             with _naming(f"claim {record.claim}"):
                 self.sharing.release(uid)
-        if not (record._dynamic_migs or record._sharing.time_slices):
+        if not (record.dynamic_migs or record.sharing.time_slices):
             return
         if self._setup is None:  # failing would keep the claim's pods Terminating
             _log.warning("MIG instances and time slices not released", claim_uid=uid, reason="this node no longer has gpu-setup")
@@ -124,7 +124,7 @@ class DeviceSetup:
         Raises:
             NotReady: as `release`. The other orphans are released all the same.
         """
-        if not self._ledger._is_recovered:  # until then, every claim would look like an orphan
+        if not self._ledger.is_recovered:  # until then, every claim would look like an orphan
             return
         # A Prepare notes its record and then waits for this lock, so nothing is released after it has been set up.
         with self._sweeping:

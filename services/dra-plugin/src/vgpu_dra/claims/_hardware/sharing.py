@@ -61,7 +61,7 @@ class SharingSetup:
             PreconditionFailed: a component was removed, a daemon cannot start, or a GPU does not support the time slice.
             StorageFailed: a plan cannot be written.
         """
-        uid, sharing = record.claim.uid, record._sharing
+        uid, sharing = record.claim.uid, record.sharing
         for gpu, interval in () if is_in_use else sharing.time_slices:
             if self._setup is None:
                 raise PreconditionFailed(f"it configures TimeSlicing, but {NO_GPU_SETUP}")

@@ -79,7 +79,7 @@ def is_allocated(existing: ClaimRecord, allocation: Allocation, inventory: Inven
 
 
 def _is_admin(result: PreparedResult | AllocatedResult) -> bool:
-    return result.device == driver._ADMIN_DEVICE
+    return result.device == driver.ADMIN_DEVICE
 
 
 def _is_same(prepared: PreparedResult, result: AllocatedResult, device: Device) -> bool:

@@ -39,10 +39,10 @@ def plan_sharing(allocation: Allocation, results: Sequence[PreparedResult], supp
         for config, gpus in _gpus_by_config(allocation, results).items():
             if not _can_apply(config, gpus, support):
                 continue
-            if config._mps is not None:
-                daemons.append(_plan_daemon(config._mps, gpus))
-            if config._interval is not None:
-                time_slices += [(gpu, config._interval) for gpu in gpus]
+            if config.mps is not None:
+                daemons.append(_plan_daemon(config.mps, gpus))
+            if config.interval is not None:
+                time_slices += [(gpu, config.interval) for gpu in gpus]
     except (MalformedInput, PreconditionFailed) as exc:
         raise type(exc)(f"claim {allocation.claim} {exc}") from exc
     return ClaimSharing(time_slices=tuple(time_slices), mps=tuple(daemons))
@@ -52,7 +52,7 @@ def _gpus_by_config(allocation: Allocation, results: Sequence[PreparedResult]) -
     found: dict[DeviceConfig, list[GpuUuid]] = {}
     for result in results:
         has_admin_access = isinstance(result, PreparedGpu) and result.has_admin_access
-        config = device_config._sharing_of(
+        config = device_config.sharing_of(
             allocation.configs, request=result.request, kind=result.kind, has_admin_access=has_admin_access
         )
         if config is not None:
@@ -62,9 +62,9 @@ def _gpus_by_config(allocation: Allocation, results: Sequence[PreparedResult]) -
 
 def _can_apply(config: DeviceConfig, gpus: Sequence[GpuUuid], support: SharingSupport) -> bool:
     """False for an optional entry that would otherwise fail the claim."""
-    obstacle = support.why_no_time_slicing if config._mps is None else support.why_no_mps
-    unknown = [key for key, _ in config._mps.pinned_bytes_by_gpu if _gpu_of(key, gpus) is None] if config._mps else []
-    if config._is_optional:
+    obstacle = support.why_no_time_slicing if config.mps is None else support.why_no_mps
+    unknown = [key for key, _ in config.mps.pinned_bytes_by_gpu if _gpu_of(key, gpus) is None] if config.mps else []
+    if config.is_optional:
         return obstacle is None and not unknown
     if unknown:
         known = ", ".join(f"{index} ({gpu})" for index, gpu in enumerate(gpus))
@@ -77,13 +77,13 @@ def _can_apply(config: DeviceConfig, gpus: Sequence[GpuUuid], support: SharingSu
     return True
 
 
-def _plan_daemon(mps: device_config._MpsConfig, gpus: Sequence[GpuUuid]) -> DaemonPlan:
+def _plan_daemon(mps: device_config.MpsConfig, gpus: Sequence[GpuUuid]) -> DaemonPlan:
     pinned_bytes = {_gpu_of(key, gpus): limit for key, limit in mps.pinned_bytes_by_gpu}
     return DaemonPlan(
         gpus=tuple(gpus),
         memory_mib=tuple(pinned_bytes.get(gpu, mps.pinned_bytes) // _MIB for gpu in gpus),
         thread_percent=mps.thread_percent,
-        _is_multi_user=mps.is_multi_user,
+        is_multi_user=mps.is_multi_user,
     )
 
 

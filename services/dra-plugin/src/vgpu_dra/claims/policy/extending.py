@@ -25,13 +25,13 @@ from vgpu_state.objects.extensions import Extension, ExtensionState, Target
 _NO_HOME = ClaimUid("00000000-0000-0000-0000-000000000000")
 
 
-class _TerminatedTarget(Target):
+class TerminatedTarget(Target):
     """A target whose pod is known to have terminated, or not to exist."""
 
     __slots__ = ()
 
 
-class _TargetMissing(PreconditionFailed):
+class TargetMissing(PreconditionFailed):
     """Raised if the target has no partition on this node. It may have yet to start, or have terminated."""
 
     def __init__(self, who: str, target: Target) -> None:
@@ -60,7 +60,7 @@ def plan_extension(
     Raises:
         PreconditionFailed: the claim or the target is not suitable.
     """
-    if isinstance(target, _TerminatedTarget):  # the companion starts and exits, which releases the share
+    if isinstance(target, TerminatedTarget):  # the companion starts and exits, which releases the share
         plain = Target(pod=target.pod, container=target.container)
         return replace(record, extension=Extension(target=plain, home=_NO_HOME, state=ExtensionState.ORPHANED))
     who = f"claim {record.claim} {REJECTION_MARKER} {target}"
@@ -69,7 +69,7 @@ def plan_extension(
     if not own and any(other.eager_pod == target.pod for other in others):
         raise PreconditionFailed(f"{who}: its claim is eager (prepared without NRI); recreate the pod with a larger claim")
     if not own:
-        raise _TargetMissing(who, target)
+        raise TargetMissing(who, target)
     policy = _policy(record.vgpus[0], own, node, who=who)
     extension = Extension(target=target, home=own[0].record.claim.uid)
     enforcement = next(

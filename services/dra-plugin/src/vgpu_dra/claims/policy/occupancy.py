@@ -16,7 +16,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 from vgpu_dra.claims.policy.prepare import NodeNow
-from vgpu_kube.mig import _memory_slices
+from vgpu_kube.mig import memory_slices
 from vgpu_kube.quantity import shown_bytes
 from vgpu_state.claims import ClaimRecord, ClaimRef, DeviceKind, PreparedMig, PreparedResult, PreparedVgpu
 from vgpu_state.errors import PreconditionFailed
@@ -98,7 +98,7 @@ def _excludes(one: PreparedResult, other: PreparedResult) -> bool:
         case [PreparedVgpu(), PreparedVgpu()]:
             return False
         case [PreparedMig(is_dynamic=True), PreparedMig()] | [PreparedMig(), PreparedMig(is_dynamic=True)]:
-            return not set(_memory_slices(one.device)).isdisjoint(_memory_slices(other.device))
+            return not set(memory_slices(one.device)).isdisjoint(memory_slices(other.device))
         case [PreparedMig(mig_uuid=wanted), PreparedMig(mig_uuid=held)]:
             return wanted == held
         case _:

@@ -55,10 +55,10 @@ class NodeNow:
     has_shares: bool = True
     compute_policies: tuple[ComputePolicy, ...] = DEFAULT_POLICIES
     compatibility: CompatibilityMode = CompatibilityMode.CLIENT
-    _owners: Owners = field(default_factory=Owners)
-    _has_dynamic_mig: bool = False
+    owners: Owners = field(default_factory=Owners)
+    has_dynamic_mig: bool = False
     hotplug: Owners | None = None  # as in NodeRules
-    _sharing: SharingSupport = field(default_factory=SharingSupport)
+    sharing: SharingSupport = field(default_factory=SharingSupport)
 
 
 def plan_prepare(
@@ -94,7 +94,7 @@ def plan_prepare(
             f"claim {allocation.claim} is prepared with {then}, but its allocation now resolves to {now}; delete its pods, so "
             "that it is unprepared first"
         )
-    sharing = plan_sharing(allocation, results, node._sharing)
+    sharing = plan_sharing(allocation, results, node.sharing)
     has_shares = any(isinstance(r, PreparedVgpu) for r in results)
     if has_shares:
         _check_policy(allocation, node)
@@ -107,7 +107,7 @@ def plan_prepare(
         enforcement=enforcement,
         compatibility=node.compatibility if has_shares else CompatibilityMode.CLIENT,
         results=results,
-        _sharing=sharing,
+        sharing=sharing,
     )
 
 
@@ -122,8 +122,8 @@ def keeps_record(existing: ClaimRecord, allocation: Allocation, node: NodeNow) -
     """
     if not is_allocated(existing, allocation, node.inventory):
         return False
-    watched = {result.gpu_uuid for result in existing.results if result.device == driver._ADMIN_DEVICE}
-    if existing.is_stale and watched and watched != {gpu.uuid for gpu in admin_gpus(node.inventory, node._owners)}:
+    watched = {result.gpu_uuid for result in existing.results if result.device == driver.ADMIN_DEVICE}
+    if existing.is_stale and watched and watched != {gpu.uuid for gpu in admin_gpus(node.inventory, node.owners)}:
         return False
     has_partitions = bool(existing.vgpus) and existing.extension is None
     if not existing.is_stale or not has_partitions:
@@ -148,7 +148,7 @@ def _results(result: AllocatedResult, allocation: Allocation, node: NodeNow, min
             claim_uid=allocation.claim.uid, request=result.request, device=result.device, share_id=result.share_id
         ),
     }
-    if result.device != driver._ADMIN_DEVICE:
+    if result.device != driver.ADMIN_DEVICE:
         return [_prepared(result, common, allocation=allocation, node=node, mint=mint)]
     where = describe(result, allocation)
     if not result.has_admin_access:
@@ -156,7 +156,7 @@ def _results(result: AllocatedResult, allocation: Allocation, node: NodeNow, min
             f"{where}: the device admin gives access to all GPUs of the node, and requires adminAccess: true; for a GPU of your "
             "own use the class gpu-manager"
         )
-    if not (gpus := admin_gpus(node.inventory, node._owners)):
+    if not (gpus := admin_gpus(node.inventory, node.owners)):
         raise PreconditionFailed(f"{where}: all GPUs of this node belong to another GPU stack; {CHOOSE_AGAIN}")
     name = common.pop("cdi_device")
     return [PreparedGpu(**common, cdi_device=f"{name}-{gpu.minor}", gpu_uuid=gpu.uuid, has_admin_access=True) for gpu in gpus]
@@ -188,7 +188,7 @@ def _prepared(
             return PreparedGpu(**common, has_admin_access=result.has_admin_access)
         case Device(mig=MigDevice(uuid=mig_uuid, owner=None)):
             return PreparedMig(**common, mig_uuid=mig_uuid)
-    if not node._has_dynamic_mig:
+    if not node.has_dynamic_mig:
         raise PreconditionFailed(
             f"{where}: MIG device {result.device} does not exist, and this node does not create MIG instances; {CHOOSE_AGAIN}"
         )

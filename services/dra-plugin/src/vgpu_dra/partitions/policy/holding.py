@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from vgpu_dra.partitions.policy.assigner import Granted, Placement
 from vgpu_dra.partitions.policy.create_check import ContainerFacts
-from vgpu_kube.pods.shared_partitions import _held_in_pod, held_by_another
+from vgpu_kube.pods.shared_partitions import held_by_another, held_in_pod
 from vgpu_state.claims import Binding, HolderState
 from vgpu_state.errors import NotReady, PreconditionFailed, Superseded
 from vgpu_state.ids import ClaimUid, PartitionName, RequestName
@@ -127,7 +127,7 @@ def _dead_holders(facts: ContainerFacts, claim: Holders, *, own: PartitionName, 
         request = (shared or [r.request for r in claim.granted.results])[0]
         if name in claim.live:
             of_claim = claim.granted.record.claim
-            explain = _held_in_pod if binding.pod.uid == facts.pod.uid else held_by_another
+            explain = held_in_pod if binding.pod.uid == facts.pod.uid else held_by_another
             raise PreconditionFailed(explain(facts, request, claim=of_claim, holder=binding))
         if not may_evict:
             raise NotReady(

@@ -19,7 +19,7 @@ def device_edits(record: ClaimRecord, result: PreparedVgpu, *, rules: NodeRules)
     uid = record.claim.uid
     grant = grants.encode_grant_env(key=result.grant.key, claim_uid=uid, request=result.request, nonce=result.grant.nonce)
     name, _, value = grant.partition("=")
-    common = _common_edits(record, rules)
+    common = common_edits(record, rules)
     return Edits(
         mounts=(*common.mounts, *_host_proc(record), *own.mounts),
         env=((name, value), (container_abi.ENV_CLAIM_UID, uid), *common.env, *own.env),
@@ -32,7 +32,7 @@ def container_mounts(granted: Sequence[Granted], adjustment: Edits, *, rules: No
     return tuple({m.destination: m for m in (*given, *adjustment.mounts)}.values())
 
 
-def _common_edits(record: ClaimRecord, rules: NodeRules) -> Edits:
+def common_edits(record: ClaimRecord, rules: NodeRules) -> Edits:
     """What all memory-only shares get, or all other shares. It must depend on nothing else of the claim."""
     host = rules.host
     skeleton = Mount(destination=container_abi.MANAGER_DIR, source=str(host.skeleton))  # it has the poison mount's mount point

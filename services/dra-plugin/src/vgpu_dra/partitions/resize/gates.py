@@ -55,7 +55,7 @@ def check_no_host_nodes(who: object, mounts: Iterable[MountEntry], nodes: Collec
             )
 
 
-def _restricted_to(granted: Sequence[Granted], gpus: Iterable[Gpu]) -> list[Granted]:
+def restricted_to(granted: Sequence[Granted], gpus: Iterable[Gpu]) -> list[Granted]:
     """The same shares, with only `gpus` attachable. A container lacks the GPUs that had no device node when it was created."""
     kept = {gpu.uuid for gpu in gpus}
 

@@ -95,12 +95,12 @@ class LiveLimits:
         """The limits that are in force on a GPU."""
         return next((s for s in vgpu_config.decode_limits(self._read(held)).slots.values() if s.uuid == gpu_uuid), None)
 
-    def _with_existing_gates(self, held: Held, granted: Sequence[Granted]) -> Sequence[Granted]:
+    def with_existing_gates(self, held: Held, granted: Sequence[Granted]) -> Sequence[Granted]:
         """The container's shares, with only the GPUs attachable for which `initialize` made a gate."""
         if not any(one.record.is_hotplug for one in granted):
             return granted
         gpus = self._node.inventory().gpus
-        return gates._restricted_to(granted, (gpu for gpu in gpus if self._files.live.has_gate(held.uid, held.name, gpu.minor)))
+        return gates.restricted_to(granted, (gpu for gpu in gpus if self._files.live.has_gate(held.uid, held.name, gpu.minor)))
 
     def _plan(self, held: Held, found: bytes, *more: ClaimRecord) -> dict[int, Slot]:
         own, node = self._holders.granted(held), self._node

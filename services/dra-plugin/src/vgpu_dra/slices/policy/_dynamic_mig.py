@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from vgpu_dra.rules import _MEDIA_SUFFIX, OfferRules, _MigRules
+from vgpu_dra.rules import MEDIA_SUFFIX, MigRules, OfferRules
 from vgpu_dra.slices.policy.features import Features
 from vgpu_dra.slices.policy.slice_documents import Document
 from vgpu_gpus._setup.placements import MigPlacement
@@ -18,7 +18,7 @@ from vgpu_gpus.health.taints import Taint, TaintEffect, Taints, join, keeping_aw
 from vgpu_gpus.inventory import CHOOSE_AGAIN, Gpu, Inventory, MigDevice
 from vgpu_gpus.owners import Owner
 from vgpu_kube.allocation import Allocation
-from vgpu_kube.mig import _is_placement
+from vgpu_kube.mig import is_placement
 from vgpu_state import driver
 from vgpu_state.errors import PreconditionFailed
 from vgpu_state.ids import DeviceName, shown
@@ -26,8 +26,8 @@ from vgpu_state.ids import DeviceName, shown
 MIG_MANAGER_LABEL = "nvidia.com/mig.config"
 # Source: mig-parted, deployments/systemd/config-default.yaml. The name of any other layout does not show what it contains.
 _LAYOUTS_WITHOUT_INSTANCES = ("", "all-enabled", "all-disabled")
-_RETIRED = Taint(key=driver._MIG_RETIRED_TAINT, value="", effect=TaintEffect.NO_SCHEDULE)
-_BLOCKED = Taint(key=driver._MIG_BLOCKED_TAINT, value="", effect=TaintEffect.NO_SCHEDULE)
+_RETIRED = Taint(key=driver.MIG_RETIRED_TAINT, value="", effect=TaintEffect.NO_SCHEDULE)
+_BLOCKED = Taint(key=driver.MIG_BLOCKED_TAINT, value="", effect=TaintEffect.NO_SCHEDULE)
 _PAGE = "docs/operate/mig.md"
 
 
@@ -42,7 +42,7 @@ class Entry:
 
     @property
     def has_media_engines(self) -> bool:
-        return self.shape.profile.endswith(_MEDIA_SUFFIX)
+        return self.shape.profile.endswith(MEDIA_SUFFIX)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,7 +53,7 @@ class Obstacle:
     message: str
 
 
-def plan_entries(gpu: Gpu, *, rules: _MigRules, taints: Taints, used: Collection[DeviceName]) -> tuple[Entry, ...]:
+def plan_entries(gpu: Gpu, *, rules: MigRules, taints: Taints, used: Collection[DeviceName]) -> tuple[Entry, ...]:
     """The devices of the GPU's MIG slice, in the order in which the scheduler should try them. Empty if the GPU is static.
 
     The scheduler takes the first fit. So the smallest profile comes first, and the highest start: the large profiles can only
@@ -74,7 +74,7 @@ def plan_entries(gpu: Gpu, *, rules: _MigRules, taints: Taints, used: Collection
 def find_obstacle(inventory: Inventory, *, rules: OfferRules, features: Features, layout: str) -> Obstacle | None:
     """Why the node must stay static. `layout` is the value of MIG Manager's label. None also if the pool is static."""
     gpus = _mig_gpus(inventory, rules)
-    if not rules._mig.is_dynamic or not (gpus or rules._mig.is_set_by_pool):
+    if not rules.mig.is_dynamic or not (gpus or rules.mig.is_set_by_pool):
         return None
     if not (features.has_counters and features.has_taints):
         return _obstacle(
@@ -89,7 +89,7 @@ def find_obstacle(inventory: Inventory, *, rules: OfferRules, features: Features
 
 def find_gap(inventory: Inventory, *, rules: OfferRules) -> Obstacle | None:
     """Which requested placements a dynamic node lacks. It publishes the others."""
-    gpus, mig = _mig_gpus(inventory, rules), rules._mig
+    gpus, mig = _mig_gpus(inventory, rules), rules.mig
     if not mig.is_dynamic or not (gpus or mig.is_set_by_pool):
         return None
     if not gpus:
@@ -128,12 +128,12 @@ def check_claim(allocation: Allocation, inventory: Inventory, *, layout: str) ->
 def placement_names(specs: Sequence[Document]) -> frozenset[DeviceName]:
     """The placements in these specs of ResourceSlices."""
     devices = (device for spec in specs for device in spec.get("devices") or ())
-    return frozenset(device["name"] for device in devices if _is_placement(device.get("attributes") or {}))
+    return frozenset(device["name"] for device in devices if is_placement(device.get("attributes") or {}))
 
 
-def _placement_entry(gpu: Gpu, placement: MigPlacement, rules: _MigRules, taints: Taints) -> Entry:
+def _placement_entry(gpu: Gpu, placement: MigPlacement, rules: MigRules, taints: Taints) -> Entry:
     is_retired = not rules.offers(placement.profile)
-    blocked = () if gpu.blocked_slices.isdisjoint(placement._slices) else (_BLOCKED,)
+    blocked = () if gpu.blocked_slices.isdisjoint(placement.slices) else (_BLOCKED,)
     found = (*_health(gpu, placement, taints), *blocked, *((_RETIRED,) if is_retired else ()))
     return Entry(name=gpu.mig_device(placement), shape=placement, taints=found, is_retired=is_retired)
 
@@ -147,7 +147,7 @@ def _health(gpu: Gpu, shape: MigPlacement, taints: Taints) -> tuple[Taint, ...]:
     for mig in gpu.mig_devices:
         if gpu.mig_device(mig) == gpu.mig_device(shape):
             groups.append(taints.get(mig.uuid, ()))
-        elif not set(mig._slices).isdisjoint(shape._slices):
+        elif not set(mig.slices).isdisjoint(shape.slices):
             groups.append(keeping_away(taints.get(mig.uuid, ())))
     return join(*groups)
 

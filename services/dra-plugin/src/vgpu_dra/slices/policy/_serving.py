@@ -31,14 +31,14 @@ def why_not_serving(published: Offer | None, services: Services, node: NodeObjec
         return f"dra-plugin is not ready: {services.unready}"
     if published is None:
         return "the ResourceSlices are not published; see dra-plugin's log"
-    devices = [device for group in published.gpus for device in group if device["name"] not in driver._NOT_GPUS]
+    devices = [device for group in published.gpus for device in group if device["name"] not in driver.NOT_GPUS]
     allocatable = [device for device in devices if not _blocking_taints(device)]
     shares = [device for device in allocatable if names_share(device["name"])]
-    if published._lacks_limits or (shares and services.limits_fault):
+    if published.lacks_limits or (shares and services.limits_fault):
         return services.limits_fault or f"GPU shares have the taint {driver.NAME}/limits-not-kept"
-    if published._has_plugin_gpus and not node.gpu_resources:
+    if published.has_plugin_gpus and not node.gpu_resources:
         return "device-plugin has not advertised its GPUs; see its log"
-    if not allocatable and (devices or not published._has_plugin_gpus):
+    if not allocatable and (devices or not published.has_plugin_gpus):
         return f"no device is allocatable: {_why_unallocatable(devices, published.withheld)}"
     return _missing_service(shares, services)
 

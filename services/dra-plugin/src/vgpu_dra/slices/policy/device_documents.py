@@ -74,9 +74,9 @@ def whole(gpu: Gpu, inventory: Inventory) -> Document:
     }
 
 
-def _admin() -> Document:
+def admin() -> Document:
     """The device for admin access to all GPUs. It has no counters, because the scheduler charges them to admin requests too."""
-    return {"name": driver._ADMIN_DEVICE, "attributes": {"type": {"string": driver._ADMIN_DEVICE}}}
+    return {"name": driver.ADMIN_DEVICE, "attributes": {"type": {"string": driver.ADMIN_DEVICE}}}
 
 
 def mig(device: MigPlacement, gpu: Gpu, inventory: Inventory) -> Document:
@@ -85,7 +85,7 @@ def mig(device: MigPlacement, gpu: Gpu, inventory: Inventory) -> Document:
     A placement has an empty `uuid`: without the attribute, a selector on it would abort the allocation. It has no memorySlice
     capacities, which would enlarge each of a node's many placements and repeat its counters.
     """
-    uuid, slices = (device.uuid, device._slices) if isinstance(device, MigDevice) else ("", ())
+    uuid, slices = (device.uuid, device.slices) if isinstance(device, MigDevice) else ("", ())
     counts = {
         "multiprocessors": device.multiprocessors,
         "copyEngines": device.copy_engines,

@@ -36,20 +36,20 @@ class Offer:
     `gpus` has the devices of each GPU, in the order in which the scheduler should try them. A pool of one kind has them all in
     one group. `counter_sets` has what each GPU has to give; every device consumes a part of it. `withheld` has a sentence for
     each device that exists but is not offered. `switching_to` is set while the other kind is being closed on all GPUs.
-    `_lacks_limits`: shares are tainted or withheld because they would not be limited. `_has_plugin_gpus`: device-plugin has GPUs.
+    `lacks_limits`: shares are tainted or withheld because they would not be limited. `has_plugin_gpus`: device-plugin has GPUs.
 
-    A GPU with MIG placements has its devices in a group of their own, after all others. `_placements` are those that new claims
-    may get, and `_retired_placements` those that are only published because claims may hold them.
+    A GPU with MIG placements has its devices in a group of their own, after all others. `placements` are those that new claims
+    may get, and `retired_placements` those that are only published because claims may hold them.
     """
 
     gpus: tuple[tuple[Document, ...], ...]
     counter_sets: tuple[Document, ...]
     withheld: tuple[str, ...]
     switching_to: DeviceKind | None = None
-    _lacks_limits: bool = False
-    _has_plugin_gpus: bool = False
-    _placements: frozenset[DeviceName] = frozenset()
-    _retired_placements: frozenset[DeviceName] = frozenset()
+    lacks_limits: bool = False
+    has_plugin_gpus: bool = False
+    placements: frozenset[DeviceName] = frozenset()
+    retired_placements: frozenset[DeviceName] = frozenset()
 
     @property
     def device_count(self) -> int:
@@ -106,8 +106,8 @@ def offer(
         counter_sets=tuple(counter_sets),
         withheld=tuple(withheld),
         switching_to=kinds.single_kind(rules, features) if rules.is_switching else None,
-        _lacks_limits=lacks_limits,
-        _has_plugin_gpus=any(rules.owners.owner_of(gpu) is Owner.DEVICE_PLUGIN for gpu in inventory.gpus),
+        lacks_limits=lacks_limits,
+        has_plugin_gpus=any(rules.owners.owner_of(gpu) is Owner.DEVICE_PLUGIN for gpu in inventory.gpus),
     )
     return _with_mig_slices(offered, dynamic, inventory, features)
 
@@ -117,7 +117,7 @@ def _dynamic_gpus(inventory: Inventory, rules: OfferRules, features: Features, t
     if not (features.has_counters and features.has_taints):
         return {}
     ours = (gpu for gpu in inventory.gpus if rules.owners.owner_of(gpu) is Owner.DRA_PLUGIN)
-    return {gpu: found for gpu in ours if (found := _dynamic_mig.plan_entries(gpu, rules=rules._mig, taints=taints, used=used))}
+    return {gpu: found for gpu in ours if (found := _dynamic_mig.plan_entries(gpu, rules=rules.mig, taints=taints, used=used))}
 
 
 def _with_mig_slices(offered: Offer, dynamic: _MigSlices, inventory: Inventory, features: Features) -> Offer:
@@ -125,21 +125,19 @@ def _with_mig_slices(offered: Offer, dynamic: _MigSlices, inventory: Inventory, 
 
     def document(gpu: Gpu, entry: _dynamic_mig.Entry) -> Document:
         shape = entry.shape
-        price = _counters.price(gpu, shape._slices, has_media=entry.has_media_engines)
+        price = _counters.price(gpu, shape.slices, has_media=entry.has_media_engines)
         return _tainted({**device_documents.mig(shape, gpu, inventory), **price}, entry.taints, features)
 
     groups = [tuple(document(gpu, entry) for entry in entries) for gpu, entries in dynamic.items()]
     retired = frozenset(entry.name for entries in dynamic.values() for entry in entries if entry.is_retired)
     placements = _dynamic_mig.placement_names([{"devices": group} for group in groups])
-    return replace(
-        offered, gpus=(*offered.gpus, *reversed(groups)), _placements=placements - retired, _retired_placements=retired
-    )
+    return replace(offered, gpus=(*offered.gpus, *reversed(groups)), placements=placements - retired, retired_placements=retired)
 
 
 def _admin_devices(taints: Taints, features: Features) -> tuple[Document, ...]:
     """The admin device is also for unhealthy GPUs. Only an unwritable disk closes it, because Prepare would fail."""
     of_disk = join(taint for found in taints.values() for taint in found if taint.key == driver.DISK_TAINT)
-    return (_tainted(device_documents._admin(), of_disk, features),) if features.has_taints or not of_disk else ()
+    return (_tainted(device_documents.admin(), of_disk, features),) if features.has_taints or not of_disk else ()
 
 
 def _grouped(
@@ -151,7 +149,7 @@ def _grouped(
         has_library = rules.keeps_limits and not rules.is_memory_only
         can_share = has_library and has_shares and kinds.single_kind(rules, features) is not DeviceKind.GPU
         gpus = [*gpus, (device_documents.hotplug(),) if can_share else ()]
-    if rules._has_admin_device:
+    if rules.has_admin_device:
         gpus = [*gpus, admin]
     if features.confuses_slice_devices:
         # For device N of a request, the scheduler checks the capacity of device N of the candidate's slice. So a shared device
@@ -171,7 +169,7 @@ def _devices(gpu: Gpu, inventory: Inventory, *, rules: OfferRules, forms: Forms)
         # never compete for counters. They have them all the same, so that one rule holds for every device.
         for mig in (mig for mig in gpu.mig_devices if mig.owner is None):  # the others are destroyed with their claims
             device = device_documents.mig(mig, gpu, inventory)
-            yield {**device, **_price(gpu, mig._slices, forms)}
+            yield {**device, **_price(gpu, mig.slices, forms)}
         return
     if forms.withheld:
         yield forms.withheld

@@ -42,14 +42,14 @@ class NodeObject:
     """What a Node says: its uid, and the resources by which device plugins offer GPUs there.
 
     `had_device_plugin`: there was such a plugin, even if it offers nothing now. Pods may still have its GPUs.
-    `runtime` is the `containerRuntimeVersion` that kubelet reports. `_mig_layout` is what MIG Manager's label names.
+    `runtime` is the `containerRuntimeVersion` that kubelet reports. `mig_layout` is what MIG Manager's label names.
     """
 
     uid: str
     gpu_resources: tuple[str, ...]
     had_device_plugin: bool = False
     runtime: str = ""
-    _mig_layout: str = ""
+    mig_layout: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,7 +78,7 @@ def parse_node(document: JsonObject) -> NodeObject:
         gpu_resources=tuple(name for name in known if capacity.quantity(name) > 0),
         had_device_plugin=bool(known),
         runtime=document.inner("status").inner("nodeInfo").text_or_none("containerRuntimeVersion") or "",
-        _mig_layout=labels.text_or_none(MIG_MANAGER_LABEL) or "",
+        mig_layout=labels.text_or_none(MIG_MANAGER_LABEL) or "",
     )
 
 

@@ -30,7 +30,7 @@ class Ledger(Deferrals):
 
     def put_claim(self, origin: ClaimOrigin, *, is_allocated: bool) -> None:
         self._claims[origin.name] = origin, is_allocated
-        self._add_claim(origin)
+        self.add_claim(origin)
         self._changed_claims.add(origin.name)
         self._note_owner(origin.owner)
 
@@ -39,22 +39,22 @@ class Ledger(Deferrals):
         for names in (self.charged, self.deferred, self._changed_claims):
             names.discard(origin.name)
         if origin.owner:
-            _remove(self._owned, origin.owner, origin.name)
+            _remove(self.owned, origin.owner, origin.name)
         self._note_owner(origin.owner)
 
     def put_pod(self, pod: UnscheduledPod) -> None:
-        self._add_pod(pod)
+        self.add_pod(pod)
         self._note_pod(pod)
 
     def remove_pod(self, pod: UnscheduledPod) -> None:
-        del self._pods[pod.uid]
+        del self.pods[pod.uid]
         for name in pod.claims:
-            _remove(self._users, name, pod.uid)
+            _remove(self.users, name, pod.uid)
         self._note_pod(pod)
 
     def settle(self) -> None:
         """Updates `charged` and `deferred`. Doing so at each change would be quadratic for a claim that many pods share."""
-        for name in self._changed_claims.union(*(self._owned[uid] for uid in self._changed_owners)):
+        for name in self._changed_claims.union(*(self.owned[uid] for uid in self._changed_owners)):
             origin, is_allocated = self._claims[name]
             is_deferred = not is_allocated and self.is_deferred(origin)
             (self.charged if is_deferred else self.deferred).discard(name)
@@ -66,7 +66,7 @@ class Ledger(Deferrals):
         self._note_owner(pod.uid)
 
     def _note_owner(self, uid: str) -> None:
-        if uid in self._owned:
+        if uid in self.owned:
             self._changed_owners.add(uid)
         else:
             self._changed_owners.discard(uid)
@@ -77,10 +77,10 @@ class LedgerDemands(Demands):
 
     def __init__(self, ledger: Ledger, find: Callable[[str], ObservedClaim | None]) -> None:
         super().__init__((), ())
-        self._find = find
-        self._deferrals = ledger
-        self._deferred = ledger.deferred
-        self._charged = [one for one in map(find, sorted(ledger.charged)) if one is not None]
+        self.find = find
+        self.deferrals = ledger
+        self.deferred = ledger.deferred
+        self.charged_claims = [one for one in map(find, sorted(ledger.charged)) if one is not None]
 
 
 def _remove(groups: dict[str, dict[str, _T]], group: str, key: str) -> None:

@@ -48,45 +48,43 @@ class Demands:
     """The claims of a namespace and its unscheduled pods. With None for the pods, no claim is deferred."""
 
     def __init__(self, stored: Sequence[ObservedClaim], pods: Iterable[UnscheduledPod] | None) -> None:
-        self._find: Callable[[str], ObservedClaim | None] = {one.claim.name: one for one in stored}.get
+        self.find: Callable[[str], ObservedClaim | None] = {one.claim.name: one for one in stored}.get
         self._can_defer = pods is not None
-        self._deferrals = Deferrals((one.origin for one in stored), pods or ())
+        self.deferrals = Deferrals((one.origin for one in stored), pods or ())
         pending = () if pods is None else (one for one in stored if not one.claim.is_allocated)
-        self._deferred = {one.claim.name for one in pending if self._deferrals.is_deferred(one.origin)}
-        self._charged = [one for one in stored if one.claim.name not in self._deferred]
+        self.deferred = {one.claim.name for one in pending if self.deferrals.is_deferred(one.origin)}
+        self.charged_claims = [one for one in stored if one.claim.name not in self.deferred]
 
     def charged(self) -> list[Claim]:
         """The stored claims that are not deferred. `plan_demand` raises if one of unknown size matters."""
-        return [one.claim for one in self._charged]
+        return [one.claim for one in self.charged_claims]
 
     def plan_demand(self, write: Write) -> Demand:
         """Raises NotReady if the verdict depends on a claim of unknown size."""
         demand = self._plan_allocation(write) if write.observed.claim.is_allocated else self._plan_creation(write)
-        for other in self._charged if demand.claims else ():
+        for other in self.charged_claims if demand.claims else ():
             if other.unknown and (other.claim.is_allocated or not demand.is_charged):
                 other.sized()
         return demand
 
     def _plan_allocation(self, write: Write) -> Demand:
         own = write.observed.sized()
-        names = {name for uid in write.consumers for name in self._deferrals.claims_of(uid)} - {own.name}
+        names = {name for uid in write.consumers for name in self.deferrals.claims_of(uid)} - {own.name}
         claims = (own, *(replace(one, is_allocated=True) for one in self._pending(names)))
-        return Demand(
-            claims=claims, is_charged=self._deferred.isdisjoint(one.name for one in claims), is_dry_run=write.is_dry_run
-        )
+        return Demand(claims=claims, is_charged=self.deferred.isdisjoint(one.name for one in claims), is_dry_run=write.is_dry_run)
 
     def _plan_creation(self, write: Write) -> Demand:
         origin = write.observed.origin
-        is_unused = self._can_defer and not origin.owner and self._deferrals.is_deferred(origin)
-        if is_unused or self._deferrals.is_gated(origin):
+        is_unused = self._can_defer and not origin.owner and self.deferrals.is_deferred(origin)
+        if is_unused or self.deferrals.is_gated(origin):
             return Demand(claims=())
-        siblings = self._pending((self._deferrals.claims_of(origin.owner) & self._deferred) - {origin.name})
+        siblings = self._pending((self.deferrals.claims_of(origin.owner) & self.deferred) - {origin.name})
         if write.observed.takes_nothing and not siblings:
             return Demand(claims=())
         return Demand(claims=(write.observed.sized(), *siblings), is_dry_run=write.is_dry_run)
 
     def _pending(self, names: Iterable[str]) -> list[Claim]:
-        found = (one.sized() for one in map(self._find, sorted(names)) if one is not None)
+        found = (one.sized() for one in map(self.find, sorted(names)) if one is not None)
         return [one for one in found if not one.is_allocated and one.amount != Amount()]
 
 

@@ -39,7 +39,7 @@ def explain_failure(namespace: str, cause: Exception) -> str:
     return f"the GPU budget of namespace {namespace} cannot be evaluated: {cause}"
 
 
-def _for_extension(refusals: tuple[str, ...]) -> tuple[str, ...]:
+def for_extension(refusals: tuple[str, ...]) -> tuple[str, ...]:
     """Keeps the user from passing the amount of the advice to `kubectl vgpu resize`, which would shrink the container."""
     return (*refusals, _OF_EXTENSION) if any(_AT_MOST in one for one in refusals) else refusals
 

@@ -9,7 +9,7 @@ from vgpu_kube.pods._short_form import generated_templates
 from vgpu_kube.pods.legacy_names import HAMI, HAMI_SCHEDULER
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Document
-from vgpu_webhook.old_names.policy.node_choice import _pin_key, _pin_record, _unpinned, pinned_by_affinity
+from vgpu_webhook.old_names.policy.node_choice import pin_key, pin_record, pinned_by_affinity, unpinned
 from vgpu_webhook.old_names.policy.pod_changes import Circumstances, plan_changes
 from vgpu_webhook.old_names.policy.pod_edits import KINDS, MARK, recorded_limits
 
@@ -23,9 +23,9 @@ def rescheduled(pod: Document, mark: str = MARK) -> Document:
     spec, annotations = pod["spec"], dict(pod["metadata"].get("annotations") or {})
     if not generated_templates(spec) or not (spec.get("nodeName") or _has_lost_node_name(pod, mark)):
         return pod
-    if node := annotations.pop(_pin_key(mark), None):
-        spec = _unpinned(spec, node)
-    metadata = {**pod["metadata"], "annotations": annotations | _pin_record(spec, mark)}
+    if node := annotations.pop(pin_key(mark), None):
+        spec = unpinned(spec, node)
+    metadata = {**pod["metadata"], "annotations": annotations | pin_record(spec, mark)}
     return {**pod, "metadata": metadata, "spec": pinned_by_affinity(spec)}
 
 
@@ -62,7 +62,7 @@ def _has_lost_node_name(pod: Document, mark: str) -> bool:
     """
     sent = (one.get("fieldsV1") or {} for one in pod["metadata"].get("managedFields") or ())
     return any(
-        f"f:{_pin_key(mark)}" in one.get("f:metadata", {}).get("f:annotations", ()) and "f:nodeName" not in one.get("f:spec", ())
+        f"f:{pin_key(mark)}" in one.get("f:metadata", {}).get("f:annotations", ()) and "f:nodeName" not in one.get("f:spec", ())
         for one in sent
     )
 

@@ -10,7 +10,13 @@ from vgpu_kube.scheduling._defects import PAGE, SchedulerDefect
 from vgpu_state import driver
 from vgpu_webhook.admission import Document
 from vgpu_webhook.old_names.policy.asks import Ask
-from vgpu_webhook.old_names.policy.claim_templates import _MOST_WISHES, _request, _wishes, claim_spec, explain_sizes
+from vgpu_webhook.old_names.policy.claim_templates import (
+    MAX_ALTERNATIVES,
+    build_request,
+    claim_spec,
+    explain_sizes,
+    list_alternatives,
+)
 from vgpu_webhook.old_names.policy.placement import Placement
 
 _DOMAIN, _, _NAME = NUMA_NODE.partition("/")
@@ -31,8 +37,8 @@ def safe_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int], def
     spec = claim_spec(ask, replace(plain, same=None), gpu_memories)
     if placement.same:
         # Unlike a constraint, a selector rejects a GPU before it gets counters. No two alternatives have a GPU in common.
-        wishes = _wishes(ask, plain, gpu_memories)[-_MOST_WISHES:]
-        request = _request([_on_numa_node(wish, node) for node in range(_MOST_WISHES // len(wishes)) for wish in wishes])
+        wishes = list_alternatives(ask, plain, gpu_memories)[-MAX_ALTERNATIVES:]
+        request = build_request([_on_numa_node(wish, node) for node in range(MAX_ALTERNATIVES // len(wishes)) for wish in wishes])
         return {"devices": {**spec["devices"], "requests": [request]}}
     return spec
 
@@ -47,10 +53,10 @@ def explain_spec(
     yield from explain_sizes(ask, replace(placement, preferably_same=None), gpu_memories)
     if placement.preferably_same and not placement.same:
         yield f"the topology preference is ignored, because this cluster's scheduler would mishandle it: {PAGE}"
-    sizes = min(len(_wishes(ask, placement, gpu_memories)), _MOST_WISHES)
+    sizes = min(len(list_alternatives(ask, placement, gpu_memories)), MAX_ALTERNATIVES)
     if placement.same and sizes > 1 and SchedulerDefect.REPEATS_GPUS not in defects:
         yield (
-            f"with a memory percentage, this cluster's scheduler can use only NUMA nodes below {_MOST_WISHES // sizes}; specify "
+            f"with a memory percentage, this cluster's scheduler can use only NUMA nodes below {MAX_ALTERNATIVES // sizes}; specify "
             f"the amount in MiB: {PAGE}"
         )
 

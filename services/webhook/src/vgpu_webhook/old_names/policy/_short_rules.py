@@ -19,7 +19,7 @@ from vgpu_webhook.admission import Document
 from vgpu_webhook.old_names.policy import pod_edits
 from vgpu_webhook.old_names.policy.asks import WHOLE_PERCENT, Ask, limits_of
 from vgpu_webhook.old_names.policy.init_claims import User
-from vgpu_webhook.old_names.policy.placement import _CHOOSING, Placement, _of_policy
+from vgpu_webhook.old_names.policy.placement import CHOOSING, Placement, of_policy
 from vgpu_webhook.old_names.policy.settings import DEFAULTS, MOST_MEMORY_MIB, Settings
 
 SETTINGS = Settings(mark=MARK, split_count=WHOLE_PERCENT // DEFAULT_CORES_PERCENT)
@@ -89,7 +89,7 @@ def read_ask(container: JsonObject) -> Ask | None:
 def read_placement(metadata: JsonObject) -> Placement:
     """Of the pod's annotations, only the compute policy applies. `vgpu_webhook._metadata` warns about an invalid one."""
     policy, _ = read_policy(metadata)
-    return Placement(policy=policy, remarks=tuple(_of_policy(policy)))
+    return Placement(policy=policy, remarks=tuple(of_policy(policy)))
 
 
 def explain_zero(container: JsonObject) -> Iterator[str]:
@@ -103,7 +103,7 @@ def explain_zero(container: JsonObject) -> Iterator[str]:
 def explain_annotations(metadata: JsonObject, users: Sequence[User]) -> Iterator[str]:
     """Warnings for the annotations that these containers ignore."""
     for key, value in metadata.inner("annotations").doc.items() if users else ():
-        if key in _CHOOSING:
+        if key in CHOOSING:
             yield f"annotation {key} does not apply to {MEMORY}; use a nodeSelector, or a claim: docs/use/claims.md"
         elif key.endswith(POLICY_ANNOTATION) and value == ComputePolicy.FIXED:
             for user in users:

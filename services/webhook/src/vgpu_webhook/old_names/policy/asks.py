@@ -96,7 +96,7 @@ def means_hami(containers: Iterable[JsonObject], annotations: Collection[str], s
 def names_in(container: JsonObject, *, is_for_hami: bool, settings: Settings = DEFAULTS) -> Names | None:
     """The names by which the container asks for GPUs. None if it asks for none, or by names that others serve as well."""
     asked = limits_of(container).doc.keys()
-    if settings._is_short_form:
+    if settings.is_short_form:
         return _short_form.NAMES if _short_form.NAMES.all & asked else None
     if settings.vgpu_manager.all & asked:
         return settings.vgpu_manager

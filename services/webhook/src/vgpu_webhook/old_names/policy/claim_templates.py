@@ -28,7 +28,7 @@ from vgpu_webhook.old_names.policy.placement import Placement
 _REQUEST = "vgpu"
 _MIB = 1 << 20
 _MEMORY = f"device.capacity['{driver.NAME}'].memory"
-_MOST_WISHES = 8  # the API's limit for `firstAvailable`
+MAX_ALTERNATIVES = 8  # the API's limit for `firstAvailable`
 
 
 def claim_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int]) -> Document:
@@ -37,9 +37,9 @@ def claim_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int]) ->
     Raises:
         MalformedInput: the container asks for a percentage of the memory, and no GPU can give it.
     """
-    wishes = _wishes(ask, placement, gpu_memories)[-_most_sizes(ask, placement) :]
+    wishes = list_alternatives(ask, placement, gpu_memories)[-_most_sizes(ask, placement) :]
     if ask.count == 1:
-        return {"devices": {"requests": [_request(wishes)]}}
+        return {"devices": {"requests": [build_request(wishes)]}}
     constraints: list[Document] = []
     if placement.same:
         constraints.append({"requests": [_REQUEST], "matchAttribute": placement.same})
@@ -51,12 +51,12 @@ def claim_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int]) ->
     # This must come last, or older schedulers can allocate one GPU twice: see `vgpu_kube.requests.topology.with_preferences`.
     if not placement.is_mig:  # MIG devices are distinct anyway, and those that are created on demand all have an empty UUID
         constraints.append({"requests": [_REQUEST], "distinctAttribute": f"{driver.NAME}/uuid"})
-    return {"devices": {"requests": [_request(wishes * (len(preferred) + 1))], "constraints": constraints}}
+    return {"devices": {"requests": [build_request(wishes * (len(preferred) + 1))], "constraints": constraints}}
 
 
 def explain_sizes(ask: Ask, placement: Placement, gpu_memories: Collection[int]) -> Iterator[str]:
     """A warning if `claim_spec` has no room for an alternative for each size of GPU."""
-    if len(_wishes(ask, placement, gpu_memories)) > (most := _most_sizes(ask, placement)):
+    if len(list_alternatives(ask, placement, gpu_memories)) > (most := _most_sizes(ask, placement)):
         yield f"a memory percentage can use only the {most} largest GPU sizes of this cluster; specify the amount in MiB"
 
 
@@ -75,7 +75,7 @@ def claim_template(spec: Document, policy: ComputePolicy, *, namespace: str, day
 
 
 def _most_sizes(ask: Ask, placement: Placement) -> int:
-    return _MOST_WISHES // (len(_preferred(ask, placement)) + 1)
+    return MAX_ALTERNATIVES // (len(_preferred(ask, placement)) + 1)
 
 
 def _preferred(ask: Ask, placement: Placement) -> tuple[str, ...]:
@@ -85,7 +85,7 @@ def _preferred(ask: Ask, placement: Placement) -> tuple[str, ...]:
     return (NVLINK_GROUP, placement.preferably_same) if placement.prefers_nvlink else (placement.preferably_same,)
 
 
-def _request(wishes: Sequence[Document]) -> Document:
+def build_request(wishes: Sequence[Document]) -> Document:
     if len(wishes) == 1:
         return {"name": _REQUEST, "exactly": wishes[0]}
     return {"name": _REQUEST, "firstAvailable": [{"name": _wish_name(i), **wish} for i, wish in enumerate(wishes)]}
@@ -95,7 +95,7 @@ def _wish_name(position: int) -> str:
     return f"wish-{position}"
 
 
-def _wishes(ask: Ask, placement: Placement, gpu_memories: Collection[int]) -> list[Document]:
+def list_alternatives(ask: Ask, placement: Placement, gpu_memories: Collection[int]) -> list[Document]:
     """The request, or its alternatives: a percentage of the memory is another amount on each size of GPU."""
     if ask.memory_percent is None:
         return [_wish(ask, placement, ask.memory_bytes, ())]

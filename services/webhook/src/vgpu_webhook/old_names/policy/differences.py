@@ -45,7 +45,7 @@ def explain_scheduling(spec: Document) -> Iterator[str]:
 
 def explain_node_choice(written: Document, converted: Document) -> Iterator[str]:
     """Warnings for the node constraints that the conversion of a pod spec has replaced or removed."""
-    yield from _of_node_name(written, converted)
+    yield from of_node_name(written, converted)
     for label in sorted(legacy_labels(written)):
         yield f"the requirement for the node label {label} is removed, because migrated nodes do not have that label"
 
@@ -71,7 +71,7 @@ def explain_limit_range(limit_range: Document, removed: Collection[str]) -> Iter
             )
 
 
-def _of_node_name(written: Document, converted: Document) -> Iterator[str]:
+def of_node_name(written: Document, converted: Document) -> Iterator[str]:
     if (node := written.get("nodeName")) and not converted.get("nodeName"):
         yield f"nodeName {node} becomes a node affinity, so a cordon or an untolerated taint keeps the pod Pending"
 

@@ -46,7 +46,7 @@ def repaired(pod: Document, settings: Settings, defaults: Defaults) -> Document:
 def explain_repair(pod: Document, after: Document, settings: Settings) -> Iterator[str]:
     """A warning for each container that gets a share only because the client has sent the annotation."""
     root = JsonObject(doc=pod)
-    before, now = (pod_edits._asked(JsonObject(doc=one), settings) for one in (pod, after))
+    before, now = (pod_edits.read_amounts(JsonObject(doc=one), settings) for one in (pod, after))
     for name in sorted(_without_claim(root, settings)) if _is_copy(pod, settings.mark) else ():
         if before.get(name) != now.get(name):
             yield f"container {name} gets the share in the annotation {settings.mark}; if it needs none, remove the annotation"
@@ -77,7 +77,7 @@ def _records(pod: JsonObject, settings: Settings) -> Mapping[str, Document]:
 
 
 def _is_share(limits: Document, settings: Settings) -> bool:
-    if settings._is_short_form:
+    if settings.is_short_form:
         return _short_form.is_share(limits)
     container = JsonObject(doc={"resources": {"limits": limits}})
     if not (names := asks.names_in(container, is_for_hami=True, settings=settings)):
@@ -116,7 +116,7 @@ def _is_copy(pod: Document, mark: str) -> bool:
 def _rewritten(pod: Document, records: Mapping[str, Document], settings: Settings, defaults: Defaults) -> set[str]:
     """The containers of a copy that have limits of their own. These replace the copied record."""
     root = JsonObject(doc=pod)
-    asked = pod_edits._asked(root, settings) if _is_copy(pod, settings.mark) else {}
+    asked = pod_edits.read_amounts(root, settings) if _is_copy(pod, settings.mark) else {}
     return {
         who
         for who in asked.keys() - pod_edits.converted_limits(root, settings.mark).keys()

@@ -53,18 +53,18 @@ def legacy_labels(spec: Document) -> set[str]:
     return selected | {one["key"] for term in _terms(spec) for one in term.get("matchExpressions", ()) if _is_legacy(one)}
 
 
-def _pin_key(mark: str) -> str:
+def pin_key(mark: str) -> str:
     return _PINNED_SHORT_FORM if mark == _short_form.MARK else _PINNED
 
 
-def _pin_record(spec: Document, mark: str) -> dict[str, str]:
+def pin_record(spec: Document, mark: str) -> dict[str, str]:
     """The annotation that tells the affinity of `pinned_by_affinity` from one that the pod's author wrote."""
     node = spec.get("nodeName")
     is_ours = node and not any(_name_is(node) in term.get("matchFields", ()) for term in _terms(spec))
-    return {_pin_key(mark): spec["nodeName"]} if is_ours else {}
+    return {pin_key(mark): spec["nodeName"]} if is_ours else {}
 
 
-def _unpinned(spec: Document, node: str) -> dict[str, Any]:
+def unpinned(spec: Document, node: str) -> dict[str, Any]:
     fields = ([one for one in term.get("matchFields", ()) if one != _name_is(node)] for term in _terms(spec))
     terms = [
         {key: value for key, value in {**term, "matchFields": kept}.items() if value}

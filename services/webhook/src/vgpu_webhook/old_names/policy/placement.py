@@ -36,7 +36,7 @@ _EXCLUDING = {
 _EXACT = ("nvidia.com/use-gpuuuid", "nvidia.com/nouse-gpuuuid")  # HAMi compares whole UUIDs
 _TOPOLOGY, _NUMA_BIND = "nvidia.com/device-topology-mode", "nvidia.com/numa-bind"
 _MEMORY, _MODE = "nvidia.com/memory-scheduler-policy", "nvidia.com/vgpu-mode"
-_CHOOSING = frozenset((*_INCLUDING, *_EXCLUDING, _TOPOLOGY, _NUMA_BIND, _MEMORY, _MODE))
+CHOOSING = frozenset((*_INCLUDING, *_EXCLUDING, _TOPOLOGY, _NUMA_BIND, _MEMORY, _MODE))
 _STUCK = "nvidia.com/stuck-grace-period"
 _NODE_POLICIES = ("nvidia.com/node-scheduler-policy", "hami.io/node-scheduler-policy")
 _GPU_POLICY, _TOPOLOGY_AWARE = "hami.io/gpu-scheduler-policy", "topology-aware"
@@ -91,7 +91,7 @@ def read_placement(metadata: JsonObject, domain: str = DEFAULT_DOMAIN, *, has_pa
         remarks=(
             *remarks,
             *(f"annotation {written.get(name, name)}{text}" for name, text in differences),
-            *_of_policy(policy),
+            *of_policy(policy),
         ),
     )
 
@@ -149,6 +149,6 @@ def _differences(said: Mapping[str, str]) -> Iterator[tuple[str, str]]:
         yield _STUCK, " has no effect: it configures vgpu-manager's scheduler"
 
 
-def _of_policy(policy: ComputePolicy) -> Iterator[str]:
+def of_policy(policy: ComputePolicy) -> Iterator[str]:
     if policy is ComputePolicy.NONE:
         yield "the compute policy none becomes balance: the container may use idle compute"

@@ -18,7 +18,7 @@ from vgpu_webhook.old_names.policy import _safe_claims, _short_rules, difference
 from vgpu_webhook.old_names.policy.asks import Ask, limits_of, policy_of, read_ask
 from vgpu_webhook.old_names.policy.claim_templates import claim_template
 from vgpu_webhook.old_names.policy.init_claims import Claim, User, explain_claim, plan_claims
-from vgpu_webhook.old_names.policy.node_choice import _pin_record, pinned_by_affinity
+from vgpu_webhook.old_names.policy.node_choice import pin_record, pinned_by_affinity
 from vgpu_webhook.old_names.policy.placement import Placement, read_placement
 from vgpu_webhook.old_names.policy.pod_edits import KINDS
 from vgpu_webhook.old_names.policy.settings import DEFAULTS, MOST_MEMORY_MIB, Settings
@@ -64,7 +64,7 @@ def plan_changes(pod: Document, namespace: str, given: Circumstances) -> Changes
     """
     root, settings = JsonObject(doc=pod), given.settings
     metadata, asking = root.inner("metadata"), pod_edits.find_asking(root, settings)
-    if settings._is_short_form:
+    if settings.is_short_form:
         _short_rules.check_pod(root, given.class_resources)
         placement = _short_rules.read_placement(metadata)
     else:
@@ -81,7 +81,7 @@ def plan_changes(pod: Document, namespace: str, given: Circumstances) -> Changes
     remarks = [*placement.remarks, *_of_pod(root, spec, new, users, settings), *_of_converted(asking, converted)]
     limits = {container.text("name"): limits_of(container).doc for container, _ in asking}
     for claim in claims:
-        remarks += (*explain_claim(claim), *(() if settings._is_short_form else _of_cores(claim, placement)))
+        remarks += (*explain_claim(claim), *(() if settings.is_short_form else _of_cores(claim, placement)))
         remarks += _safe_claims.explain_spec(claim.ask, placement, given.gpu_memories, given.scheduler_defects)
     return Changes(
         templates=tuple({one["metadata"]["name"]: one for one in templates}.values()),
@@ -92,7 +92,7 @@ def plan_changes(pod: Document, namespace: str, given: Circumstances) -> Changes
                 "annotations",
                 {
                     settings.mark: pod_edits.asked_text(root, settings),
-                    **(_pin_record(pod["spec"], settings.mark) if claims else {}),
+                    **(pin_record(pod["spec"], settings.mark) if claims else {}),
                 },
             ),
             {"op": "replace", "path": "/spec", "value": spec},
@@ -108,7 +108,7 @@ def plan_changes(pod: Document, namespace: str, given: Circumstances) -> Changes
 
 def _users(asking: _Asking, placement: Placement, given: Circumstances) -> Iterator[User]:
     for position, (container, names) in enumerate(asking):
-        if given.settings._is_short_form:
+        if given.settings.is_short_form:
             ask, asked = _short_rules.read_ask(container), placement.policy
         else:
             ask = read_ask(container, names, mib=given.unit_mib, settings=given.settings)
@@ -165,10 +165,10 @@ def _with_claim(container: Document, claim: str | None) -> Document:
 def _of_pod(pod: JsonObject, converted: Document, asking: _Asking, users: Sequence[User], settings: Settings) -> Iterator[str]:
     """The short form has no earlier meaning from which the result could differ."""
     written = pod.inner("spec").doc
-    if settings._is_short_form:
+    if settings.is_short_form:
         yield from chain.from_iterable(_short_rules.explain_zero(container) for container, _ in asking)
         yield from _short_rules.explain_annotations(pod.inner("metadata"), users)
-        yield from differences._of_node_name(written, converted)
+        yield from differences.of_node_name(written, converted)
     else:
         yield from _of_containers(asking, users, settings)
         yield from differences.explain_scheduling(converted)

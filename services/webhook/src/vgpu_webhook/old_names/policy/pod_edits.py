@@ -12,7 +12,7 @@ from vgpu_kube.pods.legacy_names import HAMI_SCHEDULER, LEGACY_SCHEDULERS, Names
 from vgpu_state.claims import ContainerKind
 from vgpu_webhook.admission import Document
 from vgpu_webhook.old_names.policy.asks import limits_of, means_hami, names_in
-from vgpu_webhook.old_names.policy.node_choice import _pin_key, pinned_by_affinity, without_legacy_labels
+from vgpu_webhook.old_names.policy.node_choice import pin_key, pinned_by_affinity, without_legacy_labels
 from vgpu_webhook.old_names.policy.settings import DEFAULTS, Settings
 
 MARK = DEFAULTS.mark
@@ -85,7 +85,7 @@ def converted_limits(pod: JsonObject, mark: str = MARK) -> Mapping[str, Document
 
 def asked_text(pod: JsonObject, settings: Settings = DEFAULTS) -> str:
     """What the containers of the pod ask for by old names."""
-    asked = {**_asked(pod, settings), **converted_limits(pod, settings.mark)}
+    asked = {**read_amounts(pod, settings), **converted_limits(pod, settings.mark)}
     return json.dumps({name: limits for name, limits in asked.items() if limits}, sort_keys=True)
 
 
@@ -94,7 +94,7 @@ def added_limits(pod: JsonObject, stored: JsonObject, settings: Settings) -> Map
     before = limits_by_container(stored)
     return {
         who: {name: amount for name, amount in limits.items() if not amount == "0" == before.get(who, {}).get(name)}
-        for who, limits in _asked(pod, settings).items()
+        for who, limits in read_amounts(pod, settings).items()
     }
 
 
@@ -103,7 +103,7 @@ def spec_without_old_names(pod: JsonObject, settings: Settings = DEFAULTS) -> di
     names = {container.text("name"): names for container, names in find_asking(pod, settings)}
     spec = pod.inner("spec")
     containers = {kind: [_without(one, names.get(one["name"])) for one in spec.doc[kind]] for kind in KINDS if spec.has(kind)}
-    if settings._is_short_form:  # its author means the node labels and the scheduler
+    if settings.is_short_form:  # its author means the node labels and the scheduler
         return {**spec.doc, **containers}
     return {
         **without_legacy_labels(spec.doc),
@@ -160,7 +160,7 @@ def _with_plugin_changes(spec: Document, pod: JsonObject, stored: JsonObject, se
 def _lost_marks(pod: JsonObject, stored: JsonObject, mark: str) -> Iterator[Document]:
     for field in ("labels", "annotations"):
         now, before = (one.inner("metadata").inner(field).doc for one in (pod, stored))
-        if lost := {key: before[key] for key in (mark, _pin_key(mark)) if key in before and key not in now}:
+        if lost := {key: before[key] for key in (mark, pin_key(mark)) if key in before and key not in now}:
             yield {"op": "add", "path": f"/metadata/{field}", "value": {**now, **lost}}
 
 
@@ -183,7 +183,7 @@ def _with_claims_of(old: Document, spec: Document) -> Document:
     return completed({**spec, **containers}, old, "resourceClaims")
 
 
-def _asked(pod: JsonObject, settings: Settings) -> Mapping[str, Document]:
+def read_amounts(pod: JsonObject, settings: Settings) -> Mapping[str, Document]:
     return {
         container.text("name"): {name: str(amount) for name, amount in limits_of(container).doc.items() if name in names.all}
         for container, names in find_asking(pod, settings)

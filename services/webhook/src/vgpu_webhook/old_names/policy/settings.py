@@ -59,10 +59,10 @@ class Settings:
 
     @property
     def resources(self) -> frozenset[str]:
-        return _short_form.NAMES.all if self._is_short_form else self.hami.all | self.vgpu_manager.all
+        return _short_form.NAMES.all if self.is_short_form else self.hami.all | self.vgpu_manager.all
 
     @property
-    def _is_short_form(self) -> bool:
+    def is_short_form(self) -> bool:
         return self.mark == _short_form.MARK
 
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiAway, ApiRefused
-from vgpu_webhook.admission import Answer, Document, Review, _is_from_control_plane
+from vgpu_webhook.admission import Answer, Document, Review, is_from_control_plane
 from vgpu_webhook.cluster.batches import Batches
 from vgpu_webhook.cluster.leases import Leases
 from vgpu_webhook.old_names.quota.policy._retries import controller_of, plan_attempt
@@ -33,7 +33,7 @@ class QuotaJudge:
         self._usage = usage
         self._status = status
         self._clock = clock or (lambda: api.now().timestamp())
-        is_short_form = usage.accounting.settings._is_short_form
+        is_short_form = usage.accounting.settings.is_short_form
         prefix = "short-form-quota" if is_short_form else "legacy-quota"
         self._leases = Leases(api, namespace, prefix=prefix, new_end_s=lambda: self._clock() + _RESERVED_S)
         self._batches = Batches(self._decide)
@@ -94,6 +94,6 @@ class QuotaJudge:
         self, review: Review, stored: Iterable[CountedPod], reserved: Mapping[str, Document]
     ) -> tuple[Document, set[str]]:
         controller = controller_of(review.object)
-        if not controller or review.is_dry_run or not _is_from_control_plane(review):
+        if not controller or review.is_dry_run or not is_from_control_plane(review):
             return {}, set()
-        return plan_attempt(controller, self._status._new_pods(review.namespace, controller, stored), reserved)
+        return plan_attempt(controller, self._status.new_pods(review.namespace, controller, stored), reserved)

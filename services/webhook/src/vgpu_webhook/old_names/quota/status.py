@@ -28,7 +28,7 @@ from vgpu_webhook.cluster.gone import GoneUids
 from vgpu_webhook.cluster.watched import Key, Watched
 from vgpu_webhook.cluster.write_limit import WriteDeferred, WriteLimit
 from vgpu_webhook.old_names.quota.policy._retries import controller_of
-from vgpu_webhook.old_names.quota.policy.charges import Charges, _shown, amount_in
+from vgpu_webhook.old_names.quota.policy.charges import Charges, amount_in, format_amount
 from vgpu_webhook.old_names.quota.usage import NOT_TERMINATED, CountedPod, QuotaUsage
 
 _log = structlog.get_logger()
@@ -82,7 +82,7 @@ class QuotaStatus:
                         task.cancel()
             await asyncio.sleep(_PAUSE_S)
 
-    def _new_pods(self, namespace: str, controller: str, listed: Iterable[CountedPod]) -> set[str]:
+    def new_pods(self, namespace: str, controller: str, listed: Iterable[CountedPod]) -> set[str]:
         """The UIDs of the pods that a controller has created recently. `listed` can be ahead of the watch."""
         since_s = time.monotonic() - _NEW_S
         watched = {uid for at_s, owner, uid in self._appeared if owner == controller and at_s > since_s}
@@ -143,7 +143,7 @@ class QuotaStatus:
         name, shown = quota["metadata"]["name"], self._used(quota)
         least = {key: amount or 0 for key, amount in shown.items() if is_repeated or key == _NEVER_LOWERED}
         actual = {key: max(total[name, key], least.get(key, 0)) for key in shown}
-        return {key: _shown(key, amount) for key, amount in actual.items() if amount != shown[key]}
+        return {key: format_amount(key, amount) for key, amount in actual.items() if amount != shown[key]}
 
     def _is_higher(self, quota: Document, total: Charges) -> bool:
         name = quota["metadata"]["name"]

@@ -50,7 +50,7 @@ def plan_regrouping(claim: Document, stored: Document) -> tuple[Document, ...]:
     return (_replacement(stored["spec"]),) if is_unchanged else ()
 
 
-def _plan_ungrouping(claim: Document) -> tuple[Document, ...]:
+def plan_ungrouping(claim: Document) -> tuple[Document, ...]:
     """The JSON Patch that removes the preferences from a new claim. Empty if it has none."""
     written = topology.as_written(claim["spec"])
     return () if written == claim["spec"] else (_replacement(written),)

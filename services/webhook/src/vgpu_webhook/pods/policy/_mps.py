@@ -80,7 +80,7 @@ def _uses(claim: UsedClaim) -> Iterator[tuple[str, _Use]]:
                 _Use(
                     words=f"request {request} of claim {claim.name}",
                     daemon=f"{claim.name} {entry.where}" if entry else "",
-                    is_binding=entry is not None and (is_alias or not entry._is_for_nvidia),
+                    is_binding=entry is not None and (is_alias or not entry.is_for_nvidia),
                 ),
             )
 
@@ -88,7 +88,7 @@ def _uses(claim: UsedClaim) -> Iterator[tuple[str, _Use]]:
 def _entry(configs: Sequence[device_config.DeviceConfig], asked: Asked) -> device_config.DeviceConfig | None:
     try:
         request, kind = ids.parse_request_name(asked.request), DeviceKind(asked.kind)
-        config = device_config._sharing_of(configs, request=request, kind=kind, has_admin_access=asked.has_admin_access)
+        config = device_config.sharing_of(configs, request=request, kind=kind, has_admin_access=asked.has_admin_access)
     except (MalformedInput, PreconditionFailed):
         return None  # the validator of claims reports it
-    return config if config is not None and config._mps is not None else None
+    return config if config is not None and config.mps is not None else None

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from vgpu_kube.pods.shared_partitions import _CLAIM_PER_POD, _edges, _named
+from vgpu_kube.pods.shared_partitions import CLAIM_PER_POD, edges, named
 from vgpu_state.claims import ContainerKind
 from vgpu_webhook.admission import Document
 from vgpu_webhook.pods.policy.used_claims import UsedClaim
@@ -20,11 +20,11 @@ def explain_replicas(resource: str, workload: Document, claims: Sequence[UsedCla
     pods, alternative = overlap
     for claim in claims:
         lasting = (one for one in claim.user.containers if one.kind is not ContainerKind.INIT)
-        held = {request for container in lasting for request in _edges(container, claim.shares)}
+        held = {request for container in lasting for request in edges(container, claim.shares)}
         if held and "metadata" in claim.source.claim:  # a template has none
             yield (
-                f"claim {claim.name}: {pods} use {_named(held)}, but only one container at a time may hold a share; "
-                f"{_CLAIM_PER_POD}{alternative}"
+                f"claim {claim.name}: {pods} use {named(held)}, but only one container at a time may hold a share; "
+                f"{CLAIM_PER_POD}{alternative}"
             )
 
 

@@ -116,7 +116,7 @@ def _kind_given(of_driver: str, device: str) -> Kind:
         return Kind.OTHER
     if device == driver.HOTPLUG_DEVICE:
         return Kind.HOTPLUG
-    if device == driver._ADMIN_DEVICE:
+    if device == driver.ADMIN_DEVICE:
         return Kind.ADMIN
     if device.startswith("vgpu-"):
         return Kind.SHARE

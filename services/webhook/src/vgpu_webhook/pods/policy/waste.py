@@ -17,13 +17,13 @@ _GPUS = (Kind.SHARE, Kind.WHOLE, Kind.MIG)
 _ADVICE = "add it to resources.claims of a container, or remove it"
 
 
-def explain_waste(pod: Document, claims: Sequence[UsedClaim], *, _has_dynamic_mig: bool = False) -> Iterator[str]:
+def explain_waste(pod: Document, claims: Sequence[UsedClaim], *, has_dynamic_mig: bool = False) -> Iterator[str]:
     """The warnings. `claims` are those of the pod's claims and templates that exist."""
     for claim in claims:
         # An extension's share goes to its target. For legacy resource names, the conversion warns in the author's own terms.
         if has_extension(claim.source.claim["spec"]) or claim.source.is_converted:
             continue
-        oversized = (explain_oversized(asked, _has_dynamic_mig=_has_dynamic_mig) for asked in chain(*claim.requests))
+        oversized = (explain_oversized(asked, has_dynamic_mig=has_dynamic_mig) for asked in chain(*claim.requests))
         for warning in chain(_unused(claim), *oversized):
             yield f"claim {claim.name}: {warning}"
     yield from _unknown_and_unused(JsonObject(doc=pod).inner("spec"), {entry for claim in claims for entry in claim.entries})

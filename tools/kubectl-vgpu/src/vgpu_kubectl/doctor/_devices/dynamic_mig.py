@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from vgpu_kubectl.cluster import Gpu
 from vgpu_kubectl.doctor.finding import Finding, good, named, wrong
-from vgpu_kubectl.doctor.node_checks import _advice_for
+from vgpu_kubectl.doctor.node_checks import advice_for
 
 _PAGE = "docs/operate/mig.md"
 _GPU_SETUP = "gpu-setup"
@@ -58,7 +58,7 @@ def _check_taints(gpus: Iterable[Gpu]) -> Iterator[Finding]:
             tainted[taint].append(f"{gpu.node}/{gpu.number}")
     for taint, places in sorted(tainted.items()):
         said = f"some MIG placements of these GPUs are unschedulable ({taint}): {named(places)}"
-        yield wrong(said, _advice_for(taint))
+        yield wrong(said, advice_for(taint))
 
 
 def _dynamic_nodes(gpus: Iterable[Gpu]) -> set[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from vgpu_kubectl.amounts import _shown_duration
+from vgpu_kubectl.amounts import shown_duration
 from vgpu_kubectl.documents import gpu_number
 from vgpu_kubectl.resize.policy.size import MIB, ZERO, Size, memory_quantity
 from vgpu_kubectl.resize.policy.target import Share, Target
@@ -74,7 +74,7 @@ def _parts(target: Target, containers: Iterable[ContainerUse]) -> Iterator[tuple
 
 
 def _excess(target: Target, share: Share, use: MemoryUse, after: Size) -> str:
-    details = [f"measured {_shown_duration(use.age_s)} ago"] if use.age_s else []
+    details = [f"measured {shown_duration(use.age_s)} ago"] if use.age_s else []
     details += [f"peak {_shown(use.peak_bytes)}"] if (use.peak_bytes or 0) > (use.used_bytes or 0) else []
     usage = f"{target} uses {_shown(use.used_bytes)} of GPU {share.gpu}" + (f" ({', '.join(details)})" if details else "")
     return usage if after == ZERO else f"{usage}, more than {memory_quantity(after.memory_bytes)}"

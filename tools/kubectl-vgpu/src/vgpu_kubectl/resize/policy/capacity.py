@@ -24,7 +24,7 @@ from vgpu_state import driver
 Free = Mapping[int, Size]
 """The free capacity of each GPU of a node that has shares, by number."""
 
-_ASK = "try a smaller size; with --dry-run, the same command shows an administrator the closest size that fits"
+ASK = "try a smaller size; with --dry-run, the same command shows an administrator the closest size that fits"
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,14 +79,14 @@ def no_room_to_attach(node: str, gpu: int | None, needed: Size, free: Free | Non
     """`free` has the GPUs that the container lacks, or is None if only the scheduler knows them."""
     problem = f"no room on {'another GPU' if gpu is None else f'GPU {gpu}'} of node {node} for {needed}"
     if free is None:
-        return f"{problem}; {_ASK}"
+        return f"{problem}; {ASK}"
     fitting = {number: least([one, needed]) for number, one in free.items() if MINIMUM.fits_in(one)}
     sizes = [f"`--gpu {number} {Wanted(*astuple(one))}`" for number, one in fitting.items()]
     problem += "".join(f"; GPU {number}: {one.reason}" for number, one in free.items() if isinstance(one, Unavailable))
     return f"{problem}; the closest sizes that fit: {' or '.join(sizes) or 'none'}"
 
 
-def _as_obstacle(share: Share, free: Size) -> Obstacle:
+def as_obstacle(share: Share, free: Size) -> Obstacle:
     cause = no_room_to_resize(share, MINIMUM, free)
     return unavoidable(cause) if isinstance(free, Unavailable) else Obstacle(cause=cause, room=free, spare=free)
 

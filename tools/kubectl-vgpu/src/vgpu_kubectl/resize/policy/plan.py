@@ -49,7 +49,7 @@ class Plan:
     remove: tuple[Extension, ...] = ()
 
 
-class _NoRoom(Rejected):
+class NoRoom(Rejected):
     """Raised if obstacles rule out every extension. `advised` is the one behind the message's advice, for admission to check."""
 
     def __init__(self, message: str, advised: Addition | None) -> None:
@@ -57,7 +57,7 @@ class _NoRoom(Rejected):
         self.advised = advised
 
 
-class _NeedsNewPod(Rejected):
+class NeedsNewPod(Rejected):
     """Raised if only a change of the pod's manifest gives the container the `wanted` size."""
 
     def __init__(self, message: str, wanted: Wanted) -> None:
@@ -69,13 +69,13 @@ def plan_resize(
     target: Target, free: Free | None, *, gpu: int | None, memory_bytes: int | None, cores_percent: int | None
 ) -> Plan:
     """`free` is None if the user cannot see it. The amounts are totals; None leaves one unchanged."""
-    choice = Choice(share=_choose_share(target, gpu), wanted=Wanted(memory_bytes, cores_percent))
-    return _plan_choice(target, free, choice)
+    choice = Choice(share=choose_share(target, gpu), wanted=Wanted(memory_bytes, cores_percent))
+    return plan_choice(target, free, choice)
 
 
 def plan_reset(target: Target, *, gpu: int | None) -> Plan:
     """Returns one GPU, or all GPUs of the pod's own claims, to their original size. Deletes pending and stale extensions."""
-    chosen = target.shares if gpu is None else [_choose_share(target, gpu)]
+    chosen = target.shares if gpu is None else [choose_share(target, gpu)]
     shares = [one for one in chosen if one.own != ZERO]
     pending = target.in_phase(Phase.PENDING)
     if chosen and not shares and not pending:
@@ -88,7 +88,7 @@ def plan_reset(target: Target, *, gpu: int | None) -> Plan:
 
 
 def plan_attach(target: Target, free: Free | None, *, gpu: int | None, size: Size) -> Plan:
-    return _plan_attach(target, free, (), gpu=gpu, size=size)
+    return plan_attach_with_obstacles(target, free, (), gpu=gpu, size=size)
 
 
 def plan_detach(target: Target, *, gpu: int | None) -> Plan:
@@ -104,13 +104,13 @@ def plan_detach(target: Target, *, gpu: int | None) -> Plan:
     return Plan(changes=(Change(gpu=gpu, before=Share(gpu=gpu, extensions=remove).limit, after=ZERO),), remove=remove)
 
 
-def _plan_choice(target: Target, free: Free | None, choice: Choice) -> Plan:
+def plan_choice(target: Target, free: Free | None, choice: Choice) -> Plan:
     """The next attempt at a resize. The obstacles of `choice` are those that earlier attempts have met."""
     _check_none_pending(target)
     _check_totals(target, choice)
     share, room = choice.share, (free or {}).get(choice.share.gpu)
     if room is not None:
-        choice = replace(choice, obstacles=(capacity._as_obstacle(share, room), *choice.obstacles))
+        choice = replace(choice, obstacles=(capacity.as_obstacle(share, room), *choice.obstacles))
     if (step := choice.next_step()) is None:
         raise _impossible(target, choice, is_free_known=room is not None)
     keep = tuple(one for one in share.extensions if one not in step.remove)
@@ -121,7 +121,9 @@ def _plan_choice(target: Target, free: Free | None, choice: Choice) -> Plan:
     return Plan(changes=(change,), keep=keep, add=add, remove=step.remove)
 
 
-def _plan_attach(target: Target, free: Free | None, obstacles: Sequence[Obstacle], *, gpu: int | None, size: Size) -> Plan:
+def plan_attach_with_obstacles(
+    target: Target, free: Free | None, obstacles: Sequence[Obstacle], *, gpu: int | None, size: Size
+) -> Plan:
     """`obstacles` are those that earlier attempts have met."""
     if not target.allows_attach:
         raise Rejected(
@@ -147,7 +149,7 @@ def _check_none_pending(target: Target) -> None:
         raise Rejected(f"another change of {target} is pending; wait, or delete its companion pod {pending[0].companions[0]}")
 
 
-def _choose_share(target: Target, gpu: int | None) -> Share:
+def choose_share(target: Target, gpu: int | None) -> Share:
     if not target.shares:
         advice = (
             "use `kubectl vgpu attach`" if target.allows_attach else "recreate the pod with a claim of DeviceClass vgpu-manager"
@@ -178,7 +180,7 @@ def _check_totals(target: Target, choice: Choice) -> None:
         details = [*explain_peak(target, choice.use, totals), *choice.explain_smaller_sizes(totals)]
         headline = f"{totals} is below the pod's own claim of {floor}; to go lower, recreate the pod with a smaller claim"
         cores_percent = None if wanted.cores_percent == floor.cores_percent else wanted.cores_percent
-        raise _NeedsNewPod(listed(headline, details), replace(wanted, cores_percent=cores_percent))
+        raise NeedsNewPod(listed(headline, details), replace(wanted, cores_percent=cores_percent))
 
 
 def _cores_cannot_change(target: Target, share: Share, wanted: Wanted) -> Rejected:
@@ -186,7 +188,7 @@ def _cores_cannot_change(target: Target, share: Share, wanted: Wanted) -> Reject
         return Rejected("cores cannot change under the compute policy none; omit --cores: the container has no compute limit")
     limits = written_limits(target.pod).get(target.container)
     reason = f"while container {target.container} sets no {CORES}" if limits and CORES not in limits else ""
-    return _NeedsNewPod(
+    return NeedsNewPod(
         f"cores cannot change {reason or 'under the compute policy balance'}; omit --cores: the container can already use all "
         "idle compute",
         wanted,
@@ -203,10 +205,10 @@ def _impossible(target: Target, choice: Choice, *, is_free_known: bool) -> Rejec
     nearest = choice.rounded_up()
     details = [f"the closest size with an extension is `{nearest[0]}`"] if nearest else [one.cause for one in choice.obstacles]
     details += [] if choice.is_growth else choice.explain_smaller_sizes(choice.wanted.applied_to(share.limit))
-    return _NoRoom(listed(f"an extension adds at least {MINIMUM} to the pod's own claim", details), _advised(share, nearest))
+    return NoRoom(listed(f"an extension adds at least {MINIMUM} to the pod's own claim", details), _advised(share, nearest))
 
 
-def _no_room_to_resize(target: Target, choice: Choice, step: Step, *, is_free_known: bool) -> _NoRoom:
+def _no_room_to_resize(target: Target, choice: Choice, step: Step, *, is_free_known: bool) -> NoRoom:
     """`step` is the one that needs the least room."""
     share, after, closest = choice.share, choice.limit_after(step), choice.closest()
     causes = [one.cause for one in choice.obstacles if one.excludes(step.add)] or [choice.obstacles[-1].cause]
@@ -214,10 +216,10 @@ def _no_room_to_resize(target: Target, choice: Choice, step: Step, *, is_free_kn
     if closest:
         details.append(f"the closest size that fits is `{closest[0]}`" + ("" if is_free_known else ", if the GPU has room"))
     elif choice.is_growth and _full_gpu(share) in causes and share.own.cores_percent < WHOLE_PERCENT:
-        details.append(capacity._ASK)
+        details.append(capacity.ASK)
     if not choice.is_growth or (len(share.extensions) >= MAX_EXTENSIONS and not closest):
         details += [*choice.explain_detour(after), *choice.explain_smaller_sizes(after)]
-    return _NoRoom(listed(f"cannot resize {target} from {share.limit} to {after}", details), _advised(share, closest))
+    return NoRoom(listed(f"cannot resize {target} from {share.limit} to {after}", details), _advised(share, closest))
 
 
 def _advised(share: Share, advice: tuple[Wanted, Step] | None) -> Addition | None:
@@ -236,7 +238,7 @@ def _explain_need(target: Target, share: Share, step: Step) -> Iterator[str]:
 
 def _no_room_to_attach(
     target: Target, add: Addition, full: Free | None, obstacles: Sequence[Obstacle], *, is_free_known: bool
-) -> _NoRoom:
+) -> NoRoom:
     """`full` has the free capacity of the other GPUs, if that is too little."""
     most = least([add.size, *(one.room for one in obstacles)])
     details = [one.cause for one in obstacles]
@@ -250,7 +252,7 @@ def _no_room_to_attach(
         details.append(capacity.no_room_to_attach(target.node, add.gpu, add.size, {**full, **offered}))
         sizes = [one for one in offered.values() if one != ZERO]
     largest = Size(max((one.memory_bytes for one in sizes), default=0), max((one.cores_percent for one in sizes), default=0))
-    return _NoRoom(listed(f"cannot attach {add.size} to {target}", details), replace(add, size=largest) if sizes else None)
+    return NoRoom(listed(f"cannot attach {add.size} to {target}", details), replace(add, size=largest) if sizes else None)
 
 
 def _admits(obstacles: Sequence[Obstacle], size: Size) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from vgpu_kube.share_size import LEAST_MEMORY_BYTES
-from vgpu_kubectl.amounts import _memory_quantity
+from vgpu_kubectl.amounts import format_quantity
 
 MIB, GIB = 1 << 20, 1 << 30
 
@@ -33,4 +33,4 @@ MINIMUM = Size(LEAST_MEMORY_BYTES, 1)
 
 def memory_quantity(amount_bytes: int) -> str:
     """The amount as a manifest or `--memory` accepts it. Shares are allocated in whole Mi."""
-    return _memory_quantity(amount_bytes)
+    return format_quantity(amount_bytes)

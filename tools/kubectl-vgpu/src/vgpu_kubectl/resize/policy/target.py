@@ -190,7 +190,7 @@ def _choose_container(pod: Object, named: str | None, with_gpu: Sequence[str]) -
 def _check_devices(target: Target, devices: Sequence[str]) -> None:
     if any("-mig-" in one for one in devices):
         raise Rejected(f"{target} has a MIG device; {_ONLY_SHARES}")
-    if driver._ADMIN_DEVICE in devices:
+    if driver.ADMIN_DEVICE in devices:
         raise Rejected(f"{target} has admin access to all GPUs; {_ONLY_SHARES}")
     if any(one.startswith("gpu-") for one in devices):
         raise Rejected(f"{target} has a whole GPU; {_ONLY_SHARES}")

@@ -6,10 +6,10 @@ from argparse import ArgumentTypeError
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from vgpu_kube.mig import _is_placement
+from vgpu_kube.mig import is_placement
 from vgpu_kubectl._objects import plugin_resources
 from vgpu_kubectl.cluster import Object
-from vgpu_kubectl.documents import _is_retired
+from vgpu_kubectl.documents import is_retired
 from vgpu_kubectl.selftest.policy.check import mib
 from vgpu_state import driver
 from vgpu_state.files._selftest_trials import LAUNCH_FUNCTIONS, PLAN_VARIABLE, TrialPlan, encode_plan
@@ -64,15 +64,15 @@ def published(slices: Iterable[Object]) -> list[str]:
     found = {
         MEMORY_ONLY if attribute(one, driver.MEMORY_ONLY) else _KINDS_BY_TYPE.get(str(attribute(one, "type")))
         for _, one in _devices(slices)
-        if not _is_retired(one)
+        if not is_retired(one)
     }
     return [kind for kind in CLASSES if kind in found]
 
 
 def has_placements(slices: Iterable[Object]) -> bool:
     """Whether a node of these ResourceSlices creates MIG instances for new claims."""
-    placements = (one for _, one in _devices(slices) if _is_placement(one.get("attributes") or {}))
-    closed = (driver._MIG_RETIRED_TAINT, driver._MIG_BLOCKED_TAINT)
+    placements = (one for _, one in _devices(slices) if is_placement(one.get("attributes") or {}))
+    closed = (driver.MIG_RETIRED_TAINT, driver.MIG_BLOCKED_TAINT)
     return any(all(taint["key"] not in closed for taint in one.get("taints") or ()) for one in placements)
 
 

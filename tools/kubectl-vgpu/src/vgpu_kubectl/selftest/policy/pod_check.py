@@ -39,7 +39,7 @@ def remedy_if_blocked(pod: Object) -> str:
 def judge_shares(slices: Iterable[Object]) -> Check | None:
     """The failure if these ResourceSlices have GPUs, and none of them accepts a share of any size."""
     gpus = read_cluster(slices, ()).gpus
-    shareable = [gpu for gpu in gpus if gpu.memory_bytes and not gpu._is_mig]
+    shareable = [gpu for gpu in gpus if gpu.memory_bytes and not gpu.is_mig]
     if shareable and all(gpu.is_whole_only for gpu in shareable):
         remedy = "use --kind gpu, name a node with shares, or change deviceKind: docs/operate/node-pools.md"
         return failed("pod", "there is no share to test: only whole GPUs are published", f"{remedy}; if none is set, {DOCTOR}")

@@ -19,7 +19,7 @@ def explain_unpublished(asked: Asked, placement: Placement) -> list[str]:
         return []
     names = [one.name for one in placement.eligible]
     where = f"is not published on {listed(names)}" if names else "no node publishes"
-    return [f"request {asked.request} needs the device {driver._ADMIN_DEVICE}, which {where}; {_ENABLE}"]
+    return [f"request {asked.request} needs the device {driver.ADMIN_DEVICE}, which {where}; {_ENABLE}"]
 
 
 def explain_busy(placement: Placement) -> Iterator[str]:
@@ -30,15 +30,15 @@ def explain_busy(placement: Placement) -> Iterator[str]:
     for request in (one for one in placement.requests if one.asked.has_admin_access and one.asked.kind is Kind.WHOLE):
         if any(placement.fits_alone(request, node) for node in placement.eligible):
             continue
-        busy = [node for node in placement.eligible if placement._fits_when_idle(request, node)]
+        busy = [node for node in placement.eligible if placement.fits_when_idle(request, node)]
         if busy:
             without = [] if any(map(_has_admin, busy)) else [node.name for node in busy]
             yield (
                 f"request {request.asked.request} has adminAccess, but the scheduler does not allocate it a GPU that is in use; "
-                f"use the device class {driver._ADMIN_CLASS}, which gives access to all GPUs of a node"
+                f"use the device class {driver.ADMIN_CLASS}, which gives access to all GPUs of a node"
                 + (f"; its device is not published on {listed(without)}, so {_ENABLE}" if without else "")
             )
 
 
 def _has_admin(node: Node) -> bool:
-    return any((one.id.driver, one.id.device) == (driver.NAME, driver._ADMIN_DEVICE) for one in node.devices)
+    return any((one.id.driver, one.id.device) == (driver.NAME, driver.ADMIN_DEVICE) for one in node.devices)

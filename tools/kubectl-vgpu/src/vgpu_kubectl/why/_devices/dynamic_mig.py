@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from itertools import combinations
 
 from vgpu_kube.cel import matching, syntax
-from vgpu_kube.mig import _memory_slices
+from vgpu_kube.mig import memory_slices
 from vgpu_kube.quantity import shown_gib
 from vgpu_kube.requests.asked import Asked, Kind, Object
 from vgpu_kube.scheduling.allocator import Usage
@@ -16,7 +16,7 @@ from vgpu_kube.scheduling.claims import Request
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import untolerated
 from vgpu_kubectl._objects.dynamic_mig import shown_slices
-from vgpu_kubectl.documents import _shown_taint
+from vgpu_kubectl.documents import shown_taint
 from vgpu_kubectl.why._devices.words import listed, shown_place
 from vgpu_kubectl.why.placement import Placement, allocations_on
 from vgpu_kubectl.why.snapshot import Node
@@ -43,7 +43,7 @@ def closing_taints(device: PoolDevice, request: Request) -> list[Object]:
     """The placement's taints that the request does not tolerate, apart from one that only stands for a static instance."""
     taints = list(untolerated(device.taints, request.tolerations))
     if taints and any(one.overlaps(device) and not is_placement(one) for one in device.pool.devices):
-        return [one for one in taints if one["key"] != driver._MIG_BLOCKED_TAINT]
+        return [one for one in taints if one["key"] != driver.MIG_BLOCKED_TAINT]
     return taints
 
 
@@ -110,7 +110,7 @@ def explain_room(placement: Placement) -> Iterator[str]:
         for request in requests
         for node in nodes
         for one in filter(is_placement, node.devices)
-        if request._consumption(one) is not None
+        if request.consumption(one) is not None
     ]
     yield from _explain_taints(wanted)
     yield from _explain_static(nodes, {_slices(one) for _, one in wanted})
@@ -122,7 +122,7 @@ def explain_room(placement: Placement) -> Iterator[str]:
 def _explain_taints(wanted: Iterable[tuple[Request, PoolDevice]]) -> Iterator[str]:
     found: defaultdict[str, set[str]] = defaultdict(set)
     for request, device in wanted:
-        found[shown_place(device)].update(map(_shown_taint, closing_taints(device, request)))
+        found[shown_place(device)].update(map(shown_taint, closing_taints(device, request)))
     if places := [f"{place} ({', '.join(sorted(taints))})" for place, taints in sorted(found.items()) if taints]:
         yield f"matching MIG placements are tainted: {listed(places, '; ')}"
 
@@ -190,4 +190,4 @@ def _profile(device: PoolDevice) -> str:
 
 
 def _slices(device: PoolDevice) -> range:
-    return _memory_slices(device.id.device)
+    return memory_slices(device.id.device)

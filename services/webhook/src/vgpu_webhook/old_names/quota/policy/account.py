@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping
 
-from vgpu_webhook.old_names.quota.policy.charges import Charges, _shown
+from vgpu_webhook.old_names.quota.policy.charges import Charges, format_amount
 
 
 class Account:
@@ -32,8 +32,8 @@ class Account:
             used = self._stored[limit] + reserved
             if used + more > self._hard[limit]:
                 parts = {"requested": charges[limit], "used": used, "limited": self._hard[limit]}
-                amounts = ", ".join(f"{word}: {key}={_shown(key, amount)}" for word, amount in parts.items())
-                pending = f" ({_shown(key, reserved)} is reserved for pods that were just submitted)" if reserved else ""
+                amounts = ", ".join(f"{word}: {key}={format_amount(key, amount)}" for word, amount in parts.items())
+                pending = f" ({format_amount(key, reserved)} is reserved for pods that were just submitted)" if reserved else ""
                 yield f"exceeded quota: {quota}, {amounts}{pending}"
 
     def _more(self, pod: str, charges: Charges) -> Charges:

@@ -44,7 +44,7 @@ class Accounting:
         """The limits on the converted resources, by quota and key."""
         hami = self.settings.hami
         keys = [f"limits.{hami.cores}", f"limits.{hami.memory}", *sorted(f"requests.{name}" for name in self.settings.resources)]
-        if self.settings._is_short_form:
+        if self.settings.is_short_form:
             keys = sorted(prefix + name for prefix in _PREFIXES for name in self.settings.resources)
         limits = {quota["metadata"]["name"]: JsonObject(doc=quota).inner("spec").inner("hard") for quota in quotas}
         amounts = {(name, key): amount_in(hard, key) for name, hard in limits.items() for key in filter(hard.has, keys)}
@@ -52,7 +52,7 @@ class Accounting:
 
     def charges(self, pod: Document, quotas: Sequence[Document]) -> Charges:
         """What the pod uses of these quotas."""
-        is_short_form = self.settings._is_short_form
+        is_short_form = self.settings.is_short_form
         try:
             usage = _peak((_of_short_form if is_short_form else self._of_containers)(JsonObject(doc=pod)))
         except MalformedInput:
@@ -96,7 +96,7 @@ def amount_in(amounts: JsonObject, key: str) -> int | None:
         return None
 
 
-def _shown(key: str, amount: int) -> str:
+def format_amount(key: str, amount: int) -> str:
     """An amount of the quota's `key` as a quantity. Only the short form counts bytes."""
     units = _UNITS if amount and key.endswith(_short_form.MEMORY) else {}
     return next((f"{amount // size}{unit}" for unit, size in units.items() if not amount % size), str(amount))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vgpu_kube.mig import _is_placement
+from vgpu_kube.mig import is_placement
 from vgpu_kubectl.amounts import quantity
 from vgpu_kubectl.cluster import Object
 from vgpu_kubectl.selftest.policy import _kinds
@@ -55,7 +55,7 @@ def _judge_identity(result: DeviceResult, device: Object | None) -> Check:
 def _difference(result: DeviceResult, device: Object) -> str:
     capacity = {name: quantity(one["value"]) for name, one in (device.get("capacity") or {}).items()}
     uuid, memory_bytes = str(_kinds.attribute(device, "uuid") or ""), capacity.get("memory", 0)
-    if _is_placement(device.get("attributes") or {}):  # the UUID of its instance is not published
+    if is_placement(device.get("attributes") or {}):  # the UUID of its instance is not published
         if _digits(str(_kinds.attribute(device, "parentUUID"))) == result.uuid:
             return "its own UUID, not that of the whole GPU"
     elif _digits(uuid) != result.uuid:
