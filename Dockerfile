@@ -48,8 +48,10 @@ COPY --from=build --chown=65534:65534 /build/shared/state/src /build/shared/daem
 FROM service AS device-plugin
 COPY --from=build --chown=65534:65534 /build/packages/dra-plugin /opt/vgpu/
 COPY --from=build --chown=65534:65534 /build/shared/gpus/src /build/shared/kube/src /build/services/device-plugin/src /opt/vgpu/
-# The probe of `kubectl vgpu selftest`, for nodes that do not have the dra-plugin image.
-COPY --from=build --chown=65534:65534 /build/services/dra-plugin/src/vgpu_dra/selftest /opt/vgpu/vgpu_dra/selftest/
+# The MPS pod, and the probe of `kubectl vgpu selftest` for nodes that do not have the dra-plugin image.
+COPY --from=build --chown=65534:65534 /build/services/mps/src /build/tools/selftest-probe/src /opt/vgpu/
+# The CLI runs the probe by its released path, vgpu_dra.selftest.
+COPY --from=build --chown=65534:65534 /build/services/dra-plugin/src/vgpu_dra/__init__.py /opt/vgpu/vgpu_dra/
 # Root, because kubelet's directory, the CDI directory and the records of claims belong to root.
 USER 0:0
 ENTRYPOINT ["python", "-m", "vgpu_daemon.keeper", "vgpu_device"]
@@ -57,6 +59,7 @@ ENTRYPOINT ["python", "-m", "vgpu_daemon.keeper", "vgpu_device"]
 FROM service AS dra-plugin
 COPY --from=build --chown=65534:65534 /build/packages/dra-plugin /opt/vgpu/
 COPY --from=build --chown=65534:65534 /build/shared/gpus/src /build/shared/kube/src /build/services/dra-plugin/src /opt/vgpu/
+COPY --from=build --chown=65534:65534 /build/services/gpu-setup/src /build/tools/selftest-probe/src /opt/vgpu/
 # Root, because kubelet's directories, the CDI directory and the claims tree belong to root.
 USER 0:0
 ENTRYPOINT ["python", "-m", "vgpu_daemon.keeper", "vgpu_dra"]

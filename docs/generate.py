@@ -48,7 +48,7 @@ def flags_page() -> str:
 
 
 def _row(option: Option) -> str:
-    services = [name for name, package in _SERVICES.items() if option in importlib.import_module(f"{package}.config")._OPTIONS]
+    services = [name for name, package in _SERVICES.items() if option in importlib.import_module(f"{package}.config").OPTIONS]
     default = f"`{option.default}`" if option.default else ""
     cells = (f"`--{option.name}`<br>`{option.env}`", default, ", ".join(services), option.meaning.replace("|", "\\|"))
     return f"| {' | '.join(cells)} |"

@@ -21,9 +21,9 @@ def test_every_name_in_a_message_exists() -> None:
     [
         ("vgpu_dra.", "--manager-dir"),
         ("vgpu_kube.", "components/gpu-hotplug"),
-        ("vgpu_kubectl.selftest.", "run `kubectl vgpu doctor`"),
-        ("vgpu_kubectl.ui.page", "kubectl vgpu why POD"),
-        ("vgpu_kubectl.ui.page", "kubectl vgpu ui has exited"),
+        ("vgpu_kubectl.features.selftest.", "run `kubectl vgpu doctor`"),
+        ("vgpu_kubectl.features.ui.page", "kubectl vgpu why POD"),
+        ("vgpu_kubectl.features.ui.page", "kubectl vgpu ui has exited"),
         ("deploy/kustomize/base/requests.yaml", "device class vgpu-manager"),
         ("deploy/kustomize/components/prometheus/alerts.yaml", "cannot enforce GPU limits"),
         ("deploy/helm/vgpu/templates/_validate.tpl", "set components.mps=true"),
@@ -37,7 +37,7 @@ def test_messages_of_every_kind_are_extracted(origin: str, words: str) -> None:
 def test_constants_are_filled_in_and_docstrings_are_omitted() -> None:
     tree = ast.parse('"""A docstring."""\nraise Failed(f"set {VARIABLE} to {name}")')
 
-    assert list(advice.strings("vgpu_kubectl.installation.location", tree)) == ["set KUBECTL_VGPU_NAMESPACE to …"]
+    assert list(advice.strings("vgpu_kubectl.model.installed.location", tree)) == ["set KUBECTL_VGPU_NAMESPACE to …"]
 
 
 @pytest.mark.parametrize(
@@ -46,7 +46,7 @@ def test_constants_are_filled_in_and_docstrings_are_omitted() -> None:
         ("vgpu_dra.app", "raise --memory-ratio", "no flag --memory-ratio of vgpu-dra-plugin"),
         ("vgpu_webhook.app", "raise --device-memory-ratio", "no flag --device-memory-ratio of vgpu-webhook"),
         ("vgpu_webhook.app", "set monitor's --device-memory-ratio", "no flag --device-memory-ratio of vgpu-monitor"),
-        ("vgpu_kubectl.selftest.run", "retry with --cores 10", "no flag --cores of kubectl vgpu selftest"),
+        ("vgpu_kubectl.features.selftest.run", "retry with --cores 10", "no flag --cores of kubectl vgpu selftest"),
         ("vgpu_dra.app", "run `kubectl vgpu detach … --reset`", "no flag --reset of kubectl vgpu detach"),
         ("vgpu_dra.app", "run `kubectl vgpu explain`", "no command kubectl vgpu explain"),
         ("vgpu_dra.app", "run `vgpuctl doctor`", "no command vgpuctl doctor"),

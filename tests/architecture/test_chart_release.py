@@ -41,6 +41,7 @@ REPLACED = re.compile(
     "|^/Job/vgpu-label-namespace/metadata/name$"  # it ends in a hash of the Job
     "|/matchConditions/asks-by-old-names/"  # it also matches pods that have lost their claims
     "|/mps/volumeMounts//driver-root/readOnly"  # the simulated driver keeps the compute mode there
+    "|/(mps|gpu-setup)/(readinessProbe/exec/)?command"  # their modules have moved
 )
 # The values to start from, and those whose effect is compared.
 CASES: list[tuple[Object, Object]] = [

@@ -109,3 +109,26 @@ def test_every_module_can_be_imported() -> None:
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
 
     assert (result.returncode, result.stdout, result.stderr) == (0, "", "")
+
+
+def test_no_module_or_package_is_private() -> None:
+    """An underscore means private to its module. ruff's SLF001 checks attributes, and the next test checks imports."""
+    parts = {part for path in hand_written() for part in path.relative_to(ROOT).parts}
+
+    assert "vgpu_dra" in parts
+    assert {part for part in parts if part.startswith("_")} == {"__init__.py", "__main__.py"}
+
+
+def test_no_source_module_imports_a_private_name() -> None:
+    """ruff's PLC2701 allows such imports within one top-level package."""
+    imports = [
+        (str(path.relative_to(ROOT)), alias.name)
+        for path in hand_written()
+        if not path.is_relative_to(ROOT / "tests")
+        for node in ast.walk(ast.parse(path.read_text()))
+        if isinstance(node, ast.ImportFrom)
+        for alias in node.names
+    ]
+
+    assert ("services/dra-plugin/src/vgpu_dra/__main__.py", "main") in imports
+    assert [(path, name) for path, name in imports if name.startswith("_") and not name.startswith("__")] == []

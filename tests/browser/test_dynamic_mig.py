@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from vgpu_kubectl.cluster import read_cluster
-from vgpu_kubectl.use import with_use
+from vgpu_kubectl.model.cluster import read_cluster
+from vgpu_kubectl.model.use import with_use
 from vgpu_testkit.kubectl.page import Page
 from vgpu_testkit.kubectl.scenes.fragmented import CLAIMS, SLICES, USE
 

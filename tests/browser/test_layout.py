@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from vgpu_kubectl.cluster import Cluster, read_cluster
+from vgpu_kubectl.model.cluster import Cluster, read_cluster
 from vgpu_testkit.kubectl.documents import claim, classic_node, classic_pod, share_device, slice_of
 from vgpu_testkit.kubectl.page import Page
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vgpu_kubectl.cluster import read_cluster
+from vgpu_kubectl.model.cluster import read_cluster
 from vgpu_testkit.kubectl.documents import claim, share_device, slice_of
 from vgpu_testkit.kubectl.page import CONTRASTS, Page
 

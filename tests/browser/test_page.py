@@ -10,7 +10,7 @@ import pytest
 from selenium.webdriver import ActionChains
 from selenium.webdriver.common.keys import Keys
 
-from vgpu_kubectl.cluster import Cluster, Gpu, Holder, read_cluster
+from vgpu_kubectl.model.cluster import Cluster, Gpu, Holder, read_cluster
 from vgpu_testkit.kubectl.documents import Object, claim, classic_node, classic_pod, share_device, slice_of
 from vgpu_testkit.kubectl.page import Page
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from vgpu_kubectl.cluster import ClassicNode, Cluster, Gpu, Holder
-from vgpu_kubectl.ui.document import describe_cluster
+from vgpu_kubectl.features.ui.document import describe_cluster
+from vgpu_kubectl.model.cluster import ClassicNode, Cluster, Gpu, Holder
 from vgpu_testkit.kubectl.page import Page
 
 GIB = 1 << 30

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from vgpu_kubectl.cluster import Cluster, Gpu, Holder
+from vgpu_kubectl.model.cluster import Cluster, Gpu, Holder
 from vgpu_testkit.kubectl.page import CONTRASTS, Page
 
 GIB = 1 << 30

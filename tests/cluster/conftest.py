@@ -22,10 +22,10 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_simulator._crio.daemon import find_crio
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.programs import DEFAULT_RELEASE
 from vgpu_simulator.containerd.daemon import find_containerds
+from vgpu_simulator.crio.daemon import find_crio
 from vgpu_testkit.cluster.gpu_setup import deployed_with_gpu_setup
 from vgpu_testkit.cluster.vgpu import account
 from vgpu_testkit.cluster.vgpu.installation import SharedInstallation

@@ -21,8 +21,8 @@ import pytest
 import yaml
 
 from vgpu_dra.rules import OfferRules
-from vgpu_kubectl.api import Api, open_api
 from vgpu_kubectl.commands.why import why
+from vgpu_kubectl.transport.api import Api, open_api
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_testkit.cluster.vgpu import account

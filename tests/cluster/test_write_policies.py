@@ -10,7 +10,7 @@ from functools import partial
 
 import pytest
 
-from vgpu_kubectl.selftest.policy import _kinds, attach_manifests, manifests
+from vgpu_kubectl.features.selftest.policy import attach_manifests, kinds, manifests
 from vgpu_simulator.cluster.api import Api, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import KubectlFailed, kubectl
@@ -19,8 +19,8 @@ from vgpu_state.claims import ComputePolicy
 from vgpu_testkit.cluster.users import client_of, denial
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.helm import enabled, template
+from vgpu_webhook.conversion.policy.claim_templates import claim_template
 from vgpu_webhook.entries.policy.paths import with_secret_paths
-from vgpu_webhook.old_names.policy.claim_templates import claim_template
 
 _NAMESPACE = "writes"
 _CORE, _DRA = f"/api/v1/namespaces/{_NAMESPACE}", f"{RESOURCES}/namespaces/{_NAMESPACE}"
@@ -259,7 +259,7 @@ def test_self_test_creates_only_unprivileged_pods(cluster: Cluster) -> None:
     _check_denied(create_claim, {"may not have admin access": [foreign, admin]})
     assert "may not change pods" in denial(account, "PATCH", f"{_CORE}/pods/{name}-x", {"metadata": {"labels": {"a": "b"}}})
     assert "start with vgpu-selftest-" in denial(account, "DELETE", f"{_JOBS}/other")
-    claims = [extension, *(_kinds.adapt_claim(claim, _kinds.Scope(kind=kind)) for kind in _kinds.CLASSES)]
+    claims = [extension, *(kinds.adapt_claim(claim, kinds.Scope(kind=kind)) for kind in kinds.CLASSES)]
     assert {create_job({}), create_pod({}), *map(create_claim, claims)} == {""}
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 
-from vgpu_state.objects._claim_usage import ClaimReading, decode_data, encode_data
+from vgpu_state.objects.claim_usage import ClaimReading, decode_data, encode_data
 from vgpu_state.usage import PartUse
 
 # Never edit this. A new version gets its own constant.

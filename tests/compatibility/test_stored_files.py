@@ -10,9 +10,9 @@ import pytest
 
 from vgpu_device.mps.plans import DaemonPlan, decode_plans
 from vgpu_dra.pools import policy
-from vgpu_dra.tree._spec_content import decode_shared_spec
+from vgpu_dra.tree.spec_content import decode_shared_spec
 from vgpu_gpus.health import encoding
-from vgpu_monitor.policy import _history, _history_format
+from vgpu_monitor.policy import history, history_format
 from vgpu_nri.containers import Device, DeviceRule, Pod, VgpuContainer
 from vgpu_nri.ledger.files import ContainerFiles
 from vgpu_nri.runtime import succession
@@ -61,7 +61,7 @@ def _read(node: Path, claim: Manifest, name: str) -> bytes:
         ("health.json", encoding.SCHEMA),
         ("ratios.json", policy.SCHEMA),
         ("device-kinds.json", policy.KINDS_SCHEMA),
-        ("history.json", _history_format.SCHEMA),
+        ("history.json", history_format.SCHEMA),
         ("vgpu.config", vgpu_config._VERSION),
     ],
 )
@@ -211,9 +211,9 @@ def test_device_kinds_1_have_their_kind(stored: Path) -> None:
 
 
 def test_history_1_has_its_running_and_its_exited_container(stored: Path) -> None:
-    saved = _history_format.decode_history((stored / "9ef2653/run/vgpu-manager/monitor/history.json").read_bytes())
+    saved = history_format.decode_history((stored / "9ef2653/run/vgpu-manager/monitor/history.json").read_bytes())
 
-    (train, _), (serve,) = (record.history for record in saved.values()), _history.list_exited(saved)
+    (train, _), (serve,) = (record.history for record in saved.values()), history.list_exited(saved)
     assert (train.memory_peak_bytes, train.observed_ms, train.idle_ms) == (8 * GIB, 3221, 1138)
     assert (train.at_memory_limit_ms, train.at_compute_limit_ms, train.last_minute) == (2083, 2083, ((2083, 50), (1138, 0)))
     assert (serve.pod_uid, serve.container) == (POD_UID, "serve")

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_simulator._crio.daemon import Crio, find_crio
-from vgpu_simulator.containerd._process import RuntimeProcess
 from vgpu_simulator.containerd.cri import Cri
 from vgpu_simulator.containerd.daemon import Containerd, find_containerds
+from vgpu_simulator.containerd.process import RuntimeProcess
+from vgpu_simulator.crio.daemon import Crio, find_crio
 from vgpu_simulator.node.daemons import Stack, StackPaths, make_stack
 from vgpu_simulator.node.folders import build_node
 from vgpu_simulator.node.manifests import Manifest, Share

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_dra.partitions import _start_hook
+from vgpu_dra.partitions import start_hook
 from vgpu_simulator.polling import wait_until
 from vgpu_state import __version__
 
@@ -264,7 +264,7 @@ def test_the_overlay_of_the_release_works_wherever_it_is_unpacked(release: Path,
 
 
 def test_start_hook_runs_on_arm64(cross: Path, tmp_path: Path) -> None:
-    (hook := tmp_path / "hook").write_bytes(_start_hook.program("aarch64"))
+    (hook := tmp_path / "hook").write_bytes(start_hook.program("aarch64"))
     hook.chmod(0o555)
 
     ran = subprocess.run([cross / "usr/bin/qemu-aarch64-static", "-strace", hook], capture_output=True, text=True, check=True)

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from vgpu_dra.selftest import _abi, _libcuda
+from vgpu_selftest import abi, libcuda
 from vgpu_testkit.nvidia import c_abi, parts
 
 pytestmark = pytest.mark.nvidia
@@ -39,7 +39,7 @@ def parameter(kind: Any) -> c_abi.Parameter:
 
 
 def test_the_self_test_has_the_signatures_of_the_header() -> None:
-    ours = {name: list(map(parameter, kinds)) for name, kinds in _abi.SIGNATURES.items()}
+    ours = {name: list(map(parameter, kinds)) for name, kinds in abi.SIGNATURES.items()}
 
     header = c_abi.signatures(parts.cuda_header(), ours, ALL_SYMBOLS)
 
@@ -47,7 +47,7 @@ def test_the_self_test_has_the_signatures_of_the_header() -> None:
 
 
 def test_the_first_version_of_a_function_does_not_pass_for_the_second() -> None:
-    ours = {"cuMemAlloc": list(map(parameter, _abi.SIGNATURES["cuMemAlloc_v2"]))}
+    ours = {"cuMemAlloc": list(map(parameter, abi.SIGNATURES["cuMemAlloc_v2"]))}
 
     header = c_abi.signatures(parts.cuda_header(), ours, ALL_SYMBOLS)
 
@@ -55,8 +55,8 @@ def test_the_first_version_of_a_function_does_not_pass_for_the_second() -> None:
 
 
 def test_the_self_test_has_the_constants_and_struct_layouts_of_the_header() -> None:
-    ours = {name: value for name, value in vars(_abi).items() if name.startswith("CU") and isinstance(value, int)}
-    for struct in (one for one in ctypes.Structure.__subclasses__() if one.__module__ == _abi.__name__):
+    ours = {name: value for name, value in vars(abi).items() if name.startswith("CU") and isinstance(value, int)}
+    for struct in (one for one in ctypes.Structure.__subclasses__() if one.__module__ == abi.__name__):
         ours[f"sizeof({struct.__name__})"] = ctypes.sizeof(struct)
         for field in (name for name, _ in struct._fields_ if not name.startswith("_")):
             ours[f"__builtin_offsetof({struct.__name__}, {field})"] = getattr(struct, field).offset
@@ -71,9 +71,9 @@ def test_the_self_test_has_the_constants_and_struct_layouts_of_the_header() -> N
 @pytest.mark.parametrize("branch", ["535", "550"])
 def test_the_real_library_resolves_each_function_of_the_self_test_to_the_declared_symbol(branch: str) -> None:
     library = next(file for file in parts.driver_dir(branch).rglob(f"libcuda.so.{branch}.*") if not file.is_symlink())
-    command = [sys.executable, "-c", RESOLVE, library, str(_libcuda.PROC_ADDRESS_VERSION), *_abi.SIGNATURES]
+    command = [sys.executable, "-c", RESOLVE, library, str(libcuda.PROC_ADDRESS_VERSION), *abi.SIGNATURES]
 
-    assert subprocess.check_output(command, text=True).split() == list(_abi.SIGNATURES)
+    assert subprocess.check_output(command, text=True).split() == list(abi.SIGNATURES)
 
 
 def test_the_mock_has_the_constants_and_struct_layouts_of_the_header() -> None:

@@ -5,11 +5,11 @@ from dataclasses import replace
 
 import pytest
 
-from vgpu_device.mps import paths
-from vgpu_dra.claims._hardware.sharing import SharingSetup
+from vgpu_dra.claims.hardware.sharing import SharingSetup
+from vgpu_gpus.mps import paths
 from vgpu_simulator.node.folders import build_node
 from vgpu_state.errors import PreconditionFailed
-from vgpu_state.objects._sharing import ClaimSharing, DaemonPlan
+from vgpu_state.objects.sharing import ClaimSharing, DaemonPlan
 from vgpu_testkit.device import mps_clients
 from vgpu_testkit.device.mps import H100, MpsPod, is_running
 from vgpu_testkit.dra.values import RECORD

@@ -14,7 +14,7 @@ import pytest
 from vgpu_dra.rules import OfferRules
 from vgpu_dra.slices.policy.features import judge_features, rehearsal
 from vgpu_kube.requests.topology import NUMA_NODE, with_preferences
-from vgpu_kube.scheduling._defects import parse_release
+from vgpu_kube.scheduling.defects import parse_release
 from vgpu_state.claims import DeviceKind
 from vgpu_state.ids import NodeName
 from vgpu_testkit.dra.values import h100
@@ -27,7 +27,7 @@ from vgpu_testkit.webhook.legacy import box, pod
 from vgpu_testkit.webhook.objects import creation
 from vgpu_webhook.admission import Answer
 from vgpu_webhook.claims.judge import ClaimJudge
-from vgpu_webhook.old_names.judge import OldNames
+from vgpu_webhook.conversion.judge import OldNames
 from vgpu_webhook.packing.claims import ClaimGrouping
 from vgpu_webhook.packing.policy.choice import TopologyPolicy
 

@@ -15,7 +15,7 @@ from vgpu_simulator.node.folders import Node
 from vgpu_simulator.pods import ContainerSpec
 from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.containerd.vgpu_node import VgpuNode
-from vgpu_testkit.vm import _gpus, guest, services
+from vgpu_testkit.vm import gpus, guest, services
 from vgpu_testkit.vm.services import Service
 
 _NATIVE = Path(__file__).parents[2] / "build/native"  # built on the host
@@ -27,9 +27,9 @@ def host() -> Node:
         pytest.fail("these tests overwrite system directories and run in a virtual machine only: run make test-vm")
     node = guest.install_node(_NATIVE)
     if not guest.has_selinux():  # the policy forbids modules from 9p, and its tests need none
-        _gpus.load_module()
+        gpus.load_module()
         for index in (5, 6):  # the others behave as without a driver
-            _gpus.gpu(node, index).register()
+            gpus.gpu(node, index).register()
     return node
 
 

@@ -22,7 +22,7 @@ from vgpu_simulator.node.manifests import GIB, Consumer, Manifest, PodManifest, 
 from vgpu_simulator.pods import ContainerSpec, Pod
 from vgpu_testkit.containerd.vgpu_node import LIBRARY_SPEC, VgpuNode, until
 from vgpu_testkit.dra.extensions import extend
-from vgpu_testkit.vm import _gpus, guest, services
+from vgpu_testkit.vm import gpus, guest, services
 from vgpu_testkit.vm.services import Service
 
 pytestmark = pytest.mark.vm
@@ -52,7 +52,7 @@ def probe(free_bytes: int, *, gpu: int = 5) -> tuple[str, ...]:
 
 def tenant(node: VgpuNode, claim: Manifest, *requests: str, **asked: Any) -> ContainerSpec:
     """A container with `allocate`. The default image has no dynamic loader, so nothing can load the enforcement library."""
-    return node.spec(claim, *requests, **{"image": BASE_IMAGE, "mounts": (_gpus.ALLOCATE,), **asked})
+    return node.spec(claim, *requests, **{"image": BASE_IMAGE, "mounts": (gpus.ALLOCATE,), **asked})
 
 
 async def run_holder(node: VgpuNode, pod: Pod, spec: ContainerSpec, arguments: tuple[str, ...]) -> tuple[str, str]:
@@ -130,7 +130,7 @@ async def test_limit_returns_after_a_gpu_reset_and_after_one_that_dra_plugin_mis
     def is_limited() -> bool:
         return {value(one / "dmem.max", gpu=6) for one in (cgroup(pod.spec.uid), cgroup(pod.spec.uid, container))} == {8 * GIB}
 
-    gpu = _gpus.gpu(node.stack.node, 6)
+    gpu = gpus.gpu(node.stack.node, 6)
     claim, late = [await node.prepare(share(gpu=6), name=name) for name in ("reset", "late")]
     pod = await services.run_pod(node.cri, "reset", has_host_users=False)
     container = await node.cri.run_container(pod, tenant(node, claim))

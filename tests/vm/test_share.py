@@ -13,7 +13,7 @@ from vgpu_simulator.node.manifests import GIB, Manifest, Share
 from vgpu_simulator.pods import ContainerSpec, Pod
 from vgpu_testkit.containerd.vgpu_node import LIBRARY_SPEC, Slice, VgpuNode, until
 from vgpu_testkit.host.device_access import ALLOWED, DENIED, open_error
-from vgpu_testkit.vm import _gpus, guest, services
+from vgpu_testkit.vm import gpus, guest, services
 from vgpu_testkit.vm.services import Service
 
 pytestmark = pytest.mark.vm
@@ -79,7 +79,7 @@ async def test_daemon_reload_keeps_the_device_rules(node: VgpuNode) -> None:
 
 
 async def test_static_program_exceeds_its_share_without_driver_memory_limits(node: VgpuNode) -> None:
-    *_, container = await run_share(node, 6, mounts=(_gpus.ALLOCATE,))
+    *_, container = await run_share(node, 6, mounts=(gpus.ALLOCATE,))
 
     assert await node.cri.sh(container, f"allocate /dev/nvidia6 {9 * GIB}") == "granted\n"
 

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from vgpu_demo.scene import Slice
-from vgpu_kubectl.amounts import UNKNOWN
+from vgpu_kubectl.model.amounts import UNKNOWN
 from vgpu_simulator.node.daemons import Stack, make_monitor
 from vgpu_simulator.node.folders import Node
 

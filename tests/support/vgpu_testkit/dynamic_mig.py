@@ -10,9 +10,9 @@ from dataclasses import asdict, replace
 
 from vgpu_dra.pools.policy import parse_configuration
 from vgpu_dra.rules import OfferRules
-from vgpu_gpus._setup.placements import MigPlacement
 from vgpu_gpus.inventory import Gpu, MigDevice
 from vgpu_gpus.nvml.mig import profile_name
+from vgpu_gpus.setup.placements import MigPlacement
 from vgpu_simulator.node.folders import FIXTURES
 from vgpu_state.ids import ClaimUid, MigUuid
 from vgpu_testkit.dra.values import MIB, h100

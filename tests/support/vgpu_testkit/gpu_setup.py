@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from vgpu_dra._gpu_setup.client import SetupClient
+from vgpu_dra.claims.hardware.gpu_setup_client import SetupClient
 from vgpu_simulator.node.daemons import Daemon
 from vgpu_simulator.node.folders import Node
 from vgpu_testkit.node.mig_driver import PRIVILEGED, UNPRIVILEGED
 from vgpu_testkit.zygote.daemon import ForkedDaemon, forked
 from vgpu_testkit.zygote.timers import DEFAULTS, NEVER_S
 
-STATUS_AGE = "vgpu_gpus._setup.file:_OLD_S"
+STATUS_AGE = "vgpu_gpus.setup.file:_OLD_S"
 _TIMERS = {
     **DEFAULTS,
-    "vgpu_dra._gpu_setup.app:_PATIENCE_S": NEVER_S,
-    "vgpu_dra._gpu_setup.operations:_LOCK_S": NEVER_S,
+    "vgpu_gpu_setup.app:_PATIENCE_S": NEVER_S,
+    "vgpu_gpu_setup.operations:_LOCK_S": NEVER_S,
 }
 
 
@@ -39,7 +39,7 @@ def make_gpu_setup(node: Node, *, proc_root: Path, native: Path, poll_s: float =
     (node.root / "logs").mkdir(exist_ok=True)
     daemon = Daemon(
         name="gpu-setup",
-        module="vgpu_dra._gpu_setup",
+        module="vgpu_gpu_setup",
         debug_socket=directory(node) / "debug.sock",
         log=node.root / "logs/gpu-setup.log",
         arguments=[],

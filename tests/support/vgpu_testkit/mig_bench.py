@@ -17,8 +17,8 @@ from vgpu_testkit.node.mig_driver import Instance, MigDriver
 from vgpu_testkit.zygote.timers import NEVER_S
 
 _TIMERS = {
-    "vgpu_dra._gpu_setup.client:_DEADLINE_S": NEVER_S,
-    "vgpu_gpus._setup.watch:_FOLLOW_S": 0.02,
+    "vgpu_dra.claims.hardware.gpu_setup_client:_DEADLINE_S": NEVER_S,
+    "vgpu_gpus.setup.watch:_FOLLOW_S": 0.02,
     gpu_setup.STATUS_AGE: NEVER_S,
 }
 

@@ -6,7 +6,7 @@ import json
 import shutil
 from pathlib import Path
 
-from vgpu_gpus._setup import marks
+from vgpu_gpus.setup import marks
 from vgpu_state.files import records
 from vgpu_testkit.device.bench import GPU, DeviceBench
 from vgpu_testkit.dra.values import RECORD

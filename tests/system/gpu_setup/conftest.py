@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_dra._gpu_setup.client import SetupClient
+from vgpu_dra.claims.hardware.gpu_setup_client import SetupClient
 from vgpu_simulator.node.daemons import Daemon
 from vgpu_testkit import gpu_setup
 from vgpu_testkit.dra.bench import DraBench
@@ -32,5 +32,5 @@ def setup(idle_bench: DraBench, driver: MigDriver, native: Path) -> Iterator[Dae
 
 @pytest.fixture
 def client(idle_bench: DraBench, monkeypatch: pytest.MonkeyPatch) -> SetupClient:
-    monkeypatch.setattr("vgpu_dra._gpu_setup.client._DEADLINE_S", 60.0)
+    monkeypatch.setattr("vgpu_dra.claims.hardware.gpu_setup_client._DEADLINE_S", 60.0)
     return gpu_setup.client(idle_bench.node)

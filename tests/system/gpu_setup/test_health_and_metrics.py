@@ -9,7 +9,7 @@ from typing import Any
 import pynvml
 import pytest
 
-from vgpu_dra._gpu_setup.client import SetupClient
+from vgpu_dra.claims.hardware.gpu_setup_client import SetupClient
 from vgpu_gpus.inventory import MigDevice
 from vgpu_simulator import polling
 from vgpu_simulator.node.daemons import Daemon, make_monitor

@@ -15,10 +15,10 @@ import pynvml
 import pytest
 
 from vgpu_daemon import run
-from vgpu_daemon._shutdown.barrier import Barrier
-from vgpu_dra._gpu_setup.client import SetupClient
-from vgpu_gpus._setup.file import StatusFile
-from vgpu_gpus._setup.status import GpuStatus
+from vgpu_daemon.shutdown_barrier import Barrier
+from vgpu_dra.claims.hardware.gpu_setup_client import SetupClient
+from vgpu_gpus.setup.file import StatusFile
+from vgpu_gpus.setup.status import GpuStatus
 from vgpu_simulator.node.daemons import Daemon
 from vgpu_state.errors import MalformedInput, NotReady, PreconditionFailed, VgpuError
 from vgpu_state.ids import ClaimUid, GpuUuid
@@ -342,7 +342,7 @@ async def test_after_sigterm_it_serves_until_dra_plugin_has_evicted_its_tenants(
 
 def test_the_probe_reports_missing_privileges(setup: Daemon) -> None:
     def probe() -> tuple[int, str]:
-        command = [sys.executable, "-m", "vgpu_dra._gpu_setup.probe", "/readyz"]
+        command = [sys.executable, "-m", "vgpu_gpu_setup.probe", "/readyz"]
         done = subprocess.run(command, env=setup.environment, capture_output=True, text=True, check=False)
         return done.returncode, done.stderr
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from vgpu_dra._gpu_setup.client import SetupClient
+from vgpu_dra.claims.hardware.gpu_setup_client import SetupClient
 from vgpu_simulator.node.daemons import Daemon
 from vgpu_state.ids import ClaimUid, GpuUuid
 from vgpu_testkit import gpu_setup
@@ -20,7 +20,7 @@ GPU = GpuUuid("GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000000")
 CLAIM = ClaimUid("3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10")
 READERS = """
     import os, pathlib, structlog
-    from vgpu_gpus._setup.file import StatusFile
+    from vgpu_gpus.setup.file import StatusFile
     from vgpu_gpus.nvml.library import NvmlLibrary
     from vgpu_gpus.nvml.reader import NvmlReader
     from vgpu_gpus.nvml.use import UseReader
@@ -32,7 +32,7 @@ READERS = """
     library = NvmlLibrary(pathlib.Path(sys.argv[1]).parents[3])
     file = StatusFile(pathlib.Path(os.environ["VGPU_GPU_SETUP_DIR"]), proc_root=pathlib.Path("{proc_root}"))
     while sys.stdin.readline():
-        look, use = NvmlReader(library, _setup=file).look(), UseReader(library, _setup=file).look()[0]
+        look, use = NvmlReader(library, setup=file).look(), UseReader(library, setup=file).look()[0]
         gpu = look.inventory.gpus[0]
         tell({{
             "memory_mib": [gpu.memory_bytes >> 20, use.use.memory_bytes >> 20],

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from vgpu_dra._gpu_setup.client import SetupClient
+from vgpu_dra.claims.hardware.gpu_setup_client import SetupClient
 from vgpu_simulator.node.daemons import Daemon
 from vgpu_state.errors import MalformedInput, NotReady, PreconditionFailed
 from vgpu_state.ids import ClaimUid, GpuUuid

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from vgpu_daemon._shutdown import barrier
+from vgpu_daemon import shutdown_barrier
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.bench import DraBench, half_a_gpu
 
@@ -19,7 +19,7 @@ async def test_services_stop_without_waiting_for_a_prepared_claim(bench: DraBenc
     await bench.prepare(half_a_gpu())
     server.fail_next("get", 503, times=failures)
 
-    await barrier.wait_for_release(bench.node.run_dir / "registrations")
+    await shutdown_barrier.wait_for_release(bench.node.run_dir / "registrations")
     assert not bench.dra.has_ended  # kubelet may be restarting only registry
     code = await asyncio.to_thread(bench.dra.stop)
 

@@ -16,7 +16,7 @@ from vgpu_testkit.nri.companion import NriCompanion
 
 STARTUP = {"key": "startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager", "effect": "NoSchedule"}
 OTHER = {"key": "startup-taint.cluster-autoscaler.kubernetes.io/network", "value": "cilium", "effect": "NoExecute"}
-_MODULE = "vgpu_dra.slices._startup_taint"
+_MODULE = "vgpu_dra.startup_taint.remover"
 
 
 @pytest.fixture

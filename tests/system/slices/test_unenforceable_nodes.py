@@ -73,7 +73,7 @@ async def test_shares_are_tainted_until_the_cause_is_gone(
     idle_bench: DraBench, server: ApiServer, condition: Condition, cause: str
 ) -> None:
     idle_bench.dra.environment["VGPU_GPU_POLL"] = "0.05"
-    idle_bench.dra.timers["vgpu_dra._preconditions.labels:_RETRY_S"] = 0.05
+    idle_bench.dra.timers["vgpu_dra.preconditions.labels:_RETRY_S"] = 0.05
     with condition(idle_bench):
         await idle_bench.start()
         await idle_bench.nri.live()

@@ -13,11 +13,11 @@ from pathlib import Path, PurePosixPath
 import pytest
 
 from vgpu_daemon import run
-from vgpu_daemon.kernel._selinux_context import parse_context
+from vgpu_daemon.kernel.selinux_context import parse_context
 from vgpu_daemon.workers import Workers
-from vgpu_dra._preconditions import label_watch, policy
-from vgpu_dra._preconditions.checks import Preconditions
-from vgpu_dra._preconditions.runtime import Runtime
+from vgpu_dra.preconditions import label_watch, policy
+from vgpu_dra.preconditions.checks import Preconditions
+from vgpu_dra.preconditions.runtime import Runtime
 from vgpu_state.errors import NotReady, PreconditionFailed
 from vgpu_state.layout import Layout
 from vgpu_state.mountinfo import parse_mountinfo

@@ -20,7 +20,7 @@ from typing import Any
 
 import pytest
 
-from vgpu_dra.claims.policy import _matching, _sharing, occupancy, prepare
+from vgpu_dra.claims.policy import matching, occupancy, prepare, sharing
 from vgpu_dra.claims.policy.prepare import NodeNow
 from vgpu_dra.partitions.policy import (
     assigners,
@@ -632,7 +632,7 @@ def test_refusal_tells_the_author_of_the_pod_what_to_do(situation: str) -> None:
 
 
 MODULES = (
-    *(prepare, _matching, _sharing, occupancy, other_stacks, allocation, device_config, share_size),
+    *(prepare, matching, sharing, occupancy, other_stacks, allocation, device_config, share_size),
     *(assigners, container_rules, create_check, eager, holding, kubelet_listing, limits, start_check),
 )
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from vgpu_dra._preconditions.runtime import Runtime
+from vgpu_dra.preconditions.runtime import Runtime
 
 
 @pytest.mark.parametrize(

@@ -10,9 +10,9 @@ import pytest
 
 from vgpu_daemon import run
 from vgpu_dra.health.unchecked import UncheckedHealth
-from vgpu_gpus._setup.file import StatusFile
-from vgpu_gpus._setup.watch import GpusWithSetup
 from vgpu_gpus.readings import Look, Reading
+from vgpu_gpus.setup.file import StatusFile
+from vgpu_gpus.setup.watch import GpusWithSetup
 from vgpu_testkit.dra.values import INVENTORY
 
 GPU = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000000"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from vgpu_kube.cel import matching
-from vgpu_kube.requests._nvidia import addresses_nvidia, translate_selector
+from vgpu_kube.requests.nvidia import addresses_nvidia, translate_selector
 
 _THEIRS, _OURS = "gpu.nvidia.com", "manager.nvidia.com"
 _DEVICE = {

@@ -14,15 +14,15 @@ from typing import Any
 
 import pytest
 
-from vgpu_kubectl.api import Api, open_api
-from vgpu_kubectl.errors import ApiFailed, NotFound
+from vgpu_kubectl.transport.api import Api, open_api
+from vgpu_kubectl.transport.errors import ApiFailed, NotFound
 from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.kubectl import program
 
 MANY = [{"metadata": {"namespace": "default" if number % 2 else "other", "name": f"pod-{number}"}} for number in range(1201)]
 WAITS = """
 import sys
-from vgpu_kubectl.api import open_api
+from vgpu_kubectl.transport.api import open_api
 with open_api(program=sys.argv[1]) as api:
     print(api.namespace, flush=True)
     sys.stdin.read()

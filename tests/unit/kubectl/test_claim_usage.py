@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from vgpu_state.objects._claim_usage import ClaimReading, encode_data
+from vgpu_state.objects.claim_usage import ClaimReading, encode_data
 from vgpu_testkit.kubectl.documents import claim, classic_pod
 from vgpu_testkit.kubectl.program import proxied
 from vgpu_testkit.kubectl.terminal import USE, Terminal

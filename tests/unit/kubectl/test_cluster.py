@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from vgpu_kubectl.cluster import ClassicNode, join_parts, read_cluster
-from vgpu_kubectl.documents import asked_classic, read_claims, read_slices, slices_in
+from vgpu_kubectl.model.cluster import ClassicNode, join_parts, read_cluster
+from vgpu_kubectl.model.documents import asked_classic, read_claims, read_slices, slices_in
 from vgpu_testkit.kubectl.documents import (
     Object,
     claim,

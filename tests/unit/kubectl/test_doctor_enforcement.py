@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from vgpu_kubectl._installed.workloads import Installation
-from vgpu_kubectl.api import Api
 from vgpu_kubectl.commands.doctor import doctor
-from vgpu_kubectl.installation import _enforcement
+from vgpu_kubectl.features.installation import enforcement
+from vgpu_kubectl.model.installed.workloads import Installation
+from vgpu_kubectl.transport.api import Api
 from vgpu_testkit.kubectl.documents import Object, dra_metrics, our_pod, share_device, slice_of
 from vgpu_testkit.kubectl.in_process import json_output
 from vgpu_testkit.kubectl.program import proxied
@@ -163,13 +163,13 @@ class _HangingRoute:
 
 
 def test_thousands_of_silent_nodes_share_one_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(_enforcement, "_ALL_NODES_S", 0)
+    monkeypatch.setattr(enforcement, "_ALL_NODES_S", 0)
     pods, route = tuple(dra_pod(f"n{number}") for number in range(3000)), _HangingRoute()
 
     with ThreadPoolExecutor(32) as threads:
         try:
             installation = Installation(namespace="vgpu-manager", pods=pods, daemon_sets=())
-            reports, notes = _enforcement.read_reports(Api(route, threads, str), installation)
+            reports, notes = enforcement.read_reports(Api(route, threads, str), installation)
         finally:
             route.released.set()
 

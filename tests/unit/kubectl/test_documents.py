@@ -10,7 +10,7 @@ import pytest
 from vgpu_dra.rules import OfferRules
 from vgpu_dra.slices.policy import devices, pool
 from vgpu_dra.slices.policy.features import Features
-from vgpu_kubectl.documents import Given, Offered, claims_in, slices_in
+from vgpu_kubectl.model.documents import Given, Offered, claims_in, slices_in
 from vgpu_state.claims import DeviceKind
 from vgpu_testkit.dra.values import INVENTORY
 from vgpu_testkit.kubectl.documents import claim, share_device, slice_of

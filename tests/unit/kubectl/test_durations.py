@@ -4,8 +4,8 @@ from argparse import ArgumentTypeError
 
 import pytest
 
-from vgpu_kubectl.amounts import shown_duration
-from vgpu_kubectl.arguments._durations import parse_duration_s
+from vgpu_kubectl.model.amounts import shown_duration
+from vgpu_kubectl.output.arguments.durations import parse_duration_s
 
 
 @pytest.mark.parametrize(("text", "seconds"), [("5s", 5), ("90m", 5400), ("1d12h", 129600), ("30d", 2592000), ("2w", 1209600)])

@@ -6,12 +6,12 @@ import json
 
 import pytest
 
-from vgpu_kubectl._installed.location import find_installation
-from vgpu_kubectl.bundle.contents import collect
-from vgpu_kubectl.doctor.webhook_checks import Webhook, judge_probe
-from vgpu_kubectl.errors import ApiFailed
-from vgpu_kubectl.installation.version import version
-from vgpu_kubectl.services import read_use
+from vgpu_kubectl.features.bundle.contents import collect
+from vgpu_kubectl.features.doctor.webhook_checks import Webhook, judge_probe
+from vgpu_kubectl.features.installation.version import version
+from vgpu_kubectl.model.installed.location import find_installation
+from vgpu_kubectl.model.services import read_use
+from vgpu_kubectl.transport.errors import ApiFailed
 from vgpu_state import __version__
 from vgpu_testkit.kubectl.documents import Object, our_pod
 from vgpu_testkit.kubectl.in_process import json_output, opened_api

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from vgpu_kubectl.pod_parts import Amount, parts_of, with_use
+from vgpu_kubectl.model.pod_parts import Amount, parts_of, with_use
 from vgpu_testkit.kubectl.documents import (
     Object,
 )

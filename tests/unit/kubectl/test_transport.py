@@ -11,8 +11,8 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from vgpu_kubectl.api import open_api
-from vgpu_kubectl.errors import ApiFailed
+from vgpu_kubectl.transport.api import open_api
+from vgpu_kubectl.transport.errors import ApiFailed
 from vgpu_kubectl.transport.http import HttpClient, ProxyRoute, response_error
 from vgpu_kubectl.transport.in_cluster import InCluster
 from vgpu_simulator.polling import PATIENCE_S

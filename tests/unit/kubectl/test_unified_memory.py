@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from vgpu_kubectl._model.requests import OURS
-from vgpu_kubectl.ui.waiting import explain_pending
+from vgpu_kubectl.features.ui.waiting import explain_pending
+from vgpu_kubectl.model.requests import OURS
 from vgpu_testkit.kubectl.documents import claim, slice_of, waiting_claim
 from vgpu_testkit.kubectl.scheduling import snapshot_of
 from vgpu_testkit.kubectl.terminal import NOTEBOOK, PENDING, Terminal

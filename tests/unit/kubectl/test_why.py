@@ -9,9 +9,9 @@ import pytest
 
 from vgpu_kube.requests.selectors import explain_selector
 from vgpu_kube.scheduling.nodes import obstacle
-from vgpu_kubectl._model.events import container_troubles, latest_warnings, meanings
-from vgpu_kubectl._model.requests import OURS, read_classes
-from vgpu_kubectl.why.snapshot import Snapshot
+from vgpu_kubectl.features.why.snapshot import Snapshot
+from vgpu_kubectl.model.events import container_troubles, latest_warnings, meanings
+from vgpu_kubectl.model.requests import OURS, read_classes
 from vgpu_testkit.dra.values import h100
 from vgpu_testkit.kubectl.documents import (
     claim,

@@ -14,7 +14,7 @@ from vgpu_monitor.metrics import make_registry
 from vgpu_monitor.policy.container_use import containers_in_use
 from vgpu_monitor.policy.facts import ClaimFacts, Facts, GpuFacts
 from vgpu_monitor.policy.gpu_use import with_lost
-from vgpu_monitor.sources._driver_memory import CgroupMemory
+from vgpu_monitor.sources.driver_memory import CgroupMemory
 from vgpu_state.claims import Consumed, Enforcement, HolderState, PreparedHotplug
 from vgpu_state.errors import NotReady
 from vgpu_state.files.vgpu_config import Limits, Slot

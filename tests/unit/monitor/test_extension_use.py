@@ -8,9 +8,9 @@ from dataclasses import replace
 import pytest
 
 from vgpu_gpus.use import GpuNow, ProcessUse
-from vgpu_kubectl.node.claims_tree import KnownClaim, cluster_of, parts_in, with_holders
-from vgpu_kubectl.pod_parts import Amount
-from vgpu_kubectl.use import gpus_of
+from vgpu_kubectl.features.node.claims_tree import KnownClaim, cluster_of, parts_in, with_holders
+from vgpu_kubectl.model.pod_parts import Amount
+from vgpu_kubectl.model.use import gpus_of
 from vgpu_monitor.metrics import make_registry
 from vgpu_monitor.policy.container_use import containers_in_use
 from vgpu_monitor.policy.facts import ClaimFacts, Facts, GpuFacts

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from vgpu_monitor.policy._history import Records, list_exited, record_samples, with_histories
-from vgpu_monitor.policy._history_format import decode_history, encode_history
+from vgpu_monitor.policy.history import Records, list_exited, record_samples, with_histories
+from vgpu_monitor.policy.history_format import decode_history, encode_history
 from vgpu_state.usage import ContainerUse, PartUse
 
 SHARE = PartUse(

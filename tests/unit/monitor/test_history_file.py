@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from vgpu_monitor._history_file import HistoryFile
-from vgpu_monitor.policy._history import record_samples
+from vgpu_monitor.history_file import HistoryFile
+from vgpu_monitor.policy.history import record_samples
 from vgpu_state.usage import ContainerUse, PartUse
 
 _PART = PartUse(gpu_uuid="GPU-1", device="vgpu-1", memory_used_bytes=100)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from vgpu_monitor.policy._trend import Trends
+from vgpu_monitor.policy.trend import Trends
 from vgpu_state.usage import GpuUse
 
 GPU = GpuUse(index=0, number=0, uuid="GPU-1", model="H100", memory_bytes=1000)

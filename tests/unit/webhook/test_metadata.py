@@ -10,9 +10,9 @@ import yaml
 
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.webhook.objects import allocated, claim, container, creation, devices, pod, update
-from vgpu_webhook._metadata.judge import MetadataJudge
 from vgpu_webhook.claims.judge import ClaimJudge
-from vgpu_webhook.old_names.policy.settings import DEFAULTS
+from vgpu_webhook.conversion.policy.settings import DEFAULTS
+from vgpu_webhook.metadata.judge import MetadataJudge
 
 COMPUTE, NODE, TOPOLOGY = "nvidia.com/vgpu-compute-policy", "manager.nvidia.com/node-policy", "manager.nvidia.com/topology-policy"
 SHARE = devices(memory="8Gi", cores="30")

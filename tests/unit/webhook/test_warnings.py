@@ -16,7 +16,7 @@ from vgpu_testkit.webhook.slices import Object
 from vgpu_webhook.admission import Answer, Review
 from vgpu_webhook.claims.judge import ClaimJudge
 from vgpu_webhook.config import parse_config
-from vgpu_webhook.old_names.judge import OldNames
+from vgpu_webhook.conversion.judge import OldNames
 from vgpu_webhook.pods.found import Finder
 from vgpu_webhook.pods.judge import PodJudge
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_simulator.containerd._process import RuntimeProcess
+from vgpu_simulator.containerd.process import RuntimeProcess
 from vgpu_simulator.node.folders import Node
 from vgpu_simulator.pods import ContainerSpec
 from vgpu_testkit.dra.extensions import HOTPLUG_ON

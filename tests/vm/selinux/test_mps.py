@@ -7,10 +7,10 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from vgpu_device.mps import paths
-from vgpu_device.mps.control_program import ControlProgram
 from vgpu_device.mps.daemons import MpsDaemons
 from vgpu_device.settings.values import GPU
+from vgpu_gpus.mps import paths
+from vgpu_gpus.mps.control_program import ControlProgram
 from vgpu_simulator.pods import ContainerSpec, Mount
 from vgpu_testkit.containerd.vgpu_node import LIBRARY_SPEC, VgpuNode, until
 from vgpu_testkit.device.mps import device, shared
@@ -39,7 +39,7 @@ async def test_client_reaches_the_daemon_also_after_a_relabel(node: VgpuNode) ->
     mounts = (Mount("/mps", ROOT), Mount("/driver-root/usr", "/usr"))  # the mock NVML writes the compute mode there
     spec = ContainerSpec(name="mps", privileged=True, mounts=mounts, env={"VGPU_DRIVER_ROOT": "/driver-root"})
     pod = await services.run_our_pod(node.cri, "mps", "components/mps/mps.yaml", privileged=True)
-    daemon = await node.cri.run_container(pod, services.with_python(spec, "-m", "vgpu_device.mps"))
+    daemon = await node.cri.run_container(pod, services.with_python(spec, "-m", "vgpu_mps"))
     await until(paths.marker(ROOT, GPU).exists, "the daemon serves")
     given = paths.client_paths(GPU, host_root=PurePosixPath(ROOT))
     mounts = (Mount(CONTROL, CONTROL, readonly=True), *(Mount(str(inside), str(host)) for inside, host in given.mounts))

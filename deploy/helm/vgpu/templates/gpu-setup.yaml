@@ -66,7 +66,7 @@ spec:
         - name: gpu-setup
           image: {{ include "vgpu.image" (list . "vgpu-dra-plugin") | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          command: [python, -m, vgpu_dra._gpu_setup]
+          command: [python, -m, vgpu_gpu_setup]
           env:
             - {name: VGPU_DRIVER_ROOT, value: {{ if eq $driver "operator" }}/run/nvidia/driver{{ else }}/driver-root{{ end }}}
             {{- if eq $driver "simulator" }}
@@ -74,7 +74,7 @@ spec:
             {{- end }}
             - {name: NVIDIA_VISIBLE_DEVICES, value: void}
           readinessProbe:
-            exec: {command: [python, -m, vgpu_dra._gpu_setup.probe]}
+            exec: {command: [python, -m, vgpu_gpu_setup.probe]}
             periodSeconds: 10
             timeoutSeconds: 8
           resources:

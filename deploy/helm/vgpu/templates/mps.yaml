@@ -68,7 +68,7 @@ spec:
         - name: mps
           image: {{ include "vgpu.image" (list . "vgpu-device-plugin") | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          command: [python, -m, vgpu_device.mps]
+          command: [python, -m, vgpu_mps]
           env:
             - {name: VGPU_DRIVER_ROOT, value: {{ if eq $driver "operator" }}/run/nvidia/driver{{ else }}/driver-root{{ end }}}
             - {name: NVIDIA_VISIBLE_DEVICES, value: {{ if or $withoutRuntime (eq $driver "simulator") }}void{{ else }}all{{ end }}}

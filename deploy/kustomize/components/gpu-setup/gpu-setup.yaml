@@ -45,14 +45,14 @@ spec:
         - name: gpu-setup
           image: vgpu-dra-plugin:0.3.0
           imagePullPolicy: IfNotPresent
-          command: [python, -m, vgpu_dra._gpu_setup]
+          command: [python, -m, vgpu_gpu_setup]
           env:
             - {name: VGPU_DRIVER_ROOT, value: /driver-root}
             # A privileged container needs no NVIDIA runtime, whose legacy mode would hide /proc/driver/nvidia/capabilities.
             - {name: NVIDIA_VISIBLE_DEVICES, value: void}
           # There is no liveness probe: a restart cannot end a call that hangs in the driver.
           readinessProbe:
-            exec: {command: [python, -m, vgpu_dra._gpu_setup.probe]}
+            exec: {command: [python, -m, vgpu_gpu_setup.probe]}
             periodSeconds: 10
             timeoutSeconds: 8
           resources:

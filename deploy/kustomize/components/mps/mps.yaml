@@ -40,7 +40,7 @@ spec:
         - name: mps
           image: vgpu-device-plugin:0.3.0
           imagePullPolicy: IfNotPresent
-          command: [python, -m, vgpu_device.mps]
+          command: [python, -m, vgpu_mps]
           env:
             - {name: VGPU_DRIVER_ROOT, value: /driver-root}
             - {name: NVIDIA_VISIBLE_DEVICES, value: all}

@@ -1,1 +1,5 @@
 """Serves kubelet's Device Plugin API: the GPUs that pods ask for as `nvidia.com/gpu`."""
+
+from vgpu_state import moved_modules
+
+moved_modules.install()

@@ -27,7 +27,6 @@ from vgpu_device.labels.features import plan_labels
 from vgpu_device.labels.host import read_host
 from vgpu_device.labels.writer import FeaturesFile, LabelWriter
 from vgpu_device.metrics import Metrics
-from vgpu_device.mps.control_program import ControlProgram
 from vgpu_device.mps.daemons import MpsDaemons
 from vgpu_device.offer import ResourceAnswers
 from vgpu_device.offer_maker import OfferMaker
@@ -37,6 +36,7 @@ from vgpu_device.settings.reload import SettingsFile
 from vgpu_gpus.health.file import HealthFile
 from vgpu_gpus.health.monitor import HealthMonitor
 from vgpu_gpus.health.taints import kept_away
+from vgpu_gpus.mps.control_program import ControlProgram
 from vgpu_gpus.nvml.events import EventListener
 from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_gpus.nvml.reader import NvmlReader

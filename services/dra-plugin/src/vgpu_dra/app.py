@@ -19,16 +19,11 @@ from vgpu_daemon.http.endpoint import Endpoint
 from vgpu_daemon.kernel import boottime
 from vgpu_daemon.run import StartFailed
 from vgpu_daemon.workers import Workers
-from vgpu_dra import config, debug, node_state, startup
-from vgpu_dra._preconditions import label_watch
-from vgpu_dra._wiring.gpus import gpu_watch
-from vgpu_dra._wiring.health import health_check
-from vgpu_dra._wiring.peers import PeerServices
+from vgpu_dra import config, debug
 from vgpu_dra.calls import Calls
 from vgpu_dra.claims.consumers import ClaimConsumers, PodSource
 from vgpu_dra.claims.lookup import ClaimLookup, ClaimSource
 from vgpu_dra.claims.manifests import DirectorySource, ManifestClaims
-from vgpu_dra.control_plane import ControlPlane
 from vgpu_dra.events.documents import Reason
 from vgpu_dra.events.recorder import NoRecorder, Recorder
 from vgpu_dra.feature_gates import Gate
@@ -37,7 +32,7 @@ from vgpu_dra.health.reporter import HealthReporter
 from vgpu_dra.kubelet.dra_service import DraNode
 from vgpu_dra.kubelet.health_service import HealthReports
 from vgpu_dra.kubelet.sockets import KubeletSockets
-from vgpu_dra.library._watch import LibraryWatch
+from vgpu_dra.library.watch import LibraryWatch
 from vgpu_dra.metrics import Metrics
 from vgpu_dra.open_sockets import LeftOpen
 from vgpu_dra.partitions import library_set
@@ -46,7 +41,13 @@ from vgpu_dra.partitions.pod_resources_client import PodResourcesClient
 from vgpu_dra.peers import sockets
 from vgpu_dra.peers.handover_service import HandoverService, inheriting
 from vgpu_dra.pools.node_pool import NodePool
+from vgpu_dra.preconditions import label_watch
 from vgpu_dra.slices.node_offer import NodeOffer, NodeView
+from vgpu_dra.wiring import node_state, startup
+from vgpu_dra.wiring.control_plane import ControlPlane
+from vgpu_dra.wiring.gpus import gpu_watch
+from vgpu_dra.wiring.health import health_check
+from vgpu_dra.wiring.peers import PeerServices
 from vgpu_gpus.health.taints import Taints
 from vgpu_gpus.nvml.events import EventListener
 from vgpu_gpus.nvml.library import NvmlLibrary
@@ -316,7 +317,7 @@ def main() -> None:
 
     async def serve(stop: asyncio.Event) -> None:
         app = App(config.parse_config(sys.argv[1:], os.environ))
-        with app._peers.delayed(stop) as released:
+        with app._peers.delayed(stop) as released:  # noqa: SLF001
             await app.serve(released)
 
     run.run(serve, prog=config.PROG)

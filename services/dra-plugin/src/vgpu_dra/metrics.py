@@ -10,7 +10,7 @@ from pathlib import Path
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, Metric
 from prometheus_client.registry import Collector
 
-from vgpu_dra.library._watch import LibraryWatch
+from vgpu_dra.library.watch import LibraryWatch
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_gpus.driver_files import unlinked_nodes
 from vgpu_gpus.health import taints

@@ -15,28 +15,28 @@ from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_daemon.http.endpoint import Endpoint
 from vgpu_daemon.kernel.boottime import boottime_s
 from vgpu_daemon.kernel.procfs import Procfs
-from vgpu_gpus._setup.file import StatusFile
 from vgpu_gpus.health.values import NodeHealth
 from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_gpus.nvml.use import UseReader
+from vgpu_gpus.setup.file import StatusFile
 from vgpu_kube.kubelet.device_lists import ContainerDevices
 from vgpu_kube.kubelet.pod_resources import SOCKET, list_advertised, list_containers
 from vgpu_monitor import config
-from vgpu_monitor._history_file import HistoryFile
 from vgpu_monitor.config import Config
+from vgpu_monitor.history_file import HistoryFile
 from vgpu_monitor.metrics import make_registry
-from vgpu_monitor.policy._driver_limits import DriverMemory
-from vgpu_monitor.policy._history import Records, list_exited, record_samples, with_histories
-from vgpu_monitor.policy._trend import Trends
 from vgpu_monitor.policy.container_use import containers_in_use
+from vgpu_monitor.policy.driver_limits import DriverMemory
 from vgpu_monitor.policy.facts import ClaimFacts, Facts, GpuFacts, NamedContainer, VirtualMemory
 from vgpu_monitor.policy.gpu_use import gpus_in_use, with_lost
+from vgpu_monitor.policy.history import Records, list_exited, record_samples, with_histories
 from vgpu_monitor.policy.holdings import count_by_uuid
 from vgpu_monitor.policy.limit_clock import LimitClock
+from vgpu_monitor.policy.trend import Trends
 from vgpu_monitor.shared_loads import SharedLoads
-from vgpu_monitor.sources._driver_memory import CgroupMemory
 from vgpu_monitor.sources.claims import ClaimsTree
 from vgpu_monitor.sources.container_names import ContainerNames
+from vgpu_monitor.sources.driver_memory import CgroupMemory
 from vgpu_monitor.sources.gpus import GpusInUse, stuck_instances
 from vgpu_monitor.sources.health import SavedHealth
 from vgpu_monitor.sources.source import PATIENCE_S, Source, threaded

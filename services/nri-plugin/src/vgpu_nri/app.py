@@ -11,8 +11,7 @@ from typing import Any, NoReturn
 
 import structlog
 
-from vgpu_daemon import locks, logs, memory, run
-from vgpu_daemon._shutdown import barrier
+from vgpu_daemon import locks, logs, memory, run, shutdown_barrier
 from vgpu_daemon.grpc.client import REDIAL_PAUSE_S, PeerSocket
 from vgpu_daemon.http.endpoint import DebugSocket, Endpoint
 from vgpu_daemon.kernel import boottime
@@ -94,7 +93,7 @@ async def serve(config: Config, stop: asyncio.Event, *, timing: Timing) -> None:
             serving = tasks.create_task(work, name="runtime")
             await stop.wait()
             link.stop_connecting()
-            await barrier.wait_for_release(config.partitions_socket.parent)
+            await shutdown_barrier.wait_for_release(config.partitions_socket.parent)
             await link.drain(_DRAIN_S)
             serving.cancel()
 

@@ -13,8 +13,7 @@ from typing import NoReturn
 
 import structlog
 
-from vgpu_daemon import locks, logs, run
-from vgpu_daemon._shutdown import barrier
+from vgpu_daemon import locks, logs, run, shutdown_barrier
 from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_daemon.grpc.connection import PeerLimits
 from vgpu_daemon.grpc.limits.budget import Budget
@@ -80,7 +79,9 @@ async def serve(config: Config, stop: asyncio.Event) -> None:
     parts = compose(config)
     try:
         async with parts.dra, parts.endpoint.serve(tcp=config.http_listen, unix=config.debug_socket) as debug_socket:
-            with barrier.delayed(stop, partial(barrier.wait_for_release, config.registrations_socket.parent)) as released:
+            with shutdown_barrier.delayed(
+                stop, partial(shutdown_barrier.wait_for_release, config.registrations_socket.parent)
+            ) as released:
                 await _Serving(parts, config, debug_socket).serve(released)
     finally:
         parts.index.close()

@@ -18,26 +18,26 @@ from vgpu_daemon.http.endpoint import Endpoint
 from vgpu_kube.budgets import claim_amount
 from vgpu_kube.connection import KubeApi, connect
 from vgpu_webhook import config
-from vgpu_webhook._metadata.judge import MetadataJudge
 from vgpu_webhook.admission import Judge
-from vgpu_webhook.budgets._usage import Cache
 from vgpu_webhook.budgets.gpus import KnownGpus
 from vgpu_webhook.budgets.judge import ALLOCATION_SUBJECTS, BudgetJudge
 from vgpu_webhook.budgets.reservations import Reservations
+from vgpu_webhook.budgets.usage import Cache
 from vgpu_webhook.certificates.mounted import MountedCertificate
 from vgpu_webhook.certificates.shared import SharedCertificate
 from vgpu_webhook.certificates.upkeep import Certificates
-from vgpu_webhook.claims._translation import ClaimTranslation
 from vgpu_webhook.claims.judge import ClaimJudge
+from vgpu_webhook.claims.translation import ClaimTranslation
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.config import Config
+from vgpu_webhook.conversion.judge import OldNames, ShortForm
+from vgpu_webhook.conversion.policy import short_form
+from vgpu_webhook.conversion.quota.judge import QuotaJudge
+from vgpu_webhook.conversion.quota.status import QuotaStatus
+from vgpu_webhook.conversion.quota.usage import QuotaUsage
 from vgpu_webhook.entries.entries import Entries
+from vgpu_webhook.metadata.judge import MetadataJudge
 from vgpu_webhook.metrics import Metrics
-from vgpu_webhook.old_names.judge import OldNames, ShortForm
-from vgpu_webhook.old_names.policy import _short_rules
-from vgpu_webhook.old_names.quota.judge import QuotaJudge
-from vgpu_webhook.old_names.quota.status import QuotaStatus
-from vgpu_webhook.old_names.quota.usage import QuotaUsage
 from vgpu_webhook.packing.claims import ClaimGrouping
 from vgpu_webhook.packing.pods import PodSteering
 from vgpu_webhook.pods.found import Finder
@@ -68,7 +68,7 @@ class App:
         self._quota_status = QuotaStatus(self._api, self._quota_usage, partial(self._entries.has_subject, "old-names"))
         self._pods = PodJudge(Finder(self._api, self._cluster), self._cluster, settings.containers)
         self._short_form = ShortForm(self._api, self._cluster, self._pods.validate_planned)
-        self._short_usage = QuotaUsage(self._api, self._cluster, _short_rules.SETTINGS, unit_mib=1)
+        self._short_usage = QuotaUsage(self._api, self._cluster, short_form.SETTINGS, unit_mib=1)
         self._short_status = QuotaStatus(self._api, self._short_usage, partial(self._entries.has_subject, "short-form"))
         self._steering = PodSteering(self._api, self._cluster, settings.node_policy, legacy_domain=settings.old_names.domain)
         self._amount_of = partial(claim_amount, gpus=KnownGpus(self._cluster))

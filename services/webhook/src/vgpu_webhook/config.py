@@ -12,7 +12,7 @@ from vgpu_daemon.run import BadUsage
 from vgpu_kube.pods import container_rules
 from vgpu_kube.pods.container_rules import ContainerRules
 from vgpu_state.errors import MalformedInput
-from vgpu_webhook.old_names.policy.settings import DEFAULTS, Settings, parse_settings
+from vgpu_webhook.conversion.policy.settings import DEFAULTS, Settings, parse_settings
 from vgpu_webhook.packing.policy.choice import NodePolicy, TopologyPolicy
 
 PROG = "vgpu-webhook"

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 
-from vgpu_gpus._setup.placements import MigPlacement
 from vgpu_gpus.process_view import ProcessView
+from vgpu_gpus.setup.placements import MigPlacement
 from vgpu_state import container_abi, driver
 from vgpu_state.claims import DeviceKind, PreparedHotplug, PreparedMig, PreparedResult
 from vgpu_state.errors import NotReady, PreconditionFailed

@@ -7,3 +7,7 @@ Pods: `pods.claims` (which containers use a claim), `pods.shared_partitions` (wh
 `pods.container_rules` (what they may mount, and which privileges they may have).
 The API server: `connection` sends requests, `reads` gets one object for a Prepare, `errors` are what can go wrong.
 """
+
+from vgpu_state import moved_modules
+
+moved_modules.install()

@@ -13,7 +13,7 @@ from typing import Protocol
 
 from vgpu_kube import share_size
 from vgpu_kube.documents import Document as Document
-from vgpu_kube.pods._resource_claims import ENTRY_ANNOTATION, EXTENDED_RESOURCE_ANNOTATION
+from vgpu_kube.pods.resource_claims import ENTRY_ANNOTATION, EXTENDED_RESOURCE_ANNOTATION
 from vgpu_kube.quantity import parse_exactly, parse_quantity
 from vgpu_kube.requests.asked import Asked, Kind
 from vgpu_state import driver

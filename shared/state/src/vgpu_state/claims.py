@@ -16,18 +16,18 @@ from vgpu_state.ids import (
     RuntimeId,
     main_request,
 )
-from vgpu_state.objects._results import Consumed as Consumed
-from vgpu_state.objects._results import DeviceKind as DeviceKind
-from vgpu_state.objects._results import Grant as Grant
-from vgpu_state.objects._results import PreparedGpu as PreparedGpu
-from vgpu_state.objects._results import PreparedHotplug as PreparedHotplug
-from vgpu_state.objects._results import PreparedMig as PreparedMig
-from vgpu_state.objects._results import PreparedResult as PreparedResult
-from vgpu_state.objects._results import PreparedVgpu as PreparedVgpu
-from vgpu_state.objects._sharing import ClaimSharing
 from vgpu_state.objects.extensions import Extension
 from vgpu_state.objects.refs import ClaimRef as ClaimRef
 from vgpu_state.objects.refs import PodRef as PodRef
+from vgpu_state.objects.results import Consumed as Consumed
+from vgpu_state.objects.results import DeviceKind as DeviceKind
+from vgpu_state.objects.results import Grant as Grant
+from vgpu_state.objects.results import PreparedGpu as PreparedGpu
+from vgpu_state.objects.results import PreparedHotplug as PreparedHotplug
+from vgpu_state.objects.results import PreparedMig as PreparedMig
+from vgpu_state.objects.results import PreparedResult as PreparedResult
+from vgpu_state.objects.results import PreparedVgpu as PreparedVgpu
+from vgpu_state.objects.sharing import ClaimSharing
 
 
 class ClaimState(StrEnum):

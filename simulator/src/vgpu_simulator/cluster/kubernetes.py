@@ -25,7 +25,7 @@ from vgpu_simulator.cluster.machine import KUBELET, Machine, runtime_of
 from vgpu_simulator.cluster.namespace import Network
 from vgpu_simulator.cluster.process import ClusterFailed, ClusterProcess
 from vgpu_simulator.cluster.programs import DEFAULT_RELEASE, find_programs
-from vgpu_simulator.containerd._process import RuntimeProcess
+from vgpu_simulator.containerd.process import RuntimeProcess
 
 CONTAINERD = "containerd"
 _READY_S = 60.0

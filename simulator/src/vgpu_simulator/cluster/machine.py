@@ -11,15 +11,15 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from vgpu_simulator._crio.daemon import Crio
 from vgpu_simulator.cluster import cgroups, config
 from vgpu_simulator.cluster.components import API_PORT, node_agent
 from vgpu_simulator.cluster.config import Settings
 from vgpu_simulator.cluster.namespace import Namespace, connect
 from vgpu_simulator.cluster.process import ClusterFailed, ClusterProcess
-from vgpu_simulator.containerd._process import RuntimeProcess
 from vgpu_simulator.containerd.configuration import Cni
 from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.containerd.process import RuntimeProcess
+from vgpu_simulator.crio.daemon import Crio
 
 KUBELET = "kubelet"
 

@@ -104,7 +104,7 @@ class ClusterProcess:
         component = self._component
         url = f"{component.scheme}://127.0.0.1:{self._namespace.host_port(component.port)}{component.path}"
         # Who answers is not the question: the port is ours.
-        context = ssl._create_unverified_context()
+        context = ssl._create_unverified_context()  # noqa: SLF001
         try:
             with urllib.request.urlopen(url, timeout=_PROBE_S, context=context) as answer:
                 return bool(answer.status == 200)

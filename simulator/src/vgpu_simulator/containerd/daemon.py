@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from vgpu_simulator.containerd import configuration
-from vgpu_simulator.containerd._process import RuntimeFailed, RuntimeProcess, cache_folder, version_of
+from vgpu_simulator.containerd.process import RuntimeFailed, RuntimeProcess, cache_folder, version_of
 
 ContainerdFailed = RuntimeFailed
 

@@ -23,13 +23,13 @@ from vgpu_daemon.http.connection import Answer
 from vgpu_daemon.http.server import HttpServer
 from vgpu_daemon.workers import Workers
 from vgpu_dra.calls import Calls
-from vgpu_dra.control_plane import ControlPlane
 from vgpu_dra.metrics import Metrics
-from vgpu_dra.node_state import NodeState
 from vgpu_dra.partitions.pod_resources_client import PodResourcesClient
 from vgpu_dra.pools.node_pool import NodePool
 from vgpu_dra.rules import OfferRules
 from vgpu_dra.slices.node_offer import NodeOffer, NodeView
+from vgpu_dra.wiring.control_plane import ControlPlane
+from vgpu_dra.wiring.node_state import NodeState
 from vgpu_kube.allocation import AllocatedResult, Allocation
 from vgpu_kube.connection import KubeApi
 from vgpu_simulator.kubelet.pod_resources import KubeletPod, PodResources

@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import Any
 
 from vgpu_simulator.containerd import image
-from vgpu_simulator.containerd._process import RuntimeProcess
 from vgpu_simulator.containerd.cri import Cri
+from vgpu_simulator.containerd.process import RuntimeProcess
 from vgpu_simulator.kubelet.kubelet import Kubelet
 from vgpu_simulator.kubelet.values import Claim
 from vgpu_simulator.node.daemons import Daemon, Stack

@@ -13,13 +13,13 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from vgpu_device.mps import paths
-from vgpu_device.mps.control_daemon import ControlDaemon, recorded_resources
-from vgpu_device.mps.control_program import ControlProgram, find_daemon
 from vgpu_device.resources.values import Device, Resource
 from vgpu_device.settings.values import GPU, SharingKind
 from vgpu_gpus.inventory import Gpu, MigDevice, Traits
+from vgpu_gpus.mps import paths
+from vgpu_gpus.mps.control_program import ControlProgram, find_daemon
 from vgpu_gpus.nvml.library import NvmlLibrary
+from vgpu_mps.control_daemon import ControlDaemon, recorded_resources
 from vgpu_simulator.node.folders import Node
 from vgpu_simulator.polling import until
 from vgpu_simulator.runtime.proc import _read_member

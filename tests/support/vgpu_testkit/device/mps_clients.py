@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_device.mps import paths
 from vgpu_device.mps.plans import DaemonPlan, encode_plans
+from vgpu_gpus.mps import paths
 from vgpu_simulator.polling import until
 from vgpu_state.durable import replace_file_unsynced
 from vgpu_testkit.device.mps import H100, is_running

@@ -15,12 +15,12 @@ import subprocess
 import sys
 from pathlib import Path
 
-from vgpu_device.mps import paths
-from vgpu_device.mps.control_daemon import ControlDaemon
-from vgpu_device.mps.control_program import ControlProgram, find_daemon
 from vgpu_device.mps.plans import DaemonPlan
 from vgpu_device.settings.values import GPU
+from vgpu_gpus.mps import paths
+from vgpu_gpus.mps.control_program import ControlProgram, find_daemon
 from vgpu_gpus.nvml.library import NvmlLibrary
+from vgpu_mps.control_daemon import ControlDaemon
 from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.device.mps import H100
 

@@ -13,15 +13,15 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 from vgpu_daemon.kernel.procfs import Procfs
-from vgpu_dra import startup
 from vgpu_dra.claims.prepared import PreparedClaims
-from vgpu_dra.node_state import NodeState
-from vgpu_dra.partitions._driver_limits.support import DriverSupport
+from vgpu_dra.partitions.driver_limits.support import DriverSupport
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.partitions.operations import Partitions
 from vgpu_dra.partitions.registration import EagerBindings
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Ledger
+from vgpu_dra.wiring import startup
+from vgpu_dra.wiring.node_state import NodeState
 from vgpu_gpus.driver_files import NodePaths
 from vgpu_gpus.inventory import Inventory
 from vgpu_kube.allocation import AllocatedResult, Allocation

@@ -7,8 +7,8 @@ from pathlib import PurePosixPath
 
 from vgpu_dra.partitions.policy.create_check import ContainerFacts, ShownDevice
 from vgpu_dra.rules import NodeRules
-from vgpu_gpus._setup.placements import MigPlacement
 from vgpu_gpus.inventory import Gpu, Inventory, MigDevice, Traits
+from vgpu_gpus.setup.placements import MigPlacement
 from vgpu_kube.kubelet.device_lists import ListedDevice
 from vgpu_state.claims import (
     Binding,

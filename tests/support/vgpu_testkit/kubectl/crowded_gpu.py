@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from vgpu_kube.budgets import Amount, GpuBudget
-from vgpu_kubectl.amounts import quantity
+from vgpu_kubectl.model.amounts import quantity
 from vgpu_state.usage import ContainerUse, NodeUse, PartUse, encode_usage
 from vgpu_testkit.kubectl.api_server import Object, Refused
 from vgpu_testkit.kubectl.documents import CLASSES, claim, our_pod, share_device, slice_of

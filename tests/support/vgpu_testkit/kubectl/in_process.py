@@ -12,8 +12,8 @@ from socketserver import UnixStreamServer
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from vgpu_kubectl.api import Api
-from vgpu_kubectl.terminal._answer import Answer
+from vgpu_kubectl.output.terminal.answer import Answer
+from vgpu_kubectl.transport.api import Api
 from vgpu_testkit.kubectl.api_server import ApiHandler, ApiServer
 from vgpu_testkit.kubectl.terminal import Terminal
 

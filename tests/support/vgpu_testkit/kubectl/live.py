@@ -5,10 +5,10 @@ from __future__ import annotations
 from argparse import Namespace
 from collections.abc import Callable, Sequence
 
-from vgpu_kubectl.api import Api, open_api
 from vgpu_kubectl.commands.doctor import doctor
 from vgpu_kubectl.commands.why import why
-from vgpu_kubectl.terminal._answer import Answer
+from vgpu_kubectl.output.terminal.answer import Answer
+from vgpu_kubectl.transport.api import Api, open_api
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import NotSettled, wait_until
 

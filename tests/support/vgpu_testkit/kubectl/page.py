@@ -15,10 +15,10 @@ from selenium.webdriver.common.by import By
 from selenium.webdriver.remote.webelement import WebElement
 from selenium.webdriver.support.wait import WebDriverWait
 
-from vgpu_kubectl.cluster import Cluster
-from vgpu_kubectl.ui.document import Document, describe_cluster
-from vgpu_kubectl.ui.latest import Latest
-from vgpu_kubectl.ui.server import PageServer
+from vgpu_kubectl.features.ui.document import Document, describe_cluster
+from vgpu_kubectl.features.ui.latest import Latest
+from vgpu_kubectl.features.ui.server import PageServer
+from vgpu_kubectl.model.cluster import Cluster
 
 _PATIENCE_S = 30
 _QUIET = (

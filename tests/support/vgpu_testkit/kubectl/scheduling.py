@@ -13,9 +13,9 @@ from vgpu_dra.slices.policy.slice_documents import CreateSlice
 from vgpu_gpus.health.taints import Taint, TaintEffect
 from vgpu_gpus.inventory import Gpu
 from vgpu_kube.scheduling.devices import read_devices
-from vgpu_kubectl._model.requests import read_classes
-from vgpu_kubectl.why.pending import Verdict, judge_pending
-from vgpu_kubectl.why.snapshot import Snapshot, read_nodes
+from vgpu_kubectl.features.why.pending import Verdict, judge_pending
+from vgpu_kubectl.features.why.snapshot import Snapshot, read_nodes
+from vgpu_kubectl.model.requests import read_classes
 from vgpu_state.ids import MigUuid, NodeName
 from vgpu_testkit.dra.values import INVENTORY, MIB, MIG, h100
 from vgpu_testkit.kubectl.documents import CLASSES, Object

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from vgpu_simulator.node.folders import Node
-from vgpu_state.files._selftest_trials import PLAN_VARIABLE, TrialPlan, encode_plan
+from vgpu_state.files.selftest_trials import PLAN_VARIABLE, TrialPlan, encode_plan
 from vgpu_state.files.vgpu_config import Limits, Slot, encode_limits
 from vgpu_testkit.node.defects import write_library
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from vgpu_simulator.containerd._process import RuntimeProcess
+from vgpu_simulator.containerd.process import RuntimeProcess
 from vgpu_simulator.node.daemons import Daemon, Stack
 
 

@@ -35,17 +35,18 @@ _COMMAND = re.compile(rf"(?<![\w/.-])({_PROGRAMS})(?:'s(?= --))?(?![\w'/.-])((?:
 # The programs that can print the messages of a package. Any service can print those of the shared packages.
 _PRINTED_BY = {
     "vgpu_dra.driver_upgrade": "vgpu-(driver-upgrade|dra-plugin)",
-    "vgpu_dra._gpu_setup": "vgpu-(gpu-setup|dra-plugin)",
+    "vgpu_gpu_setup": "vgpu-(gpu-setup|dra-plugin)",
+    "vgpu_selftest": "vgpu-dra-plugin",
     "vgpu_dra": "vgpu-dra-plugin",
-    "vgpu_device.mps": "vgpu-(mps|device-plugin)",
+    "vgpu_mps": "vgpu-(mps|device-plugin)",
     "vgpu_device": "vgpu-device-plugin",
     "vgpu_monitor": "vgpu-monitor",
     "vgpu_nri": "vgpu-nri-plugin",
     "vgpu_registry": "vgpu-registry",
     "vgpu_webhook": "vgpu-webhook",
-    "vgpu_kubectl.node": "vgpuctl",
-    "vgpu_kubectl.resize": "kubectl vgpu (resize|attach|detach)",
-    **{f"vgpu_kubectl.{name}": f"kubectl vgpu {name}" for name in ("bundle", "doctor", "selftest", "ui", "why")},
+    "vgpu_kubectl.features.node": "vgpuctl",
+    "vgpu_kubectl.features.resize": "kubectl vgpu (resize|attach|detach)",
+    **{f"vgpu_kubectl.features.{name}": f"kubectl vgpu {name}" for name in ("bundle", "doctor", "selftest", "ui", "why")},
     **{f"vgpu_kubectl.commands.{name}": f"kubectl vgpu {name}" for name in cluster_parser().get_default("commands")},
     "vgpu_kubectl": "kubectl vgpu|vgpuctl",
     "vgpu_": "vgpu-",
@@ -148,10 +149,10 @@ def _of_chart() -> Iterator[Message]:
 
 
 def _of_page() -> Iterator[Message]:
-    for path in source.ROOT.glob("tools/*/src/*/ui/page/**/*"):
+    for path in source.ROOT.glob("tools/*/src/*/features/ui/page/**/*"):
         pattern = {".js": r"'([^'\n]*)'|`([^`\n]*)`", ".html": r">([^<]+)<()"}.get(path.suffix)
         for groups in re.findall(pattern, path.read_text()) if pattern else ():
-            yield Message("vgpu_kubectl.ui.page", re.sub(r"\$\{.*?\}", VALUE, "".join(groups)))
+            yield Message("vgpu_kubectl.features.ui.page", re.sub(r"\$\{.*?\}", VALUE, "".join(groups)))
 
 
 def _command_errors(text: str) -> Iterator[str]:

@@ -44,7 +44,7 @@ def routes() -> Iterator[str]:
         object.__setattr__(config, "run_dir", Path())
         yield f"{service} socket {config.debug_socket}"
     yield from (f"webhook POST /SECRET/{name}" for name in source.dict_keys(source.definition("vgpu_webhook.app:_judges")))
-    for node in ast.walk(source.definition("vgpu_kubectl.ui.server")):
+    for node in ast.walk(source.definition("vgpu_kubectl.features.ui.server")):
         match node:
             case ast.Compare(left=ast.Attribute(attr="path"), comparators=[ast.Constant(value=str(path))]):
                 yield f"kubectl vgpu ui GET {path}"

@@ -13,15 +13,15 @@ from vgpu_testkit.surface import endpoints, source
 
 # The dataclasses that an output serializes, by their path in it.
 _DATACLASSES = {
-    "kubectl vgpu top": {"": "vgpu_kubectl.cluster:Cluster", ".budgets[]": "vgpu_kubectl.why.budgets:BudgetUse"},
-    "kubectl vgpu who": {".gpus[]": "vgpu_kubectl.cluster:Gpu", ".classic[]": "vgpu_kubectl.cluster:ClassicNode"},
-    "kubectl vgpu describe": {".parts[]": "vgpu_kubectl.pod_parts:Part"},
-    "kubectl vgpu doctor": {".findings[]": "vgpu_kubectl.doctor.finding:Finding"},
-    "kubectl vgpu recommend": {".recommendations[]": "vgpu_kubectl._recommend.plan:Recommendation"},
-    "kubectl vgpu report": {"": "vgpu_kubectl._report.policy.document:Report"},
-    "kubectl vgpu selftest": {".checks[]": "vgpu_kubectl.selftest.policy.check:Check"},
+    "kubectl vgpu top": {"": "vgpu_kubectl.model.cluster:Cluster", ".budgets[]": "vgpu_kubectl.features.why.budgets:BudgetUse"},
+    "kubectl vgpu who": {".gpus[]": "vgpu_kubectl.model.cluster:Gpu", ".classic[]": "vgpu_kubectl.model.cluster:ClassicNode"},
+    "kubectl vgpu describe": {".parts[]": "vgpu_kubectl.model.pod_parts:Part"},
+    "kubectl vgpu doctor": {".findings[]": "vgpu_kubectl.features.doctor.finding:Finding"},
+    "kubectl vgpu recommend": {".recommendations[]": "vgpu_kubectl.features.recommend.plan:Recommendation"},
+    "kubectl vgpu report": {"": "vgpu_kubectl.features.report.policy.document:Report"},
+    "kubectl vgpu selftest": {".checks[]": "vgpu_kubectl.features.selftest.policy.check:Check"},
     **{
-        f"kubectl vgpu {name}": {".changes[]": "vgpu_kubectl.resize.policy.plan:Change"}
+        f"kubectl vgpu {name}": {".changes[]": "vgpu_kubectl.features.resize.policy.plan:Change"}
         for name in ("resize", "attach", "detach")
     },
     "monitor /usage": {"": "vgpu_state.usage:NodeUse"},
@@ -32,7 +32,7 @@ _FUNCTIONS = {
     "monitor /usage": ("vgpu_state.usage", "encode_usage"),
     "device-plugin /debug/health": ("vgpu_gpus.health.monitor", "show", "_show"),
     "dra-plugin /debug/health": ("vgpu_gpus.health.monitor", "show", "_show"),
-    "dra-plugin /debug/state": ("vgpu_dra.control_plane", "_show_devices"),
+    "dra-plugin /debug/state": ("vgpu_dra.wiring.control_plane", "show_devices"),
     "dra-plugin /debug/calls": ("vgpu_dra.calls", "run"),
     "dra-plugin /debug/claims": ("vgpu_dra.debug", "claims", "_claim", "_eager"),
     "dra-plugin /debug/partitions": ("vgpu_dra.debug", "partitions"),

@@ -101,6 +101,7 @@ def _entry(owner: object, name: str) -> str:
     plain = [
         one.replace(annotation=one.empty, default=one.empty if one.default is one.empty else ...)
         for one in signature.parameters.values()
+        if not (one.name.startswith("_") and one.default is not one.empty)
     ]
     parameters = str(Signature(plain)).replace("Ellipsis", "").replace(" ", "")
     return f"{'async:' if inspect.iscoroutinefunction(getattr(owner, name)) else ''}{name}{parameters}"

@@ -10,10 +10,10 @@ import tempfile
 from dataclasses import replace
 from pathlib import Path
 
-from vgpu_simulator._crio.daemon import Crio
 from vgpu_simulator.containerd import image
-from vgpu_simulator.containerd._process import RuntimeProcess
 from vgpu_simulator.containerd.daemon import Containerd
+from vgpu_simulator.containerd.process import RuntimeProcess
+from vgpu_simulator.crio.daemon import Crio
 from vgpu_simulator.node.folders import Node, build_node
 
 POD_LOGS = Path("/var/log/pods")

@@ -17,8 +17,8 @@ from typing import Any
 import yaml
 
 from vgpu_simulator.containerd import image
-from vgpu_simulator.containerd._process import RuntimeProcess
 from vgpu_simulator.containerd.cri import Cri
+from vgpu_simulator.containerd.process import RuntimeProcess
 from vgpu_simulator.node.daemons import Daemon, DaemonFailed
 from vgpu_simulator.pods import ContainerSpec, Mount, Pod, PodSpec
 from vgpu_testkit.containerd import vgpu_node

@@ -12,10 +12,10 @@ from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.objects import creation, update
 from vgpu_testkit.webhook.queues import allocated_to, gated, generated, pending_pod, released
 from vgpu_testkit.webhook.slices import Object
-from vgpu_webhook.budgets._usage import Cache
 from vgpu_webhook.budgets.gpus import KnownGpus
 from vgpu_webhook.budgets.judge import BudgetJudge
 from vgpu_webhook.budgets.reservations import Reservations
+from vgpu_webhook.budgets.usage import Cache
 from vgpu_webhook.cluster.view import ClusterView
 
 CLAIM_CONTROLLER = "system:serviceaccount:kube-system:resource-claim-controller"

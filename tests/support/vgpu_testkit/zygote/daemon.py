@@ -20,7 +20,7 @@ from vgpu_testkit.zygote import service
 from vgpu_testkit.zygote.timers import DEFAULTS
 from vgpu_testkit.zygote.zygote import Start, Zygote, ZygoteProcess
 
-_SERVICES = ("vgpu_dra", "vgpu_nri", "vgpu_registry", "vgpu_device", "vgpu_monitor", "vgpu_dra._gpu_setup")
+_SERVICES = ("vgpu_dra", "vgpu_nri", "vgpu_registry", "vgpu_device", "vgpu_monitor", "vgpu_gpu_setup")
 
 
 @dataclass(kw_only=True)

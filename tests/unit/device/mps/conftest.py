@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_device.mps.control_program import ControlProgram
+from vgpu_gpus.mps.control_program import ControlProgram
 from vgpu_gpus.nvml.library import NvmlLibrary
 from vgpu_simulator.node.folders import build_node
 from vgpu_simulator.polling import PATIENCE_S

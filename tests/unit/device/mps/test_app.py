@@ -25,7 +25,7 @@ def start(mps: MpsNode) -> Iterator[Start]:
     assert processes[0].stdout.readline() == "\n"
 
     def begin() -> subprocess.Popen[str]:
-        command = [sys.executable, "-m", "vgpu_device.mps", f"--mps-dir={mps.root}", f"--driver-root={mps.node.driver_root}"]
+        command = [sys.executable, "-m", "vgpu_mps", f"--mps-dir={mps.root}", f"--driver-root={mps.node.driver_root}"]
         namespace = ["nsenter", f"--target={processes[0].pid}", "--user", "--preserve-credentials", "unshare", "--mount"]
         processes.append(subprocess.Popen([*namespace, *command], stdout=subprocess.PIPE, text=True))
         return processes[-1]

@@ -8,11 +8,11 @@ from itertools import count
 
 import pytest
 
-from vgpu_device.mps import paths
-from vgpu_device.mps.control_program import ControlProgram
 from vgpu_device.mps.daemons import MpsDaemons
-from vgpu_device.mps.supervisor import Supervisor
 from vgpu_device.settings.values import GPU
+from vgpu_gpus.mps import paths
+from vgpu_gpus.mps.control_program import ControlProgram
+from vgpu_mps.supervisor import Supervisor
 from vgpu_testkit.device.mps import MpsNode, device, shared
 
 NOT_YET = "the MPS daemon of nvidia.com/gpu is not ready yet; see the log of the `mps` container"

@@ -6,10 +6,10 @@ import threading
 
 import pytest
 
-from vgpu_device.mps import paths
 from vgpu_device.mps.daemons import MpsDaemons
-from vgpu_device.mps.supervisor import Supervisor
 from vgpu_device.settings.values import GPU
+from vgpu_gpus.mps import paths
+from vgpu_mps.supervisor import Supervisor
 from vgpu_state.errors import NotReady
 from vgpu_testkit.device import mps_clients
 from vgpu_testkit.device.mps import MpsPod, device, is_running, shared

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import PurePosixPath as P
 
-from vgpu_device.mps.paths import client_paths
+from vgpu_gpus.mps.paths import client_paths
 
 
 def test_a_client_gets_the_directory_of_its_daemon_and_the_shared_memory() -> None:

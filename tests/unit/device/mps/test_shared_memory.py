@@ -9,7 +9,7 @@ from pathlib import Path
 SCENARIO = """
 import os, sys
 from pathlib import Path
-from vgpu_device.mps.shared_memory import ensure_mounted
+from vgpu_mps.shared_memory import ensure_mounted
 root, own = Path(sys.argv[1]), Path(sys.argv[2])
 ensure_mounted(root, own=own)
 (root / "shm/file").touch()

@@ -7,11 +7,11 @@ import errno
 
 import pytest
 
-from vgpu_device.mps import paths
 from vgpu_device.mps.daemons import MpsDaemons
 from vgpu_device.mps.plans import encode_plans, plan_daemons
-from vgpu_device.mps.supervisor import LOOK_S, Supervisor
 from vgpu_device.settings.values import GPU
+from vgpu_gpus.mps import paths
+from vgpu_mps.supervisor import LOOK_S, Supervisor
 from vgpu_simulator.polling import until
 from vgpu_testkit.device.mps import MpsNode, device, shared
 from vgpu_testkit.host.runtimes import SHARED, FileLabels

@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from vgpu_dra import debug, startup
+from vgpu_dra import debug
 from vgpu_dra.tree.ledger import Ledger
+from vgpu_dra.wiring import startup
 from vgpu_kube.allocation import Allocation
 from vgpu_state.claims import ClaimRecord, ClaimRef, Consumed, PreparedResult
 from vgpu_state.errors import PreconditionFailed

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_dra import startup
 from vgpu_dra.tree.ledger import Ledger
+from vgpu_dra.wiring import startup
 from vgpu_kube.allocation import Allocation
 from vgpu_state.claims import ClaimRecord, ClaimRef, ClaimState, ContainerKind, EagerReason
 from vgpu_state.container_abi import CompatibilityMode, Mount

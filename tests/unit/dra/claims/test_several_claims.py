@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_dra import startup
 from vgpu_dra.partitions.policy.create_check import ContainerFacts
 from vgpu_dra.partitions.values import Assigned, Replayed
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Ledger
+from vgpu_dra.wiring import startup
 from vgpu_kube.allocation import Allocation
 from vgpu_simulator.polling import PATIENCE_S
 from vgpu_state.claims import Binding, ClaimRecord, ClaimRef, ComputePolicy, HolderState

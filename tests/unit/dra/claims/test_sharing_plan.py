@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from vgpu_dra.claims.policy import prepare
-from vgpu_dra.claims.policy._sharing import SharingSupport
+from vgpu_dra.claims.policy.sharing import SharingSupport
 from vgpu_dra.rules import Ratios
 from vgpu_kube.allocation import parse_allocation
 from vgpu_simulator.node.manifests import Manifest, Share, whole
@@ -17,7 +17,7 @@ from vgpu_state.claims import ClaimRecord
 from vgpu_state.errors import MalformedInput, PreconditionFailed
 from vgpu_state.files.records import decode_record, encode_record
 from vgpu_state.ids import ClaimUid, Nonce
-from vgpu_state.objects._sharing import ClaimSharing, DaemonPlan
+from vgpu_state.objects.sharing import ClaimSharing, DaemonPlan
 from vgpu_testkit.dra.values import BOOT_ID, INVENTORY, gpu_uuid, h100
 from vgpu_testkit.sharing import NVIDIA, config, mps, time_slicing
 

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_dra.library._defects import LibraryFindings, find_defects
-from vgpu_dra.library._watch import LibraryWatch
+from vgpu_dra.library.defects import LibraryFindings, find_defects
 from vgpu_dra.library.probe import probe_library
-from vgpu_state.files._library_defects import DEFECTS
+from vgpu_dra.library.watch import LibraryWatch
+from vgpu_state.files.library_defects import DEFECTS
 from vgpu_testkit.node import defects, stand_in
 
 PITCH = "size_t bytes = product(pitch_of(width), height);"

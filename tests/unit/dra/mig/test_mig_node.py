@@ -13,11 +13,11 @@ import pytest
 from kubernetes_asyncio import client
 
 from vgpu_daemon import run
-from vgpu_dra.control_plane import ControlPlane
 from vgpu_dra.metrics import Metrics
 from vgpu_dra.pools.node_pool import NodePool
 from vgpu_dra.rules import MigRules, OfferRules
 from vgpu_dra.slices.node_offer import NodeOffer, NodeView
+from vgpu_dra.wiring.control_plane import ControlPlane
 from vgpu_gpus.inventory import Gpu
 from vgpu_kube.allocation import AllocatedResult, Allocation
 from vgpu_kube.connection import KubeApi

@@ -8,9 +8,9 @@ import pytest
 
 from vgpu_dra.rules import OfferRules
 from vgpu_dra.slices.policy import devices
-from vgpu_dra.slices.policy._serving import Services, why_not_serving
 from vgpu_dra.slices.policy.features import Features
 from vgpu_dra.slices.policy.other_stacks import NodeObject
+from vgpu_dra.startup_taint.policy import Services, why_not_serving
 from vgpu_gpus.health.taints import Taint, TaintEffect
 from vgpu_gpus.inventory import Gpu
 from vgpu_state.claims import DeviceKind

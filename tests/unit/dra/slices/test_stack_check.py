@@ -8,10 +8,10 @@ from dataclasses import replace
 import pytest
 from structlog.testing import capture_logs
 
-from vgpu_dra.control_plane import ControlPlane
 from vgpu_dra.metrics import Metrics
 from vgpu_dra.rules import OfferRules
 from vgpu_dra.slices.node_offer import NodeOffer, NodeView
+from vgpu_dra.wiring.control_plane import ControlPlane
 from vgpu_gpus.watch import GpusUnknown
 from vgpu_kube.allocation import AllocatedResult, Allocation
 from vgpu_kube.errors import ApiAway, ApiRefused

@@ -10,9 +10,9 @@ import pytest
 
 from vgpu_daemon.kernel.procfs import Procfs
 from vgpu_daemon.run import StartFailed
-from vgpu_dra import startup
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Ledger
+from vgpu_dra.wiring import startup
 from vgpu_state.errors import StorageFailed
 from vgpu_state.ids import ClaimUid
 from vgpu_state.layout import Layout

@@ -14,10 +14,10 @@ import pytest
 
 from vgpu_daemon import handover
 from vgpu_daemon.handover import Complete, Message, Opened, Withdrawn
-from vgpu_dra import startup
 from vgpu_dra.peers.handover_service import HandoverService
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Ledger
+from vgpu_dra.wiring import startup
 from vgpu_simulator import polling
 from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.dra.tree import DraTree

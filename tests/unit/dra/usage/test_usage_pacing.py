@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from vgpu_dra._usage.policy.pacing import Pacer
+from vgpu_dra.usage.policy.pacing import Pacer
 from vgpu_state.ids import ClaimUid
-from vgpu_state.objects._claim_usage import ClaimReading
+from vgpu_state.objects.claim_usage import ClaimReading
 from vgpu_state.usage import PartUse
 
 GIB = 1 << 30

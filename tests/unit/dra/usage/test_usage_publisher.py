@@ -13,10 +13,10 @@ from kubernetes_asyncio import client
 from structlog.testing import capture_logs
 
 from vgpu_daemon import run
-from vgpu_dra._usage.publisher import UsagePublisher
 from vgpu_dra.events.api import ApiEvents
 from vgpu_dra.events.recorder import EventRecorder
 from vgpu_dra.metrics import Metrics
+from vgpu_dra.usage.publisher import UsagePublisher
 from vgpu_kube.connection import KubeApi
 from vgpu_state.claims import ClaimRecord, ClaimRef, ClaimState, PreparedGpu, PreparedHotplug
 from vgpu_state.ids import ClaimUid, DeviceName, GpuUuid, NodeName, ShareId

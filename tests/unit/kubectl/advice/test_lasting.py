@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from vgpu_kubectl._advice.changes import LastingChange, plan_stop
-from vgpu_kubectl._advice.lasting import find_controller, find_lasting_change
+from vgpu_kubectl.output.advice.changes import LastingChange, plan_stop
+from vgpu_kubectl.output.advice.lasting import find_controller, find_lasting_change
 from vgpu_testkit.kubectl.in_process import opened_api
 from vgpu_testkit.kubectl.resizing import notebook
 

@@ -12,12 +12,12 @@ import pytest
 from vgpu_kube.budgets import Amount, GpuBudget
 from vgpu_kube.requests.asked import Asked, Kind
 from vgpu_kube.requests.selectors import note_attributes
-from vgpu_kubectl import services
-from vgpu_kubectl._model.requests import OURS, Classes, extended_requests, parse_requests, read_classes, read_listed_classes
-from vgpu_kubectl.cluster import read_cluster
-from vgpu_kubectl.why.budgets import sum_budgets
-from vgpu_kubectl.why.nodes import note_obstacles
-from vgpu_kubectl.why.placement import by_node, fit_together, fits, room
+from vgpu_kubectl.features.why.budgets import sum_budgets
+from vgpu_kubectl.features.why.nodes import note_obstacles
+from vgpu_kubectl.features.why.placement import by_node, fit_together, fits, room
+from vgpu_kubectl.model import services
+from vgpu_kubectl.model.cluster import read_cluster
+from vgpu_kubectl.model.requests import OURS, Classes, extended_requests, parse_requests, read_classes, read_listed_classes
 from vgpu_testkit.kubectl.documents import CLASSES, claim, classic_pod, device_class, share_device, slice_of, waiting_claim
 
 HELD = claim("a", "big", device="vgpu-0", gib=50, cores=10)
@@ -109,7 +109,7 @@ def test_commands_do_not_load_the_deprecated_package() -> None:
 import importlib, pkgutil, sys, vgpu_kubectl.app, vgpu_kubectl.commands
 for one in pkgutil.iter_modules(vgpu_kubectl.commands.__path__, "vgpu_kubectl.commands."):
     importlib.import_module(one.name)
-print("vgpu_kubectl.why.shares" in sys.modules, "vgpu_kubectl.deprecated" in sys.modules)
+print("vgpu_kubectl.features.why.shares" in sys.modules, "vgpu_kubectl.features.deprecated" in sys.modules)
 """
 
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "True False\n"

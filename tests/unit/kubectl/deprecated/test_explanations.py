@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from vgpu_kubectl._model.requests import parse_requests, read_classes
-from vgpu_kubectl.cluster import Cluster, read_cluster
-from vgpu_kubectl.why.shares import explain_classic, explain_requests, explain_words
+from vgpu_kubectl.features.why.shares import explain_classic, explain_requests, explain_words
+from vgpu_kubectl.model.cluster import Cluster, read_cluster
+from vgpu_kubectl.model.requests import parse_requests, read_classes
 from vgpu_state import driver
 from vgpu_testkit.kubectl.documents import claim, classic_node, classic_pod, share_device, slice_of, waiting_claim
 

@@ -7,13 +7,13 @@ from typing import Any
 
 import pytest
 
-from vgpu_kubectl.bundle.contents import collect
-from vgpu_kubectl.cluster import read_cluster
 from vgpu_kubectl.commands.doctor import doctor
-from vgpu_kubectl.selftest.policy import _kinds
-from vgpu_kubectl.selftest.policy._verdicts import instance
-from vgpu_kubectl.selftest.policy._verdicts.device import judge_device
-from vgpu_state.files._selftest_trials import DeviceResult, encode_trial
+from vgpu_kubectl.features.bundle.contents import collect
+from vgpu_kubectl.features.selftest.policy import kinds
+from vgpu_kubectl.features.selftest.policy.verdicts import instance
+from vgpu_kubectl.features.selftest.policy.verdicts.device import judge_device
+from vgpu_kubectl.model.cluster import read_cluster
+from vgpu_state.files.selftest_trials import DeviceResult, encode_trial
 from vgpu_testkit.dra.values import MIB, gpu_uuid
 from vgpu_testkit.dynamic_mig import dynamic_gpu, pool_rules, with_instance
 from vgpu_testkit.kubectl.documents import Object, device_class, dra_metrics, our_pod
@@ -127,7 +127,7 @@ def test_the_bundle_has_the_log_of_gpu_setup(node: Terminal) -> None:
 def test_selftest_requests_a_placement_only_if_one_is_open() -> None:
     full = published("node-a", with_instance(dynamic_gpu(0), "7g.80gb", 0), rules=pool_rules())
 
-    assert [_kinds.has_placements(one) for one in (SLICES, full, published("node-a", with_mig(0)))] == [True, False, False]
+    assert [kinds.has_placements(one) for one in (SLICES, full, published("node-a", with_mig(0)))] == [True, False, False]
 
 
 @pytest.mark.parametrize(

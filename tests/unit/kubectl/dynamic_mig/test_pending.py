@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from vgpu_dra.rules import OfferRules
-from vgpu_kubectl._model.requests import OURS
 from vgpu_kubectl.commands.why import why
-from vgpu_kubectl.why.pending import Verdict
+from vgpu_kubectl.features.why.pending import Verdict
+from vgpu_kubectl.model.requests import OURS
 from vgpu_testkit.dra.values import h100
 from vgpu_testkit.dynamic_mig import dynamic_gpu, dynamic_node, pool_rules, with_instance
 from vgpu_testkit.kubectl.documents import Object, claim, our_pod

@@ -7,9 +7,9 @@ from datetime import UTC, datetime
 
 import pytest
 
-from vgpu_kubectl._model.requests import read_classes
-from vgpu_kubectl.doctor.cluster_checks import check_claims
-from vgpu_kubectl.ui.waiting import explain_pending
+from vgpu_kubectl.features.doctor.cluster_checks import check_claims
+from vgpu_kubectl.features.ui.waiting import explain_pending
+from vgpu_kubectl.model.requests import read_classes
 from vgpu_testkit.kubectl.documents import Object, claim, our_pod, share_device, slice_of, waiting_claim
 from vgpu_testkit.kubectl.extended import HOTPLUG_CLASS, HOTPLUG_DEVICE, extension_claim, pod_with
 from vgpu_testkit.kubectl.scheduling import snapshot_of

@@ -9,12 +9,12 @@ from itertools import permutations
 import pytest
 
 from vgpu_kube.budgets import Amount, GpuBudget
-from vgpu_kubectl._model.requests import read_classes
-from vgpu_kubectl.cluster import join_parts, read_cluster
-from vgpu_kubectl.documents import claims_in, slices_in
-from vgpu_kubectl.ui.document import describe_cluster
-from vgpu_kubectl.use import with_use
-from vgpu_kubectl.why.budgets import sum_charges
+from vgpu_kubectl.features.ui.document import describe_cluster
+from vgpu_kubectl.features.why.budgets import sum_charges
+from vgpu_kubectl.model.cluster import join_parts, read_cluster
+from vgpu_kubectl.model.documents import claims_in, slices_in
+from vgpu_kubectl.model.requests import read_classes
+from vgpu_kubectl.model.use import with_use
 from vgpu_state.usage import encode_usage
 from vgpu_testkit.kubectl import program
 from vgpu_testkit.kubectl.documents import Object, claim, share_device, slice_of, waiting_claim

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from vgpu_kubectl._report.policy.arguments import plan_period
-from vgpu_kubectl._report.policy.queries import label_name, one_of
-from vgpu_kubectl._report.policy.spans import Span, first_piece, plan_grids, shown_time
 from vgpu_kubectl.commands.parser import cluster_parser
-from vgpu_kubectl.errors import ApiFailed
+from vgpu_kubectl.features.report.policy.arguments import plan_period
+from vgpu_kubectl.features.report.policy.queries import label_name, one_of
+from vgpu_kubectl.features.report.policy.spans import Span, first_piece, plan_grids, shown_time
+from vgpu_kubectl.transport.errors import ApiFailed
 
 _NOW_S = 1710504030  # 2024-03-15 12:00:30 UTC
 

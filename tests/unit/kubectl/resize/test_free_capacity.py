@@ -6,10 +6,10 @@ from vgpu_dra.rules import OfferRules
 from vgpu_kube.scheduling.allocator import Usage
 from vgpu_kube.scheduling.claims import read_allocations
 from vgpu_kube.scheduling.devices import read_devices
-from vgpu_kubectl._model.requests import OURS, Classes
-from vgpu_kubectl.resize.policy.capacity import no_room_to_attach, no_room_to_resize, read_free
-from vgpu_kubectl.resize.policy.size import MINIMUM, Size
-from vgpu_kubectl.resize.policy.target import Share
+from vgpu_kubectl.features.resize.policy.capacity import no_room_to_attach, no_room_to_resize, read_free
+from vgpu_kubectl.features.resize.policy.size import MINIMUM, Size
+from vgpu_kubectl.features.resize.policy.target import Share
+from vgpu_kubectl.model.requests import OURS, Classes
 from vgpu_state.claims import DeviceKind
 from vgpu_testkit.kubectl.documents import claim
 from vgpu_testkit.kubectl.scheduling import ATTRIBUTES, l4, published

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from vgpu_kubectl.errors import Rejected
-from vgpu_kubectl.resize.policy.progress import is_prepared, judge_waiting, messages_about
+from vgpu_kubectl.features.resize.policy.progress import is_prepared, judge_waiting, messages_about
+from vgpu_kubectl.transport.errors import Rejected
 from vgpu_testkit.kubectl.documents import Object
 
 _FULL = "0/1 nodes are available: 1 cannot allocate all claims."

@@ -16,11 +16,11 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from vgpu_kube.budgets import Amount, GpuBudget
-from vgpu_kubectl.api import Api
 from vgpu_kubectl.commands.parser import cluster_parser
-from vgpu_kubectl.errors import Forbidden, Rejected
-from vgpu_kubectl.resize import command, execution
-from vgpu_kubectl.resize.policy import progress
+from vgpu_kubectl.features.resize import command, execution
+from vgpu_kubectl.features.resize.policy import progress
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import Forbidden, Rejected
 from vgpu_testkit.kubectl.api_server import Object, Refused
 from vgpu_testkit.kubectl.crowded_gpu import GIB, CrowdedGpu
 from vgpu_testkit.kubectl.documents import claim

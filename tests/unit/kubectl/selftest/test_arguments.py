@@ -7,8 +7,8 @@ from collections.abc import Callable
 
 import pytest
 
-from vgpu_kubectl._objects.names import parse_namespace
-from vgpu_kubectl.selftest.policy.arguments import parse_memory_bytes, parse_timeout_s
+from vgpu_kubectl.features.selftest.policy.arguments import parse_memory_bytes, parse_timeout_s
+from vgpu_kubectl.model.objects.names import parse_namespace
 
 
 def test_values_up_to_the_bounds_are_accepted_in_each_unit() -> None:

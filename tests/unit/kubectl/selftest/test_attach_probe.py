@@ -12,7 +12,7 @@ from typing import IO
 
 import pytest
 
-from vgpu_kubectl.selftest.policy.attach_checks import judge_attached, judge_closed
+from vgpu_kubectl.features.selftest.policy.attach_checks import judge_attached, judge_closed
 from vgpu_simulator.node.folders import FIXTURES, Node, build_node
 from vgpu_state.files.vgpu_config import Limits, Slot, encode_limits
 
@@ -52,7 +52,7 @@ def _read_until(step: str, output: IO[str]) -> str:
 
 
 def _checks(host: Node, dev_dir: Path, **environment: str) -> list[str]:
-    command = [*_WITHOUT_CAPABILITIES, sys.executable, "-m", "vgpu_dra.selftest", str(_LIMIT), f"--attach={dev_dir}"]
+    command = [*_WITHOUT_CAPABILITIES, sys.executable, "-m", "vgpu_selftest", str(_LIMIT), f"--attach={dev_dir}"]
     env = {**os.environ, "LD_LIBRARY_PATH": str(host.nvml_library.parent), "VGPU_MOCK_DEV_DIR": str(dev_dir), **environment}
     with subprocess.Popen(command, env=env, stdout=subprocess.PIPE, text=True, process_group=0) as probe:
         assert probe.stdout

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from vgpu_kubectl.selftest import _offers
-from vgpu_kubectl.selftest.policy import _kinds, manifests
-from vgpu_kubectl.selftest.policy._kinds import Scope
+from vgpu_kubectl.features.selftest import offers
+from vgpu_kubectl.features.selftest.policy import kinds as policy_kinds
+from vgpu_kubectl.features.selftest.policy import manifests
+from vgpu_kubectl.features.selftest.policy.kinds import Scope
 from vgpu_testkit.kubectl.documents import Object, claim, our_pod, share_device, slice_of
 from vgpu_testkit.kubectl.in_process import opened_api
 from vgpu_testkit.kubectl.terminal import Terminal
@@ -32,7 +33,7 @@ def _node(name: str, **allocatable: str) -> Object:
 
 def _chosen(terminal: Terminal, node: Object | None = None) -> str:
     with opened_api(terminal) as api:
-        return _offers.choose_kind(api, node, "")
+        return offers.choose_kind(api, node, "")
 
 
 @pytest.mark.parametrize(
@@ -46,7 +47,7 @@ def _chosen(terminal: Terminal, node: Object | None = None) -> str:
     ],
 )
 def test_shares_are_preferred_even_if_they_are_broken(devices: list[Object], kinds: list[str]) -> None:
-    assert _kinds.published([slice_of("node-a", *devices)]) == kinds
+    assert policy_kinds.published([slice_of("node-a", *devices)]) == kinds
 
 
 def test_a_named_node_is_tested_with_its_own_kind(terminal: Terminal) -> None:
@@ -101,7 +102,7 @@ def test_a_kind_that_is_not_published_fails_at_once(terminal: Terminal) -> None:
     ],
 )
 def test_the_claim_requests_its_kind(scope: Scope, request_: Object) -> None:
-    planned = _kinds.adapt_claim(manifests.plan_claim({"metadata": {"name": "test", "uid": "7"}}, _LIMIT), scope)
+    planned = policy_kinds.adapt_claim(manifests.plan_claim({"metadata": {"name": "test", "uid": "7"}}, _LIMIT), scope)
 
     exactly = planned["spec"]["devices"]["requests"][0]["exactly"]
     assert {"deviceClassName": exactly["deviceClassName"], **exactly.get("capacity", {}).get("requests", {})} == request_
@@ -111,7 +112,7 @@ def test_a_pod_with_an_extended_resource_runs_like_device_plugin_and_has_no_clai
     scope = Scope(kind="nvidia.com/gpu")
     pod = manifests.plan_pod(_INSTALLED, None, claim="c", limit_bytes=_LIMIT)
 
-    spec = _kinds.adapt_pod(pod, _INSTALLED, scope, _kinds.plan_trials(scope, 60))
+    spec = policy_kinds.adapt_pod(pod, _INSTALLED, scope, policy_kinds.plan_trials(scope, 60))
 
     (container,) = spec["containers"]
     assert (spec["runtimeClassName"], spec["nodeSelector"]) == ("nvidia", {"manager.nvidia.com/vgpu": "true"})
@@ -125,4 +126,4 @@ def test_a_pod_with_an_extended_resource_runs_like_device_plugin_and_has_no_clai
 def test_the_allocated_device_is_found_on_its_own_node() -> None:
     slices = [slice_of("node-a", _MEMORY_ONLY), slice_of("node-b", share_device(1), _SHARE)]
 
-    assert _kinds.find_allocated(claim("test", node="node-b", device="vgpu-0"), slices) == _SHARE
+    assert policy_kinds.find_allocated(claim("test", node="node-b", device="vgpu-0"), slices) == _SHARE

@@ -12,14 +12,14 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_kubectl.selftest.policy.attach_manifests import _WAIT
-from vgpu_kubectl.selftest.policy.check import Check
-from vgpu_kubectl.selftest.policy.cuda_checks import judge_log
+from vgpu_kubectl.features.selftest.policy.attach_manifests import _WAIT
+from vgpu_kubectl.features.selftest.policy.check import Check
+from vgpu_kubectl.features.selftest.policy.cuda_checks import judge_log
 from vgpu_simulator.node.folders import Node
 from vgpu_testkit.node.probe_container import ProbeContainer
 
 _LIMIT = 2 << 30
-_PROBE = [sys.executable, "-m", "vgpu_dra.selftest", str(_LIMIT)]
+_PROBE = [sys.executable, "-m", "vgpu_selftest", str(_LIMIT)]
 # Sends SIGTERM at the worst moment: after Python has looked for signals, and before a call that waits without a timeout.
 _LATE_SIGTERM = """
 int kill(int, int), getpid(void);

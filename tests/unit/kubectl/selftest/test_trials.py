@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_kubectl.selftest.policy._kinds import Scope
-from vgpu_kubectl.selftest.policy._verdicts.device import judge_device
-from vgpu_kubectl.selftest.policy._verdicts.routes import Limit, judge_route
-from vgpu_kubectl.selftest.policy._verdicts.share import judge_share
-from vgpu_kubectl.selftest.policy.check import Check
+from vgpu_kubectl.features.selftest.policy.check import Check
+from vgpu_kubectl.features.selftest.policy.kinds import Scope
+from vgpu_kubectl.features.selftest.policy.verdicts.device import judge_device
+from vgpu_kubectl.features.selftest.policy.verdicts.routes import Limit, judge_route
+from vgpu_kubectl.features.selftest.policy.verdicts.share import judge_share
 from vgpu_simulator.node.folders import build_node
-from vgpu_state.files._selftest_trials import RouteResult, TrialPlan, decode_trials
+from vgpu_state.files.selftest_trials import RouteResult, TrialPlan, decode_trials
 from vgpu_testkit.kubectl.documents import Object
 from vgpu_testkit.node.defects import UPSTREAM_3D7F66D
 from vgpu_testkit.node.probe_container import LIMIT_BYTES, ProbeContainer

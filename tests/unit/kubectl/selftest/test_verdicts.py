@@ -7,10 +7,11 @@ from typing import Any
 
 import pytest
 
-from vgpu_kubectl.selftest.policy._verdicts.compute import judge_compute
-from vgpu_kubectl.selftest.policy._verdicts.device import judge_device
-from vgpu_kubectl.selftest.policy._verdicts.driver_limit import judge_driver
-from vgpu_state.files._selftest_trials import (
+from vgpu_kubectl.features.selftest.policy.verdicts.compute import judge_compute
+from vgpu_kubectl.features.selftest.policy.verdicts.device import judge_device
+from vgpu_kubectl.features.selftest.policy.verdicts.driver_limit import judge_driver
+from vgpu_state.files.selftest_log import decode_results
+from vgpu_state.files.selftest_trials import (
     CgroupResult,
     DeviceResult,
     LaunchResult,
@@ -21,7 +22,6 @@ from vgpu_state.files._selftest_trials import (
     decode_trials,
     encode_trial,
 )
-from vgpu_state.files.selftest_log import decode_results
 
 _MIB = 1 << 20
 _NAMES = {"cuLaunchKernel": "compute", "cuLaunchKernelEx": "compute-ex", "cuGraphLaunch": "compute-graph"}

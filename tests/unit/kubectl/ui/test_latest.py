@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from collections.abc import Collection
 
-from vgpu_kubectl.errors import ApiFailed
-from vgpu_kubectl.ui.document import Document
-from vgpu_kubectl.ui.latest import Latest
+from vgpu_kubectl.features.ui.document import Document
+from vgpu_kubectl.features.ui.latest import Latest
+from vgpu_kubectl.transport.errors import ApiFailed
 
 
 class Cluster:

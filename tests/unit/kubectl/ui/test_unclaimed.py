@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from vgpu_kubectl.terminal._answer import Answer
-from vgpu_kubectl.ui.reading import Reading
+from vgpu_kubectl.features.ui.reading import Reading
+from vgpu_kubectl.output.terminal.answer import Answer
 from vgpu_testkit.kubectl.documents import Object, waiting_claim
 from vgpu_testkit.kubectl.in_process import json_output
 from vgpu_testkit.kubectl.terminal import Terminal

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from vgpu_kubectl._model.requests import OURS
-from vgpu_kubectl.cluster import read_cluster
-from vgpu_kubectl.ui.waiting import explain_pending, explain_waiting, note_claims, note_unserved
+from vgpu_kubectl.features.ui.waiting import explain_pending, explain_waiting, note_claims, note_unserved
+from vgpu_kubectl.model.cluster import read_cluster
+from vgpu_kubectl.model.requests import OURS
 from vgpu_testkit.dra.values import h100
 from vgpu_testkit.kubectl.documents import (
     Object,

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from vgpu_kube.budgets import Amount, GpuBudget
-from vgpu_kubectl._model.requests import read_classes
-from vgpu_kubectl._model.source import BudgetUse
-from vgpu_kubectl.cluster import read_cluster
-from vgpu_kubectl.why.budgets import sum_charges
+from vgpu_kubectl.features.why.budgets import sum_charges
+from vgpu_kubectl.model.cluster import read_cluster
+from vgpu_kubectl.model.requests import read_classes
+from vgpu_kubectl.model.source import BudgetUse
 from vgpu_testkit.dra.values import gpu_uuid, h100
 from vgpu_testkit.kubectl.documents import CLASSES, Object, claim, device_class
 from vgpu_testkit.kubectl.scheduling import (

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from vgpu_dra.rules import OfferRules, Ratios
-from vgpu_kubectl._model.requests import read_classes
-from vgpu_kubectl.why.pending import judge_pending
+from vgpu_kubectl.features.why.pending import judge_pending
+from vgpu_kubectl.model.requests import read_classes
 from vgpu_testkit.dra.values import gpu_uuid, h100
 from vgpu_testkit.kubectl.documents import Object, claim, device_class
 from vgpu_testkit.kubectl.scheduling import (

@@ -8,9 +8,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from vgpu_kubectl._diagnosis.out_of_memory import _log_queries
 from vgpu_kubectl.commands.why import why
-from vgpu_kubectl.why._bound.cuda_errors import OutOfMemory, find_out_of_memory
+from vgpu_kubectl.features.diagnosis.out_of_memory import _log_queries
+from vgpu_kubectl.features.why.bound.cuda_errors import OutOfMemory, find_out_of_memory
 from vgpu_state.usage import encode_usage
 from vgpu_testkit.kubectl.documents import claim, our_pod, waiting_claim
 from vgpu_testkit.kubectl.in_process import json_output

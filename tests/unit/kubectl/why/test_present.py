@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from vgpu_kubectl._installed.remedies import tailor
-from vgpu_kubectl._installed.workloads import REINSTALL
-from vgpu_kubectl._model.events import container_troubles, current_events, latest_warnings
 from vgpu_kubectl.commands.doctor import doctor
 from vgpu_kubectl.commands.why import why
+from vgpu_kubectl.model.events import container_troubles, current_events, latest_warnings
+from vgpu_kubectl.model.installed.remedies import tailor
+from vgpu_kubectl.model.installed.workloads import REINSTALL
 from vgpu_testkit.kubectl.documents import NOTEBOOK_UID, Object, claim, dra_metrics, our_pod, share_device, slice_of
 from vgpu_testkit.kubectl.extended import extension_claim, pod_with
 from vgpu_testkit.kubectl.in_process import json_output, opened_api

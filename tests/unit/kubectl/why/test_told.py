@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from vgpu_kubectl._model.events import container_troubles, latest_warnings, meanings
+from vgpu_kubectl.model.events import container_troubles, latest_warnings, meanings
 from vgpu_testkit.messages import Mentions
 
 

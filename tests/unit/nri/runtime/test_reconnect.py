@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from vgpu_daemon import run
-from vgpu_daemon._shutdown.barrier import Barrier
+from vgpu_daemon.shutdown_barrier import Barrier
 from vgpu_nri import app
 from vgpu_nri.config import Config
 from vgpu_nri.protocol.ttrpc.envelope import Response

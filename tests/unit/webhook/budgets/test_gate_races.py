@@ -142,7 +142,7 @@ class World:
 async def world(bench: Bench, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> World:
     """A budget of 100 GiB. In a mixed pair, one replica behaves like 4d309e48. A long queue is never listed."""
     seed, pair, queue = request.param
-    monkeypatch.setattr("vgpu_webhook.budgets._usage._MOST_LISTED", 0 if queue == "long" else 200)
+    monkeypatch.setattr("vgpu_webhook.budgets.usage._MOST_LISTED", 0 if queue == "long" else 200)
     bench.server.put("namespaces", budget_namespace(100))
     dice = random.Random(seed)
     late = await start_replica(bench, KubeApi(Link(bench, dice, 20).connect))

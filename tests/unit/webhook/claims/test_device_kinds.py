@@ -13,7 +13,7 @@ from vgpu_testkit.webhook.slices import H100, L4, Object, gpu, slice_of
 from vgpu_webhook.admission import Answer
 from vgpu_webhook.budgets.gpus import KnownGpus
 from vgpu_webhook.claims.judge import ClaimJudge
-from vgpu_webhook.old_names.judge import OldNames
+from vgpu_webhook.conversion.judge import OldNames
 
 SHARED_L4 = slice_of("small", (gpu(0, L4)[0], gpu(1, L4)[0]))
 WHOLE_H100 = slice_of("large", (gpu(0, H100)[1], gpu(1, H100)[1]))

@@ -20,8 +20,8 @@ from vgpu_webhook.admission import Answer, Review
 from vgpu_webhook.budgets.gpus import KnownGpus
 from vgpu_webhook.budgets.judge import BudgetJudge
 from vgpu_webhook.budgets.reservations import Reservations
-from vgpu_webhook.claims._translation import ClaimTranslation
 from vgpu_webhook.claims.judge import ClaimJudge
+from vgpu_webhook.claims.translation import ClaimTranslation
 
 ALIASES = Path(__file__).parents[4] / "deploy/kustomize/components/nvidia-device-classes/deviceclasses.yaml"
 GPU, MIG = "gpu.nvidia.com", "mig.nvidia.com"

@@ -10,18 +10,18 @@ from importlib import import_module
 from pathlib import Path
 from typing import NoReturn
 
-from vgpu_kubectl._model.source import Source
-from vgpu_kubectl.api import Api, open_api
-from vgpu_kubectl.arguments._flags import kubectl_flags
-from vgpu_kubectl.arguments.order import normalize
-from vgpu_kubectl.arguments.pod_lookup import find_pod
-from vgpu_kubectl.arguments.selection import namespace_filter
 from vgpu_kubectl.commands.parser import OF_A_NODE_TOO, cluster_parser, node_parser
 from vgpu_kubectl.commands.source import ApiSource
-from vgpu_kubectl.errors import ApiFailed
-from vgpu_kubectl.terminal._answer import Answer
-from vgpu_kubectl.terminal.printing import Printer, printable, tell
-from vgpu_kubectl.terminal.watch import watch
+from vgpu_kubectl.model.source import Source
+from vgpu_kubectl.output.arguments.flags import kubectl_flags
+from vgpu_kubectl.output.arguments.order import normalize
+from vgpu_kubectl.output.arguments.pod_lookup import find_pod
+from vgpu_kubectl.output.arguments.selection import namespace_filter
+from vgpu_kubectl.output.terminal.answer import Answer
+from vgpu_kubectl.output.terminal.printing import Printer, printable, tell
+from vgpu_kubectl.output.terminal.watch import watch
+from vgpu_kubectl.transport.api import Api, open_api
+from vgpu_kubectl.transport.errors import ApiFailed
 from vgpu_kubectl.transport.pages import collect_less_garbage
 
 _GOOD, _BAD, _INTERRUPTED = 0, 1, 130
@@ -53,7 +53,7 @@ def main() -> NoReturn:
 def _run(arguments: list[str]) -> int:
     if _is_on_node(sys.argv):
         options = _parse(node_parser(), [one for one in arguments if one != _NODE_OPTION])
-        from vgpu_kubectl.node.source import NodeSource
+        from vgpu_kubectl.features.node.source import NodeSource
 
         namespace = namespace_filter(options)
         return _answer(options, NodeSource(manager_dir=options.manager_dir, run_dir=options.run_dir, namespace=namespace))
@@ -74,7 +74,7 @@ def _parse(parser: argparse.ArgumentParser, arguments: list[str]) -> argparse.Na
 
 def _run_version(options: argparse.Namespace) -> int:
     """Like kubectl, prints the client's version even if the cluster is unreachable."""
-    from vgpu_kubectl.installation.version import client_version
+    from vgpu_kubectl.features.installation.version import client_version
 
     if options.client:
         return _print(client_version(), options)

@@ -13,10 +13,10 @@ from pathlib import PurePosixPath
 
 from vgpu_device.answers import cdi_file
 from vgpu_device.answers.host_files import HostFiles
-from vgpu_device.mps.paths import SHARED_MEMORY, client_paths
 from vgpu_device.resources.values import Device, Resource
 from vgpu_device.settings.values import IdStrategy, ListStrategy, Settings, SharingKind
 from vgpu_gpus.edits import DeviceNode
+from vgpu_gpus.mps.paths import SHARED_MEMORY, client_paths
 from vgpu_state.errors import MalformedInput, PreconditionFailed
 from vgpu_state.ids import shown
 

@@ -1,1 +1,1 @@
-"""CUDA's Multi-Process Service: one control daemon for each extended resource, and for each claim configuration, that uses it."""
+"""Plans the MPS control daemons of extended resources, and checks that they run. `vgpu_mps` runs them."""

@@ -1,6 +1,6 @@
 """What device-plugin does about the control daemons: it says which ones there should be, and asks whether they serve.
 
-The daemons run in a container of their own (`vgpu_device.mps.app`). They do not notice when device-plugin is restarted.
+The daemons run in a container of their own (`vgpu_mps.app`). They do not notice when device-plugin is restarted.
 """
 
 from __future__ import annotations
@@ -9,11 +9,11 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 from pathlib import Path
 
-from vgpu_device.mps import paths
-from vgpu_device.mps.control_daemon import QUESTION, read_record
-from vgpu_device.mps.control_program import ControlProgram
 from vgpu_device.mps.plans import DaemonPlan, encode_plans, plan_daemons
 from vgpu_device.resources.values import Resource
+from vgpu_gpus.mps import paths
+from vgpu_gpus.mps.control_program import QUESTION, ControlProgram
+from vgpu_gpus.mps.records import read_record
 from vgpu_state.durable import replace_file_unsynced, storage
 from vgpu_state.errors import NotReady, StorageFailed
 from vgpu_state.ids import GpuUuid

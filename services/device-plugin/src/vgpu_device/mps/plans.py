@@ -10,9 +10,9 @@ from collections.abc import Iterable
 
 from vgpu_device.resources.values import Resource
 from vgpu_device.settings.values import SharingKind
-from vgpu_state.objects._sharing import DaemonPlan as DaemonPlan
-from vgpu_state.objects._sharing import decode_plans as decode_plans
-from vgpu_state.objects._sharing import encode_plans as encode_plans
+from vgpu_state.objects.sharing import DaemonPlan as DaemonPlan
+from vgpu_state.objects.sharing import decode_plans as decode_plans
+from vgpu_state.objects.sharing import encode_plans as encode_plans
 
 _MIB = 1 << 20
 

@@ -50,7 +50,7 @@ class Value:
         """The value below several keys, such as "flags.plugin.passDeviceSpecs". As in Go, `Flags` and `flags` are combined."""
         found: list[Value] = [self]
         for name in key.split("."):
-            found = [value for parent in found for value in parent._spellings(name)]
+            found = [value for parent in found for value in parent._spellings(name)]  # noqa: SLF001
         return _last(found)
 
     def items(self) -> tuple[Value, ...]:

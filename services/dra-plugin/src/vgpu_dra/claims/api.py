@@ -10,7 +10,7 @@ from urllib.parse import quote
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.errors import ApiAway, ApiNotFound, ApiRefused
-from vgpu_kube.pods._resource_claims import claims_path
+from vgpu_kube.pods.resource_claims import claims_path
 from vgpu_kube.reads import read
 from vgpu_state.claims import ClaimRef, PodRef
 from vgpu_state.errors import MalformedInput, NotReady, PreconditionFailed

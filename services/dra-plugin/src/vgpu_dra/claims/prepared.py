@@ -14,12 +14,12 @@ from enum import Enum
 
 import structlog
 
-from vgpu_dra.claims._hardware.devices import DeviceSetup
-from vgpu_dra.claims._writer import ClaimWriter
 from vgpu_dra.claims.eager_files import EagerFiles
 from vgpu_dra.claims.extensions import Extensions
+from vgpu_dra.claims.hardware.devices import DeviceSetup
 from vgpu_dra.claims.policy import hotplug, occupancy, prepare
 from vgpu_dra.claims.policy.prepare import NodeNow
+from vgpu_dra.claims.writer import ClaimWriter
 from vgpu_dra.partitions.holders import PartitionHolders
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.partitions.policy import assigners, eager, pod_check
@@ -60,7 +60,7 @@ def mint_register_uuid() -> RegisterUuid:
 class PreparedClaims:
     """The claims of this node."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913
         self,
         *,
         ledger: Ledger,

@@ -11,7 +11,7 @@ from vgpu_daemon import run
 from vgpu_daemon.faults import Fault, Faults
 from vgpu_daemon.workers import Errand
 from vgpu_dra.claims.prepared import PreparedClaims
-from vgpu_dra.partitions._driver_limits.cgroups import DriverLimits
+from vgpu_dra.partitions.driver_limits.cgroups import DriverLimits
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Ledger
 from vgpu_state.claims import Binding, PodRef

@@ -22,7 +22,7 @@ from vgpu_dra.events.documents import Occurrence, Reason, Severity, Subject
 from vgpu_kube.connection import KubeApi, connect
 from vgpu_kube.errors import ApiAway, ApiConflict, ApiNotFound, ApiRefused
 from vgpu_kube.extension import target_of_claim
-from vgpu_kube.pods._resource_claims import claims_path
+from vgpu_kube.pods.resource_claims import claims_path
 from vgpu_state import ids
 from vgpu_state.durable import storage
 from vgpu_state.errors import NotReady

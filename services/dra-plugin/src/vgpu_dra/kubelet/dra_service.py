@@ -19,7 +19,7 @@ from grpclib.const import Handler
 from vgpu_daemon.grpc import fields
 from vgpu_daemon.grpc.server import unary
 from vgpu_dra.calls import Calls
-from vgpu_dra.claims._hardware.devices import SetupPending
+from vgpu_dra.claims.hardware.devices import SetupPending
 from vgpu_dra.claims.lookup import ClaimLookup
 from vgpu_dra.claims.policy.extending import ShrinkPending, TargetMissing, TerminatedTarget
 from vgpu_dra.claims.policy.occupancy import DeviceInUse

@@ -10,11 +10,11 @@ import sys
 from collections.abc import Callable
 from pathlib import Path, PurePosixPath
 
-from vgpu_dra.library._defects import WORKAROUNDS, find_defects
+from vgpu_dra.library.defects import WORKAROUNDS, find_defects
 from vgpu_dra.library.probe import probe_library
 from vgpu_state import durable
 from vgpu_state.errors import PreconditionFailed, StorageFailed
-from vgpu_state.files import _library_defects
+from vgpu_state.files import library_defects
 from vgpu_state.files.library import judge_elf, judge_preload_list
 from vgpu_state.layout import Layout
 
@@ -101,7 +101,7 @@ def _report_defects(library: bytes) -> None:
     lines = [f"library sha256:{hashlib.sha256(library).hexdigest()}: {findings.summary}"]
     for name in findings.defects:
         workaround = f"; {WORKAROUNDS[name]}" if name in WORKAROUNDS else ""
-        lines.append(f"  {name}: {_library_defects.describe(name)}{workaround}")
+        lines.append(f"  {name}: {library_defects.describe(name)}{workaround}")
     sys.stdout.write("".join(f"{line}\n" for line in lines))
 
 

@@ -9,7 +9,7 @@ import structlog
 
 from vgpu_daemon.kernel import cgroup
 from vgpu_daemon.kernel.procfs import Procfs
-from vgpu_dra.partitions._driver_limits.cgroups import DriverLimits
+from vgpu_dra.partitions.driver_limits.cgroups import DriverLimits
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.partitions.policy import assigners, holding, share_edits, start_check
 from vgpu_dra.partitions.policy.assigner import Granted, Placement

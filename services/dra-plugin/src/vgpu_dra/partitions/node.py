@@ -8,15 +8,15 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from vgpu_dra._preconditions.checks import Preconditions
 from vgpu_dra.library import cuda_forwarder
 from vgpu_dra.partitions import library_set
-from vgpu_dra.partitions._driver_limits.support import DriverSupport
+from vgpu_dra.partitions.driver_limits.support import DriverSupport
 from vgpu_dra.partitions.policy import share_edits
+from vgpu_dra.preconditions.checks import Preconditions
 from vgpu_dra.rules import NodeRules
 from vgpu_dra.tree import cdi_file
-from vgpu_dra.tree._spec_content import ClaimSpec
 from vgpu_dra.tree.shared_lock import SharedLock
+from vgpu_dra.tree.spec_content import ClaimSpec
 from vgpu_gpus.driver.root import DriverRoots
 from vgpu_gpus.driver_files import NodePaths, find_node_files, why_cuda_fails
 from vgpu_gpus.edits import NodeFiles

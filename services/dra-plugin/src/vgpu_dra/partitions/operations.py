@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 
-from vgpu_dra.partitions import _start_hook
+from vgpu_dra.partitions import start_hook
 from vgpu_dra.partitions.holders import PartitionHolders
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.partitions.policy import assigners, create_check, holding, pid_list, start_check
@@ -87,16 +87,16 @@ class Partitions:
             if (held := self._ledger.find(facts.runtime_id)) is not None:
                 self.limits.initialize(held, present)  # also in a repeated call: the first may have been interrupted here
             if needs_start_hook:
-                program = _start_hook.program(platform.machine())
+                program = start_hook.program(platform.machine())
                 self._files.live.make_start_hook(placement.claim_uid, placement.name, facts.runtime_id, program)
-                placement = _start_hook.with_hook(placement, facts.runtime_id, host=rules.host)
+                placement = start_hook.with_hook(placement, facts.runtime_id, host=rules.host)
             return Assigned(
                 claim_uid=placement.claim_uid,
                 partition=placement.name,
                 mounts=placement.adjustment.mounts,
                 env=placement.adjustment.env,
                 is_new=isinstance(plan, holding.Make),
-                start_hook=_start_hook.path_in_container(facts.runtime_id) if needs_start_hook else "",
+                start_hook=start_hook.path_in_container(facts.runtime_id) if needs_start_hook else "",
             )
 
     def record_start(self, runtime_id: RuntimeId, pid: int, final_spec: start_check.FinalSpec | None = None) -> Binding:
@@ -117,7 +117,7 @@ class Partitions:
             gated = self.limits.with_existing_gates(held, granted)
             placement = self._placement(binding.pod, binding.container, gated)
             if self._files.live.has_start_hook(held.uid, held.name, runtime_id):
-                placement = _start_hook.with_hook(placement, runtime_id, host=self._node.rules.host)
+                placement = start_hook.with_hook(placement, runtime_id, host=self._node.rules.host)
             self._holders.check_capabilities(pid, who=binding)
             self._holders.check_mounts(granted, pid, adjustment=placement.adjustment, who=binding)
             if final_spec is not None:

@@ -10,7 +10,6 @@ from grpclib.const import Handler
 
 from vgpu_daemon import memory
 from vgpu_daemon.grpc.server import unary
-from vgpu_dra._preconditions.runtime import Runtime
 from vgpu_dra.calls import Calls
 from vgpu_dra.events.documents import Reason
 from vgpu_dra.partitions.kubelet_word import Confirmation
@@ -21,6 +20,7 @@ from vgpu_dra.partitions.values import Assigned
 from vgpu_dra.peers import wire
 from vgpu_dra.peers.nri_lease import NriLease
 from vgpu_dra.peers.session_list import SessionList
+from vgpu_dra.preconditions.runtime import Runtime
 from vgpu_proto import partitions
 from vgpu_state import ids
 from vgpu_state.claims import Binding, PodRef

@@ -22,7 +22,7 @@ from vgpu_daemon.waiting import is_set_within
 from vgpu_daemon.workers import Workers
 from vgpu_dra.pools import policy
 from vgpu_dra.rules import OfferRules
-from vgpu_dra.slices import _retirement
+from vgpu_dra.slices import retirement
 from vgpu_dra.slices.policy import kinds
 from vgpu_dra.slices.policy.devices import Offer
 from vgpu_dra.slices.policy.features import Features
@@ -35,7 +35,7 @@ from vgpu_state.ids import DeviceName
 
 _log = structlog.get_logger()
 
-_IN_FLIGHT_S = _retirement.IN_FLIGHT_S
+_IN_FLIGHT_S = retirement.IN_FLIGHT_S
 _PUBLISHED_S = 1.0
 _POLL_S = 10.0
 _LONGEST_RETRY_S = 300.0

@@ -13,15 +13,15 @@ from pathlib import Path
 import structlog
 
 from vgpu_daemon.faults import Fault
-from vgpu_dra._preconditions.runtime import Runtime
 from vgpu_dra.metrics import Metrics
+from vgpu_dra.preconditions.runtime import Runtime
 from vgpu_dra.rules import MigRules, OfferRules
-from vgpu_dra.slices._retirement import Retirement
-from vgpu_dra.slices.policy import _dynamic_mig, devices, other_stacks
+from vgpu_dra.slices.policy import devices, dynamic_mig, other_stacks
 from vgpu_dra.slices.policy.devices import Offer
 from vgpu_dra.slices.policy.features import Features
 from vgpu_dra.slices.policy.other_stacks import NodeFacts, NodeObject, OtherStack
 from vgpu_dra.slices.policy.slice_documents import Document
+from vgpu_dra.slices.retirement import Retirement
 from vgpu_gpus.health.taints import Taints
 from vgpu_gpus.inventory import Inventory
 from vgpu_kube.allocation import Allocation
@@ -137,12 +137,12 @@ class NodeOffer:
             NotReady: the GPUs are not known yet.
         """
         other_stacks.check_claim(allocation, self._stacks, inventory=self._view.inventory(), owners=self._rules.owners)
-        _dynamic_mig.check_claim(allocation, self._view.inventory(), layout=self._mig_layout)
+        dynamic_mig.check_claim(allocation, self._view.inventory(), layout=self._mig_layout)
 
     def _mig_rules(self, rules: OfferRules, inventory: Inventory, features: Features, node: NodeObject) -> MigRules:
         """The MIG rules that this node can follow. Reports why they differ from its pool's."""
-        obstacle = _dynamic_mig.find_obstacle(inventory, rules=rules, features=features, layout=node.mig_layout)
-        problem = obstacle or _dynamic_mig.find_gap(inventory, rules=rules)
+        obstacle = dynamic_mig.find_obstacle(inventory, rules=rules, features=features, layout=node.mig_layout)
+        problem = obstacle or dynamic_mig.find_gap(inventory, rules=rules)
         self._metrics.dynamic_mig_unavailable.clear()
         if problem is None:
             self.mig_fault.end()

@@ -76,7 +76,7 @@ class SlicePublisher:
     has stored, and None before the first. `on_listed` gets our stored slices before each call of `offer`.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913
         self,
         api: ApiSlices,
         offer: Callable[[Features, NodeObject, Sequence[Document]], Offer],

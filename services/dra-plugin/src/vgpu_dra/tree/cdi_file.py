@@ -1,4 +1,4 @@
-"""Names CDI devices, and builds a CDI spec for one claim alone. Pure. `_spec_content` builds the specs that claims share.
+"""Names CDI devices, and builds a CDI spec for one claim alone. Pure. `spec_content` builds the specs that claims share.
 
 Device nodes belong to single devices of the file, so that a container gets only the devices that it was given, not all of its
 claim. So do the edits of a share, from `partitions.policy.share_edits`. The driver's files and hooks are edits of the file where
@@ -16,7 +16,7 @@ from vgpu_kube.extension import COMPANION_DIR
 from vgpu_state import driver
 from vgpu_state.claims import ClaimRecord, PreparedHotplug, PreparedMig, PreparedResult, PreparedVgpu
 from vgpu_state.container_abi import Mount
-from vgpu_state.files import _mps_paths
+from vgpu_state.files import mps_paths
 from vgpu_state.ids import ClaimUid, DeviceName, GpuUuid, GrantKey, RequestName, ShareId
 from vgpu_state.layout import Layout
 
@@ -79,15 +79,15 @@ def mps_edits(record: ClaimRecord, host_root: PurePath) -> dict[GpuUuid, Edits]:
     """What makes a container a client of the MPS control daemon of a GPU. It sees no other daemon's pipes or shared memory."""
     edits: dict[GpuUuid, Edits] = {}
     for number, plan in enumerate(record.sharing.mps):
-        daemon = _mps_paths.claim_daemon(record.claim.uid, number)
-        pipes = str(_mps_paths.pipes(_mps_paths.ROOT, daemon))
-        memory = _mps_paths.claim_shared_memory(host_root, daemon)
+        daemon = mps_paths.claim_daemon(record.claim.uid, number)
+        pipes = str(mps_paths.pipes(mps_paths.ROOT, daemon))
+        memory = mps_paths.claim_shared_memory(host_root, daemon)
         mounts = (
             # Clients only connect to the daemon's sockets. With a writable mount, root could replace them.
-            Mount(destination=pipes, source=str(_mps_paths.pipes(host_root, daemon)), options=("ro", *_BIND)),
-            Mount(destination=str(_mps_paths.SHARED_MEMORY), source=str(memory), options=("rw", *_BIND)),
+            Mount(destination=pipes, source=str(mps_paths.pipes(host_root, daemon)), options=("ro", *_BIND)),
+            Mount(destination=str(mps_paths.SHARED_MEMORY), source=str(memory), options=("rw", *_BIND)),
         )
-        edits |= dict.fromkeys(plan.gpus, Edits(mounts=mounts, env=((_mps_paths.ENV_PIPES, pipes),)))
+        edits |= dict.fromkeys(plan.gpus, Edits(mounts=mounts, env=((mps_paths.ENV_PIPES, pipes),)))
     return edits
 
 

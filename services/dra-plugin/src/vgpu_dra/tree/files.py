@@ -1,4 +1,4 @@
-"""Writes the claims/ tree and the CDI specs. Only this module and its parts `live_files`, `_spec_files` and `trash` do.
+"""Writes the claims/ tree and the CDI specs. Only this module and its parts `live_files`, `spec_files` and `trash` do.
 
 Knows the layout of the files and the order of the steps, and decides nothing. What a crash may leave is judged by
 `claims.policy.recovery`.
@@ -14,10 +14,10 @@ from pathlib import Path, PurePosixPath
 
 from vgpu_dra.open_sockets import Listener, OpenSockets
 from vgpu_dra.tree import registration_sockets
-from vgpu_dra.tree._spec_content import ClaimSpec
-from vgpu_dra.tree._spec_files import SpecFiles
 from vgpu_dra.tree.live_files import LiveFiles
 from vgpu_dra.tree.registration_sockets import name_of
+from vgpu_dra.tree.spec_content import ClaimSpec
+from vgpu_dra.tree.spec_files import SpecFiles
 from vgpu_dra.tree.trash import Trash
 from vgpu_gpus import claim_file
 from vgpu_state import container_abi, durable, layout

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from vgpu_gpus.inventory import WHOLE_CORES_PERCENT
 from vgpu_gpus.use import ProcessUse
-from vgpu_monitor.policy._driver_limits import with_reading
+from vgpu_monitor.policy.driver_limits import with_reading
 from vgpu_monitor.policy.facts import ClaimFacts, Facts, GpuFacts
 from vgpu_monitor.policy.holdings import Holder, Holding, holdings
 from vgpu_state.files.vgpu_config import Slot

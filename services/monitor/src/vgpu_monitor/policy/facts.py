@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from vgpu_gpus.health.values import NodeHealth
 from vgpu_gpus.use import GpuNow, MigNow
 from vgpu_kube.kubelet.device_lists import ContainerDevices
-from vgpu_monitor.policy._driver_limits import DriverMemory
+from vgpu_monitor.policy.driver_limits import DriverMemory
 from vgpu_state.claims import Binding, ClaimRecord
 from vgpu_state.files.vgpu_config import Limits
 from vgpu_state.ids import RuntimeId

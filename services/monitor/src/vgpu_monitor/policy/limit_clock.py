@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from vgpu_monitor.policy._part_history import is_at_compute_limit, is_at_memory_limit
+from vgpu_monitor.policy.part_history import is_at_compute_limit, is_at_memory_limit
 from vgpu_state.usage import ContainerUse, PartUse
 
 _Part = tuple[str, str, str, str]  # pod uid, container, GPU, device

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 
 from vgpu_daemon.kernel.cgroup import ContainerCgroup
 from vgpu_daemon.kernel.procfs import Procfs
-from vgpu_gpus._setup.file import StatusFile
 from vgpu_gpus.nvml.use import UseReader
+from vgpu_gpus.setup.file import StatusFile
 from vgpu_monitor.policy.facts import GpuFacts
 from vgpu_state.ids import RuntimeId
 

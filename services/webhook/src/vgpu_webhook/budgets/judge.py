@@ -19,11 +19,11 @@ from vgpu_kube.connection import Document, KubeApi
 from vgpu_kube.errors import ApiAway, ApiNotFound, ApiRefused
 from vgpu_state.errors import MalformedInput, NotReady
 from vgpu_webhook.admission import Answer, Review, is_from_control_plane
-from vgpu_webhook.budgets._usage import Cache, Usage, list_usage, observe
 from vgpu_webhook.budgets.policy.demands import ObservedClaim, Write, judge_writes
 from vgpu_webhook.budgets.policy.room import Verdict, open_reservations
 from vgpu_webhook.budgets.policy.sentences import explain_failure, explain_refusal, for_extension
 from vgpu_webhook.budgets.reservations import Floor, Record, Reservations
+from vgpu_webhook.budgets.usage import Cache, Usage, list_usage, observe
 from vgpu_webhook.cluster.batches import Batches
 from vgpu_webhook.cluster.kept import has_extension, version_of
 

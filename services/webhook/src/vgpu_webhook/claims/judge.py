@@ -12,18 +12,18 @@ from vgpu_kube.requests.asked import Asked, selectors_of
 from vgpu_kube.requests.limits import explain_class
 from vgpu_kube.requests.other_kind import explain_other_kind
 from vgpu_kube.requests.topology import as_written
-from vgpu_webhook._search.guard import explain_search
 from vgpu_webhook.admission import Answer, Judge, Review
-from vgpu_webhook.claims._admin_access import explain_blocked
-from vgpu_webhook.claims._placements import explain_distinct_uuids, validate_placements
-from vgpu_webhook.claims._scheduler_defects import explain_constraints, explain_crash
+from vgpu_webhook.claims.admin_access import explain_blocked
 from vgpu_webhook.claims.amounts import explain_amounts
 from vgpu_webhook.claims.configuration import explain_configuration, explain_other_drivers
 from vgpu_webhook.claims.extensions import explain_extension, explain_hotplug
 from vgpu_webhook.claims.nvidia_driver import explain_nvidia_names, explain_own_class
+from vgpu_webhook.claims.placements import explain_distinct_uuids, validate_placements
 from vgpu_webhook.claims.possible import explain_impossible, needs_other_kind
+from vgpu_webhook.claims.scheduler_defects import explain_constraints, explain_crash
 from vgpu_webhook.cluster.oversized import explain_oversized
 from vgpu_webhook.cluster.view import ClusterView
+from vgpu_webhook.search.guard import explain_search
 
 
 async def _admit(_review: Review) -> Answer:

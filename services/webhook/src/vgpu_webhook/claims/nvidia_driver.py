@@ -1,6 +1,6 @@
 """Finds what a request for this driver's GPUs still addresses to NVIDIA's DRA driver. Pure.
 
-It sees claims and templates as `vgpu_kube.requests._nvidia` has translated them.
+It sees claims and templates as `vgpu_kube.requests.nvidia` has translated them.
 
 Source: dra-driver-nvidia-gpu cmd/gpu-kubelet-plugin/deviceinfo.go.
 """
@@ -12,8 +12,8 @@ from collections.abc import Iterator
 
 from vgpu_kube.device_config import NVIDIA_DRIVER, applies_to, explain_nvidia_configs
 from vgpu_kube.documents import JsonObject
-from vgpu_kube.requests._nvidia import ClassSelectors, addresses_nvidia, has_aliases, is_for_both_drivers
 from vgpu_kube.requests.asked import Asked, Kind
+from vgpu_kube.requests.nvidia import ClassSelectors, addresses_nvidia, has_aliases, is_for_both_drivers
 from vgpu_state import driver
 from vgpu_state.claims import DeviceKind
 

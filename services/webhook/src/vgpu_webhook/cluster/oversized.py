@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vgpu_kube.pods import _short_form
+from vgpu_kube.pods import short_form
 from vgpu_kube.requests.asked import Asked, Kind
 from vgpu_kube.requests.limits import WHOLE_PERCENT
 
@@ -30,7 +30,7 @@ def explain_oversized(asked: Asked, *, has_dynamic_mig: bool = False) -> Iterato
     elif asked.kind is Kind.SHARE and has_memory and cores is None:
         yield (
             f"{who} sets memory but not cores, so it reserves 100 % of a GPU's compute; to leave room for others, set cores, or "
-            f"replace the claim with {_short_form.MEMORY} in the container's limits"
+            f"replace the claim with {short_form.MEMORY} in the container's limits"
         )
     elif asked.kind is Kind.SHARE and not has_memory and cores is not None and cores < WHOLE_PERCENT:
         yield f"{who} sets cores but not memory, so it reserves all of a GPU's memory; set memory to leave room for others"

@@ -7,16 +7,16 @@ from typing import Any
 
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiAway, ApiNotFound, ApiRefused
-from vgpu_kube.requests._nvidia import translate_claim
 from vgpu_kube.requests.asked import Asked, selectors_of
 from vgpu_kube.requests.hardware import Hardware, read_slice
 from vgpu_kube.requests.kinds import read_kinds
+from vgpu_kube.requests.nvidia import translate_claim
 from vgpu_kube.requests.topology import as_written
 from vgpu_state import driver
 from vgpu_webhook.admission import Document
-from vgpu_webhook.cluster._scheduler import Scheduler
 from vgpu_webhook.cluster.gone import GoneUids
 from vgpu_webhook.cluster.kept import judged_spec, keep_claim_for_budgets, keep_class, keep_metadata, keep_template
+from vgpu_webhook.cluster.scheduler import Scheduler
 from vgpu_webhook.cluster.watched import Versioned, Watched
 
 _DEVICES = "/apis/resource.k8s.io/v1"

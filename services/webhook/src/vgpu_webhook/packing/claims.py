@@ -5,7 +5,7 @@ Templates stay as they are, because Kueue reads them and cannot count alternativ
 
 from __future__ import annotations
 
-from vgpu_kube.scheduling._defects import SchedulerDefect
+from vgpu_kube.scheduling.defects import SchedulerDefect
 from vgpu_webhook.admission import Answer, Review
 from vgpu_webhook.cluster.kept import has_extension
 from vgpu_webhook.cluster.view import ClusterView

@@ -13,24 +13,24 @@ from itertools import chain, islice
 from vgpu_kube.allocation import reserved_pods
 from vgpu_kube.budgets import owning_pod
 from vgpu_kube.documents import MOST_FINDINGS
-from vgpu_kube.pods._resource_claims import ENTRY_ANNOTATION
 from vgpu_kube.pods.claims import pod_ref
 from vgpu_kube.pods.container_rules import ContainerRules
+from vgpu_kube.pods.resource_claims import ENTRY_ANNOTATION
 from vgpu_state.claims import PodRef
 from vgpu_state.errors import MalformedInput
-from vgpu_webhook._search.guard import explain_search
 from vgpu_webhook.admission import Answer, Document, Review
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.cluster.workloads import as_warnings, pod_of
 from vgpu_webhook.pods.found import Finder
-from vgpu_webhook.pods.policy._mps import explain_mps
-from vgpu_webhook.pods.policy._replicas import explain_replicas
 from vgpu_webhook.pods.policy.dropped_claims import explain_dropped_entries, explain_dropped_references
 from vgpu_webhook.pods.policy.hotplug import explain_privileges
+from vgpu_webhook.pods.policy.mps import explain_mps
 from vgpu_webhook.pods.policy.pod_rules import Place, faults_beside, faults_of_pod
+from vgpu_webhook.pods.policy.replicas import explain_replicas
 from vgpu_webhook.pods.policy.used_claims import UsedClaim, gpus_beside_claims
 from vgpu_webhook.pods.policy.waste import explain_waste
 from vgpu_webhook.pods.without_nri import node_without_nri
+from vgpu_webhook.search.guard import explain_search
 
 TRUSTED = "manager.nvidia.com/trusted"
 """The label of a namespace whose pods may have shares in containers that could undo their limits."""

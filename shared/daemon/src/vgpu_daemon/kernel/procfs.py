@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from vgpu_daemon.kernel import cgroup, cgroup_walk
-from vgpu_daemon.kernel._checked_read import read_for_check
 from vgpu_daemon.kernel.cgroup import ContainerCgroup
 from vgpu_daemon.kernel.cgroup_walk import Step
+from vgpu_daemon.kernel.checked_read import read_for_check
 from vgpu_state import mountinfo
 from vgpu_state.ids import PodUid, RuntimeId
 

@@ -16,13 +16,13 @@ import structlog
 
 from vgpu_daemon.faults import Fault
 from vgpu_daemon.workers import Workers
-from vgpu_gpus._setup.file import StatusFile
 from vgpu_gpus.health import diagnosis, encoding, values
 from vgpu_gpus.health.file import HealthFile
 from vgpu_gpus.health.taints import Taints
 from vgpu_gpus.health.values import Condition, DeviceHealth, NodeHealth, State
 from vgpu_gpus.nvml.events import Ear, EventListener
 from vgpu_gpus.readings import Event, EventKind, Look
+from vgpu_gpus.setup.file import StatusFile
 from vgpu_gpus.xids import XidClass, XidRules
 from vgpu_state.errors import VgpuError
 from vgpu_state.ids import GpuUuid, MigUuid

@@ -189,7 +189,7 @@ class NvmlLibrary:
         except OSError as exc:
             raise NotReady(f"cannot load {link}: {exc}") from exc
         pynvml.nvmlLib = library
-        pynvml._nvmlGetFunctionPointer_cache.clear()
+        pynvml._nvmlGetFunctionPointer_cache.clear()  # noqa: SLF001
         if self._path is not None:
             _log.info("NVML library replaced", library=str(path), before=str(self._path))
         self._path = path

@@ -8,8 +8,6 @@ from typing import Any
 
 import pynvml
 
-from vgpu_gpus._setup import marks
-from vgpu_gpus._setup.file import StatusFile
 from vgpu_gpus.inventory import Gpu, Inventory, Traits
 from vgpu_gpus.nvml import fabric, health, mig, pci
 from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, known, text
@@ -18,6 +16,8 @@ from vgpu_gpus.nvml.topology import NvlinkGroups
 from vgpu_gpus.owners import Owner, Owners
 from vgpu_gpus.process_view import read_view
 from vgpu_gpus.readings import Look, Reading
+from vgpu_gpus.setup import marks
+from vgpu_gpus.setup.file import StatusFile
 from vgpu_state import ids
 from vgpu_state.errors import MalformedInput, NotReady
 
@@ -67,7 +67,7 @@ class NvmlReader:
     `owners` instead: it skips the MIG devices of another owner's GPU while gpu-setup has an instance there.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913
         self,
         library: NvmlLibrary,
         *,

@@ -11,9 +11,9 @@ from typing import Any
 
 import pynvml
 
-from vgpu_gpus._setup.file import StatusFile
 from vgpu_gpus.nvml import health, mig, pci
 from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, known, text
+from vgpu_gpus.setup.file import StatusFile
 from vgpu_gpus.use import GpuNow, MigNow, ProcessUse
 from vgpu_state.errors import NotReady
 from vgpu_state.usage import GpuUse

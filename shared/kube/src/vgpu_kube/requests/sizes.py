@@ -6,11 +6,11 @@ from functools import lru_cache, reduce
 
 from vgpu_kube.budgets import Amount
 from vgpu_kube.mig import compute_percent
-from vgpu_kube.requests._placements import first_choices
 from vgpu_kube.requests.asked import Asked, Kind
 from vgpu_kube.requests.hardware import DeviceModel, Hardware, Node
 from vgpu_kube.requests.limits import WHOLE_PERCENT
 from vgpu_kube.requests.other_kind import switched
+from vgpu_kube.requests.placements import first_choices
 
 
 def largest(kind: Kind, selectors: tuple[str, ...], hardware: Hardware) -> tuple[Amount, int]:

@@ -10,11 +10,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 
-from vgpu_kube.scheduling._packing import Demand, cannot_fit
 from vgpu_kube.scheduling.capacity import ZERO, Amounts
 from vgpu_kube.scheduling.claims import Claim, DeviceUse, Request
 from vgpu_kube.scheduling.devices import DeviceId, Pool, PoolDevice
 from vgpu_kube.scheduling.nodes import untolerated
+from vgpu_kube.scheduling.packing import Demand, cannot_fit
 
 MAX_DEVICES = 32  # of one claim
 DISTINCT_DEVICES_SINCE = (1, 36)  # older schedulers can allocate a shared device to one request several times
@@ -184,10 +184,10 @@ class _Search:
             choice = _Choice(requests[0][0], request, device)
             if self._is_available(choice, consumed) and self._meets_constraints(choice):
                 self.chosen.append(choice)
-                self._usage._take(device, consumed)
+                self._usage._take(device, consumed)  # noqa: SLF001
                 if self._choose(request, candidates[index + stride :], count - 1, requests):
                     return True
-                self._usage._release(device)
+                self._usage._release(device)  # noqa: SLF001
                 self.chosen.pop()
         return False
 

@@ -36,9 +36,9 @@ from vgpu_state.claims import (
 )
 from vgpu_state.container_abi import CompatibilityMode
 from vgpu_state.errors import VgpuError
-from vgpu_state.objects._results_format import decode_result, encode_result
-from vgpu_state.objects._sharing import ClaimSharing, decode_sharing, encode_sharing
 from vgpu_state.objects.extensions import Extension, ExtensionState, Target
+from vgpu_state.objects.results_format import decode_result, encode_result
+from vgpu_state.objects.sharing import ClaimSharing, decode_sharing, encode_sharing
 
 READER = 6
 _SHARES_ONLY = 1

@@ -12,13 +12,13 @@ from contextlib import contextmanager
 from itertools import chain
 from pathlib import Path
 
-from vgpu_kubectl.api import Api
-from vgpu_kubectl.bundle.cleaning import without_tokens
-from vgpu_kubectl.bundle.contents import File, collect
 from vgpu_kubectl.commands.doctor import doctor
-from vgpu_kubectl.errors import ApiFailed
-from vgpu_kubectl.tables import new_table
-from vgpu_kubectl.terminal._answer import Answer
+from vgpu_kubectl.features.bundle.cleaning import without_tokens
+from vgpu_kubectl.features.bundle.contents import File, collect
+from vgpu_kubectl.output.tables import new_table
+from vgpu_kubectl.output.terminal.answer import Answer
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import ApiFailed
 
 _WHAT = (
     "It contains no Secrets, environment variables, commands, annotations or parameters of other drivers. It does contain "

@@ -12,13 +12,13 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 
-from vgpu_kubectl.api import Api, open_api
-from vgpu_kubectl.arguments.order import normalize, operand_positions
 from vgpu_kubectl.commands.parser import cluster_parser
-from vgpu_kubectl.doctor.node_checks import LABEL
-from vgpu_kubectl.errors import ApiFailed
-from vgpu_kubectl.resize.lookup import find_target
-from vgpu_kubectl.resize.policy.target import containers_of
+from vgpu_kubectl.features.doctor.node_checks import LABEL
+from vgpu_kubectl.features.resize.lookup import find_target
+from vgpu_kubectl.features.resize.policy.target import containers_of
+from vgpu_kubectl.output.arguments.order import normalize, operand_positions
+from vgpu_kubectl.transport.api import Api, open_api
+from vgpu_kubectl.transport.errors import ApiFailed
 
 _NO_FILES = ":4"
 _MOST = 500

@@ -8,12 +8,12 @@ from dataclasses import asdict
 
 from rich.console import RenderableType
 
-from vgpu_kubectl._model.source import Source
-from vgpu_kubectl.amounts import UNKNOWN, shown_duration, shown_gib, shown_percent, shown_replicas
-from vgpu_kubectl.documents import gpu_number
-from vgpu_kubectl.pod_parts import Amount, Part
-from vgpu_kubectl.tables import new_table
-from vgpu_kubectl.terminal._answer import Answer
+from vgpu_kubectl.model.amounts import UNKNOWN, shown_duration, shown_gib, shown_percent, shown_replicas
+from vgpu_kubectl.model.documents import gpu_number
+from vgpu_kubectl.model.pod_parts import Amount, Part
+from vgpu_kubectl.model.source import Source
+from vgpu_kubectl.output.tables import new_table
+from vgpu_kubectl.output.terminal.answer import Answer
 from vgpu_state import driver
 from vgpu_state.usage import PartUse
 

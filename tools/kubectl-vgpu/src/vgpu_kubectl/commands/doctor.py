@@ -8,34 +8,34 @@ from contextlib import suppress
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
 
-from vgpu_kubectl._installed.location import VARIABLE
-from vgpu_kubectl._installed.remedies import tailor
-from vgpu_kubectl._installed.workloads import PLUGINS, REINSTALL, Installation
-from vgpu_kubectl.api import Api
-from vgpu_kubectl.cluster import Object, read_cluster
-from vgpu_kubectl.doctor import (
-    _autoscaler_checks,
-    _enforcement_checks,
+from vgpu_kubectl.features.doctor import (
+    autoscaler_checks,
     cluster_checks,
+    dynamic_mig_checks,
+    enforcement_checks,
     node_checks,
     scheduler_checks,
     workload_checks,
 )
-from vgpu_kubectl.doctor._allocation_checks import Allocations
-from vgpu_kubectl.doctor._devices import dynamic_mig
-from vgpu_kubectl.doctor._restore_checks import Leftovers
-from vgpu_kubectl.doctor.finding import Finding, Verdict, good, note, wrong
-from vgpu_kubectl.doctor.lost_claims import LostClaims
-from vgpu_kubectl.errors import Forbidden, NotFound
-from vgpu_kubectl.installation import _enforcement, nodes
-from vgpu_kubectl.installation._autoscaler import examine_autoscaling
-from vgpu_kubectl.installation.reading import ADMISSION, RBAC, find, items, read_installation
-from vgpu_kubectl.installation.webhook import examine_webhook
-from vgpu_kubectl.services import is_there
-from vgpu_kubectl.tables import new_table
-from vgpu_kubectl.terminal._answer import Answer
-from vgpu_kubectl.why.snapshot import full_name
-from vgpu_kubectl.why.unknowns import DEFAULT_SCHEDULER, scheduler_of
+from vgpu_kubectl.features.doctor.allocation_checks import Allocations
+from vgpu_kubectl.features.doctor.finding import Finding, Verdict, good, note, wrong
+from vgpu_kubectl.features.doctor.lost_claims import LostClaims
+from vgpu_kubectl.features.doctor.restore_checks import Leftovers
+from vgpu_kubectl.features.installation import enforcement, nodes
+from vgpu_kubectl.features.installation.autoscaler import examine_autoscaling
+from vgpu_kubectl.features.installation.reading import ADMISSION, RBAC, find, items, read_installation
+from vgpu_kubectl.features.installation.webhook import examine_webhook
+from vgpu_kubectl.features.why.snapshot import full_name
+from vgpu_kubectl.features.why.unknowns import DEFAULT_SCHEDULER, scheduler_of
+from vgpu_kubectl.model.cluster import Object, read_cluster
+from vgpu_kubectl.model.installed.location import VARIABLE
+from vgpu_kubectl.model.installed.remedies import tailor
+from vgpu_kubectl.model.installed.workloads import PLUGINS, REINSTALL, Installation
+from vgpu_kubectl.model.services import is_there
+from vgpu_kubectl.output.tables import new_table
+from vgpu_kubectl.output.terminal.answer import Answer
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import Forbidden, NotFound
 from vgpu_state import driver
 
 _ASK = "ask an administrator to run this command"
@@ -89,7 +89,7 @@ def examine_cluster(api: Api, installation: Installation | None = None) -> Itera
 
 def examine_nodes(api: Api, only: str = "", installation: Installation | None = None) -> Iterator[Finding]:
     """What is wrong on the nodes, or on one of them."""
-    reports: dict[str, _enforcement_checks.Report] = {}
+    reports: dict[str, enforcement_checks.Report] = {}
     if installation is None:
         yield _unchecked("vgpu-manager pods", f"{_ASK}; if you can list them in their namespace, set {VARIABLE} to it")
     elif installation.daemon_sets == () and not installation.pods:
@@ -100,8 +100,8 @@ def examine_nodes(api: Api, only: str = "", installation: Installation | None = 
         yield from _if_allowed("GPUs", lambda: nodes.examine_gpus(api, installation, only))
         with suppress(Forbidden):  # the first of these checks has reported that
             yield from examine_autoscaling(api, installation, only)
-        reports, unread = _enforcement.read_reports(api, installation)
-        yield from (*_enforcement_checks.check_enforcement(reports), *unread)
+        reports, unread = enforcement.read_reports(api, installation)
+        yield from (*enforcement_checks.check_enforcement(reports), *unread)
         if "dra-plugin" in installation.services:
             with suppress(Forbidden):  # the check of the GPUs has reported that
                 obstacles = {node: report.mig_obstacle for node, report in reports.items() if report.mig_obstacle}
@@ -134,8 +134,8 @@ def _examine_policies(api: Api, installation: Installation | None) -> Iterator[F
         found = [cluster_checks.NO_CLAIM_POLICY]
     if cluster_checks.EXTENSION_POLICY not in names:
         found += cluster_checks.check_without_extension_policy(api.list_everywhere("resourceslices"))
-    if installation and _autoscaler_checks.removes_taint(installation) and _autoscaler_checks.POLICY not in names:
-        found.append(_autoscaler_checks.NO_POLICY)
+    if installation and autoscaler_checks.removes_taint(installation) and autoscaler_checks.POLICY not in names:
+        found.append(autoscaler_checks.NO_POLICY)
     bindings = f"{ADMISSION}/validatingadmissionpolicybindings"
     found += _if_allowed("policy bindings", lambda: cluster_checks.check_bindings(names, items(api, bindings)))
     yield from [finding for finding in found if finding.verdict is Verdict.WRONG] or found
@@ -229,7 +229,7 @@ def _examine_webhook(api: Api, installation: Installation, *, has_dra: bool) -> 
     for finding in examine_webhook(api, installation.namespace):
         yield finding
     if finding is None and has_dra:
-        yield from dynamic_mig.check_without_webhook(read_cluster(api.list_everywhere("resourceslices"), ()).gpus)
+        yield from dynamic_mig_checks.check_without_webhook(read_cluster(api.list_everywhere("resourceslices"), ()).gpus)
 
 
 def _if_allowed(what: str, check: Callable[[], Iterable[Finding]]) -> Iterator[Finding]:

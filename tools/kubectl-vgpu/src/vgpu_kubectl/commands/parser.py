@@ -5,14 +5,14 @@ from __future__ import annotations
 import argparse
 from collections.abc import Callable
 
-from vgpu_kubectl._objects.names import parse_namespace
-from vgpu_kubectl._report.policy import arguments as report_arguments
-from vgpu_kubectl.arguments import references
-from vgpu_kubectl.arguments._durations import parse_duration_s
-from vgpu_kubectl.arguments._flags import kubectl_flags as kubectl_flags
-from vgpu_kubectl.resize.policy import arguments as resize_arguments
-from vgpu_kubectl.selftest.policy import _kinds, arguments
-from vgpu_kubectl.services import NAMESPACE
+from vgpu_kubectl.features.report.policy import arguments as report_arguments
+from vgpu_kubectl.features.resize.policy import arguments as resize_arguments
+from vgpu_kubectl.features.selftest.policy import arguments, kinds
+from vgpu_kubectl.model.objects.names import parse_namespace
+from vgpu_kubectl.model.services import NAMESPACE
+from vgpu_kubectl.output.arguments import references
+from vgpu_kubectl.output.arguments.durations import parse_duration_s
+from vgpu_kubectl.output.arguments.flags import kubectl_flags as kubectl_flags
 from vgpu_state import __version__
 
 OF_A_NODE_TOO = ("top", "who", "describe")
@@ -126,7 +126,7 @@ def _add_namespaces(shared: argparse.ArgumentParser) -> None:
 
 def _add_version(commands: _Commands) -> None:
     added = commands.add("version", "the versions of this client, of each node's services and of the webhook", "version")
-    added.set_defaults(module="vgpu_kubectl.installation.version")
+    added.set_defaults(module="vgpu_kubectl.features.installation.version")
     added.add_argument("--client", action="store_true", help="only the client's version; needs no cluster")
     _add_output(added)
 
@@ -155,13 +155,13 @@ def _add_who(commands: _Commands) -> None:
 def _add_selftest(commands: _Commands, cluster: argparse.ArgumentParser) -> None:
     meaning = "runs a pod with a GPU, and checks that CUDA works and its limits are enforced"
     added = commands.add("selftest", meaning, "selftest node-a", cluster)
-    added.set_defaults(module="vgpu_kubectl.selftest.command", is_namespace_explicit=False)
+    added.set_defaults(module="vgpu_kubectl.features.selftest.command", is_namespace_explicit=False)
     add = added.add_argument
     add("node", nargs="?", type=references.parse_node, help="the node to test; otherwise the scheduler chooses one")
     meaning = "where the pod runs (default: the installation's namespace, usually %(default)s)"
     add("-n", "--namespace", type=parse_namespace, action=_ExplicitNamespace, default=NAMESPACE, help=meaning)
     meaning = "share, memory-only, gpu, mig, or a resource such as nvidia.com/gpu (default: the first of these that is available)"
-    add("--kind", type=_kinds.parse_kind, help=meaning)
+    add("--kind", type=kinds.parse_kind, help=meaning)
     meaning = (
         "also measure a share's compute limit and the library's overhead; takes two minutes, and briefly loads the whole GPU"
     )
@@ -173,7 +173,7 @@ def _add_selftest(commands: _Commands, cluster: argparse.ArgumentParser) -> None
 
 def _add_recommend(commands: _Commands) -> None:
     added = commands.add("recommend", "shares that are too large, too tight or idle, and how to change them", "recommend -A")
-    added.set_defaults(module="vgpu_kubectl._recommend.command")
+    added.set_defaults(module="vgpu_kubectl.features.recommend.command")
     meaning = "how long a share must have been observed, or idle, to get advice (default: %(default)s)"
     added.add_argument("--min-observation", type=parse_duration_s, default="1h", metavar="DURATION", help=meaning)
     _add_output(added)
@@ -182,7 +182,7 @@ def _add_recommend(commands: _Commands) -> None:
 def _add_report(commands: _Commands) -> None:
     meaning = "allocated and used GPU-hours and GiB-hours of a period, from Prometheus"
     added = commands.add("report", meaning, "report --since 2026-11 --until 2026-12 --by label:team -o csv")
-    added.set_defaults(module="vgpu_kubectl._report.command")
+    added.set_defaults(module="vgpu_kubectl.features.report.command")
     add = added.add_argument
     meaning = "the start: a duration before the end, or a month, date or time in UTC (default: %(default)s)"
     add("--since", type=report_arguments.parse_since, default="30d", metavar="START", help=meaning)
@@ -204,7 +204,7 @@ def _add_changes(commands: _Commands, cluster: argparse.ArgumentParser) -> None:
     attach = commands.add("attach", meaning, "attach notebook --memory 8Gi --cores 20", shared)
     detach = commands.add("detach", "removes an attached GPU from a running container", "detach notebook --gpu 6", shared)
     for added in (resize, attach, detach):
-        added.set_defaults(module="vgpu_kubectl.resize.command")
+        added.set_defaults(module="vgpu_kubectl.features.resize.command")
         default = "any other with room" if added is attach else "the only one"
         meaning = f"the GPU's number in `kubectl vgpu top` (default: {default})"
         added.add_argument("--gpu", type=resize_arguments.parse_gpu, metavar="N", help=meaning)

@@ -9,10 +9,10 @@ from __future__ import annotations
 import argparse
 import time
 
-from vgpu_kubectl.api import Api
-from vgpu_kubectl.cluster import Object
-from vgpu_kubectl.terminal._answer import Answer
-from vgpu_kubectl.terminal.printing import tell
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.output.terminal.answer import Answer
+from vgpu_kubectl.output.terminal.printing import tell
+from vgpu_kubectl.transport.api import Api
 
 _LOOK_S = 1.0
 

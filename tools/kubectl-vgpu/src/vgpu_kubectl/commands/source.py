@@ -1,4 +1,4 @@
-"""Looks up GPUs at the API server. `vgpu_kubectl.node` does the same on a node."""
+"""Looks up GPUs at the API server. `vgpu_kubectl.features.node` does the same on a node."""
 
 from __future__ import annotations
 
@@ -10,17 +10,13 @@ from itertools import chain
 
 from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL, UNSCHEDULED_PODS
 from vgpu_kube.extension import target_of_claim
-from vgpu_kubectl._model.requests import OURS, Classes, read_listed_classes
-from vgpu_kubectl._model.source import BudgetUse
-from vgpu_kubectl._model.source import Description as Description
-from vgpu_kubectl._model.source import Source as Source
-from vgpu_kubectl._objects import plugin_resources
-from vgpu_kubectl.api import Api
-from vgpu_kubectl.cluster import Cluster, Object, join_parts
-from vgpu_kubectl.devices.taint_rules import with_taint_rules
-from vgpu_kubectl.documents import claims_in, nodes_in, slices_in
-from vgpu_kubectl.errors import Forbidden, NotFound
-from vgpu_kubectl.pod_parts import (
+from vgpu_kubectl.features.why.budgets import charged_claims, parse_budgets, sum_charges
+from vgpu_kubectl.features.why.reading import find_taint_rules
+from vgpu_kubectl.model.cluster import Cluster, Object, join_parts
+from vgpu_kubectl.model.devices.taint_rules import with_taint_rules
+from vgpu_kubectl.model.documents import claims_in, nodes_in, slices_in
+from vgpu_kubectl.model.objects import plugin_resources
+from vgpu_kubectl.model.pod_parts import (
     Part,
     additions_of,
     claim_names,
@@ -30,11 +26,15 @@ from vgpu_kubectl.pod_parts import (
     unreported_parts,
     with_additions,
 )
-from vgpu_kubectl.pod_parts import with_use as parts_with_use
-from vgpu_kubectl.services import read_uses
-from vgpu_kubectl.use import with_use
-from vgpu_kubectl.why.budgets import charged_claims, parse_budgets, sum_charges
-from vgpu_kubectl.why.reading import find_taint_rules
+from vgpu_kubectl.model.pod_parts import with_use as parts_with_use
+from vgpu_kubectl.model.requests import OURS, Classes, read_listed_classes
+from vgpu_kubectl.model.services import read_uses
+from vgpu_kubectl.model.source import BudgetUse
+from vgpu_kubectl.model.source import Description as Description
+from vgpu_kubectl.model.source import Source as Source
+from vgpu_kubectl.model.use import with_use
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import Forbidden, NotFound
 from vgpu_state.usage import NodeUse
 
 _WITHOUT_CLAIM = "Pods of the device plugin have no claim, so only the node's monitor has their usage."

@@ -8,12 +8,13 @@ from collections.abc import Sequence
 
 from rich.console import RenderableType
 
-from vgpu_kubectl import summary, tables
-from vgpu_kubectl._model.source import Source
-from vgpu_kubectl.arguments.references import NODE, POD
-from vgpu_kubectl.arguments.selection import namespace_filter, select
-from vgpu_kubectl.cluster import Cluster
-from vgpu_kubectl.terminal._answer import Answer
+from vgpu_kubectl.model import summary
+from vgpu_kubectl.model.cluster import Cluster
+from vgpu_kubectl.model.source import Source
+from vgpu_kubectl.output import tables
+from vgpu_kubectl.output.arguments.references import NODE, POD
+from vgpu_kubectl.output.arguments.selection import namespace_filter, select
+from vgpu_kubectl.output.terminal.answer import Answer
 
 _MOST_GPUS = 64
 _MOST_NODES = 30

@@ -8,12 +8,12 @@ import sys
 import webbrowser
 from typing import NoReturn
 
-from vgpu_kubectl.api import Api
 from vgpu_kubectl.commands.source import ApiSource
-from vgpu_kubectl.errors import ApiFailed
-from vgpu_kubectl.ui.latest import Latest
-from vgpu_kubectl.ui.reading import Reading
-from vgpu_kubectl.ui.server import PageServer
+from vgpu_kubectl.features.ui.latest import Latest
+from vgpu_kubectl.features.ui.reading import Reading
+from vgpu_kubectl.features.ui.server import PageServer
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import ApiFailed
 
 
 def ui(options: argparse.Namespace, api: Api) -> NoReturn:

@@ -7,10 +7,10 @@ import dataclasses
 
 from rich.console import RenderableType
 
-from vgpu_kubectl import tables
-from vgpu_kubectl._model.source import Source
-from vgpu_kubectl.arguments.selection import namespace_filter, select
-from vgpu_kubectl.terminal._answer import Answer
+from vgpu_kubectl.model.source import Source
+from vgpu_kubectl.output import tables
+from vgpu_kubectl.output.arguments.selection import namespace_filter, select
+from vgpu_kubectl.output.terminal.answer import Answer
 
 
 def who(options: argparse.Namespace, source: Source) -> Answer:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import argparse
 
-from vgpu_kubectl._diagnosis.pod import diagnose
-from vgpu_kubectl.api import Api
-from vgpu_kubectl.terminal._answer import Answer
+from vgpu_kubectl.features.diagnosis.pod import diagnose
+from vgpu_kubectl.output.terminal.answer import Answer
+from vgpu_kubectl.transport.api import Api
 
 
 def why(options: argparse.Namespace, api: Api) -> Answer:

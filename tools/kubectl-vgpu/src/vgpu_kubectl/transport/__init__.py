@@ -1,1 +1,1 @@
-"""How the text of the API server comes here: through kubectl, page by page."""
+"""Requests to the API server, through the user's kubectl or with a pod's service account."""

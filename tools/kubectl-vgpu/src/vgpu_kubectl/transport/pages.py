@@ -18,7 +18,7 @@ from concurrent.futures import Future, ProcessPoolExecutor
 from threading import Lock
 from typing import NamedTuple, TypeVar
 
-from vgpu_kubectl.errors import ApiFailed
+from vgpu_kubectl.transport.errors import ApiFailed
 from vgpu_kubectl.transport.text import parse_object
 
 _Part = TypeVar("_Part")

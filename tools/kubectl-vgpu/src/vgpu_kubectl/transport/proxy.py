@@ -16,7 +16,7 @@ from pathlib import Path
 from threading import Thread
 from typing import IO
 
-from vgpu_kubectl.errors import ApiFailed
+from vgpu_kubectl.transport.errors import ApiFailed
 from vgpu_kubectl.transport.in_cluster import SERVICE_ACCOUNT
 
 # `cat` ends when this program closes the pipe or is killed. So neither kubectl nor the directory outlives it. A terminal

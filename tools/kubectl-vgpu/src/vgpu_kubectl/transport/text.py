@@ -6,7 +6,7 @@ import json
 import re
 
 from vgpu_kube.documents import MutableDocument
-from vgpu_kubectl.errors import ApiFailed
+from vgpu_kubectl.transport.errors import ApiFailed
 
 Object = MutableDocument
 

@@ -8,10 +8,10 @@ from decimal import Decimal
 from typing import Any
 
 from vgpu_dra.claims.policy import hotplug
-from vgpu_dra.claims.policy._enforcement import plan_enforcement
-from vgpu_dra.claims.policy._matching import admin_gpus, describe, find_device, grant_key, is_allocated
-from vgpu_dra.claims.policy._sharing import SharingSupport, plan_sharing
 from vgpu_dra.claims.policy.differences import only_in_one
+from vgpu_dra.claims.policy.enforcement import plan_enforcement
+from vgpu_dra.claims.policy.matching import admin_gpus, describe, find_device, grant_key, is_allocated
+from vgpu_dra.claims.policy.sharing import SharingSupport, plan_sharing
 from vgpu_dra.rules import DEFAULT_POLICIES, Ratios
 from vgpu_dra.tree import cdi_file
 from vgpu_gpus.inventory import CHOOSE_AGAIN, Device, Gpu, Inventory, MigDevice

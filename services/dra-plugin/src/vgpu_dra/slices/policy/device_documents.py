@@ -14,8 +14,8 @@ import re
 
 from vgpu_dra.rules import Ratios
 from vgpu_dra.slices.policy.slice_documents import Document
-from vgpu_gpus._setup.placements import MigPlacement
 from vgpu_gpus.inventory import Gpu, Inventory, MigDevice
+from vgpu_gpus.setup.placements import MigPlacement
 from vgpu_kube.share_size import LEAST_MEMORY_BYTES
 from vgpu_state import driver
 

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from vgpu_dra.rules import OfferRules
-from vgpu_dra.slices.policy import _counters, _dynamic_mig, device_documents, kinds
+from vgpu_dra.slices.policy import counters, device_documents, dynamic_mig, kinds
 from vgpu_dra.slices.policy.features import Features
 from vgpu_dra.slices.policy.kinds import Forms
 from vgpu_dra.slices.policy.slice_documents import Document
@@ -26,7 +26,7 @@ _NO_LIMITS = Taint(key=f"{driver.NAME}/limits-not-kept", value="", effect=TaintE
 _RETIRED = Taint(key=driver.RETIRED_KIND_TAINT, value="", effect=TaintEffect.NO_SCHEDULE)
 
 _Names = Collection[DeviceName]
-_MigSlices = Mapping[Gpu, tuple[_dynamic_mig.Entry, ...]]
+_MigSlices = Mapping[Gpu, tuple[dynamic_mig.Entry, ...]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,7 +78,7 @@ def offer(
         forms = kinds.plan_forms(gpu, rules=rules, features=features, used=used)
         is_ours = rules.owners.owner_of(gpu) is Owner.DRA_PLUGIN
         if gpu in dynamic or (forms.has_counters and (is_ours or rules.kind is None)):
-            counter_sets.append(_counters.counter_set(gpu, has_media=any(one.has_media_engines for one in dynamic.get(gpu, ()))))
+            counter_sets.append(counters.counter_set(gpu, has_media=any(one.has_media_engines for one in dynamic.get(gpu, ()))))
         if not is_ours or gpu in dynamic:
             gpus.append(())  # the slices of the other GPUs keep their places
             continue
@@ -117,20 +117,20 @@ def _dynamic_gpus(inventory: Inventory, rules: OfferRules, features: Features, t
     if not (features.has_counters and features.has_taints):
         return {}
     ours = (gpu for gpu in inventory.gpus if rules.owners.owner_of(gpu) is Owner.DRA_PLUGIN)
-    return {gpu: found for gpu in ours if (found := _dynamic_mig.plan_entries(gpu, rules=rules.mig, taints=taints, used=used))}
+    return {gpu: found for gpu in ours if (found := dynamic_mig.plan_entries(gpu, rules=rules.mig, taints=taints, used=used))}
 
 
 def _with_mig_slices(offered: Offer, dynamic: _MigSlices, inventory: Inventory, features: Features) -> Offer:
     """The last GPU comes first, because shares and whole GPUs are allocated from the first."""
 
-    def document(gpu: Gpu, entry: _dynamic_mig.Entry) -> Document:
+    def document(gpu: Gpu, entry: dynamic_mig.Entry) -> Document:
         shape = entry.shape
-        price = _counters.price(gpu, shape.slices, has_media=entry.has_media_engines)
+        price = counters.price(gpu, shape.slices, has_media=entry.has_media_engines)
         return _tainted({**device_documents.mig(shape, gpu, inventory), **price}, entry.taints, features)
 
     groups = [tuple(document(gpu, entry) for entry in entries) for gpu, entries in dynamic.items()]
     retired = frozenset(entry.name for entries in dynamic.values() for entry in entries if entry.is_retired)
-    placements = _dynamic_mig.placement_names([{"devices": group} for group in groups])
+    placements = dynamic_mig.placement_names([{"devices": group} for group in groups])
     return replace(offered, gpus=(*offered.gpus, *reversed(groups)), placements=placements - retired, retired_placements=retired)
 
 
@@ -173,7 +173,7 @@ def _devices(gpu: Gpu, inventory: Inventory, *, rules: OfferRules, forms: Forms)
         return
     if forms.withheld:
         yield forms.withheld
-    price = _price(gpu, _counters.ALL_SLICES, forms)
+    price = _price(gpu, counters.ALL_SLICES, forms)
     for kind in forms.kinds:
         if kind is DeviceKind.GPU:
             yield {**device_documents.whole(gpu, inventory), **price}
@@ -227,7 +227,7 @@ def _reason_not_to_share(gpu: Gpu, rules: OfferRules) -> str | None:
 
 
 def _price(gpu: Gpu, slices: range, forms: Forms) -> Document:
-    return _counters.price(gpu, slices) if forms.has_counters else {}
+    return counters.price(gpu, slices) if forms.has_counters else {}
 
 
 def _tainted(device: Document, taints: tuple[Taint, ...], features: Features) -> Document:

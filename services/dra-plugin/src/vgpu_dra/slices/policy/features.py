@@ -12,8 +12,8 @@ from dataclasses import dataclass
 
 from vgpu_dra.slices.policy.slice_documents import GROUP_VERSION, KIND, Document
 from vgpu_gpus.health.taints import TaintEffect
-from vgpu_kube.scheduling._defects import Release as Release
-from vgpu_kube.scheduling._defects import SchedulerDefect, defects_of
+from vgpu_kube.scheduling.defects import Release as Release
+from vgpu_kube.scheduling.defects import SchedulerDefect, defects_of
 from vgpu_state import driver
 from vgpu_state.ids import NodeName
 
@@ -31,7 +31,7 @@ class Features:
     has_taints: bool
     has_informing_taints: bool
     confuses_slice_devices: bool = False
-    """The scheduler of 1.34 has `vgpu_kube.scheduling._defects.SchedulerDefect.CRASHES`."""
+    """The scheduler of 1.34 has `vgpu_kube.scheduling.defects.SchedulerDefect.CRASHES`."""
 
 
 def has_safe_counters(version: Release) -> bool:

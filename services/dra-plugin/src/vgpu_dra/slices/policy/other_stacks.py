@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import PurePath
 
-from vgpu_dra.slices.policy._dynamic_mig import MIG_MANAGER_LABEL
+from vgpu_dra.slices.policy.dynamic_mig import MIG_MANAGER_LABEL
 from vgpu_dra.slices.policy.slice_documents import Document
 from vgpu_gpus.health.taints import Taint, TaintEffect, Taints
 from vgpu_gpus.inventory import CHOOSE_AGAIN, Gpu, Inventory

@@ -25,7 +25,7 @@ from vgpu_dra.slices.policy.slice_documents import (
 )
 from vgpu_state import driver
 from vgpu_state.ids import NodeName
-from vgpu_state.objects import _backup
+from vgpu_state.objects import backup
 
 # The API allows 128 devices in a slice, but only 64 when one of them has a taint or consumes counters.
 DEVICES_PER_SLICE = 64
@@ -135,7 +135,7 @@ def _differs(spec: Document, stored: StoredSlice, owner: PoolOwner) -> bool:
 
 
 def _replaced(stored: StoredSlice, *, spec: Document, owner: PoolOwner) -> Document:
-    labels = {**(stored.document["metadata"].get("labels") or {}), **_backup.EXCLUDED}
+    labels = {**(stored.document["metadata"].get("labels") or {}), **backup.EXCLUDED}
     metadata: Mapping[str, object] = {**stored.document["metadata"], "labels": labels, "ownerReferences": owner.references}
     return {**stored.document, "metadata": metadata, "spec": with_times_of(spec, stored.spec)}
 
@@ -146,7 +146,7 @@ def _created(index: int, *, spec: Document, owner: PoolOwner) -> Document:
         "kind": KIND,
         "metadata": {
             "generateName": generate_name(index, owner.node),
-            "labels": {**_backup.EXCLUDED},
+            "labels": {**backup.EXCLUDED},
             "ownerReferences": owner.references,
         },
         "spec": spec,

@@ -1,6 +1,6 @@
 """What somebody is told whose claim has no room in the budget of its namespace: who has how much, and what would fit. Pure.
 
-`vgpu_kubectl.resize.policy._obstacles` reads the amounts from these messages, to convert them to totals.
+`vgpu_kubectl.features.resize.policy.obstacles` reads the amounts from these messages, to convert them to totals.
 """
 
 from __future__ import annotations

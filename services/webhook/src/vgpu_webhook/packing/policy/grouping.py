@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from vgpu_kube.pods._resource_claims import EXTENDED_RESOURCE_ANNOTATION
+from vgpu_kube.pods.resource_claims import EXTENDED_RESOURCE_ANNOTATION
 from vgpu_kube.requests import topology
 from vgpu_kube.requests.asked import Asked, Kind
 from vgpu_state import driver

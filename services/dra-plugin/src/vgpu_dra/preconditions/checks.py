@@ -1,0 +1,66 @@
+"""Reads what `policy` needs from inside dra-plugin's container, which has the host's /proc and no capabilities."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from functools import cached_property
+from pathlib import Path
+
+from vgpu_daemon.kernel.procfs import Procfs
+from vgpu_dra.preconditions import policy
+from vgpu_dra.preconditions.labels import TenantLabels
+from vgpu_dra.preconditions.runtime import Runtime
+from vgpu_state.errors import PreconditionFailed
+from vgpu_state.layout import Layout
+
+_MOUNTS_S = 30.0  # the host's mount table is too long to parse for every container
+
+
+class Preconditions:
+    """Thread-safe. Constructing it does no I/O. `clock` gives seconds.
+
+    If dra-plugin `checks_starts`, it validates the mounts of every container, and rejects only those with a noexec library.
+    """
+
+    def __init__(self, *, agent: Layout, host: Layout, proc_root: Path, checks_starts: bool, clock: Callable[[], float]) -> None:
+        self._host = host
+        self._procfs = Procfs(proc_root=proc_root, cgroup_root=Path())  # no cgroup is read
+        self._clock = clock
+        self._checks_starts = checks_starts
+        self._executable_until_s = -math.inf
+        self.runtime = Runtime()
+        self.labels = TenantLabels(agent=agent, host=host, proc_root=proc_root, runtime=lambda: self._runtime, clock=clock)
+
+    def note_runtime(self, runtime: Runtime) -> None:
+        """Takes what the runtime has told nri-plugin. It overrides what this container's mounts suggest."""
+        self.runtime = runtime
+
+    def check_runtime(self) -> None:
+        """Returns unless the runtime is known to be too old. This applies to every share.
+
+        Raises:
+            PreconditionFailed: it is.
+        """
+        if fault := self.runtime.fault:
+            raise PreconditionFailed(fault)
+
+    def check_library_loads(self) -> None:
+        """Returns unless the node keeps tenants from loading the installed library. The loader would continue without it.
+
+        Raises:
+            PreconditionFailed: it does. The message names the file and the remedy.
+        """
+        if not self._checks_starts and self._clock() >= self._executable_until_s:
+            # Our own mount does not tell: the runtime clears noexec where it can.
+            policy.check_executable(self._procfs.mounts(1), (self._host.library, self._host.device_client))
+            self._executable_until_s = self._clock() + _MOUNTS_S
+        self.labels.ensure_library()
+
+    @property
+    def _runtime(self) -> str:
+        return self.runtime.name or self._own_runtime
+
+    @cached_property
+    def _own_runtime(self) -> str:
+        return policy.runtime_of(self._procfs.mounts("self"))

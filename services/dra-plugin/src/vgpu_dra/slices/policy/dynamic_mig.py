@@ -1,0 +1,170 @@
+"""Which MIG devices a GPU publishes when its instances are created on demand, in which order, and with which taints. Pure.
+
+A placement is a profile at one start. It is published whether or not its instance exists, so Prepare and Unprepare change no
+ResourceSlice. The GPU's counters keep overlapping placements apart. The scheduler charges nothing for an allocated device that is
+no longer published, so a placement that must get no new claims is tainted instead.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+from vgpu_dra.rules import MEDIA_SUFFIX, MigRules, OfferRules
+from vgpu_dra.slices.policy.features import Features
+from vgpu_dra.slices.policy.slice_documents import Document
+from vgpu_gpus.health.taints import Taint, TaintEffect, Taints, join, keeping_away
+from vgpu_gpus.inventory import CHOOSE_AGAIN, Gpu, Inventory, MigDevice
+from vgpu_gpus.owners import Owner
+from vgpu_gpus.setup.placements import MigPlacement
+from vgpu_kube.allocation import Allocation
+from vgpu_kube.mig import is_placement
+from vgpu_state import driver
+from vgpu_state.errors import PreconditionFailed
+from vgpu_state.ids import DeviceName, shown
+
+MIG_MANAGER_LABEL = "nvidia.com/mig.config"
+# Source: mig-parted, deployments/systemd/config-default.yaml. The name of any other layout does not show what it contains.
+_LAYOUTS_WITHOUT_INSTANCES = ("", "all-enabled", "all-disabled")
+_RETIRED = Taint(key=driver.MIG_RETIRED_TAINT, value="", effect=TaintEffect.NO_SCHEDULE)
+_BLOCKED = Taint(key=driver.MIG_BLOCKED_TAINT, value="", effect=TaintEffect.NO_SCHEDULE)
+_PAGE = "docs/operate/mig.md"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Entry:
+    """One device of a GPU's MIG slice: a placement, or an instance that gpu-setup did not create."""
+
+    name: DeviceName
+    shape: MigPlacement
+    taints: tuple[Taint, ...]
+    is_retired: bool = False
+
+    @property
+    def has_media_engines(self) -> bool:
+        return self.shape.profile.endswith(MEDIA_SUFFIX)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Obstacle:
+    """Why a node does not publish the placements that its pool requests. `reason` is the value of a metric's label."""
+
+    reason: str
+    message: str
+
+
+def plan_entries(gpu: Gpu, *, rules: MigRules, taints: Taints, used: Collection[DeviceName]) -> tuple[Entry, ...]:
+    """The devices of the GPU's MIG slice, in the order in which the scheduler should try them. Empty if the GPU is static.
+
+    The scheduler takes the first fit. So the smallest profile comes first, and the highest start: the large profiles can only
+    start at the low memory slices.
+    """
+    static = {gpu.mig_device(mig): mig for mig in gpu.mig_devices if mig.owner is None}
+    held = {*rules.published, *(gpu.mig_device(mig) for mig in gpu.mig_devices), *(used if rules.is_dynamic else ())}
+    entries = [
+        _placement_entry(gpu, placement, rules, taints)
+        for placement in gpu.mig_placements
+        if (name := gpu.mig_device(placement)) not in static and (rules.offers(placement.profile) or name in held)
+    ]
+    if entries:
+        entries += [Entry(name=name, shape=mig, taints=_health(gpu, mig, taints)) for name, mig in static.items()]
+    return tuple(sorted(entries, key=_rank))
+
+
+def find_obstacle(inventory: Inventory, *, rules: OfferRules, features: Features, layout: str) -> Obstacle | None:
+    """Why the node must stay static. `layout` is the value of MIG Manager's label. None also if the pool is static."""
+    gpus = _mig_gpus(inventory, rules)
+    if not rules.mig.is_dynamic or not (gpus or rules.mig.is_set_by_pool):
+        return None
+    if not (features.has_counters and features.has_taints):
+        return _obstacle(
+            "cluster",
+            "the cluster lacks shared counters or device taints; use Kubernetes 1.36.2 or newer, with the feature gates "
+            "DRAPartitionableDevices and DRADeviceTaints",
+        )
+    if layout not in _LAYOUTS_WITHOUT_INSTANCES:
+        return _obstacle("mig-manager", f"{_owned_by_manager(layout)}; drain the node and set the label to all-enabled")
+    return None
+
+
+def find_gap(inventory: Inventory, *, rules: OfferRules) -> Obstacle | None:
+    """Which requested placements a dynamic node lacks. It publishes the others."""
+    gpus, mig = _mig_gpus(inventory, rules), rules.mig
+    if not mig.is_dynamic or not (gpus or mig.is_set_by_pool):
+        return None
+    if not gpus:
+        return _obstacle("mig-mode", "no GPU of dra-plugin is in MIG mode; drain the node and run `nvidia-smi -mig 1`")
+    if unknown := [gpu.uuid for gpu in gpus if not gpu.mig_placements]:
+        return _obstacle(
+            "gpu-setup",
+            f"gpu-setup reports no placements for {', '.join(unknown)}; add components/gpu-setup "
+            "(Helm: components.gpu-setup=true), or check its pod on this node",
+        )
+    known = dict.fromkeys(placement.profile for gpu in gpus for placement in gpu.mig_placements)
+    if missing := sorted((mig.profiles or frozenset()) - known.keys()):
+        return _obstacle(
+            "profiles", f"migProfiles lists {', '.join(missing)}, but the GPUs of this node have only {', '.join(known)}"
+        )
+    return None
+
+
+def check_claim(allocation: Allocation, inventory: Inventory, *, layout: str) -> None:
+    """Returns unless a new claim needs an instance on a node that MIG Manager has taken over since the allocation.
+
+    Raises:
+        PreconditionFailed: it does.
+    """
+    if layout in _LAYOUTS_WITHOUT_INSTANCES:
+        return
+    devices = inventory.devices()
+    for result in allocation.results:
+        if (device := devices.get(result.device)) and device.placement and not device.mig:
+            raise PreconditionFailed(
+                f"claim {allocation.claim} request {result.request}: cannot create MIG device {result.device}: "
+                f"{_owned_by_manager(layout)}; {CHOOSE_AGAIN}"
+            )
+
+
+def placement_names(specs: Sequence[Document]) -> frozenset[DeviceName]:
+    """The placements in these specs of ResourceSlices."""
+    devices = (device for spec in specs for device in spec.get("devices") or ())
+    return frozenset(device["name"] for device in devices if is_placement(device.get("attributes") or {}))
+
+
+def _placement_entry(gpu: Gpu, placement: MigPlacement, rules: MigRules, taints: Taints) -> Entry:
+    is_retired = not rules.offers(placement.profile)
+    blocked = () if gpu.blocked_slices.isdisjoint(placement.slices) else (_BLOCKED,)
+    found = (*_health(gpu, placement, taints), *blocked, *((_RETIRED,) if is_retired else ()))
+    return Entry(name=gpu.mig_device(placement), shape=placement, taints=found, is_retired=is_retired)
+
+
+def _health(gpu: Gpu, shape: MigPlacement, taints: Taints) -> tuple[Taint, ...]:
+    """The taints of the GPU, of the device's own instance, and those of overlapping instances that keep claims away.
+
+    An instance's errors are stored under its UUID, so they end with the instance.
+    """
+    groups = [taints.get(gpu.uuid, ())]
+    for mig in gpu.mig_devices:
+        if gpu.mig_device(mig) == gpu.mig_device(shape):
+            groups.append(taints.get(mig.uuid, ()))
+        elif not set(mig.slices).isdisjoint(shape.slices):
+            groups.append(keeping_away(taints.get(mig.uuid, ())))
+    return join(*groups)
+
+
+def _rank(entry: Entry) -> tuple[int, int, bool, bool, int]:
+    """Of equal sizes, the GPU's only media engines are allocated last, and an instance that exists first."""
+    shape = entry.shape
+    return shape.memory_bytes, shape.multiprocessors, entry.has_media_engines, not isinstance(shape, MigDevice), -shape.start
+
+
+def _mig_gpus(inventory: Inventory, rules: OfferRules) -> list[Gpu]:
+    return [gpu for gpu in inventory.gpus if gpu.is_mig and rules.owners.owner_of(gpu) is Owner.DRA_PLUGIN]
+
+
+def _owned_by_manager(layout: str) -> str:
+    return f"the node label {MIG_MANAGER_LABEL} is {shown(layout)}, so MIG Manager owns the instances"
+
+
+def _obstacle(reason: str, problem: str) -> Obstacle:
+    return Obstacle(reason=reason, message=f"dynamic MIG is enabled, but {problem}: {_PAGE}")

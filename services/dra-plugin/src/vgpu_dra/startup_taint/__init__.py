@@ -1,0 +1,1 @@
+"""Removes the node's startup taint once the node can serve."""

@@ -1,0 +1,55 @@
+"""Assigns the parts in the monitor's document to prepared claims. The document is untrusted, so the rest is dropped."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+from vgpu_state import driver
+from vgpu_state.claims import ClaimRecord, ClaimState, PreparedHotplug, PreparedResult
+from vgpu_state.ids import ClaimUid
+from vgpu_state.objects.claim_usage import ClaimReading
+from vgpu_state.usage import NodeUse
+
+_NAME = re.compile(r"[A-Za-z0-9.-]{0,253}")
+
+
+def readings_by_claim(use: NodeUse, records: Iterable[ClaimRecord]) -> dict[ClaimUid, list[ClaimReading]]:
+    """The readings of each prepared claim.
+
+    A container's shares of one GPU are one part, which goes to the first of their claims. An extension has no readings, because
+    its target's part includes it.
+    """
+    by_name = {(one.claim.namespace, one.claim.name): one for one in records if _is_in_use(one)}
+    found: dict[ClaimUid, list[ClaimReading]] = {record.claim.uid: [] for record in by_name.values()}
+    for containers, has_exited in ((use.containers, False), (use.exited, True)):
+        for one, part in ((owner, part) for owner in containers for part in owner.parts):
+            record = by_name.get((one.namespace, part.claim.partition(",")[0]))
+            reading = ClaimReading(pod=one.pod, pod_uid=one.pod_uid, container=one.container, part=part, has_exited=has_exited)
+            if record is not None and result_of(reading, record) is not None and _has_valid_names(reading):
+                found[record.claim.uid].append(reading)
+    return found
+
+
+def result_of(reading: ClaimReading, record: ClaimRecord) -> PreparedResult | None:
+    """The allocated device whose status gets the reading. An attached GPU belongs to the hotplug device."""
+    part = reading.part
+    for result in record.results:
+        if isinstance(result, PreparedHotplug):
+            if part.gpu_uuid in result.gpus:
+                return result
+        elif result.device == part.device == driver.ADMIN_DEVICE:
+            return result  # the first, because the status has one entry for all its GPUs
+        elif (result.device, result.gpu_uuid) == (part.device, part.gpu_uuid):
+            return result
+    return None
+
+
+def _is_in_use(record: ClaimRecord) -> bool:
+    return record.state is ClaimState.PREPARED and not record.is_stale and record.extension is None
+
+
+def _has_valid_names(reading: ClaimReading) -> bool:
+    part = reading.part
+    names = (reading.pod, reading.pod_uid, reading.container, part.device, part.driver_memory_limit_state)
+    return all(_NAME.fullmatch(name) for name in (*names, *part.claim.split(","), *part.extensions))

@@ -1,0 +1,67 @@
+"""Whether a claim's readings differ enough from the published ones to be worth a write."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from vgpu_state.objects.claim_usage import ClaimReading
+from vgpu_state.usage import PartUse
+
+Key = tuple[str, str, str, str]
+Readings = Mapping[Key, ClaimReading]
+
+_IDLE_S = 900
+_MEMORY_STEP_BYTES = 64 << 20
+_PEAK_STEP = 0.05  # of the published peak
+_USAGE_STEP = 0.1  # of the published usage
+_COMPUTE_STEP_PERCENT = 10
+_COMPUTE_STEP = 0.25  # of the limit
+
+
+def key_of(reading: ClaimReading) -> Key:
+    return reading.pod, reading.pod_uid, reading.container, reading.part.device
+
+
+def has_event(published: Readings, current: Readings) -> bool:
+    """Whether a container started or exited, or has another limit, a new peak, or began or ended to idle."""
+    return any(
+        (old := published.get(key)) is None
+        or old.has_exited != new.has_exited
+        or _limits(old.part) != _limits(new.part)
+        or _has_new_history(old.part, new.part)
+        for key, new in current.items()
+    )
+
+
+def has_deviation(published: Readings, current: Readings) -> bool:
+    """Whether the usage is clearly different now, or the monitor no longer reports a running container. Either may be brief."""
+    return any(
+        _has_other_usage(old.part, current[key].part) if key in current else not old.has_exited for key, old in published.items()
+    )
+
+
+def _limits(part: PartUse) -> tuple[object, ...]:
+    library = part.memory_limit_bytes, part.compute_limit_percent, part.extensions
+    return *library, part.driver_memory_expected_limit_bytes, part.driver_memory_limit_state
+
+
+def _has_new_history(old: PartUse, new: PartUse) -> bool:
+    peak = old.memory_peak_bytes or 0
+    return (
+        (new.memory_peak_bytes or 0) - peak >= max(_MEMORY_STEP_BYTES, _PEAK_STEP * peak)
+        or (new.compute_peak_percent or 0) - (old.compute_peak_percent or 0) >= _COMPUTE_STEP_PERCENT
+        or (new.at_memory_limit_s > 0 and old.at_memory_limit_s == 0)
+        or ((old.idle_s or 0) >= _IDLE_S) != ((new.idle_s or 0) >= _IDLE_S)
+    )
+
+
+def _has_other_usage(old: PartUse, new: PartUse) -> bool:
+    memory_step = max(_MEMORY_STEP_BYTES, _USAGE_STEP * (old.memory_used_bytes or 0))
+    compute_step = max(_COMPUTE_STEP_PERCENT, _COMPUTE_STEP * (new.compute_limit_percent or 100))
+    return _differs(old.memory_used_bytes, new.memory_used_bytes, memory_step) or _differs(
+        old.compute_used_percent, new.compute_used_percent, compute_step
+    )
+
+
+def _differs(old: int | None, new: int | None, step: float) -> bool:
+    return old != new if old is None or new is None else abs(new - old) >= step

@@ -1,0 +1,171 @@
+"""Decides which claim's usage to write next. The caller passes the time, in seconds of a monotonic clock.
+
+docs/dev/state.md lists the rules.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+
+from vgpu_dra.usage.policy.changes import Key, Readings, has_deviation, has_event, key_of
+from vgpu_state.ids import ClaimUid
+from vgpu_state.objects.claim_usage import HEARTBEAT_S, ClaimReading
+
+_FIRST_OBSERVED_S = 3  # the monitor's first sample of a container usually precedes its first allocation
+_FIRST_WAIT_S = 15.0
+_MEAN_S = 60.0
+_FIRST_HOLD_S = 60.0
+_LONGEST_HOLD_S = 1800.0
+_QUIET_S = 120.0
+_REFRESH_S = 900.0
+_FIRST_RETRY_S = 10.0
+_LONGEST_RETRY_S = 600.0
+
+
+@dataclass(slots=True, kw_only=True)
+class _RateLimit:
+    """A token bucket: `burst` writes at once, and then one every `every_s` seconds."""
+
+    burst: int
+    every_s: float
+    full_at_s: float = -math.inf
+
+    def allows(self, now_s: float) -> bool:
+        return self.full_at_s - now_s <= (self.burst - 1) * self.every_s
+
+    def take(self, now_s: float) -> None:
+        self.full_at_s = max(self.full_at_s, now_s) + self.every_s
+
+
+@dataclass(slots=True, kw_only=True)
+class _Backoff:
+    delay_s: float = _FIRST_RETRY_S
+    until_s: float = -math.inf
+
+    def fail(self, now_s: float) -> None:
+        self.until_s, self.delay_s = now_s + self.delay_s, min(2 * self.delay_s, _LONGEST_RETRY_S)
+
+
+@dataclass(slots=True, kw_only=True)
+class _Claim:
+    """A deviation must last `hold_s`, which doubles whenever one is written. So a periodic workload soon causes no writes."""
+
+    first_seen_s: float
+    current: Readings = field(default_factory=dict)
+    published: Readings = field(default_factory=dict)
+    compute: dict[Key, deque[tuple[float, int]]] = field(default_factory=dict)
+    tried_at_s: float = -math.inf
+    is_denied: bool = False
+    has_event: bool = False
+    hold_s: float = _FIRST_HOLD_S
+    matched_at_s: float = -math.inf
+    deviated_at_s: float = -math.inf
+    rate: _RateLimit = field(default_factory=lambda: _RateLimit(burst=8, every_s=60.0))
+
+    def observe(self, readings: Iterable[ClaimReading], now_s: float) -> None:
+        by_key = {key_of(one): one for one in sorted(readings, key=lambda one: not one.has_exited)}  # a running one wins
+        self.compute = {key: self.compute.get(key, deque()) for key in by_key}
+        self.current = {key: _with_mean(one, self.compute[key], now_s) for key, one in by_key.items()}
+        self.has_event = has_event(self.published, self.current)
+        if has_deviation(self.published, self.current):
+            self.deviated_at_s = now_s
+        else:
+            self.matched_at_s = now_s
+            if now_s - self.deviated_at_s >= _LONGEST_HOLD_S:
+                self.hold_s = _FIRST_HOLD_S
+
+    @property
+    def has_lasting_deviation(self) -> bool:
+        return self.deviated_at_s - self.matched_at_s >= self.hold_s
+
+    def is_urgent(self, now_s: float) -> bool:
+        if self.tried_at_s == -math.inf:
+            is_settled = any(one.has_exited or one.part.observed_s >= _FIRST_OBSERVED_S for one in self.current.values())
+            return is_settled or now_s - self.first_seen_s >= _FIRST_WAIT_S
+        is_heartbeat = now_s - self.tried_at_s >= HEARTBEAT_S
+        return (self.has_event or self.has_lasting_deviation or is_heartbeat) and self.rate.allows(now_s)
+
+    def is_refreshable(self, now_s: float) -> bool:
+        """A young container is refreshed whenever its observed time has doubled, so that advice need not wait."""
+        observed_s = min((one.part.observed_s for one in self.published.values() if not one.has_exited), default=_REFRESH_S)
+        return bool(self.published) and now_s - self.tried_at_s >= min(observed_s, _REFRESH_S)
+
+
+class Pacer:
+    """The write decisions of one node. Report the outcome of each write that `plan_write` returns before you call it again."""
+
+    def __init__(self) -> None:
+        self._claims: dict[ClaimUid, _Claim] = {}
+        self._rate = _RateLimit(burst=30, every_s=5.0)
+        self._tried_at_s = -math.inf
+        self._outage = _Backoff()
+        self._denials = _Backoff()
+
+    @property
+    def has_denials(self) -> bool:
+        return any(claim.is_denied for claim in self._claims.values())
+
+    def is_denied(self, uid: ClaimUid) -> bool:
+        return self._claims[uid].is_denied
+
+    def observe(self, readings: Mapping[ClaimUid, list[ClaimReading]], now_s: float) -> None:
+        """Takes the current readings of all prepared claims, and forgets other claims."""
+        known = self._claims
+        self._claims = {uid: known.get(uid) or _Claim(first_seen_s=now_s) for uid in readings if readings[uid] or uid in known}
+        for uid, claim in self._claims.items():
+            claim.observe(readings[uid], now_s)
+
+    def plan_write(self, now_s: float) -> tuple[ClaimUid, list[ClaimReading]] | None:
+        """The claim that has waited longest of those that are due, with what to write."""
+        if now_s < self._outage.until_s or not self._rate.allows(now_s):
+            return None
+        due = [(claim.tried_at_s, uid) for uid, claim in self._claims.items() if self._is_due(claim, now_s)]
+        if not due:
+            return None
+        _, uid = min(due)
+        return uid, list(self._claims[uid].current.values())
+
+    def note_written(self, uid: ClaimUid, now_s: float) -> None:
+        claim = self._note_response(uid, now_s)
+        if claim.is_denied:
+            self._denials = _Backoff()
+        if claim.has_lasting_deviation:
+            claim.hold_s = min(2 * claim.hold_s, _LONGEST_HOLD_S)
+        claim.published, claim.has_event, claim.matched_at_s, claim.is_denied = claim.current, False, now_s, False
+
+    def note_denied(self, uid: ClaimUid, now_s: float) -> None:
+        """Denied claims are retried one at a time, with one backoff. A denial in one namespace does not delay other claims."""
+        self._note_response(uid, now_s).is_denied = True
+        self._denials.fail(now_s)
+
+    def note_unreachable(self, now_s: float) -> None:
+        self._outage.fail(now_s)
+
+    def _is_due(self, claim: _Claim, now_s: float) -> bool:
+        if not claim.current:  # one of the monitor's sources may be down; the published values remain until they expire
+            return False
+        if claim.is_denied:
+            return now_s >= self._denials.until_s
+        return claim.is_urgent(now_s) or (now_s - self._tried_at_s >= _QUIET_S and claim.is_refreshable(now_s))
+
+    def _note_response(self, uid: ClaimUid, now_s: float) -> _Claim:
+        claim = self._claims[uid]
+        claim.tried_at_s = self._tried_at_s = now_s
+        claim.rate.take(now_s)
+        self._rate.take(now_s)
+        self._outage = _Backoff()
+        return claim
+
+
+def _with_mean(reading: ClaimReading, samples: deque[tuple[float, int]], now_s: float) -> ClaimReading:
+    """The reading with the mean compute usage of the last minute, because one sample says little. Updates `samples`."""
+    if (percent := reading.part.compute_used_percent) is None:
+        return reading
+    samples.append((now_s, percent))
+    while now_s - samples[0][0] >= _MEAN_S:
+        samples.popleft()
+    mean = round(sum(value for _, value in samples) / len(samples))
+    return replace(reading, part=replace(reading.part, compute_used_percent=mean))

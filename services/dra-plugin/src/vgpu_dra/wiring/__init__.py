@@ -1,0 +1,1 @@
+"""Parts of `app`: constructs dra-plugin's objects, connects them and starts them."""

@@ -1,0 +1,184 @@
+"""Everything that dra-plugin does at the API server: it reads claims and pods, and writes ResourceSlices, Events and usage.
+
+Only with `--claims-from=api`. With a directory of claims no API server is needed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from contextlib import aclosing
+from functools import partial
+from pathlib import Path
+
+from vgpu_daemon.faults import Faults
+from vgpu_dra.claims.api import ApiClaims, ApiPods
+from vgpu_dra.events.api import ApiEvents
+from vgpu_dra.events.documents import COMPONENT, Reason
+from vgpu_dra.events.recorder import EventRecorder
+from vgpu_dra.metrics import Metrics
+from vgpu_dra.pools.allocations import ApiAllocations
+from vgpu_dra.pools.node_pool import NodePool
+from vgpu_dra.slices.api import ApiSlices
+from vgpu_dra.slices.node_offer import NodeOffer
+from vgpu_dra.slices.policy.dynamic_mig import MIG_MANAGER_LABEL
+from vgpu_dra.slices.publisher import SlicePublisher
+from vgpu_dra.slices.stack_check import StackCheck
+from vgpu_dra.startup_taint.policy import Services
+from vgpu_dra.startup_taint.remover import StartupTaint
+from vgpu_dra.usage.publisher import UsagePublisher
+from vgpu_kube.allocation import Allocation
+from vgpu_kube.connection import KubeApi, connect
+from vgpu_kube.pools.label_watch import watch_label
+from vgpu_state.claims import ClaimRecord
+from vgpu_state.ids import ClaimUid, NodeName
+
+_LOOK_S = 5.0
+
+
+class ControlPlane:
+    """One connection, and all that uses it. `node` is the name of this node at the API server.
+
+    `plugin_devices` asks kubelet for the devices that pods have from device plugins, by resource. It returns None if kubelet does
+    not tell.
+    """
+
+    def __init__(  # noqa: PLR0913 - the last three are keyword-only
+        self,
+        node: NodeName,
+        offer: NodeOffer,
+        metrics: Metrics,
+        *,
+        plugin_devices: Callable[[], Awaitable[Mapping[str, Collection[str]] | None]],
+        pool: NodePool | None = None,
+        api: KubeApi | None = None,
+    ) -> None:
+        self._node = node
+        self._pool = pool
+        self._api = api or KubeApi(partial(connect, user_agent=COMPONENT))
+        self._labels = partial(watch_label, self._api, node)
+        self._slices = ApiSlices(self._api, node)
+        self._allocations = ApiAllocations(self._api, node)
+        self._offer = offer
+        self._publisher = SlicePublisher(self._slices, offer.devices, metrics, node=node, on_listed=offer.retirement.recover)
+        self._stacks = StackCheck(self._slices, offer, self._publisher, plugin_devices)
+        self.claims = ApiClaims(self._api)
+        self.pods = ApiPods(self._api)
+        self.recorder = EventRecorder(ApiEvents(self._api), metrics, node=node)
+        metrics.configuration_rejected.set_function(lambda: bool(pool and pool.fault))
+
+    @property
+    def fault(self) -> str | None:
+        """Why the API server does not have our slices. None while it has them.
+
+        Another GPU stack is no fault of this process: a pod that is not Ready would hold up the updates of other nodes.
+        """
+        return self._publisher.fault or (self._pool.why_unready if self._pool else None)
+
+    def published_devices(self) -> dict[str, object] | None:
+        """For /debug/state: the taints of each device in our ResourceSlices. None until this process has published them."""
+        if (offer := self._publisher.published) is None:
+            return None
+        return {device["name"]: device.get("taints", []) for devices in offer.gpus for device in devices}
+
+    def show_devices(self) -> dict[str, object]:
+        """For /debug/state: the capacities of each device in our ResourceSlices, and the attributes of the MIG devices."""
+        gpus = self._publisher.published.gpus if self._publisher.published else ()
+        devices = {device["name"]: device for some in gpus for device in some}
+        return {
+            "published_capacities": {name: one.get("capacity", {}) for name, one in devices.items()},
+            "published_mig_attributes": {name: one["attributes"] for name, one in devices.items() if "-mig-" in name},
+        }
+
+    def offer_changed(self) -> None:
+        """Has the ResourceSlices compared with the GPUs and their taints at once. Call it on the event loop."""
+        self._publisher.offer_changed()
+
+    async def check_gpus(self, allocation: Allocation) -> None:
+        """Returns if a new claim may have its GPUs.
+
+        Raises:
+            PreconditionFailed: another GPU stack offers a GPU of the claim too, or has it to itself.
+            NotReady: that is unknown, because a source did not respond.
+        """
+        await self._stacks.check(allocation)
+
+    @property
+    def limits_fault(self) -> str | None:
+        """Why the node cannot enforce limits. None also while it has no shares to limit."""
+        return self._offer.limits_fault if self._pool is None or self._pool.needs_limits() else None
+
+    async def prepare(self) -> None:
+        """Gets ready to ask the API server, without a request."""
+        await self._api.prepare()
+
+    async def serve(self) -> None:
+        """Publishes ResourceSlices and writes Events until cancelled, then closes the connection."""
+        try:
+            async with asyncio.TaskGroup() as running:
+                running.create_task(self.recorder.serve(), name="events")
+                running.create_task(self._tell_faults(), name="faults")
+                running.create_task(self._follow_claims(), name="claims in use")
+                running.create_task(self._follow_mig_manager(), name="MIG Manager")
+                retirement = self._offer.retirement.serve(
+                    self._allocations, stored=lambda: self._publisher.published, on_change=self.offer_changed
+                )
+                running.create_task(retirement, name="retired placements")
+                if self._pool is not None:
+                    running.create_task(self._pool.serve(self._labels, on_change=self.offer_changed), name="node pool")
+                    switch = self._pool.switch.serve(
+                        self._allocations, published=lambda: self._publisher.published, on_change=self.offer_changed
+                    )
+                    running.create_task(switch, name="device kind")
+                # Before the publisher starts, so that a GPU which a pod holds through a device plugin is tainted at once.
+                await self._stacks.refresh()
+                running.create_task(self._publisher.serve(), name="slices")
+                running.create_task(self._stacks.serve(), name="other stacks")
+        finally:
+            await self._api.close()
+
+    async def remove_startup_taint(self, services: Callable[[], Services], check_limits: Callable[[], Awaitable[None]]) -> None:
+        """Removes it whenever the node has it and can serve, until cancelled. Run it beside `serve`."""
+        await StartupTaint(
+            self._api,
+            self._node,
+            self.recorder,
+            published=lambda: self._publisher.published if self._publisher.is_watching else None,
+            services=services,
+            check_limits=check_limits,
+        ).serve()
+
+    async def publish_usage(self, records: Mapping[ClaimUid, ClaimRecord], monitor_socket: Path) -> None:
+        """Writes the usage of these claims to their status, until cancelled. Run it beside `serve`."""
+        await UsagePublisher(self._api, self.recorder, records=records, socket=monitor_socket).serve()
+
+    async def _tell_faults(self) -> None:
+        told: Faults[Reason] = Faults()
+        while True:
+            faults = {
+                Reason.SLICES_REFUSED: self._publisher.fault,
+                Reason.OTHER_STACK: self._offer.fault,
+                Reason.LIMITS_NOT_KEPT: self.limits_fault,
+                Reason.DYNAMIC_MIG_UNAVAILABLE: self._offer.mig_fault.reason,
+                Reason.CONFIGURATION_REJECTED: self._pool.fault if self._pool else None,
+            }
+            for reason, fault in told.replace({reason: fault for reason, fault in faults.items() if fault}).items():
+                self.recorder.node(reason, fault)
+            await asyncio.sleep(_LOOK_S)
+
+    async def _follow_mig_manager(self) -> None:
+        """Publishes again when MIG Manager's label changes. The publisher alone would notice it only within ten minutes."""
+        await self._offer.wants_placements.wait()
+        layout = None
+        async with aclosing(self._labels(MIG_MANAGER_LABEL)) as updates:
+            async for update in updates:
+                if isinstance(update, str) and update != layout:
+                    layout = update
+                    self.offer_changed()
+
+    async def _follow_claims(self) -> None:
+        """Offers a GPU again when the claims have ended for which it was withheld."""
+        while True:
+            await asyncio.sleep(_LOOK_S)
+            if self._offer.is_outdated():
+                self.offer_changed()

@@ -1,0 +1,41 @@
+"""Constructs the cached inventory of the GPUs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from vgpu_dra.config import Config
+from vgpu_dra.health.unchecked import UncheckedHealth
+from vgpu_gpus.health.monitor import HealthMonitor
+from vgpu_gpus.nvml.library import NvmlLibrary
+from vgpu_gpus.nvml.reader import NvmlReader
+from vgpu_gpus.readings import Look
+from vgpu_gpus.setup.file import StatusFile
+from vgpu_gpus.setup.watch import GpusWithSetup
+from vgpu_gpus.watch import Gpus
+
+
+def gpu_watch(
+    settings: Config,
+    nvml: NvmlLibrary,
+    health: HealthMonitor | UncheckedHealth,
+    *,
+    mark: Callable[[Look], Look],
+    on_change: Callable[[], None],
+) -> Gpus:
+    """`mark` completes each poll's result. `on_change` is called when GPUs or MIG devices have changed."""
+
+    def gpus_changed() -> None:
+        health.gpus_changed()
+        on_change()
+
+    directory = settings.gpu_setup_dir
+    file = None if directory is None else StatusFile(directory, proc_root=settings.proc_root)
+    reader = NvmlReader(nvml, proc_root=settings.proc_root, setup=file)
+    if file is None:
+        return Gpus(lambda: mark(reader.look()), on_change=gpus_changed, watcher=health)
+    if isinstance(health, HealthMonitor):
+        health.follow(file)
+    gpus = GpusWithSetup(lambda: mark(reader.look()), on_change=gpus_changed, watcher=health)
+    gpus.follow(file, on_instances=on_change)
+    return gpus

@@ -1,0 +1,109 @@
+"""The claims and partitions of this node, put together: one ledger, one tree on disk, and the operations over both."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from vgpu_daemon.grpc.client import PeerSocket
+from vgpu_daemon.kernel import boottime
+from vgpu_daemon.kernel.procfs import Procfs, has_only_cgroup_v2
+from vgpu_dra.calls import Calls
+from vgpu_dra.claims.api import ApiClaims
+from vgpu_dra.claims.hardware.devices import DeviceSetup
+from vgpu_dra.claims.hardware.gpu_setup_client import SetupClient
+from vgpu_dra.claims.orphans import OrphanedExtensions
+from vgpu_dra.claims.policy import occupancy
+from vgpu_dra.claims.prepared import PreparedClaims
+from vgpu_dra.claims.upkeep import Housekeeping
+from vgpu_dra.claims.vanished import LocalUsers, VanishedClaims, tell_removed
+from vgpu_dra.config import Config
+from vgpu_dra.feature_gates import compatibility_mode
+from vgpu_dra.partitions.driver_limits.support import DriverSupport
+from vgpu_dra.partitions.holders import PartitionHolders
+from vgpu_dra.partitions.node import GpuProcesses, Node, without_nvml
+from vgpu_dra.partitions.operations import Partitions
+from vgpu_dra.partitions.registration import EagerBindings
+from vgpu_dra.partitions.synchronization import Synchronization
+from vgpu_dra.tree.files import ClaimsTree
+from vgpu_dra.tree.ledger import Ledger
+from vgpu_gpus.inventory import Inventory
+from vgpu_kube.kubelet.pod_resources import list_containers
+from vgpu_state.claims import ClaimRef
+from vgpu_state.ids import DeviceName
+
+_LIST_S = 10.0
+
+
+class NodeState:
+    """Constructing it does no I/O. `clock` gives seconds since boot. `ledger` is empty until `startup.recover` has filled it."""
+
+    def __init__(  # noqa: PLR0913
+        self,
+        node: Node,
+        tree: ClaimsTree,
+        procfs: Procfs,
+        ledger: Ledger,
+        *,
+        clock: Callable[[], float],
+        hardware: DeviceSetup | None = None,
+    ) -> None:
+        self.node = node
+        self.tree = tree
+        self.procfs = procfs
+        self.ledger = ledger
+        self.holders = holders = PartitionHolders(ledger=ledger, files=tree, node=node, procfs=procfs, clock=clock)
+        self.partitions = Partitions(ledger=ledger, files=tree, node=node, holders=holders, clock=clock)
+        self.synchronization = Synchronization(ledger=ledger, partitions=self.partitions, holders=holders, files=tree, node=node)
+        self.eager_bindings = EagerBindings(ledger=ledger, holders=holders, clock=clock)
+        self.claims = PreparedClaims(ledger=ledger, files=tree, node=node, holders=holders, clock=clock, hardware=hardware)
+        self.housekeeping = Housekeeping(
+            trash=tree, ledger=ledger, claims=self.claims, is_inhabited=holders.is_inhabited, driver_limits=holders.driver_limits
+        )
+
+    def collectors(self, api: ApiClaims, calls: Calls, kubelet: PeerSocket) -> dict[str, Coroutine[Any, Any, None]]:
+        """The background tasks that release what the API server no longer has, by name. `kubelet` serves PodResources."""
+
+        def on_removed(claim: ClaimRef) -> None:
+            tell_removed(claim, calls.recorder, calls.metrics)
+            self.housekeeping.empty_trash_soon()
+
+        users = LocalUsers(list_containers=partial(list_containers, kubelet, deadline_s=_LIST_S), who_runs=self.holders.who_runs)
+        vanished = VanishedClaims(
+            api, self.claims, self.ledger, calls.workers, on_removed=on_removed, recorder=calls.recorder, users=users
+        )
+        orphaned = OrphanedExtensions(api, self.claims.extensions, self.ledger, calls.workers)
+        return {"vanished claims": vanished.serve(), "orphaned extensions": orphaned.serve()}
+
+    def devices_in_use(self) -> frozenset[DeviceName]:
+        """The devices that claims occupy, by the names under which they were offered."""
+        return occupancy.devices_in_use(list(self.ledger.records.values()))
+
+
+def configured(
+    settings: Config, *, boot_id: str, inventory: Callable[[], Inventory], gpu_processes: GpuProcesses = without_nvml
+) -> NodeState:
+    """The state of the node that `settings` describe. Asks the cgroup file system which cgroup versions the node has."""
+    mode = compatibility_mode(settings.gates, has_only_cgroup_v2=has_only_cgroup_v2(settings.cgroup_root))
+    rules = replace(settings.rules, compatibility=mode)
+    ledger = Ledger()
+    setup = None if settings.gpu_setup_dir is None else SetupClient(settings.gpu_setup_dir)
+    return NodeState(
+        Node(
+            agent=settings.agent,
+            rules=rules,
+            paths=settings.paths,
+            boot_id=boot_id,
+            inventory=inventory,
+            gpu_processes=gpu_processes,
+            driver_support=DriverSupport(settings.cgroup_root, is_enabled=settings.offer.has_driver_limits),
+            requires_nri=settings.requires_nri,
+        ),
+        ClaimsTree(settings.agent, settings.cdi_dir),
+        Procfs(proc_root=settings.proc_root, cgroup_root=settings.cgroup_root),
+        ledger,
+        clock=boottime.boottime_s,
+        hardware=DeviceSetup(ledger, setup, settings.mps_dir),
+    )

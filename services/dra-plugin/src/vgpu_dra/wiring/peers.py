@@ -1,0 +1,79 @@
+"""Constructs what dra-plugin serves to nri-plugin and registry."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Coroutine
+from contextlib import AbstractContextManager, nullcontext
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from vgpu_daemon import shutdown_barrier
+from vgpu_dra.calls import Calls
+from vgpu_dra.config import Config
+from vgpu_dra.driver_upgrade.on_stop import await_tenants
+from vgpu_dra.feature_gates import Gate
+from vgpu_dra.partitions.kubelet_word import Confirmation
+from vgpu_dra.partitions.pod_resources_client import PodResourcesClient
+from vgpu_dra.peers.handover_service import HandoverService
+from vgpu_dra.peers.large_pods import LargePods
+from vgpu_dra.peers.lazy_or_eager import ModeChooser
+from vgpu_dra.peers.nri_lease import NriLease
+from vgpu_dra.peers.partitions_service import PartitionsService
+from vgpu_dra.peers.registrations_service import RegistrationsService
+from vgpu_dra.peers.session_watch import SessionWatch
+from vgpu_dra.startup_taint.policy import Services
+from vgpu_dra.wiring.node_state import NodeState
+from vgpu_gpus.watch import Gpus
+
+
+class PeerServices:
+    """The two gRPC services, nri-plugin's lease and what depends on it, and the shutdown barrier. Constructing it does no I/O."""
+
+    def __init__(self, settings: Config, state: NodeState, gpus: Gpus, calls: Calls, kubelet: PodResourcesClient) -> None:
+        self.lease = lease = NriLease(time.monotonic)
+        self.partitions = PartitionsService(
+            state.synchronization,
+            Confirmation(kubelet, state.ledger, calls.metrics),
+            calls,
+            lease,
+            after_removal=state.housekeeping.empty_trash_soon,
+            on_runtime=state.node.note_runtime,
+        )
+        self.registrations = RegistrationsService(state.partitions, state.eager_bindings, gpus.users, calls)
+        self.handover = HandoverService(state.tree.sockets)
+        self._needs_registry = settings.gates.is_on(Gate.CLIENT_MODE)
+        self.session_watch = SessionWatch(
+            lambda: lease.renewed_at_s,
+            calls.recorder,
+            LargePods(state.procfs).find,
+            is_nri_required=settings.requires_nri,
+            clock=time.monotonic,
+        )
+        has_nri = settings.gates.is_on(Gate.NRI_SUPPORT)
+        self.mode = ModeChooser(lease, is_nri_supported=has_nri, is_nri_required=settings.requires_nri, clock=time.monotonic)
+        self._directories = (settings.partitions_socket.parent, settings.registrations_socket.parent)
+        self._barrier = None
+        if settings.evicts_for_driver_upgrade and not isinstance(settings.claims_from, Path):
+            self._barrier = shutdown_barrier.Barrier(partial(await_tenants, settings.claims_from, state.ledger))
+
+    def services(self, *, unready: str | None, limits_fault: str | None) -> Services:
+        """dra-plugin's own state, with that of its peers."""
+        return Services(
+            unready=unready,
+            limits_fault=limits_fault,
+            has_nri_session=self.lease.is_alive(),
+            lacks_registry=self._needs_registry and not self.handover.has_receiver,
+        )
+
+    def delayed(self, stop: asyncio.Event) -> AbstractContextManager[asyncio.Event]:
+        """An event that is set after `stop`, once the tenants have left for a driver upgrade."""
+        return nullcontext(stop) if self._barrier is None else shutdown_barrier.delayed(stop, self._barrier.wait)
+
+    def barrier_servers(self) -> dict[str, Coroutine[Any, Any, None]]:
+        """The work that makes nri-plugin and registry wait for the same, by name."""
+        if self._barrier is None:
+            return {}
+        return {f"barrier in {directory.name}": self._barrier.serve(directory) for directory in self._directories}

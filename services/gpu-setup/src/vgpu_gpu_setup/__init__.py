@@ -1,0 +1,1 @@
+"""The privileged process that creates MIG instances and sets time slices for dra-plugin."""

@@ -1,0 +1,105 @@
+"""The history of a node's containers: which parts are remembered, and for how long."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from vgpu_monitor.policy.part_history import PartHistory, with_history, with_sample
+from vgpu_state.usage import ContainerUse, PartUse
+
+_KEEP_EXITED_MS = 3_600_000
+_MOST_ABSENT = 256
+
+
+class Key(NamedTuple):
+    """A part of a container. It stays the same when the container restarts or is resized."""
+
+    namespace: str
+    pod: str
+    pod_uid: str
+    container: str
+    gpu_uuid: str
+    device: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Record:
+    """`part` is the last sample. `exited_ms` is the time since the container exited, and None until it is known to have."""
+
+    part: PartUse
+    history: PartHistory
+    exited_ms: int | None = None
+
+
+Records = Mapping[Key, Record]
+"""The parts that were seen last come first."""
+
+
+def record_samples(records: Records, containers: Iterable[ContainerUse], *, passed_ms: int, is_complete: bool) -> Records:
+    """The records after `passed_ms`, at the end of which these containers run.
+
+    Without `is_complete`, a source is unavailable. A missing container may then still run, so its record stays as it is.
+    """
+    present = {
+        key: _sampled(records.get(key), part, passed_ms)
+        for container in containers
+        for part in container.parts
+        for key in [_key(container, part)]
+    }
+    # A record without a peak has nothing to keep. That includes the nameless ones that a failure of a source causes.
+    absent = [
+        (key, _aged(record, passed_ms) if is_complete else record)
+        for key, record in records.items()
+        if key not in present and record.history.memory_peak_bytes is not None
+    ]
+    return present | dict([(key, record) for key, record in absent if (record.exited_ms or 0) <= _KEEP_EXITED_MS][:_MOST_ABSENT])
+
+
+def with_histories(containers: Iterable[ContainerUse], records: Records) -> tuple[ContainerUse, ...]:
+    """The containers of the last `record_samples`, with their history."""
+    return tuple(
+        replace(container, parts=tuple(with_history(part, records[_key(container, part)].history) for part in container.parts))
+        for container in containers
+    )
+
+
+def list_exited(records: Records) -> tuple[ContainerUse, ...]:
+    """The containers that have exited, by namespace, pod and name. A GPU that a running container gave back is left out."""
+    running = {key[:4] for key, record in records.items() if record.exited_ms is None}
+    parts: dict[tuple[str, str, str, str], list[PartUse]] = {}
+    for key in sorted(key for key in records if key[:4] not in running):
+        parts.setdefault(key[:4], []).append(with_history(records[key].part, records[key].history))
+    return tuple(
+        ContainerUse(namespace=namespace, pod=pod, pod_uid=pod_uid, container=container, parts=tuple(of_container))
+        for (namespace, pod, pod_uid, container), of_container in parts.items()
+    )
+
+
+def _key(container: ContainerUse, part: PartUse) -> Key:
+    return Key(container.namespace, container.pod, container.pod_uid, container.container, part.gpu_uuid, part.device)
+
+
+def _sampled(record: Record | None, part: PartUse, passed_ms: int) -> Record:
+    if record is None:
+        return Record(part=part, history=with_sample(PartHistory(), part, 0))
+    # It is not known when a container started during the last period, so that period does not count.
+    return Record(part=part, history=with_sample(record.history, part, passed_ms if record.exited_ms is None else 0))
+
+
+def _aged(record: Record, passed_ms: int) -> Record:
+    if record.exited_ms is not None:
+        return replace(record, exited_ms=record.exited_ms + passed_ms)
+    without_usage = replace(
+        record.part,
+        memory_used_bytes=None,
+        virtual_memory_used_bytes=None,
+        compute_used_percent=None,
+        processes=None,
+        driver_memory_limit_bytes=None,
+        driver_memory_expected_limit_bytes=None,
+        driver_memory_used_bytes=None,
+        driver_memory_limit_state="",
+    )
+    return replace(record, part=without_usage, exited_ms=0)

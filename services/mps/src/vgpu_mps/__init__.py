@@ -1,0 +1,1 @@
+"""The privileged pod that runs the MPS control daemons, for claims and for device-plugin's resources."""

@@ -1,0 +1,225 @@
+"""The control daemon of one resource: started, given its limits, and ended.
+
+Below the MPS root, `<resource>/daemon.json` says which GPUs may be in exclusive mode. It is written before the first of them
+is, and removed after the last one is back. `<resource>/.started` is written last and removed first. So whatever was killed at
+whatever moment, the next `ensure` or `end` knows what there is to finish.
+
+Clients can change the pipe directory. So a process counts as the daemon only if `DaemonProcesses` identifies it.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from pathlib import Path, PurePath
+
+import structlog
+
+from vgpu_daemon.faults import Fault
+from vgpu_daemon.kernel import selinux
+from vgpu_gpus.mps import paths, pipe_directory
+from vgpu_gpus.mps.control_program import QUESTION as QUESTION
+from vgpu_gpus.mps.control_program import ControlProgram, find_daemon
+from vgpu_gpus.mps.processes import DaemonProcesses
+from vgpu_gpus.mps.records import read_record as read_record
+from vgpu_gpus.nvml import compute_mode
+from vgpu_gpus.nvml.library import NvmlLibrary
+from vgpu_state.durable import remove_file, replace_file_unsynced, storage
+from vgpu_state.errors import NotReady, PreconditionFailed, StorageFailed
+from vgpu_state.ids import GpuUuid
+from vgpu_state.objects.sharing import DaemonPlan, encode_plans
+
+_log = structlog.get_logger()
+
+# With an option that it does not know, the program acts as the front end of a daemon. Source: drivers 535 and 550.
+_NO_DAEMON = "Cannot find MPS control daemon process"
+_SILENT_LOOKS = 3
+_LONGEST_LOG_BYTES = 1 << 20  # each question adds some 300 bytes, and the root is usually in memory
+
+
+class ControlDaemon:
+    """The daemon of `resource`, whose files are below `root`. Its methods block, and one may run at a time."""
+
+    def __init__(self, resource: str, *, root: Path, program: ControlProgram, library: NvmlLibrary) -> None:
+        self.resource = resource
+        self.root = root
+        self._program = program
+        self._library = library
+        self.pipes = paths.pipes(root, resource)
+        self._logs = paths.logs(root, resource)
+        self._marker = paths.marker(root, resource)
+        self._record = paths.record(root, resource)
+        self._processes = DaemonProcesses(self._logs)
+        self._silent_looks = 0
+        self._label_fault = Fault()
+
+    @property
+    def gpus(self) -> tuple[GpuUuid, ...]:
+        """The GPUs that may be in exclusive mode for this daemon."""
+        recorded = read_record(self.root, self.resource)
+        return () if recorded is None else recorded.gpus
+
+    def serves(self, plan: DaemonPlan) -> bool:
+        """Whether the daemon lives and has served as planned since it was started. It is not asked."""
+        is_as_planned = self._marker.exists() and read_record(self.root, self.resource) == plan
+        return is_as_planned and self._holds_lock()
+
+    def ensure(self, plan: DaemonPlan) -> None:
+        """Returns when the daemon serves as planned.
+
+        A daemon that has the right GPUs goes on, also if an earlier process of this container started it, and its clients
+        notice nothing. New limits hold for new clients.
+
+        Raises:
+            NotReady: the daemon cannot be started, or does not answer.
+            PreconditionFailed: the daemon has other GPUs, and still has clients.
+        """
+        remove_file(self._marker)
+        if self.gpus != plan.gpus:
+            self.release()
+        self.make_directories()
+        replace_file_unsynced(self._record, encode_plans({self.resource: plan}), mode=0o644)
+        compute_mode.ensure_exclusive(self._library, plan.gpus)
+        if not self._holds_lock():
+            self._clear()
+            self.start(plan)
+        self._limit(plan)
+        replace_file_unsynced(self._marker, b"", mode=0o644)
+
+    def release(self) -> None:
+        """Ends the daemon if it has no clients. No new pod gets the resource from now on.
+
+        Raises:
+            PreconditionFailed: it still has clients.
+            NotReady: the daemon does not answer, or a GPU cannot be given its usual mode.
+        """
+        remove_file(self._marker)
+        if self._holds_lock() and (clients := self._count_clients()):
+            raise PreconditionFailed(
+                f"{clients} processes still use the MPS daemon of {self.resource} with its previous configuration; it stops "
+                "when they exit, so delete their pods if you cannot wait"
+            )
+        self.end(clients_have_s=1)
+
+    def end(self, *, clients_have_s: int) -> None:
+        """Stops the daemon, and its clients after `clients_have_s`. Then restores the GPUs' default compute mode.
+
+        Raises:
+            NotReady: the compute mode cannot be restored.
+        """
+        remove_file(self._marker)
+        if self._holds_lock():
+            try:
+                self._ask(f"quit -t {clients_have_s}", later_s=clients_have_s)
+            except (NotReady, StorageFailed) as exc:
+                _log.warning("MPS daemon failed to quit", resource=self.resource, reason=str(exc))
+        self._kill()
+        compute_mode.ensure_default(self._library, self.gpus)
+        remove_file(self._record)
+
+    def end_if_silent(self) -> None:
+        """Asks the daemon, and kills it after the third question in a row that it did not answer."""
+        self._cut_logs()
+        try:
+            self._ask(QUESTION)
+        except NotReady as exc:
+            _log.warning("MPS daemon not responding", resource=self.resource, reason=str(exc), attempt=self._silent_looks)
+        except StorageFailed as exc:
+            _log.warning("MPS daemon not checked", resource=self.resource, reason=str(exc))
+
+    @property
+    def shared_memory(self) -> Path:
+        return paths.shared_memory(self.root)
+
+    def _holds_lock(self) -> bool:
+        return (pid := find_daemon(self.pipes)) is not None and self._processes.includes(pid)
+
+    def _ask(self, *commands: str, later_s: float = 0.0) -> list[str]:
+        """The daemon's answer. Kills it after the third failure in a row, so that no step waits for it forever."""
+        try:
+            answers = self._program.ask(self.pipes, *commands, later_s=later_s, is_daemon=self._processes.includes)
+        except NotReady:
+            self._silent_looks += 1
+            if self._silent_looks >= _SILENT_LOOKS:
+                remove_file(self._marker)
+                self._kill()
+            raise
+        self._silent_looks = 0
+        return answers
+
+    def _clear(self) -> None:
+        """Leaves no process and no file of an earlier daemon, which still runs if a client has deleted its lock."""
+        self._kill()
+        if pids := self._processes.find():
+            raise NotReady(f"process {pids[0]} of the previous MPS daemon of {self.resource} has not exited yet")
+        pipe_directory.clear(self.pipes)
+        self._silent_looks = 0
+
+    def start(self, plan: DaemonPlan) -> None:
+        options = ("-M",) if plan.is_multi_user else ()
+        try:
+            self._program.start(plan.gpus, pipes=self.pipes, logs=self._logs, libraries=self.root / ".libraries", options=options)
+        except NotReady as exc:
+            if plan.is_multi_user and _NO_DAEMON in str(exc):
+                raise NotReady(
+                    "the nvidia-cuda-mps-control of this node's driver has no multi-user mode; remove multiUser from the "
+                    "claim, or upgrade the NVIDIA driver"
+                ) from exc
+            raise
+
+    def label(self) -> None:
+        """Lets confined clients reach the pipes and the shared memory. A client that cannot is refused by the exclusive GPU."""
+        if selinux.read_label(self.pipes) is None:
+            return
+        errors: dict[PurePath, OSError] = {}
+        # Not the files in the shared memory: their categories keep the clients apart.
+        for directory, depth in ((self.pipes, 1), (self.shared_memory, 0)):
+            relabeling = selinux.Relabeling(directory)
+            relabeling.share(directory, depth=depth)
+            errors |= relabeling.errors
+        if not errors:
+            self._label_fault.end()
+        elif self._label_fault.begins(str(first := next(iter(errors)))):
+            _log.warning("SELinux label not set", path=str(first), reason=errors[first].strerror)
+
+    def _cut_logs(self) -> None:
+        for log in self._logs.glob("*.log"):
+            with suppress(OSError):  # the next look tries again
+                if log.stat().st_size > _LONGEST_LOG_BYTES:
+                    os.truncate(log, 0)  # the daemon appends
+
+    def _kill(self) -> None:
+        try:
+            self._processes.kill()
+        except PermissionError:
+            reason = "signals are denied; run the MPS container privileged, or delete its pod"
+            _log.error("MPS daemon cannot be killed", resource=self.resource, reason=reason)
+
+    def make_directories(self) -> None:
+        with storage("create directories under", self.root):
+            for directory in (self.pipes, self._logs):
+                directory.mkdir(mode=0o755, parents=True, exist_ok=True)
+        self.label()
+
+    def _limit(self, plan: DaemonPlan) -> None:
+        """Sets the limits for servers that start later, and for new clients of those that run."""
+        limits = [f"{ordinal} {mib}M" for ordinal, mib in enumerate(plan.memory_mib) if mib]
+        commands = [f"set_default_device_pinned_mem_limit {limit}" for limit in limits]
+        for server in self._numbers("get_server_list"):
+            commands += [f"set_device_pinned_mem_limit {server} {limit}" for limit in limits]
+            commands.append(f"set_active_thread_percentage {server} {plan.thread_percent}")
+        commands += [f"set_default_active_thread_percentage {plan.thread_percent}", QUESTION]
+        answers = self._ask(*commands)
+        if answers[-1:] != [f"{plan.thread_percent}.0"]:
+            raise NotReady(f"the MPS daemon of {self.resource} rejected its limits: {'; '.join(answers)}")
+
+    def _count_clients(self) -> int:
+        return sum(len(self._numbers(f"get_client_list {server}")) for server in self._numbers("get_server_list"))
+
+    def _numbers(self, command: str) -> list[int]:
+        return [int(line) for line in self._ask(command) if line.strip().isdecimal()]
+
+
+def recorded_resources(root: Path) -> set[str]:
+    """The resources and claims that have a daemon, or had one that was not ended in good order."""
+    return {str(record.parent.relative_to(root)) for record in root.glob("*/*/daemon.json")}

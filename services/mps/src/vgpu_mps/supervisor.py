@@ -1,0 +1,182 @@
+"""Keeps the control daemons as device-plugin and dra-plugin plan them: starts, restarts and ends them."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from contextlib import nullcontext
+from pathlib import Path
+
+import structlog
+
+from vgpu_daemon.backoff import delays_s
+from vgpu_daemon.faults import Faults
+from vgpu_daemon.waiting import is_set_within
+from vgpu_daemon.workers import Workers
+from vgpu_gpus.mps import paths
+from vgpu_gpus.mps.control_program import ControlProgram
+from vgpu_gpus.nvml.library import NvmlLibrary
+from vgpu_mps.claim_daemon import ClaimDaemon
+from vgpu_mps.control_daemon import ControlDaemon, recorded_resources
+from vgpu_state.durable import storage
+from vgpu_state.errors import PreconditionFailed, VgpuError
+from vgpu_state.files.mps_paths import claim_daemons, claim_of
+from vgpu_state.objects.sharing import DaemonPlan, decode_plans
+
+_log = structlog.get_logger()
+
+LOOK_S = 1.0  # a look reads a few small files, and asks the kernel who holds a lock
+_LOOKS_BETWEEN_QUESTIONS = 10
+_SETTLED_S = 60.0
+_CLIENTS_HAVE_S = 10  # when this process is stopped; Kubernetes gives a container 30 s
+
+
+class _Pace:
+    """When the next attempt is due. The first one is due at once, and so is one after the daemon has served for a minute."""
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._clock = clock
+        self._delays = delays_s()
+        self._due_s = self._begun_s = clock()
+
+    def is_due(self) -> bool:
+        return self._clock() >= self._due_s
+
+    def begin(self) -> None:
+        self._begun_s = self._clock()
+        self._due_s = self._begun_s + next(self._delays)
+
+    def settle(self) -> None:
+        """Tells that all is well at the moment."""
+        if self._clock() - self._begun_s >= _SETTLED_S:
+            self._delays = delays_s()
+
+
+class Supervisor:
+    """All control daemons below `root`. Those of device-plugin's resources have the class `resource_daemon`."""
+
+    def __init__(
+        self,
+        root: Path,
+        program: ControlProgram,
+        library: NvmlLibrary,
+        *,
+        clock: Callable[[], float] = time.monotonic,
+        resource_daemon: type[ControlDaemon] = ControlDaemon,
+    ) -> None:
+        self._resource_daemon = resource_daemon
+        self._root = root
+        self._program = program
+        self._library = library
+        self._clock = clock
+        self._daemons: dict[str, ControlDaemon] = {}
+        self._paces: dict[str, _Pace] = {}
+        self._faults: Faults[str] = Faults()
+        self._withdrawn: set[str] = set()  # daemons of claims that are being removed
+        self._looks = 0
+
+    async def serve(self, stop: asyncio.Event) -> None:
+        """Looks at the daemons every second until `stop` is set, then ends them. Cancelled, it leaves them as they are."""
+        workers = Workers()
+        while not stop.is_set():
+            try:
+                await workers.run(self.look)
+            except Exception:  # noqa: BLE001 - the end of this process would be the end of all clients
+                _log.exception("MPS daemon check failed")
+            await is_set_within(stop, LOOK_S)
+        await workers.run(self.end)
+
+    def look(self) -> None:
+        """Brings each daemon in line with its plan, if an attempt is due. A fault of one does not concern the others."""
+        for name in claim_daemons(self._root):
+            self._follow_claim(name)
+        if (plans := self._read_plans()) is not None:
+            for resource in sorted(recorded_resources(self._root) - plans.keys()):
+                if claim_of(resource) is None:
+                    self._attempt(resource, self._daemon(resource).release)
+            for resource, plan in plans.items():
+                self._keep(resource, plan)
+        self._looks += 1
+
+    def end(self) -> None:
+        """Ends all daemons. Their clients have some seconds in total to exit, so that every GPU is restored in time."""
+        due_s = self._clock() + _CLIENTS_HAVE_S
+        for resource in sorted(recorded_resources(self._root)):
+            try:
+                self._daemon(resource).end(clients_have_s=max(round(due_s - self._clock()), 1))
+                _log.info("MPS daemon stopped", resource=resource)
+            except VgpuError as exc:
+                _log.warning("MPS daemon not stopped", resource=resource, reason=str(exc))
+
+    def _follow_claim(self, name: str) -> None:
+        daemon = self._daemon(name)
+        assert isinstance(daemon, ClaimDaemon)
+        try:
+            plan = daemon.read_plan()
+        except VgpuError as exc:
+            if self._faults.begins(name, str(exc)):
+                _log.warning("MPS daemon plans ignored", resource=name, reason=str(exc))
+            return
+        if plan is not None:
+            self._keep(name, plan)
+            return
+        if name not in self._withdrawn:  # Unprepare must not wait for the backoff of failed starts
+            self._withdrawn.add(name)
+            self._paces[name] = _Pace(self._clock)
+        self._attempt(name, lambda: self._remove(name, daemon))
+
+    def _remove(self, name: str, daemon: ClaimDaemon) -> None:
+        daemon.remove()
+        del self._daemons[name], self._paces[name]
+        self._withdrawn.discard(name)
+        _log.info("MPS daemon stopped", resource=name)
+
+    def _keep(self, resource: str, plan: DaemonPlan) -> None:
+        daemon = self._daemon(resource)
+        if not daemon.serves(plan):
+            self._attempt(resource, lambda: self._ensure(resource, plan))
+            return
+        self._paces[resource].settle()
+        if self._looks % _LOOKS_BETWEEN_QUESTIONS == 0:
+            daemon.label()  # a relabel of the host undoes it
+            daemon.end_if_silent()
+
+    def _ensure(self, resource: str, plan: DaemonPlan) -> None:
+        for other in recorded_resources(self._root) - {resource}:
+            if common := set(plan.gpus) & set(self._daemon(other).gpus):
+                raise PreconditionFailed(f"GPU {min(common)} of {resource} still belongs to the MPS daemon of {other}")
+        self._daemon(resource).ensure(plan)
+        _log.info("MPS daemon ready", resource=resource)
+
+    def _attempt(self, resource: str, act: Callable[[], None]) -> None:
+        pace = self._paces[resource]
+        if not pace.is_due():
+            return
+        pace.begin()
+        daemon = self._daemon(resource)
+        try:
+            with daemon.reporting() if isinstance(daemon, ClaimDaemon) else nullcontext():
+                act()
+            self._faults.end(resource)
+        except VgpuError as exc:
+            if self._faults.begins(resource, str(exc)):
+                _log.warning("MPS daemon not ready", resource=resource, reason=str(exc))
+
+    def _daemon(self, resource: str) -> ControlDaemon:
+        if resource not in self._daemons:
+            kind = self._resource_daemon if claim_of(resource) is None else ClaimDaemon
+            self._daemons[resource] = kind(resource, root=self._root, program=self._program, library=self._library)
+            self._paces[resource] = _Pace(self._clock)
+        return self._daemons[resource]
+
+    def _read_plans(self) -> dict[str, DaemonPlan] | None:
+        """The plans. None if device-plugin has not said anything since the node's start, or nobody can read what."""
+        path = paths.plans(self._root)
+        try:
+            with storage("read", path):
+                return decode_plans(path.read_bytes()) if path.exists() else None
+        except VgpuError as exc:
+            if self._faults.begins("", str(exc)):
+                _log.warning("MPS daemon plans ignored", reason=str(exc))
+            return None

@@ -1,0 +1,231 @@
+"""Reads the claims and unscheduled pods of a namespace for a budget decision: from watches, or by listing them.
+
+A watch can be late. Whoever drops a reservation raises the floor in the Lease to the version of the stored claim, and no replica
+uses its watches before they have reached the floor. Each admitted write is therefore reserved or visible. Deletions and claims
+that bypassed the webhook leave no trace in the Lease, so each decision also compares the number of claims with the API server's.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from contextlib import aclosing
+from dataclasses import dataclass
+from functools import partial
+from typing import TypeVar
+from urllib.parse import quote
+
+from vgpu_kube.budgets import (
+    CORES_LABEL,
+    MEMORY_LABEL,
+    UNSCHEDULED_PODS,
+    Amount,
+    UnscheduledPod,
+    is_allocated,
+    read_origin,
+    read_unscheduled_pod,
+)
+from vgpu_kube.connection import Document, KubeApi
+from vgpu_kube.errors import ApiNotFound
+from vgpu_kube.pods.resource_claims import claims_path
+from vgpu_state.errors import NotReady
+from vgpu_webhook.budgets.policy.demands import Demands, ObservedClaim
+from vgpu_webhook.budgets.policy.ledger import Ledger, LedgerDemands
+from vgpu_webhook.budgets.policy.room import Claim
+from vgpu_webhook.budgets.reservations import Floor, Record
+from vgpu_webhook.cluster.kept import BudgetFacts, version_of
+from vgpu_webhook.cluster.view import ClusterView
+from vgpu_webhook.cluster.watched import Key, Versioned
+
+_MOST_LISTED = 200
+
+_T = TypeVar("_T")
+
+AmountOf = Callable[[Document], Amount]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Usage:
+    """`stored` has at least the stored claims that have a reservation. `floor` covers them, if it is not None."""
+
+    demands: Demands
+    stored: Sequence[Claim]
+    floor: Floor | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Census:
+    """The number of claims in a namespace at a resourceVersion. None if the API server does not report it."""
+
+    namespace: str
+    version: int
+    count: int | None
+
+    @property
+    def is_short(self) -> bool:
+        """Whether listing the claims is faster than waiting for a stalled watch."""
+        return self.count is not None and self.count <= _MOST_LISTED
+
+
+class Cache:
+    """Watches the cluster's unscheduled pods once any namespace has a budget, and keeps a ledger for those that need one."""
+
+    def __init__(self, api: KubeApi, cluster: ClusterView, amount_of: AmountOf) -> None:
+        self._api = api
+        self._claims = cluster.claims
+        self._gone = cluster.gone_claims
+        self._amount_of = amount_of
+        self._pods = Versioned(api, "/api/v1/pods", _keep_pod, fields=UNSCHEDULED_PODS)
+        self._ledgers: dict[str, Ledger] = {}
+        self._is_needed = asyncio.Event()
+        self._claims.listeners.append(self._note_claim)
+        self._pods.listeners.append(self._note_pod)
+        cluster.namespaces.listeners.append(self._note_namespace)
+
+    @property
+    def fault(self) -> str | None:
+        """Why the pods are needed but not up to date."""
+        return self._pods.fault if self._is_needed.is_set() else None
+
+    async def serve(self) -> None:
+        """Runs until cancelled."""
+        await self._is_needed.wait()
+        await self._pods.serve()
+
+    async def wait_known(self) -> None:
+        """Returns when the pods have been listed, if they are needed."""
+        if self._is_needed.is_set():
+            await self._pods.wait_listed()
+
+    async def census(self, namespace: str) -> Census:
+        """A consistent read that transfers at most one claim."""
+        page = await self._api.request("GET", claims_path(namespace), query={"limit": "1"})
+        rest = page["metadata"].get("remainingItemCount") if page["metadata"].get("continue") else 0
+        return Census(namespace=namespace, version=version_of(page), count=None if rest is None else len(page["items"]) + rest)
+
+    async def usage(self, census: Census, record: Record, floor: Floor) -> Usage | None:
+        """The usage at `floor` or later. None if a watch has stalled or failed, and the namespace can be listed instead."""
+        self._is_needed.set()
+        namespace = census.namespace
+        if not await self._reach(census, floor):
+            return None
+        # An expired reservation leaves the Lease, although its write may be stored and the watch late.
+        unseen = {one.claim.name for one in record.expired if not self._has_seen(namespace, one.claim)}
+        floor |= Floor(claims=max(await asyncio.gather(*(self._version_now(namespace, one) for one in unseen)), default=0))
+        if not await self._reach(census, floor):
+            return None
+        ledger, find = self._ledger(namespace), partial(self._find, namespace)
+        ledger.settle()
+        names = {one.claim.name for one in (*record.reservations, *record.expired)}
+        kept = [one for name in names if (one := self._claims.get(namespace, name)) is not None]
+        return Usage(
+            demands=LedgerDemands(ledger, find),
+            stored=[self._observe_kept(one).claim for one in kept],
+            floor=floor | Floor(claims=max((one["budget"].version for one in kept), default=0)),
+        )
+
+    async def _reach(self, census: Census, floor: Floor) -> bool:
+        def has_claims() -> bool:
+            is_complete = self._claims.version >= census.version or len(self._ledger(census.namespace)) == census.count
+            return is_complete and self._claims.version >= floor.claims
+
+        def has_pods() -> bool:
+            return self._pods.version >= max(floor.pods, 1)
+
+        if census.is_short and (self._claims.fault or self._pods.fault):
+            return False
+        while not (await self._claims.catch_up(has_claims) and await self._pods.catch_up(has_pods)):
+            if census.is_short:
+                return False
+        return True
+
+    def _has_seen(self, namespace: str, reserved: Claim) -> bool:
+        kept = self._claims.get(namespace, reserved.name)
+        if kept is None or kept["metadata"]["uid"] != reserved.uid:
+            return reserved.uid in self._gone
+        return bool(kept["budget"].is_allocated or not reserved.is_allocated)
+
+    async def _version_now(self, namespace: str, name: str) -> int:
+        try:
+            return version_of(await self._api.request("GET", f"{claims_path(namespace)}/{quote(name, safe='')}"))
+        except ApiNotFound:
+            return 0
+
+    def _find(self, namespace: str, name: str) -> ObservedClaim | None:
+        kept = self._claims.get(namespace, name)
+        return None if kept is None else self._observe_kept(kept)
+
+    def _observe_kept(self, kept: Document) -> ObservedClaim:
+        facts: BudgetFacts = kept["budget"]
+        # A kept claim always has an allocation, which may be empty.
+        found = observe(kept if facts.is_allocated else {**kept, "status": {}}, self._amount_of)
+        return ObservedClaim(claim=found.claim, origin=facts.origin, unknown=found.unknown)
+
+    def _ledger(self, namespace: str) -> Ledger:
+        if namespace not in self._ledgers:
+            self._ledgers[namespace] = Ledger()
+            for key, claim in self._claims.items():
+                if key[0] == namespace:
+                    self._note_claim(key, None, claim)
+            for key, pod in self._pods.items():
+                if key[0] == namespace:
+                    self._note_pod(key, None, pod)
+        return self._ledgers[namespace]
+
+    def _note_claim(self, key: Key, before: Document | None, now: Document | None) -> None:
+        if (ledger := self._ledgers.get(key[0])) is None:
+            return
+        if before is not None:
+            ledger.remove_claim(before["budget"].origin)
+        if now is not None:
+            ledger.put_claim(now["budget"].origin, is_allocated=now["budget"].is_allocated)
+
+    def _note_pod(self, key: Key, before: UnscheduledPod | None, now: UnscheduledPod | None) -> None:
+        if (ledger := self._ledgers.get(key[0])) is None:
+            return
+        if before is not None:
+            ledger.remove_pod(before)
+        if now is not None:
+            ledger.put_pod(now)
+
+    def _note_namespace(self, key: Key, _before: Document | None, now: Document | None) -> None:
+        if now is not None and {MEMORY_LABEL, CORES_LABEL} & (now["metadata"].get("labels") or {}).keys():
+            self._is_needed.set()
+        else:
+            self._ledgers.pop(key[1], None)
+
+
+async def list_usage(api: KubeApi, namespace: str, amount_of: AmountOf, *, can_defer: bool) -> Usage:
+    """The usage as it is now. The cost grows with the number of claims and pods."""
+    claims, claims_version = await _list(api, claims_path(namespace), {}, partial(observe, amount_of=amount_of))
+    pods, pods_version = None, 0
+    if can_defer:
+        # After the claims: a generated claim whose pod is missing from the list would be deferred.
+        path = f"/api/v1/namespaces/{namespace}/pods"
+        pods, pods_version = await _list(api, path, {"fieldSelector": UNSCHEDULED_PODS}, read_unscheduled_pod)
+    floor = Floor(claims=claims_version, pods=pods_version)
+    return Usage(demands=Demands(claims, pods), stored=[one.claim for one in claims], floor=floor)
+
+
+def observe(document: Document, amount_of: AmountOf) -> ObservedClaim:
+    try:
+        amount, unknown = amount_of(document), ""
+    except NotReady as exc:
+        amount, unknown = Amount(), str(exc)
+    metadata = document["metadata"]
+    claim = Claim(uid=metadata["uid"], name=metadata["name"], amount=amount, is_allocated=is_allocated(document))
+    return ObservedClaim(claim=claim, origin=read_origin(document), unknown=unknown)
+
+
+async def _list(api: KubeApi, path: str, query: dict[str, str], read: Callable[[Document], _T]) -> tuple[list[_T], int]:
+    """The objects, and the version of the newest. A watch reaches that at once, but the list's own only with a bookmark."""
+    found, version = list[_T](), 0
+    async with aclosing(api.pages(path, query=query)) as pages:
+        async for page in pages:
+            found += map(read, page["items"])
+            version = max([version, *map(version_of, page["items"])])
+    return found, version
+
+
+def _keep_pod(pod: Document) -> UnscheduledPod | None:
+    return read_unscheduled_pod(pod) if pod["spec"].get("resourceClaims") else None

@@ -1,0 +1,88 @@
+"""Validates a request for MIG instances that are created on demand. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator, Sequence
+from itertools import chain
+
+from vgpu_kube.quantity import shown_bytes, shown_gib
+from vgpu_kube.requests.asked import Asked, Kind
+from vgpu_kube.requests.hardware import DeviceModel, Hardware
+from vgpu_kube.requests.placements import STATIC_ONLY, model_of, profile_of, rank, select
+from vgpu_kube.scheduling.claims import Constraint, read_claim
+from vgpu_state import driver
+from vgpu_webhook.admission import Answer, Document
+
+_NAMED_GB = re.compile(r"\.(\d+)gb", re.ASCII)
+
+
+def validate_placements(
+    alternatives: Sequence[Asked], selectors_of_class: Callable[[str], tuple[str, ...] | None], hardware: Hardware
+) -> Answer:
+    """The errors and warnings of one request. There are none in a cluster without dynamic MIG."""
+    published = {one for node in hardware.dynamic_nodes for one in node if one.is_placement}
+    errors, warnings, unmatched = list[str](), list[str](), list[str]()
+    for asked in alternatives if published else ():
+        of_class = selectors_of_class(asked.device_class)
+        if of_class is None or asked.kind not in (Kind.MIG, Kind.UNKNOWN):
+            continue
+        selectors = (*of_class, *asked.selectors)
+        selected = select(hardware.pinned(selectors), selectors)
+        adequate = {one for one in selected if one.memory_bytes >= (asked.memory_bytes or 0)}
+        placements, others = adequate & published, {one for one in adequate if not one.is_placement}
+        if asked.count:
+            warnings += _explain_near_miss(asked, selected & published)
+        elif placements:
+            (warnings if others else errors).append(_explain_all(asked, has_others=bool(others)))
+        if asked.kind is Kind.MIG and not placements and not others:
+            unmatched.append(_explain_no_profile(asked, published))
+    return Answer(refusals=tuple(errors), warnings=(*warnings, *(unmatched if len(unmatched) == len(alternatives) else ())))
+
+
+def explain_distinct_uuids(spec: Document, requests: Sequence[Sequence[Asked]], hardware: Hardware) -> Iterator[str]:
+    """A warning for each constraint that needs different UUIDs of several MIG devices, if the cluster has placements."""
+    bound: defaultdict[Constraint, dict[str, int]] = defaultdict(dict)
+    for one in chain(*read_claim(spec, requests, {})) if hardware.dynamic_nodes else ():
+        for constraint in one.constraints if one.asked.kind is Kind.MIG and STATIC_ONLY not in one.selectors else ():
+            bound[constraint][one.asked.request.partition("/")[0]] = one.asked.count
+    for constraint, counts in bound.items():
+        if constraint.is_distinct and constraint.attribute == f"{driver.NAME}/uuid" and sum(counts.values()) > 1:
+            yield (
+                f"request{'s' * (len(counts) > 1)} {', '.join(counts)}: distinctAttribute {constraint.attribute} allows only one "
+                "MIG device that is created on demand, because those have no UUID yet; remove the constraint, or use "
+                f"{driver.NAME}/parentUUID for different GPUs"
+            )
+
+
+def _explain_near_miss(asked: Asked, placements: Collection[DeviceModel]) -> Iterator[str]:
+    """A warning for each GPU model on which the memory is more than a profile has, but no more than its name says."""
+    wanted = asked.memory_bytes or 0
+    profiles = {(model_of(one), profile_of(one)): one for one in placements}.values()
+    for model in sorted(set(map(model_of, profiles))):
+        ordered = sorted((one for one in profiles if model_of(one) == model), key=lambda one: (rank(one), profile_of(one)))
+        gets = next((one for one in ordered if one.memory_bytes >= wanted), None)
+        missed = next((one for one in ordered if one.memory_bytes < wanted <= _named_bytes(one)), None)
+        if gets and missed:
+            yield (
+                f"request {asked.request} gets a {profile_of(gets)} instance on {model}, because {profile_of(missed)} has only "
+                f"{shown_gib(missed.memory_bytes)}; for {profile_of(missed)}, request at most {shown_bytes(missed.memory_bytes)}"
+            )
+
+
+def _named_bytes(device: DeviceModel) -> int:
+    """The size in the profile's name, which is rounded up and which users write as Gi."""
+    found = _NAMED_GB.search(profile_of(device))
+    return int(found[1]) << 30 if found else 0
+
+
+def _explain_all(asked: Asked, *, has_others: bool) -> str:
+    advice = f"add the selector {STATIC_ONLY}" if has_others else "select a profile and set a count"
+    return f"request {asked.request} has allocationMode All, which includes MIG placements that overlap each other; {advice}"
+
+
+def _explain_no_profile(asked: Asked, published: Collection[DeviceModel]) -> str:
+    profiles = sorted({(one.memory_bytes, profile_of(one)) for one in published})
+    listed = ", ".join(f"{name} ({shown_bytes(size)})" for size, name in profiles)
+    return f"request {asked.request} matches no MIG device and will wait; nodes can create {listed}"

@@ -1,0 +1,53 @@
+"""What a defect of the cluster's scheduler would do to a claim. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from itertools import chain
+
+from vgpu_kube.requests.asked import Asked, Kind
+from vgpu_kube.requests.hardware import DeviceModel
+from vgpu_kube.scheduling.claims import read_claim
+from vgpu_kube.scheduling.defects import LEAK_REMEDY, PAGE, SchedulerDefect, leaks_at
+from vgpu_webhook.admission import Document
+
+_Requests = Sequence[Sequence[Asked]]
+_GPUS = (Kind.SHARE, Kind.WHOLE, Kind.MIG)
+
+
+def explain_crash(requests: _Requests, defects: Collection[SchedulerDefect], devices: Collection[DeviceModel]) -> Iterator[str]:
+    """Errors for requests that would stop all scheduling in the cluster."""
+    if SchedulerDefect.CRASHES not in defects:
+        return
+    # The API server keeps this field, and a request's capacity, only with the feature gate that has the defect.
+    has_gate = any(one.known.fields["allowMultipleAllocations"] for one in devices)
+    for asked in chain(*requests):
+        if asked.kind is Kind.SHARE and asked.count != 1 and (has_gate or asked.memory or asked.cores):
+            yield (
+                f"request {asked.request} is for several shares, which crashes the scheduler of Kubernetes 1.34; use one request "
+                f"per share, or upgrade Kubernetes: {PAGE}"
+            )
+
+
+def explain_constraints(
+    spec: Document, requests: _Requests, defects: Collection[SchedulerDefect], devices: Collection[DeviceModel]
+) -> Iterator[str]:
+    """Warnings for constraints that the scheduler mishandles."""
+    ours = [[one for one in alternatives if one.asked.kind in _GPUS] for alternatives in read_claim(spec, requests, {})]
+    has_counters = not devices or any(one.has_counters for one in devices)
+    for constraint in dict.fromkeys(constraint for one in chain(*ours) for constraint in one.constraints):
+        bound = [[one.asked for one in alternatives if constraint in one.constraints] for alternatives in ours]
+        is_of_several = sum(max((one.count for one in alternatives), default=0) for alternatives in bound) > 1
+        can_reject = is_of_several and leaks_at(constraint.attribute, is_distinct=constraint.is_distinct)
+        if SchedulerDefect.LEAKS_COUNTERS in defects and has_counters and can_reject:
+            yield (
+                f"on Kubernetes 1.36.2, the constraint on {constraint.attribute} can keep the pod Pending although GPUs are "
+                f"free; {LEAK_REMEDY}, or use a selector instead: {PAGE}"
+            )
+        if SchedulerDefect.REPEATS_GPUS in defects and constraint.is_distinct:
+            for asked in (one for one in chain(*bound) if one.kind is Kind.SHARE and one.count > 1):
+                if asked.count > 2 or sum(map(bool, bound)) > 1:
+                    yield (
+                        f"request {asked.request}: before Kubernetes 1.36, distinctAttribute can still put two shares on one "
+                        f"GPU; use one request per share: {PAGE}"
+                    )

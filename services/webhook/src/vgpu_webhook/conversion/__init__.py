@@ -1,0 +1,1 @@
+"""Converts the short form and legacy resource names to claims."""

@@ -1,0 +1,196 @@
+"""Converts a pod's GPU resources to claims: the legacy names of vgpu-manager and HAMi, or the short form."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+
+from vgpu_daemon import run
+from vgpu_kube.connection import KubeApi
+from vgpu_kube.errors import ApiAway, ApiRefused
+from vgpu_kube.pods.short_form import generated_templates
+from vgpu_kube.requests.asked import Kind
+from vgpu_state.errors import MalformedInput
+from vgpu_webhook.admission import Answer, Document, Judge, Review
+from vgpu_webhook.cluster.view import ClusterView
+from vgpu_webhook.cluster.workloads import as_warnings, pod_of
+from vgpu_webhook.conversion.missing_templates import MissingTemplates
+from vgpu_webhook.conversion.policy import limit_ranges, lost_claims, short_form
+from vgpu_webhook.conversion.policy.differences import explain_limit_range, explain_opt_outs, of_node_name
+from vgpu_webhook.conversion.policy.pod_changes import Changes, Circumstances, plan_changes
+from vgpu_webhook.conversion.policy.pod_edits import plan_repetition
+from vgpu_webhook.conversion.policy.recreation import plan_patch, plan_template, rescheduled
+from vgpu_webhook.conversion.policy.settings import DEFAULTS, Settings
+from vgpu_webhook.conversion.template_store import TemplateStore
+
+
+class OldNames:
+    """`unit_mib` is how many MiB the old names mean by 1. `has_packing` tells whether components/packing is installed."""
+
+    def __init__(
+        self,
+        api: KubeApi,
+        cluster: ClusterView,
+        *,
+        unit_mib: int,
+        settings: Settings = DEFAULTS,
+        has_packing: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self._has_packing = has_packing
+        self._api = api
+        self._settings = settings
+        self._namespaces = cluster.namespaces
+        self._unit_mib = unit_mib
+        self._templates = TemplateStore(api, cluster.templates)
+        self._missing = MissingTemplates(api, cluster, self._circumstances, settings.mark)
+        self._classes = cluster.classes
+        self._hardware = cluster.hardware
+        self._scheduler = cluster.scheduler
+
+    async def judge(self, review: Review) -> Answer:
+        """The pod with claims. A pod without legacy names, such as one that is already converted, keeps its resources."""
+        if review.resource == "pods/resize":
+            return await self._resize(review)
+        if review.operation == "UPDATE":
+            return self._update(review.object, review.old_object)
+        answer, _ = await self._convert(review)
+        return answer
+
+    async def validate_final(self, quota: Judge, review: Review) -> Answer:
+        """Rejects a new pod that has lost a share after its conversion. `quota` decides on any other."""
+        errors = tuple(lost_claims.explain_loss(review.object, self._settings))
+        return Answer(refusals=errors) if errors else await quota(review)
+
+    async def judge_workload(self, review: Review) -> Answer:
+        """Warnings about the conversion of a workload's pods. Changes nothing."""
+        return as_warnings(await self.judge(replace(review, operation="CREATE", object=pod_of(review.object), is_dry_run=True)))
+
+    def plan_templates(self, pod: Document) -> list[Document]:
+        """Those templates of a converted pod that its annotation describes."""
+        templates = []
+        for name in set(generated_templates(pod["spec"]).values()):
+            with suppress(MalformedInput):  # the other conversion's template, or one that the pod's author has named
+                templates.append(plan_template(pod, name, self._circumstances()))
+        return templates
+
+    async def serve(self, is_installed: Callable[[], bool] = lambda: False) -> None:
+        """Deletes unused templates and recreates missing ones, until cancelled. `is_installed` refers to components/old-names."""
+        async with run.beside({"missing templates": self._missing.serve(is_installed)}):
+            await self._templates.serve()
+
+    async def _convert(self, review: Review) -> tuple[Answer, Changes | None]:
+        try:
+            return await self._convert_or_raise(review)
+        except MalformedInput as exc:
+            error = str(exc)
+        except ApiRefused as exc:
+            error = f"cannot create a claim for the pod's GPUs: {exc.reason}"
+        except ApiAway as exc:
+            error = f"cannot create a claim for the pod's GPUs yet, try again: {exc}"
+        return Answer(refusals=(error,)), None
+
+    async def _convert_or_raise(self, review: Review) -> tuple[Answer, Changes | None]:
+        written, settings = review.object, self._settings
+        ranges: Sequence[Document] = ()
+        with suppress(ApiAway, ApiRefused):  # the API server enforces their bounds anyway, but with a vaguer message
+            ranges = await self._limit_ranges(review.namespace)
+        pod = lost_claims.repaired(rescheduled(written, settings.mark), settings, limit_ranges.read_defaults(ranges, settings))
+        warnings = (*of_node_name(written["spec"], pod["spec"]), *lost_claims.explain_repair(written, pod, settings))
+        changes = plan_changes(pod, review.namespace, self._circumstances())
+        if changes is None:
+            return Answer(patch=tuple(plan_patch(written, pod)), warnings=warnings), None
+        if conflicts := tuple(error for one in ranges for error in explain_limit_range(one, changes.removed)):
+            return Answer(refusals=conflicts), None
+        await self._ensure_templates(changes, is_dry_run=review.is_dry_run)
+        return Answer(patch=changes.patch, warnings=(*warnings, *changes.remarks, *self._of_cluster(review))), changes
+
+    def _update(self, pod: Document, stored: Document) -> Answer:
+        return Answer(patch=plan_repetition(pod, stored, self._settings))
+
+    async def _resize(self, review: Review) -> Answer:
+        try:
+            defaults = limit_ranges.read_defaults(await self._limit_ranges(review.namespace), self._settings)
+        except (ApiAway, ApiRefused) as exc:
+            return Answer(refusals=(f"cannot read the LimitRanges of namespace {review.namespace}, try again: {exc}",))
+        pod, stored = review.object, review.old_object
+        answer = self._update(limit_ranges.without_defaults(pod, stored, defaults), stored)
+        return replace(answer, warnings=tuple(limit_ranges.explain_ignored(pod, stored, defaults, self._settings.mark)))
+
+    async def _ensure_templates(self, changes: Changes, *, is_dry_run: bool) -> None:
+        for template in changes.templates:
+            await self._templates.ensure(template, is_dry_run=is_dry_run)
+
+    def _of_cluster(self, review: Review) -> list[str]:
+        return [*self._opt_outs(review), *self._without_shares()]
+
+    async def _limit_ranges(self, namespace: str) -> list[Document]:
+        return list((await self._api.request("GET", f"/api/v1/namespaces/{namespace}/limitranges"))["items"])
+
+    def _opt_outs(self, review: Review) -> list[str]:
+        labelled = (review.object, self._namespaces.get("", review.namespace) or {})
+        return [warning for one in labelled for warning in explain_opt_outs(one.get("metadata", {}).get("labels") or {})]
+
+    def _without_shares(self) -> list[str]:
+        """The warning about the pod's template goes to the webhook, which creates it, and not to the user."""
+        if {device.kind for device in self._hardware.devices} != {Kind.WHOLE}:
+            return []
+        return [
+            "legacy resource names request shares, but the nodes publish only whole GPUs; use a claim of the device class "
+            "gpu-manager, or change deviceKind: docs/operate/node-pools.md"
+        ]
+
+    def _circumstances(self) -> Circumstances:
+        memories = {device.memory_bytes for device in self._hardware.devices if device.kind is Kind.SHARE}
+        return Circumstances(
+            day=datetime.now(UTC).date(),
+            gpu_memories=memories,
+            unit_mib=self._unit_mib,
+            settings=self._settings,
+            has_packing=self._has_packing(),
+            scheduler_defects=self._scheduler.assumed_defects,
+            class_resources={one["spec"]["extendedResourceName"] for one in self._classes},
+        )
+
+
+class ShortForm(OldNames):
+    """The same conversion with the settings and the messages of the short form.
+
+    `validate` returns the errors of a converted pod, given the templates that it references.
+    """
+
+    def __init__(
+        self, api: KubeApi, cluster: ClusterView, validate: Callable[[Document, Sequence[Document]], Awaitable[Answer]]
+    ) -> None:
+        super().__init__(api, cluster, unit_mib=1, settings=short_form.SETTINGS)
+        self._validate = validate
+
+    async def judge_workload(self, review: Review) -> Answer:
+        """Includes the errors of the pod validator, which sees no claims in the workload itself."""
+        pod = pod_of(review.object)
+        answer, changes = await self._convert(replace(review, object=pod, is_dry_run=True))
+        if changes:
+            spec = next(one["value"] for one in changes.patch if one["path"] == "/spec")
+            answer = replace(answer, refusals=(await self._validate({**pod, "spec": spec}, changes.templates)).refusals)
+        return as_warnings(answer)
+
+    async def serve(self, is_installed: Callable[[], bool] = lambda: False) -> None:
+        """Recreates missing templates, until cancelled. `OldNames` deletes the unused ones of both."""
+        await self._missing.serve(is_installed)
+
+    def _update(self, pod: Document, stored: Document) -> Answer:
+        errors = tuple(short_form.explain_change(pod, stored))
+        return Answer(refusals=errors) if errors else super()._update(pod, stored)
+
+    async def _ensure_templates(self, changes: Changes, *, is_dry_run: bool) -> None:
+        for template in changes.templates:
+            try:
+                await self._templates.ensure(template, is_dry_run=is_dry_run)
+            except ApiRefused as exc:
+                reason = next(short_form.explain_missing_shares(self._hardware.devices), exc.reason)
+                owner = changes.owners[template["metadata"]["name"]]
+                raise MalformedInput(short_form.explain_rejection(reason, *owner)) from exc
+
+    def _of_cluster(self, review: Review) -> list[str]:
+        return list(short_form.explain_missing_shares(self._hardware.devices))

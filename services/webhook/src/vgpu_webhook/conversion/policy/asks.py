@@ -1,0 +1,200 @@
+"""What a container asks for by the resource names of vgpu-manager or HAMi. Pure.
+
+Source: vgpu-manager pkg/webhook/pod/mutate and pkg/device/allocator; HAMi pkg/device/nvidia/device.go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, replace
+from itertools import chain
+
+from vgpu_kube import share_size
+from vgpu_kube.documents import JsonObject, MalformedDocument
+from vgpu_kube.pods import short_form
+from vgpu_kube.pods.legacy_names import HAMI, VGPU_MANAGER, Names
+from vgpu_state import container_abi
+from vgpu_state.claims import ComputePolicy
+from vgpu_state.errors import MalformedInput
+from vgpu_webhook.conversion.policy.settings import DEFAULTS, MOST_MEMORY_MIB, Settings
+
+_MIB = 1 << 20
+WHOLE_PERCENT = 100
+
+# Device plugins and device classes have `nvidia.com/gpu` too. HAMi is meant where the pod has one of these
+# annotations, or where one of its containers uses another name of HAMi.
+HAMI_ANNOTATIONS = frozenset(
+    {
+        "nvidia.com/use-gputype",
+        "nvidia.com/nouse-gputype",
+        "nvidia.com/use-gpuuuid",
+        "nvidia.com/nouse-gpuuuid",
+        "nvidia.com/numa-bind",
+        "nvidia.com/vgpu-mode",
+        "hami.io/node-scheduler-policy",
+        "hami.io/gpu-scheduler-policy",
+        "hami.io/device-scoring-weights",
+    }
+)
+HAMI_POLICY = "GPU_CORE_UTILIZATION_POLICY"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Ask:
+    """So many GPUs, and of each so much.
+
+    `cores_percent` is None where the container has no limit of compute. `memory_bytes` or `memory_percent` is given where it
+    does not ask for all memory. If both are, the larger amount applies.
+    """
+
+    count: int
+    cores_percent: int | None
+    memory_bytes: int | None
+    memory_percent: int | None
+    split_count: int = DEFAULTS.split_count
+
+    @property
+    def has_all_memory(self) -> bool:
+        return self.memory_bytes is None and self.memory_percent is None
+
+    @property
+    def reserved_percent(self) -> int:
+        """The claim's `cores`. A share needs some, so one without a limit gets what lets `split_count` of them fit on a GPU."""
+        return self.cores_percent or max(WHOLE_PERCENT // self.split_count, 1)
+
+    @property
+    def words(self) -> str:
+        """What a claim for it reserves."""
+        return replace(self, cores_percent=self.reserved_percent).requested_words
+
+    @property
+    def requested_words(self) -> str:
+        """What the container requests, without the compute that is reserved for one that sets no cores."""
+        amounts = [f"{self.memory_bytes // _MIB} MiB"] if self.memory_bytes else []
+        amounts += [f"{self.memory_percent} % of the memory"] if self.memory_percent else []
+        compute = f" and {self.cores_percent} % of the compute" if self.cores_percent else ""
+        gpus = "1 GPU" if self.count == 1 else f"each of {self.count} GPUs"
+        return f"{' or '.join(amounts) or 'all memory'}{compute} of {gpus}"
+
+    def bytes_on(self, gpu_bytes: int) -> int:
+        """The memory on one GPU of this size."""
+        if self.has_all_memory:
+            return gpu_bytes
+        return max(self.memory_bytes or 0, gpu_bytes * (self.memory_percent or 0) // WHOLE_PERCENT)
+
+    def totals(self, gpu_bytes: int) -> tuple[int, int]:
+        """The reserved bytes and percent of compute, over all GPUs."""
+        return self.count * self.bytes_on(gpu_bytes), self.count * self.reserved_percent
+
+
+def means_hami(containers: Iterable[JsonObject], annotations: Collection[str], settings: Settings = DEFAULTS) -> bool:
+    """Whether a pod with these containers and annotations means HAMi wherever it has HAMi's count."""
+    signs = HAMI_ANNOTATIONS | settings.hami.all - {settings.hami.count}
+    return settings.count_means_hami or not signs.isdisjoint(chain(annotations, *(limits_of(one).doc for one in containers)))
+
+
+def names_in(container: JsonObject, *, is_for_hami: bool, settings: Settings = DEFAULTS) -> Names | None:
+    """The names by which the container asks for GPUs. None if it asks for none, or by names that others serve as well."""
+    asked = limits_of(container).doc.keys()
+    if settings.is_short_form:
+        return short_form.NAMES if short_form.NAMES.all & asked else None
+    if settings.vgpu_manager.all & asked:
+        return settings.vgpu_manager
+    return settings.hami if is_for_hami and settings.hami.all & asked else None
+
+
+def read_ask(container: JsonObject, names: Names, *, mib: int, settings: Settings = DEFAULTS) -> Ask | None:
+    """What the container asks for by these names. None if it asks for 0 GPUs. A unit of memory has so many MiB.
+
+    Raises:
+        MalformedDocument: no GPU can give that, or the resources contradict each other.
+    """
+    limits, requests = limits_of(container), container.inner("resources").inner("requests")
+    _check_numbers(limits, names)
+    if mixed := sorted((settings.resources - names.all - {HAMI.count}) & limits.doc.keys()):
+        raise limits.refusal(mixed[0], "is a resource of HAMi, but the container also has those of vgpu-manager; use one set")
+    amounts = read_amounts(limits, names, settings)
+    # The API server validates this only after the conversion has removed the names.
+    for name in sorted(names.all & requests.doc.keys()):
+        if requests.exact_quantity(name) != (limits.exact_quantity(name) if limits.has(name) else amounts.get(name)):
+            raise requests.refusal(name, "differs from its limit; set only the limit, or both to the same value")
+    if ask := ask_of(amounts, names, mib=mib, settings=settings):
+        _check_memory(limits, names, mib=mib)
+    return ask
+
+
+def read_amounts(limits: JsonObject, names: Names, settings: Settings) -> dict[str, int]:
+    """The limits with these names, and the defaults that the stack's own webhook would have written into the pod."""
+    amounts = {name: limits.quantity(name) for name in names.all if limits.has(name)}
+    if names.stack == VGPU_MANAGER.stack:  # 0 means "not set"
+        if amounts.get(names.cores) or amounts.get(names.memory):
+            return amounts | {names.count: amounts.get(names.count) or 1}
+        return amounts | ({names.cores: WHOLE_PERCENT} if amounts.get(names.count) else {})
+    if settings.default_count and amounts.keys() & {names.cores, names.memory, names.memory_percent}:
+        amounts.setdefault(names.count, settings.default_count)
+    percent = amounts.get(names.memory_percent, 0 if names.memory in amounts else WHOLE_PERCENT)
+    if names.count in amounts and percent == WHOLE_PERCENT:
+        amounts.setdefault(names.cores, WHOLE_PERCENT)
+    return amounts
+
+
+def ask_of(amounts: Mapping[str, int], names: Names, *, mib: int, settings: Settings) -> Ask | None:
+    """What the stack's scheduler would have allocated for the result of `read_amounts`. None for no GPU."""
+    if not amounts.get(names.count):
+        return None
+    defaults = settings if names.stack == HAMI.stack else DEFAULTS
+    percent = amounts.get(names.memory_percent, 0)
+    memory_mib = amounts.get(names.memory, 0) * mib or (0 if percent else defaults.default_memory_mib)
+    return Ask(
+        count=amounts[names.count],
+        cores_percent=min(amounts.get(names.cores, defaults.default_cores_percent), WHOLE_PERCENT) or None,
+        memory_bytes=memory_mib * _MIB or None,
+        memory_percent=percent if not memory_mib and 0 < percent < WHOLE_PERCENT else None,
+        split_count=settings.split_count,
+    )
+
+
+def policy_of(container: JsonObject, names: Names, *, said: ComputePolicy, settings: Settings = DEFAULTS) -> ComputePolicy:
+    """How the container's limit of compute is kept. In vgpu-manager the pod says that, in HAMi the container's environment."""
+    if names.stack == VGPU_MANAGER.stack:
+        return said
+    return ComputePolicy.FIXED if core_policy(container, settings) == "force" else ComputePolicy.BALANCE
+
+
+def core_policy(container: JsonObject, settings: Settings) -> str:
+    """HAMi's policy for the container. HAMi appends the site's policy to the environment, so that one takes precedence."""
+    if settings.core_policy != DEFAULTS.core_policy:
+        return settings.core_policy
+    variables = {one.text("name"): one.text_or_none("value") for one in container.entries("env")}
+    return (variables.get(HAMI_POLICY) or DEFAULTS.core_policy).lower()
+
+
+def limits_of(container: JsonObject) -> JsonObject:
+    """What the container asks for. Such resources have a limit, and the API server makes the request equal."""
+    return container.inner("resources").inner("limits")
+
+
+def _check_numbers(limits: JsonObject, names: Names) -> None:
+    ranges = {
+        names.count: (container_abi.MAX_DEVICES, "GPUs"),
+        names.memory_percent: (WHOLE_PERCENT, "the memory of a GPU in percent"),
+        names.cores: (WHOLE_PERCENT, "the compute of a GPU in percent"),
+    }
+    for name in filter(limits.has, ranges):
+        number, (most, meaning) = limits.exact_quantity(name), ranges[name]
+        is_clamped = name == names.cores and names.stack == HAMI.stack
+        if number != int(number) or number < 0 or (number > most and not is_clamped):
+            raise limits.refusal(name, f"is {number.normalize():f}; expected a whole number up to {most}: {meaning}")
+
+
+def _check_memory(limits: JsonObject, names: Names, *, mib: int) -> None:
+    if not limits.has(names.memory) or not (number := limits.exact_quantity(names.memory)):
+        return
+    if number != int(number) or number * mib > MOST_MEMORY_MIB:
+        expected = f"a whole number in units of {mib} MiB, such as {8192 // mib}, without a suffix such as Gi"
+        raise limits.refusal(names.memory, f"is {limits.doc[names.memory]}; expected {expected}")
+    place = limits.place(names.memory)
+    try:
+        share_size.check_memory(number * mib * _MIB, who=f"{place} is {number.normalize():f}, in units of {mib} MiB")
+    except MalformedInput as exc:
+        raise MalformedDocument(str(exc), path=place) from exc

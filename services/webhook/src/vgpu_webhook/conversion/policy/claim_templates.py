@@ -1,0 +1,136 @@
+"""What a container asks for → the ResourceClaimTemplate that asks for the same. Pure.
+
+The name of a template is made of its content and the day. So equal pods share a template, and no pod gets one of an earlier day.
+
+Source: resource.k8s.io/v1
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Collection, Iterator, Sequence
+from datetime import date
+from typing import Any
+
+from vgpu_kube.compute_policy import POLICY_ANNOTATION
+from vgpu_kube.requests.topology import NVLINK_GROUP
+from vgpu_kube.share_size import LEAST_MEMORY_BYTES
+from vgpu_state import driver
+from vgpu_state.claims import ComputePolicy
+from vgpu_state.errors import MalformedInput
+from vgpu_state.objects import backup
+from vgpu_webhook.admission import Document
+from vgpu_webhook.cluster.kept import DAY_LABEL
+from vgpu_webhook.conversion.policy.asks import Ask
+from vgpu_webhook.conversion.policy.placement import Placement
+
+_REQUEST = "vgpu"
+_MIB = 1 << 20
+_MEMORY = f"device.capacity['{driver.NAME}'].memory"
+MAX_ALTERNATIVES = 8  # the API's limit for `firstAvailable`
+
+
+def claim_spec(ask: Ask, placement: Placement, gpu_memories: Collection[int]) -> Document:
+    """The spec of a claim for one container. `gpu_memories` are the sizes of the GPUs that this cluster shares, in bytes.
+
+    Raises:
+        MalformedInput: the container asks for a percentage of the memory, and no GPU can give it.
+    """
+    wishes = list_alternatives(ask, placement, gpu_memories)[-_most_sizes(ask, placement) :]
+    if ask.count == 1:
+        return {"devices": {"requests": [build_request(wishes)]}}
+    constraints: list[Document] = []
+    if placement.same:
+        constraints.append({"requests": [_REQUEST], "matchAttribute": placement.same})
+    # The scheduler takes the first alternative that fits. So they are repeated for each preference, and once without any.
+    preferred = _preferred(ask, placement)
+    for rank, attribute in enumerate(preferred):
+        near = [f"{_REQUEST}/{_wish_name(rank * len(wishes) + i)}" for i in range(len(wishes))]
+        constraints.append({"requests": near, "matchAttribute": attribute})
+    # This must come last, or older schedulers can allocate one GPU twice: see `vgpu_kube.requests.topology.with_preferences`.
+    if not placement.is_mig:  # MIG devices are distinct anyway, and those that are created on demand all have an empty UUID
+        constraints.append({"requests": [_REQUEST], "distinctAttribute": f"{driver.NAME}/uuid"})
+    return {"devices": {"requests": [build_request(wishes * (len(preferred) + 1))], "constraints": constraints}}
+
+
+def explain_sizes(ask: Ask, placement: Placement, gpu_memories: Collection[int]) -> Iterator[str]:
+    """A warning if `claim_spec` has no room for an alternative for each size of GPU."""
+    if len(list_alternatives(ask, placement, gpu_memories)) > (most := _most_sizes(ask, placement)):
+        yield f"a memory percentage can use only the {most} largest GPU sizes of this cluster; specify the amount in MiB"
+
+
+def claim_template(spec: Document, policy: ComputePolicy, *, namespace: str, day: date) -> Document:
+    """The template of claims with this spec and compute policy."""
+    annotations = {f"{driver.NAME}{POLICY_ANNOTATION}": str(policy)}
+    content = {"metadata": {"annotations": annotations}, "spec": spec}
+    digest = hashlib.sha256(json.dumps([str(day), content], sort_keys=True).encode()).hexdigest()
+    return {
+        "apiVersion": "resource.k8s.io/v1",
+        "kind": "ResourceClaimTemplate",
+        "metadata": {"name": f"vgpu-{digest[:16]}", "namespace": namespace, "labels": {DAY_LABEL: str(day)}},
+        # The label is not in the digest, so that all releases choose the same name.
+        "spec": {"metadata": {"annotations": annotations, "labels": {**backup.EXCLUDED}}, "spec": spec},
+    }
+
+
+def _most_sizes(ask: Ask, placement: Placement) -> int:
+    return MAX_ALTERNATIVES // (len(_preferred(ask, placement)) + 1)
+
+
+def _preferred(ask: Ask, placement: Placement) -> tuple[str, ...]:
+    """The attributes in which the GPUs should be equal, best first."""
+    if ask.count == 1 or placement.same or not placement.preferably_same:
+        return ()
+    return (NVLINK_GROUP, placement.preferably_same) if placement.prefers_nvlink else (placement.preferably_same,)
+
+
+def build_request(wishes: Sequence[Document]) -> Document:
+    if len(wishes) == 1:
+        return {"name": _REQUEST, "exactly": wishes[0]}
+    return {"name": _REQUEST, "firstAvailable": [{"name": _wish_name(i), **wish} for i, wish in enumerate(wishes)]}
+
+
+def _wish_name(position: int) -> str:
+    return f"wish-{position}"
+
+
+def list_alternatives(ask: Ask, placement: Placement, gpu_memories: Collection[int]) -> list[Document]:
+    """The request, or its alternatives: a percentage of the memory is another amount on each size of GPU."""
+    if ask.memory_percent is None:
+        return [_wish(ask, placement, ask.memory_bytes, ())]
+    if not gpu_memories and not placement.is_mig:
+        raise MalformedInput(
+            "a percentage of GPU memory has no size, because no node publishes shares; specify the amount in MiB, as "
+            "nvidia.com/gpumem, or check the nodes and their deviceKind: docs/operate/node-pools.md"
+        )
+    amounts = {size: ask.bytes_on(size) for size in sorted(set(gpu_memories))}
+    wishes = [
+        _wish(ask, placement, amount, (f"{_MEMORY}.compareTo(quantity('{_quantity(size)}')) == 0",))
+        for size, amount in amounts.items()
+        if LEAST_MEMORY_BYTES <= amount <= size
+    ]
+    if not wishes or placement.is_mig:
+        what = (
+            "MIG device has a percentage" if placement.is_mig else "GPU that this cluster shares has enough for such a percentage"
+        )
+        raise MalformedInput(f"no {what} of its memory; specify the amount in MiB, as nvidia.com/gpumem")
+    return wishes
+
+
+def _wish(ask: Ask, placement: Placement, memory_bytes: int | None, of_size: tuple[str, ...]) -> Document:
+    """So many devices of one kind. A device of a kind that is not shared counts if it has the capacities."""
+    capacities = {} if placement.is_mig else {"cores": str(ask.reserved_percent)}
+    if memory_bytes:
+        capacities["memory"] = _quantity(memory_bytes)
+    wish: dict[str, Any] = {
+        "deviceClassName": "mig-manager" if placement.is_mig else "vgpu-manager",
+        "allocationMode": "ExactCount",
+        "count": ask.count,
+        "selectors": [{"cel": {"expression": one}} for one in (*of_size, *placement.selectors)],
+    }
+    return wish | ({"capacity": {"requests": capacities}} if capacities else {})
+
+
+def _quantity(amount_bytes: int) -> str:
+    return f"{amount_bytes // _MIB}Mi"

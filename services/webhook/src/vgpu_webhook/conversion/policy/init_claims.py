@@ -1,0 +1,90 @@
+"""Which claim each container of a converted pod uses. Pure.
+
+HAMi and vgpu-manager reserve the maximum of init and app containers, not their sum. A claim is held until its pod terminates, so
+an init container reuses the claim of a container that never runs beside it. That claim grows if the init container needs more.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from vgpu_state.claims import ComputePolicy, ContainerKind
+from vgpu_webhook.conversion.policy.asks import Ask
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class User:
+    """A container that requests GPUs. `position` is its place in the order of starts."""
+
+    name: str
+    kind: ContainerKind
+    position: int
+    ask: Ask
+    policy: ComputePolicy
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Claim:
+    """A claim with the name and compute policy of `owner`. `guests` are init containers that use it too."""
+
+    owner: User
+    ask: Ask
+    guests: tuple[User, ...] = ()
+
+
+def plan_claims(users: Sequence[User], *, gpu_bytes: int) -> list[Claim]:
+    """The claims that serve these containers. Percentages of memory are compared on a GPU of `gpu_bytes`."""
+    claims = [Claim(owner=one, ask=one.ask) for one in users if one.kind is not ContainerKind.INIT]
+    inits = [one for one in users if one.kind is ContainerKind.INIT]
+    for init in sorted(inits, key=lambda one: one.ask.totals(gpu_bytes), reverse=True):
+        options = [
+            (growth, one.ask.count != init.ask.count, (one.ask, one.owner.policy) != (init.ask, init.policy), index)
+            for index, one in enumerate(claims)
+            if _is_free_for(init, one) and (growth := _growth(one.ask, init.ask, gpu_bytes)) < init.ask.totals(gpu_bytes)
+        ]
+        if not options:
+            claims.append(Claim(owner=init, ask=init.ask))
+            continue
+        index = min(options)[-1]
+        best = claims[index]
+        claims[index] = replace(best, ask=_covering(best.ask, init.ask), guests=(*best.guests, init))
+    return claims
+
+
+def explain_claim(claim: Claim) -> Iterator[str]:
+    """Warnings where sharing the claim changes what a container gets."""
+    owner = claim.owner
+    if owner.kind is ContainerKind.INIT:
+        yield f"init container {owner.name}: its GPU share stays reserved until the pod terminates"
+    elif claim.ask != owner.ask:
+        yield (
+            f"container {owner.name} gets {claim.ask.words}: it shares its claim with an init container that requests more, and "
+            "a claim keeps its size until the pod terminates"
+        )
+    for guest in claim.guests:
+        if guest.ask != claim.ask or guest.policy is not owner.policy:
+            yield (
+                f"init container {guest.name} requests {guest.ask.requested_words}, but uses the claim of container "
+                f"{owner.name} and gets {claim.ask.words}, with the compute policy {owner.policy}"
+            )
+
+
+def _is_free_for(init: User, claim: Claim) -> bool:
+    return claim.owner.kind is not ContainerKind.SIDECAR or claim.owner.position > init.position
+
+
+def _growth(ask: Ask, other: Ask, gpu_bytes: int) -> tuple[int, int]:
+    (memory, cores), (memory_before, cores_before) = _covering(ask, other).totals(gpu_bytes), ask.totals(gpu_bytes)
+    return memory - memory_before, cores - cores_before
+
+
+def _covering(ask: Ask, other: Ask) -> Ask:
+    has_all = ask.has_all_memory or other.has_all_memory
+    return replace(
+        ask,
+        count=max(ask.count, other.count),
+        cores_percent=other.cores_percent if (other.cores_percent or 0) > ask.reserved_percent else ask.cores_percent,
+        memory_bytes=None if has_all else max(ask.memory_bytes or 0, other.memory_bytes or 0) or None,
+        memory_percent=None if has_all else max(ask.memory_percent or 0, other.memory_percent or 0) or None,
+    )

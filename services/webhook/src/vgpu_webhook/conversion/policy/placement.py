@@ -1,0 +1,154 @@
+"""Which GPUs the annotations of a pod allow, in the words of a claim. Pure.
+
+Source: vgpu-manager pkg/util/consts.go and pkg/device/allocator; HAMi pkg/device/devices.go.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+from vgpu_kube.compute_policy import read_policy
+from vgpu_kube.documents import JsonObject
+from vgpu_kube.requests.topology import NUMA_NODE
+from vgpu_state import driver
+from vgpu_state.claims import ComputePolicy
+from vgpu_webhook.conversion.policy.asks import HAMI_ANNOTATIONS
+from vgpu_webhook.conversion.policy.settings import DEFAULT_DOMAIN
+
+_ATTRIBUTES = f"device.attributes['{driver.NAME}']"
+_PCIE = "resource.kubernetes.io/pcieRoot"
+
+# The attribute that an annotation speaks of. A GPU matches if its attribute contains one of the annotation's words.
+_INCLUDING = {
+    "nvidia.com/include-gpu-type": "productName",
+    "nvidia.com/include-gpu-uuid": "uuid",
+    "nvidia.com/use-gputype": "productName",
+    "nvidia.com/use-gpuuuid": "uuid",
+}
+_EXCLUDING = {
+    "nvidia.com/exclude-gpu-type": "productName",
+    "nvidia.com/exclude-gpu-uuid": "uuid",
+    "nvidia.com/nouse-gputype": "productName",
+    "nvidia.com/nouse-gpuuuid": "uuid",
+}
+_EXACT = ("nvidia.com/use-gpuuuid", "nvidia.com/nouse-gpuuuid")  # HAMi compares whole UUIDs
+_TOPOLOGY, _NUMA_BIND = "nvidia.com/device-topology-mode", "nvidia.com/numa-bind"
+_MEMORY, _MODE = "nvidia.com/memory-scheduler-policy", "nvidia.com/vgpu-mode"
+CHOOSING = frozenset((*_INCLUDING, *_EXCLUDING, _TOPOLOGY, _NUMA_BIND, _MEMORY, _MODE))
+_STUCK = "nvidia.com/stuck-grace-period"
+_NODE_POLICIES = ("nvidia.com/node-scheduler-policy", "hami.io/node-scheduler-policy")
+_GPU_POLICY, _TOPOLOGY_AWARE = "hami.io/gpu-scheduler-policy", "topology-aware"
+_NEEDS_PACKING = " has no effect without components/packing; see docs/operate/placement.md"
+_WITHOUT_COUNTERPART = (
+    "nvidia.com/device-scheduler-policy",
+    "nvidia.com/cross-pod-topology",
+    _GPU_POLICY,
+    "hami.io/device-scoring-weights",
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Placement:
+    """What the pod says of its GPUs.
+
+    `selectors` are CEL expressions. The GPUs of a container must be equal in the attribute `same`, and should be equal in
+    `preferably_same`. With `prefers_nvlink`, one NVLink group is better still. `remarks` say what has no counterpart.
+    """
+
+    selectors: tuple[str, ...] = ()
+    same: str | None = None
+    preferably_same: str | None = None
+    prefers_nvlink: bool = False
+    is_mig: bool = False
+    policy: ComputePolicy = ComputePolicy.FIXED
+    remarks: tuple[str, ...] = ()
+
+
+def read_placement(metadata: JsonObject, domain: str = DEFAULT_DOMAIN, *, has_packing: bool = False) -> Placement:
+    """What the annotations of a pod say. vgpu-manager's annotations can be in `domain`.
+
+    `has_packing`: components/packing is installed, and applies the node policy.
+
+    Raises:
+        MalformedDocument: an annotation is no text.
+    """
+    at = metadata.inner("annotations")
+    said = {name: at.text(name).strip().lower() for name in at.doc if at.has(name)}
+    policy, remarks = read_policy(JsonObject(doc={"annotations": {name: value for name, value in said.items() if value}}))
+    written = {DEFAULT_DOMAIN + name.removeprefix(domain): name for name in said if name.startswith(f"{domain}/")}
+    said |= {name: said[renamed] for name, renamed in written.items() if name not in HAMI_ANNOTATIONS}
+    topology = said.get(_TOPOLOGY, "")
+    differences = (*(() if has_packing else _without_packing(said)), *_differences(said))
+    return Placement(
+        selectors=tuple(_selectors(said)),
+        same=NUMA_NODE if topology == "numa-strict" or said.get(_NUMA_BIND) in ("true", "t", "1") else None,
+        preferably_same={"numa": NUMA_NODE, "link": _PCIE, "link-strict": _PCIE}.get(topology),
+        prefers_nvlink=topology in ("link", "link-strict"),
+        is_mig=_is_mig(said),
+        policy=policy,
+        remarks=(
+            *remarks,
+            *(f"annotation {written.get(name, name)}{text}" for name, text in differences),
+            *of_policy(policy),
+        ),
+    )
+
+
+def _is_mig(said: Mapping[str, str]) -> bool:
+    """HAMi allows each mode whose name occurs in the annotation."""
+    return "mig" in said.get(_MODE, "") and "hami-core" not in said[_MODE]
+
+
+def _selectors(said: Mapping[str, str]) -> Iterator[str]:
+    for annotation, attribute in (_INCLUDING | _EXCLUDING).items():
+        if words := _words(said.get(annotation, "")):
+            of_gpu = "parentUUID" if attribute == "uuid" and _is_mig(said) else attribute
+            test = " == word" if annotation in _EXACT else ".contains(word)"
+            yield ("!" if annotation in _EXCLUDING else "") + _has_one_of(of_gpu, words, test)
+    if said.get(_MEMORY, "").startswith("virt"):
+        yield f"{_ATTRIBUTES}.memoryRatio > 100"
+    if said.get(_MEMORY, "").startswith("phy"):
+        yield f"{_ATTRIBUTES}.memoryRatio <= 100"
+
+
+def _words(text: str) -> list[str]:
+    # HAMi calls a GPU `NVIDIA-NVIDIA A100`, and NVML `NVIDIA A100`.
+    return [word.strip().removeprefix("nvidia-") for word in text.split(",") if word.strip()]
+
+
+def _has_one_of(attribute: str, words: list[str], test: str) -> str:
+    # JSON's strings mean the same in CEL. So no word can end its string and go on as an expression.
+    listed = json.dumps(words, ensure_ascii=False)
+    return f"{listed}.exists(word, {_ATTRIBUTES}.{attribute}.lowerAscii(){test})"
+
+
+def _without_packing(said: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    for annotation in _NODE_POLICIES:
+        if said.get(annotation, "") not in ("", "none"):
+            yield annotation, _NEEDS_PACKING
+    if said.get(_GPU_POLICY) == _TOPOLOGY_AWARE:
+        yield _GPU_POLICY, _NEEDS_PACKING
+
+
+def _differences(said: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    """Each annotation that changes its meaning, with the rest of the warning."""
+    for annotation in filter(said.__contains__, _WITHOUT_COUNTERPART):
+        if "mutex" in said[annotation]:
+            yield annotation, ": mutex has no equivalent, so the GPU may be in use; request 100 cores for an exclusive GPU"
+        elif (annotation, said[annotation]) != (_GPU_POLICY, _TOPOLOGY_AWARE):
+            yield annotation, " has no equivalent: the scheduler takes the first GPUs that fit"
+    if said.get(_TOPOLOGY) == "link-strict":
+        yield _TOPOLOGY, ": GPUs of one NVLink group or PCIe root are preferred, but not required"
+    if _is_mig(said):
+        yield _MODE, ": the container gets all of a MIG device with enough memory, which may not be the smallest"
+    elif said.get(_MODE, "hami-core") != "hami-core":
+        yield _MODE, ": only hami-core or mig can be selected; the container gets a share, as with hami-core"
+    if _STUCK in said:
+        yield _STUCK, " has no effect: it configures vgpu-manager's scheduler"
+
+
+def of_policy(policy: ComputePolicy) -> Iterator[str]:
+    if policy is ComputePolicy.NONE:
+        yield "the compute policy none becomes balance: the container may use idle compute"

@@ -1,0 +1,204 @@
+"""A pod with legacy resource names or the short form → the templates of its claims, and the pod that uses them. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import date
+from itertools import chain, count
+from typing import Any
+
+from vgpu_kube.documents import JsonObject
+from vgpu_kube.pods.legacy_names import Names
+from vgpu_kube.scheduling.defects import SchedulerDefect
+from vgpu_state.claims import ComputePolicy
+from vgpu_state.errors import MalformedInput
+from vgpu_webhook.admission import Document
+from vgpu_webhook.conversion.policy import differences, pod_edits, safe_claims, short_form
+from vgpu_webhook.conversion.policy.asks import Ask, limits_of, policy_of, read_ask
+from vgpu_webhook.conversion.policy.claim_templates import claim_template
+from vgpu_webhook.conversion.policy.init_claims import Claim, User, explain_claim, plan_claims
+from vgpu_webhook.conversion.policy.node_choice import pin_record, pinned_by_affinity
+from vgpu_webhook.conversion.policy.placement import Placement, read_placement
+from vgpu_webhook.conversion.policy.pod_edits import KINDS
+from vgpu_webhook.conversion.policy.settings import DEFAULTS, MOST_MEMORY_MIB, Settings
+
+_Asking = Sequence[tuple[JsonObject, Names]]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Circumstances:
+    """What decides beside the pod: the day, the sizes of the GPUs that are shared, and how many MiB a unit of memory has.
+
+    `class_resources` are the extended resources that DeviceClasses serve.
+    """
+
+    day: date
+    gpu_memories: Collection[int]
+    unit_mib: int
+    settings: Settings = DEFAULTS
+    has_packing: bool = False
+    scheduler_defects: frozenset[SchedulerDefect] = frozenset()
+    class_resources: Collection[str] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Changes:
+    """What the pod needs. `templates` must exist before it does. `removed` has the resource names that the pod loses.
+
+    `owners` has the name and limits of a container that uses each template, by the template's name.
+    """
+
+    templates: tuple[Document, ...]
+    patch: tuple[Document, ...]
+    remarks: tuple[str, ...]
+    removed: frozenset[str] = frozenset()
+    owners: Mapping[str, tuple[str, Document]] = field(default_factory=dict)
+
+
+def plan_changes(pod: Document, namespace: str, given: Circumstances) -> Changes | None:
+    """What changes in the pod. None if it has none of the resources that `given.settings` converts.
+
+    Raises:
+        MalformedInput: no claim can say what the pod asks for.
+    """
+    root, settings = JsonObject(doc=pod), given.settings
+    metadata, asking = root.inner("metadata"), pod_edits.find_asking(root, settings)
+    if settings.is_short_form:
+        short_form.check_pod(root, given.class_resources)
+        placement = short_form.read_placement(metadata)
+    else:
+        placement = read_placement(metadata, settings.domain, has_packing=given.has_packing)
+    converted = pod_edits.converted_limits(root, settings.mark)
+    new = [(container, names) for container, names in asking if container.text("name") not in converted]
+    users = list(_users(new, placement, given))
+    has_amounts = any(_has_amounts(*one) for one in asking)
+    if not asking or not (users or has_amounts or pod_edits.has_legacy_scheduler(root, settings)):
+        return None
+    claims = plan_claims(users, gpu_bytes=max(given.gpu_memories, default=MOST_MEMORY_MIB << 20))
+    templates = [_template(claim, placement, namespace, given) for claim in claims]
+    spec = _with_claims(pod_edits.spec_without_old_names(root, settings), claims, templates)
+    remarks = [*placement.remarks, *_of_pod(root, spec, new, users, settings), *_of_converted(asking, converted)]
+    limits = {container.text("name"): limits_of(container).doc for container, _ in asking}
+    for claim in claims:
+        remarks += (*explain_claim(claim), *(() if settings.is_short_form else _of_cores(claim, placement)))
+        remarks += safe_claims.explain_spec(claim.ask, placement, given.gpu_memories, given.scheduler_defects)
+    return Changes(
+        templates=tuple({one["metadata"]["name"]: one for one in templates}.values()),
+        patch=(
+            _added(metadata, "labels", {settings.mark: asking[0][1].stack}),
+            _added(
+                metadata,
+                "annotations",
+                {
+                    settings.mark: pod_edits.asked_text(root, settings),
+                    **(pin_record(pod["spec"], settings.mark) if claims else {}),
+                },
+            ),
+            {"op": "replace", "path": "/spec", "value": spec},
+        ),
+        remarks=tuple(dict.fromkeys(remarks)),
+        removed=frozenset(name for container, names in asking for name in filter(limits_of(container).has, names.all)),
+        owners={
+            template["metadata"]["name"]: (claim.owner.name, limits[claim.owner.name])
+            for claim, template in zip(claims, templates, strict=True)
+        },
+    )
+
+
+def _users(asking: _Asking, placement: Placement, given: Circumstances) -> Iterator[User]:
+    for position, (container, names) in enumerate(asking):
+        if given.settings.is_short_form:
+            ask, asked = short_form.read_ask(container), placement.policy
+        else:
+            ask = read_ask(container, names, mib=given.unit_mib, settings=given.settings)
+            asked = policy_of(container, names, said=placement.policy, settings=given.settings)
+        if ask:
+            policy = _policy(ask, asked)
+            yield User(name=container.text("name"), kind=pod_edits.kind_of(container), position=position, ask=ask, policy=policy)
+
+
+def _has_amounts(container: JsonObject, names: Names) -> bool:
+    """Whether the default scheduler would wait for a node with these resources. It ignores amounts of 0."""
+    limits = limits_of(container)
+    return any(map(limits.quantity, filter(limits.has, names.all)))
+
+
+def _template(claim: Claim, placement: Placement, namespace: str, given: Circumstances) -> Document:
+    try:
+        spec = safe_claims.safe_spec(claim.ask, placement, given.gpu_memories, given.scheduler_defects)
+    except MalformedInput as exc:
+        raise MalformedInput(f"container {claim.owner.name}: {exc}") from exc
+    return claim_template(spec, claim.owner.policy, namespace=namespace, day=given.day)
+
+
+def _policy(ask: Ask, asked: ComputePolicy) -> ComputePolicy:
+    """The compute policy of the claim. Without a limit of its own, a container may use what others leave."""
+    return ComputePolicy.FIXED if ask.cores_percent and asked is ComputePolicy.FIXED else ComputePolicy.BALANCE
+
+
+def _added(metadata: JsonObject, kind: str, values: Mapping[str, str]) -> Document:
+    return {"op": "add", "path": f"/metadata/{kind}", "value": {**metadata.inner(kind).doc, **values}}
+
+
+def _with_claims(spec: Document, claims: Sequence[Claim], templates: Sequence[Document]) -> Document:
+    if not claims:
+        return spec
+    entries = list(spec.get("resourceClaims") or ())
+    taken, used = {one["name"] for one in entries}, dict[str, str]()
+    for claim, template in zip(claims, templates, strict=True):
+        name = next(name for name in chain([claim.owner.name], map("vgpu-{}".format, count())) if name not in taken)
+        taken.add(name)
+        entries.append({"name": name, "resourceClaimTemplateName": template["metadata"]["name"]})
+        used |= {user.name: name for user in (claim.owner, *claim.guests)}
+    containers = {kind: [_with_claim(one, used.get(one["name"])) for one in spec[kind]] for kind in KINDS if spec.get(kind)}
+    return {**pinned_by_affinity(spec), **containers, "resourceClaims": entries}
+
+
+def _with_claim(container: Document, claim: str | None) -> Document:
+    if claim is None:
+        return container
+    resources: dict[str, Any] = container["resources"]
+    return {**container, "resources": {**resources, "claims": [*(resources.get("claims") or ()), {"name": claim}]}}
+
+
+def _of_pod(pod: JsonObject, converted: Document, asking: _Asking, users: Sequence[User], settings: Settings) -> Iterator[str]:
+    """The short form has no earlier meaning from which the result could differ."""
+    written = pod.inner("spec").doc
+    if settings.is_short_form:
+        yield from chain.from_iterable(short_form.explain_zero(container) for container, _ in asking)
+        yield from short_form.explain_annotations(pod.inner("metadata"), users)
+        yield from differences.of_node_name(written, converted)
+    else:
+        yield from _of_containers(asking, users, settings)
+        yield from differences.explain_scheduling(converted)
+        yield from differences.explain_node_choice(written, converted)
+
+
+def _of_containers(asking: _Asking, users: Sequence[User], settings: Settings) -> Iterator[str]:
+    with_gpus = {user.name for user in users}
+    for container, names in asking:
+        if container.text("name") in with_gpus:
+            yield from differences.explain_container(container, names, settings)
+        elif _has_amounts(container, names):
+            yield f"container {container.text('name')} gets no GPU, because {names.count} is 0 or missing"
+
+
+def _of_cores(claim: Claim, placement: Placement) -> Iterator[str]:
+    """The legacy stacks reserve no compute for a container without cores, so more of them fit beside other containers."""
+    if claim.ask.cores_percent is None and not placement.is_mig:
+        yield (
+            f"container {claim.owner.name} sets no cores, but a share needs some: it reserves {claim.ask.reserved_percent} % of "
+            "a GPU's compute, and may use idle compute; set cores to choose the amount"
+        )
+
+
+def _of_converted(asking: _Asking, converted: Mapping[str, Document]) -> Iterator[str]:
+    for container, names in asking:
+        who, limits = container.text("name"), limits_of(container)
+        for name in sorted(filter(limits.has, names.all)):
+            if who in converted and converted[who].get(name) != str(limits.doc[name]):
+                yield (
+                    f"container {who} already has its claim, so {name}={limits.doc[name]}, which a LimitRange or another webhook "
+                    "may have added, is ignored"
+                )

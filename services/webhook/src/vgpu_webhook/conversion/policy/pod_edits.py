@@ -1,0 +1,204 @@
+"""A pod without what only the other stack understands: its resources, its scheduler, the labels of its nodes. Pure."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
+
+from vgpu_kube.documents import JsonObject
+from vgpu_kube.pods import short_form
+from vgpu_kube.pods.legacy_names import HAMI_SCHEDULER, LEGACY_SCHEDULERS, Names
+from vgpu_state.claims import ContainerKind
+from vgpu_webhook.admission import Document
+from vgpu_webhook.conversion.policy.asks import limits_of, means_hami, names_in
+from vgpu_webhook.conversion.policy.node_choice import pin_key, pinned_by_affinity, without_legacy_labels
+from vgpu_webhook.conversion.policy.settings import DEFAULTS, Settings
+
+MARK = DEFAULTS.mark
+"""On a pod that was changed: a label with the stack whose names it used, and an annotation with what it asked for."""
+
+KINDS = ("initContainers", "containers")
+
+
+def containers_of(pod: JsonObject) -> list[JsonObject]:
+    """All containers, in the order in which they start."""
+    return [container for kind in KINDS for container in pod.inner("spec").entries(kind)]
+
+
+def limits_by_container(pod: JsonObject) -> Mapping[str, Document]:
+    return {one.text("name"): limits_of(one).doc for one in containers_of(pod)}
+
+
+def map_containers(spec: Document, change: Callable[[Document], Document]) -> dict[str, Any]:
+    """The pod spec with each container changed."""
+    return {**spec, **{kind: [change(one) for one in spec[kind]] for kind in KINDS if spec.get(kind)}}
+
+
+def generated_claims(pod: JsonObject) -> Mapping[str, set[str]]:
+    """For each container, the entries of `spec.resourceClaims` that it uses and that a conversion has added."""
+    generated = short_form.generated_templates(pod.inner("spec").doc).keys()
+    return {
+        one.text("name"): generated & {claim.text("name") for claim in one.inner("resources").entries("claims")}
+        for one in containers_of(pod)
+    }
+
+
+def kind_of(container: JsonObject) -> ContainerKind:
+    """The kind of a container that `containers_of` has returned."""
+    if not container.path.startswith("spec.initContainers"):
+        return ContainerKind.APP
+    return ContainerKind.SIDECAR if container.text_or_none("restartPolicy") == "Always" else ContainerKind.INIT
+
+
+def find_asking(pod: JsonObject, settings: Settings = DEFAULTS) -> list[tuple[JsonObject, Names]]:
+    """The containers that ask for GPUs by old names, init containers first."""
+    annotations, containers = pod.inner("metadata").inner("annotations").doc, containers_of(pod)
+    has_scheduler = pod.inner("spec").text_or_none("schedulerName") in (HAMI_SCHEDULER, settings.scheduler)
+    is_for_hami = has_scheduler or means_hami(containers, annotations, settings)
+    # The conversion removes the other signs of HAMi, and a LimitRange may then add the count again.
+    were_hami = {name for name, limits in recorded_limits(pod, settings.mark).items() if settings.hami.count in limits}
+    return [
+        (one, names)
+        for one in containers
+        if (names := names_in(one, is_for_hami=is_for_hami or one.text("name") in were_hami, settings=settings))
+    ]
+
+
+def has_legacy_scheduler(pod: JsonObject, settings: Settings) -> bool:
+    return pod.inner("spec").text_or_none("schedulerName") in (*LEGACY_SCHEDULERS, settings.scheduler)
+
+
+def recorded_limits(pod: JsonObject, mark: str = MARK) -> Mapping[str, Document]:
+    """The GPU limits that a converted pod had, by container. Empty if its annotation is missing or was overwritten."""
+    return short_form.read_record(pod.doc, mark)
+
+
+def converted_limits(pod: JsonObject, mark: str = MARK) -> Mapping[str, Document]:
+    """The `recorded_limits` of the containers that have their claim already. A copy of a pod may have claims but no record.
+
+    The API server calls the webhook again if a LimitRange or another webhook adds legacy names after the conversion.
+    """
+    recorded = recorded_limits(pod, mark)
+    return {name: recorded.get(name, {}) for name, used in generated_claims(pod).items() if used}
+
+
+def asked_text(pod: JsonObject, settings: Settings = DEFAULTS) -> str:
+    """What the containers of the pod ask for by old names."""
+    asked = {**read_amounts(pod, settings), **converted_limits(pod, settings.mark)}
+    return json.dumps({name: limits for name, limits in asked.items() if limits}, sort_keys=True)
+
+
+def added_limits(pod: JsonObject, stored: JsonObject, settings: Settings) -> Mapping[str, Document]:
+    """The GPU limits of an update by container, except the amounts of 0 that the stored pod has too."""
+    before = limits_by_container(stored)
+    return {
+        who: {name: amount for name, amount in limits.items() if not amount == "0" == before.get(who, {}).get(name)}
+        for who, limits in read_amounts(pod, settings).items()
+    }
+
+
+def spec_without_old_names(pod: JsonObject, settings: Settings = DEFAULTS) -> dict[str, Any]:
+    """The pod's spec, which asks for no GPU any more, and leads the pod to a node of ours."""
+    names = {container.text("name"): names for container, names in find_asking(pod, settings)}
+    spec = pod.inner("spec")
+    containers = {kind: [_without(one, names.get(one["name"])) for one in spec.doc[kind]] for kind in KINDS if spec.has(kind)}
+    if settings.is_short_form:  # its author means the node labels and the scheduler
+        return {**spec.doc, **containers}
+    return {
+        **without_legacy_labels(spec.doc),
+        **containers,
+        "schedulerName": "default-scheduler" if has_legacy_scheduler(pod, settings) else spec.text_or_none("schedulerName"),
+    }
+
+
+def plan_repetition(pod: Document, before: Document, settings: Settings = DEFAULTS) -> tuple[Document, ...]:
+    """The patch for a pod that was changed, and whose manifest is applied once more: the legacy names are back.
+
+    An update that replaces the pod, or its containers or labels, also gets back the claims and the marks of the conversion.
+    Nothing if the manifest asks for something else now. Then the API server says that the resources of a pod cannot be changed.
+    """
+    root, stored = JsonObject(doc=pod), JsonObject(doc=before)
+    recorded = recorded_limits(stored, settings.mark)
+    # The record can have more than the manifest: the defaults of a LimitRange, and injected containers.
+    if not all(limits.items() <= recorded.get(name, {}).items() for name, limits in added_limits(root, stored, settings).items()):
+        return ()
+    spec, old = _with_plugin_changes(spec_without_old_names(root, settings), root, stored, settings), stored.inner("spec").doc
+    if (affinity := old.get("affinity")) is not None:
+        pinned = pinned_by_affinity(spec)
+        # Only the node affinity is compared: components/packing adds a pod affinity, and restores it after this webhook.
+        if (pinned.get("affinity") or {}).get("nodeAffinity") == affinity.get("nodeAffinity"):
+            spec = {**pinned, "nodeName": old.get("nodeName", "")}
+        elif pod["spec"].get("affinity") == affinity:  # earlier releases kept legacy labels in it
+            spec["affinity"] = affinity
+    return (*_lost_marks(root, stored, settings.mark), {"op": "replace", "path": "/spec", "value": _with_claims_of(old, spec)})
+
+
+def _with_plugin_changes(spec: Document, pod: JsonObject, stored: JsonObject, settings: Settings) -> dict[str, Any]:
+    """The spec with what Kubernetes' admission plugins have left in the stored pod. An update must not remove it.
+
+    LimitRanger adds defaults of 0 after the conversion. PodNodeSelector and RuntimeClass add their node labels again, which may
+    be legacy ones. ExtendedResourceToleration tolerates each resource, but does so again only if the update has the resource.
+    """
+    old, before, recorded = stored.inner("spec").doc, limits_by_container(stored), recorded_limits(stored, settings.mark)
+
+    def with_zeros(container: Document) -> Document:
+        limits, resources = before.get(container["name"], {}), container.get("resources") or {}
+        zeros = {name: "0" for name in settings.resources if limits.get(name) == "0"}
+        amounts = {kind: {**zeros, **(resources.get(kind) or {})} for kind in ("limits", "requests") if zeros}
+        return {**container, "resources": {**resources, **amounts}}
+
+    changed = map_containers(spec, with_zeros)
+    if labels := dict(pod.inner("spec").inner("nodeSelector").doc.items() & (old.get("nodeSelector") or {}).items()):
+        changed["nodeSelector"] = {**spec["nodeSelector"], **labels}
+    names, tolerations = {name for limits in recorded.values() for name in limits}, spec.get("tolerations") or []
+    if lost := [one for one in old.get("tolerations") or () if one.get("key") in names and one not in tolerations]:
+        changed["tolerations"] = [*tolerations, *lost]
+    return changed
+
+
+def _lost_marks(pod: JsonObject, stored: JsonObject, mark: str) -> Iterator[Document]:
+    for field in ("labels", "annotations"):
+        now, before = (one.inner("metadata").inner(field).doc for one in (pod, stored))
+        if lost := {key: before[key] for key in (mark, pin_key(mark)) if key in before and key not in now}:
+            yield {"op": "add", "path": f"/metadata/{field}", "value": {**now, **lost}}
+
+
+def _with_claims_of(old: Document, spec: Document) -> Document:
+    """The spec with the stored claims, wherever it only lacks some. Any other change is left for the API server to reject."""
+
+    def completed(new: Document, stored: Document, field: str) -> Document:
+        is_subset = field in stored and all(one in stored[field] for one in new.get(field) or ())
+        return {**new, field: stored[field]} if is_subset else new
+
+    resources = {one["name"]: one.get("resources") or {} for kind in KINDS for one in old.get(kind) or ()}
+    containers = {
+        kind: [
+            {**one, "resources": completed(one.get("resources") or {}, resources.get(one["name"], {}), "claims")}
+            for one in spec[kind]
+        ]
+        for kind in KINDS
+        if spec.get(kind)
+    }
+    return completed({**spec, **containers}, old, "resourceClaims")
+
+
+def read_amounts(pod: JsonObject, settings: Settings) -> Mapping[str, Document]:
+    return {
+        container.text("name"): {name: str(amount) for name, amount in limits_of(container).doc.items() if name in names.all}
+        for container, names in find_asking(pod, settings)
+    }
+
+
+def _without(container: Document, names: Names | None) -> Document:
+    if names is None:
+        return container
+    resources = dict(container["resources"])
+    for kind in ("limits", "requests"):
+        # In the short form, a 0 stays. Otherwise a LimitRange would add its default after the conversion.
+        resources[kind] = {
+            name: amount
+            for name, amount in (resources.get(kind) or {}).items()
+            if name not in names.all or (names is short_form.NAMES and amount == "0")
+        }
+    return {**container, "resources": resources}

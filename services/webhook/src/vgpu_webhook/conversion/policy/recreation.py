@@ -1,0 +1,78 @@
+"""What a converted pod needs when it is created again, from a backup or from `kubectl get -o yaml`. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vgpu_kube.documents import JsonObject
+from vgpu_kube.pods.legacy_names import HAMI, HAMI_SCHEDULER
+from vgpu_kube.pods.short_form import generated_templates
+from vgpu_state.errors import MalformedInput
+from vgpu_webhook.admission import Document
+from vgpu_webhook.conversion.policy.node_choice import pin_key, pin_record, pinned_by_affinity, unpinned
+from vgpu_webhook.conversion.policy.pod_changes import Circumstances, plan_changes
+from vgpu_webhook.conversion.policy.pod_edits import KINDS, MARK, recorded_limits
+
+
+def rescheduled(pod: Document, mark: str = MARK) -> Document:
+    """The converted pod with an affinity that follows its `nodeName`.
+
+    An exported pod has a `nodeName`, but only the scheduler allocates its new claims. So has the copy that `kubectl debug` makes,
+    which lacks the annotations. A backup tool removes `nodeName`, because the node may not exist, but not the affinity.
+    """
+    spec, annotations = pod["spec"], dict(pod["metadata"].get("annotations") or {})
+    if not generated_templates(spec) or not (spec.get("nodeName") or _has_lost_node_name(pod, mark)):
+        return pod
+    if node := annotations.pop(pin_key(mark), None):
+        spec = unpinned(spec, node)
+    metadata = {**pod["metadata"], "annotations": annotations | pin_record(spec, mark)}
+    return {**pod, "metadata": metadata, "spec": pinned_by_affinity(spec)}
+
+
+def plan_patch(pod: Document, changed: Document) -> Iterator[Document]:
+    """The JSON Patch that gives the pod the labels, annotations and spec of `changed`."""
+    for field in ("labels", "annotations"):
+        if (value := changed["metadata"].get(field)) != pod["metadata"].get(field):
+            yield {"op": "add", "path": f"/metadata/{field}", "value": value}
+    if changed["spec"] != pod["spec"]:
+        yield {"op": "replace", "path": "/spec", "value": changed["spec"]}
+
+
+def plan_template(pod: Document, name: str, given: Circumstances) -> Document:
+    """The pod's template of this name, converted again from the limits in the pod's annotation.
+
+    Raises:
+        MalformedInput: the annotation does not lead to that template, or no claim can express its limits.
+    """
+    mark = given.settings.mark
+    entries = {entry for entry, template in generated_templates(pod["spec"]).items() if template == name}
+    if changes := plan_changes(_unconverted(pod, mark), pod["metadata"]["namespace"], given):
+        spec = next(one["value"] for one in changes.patch if one["path"] == "/spec")
+        names = {template for entry, template in generated_templates(spec).items() if entry in entries}
+        for template in changes.templates:
+            if template["metadata"]["name"] in names:
+                return {**template, "metadata": {**template["metadata"], "name": name}}
+    raise MalformedInput(f"the pod's annotation {mark} does not describe this template; recreate the pod from its manifest")
+
+
+def _has_lost_node_name(pod: Document, mark: str) -> bool:
+    """False in a reinvocation, where admission and not the client has added the annotation.
+
+    Each manager counts alone: a restored pod still lists the manager that first sent it with a `nodeName`.
+    """
+    sent = (one.get("fieldsV1") or {} for one in pod["metadata"].get("managedFields") or ())
+    return any(
+        f"f:{pin_key(mark)}" in one.get("f:metadata", {}).get("f:annotations", ()) and "f:nodeName" not in one.get("f:spec", ())
+        for one in sent
+    )
+
+
+def _unconverted(pod: Document, mark: str) -> Document:
+    recorded, ours = recorded_limits(JsonObject(doc=pod), mark), generated_templates(pod["spec"])
+    metadata, spec = pod["metadata"], dict(pod["spec"])
+    for kind in KINDS:
+        spec[kind] = [{**one, "resources": {"limits": recorded.get(one["name"], {})}} for one in spec.get(kind) or ()]
+    spec["resourceClaims"] = [one for one in spec["resourceClaims"] if one["name"] not in ours]
+    if (metadata.get("labels") or {}).get(mark) == HAMI.stack:  # the scheduler's name may have been the only sign of HAMi
+        spec["schedulerName"] = HAMI_SCHEDULER
+    return {"metadata": metadata, "spec": spec}

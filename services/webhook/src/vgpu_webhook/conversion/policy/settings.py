@@ -1,0 +1,139 @@
+"""What a site had configured in HAMi or vgpu-manager, under the keys that those projects use. Pure.
+
+Source: HAMi pkg/device/nvidia/device.go (NvidiaConfig); vgpu-manager's flags --domain and --scheduler-name.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from dataclasses import dataclass, replace
+
+from vgpu_kube.pods import short_form
+from vgpu_kube.pods.legacy_names import HAMI, VGPU_MANAGER, Names
+from vgpu_kube.share_size import LEAST_MEMORY_BYTES
+from vgpu_state import container_abi, driver, ids
+from vgpu_state.errors import MalformedInput
+
+DEFAULT_DOMAIN = "nvidia.com"
+MOST_MEMORY_MIB = 1 << 24  # 16 TiB, beyond any GPU and any oversubscription
+
+_DNS_NAME = r"[a-z0-9]([a-z0-9.-]*[a-z0-9])?"
+_RESOURCE = (rf"{_DNS_NAME}/[A-Za-z0-9]([\w.-]*[A-Za-z0-9])?", "a resource name such as nvidia.com/vgpu")
+_TEXTS = {
+    "resourceCountName": _RESOURCE,
+    "resourceMemoryName": _RESOURCE,
+    "resourceMemoryPercentageName": _RESOURCE,
+    "resourceCoreName": _RESOURCE,
+    "resourcePriorityName": _RESOURCE,
+    "gpuCorePolicy": ("default|force|disable", "default, force or disable"),
+    "schedulerName": (f"(?!default-scheduler$){_DNS_NAME}", "the name of HAMi's or vgpu-manager's scheduler"),
+    "domain": (_DNS_NAME, "a domain such as example.com"),
+}
+_NUMBERS = {
+    "defaultMemory": (0, MOST_MEMORY_MIB),
+    "defaultCores": (0, 100),
+    "defaultGPUNum": (0, container_abi.MAX_DEVICES),
+    "deviceSplitCount": (1, 10_000),
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Settings:
+    """`count_means_hami`: the count alone identifies a HAMi pod. `core_policy` and the `default_` fields are HAMi's.
+
+    `mark` is the label and annotation of converted pods. With that of the short form, only the short form is converted.
+    """
+
+    hami: Names = HAMI
+    vgpu_manager: Names = VGPU_MANAGER
+    count_means_hami: bool = False
+    domain: str = DEFAULT_DOMAIN
+    scheduler: str = ""
+    core_policy: str = "default"
+    default_memory_mib: int = 0
+    default_cores_percent: int = 0
+    default_count: int = 1
+    split_count: int = 10
+    mark: str = f"{driver.NAME}/old-names"
+
+    @property
+    def resources(self) -> frozenset[str]:
+        return short_form.NAMES.all if self.is_short_form else self.hami.all | self.vgpu_manager.all
+
+    @property
+    def is_short_form(self) -> bool:
+        return self.mark == short_form.MARK
+
+
+DEFAULTS = Settings()
+
+
+def parse_settings(text: str) -> Settings:
+    """The settings in KEY=VALUE pairs, which are separated by commas or whitespace.
+
+    Raises:
+        MalformedInput: a key is unknown or repeated, a value is invalid, or two resources have the same name.
+    """
+    given = _pairs(text)
+    domain = given.get("domain", DEFAULT_DOMAIN)
+    settings = Settings(
+        hami=replace(
+            HAMI,
+            count=given.get("resourceCountName", HAMI.count),
+            cores=given.get("resourceCoreName", HAMI.cores),
+            memory=given.get("resourceMemoryName", HAMI.memory),
+            memory_percent=given.get("resourceMemoryPercentageName", HAMI.memory_percent),
+            others=(given.get("resourcePriorityName", HAMI.others[0]),),
+        ),
+        vgpu_manager=replace(
+            VGPU_MANAGER, count=f"{domain}/vgpu-number", cores=f"{domain}/vgpu-cores", memory=f"{domain}/vgpu-memory"
+        ),
+        count_means_hami="resourceCountName" in given,
+        domain=domain,
+        scheduler=given.get("schedulerName", ""),
+        core_policy=given.get("gpuCorePolicy", DEFAULTS.core_policy),
+        default_memory_mib=int(given.get("defaultMemory", DEFAULTS.default_memory_mib)),
+        default_cores_percent=int(given.get("defaultCores", DEFAULTS.default_cores_percent)),
+        default_count=int(given.get("defaultGPUNum", DEFAULTS.default_count)),
+        split_count=int(given.get("deviceSplitCount", DEFAULTS.split_count)),
+    )
+    _check(settings)
+    return settings
+
+
+def _pairs(text: str) -> dict[str, str]:
+    given: dict[str, str] = {}
+    for pair in re.findall(r"[^,\s]+", text, re.ASCII):
+        key, _, value = pair.partition("=")
+        if key in given:
+            raise MalformedInput(f"{key} is set twice; remove one")
+        _check_value(key, value)
+        given[key] = value
+    return given
+
+
+def _check_value(key: str, value: str) -> None:
+    if key in _TEXTS:
+        pattern, expected = _TEXTS[key]
+        if not re.fullmatch(pattern, value, re.ASCII):
+            raise MalformedInput(f"{key} is {ids.shown(value)}; expected {expected}")
+    elif key in _NUMBERS:
+        least, most = _NUMBERS[key]
+        if not re.fullmatch("[0-9]{1,9}", value) or not least <= int(value) <= most:
+            raise MalformedInput(f"{key} is {ids.shown(value)}; expected a whole number from {least} to {most}")
+    elif key in ("memoryFactor", "deviceMemoryFactor"):
+        raise MalformedInput(f"{key} has its own flag; use --old-memory-unit")
+    else:
+        raise MalformedInput(f"unknown key {ids.shown(key)}; expected KEY=VALUE with one of {', '.join([*_TEXTS, *_NUMBERS])}")
+
+
+def _check(settings: Settings) -> None:
+    hami, least_mib = settings.hami, LEAST_MEMORY_BYTES >> 20
+    ((name, uses),) = Counter((hami.count, hami.cores, hami.memory, hami.memory_percent, *hami.others)).most_common(1)
+    if uses > 1:
+        raise MalformedInput(f"{name} is the name of two resources; give each its own name")
+    if common := hami.all & settings.vgpu_manager.all:
+        raise MalformedInput(f"{min(common)} is also a resource of vgpu-manager; if you use only HAMi, add domain=unused.example")
+    if 0 < settings.default_memory_mib < least_mib:
+        raise MalformedInput(f"defaultMemory is {settings.default_memory_mib}; expected 0, or at least {least_mib} (MiB)")

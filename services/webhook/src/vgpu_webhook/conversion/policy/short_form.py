@@ -1,0 +1,179 @@
+"""What the short form means, and its errors and warnings. The rest of its conversion is that of legacy resource names. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from difflib import get_close_matches
+
+from vgpu_kube import share_size
+from vgpu_kube.compute_policy import POLICY_ANNOTATION, read_policy
+from vgpu_kube.documents import JsonObject
+from vgpu_kube.pods.short_form import CORES, COUNT, DEFAULT_CORES_PERCENT, MARK, MEMORY, NAMES
+from vgpu_kube.requests.asked import Kind
+from vgpu_kube.requests.hardware import DeviceModel
+from vgpu_state import container_abi, driver
+from vgpu_state.claims import ComputePolicy
+from vgpu_state.errors import MalformedInput
+from vgpu_webhook.admission import Document
+from vgpu_webhook.conversion.policy import pod_edits
+from vgpu_webhook.conversion.policy.asks import WHOLE_PERCENT, Ask, limits_of
+from vgpu_webhook.conversion.policy.init_claims import User
+from vgpu_webhook.conversion.policy.placement import CHOOSING, Placement, of_policy
+from vgpu_webhook.conversion.policy.settings import DEFAULTS, MOST_MEMORY_MIB, Settings
+
+SETTINGS = Settings(mark=MARK, split_count=WHOLE_PERCENT // DEFAULT_CORES_PERCENT)
+"""The settings of a site's legacy stack do not apply to the short form."""
+
+_MIB = 1 << 20
+_RANGES = {
+    CORES: (WHOLE_PERCENT, "the percentage of a GPU's compute; omit it to use idle compute"),
+    COUNT: (container_abi.MAX_DEVICES, "the number of GPUs"),
+}
+_SYNONYMS = {"mem": MEMORY, "core": CORES, "compute": CORES, "gpu": COUNT, "num": COUNT}  # the first match counts
+
+
+def check_pod(pod: JsonObject, served: Collection[str]) -> None:
+    """Returns if the pod has our resources only where they are read. `served` has the extended resources of DeviceClasses.
+
+    Raises:
+        MalformedInput: a resource is misspelt, in the wrong place, or beside another request for GPUs.
+    """
+    for name in _ours(pod.inner("spec"), served):
+        raise MalformedInput(f"spec.resources has {name}, but a share belongs to one container; move it to that container")
+    converted = pod_edits.recorded_limits(pod)
+    for container in pod_edits.containers_of(pod):
+        who, limits = f"container {container.text('name')}", limits_of(container)
+        for name in _ours(container, served):
+            if name not in NAMES.all:
+                raise MalformedInput(f"{who}: the resource {name} does not exist; {_advice_for_unknown(name)}")
+            if not limits.has(name):
+                raise MalformedInput(f"{who}: {name} is only in resources.requests; move it to resources.limits")
+        others = [*converted.get(container.text("name"), ()), *filter(limits.has, sorted(DEFAULTS.resources))]
+        others = [name for name in others if str(limits.doc.get(name)) != "0"]
+        if others and (ours := next((name for name in (MEMORY, CORES, COUNT) if limits.doc.get(name, "0") != "0"), None)):
+            raise MalformedInput(f"{who} has both {ours} and {others[0]}; remove {others[0]}, and for several GPUs set {COUNT}")
+
+
+def read_ask(container: JsonObject) -> Ask | None:
+    """The share of a container that has one of our resources. Its memory is rounded up to MiB, as the scheduler does.
+
+    None if the memory or the count is 0, which is how a container opts out of a LimitRange's default.
+
+    Raises:
+        MalformedInput: the memory is missing, or an amount is invalid.
+    """
+    who, limits = f"container {container.text('name')}", limits_of(container)
+    requests = container.inner("resources").inner("requests")
+    amounts = {name: limits.exact_quantity(name) for name in filter(limits.has, NAMES.all)}
+    if 0 in (amounts.get(MEMORY), amounts.get(COUNT)) or not any(amounts.values()):
+        return None
+    if not limits.has(MEMORY):
+        raise MalformedInput(
+            f"{who} sets {' and '.join(filter(limits.has, _RANGES))} but not {MEMORY}; add it, such as 8Gi, or for a whole GPU "
+            "use a claim of the device class gpu-manager"
+        )
+    # The API server validates this only after the conversion has removed the names.
+    for name in sorted(filter(requests.has, NAMES.all)):
+        if requests.exact_quantity(name) != limits.exact_quantity(name):
+            raise MalformedInput(f"{who}: the request for {name} differs from its limit; set only the limit")
+    return Ask(
+        count=_whole_number(limits, COUNT, who) or 1,
+        cores_percent=_whole_number(limits, CORES, who),
+        memory_bytes=-(-_memory_bytes(limits, who) // _MIB) * _MIB,
+        memory_percent=None,
+        split_count=SETTINGS.split_count,
+    )
+
+
+def read_placement(metadata: JsonObject) -> Placement:
+    """Of the pod's annotations, only the compute policy applies. `vgpu_webhook.metadata` warns about an invalid one."""
+    policy, _ = read_policy(metadata)
+    return Placement(policy=policy, remarks=tuple(of_policy(policy)))
+
+
+def explain_zero(container: JsonObject) -> Iterator[str]:
+    """A warning if only one amount of 0 keeps the container from getting a share."""
+    limits = limits_of(container).doc
+    for zero, other in ((COUNT, MEMORY), (MEMORY, COUNT), (MEMORY, CORES)):
+        if limits.get(zero) == "0" and limits.get(other, "0") != "0":
+            yield f"container {container.text('name')} gets no GPU, because {zero} is 0"
+
+
+def explain_annotations(metadata: JsonObject, users: Sequence[User]) -> Iterator[str]:
+    """Warnings for the annotations that these containers ignore."""
+    for key, value in metadata.inner("annotations").doc.items() if users else ():
+        if key in CHOOSING:
+            yield f"annotation {key} does not apply to {MEMORY}; use a nodeSelector, or a claim: docs/use/claims.md"
+        elif key.endswith(POLICY_ANNOTATION) and value == ComputePolicy.FIXED:
+            for user in users:
+                if user.ask.cores_percent is None:
+                    yield f"container {user.name} has no compute limit despite annotation {key}; set {CORES}"
+
+
+def explain_change(pod: Document, before: Document) -> Iterator[str]:
+    """Errors for an update with other amounts. The API server would print only a diff of the whole spec."""
+    recorded = pod_edits.recorded_limits(JsonObject(doc=before), MARK)
+    for who, limits in pod_edits.added_limits(JsonObject(doc=pod), JsonObject(doc=before), SETTINGS).items():
+        for name, amount in limits.items():
+            if amount != (old := recorded.get(who, {}).get(name, "unset")):
+                can_resize = name in recorded.get(who, {}) and name != COUNT
+                resize = f", or run `kubectl vgpu resize {pod['metadata']['name']}`" if can_resize else ""
+                yield f"container {who}: {name} cannot change from {old} to {amount} in an existing pod; recreate the pod{resize}"
+
+
+def explain_rejection(reason: str, container: str, written: Mapping[str, object]) -> str:
+    """Why the API server has rejected the template of a container, in terms of the limits that the container has."""
+    amounts = ", ".join(f"{name}: {written[name]}" for name in (MEMORY, CORES, COUNT) if name in written)
+    reason = re.sub(rf'.*webhook "[\w.-]+\.{re.escape(driver.NAME)}" denied the request: ', "", reason)
+    reason = re.sub(r"\brequest vgpu(-\d+)?\b", "it", reason).replace("this claim alone", "it alone")
+    return f"container {container} ({amounts}): {reason}"
+
+
+def explain_missing_shares(devices: Collection[DeviceModel]) -> Iterator[str]:
+    """A message if nodes publish GPUs, but none as shares of the device class vgpu-manager."""
+    shares = [one for one in devices if one.kind is Kind.SHARE]
+    if shares and all(one.known.attribute("memoryOnly") for one in shares):
+        yield (
+            f"{MEMORY} does not use memory-only shares, and the nodes publish no others; use a claim of the device class "
+            "vgpu-memory-only"
+        )
+    elif not shares and any(one.kind is Kind.WHOLE for one in devices):
+        yield (
+            f"{MEMORY} requests a share, but the nodes publish only whole GPUs; use a claim of the device class gpu-manager, or "
+            "change deviceKind: docs/operate/node-pools.md"
+        )
+
+
+def _ours(holder: JsonObject, served: Collection[str]) -> list[str]:
+    """The resources in our domain that a container or pod spec has."""
+    resources = holder.inner("resources")
+    names = {*resources.inner("limits").doc, *resources.inner("requests").doc}
+    return sorted(name for name in names if name.startswith(f"{driver.NAME}/") and (name in NAMES.all or name not in served))
+
+
+def _advice_for_unknown(name: str) -> str:
+    word, known = name.partition("/")[2].lower(), {one.partition("/")[2]: one for one in (MEMORY, CORES, COUNT)}
+    close = [known[one] for one in get_close_matches(word, known, n=1, cutoff=0.75)]
+    meant = next(iter([*close, *(one for part, one in _SYNONYMS.items() if part in word)]), None)
+    return f"did you mean {meant}?" if meant else f"expected {MEMORY}, {CORES} or {COUNT}"
+
+
+def _whole_number(limits: JsonObject, name: str, who: str) -> int | None:
+    if not limits.has(name):
+        return None
+    number, (most, meaning) = limits.exact_quantity(name), _RANGES[name]
+    if not 1 <= number <= most or number != int(number):
+        raise MalformedInput(f"{who}: {name} is {number.normalize():f}; expected a whole number from 1 to {most}: {meaning}")
+    return int(number)
+
+
+def _memory_bytes(limits: JsonObject, who: str) -> int:
+    amount = limits.exact_quantity(MEMORY)
+    if amount > MOST_MEMORY_MIB * _MIB:
+        raise MalformedInput(f"{who}: {MEMORY} is {limits.doc[MEMORY]}, which no GPU has; expected an amount such as 8Gi")
+    try:
+        share_size.check_memory(amount, who=who)
+    except MalformedInput as exc:
+        raise MalformedInput(str(exc).replace(": memory is ", f": {MEMORY} is ", 1)) from exc
+    return limits.quantity(MEMORY)

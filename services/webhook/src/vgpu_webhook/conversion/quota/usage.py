@@ -1,0 +1,64 @@
+"""Reads the legacy ResourceQuotas of a namespace and the pods that they count, from the API server and never from a cache."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import aclosing
+from dataclasses import dataclass
+
+from vgpu_kube.connection import KubeApi
+from vgpu_kube.documents import JsonObject
+from vgpu_kube.requests.asked import Kind
+from vgpu_webhook.admission import Document
+from vgpu_webhook.cluster.view import ClusterView
+from vgpu_webhook.conversion.policy.placement import read_placement
+from vgpu_webhook.conversion.policy.settings import Settings
+from vgpu_webhook.conversion.quota.policy.charges import Accounting, Charges
+from vgpu_webhook.conversion.quota.policy.retries import controller_of
+from vgpu_webhook.conversion.quota.policy.scopes import is_active
+
+NOT_TERMINATED = "status.phase!=Succeeded,status.phase!=Failed"
+"""A field selector for pods. A namespace can have thousands of completed ones."""
+
+_MOST_SELECTOR_CHARACTERS = 1024  # compiling an expression blocks all other reviews
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CountedPod:
+    uid: str
+    name: str
+    charges: Charges
+    controller: str = ""
+
+
+class QuotaUsage:
+    """The methods raise ApiAway or ApiRefused if the objects cannot be listed."""
+
+    def __init__(self, api: KubeApi, cluster: ClusterView, settings: Settings, *, unit_mib: int) -> None:
+        self._api = api
+        self._hardware = cluster.hardware
+        self.accounting = Accounting(settings=settings, unit_mib=unit_mib, gpu_bytes=self._gpu_bytes)
+
+    async def quotas(self, namespace: str) -> list[Document]:
+        """The quotas that limit a legacy resource name."""
+        async with aclosing(self._api.pages(f"/api/v1/namespaces/{namespace}/resourcequotas")) as pages:
+            return [quota async for page in pages for quota in page["items"] if self.accounting.hard([quota])]
+
+    async def pods(self, namespace: str, quotas: Sequence[Document], now_s: float) -> list[CountedPod]:
+        """The active pods. Unconverted pods count too, because they share the quota during a migration."""
+        path = f"/api/v1/namespaces/{namespace}/pods"
+        async with aclosing(self._api.pages(path, query={"fieldSelector": NOT_TERMINATED})) as pages:
+            return [self.counted(pod, quotas) async for page in pages for pod in page["items"] if is_active(pod, now_s)]
+
+    def counted(self, pod: Document, quotas: Sequence[Document]) -> CountedPod:
+        metadata, charges = pod["metadata"], self.accounting.charges(pod, quotas)
+        return CountedPod(uid=metadata["uid"], name=metadata["name"], charges=charges, controller=controller_of(pod))
+
+    def _gpu_bytes(self, pod: Document) -> int:
+        """The largest device that the pod's annotations allow, on its node if it has one."""
+        placement = read_placement(JsonObject(doc=pod["metadata"]), self.accounting.settings.domain)
+        selectors = [one for one in placement.selectors if len(one) <= _MOST_SELECTOR_CHARACTERS]
+        kind = Kind.MIG if placement.is_mig else Kind.SHARE
+        devices = self._hardware.devices_of(pod["spec"].get("nodeName", "")) or self._hardware.devices
+        allowed = [one for one in devices if one.kind is kind and one.may_match(selectors)]
+        return max((one.memory_bytes for one in allowed or devices), default=0)

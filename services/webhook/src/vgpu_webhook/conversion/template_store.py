@@ -1,0 +1,101 @@
+"""The templates that pods were given: made when the first pod needs one, and deleted when no pod does."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Mapping
+from contextlib import aclosing, suppress
+from datetime import date, timedelta
+
+import structlog
+
+from vgpu_kube.connection import KubeApi
+from vgpu_kube.errors import ApiAway, ApiConflict, ApiNotFound, ApiRefused
+from vgpu_kube.pods import short_form
+from vgpu_webhook.admission import Document
+from vgpu_webhook.cluster.kept import DAY_LABEL
+from vgpu_webhook.cluster.watched import Watched
+from vgpu_webhook.conversion.policy.pod_edits import MARK
+
+_log = structlog.get_logger()
+
+_PAUSE_S = 3600.0
+# The selectors find the usual users of a template cheaply. All pods are listed only for what remains.
+_POD_QUERIES: tuple[Mapping[str, str], ...] = ({"labelSelector": MARK}, {"labelSelector": short_form.MARK}, {})
+
+
+class TemplateStore:
+    """`known` are the templates of the cluster as they were a moment ago. Several processes may do the same at once."""
+
+    def __init__(self, api: KubeApi, known: Watched[Document]) -> None:
+        self._api = api
+        self._known = known
+
+    async def ensure(self, template: Document, *, is_dry_run: bool) -> None:
+        """Makes the template if it is not there. In a dry run the API server only says whether it would take it.
+
+        Raises:
+            ApiAway: the API server does not answer.
+            ApiRefused: the API server does not take the template, for example because a policy forbids its claims.
+        """
+        namespace, name = template["metadata"]["namespace"], template["metadata"]["name"]
+        if self._known.get(namespace, name) is not None:
+            return
+        with suppress(ApiConflict):  # another pod like this one came at the same time
+            await self._api.request("POST", _path(namespace), query={"dryRun": "All"} if is_dry_run else None, body=template)
+
+    async def serve(self) -> None:
+        """Deletes what no pod needs any more, until cancelled."""
+        await self._known.wait_listed()
+        while True:
+            for namespace, uids in self._outdated(self._api.now().date()).items():
+                try:
+                    await self._delete_unused(namespace, uids)
+                except (ApiAway, ApiRefused) as exc:
+                    _log.warning("old templates cannot be deleted", namespace=namespace, reason=str(exc))
+            await asyncio.sleep(_PAUSE_S)
+
+    def _outdated(self, today: date) -> Mapping[str, Mapping[str, str]]:
+        """The UIDs of the generated templates that no new pod is given, by namespace and name.
+
+        A user's copy keeps the label, so the name must be a generated one too.
+        """
+        found: dict[str, dict[str, str]] = defaultdict(dict)
+        for template in self._known:
+            metadata = template["metadata"]
+            if short_form.is_generated_name(metadata["name"]) and _is_of_another_day(metadata.get("labels", {}), today):
+                found[metadata["namespace"]][metadata["name"]] = metadata["uid"]
+        return found
+
+    async def _delete_unused(self, namespace: str, uids: Mapping[str, str]) -> None:
+        """Deletes those that no pod references. A pod may wait for its claim for days, for example because of a quota."""
+        unused = set(uids)
+        for query in _POD_QUERIES:
+            if unused:
+                unused -= await self._used(namespace, query)
+        for name in sorted(unused):
+            options = {"apiVersion": "v1", "kind": "DeleteOptions", "preconditions": {"uid": uids[name]}}
+            with suppress(ApiNotFound, ApiConflict):  # another replica was first, and the name may be in use again
+                await self._api.request("DELETE", f"{_path(namespace)}/{name}", body=options)
+                _log.info("unused template deleted", namespace=namespace, resource=f"resourceclaimtemplates/{name}")
+
+    async def _used(self, namespace: str, selector: Mapping[str, str]) -> set[str]:
+        used: set[str] = set()
+        async with aclosing(self._api.pages(f"/api/v1/namespaces/{namespace}/pods", query=selector)) as pages:
+            async for page in pages:
+                for pod in page["items"]:
+                    used |= {claim.get("resourceClaimTemplateName", "") for claim in pod["spec"].get("resourceClaims", ())}
+        return used
+
+
+def _is_of_another_day(labels: Mapping[str, str], today: date) -> bool:
+    """A pod may have got yesterday's template just before midnight. One from beyond tomorrow comes from a wrong clock."""
+    try:
+        return abs(date.fromisoformat(labels.get(DAY_LABEL, "")) - today) > timedelta(days=1)
+    except ValueError:
+        return False
+
+
+def _path(namespace: str) -> str:
+    return f"/apis/resource.k8s.io/v1/namespaces/{namespace}/resourceclaimtemplates"

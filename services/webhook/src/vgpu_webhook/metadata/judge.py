@@ -1,0 +1,93 @@
+"""Warns about our annotations and labels if they are misspelt or have no effect. It never rejects an object."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from itertools import chain, islice
+
+from vgpu_kube.compute_policy import POLICY_ANNOTATION, read_policy
+from vgpu_kube.documents import MOST_FINDINGS, JsonObject
+from vgpu_kube.pods import short_form
+from vgpu_kube.requests.asked import Kind
+from vgpu_webhook.admission import Answer, Document, Review
+from vgpu_webhook.cluster.view import ClusterView
+from vgpu_webhook.conversion.policy.pod_edits import MARK
+from vgpu_webhook.conversion.policy.settings import DEFAULT_DOMAIN
+from vgpu_webhook.metadata.keys import Holder, explain_keys
+from vgpu_webhook.packing.policy.choice import Choice, NodePolicy, TopologyPolicy, choose_node_policy, choose_topology_policy
+
+_MOST_KEYS = 256  # an object has room for thousands, and each is compared with our keys
+
+
+class MetadataJudge:
+    """`legacy_resources` are the resource names that components/old-names converts."""
+
+    def __init__(self, cluster: ClusterView, *, legacy_resources: Collection[str], has_packing: Callable[[], bool]) -> None:
+        self._cluster = cluster
+        self._legacy_resources = {*legacy_resources, *short_form.NAMES.all}
+        self._has_packing = has_packing
+
+    async def __call__(self, review: Review) -> Answer:
+        *outer, inner = _layers(review)
+        of_inner = self._of_claim(inner) if review.resource.startswith("resourceclaim") else self._of_pod(inner)
+        of_outer = (explain_keys(_keys(one, beside=inner), Holder.OTHER) for one in outer)
+        warnings = dict.fromkeys(chain(of_inner, *of_outer, _of_late_change(review)))
+        return Answer(warnings=tuple(islice(warnings, MOST_FINDINGS)))
+
+    def _of_claim(self, claim: Document) -> Iterator[str]:
+        metadata = _keys(claim)
+        yield from explain_keys(metadata, Holder.CLAIM)
+        yield from read_policy(JsonObject(doc=metadata))[1]
+        yield from self._of_placement(choose_topology_policy(claim, {}, TopologyPolicy.NONE))
+        if key := next((key for key in metadata["annotations"] if key.endswith(POLICY_ANNOTATION)), None):
+            kinds = {asked.kind for asked in chain(*self._cluster.read_requests(claim.get("spec") or {}))}
+            if kinds.isdisjoint((Kind.SHARE, Kind.UNKNOWN)):
+                yield f"annotation {key} has no effect, because the claim requests no share; remove it"
+
+    def _of_pod(self, pod: Document) -> Iterator[str]:
+        metadata, spec = _keys(pod), pod.get("spec") or {}
+        containers = (*(spec.get("containers") or ()), *(spec.get("initContainers") or ()))
+        limits = (name for one in containers for name in (one.get("resources") or {}).get("limits") or ())
+        resources = self._legacy_resources.intersection(limits)
+        is_short_form = short_form.MARK in metadata["labels"] or bool(resources & short_form.NAMES.all)
+        is_converted = is_short_form or MARK in metadata["labels"] or bool(resources)
+        yield from explain_keys(metadata, Holder.LEGACY_POD if is_converted else Holder.POD)
+        if is_short_form:
+            yield from read_policy(JsonObject(doc=metadata))[1]
+        # Without the legacy annotations, for which components/old-names has its own warnings.
+        ours = {kind: {k: v for k, v in keys.items() if "scheduler-policy" not in k} for kind, keys in metadata.items()}
+        yield from self._of_placement(choose_node_policy({"metadata": ours}, {}, NodePolicy.NONE, legacy_domain=DEFAULT_DOMAIN))
+
+    def _of_placement(self, choice: Choice[NodePolicy] | Choice[TopologyPolicy]) -> Iterator[str]:
+        yield from choice.warnings  # components/packing may return the same text, and the API server removes duplicates
+        if choice.policy not in (NodePolicy.NONE, TopologyPolicy.NONE) and not self._has_packing():
+            yield f"{choice.own_source} has no effect; remove it, or add components/packing (Helm: components.packing=true)"
+
+
+def _layers(review: Review) -> list[Document]:
+    """The object and the templates in it. The last one is, or becomes, a claim or a pod."""
+    found, spec = [review.object], review.object.get("spec") or {}
+    if review.resource == "resourceclaimtemplates":
+        return [*found, spec]
+    for field in ("jobTemplate", "template"):
+        if field in spec:
+            found.append(spec[field])
+            spec = spec[field].get("spec") or {}
+    return found
+
+
+def _keys(document: Document, *, beside: Document | None = None) -> Document:
+    """The annotations and labels, without those that `beside` has too."""
+    own, other = document.get("metadata") or {}, (beside or {}).get("metadata") or {}
+    return {
+        kind: {k: v for k, v in islice((own.get(kind) or {}).items(), _MOST_KEYS) if (other.get(kind) or {}).get(k) != v}
+        for kind in ("annotations", "labels")
+    }
+
+
+def _of_late_change(review: Review) -> Iterator[str]:
+    if review.resource != "resourceclaims" or not (review.old_object.get("status") or {}).get("allocation"):
+        return
+    old, new = (read_policy(JsonObject(doc=one).inner("metadata"))[0] for one in (review.old_object, review.object))
+    if old is not new:
+        yield f"the claim is already allocated, so its containers keep the compute policy {old}; delete its pods to apply {new}"

@@ -1,0 +1,87 @@
+"""Which keys of annotations and labels are ours, where each is read, and which key a misspelt one means. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from difflib import SequenceMatcher
+from enum import Enum, auto
+
+from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL
+from vgpu_kube.compute_policy import POLICY_ANNOTATION
+from vgpu_kube.pods import short_form
+from vgpu_state import driver
+from vgpu_webhook.admission import Document
+from vgpu_webhook.conversion.policy.pod_edits import MARK
+from vgpu_webhook.conversion.policy.settings import DEFAULT_DOMAIN
+from vgpu_webhook.packing.policy.choice import NODE_POLICY, TOPOLOGY_POLICY
+from vgpu_webhook.packing.policy.steering import LABEL
+from vgpu_webhook.pods.judge import TRUSTED
+
+COMPUTE_POLICY = f"{DEFAULT_DOMAIN}{POLICY_ANNOTATION}"
+
+_POLICIES = {
+    COMPUTE_POLICY: "an annotation of the ResourceClaim, or under spec.metadata of its template",
+    TOPOLOGY_POLICY: "an annotation of the ResourceClaim, or under spec.metadata of its template",
+    NODE_POLICY: "an annotation of the pod, or of a workload's pod template",
+}
+_PLACES = {
+    **_POLICIES,
+    **dict.fromkeys((TRUSTED, MEMORY_LABEL, CORES_LABEL, f"{driver.NAME}/webhook"), "a label of the namespace"),
+    **dict.fromkeys((f"{driver.NAME}/vgpu", f"{driver.NAME}/dra-plugin.config"), "a label of the node"),
+    **dict.fromkeys(sorted(short_form.NAMES.all), "a resource in resources.limits of a container"),
+}
+_WRITTEN_BY_US = (MARK, short_form.MARK, LABEL)  # prefixes
+_SIMILAR = 0.8
+_NEARLY_EQUAL = 0.9
+
+
+class Holder(Enum):
+    """What has the metadata. A converted pod (`LEGACY_POD`) passes its compute policy on to its claims."""
+
+    CLAIM = auto()
+    POD = auto()
+    LEGACY_POD = auto()
+    OTHER = auto()
+
+
+def explain_keys(metadata: Document, holder: Holder) -> Iterator[str]:
+    """A warning for each key that is ours or nearly ours, and that nothing reads here."""
+    for kind in ("annotation", "label"):
+        for key in metadata.get(f"{kind}s") or ():
+            known = COMPUTE_POLICY if key.endswith(POLICY_ANNOTATION) else key
+            if known in _PLACES:
+                if not _is_read(known, kind, holder):
+                    yield f"{kind} {key} has no effect here; set it as {_PLACES[known]}"
+            elif advice := _advice_for_unknown(key):
+                yield f"{kind} {key} is unknown and is ignored; {advice}"
+
+
+def _is_read(key: str, kind: str, holder: Holder) -> bool:
+    if key == COMPUTE_POLICY:
+        return kind == "annotation" and holder in (Holder.CLAIM, Holder.LEGACY_POD)
+    if key == NODE_POLICY:
+        return holder in (Holder.POD, Holder.LEGACY_POD)
+    return key == TOPOLOGY_POLICY and holder is Holder.CLAIM
+
+
+def _advice_for_unknown(key: str) -> str | None:
+    """None for a key of someone else. The less its prefix resembles ours, the closer its name must be."""
+    if key.startswith(_WRITTEN_BY_US):
+        return None
+    prefix, _, name = key.rpartition("/")
+    if prefix == driver.NAME:
+        candidates, cutoff = list(_PLACES), _SIMILAR
+    elif prefix == DEFAULT_DOMAIN or _similarity(prefix, driver.NAME) >= _SIMILAR:
+        candidates, cutoff = list(_POLICIES), _SIMILAR
+    else:
+        candidates, cutoff = [COMPUTE_POLICY], _NEARLY_EQUAL
+    similarity, meant = max((_similarity(name, one.rpartition("/")[2]), one) for one in candidates)
+    if similarity >= cutoff:
+        return f"did you mean {meant}?"
+    return f"expected one of {', '.join(_POLICIES)}" if prefix == driver.NAME else None
+
+
+def _similarity(a: str, b: str) -> float:
+    a, b = (re.sub("[-_.]", "", one.lower()) for one in (a, b))
+    return SequenceMatcher(None, a, b).ratio()

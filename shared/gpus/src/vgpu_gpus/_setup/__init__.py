@@ -1,1 +1,0 @@
-"""What gpu-setup does with NVML, and the status file through which services without privileges see MIG GPUs."""

@@ -1,1 +1,0 @@
-"""Which proxy a client uses for the API server."""

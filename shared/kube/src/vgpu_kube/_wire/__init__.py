@@ -1,1 +1,0 @@
-"""The encodings of the API server: JSON and protobuf."""

@@ -1,0 +1,73 @@
+"""Turns the body of an API server's response into a document or an error."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from vgpu_kube import protobuf
+from vgpu_kube.documents import Document
+from vgpu_kube.errors import ApiAway, ApiConflict, ApiExpired, ApiNotFound, ApiRefused
+from vgpu_kube.retry_after import TOO_MANY_REQUESTS
+
+_STATUS_MESSAGE = 3  # the field's number in meta/v1 Status
+_MOST_LEVELS = 100
+_STRING_OR_BRACKET = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|[\[{\]}]')
+_REACTIONS: Mapping[int, type[ApiRefused]] = {404: ApiNotFound, 409: ApiConflict, 410: ApiExpired}
+
+
+def response_error(status: int, body: bytes, *, what: str) -> ApiAway | ApiRefused:
+    message = _message(body)
+    if status >= 500 or status == TOO_MANY_REQUESTS:
+        return ApiAway(f"API server failed to serve {what}: {status} {message}")
+    return _REACTIONS.get(status, ApiRefused)(what, status=status, reason=message)
+
+
+def decode_document(body: bytes, *, what: str) -> Document:
+    """A gateway's error page may be in any encoding, and so may be what the author of a claim wrote."""
+    try:
+        document = _parsed(body.decode(errors="replace"))
+    except json.JSONDecodeError as exc:
+        raise ApiAway(f"the response to {what} is not valid JSON: it did not come from an API server") from exc
+    except ValueError as exc:  # a number of thousands of digits, which an API server does not store
+        raise ApiAway(f"cannot parse the response to {what}: {exc}") from exc
+    if not isinstance(document, dict):
+        raise ApiAway(f"the response to {what} is not a JSON object: it did not come from an API server")
+    decoded: Document = document
+    return decoded
+
+
+def _message(body: bytes) -> str:
+    """The message of a Status object, or the beginning of any other body."""
+    text = body.decode(errors="replace")
+    try:
+        if body.startswith(protobuf.MAGIC):
+            return protobuf.value(protobuf.unwrap(body), _STATUS_MESSAGE).decode(errors="replace")
+        return str(json.loads(text)["message"])
+    except (ValueError, KeyError, TypeError, RecursionError):
+        return text[:200].strip()
+
+
+def _parsed(text: str) -> Any:
+    """The value. A claim may hold lists that are nested thousands of times, which Python cannot read: they become null."""
+    try:
+        return json.loads(text)
+    except RecursionError:
+        return json.loads(_without_depths(text))
+
+
+def _without_depths(text: str) -> str:
+    """The same JSON, with null for whatever is nested deeper than any field that Kubernetes has."""
+    kept, level, begin = list[str](), 0, 0
+    for found in _STRING_OR_BRACKET.finditer(text):
+        if found[0] in "[{":
+            level += 1
+            if level == _MOST_LEVELS:
+                kept += text[begin : found.start()], "null"
+        elif found[0] in "]}":
+            if level == _MOST_LEVELS:
+                begin = found.end()
+            level -= 1
+    return "".join((*kept, text[begin:]))

@@ -1,0 +1,90 @@
+"""Keeps the released paths of moved modules working, for `import` and for `python -m`.
+
+An old path yields the same module object as the new one, so assigning to a constant through it still reaches the code.
+"""
+
+from __future__ import annotations
+
+import importlib.util
+import sys
+from importlib.machinery import ModuleSpec
+from types import CodeType, ModuleType
+from typing import Any
+
+_KUBECTL_LAYERS = {
+    "features": "bundle deprecated doctor installation node resize selftest ui why",
+    "model": "amounts cluster devices documents pod_parts services summary use",
+    "output": "arguments tables terminal",
+    "transport": "api errors",
+}
+_MPS_POD = "__main__ app control_daemon shared_memory supervisor"
+
+MOVES = {
+    **{f"vgpu_device.mps.{name}": f"vgpu_mps.{name}" for name in _MPS_POD.split()},
+    "vgpu_device.mps.control_program": "vgpu_gpus.mps.control_program",
+    "vgpu_device.mps.paths": "vgpu_gpus.mps.paths",
+    "vgpu_dra._gpu_setup": "vgpu_gpu_setup",
+    "vgpu_dra.control_plane": "vgpu_dra.wiring.control_plane",
+    "vgpu_dra.node_state": "vgpu_dra.wiring.node_state",
+    "vgpu_dra.selftest": "vgpu_selftest",
+    "vgpu_dra.startup": "vgpu_dra.wiring.startup",
+    "vgpu_kube.throttling": "vgpu_kube",
+    **{
+        f"vgpu_kubectl.{name}": f"vgpu_kubectl.{layer}.{name}"
+        for layer, names in _KUBECTL_LAYERS.items()
+        for name in names.split()
+    },
+    "vgpu_kubectl.commands.answer": "vgpu_kubectl.output.terminal.answer",
+    # By the new path of their package, which `from package import module` asks for.
+    "vgpu_kubectl.model.devices.mig": "vgpu_kubectl.model.objects.mig",
+    "vgpu_kubectl.model.devices.plugin_resources": "vgpu_kubectl.model.objects.plugin_resources",
+    "vgpu_kubectl.features.installation.location": "vgpu_kubectl.model.installed.location",
+    "vgpu_kubectl.features.installation.workloads": "vgpu_kubectl.model.installed.workloads",
+    "vgpu_kubectl.features.why.requests": "vgpu_kubectl.model.requests",
+    "vgpu_kubectl.features.why.told": "vgpu_kubectl.model.events",
+    "vgpu_webhook.old_names": "vgpu_webhook.conversion",
+}
+"""Today's path by the released one. A package takes its modules along, unless they have an entry of their own."""
+
+
+def install() -> None:
+    """Makes the old paths importable. The `__init__` of each package that has some calls this. Idempotent."""
+    if _FINDER not in sys.meta_path:
+        # First, because Python's own finder would load a second copy of a module below a moved package.
+        sys.meta_path.insert(0, _FINDER)
+
+
+def _new_path(name: str) -> str | None:
+    old = name
+    while old and old not in MOVES:
+        old = old.rpartition(".")[0]
+    return MOVES[old] + name.removeprefix(old) if old else None
+
+
+class _Finder:
+    def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        new = _new_path(name)
+        found = importlib.util.find_spec(new) if new else None
+        if found is None:
+            return None
+        loader: Any = _Loader(found.name)  # importlib.abc would slow the start of every program
+        return ModuleSpec(name, loader, origin=found.origin, is_package=found.submodule_search_locations is not None)
+
+
+class _Loader:
+    def __init__(self, new: str) -> None:
+        self._new = new
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, module: ModuleType) -> None:
+        """Python returns whatever `sys.modules` has afterwards."""
+        sys.modules[module.__name__] = importlib.import_module(self._new)
+
+    def get_code(self, name: str) -> CodeType:
+        """What `python -m` runs."""
+        return compile(f"import runpy; runpy.run_module({self._new!r}, run_name='__main__', alter_sys=True)", name, "exec")
+
+
+_FINDER = _Finder()

@@ -1,0 +1,245 @@
+"""Converted pods that another webhook or one of Kubernetes' admission plugins has changed."""
+
+from __future__ import annotations
+
+import json
+from copy import deepcopy
+from functools import partial
+
+import pytest
+
+from vgpu_testkit.messages import Mentions
+from vgpu_testkit.webhook.legacy import patched
+from vgpu_testkit.webhook.objects import creation, metadata, update
+from vgpu_webhook.admission import Answer
+from vgpu_webhook.conversion.judge import OldNames, ShortForm
+
+MEMORY, COUNT, GPUMEM, GPU = "manager.nvidia.com/memory", "manager.nvidia.com/count", "nvidia.com/gpumem", "nvidia.com/gpu"
+
+
+class Admission:
+    """One of the two conversions, with the resource names that it converts."""
+
+    def __init__(self, bench, mark):
+        self.bench, self.mark = bench, f"manager.nvidia.com/{mark}"
+        is_short = mark == "short-form"
+        self.judge = ShortForm(bench.api, bench.view, None) if is_short else OldNames(bench.api, bench.view, unit_mib=1)
+        self.memory, self.count, self._unit = (MEMORY, COUNT, "Mi") if is_short else (GPUMEM, GPU, "")
+
+    def mib(self, amount):
+        return {self.memory: f"{amount}{self._unit}"}
+
+    async def answer(self, document):
+        return await self.judge.judge(creation("pods", document))
+
+    async def mutated(self, document):
+        answer = await self.answer(document)
+        assert answer.refusals == ()
+        return patched(document, answer.patch)
+
+    async def errors(self, document):
+        async def quota(_):
+            return Answer(warnings=("the quota was checked",))
+
+        answer = await self.judge.validate_final(quota, creation("pods", document))
+        assert bool(answer.refusals) != bool(answer.warnings)
+        return answer.refusals
+
+    def limit_range(self, defaults):
+        rules = [{"type": "Container", "default": defaults}]
+        self.bench.server.put("limitranges", {"metadata": metadata("gpus"), "spec": {"limits": rules}})
+        return partial(with_defaults, defaults)
+
+    def shares(self, document):
+        """The memory of each container's generated claims."""
+        memory = {}
+        for entry in document["spec"].get("resourceClaims", ()):
+            if name := entry.get("resourceClaimTemplateName"):
+                (request,) = self.bench.server.get("resourceclaimtemplates", name, "lab")["spec"]["spec"]["devices"]["requests"]
+                memory[entry["name"]] = request["exactly"]["capacity"]["requests"]["memory"]
+        used = {one["name"]: [claim["name"] for claim in one["resources"].get("claims", ())] for one in containers(document)}
+        assert memory.keys() <= {entry for entries in used.values() for entry in entries}
+        return {name: [memory.get(entry, entry) for entry in entries] for name, entries in used.items()}
+
+
+@pytest.fixture(params=["short-form", "old-names"])
+async def admission(request, bench):
+    bench.server.put("namespaces", {"metadata": {"name": "lab"}})
+    await bench.start_view()
+    return Admission(bench, request.param)
+
+
+def box(name, limits):
+    return {"name": name, "resources": {"limits": dict(limits), "requests": dict(limits)}}
+
+
+def pod(*boxes, **spec):
+    """A new pod whose client has sent no annotations."""
+    fields = {"labels": {}, "annotations": {}, "managedFields": [{"fieldsV1": {"f:spec": {}}}]}
+    return {"metadata": metadata("app") | fields, "spec": {"schedulerName": "default-scheduler", "containers": [*boxes], **spec}}
+
+
+def containers(document):
+    return [*document["spec"].get("initContainers", ()), *document["spec"]["containers"]]
+
+
+def with_annotation(document, key, value):
+    changed = deepcopy(document)
+    changed["metadata"]["annotations"][key] = value
+    changed["metadata"]["managedFields"] = [{"fieldsV1": {"f:metadata": {"f:annotations": {f"f:{key}": {}}}}}]
+    return changed
+
+
+def with_defaults(defaults, document):
+    changed = deepcopy(document)
+    for one in containers(changed):
+        for kind in ("limits", "requests"):
+            one["resources"][kind] = defaults | one["resources"].get(kind, {})
+    return changed
+
+
+def without_references(document):
+    changed = deepcopy(document)
+    for one in containers(changed):
+        one["resources"].pop("claims", None)
+    return changed
+
+
+def without_entries(document):
+    return {**document, "spec": {key: value for key, value in document["spec"].items() if key != "resourceClaims"}}
+
+
+def without_both(document):
+    return without_entries(without_references(document))
+
+
+@pytest.mark.parametrize("drop", [without_references, without_entries, without_both])
+async def test_dropped_claims_are_restored_at_reinvocation_or_rejected(admission, drop):
+    off = box("off", admission.mib(512) | {admission.count: "0"})
+    first = await admission.mutated(pod(box("main", admission.mib(768)), off, initContainers=[box("fetch", admission.mib(512))]))
+
+    second = await admission.mutated(drop(first))
+
+    assert admission.shares(second) == {"fetch": ["768Mi"], "main": ["768Mi"], "off": []}
+    assert (second, await admission.errors(second)) == (first, ())
+    assert await admission.errors(drop(first)) == (
+        Mentions("container fetch", "another mutating webhook"),
+        Mentions("container main", "another mutating webhook"),
+    )
+
+
+async def test_own_claim_is_not_taken_for_the_share(admission):
+    main = box("main", admission.mib(768))
+    main["resources"]["claims"] = [{"name": "nic"}]
+    changed = await admission.mutated(pod(main, resourceClaims=[{"name": "nic", "resourceClaimName": "nic"}]))
+    changed["spec"]["containers"][0]["resources"]["claims"] = [{"name": "nic"}]
+
+    assert await admission.errors(changed) == (Mentions("container main"),)
+    assert admission.shares(await admission.mutated(changed)) == {"main": ["nic", "768Mi"]}
+
+
+async def test_dropped_label_is_restored(admission):
+    first = await admission.mutated(pod(box("main", admission.mib(768))))
+
+    assert await admission.mutated({**first, "metadata": first["metadata"] | {"labels": {}}}) == first
+
+
+async def test_renamed_container_is_admitted_only_with_its_claim(admission):
+    renamed = await admission.mutated(pod(box("main", admission.mib(768))))
+    renamed["spec"]["containers"][0]["name"] = "app"
+    error = (Mentions("container main", "renamed or removed"),)
+
+    assert (await admission.mutated(renamed), await admission.errors(renamed)) == (renamed, ())
+    for dropped in (without_references(renamed), without_both(renamed)):
+        assert ((await admission.answer(dropped)).refusals, await admission.errors(dropped)) == (error, error)
+
+
+async def test_node_name_that_is_set_last_is_rejected(admission):
+    changed = await admission.mutated(pod(box("main", admission.mib(768))))
+    changed["spec"]["nodeName"] = "node-a"
+
+    assert await admission.errors(changed) == (Mentions("nodeName node-a", "another mutating webhook"),)
+
+
+@pytest.mark.parametrize("name", ["main", "renamed"])
+async def test_limits_of_a_copy_replace_its_annotation(admission, name):
+    copy = with_annotation(pod(box(name, admission.mib(512))), admission.mark, json.dumps({"main": admission.mib(768)}))
+
+    result = await admission.mutated(copy)
+
+    assert (admission.shares(result), await admission.errors(result)) == ({name: ["512Mi"]}, ())
+
+
+async def test_copy_with_only_the_annotation_gets_the_share_and_a_warning(admission):
+    copy = with_annotation(pod(box("main", {})), admission.mark, json.dumps({"main": admission.mib(768) | {"cpu": "64"}}))
+
+    answer = await admission.answer(copy)
+
+    result = patched(copy, answer.patch)
+    assert (admission.shares(result), result["spec"]["containers"][0]["resources"]["limits"]) == ({"main": ["768Mi"]}, {})
+    assert answer.warnings[0] == Mentions("container main gets the share", "remove the annotation")
+
+
+@pytest.mark.parametrize("amount", [[], {}, None, "much", True, 1.5])
+async def test_invalid_amount_in_the_annotation_gives_no_share(admission, amount):
+    copy = with_annotation(pod(box("main", {})), admission.mark, json.dumps({"main": {admission.memory: amount}}))
+
+    answer = await admission.answer(copy)
+
+    assert admission.bench.server.names("resourceclaimtemplates") == []
+    assert patched(copy, answer.patch)["spec"]["containers"][0]["resources"]["limits"] == {}
+
+
+@pytest.mark.parametrize("is_copy", [False, True])
+async def test_default_replaces_neither_a_dropped_share_nor_an_opt_out(admission, is_copy):
+    limit_ranger = admission.limit_range(admission.mib(300) | {admission.count: "1"})
+    document = pod(box("main", admission.mib(768)), box("off", {admission.count: "0"}), box("default", {}))
+    first = await admission.mutated(limit_ranger(with_annotation(document, admission.mark, "{}") if is_copy else document))
+
+    results = [await admission.mutated(limit_ranger(one)) for one in (first, without_both(first))]
+
+    assert [admission.shares(one) for one in results] == [{"main": ["768Mi"], "off": [], "default": ["300Mi"]}] * 2
+    assert results == [first, first]
+
+
+async def test_copy_without_metadata_is_rescheduled_and_gets_no_second_share(admission):
+    copy = await admission.mutated(pod(box("main", admission.mib(768))))
+    copy = {**pod(), "spec": copy["spec"] | {"nodeName": "node-a"}}
+
+    for document in (copy, admission.limit_range(admission.mib(300))(copy)):
+        answer = await admission.answer(document)
+
+        result = patched(document, answer.patch)
+        assert ("nodeName" in result["spec"], admission.shares(result)) == (False, {"main": ["768Mi"]})
+        assert answer.warnings[0] == Mentions("nodeName node-a becomes a node affinity")
+
+
+async def test_resize_ignores_only_the_defaults(admission):
+    stored = await admission.mutated(pod(box("main", admission.mib(768)), box("proxy", {})))
+    resized = admission.limit_range(admission.mib(300))(stored)
+    other = with_defaults(admission.mib(400), stored)
+
+    answers = [await admission.judge.judge(update("pods/resize", stored, one)) for one in (resized, other)]
+
+    assert (patched(resized, answers[0].patch), answers[0].warnings) == (stored, ())
+    assert answers[1].patch == ()
+
+
+async def test_resize_is_retried_if_the_defaults_are_unknown(admission):
+    stored = await admission.mutated(pod(box("main", admission.mib(768))))
+    admission.bench.server.failures["list limitranges"] = 403
+
+    answer = await admission.judge.judge(update("pods/resize", stored, stored))
+
+    assert answer.refusals == (Mentions("cannot read the LimitRanges of namespace lab"),)
+
+
+async def test_update_keeps_what_admission_plugins_left_in_the_stored_pod(admission):
+    manifest = pod(box("main", admission.mib(768)), nodeSelector={"gpu": "on"})
+    stored = with_defaults({admission.memory: "0"}, await admission.mutated(manifest))
+    stored["spec"] |= {"nodeSelector": {"gpu": "on"}, "tolerations": [{"key": admission.memory, "operator": "Exists"}]}
+
+    for document in (manifest, stored):
+        answer = await admission.judge.judge(update("pods", stored, document))
+
+        assert (answer.refusals, patched(document, answer.patch)) == ((), stored)

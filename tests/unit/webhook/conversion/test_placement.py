@@ -1,0 +1,28 @@
+"""The values of legacy annotations that constrain the choice of GPUs."""
+
+from __future__ import annotations
+
+import pytest
+
+from vgpu_kube.documents import JsonObject
+from vgpu_webhook.conversion.policy.placement import Placement, read_placement
+
+
+def placement(name: str, value: str) -> Placement:
+    return read_placement(JsonObject(doc={"annotations": {f"nvidia.com/{name}": value}}))
+
+
+@pytest.mark.parametrize("value", ["True", "t", "1"])
+def test_numa_binding_accepts_each_spelling_of_true(value: str) -> None:
+    assert placement("numa-bind", value).same == "resource.kubernetes.io/numaNode"
+
+
+@pytest.mark.parametrize("value", ["link", "link-strict"])
+def test_link_topology_prefers_one_pcie_root(value: str) -> None:
+    assert placement("device-topology-mode", value).preferably_same == "resource.kubernetes.io/pcieRoot"
+
+
+def test_virtual_memory_policy_selects_oversubscribed_gpus() -> None:
+    assert placement("memory-scheduler-policy", "virtual").selectors == (
+        "device.attributes['manager.nvidia.com'].memoryRatio > 100",
+    )

@@ -1,1 +1,0 @@
-"""What several features need to know about pods and claims: their requests, Events and allocated GPUs. Pure."""

@@ -1,1 +1,0 @@
-"""Checks of the devices that a node publishes only on request."""

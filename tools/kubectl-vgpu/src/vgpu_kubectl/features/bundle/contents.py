@@ -1,0 +1,106 @@
+"""Collects the files of the archive: what the API server and our services say."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Any
+from urllib.parse import urlencode
+
+from vgpu_kubectl.features.bundle.cleaning import clean, clean_pod
+from vgpu_kubectl.features.installation.reading import on_node, read_controllers
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.installed.location import find_installation
+from vgpu_kubectl.model.installed.workloads import is_ours
+from vgpu_kubectl.model.objects import plugin_resources
+from vgpu_kubectl.model.services import http_endpoints, is_ready, pod_path
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import ApiFailed, Forbidden
+from vgpu_state import usage
+
+File = tuple[str, bytes]
+
+_OBJECTS = ("deviceclasses", "nodes", "resourceclaims", "resourceclaimtemplates", "resourceslices")
+_MOST_PODS = 20
+_LOG = {"tailLines": 5000, "limitBytes": 4_000_000, "timestamps": "true"}
+_PAGES = ("/readyz", "/metrics", usage.PATH)
+_TOGETHER_S = 20.0
+
+
+def collect(api: Api, node: str) -> Iterator[File]:
+    """Each file with its name. `node` chooses whose services are asked. Without it these are 20 pods, the unready ones first.
+
+    The texts may still have tokens.
+    """
+    yield "version.json", _encode(api.get("/version"))
+    for resource in _OBJECTS:
+        yield f"{resource}.json", _encode([clean(one) for one in api.list_everywhere(resource)])
+    yield "pods.json", _encode([clean_pod(pod) for pod in api.list_everywhere("pods") if _has_gpu(pod)])
+    told = api.list_everywhere("events", fieldSelector="reportingComponent=vgpu-dra-plugin")
+    yield "events.json", _encode([clean(event) for event in told])
+    try:
+        yield from _services(api, node)
+    except Forbidden as refusal:
+        yield "services/missing.txt", str(refusal).encode()
+    if api.hidden:
+        yield "missing.txt", f"The user lacks permission to list all {', '.join(sorted(api.hidden))}.".encode()
+
+
+def _services(api: Api, node: str) -> Iterator[File]:
+    """Our pods with their Events, logs, readiness, metrics and use."""
+    namespace = find_installation(api)
+    pods = list(filter(is_ours, api.list_all("pods", namespace=namespace, **on_node(node))))
+    # The namespace may be shared, such as kube-system. The prefix also matches our controllers and deleted pods.
+    ours = ("vgpu-", *(pod["metadata"]["name"] for pod in pods))
+    events = [
+        one for one in api.list_all("events", namespace=namespace) if one["involvedObject"].get("name", "").startswith(ours)
+    ]
+    yield "services/pods.json", _encode([clean(pod) for pod in pods])
+    yield "services/events.json", _encode([clean(event) for event in events])
+    chosen = pods if node else sorted(pods, key=is_ready)[:_MOST_PODS]
+    paths = {name: path for pod in chosen for name, path in _sources(pod)}
+    found = api.at_once(lambda name: _read(api, paths[name]), paths, within_s=_TOGETHER_S)
+    for name in paths:
+        if text := found.get(name, b"no answer in time"):
+            yield f"services/{name}", text
+    for resource in ("daemonsets", "deployments"):
+        if controllers := read_controllers(api, namespace, resource):
+            yield f"services/{resource}.json", _encode([clean(one) for one in controllers])
+
+
+def _sources(pod: Object) -> Iterator[tuple[str, str]]:
+    """The files about one pod of ours, with the paths from which they come."""
+    name, node = pod["metadata"]["name"], pod["spec"].get("nodeName", "no-node")
+    status = pod.get("status") or {}
+    statuses = [*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())]
+    restarts = {one["name"]: one.get("restartCount", 0) for one in statuses}
+    for container in [*(pod["spec"].get("initContainers") or ()), *pod["spec"]["containers"]]:
+        place = f"{node}/{name}/{container['name']}"
+        log = f"{pod_path(pod)}/log?{urlencode({'container': container['name'], **_LOG})}"
+        yield f"{place}/log.txt", log
+        if restarts.get(container["name"]):
+            yield f"{place}/log-before-restart.txt", f"{log}&previous=true"
+    for service, path in http_endpoints(pod):
+        for page in _PAGES:
+            yield f"{node}/{name}/{service}{page}.txt", path + page
+
+
+def _read(api: Api, path: str) -> bytes:
+    """The answer, also if it is a refusal. b"" for a page that the service does not have."""
+    try:
+        status, body = api.ask(path)
+    except ApiFailed as failure:
+        return str(failure).encode()
+    return b"" if status == 404 else body
+
+
+def _has_gpu(pod: Object) -> bool:
+    """Includes pods with legacy resource names that no webhook has converted."""
+    containers = [*(pod["spec"].get("initContainers") or ()), *pod["spec"]["containers"]]
+    limits = (name for one in containers for name in (one.get("resources") or {}).get("limits") or ())
+    has_claim = pod["spec"].get("resourceClaims") or plugin_resources.implicit_claim(pod)
+    return bool(has_claim) or any(name.startswith("nvidia.com/") for name in limits)
+
+
+def _encode(document: Any) -> bytes:
+    return json.dumps(document, indent=1).encode()

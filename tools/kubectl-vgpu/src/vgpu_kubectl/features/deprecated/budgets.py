@@ -1,0 +1,44 @@
+"""Deprecated: device sizes for budgets, estimated without ResourceSlices. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from vgpu_kube.budgets import Amount, Document
+from vgpu_kube.requests.asked import Asked, Kind, read_requests
+from vgpu_kubectl.features.deprecated.placement import by_node
+from vgpu_kubectl.model.cluster import WHOLE_PERCENT, Gpu
+from vgpu_kubectl.model.requests import Classes
+
+
+class EstimatedSizes:
+    """A `vgpu_kube.budgets.GpuSizes` that ignores selectors."""
+
+    def __init__(self, gpus: Sequence[Gpu], classes: Classes) -> None:
+        self._classes = classes
+        self._mig = _largest([gpu for gpu in gpus if gpu.mig_devices])
+        self._whole = _largest([gpu for gpu in gpus if not gpu.mig_devices])
+        self._held = {(gpu.node, holder.device): holder for gpu in gpus for holder in gpu.holders}
+
+    def read_requests(self, spec: Document) -> Iterable[Sequence[Asked]]:
+        return read_requests(spec, lambda one: self._classes.kinds.get(one.get("deviceClassName", ""), Kind.OTHER))
+
+    def largest(self, asked: Asked) -> tuple[Amount, int]:
+        return self._mig if asked.kind is Kind.MIG else self._whole
+
+    def size(self, pool: str, device: str) -> Amount | None:
+        """Called only for devices that a claim has as a whole, so their holder has all of them."""
+        holder = self._held.get((pool, device))
+        return None if holder is None else Amount(memory_bytes=holder.memory_bytes, cores_percent=holder.cores_percent)
+
+
+def _largest(gpus: Sequence[Gpu]) -> tuple[Amount, int]:
+    """The largest device of these GPUs, and how many a node has at most. A GPU without MIG devices is one device."""
+    memory = max((gpu.memory_bytes // _devices(gpu) for gpu in gpus), default=0)
+    cores = max((WHOLE_PERCENT // _devices(gpu) for gpu in gpus), default=0)
+    of_a_node = max((sum(map(_devices, some)) for some in by_node(gpus).values()), default=0)
+    return Amount(memory_bytes=memory, cores_percent=cores), of_a_node
+
+
+def _devices(gpu: Gpu) -> int:
+    return max(gpu.mig_devices, 1)

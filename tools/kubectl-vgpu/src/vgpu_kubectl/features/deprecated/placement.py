@@ -1,0 +1,92 @@
+"""Deprecated: whether requests fit on the GPUs of one node, by size alone. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from vgpu_kube.requests.asked import Asked, Kind
+from vgpu_kubectl.model.cluster import WHOLE_PERCENT, Gpu, Holder
+
+_MOST_STEPS = 5000  # then the requests count as fitting: the result is only used for a message
+
+
+def by_node(gpus: Iterable[Gpu]) -> dict[str, list[Gpu]]:
+    found: defaultdict[str, list[Gpu]] = defaultdict(list)
+    for gpu in gpus:
+        found[gpu.node].append(gpu)
+    return found
+
+
+def fits(asked: Asked, gpu: Gpu) -> bool:
+    """Whether the GPU has enough unallocated capacity."""
+    if asked.has_admin_access:
+        return True
+    if asked.kind is Kind.WHOLE:
+        return all(holder.has_admin_access for holder in gpu.holders)
+    memory = gpu.memory_bytes if asked.memory_bytes is None else asked.memory_bytes
+    cores = min(gpu.cores_percent, WHOLE_PERCENT) if asked.cores_percent is None else asked.cores_percent
+    return memory <= gpu.free_bytes and cores <= gpu.free_percent
+
+
+def room(asked: Asked, gpus: Sequence[Gpu]) -> int:
+    """How many such devices can be allocated on the GPUs of a node now."""
+    if asked.is_distinct or asked.kind is Kind.WHOLE:
+        return sum(fits(asked, gpu) for gpu in gpus)
+    return sum(_parts(asked, gpu) for gpu in gpus)
+
+
+def fit_together(requests: Sequence[Sequence[Asked]], gpus: Sequence[Gpu]) -> bool:
+    """Whether the GPUs of a node can serve all requests at once. Each request has its alternatives."""
+    return _Search(steps=0).place(requests, {gpu.number: gpu for gpu in gpus}, frozenset())
+
+
+def _parts(asked: Asked, gpu: Gpu) -> int:
+    memory = gpu.memory_bytes if asked.memory_bytes is None else asked.memory_bytes
+    cores = WHOLE_PERCENT if asked.cores_percent is None else asked.cores_percent
+    return int(min(gpu.free_bytes // max(memory, 1), gpu.free_percent // max(cores, 1)))
+
+
+@dataclass(slots=True)
+class _Search:
+    """Tries all ways, up to a number of steps."""
+
+    steps: int
+
+    def place(self, requests: Sequence[Sequence[Asked]], free: Mapping[int, Gpu], taken: frozenset[int]) -> bool:
+        """`free` has the GPUs with what is left of them. `taken` are those on which no other distinct part may be."""
+        if not requests:
+            return True
+        return any(self._place_parts([asked] * (asked.count or len(free)), requests[1:], free, taken) for asked in requests[0])
+
+    def _place_parts(
+        self, parts: Sequence[Asked], rest: Sequence[Sequence[Asked]], free: Mapping[int, Gpu], taken: frozenset[int]
+    ) -> bool:
+        self.steps += 1
+        if self.steps > _MOST_STEPS:
+            return True
+        if not parts:
+            return self.place(rest, free, taken)
+        asked = parts[0]
+        numbers = [number for number, gpu in free.items() if fits(asked, gpu) and not (asked.is_distinct and number in taken)]
+        return any(
+            self._place_parts(
+                parts[1:], rest, {**free, number: _less(free[number], asked)}, taken | {number} if asked.is_distinct else taken
+            )
+            for number in numbers
+        )
+
+
+def _less(gpu: Gpu, asked: Asked) -> Gpu:
+    """What is left of the GPU when the request has its part."""
+    part = Holder(
+        namespace="",
+        claim=asked.request or "request",  # holders without a claim count as replicas, which do not add up
+        pods=(),
+        device="",
+        memory_bytes=gpu.memory_bytes if asked.memory_bytes is None else asked.memory_bytes,
+        cores_percent=WHOLE_PERCENT if asked.cores_percent is None else asked.cores_percent,
+        has_admin_access=asked.has_admin_access,
+    )
+    return replace(gpu, holders=(*gpu.holders, part))

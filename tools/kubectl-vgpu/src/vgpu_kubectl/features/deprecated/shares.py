@@ -1,0 +1,167 @@
+"""Deprecated: explains which request the GPUs cannot serve, by size alone. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from difflib import get_close_matches
+
+from vgpu_kube.quantity import shown_gib
+from vgpu_kube.requests.asked import Asked, Kind
+from vgpu_kube.requests.limits import WHOLE_PERCENT, Most, explain_capacities, explain_class, explain_cores, explain_never
+from vgpu_kubectl.features.deprecated.placement import by_node, fit_together, fits, room
+from vgpu_kubectl.model.cluster import Cluster, Gpu, Holder, Object
+from vgpu_kubectl.model.documents import CLASSIC, asked_classic
+from vgpu_kubectl.model.requests import Classes
+
+_MOST_NAMED = 5
+
+
+def explain_requests(requests: Sequence[Sequence[Asked]], gpus: Sequence[Gpu], classes: Classes) -> list[str]:
+    """A message for each request that no GPU can serve now, or one if each could be served alone. Empty if all fit."""
+    requests = [[classified(asked, classes) for asked in request] for request in requests]
+    found = [sentence for alternatives in requests for sentence in _explain_one(alternatives, gpus, classes)]
+    judged = [request for request in requests if all(asked.kind in (Kind.SHARE, Kind.WHOLE) for asked in request)]
+    usable = by_node(gpu for gpu in gpus if not gpu.taints and not gpu.mig_devices)
+    if found or len(judged) < 2 or any(fit_together(judged, of_node) for of_node in usable.values()):
+        return found
+    wishes = "; ".join(f"{request[0].request}: {_times(request[0])}{request[0].words}" for request in judged)
+    return [
+        f"each request fits alone, but no node has room for all of them at once ({wishes}); request less, or split "
+        "them across pods"
+    ]
+
+
+def explain_words(requests: Sequence[Sequence[Asked]], classes: Classes) -> list[str]:
+    """What is wrong with the requests on any cluster, for a user who may not see the GPUs."""
+    asked = [classified(one, classes) for request in requests for one in request]
+    return [sentence for one in asked for sentence in (*_misspelt(one, classes), *explain_cores(one))]
+
+
+def explain_classic(pod: Object, cluster: Cluster) -> str | None:
+    """Why no node has as many `nvidia.com/gpu` as the pod requests. None if one has, or if it requests none."""
+    count = asked_classic(pod)
+    most = max((one for one in cluster.classic if one.resource == CLASSIC), key=lambda node: node.free, default=None)
+    if not count or (most is not None and most.free >= count):
+        return None
+    if most is None:
+        return f"it requests {count} {CLASSIC}, but no node advertises any; check that device-plugin runs on the GPU nodes"
+    users = ", ".join(sorted(most.pods)[:_MOST_NAMED])
+    taken = f"; the others are allocated to {users}" if users else ""
+    return (
+        f"it requests {count} {CLASSIC}, but the most that a node has free is {most.free} of {most.count}, on {most.node}{taken}"
+    )
+
+
+def classified(asked: Asked, classes: Classes) -> Asked:
+    """The class decides where the selectors do not, as without the CEL library."""
+    return replace(asked, kind=classes.kinds.get(asked.device_class, Kind.OTHER)) if asked.kind is Kind.UNKNOWN else asked
+
+
+def _explain_one(alternatives: Sequence[Asked], gpus: Sequence[Gpu], classes: Classes) -> list[str]:
+    """Why none of the alternatives can be served. Empty if one can."""
+    found = []
+    for asked in alternatives:
+        sentences = list(_explain(asked, gpus, classes))
+        if not sentences:
+            return []
+        found += sentences
+    return found
+
+
+def _explain(asked: Asked, gpus: Sequence[Gpu], classes: Classes) -> Iterator[str]:
+    who = f"request {asked.request}"
+    if wrong := list(_misspelt(asked, classes)):
+        yield from wrong
+    elif asked.kind is Kind.MIG:
+        yield from _explain_mig(gpus, who)
+    elif asked.kind in (Kind.SHARE, Kind.WHOLE):
+        undivided = [gpu for gpu in gpus if not gpu.mig_devices]
+        if undivided:
+            yield from _never(asked, undivided) or _now(asked, undivided, who)
+        else:
+            yield f"{who} needs {asked.words}, but no node publishes any: run `kubectl vgpu doctor`"
+
+
+def _misspelt(asked: Asked, classes: Classes) -> Iterator[str]:
+    if classes.is_complete:
+        yield from explain_class(asked, classes.kinds)
+    elif asked.device_class not in classes.kinds and get_close_matches(asked.device_class, classes.kinds):
+        usual = ", ".join(sorted(classes.kinds))
+        yield f"request {asked.request} names the device class {asked.device_class}; the usual ones are {usual}"
+    yield from explain_capacities(asked)
+
+
+def _explain_mig(gpus: Sequence[Gpu], who: str) -> Iterator[str]:
+    offered = sum(gpu.mig_devices for gpu in gpus)
+    taken = sum(len(gpu.holders) for gpu in gpus if gpu.mig_devices)
+    if not offered:
+        yield f"{who} needs a MIG device, but no node publishes any; create some with nvidia-smi or NVIDIA's MIG manager"
+    elif taken >= offered:
+        yield f"{who} needs a MIG device, but all {offered} are in use"
+
+
+def _never(asked: Asked, gpus: Sequence[Gpu]) -> list[str]:
+    """Why no GPU of this cluster can ever serve the request."""
+    largest = max(gpus, key=lambda gpu: gpu.memory_bytes)
+    most = Most(
+        memory_bytes=largest.memory_bytes,
+        place=f"{largest.node}, GPU {largest.number}",
+        cores_percent=max(min(gpu.cores_percent, WHOLE_PERCENT) for gpu in gpus),
+        gpus_of_a_node=max(len(of_node) for of_node in by_node(gpus).values()),
+    )
+    return list(explain_never(asked, most))
+
+
+def _now(asked: Asked, gpus: Sequence[Gpu], who: str) -> list[str]:
+    """Why no GPU can serve the request at the moment."""
+    usable = [gpu for gpu in gpus if not gpu.taints]
+    nodes = by_node(usable)
+    rooms = [room(asked, of_node) - (asked.count or len(of_node)) for of_node in nodes.values()]
+    if max(rooms, default=-1) >= 0:
+        return []
+    found = []
+    if not usable:
+        found.append(f"{who} needs {asked.words}, but no GPU is schedulable")
+    elif not asked.count:
+        found.append(f"{who} needs all GPUs of a node (allocationMode: All), but each node has one that is in use")
+    elif asked.count > 1:
+        most = max(room(asked, of_node) for of_node in nodes.values())
+        found.append(f"{who} needs {_times(asked)}{asked.words} on one node, but at most {most} are free there")
+    else:
+        freest = max(usable, key=lambda gpu: (gpu.free_bytes, gpu.free_percent))
+        found.append(
+            f"{who} needs {asked.words}; the least allocated GPU has {shown_gib(freest.free_bytes)} and "
+            f"{freest.free_percent} % left ({freest.node}, GPU {freest.number}){_cheapest_way(asked, usable)}"
+        )
+    if tainted := [f"{gpu.node}, GPU {gpu.number} ({', '.join(gpu.taints)})" for gpu in gpus if gpu.taints]:
+        found.append(f"these GPUs are unschedulable: {'; '.join(tainted[:_MOST_NAMED])}")
+    return found
+
+
+def _times(asked: Asked) -> str:
+    return f"{asked.count} times " if asked.count > 1 else ""
+
+
+def _cheapest_way(asked: Asked, gpus: Sequence[Gpu]) -> str:
+    """Which pods would have to go, on the GPU where they are the fewest."""
+    ways = [(gpu, _in_the_way(asked, gpu)) for gpu in gpus if fits(asked, replace(gpu, holders=()))]
+    if not ways:
+        return ""
+    gpu, holders = min(ways, key=lambda way: len(way[1]))
+    names = [name for holder in holders for name in holder.names]
+    return f"; it would fit on {gpu.node}, GPU {gpu.number}, without {', '.join(names[:_MOST_NAMED])}" if names else ""
+
+
+def _in_the_way(asked: Asked, gpu: Gpu) -> list[Holder]:
+    """Some holders without which the request fits: the largest first, and none that could stay."""
+    gone: list[Holder] = []
+    for holder in sorted(gpu.holders, key=lambda one: (one.memory_bytes, one.cores_percent), reverse=True):
+        if fits(asked, _without(gpu, gone)):
+            break
+        gone.append(holder)
+    return [one for one in gone if not fits(asked, _without(gpu, [other for other in gone if other is not one]))]
+
+
+def _without(gpu: Gpu, gone: Sequence[Holder]) -> Gpu:
+    return replace(gpu, holders=tuple(one for one in gpu.holders if one not in gone))

@@ -1,0 +1,68 @@
+"""Deprecated: which pods wait for a GPU, and why, by size alone. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cache
+
+from vgpu_kube.requests.asked import Asked, Kind
+from vgpu_kubectl.features.deprecated.shares import classified, explain_classic, explain_requests
+from vgpu_kubectl.model.cluster import Cluster, Object
+from vgpu_kubectl.model.documents import asked_classic
+from vgpu_kubectl.model.events import container_troubles, latest_warnings, meanings
+from vgpu_kubectl.model.pod_parts import claim_names
+from vgpu_kubectl.model.requests import Classes, extended_requests, parse_requests
+
+_Name = tuple[str, str]
+_Requests = tuple[tuple[Asked, ...], ...]
+
+
+def explain_waiting(
+    pods: Iterable[Object], events: Iterable[Object], unserved: Mapping[_Name, Object], cluster: Cluster, classes: Classes
+) -> list[Object]:
+    """The pods that wait for a GPU, the oldest first, with a sentence for each reason. A pod without a reason just starts.
+
+    `pods` are those that are pending, and `events` the warnings about pods.
+    """
+    warnings: defaultdict[_Name, list[Object]] = defaultdict(list)
+    for event in events:
+        warnings[event["metadata"]["namespace"], event["involvedObject"]["name"]].append(event)
+    lacking = _explainer(cluster, classes)
+    holding = {name for gpu in cluster.gpus for holder in gpu.holders for name in holder.names}
+    found = []
+    for pod in sorted(pods, key=_age):
+        name, requests = "/".join(_name(pod)), _requests(pod, unserved, classes)
+        if requests or asked_classic(pod) or name in holding:
+            classic = None if requests or pod["spec"].get("nodeName") else explain_classic(pod, cluster)
+            told = [*container_troubles(pod), *(f"Kubernetes reports: {one}" for one in latest_warnings(warnings[_name(pod)]))]
+            reasons = [*lacking(requests), *([classic] if classic else ()), *told, *meanings(told)]
+            found += [{"pod": name, "reasons": reasons}] if reasons else []
+    return found
+
+
+def _requests(pod: Object, unserved: Mapping[_Name, Object], classes: Classes) -> _Requests:
+    """The pod's unallocated requests for our GPUs."""
+    claims = [unserved.get((pod["metadata"]["namespace"], name or "")) for name in claim_names(pod).values()]
+    found = [request for claim in claims if claim for request in parse_requests(claim, classes)]
+    found += extended_requests(pod, classes) if not pod["spec"].get("nodeName") else ()
+    return tuple(request for request in found if any(classified(asked, classes).kind is not Kind.OTHER for asked in request))
+
+
+def _explainer(cluster: Cluster, classes: Classes) -> Callable[[_Requests], Sequence[str]]:
+    """Explains what the GPUs lack. Thousands of pods may request the same, so each result is cached."""
+    visible = [gpu for gpu in cluster.gpus if gpu.memory_bytes]
+
+    @cache
+    def explain(requests: _Requests) -> Sequence[str]:
+        return explain_requests(requests, visible, classes) if visible else ()
+
+    return explain
+
+
+def _age(pod: Object) -> tuple[str, _Name]:
+    return pod["metadata"].get("creationTimestamp") or "", _name(pod)
+
+
+def _name(document: Object) -> _Name:
+    return document["metadata"]["namespace"], document["metadata"]["name"]

@@ -1,0 +1,168 @@
+"""Finds out why a pod waits for a GPU, does not start, runs out of GPU memory or does not terminate."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from vgpu_kube.extension import target_of_claim
+from vgpu_kube.pods.short_form import generated_templates
+from vgpu_kube.scheduling.claims import allocation_of
+from vgpu_kubectl.features.diagnosis.out_of_memory import explain_out_of_memory
+from vgpu_kubectl.features.installation import driver as installation_driver
+from vgpu_kubectl.features.why.bound import termination
+from vgpu_kubectl.features.why.pending import Verdict, judge_pending
+from vgpu_kubectl.features.why.reading import find_snapshot
+from vgpu_kubectl.features.why.snapshot import Snapshot, full_name
+from vgpu_kubectl.model import usability
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.events import (
+    container_troubles,
+    current_events,
+    explain_release,
+    latest_warnings,
+    meanings,
+    scheduling_condition,
+    since_registration,
+    start_refusals,
+)
+from vgpu_kubectl.model.installed.remedies import tailor
+from vgpu_kubectl.model.pod_parts import allocation_results, claim_names
+from vgpu_kubectl.model.requests import OURS, parse_requests
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import ApiFailed, NotFound
+from vgpu_state.driver import NAME as DRIVER
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Diagnosis:
+    """`reasons` are sentences, with what Kubernetes itself says at the end. Only a pod that waits for a node has a `verdict`."""
+
+    phase: str | None
+    node: str | None
+    verdict: Verdict | None
+    reasons: list[str]
+
+
+def diagnose(api: Api, name: str) -> Diagnosis:
+    """For a pod of the user's namespace."""
+    pod = api.get_mine("pods", name)
+    node, phase = pod["spec"].get("nodeName"), (pod.get("status") or {}).get("phase")
+    claims, missing = _read_claims(pod, api)
+    verdict = None
+    if "deletionTimestamp" in pod["metadata"]:
+        reasons = _terminating(pod, claims, api)
+    elif usability.is_finished(pod):
+        reasons = [f"it is not pending: it has terminated ({phase})", *(_refused_starts(pod, api) if phase == "Failed" else ())]
+        reasons += explain_out_of_memory(api, pod)
+    elif node:
+        reasons = _bypassed_scheduler(pod, claims) or [*_on_node(pod, claims, api), *explain_out_of_memory(api, pod)]
+    else:
+        snapshot = find_snapshot(api)
+        verdict = judge_pending(pod, claims, snapshot)
+        reasons = [*_missing_driver(claims, snapshot, api), *_not_scheduled(pod, verdict, missing, api)]
+    return Diagnosis(phase=phase, node=node, verdict=verdict, reasons=tailor(api, [*_as_companion(claims), *reasons]))
+
+
+def _refused_starts(pod: Object, api: Api) -> list[str]:
+    """A sentence with dra-plugin's reason, if it has rejected the start of one of the pod's containers."""
+    return [f"Kubernetes reports: {one}" for one in start_refusals(pod, _events_of(pod["metadata"]["name"], api))]
+
+
+def _as_companion(claims: Sequence[Object]) -> Iterator[str]:
+    for target in filter(None, map(target_of_claim, claims)):
+        yield f"it is a companion pod, which reserves a share for container {target.container} of pod {target.pod.name}"
+
+
+def _terminating(pod: Object, claims: Sequence[Object], api: Api) -> list[str]:
+    now, around = datetime.now(UTC), termination.Surroundings()
+    if node := pod["spec"].get("nodeName"):
+        around = termination.Surroundings(
+            node_fault=installation_driver.read_node_fault(api, node),
+            driver_faults=(*installation_driver.read_driver(api, node).faults, *installation_driver.read_disk_faults(api, node))
+            if claims
+            else (),
+            shrink=list(_pending_shrinks(claims, api, now)),
+        )
+    return termination.explain_termination(pod, claims, around, now=now)
+
+
+def _pending_shrinks(claims: Sequence[Object], api: Api, now: datetime) -> Iterator[str]:
+    for claim in claims:
+        if (target := target_of_claim(claim)) and allocation_of(claim):
+            yield from explain_release(
+                full_name(claim), termination.recent_events(claim, _events_of(target.pod.name, api), now=now)
+            )
+
+
+def _on_node(pod: Object, claims: Sequence[Object], api: Api) -> list[str]:
+    """Why a pod that has a node does not run there, or cannot use its GPUs."""
+    node, troubles = pod["spec"]["nodeName"], list(container_troubles(pod))
+    # A claim that the user cannot read may be ours.
+    needs_driver = any(map(allocation_results, claims)) or len(claims) < len(claim_names(pod))
+    driver = installation_driver.read_driver(api, node) if needs_driver else installation_driver.Driver()
+    lost = usability.lost_gpus(installation_driver.read_slices(api, node)) if needs_driver else set()
+    faults = [*usability.explain_unusable(pod, [one for one in claims if allocation_of(one)], lost), *driver.faults]
+    if pod["status"].get("phase") == "Running" and not troubles:
+        return [f"it is not pending: it is running on {node}", *faults]
+    events = current_events(pod, _events_with_claims(pod, claims, api))
+    told = [f"Kubernetes reports: {one}" for one in latest_warnings(since_registration(events, driver.ready_since))]
+    found = [*troubles, *told, *meanings([*troubles, *told]), *faults, *installation_driver.read_helper_faults(api, node, told)]
+    return found or [f"it is scheduled to {node}, and nothing is known to block it; it may start any moment"]
+
+
+def _events_with_claims(pod: Object, claims: Sequence[Object], api: Api) -> Iterator[Object]:
+    """Without the Events of earlier claims of the same names."""
+    yield from _events_of(pod["metadata"]["name"], api)
+    for metadata in (one["metadata"] for one in claims if (one.get("metadata") or {}).get("name")):
+        events = _events_of(metadata["name"], api, kind="ResourceClaim")
+        yield from (one for one in events if one["involvedObject"].get("uid") == metadata.get("uid"))
+
+
+def _missing_driver(claims: Sequence[Object], snapshot: Snapshot, api: Api) -> list[str]:
+    requested = {asked.device_class for claim in claims for request in parse_requests(claim) for asked in request}
+    is_published = any(one.id.driver == DRIVER for node in snapshot.nodes for one in node.devices)
+    is_missing = not is_published and not requested.isdisjoint(OURS.selectors) and installation_driver.is_uninstalled(api)
+    return [installation_driver.UNINSTALLED] if is_missing else []
+
+
+def _bypassed_scheduler(pod: Object, claims: Sequence[Object]) -> list[str]:
+    waiting = [one for one in claims if (one.get("metadata") or {}).get("name") and not allocation_of(one)]
+    if not waiting:
+        return []
+    return [
+        f"its ResourceClaim {waiting[0]['metadata']['name']} is not allocated, because spec.nodeName bypasses the scheduler; "
+        "recreate the pod without nodeName, or with a nodeSelector instead"
+    ]
+
+
+def _not_scheduled(pod: Object, verdict: Verdict, missing: Sequence[str], api: Api) -> list[str]:
+    """Events expire, but the pod's condition keeps the scheduler's message."""
+    condition, events = scheduling_condition(pod) or {}, _events_of(pod["metadata"]["name"], api)
+    told = latest_warnings(current_events(pod, events)) or ([condition["message"]] if condition.get("message") else [])
+    found = [*verdict.reasons, *missing, *meanings(told), *(f"Kubernetes reports: {one}" for one in told)]
+    return found or ["nothing is known to block it; if it stays Pending, check that kube-scheduler is running"]
+
+
+def _read_claims(pod: Object, api: Api) -> tuple[list[Object], list[str]]:
+    """The pod's claims, also those that are still to be made, and a sentence for each that does not exist."""
+    found, missing = [], []
+    for entry, claim in claim_names(pod).items():
+        template = next(one.get("resourceClaimTemplateName") for one in pod["spec"]["resourceClaims"] if one["name"] == entry)
+        try:
+            if claim:
+                found.append(api.get_mine("resourceclaims", claim))
+            elif template:
+                found.append(api.get_mine("resourceclaimtemplates", template)["spec"])
+        except NotFound:
+            kind, name = ("ResourceClaim", claim) if claim else ("ResourceClaimTemplate", template)
+            remedy = "the webhook recreates it" if not claim and entry in generated_templates(pod["spec"]) else "create it"
+            missing.append(f"its {kind} {name} does not exist in the namespace {api.namespace}; {remedy}")
+        except ApiFailed as failure:
+            missing.append(str(failure))
+    return found, missing
+
+
+def _events_of(name: str, api: Api, *, kind: str = "Pod") -> Iterator[Object]:
+    return api.list_mine("events", fieldSelector=f"involvedObject.kind={kind},involvedObject.name={name}")

@@ -1,0 +1,91 @@
+"""Checks for GPUs that are allocated to pods, but that no container can use. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator
+from datetime import datetime
+from enum import Enum
+
+from vgpu_kube.extension import target_of_claim
+from vgpu_kubectl.features.doctor.cluster_checks import is_old
+from vgpu_kubectl.features.doctor.finding import Finding, Verdict, named
+from vgpu_kubectl.features.why.snapshot import full_name
+from vgpu_kubectl.model import usability
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.objects.conditions import changed_at
+
+_WHY = "`kubectl vgpu why POD -n NAMESPACE`"
+_RELEASE = "kube-controller-manager releases them, so check that it is running"
+
+
+class _Cause(Enum):
+    NO_DRIVER = (
+        Verdict.WRONG,
+        "dra-plugin does not run on their nodes",
+        "run vgpu-manager there again: their pods can neither start nor terminate without it",
+    )
+    LOST = (Verdict.WRONG, "their GPUs are lost", usability.REPLACE_GPU)
+    NO_POD = (Verdict.WRONG, "their pods no longer exist", _RELEASE)
+    FINISHED = (Verdict.WRONG, "their pods have finished", _RELEASE)
+    TERMINATING = (Verdict.WRONG, "their pods are stuck in Terminating", f"{_WHY} shows what a pod waits for")
+    UNREFERENCED = (Verdict.WRONG, "no container references them", usability.REFERENCE)
+    NOT_RUNNING = (Verdict.NOTE, "none of their containers is running", f"see {_WHY}, or delete the pod to release the GPU")
+
+
+class Allocations:
+    """Takes the pods first and the claims one by one, so that a large cluster's objects are not kept.
+
+    `served` has the nodes with dra-plugin, or is None if the user cannot see that.
+    """
+
+    def __init__(
+        self, pods: Iterable[Object], slices: Iterable[Object], served: Collection[str] | None, *, now: datetime
+    ) -> None:
+        self._causes = {
+            (pod["metadata"].get("uid"), claim): _judge_pod(pod, containers, now)
+            for pod in pods
+            for claim, containers in usability.containers_by_claim(pod).items()
+        }
+        self._lost, self._served, self._now = usability.lost_gpus(slices), served, now
+        self._unusable: defaultdict[_Cause, list[str]] = defaultdict(list)
+
+    def add(self, claim: Object, *, knows_pods: bool) -> None:
+        users = [one for one in (claim.get("status") or {}).get("reservedFor") or () if one["resource"] == "pods"]
+        cause = self._judge_place(claim) or (self._judge_users(claim, users) if knows_pods else None)
+        if cause and users:  # `cluster_checks.check_claims` reports the claims without pods
+            self._unusable[cause].append(f"{full_name(claim)} (pod {users[0]['name']})")
+
+    def findings(self) -> Iterator[Finding]:
+        for cause, names in self._unusable.items():
+            verdict, reason, advice = cause.value
+            yield Finding(verdict=verdict, said=f"these claims hold a GPU, but {reason}: {named(names)}", advice=advice)
+
+    def _judge_place(self, claim: Object) -> _Cause | None:
+        places = usability.places_of(claim)
+        if self._served is not None and any(node not in self._served for node, _ in places):
+            return _Cause.NO_DRIVER
+        return _Cause.LOST if places & self._lost else None
+
+    def _judge_users(self, claim: Object, users: list[Object]) -> _Cause | None:
+        """An extension is used by its target, not by its companion."""
+        if not users or not usability.places_of(claim) or target_of_claim(claim):
+            return None
+        # The pod of a new allocation may be newer than the list of pods.
+        since = claim["status"]["allocation"].get("allocationTimestamp") or claim["metadata"].get("creationTimestamp")
+        absent = _Cause.NO_POD if is_old(since, self._now) else None
+        causes = [self._causes.get((one["uid"], claim["metadata"]["name"]), absent) for one in users]
+        return causes[0] if all(causes) else None
+
+
+def _judge_pod(pod: Object, containers: Collection[str], now: datetime) -> _Cause | None:
+    """Why the pod does not use a claim that these containers reference. States that pass count only after some minutes."""
+    metadata = pod["metadata"]
+    if "deletionTimestamp" in metadata:
+        return _Cause.TERMINATING if is_old(metadata["deletionTimestamp"], now) else None
+    if not containers:
+        return _Cause.UNREFERENCED
+    if usability.is_finished(pod):
+        return _Cause.FINISHED if is_old(changed_at(pod, "Ready") or None, now) else None
+    is_idle = set(containers).isdisjoint(usability.running_containers(pod))
+    return _Cause.NOT_RUNNING if is_idle and is_old(changed_at(pod, "PodScheduled") or None, now) else None

@@ -1,0 +1,115 @@
+"""Checks of what makes Cluster Autoscaler count a GPU node as unready: its provider's GPU label, and our startup taint. Pure.
+
+Source: Cluster Autoscaler 1.36.1, processors/customresources/gpu_processor.go, utils/gpu/gpu.go and each provider's GPULabel.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import datetime, timedelta
+
+from vgpu_kube.scheduling.nodes import has_startup_taint, untolerated
+from vgpu_kubectl.features.doctor.finding import Finding, named, note, wrong
+from vgpu_kubectl.features.doctor.node_checks import services_by_node
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.events import last_seen
+from vgpu_kubectl.model.installed.workloads import REINSTALL, Installation, services_of
+from vgpu_state.driver import STARTUP_TAINT
+
+KEPT = "VgpuStartupTaintKept"
+POLICY = "vgpu-manager-startup-taint"
+NO_POLICY = wrong(f"the admission policy {POLICY} is missing, so dra-plugin's token can change any Node", REINSTALL)
+
+_PAGE = "docs/operate/autoscaling.md"
+_GCE_LABEL, _GCE_EXEMPTION = "cloud.google.com/gke-accelerator", "cloud.google.com/gke-gpu-dra-driver"
+_GPU_LABELS = (
+    *(_GCE_LABEL, "k8s.amazonaws.com/accelerator", "kubernetes.azure.com/accelerator", "cluster-api/accelerator"),
+    *("aliyun.accelerator/nvidia_name", "baidu/nvidia_name", "bke.bizflycloud.vn/gpu-node", "cherryservers.com/gpu"),
+    *("civo.com/gpu-node", "cloud.brightbox.com/gpu-node", "cloud.digitalocean.com/gpu-node", "hcloud/gpu-node"),
+    *("cloud.tencent.com/tke-accelerator", "k8s.scw.cloud/gpu", "magnum.openstack.org/gpu", "node.kubernetes.ovhcloud.com/gpu"),
+)
+_GPU_RESOURCES = ("nvidia.com/gpu", "amd.com/gpu", "gpu.intel.com/xe", "habana.ai/gaudi", "microsoft.com/directx")
+_STARTUP = timedelta(minutes=10)  # the autoscaler waits for 15
+_CURRENT = timedelta(minutes=10)  # dra-plugin repeats its Event every five
+
+
+def misleading_label(node: Object) -> str | None:
+    """The provider's GPU label, if the autoscaler waits for a GPU resource that this node does not have."""
+    labels, allocatable = node["metadata"].get("labels") or {}, (node.get("status") or {}).get("allocatable") or {}
+    if any(allocatable.get(name, "0") != "0" for name in _GPU_RESOURCES):
+        return None
+    exempt = _GCE_LABEL if labels.get(_GCE_EXEMPTION) == "true" else None
+    return next((label for label in _GPU_LABELS if label in labels and label != exempt), None)
+
+
+def check_labels(nodes: Iterable[Object], *, has_autoscaler: bool) -> Iterator[Finding]:
+    """`nodes` run dra-plugin. A provider may run its autoscaler where it cannot be seen, so there is a note without one."""
+    by_label: defaultdict[str, list[str]] = defaultdict(list)
+    for node in nodes:
+        if label := misleading_label(node):
+            by_label[label].append(node["metadata"]["name"])
+    for label, names in sorted(by_label.items()):
+        remedy = f"add the label {_GCE_EXEMPTION}=true to" if label == _GCE_LABEL else "remove that label from"
+        said = (
+            f"these nodes have the label {label} but no nvidia.com/gpu, so Cluster Autoscaler counts them as unready and can "
+            f"remove them while they are in use: {named(sorted(names))}"
+        )
+        advice = f"{remedy} the nodes and their node pool: {_PAGE}#the-gpu-label"
+        yield wrong(said, advice) if has_autoscaler else note(said, f"if you use Cluster Autoscaler, {advice}")
+
+
+def removes_taint(installation: Installation) -> bool:
+    """Whether dra-plugin has the option of components/startup-taint."""
+    return any(
+        {"name": "VGPU_REMOVE_STARTUP_TAINT", "value": "true"} in (container.get("env") or ())
+        or "--remove-startup-taint=true" in (*(container.get("command") or ()), *(container.get("args") or ()))
+        for one in (*(installation.daemon_sets or ()), *installation.pods)
+        for container in one["spec"].get("template", one)["spec"]["containers"]
+    )
+
+
+def check_startup_taints(
+    nodes: Iterable[Object], installation: Installation, events: Sequence[Object], *, now: datetime
+) -> Iterator[Finding]:
+    """The nodes that have the taint, grouped by the reason. `events` are dra-plugin's warnings about nodes."""
+    current = (one for one in sorted(events, key=last_seen) if one["reason"] == KEPT and _age(last_seen(one), now) < _CURRENT)
+    reported = {one["involvedObject"]["name"]: one.get("message", "").partition(": ")[2] for one in current}
+    services, of_all = services_by_node(installation.pods), _fault_of_installation(installation)
+    stuck: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
+    starting = []
+    for node in filter(has_startup_taint, nodes):
+        name = node["metadata"]["name"]
+        if of_all:
+            stuck[of_all].append(name)
+        elif name in reported:
+            stuck[reported[name], f"see {_PAGE}#the-taint-stays"].append(name)
+        elif _age(node["metadata"].get("creationTimestamp"), now) < _STARTUP:
+            starting.append(name)
+        elif "dra-plugin" in services.get(name, ()):
+            stuck["dra-plugin has reported no reason", "check that it runs, and read its log"].append(name)
+        else:
+            advice = f"check the node's labels, and that the NVIDIA driver's pods tolerate the taint: {_PAGE}#tolerations"
+            stuck["dra-plugin has no pod there", advice].append(name)
+    if starting:
+        yield note(f"these nodes are new, and have the startup taint until they can serve GPU pods: {named(sorted(starting))}")
+    for (reason, advice), names in sorted(stuck.items()):
+        yield wrong(f"the startup taint keeps new pods off {named(sorted(names))}: {reason}", advice)
+
+
+def _fault_of_installation(installation: Installation) -> tuple[str, str] | None:
+    """Why no node can lose the taint, and the remedy. The monitor is not needed for that."""
+    if not removes_taint(installation) and installation.daemon_sets is not None:
+        return "nothing removes it", "add components/startup-taint (Helm: components.startup-taint=true)"
+    taint = [{"key": STARTUP_TAINT, "value": "true", "effect": "NoSchedule"}]
+    needed = (one for one in installation.daemon_sets or () if "monitor" not in services_of(one))
+    names = [one["metadata"]["name"] for one in needed if untolerated(taint, _tolerations(one))]
+    return (f"these DaemonSets do not tolerate it: {named(names)}", f"add the toleration: {_PAGE}#tolerations") if names else None
+
+
+def _tolerations(daemon_set: Object) -> Sequence[Object]:
+    return daemon_set["spec"]["template"]["spec"].get("tolerations") or ()
+
+
+def _age(moment: str | None, now: datetime) -> timedelta:
+    return now - datetime.fromisoformat(moment) if moment else timedelta.max

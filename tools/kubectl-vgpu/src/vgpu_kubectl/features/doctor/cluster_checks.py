@@ -1,0 +1,137 @@
+"""Checks of what the whole cluster shares: its release, device classes, admission policies, and claims that are left over."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from datetime import UTC, datetime, timedelta
+
+from vgpu_kube.extension import target_of_claim
+from vgpu_kube.scheduling import defects
+from vgpu_kubectl.features.doctor.finding import Finding, good, named, note, wrong
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.documents import has_hotplug_device
+from vgpu_kubectl.model.installed.workloads import REINSTALL
+from vgpu_state import driver
+
+DEVICE_CLASSES = ("gpu-manager", "mig-manager", "vgpu-manager")
+POLICIES = ("vgpu-manager-events", "vgpu-manager-requests", "vgpu-manager-slices")
+EXTENSION_POLICY = "vgpu-manager-extensions"
+CLAIM_POLICY = "vgpu-manager-claim-protection"
+# Only a note, because this command also checks releases before 0.3.0.
+NO_CLAIM_POLICY = note(
+    f"the admission policy {CLAIM_POLICY} is missing, so users can release the claim of a running pod and exceed their budget",
+    f"upgrade to 0.3.0 or later; if you have, {REINSTALL}",
+)
+OLDEST, FULL_SUPPORT = (1, 34, 0), (1, 36, 2)  # docs/reference/compatibility.md
+_PREFIX = "vgpu-manager-"
+_SOON = timedelta(minutes=5)
+
+Release = defects.Release
+parse_release = defects.parse_release
+
+
+def check_release(version: str) -> Finding:
+    """Whether this release of Kubernetes, such as "v1.37.2", has what the stack needs."""
+    found = parse_release(version) or (0, 0, 0)
+    if found == defects.LEAKING_RELEASE:
+        return note(
+            f"Kubernetes is {version}; its scheduler can keep a claim with a constraint Pending although GPUs are free, and "
+            "ignores DeviceTaintRules; topology preferences are disabled",
+            f"{defects.LEAK_REMEDY}: {defects.PAGE}",
+        )
+    if found >= OLDEST and defects.SchedulerDefect.CRASHES in defects.defects_of(found):
+        return note(
+            f"Kubernetes is {version}; some features require 1.36.2, and with the feature gate DRAConsumableCapacity, a request "
+            "for several shares crashes its scheduler",
+            "upgrade Kubernetes, or add components/webhook (Helm: components.webhook=true), which rejects such requests: "
+            f"{defects.PAGE}",
+        )
+    if found >= FULL_SUPPORT:
+        return good(f"Kubernetes is {version}")
+    if found >= OLDEST:
+        return note(
+            f"Kubernetes is {version}; some features require 1.36.2",
+            "see docs/reference/compatibility.md, and upgrade if you can",
+        )
+    return wrong(f"Kubernetes is {version}; shares of GPUs need 1.34 or newer", "upgrade it, or install only device-plugin")
+
+
+def check_classes(found: Collection[str]) -> Finding:
+    missing = [name for name in DEVICE_CLASSES if name not in found]
+    if missing:
+        return wrong(f"the device classes {named(missing)} are missing, so claims cannot reference them", REINSTALL)
+    return good(f"the device classes {named(list(DEVICE_CLASSES))} are installed")
+
+
+def check_policies(found: Collection[str]) -> Finding:
+    missing = [name for name in POLICIES if name not in found]
+    if missing:
+        return wrong(f"the admission policies {named(missing)} are missing, which weakens node isolation", REINSTALL)
+    return good("the admission policies are installed")
+
+
+def check_bindings(policies: Collection[str], bindings: Iterable[Object]) -> Iterator[Finding]:
+    """A policy has no effect without a binding. A binding without its policy shows that a component's policy was deleted."""
+    specs = [one["spec"] for one in bindings if one["spec"]["policyName"].startswith(_PREFIX)]
+    enforced = {spec["policyName"] for spec in specs if "Deny" in spec["validationActions"]}
+    if unbound := sorted(name for name in policies if name.startswith(_PREFIX) and name not in enforced):
+        yield wrong(f"the admission policies {named(unbound)} have no binding that denies, so they are not enforced", REINSTALL)
+    if deleted := sorted(enforced.difference(policies, POLICIES, [EXTENSION_POLICY])):
+        yield wrong(f"the admission policies {named(deleted)} are missing, so their bindings enforce nothing", REINSTALL)
+
+
+def check_without_hotplug_class(slices: Iterable[Object]) -> Iterator[Finding]:
+    """For a cluster that lacks the DeviceClass of GPU hotplug."""
+    if any(map(has_hotplug_device, slices)):
+        yield wrong(f"the device class {driver.HOTPLUG_CLASS} is missing, so pods that opt in to attach stay Pending", REINSTALL)
+
+
+def check_without_admin_class(slices: Iterable[Object]) -> Iterator[Finding]:
+    ours = (one["spec"] for one in slices if one["spec"].get("driver") == driver.NAME)
+    if any(device["name"] == driver.ADMIN_DEVICE for spec in ours for device in spec.get("devices") or ()):
+        yield wrong(f"the device class {driver.ADMIN_CLASS} is missing, so admin access waits for idle GPUs", REINSTALL)
+
+
+def check_without_extension_policy(slices: Iterable[Object]) -> Iterator[Finding]:
+    """For a cluster that lacks EXTENSION_POLICY. Releases whose nodes reject extensions do not need it."""
+    devices = (
+        device for one in slices if one["spec"].get("driver") == driver.NAME for device in one["spec"].get("devices") or ()
+    )
+    if any(driver.RESIZABLE in (device.get("attributes") or {}) for device in devices):
+        yield wrong(f"the admission policy {EXTENSION_POLICY} is missing, so users can resize pods they cannot patch", REINSTALL)
+
+
+def check_claims(claims: Iterable[Object], *, now: datetime) -> Iterator[Finding]:
+    """Finds claims that hold a GPU and should not."""
+    stuck, unused, shrinking = list[str](), list[str](), list[str]()
+    for claim in claims:
+        status, metadata = claim.get("status") or {}, claim["metadata"]
+        results = ((status.get("allocation") or {}).get("devices") or {}).get("results") or ()
+        if not any(result.get("driver") == driver.NAME and result["device"] not in driver.NOT_GPUS for result in results):
+            continue
+        name = f"{metadata['namespace']}/{metadata['name']}"
+        if is_old(metadata.get("deletionTimestamp"), now):
+            (shrinking if target_of_claim(claim) else stuck).append(name)
+        elif not status.get("reservedFor") and is_old((status["allocation"]).get("allocationTimestamp"), now):
+            unused.append(name)
+    yield from _pending_shrinks(shrinking)
+    if stuck:
+        yield wrong(
+            f"these claims were deleted, and still hold a GPU: {named(stuck)}",
+            "`kubectl vgpu who -A` lists their pods, which must terminate first; if one is stuck in Terminating, "
+            "`kubectl vgpu why POD -n NAMESPACE` shows what it waits for",
+        )
+    if unused:
+        yield wrong(f"these claims hold a GPU, and no pod uses them: {named(unused)}", "delete them, or the GPU stays allocated")
+    if not stuck and not unused:
+        yield good("no unused claim holds a GPU")
+
+
+def _pending_shrinks(names: list[str]) -> Iterator[Finding]:
+    if names:
+        advice = "run `kubectl vgpu why POD -n NAMESPACE` on their companion pods to see what they wait for"
+        yield note(f"these extensions were deleted, and still hold their share: {named(names)}", advice)
+
+
+def is_old(moment: str | None, now: datetime) -> bool:
+    return moment is not None and now - datetime.fromisoformat(moment).astimezone(UTC) > _SOON

@@ -1,0 +1,140 @@
+"""Checks of what enforces limits on each node, from dra-plugin's metrics: the kernel, and the enforcement library's build."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import TypeVar
+
+from vgpu_kubectl.features.doctor.finding import Finding, good, named, note, wrong
+from vgpu_state.files import library_defects
+
+_Key = TypeVar("_Key", bound=Hashable)
+
+_REQUIREMENT = re.compile(rb'^vgpu_dra_driver_limits_missing\{requirement="([\w-]{1,64})"\} ([01])(?:\.0)?$', re.MULTILINE)
+_BUILD = re.compile(rb'^vgpu_dra_library_info\{sha256="([0-9a-f]{64})"\} 1(?:\.0)?$', re.MULTILINE)
+_DEFECT = re.compile(rb'^vgpu_dra_library_defect\{defect="([\w-]{1,64})"\} 1(?:\.0)?$', re.MULTILINE)
+_MIG_OBSTACLE = re.compile(rb'^vgpu_dra_dynamic_mig_unavailable\{reason="([\w-]{1,64})"\} 1(?:\.0)?$', re.MULTILINE)
+
+_GAUGES = {
+    "VgpuClaimQuarantined": b"vgpu_dra_quarantined_claims",
+    "VgpuConfigurationRejected": b"vgpu_dra_configuration_rejected",
+    "VgpuDynamicMigUnavailable": b"vgpu_dra_dynamic_mig_unavailable",
+    "VgpuOtherGpuStack": b"vgpu_dra_other_gpu_stacks",
+}
+
+_GATE, _MOUNT, _CGROUP_V2 = "feature_gate", "writable_cgroup", "cgroup_v2"
+_OF_THE_HOST = {
+    _CGROUP_V2: "cgroup v2",
+    "dmem_controller": "the cgroup controller dmem (Linux 6.14 or later with CONFIG_CGROUP_DMEM)",
+    "driver_615": "NVIDIA driver 615 or later",
+    "gpu_region": "a GPU in dmem.capacity (open kernel modules, no MIG)",
+}
+_KERNEL_PAGE = "docs/operate/driver-memory-limits.md"
+_LIBRARY_PAGE = "docs/operate/enforcement-library.md"
+_ENABLE = f"add components/driver-memory-limits (Helm: components.driver-memory-limits=true): {_KERNEL_PAGE}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Report:
+    """What one dra-plugin reports.
+
+    `missing` has the unmet requirements of memory limits in the kernel, and is None if dra-plugin does not report them. `build`
+    is the library's SHA-256, or "" without a library. `solved` has the reasons of Events that the report supersedes.
+    `mig_obstacle` is the reason why the node lacks MIG placements that its pool requests, or empty.
+    """
+
+    missing: frozenset[str] | None
+    build: str
+    defects: frozenset[str]
+    solved: frozenset[str] = frozenset()
+    mig_obstacle: str = ""
+
+
+def parse_report(metrics: bytes) -> Report:
+    """The report in Prometheus' text format. Malformed lines are ignored."""
+    requirements = _REQUIREMENT.findall(metrics)
+    build, obstacle = _BUILD.search(metrics), _MIG_OBSTACLE.search(metrics)
+    return Report(
+        missing=frozenset(name.decode() for name, value in requirements if value == b"1") if requirements else None,
+        build=build[1].decode() if build else "",
+        defects=frozenset(name.decode() for name in _DEFECT.findall(metrics)),
+        solved=frozenset(_solved(metrics)),
+        mig_obstacle=obstacle[1].decode() if obstacle else "",
+    )
+
+
+def check_enforcement(reports: Mapping[str, Report]) -> Iterator[Finding]:
+    """The findings about these nodes. Nodes with the same answer share a finding."""
+    yield from _check_kernels(reports)
+    yield from _check_builds(reports)
+    yield from _check_defects(reports)
+
+
+def unchecked(nodes: list[str], reason: str, advice: str) -> Finding:
+    return note(f"the enforcement library and kernel memory limits were not checked on {named(nodes)}, because {reason}", advice)
+
+
+def _solved(metrics: bytes) -> Iterator[str]:
+    if _BUILD.search(metrics):
+        yield "VgpuLibraryDefects"
+    for reason, gauge in _GAUGES.items():
+        if b"# TYPE %s " % gauge in metrics and not re.search(rb"^%s(\{.*\})? [1-9]" % gauge, metrics, re.MULTILINE):
+            yield reason
+
+
+def _check_kernels(reports: Mapping[str, Report]) -> Iterator[Finding]:
+    for missing, nodes in _grouped(reports, lambda report: report.missing).items():
+        if missing is None:
+            advice = "upgrade it if it is older than this client (`kubectl vgpu version`), or retry if it is starting"
+            yield unchecked(nodes, "dra-plugin does not report them", advice)
+        else:
+            yield from _check_kernel(missing, named(nodes))
+
+
+def _check_kernel(missing: frozenset[str], nodes: str) -> Iterator[Finding]:
+    of_the_host = missing - {_GATE, _MOUNT}
+    if not missing:
+        yield good(f"the kernel enforces GPU memory limits on {nodes}")
+    elif of_the_host:
+        needed = [text for name, text in _OF_THE_HOST.items() if name in missing] + sorted(of_the_host - _OF_THE_HOST.keys())
+        said = f"the kernel cannot enforce GPU memory limits on {nodes}; missing: {', '.join(needed)}"
+        yield note(said, f"this feature is optional and experimental: {_KERNEL_PAGE}")
+    elif _GATE in missing:
+        yield note(f"the kernel could enforce GPU memory limits on {nodes}, but this experimental feature is disabled", _ENABLE)
+    # The root of cgroup v1 is a read-only tmpfs, whatever the manifests say.
+    if _MOUNT in missing and missing.isdisjoint({_GATE, _CGROUP_V2}):
+        said = f"the feature gate DriverMemoryLimits is enabled on {nodes}, but dra-plugin's cgroup mount is read-only"
+        yield wrong(f"{said}, so it cannot set memory limits in the kernel", _ENABLE)
+
+
+def _check_builds(reports: Mapping[str, Report]) -> Iterator[Finding]:
+    builds = {build: nodes for build, nodes in _grouped(reports, lambda report: report.build).items() if build}
+    if len(builds) > 1:
+        listed = "; ".join(f"{_short(build)} on {named(nodes)}" for build, nodes in builds.items())
+        advice = f"pin the library's image by digest, so that limits behave the same on all nodes: {_LIBRARY_PAGE}"
+        yield note(f"nodes run {len(builds)} different builds of the enforcement library: {listed}", advice)
+    elif builds:
+        ((build, nodes),) = builds.items()
+        yield good(f"the enforcement library is build {_short(build)} on {named(nodes)}")
+
+
+def _check_defects(reports: Mapping[str, Report]) -> Iterator[Finding]:
+    for defects, nodes in _grouped(reports, lambda report: report.defects).items():
+        if defects:
+            listed = "".join(f"\n- {name}: {library_defects.describe(name)}" for name in sorted(defects))
+            advice = f"if you run the affected programs, install a build without these defects: {_LIBRARY_PAGE}"
+            yield note(f"the enforcement library on {named(nodes)} has known defects:{listed}", advice)
+
+
+def _grouped(reports: Mapping[str, Report], answer: Callable[[Report], _Key]) -> dict[_Key, list[str]]:
+    nodes: defaultdict[_Key, list[str]] = defaultdict(list)
+    for node in sorted(reports):
+        nodes[answer(reports[node])].append(node)
+    return nodes
+
+
+def _short(build: str) -> str:
+    return f"sha256:{build[:12]}"

@@ -1,0 +1,45 @@
+"""Which of dra-plugin's Events about nodes still describe the present. An Event outlasts its cause by an hour. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+
+from vgpu_kubectl.features.doctor.node_checks import nodes_with_shares, nodes_with_writable_disks
+from vgpu_kubectl.model.cluster import Object, read_cluster
+from vgpu_kubectl.model.events import is_before
+from vgpu_kubectl.model.objects.conditions import is_true
+
+_UNHEALTHY = "VgpuGpuUnhealthy"
+# The pod is not ready while one of these lasts.
+_OF_READINESS = ("VgpuResourceSlicesRefused", "VgpuNriSessionAway")
+
+
+def unless_disproved_by_slices(events: Iterable[Object], slices: Sequence[Object]) -> Iterator[Object]:
+    solved_on = {"VgpuLimitsNotKept": nodes_with_shares(slices), "VgpuDiskUnwritable": nodes_with_writable_disks(slices)}
+    gpus = (gpu for gpu in read_cluster(slices, ()).gpus if not (gpu.dynamic_mig and gpu.dynamic_mig.taints))
+    healthy = {gpu.uuid.lower() for gpu in gpus if gpu.uuid and not gpu.taints}
+    for event in events:
+        is_solved = event["involvedObject"]["name"] in solved_on.get(event["reason"], ())
+        has_recovered = event["reason"] == _UNHEALTHY and not healthy.isdisjoint(event.get("message", "").lower().split())
+        if not is_solved and not has_recovered:
+            yield event
+
+
+def unless_disproved_by_pods(
+    events: Iterable[Object], pods: Iterable[Object], solved: Mapping[str, Collection[str]]
+) -> Iterator[Object]:
+    """`pods` are those with dra-plugin. `solved` has the reasons that each node's metrics disprove."""
+    newest = {pod["spec"].get("nodeName"): pod for pod in sorted(pods, key=_started)}
+    for event in events:
+        node, reason = event["involvedObject"]["name"], event["reason"]
+        if node not in newest or reason in solved.get(node, ()):
+            continue
+        # A new process reports again what lasts, apart from the GPUs' health, which it reads from a file.
+        is_of_earlier_process = reason != _UNHEALTHY and is_before(event, _started(newest[node]))
+        if not is_of_earlier_process and not (reason in _OF_READINESS and is_true(newest[node], "Ready")):
+            yield event
+
+
+def _started(pod: Object) -> str:
+    states = {one["name"]: one.get("state") or {} for one in (pod.get("status") or {}).get("containerStatuses") or ()}
+    return str((states.get("dra-plugin", {}).get("running") or {}).get("startedAt", ""))

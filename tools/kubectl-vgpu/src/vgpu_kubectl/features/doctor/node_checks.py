@@ -1,0 +1,148 @@
+"""Checks of the nodes: whether our services run there, what they say, and which GPUs get no new pods."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+from vgpu_kubectl.features.doctor.finding import Finding, good, named, note, wrong
+from vgpu_kubectl.model.cluster import Gpu, Object
+from vgpu_kubectl.model.devices import taint_rules
+from vgpu_kubectl.model.documents import NodeResources
+from vgpu_kubectl.model.events import last_seen
+from vgpu_kubectl.model.installed.workloads import PLUGINS, services_of
+from vgpu_kubectl.model.objects.conditions import find_condition
+from vgpu_state import driver
+
+LABEL = "manager.nvidia.com/vgpu"
+ALL_READY = good("all vgpu-manager services are ready")
+_MONITOR = "monitor"
+_TAINT_ADVICE = {
+    "limits-not-kept": "the node cannot enforce limits; its Event VgpuLimitsNotKept and dra-plugin's log have the reason: "
+    "docs/operate/alerts.md#vgpulimitsnotkept",
+    "disk-unwritable": "free space on the node's file system, or make it writable; its Event VgpuDiskUnwritable names the "
+    "directory: docs/operate/failure-modes.md#full-or-read-only-disk",
+    "other-gpu-stack": "remove the other GPU stack from the node, or give it other GPUs: docs/migrate/coexistence.md",
+    "mig-blocked": "an instance that is not published occupies their memory slices; check gpu-setup's log and "
+    "`nvidia-smi mig -lgi`: docs/operate/mig.md",
+    taint_rules.KIND: "delete the rule when the maintenance is finished: docs/operate/gpu-health.md#drain-a-gpu",
+}
+_ILL = "reset or replace the GPU: docs/operate/gpu-health.md"
+
+
+def services_by_node(pods: Iterable[Object]) -> dict[str, set[str]]:
+    """The containers of our pods on each node, such as "dra-plugin", whether they are ready or not."""
+    found: defaultdict[str, set[str]] = defaultdict(set)
+    for pod in pods:
+        found[pod["spec"].get("nodeName", "")] |= services_of(pod)
+    return dict(found)
+
+
+def unselected(label: str, node: str, *, namespace: str = "vgpu-manager") -> Finding:
+    """The finding if the DaemonSets select no node, or not the named one. `label` is empty if they select by other means."""
+    selector = f"the node selector {label}" if label else "the affinity and tolerations of the DaemonSets"
+    said = f"node {node} does not match {selector}" if node else f"no node matches {selector}"
+    advice = f"kubectl label node {node or 'NODE'} {label.partition(' or ')[0].replace(',', ' ')}, for each GPU node"
+    describe = f"see `kubectl describe daemonset -n {namespace}`"
+    return wrong(f"{said}, so vgpu-manager serves no GPUs there", advice if label else describe)
+
+
+def check_services(
+    services: Mapping[str, Collection[str]], labelled: Collection[str], *, namespace: str = "vgpu-manager"
+) -> Iterator[Finding]:
+    """Whether each node that the DaemonSets select has our services."""
+    bare = [node for node in sorted(labelled) if PLUGINS.isdisjoint(services.get(node, ()))]
+    if bare:
+        yield wrong(
+            f"these GPU nodes have no vgpu-manager pod, so GPU pods cannot start there: {named(bare)}",
+            f"see `kubectl describe daemonset -n {namespace}`",
+        )
+    else:
+        yield good(f"each GPU node has a vgpu-manager pod ({len(labelled)})")
+    unwatched = [node for node in sorted(labelled) if _MONITOR not in services.get(node, ())]
+    if unwatched:
+        yield note(f"GPU usage is unknown on {named(unwatched)}", "add components/monitor (Helm: components.monitor=true)")
+
+
+def check_readiness(faults: Mapping[tuple[str, str], str]) -> Iterator[Finding]:
+    """What the services that are not ready say, by node and service. The same fault of many nodes is told once."""
+    if not faults:
+        yield ALL_READY
+    nodes: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
+    for (node, service), fault in sorted(faults.items()):
+        nodes[service, fault].append(node)
+    for (service, fault), where in nodes.items():
+        advice = "follow the message, or look it up in docs/operate/troubleshooting.md"
+        yield wrong(f"{service} on {named(where)} is not ready: {fault}", advice)
+
+
+def explain_unready(pod: Object) -> str:
+    """The reason for a pod whose containers report none."""
+    status = pod.get("status") or {}
+    if message := find_condition(pod, "PodScheduled").get("message"):
+        return f"it is not scheduled: {message}"
+    if "deletionTimestamp" in pod["metadata"]:
+        return "it is terminating"
+    return "it is Pending; see its Events" if status.get("phase") == "Pending" else "no reason reported; see its log"
+
+
+def check_resources(nodes: NodeResources, *, published: Collection[str]) -> Iterator[Finding]:
+    """Whether the nodes with device-plugin advertise healthy devices. On those in `published`, dra-plugin may have all GPUs."""
+    if silent := sorted(node for node, resources in nodes.items() if not resources and node not in published):
+        said = f"device-plugin advertises no GPU on {named(silent)}, so no GPU pod is scheduled there"
+        yield wrong(said, "check its log, its configuration and VGPU_DEVICE_PLUGIN_GPUS: docs/use/device-plugin.md")
+    rows = [(node, name, one) for node, resources in sorted(nodes.items()) for name, one in resources.items()]
+    if unhealthy := [f"{one.unhealthy} of {sum(one)} {name} on {node}" for node, name, one in rows if one.unhealthy]:
+        advice = "device-plugin's log has the reason; for a failed GPU see docs/operate/gpu-health.md"
+        yield wrong(f"these devices are unhealthy, and get no new pods: {named(unhealthy)}", advice)
+    elif rows:
+        yield good(f"all devices of device-plugin are healthy ({sum(one.healthy for _, _, one in rows)})")
+
+
+def check_gpus(gpus: Collection[Gpu], serving: Iterable[str]) -> Iterator[Finding]:
+    """Whether the nodes where dra-plugin runs have published GPUs, and which of these get no new pods."""
+    silent = sorted(set(serving) - {gpu.node for gpu in gpus})
+    if silent:
+        advice = "check the dra-plugin log on that node; `kubectl get resourceslices` shows what is published"
+        yield wrong(f"dra-plugin publishes no GPU on {named(silent)}", advice)
+    tainted: defaultdict[str, list[str]] = defaultdict(list)
+    for gpu in gpus:
+        for taint in gpu.taints:
+            tainted[taint].append(f"{gpu.node}/{gpu.number}")
+    for taint, places in sorted(tainted.items()):
+        yield wrong(f"these GPUs are unschedulable ({taint}): {named(places)}", advice_for(taint))
+    if gpus and not tainted:
+        yield good(f"all GPUs are schedulable ({len(gpus)}), and no other GPU stack advertises them")
+
+
+def advice_for(taint: str) -> str:
+    return _TAINT_ADVICE.get(taint.partition(" ")[0], _ILL)
+
+
+def nodes_with_shares(slices: Iterable[Object]) -> set[str]:
+    """The nodes that can enforce limits now. The others taint their shares, or do not publish them."""
+    return {
+        spec.get("nodeName", "")
+        for spec in (one["spec"] for one in slices if one["spec"].get("driver") == driver.NAME)
+        for device in spec.get("devices") or ()
+        if device["name"].startswith("vgpu-")
+        and all(taint["key"] != f"{driver.NAME}/limits-not-kept" for taint in device.get("taints") or ())
+    }
+
+
+def nodes_with_writable_disks(slices: Iterable[Object]) -> set[str]:
+    """The nodes that can prepare claims now. The others taint their devices, or do not publish them."""
+    return {
+        spec.get("nodeName", "")
+        for spec in (one["spec"] for one in slices if one["spec"].get("driver") == driver.NAME)
+        for device in spec.get("devices") or ()
+        if device["name"] != driver.HOTPLUG_DEVICE and all(one["key"] != driver.DISK_TAINT for one in device.get("taints") or ())
+    }
+
+
+def tell_events(events: Iterable[Object]) -> Iterator[Finding]:
+    """The newest Event of each node and reason, with its time, because its cause may be over."""
+    newest = {(event["involvedObject"]["name"], event["reason"]): event for event in sorted(events, key=last_seen)}
+    for (node, reason), event in sorted(newest.items()):
+        moment = f" at {last_seen(event)}" if last_seen(event) else ""
+        yield note(f"node {node} reported {reason}{moment}: {event.get('message', '').strip()}")

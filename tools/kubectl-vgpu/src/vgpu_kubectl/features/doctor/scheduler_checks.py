@@ -1,0 +1,129 @@
+"""Checks of second schedulers, whose DRA allocator can be older than the cluster's. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from vgpu_kube.device_config import NVIDIA_CLASSES
+from vgpu_kube.scheduling.claims import allocation_of
+from vgpu_kube.scheduling.defects import LEAKING_RELEASE
+from vgpu_kubectl.features.doctor.cluster_checks import DEVICE_CLASSES, FULL_SUPPORT, OLDEST, Release, parse_release
+from vgpu_kubectl.features.doctor.finding import Finding, named, note
+from vgpu_kubectl.features.why.snapshot import full_name
+from vgpu_kubectl.features.why.unknowns import DEFAULT_SCHEDULER, scheduler_of
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.pod_parts import claim_names
+from vgpu_state import driver
+
+_CLASSES = (*DEVICE_CLASSES, driver.HOTPLUG_CLASS, driver.ADMIN_CLASS, *NVIDIA_CLASSES)
+_HANDLES_COUNTERS = (1, 36, 3)
+_PAGE = "docs/use/doctor.md#second-schedulers"
+# GKE sets the second name itself, for a profile of the cluster's own scheduler.
+_OWN_NAMES = (DEFAULT_SCHEDULER, "gke.io/optimize-utilization-scheduler")
+_KUBE_SCHEDULER = re.compile(r"(?:^|/)kube-scheduler(?:-\w+)?(?::(?P<tag>[^/]*))?$")
+_OLD_VOLCANO = re.compile(r"(?:^|/)vc-scheduler:v?1\.(?:\d|1[0-5])\.")
+_OLD_VOLCANO_RELEASE = (1, 35, 3)  # what Volcano 1.15.1 is built on
+# By default schedulerName. The tags of these images are not Kubernetes versions.
+_PRODUCTS = {
+    "volcano": re.compile(r"(?:^|/)vc-scheduler(?::|$)"),
+    "kai-scheduler": re.compile(r"(?:^|/)kai-scheduler/scheduler(?::|$)"),
+    "yunikorn": re.compile(r"(?:^|/)yunikorn:scheduler-"),
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Scheduler:
+    """A Deployment that runs a scheduler. `release` is the newest Kubernetes that it can be built on, or None if unknown."""
+
+    deployment: str
+    image: str
+    release: Release | None
+    names: frozenset[str]
+
+    def serves(self, scheduler_name: str) -> bool:
+        """An estimate, because profiles are in a configuration file. JupyterHub prefixes the name with its Helm release."""
+        return scheduler_name in self.names or any(scheduler_name.endswith(f"-{one}") for one in self.names)
+
+
+def read_schedulers(deployments: Iterable[Object]) -> Iterator[Scheduler]:
+    """The second schedulers that are recognized by their image."""
+    for one in deployments:
+        # A control plane that runs in pods has a Deployment of this name, also if it belongs to a hosted cluster.
+        if one["spec"].get("replicas") == 0 or one["metadata"]["name"] == "kube-scheduler":
+            continue
+        containers = one["spec"]["template"]["spec"]["containers"]
+        if not any("kube-apiserver" in container.get("image", "") for container in containers):
+            yield from filter(None, (_read_scheduler(one, container) for container in containers))
+
+
+def group_pods(pods: Iterable[Object], claims: Collection[str]) -> dict[str, list[str]]:
+    """The pods that use one of these claims and a second scheduler, by schedulerName. All names have their namespace."""
+    found: defaultdict[str, list[str]] = defaultdict(list)
+    for pod in pods:
+        extended = (pod.get("status") or {}).get("extendedResourceClaimStatus") or {}
+        names = (*claim_names(pod).values(), extended.get("resourceClaimName"))
+        if scheduler_of(pod) not in _OWN_NAMES and any(f"{pod['metadata']['namespace']}/{one}" in claims for one in names):
+            found[scheduler_of(pod)].append(full_name(pod))
+    return dict(found)
+
+
+def is_our_claim(claim: Object) -> bool:
+    """Whether it has a device of this driver, or waits for one of a shipped DeviceClass."""
+    if allocation := allocation_of(claim):
+        return any(one.get("driver") == driver.NAME for one in (allocation.get("devices") or {}).get("results") or ())
+    requests = ((claim.get("spec") or {}).get("devices") or {}).get("requests") or ()
+    alternatives = (one for request in requests for one in request.get("firstAvailable") or [request.get("exactly") or {}])
+    return any(one.get("deviceClassName") in _CLASSES for one in alternatives)
+
+
+def check_schedulers(schedulers: Sequence[Scheduler], pods: Mapping[str, list[str]], version: str) -> Iterator[Finding]:
+    """Notes about schedulers that are not known to be recent enough. `version` is the API server's."""
+    needed = _needed_release(parse_release(version) or FULL_SUPPORT)
+    shown = ".".join(map(str, needed))
+    advice = f"use default-scheduler for pods with GPU claims, or a scheduler built on Kubernetes {shown} or later: {_PAGE}"
+    for one in schedulers:
+        if one.release is None or one.release < needed:
+            users = sorted(pod for name, some in pods.items() if one.serves(name) for pod in some)
+            used = f"; these pods with GPU claims use it: {named(users)}" if users else ""
+            yield note(f"the scheduler {one.deployment} ({one.image}) {_risk(one.release)}{used}", advice)
+    for name, users in sorted(pods.items()):
+        if not any(one.serves(name) for one in schedulers):
+            said = f"the scheduler {name} {_risk(None)}; these pods with GPU claims use it: {named(sorted(users))}"
+            yield note(said, f"unless it is a profile of the cluster's own scheduler, {advice}")
+
+
+def _read_scheduler(deployment: Object, container: Object) -> Scheduler | None:
+    image = container.get("image", "").partition("@")[0]
+    names = {name for name, pattern in _PRODUCTS.items() if pattern.search(image)}
+    upstream = _KUBE_SCHEDULER.search(image)
+    if not names and not upstream:
+        return None
+    release = _release_of_tag(upstream["tag"] or "") if upstream else _OLD_VOLCANO_RELEASE if _OLD_VOLCANO.search(image) else None
+    words = " ".join((*(container.get("command") or ()), *(container.get("args") or ())))
+    names |= {deployment["metadata"]["name"], *re.findall(r"--scheduler-name[= ](\S+)", words)}
+    names |= {"vgpu-scheduler"} if "vgpu-manager-scheduler" in names else set()
+    return Scheduler(deployment=full_name(deployment), image=image, release=release, names=frozenset(names))
+
+
+def _release_of_tag(tag: str) -> Release | None:
+    """The kube-scheduler of scheduler-plugins v0.X.Y is built on Kubernetes 1.X.Y."""
+    release = parse_release(tag)
+    return (1, *release[1:]) if release and release[0] <= 1 else None
+
+
+def _needed_release(cluster: Release) -> Release:
+    """dra-plugin publishes shared counters only to an API server whose own scheduler handles them."""
+    return _HANDLES_COUNTERS if cluster >= FULL_SUPPORT else max(OLDEST, (*cluster[:2], 0))
+
+
+def _risk(release: Release | None) -> str:
+    if release is None:
+        return "is built on an unknown Kubernetes version, and may be too old for this driver's ResourceSlices"
+    if release < OLDEST:
+        return "is too old for resource.k8s.io/v1, so it may never allocate a pod's GPU claims"
+    if release == LEAKING_RELEASE:
+        return "can keep a claim with a constraint Pending although GPUs are free"
+    return "is too old for this driver's ResourceSlices, so it can leave shares Pending or allocate a GPU twice"

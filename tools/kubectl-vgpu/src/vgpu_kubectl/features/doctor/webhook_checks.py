@@ -1,0 +1,211 @@
+"""Checks of the admission webhook. Most of its entries fail open, so an outage causes no error by itself."""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from vgpu_kubectl.features.doctor.finding import Finding, good, named, note, wrong
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.installed.workloads import REINSTALL
+from vgpu_state import driver
+
+NAME = "vgpu-webhook"
+CONFIGURATION = "vgpu-manager"
+PACKING_CONFIGURATION = f"{CONFIGURATION}-packing"
+SHORT_FORM_CONFIGURATION = f"{CONFIGURATION}-limits"
+PROBE: Object = {
+    "kind": "ResourceClaim",
+    "metadata": {"generateName": "vgpu-doctor-"},
+    "spec": {
+        "devices": {
+            "requests": [{"name": "gpu", "exactly": {"deviceClassName": "vgpu-manager"}}],
+            "config": [{"opaque": {"driver": driver.NAME, "parameters": {"kind": "DoctorProbe"}}}],
+        }
+    },
+}
+"""A claim that only the webhook rejects: the API server and the admission policies accept any opaque parameters."""
+
+_CLAIMS = f"claims.{driver.NAME}"
+# The entries that every release has, and the effect of their absence.
+_REQUIRED_ENTRIES = {
+    _CLAIMS: "claims are not validated",
+    f"pods.{driver.NAME}": "pods are not validated",
+    f"reservations.{driver.NAME}": "pods can be scheduled with claims that the node rejects",
+    f"memory-budget.{driver.NAME}": "GPU memory budgets are not enforced",
+    f"cores-budget.{driver.NAME}": "GPU compute budgets are not enforced",
+}
+_OURS = rf'webhook "[\w-]+\.{re.escape(driver.NAME)}"'
+_CERTIFICATE = re.compile(rb"-----BEGINCERTIFICATE-----([^-]+)")
+_TERMS = {"In": "{} in ({})", "NotIn": "{} notin ({})", "Exists": "{}", "DoesNotExist": "!{}"}
+_UNVALIDATED = "claims and pods are not validated"
+_SHORT_FORM_REJECTED = f"pods with {driver.NAME}/memory are rejected"
+_DIFFER = f"differ from {_CLAIMS} in secret path, Service or caBundle"
+_UNREACHABLE = "check the caBundle, the webhook's log, and that the control plane can reach its pods: docs/operate/webhook.md"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Webhook:
+    """The webhook's objects; None for one that does not exist. `has_legacy_role` shows that components/old-names is installed."""
+
+    namespace: str
+    deployment: Object | None
+    service: Object | None
+    endpoint_slices: Sequence[Object]
+    validating: Object | None
+    mutating: Object | None
+    has_legacy_role: bool
+
+    @property
+    def is_installed(self) -> bool:
+        return any((self.deployment, self.service, self.validating, self.mutating))
+
+    @property
+    def entries(self) -> list[Object]:
+        return [entry for one in (self.validating, self.mutating) if one for entry in one.get("webhooks") or ()]
+
+    @property
+    def claims_entry(self) -> Object | None:
+        return next((entry for entry in self.entries if entry["name"] == _CLAIMS), None)
+
+
+def check_objects(webhook: Webhook) -> Iterator[Finding]:
+    """The failures that the objects show."""
+    yield from _check_configuration(webhook)
+    if webhook.has_legacy_role and not webhook.mutating:
+        effect = "pods with legacy resource names are not converted, and stay Pending"
+        yield wrong(f"the MutatingWebhookConfiguration {CONFIGURATION} is missing, so {effect}", REINSTALL)
+    if all("service" in entry["clientConfig"] for entry in webhook.entries):  # otherwise it runs outside of the cluster
+        if cause := _backend_fault(webhook):
+            yield wrong(f"{cause[0]}, so {_outage_effect(webhook)}", cause[1])
+        else:
+            yield from _check_entries(webhook)
+
+
+def check_deployment(deployment: Object | None, namespace: str) -> Iterator[Finding]:
+    """The failures that the Deployment alone shows, for a user who cannot read the other objects."""
+    if deployment and (cause := _deployment_fault(deployment, namespace)):
+        yield wrong(f"{cause[0]}, so {_UNVALIDATED}, and some may be rejected", cause[1])
+
+
+def judge_probe(webhook: Webhook, rejection: str | None) -> Finding:
+    """The verdict on a dry run of PROBE. `rejection` is None if it was admitted."""
+    if rejection is None or re.search(f"failed calling {_OURS}", rejection):
+        # What precedes the cause is the webhook's URL, whose path is a secret.
+        cause = rejection.rpartition('": ')[2] if rejection else "an invalid test claim was admitted"
+        return wrong(f"the API server gets no response from the webhook ({cause}), so {_outage_effect(webhook)}", _UNREACHABLE)
+    if re.search(f"{_OURS} denied", rejection):
+        return good("the webhook validates claims")
+    advice = "the test creates a ResourceClaim as a dry run; use -n with a namespace where you can do that"
+    return note(f"whether the API server reaches the webhook was not checked: {rejection}", advice)
+
+
+def check_packing(packing: Object | None, claims_entry: Object) -> Iterator[Finding]:
+    """The failure of components/packing, if it is installed. Its entries must reach the webhook as the probed one does."""
+    if differing := _differing((packing or {}).get("webhooks") or (), claims_entry):
+        yield wrong(
+            f"the entries {named(differing)} of the MutatingWebhookConfiguration {PACKING_CONFIGURATION} {_DIFFER}, "
+            "so pods are not packed, or claims get no topology preferences",
+            "check the webhook's log, that its ClusterRole permits updating this configuration, and with cert-manager, that the "
+            "configuration has the annotation: docs/operate/webhook.md",
+        )
+
+
+def check_short_form(configuration: Object | None, webhook: Webhook, claims_entry: Object) -> Iterator[Finding]:
+    """Its entries must reach the webhook as the probed one does. A release without the short form has no quota entry for it."""
+    subject = f"the MutatingWebhookConfiguration {SHORT_FORM_CONFIGURATION}"
+    if configuration is None and _has_short_form(webhook):
+        yield wrong(f"{subject} is missing, so {_SHORT_FORM_REJECTED}", REINSTALL)
+    elif differing := _differing((configuration or {}).get("webhooks") or (), claims_entry):
+        yield wrong(
+            f"the entries {named(differing)} of {subject} {_DIFFER}, so {_SHORT_FORM_REJECTED}",
+            "check the webhook's log, that it has the ClusterRole vgpu-webhook-short-form, and with cert-manager, that the "
+            "configuration has the annotation: docs/operate/webhook.md",
+        )
+
+
+def _has_short_form(webhook: Webhook) -> bool:
+    return any(entry["name"].startswith("short-form-quota.") for entry in webhook.entries)
+
+
+def namespace_selector(entry: Object) -> str:
+    """The entry's namespaceSelector in the syntax of a list request."""
+    selector = entry.get("namespaceSelector") or {}
+    terms = [f"{key}={value}" for key, value in (selector.get("matchLabels") or {}).items()]
+    expressions = selector.get("matchExpressions") or ()
+    terms += [_TERMS[one["operator"]].format(one["key"], ",".join(one.get("values") or ())) for one in expressions]
+    return ",".join(terms)
+
+
+def _check_configuration(webhook: Webhook) -> Iterator[Finding]:
+    subject = f"the ValidatingWebhookConfiguration {CONFIGURATION}"
+    if not webhook.validating:
+        yield wrong(f"{subject} is missing, so {_UNVALIDATED}, and GPU budgets are not enforced", REINSTALL)
+        return
+    present = {entry["name"] for entry in webhook.entries}
+    for name, effect in _REQUIRED_ENTRIES.items():
+        if name not in present:
+            yield wrong(f"{subject} lacks the entry {name}, so {effect}", REINSTALL)
+
+
+def _backend_fault(webhook: Webhook) -> tuple[str, str] | None:
+    """Why no pod receives the requests, and the remedy."""
+    where = f"{NAME} -n {webhook.namespace}"
+    if webhook.deployment is None:
+        return f"the Deployment {NAME} is missing", REINSTALL
+    if cause := _deployment_fault(webhook.deployment, webhook.namespace):
+        return cause
+    if webhook.service is None:
+        return f"the Service {NAME} is missing", REINSTALL
+    endpoints = [endpoint for one in webhook.endpoint_slices if one.get("ports") for endpoint in one.get("endpoints") or ()]
+    if not any((endpoint.get("conditions") or {}).get("ready", True) for endpoint in endpoints):
+        return f"the Service {NAME} has no ready endpoint", f"check its selector and port: `kubectl describe service/{where}`"
+    return None
+
+
+def _deployment_fault(deployment: Object, namespace: str) -> tuple[str, str] | None:
+    where = f"{NAME} -n {namespace}"
+    if deployment["spec"].get("replicas") == 0:
+        return "the webhook is scaled to 0", f"kubectl scale deployment/{where} --replicas=2"
+    if not (deployment.get("status") or {}).get("readyReplicas"):
+        return "no webhook pod is ready", f"see `kubectl describe deployment/{where}`"
+    return None
+
+
+def _check_entries(webhook: Webhook) -> Iterator[Finding]:
+    """The probe tests one entry. Its result holds for the others only if they have the same address and CA."""
+    if not webhook.claims_entry:
+        return
+    if differing := _differing(webhook.entries, webhook.claims_entry):
+        effect = "some requests are not validated, or are rejected"
+        yield wrong(f"the webhook entries {named(differing)} {_DIFFER}, so {effect}", REINSTALL)
+
+
+def _differing(entries: Sequence[Object], probed: Object) -> list[str]:
+    return [one["name"] for one in entries if not _is_equivalent(one["clientConfig"], probed["clientConfig"])]
+
+
+def _is_equivalent(one: Object, other: Object) -> bool:
+    """Each entry has its own secret path, so only the presence of one is compared."""
+    services = [client.get("service", {}) for client in (one, other)]
+    addresses = [{**service, "path": bool(service.get("path"))} for service in services]
+    first, second = _authorities(one), _authorities(other)
+    return addresses[0] == addresses[1] and (first == second or bool(first & second))
+
+
+def _authorities(client: Object) -> set[bytes]:
+    return set(_CERTIFICATE.findall(b"".join(base64.b64decode(client.get("caBundle") or "").split())))
+
+
+def _outage_effect(webhook: Webhook) -> str:
+    closed = {entry["name"].partition(".")[0] for entry in webhook.entries if entry.get("failurePolicy", "Fail") == "Fail"}
+    effects = ["all new claims are rejected" if "claims" in closed else _UNVALIDATED]
+    if closed & {"memory-budget", "cores-budget"}:
+        effects.append("namespaces with a GPU budget cannot create claims or allocate GPUs")
+    if _has_short_form(webhook):
+        effects.append(_SHORT_FORM_REJECTED)
+    if "old-names" in closed:
+        effects.append("pods with legacy resource names are rejected")
+    return "; ".join(effects)

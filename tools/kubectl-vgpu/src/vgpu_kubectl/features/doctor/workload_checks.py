@@ -1,0 +1,100 @@
+"""Checks of the DaemonSets: whether they have their pods, and on which nodes these are expected."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from datetime import datetime, timedelta
+
+from vgpu_kube.scheduling.nodes import obstacle
+from vgpu_kubectl.features.doctor.finding import Finding, note, wrong
+from vgpu_kubectl.features.doctor.node_checks import LABEL
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.events import container_troubles
+from vgpu_kubectl.model.installed.workloads import PLUGINS, Installation, services_of
+
+EFFECTS = {
+    "dra-plugin": "pods with GPU claims cannot start",
+    "device-plugin": "pods that request nvidia.com/gpu or MIG resources cannot start",
+    "monitor": "GPU usage is unknown",
+    "mps": "GPUs cannot be shared through MPS",
+    "gpu-setup": "MIG instances cannot be created or destroyed, and time slices cannot be set",
+    "idle": "the enforcement library is not installed or updated",
+}
+"""What fails without a container."""
+
+_STARTUP = timedelta(minutes=5)
+
+
+def check_daemon_sets(installation: Installation) -> Iterator[Finding]:
+    """The DaemonSets that lack pods."""
+    if installation.daemon_sets is None:
+        yield note("DaemonSets were not checked, because you lack permission to list them")
+    for one in installation.daemon_sets or ():
+        name, status = one["metadata"]["name"], one.get("status") or {}
+        desired, current = status.get("desiredNumberScheduled", 0), status.get("currentNumberScheduled", 0)
+        effect = _effect(one)
+        describe = f"`kubectl describe daemonset/{name} -n {installation.namespace}`"
+        if not desired:
+            selector = shown_selector(one["spec"]["template"]["spec"].get("nodeSelector") or {}) or "none"
+            advice = f"compare its node selector ({selector}), affinity and tolerations with the GPU nodes: {describe}"
+            # Where MPS is configured without its daemons, device-plugin is not ready.
+            yield (note if "mps" in services_of(one) else wrong)(f"the DaemonSet {name} matches no node, so {effect}", advice)
+        elif current < desired:
+            said = f"the DaemonSet {name} has no pod on {desired - current} of its {desired} nodes, so {effect} there"
+            yield wrong(said, f"see its Events: {describe}")
+
+
+def check_node(installation: Installation, node: Object) -> Iterator[Finding]:
+    """The DaemonSets that select this node, but have no pod there. `installation` has only the node's pods."""
+    running = {name for pod in installation.pods for name in services_of(pod)}
+    schedulable = {**node, "spec": {**node.get("spec", {}), "unschedulable": False, "taints": _own_taints(node)}}
+    for one in installation.daemon_sets or ():
+        if running.isdisjoint(services_of(one)) and obstacle(one["spec"]["template"], schedulable) is None:
+            name = one["metadata"]["name"]
+            advice = f"see its Events: `kubectl describe daemonset/{name} -n {installation.namespace}`"
+            yield wrong(f"the DaemonSet {name} has no pod on {node['metadata']['name']}, so {_effect(one)} there", advice)
+
+
+def node_selectors(installation: Installation) -> list[str]:
+    """Label selectors for the nodes that must run a plugin.
+
+    A site can replace our label. If it selects nodes by affinity or taints, only the DaemonSet's status says which are meant.
+    """
+    templates = [one["spec"]["template"] for one in installation.daemon_sets or ()]
+    specs = [one["spec"] for one in templates or installation.pods if services_of(one) & PLUGINS]
+    if templates and specs:
+        specs = [spec for spec in specs if spec.get("nodeSelector") and not spec.get("affinity")]
+    elif not any(spec.get("nodeSelector") for spec in specs):
+        return [f"{LABEL}=true"]
+    selectors = [spec.get("nodeSelector") or {} for spec in specs]
+    return sorted({shown_selector({LABEL: one[LABEL]} if LABEL in one else one) for one in selectors if _selects_gpu_nodes(one)})
+
+
+def is_in_rollout(pod: Object, ready: Iterable[Object], *, now: datetime) -> bool:
+    """Whether this unready pod is starting or terminating normally, while a ready pod does its job."""
+    metadata = pod["metadata"]
+    since = metadata.get("deletionTimestamp") or metadata.get("creationTimestamp")
+    if not since or now - datetime.fromisoformat(since) > _STARTUP:
+        return False
+    if "deletionTimestamp" not in metadata and any(container_troubles(pod)):
+        return False
+    peers = [one for one in ready if services_of(one) & services_of(pod)]
+    node = pod["spec"].get("nodeName")
+    return any("webhook" in services_of(pod) or node in (None, one["spec"].get("nodeName")) for one in peers)
+
+
+def shown_selector(labels: Object) -> str:
+    return ",".join(f"{key}={value}" for key, value in sorted(labels.items()))
+
+
+def _effect(daemon_set: Object) -> str:
+    return next((text for service, text in EFFECTS.items() if service in services_of(daemon_set)), "its service is unavailable")
+
+
+def _own_taints(node: Object) -> list[Object]:
+    """The DaemonSet controller adds tolerations for the taints of node conditions."""
+    return [one for one in node.get("spec", {}).get("taints") or () if not one["key"].startswith("node.kubernetes.io/")]
+
+
+def _selects_gpu_nodes(selector: Object) -> bool:
+    return bool(selector.keys() - {"kubernetes.io/os", "kubernetes.io/arch"})

@@ -1,0 +1,47 @@
+"""Reads what `doctor` needs to check the nodes for Cluster Autoscaler."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import UTC, datetime
+
+from vgpu_kube.scheduling.nodes import has_startup_taint
+from vgpu_kubectl.features.doctor import autoscaler_checks, node_checks
+from vgpu_kubectl.features.doctor.finding import Finding
+from vgpu_kubectl.features.installation.nodes import node_events
+from vgpu_kubectl.features.installation.reading import find
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.installed.workloads import Installation
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import Forbidden
+
+_STATUS = "/api/v1/namespaces/kube-system/configmaps/cluster-autoscaler-status"  # the autoscaler's default
+
+
+def examine_autoscaling(api: Api, installation: Installation, only: str) -> Iterator[Finding]:
+    """The nodes that the autoscaler counts as unready because of us."""
+    services = node_checks.services_by_node(installation.pods)
+    labelled: list[Object] = []
+    tainted: list[Object] = []
+    for node in [api.get(f"/api/v1/nodes/{only}")] if only else api.list_all("nodes"):
+        if "dra-plugin" in services.get(node["metadata"]["name"], ()) and autoscaler_checks.misleading_label(node):
+            labelled.append(node)
+        if has_startup_taint(node):
+            tainted.append(node)
+    if labelled:
+        yield from autoscaler_checks.check_labels(labelled, has_autoscaler=_has_autoscaler(api))
+    if tainted:
+        yield from autoscaler_checks.check_startup_taints(tainted, installation, _events(api, only), now=datetime.now(UTC))
+
+
+def _has_autoscaler(api: Api) -> bool:
+    with suppress(Forbidden):
+        return find(api, _STATUS) is not None
+    return False
+
+
+def _events(api: Api, only: str) -> list[Object]:
+    with suppress(Forbidden):  # the check of the Events says so
+        return node_events(api, only)
+    return []

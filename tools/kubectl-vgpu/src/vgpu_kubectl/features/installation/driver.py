@@ -1,0 +1,119 @@
+"""Finds out for `why` whether kubelet and dra-plugin work on one node, with whatever permissions the user has."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+
+from vgpu_kubectl.features.installation.nodes import faults
+from vgpu_kubectl.features.installation.reading import on_node, read_installation
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.installed.workloads import Installation, services_of
+from vgpu_kubectl.model.objects.conditions import changed_at, find_condition
+from vgpu_kubectl.model.services import is_ready
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import ApiFailed, NotFound
+from vgpu_state import driver
+from vgpu_state.errors import FULL_ERRNOS
+
+UNINSTALLED = f"the DRA driver {driver.NAME} is not installed; install vgpu-manager: docs/operate/install.md"
+# By a word in the error of Prepare: the container that is needed. Its component has the same name.
+_HELPERS = {"gpu-setup": "gpu-setup", "MPS": "mps"}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Driver:
+    """`ready_since` is in RFC 3339, and empty unless dra-plugin is known to be ready."""
+
+    faults: tuple[str, ...] = ()
+    ready_since: str = ""
+
+
+def read_driver(api: Api, node: str) -> Driver:
+    try:
+        installation = read_installation(api, node)
+    except ApiFailed:
+        return Driver(faults=_faults_by_slices(api, node))
+    pods = {pod["metadata"]["name"]: pod for pod in installation.pods if "dra-plugin" in services_of(pod)}
+    if not pods:
+        return Driver(faults=(_explain_absence(api, installation, node),))
+    if ready := [changed_at(pod, "Ready") for pod in pods.values() if is_ready(pod)]:
+        return Driver(ready_since=min(ready))
+    return Driver(faults=tuple(f"{name} on {node} is not ready: {fault}" for (_, name), fault in faults(api, pods).items()))
+
+
+def read_helper_faults(api: Api, node: str, warnings: Iterable[str]) -> Iterator[str]:
+    """What is wrong with gpu-setup or the MPS daemon on the node, if a failed Prepare names it and the user can see its pod."""
+    failures = " ".join(one for one in warnings if "Prepare" in one)
+    needed = [service for word, service in _HELPERS.items() if word in failures]
+    with suppress(ApiFailed):
+        installed = read_installation(api, node).pods if needed else ()
+        for service in needed:
+            pods = {pod["metadata"]["name"]: pod for pod in installed if service in services_of(pod)}
+            if not pods:
+                yield f"no {service} pod runs on {node}; add components/{service} (Helm: components.{service}=true)"
+            elif not any(map(is_ready, pods.values())):
+                yield from (f"{name} on {node} is not ready: {fault}" for (_, name), fault in faults(api, pods).items())
+
+
+def is_uninstalled(api: Api) -> bool:
+    """False also if the user cannot tell."""
+    with suppress(ApiFailed):
+        installation = read_installation(api)
+        return installation.daemon_sets is not None and "dra-plugin" not in installation.services
+    return False
+
+
+def read_node_fault(api: Api, node: str) -> str:
+    """Why kubelet does not act. Empty if it does, or if the user cannot tell."""
+    try:
+        ready = find_condition(api.get(f"/api/v1/nodes/{node}"), "Ready")
+    except NotFound:
+        return f"the node {node} no longer exists; kube-controller-manager removes its pods within minutes"
+    except ApiFailed:
+        return ""
+    return f"the node {node} is unreachable; restore it, or delete the Node" if ready.get("status") == "Unknown" else ""
+
+
+def read_slices(api: Api, node: str) -> list[Object]:
+    """The driver's ResourceSlices of the node, as far as the user can see them."""
+    return [one for one in api.list_everywhere("resourceslices", **on_node(node)) if one["spec"].get("driver") == driver.NAME]
+
+
+def read_disk_faults(api: Api, node: str) -> tuple[str, ...]:
+    """Why the node's disk blocks Unprepare, according to its device taints. A disk that is only full does not."""
+    devices = (device for one in read_slices(api, node) for device in one["spec"].get("devices") or ())
+    errors = {one.get("value", "") for device in devices for one in device.get("taints") or () if one["key"] == driver.DISK_TAINT}
+    return tuple(
+        f"dra-plugin cannot write to the disk of {node} ({error}); `kubectl vgpu doctor {node}` names the directory"
+        for error in sorted(errors.difference(FULL_ERRNOS))
+    )
+
+
+def _faults_by_slices(api: Api, node: str) -> tuple[str, ...]:
+    """kubelet deletes the ResourceSlices of a driver that has not been registered for 30 s."""
+    if read_slices(api, node) or "resourceslices" in api.hidden:
+        return ()
+    return (
+        f"{node} has no ResourceSlices of the DRA driver {driver.NAME}, so the driver is probably not running there; "
+        f"ask an administrator to run `kubectl vgpu doctor {node}`",
+    )
+
+
+def _explain_absence(api: Api, installation: Installation, node: str) -> str:
+    daemon_set = next((one for one in installation.daemon_sets or () if "dra-plugin" in services_of(one)), None)
+    if installation.daemon_sets is not None and daemon_set is None:
+        return UNINSTALLED
+    labels = _absent_labels(api, daemon_set, node) if daemon_set else ""
+    advice = f"kubectl label node {node} {labels}" if labels else f"kubectl vgpu doctor {node}"
+    return f"no vgpu-manager pod with dra-plugin runs on {node}; run `{advice}`"
+
+
+def _absent_labels(api: Api, daemon_set: Object, node: str) -> str:
+    """A label with another value is not included: the GPU Operator changes one during a driver upgrade."""
+    selector = daemon_set["spec"]["template"]["spec"].get("nodeSelector") or {}
+    with suppress(ApiFailed):
+        labels = api.get(f"/api/v1/nodes/{node}")["metadata"].get("labels") or {}
+        return " ".join(f"{key}={value}" for key, value in sorted(selector.items()) if key not in labels)
+    return ""

@@ -1,0 +1,149 @@
+"""Examines the GPU nodes for `doctor`: their pods, and the GPUs that these publish or advertise."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+
+from vgpu_kubectl.features.doctor import (
+    autoscaler_checks,
+    dynamic_mig_checks,
+    event_checks,
+    node_checks,
+    restore_checks,
+    volume_checks,
+    workload_checks,
+)
+from vgpu_kubectl.features.doctor.finding import Finding, Verdict, named, note
+from vgpu_kubectl.features.installation.reading import on_node
+from vgpu_kubectl.features.why.reading import find_taint_rules
+from vgpu_kubectl.model.cluster import Object, read_cluster
+from vgpu_kubectl.model.devices.taint_rules import with_taint_rules
+from vgpu_kubectl.model.events import container_troubles
+from vgpu_kubectl.model.installed.workloads import PLUGINS, Installation, services_of
+from vgpu_kubectl.model.objects.plugin_resources import Advertised, advertised
+from vgpu_kubectl.model.services import http_endpoints, is_ready, read_faults
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import ApiFailed, Forbidden, NotFound
+
+_TIMEOUT_S = 5.0
+_DEFECTS = "VgpuLibraryDefects"
+
+
+def examine_coverage(api: Api, installation: Installation, only: str) -> Iterator[Finding]:
+    """Whether the nodes that should run a plugin have its pod."""
+    services = node_checks.services_by_node(pod for pod in installation.pods if "deletionTimestamp" not in pod["metadata"])
+    selectors = workload_checks.node_selectors(installation)
+    by_name = {"fieldSelector": f"metadata.name={only}"} if only else {}
+    expected = {node["metadata"]["name"] for one in selectors for node in api.list_all("nodes", labelSelector=one, **by_name)}
+    expected |= {node for node, names in services.items() if node and names & PLUGINS}
+    if only:
+        yield from workload_checks.check_node(installation, api.get(f"/api/v1/nodes/{only}"))
+    label = " or ".join(selectors)
+    if expected:
+        found = node_checks.check_services(services, expected, namespace=installation.namespace)
+        yield from (_with_selectors(one, installation) for one in found)
+    else:
+        yield node_checks.unselected(label, only, namespace=installation.namespace)
+
+
+def examine_pods(api: Api, installation: Installation) -> Iterator[Finding]:
+    """Whether our pods are ready, and why not."""
+    ready = [pod for pod in installation.pods if is_ready(pod) and "deletionTimestamp" not in pod["metadata"]]
+    unready = {pod["metadata"]["name"]: pod for pod in installation.pods if not is_ready(pod)}
+    rolling = [name for name, pod in unready.items() if workload_checks.is_in_rollout(pod, ready, now=datetime.now(UTC))]
+    if rolling:
+        yield note(f"these pods are starting or terminating beside a ready one: {named(rolling)}")
+    if installation.pods:
+        yield from node_checks.check_readiness(faults(api, {name: pod for name, pod in unready.items() if name not in rolling}))
+    if unready:
+        events = api.list_all("events", namespace=installation.namespace, fieldSelector="reason=FailedMount")
+        yield from volume_checks.check_volumes(installation.pods, events)
+
+
+def examine_gpus(api: Api, installation: Installation, only: str) -> Iterator[Finding]:
+    """Whether each node offers healthy GPUs. Where both plugins run, one of them may have all GPUs."""
+    services = node_checks.services_by_node(pod for pod in installation.pods if pod["spec"].get("nodeName"))
+    with_dra, with_plugin = ({node for node in services if name in services[node]} for name in ("dra-plugin", "device-plugin"))
+    gpus = with_taint_rules(read_cluster(_slices(api, only), ()), find_taint_rules(api)).gpus if with_dra else ()
+    yield from node_checks.check_gpus(gpus, with_dra - with_plugin)
+    if without_pod := {gpu.node for gpu in gpus} - with_dra:
+        yield from restore_checks.check_missing_nodes(without_pod - {one["metadata"]["name"] for one in api.list_all("nodes")})
+    if with_plugin:
+        nodes = [api.get(f"/api/v1/nodes/{only}")] if only else api.list_all("nodes")
+        found = {name: advertised(node) for node in nodes if (name := node["metadata"]["name"]) in with_plugin}
+        found |= api.at_once(lambda node: _current(api, installation, node, found[node]), found, within_s=2 * _TIMEOUT_S)
+        yield from node_checks.check_resources(found, published={gpu.node for gpu in gpus})
+
+
+def examine_dynamic_mig(api: Api, installation: Installation, only: str, obstacles: Mapping[str, str]) -> Iterator[Finding]:
+    gpus = read_cluster(_slices(api, only), ()).gpus
+    return dynamic_mig_checks.check_nodes(gpus, node_checks.services_by_node(installation.pods), obstacles)
+
+
+def examine_events(api: Api, only: str, *, library_checked: Collection[str] = ()) -> Iterator[Finding]:
+    """Deprecated: `doctor` also compares the Events with the nodes' pods and metrics."""
+    events = node_events(api, only)
+    return node_checks.tell_events(
+        one for one in events if one["reason"] != _DEFECTS or one["involvedObject"]["name"] not in library_checked
+    )
+
+
+def _with_selectors(finding: Finding, installation: Installation) -> Finding:
+    """A component can add labels that the nodes need, as components/gpu-operator does."""
+    plugins = [one for one in installation.daemon_sets or () if services_of(one) & PLUGINS]
+    selectors = {one["metadata"]["name"]: one["spec"]["template"]["spec"].get("nodeSelector") or {} for one in plugins}
+    needs = [f"{name} needs the labels {workload_checks.shown_selector(one)}" for name, one in selectors.items() if len(one) > 1]
+    return replace(finding, advice="; ".join([finding.advice, *needs])) if finding.verdict is Verdict.WRONG else finding
+
+
+def examine_current_events(
+    api: Api, only: str, installation: Installation | None, solved: Mapping[str, Collection[str]]
+) -> Iterator[Finding]:
+    """The warnings of dra-plugin about nodes that are not known to be over. The startup taint has its own check."""
+    events: Iterable[Object] = [one for one in node_events(api, only) if one["reason"] != autoscaler_checks.KEPT]
+    if installation:
+        pods = [pod for pod in installation.pods if "dra-plugin" in services_of(pod)]
+        events = event_checks.unless_disproved_by_pods(events, pods, solved)
+    return node_checks.tell_events(events)
+
+
+def node_events(api: Api, only: str) -> list[Object]:
+    selector = "involvedObject.kind=Node,type=Warning,reportingComponent=vgpu-dra-plugin"
+    if only:
+        selector += f",involvedObject.name={only}"
+    events = list(api.list_all("events", namespace="default", fieldSelector=selector))
+    with suppress(Forbidden):
+        return list(event_checks.unless_disproved_by_slices(events, list(_slices(api, only) if events else ())))
+    return events
+
+
+def _slices(api: Api, only: str) -> Iterable[Object]:
+    with suppress(NotFound):  # the cluster does not serve DRA
+        yield from api.list_all("resourceslices", **on_node(only))
+
+
+def _current(api: Api, installation: Installation, node: str, resources: dict[str, Advertised]) -> dict[str, Advertised]:
+    """Omits resources of an earlier configuration. For five minutes, kubelet keeps reporting their devices as unhealthy."""
+    if all(one.healthy for one in resources.values()):
+        return resources
+    pods = [pod for pod in installation.pods if pod["spec"].get("nodeName") == node and is_ready(pod)]
+    for path in (path for pod in pods for name, path in http_endpoints(pod) if name == "device-plugin"):
+        with suppress(ApiFailed):
+            metrics = api.read(f"{path}/metrics", timeout_s=_TIMEOUT_S)
+            return {name: one for name, one in resources.items() if one.healthy or f'resource="{name}"'.encode() in metrics}
+    return resources
+
+
+def faults(api: Api, unready: dict[str, Object]) -> dict[tuple[str, str], str]:
+    """Why the pods are not ready, by node and container: from `/readyz`, and from their status."""
+    found: dict[tuple[str, str], str] = {}
+    reported = read_faults(api, unready.values())
+    for name, pod in unready.items():
+        mine = {place.partition("/")[2]: fault for place, fault in reported.items() if place.partition("/")[0] == name}
+        if not mine or any("running" not in (one.get("state") or {}) for one in pod["status"].get("containerStatuses") or ()):
+            mine[f"the pod {name}"] = "; ".join(container_troubles(pod)) or node_checks.explain_unready(pod)
+        found |= {(pod["spec"].get("nodeName", "no node"), service): fault for service, fault in mine.items()}
+    return found

@@ -1,0 +1,50 @@
+"""Reads the installed objects from the API server."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.installed.location import find_installation
+from vgpu_kubectl.model.installed.workloads import Installation, is_ours
+from vgpu_kubectl.model.services import is_there
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import Forbidden, NotFound
+
+ADMISSION = "/apis/admissionregistration.k8s.io/v1"
+RBAC = "/apis/rbac.authorization.k8s.io/v1"
+
+
+def read_installation(api: Api, node: str = "") -> Installation:
+    """The driver's workloads, with the pods of one node or of all.
+
+    Raises:
+        Forbidden: the user cannot list its pods.
+    """
+    namespace = find_installation(api)
+    pods = api.list_all("pods", namespace=namespace, **on_node(node))
+    daemon_sets = None
+    with suppress(Forbidden):
+        daemon_sets = read_controllers(api, namespace, "daemonsets")
+    return Installation(namespace=namespace, pods=tuple(filter(is_there, filter(is_ours, pods))), daemon_sets=daemon_sets)
+
+
+def read_controllers(api: Api, namespace: str, resource: str) -> tuple[Object, ...]:
+    """Our "daemonsets" or "deployments"."""
+    return tuple(filter(is_ours, items(api, f"/apis/apps/v1/namespaces/{namespace}/{resource}")))
+
+
+def on_node(node: str) -> dict[str, str]:
+    """The selector for the pods or ResourceSlices of a node, if one is named."""
+    return {"fieldSelector": f"spec.nodeName={node}"} if node else {}
+
+
+def find(api: Api, path: str) -> Object | None:
+    with suppress(NotFound):
+        return api.get(path)
+    return None
+
+
+def items(api: Api, path: str) -> list[Object]:
+    """A short list. Empty if the cluster does not serve that API."""
+    return (find(api, path) or {}).get("items") or []

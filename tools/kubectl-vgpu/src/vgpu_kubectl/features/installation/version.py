@@ -1,0 +1,111 @@
+"""`kubectl vgpu version`: the version of this client, and of each running service."""
+
+from __future__ import annotations
+
+import argparse
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+
+from rich.console import RenderableType
+
+from vgpu_kubectl.features.doctor.finding import named
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.installed.location import find_installation
+from vgpu_kubectl.model.installed.workloads import is_ours
+from vgpu_kubectl.model.services import http_endpoints, is_there
+from vgpu_kubectl.output.tables import new_table
+from vgpu_kubectl.output.terminal.answer import Answer
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import ApiFailed
+from vgpu_state import __version__
+
+_BUILD_INFO = re.compile(rb'^vgpu_build_info\{version="([\w.+!-]{1,64})"\}', re.MULTILINE)
+_TIMEOUT_S = 5.0
+_SAMPLES = 3  # containers that are queried for each image, because a node may be unreachable
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServiceVersion:
+    """One container. `source` is "metrics", or "image" if `version` is only the image's tag, or None for lack of one."""
+
+    node: str
+    pod: str
+    service: str
+    image: str
+    version: str | None
+    source: str
+
+
+def version(options: argparse.Namespace, api: Api) -> Answer:
+    """The client's version, and a row for each version that services run.
+
+    Raises:
+        ApiFailed: the pods cannot be listed.
+    """
+    namespace = find_installation(api)
+    listed = api.list_all("pods", namespace=namespace)
+    pods = [pod for pod in listed if is_ours(pod) and is_there(pod) and pod["spec"].get("nodeName")]
+    reported = _read_reported(api, pods)
+    services = sorted((one for pod in pods for one in _versions(pod, reported)), key=lambda one: (one.node, one.service))
+    client = client_version()
+    shown = [f"Namespace: {namespace}", *_table(services)] if services else ["No vgpu-manager pod runs in this cluster."]
+    document = {**client.document, "namespace": namespace if services else None, "services": [asdict(one) for one in services]}
+    return Answer(document=document, shown=[*client.shown, *shown])
+
+
+def client_version() -> Answer:
+    return Answer(document={"client": __version__}, shown=[f"Client version: {__version__}"])
+
+
+def _read_reported(api: Api, pods: Sequence[Object]) -> dict[str, str]:
+    """The version in each image, by image ID. A tag does not identify one: it can differ from node to node."""
+    paths: defaultdict[str, list[str]] = defaultdict(list)
+    for pod in pods:
+        for service, path in http_endpoints(pod):
+            paths[_image_id(pod, service)].append(f"{path}/metrics")
+    samples = {path: image for image, some in paths.items() for path in some[:_SAMPLES]}
+    found = api.at_once(lambda path: _read_version(api, path), samples, within_s=2 * _TIMEOUT_S)
+    return {samples[path]: reported for path, reported in found.items() if reported}
+
+
+def _read_version(api: Api, path: str) -> str | None:
+    with suppress(ApiFailed):
+        if match := _BUILD_INFO.search(api.read(path, timeout_s=_TIMEOUT_S)):
+            return match[1].decode()
+    return None
+
+
+def _image_id(pod: Object, service: str) -> str:
+    known = {one["name"]: one.get("imageID") for one in (pod.get("status") or {}).get("containerStatuses") or ()}
+    return known.get(service) or f"{pod['metadata']['name']}/{service}"
+
+
+def _versions(pod: Object, reported: dict[str, str]) -> Iterator[ServiceVersion]:
+    is_installer = pod["metadata"]["labels"].get("app.kubernetes.io/component") == "library"
+    for container in () if is_installer else pod["spec"]["containers"]:
+        known = reported.get(_image_id(pod, container["name"]))
+        tag = container["image"].partition("@")[0].rpartition("/")[2].partition(":")[2]
+        yield ServiceVersion(
+            node=pod["spec"]["nodeName"],
+            pod=pod["metadata"]["name"],
+            service=container["name"],
+            image=container["image"],
+            version=known or tag or None,
+            source="metrics" if known else "image",
+        )
+
+
+def _table(services: Sequence[ServiceVersion]) -> Iterator[RenderableType]:
+    nodes: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
+    for one in services:
+        shown = f"{one.version} (image tag)" if one.version and one.source == "image" else one.version
+        nodes[one.service, shown or "unknown"].add(one.node)
+    table = new_table("SERVICE", "VERSION", "NODES")
+    for row, names in sorted(nodes.items()):
+        table.add_row(*row, named(sorted(names)))
+    yield table
+    if any(one.source == "image" for one in services):
+        yield "Some services did not report a version: their release is older, or they are not reachable through pods/proxy."

@@ -1,0 +1,99 @@
+"""Where `vgpuctl` looks up GPUs: the debug sockets of the monitor and dra-plugin, and the claims/ tree of this node."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from contextlib import closing
+from http.client import HTTPException
+from pathlib import Path, PurePosixPath
+
+from vgpu_kubectl.features.node.availability import DraState, read_dra_state, with_unavailable
+from vgpu_kubectl.features.node.claims_tree import cluster_of, parts_in, read_claims, with_holders
+from vgpu_kubectl.model.cluster import Cluster
+from vgpu_kubectl.model.pod_parts import with_use
+from vgpu_kubectl.model.source import BudgetUse, Description
+from vgpu_kubectl.model.use import gpus_of
+from vgpu_kubectl.output.arguments.references import POD, without_kind
+from vgpu_kubectl.transport.api import UnixConnection
+from vgpu_kubectl.transport.errors import NotFound
+from vgpu_state import usage
+from vgpu_state.jsonshape import ShapeError
+from vgpu_state.usage import NodeUse
+
+MONITOR_SOCKET = "monitor/monitor.sock"
+_DRA_SOCKET = "debug/dra.sock"
+_PATIENCE_S = 2.0
+
+
+class NodeSource:
+    """This node. While the monitor is away, the GPUs without claims, their sizes and what is used are not known."""
+
+    def __init__(self, *, manager_dir: str, run_dir: str, namespace: str = "") -> None:
+        self._namespace = namespace
+        self._manager_dir = PurePosixPath(manager_dir)
+        self._socket = Path(run_dir, MONITOR_SOCKET)
+        self._dra_socket = Path(run_dir, _DRA_SOCKET)
+        self._notes: list[str] = []
+
+    def read(self) -> Cluster:
+        claims, faults = read_claims(self._manager_dir)
+        use, dra = self._ask_monitor(), self._ask_dra_plugin()
+        if isinstance(use, NodeUse):
+            self._notes = [*(f"{sentence}." for sentence in use.unknown), *faults]
+            advertised = {gpu.uuid: gpu.advertised_devices for gpu in use.gpus}
+            gpus = gpus_of(use)
+            return with_unavailable(with_holders(gpus, cluster_of(claims, gpus)), dra, advertised)
+        self._notes = [f"Based on the claim records, so GPUs without claims are not shown: {use}.", *faults]
+        return with_unavailable(cluster_of(claims), dra, {})
+
+    def add_use(self, cluster: Cluster, nodes: Iterable[str]) -> tuple[Cluster, list[str]]:
+        """The cluster as it is: `read` has told all that is known."""
+        return cluster, self._notes
+
+    def budgets_of(self, cluster: Cluster) -> tuple[BudgetUse, ...]:
+        """None: a node does not know what other nodes give to a namespace."""
+        return ()
+
+    def describe(self, pod: str) -> Description:
+        claims, faults = read_claims(self._manager_dir)
+        use = self._ask_monitor()
+        names = {str(binding.pod) for claim in claims for binding in claim.holders}
+        if isinstance(use, NodeUse):
+            names |= {f"{one.namespace}/{one.pod}" for one in use.containers}
+        names = {name for name in names if self._namespace in ("", name.partition("/")[0])}
+        found = _matching(names, pod) or _matching(names, without_kind(pod, POD))
+        if len(found) > 1:
+            raise NotFound(f"{pod} is ambiguous; specify {' or '.join(found)}")
+        if not found:
+            raise NotFound(f"no pod {pod} has a share of a GPU here")
+        parts = tuple(parts_in(claims, pod=found[0]))
+        if isinstance(use, NodeUse):
+            return Description(pod=found[0], node=use.node, parts=tuple(with_use(parts, use, pod=found[0])), notes=tuple(faults))
+        node = next(result.pool for claim in claims for result in claim.record.results)
+        return Description(pod=found[0], node=node, parts=parts, notes=(f"GPU usage is unknown: {use}.", *faults))
+
+    def _ask_monitor(self) -> NodeUse | str:
+        """What the monitor says, or why it does not."""
+        try:
+            return usage.decode_usage(_get(self._socket, usage.PATH))
+        except OSError as exc:
+            return f"the monitor is not responding at {self._socket} ({exc.strerror or 'timed out'})"
+        except (HTTPException, ShapeError) as exc:
+            return f"the monitor at {self._socket} returned an invalid response ({exc})"
+
+    def _ask_dra_plugin(self) -> DraState | None:
+        try:
+            return read_dra_state(json.loads(_get(self._dra_socket, "/debug/state")))
+        except (OSError, HTTPException, ValueError):
+            return None
+
+
+def _get(socket: Path, path: str) -> bytes:
+    with closing(UnixConnection(str(socket), _PATIENCE_S)) as connection:
+        connection.request("GET", path)
+        return connection.getresponse().read()
+
+
+def _matching(names: Iterable[str], pod: str) -> list[str]:
+    return sorted(name for name in names if pod in (name, name.partition("/")[2]))

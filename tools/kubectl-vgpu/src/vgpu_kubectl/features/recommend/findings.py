@@ -1,0 +1,78 @@
+"""Compares one share with its usage history. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+from vgpu_kubectl.features.resize.policy.size import GIB, Size
+from vgpu_kubectl.features.resize.policy.target import Share
+from vgpu_kubectl.output.advice import sizes
+from vgpu_state.claims import ComputePolicy
+from vgpu_state.usage import PartUse
+
+_LARGE_PERCENT = 75  # A smaller saving is not worth a restart.
+_LEAST_SAVING = Size(GIB, 10)
+_TIGHT_PERCENT = 95
+_THROTTLED_PERCENT = 25  # A compute limit only slows a program, so short bursts at the limit are normal.
+
+
+class Finding(StrEnum):
+    IDLE = "idle"
+    MEMORY_TOO_LARGE = "memory too large"
+    MEMORY_TOO_TIGHT = "memory too tight"
+    COMPUTE_TOO_LARGE = "compute too large"
+    COMPUTE_TOO_TIGHT = "compute too tight"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Need:
+    """`size` is the share's limit unless its history justifies another. `is_conclusive` is False if that history is too short."""
+
+    size: Size
+    is_conclusive: bool
+    is_idle: bool = False
+
+
+def assess(share: Share, use: PartUse | None, *, min_observed_s: float, gpu_bytes: int | None) -> Need:
+    """`gpu_bytes` is the largest possible share of the GPU, if known."""
+    if use is None or use.memory_peak_bytes is None:
+        return Need(size=share.limit, is_conclusive=False)
+    memory_bytes = _memory_bytes(share.limit.memory_bytes, use.memory_peak_bytes, gpu_bytes)
+    size = Size(memory_bytes, _cores_percent(share, use))
+    if use.observed_s < min_observed_s:  # A new replica must not prevent advice for the others, unless it needs its share.
+        size = Size(min(memory_bytes, share.limit.memory_bytes), min(size.cores_percent, share.limit.cores_percent))
+    return Need(size=size, is_conclusive=use.observed_s >= min_observed_s, is_idle=sizes.is_idle(use, after_s=min_observed_s))
+
+
+def findings_of(limit: Size, suggested: Size, *, is_idle: bool) -> tuple[Finding, ...]:
+    holds = {
+        Finding.IDLE: is_idle,
+        Finding.MEMORY_TOO_LARGE: suggested.memory_bytes < limit.memory_bytes,
+        Finding.MEMORY_TOO_TIGHT: suggested.memory_bytes > limit.memory_bytes,
+        Finding.COMPUTE_TOO_LARGE: suggested.cores_percent < limit.cores_percent,
+        Finding.COMPUTE_TOO_TIGHT: suggested.cores_percent > limit.cores_percent,
+    }
+    return tuple(finding for finding, is_true in holds.items() if is_true)
+
+
+def _memory_bytes(limit: int, peak: int, gpu_bytes: int | None) -> int:
+    fitting = sizes.fitting_memory_bytes(peak)
+    if peak * 100 >= limit * _TIGHT_PERCENT:
+        return max(min(fitting, gpu_bytes // GIB * GIB), limit) if gpu_bytes else fitting
+    # A program that has allocated nothing has not shown what it needs.
+    return fitting if peak and _is_saving(limit, fitting, _LEAST_SAVING.memory_bytes) else limit
+
+
+def _cores_percent(share: Share, use: PartUse) -> int:
+    limit, peak = share.limit.cores_percent, use.compute_peak_percent
+    if share.policy is not ComputePolicy.FIXED or not peak:
+        return limit
+    if use.at_compute_limit_s and use.at_compute_limit_s * 100 >= use.observed_s * _THROTTLED_PERCENT:
+        return sizes.fitting_cores_percent(max(peak, limit))
+    fitting = sizes.fitting_cores_percent(peak)
+    return fitting if _is_saving(limit, fitting, _LEAST_SAVING.cores_percent) else limit
+
+
+def _is_saving(limit: int, fitting: int, least: int) -> bool:
+    return fitting * 100 <= limit * _LARGE_PERCENT and limit - fitting >= least

@@ -1,0 +1,111 @@
+"""Reaches the user's Prometheus: at a URL, or as a Service through the API server's proxy."""
+
+from __future__ import annotations
+
+import os
+import re
+import ssl
+from base64 import b64encode
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from urllib.parse import quote, unquote, urlsplit
+
+from vgpu_kubectl.features.report.prometheus import TIMEOUT_S, Prometheus, TooLarge
+from vgpu_kubectl.transport import direct
+from vgpu_kubectl.transport.api import Api, open_api
+from vgpu_kubectl.transport.errors import ApiFailed, Forbidden
+from vgpu_kubectl.transport.http import response_error
+
+ADDRESS_VARIABLE = "KUBECTL_VGPU_PROMETHEUS"
+TOKEN_VARIABLE = "KUBECTL_VGPU_PROMETHEUS_TOKEN"
+
+_FORMS = "pass --prometheus with a URL, or with a Service as NAMESPACE/NAME:PORT"
+_SERVICE = re.compile(r"([a-z0-9-]+)/((?:https:)?[a-z0-9-]+:[a-z0-9-]+)((?:/[\w~-][\w.~-]*)*)/?", re.ASCII)
+_PATIENCE_S = TIMEOUT_S + 10
+_MOST_BYTES = 512 << 20
+
+
+@contextmanager
+def open_prometheus(address: str, kubectl_flags: Sequence[str]) -> Iterator[Prometheus]:
+    """Raises ApiFailed. No message has the address as it was typed, because that may contain a password."""
+    address = address or os.environ.get(ADDRESS_VARIABLE, "")
+    if address.lower().startswith(("http://", "https://")):
+        yield _at_url(address, os.environ.get(TOKEN_VARIABLE, "").strip())
+    elif address and not _SERVICE.fullmatch(address):
+        raise ApiFailed(f"invalid address of Prometheus; {_FORMS}, such as http://localhost:9090 or monitoring/prometheus:9090")
+    else:
+        with open_api(kubectl_flags) as api:
+            server = _at_service(api, address or _find_service(api))
+            server.is_discovered = not address
+            yield server
+
+
+def _at_url(address: str, token: str) -> Prometheus:
+    url, credentials = _parse_url(address)
+    if token and credentials:
+        raise ApiFailed(f"the URL has a user name, and {TOKEN_VARIABLE} is set; remove one of them")
+    if not re.fullmatch(r"[!-~]*", token):
+        raise ApiFailed(f"{TOKEN_VARIABLE} contains a space or an invalid character; set it to the token alone")
+    basic = b64encode(credentials.encode()).decode()
+    headers = {"Authorization": f"Bearer {token}" if token else f"Basic {basic}"} if token or basic else {}
+
+    def get(path: str) -> tuple[int, bytes]:
+        try:
+            return direct.get(url + path, headers, timeout_s=_PATIENCE_S, most_bytes=_MOST_BYTES)
+        except ssl.SSLCertVerificationError as exc:
+            raise ApiFailed(f"cannot verify {url}: {exc.verify_message}; for a private CA, set SSL_CERT_FILE") from exc
+        except OSError as exc:
+            raise ApiFailed(f"cannot reach Prometheus at {url}: {exc.strerror or exc}; check the address") from exc
+
+    advice = "check the credentials" if headers else f"set {TOKEN_VARIABLE}, or put USER:PASSWORD@ into the URL"
+    return Prometheus(get, name=url, login_advice=advice, secrets=(token, basic, credentials.partition(":")[2]))
+
+
+def _parse_url(address: str) -> tuple[str, str]:
+    """The URL without credentials, and these as USER:PASSWORD."""
+    try:
+        url = urlsplit(address)
+        host = url.netloc.rpartition("@")[2]
+        is_valid = url.hostname and url.port != 0 and host.encode("idna") and not re.search(r"[@?#\s]", host + url.path)
+    except ValueError:
+        is_valid = False
+    if not is_valid or url.query or url.fragment:
+        raise ApiFailed("invalid URL of Prometheus; use http[s]://HOST[:PORT][/PREFIX], and percent-encode a password")
+    credentials = "" if url.username is None else unquote(f"{url.username}:{url.password or ''}")
+    return f"{url.scheme}://{host}{quote(url.path.rstrip('/'), safe='/%:')}", credentials
+
+
+def _find_service(api: Api) -> str:
+    """The Service that the Prometheus Operator creates in each namespace with a Prometheus. A tenant can create one too."""
+    try:
+        services = list(api.list_all("services", labelSelector="operated-prometheus=true"))
+    except Forbidden:
+        raise ApiFailed(f"you may not list Services, so Prometheus cannot be found; {_FORMS}") from None
+    found = [
+        f"{one['metadata']['namespace']}/prometheus-operated:{one['spec']['ports'][0]['port']}"
+        for one in services
+        if one["metadata"]["name"] == "prometheus-operated" and one["spec"].get("ports")
+    ]
+    if not found:
+        raise ApiFailed(f"found no Service of the Prometheus Operator; {_FORMS}")
+    if len(found) > 1:
+        raise ApiFailed(f"found several Prometheus servers; pass --prometheus with one of {', '.join(sorted(found))}")
+    return found[0]
+
+
+def _at_service(api: Api, address: str) -> Prometheus:
+    namespace, service, *prefix = address.rstrip("/").split("/")
+    root = "/".join([f"/api/v1/namespaces/{namespace}/services/{service}/proxy", *prefix])
+
+    def get(path: str) -> tuple[int, bytes]:
+        status, body = api.ask(root + path, timeout_s=_PATIENCE_S, most_bytes=_MOST_BYTES)
+        if status == 200 or not re.match(rb'\s*\{\s*"kind":\s*"Status"', body):
+            return status, body
+        failure = response_error(status, body)
+        if status == 504:
+            raise TooLarge(str(failure))
+        advice = "ask for `get` on services/proxy there, or pass --prometheus with a URL" if status == 403 else _FORMS
+        raise ApiFailed(f"cannot reach Prometheus at {address}: {failure}; {advice}")
+
+    advice = f"the API server forwards no credentials, so pass --prometheus with a URL, and set {TOKEN_VARIABLE}"
+    return Prometheus(get, name=address, login_advice=advice)

@@ -1,0 +1,158 @@
+"""Turns what containers held and used into GPU-hours and GiB-hours. docs/operate/usage-reports.md defines them."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from vgpu_kubectl.features.report.policy.spans import HOUR_S
+
+AMOUNTS = ("gpu_hours_allocated", "gpu_hours_used", "gib_hours_allocated", "gib_hours_used")
+
+_GIB = 1 << 30
+_TOLERANCE = 0.005  # a new container's usage is unknown for one poll
+
+
+class Holder(NamedTuple):
+    """A container on a device, with the labels of its metrics. `group` is the name of its row."""
+
+    uuid: str
+    device: str
+    claim: str
+    namespace: str
+    pod: str
+    container: str
+    group: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Reading:
+    """Limits and usage are integrals over time, in byte-seconds and percent-seconds. None: there was no sample.
+
+    `owned_s` is the holder's part of the time of a whole GPU or MIG device, which it divides with simultaneous holders.
+    `admin_s` is its time with admin access.
+    """
+
+    held_s: float = 0
+    owned_s: float | None = None
+    admin_s: float = 0
+    memory_limit: float | None = None
+    compute_limit: float | None = None
+    memory_used: float = 0
+    compute_used: float = 0
+    memory_known_s: float = 0
+    compute_known_s: float = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Amount:
+    """Hours that were measured during `known_s` of the `held_s` for which containers held a device."""
+
+    hours: float = 0
+    known_s: float = 0
+    held_s: float = 0
+
+    def __add__(self, other: Amount) -> Amount:
+        return Amount(self.hours + other.hours, self.known_s + other.known_s, self.held_s + other.held_s)
+
+
+Charge = Mapping[str, Amount]
+"""By the names in `AMOUNTS`."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Row:
+    """None is unknown. `incomplete` names the amounts that are unknown, or known for only a part of the containers' time."""
+
+    name: str
+    gpu_hours_allocated: float | None
+    gpu_hours_used: float | None
+    gib_hours_allocated: float | None
+    gib_hours_used: float | None
+    incomplete: tuple[str, ...]
+
+
+def plan_charges(
+    readings: Mapping[Holder, Reading], *, sizes: Mapping[str, float], given: Mapping[str, float]
+) -> tuple[dict[Holder, Charge], float]:
+    """Each holder's charge, and the allocated GiB-hours that no container held.
+
+    By UUID, `sizes` has the GPUs' bytes, and `given` their allocated byte-seconds.
+    """
+    by_gpu: defaultdict[str, dict[Holder, Charge]] = defaultdict(dict)
+    for holder, reading in readings.items():
+        by_gpu[holder.uuid][holder] = _charge(holder, reading, sizes.get(holder.uuid, 0))
+    unheld = 0.0
+    for uuid, byte_seconds in given.items():
+        allocated = byte_seconds / _GIB / HOUR_S
+        by_gpu[uuid] = _within_allocation(by_gpu[uuid], allocated, readings)
+        unheld += max(allocated - _gib_hours(by_gpu[uuid].values()), 0)
+    return {holder: charge for charges in by_gpu.values() for holder, charge in charges.items()}, unheld
+
+
+def add(charges: Iterable[Charge]) -> Charge:
+    listed = list(charges)
+    return {name: sum((one[name] for one in listed), Amount()) for name in AMOUNTS}
+
+
+def make_row(name: str, charge: Charge) -> Row:
+    hours = {key: None if one.held_s and not one.known_s else round(float(one.hours), 4) for key, one in charge.items()}
+    incomplete = tuple(key for key, one in charge.items() if one.known_s < one.held_s * (1 - _TOLERANCE))
+    return Row(name=name, incomplete=incomplete, **hours)
+
+
+def _charge(holder: Holder, reading: Reading, size_bytes: float) -> Charge:
+    def allocated(seconds: float | None) -> Amount:
+        return Amount(0, 0, reading.held_s) if seconds is None else Amount(seconds / HOUR_S, reading.held_s, reading.held_s)
+
+    gpu_s, byte_s = _allocation(holder, reading, size_bytes)
+    return {
+        "gpu_hours_allocated": allocated(gpu_s),
+        "gpu_hours_used": Amount(reading.compute_used / 100 / HOUR_S, reading.compute_known_s, reading.held_s),
+        "gib_hours_allocated": allocated(None if byte_s is None else byte_s / _GIB),
+        "gib_hours_used": Amount(reading.memory_used / _GIB / HOUR_S, reading.memory_known_s, reading.held_s),
+    }
+
+
+def _allocation(holder: Holder, reading: Reading, size_bytes: float) -> tuple[float | None, float | None]:
+    """GPU-seconds and byte-seconds. A GPU with unified memory has no size, and NVML can hide that of a MIG device."""
+    if reading.admin_s:
+        return 0, 0
+    if reading.memory_limit is None:
+        if reading.owned_s is None or "mig-" in holder.device.lower():
+            return None, None
+        return reading.owned_s, reading.owned_s * size_bytes if size_bytes else None
+    part = reading.owned_s / reading.held_s if reading.owned_s and reading.held_s else 1
+    byte_s = reading.memory_limit * part
+    if reading.compute_limit is not None:
+        return reading.compute_limit / 100 * part, byte_s
+    return min(byte_s / size_bytes, reading.held_s) if size_bytes else None, byte_s
+
+
+def _within_allocation(
+    charges: dict[Holder, Charge], allocated: float, readings: Mapping[Holder, Reading]
+) -> dict[Holder, Charge]:
+    """Reduces the charges on a GPU to its `allocated` GiB-hours, for holders that can be listed without an allocation.
+
+    Release 0.1.0 lists a container with admin access like any holder of a whole GPU, but it may hold the GPU for longer than
+    that was allocated. Without NRI, each container of a claim is listed with all of the claim's shares.
+    """
+    whole = {one for one in charges if one.claim and readings[one].memory_limit is None}
+    charges = charges | {one: _scaled(charges[one], 0) for one in whole if _gib_hours([charges[one]]) > allocated * 1.05}
+    excess = _gib_hours(charges.values()) - allocated
+    if excess <= allocated * 1e-6:
+        return charges
+    on_claim = Counter((one.namespace, one.claim) for one in charges if one.claim)
+    doubtful = [one for one in charges if one in whole or on_claim[one.namespace, one.claim] > 1]
+    kept = 1 - excess / max(_gib_hours(charges[one] for one in doubtful), excess)
+    return charges | {one: _scaled(charges[one], kept) for one in doubtful}
+
+
+def _scaled(charge: Charge, factor: float) -> Charge:
+    return {name: replace(one, hours=one.hours * factor) if name.endswith("allocated") else one for name, one in charge.items()}
+
+
+def _gib_hours(charges: Iterable[Charge]) -> float:
+    return sum(one["gib_hours_allocated"].hours for one in charges)

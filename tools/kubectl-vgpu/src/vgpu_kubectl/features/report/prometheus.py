@@ -1,0 +1,83 @@
+"""Prometheus's query API, with each failure as an error for the user. It does not know how Prometheus is reached."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+from urllib.parse import urlencode
+
+from vgpu_kubectl.transport.errors import ApiFailed
+
+TIMEOUT_S = 120
+
+Labels = Mapping[str, str]
+
+_LIMIT = re.compile(r"too many samples|exceeded|timed out|err-mimir-max", re.IGNORECASE)
+_MOST_QUOTED = 300
+
+
+class TooLarge(ApiFailed):
+    """Raised when a query exceeds a limit of the server, so that one for a shorter time may succeed."""
+
+
+class Prometheus:
+    """`get` returns the status and body for a path. `warnings` collects those of all responses. Each query raises ApiFailed.
+
+    `is_discovered` means that the user did not choose this server.
+    """
+
+    def __init__(
+        self, get: Callable[[str], tuple[int, bytes]], *, name: str, login_advice: str, secrets: Iterable[str] = ()
+    ) -> None:
+        self.name = name
+        self.is_discovered = False
+        self.warnings: set[str] = set()
+        self._get = get
+        self._login_advice = login_advice
+        self._secrets = [one for one in secrets if one]
+
+    def query(self, expression: str, at: int) -> list[tuple[Labels, float]]:
+        return [(one["metric"], float(one["value"][1])) for one in self._result("query", query=expression, time=at)]
+
+    def query_range(self, expression: str, *, start: int, end: int, step: int) -> list[tuple[Labels, list[tuple[int, str]]]]:
+        found = self._result("query_range", query=expression, start=start, end=end, step=step)
+        return [(one["metric"], one["values"]) for one in found]
+
+    def _result(self, endpoint: str, **parameters: str | int) -> list[Any]:
+        status, body = self._get(f"/api/v1/{endpoint}?{urlencode({**parameters, 'timeout': TIMEOUT_S})}")
+        try:
+            answer = json.loads(body)
+        except (ValueError, RecursionError):
+            answer = None
+        match answer:
+            case {"status": "success", "data": {"result": list(result)}} if status == 200:
+                self.warnings.update(self._quoted(one) for one in answer.get("warnings") or ())
+                return result
+            case {"status": "error", "error": str(error)} if status not in (401, 403):
+                kind = TooLarge if _LIMIT.search(error) else ApiFailed
+                raise kind(f"Prometheus at {self.name} rejected a query: {self._quoted(error)}")
+        raise self._failure(status)
+
+    def _failure(self, status: int) -> ApiFailed:
+        if status in (401, 403):
+            return ApiFailed(f"Prometheus at {self.name} denied access (HTTP {status}); {self._login_advice}")
+        if 300 <= status < 400:
+            return ApiFailed(
+                f"{self.name} redirects (HTTP {status}), perhaps to a login page, and redirects are not followed; "
+                "pass --prometheus with the address of the API itself"
+            )
+        if status == 429 or status >= 500:
+            kind = TooLarge if status == 504 else ApiFailed
+            return kind(f"Prometheus at {self.name} is unavailable (HTTP {status}); try again later")
+        return ApiFailed(
+            f"{self.name} does not serve Prometheus's API (HTTP {status}); check the port, and append any path prefix"
+        )
+
+    def _quoted(self, text: object) -> str:
+        """A gateway may repeat the request's headers in its message."""
+        line = str(text)
+        for secret in self._secrets:
+            line = line.replace(secret, "***")
+        return " ".join(line.split())[:_MOST_QUOTED]

@@ -1,0 +1,181 @@
+"""`kubectl vgpu resize`, `attach` and `detach`. Progress goes to stderr, and the result to stdout."""
+
+from __future__ import annotations
+
+import argparse
+import secrets
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import asdict, replace
+from functools import partial
+
+from vgpu_kubectl.features.resize import lasting, lookup
+from vgpu_kubectl.features.resize.execution import Execution, check_admitted, delete_command
+from vgpu_kubectl.features.resize.policy import manifests
+from vgpu_kubectl.features.resize.policy.choice import Choice, listed
+from vgpu_kubectl.features.resize.policy.obstacles import NotAdded, Obstacle, read_obstacle
+from vgpu_kubectl.features.resize.policy.plan import (
+    Addition,
+    Change,
+    NeedsNewPod,
+    NoRoom,
+    Plan,
+    choose_share,
+    plan_attach_with_obstacles,
+    plan_choice,
+    plan_detach,
+    plan_reset,
+)
+from vgpu_kubectl.features.resize.policy.size import ZERO, Size
+from vgpu_kubectl.features.resize.policy.target import Share, Target, read_extension
+from vgpu_kubectl.features.resize.policy.usage import UNKNOWN, Uses, explain_excess, shrink_warnings
+from vgpu_kubectl.features.resize.policy.wanted import Wanted
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.output.arguments.flags import kubectl_flags
+from vgpu_kubectl.output.terminal.answer import Answer
+from vgpu_kubectl.output.terminal.printing import tell
+from vgpu_kubectl.transport.api import Api, open_api
+from vgpu_kubectl.transport.errors import Rejected
+
+_Planner = Callable[[tuple[Obstacle, ...]], Plan]
+
+
+def resize(options: argparse.Namespace, api: Api) -> Answer:
+    if options.reset == bool(options.memory or options.cores):
+        options.commands["resize"].error("specify either a size with --memory, --cores or both, or --reset")
+    target = _find_target(options, api)
+    if options.reset:
+        return _delete_extensions(options, api, target, plan_reset(target, gpu=options.gpu))
+    share, wanted = choose_share(target, options.gpu), Wanted(options.memory, options.cores)
+    free = lookup.find_free(api, target)
+    # Applying manifests cannot delete the extensions that a merge replaces.
+    choice = Choice(share=share, wanted=wanted, is_forced=_is_forced(options), merges=not (options.dry_run and options.output))
+    uses = {} if choice.is_growth and not share.extensions else lookup.find_uses(api, target)
+    choice = replace(choice, use=uses.get(share.gpu, UNKNOWN))
+    try:
+        return _apply(options, api, target, uses, lambda met: plan_choice(target, free, replace(choice, obstacles=met)))
+    except NeedsNewPod as error:
+        raise Rejected(listed(str(error), [lasting.explain_change(api, target, error.wanted)])) from error
+
+
+def attach(options: argparse.Namespace, api: Api) -> Answer:
+    target, size = _find_target(options, api), Size(options.memory, options.cores)
+    planner = partial(plan_attach_with_obstacles, target, lookup.find_free(api, target), gpu=options.gpu, size=size)
+    return _apply(options, api, target, {}, planner)
+
+
+def detach(options: argparse.Namespace, api: Api) -> Answer:
+    target = _find_target(options, api)
+    return _delete_extensions(options, api, target, plan_detach(target, gpu=options.gpu))
+
+
+def _find_target(options: argparse.Namespace, api: Api) -> Target:
+    target = lookup.find_target(api, options.pod, options.container)
+    if options.dry_run != "client":
+        lookup.check_permitted(api, target)
+    return target
+
+
+def _is_forced(options: argparse.Namespace) -> bool:
+    return getattr(options, "force", False)  # a caller written for 0.1.0 has no such option
+
+
+def _delete_extensions(options: argparse.Namespace, api: Api, target: Target, plan: Plan) -> Answer:
+    uses = lookup.find_uses(api, target) if plan.remove else {}
+    for share, after in _changed_shares(target, plan):
+        if not _is_forced(options) and (use := uses.get(share.gpu, UNKNOWN)).forbids(share, after):
+            raise Rejected(explain_excess(target, share, use, after))
+    return _apply(options, api, target, uses, lambda _: plan)
+
+
+def _apply(options: argparse.Namespace, api: Api, target: Target, uses: Uses, planner: _Planner) -> Answer:
+    """Attempts plans until one is admitted and scheduled, or the planner has none left."""
+    reconnect = partial(open_api, kubectl_flags(options), namespace=api.namespace)
+    execution = None if options.dry_run else Execution(api, target, timeout_s=options.timeout, reconnect=reconnect)
+    obstacles: tuple[Obstacle, ...] = ()
+    plan = _plan(options, api, target, planner, obstacles)
+    for share, after in _changed_shares(target, plan):
+        _warn(shrink_warnings(target, share, uses.get(share.gpu, UNKNOWN), after))
+    while True:
+        try:
+            answer = _execute(options, api, target, plan, execution) if execution else _dry_run(options, api, target, plan)
+        except NotAdded as error:
+            if plan.add is None:
+                raise
+            obstacles += (read_obstacle(str(error), plan.add.size, no_room=plan.add.no_room),)
+            is_gpu_full = str(error) == plan.add.no_room  # the user has seen this attempt, unlike one that admission rejects
+            plan = _plan(options, api, target, planner, obstacles)
+            if is_gpu_full:
+                tell("the GPU has no room for that extension; retrying with another size")
+        else:
+            _warn(lasting.warnings(api, target, plan))
+            return answer
+
+
+def _plan(options: argparse.Namespace, api: Api, target: Target, planner: _Planner, obstacles: tuple[Obstacle, ...]) -> Plan:
+    """If there is no plan, the size that the error advises has passed admission."""
+    try:
+        return planner(obstacles)
+    except NoRoom as error:
+        if (advised := error.advised) is None or options.dry_run == "client":
+            raise
+        try:
+            check_admitted(api, list(_manifests(options, api, target, advised)))
+        except NotAdded as rejection:
+            obstacle = read_obstacle(str(rejection), advised.size, no_room=advised.no_room)
+            if obstacle not in obstacles:
+                return _plan(options, api, target, planner, (*obstacles, obstacle))
+        raise
+
+
+def _changed_shares(target: Target, plan: Plan) -> list[tuple[Share, Size]]:
+    return [(share, one.after) for one in plan.changes for share in target.shares if share.gpu == one.gpu]
+
+
+def _warn(warnings: Iterator[str]) -> None:
+    for one in warnings:
+        tell(f"warning: {one}")
+
+
+def _execute(options: argparse.Namespace, api: Api, target: Target, plan: Plan, execution: Execution) -> Answer:
+    documents = list(_manifests(options, api, target, plan.add))
+    execution.run(plan, documents)
+    changes = plan.changes
+    if plan.add and plan.add.gpu is None:
+        chosen = read_extension(api.get_mine("resourceclaims", documents[0]["metadata"]["name"]), ()).gpu
+        changes = tuple(replace(one, gpu=chosen) for one in changes)
+    names = {"namespace": api.namespace, "pod": target.name, "container": target.container, "node": target.node}
+    return Answer(document={**names, "changes": [asdict(one) for one in changes]}, shown=_lines(target, changes, plan))
+
+
+def _manifests(options: argparse.Namespace, api: Api, target: Target, addition: Addition | None) -> Iterator[Object]:
+    if addition:
+        name = manifests.plan_name(target, secrets.token_hex(4))
+        yield manifests.plan_claim(name, target, addition)
+        yield manifests.plan_companion(name, target, image=options.image, limit_ranges=list(api.list_mine("limitranges")))
+
+
+def _dry_run(options: argparse.Namespace, api: Api, target: Target, plan: Plan) -> Answer:
+    documents = list(_manifests(options, api, target, plan.add))
+    if options.dry_run == "server":
+        check_admitted(api, documents)
+    if plan.remove:
+        when = "once the new companion pod is running" if documents else "there is nothing to apply"
+        tell(f"this change deletes extensions; {when}: run `{delete_command(api.namespace, plan.remove)}`")
+    shown = [f"{line} (dry run)" for line in _lines(target, plan.changes, plan)]
+    return Answer(document={"apiVersion": "v1", "kind": "List", "items": documents}, shown=shown)
+
+
+def _lines(target: Target, changes: Sequence[Change], plan: Plan) -> list[str]:
+    lines = [f"pod/{target.name} {_outcome(target.container, one)}" for one in changes] or [f"pod/{target.name} unchanged"]
+    stale = (one.claim for one in plan.remove if one in target.stale)
+    return lines + [f"resourceclaim/{name} deleted: it extended an earlier pod named {target.name}" for name in stale]
+
+
+def _outcome(container: str, change: Change) -> str:
+    gpu = "one more GPU" if change.gpu is None else f"GPU {change.gpu}"
+    has = f"container {container} has {change.after} of {gpu}"
+    if change.after == ZERO:
+        return f"detached: container {container} no longer has {gpu}"
+    if change.before == ZERO:
+        return f"attached: {has}"
+    return f"unchanged: {has}" if change.before == change.after else f"resized: {has} (was {change.before})"

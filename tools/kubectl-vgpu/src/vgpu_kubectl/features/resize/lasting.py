@@ -1,0 +1,55 @@
+"""The messages about a size that only a change of the pod's manifest can give, or keep."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+
+from vgpu_kubectl.features.resize.policy.plan import Change, Plan
+from vgpu_kubectl.features.resize.policy.size import MINIMUM, ZERO
+from vgpu_kubectl.features.resize.policy.target import Share, Target
+from vgpu_kubectl.features.resize.policy.wanted import Wanted
+from vgpu_kubectl.output.advice.changes import LastingChange
+from vgpu_kubectl.output.advice.lasting import find_controller, find_lasting_change, owner_of
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import ApiFailed
+
+
+def explain_change(api: Api, target: Target, wanted: Wanted) -> str:
+    return f"to get this size with a new pod, {_instruction(_find(api, target, wanted))}"
+
+
+def warnings(api: Api, target: Target, plan: Plan) -> Iterator[str]:
+    """One for each size that the pod's controller would undo."""
+    if owner_of(target.pod) is None:
+        return
+    shares = {one.gpu: one for one in target.shares}
+    with suppress(ApiFailed):  # the change is in force, so the command must not fail
+        for change in plan.changes:
+            share = shares.get(-1 if change.gpu is None else change.gpu)
+            if change.after == ZERO or (share and change.after == share.own):
+                continue
+            if share is None or share.own == ZERO:
+                controller = find_controller(api, target.pod)
+                yield f"{controller} replaces this pod without the attached GPU; to keep it, add a claim to its pod template"
+            else:
+                found = _find(api, target, _to_keep(share, change, len(plan.keep) + bool(plan.add)))
+                yield f"{found.controller} replaces this pod at its original size; to keep the new one, {_instruction(found)}"
+
+
+def _to_keep(share: Share, change: Change, extensions: int) -> Wanted:
+    """The totals, without the minimum that each extension takes. One more core would give a short form a compute limit."""
+    after, own = change.after, share.own
+    has_cores = after.cores_percent > own.cores_percent + extensions * MINIMUM.cores_percent
+    has_memory = after.memory_bytes > own.memory_bytes + extensions * MINIMUM.memory_bytes
+    return Wanted(after.memory_bytes if has_memory or not has_cores else None, after.cores_percent if has_cores else None)
+
+
+def _find(api: Api, target: Target, wanted: Wanted) -> LastingChange:
+    return find_lasting_change(
+        api, target.pod, target.container, memory_bytes=wanted.memory_bytes, cores_percent=wanted.cores_percent
+    )
+
+
+def _instruction(change: LastingChange) -> str:
+    return f"{change.edit}:\n  {change.command}" if change.command else change.edit

@@ -1,0 +1,105 @@
+"""What the target's node supports and has free, and the messages about a full GPU."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import astuple, dataclass
+
+from vgpu_kube.cel.matching import evaluate
+from vgpu_kube.scheduling.allocator import Usage
+from vgpu_kube.scheduling.claims import DeviceUse, read_allocations
+from vgpu_kube.scheduling.devices import PoolDevice
+from vgpu_kube.scheduling.nodes import untolerated
+from vgpu_kubectl.features.resize.policy.obstacles import Obstacle, least, unavoidable
+from vgpu_kubectl.features.resize.policy.size import MINIMUM, Size
+from vgpu_kubectl.features.resize.policy.target import Share, inherited_request
+from vgpu_kubectl.features.resize.policy.wanted import Wanted
+from vgpu_kubectl.model.cluster import WHOLE_PERCENT, Object
+from vgpu_kubectl.model.documents import gpu_number
+from vgpu_kubectl.model.requests import Classes
+from vgpu_kubectl.transport.errors import Rejected
+from vgpu_kubectl.transport.text import parse_items
+from vgpu_state import driver
+
+Free = Mapping[int, Size]
+"""The free capacity of each GPU of a node that has shares, by number."""
+
+ASK = "try a smaller size; with --dry-run, the same command shows an administrator the closest size that fits"
+
+
+@dataclass(frozen=True, slots=True)
+class Unavailable(Size):
+    """No capacity, for another reason than allocations."""
+
+    reason: str = ""
+
+
+def check_supported(node: str, slices: Iterable[Object]) -> None:
+    """Returns unless the node's ResourceSlices show that it rejects extensions."""
+    shares = _share_devices(slices)
+    if shares and not any(driver.RESIZABLE in one["attributes"] for one in shares):
+        raise unsupported(node)
+
+
+def unsupported(node: str) -> Rejected:
+    return Rejected(
+        f"dra-plugin on node {node} cannot change running containers: it is an older version, or runs without NRI; "
+        "ask an administrator to upgrade it or enable NRI"
+    )
+
+
+def allocations_in(node: str, page: bytes) -> list[DeviceUse]:
+    """What a page of ResourceClaims holds on the node."""
+    claims = parse_items(page) if f'"{node}"'.encode() in page else ()
+    return [one for claim in claims for one in read_allocations(claim) if one.device.pool == node]
+
+
+def read_free(shares: Iterable[Share], devices: Iterable[PoolDevice], usage: Usage, classes: Classes) -> Free:
+    """What the scheduler can allocate to an extension, which has the class and tolerations of the target's request."""
+    requests = {one.gpu: inherited_request(one) for one in shares}
+    return {
+        number: _free(one, requests.get(number, {}), usage, classes)
+        for one in devices
+        if one.id.driver == driver.NAME and one.is_shared and (number := gpu_number(one.id.device)) is not None
+    }
+
+
+def no_room_to_resize(share: Share, needed: Size, free: Size | None) -> str:
+    """Why the GPU cannot take the extension. `free` is None if only the scheduler knows it."""
+    del needed  # it is not a total, so users would mistake it for a value of --memory
+    problem = f"no room on GPU {share.gpu} for an extension"
+    if isinstance(free, Unavailable):
+        return f"{problem}: {free.reason}"
+    if share.own.cores_percent >= WHOLE_PERCENT and not (free and free.cores_percent):
+        return f"{problem}: the pod's own claim has all 100 cores, so recreate the pod with fewer `cores`"
+    return f"{problem} of this size" + ("" if free is None else f": only {free} are unallocated")
+
+
+def no_room_to_attach(node: str, gpu: int | None, needed: Size, free: Free | None) -> str:
+    """`free` has the GPUs that the container lacks, or is None if only the scheduler knows them."""
+    problem = f"no room on {'another GPU' if gpu is None else f'GPU {gpu}'} of node {node} for {needed}"
+    if free is None:
+        return f"{problem}; {ASK}"
+    fitting = {number: least([one, needed]) for number, one in free.items() if MINIMUM.fits_in(one)}
+    sizes = [f"`--gpu {number} {Wanted(*astuple(one))}`" for number, one in fitting.items()]
+    problem += "".join(f"; GPU {number}: {one.reason}" for number, one in free.items() if isinstance(one, Unavailable))
+    return f"{problem}; the closest sizes that fit: {' or '.join(sizes) or 'none'}"
+
+
+def as_obstacle(share: Share, free: Size) -> Obstacle:
+    cause = no_room_to_resize(share, MINIMUM, free)
+    return unavoidable(cause) if isinstance(free, Unavailable) else Obstacle(cause=cause, room=free, spare=free)
+
+
+def _free(device: PoolDevice, request: Object, usage: Usage, classes: Classes) -> Size:
+    device_class = request.get("deviceClassName", "vgpu-manager")
+    if taints := untolerated(device.taints, request.get("tolerations") or ()):
+        return Unavailable(0, 0, f"it has the taint {taints[0]['key']}")
+    if evaluate(classes.selectors.get(device_class, ()), device.known) is False:
+        return Unavailable(0, 0, f"the device class {device_class} does not select it")
+    return Size(usage.available(device, "memory"), usage.available(device, "cores"))
+
+
+def _share_devices(slices: Iterable[Object]) -> Sequence[Object]:
+    ours = [one["spec"] for one in slices if one["spec"]["driver"] == driver.NAME]
+    return [one for spec in ours for one in spec.get("devices") or () if one["name"].startswith("vgpu-")]

@@ -1,0 +1,112 @@
+"""What prevents a new extension, read from the rejections of the API server and the scheduler.
+
+Those describe one claim. A user thinks in totals, so their advice is dropped here, and only the room is kept.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from decimal import Decimal
+
+from vgpu_kube.quantity import parse_exactly
+from vgpu_kubectl.features.resize.policy.size import GIB, MINIMUM, ZERO, Size
+from vgpu_kubectl.transport.errors import Rejected
+
+_ANY = 1 << 60
+UNLIMITED = Size(_ANY, _ANY)
+_OVERDRAWN = Size(-_ANY, -_ANY)
+
+# Source: vgpu_webhook.budgets.policy.sentences, which rounds memory down to 0.1 GiB.
+_BUDGET = re.compile(
+    r"(?P<facts>namespace \S+ is limited to (?P<most>[\d.]+) (?P<unit>GiB|%) of GPU \w+"
+    r"(?:; its claims have (?P<used>[\d.]+) \S+ \(.*?\))?), and this (?:.*request at most (?P<room>[\d.]+))?"
+)
+_ROUNDING_BYTES = GIB // 10
+# Source: vgpu_kube.requests.limits
+_LARGER_THAN_ANY_GPU = re.compile(r"of one GPU, but the largest has|and the maximum is \d")
+# Source: kubernetes, staging/src/k8s.io/apiserver/pkg/admission/plugin/resourcequota/controller.go
+_QUOTA = re.compile(r"exceeded quota: (?P<name>\S+), requested: \S+, used: (?P<used>\S+), limited: (?P<most>\S+)")
+# Source: kubernetes, plugin/pkg/admission/limitranger/admission.go
+_LIMIT_RANGE = re.compile(r"(usage|ratio) per (Container|Pod) is")
+
+
+class NotAdded(Rejected):
+    """Raised if admission or the scheduler has rejected an extension, and nothing has changed."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Obstacle:
+    """`cause` says what is wrong. It rules out additions of at least `rejected`, or without that those that exceed `room`.
+
+    `spare` is sure to be free, and grows by what a deleted extension releases. It is negative above a budget or quota.
+    """
+
+    cause: str
+    rejected: Size | None = None
+    room: Size = UNLIMITED
+    spare: Size = ZERO
+
+    def excludes(self, addition: Size) -> bool:
+        return not addition.fits_in(self.room) if self.rejected is None else self.rejected.fits_in(addition)
+
+
+def read_obstacle(message: str, addition: Size, *, no_room: str) -> Obstacle:
+    """The obstacle behind the message of a NotAdded. `no_room` is the message for a full GPU."""
+    if budgets := list(_BUDGET.finditer(message)):
+        return _budget_obstacle(budgets, addition)
+    if message == no_room or _LARGER_THAN_ANY_GPU.search(message):
+        return Obstacle(cause=no_room, rejected=addition)
+    if quota := _QUOTA.search(message):
+        return _quota_obstacle(quota)
+    if _LIMIT_RANGE.search(message):
+        message += "; these are the companion pod's resources, not the GPU's, so ask an administrator to change the LimitRange"
+    return unavoidable(message)
+
+
+def unavoidable(cause: str) -> Obstacle:
+    """An obstacle to any extension, which deleting others does not remove."""
+    return Obstacle(cause=cause, rejected=ZERO, spare=_OVERDRAWN)
+
+
+def least(sizes: Iterable[Size]) -> Size:
+    """What fits in each of them."""
+    found = [UNLIMITED, *sizes]
+    return Size(min(one.memory_bytes for one in found), min(one.cores_percent for one in found))
+
+
+def _budget_obstacle(found: list[re.Match[str]], addition: Size) -> Obstacle:
+    rooms = {one["unit"]: _budget_room(one) for one in found}
+    facts = "; ".join(one["facts"] for one in found)
+    return Obstacle(
+        cause=f"{facts}; delete a claim, or ask an administrator to raise the budget",
+        rejected=Size(addition.memory_bytes if "GiB" in rooms else 0, addition.cores_percent if "%" in rooms else 0),
+        room=Size(rooms.get("GiB", _ANY), rooms.get("%", _ANY)),
+        spare=Size(rooms.get("GiB", addition.memory_bytes), rooms.get("%", addition.cores_percent)),
+    )
+
+
+def _budget_room(found: re.Match[str]) -> int:
+    """Never more than the budget has left, in bytes or percent."""
+    unit, step, error = (GIB, MINIMUM.memory_bytes, _ROUNDING_BYTES) if found["unit"] == "GiB" else (1, 1, 0)
+    if found["room"]:  # the webhook names it only if the smallest share fits
+        return max(int(Decimal(found["room"]) * unit) // step, 1) * step
+    return int((Decimal(found["most"]) - Decimal(found["used"])) * unit) - error if found["used"] else -_ANY
+
+
+def _quota_obstacle(found: re.Match[str]) -> Obstacle:
+    used, most = _amounts(found["used"]), _amounts(found["most"])
+    return Obstacle(
+        cause=(
+            f"ResourceQuota {found['name']} has no room for another claim and its companion pod, whatever their GPU share "
+            f"(used: {found['used']}, limited: {found['most']}); delete a pod, or ask an administrator to raise the quota"
+        ),
+        rejected=ZERO,
+        spare=_OVERDRAWN if any(amount > most.get(name, amount) for name, amount in used.items()) else ZERO,
+    )
+
+
+def _amounts(text: str) -> dict[str, Decimal]:
+    pairs = (one.partition("=") for one in text.split(","))
+    return {name: parse_exactly(amount, field=name) for name, _, amount in pairs}

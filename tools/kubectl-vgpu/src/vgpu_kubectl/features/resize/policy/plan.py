@@ -1,0 +1,267 @@
+"""Turns a command into the extension to create and those to delete. Each function raises Rejected if that is impossible."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import astuple, dataclass, replace
+
+from vgpu_kube.pods.short_form import CORES, written_limits
+from vgpu_kubectl.features.resize.policy import capacity
+from vgpu_kubectl.features.resize.policy.capacity import Free
+from vgpu_kubectl.features.resize.policy.choice import MAX_EXTENSIONS, Choice, listed
+from vgpu_kubectl.features.resize.policy.obstacles import Obstacle, least
+from vgpu_kubectl.features.resize.policy.size import MINIMUM, ZERO, Size
+from vgpu_kubectl.features.resize.policy.steps import Step
+from vgpu_kubectl.features.resize.policy.target import Extension, Phase, Share, Target
+from vgpu_kubectl.features.resize.policy.usage import explain_excess, explain_peak
+from vgpu_kubectl.features.resize.policy.wanted import Wanted
+from vgpu_kubectl.model.cluster import WHOLE_PERCENT
+from vgpu_kubectl.transport.errors import Rejected
+from vgpu_state import driver
+from vgpu_state.claims import ComputePolicy
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Addition:
+    """A new extension. With `gpu` None the scheduler chooses. `no_room` is the message if it cannot allocate the claim."""
+
+    size: Size
+    gpu: int | None
+    no_room: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Change:
+    """The container's limit on one GPU. Zero means that it lacks the GPU."""
+
+    gpu: int | None
+    before: Size
+    after: Size
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """`keep` and `add` must be in force before `remove` is deleted, so that the limit never drops below the requested one."""
+
+    changes: tuple[Change, ...]
+    keep: tuple[Extension, ...] = ()
+    add: Addition | None = None
+    remove: tuple[Extension, ...] = ()
+
+
+class NoRoom(Rejected):
+    """Raised if obstacles rule out every extension. `advised` is the one behind the message's advice, for admission to check."""
+
+    def __init__(self, message: str, advised: Addition | None) -> None:
+        super().__init__(message)
+        self.advised = advised
+
+
+class NeedsNewPod(Rejected):
+    """Raised if only a change of the pod's manifest gives the container the `wanted` size."""
+
+    def __init__(self, message: str, wanted: Wanted) -> None:
+        super().__init__(message)
+        self.wanted = wanted
+
+
+def plan_resize(
+    target: Target, free: Free | None, *, gpu: int | None, memory_bytes: int | None, cores_percent: int | None
+) -> Plan:
+    """`free` is None if the user cannot see it. The amounts are totals; None leaves one unchanged."""
+    choice = Choice(share=choose_share(target, gpu), wanted=Wanted(memory_bytes, cores_percent))
+    return plan_choice(target, free, choice)
+
+
+def plan_reset(target: Target, *, gpu: int | None) -> Plan:
+    """Returns one GPU, or all GPUs of the pod's own claims, to their original size. Deletes pending and stale extensions."""
+    chosen = target.shares if gpu is None else [choose_share(target, gpu)]
+    shares = [one for one in chosen if one.own != ZERO]
+    pending = target.in_phase(Phase.PENDING)
+    if chosen and not shares and not pending:
+        raise Rejected(f"GPU {chosen[0].gpu} is attached, so it has no original size; use `kubectl vgpu detach`")
+    allocated = [one for share in shares for one in share.extensions]
+    return Plan(
+        changes=tuple(Change(gpu=one.gpu, before=one.limit, after=one.own) for one in shares),
+        remove=(*allocated, *_releasing(target, [one.gpu for one in shares]), *pending, *target.stale),
+    )
+
+
+def plan_attach(target: Target, free: Free | None, *, gpu: int | None, size: Size) -> Plan:
+    return plan_attach_with_obstacles(target, free, (), gpu=gpu, size=size)
+
+
+def plan_detach(target: Target, *, gpu: int | None) -> Plan:
+    """Also resumes waiting for a GPU that is being detached."""
+    own = {one.gpu for one in target.shares if one.own != ZERO}
+    attached = sorted({one.gpu for one in target.extensions if one.gpu is not None} - own)
+    if gpu in own:
+        raise Rejected(f"GPU {gpu} belongs to the pod's own claim and cannot be detached; use `kubectl vgpu resize --reset`")
+    if not attached:
+        raise Rejected(f"{target} has no attached GPU")
+    gpu = _choose_gpu(target, gpu, attached)
+    remove = tuple(one for one in target.extensions if one.gpu == gpu)
+    return Plan(changes=(Change(gpu=gpu, before=Share(gpu=gpu, extensions=remove).limit, after=ZERO),), remove=remove)
+
+
+def plan_choice(target: Target, free: Free | None, choice: Choice) -> Plan:
+    """The next attempt at a resize. The obstacles of `choice` are those that earlier attempts have met."""
+    _check_none_pending(target)
+    _check_totals(target, choice)
+    share, room = choice.share, (free or {}).get(choice.share.gpu)
+    if room is not None:
+        choice = replace(choice, obstacles=(capacity.as_obstacle(share, room), *choice.obstacles))
+    if (step := choice.next_step()) is None:
+        raise _impossible(target, choice, is_free_known=room is not None)
+    keep = tuple(one for one in share.extensions if one not in step.remove)
+    change = Change(gpu=share.gpu, before=share.limit, after=choice.limit_after(step))
+    if step.add == ZERO:
+        return Plan(changes=(change,), keep=keep, remove=step.remove + _releasing(target, [share.gpu]))
+    add = Addition(size=step.add, gpu=share.gpu, no_room=_full_gpu(share))
+    return Plan(changes=(change,), keep=keep, add=add, remove=step.remove)
+
+
+def plan_attach_with_obstacles(
+    target: Target, free: Free | None, obstacles: Sequence[Obstacle], *, gpu: int | None, size: Size
+) -> Plan:
+    """`obstacles` are those that earlier attempts have met."""
+    if not target.allows_attach:
+        raise Rejected(
+            f"{target} has not opted in to attach; recreate the pod with a claim of DeviceClass {driver.HOTPLUG_CLASS}: "
+            "docs/use/resize.md#attach-a-gpu"
+        )
+    _check_none_pending(target)
+    held = {one.gpu for one in target.shares}
+    if gpu in held:
+        raise Rejected(f"{target} already has GPU {gpu}; use `kubectl vgpu resize`")
+    if free and gpu is not None and gpu not in free:
+        raise Rejected(f"node {target.node} has no shares of GPU {gpu}; {_use_gpu(list(free))}")
+    add = Addition(size=size, gpu=gpu, no_room=capacity.no_room_to_attach(target.node, gpu, size, None))
+    others = {number: room for number, room in (free or {}).items() if number not in held}
+    is_full = bool(free) and not any(size.fits_in(room) for number, room in others.items() if gpu in (None, number))
+    if is_full or obstacles:
+        raise _no_room_to_attach(target, add, others if is_full else None, obstacles, is_free_known=bool(free))
+    return Plan(changes=(Change(gpu=gpu, before=ZERO, after=size),), add=add)
+
+
+def _check_none_pending(target: Target) -> None:
+    if pending := target.in_phase(Phase.PENDING):
+        raise Rejected(f"another change of {target} is pending; wait, or delete its companion pod {pending[0].companions[0]}")
+
+
+def choose_share(target: Target, gpu: int | None) -> Share:
+    if not target.shares:
+        advice = (
+            "use `kubectl vgpu attach`" if target.allows_attach else "recreate the pod with a claim of DeviceClass vgpu-manager"
+        )
+        raise Rejected(f"{target} has no GPU share; {advice}")
+    shares = {one.gpu: one for one in target.shares}
+    return shares[_choose_gpu(target, gpu, list(shares))]
+
+
+def _choose_gpu(target: Target, gpu: int | None, numbers: Sequence[int]) -> int:
+    if gpu is None and len(numbers) == 1:
+        return numbers[0]
+    if gpu is None or gpu not in numbers:
+        raise Rejected(f"{target} has {'several GPUs' if gpu is None else f'no GPU {gpu}'}; {_use_gpu(numbers)}")
+    return gpu
+
+
+def _use_gpu(numbers: Sequence[int]) -> str:
+    return f"use --gpu with one of: {', '.join(map(str, numbers))}"
+
+
+def _check_totals(target: Target, choice: Choice) -> None:
+    share, wanted = choice.share, choice.wanted
+    floor, totals = share.limit_with([]), wanted.applied_to(share.limit)
+    if share.policy is not ComputePolicy.FIXED and totals.cores_percent != floor.cores_percent:
+        raise _cores_cannot_change(target, share, wanted)
+    if not floor.fits_in(totals):
+        details = [*explain_peak(target, choice.use, totals), *choice.explain_smaller_sizes(totals)]
+        headline = f"{totals} is below the pod's own claim of {floor}; to go lower, recreate the pod with a smaller claim"
+        cores_percent = None if wanted.cores_percent == floor.cores_percent else wanted.cores_percent
+        raise NeedsNewPod(listed(headline, details), replace(wanted, cores_percent=cores_percent))
+
+
+def _cores_cannot_change(target: Target, share: Share, wanted: Wanted) -> Rejected:
+    if share.policy is ComputePolicy.NONE:
+        return Rejected("cores cannot change under the compute policy none; omit --cores: the container has no compute limit")
+    limits = written_limits(target.pod).get(target.container)
+    reason = f"while container {target.container} sets no {CORES}" if limits and CORES not in limits else ""
+    return NeedsNewPod(
+        f"cores cannot change {reason or 'under the compute policy balance'}; omit --cores: the container can already use all "
+        "idle compute",
+        wanted,
+    )
+
+
+def _impossible(target: Target, choice: Choice, *, is_free_known: bool) -> Rejected:
+    share = choice.share
+    if steps := choice.safe_steps():
+        return _no_room_to_resize(target, choice, steps[0], is_free_known=is_free_known)
+    if steps := choice.steps():
+        after = choice.limit_after(steps[0])
+        return Rejected(listed(explain_excess(target, share, choice.use, after), list(choice.explain_smaller_sizes(after))))
+    nearest = choice.rounded_up()
+    details = [f"the closest size with an extension is `{nearest[0]}`"] if nearest else [one.cause for one in choice.obstacles]
+    details += [] if choice.is_growth else choice.explain_smaller_sizes(choice.wanted.applied_to(share.limit))
+    return NoRoom(listed(f"an extension adds at least {MINIMUM} to the pod's own claim", details), _advised(share, nearest))
+
+
+def _no_room_to_resize(target: Target, choice: Choice, step: Step, *, is_free_known: bool) -> NoRoom:
+    """`step` is the one that needs the least room."""
+    share, after, closest = choice.share, choice.limit_after(step), choice.closest()
+    causes = [one.cause for one in choice.obstacles if one.excludes(step.add)] or [choice.obstacles[-1].cause]
+    details = [*causes, *_explain_need(target, share, step)]
+    if closest:
+        details.append(f"the closest size that fits is `{closest[0]}`" + ("" if is_free_known else ", if the GPU has room"))
+    elif choice.is_growth and _full_gpu(share) in causes and share.own.cores_percent < WHOLE_PERCENT:
+        details.append(capacity.ASK)
+    if not choice.is_growth or (len(share.extensions) >= MAX_EXTENSIONS and not closest):
+        details += [*choice.explain_detour(after), *choice.explain_smaller_sizes(after)]
+    return NoRoom(listed(f"cannot resize {target} from {share.limit} to {after}", details), _advised(share, closest))
+
+
+def _advised(share: Share, advice: tuple[Wanted, Step] | None) -> Addition | None:
+    size = advice[1].add if advice else ZERO
+    return None if size == ZERO else Addition(size=size, gpu=share.gpu, no_room=_full_gpu(share))
+
+
+def _explain_need(target: Target, share: Share, step: Step) -> Iterator[str]:
+    if step.remove:
+        is_at_most = len(share.extensions) >= MAX_EXTENSIONS
+        reason = f"a share has at most {MAX_EXTENSIONS} extensions" if is_at_most else "a claim cannot be modified"
+        yield f"{reason}, so the change replaces an extension, and briefly needs room for the new one too"
+    for one in _releasing(target, [share.gpu]):
+        yield f"extension {one.claim} still holds {one.size} until the container's usage fits"
+
+
+def _no_room_to_attach(
+    target: Target, add: Addition, full: Free | None, obstacles: Sequence[Obstacle], *, is_free_known: bool
+) -> NoRoom:
+    """`full` has the free capacity of the other GPUs, if that is too little."""
+    most = least([add.size, *(one.room for one in obstacles)])
+    details = [one.cause for one in obstacles]
+    if full is None:
+        sizes = [most] if _admits(obstacles, most) else []
+        condition = "" if is_free_known else ", if a GPU has room"
+        details += [f"the closest size that fits is `{Wanted(*astuple(one))}`{condition}" for one in sizes]
+    else:
+        closest = {number: least([most, room]) for number, room in full.items() if MINIMUM.fits_in(room)}
+        offered = {number: one if _admits(obstacles, one) else ZERO for number, one in closest.items()}
+        details.append(capacity.no_room_to_attach(target.node, add.gpu, add.size, {**full, **offered}))
+        sizes = [one for one in offered.values() if one != ZERO]
+    largest = Size(max((one.memory_bytes for one in sizes), default=0), max((one.cores_percent for one in sizes), default=0))
+    return NoRoom(listed(f"cannot attach {add.size} to {target}", details), replace(add, size=largest) if sizes else None)
+
+
+def _admits(obstacles: Sequence[Obstacle], size: Size) -> bool:
+    return MINIMUM.fits_in(size) and not any(one.excludes(size) for one in obstacles)
+
+
+def _full_gpu(share: Share) -> str:
+    return capacity.no_room_to_resize(share, MINIMUM, None)
+
+
+def _releasing(target: Target, gpus: Sequence[int]) -> tuple[Extension, ...]:
+    return tuple(one for one in target.in_phase(Phase.RELEASING) if one.gpu in gpus)

@@ -1,0 +1,59 @@
+"""Reads an extension's progress from its companion pod and from Events."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+
+from vgpu_kube import extension
+from vgpu_kubectl.features.resize.policy import capacity
+from vgpu_kubectl.features.resize.policy.obstacles import NotAdded
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.events import latest_warnings
+from vgpu_kubectl.model.objects.conditions import find_condition, is_true
+from vgpu_kubectl.transport.errors import Rejected
+
+# The scheduler's backoff is 1 s at first, and a claim that was just released may still be in its cache.
+_UNSCHEDULABLE_S = 4.0
+_NO_ROOM = "cannot allocate all claims"
+_CLAIM_NOT_CACHED = re.compile(r"could not find ResourceClaim|resourceclaim\S* \S+ not found")
+_UNKNOWN_CONFIG = re.compile(r"opaque\.parameters\.(apiVersion|kind) is ")
+
+
+def messages_about(claim: str, events: Iterable[Object]) -> list[str]:
+    """The messages that name this claim."""
+    name = re.compile(rf"(?<![\w.-]){re.escape(claim)}(?![\w-]|\.\w)")
+    return [one["message"] for one in events if name.search(one.get("message", ""))]
+
+
+def is_prepared(companion: Object) -> bool:
+    """Whether Prepare has succeeded. kubelet creates the sandbox only afterwards."""
+    return is_true(companion, "PodReadyToStartContainers") or companion["status"].get("phase") == "Running"
+
+
+def judge_waiting(companion: Object, events: Sequence[Object], *, elapsed_s: float, no_room: str) -> str:
+    """What a companion that is not prepared waits for. `events` are its own.
+
+    Raises:
+        Rejected: the scheduler or the node has rejected it.
+    """
+    if node := companion["spec"].get("nodeName"):
+        _check_accepted(node, events)
+        warnings = latest_warnings(one for one in events if one.get("reason") != "FailedScheduling")
+        return ": ".join([f"waiting for node {node} to apply the limit", *warnings[:1]])
+    condition = find_condition(companion, "PodScheduled")
+    message = condition.get("message", "")
+    is_transient = companion["status"].get("nominatedNodeName") or _CLAIM_NOT_CACHED.search(message)
+    if condition.get("reason") == "Unschedulable" and elapsed_s >= _UNSCHEDULABLE_S and not is_transient:
+        raise NotAdded(no_room if no_room and _NO_ROOM in message else f"the companion pod cannot be scheduled: {message}")
+    return "waiting for the scheduler" + (f": {message}" if message and _NO_ROOM not in message else "")
+
+
+def _check_accepted(node: str, events: Sequence[Object]) -> None:
+    """dra-plugin's Event is the most concise, but it is rate-limited. kubelet's quotes the same error."""
+    for event in sorted(events, key=lambda one: one.get("reason") != extension.REASON_REJECTED):
+        message = event.get("message", "")
+        if _UNKNOWN_CONFIG.search(message):
+            raise capacity.unsupported(node)
+        if event.get("reason") == extension.REASON_REJECTED or extension.REJECTION_MARKER in message:
+            raise Rejected(f"node {node} rejected the change: {message}")

@@ -1,0 +1,36 @@
+"""An amount of a GPU's memory and compute."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from vgpu_kube.share_size import LEAST_MEMORY_BYTES
+from vgpu_kubectl.model.amounts import format_quantity
+
+MIB, GIB = 1 << 20, 1 << 30
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Size:
+    """Sorts by memory, then by cores."""
+
+    memory_bytes: int
+    cores_percent: int
+
+    def __add__(self, other: Size) -> Size:
+        return Size(self.memory_bytes + other.memory_bytes, self.cores_percent + other.cores_percent)
+
+    def __str__(self) -> str:
+        return f"{memory_quantity(self.memory_bytes)} and {self.cores_percent} core{'' if self.cores_percent == 1 else 's'}"
+
+    def fits_in(self, other: Size) -> bool:
+        return self.memory_bytes <= other.memory_bytes and self.cores_percent <= other.cores_percent
+
+
+ZERO = Size(0, 0)
+MINIMUM = Size(LEAST_MEMORY_BYTES, 1)
+
+
+def memory_quantity(amount_bytes: int) -> str:
+    """The amount as a manifest or `--memory` accepts it. Shares are allocated in whole Mi."""
+    return format_quantity(amount_bytes)

@@ -1,0 +1,236 @@
+"""Reads the container to change from its pod and the claims of its namespace: its own shares, and its extensions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import Enum, auto
+
+from vgpu_kube.compute_policy import read_policy
+from vgpu_kube.documents import JsonObject
+from vgpu_kube.extension import target_of_claim
+from vgpu_kubectl.features.resize.policy.size import ZERO, Size
+from vgpu_kubectl.model.cluster import WHOLE_PERCENT, Object
+from vgpu_kubectl.model.documents import gpu_number, quantity
+from vgpu_kubectl.model.objects import plugin_resources
+from vgpu_kubectl.model.pod_parts import allocation_results, claim_names
+from vgpu_kubectl.transport.errors import Rejected
+from vgpu_state import driver
+from vgpu_state.claims import ComputePolicy
+
+_DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
+_ONLY_SHARES = "only shares can change, so recreate the pod with a claim of DeviceClass vgpu-manager"
+
+
+class Phase(Enum):
+    """The state of an extension, as the API server shows it."""
+
+    PENDING = auto()  # its companion is not scheduled yet
+    ALLOCATED = auto()
+    RELEASING = auto()  # still allocated, but its companion is terminating or gone
+    UNUSED = auto()  # neither allocated nor held
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Extension:
+    """A claim that extends the container. Until it is allocated, `gpu` is None and `size` is zero."""
+
+    claim: str
+    companions: tuple[str, ...]
+    phase: Phase = Phase.PENDING
+    gpu: int | None = None
+    size: Size = ZERO
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Share:
+    """What the container has of one GPU. `own` is zero for an attached GPU. `request` is the one in the pod's own claim."""
+
+    gpu: int
+    own: Size = ZERO
+    extensions: tuple[Extension, ...] = ()
+    policy: ComputePolicy = ComputePolicy.FIXED
+    request: Object = field(default_factory=dict)
+
+    @property
+    def limit(self) -> Size:
+        return self.limit_with(one.size for one in self.extensions)
+
+    def limit_with(self, additions: Iterable[Size]) -> Size:
+        """The limit that the node enforces if these are all the extensions."""
+        total = sum(additions, self.own)
+        cores = total.cores_percent if self.policy is ComputePolicy.FIXED else self.own.cores_percent
+        return Size(total.memory_bytes, min(cores, WHOLE_PERCENT))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Target:
+    """A container of a running pod. `extensions` has those in every phase; a share has only the allocated ones.
+
+    `stale` has the extensions of earlier pods with the same name, as after a restore from a backup.
+    """
+
+    pod: Object
+    container: str
+    shares: tuple[Share, ...] = ()
+    extensions: tuple[Extension, ...] = ()
+    allows_attach: bool = False
+    stale: tuple[Extension, ...] = ()
+
+    def __str__(self) -> str:
+        return f"container {self.container} of pod {self.name}"
+
+    @property
+    def name(self) -> str:
+        return str(self.pod["metadata"]["name"])
+
+    @property
+    def node(self) -> str:
+        return str(self.pod["spec"]["nodeName"])
+
+    def in_phase(self, phase: Phase) -> tuple[Extension, ...]:
+        return tuple(one for one in self.extensions if one.phase is phase)
+
+
+def inherited_request(share: Share) -> Object:
+    """The request that an extension on the share's GPU follows. A share can still grow after its pool has retired shares."""
+    retired = {"key": driver.RETIRED_KIND_TAINT, "operator": "Exists", "effect": "NoSchedule"}
+    return {**share.request, "tolerations": [*(share.request.get("tolerations") or ()), retired]}
+
+
+def read_target(pod: Object, container: str | None, *, claims: Sequence[Object], pods: Sequence[Object]) -> Target:
+    """The named container, or else the pod's only or default container with a GPU. `pods` includes the companions.
+
+    Raises:
+        Rejected: the pod is not running, the container is unknown or ambiguous, or it has no share and has not opted in.
+    """
+    check_running(pod)
+    by_name = {one["metadata"]["name"]: one for one in claims}
+    own = {entry: by_name[name] for entry, name in claim_names(pod).items() if name in by_name}
+    if other := next(filter(None, map(target_of_claim, own.values())), None):
+        raise Rejected(f"pod {pod['metadata']['name']} is a companion; name its target, pod {other.pod.name}")
+    devices = {name: list(_devices(one, own)) for name, one in containers_of(pod).items()}
+    container = _choose_container(pod, container, [name for name, found in devices.items() if found])
+    names = [result["device"] for _, result in devices[container]]
+    _check_devices(Target(pod=pod, container=container), names)
+    extensions = tuple(read_extension(one, pods) for one in extension_claims(pod, container, claims))
+    shares = tuple(_shares(devices[container], [one for one in extensions if one.phase is Phase.ALLOCATED]))
+    allows_attach = driver.HOTPLUG_DEVICE in names
+    stale = tuple(read_extension(one, pods) for one in claims if _is_for_namesake(one, pod))
+    return Target(pod=pod, container=container, shares=shares, extensions=extensions, allows_attach=allows_attach, stale=stale)
+
+
+def check_running(pod: Object) -> None:
+    if (state := pod_state(pod)) != "Running":
+        raise Rejected(f"pod {pod['metadata']['name']} is {state}; only the GPUs of a running pod can change")
+
+
+def pod_state(pod: Object) -> str:
+    """The pod's phase, or Terminating."""
+    return "Terminating" if pod["metadata"].get("deletionTimestamp") else (pod.get("status") or {}).get("phase", "Pending")
+
+
+def is_live(pod: Object) -> bool:
+    return pod_state(pod) not in ("Terminating", "Succeeded", "Failed")
+
+
+def containers_of(pod: Object) -> dict[str, Object]:
+    """The app containers and sidecars, by name."""
+    sidecars = [one for one in pod["spec"].get("initContainers") or () if one.get("restartPolicy") == "Always"]
+    return {one["name"]: one for one in [*pod["spec"]["containers"], *sidecars]}
+
+
+def extension_claims(pod: Object, container: str | None, claims: Iterable[Object]) -> Iterator[Object]:
+    """The claims that extend this container, or with None any container of the pod."""
+    for claim in claims:
+        target = target_of_claim(claim)
+        if target and target.pod.uid == pod["metadata"]["uid"] and container in (None, target.container):
+            yield claim
+
+
+def read_extension(claim: Object, pods: Iterable[Object]) -> Extension:
+    name = claim["metadata"]["name"]
+    holders = [one for one in pods if name in claim_names(one).values()]
+    companions, is_held = tuple(one["metadata"]["name"] for one in holders), any(map(is_live, holders))
+    result = next(iter(allocation_results(claim)), None)
+    if result is None:
+        return Extension(claim=name, companions=companions, phase=Phase.PENDING if is_held else Phase.UNUSED)
+    phase = Phase.ALLOCATED if is_held else Phase.RELEASING
+    return Extension(claim=name, companions=companions, phase=phase, gpu=gpu_number(result["device"]), size=_size(result))
+
+
+def _is_for_namesake(claim: Object, pod: Object) -> bool:
+    target = target_of_claim(claim)
+    return target is not None and target.pod.name == pod["metadata"]["name"] and target.pod.uid != pod["metadata"]["uid"]
+
+
+def _devices(container: Object, claims: Mapping[str, Object]) -> Iterator[tuple[Object, Object]]:
+    """Each allocation result that the container references, after its claim."""
+    references = {(one["name"], one.get("request")) for one in (container.get("resources") or {}).get("claims") or ()}
+    for entry, claim in claims.items():
+        for result in allocation_results(claim):
+            if references & {(entry, None), (entry, result["request"].partition("/")[0])}:
+                yield claim, result
+
+
+def _choose_container(pod: Object, named: str | None, with_gpu: Sequence[str]) -> str:
+    name, known = pod["metadata"]["name"], list(containers_of(pod))
+    if named is not None:
+        if named not in known:
+            raise Rejected(f"pod {name} has no running container {named!r}; use -c with one of: {', '.join(known)}")
+        return named
+    if (default := (pod["metadata"].get("annotations") or {}).get(_DEFAULT_CONTAINER)) in with_gpu:
+        return str(default)
+    if len(with_gpu) > 1:
+        raise Rejected(f"pod {name} has several containers with GPUs; use -c with one of: {', '.join(with_gpu)}")
+    with_resource = [name for name, one in containers_of(pod).items() if plugin_resources.limits(one)]
+    return (with_gpu or with_resource or known)[0]
+
+
+def _check_devices(target: Target, devices: Sequence[str]) -> None:
+    if any("-mig-" in one for one in devices):
+        raise Rejected(f"{target} has a MIG device; {_ONLY_SHARES}")
+    if driver.ADMIN_DEVICE in devices:
+        raise Rejected(f"{target} has admin access to all GPUs; {_ONLY_SHARES}")
+    if any(one.startswith("gpu-") for one in devices):
+        raise Rejected(f"{target} has a whole GPU; {_ONLY_SHARES}")
+    if not devices and (resources := plugin_resources.limits(containers_of(target.pod)[target.container])):
+        raise Rejected(f"{target} has the extended resource {', '.join(resources)}; {_ONLY_SHARES}")
+    if not devices:
+        raise Rejected(
+            f"{target} has no GPU share and has not opted in to attach; recreate the pod with a claim of DeviceClass "
+            f"vgpu-manager or {driver.HOTPLUG_CLASS}"
+        )
+
+
+def _shares(devices: Sequence[tuple[Object, Object]], extensions: Sequence[Extension]) -> Iterator[Share]:
+    numbers = {*(gpu_number(result["device"]) for _, result in devices), *(one.gpu for one in extensions)}
+    for gpu in sorted(number for number in numbers if number is not None):
+        own = [(claim, result) for claim, result in devices if gpu_number(result["device"]) == gpu]
+        policies = {_policy(claim, result) for claim, result in own}
+        yield Share(
+            gpu=gpu,
+            own=sum((_size(result) for _, result in own), ZERO),
+            extensions=tuple(one for one in extensions if one.gpu == gpu),
+            policy=next((strictest for strictest in ComputePolicy if strictest in policies), ComputePolicy.FIXED),
+            request=_request(*own[0]) if own else {},
+        )
+
+
+def _policy(claim: Object, result: Object) -> ComputePolicy:
+    if _request(claim, result).get("deviceClassName") == driver.MEMORY_ONLY_CLASS:
+        return ComputePolicy.NONE
+    return read_policy(JsonObject(doc=claim["metadata"]))[0]
+
+
+def _size(result: Object) -> Size:
+    consumed = result.get("consumedCapacity") or {}
+    return Size(quantity(consumed.get("memory", 0)), quantity(consumed.get("cores", 0)))
+
+
+def _request(claim: Object, result: Object) -> Object:
+    found: dict[str, Object] = {}
+    for one in (claim["spec"].get("devices") or {}).get("requests") or ():
+        found[one["name"]] = one.get("exactly") or {}
+        found |= {f"{one['name']}/{other['name']}": other for other in one.get("firstAvailable") or ()}
+    return found.get(result["request"], {})

@@ -1,0 +1,90 @@
+"""A container's GPU memory usage, and what a shrink means for it. Compute is only throttled, so its usage does not matter."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+
+from vgpu_kubectl.features.resize.policy.size import MIB, ZERO, Size, memory_quantity
+from vgpu_kubectl.features.resize.policy.target import Share, Target
+from vgpu_kubectl.model.amounts import shown_duration
+from vgpu_kubectl.model.documents import gpu_number
+from vgpu_state.usage import ContainerUse, NodeUse, PartUse
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MemoryUse:
+    """Of one GPU, with virtual memory, as the limit counts it. None is unknown. `age_s` is None for a monitor's own values."""
+
+    used_bytes: int | None = None
+    peak_bytes: int | None = None
+    age_s: int | None = None
+
+    def forbids(self, share: Share, after: Size) -> bool:
+        """Whether the change lowers the memory limit below the usage."""
+        return after.memory_bytes < min(share.limit.memory_bytes, self.used_bytes or 0)
+
+
+UNKNOWN = MemoryUse()
+Uses = Mapping[int, MemoryUse]
+"""By the number of the GPU."""
+
+
+def read_memory_uses(target: Target, nodes: Iterable[NodeUse]) -> Uses:
+    """A container that has exited uses nothing, but still has its peak."""
+    found = {}
+    for node in nodes:
+        for gpu, part in _parts(target, node.exited):
+            found[gpu] = MemoryUse(used_bytes=0, peak_bytes=part.memory_peak_bytes, age_s=part.age_s)
+        for gpu, part in _parts(target, node.containers):
+            used = None if part.memory_used_bytes is None else part.memory_used_bytes + (part.virtual_memory_used_bytes or 0)
+            found[gpu] = MemoryUse(used_bytes=used, peak_bytes=part.memory_peak_bytes, age_s=part.age_s)
+    return found
+
+
+def explain_excess(target: Target, share: Share, use: MemoryUse, after: Size) -> str:
+    """Why a change that the usage forbids needs --force."""
+    remedy = "stop its processes on that GPU" if after == ZERO else "free GPU memory"
+    return f"{_excess(target, share, use, after)}; {remedy} first, or add --force: {_consequence(after)}"
+
+
+def shrink_warnings(target: Target, share: Share, use: MemoryUse, after: Size) -> Iterator[str]:
+    """What the user should know about a change that goes ahead."""
+    if after.memory_bytes >= share.limit.memory_bytes:
+        return
+    if use.forbids(share, after):
+        yield f"{_excess(target, share, use, after)}; {_consequence(after)}"
+        return
+    if use.used_bytes is None:
+        yield f"the usage of GPU {share.gpu} is unknown, so it was not checked; if it does not fit, {_consequence(after)}"
+    if after != ZERO:
+        yield from explain_peak(target, use, after)
+
+
+def explain_peak(target: Target, use: MemoryUse, after: Size) -> Iterator[str]:
+    if after.memory_bytes < (peak_bytes := max(use.peak_bytes or 0, use.used_bytes or 0)):
+        size = memory_quantity(after.memory_bytes)
+        yield f"the peak of {target} is {_shown(peak_bytes)}, so the same work would run out of memory with {size}"
+
+
+def _parts(target: Target, containers: Iterable[ContainerUse]) -> Iterator[tuple[int, PartUse]]:
+    for one in containers:
+        if (one.pod_uid, one.container) == (target.pod["metadata"]["uid"], target.container):
+            yield from ((gpu, part) for part in one.parts if (gpu := gpu_number(part.device)) is not None)
+
+
+def _excess(target: Target, share: Share, use: MemoryUse, after: Size) -> str:
+    details = [f"measured {shown_duration(use.age_s)} ago"] if use.age_s else []
+    details += [f"peak {_shown(use.peak_bytes)}"] if (use.peak_bytes or 0) > (use.used_bytes or 0) else []
+    usage = f"{target} uses {_shown(use.used_bytes)} of GPU {share.gpu}" + (f" ({', '.join(details)})" if details else "")
+    return usage if after == ZERO else f"{usage}, more than {memory_quantity(after.memory_bytes)}"
+
+
+def _consequence(after: Size) -> str:
+    until = "its processes leave the GPU" if after == ZERO else "its usage fits"
+    return f"the container's allocations fail, and it keeps the capacity until {until}"
+
+
+def _shown(amount_bytes: int | None) -> str:
+    """Rounded up, so that it never equals a limit that it exceeds."""
+    return memory_quantity(-(-(amount_bytes or 0) // MIB) * MIB)

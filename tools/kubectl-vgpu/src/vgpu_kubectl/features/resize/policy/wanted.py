@@ -1,0 +1,22 @@
+"""The totals that a user requests, or that a message advises."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from vgpu_kubectl.features.resize.policy.size import Size, memory_quantity
+
+
+@dataclass(frozen=True, slots=True)
+class Wanted:
+    """The values of --memory and --cores, which are totals. None leaves one unchanged. Prints as these flags."""
+
+    memory_bytes: int | None
+    cores_percent: int | None
+
+    def __str__(self) -> str:
+        memory = [f"--memory {memory_quantity(self.memory_bytes)}"] if self.memory_bytes else []
+        return " ".join([*memory, *([f"--cores {self.cores_percent}"] if self.cores_percent else [])])
+
+    def applied_to(self, size: Size) -> Size:
+        return Size(self.memory_bytes or size.memory_bytes, self.cores_percent or size.cores_percent)

@@ -1,0 +1,33 @@
+"""The resize command that other commands suggest. Pure."""
+
+from __future__ import annotations
+
+import shlex
+
+from vgpu_kubectl.features.resize.policy.plan import plan_resize
+from vgpu_kubectl.features.resize.policy.size import Size, memory_quantity
+from vgpu_kubectl.features.resize.policy.target import Share, Target, containers_of
+from vgpu_kubectl.model.cluster import WHOLE_PERCENT
+from vgpu_kubectl.transport.errors import Rejected
+
+
+def resize_command(target: Target, share: Share, size: Size) -> str:
+    """The command that gives the share this size. Empty if it has that size, or if resize would reject it on an empty GPU."""
+    leaves_no_compute = share.own.cores_percent >= WHOLE_PERCENT  # An extension needs a core too.
+    if size == share.limit or (leaves_no_compute and not size.fits_in(share.limit)):
+        return ""
+    memory_bytes = None if size.memory_bytes == share.limit.memory_bytes else size.memory_bytes
+    cores_percent = None if size.cores_percent == share.limit.cores_percent else size.cores_percent
+    try:
+        plan_resize(target, None, gpu=share.gpu, memory_bytes=memory_bytes, cores_percent=cores_percent)
+    except Rejected:
+        return ""
+    flags = {
+        "-n": target.pod["metadata"]["namespace"],
+        "-c": target.container if len(containers_of(target.pod)) > 1 else None,
+        "--gpu": share.gpu if len(target.shares) > 1 else None,
+        "--memory": memory_bytes and memory_quantity(memory_bytes),
+        "--cores": cores_percent,
+    }
+    words = (word for flag, value in flags.items() if value is not None for word in (flag, str(value)))
+    return shlex.join(("kubectl", "vgpu", "resize", target.name, *words))

@@ -1,0 +1,77 @@
+"""`kubectl vgpu selftest`: runs a pod with a GPU, and checks that CUDA works and the pod's limits are enforced."""
+
+from __future__ import annotations
+
+import argparse
+import signal
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import asdict
+
+from vgpu_kubectl.features.selftest.attach import AttachRun
+from vgpu_kubectl.features.selftest.job import ProbeJob
+from vgpu_kubectl.features.selftest.policy import kinds
+from vgpu_kubectl.features.selftest.policy.check import Check, with_skipped
+from vgpu_kubectl.features.selftest.run import Run
+from vgpu_kubectl.model.installed.location import find_installation
+from vgpu_kubectl.output.terminal.answer import Answer
+from vgpu_kubectl.output.terminal.printing import tell
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import ApiFailed
+
+
+def selftest(options: argparse.Namespace, api: Api) -> Answer:
+    """One line for each check. `is_good` is False if one has failed, or if CUDA was not tested."""
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
+            signal.signal(number, signal.default_int_handler)
+    if not getattr(options, "is_namespace_explicit", True):
+        with suppress(ApiFailed):  # the run repeats the search, and reports its failure as a check
+            api.namespace = find_installation(api)
+    scope = kinds.Scope(kind=getattr(options, "kind", None) or "", has_compute=getattr(options, "compute", False))
+    if sys.stderr.isatty():
+        tell(f"Testing in namespace {api.namespace}{', which takes about two minutes' if scope.has_compute else ''}...")
+    job = ProbeJob(api)
+    run = Run(api, job, node=options.node, limit_bytes=options.memory, timeout_s=options.timeout, scope=scope)
+    checks = _run_and_delete(run, job)
+    if checks[-1].result == "pass":
+        checks += run.checks_after_cleanup()
+    if run.scope.kind == kinds.SHARE and _has_passed([check for check in checks if check.name != "monitor"]):
+        job = ProbeJob(api)
+        attach = AttachRun(api, job, node=run.node, limit_bytes=options.memory, timeout_s=options.timeout)
+        checks += [check for check in _run_and_delete(attach, job) if (check.name, check.result) != ("cleanup", "pass")]
+    checks = _in_order(checks, run.scope)
+    has_passed = _has_passed(checks)
+    document = {"node": run.node, "kind": run.scope.kind or None, "passed": has_passed, "checks": [asdict(one) for one in checks]}
+    return Answer(document=document, shown=list(_lines(checks)), is_good=has_passed)
+
+
+def _run_and_delete(run: Run, job: ProbeJob) -> list[Check]:
+    try:
+        checks = list(run.checks())
+    except BaseException:
+        if (cleanup := job.delete()).remedy:
+            tell(f"cleanup failed: {cleanup.message}; {cleanup.remedy}")
+        raise
+    return [*checks, job.delete()]
+
+
+def _has_passed(checks: Sequence[Check]) -> bool:
+    has_tested = any((check.name, check.result) == ("cuda", "pass") for check in checks)
+    return has_tested and all(check.result != "fail" for check in checks)
+
+
+def _in_order(checks: Sequence[Check], scope: kinds.Scope) -> list[Check]:
+    if scope.kind in ("", kinds.SHARE):
+        return with_skipped(checks)
+    of_kind = ("below-limit", "above-limit", "second-process", "monitor") if scope.is_share else ("device", "kernel")
+    return with_skipped(checks, ("pod", "cuda", *of_kind, *(("above-limit", "monitor", "destroyed") if scope.is_dynamic else ())))
+
+
+def _lines(checks: Sequence[Check]) -> Iterator[str]:
+    width = max(len(check.name) for check in checks)
+    for check in checks:
+        yield f"{check.result.upper()}  {check.name:{width}}  {' '.join(check.message.split())}"
+    for remedy in dict.fromkeys(check.remedy for check in checks if check.remedy):
+        yield f"→ {remedy}"

@@ -1,0 +1,89 @@
+"""Reads what a node or the cluster offers to test, and the installed pod whose image runs the probe."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from vgpu_kubectl.features.doctor.node_checks import LABEL
+from vgpu_kubectl.features.installation.reading import on_node
+from vgpu_kubectl.features.selftest.policy import kinds
+from vgpu_kubectl.features.selftest.policy.check import Check, failed
+from vgpu_kubectl.features.selftest.policy.pod_check import DOCTOR
+from vgpu_kubectl.model import services
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.documents import CLASSIC
+from vgpu_kubectl.model.installed.location import find_installation
+from vgpu_kubectl.model.installed.workloads import is_ours, services_of
+from vgpu_kubectl.transport.api import Api
+
+
+class NotRunning(Exception):
+    """Raised when the probe cannot run."""
+
+    def __init__(self, check: Check) -> None:
+        super().__init__(check.message)
+        self.check = check
+
+
+def choose_kind(api: Api, node: Object | None, wanted: str) -> str:
+    """The wanted kind, or else the first one on offer. If nothing is known to be, a share: its failure names the cause.
+
+    Raises:
+        NotRunning: the wanted kind is not published, or there is nothing to test.
+    """
+    if kinds.Scope(kind=wanted).is_resource:
+        return wanted
+    name = node["metadata"]["name"] if node else ""
+    published = kinds.published(api.list_everywhere("resourceslices", **on_node(name)))
+    if wanted and published and wanted not in published:
+        message = f"{name or 'the cluster'} publishes no device of the kind {wanted}"
+        raise NotRunning(failed("pod", message, f"name another node, or use --kind {' or '.join(published)}"))
+    return wanted or next(iter(published), "") or _choose_resource(api, node) or kinds.SHARE
+
+
+def read_installed(api: Api, node: str, scope: kinds.Scope) -> Object:
+    """The spec of the pod that serves this kind. Unlike the DaemonSet's template, it names the image that the node has now.
+
+    Raises:
+        NotRunning: there is no such pod.
+    """
+    pods = _read_pods(api, node)
+    device_plugins = _running("device-plugin", pods)
+    # With components/extended-resource, dra-plugin serves nvidia.com/gpu.
+    candidates = (scope.is_resource and device_plugins) or _running("dra-plugin", pods)
+    if candidates:
+        return dict(max(candidates, key=lambda pod: (services.is_ready(pod), pod["metadata"]["creationTimestamp"]))["spec"])
+    if device_plugins:
+        message = f"only device-plugin runs on {node or 'the GPU nodes'}, and it serves no claims"
+        raise NotRunning(
+            failed("pod", message, "omit --kind, name a node on which dra-plugin runs, or run `kubectl vgpu doctor`")
+        )
+    remedy = f"install vgpu-manager, and label the GPU node {LABEL}=true: docs/operate/install.md"
+    raise NotRunning(failed("pod", f"no vgpu-manager pod runs on {node or 'any node'}", remedy))
+
+
+def _choose_resource(api: Api, node: Object | None) -> str:
+    """What device-plugin advertises, where dra-plugin is not seen to publish anything."""
+    name = node["metadata"]["name"] if node else ""
+    pods = _read_pods(api, name)
+    served = {pod["spec"].get("nodeName") for pod in _running("device-plugin", pods)}
+    has_dra_plugin = bool(_running("dra-plugin", pods))
+    if not served or (has_dra_plugin and "resourceslices" in api.hidden):
+        return ""
+    nodes = [node] if node else [one for one in api.list_everywhere("nodes") if one["metadata"]["name"] in served]
+    if "nodes" in api.hidden:
+        return CLASSIC
+    resources = kinds.advertised(nodes)
+    if not resources and not has_dra_plugin:
+        raise NotRunning(
+            failed("pod", f"only device-plugin runs on {name or 'the GPU nodes'}, and it advertises no GPUs", DOCTOR)
+        )
+    return next(iter(resources), "")
+
+
+def _read_pods(api: Api, node: str) -> list[Object]:
+    return [pod for pod in api.list_all("pods", namespace=find_installation(api), **on_node(node)) if is_ours(pod)]
+
+
+def _running(service: str, pods: Iterable[Object]) -> list[Object]:
+    return [pod for pod in pods if service in services_of(pod) and services.is_there(pod)]

@@ -1,0 +1,135 @@
+"""The kinds of GPU that the self-test can request: which ones are offered, and how its pod and claim request each."""
+
+from __future__ import annotations
+
+from argparse import ArgumentTypeError
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from vgpu_kube.mig import is_placement
+from vgpu_kubectl.features.selftest.policy.check import mib
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.documents import is_retired
+from vgpu_kubectl.model.objects import plugin_resources
+from vgpu_state import driver
+from vgpu_state.files.selftest_trials import LAUNCH_FUNCTIONS, PLAN_VARIABLE, TrialPlan, encode_plan
+
+SHARE, MEMORY_ONLY, GPU, MIG = "share", "memory-only", "gpu", "mig"
+# In the order of preference. Any other kind is an extended resource.
+CLASSES = {SHARE: "vgpu-manager", MEMORY_ONLY: driver.MEMORY_ONLY_CLASS, GPU: "gpu-manager", MIG: "mig-manager"}
+COMPUTE_PERCENT = 30
+_KINDS_BY_TYPE = {"vgpu": SHARE, "gpu": GPU, "mig": MIG}
+_WINDOW_MS = 10_000
+_PLACEMENT = f"device.attributes['{driver.NAME}'].uuid == ''"  # a GPU publishes its smallest profile first
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Scope:
+    """What to test. `kind` is empty until the user or the run has chosen one. `is_dynamic`: the MIG device is a placement."""
+
+    kind: str = ""
+    has_compute: bool = False
+    is_dynamic: bool = False
+
+    @property
+    def is_share(self) -> bool:
+        return self.kind in (SHARE, MEMORY_ONLY)
+
+    @property
+    def is_resource(self) -> bool:
+        return bool(self.kind) and self.kind not in CLASSES
+
+    @property
+    def measures_compute(self) -> bool:
+        return self.has_compute and self.kind == SHARE
+
+
+def parse_kind(text: str) -> str:
+    if text not in CLASSES and not plugin_resources.NAME.fullmatch(text):
+        raise ArgumentTypeError(f"{text!r} is not a valid kind; use {', '.join(CLASSES)}, or a resource such as nvidia.com/gpu")
+    return text
+
+
+def describe(kind: str, limit_bytes: int) -> str:
+    size = mib(limit_bytes)
+    words = {SHARE: f"a {size} share", MEMORY_ONLY: f"a {size} memory-only share", GPU: "a whole GPU", MIG: "a MIG device"}
+    return words.get(kind, f"one {kind}")
+
+
+def published(slices: Iterable[Object]) -> list[str]:
+    """The kinds in these ResourceSlices, the preferred one first.
+
+    Unhealthy devices count, so that a node whose shares are broken fails instead of passing with a whole GPU.
+    """
+    found = {
+        MEMORY_ONLY if attribute(one, driver.MEMORY_ONLY) else _KINDS_BY_TYPE.get(str(attribute(one, "type")))
+        for _, one in _devices(slices)
+        if not is_retired(one)
+    }
+    return [kind for kind in CLASSES if kind in found]
+
+
+def has_placements(slices: Iterable[Object]) -> bool:
+    """Whether a node of these ResourceSlices creates MIG instances for new claims."""
+    placements = (one for _, one in _devices(slices) if is_placement(one.get("attributes") or {}))
+    closed = (driver.MIG_RETIRED_TAINT, driver.MIG_BLOCKED_TAINT)
+    return any(all(taint["key"] not in closed for taint in one.get("taints") or ()) for one in placements)
+
+
+def advertised(nodes: Iterable[Object]) -> list[str]:
+    """The extended resources of these Nodes. Those with a healthy device come first."""
+    found = {(not count.healthy, name) for node in nodes for name, count in plugin_resources.advertised(node).items()}
+    return list(dict.fromkeys(name for _, name in sorted(found)))
+
+
+def find_allocated(claim: Object, slices: Iterable[Object]) -> Object | None:
+    """The published device that the claim has."""
+    results = (((claim.get("status") or {}).get("allocation") or {}).get("devices") or {}).get("results") or ()
+    wanted = {(one["pool"], one["device"]) for one in results}
+    return next((device for pool, device in _devices(slices) if (pool, device["name"]) in wanted), None)
+
+
+def attribute(device: Object | None, name: str) -> str | int | bool | None:
+    return next(iter(((device or {}).get("attributes") or {}).get(name, {}).values()), None)
+
+
+def plan_trials(scope: Scope, timeout_s: int) -> TrialPlan:
+    """A process gets a part of the timeout, so that the others can still report if it hangs."""
+    window_ms = _WINDOW_MS if scope.measures_compute else 0
+    return TrialPlan(is_share=scope.is_share, is_mig=scope.kind == MIG, timeout_s=max(timeout_s // 2, 1), window_ms=window_ms)
+
+
+def compute_duration_s(plan: TrialPlan) -> int:
+    return plan.launch_trial_s * len(LAUNCH_FUNCTIONS)
+
+
+def adapt_pod(pod: Object, installed: Object, scope: Scope, plan: TrialPlan) -> Object:
+    """The spec from `manifests.plan_pod`, with the trials and the kind. `installed` is the spec that it was made from."""
+    container = pod["containers"][0] | {"env": [{"name": PLAN_VARIABLE, "value": encode_plan(plan)}]}
+    if not scope.is_resource:
+        return pod | {"containers": [container]}
+    resources = {key: container["resources"][key] | {scope.kind: "1"} for key in ("requests", "limits")}
+    # Without CDI, only NVIDIA's runtime adds the GPU. The selector avoids nodes on which another plugin serves the resource.
+    inherited = {key: installed[key] for key in ("runtimeClassName", "nodeSelector") if key in installed}
+    without_claim = {key: value for key, value in pod.items() if key != "resourceClaims"}
+    return without_claim | inherited | {"containers": [container | {"resources": resources}]}
+
+
+def adapt_claim(claim: Object, scope: Scope) -> Object:
+    """The claim from `manifests.plan_claim`, for this kind."""
+    (request,) = claim["spec"]["devices"]["requests"]
+    exactly: Object = {"deviceClassName": CLASSES[scope.kind]}
+    metadata = claim["metadata"]
+    if scope.is_share:
+        exactly = request["exactly"] | exactly
+    if scope.is_dynamic:
+        exactly["selectors"] = [{"cel": {"expression": _PLACEMENT}}]
+    if scope.measures_compute:
+        exactly |= {"capacity": {"requests": request["exactly"]["capacity"]["requests"] | {"cores": str(COMPUTE_PERCENT)}}}
+        metadata = metadata | {"annotations": {"nvidia.com/vgpu-compute-policy": "fixed"}}
+    return claim | {"metadata": metadata, "spec": {"devices": {"requests": [request | {"exactly": exactly}]}}}
+
+
+def _devices(slices: Iterable[Object]) -> Iterator[tuple[str, Object]]:
+    ours = (one["spec"] for one in slices if one["spec"].get("driver") == driver.NAME)
+    return ((spec["pool"]["name"], device) for spec in ours for device in spec.get("devices") or ())

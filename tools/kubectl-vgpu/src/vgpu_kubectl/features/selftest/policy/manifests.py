@@ -1,0 +1,107 @@
+"""The Job and the ResourceClaim of a self-test.
+
+The Job has a deadline and a TTL, and owns the claim. So Kubernetes deletes everything even if the client is killed.
+"""
+
+from __future__ import annotations
+
+import re
+
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.installed.workloads import PLUGINS
+from vgpu_state.files.selftest_log import PROBE_MODULE
+from vgpu_state.objects import backup
+
+CONTAINER = "probe"
+TTL_S = 20  # leaves the client time to read the log of a failed pod
+_LABELS = {"app.kubernetes.io/name": "vgpu-selftest", **backup.EXCLUDED}
+_NOBODY = 65534
+_UID_RANGE = "openshift.io/sa.scc.uid-range"  # FIRST/COUNT or FIRST-LAST
+
+
+def plan_pod(installed: Object, node: Object | None, *, claim: str, limit_bytes: int, namespace: Object | None = None) -> Object:
+    """A pod spec that meets the restricted Pod Security Standard, and OpenShift's SCC restricted-v2.
+
+    `installed` is the spec of a plugin's pod. `namespace` is the object of the pod's namespace, if it is readable.
+    """
+    image = next(one["image"] for one in installed["containers"] if one["name"] in PLUGINS)
+    return {
+        **_placement(installed, node),
+        "restartPolicy": "Never",
+        "terminationGracePeriodSeconds": 2,
+        "automountServiceAccountToken": False,
+        "enableServiceLinks": False,
+        "imagePullSecrets": installed.get("imagePullSecrets") or [],
+        "securityContext": {
+            "runAsNonRoot": True,
+            "runAsUser": _user(namespace or {}),
+            "runAsGroup": _NOBODY,
+            "seccompProfile": {"type": "RuntimeDefault"},
+        },
+        "resourceClaims": [{"name": "gpu", "resourceClaimName": claim}],
+        "containers": [_container(image, limit_bytes)],
+    }
+
+
+def plan_job(name: str, pod: Object, *, lifetime_s: int) -> Object:
+    return {
+        "kind": "Job",
+        "metadata": {"name": name, "labels": _LABELS},
+        "spec": {
+            "backoffLimit": 0,
+            "activeDeadlineSeconds": lifetime_s,
+            "ttlSecondsAfterFinished": TTL_S,
+            "template": {"metadata": {"labels": _LABELS}, "spec": pod},
+        },
+    }
+
+
+def plan_claim(job: Object, limit_bytes: int) -> Object:
+    """The claim of a Job that exists. It requests the least compute, because the memory checks launch no kernel."""
+    owner = {"apiVersion": "batch/v1", "kind": "Job", "name": job["metadata"]["name"], "uid": job["metadata"]["uid"]}
+    share = {"deviceClassName": "vgpu-manager", "capacity": {"requests": {"cores": "1", "memory": f"{limit_bytes >> 20}Mi"}}}
+    return {
+        "kind": "ResourceClaim",
+        "metadata": {"name": owner["name"], "labels": _LABELS, "ownerReferences": [owner]},
+        "spec": {"devices": {"requests": [{"name": "gpu", "exactly": share}]}},
+    }
+
+
+def _user(namespace: Object) -> int:
+    """On OpenShift, the namespace's first UID.
+
+    The pod cannot leave the choice to OpenShift, which assigns no user in namespaces such as `default`: the image's user is root.
+    """
+    annotations = namespace.get("metadata", {}).get("annotations") or {}
+    first = re.match(r"([1-9][0-9]{0,9})[/-]", annotations.get(_UID_RANGE, ""))
+    return int(first[1]) if first else _NOBODY
+
+
+def _placement(installed: Object, node: Object | None) -> Object:
+    """Any schedulable node that the DaemonSet tolerates, or the named node with all its taints, even if it is cordoned."""
+    tolerations = installed.get("tolerations") or []
+    if node is None:
+        # The DaemonSet controller adds these, for nodes that are cordoned or under pressure.
+        return {"tolerations": [one for one in tolerations if not one.get("key", "").startswith("node.kubernetes.io/")]}
+    taints = (node.get("spec") or {}).get("taints") or ()
+    # Not nodeName: it bypasses the scheduler, which allocates the claim.
+    term = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node["metadata"]["name"]]}]}
+    return {
+        "tolerations": [*tolerations, *({"key": one["key"], "operator": "Exists", "effect": one["effect"]} for one in taints)],
+        "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}},
+    }
+
+
+def _container(image: str, limit_bytes: int) -> Object:
+    return {
+        "name": CONTAINER,
+        "image": image,
+        "imagePullPolicy": "IfNotPresent",
+        "command": ["python", "-m", PROBE_MODULE, str(limit_bytes)],
+        "resources": {
+            "claims": [{"name": "gpu"}],
+            "requests": {"cpu": "100m", "memory": "256Mi"},
+            "limits": {"cpu": "1", "memory": "2Gi"},
+        },
+        "securityContext": {"readOnlyRootFilesystem": True, "allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
+    }

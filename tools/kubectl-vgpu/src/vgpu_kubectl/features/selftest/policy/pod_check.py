@@ -1,0 +1,66 @@
+"""What the status of the self-test's pod means, and what to do if the probe does not run."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from vgpu_kubectl.features.doctor.node_checks import check_gpus
+from vgpu_kubectl.features.selftest.policy.check import Check, failed
+from vgpu_kubectl.features.selftest.policy.cuda_checks import with_last_output
+from vgpu_kubectl.features.selftest.policy.manifests import CONTAINER
+from vgpu_kubectl.features.selftest.policy.verdicts import remedies
+from vgpu_kubectl.model.cluster import Object, read_cluster
+from vgpu_state.files.selftest_log import PROBE_MODULE
+
+DOCTOR = "run `kubectl vgpu doctor`, and see docs/operate/troubleshooting.md"
+SLOW = f"retry with a longer --timeout, or {DOCTOR}"
+REJECTED = "choose a --namespace or --memory that is allowed, or change the quota or admission policy"
+
+
+def has_started(pod: Object) -> bool:
+    """Whether the probe's container has a log."""
+    return bool(_state(pod).keys() & {"running", "terminated"})
+
+
+def has_ended(pod: Object) -> bool:
+    return "terminated" in _state(pod) or pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
+
+
+def remedy_if_blocked(pod: Object) -> str:
+    """What to do about an obstacle that Kubernetes reports. Empty if the pod may only be slow."""
+    if any(one.get("reason") == "Unschedulable" for one in pod.get("status", {}).get("conditions") or ()):
+        return "name a node with room (`kubectl vgpu top`), or lower --memory for a share; `kubectl vgpu doctor` lists faults"
+    reason = _state(pod).get("waiting", {}).get("reason", "")
+    if "Image" in reason:
+        return "check that the node can pull the dra-plugin image, and that its pull secrets exist in the pod's namespace"
+    return DOCTOR if reason.endswith("Error") else ""
+
+
+def judge_shares(slices: Iterable[Object]) -> Check | None:
+    """The failure if these ResourceSlices have GPUs, and none of them accepts a share of any size."""
+    gpus = read_cluster(slices, ()).gpus
+    shareable = [gpu for gpu in gpus if gpu.memory_bytes and not gpu.is_mig]
+    if shareable and all(gpu.is_whole_only for gpu in shareable):
+        remedy = "use --kind gpu, name a node with shares, or change deviceKind: docs/operate/node-pools.md"
+        return failed("pod", "there is no share to test: only whole GPUs are published", f"{remedy}; if none is set, {DOCTOR}")
+    if not gpus or any(not gpu.taints for gpu in shareable):
+        return None
+    if not shareable:
+        return failed("pod", "no GPU supports shares: all are in MIG mode or have unified memory", "test a node with other GPUs")
+    finding = next(check_gpus(shareable, ()))
+    return failed("pod", finding.said, f"{finding.advice}; `kubectl vgpu doctor` shows the cause")
+
+
+def judge_ended(pod: Object, log: str) -> Check:
+    """The failure of a pod that has ended. A working probe runs until it is deleted."""
+    if f"No module named {PROBE_MODULE}" in log or "No module named 'vgpu_dra'" in log:
+        image = next(one["image"] for one in pod["spec"]["containers"] if one["name"] == CONTAINER)
+        return failed("pod", f"the image {image} is too old to have the self-test", remedies.UPGRADE)
+    end = _state(pod).get("terminated") or pod["status"]
+    details = ", ".join(f"{key} {end[key]}" for key in ("reason", "exitCode", "message") if key in end)
+    return failed("pod", with_last_output(f"the pod terminated early ({details})", log), DOCTOR)
+
+
+def _state(pod: Object) -> Object:
+    statuses = pod.get("status", {}).get("containerStatuses") or ()
+    return next((one.get("state") or {} for one in statuses if one["name"] == CONTAINER), {})

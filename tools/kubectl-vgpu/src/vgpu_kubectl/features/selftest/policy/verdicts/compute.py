@@ -1,0 +1,58 @@
+"""Evaluates the launch rates under the compute limit, and reports the enforcement library's overhead."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vgpu_kubectl.features.selftest.policy.check import Check, failed, passed, skipped
+from vgpu_kubectl.features.selftest.policy.kinds import COMPUTE_PERCENT
+from vgpu_kubectl.features.selftest.policy.verdicts import remedies
+from vgpu_state.files.selftest_trials import GRAPH_COUNT, LaunchResult, Lookup, OverheadResult
+
+# Percent of the unlimited rate. Build 3d7f66d has allowed up to 88, and a share without a limit gets about 100.
+_LEAST, _MOST, _UNLIMITED = 15, 45, 93
+_IDLE_PERCENT = 80  # how much of the time the control's kernels must run
+_UNLIMITED_DEFECTS = {"cuLaunchKernelEx": "compute-ex-unlimited", "cuGraphLaunch": "compute-graphs-after-256"}
+_NAMES = {"cuLaunchKernel": "compute", "cuLaunchKernelEx": "compute-ex", "cuGraphLaunch": "compute-graph"}
+_WRONG_RATE = "check that nvidia-smi pmon shows per-process utilization, then install another build of the enforcement library"
+
+
+def judge_compute(log: str) -> Iterator[Check]:
+    launches = {one.function: one for one in remedies.read_trials(log, LaunchResult)}
+    for function, name in _NAMES.items():
+        result = launches.get(function, LaunchResult(function=function, error=remedies.NO_RESULT))
+        yield remedies.judge_error(name, result.error) if result.error else _judge_rate(name, result)
+    yield _report_overhead(log)
+
+
+def _judge_rate(name: str, result: LaunchResult) -> Check:
+    duty_percent = round(100 * result.kernel_ns / max(result.before_ns, result.after_ns, 1))
+    if duty_percent < _IDLE_PERCENT:
+        message = f"inconclusive: the GPU or the node is busy; without the limit, kernels ran only {duty_percent} % of the time"
+        return skipped(name, message, remedies.GPU_IS_BUSY)
+    percent = round(100 * (result.before_ns + result.after_ns) / 2 / max(result.limited_ns, 1))
+    subject = f"the last of {GRAPH_COUNT} graphs" if result.function == "cuGraphLaunch" else result.function
+    message = f"{subject} ran at {percent} % of the unlimited rate with cores: {COMPUTE_PERCENT}"
+    if _LEAST <= percent <= _MOST:
+        return passed(name, message)
+    if _MOST < percent < _UNLIMITED:
+        return remedies.judge_defect(name, message, "compute-loose")
+    if percent >= _UNLIMITED and result.function in _UNLIMITED_DEFECTS:
+        return remedies.judge_defect(name, message, _UNLIMITED_DEFECTS[result.function])
+    return failed(name, f"{message}, expected {_LEAST} to {_MOST} %", _WRONG_RATE)
+
+
+def _report_overhead(log: str) -> Check:
+    """The figures are not judged."""
+    results = {one.lookup: one for one in remedies.read_trials(log, OverheadResult)}
+    missing = OverheadResult(lookup="", error=remedies.NO_RESULT)
+    bare, hooked = results.get(Lookup.BYPASS, missing), results.get(Lookup.PROC_ADDRESS, missing)
+    if error := bare.error or hooked.error:
+        return remedies.judge_error("overhead", error)
+    times = (
+        ("launch", bare.launch_ns, hooked.launch_ns),
+        ("allocate and free", bare.plain_ns, hooked.plain_ns),
+        ("async", bare.async_ns, hooked.async_ns),
+    )
+    figures = ", ".join(f"{call} {before / 1000:.1f} to {after / 1000:.1f} µs" for call, before, after in times if before)
+    return passed("overhead", f"the library changes the time per call: {figures}")

@@ -1,0 +1,92 @@
+"""Evaluates the probe's log for a whole GPU, a MIG device or an extended resource."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vgpu_kube.mig import is_placement
+from vgpu_kubectl.features.selftest.policy import kinds
+from vgpu_kubectl.features.selftest.policy.check import Check, failed, mib, passed
+from vgpu_kubectl.features.selftest.policy.verdicts import remedies
+from vgpu_kubectl.model.amounts import quantity
+from vgpu_kubectl.model.cluster import Object
+from vgpu_state.files.selftest_log import ProbeStep, decode_results
+from vgpu_state.files.selftest_trials import DeviceResult, decode_trials
+
+_LEAST_REPLICAS = 2
+_RESERVE_PERCENT = 10  # CUDA reports less than the capacity, because the driver reserves some memory
+_WRONG_DEVICE = "the container does not have the device that it was allocated; see docs/operate/security.md#gpus-without-a-claim"
+
+
+def judge_device(log: str, kind: str, *, device: Object | None, node: Object | None) -> Iterator[Check]:
+    """`device` is the allocated one in its ResourceSlice. It and the Node are None if they are unknown."""
+    result = next(iter(decode_trials(log, DeviceResult)), None)
+    if result is None and ProbeStep.END in decode_results(log):
+        yield failed("cuda", "not tested: the image is too old to test anything but shares", remedies.UPGRADE)
+    elif result is None or result.error:
+        yield remedies.judge_error("cuda", remedies.explained(result.error if result else remedies.NO_RESULT, log))
+    else:
+        note = "; no real GPU is tested" if result.gpu.startswith("Simulated ") else ""
+        yield passed("cuda", f"created a context on {result.gpu}{note}")
+        yield _judge_identity(result, device)
+        is_right = not result.kernel_error
+        yield (
+            passed("kernel", "a kernel computed the right result")
+            if is_right
+            else remedies.judge_error("kernel", result.kernel_error)
+        )
+        if result.has_mps_pipe:
+            yield _judge_mps(result, _replicas(kind, node))
+        elif kind == kinds.MIG:
+            yield _judge_size("above-limit", result, result.total_bytes, _WRONG_DEVICE)
+
+
+def _judge_identity(result: DeviceResult, device: Object | None) -> Check:
+    if result.count != 1:
+        return failed("device", f"CUDA lists {result.count} devices, expected 1", _WRONG_DEVICE)
+    found = f"CUDA lists one device with {mib(result.total_bytes)} and {result.multiprocessors} multiprocessors"
+    if device is None:
+        return passed("device", found)
+    if difference := _difference(result, device):
+        return failed("device", f"{found}, but the allocated {device['name']} has {difference}", _WRONG_DEVICE)
+    return passed("device", f"{found}, which is the allocated {device['name']}")
+
+
+def _difference(result: DeviceResult, device: Object) -> str:
+    capacity = {name: quantity(one["value"]) for name, one in (device.get("capacity") or {}).items()}
+    uuid, memory_bytes = str(kinds.attribute(device, "uuid") or ""), capacity.get("memory", 0)
+    if is_placement(device.get("attributes") or {}):  # the UUID of its instance is not published
+        if _digits(str(kinds.attribute(device, "parentUUID"))) == result.uuid:
+            return "its own UUID, not that of the whole GPU"
+    elif _digits(uuid) != result.uuid:
+        return f"the UUID {uuid}, not {result.uuid}"
+    if memory_bytes and abs(result.total_bytes - memory_bytes) * 100 > memory_bytes * _RESERVE_PERCENT:
+        return mib(memory_bytes)
+    if capacity.get("multiprocessors", result.multiprocessors) != result.multiprocessors:
+        return f"{capacity['multiprocessors']} multiprocessors"
+    return ""
+
+
+def _digits(uuid: str) -> str:
+    return uuid.partition("-")[2].replace("-", "")
+
+
+def _replicas(resource: str, node: Object | None) -> int:
+    """From the label of GPU Feature Discovery. Without it, only the lower bound is known."""
+    labels = (node or {}).get("metadata", {}).get("labels") or {}
+    count = labels.get(f"{resource.removesuffix('.shared')}.replicas", "")
+    return max(int(count) if count.isdecimal() else 0, _LEAST_REPLICAS)
+
+
+def _judge_mps(result: DeviceResult, replicas: int) -> Check:
+    if not result.is_mps_client:
+        return failed("mps", "the container has an MPS replica, but CUDA does not use MPS", remedies.MPS)
+    return _judge_size("mps", result, result.total_bytes // replicas, remedies.MPS)
+
+
+def _judge_size(name: str, result: DeviceResult, most_bytes: int, remedy: str) -> Check:
+    if not result.largest_bytes:
+        return failed(name, "no allocation was allowed", remedy)
+    if result.largest_bytes > most_bytes:
+        return failed(name, f"{mib(result.largest_bytes)} was allowed, expected at most {mib(most_bytes)}", remedy)
+    return passed(name, f"allocated {mib(result.largest_bytes)} of at most {mib(most_bytes)}; more was rejected")

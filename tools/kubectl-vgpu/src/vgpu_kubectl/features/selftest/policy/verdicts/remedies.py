@@ -1,0 +1,84 @@
+"""What to do about an error of the probe or a defect of the enforcement library, and which defects are only warnings."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TypeVar
+
+from vgpu_kubectl.features.selftest.policy.check import Check, failed
+from vgpu_state.files.library_defects import DEFECTS
+from vgpu_state.files.selftest_log import OUT_OF_MEMORY, PREFIX
+from vgpu_state.files.selftest_trials import LaunchResult, OverheadResult, RouteResult, decode_trials, encode_trial
+
+_Trial = TypeVar("_Trial", RouteResult, LaunchResult, OverheadResult)
+_LIBRARY_PAGE = "docs/operate/enforcement-library.md"
+NOT_ENFORCED = f"the memory limit is not enforced; install a working enforcement library: {_LIBRARY_PAGE}"
+NOT_COUNTED = (
+    "the enforcement library does not count all memory of the container; check the log of the registry container, and the "
+    "driver version: docs/reference/compatibility.md"
+)
+NOT_IN_DRIVER = "the GPU driver does not enforce the share's memory limit; run `kubectl vgpu doctor`, and check dra-plugin's log"
+GPU_IS_BUSY = "retry on a GPU with less usage; `kubectl vgpu top` shows it"
+MPS = "check the log of the node's vgpu-mps pod, and that the GPU's other pods run as the same user: docs/use/device-plugin.md"
+UPGRADE = "upgrade vgpu-manager to the version of this plugin: docs/operate/upgrade.md"
+NO_RESULT = "the probe stopped responding"
+
+# The defects of upstream's build 3d7f66d. A correct installation has them, so they do not fail the test.
+_KNOWN_GAPS = (
+    "array-2d-unlimited",
+    "array-overcounted",
+    "compute-graphs-after-256",
+    "compute-loose",
+    "graph-unlimited",
+    "host-managed-unlimited",
+    "oversubscription-skips-vmm",
+    "pool-cache-counted",
+)
+_KNOWN_GAP = f"known gaps of the enforcement library do not fail the test; check if your programs are affected: {_LIBRARY_PAGE}"
+_DEFECTIVE = f"the enforcement library is defective; install another build: {_LIBRARY_PAGE}"
+_DRIVER = "check nvidia-smi and the kernel log on the node, and that /dev/nvidia-uvm exists: docs/operate/driver.md"
+_BY_ERROR = {
+    "cannot load libcuda": "check that dra-plugin's driver root contains the whole driver: docs/operate/driver.md",
+    "process exited": f"the enforcement library may have stopped it; check the log of the registry container: {_LIBRARY_PAGE}",
+    OUT_OF_MEMORY: "retry with a larger --memory, since CUDA contexts count too; `kubectl vgpu top` shows if the GPU is full",
+    "CUDA_ERROR_NO_DEVICE": "the container cannot open its GPU; check the node's /dev/nvidia* files: docs/operate/driver.md",
+    "CUDA_ERROR_DEVICE_UNAVAILABLE": "shares need the default compute mode; on the node, run nvidia-smi --compute-mode=DEFAULT",
+    "CUDA_ERROR_SYSTEM_NOT_READY": "start the driver's daemons on the node, such as nvidia-fabricmanager on NVSwitch systems",
+    "CUDA_ERROR_SYSTEM_DRIVER_MISMATCH": "libcuda and the kernel module differ in version; reload the driver or reboot the node",
+    "CUDA_ERROR_MPS_": MPS,
+    "stopped responding": "check the node's kernel log for Xid errors; if the node is only slow, retry with a longer --timeout",
+}
+_MAX_LOG_CHARACTERS = 400
+
+
+def judge_defect(name: str, observation: str, defect: str) -> Check:
+    """A warning for a known gap, and a failure for any other defect. Both name the programs affected."""
+    message = f"{observation} ({defect}: affects {DEFECTS[defect].affects})"
+    if defect in _KNOWN_GAPS:
+        return Check(name=name, result="warn", message=message, remedy=_KNOWN_GAP)
+    return failed(name, message, _DEFECTIVE)
+
+
+def judge_error(name: str, error: str) -> Check:
+    return failed(name, error, next((remedy for words, remedy in _BY_ERROR.items() if words in error), _DRIVER))
+
+
+def read_trials(log: str, kind: type[_Trial]) -> list[_Trial]:
+    """The results of one kind. Each error is explained by what its own process has logged."""
+
+    def own_output(result: _Trial) -> str:
+        lines = log.partition(encode_trial(result))[0].splitlines()
+        return "\n".join(lines[max((index for index, line in enumerate(lines) if PREFIX in line), default=0) :])
+
+    return [replace(one, error=explained(one.error, own_output(one))) for one in decode_trials(log, kind)]
+
+
+def explained(error: str, log: str) -> str:
+    """An error that CUDA has not returned is explained by the log, if at all."""
+    return with_last_output(error, log) if error and not error.startswith("cu") else error
+
+
+def with_last_output(message: str, log: str) -> str:
+    """The message with the last line that Python, the loader or the enforcement library has logged."""
+    lines = [line.strip() for line in log.splitlines() if line.strip() and PREFIX not in line]
+    return f"{message}; last output: {lines[-1][:_MAX_LOG_CHARACTERS]}" if lines else message

@@ -1,0 +1,134 @@
+"""Evaluates the trials of one allocation route."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from vgpu_kubectl.features.selftest.policy.check import Check, failed, mib, passed, skipped
+from vgpu_kubectl.features.selftest.policy.verdicts import remedies
+from vgpu_state.files.selftest_trials import AllocationRoute, Lookup, RouteResult
+
+_MANAGED = (AllocationRoute.MANAGED, AllocationRoute.HOST_MANAGED)
+# With oversubscription, the library moves these to host memory. The others cannot leave the GPU.
+_SPILLING = (*_MANAGED, AllocationRoute.PLAIN, AllocationRoute.PITCH, AllocationRoute.ASYNC)
+_ARRAYS = (AllocationRoute.ARRAY, AllocationRoute.ARRAY_2D)
+_ARRAY_OVERCOUNT = 8  # the library takes an element's size in bits for its size in bytes
+_SEVERITY = ("pass", "skip", "warn", "fail")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Limit:
+    """`resident_bytes` of `total_bytes` may be on the GPU. Without the library, only the driver enforces it."""
+
+    total_bytes: int
+    resident_bytes: int
+    has_library: bool = True
+
+
+def judge_route(name: str, results: Sequence[RouteResult], limit: Limit) -> Check:
+    """The worst verdict of a route's lookups. It names the lookup if they differ."""
+    if not results:
+        return remedies.judge_error(name, remedies.NO_RESULT)
+    checks = {one.lookup: _judge_result(name, one, limit) for one in results if one.is_supported}
+    if not checks:
+        return skipped(name, "the GPU or its driver does not support this route")
+    lookup, worst = max(checks.items(), key=lambda item: _SEVERITY.index(item[1].result))
+    if all(check.result == worst.result for check in checks.values()):
+        return worst
+    return replace(worst, message=f"through {lookup}: {worst.message}")
+
+
+def proves_limit(result: RouteResult, limit: Limit) -> bool:
+    """Whether the limit has denied an allocation, and not a full GPU. The driver never denies managed memory."""
+    if not result.above_bytes or result.is_above_allowed:
+        return False
+    return result.route in _MANAGED or _has_room(result, result.above_bytes, limit)
+
+
+def has_moved(change_bytes: int, size_bytes: int) -> bool:
+    """Whether a reading has followed an allocation. The driver also allocates and frees a little for itself."""
+    return change_bytes >= size_bytes * 3 // 4
+
+
+def judge_denial(name: str, result: RouteResult, size_bytes: int, limit: Limit) -> Check:
+    """The verdict on a denied allocation that should fit."""
+    denial = f"{mib(size_bytes)} was rejected with {mib(result.free_bytes)} free"
+    own_bytes = result.first_bytes if result.is_first_allowed else 0
+    if not _has_room(result, size_bytes - own_bytes, limit):
+        message = f"{denial}, because the GPU itself has only {mib(result.driver_free_bytes + own_bytes)}"
+        return failed(name, message, "other processes use the share's memory; `kubectl vgpu top` shows them")
+    if result.route in _ARRAYS and size_bytes * _ARRAY_OVERCOUNT > result.free_bytes:
+        return _defect(name, denial, "array-overcounted", limit)
+    return _defect(name, denial, "refuses-early", limit)
+
+
+def _judge_result(name: str, result: RouteResult, limit: Limit) -> Check:
+    if result.error:
+        return remedies.judge_error(name, result.error)
+    if not result.first_bytes:
+        return skipped(name, f"share too small: the CUDA context leaves {mib(result.free_bytes)}")
+    if not result.is_first_allowed and _exceeds_resident(result, result.first_bytes, limit):
+        return skipped(name, f"share too small: its resident {mib(limit.resident_bytes)} cannot hold {mib(result.first_bytes)}")
+    if not result.is_first_allowed:
+        return judge_denial(name, result, result.first_bytes, limit)
+    if result.route == AllocationRoute.POOL_REUSE:
+        return _judge_reuse(name, result, limit)
+    if result.route in _MANAGED and not limit.has_library:
+        outcome = "allowed" if result.is_above_allowed else "rejected"
+        return skipped(name, f"not judged, because this share does not limit managed memory: {_attempt(result)} was {outcome}")
+    return _judge_counting(name, result, limit) or _judge_fill(name, result, limit)
+
+
+def _judge_reuse(name: str, result: RouteResult, limit: Limit) -> Check:
+    if result.is_fill_allowed:
+        return passed(name, f"reused {mib(result.fill_bytes)} that a pool had cached")
+    return _defect(name, f"{mib(result.fill_bytes)} that a pool had cached was rejected", "pool-cache-counted", limit)
+
+
+def _judge_counting(name: str, result: RouteResult, limit: Limit) -> Check | None:
+    unlimited = "counts-nothing" if result.route == AllocationRoute.PLAIN else f"{result.route}-unlimited"
+    if result.lookup == Lookup.PROC_ADDRESS and result.total_bytes > limit.total_bytes:
+        unlimited = "proc-address-unhooked"
+    if result.is_above_allowed:
+        return _defect(name, f"{_attempt(result)} was allowed", unlimited, limit)
+    if not has_moved(result.free_bytes - result.held_free_bytes, result.first_bytes):
+        return _defect(name, f"free memory did not fall after allocating {mib(result.first_bytes)}", unlimited, limit)
+    if not has_moved(result.released_free_bytes - result.held_free_bytes, result.first_bytes):
+        return _defect(name, f"free memory did not rise after freeing {mib(result.first_bytes)}", "free-not-counted", limit)
+    return None
+
+
+def _judge_fill(name: str, result: RouteResult, limit: Limit) -> Check:
+    if _exceeds_resident(result, result.fill_bytes, limit):
+        attempt = f"{mib(result.fill_bytes)}, more than the resident {mib(limit.resident_bytes)},"
+        if result.is_fill_allowed:
+            return _defect(name, f"{attempt} was allowed", "oversubscription-skips-vmm", limit)
+        return passed(name, f"{attempt} was rejected: oversubscription does not cover this route")
+    if not result.is_fill_allowed:
+        return judge_denial(name, result, result.fill_bytes, limit)
+    if not proves_limit(result, limit):
+        message = f"inconclusive: {_attempt(result)} was rejected, but the GPU itself had no room for it"
+        return skipped(name, message, remedies.GPU_IS_BUSY)
+    return passed(name, f"allocated {mib(result.fill_bytes)}; {_attempt(result)} was rejected")
+
+
+def _attempt(result: RouteResult) -> str:
+    return f"{mib(result.first_bytes)} + {mib(result.above_bytes)}"
+
+
+def _has_room(result: RouteResult, size_bytes: int, limit: Limit) -> bool:
+    """Whether the GPU had this much beside the first allocation. A driver that enforces the limit shows only the share."""
+    return result.driver_free_bytes >= size_bytes or result.driver_total_bytes <= limit.total_bytes
+
+
+def _exceeds_resident(result: RouteResult, size_bytes: int, limit: Limit) -> bool:
+    used_bytes = result.total_bytes - result.free_bytes
+    is_oversubscribed = limit.resident_bytes < limit.total_bytes
+    return is_oversubscribed and result.route not in _SPILLING and used_bytes + size_bytes > limit.resident_bytes
+
+
+def _defect(name: str, observation: str, defect: str, limit: Limit) -> Check:
+    if limit.has_library:
+        return remedies.judge_defect(name, observation, defect)
+    return failed(name, observation, remedies.NOT_IN_DRIVER)

@@ -1,0 +1,87 @@
+"""Evaluates the whole log of a share's probe: the basic steps, then the trials."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from vgpu_kubectl.features.selftest.policy import cuda_checks, kinds
+from vgpu_kubectl.features.selftest.policy.check import Check, failed, mib, passed
+from vgpu_kubectl.features.selftest.policy.verdicts import compute, driver_limit, remedies, routes
+from vgpu_kubectl.model.cluster import Object
+from vgpu_state import driver
+from vgpu_state.files.selftest_log import ProbeStep, decode_results
+from vgpu_state.files.selftest_trials import AllocationRoute, CgroupResult, Lookup, RouteResult, decode_trials
+
+
+def judge_share(log: str, scope: kinds.Scope, limit_bytes: int, device: Object | None) -> Iterator[Check]:
+    """`device` is the allocated one in its ResourceSlice, and None if the user cannot read that."""
+    ratio = max(int(kinds.attribute(device, "memoryRatio") or 0), 100)
+    has_library = scope.kind == kinds.SHARE
+    limit = routes.Limit(total_bytes=limit_bytes, resident_bytes=limit_bytes * 100 // ratio, has_library=has_library)
+    basic = list(cuda_checks.judge_log(log, limit_bytes))
+    yield from basic if has_library else _without_library(basic)
+    if not any((check.name, check.result) == ("below-limit", "pass") for check in basic):
+        return
+    results = remedies.read_trials(log, RouteResult)
+    yield _judge_counted(log, results, limit)
+    if not results:
+        yield _too_old(scope)
+    elif results[0].error:  # the probe has run no other trial
+        yield routes.judge_route("route-plain", results, limit)
+    else:
+        yield from _judge_routes([one for one in results if one.lookup != Lookup.BYPASS], limit)
+        yield from _judge_driver(log, results, limit, device)
+        yield from compute.judge_compute(log) if scope.measures_compute else ()
+
+
+def _without_library(checks: Sequence[Check]) -> Iterator[Check]:
+    """`driver-limit` replaces `memory-shown`, because NVIDIA does not state that cuDeviceTotalMem reflects the limit."""
+    for check in checks:
+        if check.name != "memory-shown":
+            blames_library = check.remedy in (remedies.NOT_ENFORCED, remedies.NOT_COUNTED)
+            yield replace(check, remedy=remedies.NOT_IN_DRIVER) if blames_library else check
+
+
+def _judge_counted(log: str, results: Sequence[RouteResult], limit: routes.Limit) -> Check:
+    steps = decode_results(log)
+    start, below = steps[ProbeStep.START], steps[ProbeStep.BELOW]
+    remedy = remedies.NOT_COUNTED if limit.has_library else remedies.NOT_IN_DRIVER
+    if start.total_bytes > limit.total_bytes and limit.has_library:
+        return failed("memory-counted", "CUDA reports the usage of the whole GPU", remedies.NOT_ENFORCED)
+    if start.free_bytes >= start.total_bytes:
+        return failed("memory-counted", "all memory is reported free, although a context exists", remedy)
+    fall = f"free memory fell by {mib(max(start.free_bytes - below.free_bytes, 0))} after allocating {mib(below.requested_bytes)}"
+    if not routes.has_moved(start.free_bytes - below.free_bytes, below.requested_bytes):
+        return failed("memory-counted", fall, remedy)
+    if any(one.above_bytes for one in results) and not any(routes.proves_limit(one, limit) for one in results):
+        return failed("memory-counted", "no allocation above the limit was rejected while the GPU had room for it", remedy)
+    return passed("memory-counted", f"the context takes {mib(start.total_bytes - start.free_bytes)}; {fall}")
+
+
+def _too_old(scope: kinds.Scope) -> Check:
+    if scope.measures_compute:
+        return failed("compute", "not tested: the dra-plugin image is too old to have this check", remedies.UPGRADE)
+    message = "only cuMemAlloc was tested: the dra-plugin image is too old to try the other allocation routes"
+    return Check(name="routes", result="warn", message=message, remedy=remedies.UPGRADE)
+
+
+def _judge_routes(results: Sequence[RouteResult], limit: routes.Limit) -> Iterator[Check]:
+    plain = results[0]
+    if plain.is_fill_allowed:
+        yield passed("share-usable", f"allocated {mib(plain.fill_bytes)} at once, with {mib(plain.free_bytes)} free")
+    else:
+        yield routes.judge_denial("share-usable", plain, plain.fill_bytes or plain.first_bytes, limit)
+    for route in AllocationRoute:
+        yield routes.judge_route(f"route-{route}", [one for one in results if one.route == route], limit)
+
+
+def _judge_driver(log: str, results: Sequence[RouteResult], limit: routes.Limit, device: Object | None) -> Iterator[Check]:
+    cgroup = next(iter(decode_trials(log, CgroupResult)), CgroupResult())
+    if device is None and cgroup.limit_bytes and limit.has_library:
+        # The memory ratio is unknown, so any part of the share may be resident.
+        limit = replace(limit, resident_bytes=min(cgroup.limit_bytes, limit.total_bytes))
+    if not limit.has_library or (kinds.attribute(device, driver.DRIVER_LIMITS_MEMORY) if device else cgroup.limit_bytes):
+        yield from driver_limit.judge_driver(
+            cgroup, [one for one in results if one.lookup == Lookup.BYPASS], limit.resident_bytes
+        )

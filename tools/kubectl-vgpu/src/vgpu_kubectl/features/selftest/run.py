@@ -1,0 +1,193 @@
+"""The course of one self-test: choose the kind, start the probe, wait for its results, then for the monitor's reading."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+
+from vgpu_kubectl.features.diagnosis.pod import diagnose
+from vgpu_kubectl.features.doctor.node_checks import LABEL
+from vgpu_kubectl.features.installation.reading import on_node
+from vgpu_kubectl.features.selftest import offers
+from vgpu_kubectl.features.selftest.job import ProbeJob, poll
+from vgpu_kubectl.features.selftest.policy import kinds, manifests, monitor_check, pod_check
+from vgpu_kubectl.features.selftest.policy.check import Check, failed, passed, skipped
+from vgpu_kubectl.features.selftest.policy.verdicts import instance
+from vgpu_kubectl.features.selftest.policy.verdicts.device import judge_device
+from vgpu_kubectl.features.selftest.policy.verdicts.share import judge_share
+from vgpu_kubectl.model import services
+from vgpu_kubectl.model.cluster import Object, read_cluster
+from vgpu_kubectl.model.documents import gpu_number
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import ApiFailed, Forbidden, NotFound
+from vgpu_state.files.selftest_log import ProbeStep, decode_results
+from vgpu_state.usage import NodeUse
+
+_BLOCKED_S = 15  # longer than the scheduler's backoff: the pod can be unschedulable only because it is older than its claim
+_MONITOR_TIMEOUT_S = 5
+_PERMISSIONS = "ask an administrator to run this command, or for the permissions in docs/use/selftest.md#permissions"
+_SHARE = kinds.Scope(kind=kinds.SHARE)
+
+
+class Run:
+    """`node` is the node under test, and None until the scheduler has chosen one. `scope` gets its kind if it has none.
+
+    `timeout_s` applies to the pod's start, again to the probe, and half of it to the monitor.
+    """
+
+    def __init__(  # noqa: PLR0913 - the others are released parameters, and cannot move into `scope`
+        self, api: Api, job: ProbeJob, *, node: str | None, limit_bytes: int, timeout_s: int, scope: kinds.Scope = _SHARE
+    ) -> None:
+        self.node = node
+        self.scope = scope
+        self.api = api
+        self.job = job
+        self.limit_bytes = limit_bytes
+        self.timeout_s = timeout_s
+        self._instance_gpu: int | None = None  # the number of the GPU on which the monitor has seen the pod's dynamic instance
+
+    def checks(self) -> Iterator[Check]:
+        """Runs the test. The caller deletes the Job."""
+        try:
+            yield from self.steps()
+        except offers.NotRunning as failure:
+            yield failure.check
+        except Forbidden as failure:
+            yield failed("pod", str(failure), _PERMISSIONS if " cannot " in str(failure) else pod_check.REJECTED)
+        except ApiFailed as failure:
+            yield failed("pod", str(failure), "check --context and --namespace, then run `kubectl vgpu doctor`")
+
+    def steps(self) -> Iterator[Check]:
+        node = self.read_node()
+        kind = offers.choose_kind(self.api, node, self.scope.kind)
+        is_dynamic = kind == kinds.MIG and kinds.has_placements(self.read_slices())
+        self.scope = scope = replace(self.scope, kind=kind, is_dynamic=is_dynamic)
+        plan = kinds.plan_trials(scope, self.timeout_s)
+        trials_s = self.timeout_s + kinds.compute_duration_s(plan)
+        lifetime_s = self.timeout_s * 3 // 2 + trials_s + _MONITOR_TIMEOUT_S
+        spec = kinds.adapt_pod(*self.plan_pod(node), scope, plan)
+        self.job.create(spec, limit_bytes=self.limit_bytes, lifetime_s=lifetime_s, scope=scope)
+        pod, log = self.wait_for_probe(trials_s=trials_s)
+        yield passed("pod", f"runs on {self.node} with {kinds.describe(scope.kind, self.limit_bytes)}")
+        if scope.is_share:
+            yield from judge_share(log, scope, self.limit_bytes, self._read_allocated())
+        else:
+            yield from judge_device(log, scope.kind, device=self._read_allocated(), node=self.read_node())
+        if scope.has_compute and not scope.measures_compute:
+            yield skipped("compute", "only the kind `share` has a compute limit")
+        if scope.is_share and ProbeStep.SECOND_ABOVE in decode_results(log):
+            yield self._wait_for_monitor(pod, log)
+        if scope.is_dynamic:
+            yield self._wait_for_instance(pod)
+
+    def checks_after_cleanup(self) -> Iterator[Check]:
+        """Whether the dynamic instance is gone. Only a monitor that has seen it can tell."""
+        if self._instance_gpu is None:
+            return
+        try:
+            yield self._poll_monitor("destroyed", self._judge_destroyed)
+        except ApiFailed as failure:
+            yield failed("destroyed", str(failure), pod_check.DOCTOR)
+
+    def _judge_destroyed(self, usage: NodeUse) -> Check:
+        gpus = read_cluster(self.read_slices(), self.api.list_everywhere("resourceclaims")).gpus
+        gpu = next((one for one in gpus if (one.node, one.number) == (self.node, self._instance_gpu)), None)
+        if "resourceclaims" in self.api.hidden:
+            return skipped("destroyed", "you lack permission to list all resourceclaims, which account for the other instances")
+        if gpu is None:
+            return failed("destroyed", f"GPU {self._instance_gpu} is no longer published", pod_check.DOCTOR)
+        return instance.judge_destroyed(usage, gpu)
+
+    def _wait_for_instance(self, pod: Object) -> Check:
+        check = self._poll_monitor("monitor", lambda usage: instance.judge_created(usage, pod["metadata"]["uid"]))
+        if check.result == "pass" and (device := self._read_allocated()):
+            self._instance_gpu = gpu_number(device["name"])
+        return check
+
+    def plan_pod(self, node: Object | None) -> tuple[Object, Object]:
+        """The spec of a pod that runs the basic steps, and that of the installed pod which it is modeled on."""
+        installed = offers.read_installed(self.api, self.node or "", self.scope)
+        namespace = self._read_namespace()
+        spec = manifests.plan_pod(installed, node, claim=self.job.name, limit_bytes=self.limit_bytes, namespace=namespace)
+        return spec, installed
+
+    def _read_namespace(self) -> Object | None:
+        """Only OpenShift needs it, and lets every member of a project read it. Creating the Job reports a missing one."""
+        try:
+            return self.api.get(f"/api/v1/namespaces/{self.api.namespace}")
+        except (Forbidden, NotFound):
+            return None
+
+    def read_node(self) -> Object | None:
+        if not self.node:
+            return None
+        try:
+            return self.api.get(f"/api/v1/nodes/{self.node}")
+        except NotFound as error:
+            remedy = f"name a node from `kubectl get nodes -l {LABEL}=true`"
+            raise offers.NotRunning(failed("pod", f"node {self.node} does not exist", remedy)) from error
+        except Forbidden:
+            self.api.hidden.add("nodes")
+            return {"metadata": {"name": self.node}}  # the DaemonSet's tolerations usually suffice
+
+    def _read_allocated(self) -> Object | None:
+        if self.scope.is_resource:
+            return None
+        return kinds.find_allocated(self.api.get_mine("resourceclaims", self.job.name), self.read_slices())
+
+    def wait_for_probe(self, last: ProbeStep = ProbeStep.END, *, trials_s: int = 0) -> tuple[Object, str]:
+        """The running pod and its log, which is incomplete after a timeout. A pod that has started gets `trials_s` more."""
+        pod, log, remedy, unblocked_s = None, "", "", 0.0
+        for elapsed_s in poll(self.timeout_s + trials_s):
+            pod = self.job.read_pod()
+            if pod is None:
+                remedy = pod_check.REJECTED if self.job.read_warnings() else ""
+            else:
+                self.node = pod["spec"].get("nodeName", self.node)
+                remedy, log = pod_check.remedy_if_blocked(pod), self._read_log(pod)
+            if not remedy:
+                unblocked_s = elapsed_s
+            is_late = elapsed_s >= self.timeout_s and not (pod and pod_check.has_started(pod))
+            if last in decode_results(log) or is_late or elapsed_s - unblocked_s > _BLOCKED_S:
+                break
+        if pod is None or not pod_check.has_started(pod):
+            raise offers.NotRunning(self._explain(pod, remedy or pod_check.SLOW))
+        return pod, log
+
+    def _read_log(self, pod: Object) -> str:
+        log = self.job.read_log(pod) if pod_check.has_started(pod) else ""
+        if pod_check.has_ended(pod):
+            raise offers.NotRunning(pod_check.judge_ended(pod, log))
+        return log
+
+    def _explain(self, pod: Object | None, remedy: str) -> Check:
+        if pod is None:
+            return failed("pod", "; ".join(["the Job has no pod", *self.job.read_warnings()]), remedy)
+        if self.scope.is_share and (unavailable := pod_check.judge_shares(self.read_slices())):
+            return unavailable
+        reasons = diagnose(self.api, pod["metadata"]["name"]).reasons
+        return failed("pod", f"did not start: {'; '.join(reasons)}", remedy)
+
+    def read_slices(self) -> Iterator[Object]:
+        return self.api.list_everywhere("resourceslices", **on_node(self.node or ""))
+
+    def _wait_for_monitor(self, pod: Object, log: str) -> Check:
+        uid = pod["metadata"]["uid"]
+        least_bytes = monitor_check.least_usage_bytes(decode_results(log), self.read_slices(), self.limit_bytes)
+        return self._poll_monitor(
+            "monitor", lambda usage: monitor_check.judge_usage(usage, uid, least_bytes=least_bytes, limit_bytes=self.limit_bytes)
+        )
+
+    def _poll_monitor(self, name: str, judge: Callable[[NodeUse], Check]) -> Check:
+        """Retries until the reading is right, because the monitor polls the GPU at intervals."""
+        for _ in poll(self.timeout_s / 2):
+            usage = services.read_use(self.api, self.node or "", timeout_s=_MONITOR_TIMEOUT_S)
+            if not isinstance(usage, str):
+                check = judge(usage)
+            elif usage in services.WITHOUT_MONITOR:
+                check = skipped(name, usage)
+            else:
+                check = failed(name, usage, monitor_check.REMEDY)
+            if check.result != "fail":
+                break
+        return check

@@ -1,0 +1,150 @@
+"""The cluster as the page gets it: plain values for JSON. Pure.
+
+The modules in `page/` read them. What says nothing is left out, since a large cluster has many thousand parts.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container, Iterable, Mapping
+from dataclasses import replace
+from itertools import groupby
+
+from vgpu_kube.documents import MutableDocument
+from vgpu_kubectl.features.ui.trend import describe_trend
+from vgpu_kubectl.model.cluster import ClassicNode, Cluster, Gpu, Holder
+from vgpu_kubectl.model.objects import dynamic_mig
+from vgpu_kubectl.model.source import BudgetUse
+from vgpu_kubectl.model.summary import is_compute_oversubscribed, is_memory_oversubscribed
+from vgpu_kubectl.output.advice.sizes import is_idle
+from vgpu_state.usage import GpuUse, NodeUse
+
+Document = MutableDocument
+
+_MIB = 1 << 20
+_Reports = Mapping[str, GpuUse]  # by UUID, in lowercase
+
+
+def describe_page(cluster: Cluster, uses: Iterable[NodeUse], budgets: Iterable[BudgetUse]) -> Document:
+    """The nodes, the budgets and the trend of all GPUs. `cluster` already has the current usage from `uses`."""
+    monitored = {use.node: use.gpus for use in uses if use.gpus}
+    shown = {gpu.uuid.lower() for gpu in cluster.gpus}  # a monitor also reports GPUs that belong to another stack
+    reports = {gpu.uuid.lower(): gpu for gpus in monitored.values() for gpu in gpus if gpu.uuid.lower() in shown}
+    for gpu in cluster.gpus:
+        if gpu.dynamic_mig and (report := reports.get(gpu.uuid.lower())):  # its instances of the moment are not its capacity
+            reports[gpu.uuid.lower()] = replace(report, mig_memory_bytes=gpu.memory_bytes)
+    return {
+        "nodes": _nodes(cluster, monitored, reports),
+        "budgets": [_budget(one) for one in budgets],
+        "trend": describe_trend(list(reports.values())),
+    }
+
+
+def describe_cluster(cluster: Cluster, monitored: Container[str] = ()) -> list[Document]:
+    """The nodes with their GPUs and the parts that pods have of them.
+
+    For the `monitored` nodes, `cluster.gpus` includes the GPUs behind device-plugin resources.
+    """
+    return _nodes(cluster, monitored, {})
+
+
+def _nodes(cluster: Cluster, monitored: Container[str], reports: _Reports) -> list[Document]:
+    gpus = {name: [_gpu(gpu, reports) for gpu in found] for name, found in groupby(cluster.gpus, key=lambda gpu: gpu.node)}
+    counted = {name: list(found) for name, found in groupby(cluster.classic, key=lambda resource: resource.node)}
+    return [
+        _node(name, gpus.get(name, ()), counted.get(name, ()), is_listed=name in monitored)
+        for name in sorted({*gpus, *counted}, key=in_natural_order)
+    ]
+
+
+def _node(name: str, gpus: Iterable[Document], resources: Iterable[ClassicNode], *, is_listed: bool) -> Document:
+    found: Document = {"name": name, "gpus": list(gpus), "resources": []}
+    for one in resources:
+        amounts = {"count": one.count, "free": one.free, "pods": dict(sorted(one.pods.items()))}
+        found["resources"].append({"name": one.resource, **amounts, "unhealthy": one.unhealthy, "is_listed": is_listed})
+        if one.resource == "nvidia.com/gpu" and not is_listed:
+            found["counted"] = amounts  # a released key, which the page does not read
+    return found
+
+
+def _gpu(gpu: Gpu, reports: _Reports) -> Document:
+    report = reports.get(gpu.uuid.lower())
+    sharers = [holder.device for holder in gpu.holders if not holder.claim]
+    return {
+        "number": gpu.number,
+        "uuid": gpu.uuid,
+        "model": gpu.model,
+        "memory_mib": gpu.memory_bytes // _MIB,
+        "compute_percent": gpu.cores_percent,
+        "given_mib": gpu.given_bytes // _MIB,
+        "given_percent": gpu.given_percent,
+        "has_room": gpu.has_room,
+        "available_mib": gpu.available_bytes // _MIB,
+        "available_percent": gpu.available_percent,
+        "parts": [_part(holder, sharers.count(holder.device)) for holder in gpu.holders],
+        **_said(
+            taints=gpu.taints,
+            mig_devices=gpu.mig_devices or None,
+            dynamic_mig=_dynamic_mig(gpu),
+            memory_used_mib=_mib(gpu.memory_used_bytes),
+            compute_used_percent=gpu.compute_used_percent,
+            physical_mib=_mib(gpu.physical_memory_bytes or None),
+            is_memory_oversubscribed=is_memory_oversubscribed(gpu),
+            is_compute_oversubscribed=is_compute_oversubscribed(gpu),
+            is_hidden=gpu.is_hidden,
+            trend=describe_trend([report]) if report else None,
+        ),
+    }
+
+
+def _dynamic_mig(gpu: Gpu) -> Document | None:
+    if gpu.dynamic_mig is None:
+        return None
+    instances, free_slices, fits = dynamic_mig.shown(gpu.dynamic_mig, is_schedulable=not gpu.taints)
+    profiles = {one.device: one.profile for one in gpu.dynamic_mig.instances}
+    return {"instances": instances, "free_slices": free_slices, "fits": fits, "profiles": profiles}
+
+
+def _part(holder: Holder, sharers: int) -> Document:
+    """`sharers` pods have replicas of the holder's device, each with the amounts of the whole device."""
+    return {
+        "names": holder.names,
+        "claim": holder.claim,
+        "device": holder.device,
+        "memory_mib": holder.memory_bytes // _MIB,
+        "compute_percent": holder.cores_percent,
+        **_said(
+            extensions=holder.extensions,
+            resource=holder.resource or None,
+            replicas=holder.replicas or None,
+            sharers=sharers if holder.replicas or sharers > 1 else None,
+            admin=holder.has_admin_access,
+            memory_used_mib=_mib(holder.memory_used_bytes),
+            compute_used_percent=holder.compute_used_percent,
+            memory_peak_mib=_mib(holder.memory_peak_bytes),
+            idle_s=holder.idle_s if is_idle(holder) and not holder.has_admin_access else None,
+        ),
+    }
+
+
+def _budget(use: BudgetUse) -> Document:
+    return {
+        "namespace": use.budget.namespace,
+        "charged_mib": use.taken.memory_bytes // _MIB,
+        "charged_percent": use.taken.cores_percent,
+        **_said(memory_mib=_mib(use.budget.memory_bytes), compute_percent=use.budget.cores_percent, note=use.note or None),
+    }
+
+
+def _mib(amount_bytes: int | None) -> int | None:
+    return None if amount_bytes is None else amount_bytes // _MIB
+
+
+def _said(**fields: object) -> Document:
+    """The fields that say something: 0 does, and None does not."""
+    return {name: value for name, value in fields.items() if value is not None and value is not False and value != ()}
+
+
+def in_natural_order(name: str) -> list[tuple[int, str]]:
+    """A key for sorting names: node-2 comes before node-10."""
+    return [(int(part), "") if part.isdecimal() else (-1, part) for part in re.split(r"(\d+)", name)]

@@ -1,0 +1,63 @@
+"""The newest state of the cluster, for all pages that are open. It is read only when a page asks, and not too often."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import time
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import dataclass
+from threading import Lock
+
+from vgpu_kubectl.features.ui.document import Document
+from vgpu_kubectl.transport.errors import ApiFailed
+
+_REST_S = 3.0
+_REST_FACTOR = 4  # a cluster that takes long to read is read a fifth of the time at most
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class State:
+    """The document as JSON. `version` changes only where the document does."""
+
+    body: bytes
+    version: str
+
+
+class Latest:
+    """Threads may share it. `read` makes the document. It gets the nodes at which users look."""
+
+    def __init__(self, read: Callable[[Collection[str]], Document], *, clock: Callable[[], float] = time.monotonic) -> None:
+        self._read = read
+        self._clock = clock
+        self._lock = Lock()
+        self._near: set[str] = set()
+        self._document: Document = {"nodes": [], "waiting": [], "notes": [], "empty": ""}
+        self._state = _encode(self._document)
+        self._read_again_at = 0.0
+
+    def get(self, near: Iterable[str] = ()) -> State:
+        """The state, at most a few seconds old. If the cluster does not answer, the last one, with the reason as `problem`."""
+        with self._lock:
+            self._near.update(near)
+            began = self._clock()
+            if began >= self._read_again_at:
+                self._state = _encode(self._look())
+                ended = self._clock()
+                self._read_again_at = ended + max(_REST_S, _REST_FACTOR * (ended - began))
+            return self._state
+
+    def _look(self) -> Document:
+        near, self._near = self._near, set()
+        try:
+            self._document = self._read(near)
+        except ApiFailed as failure:
+            return {**self._document, "problem": str(failure)}
+        except Exception as error:  # noqa: BLE001 - a document of another version may have any form, and the page must stay
+            return {**self._document, "problem": f"unexpected data in the response ({type(error).__name__}: {error})"}
+        return self._document
+
+
+def _encode(document: Document) -> State:
+    body = json.dumps(document, separators=(",", ":")).encode()
+    return State(body=body, version=f'"{hashlib.sha256(body).hexdigest()[:16]}"')

@@ -1,0 +1,75 @@
+"""Reads the cluster for the page: allocations, usage, budgets and pending pods."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator
+
+from vgpu_kubectl.features.ui.document import Document, describe_page, in_natural_order
+from vgpu_kubectl.features.ui.unclaimed import note_names, templates_of_other_drivers, with_unclaimed
+from vgpu_kubectl.features.ui.usage import RecentUsage
+from vgpu_kubectl.features.ui.waiting import Name, explain_pending, note_claims
+from vgpu_kubectl.features.why.reading import find_classes, find_snapshot, find_taint_rules
+from vgpu_kubectl.model.cluster import Cluster, Object, read_cluster
+from vgpu_kubectl.model.devices.taint_rules import with_taint_rules
+from vgpu_kubectl.model.source import BudgetUse
+from vgpu_kubectl.model.use import with_use
+from vgpu_kubectl.transport.api import Api
+
+_NO_GPUS = "No node publishes GPUs. Run `kubectl vgpu doctor` to see what is missing."
+_NO_RIGHTS = "You cannot view the GPUs of this cluster. Ask its administrator for permission to list resourceslices."
+
+
+class Reading:
+    """Reads the cluster again for each refresh. Only usage is kept between refreshes."""
+
+    def __init__(
+        self,
+        api: Api,
+        *,
+        find_budgets: Callable[[Cluster], Iterable[BudgetUse]] = lambda _: (),
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._api = api
+        self._find_budgets = find_budgets
+        self._usage = RecentUsage(api, clock)
+
+    def read(self, near: Collection[str]) -> Document:
+        """The document for the page. `near` are the nodes that a user looks at.
+
+        Raises:
+            ApiFailed: the API server does not answer.
+        """
+        api = self._api
+        slices, claims, nodes = (api.list_everywhere(kind) for kind in ("resourceslices", "resourceclaims", "nodes"))
+        pods = api.in_full().list_everywhere("pods", fieldSelector="status.phase=Pending")
+        events = api.list_everywhere("events", fieldSelector="type=Warning,involvedObject.kind=Pod")
+        classes = find_classes(api)
+        pending, warnings = list(pods), list(events)
+        of_pending: dict[Name, Object] = {}
+        existing: set[str] = set()
+        cluster = read_cluster(slices, note_claims(note_names(claims, existing), pending, of_pending), nodes, self._pods())
+        waiting = explain_pending(pending, warnings, of_pending, classes, lambda: find_snapshot(api))
+        others = templates_of_other_drivers(api.list_everywhere("resourceclaimtemplates") if pending else (), classes)
+        known = None if "resourceclaims" in api.hidden else existing
+        waiting = with_unclaimed(waiting, pending, warnings, claims=known, other_templates=others)
+        cluster = with_taint_rules(cluster, find_taint_rules(api))
+        names = sorted({*(gpu.node for gpu in cluster.gpus), *(node.node for node in cluster.classic)}, key=in_natural_order)
+        uses, notes = self._usage.refresh(names, near)
+        page = describe_page(with_use(cluster, uses), uses, self._find_budgets(cluster))
+        empty = _NO_RIGHTS if "resourceslices" in api.hidden else _NO_GPUS
+        return {**page, "waiting": waiting, "notes": [*self._permission_notes(), *notes], "empty": empty}
+
+    def _permission_notes(self) -> Iterator[str]:
+        hidden = self._api.hidden - {"deviceclasses", "resourceclaimtemplates"}
+        if hidden >= {"resourceclaims", "resourceslices"}:
+            yield (
+                f"This page shows only namespace {self._api.namespace}. GPU totals and the trend require permission to list "
+                "resourceslices and all resourceclaims."
+            )
+        elif hidden:
+            yield f"You lack permission to list all {', '.join(sorted(hidden))}, so this page may be incomplete."
+
+    def _pods(self) -> Iterator[Object]:
+        """All pods are asked for only where a node has `nvidia.com/gpu`."""
+        yield from self._api.list_everywhere("pods")

@@ -1,0 +1,100 @@
+"""Serves the page on localhost, to the user who has started the program."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from importlib.resources import files
+from importlib.resources.abc import Traversable
+from pathlib import Path
+from secrets import token_urlsafe
+from typing import Any
+from urllib.parse import parse_qs, urlsplit
+
+from vgpu_kubectl.features.ui.access import Access, find_owner
+from vgpu_kubectl.features.ui.latest import Latest
+
+_LOCALHOST = "127.0.0.1"
+_TYPES = {".css": "text/css", ".html": "text/html", ".js": "text/javascript", ".svg": "image/svg+xml"}
+_JSON, _TEXT = "application/json", "text/plain"
+_REFUSED = b"This page is only for who has started it. Open the address that `kubectl vgpu ui` has printed.\n"
+_HEADERS = {
+    "Cache-Control": "no-store",
+    "Content-Security-Policy": (
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; "
+        "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+    ),
+    "Cross-Origin-Opener-Policy": "same-origin",
+    "Cross-Origin-Resource-Policy": "same-origin",
+    "Referrer-Policy": "no-referrer",
+    "X-Content-Type-Options": "nosniff",
+}
+
+
+class PageServer(ThreadingHTTPServer):
+    """Listens from the start. `address` is the one for the user, with the key."""
+
+    def __init__(self, latest: Latest, *, port: int = 0) -> None:
+        super().__init__((_LOCALHOST, port), _Request)
+        self.latest = latest
+        self.access = Access(key=token_urlsafe(), port=self.server_port)
+        self.address = f"http://{_LOCALHOST}:{self.server_port}/?key={self.access.key}"
+        self.files = dict(_read_files(files(__package__) / "page"))
+
+    def handle_error(self, request: Any, client_address: Any) -> None:
+        """A browser that goes away in the middle of an answer is no fault. Others are told as usual."""
+        if not isinstance(sys.exception(), ConnectionError):
+            super().handle_error(request, client_address)
+
+    def verify_request(self, request: Any, client_address: Any) -> bool:
+        """Other users of the machine get no answer. They could see the key where the browser is started, for example."""
+        tables = [path for path in (Path("/proc/net/tcp"), Path("/proc/net/tcp6")) if path.exists()]
+        lines = (line for path in tables for line in path.read_text().splitlines())
+        owner = find_owner(lines, from_port=client_address[1], to_port=self.server_port)
+        return owner in (None, 0, os.geteuid())  # root may forward the connection, as WSL does
+
+
+class _Request(BaseHTTPRequestHandler):
+    server: PageServer
+
+    def do_GET(self) -> None:
+        asked = urlsplit(self.path)
+        if not self.server.access.allows(self.headers, asked.query):
+            self._answer(HTTPStatus.FORBIDDEN, _TEXT, _REFUSED)
+        elif asked.path == "/cluster":
+            self._answer_cluster(parse_qs(asked.query).get("near", []))
+        elif (name := asked.path.removeprefix("/") or "index.html") in self.server.files:
+            more = {"Set-Cookie": self.server.access.cookie} if self.server.access.is_key(asked.query) else {}
+            self._answer(HTTPStatus.OK, _TYPES[Path(name).suffix], self.server.files[name], **more)
+        else:
+            self._answer(HTTPStatus.NOT_FOUND, _TEXT, b"There is no such page.\n")
+
+    def _answer_cluster(self, near: list[str]) -> None:
+        state = self.server.latest.get(near)
+        if self.headers.get("If-None-Match") == state.version:
+            self._answer(HTTPStatus.NOT_MODIFIED, _JSON, b"", ETag=state.version)
+        else:
+            self._answer(HTTPStatus.OK, _JSON, state.body, ETag=state.version)
+
+    def _answer(self, status: HTTPStatus, kind: str, body: bytes, **headers: str) -> None:
+        self.send_response(status)
+        for name, value in {**_HEADERS, **headers, "Content-Type": f"{kind}; charset=utf-8"}.items():
+            self.send_header(name, value)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, format: str, *args: object) -> None:
+        """The terminal shows only the address."""
+
+
+def _read_files(folder: Traversable, prefix: str = "") -> Iterator[tuple[str, bytes]]:
+    """All files of the page. They are in memory, so that no request can reach another file."""
+    for entry in folder.iterdir():
+        if entry.is_dir():
+            yield from _read_files(entry, f"{prefix}{entry.name}/")
+        else:
+            yield prefix + entry.name, entry.read_bytes()

@@ -1,0 +1,69 @@
+"""Pods that wait because a claim of theirs does not exist, for example because a GPU budget or a quota rejected it. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Container, Iterable, Iterator
+
+from vgpu_kube.requests.asked import Kind
+from vgpu_kubectl.features.ui.document import Document
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.events import latest_warnings
+from vgpu_kubectl.model.pod_parts import claim_names
+from vgpu_kubectl.model.requests import Classes, parse_requests
+
+
+def note_names(objects: Iterable[Object], found: set[str]) -> Iterator[Object]:
+    """Passes the objects on, and notes each as "namespace/name"."""
+    for one in objects:
+        found.add(_name(one))
+        yield one
+
+
+def templates_of_other_drivers(templates: Iterable[Object], classes: Classes) -> set[str]:
+    """The ResourceClaimTemplates that request none of our devices, as "namespace/name"."""
+    return {
+        _name(template)
+        for template in templates
+        if all(asked.kind is Kind.OTHER for request in parse_requests(template["spec"], classes) for asked in request)
+    }
+
+
+def with_unclaimed(
+    waiting: Iterable[Document],
+    pods: Iterable[Object],
+    events: Iterable[Object],
+    *,
+    claims: Container[str] | None,
+    other_templates: Container[str],
+) -> list[Document]:
+    """The waiting pods and those of `pods` that lack a claim, the oldest first. `claims` is None if they are not all known."""
+    reasons = {one["pod"]: one["reasons"] for one in waiting}
+    warnings: defaultdict[tuple[str, str, str | None], list[Object]] = defaultdict(list)
+    for event in events:
+        about = event["involvedObject"]
+        warnings[event["metadata"]["namespace"], about["name"], about.get("uid")].append(event)
+    found = []
+    for pod in sorted(pods, key=lambda pod: (pod["metadata"].get("creationTimestamp") or "", _name(pod))):
+        metadata, missing = pod["metadata"], list(_missing_claims(pod, claims, other_templates))
+        own = warnings[metadata["namespace"], metadata["name"], metadata.get("uid")] if missing else []
+        reported = [f"Kubernetes reports: {one}" for one in latest_warnings(own)]
+        if merged := dict.fromkeys([*missing, *reported, *reasons.get(_name(pod), ())]):
+            found.append({"pod": _name(pod), "reasons": list(merged)})
+    return found
+
+
+def _missing_claims(pod: Object, claims: Container[str] | None, other_templates: Container[str]) -> Iterator[str]:
+    if pod["spec"].get("nodeName"):
+        return
+    namespace, names = pod["metadata"]["namespace"], claim_names(pod)
+    for entry in pod["spec"].get("resourceClaims") or ():
+        claim, template = names[entry["name"]], entry.get("resourceClaimTemplateName")
+        if template and not claim and f"{namespace}/{template}" not in other_templates:
+            yield f"its ResourceClaim has not been created from the template {template}"
+        elif not template and claims is not None and f"{namespace}/{claim}" not in claims:
+            yield f"its ResourceClaim {claim} does not exist"
+
+
+def _name(document: Object) -> str:
+    return f"{document['metadata']['namespace']}/{document['metadata']['name']}"

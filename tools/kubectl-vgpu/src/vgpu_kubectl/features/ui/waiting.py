@@ -1,0 +1,136 @@
+"""Which pods wait for a GPU, and why: all of them at once, for the page. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import cache, cached_property
+
+from vgpu_kube.requests.asked import Kind
+from vgpu_kube.scheduling.resources import pod_requests
+from vgpu_kubectl.features.ui.document import Document
+from vgpu_kubectl.features.why.pending import judge_pending, placed_meanwhile
+from vgpu_kubectl.features.why.resources import NVIDIA
+from vgpu_kubectl.features.why.snapshot import Snapshot, full_name, read_pod
+from vgpu_kubectl.features.why.unknowns import unchecked_in_spec
+from vgpu_kubectl.model.cluster import Cluster, Object
+from vgpu_kubectl.model.events import container_troubles, current_events, latest_warnings, meanings, scheduling_condition
+from vgpu_kubectl.model.pod_parts import allocation_results, claim_names
+from vgpu_kubectl.model.requests import Classes, parse_requests
+
+Name = tuple[str, str]
+
+# One refresh evaluates at most this many different pods, and fewer on a large cluster.
+_MAX_VERDICTS = 100
+_MAX_NODE_VISITS = 2000
+_PLACING = ("nodeSelector", "affinity", "tolerations", "schedulerName", "schedulingGates", "preemptionPolicy")
+
+
+def note_claims(claims: Iterable[Object], pods: Iterable[Object], found: dict[Name, Object]) -> Iterator[Object]:
+    """Passes the claims on, and notes those of the pods."""
+    wanted = {name for pod in pods for name in _claim_names(pod)}
+    for claim in claims:
+        if _name(claim) in wanted:
+            found[_name(claim)] = claim
+        yield claim
+
+
+def explain_pending(
+    pods: Iterable[Object],
+    events: Iterable[Object],
+    claims: Mapping[Name, Object],
+    classes: Classes,
+    find_snapshot: Callable[[], Snapshot],
+) -> list[Document]:
+    """The pods that wait for a GPU, the oldest first, with a sentence for each reason. A pod without a reason just starts.
+
+    `pods` are those that are pending, and `events` the warnings about pods. The snapshot is read only if a pod needs it.
+    """
+    warnings: defaultdict[Name, list[Object]] = defaultdict(list)
+    for event in events:
+        warnings[event["metadata"]["namespace"], event["involvedObject"]["name"]].append(event)
+    explainer = _Explainer(find_snapshot)
+    found = []
+    for pod in sorted(pods, key=_age):
+        own = [claims[name] for name in _claim_names(pod) if name in claims]
+        if _requests_gpu(pod, own, classes):
+            lacking = () if pod["spec"].get("nodeName") else explainer.explain(pod, own)
+            reported = latest_warnings(current_events(pod, warnings[_name(pod)]))
+            told = [*container_troubles(pod), *(f"Kubernetes reports: {one}" for one in reported)]
+            reasons = [*lacking, *told, *meanings(told)]
+            found += [{"pod": full_name(pod), "reasons": reasons}] if reasons else []
+    return found
+
+
+def note_unserved(claims: Iterable[Object], found: dict[Name, Object]) -> Iterator[Object]:
+    """Deprecated: use `note_claims`. Passes the claims on, and notes the unallocated ones."""
+    for claim in claims:
+        if not (claim.get("status") or {}).get("allocation"):
+            found[_name(claim)] = claim
+        yield claim
+
+
+def explain_waiting(
+    pods: Iterable[Object], events: Iterable[Object], unserved: Mapping[Name, Object], cluster: Cluster, classes: Classes
+) -> list[Document]:
+    """Deprecated: use `explain_pending`."""
+    from vgpu_kubectl.features.deprecated import waiting
+
+    return waiting.explain_waiting(pods, events, unserved, cluster, classes)
+
+
+def _requests_gpu(pod: Object, claims: Sequence[Object], classes: Classes) -> bool:
+    kinds = (asked.kind for claim in claims for request in parse_requests(claim, classes) for asked in request)
+    has_resource = any(name.startswith(NVIDIA) or name in classes.extended for name in pod_requests(pod))
+    return has_resource or any(map(allocation_results, claims)) or any(kind is not Kind.OTHER for kind in kinds)
+
+
+class _Explainer:
+    """Thousands of pods may request the same, so each verdict is kept."""
+
+    def __init__(self, find_snapshot: Callable[[], Snapshot]) -> None:
+        self._find_snapshot = cache(find_snapshot)
+        self._reasons: dict[str, Sequence[str]] = {}
+
+    def explain(self, pod: Object, claims: Sequence[Object]) -> Sequence[str]:
+        snapshot, key = self._find_snapshot(), self._key(pod, claims)
+        if key in self._reasons:
+            return self._reasons[key]
+        if len(self._reasons) >= _MAX_VERDICTS or len(self._reasons) * len(snapshot.nodes) >= _MAX_NODE_VISITS:
+            return ["too many different pods are pending to evaluate all; run `kubectl vgpu why` for this one"]
+        if placed_meanwhile(pod, claims, snapshot):
+            return ()
+        return self._reasons.setdefault(key, judge_pending(pod, claims, snapshot).reasons)
+
+    def _key(self, pod: Object, claims: Sequence[Object]) -> str:
+        """What a verdict depends on."""
+        metadata = pod["metadata"]
+        return repr(
+            (
+                replace(read_pod(pod), name="", created=""),
+                [pod["spec"].get(field) for field in _PLACING],
+                unchecked_in_spec(pod),
+                scheduling_condition(pod) is None,
+                list(metadata.get("annotations") or ()),
+                self._has_anti_affinity and metadata.get("labels"),
+                len(claim_names(pod)),
+                [one if one.get("status") or "deletionTimestamp" in one["metadata"] else one["spec"] for one in claims],
+            )
+        )
+
+    @cached_property
+    def _has_anti_affinity(self) -> bool:
+        return any(one.anti_affinity for node in self._find_snapshot().nodes for one in node.pods)
+
+
+def _claim_names(pod: Object) -> list[Name]:
+    return [(pod["metadata"]["namespace"], name) for name in claim_names(pod).values() if name]
+
+
+def _age(pod: Object) -> tuple[str, Name]:
+    return pod["metadata"].get("creationTimestamp") or "", _name(pod)
+
+
+def _name(document: Object) -> Name:
+    return document["metadata"]["namespace"], document["metadata"]["name"]

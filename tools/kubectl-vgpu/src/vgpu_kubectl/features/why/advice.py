@@ -1,0 +1,120 @@
+"""Which pods keep a pending pod from fitting. Every result is verified with the allocator. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import chain, islice
+
+from vgpu_kubectl.features.why.placement import NOBODY, Names, Placement, allocations_on
+from vgpu_kubectl.features.why.shares import listed, shown_place
+from vgpu_kubectl.features.why.snapshot import Node, Pod
+from vgpu_kubectl.model.cluster import Object
+
+_MAX_NODES = 20  # that are compared, of those on which deleting pods helps
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Advice:
+    """The pod fits at `place` without `holders`. `cause` names a rollout or a termination, if that is what it waits for."""
+
+    place: str
+    holders: tuple[str, ...]
+    cause: str = ""
+
+
+def plan_advice(placement: Placement) -> Advice | None:
+    """Prefers pods that are terminating, then the pod's predecessors, then the fewest pods. None if no deletion helps."""
+    pod = placement.pod
+    if found := _fewest(placement, lambda node: [_each(one for one in node.pods if one.is_terminating)]):
+        return _advice(placement, *found, f"it waits for terminating pods to release their GPUs: {listed(sorted(found[1]))}")
+    if found := _fewest(placement, lambda node: [_each(one for one in node.pods if _precedes(one, pod))]):
+        return _advice(placement, *found, _explain_rollout(placement, found[1]))
+    found = _fewest(placement, lambda node: _gpu_holders(placement, node))
+    return _advice(placement, *found, "") if found else None
+
+
+def explain_holders(placement: Placement) -> Iterator[str]:
+    """The facts alone, for a pod that gets no advice."""
+    holders = NOBODY.union(*(names for node in placement.eligible for names in chain(*_gpu_holders(placement, node))))
+    if holders:
+        yield f"the matching GPUs are allocated to {listed(sorted(holders))}"
+    if old := [one.name for node in placement.eligible for one in node.pods if _precedes(one, placement.pod)]:
+        yield f"the rolling update of {placement.pod.workload} started it before stopping its predecessor {old[0]} (maxSurge)"
+
+
+def explain_priority(placement: Placement, pod: Object) -> Iterator[str]:
+    """A message if the pod's owner may expect it to preempt the holders of DRA devices."""
+    for node in placement.eligible if pod["spec"].get("preemptionPolicy") != "Never" else ():
+        lower = {one.name for one in node.pods if one.priority < placement.pod.priority}
+        if lower and not all(map(lower.isdisjoint, chain(*placement.holders_by_device(node)))):
+            yield (
+                f"its priority {placement.pod.priority} is higher than that of pods on these GPUs, but Kubernetes has no "
+                "preemption for DRA devices (KEP-5690); Kueue can preempt them: docs/operate/queues.md"
+            )
+            return
+
+
+def _precedes(old: Pod, new: Pod) -> bool:
+    return bool(new.workload) and old.workload == new.workload and old.revision != new.revision and old.created <= new.created
+
+
+def _each(pods: Iterator[Pod]) -> list[Names]:
+    return [frozenset((one.name,)) for one in pods]
+
+
+def _gpu_holders(placement: Placement, node: Node) -> list[list[Names]]:
+    lacking = [name for name in placement.lacking(node) if name in placement.resources]
+    return [*placement.holders_by_device(node), *(_each(one for one in node.pods if name in one.requests) for name in lacking)]
+
+
+def _fewest(placement: Placement, candidates: Callable[[Node], list[list[Names]]]) -> tuple[Node, Names] | None:
+    ways = ((node, gone) for node in placement.eligible if (gone := _fewest_on(placement, node, candidates(node))))
+    return min(islice(ways, _MAX_NODES), key=lambda way: len(way[1]), default=None)
+
+
+def _fewest_on(placement: Placement, node: Node, groups: Sequence[Sequence[Names]]) -> Names:
+    """Tries each claim's holders, each device's, and all. Those of the busiest device are the first to be spared."""
+    groups = [[names for names in group if names.isdisjoint(placement.needed)] for group in groups]
+    everyone = list(chain(*sorted(groups, key=len, reverse=True)))
+    if not everyone or not placement.fits(node, NOBODY.union(*everyone)):
+        return NOBODY
+    ways = _ways(placement, node, [[names] for names in chain(*groups)])
+    if all(len(gone) > 1 for gone in ways):
+        ways += _ways(placement, node, [*groups, everyone])
+    return min(ways, key=lambda gone: (len(gone), -len(allocations_on(node, gone))))
+
+
+def _ways(placement: Placement, node: Node, starts: Sequence[Sequence[Names]]) -> list[Names]:
+    """MIG placements overlap, so most starts occur many times."""
+    distinct = dict.fromkeys(tuple(dict.fromkeys(one)) for one in starts if one)
+    return [_minimal(placement, node, one) for one in distinct if placement.fits(node, NOBODY.union(*one))]
+
+
+def _minimal(placement: Placement, node: Node, holders: Sequence[Names]) -> Names:
+    gone = NOBODY.union(*holders)
+    for name in chain(*map(sorted, holders)):
+        if placement.fits(node, gone - {name}):
+            gone -= {name}
+    return gone
+
+
+def _advice(placement: Placement, node: Node, gone: Names, cause: str) -> Advice:
+    places = {shown_place(one) for one in placement.allocate(node, gone) or ()}
+    return Advice(place=f"{places.pop()}," if len(places) == 1 else node.name, holders=tuple(sorted(gone)), cause=cause)
+
+
+def _explain_rollout(placement: Placement, gone: Names) -> str:
+    """With `maxSurge: 0` a Deployment stops one old pod of its own choice, so that helps only if any one is enough."""
+    pod = placement.pod
+    old = [(node, one.name) for node in placement.snapshot.nodes for one in node.pods if _precedes(one, pod)]
+    if pod.workload.startswith("DaemonSet "):
+        change = "set maxSurge: 0 and maxUnavailable: 1 in spec.updateStrategy.rollingUpdate"
+    elif all(node not in placement.excluded and placement.fits(node, frozenset((name,))) for node, name in old):
+        change = "set maxSurge: 0 and maxUnavailable: 1 in spec.strategy.rollingUpdate"
+    else:
+        change = "use the strategy Recreate, because with maxSurge: 0 one stopped pod may not free enough"
+    return (
+        f"the rolling update of {pod.workload} has no room for the new pod beside its predecessor {listed(sorted(gone))}; "
+        f"{change}"
+    )

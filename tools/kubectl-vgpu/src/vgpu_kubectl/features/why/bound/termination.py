@@ -1,0 +1,58 @@
+"""What a Terminating pod waits for. Pure.
+
+Source: kubelet stops the containers, unprepares the claims, and only then reports the containers' exit and the final phase.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.events import last_seen
+from vgpu_kubectl.model.pod_parts import allocation_results
+from vgpu_kubectl.model.usability import is_finished, running_containers
+
+# While a shrink is pending, kubelet retries, and dra-plugin repeats its Event every minute.
+_REPEATED_WITHIN = timedelta(minutes=5)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Surroundings:
+    """What keeps kubelet and the driver on the pod's node from working. `shrink` explains a companion's pending shrink."""
+
+    node_fault: str = ""
+    driver_faults: Sequence[str] = ()
+    shrink: Sequence[str] = ()
+
+
+def explain_termination(pod: Object, claims: Iterable[Object], around: Surroundings, *, now: datetime) -> list[str]:
+    metadata = pod["metadata"]
+    is_forced = metadata.get("deletionGracePeriodSeconds") == 0
+    needs_kubelet = pod["spec"].get("nodeName") and not is_finished(pod) and not is_forced
+    found = _explain_kubelet(pod, claims, around, now) if needs_kubelet else []
+    if finalizers := metadata.get("finalizers"):
+        found.append(f"it stays Terminating until its finalizers are removed by their controllers: {', '.join(finalizers)}")
+    return found or ["it is Terminating, and nothing is known to block that"]
+
+
+def recent_events(claim: Object, events: Iterable[Object], *, now: datetime) -> list[Object]:
+    """The Events that name this claim, not an earlier one of the same name, and that are still repeated."""
+    named = (one for one in events if claim["metadata"].get("uid", "") in one.get("message", ""))
+    return [one for one in named if not last_seen(one) or now - datetime.fromisoformat(last_seen(one)) < _REPEATED_WITHIN]
+
+
+def _explain_kubelet(pod: Object, claims: Iterable[Object], around: Surroundings, now: datetime) -> list[str]:
+    node, deadline = pod["spec"]["nodeName"], pod["metadata"]["deletionTimestamp"]
+    if around.node_fault:
+        return [f"it stays Terminating until kubelet confirms its exit, but {around.node_fault}"]
+    held = ", ".join(one["metadata"]["name"] for one in claims if allocation_results(one))
+    if held and around.driver_faults:
+        return [f"it stays Terminating until dra-plugin unprepares its claim {held}", *around.driver_faults]
+    if around.shrink:
+        return list(around.shrink)
+    if (running := running_containers(pod)) and now < datetime.fromisoformat(deadline):
+        return [f"it is Terminating, and waits for container {', '.join(running)} to exit; its grace period ends at {deadline}"]
+    unprepare = f" and dra-plugin to unprepare its claim {held}" if held else ""
+    return [f"it is Terminating, and waits for kubelet to stop it{unprepare}; if that lasts, see kubelet's log on {node}"]

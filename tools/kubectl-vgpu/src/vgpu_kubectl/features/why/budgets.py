@@ -1,0 +1,123 @@
+"""What the claims of namespaces with a GPU budget take of it. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cached_property
+
+from vgpu_kube.budgets import (
+    Amount,
+    Deferrals,
+    Document,
+    GpuBudget,
+    claim_amount,
+    is_allocated,
+    parse_budget,
+    read_origin,
+    read_unscheduled_pod,
+)
+from vgpu_kube.cel import matching
+from vgpu_kube.requests import sizes
+from vgpu_kube.requests.asked import Asked
+from vgpu_kube.requests.hardware import Hardware, read_slice
+from vgpu_kubectl.model.cluster import WHOLE_PERCENT, Gpu, Object
+from vgpu_kubectl.model.requests import Classes, parse_requests
+from vgpu_kubectl.model.source import BudgetUse as BudgetUse
+from vgpu_state import driver
+from vgpu_state.errors import MalformedInput
+
+
+def parse_budgets(namespaces: Iterable[Object]) -> Iterator[GpuBudget]:
+    """The budgets of these namespaces. A malformed one is left out: claims there are refused, and say why."""
+    for one in namespaces:
+        try:
+            budget = parse_budget(one)
+        except MalformedInput:
+            continue
+        if budget is not None:
+            yield budget
+
+
+def charged_claims(claims: Sequence[Object], find_unscheduled_pods: Callable[[], Iterable[Object]]) -> Sequence[Object]:
+    """The claims of one namespace, without the deferred ones. Its pods are read only if a claim is pending."""
+    if all(map(is_allocated, claims)):
+        return claims
+    deferrals = Deferrals(map(read_origin, claims), map(read_unscheduled_pod, find_unscheduled_pods()))
+    return [one for one in claims if is_allocated(one) or not deferrals.is_deferred(read_origin(one))]
+
+
+def sum_charges(
+    budgets: Iterable[GpuBudget], claims: Iterable[Object], gpus: Sequence[Gpu], classes: Classes, slices: Iterable[Object]
+) -> tuple[BudgetUse, ...]:
+    """What the webhook charges, by namespace. `claims` are the `charged_claims` of each. `slices` are read only if needed."""
+    taken: defaultdict[str, Amount] = defaultdict(Amount)
+    notes: dict[str, str] = {}
+    known = _Known(gpus, classes, slices)
+    for claim in claims:
+        namespace, known.doubt = claim["metadata"]["namespace"], ""
+        taken[namespace] += claim_amount(claim, known)
+        if known.doubt:
+            notes[namespace] = f"The charge for claim {namespace}/{claim['metadata']['name']} is {known.doubt}."
+    ordered = sorted(budgets, key=lambda one: one.namespace)
+    return tuple(BudgetUse(budget=one, taken=taken[one.namespace], note=notes.get(one.namespace, "")) for one in ordered)
+
+
+def sum_budgets(
+    budgets: Iterable[GpuBudget], claims: Iterable[Object], gpus: Sequence[Gpu], classes: Classes
+) -> tuple[BudgetUse, ...]:
+    """Deprecated: use `sum_charges`, which evaluates selectors."""
+    from vgpu_kubectl.features.deprecated.budgets import EstimatedSizes
+
+    taken: defaultdict[str, Amount] = defaultdict(Amount)
+    known = EstimatedSizes(gpus, classes)
+    for claim in claims:
+        taken[claim["metadata"]["namespace"]] += claim_amount(claim, known)
+    return tuple(BudgetUse(budget=one, taken=taken[one.namespace]) for one in sorted(budgets, key=lambda one: one.namespace))
+
+
+class _Known:
+    """The GPUs, as `vgpu_kube.budgets` asks for them. It sets `doubt` when the webhook may know better."""
+
+    def __init__(self, gpus: Sequence[Gpu], classes: Classes, slices: Iterable[Object]) -> None:
+        self.doubt = ""
+        self._classes = classes
+        self._slices = slices
+        self._whole = {(gpu.node, f"gpu-{gpu.number}"): gpu.memory_bytes for gpu in gpus if gpu.uuid}
+
+    def read_requests(self, spec: Document) -> Iterable[Sequence[Asked]]:
+        requests = parse_requests({"spec": spec}, self._classes)
+        if all(sizes.has_fixed_size(asked) for request in requests for asked in request):
+            return requests
+        return parse_requests({"spec": spec}, self._classes, self._hardware.devices)
+
+    def largest(self, asked: Asked) -> tuple[Amount, int]:
+        if sizes.has_fixed_size(asked):
+            return Amount(), 0
+        selectors, devices = (*self._classes.selectors.get(asked.device_class, ()), *asked.selectors), self._hardware.devices
+        if not devices:
+            self.doubt = "incomplete, because no GPU sizes are visible"
+        elif not self._classes.is_complete and asked.device_class not in self._classes.selectors:
+            self.doubt = "an upper bound, because you lack permission to list DeviceClasses"
+        elif sizes.may_overestimate(asked, selectors, self._hardware):
+            self.doubt = (
+                "an upper bound, because a selector on a UUID or PCI address narrows it only with `==` or `in` and known values"
+            )
+        for result in (matching.evaluate(selectors, one.known) for one in devices):
+            if isinstance(result, matching.Unknown):
+                self.doubt = f"an upper bound, because a selector cannot be evaluated: {result.reason}"
+        return sizes.largest_for(asked, selectors, self._hardware)
+
+    def size(self, pool: str, device: str) -> Amount | None:
+        if (pool, device) in self._whole:
+            return Amount(memory_bytes=self._whole[pool, device], cores_percent=WHOLE_PERCENT)
+        found = self._hardware.device(pool, device)
+        return None if found is None else sizes.size_of(found)
+
+    @cached_property
+    def _hardware(self) -> Hardware:
+        hardware = Hardware()
+        for one in self._slices:
+            if one["spec"].get("driver") == driver.NAME:
+                hardware.note(None, None, read_slice(one))
+        return hardware

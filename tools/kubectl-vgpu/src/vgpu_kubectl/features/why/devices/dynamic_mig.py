@@ -1,0 +1,193 @@
+"""Why no GPU can create a MIG instance for a request. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import combinations
+
+from vgpu_kube.cel import matching, syntax
+from vgpu_kube.mig import memory_slices
+from vgpu_kube.quantity import shown_gib
+from vgpu_kube.requests.asked import Asked, Kind, Object
+from vgpu_kube.scheduling.allocator import Usage
+from vgpu_kube.scheduling.claims import Request
+from vgpu_kube.scheduling.devices import PoolDevice
+from vgpu_kube.scheduling.nodes import untolerated
+from vgpu_kubectl.features.why.devices.words import listed, shown_place
+from vgpu_kubectl.features.why.placement import Placement, allocations_on
+from vgpu_kubectl.features.why.snapshot import Node
+from vgpu_kubectl.model.documents import shown_taint
+from vgpu_kubectl.model.objects.dynamic_mig import shown_slices
+from vgpu_state import driver
+
+PAGE = "docs/operate/mig.md"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Gpu:
+    """A GPU with placements. `instances` has its allocated placements with their holders, and its static devices."""
+
+    place: str
+    instances: dict[PoolDevice, frozenset[str]]
+    free: frozenset[int]
+
+
+def is_placement(device: PoolDevice) -> bool:
+    """The same as `vgpu_kube.mig.is_placement`, for a device that has been read."""
+    return device.id.driver == driver.NAME and (device.known.attribute("type"), device.known.attribute("uuid")) == ("mig", "")
+
+
+def closing_taints(device: PoolDevice, request: Request) -> list[Object]:
+    """The placement's taints that the request does not tolerate, apart from one that only stands for a static instance."""
+    taints = list(untolerated(device.taints, request.tolerations))
+    if taints and any(one.overlaps(device) and not is_placement(one) for one in device.pool.devices):
+        return [one for one in taints if one["key"] != driver.MIG_BLOCKED_TAINT]
+    return taints
+
+
+def explain_profile(asked: Asked, devices: Sequence[PoolDevice]) -> Iterator[str]:
+    """A message if the selectors require a profile that none of these MIG devices has."""
+    sizes = _sizes(devices)
+    for selector in asked.selectors:
+        for domain, name, wanted in syntax.required_values(matching.tree_of(selector)):
+            if (domain, name) == (driver.NAME, "profile") and sizes.keys().isdisjoint(wanted):
+                yield (
+                    f"request {asked.request} needs the MIG profile {' or '.join(map(str, wanted))}, which no node publishes; "
+                    f"the published profiles are {_shown_sizes(sizes)}"
+                )
+
+
+def explain_size(asked: Asked, devices: Sequence[PoolDevice]) -> str | None:
+    """A message if the request has more memory than any of the matching devices."""
+    profile, size = list(_sizes(devices).items())[-1]
+    if (asked.memory_bytes or 0) <= size:
+        return None
+    return (
+        f"request {asked.request} needs a MIG device with {shown_gib(asked.memory_bytes or 0)}, but the largest profile that it "
+        f"can get is {profile} with {shown_gib(size)}; profiles have less memory than their names say"
+    )
+
+
+def explain_all(asked: Asked, placements: Sequence[PoolDevice]) -> str | None:
+    """A message if the request is for all of these placements, which can never exist together."""
+    if asked.count or not any(one.overlaps(other) for one, other in combinations(placements, 2)):
+        return None
+    return f"request {asked.request} has allocationMode All, but the matching MIG placements overlap; request a count instead"
+
+
+def explain_slices(asked: Asked, usable: Sequence[tuple[Node, PoolDevice]]) -> str:
+    """Why none of these schedulable placements is free, for a request of one device."""
+    wanted: defaultdict[str, list[PoolDevice]] = defaultdict(list)
+    for _, device in usable:
+        wanted[shown_place(device)].append(device)
+    gpus = [gpu for node in dict.fromkeys(node for node, _ in usable) for gpu in _gpus(node) if gpu.place in wanted]
+    gpu = max(gpus, key=lambda one: len(one.free) - min(len(_slices(device)) for device in wanted[one.place]))
+    profile = next(iter(_sizes(wanted[gpu.place])))
+    ranges = sorted({_slices(one) for one in wanted[gpu.place] if _profile(one) == profile}, key=lambda one: one.start)
+    size = f" with {shown_gib(asked.memory_bytes)}" if asked.memory_bytes else ""
+    who, count = f"request {asked.request} needs a MIG device{size} ({profile})", len(ranges[0])
+    if not gpu.free:
+        return f"{who}, but no GPU that could serve it has a free memory slice"
+    if len(gpu.free) < count:
+        return f"{who}, which takes {count} memory slices, but at most {len(gpu.free)} are free on one GPU ({gpu.place})"
+    blocking = [_shown(one, holders) for one, holders in gpu.instances.items() if _overlaps(one, ranges)]
+    return (
+        f"{who}, but the free memory slices are fragmented: {gpu.place} has {shown_slices(gpu.free)} free, and {profile} needs "
+        f"{' or '.join(map(shown_slices, ranges))}; these instances block it: {listed(blocking, '; ')}"
+    )
+
+
+def explain_room(placement: Placement) -> Iterator[str]:
+    """For a pod whose MIG requests fit on no node: what closes their placements, and which profiles it could get instead."""
+    requests = [one for one in placement.requests if one.asked.kind is Kind.MIG]
+    nodes = [node for node in placement.eligible if requests and any(map(is_placement, node.devices))]
+    if not nodes or any(map(placement.has_gpus, placement.eligible)):
+        return
+    wanted = [
+        (request, one)
+        for request in requests
+        for node in nodes
+        for one in filter(is_placement, node.devices)
+        if request.consumption(one) is not None
+    ]
+    yield from _explain_taints(wanted)
+    yield from _explain_static(nodes, {_slices(one) for _, one in wanted})
+    places = {shown_place(one) for request in requests for node in nodes for one in request.select(node.devices)}
+    if sizes := _sizes(one for node in nodes for one in _available(node) if not places or shown_place(one) in places):
+        yield f"one MIG device of these profiles would fit: {_shown_sizes(sizes)}"
+
+
+def _explain_taints(wanted: Iterable[tuple[Request, PoolDevice]]) -> Iterator[str]:
+    found: defaultdict[str, set[str]] = defaultdict(set)
+    for request, device in wanted:
+        found[shown_place(device)].update(map(shown_taint, closing_taints(device, request)))
+    if places := [f"{place} ({', '.join(sorted(taints))})" for place, taints in sorted(found.items()) if taints]:
+        yield f"matching MIG placements are tainted: {listed(places, '; ')}"
+
+
+def _explain_static(nodes: Iterable[Node], ranges: Collection[range]) -> Iterator[str]:
+    """Names the static instances on these memory slices. Without ranges, any may be why no matching placement is published."""
+    found = [
+        f"{gpu.place}: {_shown(one, frozenset())}"
+        for node in nodes
+        for gpu in _gpus(node)
+        for one in gpu.instances
+        if not is_placement(one) and (not ranges or _overlaps(one, ranges))
+    ]
+    if found:
+        yield (
+            f"instances that vgpu-manager did not create block the placements that overlap them ({listed(found, '; ')}); "
+            f"only an administrator can destroy them: {PAGE}"
+        )
+
+
+def _available(node: Node) -> Iterator[PoolDevice]:
+    usage = Usage(allocations_on(node))
+    for device in node.devices:
+        is_open = not device.pool.missing_slices and not untolerated(device.taints, ())
+        if is_open and _slices(device) and not usage.consumed[device.id] and usage.has_counters(device):
+            yield device
+
+
+def _gpus(node: Node) -> Iterator[_Gpu]:
+    holders = {one.device: holding.holders for holding in node.holdings for one in holding.allocations}
+    by_place: defaultdict[str, list[PoolDevice]] = defaultdict(list)
+    for device in node.devices:
+        if device.id.driver == driver.NAME and _slices(device):
+            by_place[shown_place(device)].append(device)
+    for place, devices in by_place.items():
+        if any(map(is_placement, devices)):
+            existing = sorted(
+                (one for one in devices if one.id in holders or not is_placement(one)), key=lambda one: _slices(one)[0]
+            )
+            free = frozenset().union(*map(_slices, devices)).difference(*map(_slices, existing))
+            yield _Gpu(place=place, instances={one: holders.get(one.id, frozenset()) for one in existing}, free=free)
+
+
+def _sizes(devices: Iterable[PoolDevice]) -> dict[str, int]:
+    """The memory of each profile, the smallest first."""
+    found = {(int(one.capacities["memory"].total), _profile(one)) for one in devices if _profile(one)}
+    return {profile: size for size, profile in sorted(found)}
+
+
+def _shown_sizes(sizes: Mapping[str, int]) -> str:
+    return ", ".join(f"{profile} ({shown_gib(size)})" for profile, size in sizes.items())
+
+
+def _shown(instance: PoolDevice, holders: frozenset[str]) -> str:
+    owners = f" ({listed(sorted(holders))})" if holders else ""
+    return f"{_profile(instance)} at {shown_slices(_slices(instance))}{owners}"
+
+
+def _overlaps(device: PoolDevice, ranges: Iterable[range]) -> bool:
+    return not all(map(set(_slices(device)).isdisjoint, ranges))
+
+
+def _profile(device: PoolDevice) -> str:
+    return str(device.known.attribute("profile") or "")
+
+
+def _slices(device: PoolDevice) -> range:
+    return memory_slices(device.id.device)

@@ -1,0 +1,189 @@
+"""Why a pod has no node: the verdict of `kubectl vgpu why` and of the web page. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from vgpu_kube.pods.legacy_names import LEGACY_SCHEDULERS
+from vgpu_kube.requests.limits import explain_class
+from vgpu_kube.requests.nvidia import translate_claim
+from vgpu_kube.requests.topology import preferring_request
+from vgpu_kube.scheduling.allocator import Undecided
+from vgpu_kube.scheduling.claims import allocation_of
+from vgpu_kube.scheduling.defects import LEAK_REMEDY, PAGE, leaks_at
+from vgpu_kube.scheduling.nodes import STARTING, obstacle
+from vgpu_kubectl.features.why import advice, resources, shares, unknowns
+from vgpu_kubectl.features.why.devices import admin, dynamic_mig
+from vgpu_kubectl.features.why.placement import Placement
+from vgpu_kubectl.features.why.snapshot import Snapshot, full_name
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.events import scheduling_condition
+from vgpu_kubectl.model.pod_parts import claim_names
+
+_KUEUE = "kueue.x-k8s.io/"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Verdict:
+    """`fits` says whether a node has room, or is None if that is unknown. The pod would fit without those in `fits_without`."""
+
+    reasons: Sequence[str] = ()
+    fits: bool | None = None
+    fits_without: tuple[str, ...] = ()
+
+
+def judge_pending(pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> Verdict:
+    """`claims` are those of the pod that exist, and the specs of templates whose claims do not exist yet."""
+    if node := placed_meanwhile(pod, claims, snapshot):
+        return Verdict(reasons=[f"the scheduler has just found room on {node}"], fits=True)
+    claims = [one if (one.get("metadata") or {}).get("name") else _as_admitted(one, snapshot) for one in claims]
+    placement = Placement(pod, claims, snapshot)
+    unchecked = unknowns.unchecked_rules(placement, pod)
+    live = {one["metadata"].get("name") for one in claims if one.get("metadata") and "deletionTimestamp" not in one["metadata"]}
+    has_claims = all(name and name in live for name in claim_names(pod).values())
+    try:
+        verdict = _judge_requests(placement, pod) or _judge_room(placement, pod, unchecked, can_advise=has_claims)
+    except Undecided as reason:
+        verdict = Verdict(reasons=[f"cannot predict the scheduler: {reason}"])
+    if (verdict.fits is not False or verdict.fits_without) and (leak := _explain_leak(placement, pod, claims)):
+        verdict = replace(verdict, reasons=[*verdict.reasons, leak], fits=False if verdict.fits_without else None)
+    starting = _explain_starting(placement, pod) if verdict.fits is False else ()
+    # `Placement` names the requests of the short form "container NAME".
+    reasons = [one.replace("request container ", "container ") for one in verdict.reasons]
+    limits = resources.explain_short_form(pod) if verdict.fits is False or not has_claims else ()
+    return replace(verdict, reasons=[*_explain_held_back(pod, claims), *reasons, *starting, *limits])
+
+
+def placed_meanwhile(pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> str | None:
+    """The snapshot is newer than the pod and its claims, so the pod could seem to compete with itself."""
+    name, waiting = full_name(pod), {full_name(one) for one in claims if not allocation_of(one)}
+    for node in snapshot.nodes:
+        if any(one.name == name for one in node.pods) or any(one.claim in waiting for one in node.holdings):
+            return node.name
+    return None
+
+
+def _as_admitted(template: Object, snapshot: Snapshot) -> Object:
+    """The claim of a template, in which the webhook will translate the names of NVIDIA's driver."""
+    return {**template, "spec": translate_claim(template["spec"], snapshot.classes.selectors.get)}
+
+
+def _explain_held_back(pod: Object, claims: Sequence[Object]) -> Iterator[str]:
+    """Why no scheduler looks for a node."""
+    gates, scheduler = pod["spec"].get("schedulingGates") or (), unknowns.scheduler_of(pod)
+    yield from _explain_gates(pod, [one["name"] for one in gates])
+    if scheduler != unknowns.DEFAULT_SCHEDULER and not gates and scheduling_condition(pod) is None:
+        legacy = "; components/old-names does that for pods with legacy resource names" if scheduler in LEGACY_SCHEDULERS else ""
+        yield (
+            f"its schedulerName is {scheduler}, and no scheduler of that name has processed it; check that one is running, or "
+            f"recreate the pod without schedulerName{legacy}"
+        )
+    for metadata in (one.get("metadata") or {} for one in claims):
+        if "deletionTimestamp" in metadata:
+            yield f"its ResourceClaim {metadata['name']} is being deleted, so no further pod can use it"
+
+
+def _explain_gates(pod: Object, gates: Sequence[str]) -> Iterator[str]:
+    if of_kueue := [one for one in gates if one.startswith(_KUEUE)]:
+        queue = (pod["metadata"].get("labels") or {}).get(f"{_KUEUE}queue-name")
+        yield (
+            f"it waits for Kueue{f' in the queue {queue}' if queue else ''} (scheduling gate {', '.join(of_kueue)}); "
+            f"`kubectl describe workloads -n {pod['metadata']['namespace']}` shows the reason: docs/operate/queues.md"
+        )
+    for one in gates:
+        if one not in of_kueue:
+            yield f"it has the scheduling gate {one}, which its controller must remove first"
+
+
+def _explain_starting(placement: Placement, pod: Object) -> Iterator[str]:
+    """The nodes that may take the pod once they lose the startup taint. A new one has not published its GPUs yet."""
+    if placement.needed:  # the pod is tied to the node of other pods
+        return
+    names = [one.name for one in placement.snapshot.nodes if obstacle(pod, one.document) == STARTING]
+    if names:
+        yield (
+            f"these nodes have the startup taint until they can serve GPU pods: {shares.listed(names)}; do not tolerate it; "
+            f"if it lasts, run `kubectl vgpu doctor {names[0]}`"
+        )
+
+
+def _explain_leak(placement: Placement, pod: Object, claims: Sequence[Object]) -> str | None:
+    """Why the scheduler of 1.36.2 can reject a pod that fits: it overlooks a GPU that it has already tried for the pod."""
+    rejection = (scheduling_condition(pod) or {}).get("message")
+    if not placement.snapshot.leaks_counters or (rejection and "cannot allocate all claims" not in rejection):
+        return None
+    if not any(one.counters for node in placement.eligible for one in node.devices):
+        return None
+    if any(preferring_request(one["spec"]) for one in claims if not allocation_of(one)):
+        cause, remedy = "the topology preferences of its claim", "recreate the pod and its claim from their manifests"
+    elif any(leaks_at(rule.attribute, is_distinct=rule.is_distinct) for one in placement.requests for rule in one.constraints):
+        cause, remedy = "the constraints of its claim", "use selectors instead"
+    elif len(placement.requests) > 1:
+        cause, remedy = "its several requests", "put the most specific request first"
+    else:
+        return None
+    return f"{cause} can make the scheduler of Kubernetes 1.36.2 overlook free GPUs; {LEAK_REMEDY}, or {remedy}: {PAGE}"
+
+
+def _judge_requests(placement: Placement, pod: Object) -> Verdict | None:
+    """The verdict, if it does not depend on free capacity."""
+    classes, scheduler = placement.snapshot.classes, unknowns.scheduler_of(pod)
+    if not claim_names(pod) and not placement.resources:
+        return Verdict()
+    if scheduler != unknowns.DEFAULT_SCHEDULER and scheduling_condition(pod) and (names := resources.unserved(placement)):
+        return Verdict(reasons=[f"cannot evaluate how the scheduler {scheduler} allocates {', '.join(names)}"])
+    missing = [text for one in placement.requests if classes.is_complete for text in explain_class(one.asked, classes.selectors)]
+    if found := [*missing, *resources.explain_unconverted(placement), *resources.explain_legacy_names(placement, pod)]:
+        return Verdict(reasons=found, fits=False)
+    if found := list(unknowns.explain_hidden(placement)):
+        return Verdict(reasons=found)
+    if found := list(resources.explain_unserved(placement)):
+        return Verdict(reasons=found, fits=False)
+    if found := [text for one in placement.requests for text in unknowns.explain_unevaluated(one, placement)]:
+        return Verdict(reasons=found)
+    return None if placement.nodes or placement.requests else Verdict()
+
+
+def _judge_room(placement: Placement, pod: Object, unchecked: Sequence[str], *, can_advise: bool) -> Verdict:
+    unknown = f"cannot evaluate {' or '.join(unchecked)}"
+    placement.check_constraints()
+    if any(map(placement.fits, placement.eligible)):
+        return Verdict(reasons=[f"found no shortage of GPUs, but {unknown}"]) if unchecked else Verdict(fits=can_advise or None)
+    if placement.excluded and not placement.eligible:
+        named = shares.listed([f"{node.name}: {why}" for node, why in placement.excluded.items()], "; ")
+        return Verdict(reasons=[f"it cannot be scheduled to any GPU node ({named})"], fits=False)
+    reasons, holders = _explain_shortage(placement), tuple[str, ...]()
+    if can_advise and (found := advice.plan_advice(placement)):
+        if unchecked:
+            reasons += [*advice.explain_holders(placement), f"{unknown}, so it is unknown whether freeing a GPU would help"]
+        else:
+            reasons[-1] += f"; it would fit on {found.place} without {', '.join(found.holders)}"
+            reasons += [found.cause] if found.cause else []
+            holders = found.holders
+        reasons += advice.explain_priority(placement, pod)
+    if holders and placement.requests and "devicetaintrules" in placement.snapshot.hidden:
+        reasons.append("this assumes that no DeviceTaintRule applies; you lack permission to list them")
+    reasons += [*admin.explain_busy(placement), *dynamic_mig.explain_room(placement)]
+    reasons += [*shares.explain_unavailable(placement), *shares.explain_disks(placement), *_explain_excluded(placement)]
+    return Verdict(reasons=reasons, fits=False, fits_without=holders)
+
+
+def _explain_shortage(placement: Placement) -> list[str]:
+    roomy = [one for one in placement.eligible if placement.has_gpus(one)]
+    others = {one.name: [name for name in placement.lacking(one) if "/" not in name] for one in roomy or placement.eligible}
+    named = shares.listed([f"{node}: {', '.join(names)}" for node, names in others.items() if names], "; ")
+    if roomy:
+        return [f"the nodes with free GPUs have too little of other resources ({named})"]
+    found = [*resources.explain_resources(placement), *shares.explain_placement(placement)]
+    found = found or [f"no single node has room for {', '.join(placement.resources)} and the pod's other requests"]
+    return [*found, f"some nodes also have too little of other resources ({named})"] if named else found
+
+
+def _explain_excluded(placement: Placement) -> Iterator[str]:
+    """Room on other nodes is of no use to a companion."""
+    with suppress(Undecided):
+        named = [f"{node.name}: {why}" for node, why in placement.excluded.items() if placement.fits(node)]
+        if named and not placement.is_companion:
+            yield f"other nodes have room, but it cannot be scheduled there ({shares.listed(named, '; ')})"

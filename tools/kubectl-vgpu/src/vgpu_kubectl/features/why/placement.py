@@ -1,0 +1,169 @@
+"""Whether a pod fits on a node, now or after other pods are deleted. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from decimal import Decimal
+
+from vgpu_kube.extension import target_of_claim
+from vgpu_kube.pods import short_form
+from vgpu_kube.requests.asked import Asked, Kind, common_kind
+from vgpu_kube.scheduling.allocator import allocate
+from vgpu_kube.scheduling.capacity import ZERO
+from vgpu_kube.scheduling.claims import Claim, DeviceUse, Request, allocation_of
+from vgpu_kube.scheduling.devices import PoolDevice
+from vgpu_kube.scheduling.nodes import obstacle, selects_node
+from vgpu_kubectl.features.why.snapshot import Node, Snapshot, holders_of, read_pod
+from vgpu_kubectl.model.cluster import Gpu, Object
+from vgpu_kubectl.model.pod_parts import allocation_results, claim_names
+from vgpu_kubectl.model.requests import extended_claim, parse_claim
+from vgpu_state import driver
+
+Names = frozenset[str]
+NOBODY: Names = frozenset()
+
+
+class Placement:
+    """An unscheduled pod in a cluster. `gone` are holders that count as deleted.
+
+    `nodes` are those that could serve it. `excluded` says why it cannot use some of them, and `eligible` are the others.
+    `needed` are the holders on which the pod depends: users of its own claims, and a companion's target.
+    """
+
+    def __init__(self, pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> None:
+        self.pod, self.snapshot = read_pod(pod), snapshot
+        classes = snapshot.classes
+        named = zip(claims, _short_form_owners(pod, claims), strict=True)
+        self.claims = [_named_after(owner, parse_claim(one, classes)) for one, owner in named if not allocation_of(one)]
+        self.resources = {name: int(count) for name, count in self.pod.requests.items() if "/" in name}
+        self.extended = {name: extended_claim(name, n, classes) for name, n in self.resources.items() if name in classes.extended}
+        self.requests = [one for claim in (*self.claims, *self.extended.values()) for request in claim for one in request]
+        self.is_companion = any(map(target_of_claim, claims))
+        self.needed = NOBODY.union(*(holders_of(one) for one in claims if allocation_of(one) or target_of_claim(one)))
+        has_devices = bool(claims or self.extended)
+        self.nodes = [
+            one
+            for one in snapshot.nodes
+            if one.name and ((has_devices and one.devices) or any(map(one.allocatable.get, self.resources)))
+        ]
+        reasons = {one: obstacle(pod, one.document) or next(self._claim_obstacles(claims, one), None) for one in self.nodes}
+        self.excluded = {one: reason for one, reason in reasons.items() if reason}
+        self.eligible = [one for one in self.nodes if one not in self.excluded]
+
+    def fits(self, node: Node, gone: Names = NOBODY) -> bool:
+        return not self.lacking(node, gone) and self.allocate(node, gone) is not None
+
+    def has_gpus(self, node: Node) -> bool:
+        """Whether the pod fits, apart from CPU, memory and the like."""
+        return self.resources.keys().isdisjoint(self.lacking(node)) and self.allocate(node) is not None
+
+    def allocate(self, node: Node, gone: Names = NOBODY) -> list[PoolDevice] | None:
+        return self._allocate(self.claims_on(node), node, gone)
+
+    def fits_alone(self, request: Request, node: Node) -> bool:
+        return self._allocate([[[request]]], node, NOBODY) is not None
+
+    def fits_when_idle(self, request: Request, node: Node) -> bool:
+        return self._allocate([[[request]]], node, NOBODY.union(*(one.holders for one in node.holdings))) is not None
+
+    def check_constraints(self) -> None:
+        """Raises Undecided if allocationMode All violates a constraint on any node: that error also blocks the other nodes."""
+        for request in (one for one in self.requests if one.constraints and not one.asked.count):
+            for node in self.eligible:
+                self.fits_alone(request, node)
+                self.allocate(node)
+
+    def claims_on(self, node: Node) -> list[Claim]:
+        """DRA serves an extended resource only on nodes where no device plugin advertises it."""
+        return [*self.claims, *(claim for name, claim in self.extended.items() if not node.allocatable.get(name))]
+
+    def lacking(self, node: Node, gone: Names = NOBODY) -> list[str]:
+        """The resources of which the node has too little. The CPU and memory of a hidden Node are not checked."""
+        return [
+            name
+            for name, amount in self.pod.requests.items()
+            if (node.allocatable.get(name) or name not in self.extended)
+            and (name in node.allocatable or name not in ("cpu", "memory", "ephemeral-storage", "pods"))
+            and amount > free_amount(node, name, gone)
+        ]
+
+    def holders_by_device(self, node: Node) -> list[list[Names]]:
+        """For each device that a request selects, the holders of each claim that competes for it, the smallest first."""
+        by_id = {one.id: one for one in node.devices}
+        held = [(one, holding.holders) for holding in node.holdings for one in holding.allocations if one.device in by_id]
+        held.sort(key=lambda pair: (pair[0].consumed.get("memory", ZERO), pair[0].consumed.get("cores", ZERO)))
+        requests = [one for claim in self.claims_on(node) for request in claim for one in request]
+        selected = dict.fromkeys(device for one in requests for device in one.select(node.devices))
+        limited = [one for one in selected if one.capacities or not one.is_shared]
+        return [[names for one, names in held if by_id[one.device].overlaps(device)] for device in limited]
+
+    def _allocate(self, claims: Sequence[Claim], node: Node, gone: Names) -> list[PoolDevice] | None:
+        return allocate(claims, node.devices, allocations_on(node, gone), repeats_devices=self.snapshot.repeats_devices)
+
+    def _claim_obstacles(self, claims: Sequence[Object], node: Node) -> Iterator[str]:
+        for claim in claims:
+            if others := {one["pool"] for one in allocation_results(claim)} - {node.name}:
+                yield f"its claims are on {', '.join(sorted(others))}"
+            elif not selects_node(allocation_of(claim).get("nodeSelector"), node.document):
+                yield f"its claim {claim['metadata']['name']} is allocated on another node"
+        kinds = (common_kind(one.asked for one in request) for claim in self.claims for request in claim)
+        if Kind.HOTPLUG in kinds and not any(one.id.device == driver.HOTPLUG_DEVICE for one in node.devices):
+            # The class comes with components/gpu-hotplug, so that is installed if the user can see the class.
+            enable = "add components/gpu-hotplug (Helm: components.gpu-hotplug=true)"
+            advice = f"run `kubectl vgpu doctor {node.name}`" if self.snapshot.classes.is_complete else enable
+            yield f"it does not publish the hotplug device; {advice}"
+
+
+def allocations_on(node: Node, gone: Names = NOBODY) -> list[DeviceUse]:
+    return [one for holding in node.holdings if not holding.holders <= gone for one in holding.allocations]
+
+
+def free_amount(node: Node, resource: str, gone: Names = NOBODY) -> Decimal:
+    used = sum(one.requests.get(resource, ZERO) for one in node.pods if one.name not in gone)
+    return max(node.allocatable.get(resource, ZERO) - used, ZERO)
+
+
+def by_node(gpus: Iterable[Gpu]) -> dict[str, list[Gpu]]:
+    """Deprecated: use `Snapshot.nodes`."""
+    from vgpu_kubectl.features.deprecated import placement
+
+    return placement.by_node(gpus)
+
+
+def fits(asked: Asked, gpu: Gpu) -> bool:
+    """Deprecated: use `Placement.fits_alone`."""
+    from vgpu_kubectl.features.deprecated import placement
+
+    return placement.fits(asked, gpu)
+
+
+def room(asked: Asked, gpus: Sequence[Gpu]) -> int:
+    """Deprecated: use `Placement.fits_alone`."""
+    from vgpu_kubectl.features.deprecated import placement
+
+    return placement.room(asked, gpus)
+
+
+def fit_together(requests: Sequence[Sequence[Asked]], gpus: Sequence[Gpu]) -> bool:
+    """Deprecated: use `Placement.allocate`."""
+    from vgpu_kubectl.features.deprecated import placement
+
+    return placement.fit_together(requests, gpus)
+
+
+def _short_form_owners(pod: Object, claims: Sequence[Object]) -> Iterator[str | None]:
+    """For each claim, the container whose short form it serves. The specs of templates have no name, only the pod's order."""
+    owners, made = short_form.claim_owners(pod), claim_names(pod)
+    entries = {name: entry for entry, name in made.items() if name}
+    names = [(one.get("metadata") or {}).get("name") or "" for one in claims]
+    unmade = [entry for entry, name in made.items() if not name]
+    in_order = iter(unmade if len(unmade) == names.count("") else ())
+    return (owners.get(entries.get(name, "") if name else next(in_order, "")) for name in names)
+
+
+def _named_after(container: str | None, claim: Claim) -> Claim:
+    """The author of the short form has never seen the names of its requests."""
+    if container is None:
+        return claim
+    return [[replace(one, asked=replace(one.asked, request=f"container {container}")) for one in request] for request in claim]

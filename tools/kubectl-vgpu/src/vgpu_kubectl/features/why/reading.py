@@ -1,0 +1,71 @@
+"""Reads what the scheduler knows from the API server, as far as the user is permitted to."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from vgpu_kube.scheduling.allocator import DISTINCT_DEVICES_SINCE
+from vgpu_kube.scheduling.defects import LEAKING_RELEASE, parse_release
+from vgpu_kube.scheduling.devices import read_devices
+from vgpu_kubectl.features.why.snapshot import Snapshot, read_nodes
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.requests import OURS, Classes, read_listed_classes
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import Forbidden, NotFound
+
+_MUTATOR = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/vgpu-manager"
+
+
+def find_snapshot(api: Api) -> Snapshot:
+    slices, pods = (api.in_full().list_everywhere(kind) for kind in ("resourceslices", "pods"))
+    claims, nodes = (api.list_everywhere(kind) for kind in ("resourceclaims", "nodes"))
+    classes, rules = find_classes(api), find_taint_rules(api)
+    found = read_nodes(read_devices(slices, rules or ()), claims, nodes, pods)
+    version = _find_version(api)
+    return Snapshot(
+        nodes=found,
+        classes=classes,
+        hidden=frozenset((*api.hidden, *(("devicetaintrules",) if rules is None else ()))),
+        repeats_devices=_minor_release(version) < DISTINCT_DEVICES_SINCE,
+        leaks_counters=parse_release(str(version.get("gitVersion"))) == LEAKING_RELEASE,
+        converts_legacy_names=_converts_legacy_names(api),
+    )
+
+
+def find_classes(api: Api) -> Classes:
+    """The cluster's classes, or those that we install if the user cannot list them."""
+    classes = read_listed_classes(api.list_everywhere("deviceclasses"))
+    return OURS if "deviceclasses" in api.hidden else classes
+
+
+def find_taint_rules(api: Api) -> list[Object] | None:
+    """None if the user cannot list them. Before Kubernetes 1.37, their API version is not that of claims."""
+    for version in ("v1", "v1beta2", "v1alpha3"):
+        try:
+            return list(api.get(f"/apis/resource.k8s.io/{version}/devicetaintrules").get("items") or ())
+        except NotFound:
+            continue
+        except Forbidden:
+            return None
+    return []
+
+
+def _find_version(api: Api) -> Object:
+    with suppress(Forbidden, NotFound):
+        return api.get("/version")
+    return {}
+
+
+def _minor_release(version: Object) -> tuple[int, int]:
+    with suppress(KeyError, ValueError):
+        return int(version["major"]), int(version["minor"].rstrip("+"))
+    return DISTINCT_DEVICES_SINCE
+
+
+def _converts_legacy_names(api: Api) -> bool | None:
+    try:
+        return any(one["name"].startswith("old-names.") for one in api.get(_MUTATOR).get("webhooks") or ())
+    except NotFound:
+        return False
+    except Forbidden:
+        return None

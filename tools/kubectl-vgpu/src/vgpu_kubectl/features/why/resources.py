@@ -1,0 +1,112 @@
+"""Explains requests for extended resources: those of device plugins, the short form, and legacy resource names. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vgpu_kube.pods import short_form
+from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
+from vgpu_kubectl.features.why.placement import Placement, free_amount
+from vgpu_kubectl.features.why.shares import listed
+from vgpu_kubectl.features.why.snapshot import Snapshot
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.documents import CLASSIC
+from vgpu_state import driver
+
+NVIDIA = "nvidia.com/"
+_HAMI_ANNOTATIONS = ("hami.io/", "nvidia.com/use-gpu", "nvidia.com/nouse-gpu", "nvidia.com/numa-bind", "nvidia.com/vgpu-mode")
+_NOT_CONVERTED = f"the pod is older than the component, or its namespace has the label {driver.NAME}/webhook=off"
+_CLAIM = "use a claim of the device class gpu-manager"
+_EXTENDED = "to serve it from the GPUs of dra-plugin, add components/extended-resource (Helm: components.extended-resource=true)"
+_LEGACY_ADVICE = {
+    False: "add components/old-names (Helm: components.old-names=true), and recreate the pod",
+    True: f"components/old-names is installed, so {_NOT_CONVERTED}; remove any such label, and recreate the pod",
+    None: "components/old-names converts them when a pod is created; have it enabled for this namespace, and recreate the pod",
+}
+
+
+def explain_legacy_names(placement: Placement, pod: Object) -> Iterator[str]:
+    """A message if the pod has names of HAMi or vgpu-manager that nothing serves. A converted pod has none."""
+    is_for_hami = any(key.startswith(_HAMI_ANNOTATIONS) for key in pod["metadata"].get("annotations") or ())
+    is_visible = placement.snapshot.hidden.isdisjoint(("nodes", "deviceclasses"))
+    names = [one for one in unserved(placement) if one in LEGACY_RESOURCES or (one == CLASSIC and is_for_hami and is_visible)]
+    if names:
+        advice = _LEGACY_ADVICE[placement.snapshot.converts_legacy_names]
+        yield f"it uses legacy resource names of HAMi or vgpu-manager ({', '.join(names)}) that were not converted; {advice}"
+
+
+def unserved(placement: Placement) -> list[str]:
+    """The pod's extended resources that neither a node nor a device class serves."""
+    names = sorted(placement.resources.keys() - placement.extended.keys())
+    return [name for name in names if not any(node.allocatable.get(name) for node in placement.nodes)]
+
+
+def explain_unserved(placement: Placement) -> Iterator[str]:
+    for name in unserved(placement):
+        yield f"it requests {placement.resources[name]} {name}, but no node has any{_hint(name, placement.snapshot)}"
+
+
+def explain_resources(placement: Placement) -> Iterator[str]:
+    """A message for each advertised resource of which no eligible node has enough."""
+    for name, count in placement.resources.items():
+        nodes = [one for one in placement.eligible if one.allocatable.get(name)]
+        if not nodes:
+            if name not in placement.extended:
+                yield f"it requests {count} {name}, but no node that it can use has any"
+            continue
+        best = max(nodes, key=lambda node: free_amount(node, name))
+        if (free := int(free_amount(best, name))) < count:
+            total = int(best.allocatable[name])
+            unhealthy = int(best.capacity.get(name, total)) - total
+            yield (
+                f"it requests {count} {name}, but the most that a node has free is {free} of {total}, on {best.name}"
+                + (f" (and {unhealthy} unhealthy)" if unhealthy > 0 else "")
+            )
+
+
+def explain_unconverted(placement: Placement) -> Iterator[str]:
+    """A message if the pod still has resources of the short form. The admission policy rejects such a pod, if it is installed."""
+    if names := [name for name in unserved(placement) if name in short_form.NAMES.all]:
+        yield (
+            f"its limits {', '.join(names)} were not converted to a claim: the pod is older than the webhook, or its namespace "
+            f"is kube-system, that of the webhook, or has the label {driver.NAME}/webhook=off; if the webhook is missing, add "
+            "components/webhook (Helm: components.webhook=true); then recreate the pod"
+        )
+
+
+def explain_short_form(pod: Object) -> Iterator[str]:
+    """Where the amounts of a converted pod come from, and where to change them."""
+    is_controlled = any(one.get("controller") for one in pod["metadata"].get("ownerReferences") or ())
+    change = "in the pod template of its workload" if is_controlled else "and recreate the pod"
+    for container, limits in short_form.written_limits(pod).items():
+        names = (short_form.MEMORY, short_form.CORES, short_form.COUNT)
+        amounts = ", ".join(f"{name}: {limits[name]}" for name in names if name in limits)
+        if short_form.CORES not in limits:
+            amounts += f" ({short_form.CORES} defaults to {short_form.DEFAULT_CORES_PERCENT})"
+        yield f"container {container} has {amounts}; to request less, change its limits {change}"
+
+
+def _hint(name: str, snapshot: Snapshot) -> str:
+    if unhealthy := [one.name for one in snapshot.nodes if one.capacity.get(name)]:
+        return f": those of {listed(unhealthy)} are unhealthy, or their device plugin is down; run `kubectl vgpu doctor`"
+    if name.startswith(f"{driver.NAME}/") or ("nvidia" in name and name.endswith(("/memory", "/cores", "/count"))):
+        return f"; the short form has {short_form.MEMORY}, {short_form.CORES} and {short_form.COUNT}"
+    if not name.startswith(NVIDIA):
+        return ""
+    others = sorted({key for node in snapshot.nodes for key, n in node.allocatable.items() if n and key.startswith(NVIDIA)})
+    types = {one.known.attribute(f"{driver.NAME}/type") for node in snapshot.nodes for one in node.devices}
+    hints = [f"nodes advertise {listed(others)}"] if others else []
+    if name == CLASSIC and "gpu" in types:
+        # The component needs Kubernetes 1.36, which is also the first release that does not repeat devices.
+        is_possible = not snapshot.repeats_devices
+        hints.append(f"{_CLAIM}, or {_EXTENDED}" if is_possible else _CLAIM)
+    elif name.startswith(f"{NVIDIA}mig-") and "mig" in types:
+        hints.append("dra-plugin's MIG devices need a claim of the device class mig-manager")
+    elif name != CLASSIC and not name.startswith((f"{CLASSIC}.", f"{NVIDIA}mig-")):
+        how = (
+            "the settings of components/old-names can name"
+            if snapshot.converts_legacy_names
+            else "components/old-names can convert"
+        )
+        hints.append(f"{how} a renamed resource of HAMi: docs/migrate/legacy-names.md")
+    return "".join(f"; {one}" for one in hints) or ": is device-plugin installed and configured for it, and the node labelled?"

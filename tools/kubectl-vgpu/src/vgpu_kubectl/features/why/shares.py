@@ -1,0 +1,276 @@
+"""Explains which request the GPUs cannot serve, with the number that does not fit. Pure.
+
+The scheduler says "cannot allocate all claims" for all of this.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from vgpu_kube.cel.matching import evaluate
+from vgpu_kube.quantity import shown_gib
+from vgpu_kube.requests.asked import CAPACITIES, Asked, Kind
+from vgpu_kube.requests.limits import WHOLE_PERCENT, Most, explain_capacities, explain_never
+from vgpu_kube.requests.other_kind import OTHER_KIND, explain_other_kind, with_type
+from vgpu_kube.requests.selectors import explain_selector, shown_value
+from vgpu_kube.scheduling.allocator import MAX_DEVICES, Usage
+from vgpu_kube.scheduling.capacity import consumption
+from vgpu_kube.scheduling.claims import Request
+from vgpu_kube.scheduling.devices import PoolDevice
+from vgpu_kube.scheduling.nodes import untolerated
+from vgpu_kubectl.features.why.devices import admin, dynamic_mig
+from vgpu_kubectl.features.why.devices.words import listed as listed
+from vgpu_kubectl.features.why.devices.words import shown_place as shown_place
+from vgpu_kubectl.features.why.placement import Placement, allocations_on
+from vgpu_kubectl.features.why.snapshot import Node
+from vgpu_kubectl.model.cluster import Cluster, Gpu, Object
+from vgpu_kubectl.model.documents import shown_taint
+from vgpu_kubectl.model.requests import OURS, Classes
+from vgpu_state import driver
+
+_ByNode = dict[Node, list[PoolDevice]]
+
+
+def explain_placement(placement: Placement) -> list[str]:
+    """A message for each request that fits on no eligible node, or one if the requests fit only separately."""
+    nodes = placement.eligible
+    by_dra = [
+        claim for name, claim in placement.extended.items() if not nodes or not all(node.allocatable.get(name) for node in nodes)
+    ]
+    requests = [request for claim in (*placement.claims, *by_dra) for request in claim]
+    unserved = [request for request in requests if not any(placement.fits_alone(one, node) for one in request for node in nodes)]
+    if unserved or len(requests) < 2 or any(placement.allocate(node) is not None for node in nodes):
+        found = [message for request in unserved for one in request for message in _explain(one, placement)]
+        return list(dict.fromkeys(found))
+    wishes = "; ".join(f"{request[0].asked.request}: {_wish(request[0].asked)}" for request in requests)
+    return [
+        f"each request fits alone, but no node has room for all of them at once{_under(placement.requests)} ({wishes}); "
+        "request less, or split them across pods"
+    ]
+
+
+def explain_unavailable(placement: Placement) -> Iterator[str]:
+    """The matching devices that the scheduler skips because of a taint or an incomplete pool."""
+    tainted, switching, incomplete = {}, set(), set()
+    pairs = ((request, node) for request in placement.requests for node in placement.eligible)
+    selected = ((request, one) for request, node in pairs for one in request.select(node.devices))
+    for request, device in selected:
+        taints = () if dynamic_mig.is_placement(device) else untolerated(device.taints, request.tolerations)
+        if any(one["key"] == driver.RETIRED_KIND_TAINT for one in taints):
+            switching.add(device.node)
+        elif taints:
+            tainted[shown_place(device)] = ", ".join(map(shown_taint, taints))
+        if device.pool.missing_slices:
+            incomplete.add(device.node)
+    if tainted:
+        yield f"these GPUs are unschedulable: {listed([f'{place} ({why})' for place, why in tainted.items()], '; ')}"
+    if switching:
+        yield (
+            "these nodes are switching their deviceKind, and accept no new claims of this kind: "
+            f"{listed(sorted(switching))}; see docs/operate/node-pools.md"
+        )
+    if incomplete:
+        yield f"the ResourceSlices of {listed(sorted(incomplete))} are incomplete; if that lasts, run `kubectl vgpu doctor`"
+
+
+def explain_disks(placement: Placement) -> Iterator[str]:
+    """The nodes whose matching devices are tainted because dra-plugin cannot write there."""
+    names = sorted(
+        {
+            device.node
+            for request in placement.requests
+            for node in placement.eligible
+            for device in request.select(node.devices)
+            if any(one["key"] == driver.DISK_TAINT for one in untolerated(device.taints, request.tolerations))
+        }
+    )
+    if names:
+        yield f"the disk is full or read-only on {listed(names)}; `kubectl vgpu doctor {names[0]}` names the directory"
+
+
+def explain_selectors(asked: Asked, devices: Sequence[PoolDevice]) -> list[str]:
+    """What the request's own selectors require, and none of our devices among these has."""
+    ours = [one for one in devices if one.id.driver == driver.NAME]
+    values: defaultdict[str, set[str]] = defaultdict(set)
+    for domain, attributes in (pair for one in ours for pair in one.known.fields["attributes"].items()):
+        for name, value in attributes.items():
+            values[name if domain == driver.NAME else f"{domain}/{name}"].add(shown_value(value))
+    return [
+        f"request {asked.request}: {message}"
+        for selector in (asked.selectors if ours else ())
+        for message in explain_selector(selector, values, largest_bytes=max(map(_memory_bytes, ours)))
+    ]
+
+
+def explain_requests(requests: Sequence[Sequence[Asked]], gpus: Sequence[Gpu], classes: Classes = OURS) -> list[str]:
+    """Deprecated: use `explain_placement`."""
+    from vgpu_kubectl.features.deprecated import shares
+
+    return shares.explain_requests(requests, gpus, classes)
+
+
+def explain_words(requests: Sequence[Sequence[Asked]], classes: Classes = OURS) -> list[str]:
+    """Deprecated: use `vgpu_kubectl.features.why.pending.judge_pending`."""
+    from vgpu_kubectl.features.deprecated import shares
+
+    return shares.explain_words(requests, classes)
+
+
+def explain_classic(pod: Object, cluster: Cluster) -> str | None:
+    """Deprecated: use `vgpu_kubectl.features.why.resources.explain_resources`."""
+    from vgpu_kubectl.features.deprecated import shares
+
+    return shares.explain_classic(pod, cluster)
+
+
+def _explain(request: Request, placement: Placement) -> list[str]:
+    asked = request.asked
+    everywhere = [one for node in placement.nodes for one in node.devices]
+    of_class = [
+        one for one in everywhere if evaluate(placement.snapshot.classes.selectors[asked.device_class], one.known) is True
+    ]
+    if misspelt := list(explain_capacities(asked)):
+        return misspelt
+    if found := admin.explain_unpublished(asked, placement) or _explain_dynamic_mig(request, of_class, placement):
+        return found
+    return _explain_devices(request, of_class, everywhere, placement)
+
+
+def _explain_dynamic_mig(request: Request, of_class: Sequence[PoolDevice], placement: Placement) -> list[str]:
+    """Nothing if the request matches no placement that the pod could use, for another reason than its profile."""
+    asked, nodes = request.asked, placement.eligible
+    if not any(map(dynamic_mig.is_placement, of_class)):
+        return []
+    if found := list(dynamic_mig.explain_profile(asked, of_class)):
+        return found
+    matching = {node: some for node in nodes if (some := request.select(node.devices))}
+    placements = [(node, one) for node, some in matching.items() for one in some if dynamic_mig.is_placement(one)]
+    if asked.kind is not Kind.MIG or not placements:
+        return []
+    devices = [one for some in matching.values() for one in some]
+    if impossible := dynamic_mig.explain_size(asked, devices) or dynamic_mig.explain_all(asked, devices):
+        return [impossible]
+    large = [(node, one) for node, one in placements if request.consumption(one) is not None and not one.pool.missing_slices]
+    usable = [(node, one) for node, one in large if not dynamic_mig.closing_taints(one, request)]
+    if usable and asked.count == 1 and not any(placement.fits_alone(replace(request, constraints=()), one) for one in matching):
+        return [dynamic_mig.explain_slices(asked, usable)]
+    never = _explain_never(asked, matching, placement, "")
+    return never or [f"request {asked.request} needs {_wish(asked)}{_shortage(request, matching, placement)}"]
+
+
+def _explain_devices(
+    request: Request, of_class: Sequence[PoolDevice], everywhere: Sequence[PoolDevice], placement: Placement
+) -> list[str]:
+    asked, who = request.asked, f"request {request.asked.request}"
+    anywhere = request.select(of_class)
+    if not anywhere and _matches_other_kind(asked, everywhere, placement.snapshot.classes):
+        # Without device taints, a node that cannot enforce limits also publishes only whole GPUs.
+        return [explain_other_kind(asked) + ("; if none is set, run `kubectl vgpu doctor`" if asked.kind is Kind.SHARE else "")]
+    if not of_class:
+        return [_explain_unpublished(asked, everywhere)]
+    if not anywhere:
+        return explain_selectors(asked, of_class) or [f"{who}: no device of class {asked.device_class} matches its selectors"]
+    matching = {node: some for node in placement.eligible if (some := request.select(node.devices))}
+    if not matching:
+        closed = [f"{node.name}: {why}" for node, why in placement.excluded.items() if request.select(node.devices)]
+        return [f"{who} matches devices only on nodes that the pod cannot use ({listed(closed, '; ')})"]
+    devices = [one for some in matching.values() for one in some]
+    alike = sum(one.id.driver == driver.NAME and one.known.attribute("type") == asked.kind for one in everywhere)
+    if len(anywhere) < alike:
+        models = sorted({str(one.known.attribute("profile") or one.known.attribute("productName")) for one in devices})
+        who += f", whose selectors match {len(devices)} of the GPUs ({listed(models)}),"
+    never = _explain_never(asked, matching, placement, ", of those that it can use" if len(devices) < alike else "")
+    return never or [f"{who} needs {_wish(asked)}{_shortage(request, matching, placement)}"]
+
+
+def _matches_other_kind(asked: Asked, devices: Sequence[PoolDevice], classes: Classes) -> bool:
+    """Whether a GPU would match if it were published in the requested kind. One without a memory size has no shares."""
+    if asked.kind not in OTHER_KIND:
+        return False
+    selectors = (*classes.selectors[asked.device_class], *asked.selectors)
+    others = (one for one in devices if one.id.driver == driver.NAME and one.known.attribute("type") == OTHER_KIND[asked.kind])
+    return any(_memory_bytes(one) and evaluate(selectors, with_type(one.known, asked.kind)) is True for one in others)
+
+
+def _explain_unpublished(asked: Asked, devices: Sequence[PoolDevice]) -> str:
+    who = f"request {asked.request}"
+    whole = [one for one in devices if one.id.driver == driver.NAME and one.known.attribute("type") == Kind.WHOLE]
+    if asked.kind is Kind.SHARE and whole and not any(map(_memory_bytes, whole)):
+        return (
+            f"{who} needs a share, and GPUs with unified memory ({whole[0].known.attribute('productName')}) have none; use the "
+            "device class gpu-manager, or time-slicing"
+        )
+    hints = {Kind.MIG: f"; enable dynamic MIG, or create instances in advance: {dynamic_mig.PAGE}", Kind.OTHER: ""}
+    return f"{who} needs {_wish(asked)}, but no node publishes any{hints.get(asked.kind, ': run `kubectl vgpu doctor`')}"
+
+
+def _explain_never(asked: Asked, matching: _ByNode, placement: Placement, scope: str) -> list[str]:
+    if asked.count > MAX_DEVICES:
+        return [f"request {asked.request} needs {asked.count} devices, but a claim can have at most {MAX_DEVICES}"]
+    if asked.kind not in (Kind.SHARE, Kind.WHOLE):
+        return []
+    devices = [one for some in matching.values() for one in some]
+    largest = max(devices, key=_memory_bytes)
+    cores = (int(one.capacities["cores"].maximum) for one in devices if "cores" in one.capacities)
+    most = Most(
+        memory_bytes=_memory_bytes(largest),
+        place=shown_place(largest) + scope,
+        cores_percent=max(cores, default=WHOLE_PERCENT),
+        gpus_of_a_node=max(map(len, matching.values())),
+        scope=scope,
+    )
+    return list(explain_never(replace(asked, is_distinct=asked.is_distinct or not placement.snapshot.repeats_devices), most))
+
+
+def _shortage(request: Request, matching: _ByNode, placement: Placement) -> str:
+    """The rest of a message that begins with what the request needs."""
+    asked = request.asked
+    large = [
+        (node, one)
+        for node, some in matching.items()
+        for one in some
+        if consumption(request.capacity, one.capacities) is not None
+    ]
+    usable = [
+        (node, one) for node, one in large if not one.pool.missing_slices and not untolerated(one.taints, request.tolerations)
+    ]
+    if not large:
+        return f", but no such device has the requested capacity ({', '.join(request.capacity)})"
+    if not usable:
+        return ", but no GPU that could serve it is schedulable"
+    if request.constraints and any(placement.fits_alone(replace(request, constraints=()), node) for node in matching):
+        return f", but no node has that free{_under([request])}"
+    if not asked.count:
+        return " on every matching device of a node (allocationMode: All), but each node has one that is unavailable"
+    if asked.count > 1:
+        fewer = (replace(request, asked=replace(asked, count=count)) for count in range(asked.count - 1, 0, -1))
+        most = next((one.asked.count for one in fewer if any(placement.fits_alone(one, node) for node in matching)), 0)
+        return f" on one node, but at most {most} are free there"
+    if not all(one.is_shared and one.capacities.keys() == set(CAPACITIES) for _, one in usable):
+        return (
+            f", but all {len(usable)} are in use" if usable[1:] else f", but the only one is in use ({shown_place(usable[0][1])})"
+        )
+    usages = {node: Usage(allocations_on(node)) for node in matching}
+    (memory, cores), device = max(((_free(one, usages[node]), one) for node, one in usable), key=lambda pair: pair[0])
+    return f"; the least allocated GPU has {shown_gib(memory)} and {cores} % left ({shown_place(device)})"
+
+
+def _free(device: PoolDevice, usage: Usage) -> tuple[int, int]:
+    return usage.available(device, "memory"), usage.available(device, "cores")
+
+
+def _memory_bytes(device: PoolDevice) -> int:
+    return int(device.capacities["memory"].maximum) if "memory" in device.capacities else 0
+
+
+def _wish(asked: Asked) -> str:
+    words = {Kind.SHARE: asked.words, Kind.WHOLE: asked.words, Kind.MIG: "a MIG device"}
+    return (f"{asked.count} times " if asked.count > 1 else "") + words.get(asked.kind, f"a device of class {asked.device_class}")
+
+
+def _under(requests: Sequence[Request]) -> str:
+    constraints = (one for request in requests for one in request.constraints)
+    names = sorted({f"{'distinct' if one.is_distinct else 'match'}Attribute {one.attribute}" for one in constraints})
+    return f" under the constraint {' and '.join(names)}" if names else ""

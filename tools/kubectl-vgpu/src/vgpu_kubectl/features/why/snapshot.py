@@ -1,0 +1,134 @@
+"""The cluster as the scheduler sees it: nodes with their devices, allocated claims and pods. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from vgpu_kube.extension import target_of_claim
+from vgpu_kube.scheduling.capacity import Amounts, read_amounts
+from vgpu_kube.scheduling.claims import DeviceUse, read_allocations
+from vgpu_kube.scheduling.devices import PoolDevice
+from vgpu_kube.scheduling.resources import pod_requests
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.requests import Classes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Holding:
+    """An allocated claim. It is released when all `holders` are deleted: its pods, an extension's target, or else the claim."""
+
+    claim: str
+    holders: frozenset[str]
+    allocations: tuple[DeviceUse, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Pod:
+    """`name` is "namespace/name". `workload` is the kind and name of its Deployment or DaemonSet, or empty."""
+
+    name: str
+    requests: Amounts
+    priority: int
+    created: str
+    is_terminating: bool
+    workload: str
+    revision: str
+    anti_affinity: Sequence[Object]
+
+
+@dataclass(eq=False, slots=True, kw_only=True)
+class Node:
+    """`document` has the name, labels and spec. The node with the empty name has the devices that belong to no single node."""
+
+    name: str
+    document: Object
+    allocatable: Amounts = field(default_factory=dict)
+    capacity: Amounts = field(default_factory=dict)
+    devices: Sequence[PoolDevice] = ()
+    holdings: list[Holding] = field(default_factory=list)
+    pods: list[Pod] = field(default_factory=list)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Snapshot:
+    """`hidden` has the resources that the user cannot list. `converts_legacy_names` is None if that is unknown."""
+
+    nodes: Sequence[Node]
+    classes: Classes
+    hidden: frozenset[str] = frozenset()
+    repeats_devices: bool = False
+    converts_legacy_names: bool | None = None
+    leaks_counters: bool = False
+
+
+def read_nodes(
+    devices: Mapping[str, Sequence[PoolDevice]], claims: Iterable[Object], nodes: Iterable[Object], pods: Iterable[Object]
+) -> list[Node]:
+    """The nodes, sorted by name. Each object is needed only until the next one comes."""
+    found = {one["metadata"]["name"]: _node(one) for one in nodes}
+    for name, some in devices.items():
+        found.setdefault(name, _node({"metadata": {"name": name}})).devices = some
+    node_of = {one.id: name for name, some in devices.items() for one in some}
+    for claim in claims:
+        allocations = tuple(read_allocations(claim))
+        for name in {node_of[one.device] for one in allocations if one.device in node_of}:
+            found[name].holdings.append(Holding(claim=full_name(claim), holders=holders_of(claim), allocations=allocations))
+    for pod in pods:
+        node = pod["spec"].get("nodeName")
+        if node and node in found and (pod.get("status") or {}).get("phase") not in ("Succeeded", "Failed"):
+            found[node].pods.append(read_pod(pod))
+    return [found[name] for name in sorted(found)]
+
+
+def full_name(document: Object) -> str:
+    metadata = document.get("metadata") or {}
+    return f"{metadata.get('namespace')}/{metadata.get('name')}"
+
+
+def holders_of(claim: Object) -> frozenset[str]:
+    if target := target_of_claim(claim):
+        return frozenset((f"{target.pod.namespace}/{target.pod.name}",))
+    users = (claim.get("status") or {}).get("reservedFor") or [{"name": claim["metadata"]["name"], "resource": "claim"}]
+    names = [one["name"] if one["resource"] == "pods" else f"{one['name']} ({one['resource']})" for one in users]
+    return frozenset(f"{claim['metadata']['namespace']}/{name}" for name in names)
+
+
+def read_pod(document: Object) -> Pod:
+    metadata, spec = document["metadata"], document["spec"]
+    labels = metadata.get("labels") or {}
+    revision = labels.get("pod-template-hash") or labels.get("controller-revision-hash", "")
+    return Pod(
+        name=full_name(document),
+        requests=pod_requests(document),
+        priority=spec.get("priority") or 0,
+        created=metadata.get("creationTimestamp") or "",
+        is_terminating="deletionTimestamp" in metadata,
+        workload=_workload(metadata, revision),
+        revision=revision,
+        anti_affinity=required_terms(spec, "podAntiAffinity"),
+    )
+
+
+def required_terms(spec: Object, affinity: str) -> Sequence[Object]:
+    return ((spec.get("affinity") or {}).get(affinity) or {}).get("requiredDuringSchedulingIgnoredDuringExecution") or ()
+
+
+def _node(document: Object) -> Node:
+    metadata, status = document["metadata"], document.get("status") or {}
+    return Node(
+        name=metadata["name"],
+        document={"metadata": {"name": metadata["name"], "labels": metadata.get("labels")}, "spec": document.get("spec")},
+        allocatable=read_amounts(status.get("allocatable")),
+        capacity=read_amounts(status.get("capacity")),
+    )
+
+
+def _workload(metadata: Object, revision: str) -> str:
+    """A Deployment names its ReplicaSets NAME-REVISION, so they need not be read."""
+    for owner in metadata.get("ownerReferences") or ():
+        if owner["kind"] == "ReplicaSet" and owner["name"].endswith(f"-{revision}"):
+            return f"Deployment {metadata['namespace']}/{owner['name'].removesuffix(f'-{revision}')}"
+        if owner["kind"] == "DaemonSet":
+            return f"DaemonSet {metadata['namespace']}/{owner['name']}"
+    return ""

@@ -1,0 +1,87 @@
+"""What keeps `why` from predicting the scheduler: permissions, selectors, and scheduling rules that it does not model. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vgpu_kube.cel.matching import MissingKey, Unknown
+from vgpu_kube.requests.limits import explain_capacities, explain_cores
+from vgpu_kube.scheduling.claims import Request
+from vgpu_kube.scheduling.nodes import selects_labels
+from vgpu_kubectl.features.why.placement import Placement
+from vgpu_kubectl.features.why.resources import unserved
+from vgpu_kubectl.features.why.shares import explain_selectors, shown_place
+from vgpu_kubectl.features.why.snapshot import required_terms
+from vgpu_kubectl.model.cluster import Object
+
+DEFAULT_SCHEDULER = "default-scheduler"
+
+
+def explain_hidden(placement: Placement) -> Iterator[str]:
+    """Messages if the user cannot see the GPUs or classes in question, with what is wrong on any cluster."""
+    snapshot = placement.snapshot
+    for asked in (one.asked for one in placement.requests if one.asked.device_class not in snapshot.classes.selectors):
+        yield (
+            f"request {asked.request} names the device class {asked.device_class}, which you lack permission to read; the usual "
+            f"ones are {', '.join(sorted(snapshot.classes.selectors))}"
+        )
+    needs = {
+        "ResourceSlices": placement.requests or not placement.resources,
+        "Nodes": placement.resources,
+        "DeviceClasses": unserved(placement),
+    }
+    if hidden := [kind for kind, is_needed in needs.items() if is_needed and kind.lower() in snapshot.hidden]:
+        for one in placement.requests:
+            yield from (*explain_capacities(one.asked), *explain_cores(one.asked))
+        yield f"free capacity is unknown, because you lack permission to list {', '.join(hidden)}"
+
+
+def explain_unevaluated(request: Request, placement: Placement) -> list[str]:
+    """Messages if it is not known which devices the request can get."""
+    who = f"request {request.asked.request}"
+    if request.unsupported:
+        return [f"cannot evaluate {who}: this version does not support {', '.join(request.unsupported)}"]
+    unbound = [node for node in placement.snapshot.nodes if not node.name]
+    for device in (one for node in (*placement.eligible, *unbound) for one in node.devices):
+        match request.evaluate(device):
+            case Unknown(reason):
+                return [f"cannot evaluate the selectors of {who}: {reason}"]
+            case MissingKey(key):
+                return explain_selectors(request.asked, [one for node in placement.nodes for one in node.devices]) or [
+                    f"a selector of {who} or of its class reads `{key}`, which a device lacks ({shown_place(device)}); the "
+                    "scheduler aborts when it reaches that device, so correct the name or guard it with has()"
+                ]
+            case True if not device.node:
+                return [f"cannot evaluate {who}: it matches devices of {device.id.driver} that are not local to a node"]
+    return []
+
+
+def unchecked_rules(placement: Placement, pod: Object) -> list[str]:
+    """What else may keep the pod off a node that has room."""
+    snapshot, labels = placement.snapshot, pod["metadata"].get("labels") or {}
+    found = unchecked_in_spec(pod)
+    repelling = (term.get("labelSelector") for node in snapshot.nodes for one in node.pods for term in one.anti_affinity)
+    if any(one is not None and selects_labels(one, labels) for one in repelling):
+        found.append("the anti-affinity of other pods")
+    if hidden := sorted(snapshot.hidden & {"nodes", "pods", *(("resourceclaims",) if placement.requests else ())}):
+        found.append(f"the {', '.join(hidden)} that you lack permission to list")
+    return found
+
+
+def unchecked_in_spec(pod: Object) -> list[str]:
+    spec = pod["spec"]
+    containers = (*(spec.get("initContainers") or ()), *(spec.get("containers") or ()))
+    spread = (one.get("whenUnsatisfiable") for one in spec.get("topologySpreadConstraints") or ())
+    rules = {
+        "its pod affinity or anti-affinity": required_terms(spec, "podAffinity") or required_terms(spec, "podAntiAffinity"),
+        "its topology spread constraints": "DoNotSchedule" in spread,
+        "its host ports": any(port.get("hostPort") for one in containers for port in one.get("ports") or ()),
+        "its persistent volumes": any("persistentVolumeClaim" in one or "ephemeral" in one for one in spec.get("volumes") or ()),
+        "its pod group": spec.get("schedulingGroup") or spec.get("workloadRef"),
+        f"the rules of the scheduler {scheduler_of(pod)}": scheduler_of(pod) != DEFAULT_SCHEDULER,
+    }
+    return [name for name, applies in rules.items() if applies]
+
+
+def scheduler_of(pod: Object) -> str:
+    return pod["spec"].get("schedulerName") or DEFAULT_SCHEDULER

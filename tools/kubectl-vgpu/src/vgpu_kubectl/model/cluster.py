@@ -1,0 +1,270 @@
+"""Kubernetes' documents → the GPUs of the cluster, with the pods that have a part of them. Pure.
+
+Only GPUs that dra-plugin offers are told one by one. Of the devices of a device plugin the API server knows only how many
+a node has; `use` has the others.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from vgpu_kube.share_size import LEAST_MEMORY_BYTES
+from vgpu_kubectl.model.documents import (
+    ALL_GPUS,
+    CLASSIC,
+    Given,
+    NodeResources,
+    Offered,
+    Place,
+    is_whole_gpu,
+    read_claims,
+    read_nodes,
+    read_slices,
+)
+from vgpu_kubectl.model.objects import dynamic_mig, plugin_resources
+from vgpu_kubectl.model.objects.dynamic_mig import DynamicMig
+from vgpu_kubectl.model.objects.holder import Holder as Holder
+from vgpu_kubectl.transport.text import Object as Object
+
+WHOLE_PERCENT = 100
+_HIDDEN = Offered(uuid="", model="", memory_bytes=0, cores_percent=0)
+
+
+# Not frozen, like Holder: a large cluster has 40 000.
+@dataclass(slots=True, kw_only=True)
+class Gpu:
+    """One GPU. `number` is the N of /dev/nvidiaN. `taints` are the reasons why it gets no new pods.
+
+    `mig_devices` is how many it is divided into, or 0. `memory_bytes` is 0 if the user may not see the GPU, but has a claim on
+    it. What is used is None if it is not known. `is_whole_only` means that its node accepts no new shares of it.
+    `memory_bytes` is allocatable, so with oversubscription it exceeds `physical_memory_bytes`, which is 0 if unknown.
+
+    A GPU with `dynamic_mig` creates instances on demand. Its `mig_devices` are those that exist, and its `memory_bytes` is the
+    most that its instances can have together.
+    """
+
+    node: str
+    number: int
+    uuid: str
+    model: str
+    memory_bytes: int
+    cores_percent: int = WHOLE_PERCENT
+    mig_devices: int = 0
+    holders: tuple[Holder, ...] = ()
+    taints: tuple[str, ...] = ()
+    memory_used_bytes: int | None = None
+    compute_used_percent: int | None = None
+    is_whole_only: bool = False
+    physical_memory_bytes: int = 0
+    dynamic_mig: DynamicMig | None = None
+
+    @property
+    def is_mig(self) -> bool:
+        return bool(self.mig_devices or self.dynamic_mig)
+
+    @property
+    def given_bytes(self) -> int:
+        return sum(one.memory_bytes for one in self._occupants())
+
+    @property
+    def given_percent(self) -> int:
+        return sum(one.cores_percent for one in self._occupants())
+
+    @property
+    def free_bytes(self) -> int:
+        return max(self.memory_bytes - self.given_bytes, 0)
+
+    @property
+    def free_percent(self) -> int:
+        return max(self.cores_percent - self.given_percent, 0)
+
+    @property
+    def is_hidden(self) -> bool:
+        """Whether only a claim shows that it exists."""
+        return not (self.uuid or self.memory_bytes)
+
+    @property
+    def has_room(self) -> bool:
+        """Whether a new pod can get a part of it that no other pod has. `ClassicNode` counts free replicas."""
+        if self.taints or self.is_hidden:
+            return False
+        if self.dynamic_mig:
+            return bool(self.dynamic_mig.available_bytes)
+        if self.mig_devices:
+            return len(self._occupants()) < self.mig_devices
+        if self.is_whole_only:
+            return not self._occupants()
+        return self.free_percent > 0 and self.free_bytes >= min(LEAST_MEMORY_BYTES, self.memory_bytes)
+
+    @property
+    def available_bytes(self) -> int:
+        """The unallocated memory, if a pod can get it."""
+        if not self.has_room:
+            return 0
+        return min(self.free_bytes, self.dynamic_mig.available_bytes) if self.dynamic_mig else self.free_bytes
+
+    @property
+    def available_percent(self) -> int:
+        return self.free_percent if self.has_room else 0
+
+    def _occupants(self) -> list[Holder]:
+        """The holders whose amounts add up. Of those with replicas of the same device, one stands for all."""
+        by_device = {one.device: one for one in self.holders if not one.claim}
+        return [one for one in self.holders if one.claim and not one.has_admin_access] + list(by_device.values())
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClassicNode:
+    """One device plugin resource of a node. `pods` has how many devices each pod has.
+
+    `count` excludes the `unhealthy` devices. Both are 0 if the user may not see the Node, or if it no longer has the resource.
+    """
+
+    node: str
+    count: int
+    pods: Mapping[str, int] = field(default_factory=dict)
+    resource: str = CLASSIC
+    unhealthy: int = 0
+
+    @property
+    def free(self) -> int:
+        return max(self.count - sum(self.pods.values()), 0)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Cluster:
+    """All GPUs that the user can see, by node and number."""
+
+    gpus: tuple[Gpu, ...]
+    classic: tuple[ClassicNode, ...] = ()
+
+
+def read_cluster(
+    slices: Iterable[Object], claims: Iterable[Object], nodes: Iterable[Object] = (), pods: Iterable[Object] = ()
+) -> Cluster:
+    """The cluster by its ResourceSlices, ResourceClaims, Nodes and Pods. What is malformed or another driver's is left out.
+
+    `pods` are looked at only if a node has a device plugin resource, or if there are no nodes. Each object is needed only until
+    the next one comes.
+    """
+    return join_parts([read_slices(slices)], [read_claims(claims)], [read_nodes(nodes)], pods)
+
+
+def join_parts(
+    slices: Iterable[dict[Place, Offered]],
+    claims: Iterable[dict[Place, list[Given]]],
+    nodes: Iterable[NodeResources],
+    pods: Iterable[Object],
+) -> Cluster:
+    """The cluster by what was read of its ResourceSlices, ResourceClaims and Nodes, part by part."""
+    offered: dict[Place, Offered] = {}
+    for some in slices:
+        for place, gpu in some.items():
+            offered[place] = offered[place].joined(gpu) if place in offered else gpu
+    given: defaultdict[Place, list[Given]] = defaultdict(list)
+    for held in claims:
+        for place, found in held.items():
+            given[place] += found
+    _detach_stale_extensions(list(given.values()))
+    admins = {node: given.pop((node, number)) for node, number in list(given) if number == ALL_GPUS}
+    places = sorted(offered.keys() | given.keys())
+    gpus = [_gpu(one, offered.get(one, _HIDDEN), [*given.get(one, ()), *admins.get(one[0], ())]) for one in places]
+    return Cluster(gpus=tuple(gpus), classic=_classic({name: one for some in nodes for name, one in some.items()}, pods))
+
+
+def merge_extensions(holders: Sequence[Holder]) -> tuple[Holder, ...]:
+    """The holders of one GPU, with each extension added to its target.
+
+    A pod's claims on the GPU become one holder, because only the pod's spec says which of them the target container uses.
+    """
+    for added in [one for one in holders if one.extensions]:
+        near = [one for one in holders if (one.namespace, one.device) == (added.namespace, added.device)]
+        claims = {one.claim for one in near if added.pods[0] in one.pods and not one.has_admin_access}
+        if group := [one for one in near if one.claim in claims]:
+            holders = [_merged(group) if one is group[0] else one for one in holders if one is group[0] or one not in group]
+    return tuple(holders)
+
+
+def unsized_percent(device: str) -> int:
+    """The compute of a device of which only the name is known. 0 stands for unknown."""
+    return 0 if "-mig-" in device else WHOLE_PERCENT
+
+
+def _detach_stale_extensions(gpus: Sequence[list[Given]]) -> None:
+    """Counts an extension for its companion if another pod has taken its target's name."""
+    if not any(one.is_extension for given in gpus for one in given):
+        return
+    own = (one for given in gpus for one in given if not one.is_extension)
+    uids = {(one.namespace, name): uid for one in own for name, uid in zip(one.pods, one.uids, strict=False)}
+    for given in gpus:
+        for position, one in enumerate(given):
+            if one.is_extension and (uid := uids.get((one.namespace, one.pods[0]))) and uid not in one.uids:
+                given[position] = one._replace(pods=one.companions, is_extension=False)
+
+
+def _merged(group: Sequence[Holder]) -> Holder:
+    extensions = sorted({name for one in group for name in one.extensions})
+    return replace(
+        group[0],
+        claim=",".join(sorted({one.claim for one in group}.difference(extensions))) or extensions[0],
+        pods=tuple(dict.fromkeys(pod for one in group for pod in one.pods)),
+        memory_bytes=sum(one.memory_bytes for one in group),
+        cores_percent=sum(one.cores_percent for one in group),
+        extensions=tuple(extensions),
+    )
+
+
+def _gpu(place: Place, offered: Offered, given: Sequence[Given]) -> Gpu:
+    """The GPU with its holders. Without a slice, the user sees only that somebody holds it."""
+    node, number = place
+    physical = offered.whole_bytes or offered.memory_bytes * WHOLE_PERCENT // offered.memory_ratio
+    if any(is_whole_gpu(one.device) and not one.has_admin_access for one in given):  # only shares are oversubscribed
+        offered = offered._replace(memory_bytes=offered.whole_bytes or offered.memory_bytes, cores_percent=WHOLE_PERCENT)
+    migs = dict(offered.mig_bytes)
+    memory = sum(migs.values()) if migs else offered.memory_bytes
+    percent = {device: WHOLE_PERCENT // len(migs) for device in migs} | dict(offered.mig_percent)
+    dynamic = dynamic_mig.lay_out(offered.migs, {one.device for one in given if not one.has_admin_access})
+    if dynamic:
+        memory = dynamic_mig.most_bytes(offered.mig_bytes)
+    holders = [_holder(one, migs.get(one.device, memory), percent.get(one.device, unsized_percent(one.device))) for one in given]
+    return Gpu(
+        node=node,
+        number=number,
+        uuid=offered.uuid,
+        model=offered.model,
+        memory_bytes=memory,
+        cores_percent=offered.cores_percent or WHOLE_PERCENT,
+        mig_devices=len(dynamic.instances if dynamic else migs),
+        holders=merge_extensions(holders),
+        taints=dynamic_mig.common_taints(offered.migs) if dynamic else offered.taints,
+        is_whole_only=offered.is_whole_only,
+        physical_memory_bytes=memory if migs else physical,
+        dynamic_mig=dynamic,
+    )
+
+
+def _holder(given: Given, device_bytes: int, device_percent: int) -> Holder:
+    return Holder(
+        namespace=given.namespace,
+        claim=given.claim,
+        pods=given.pods,
+        device=given.device,
+        memory_bytes=given.memory_bytes or device_bytes,
+        cores_percent=given.cores_percent or device_percent,
+        has_admin_access=given.has_admin_access,
+        extensions=(given.claim,) if given.is_extension else (),
+    )
+
+
+def _classic(nodes: NodeResources, pods: Iterable[Object]) -> tuple[ClassicNode, ...]:
+    counts = {(node, name): one for node, resources in nodes.items() for name, one in resources.items()}
+    users: defaultdict[tuple[str, str], dict[str, int]] = defaultdict(dict)
+    for pod in pods if counts or not nodes else ():
+        for name, count in plugin_resources.held(pod).items():
+            users[pod["spec"]["nodeName"], name][f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"] = count
+    return tuple(
+        ClassicNode(node=node, resource=name, count=healthy, unhealthy=unhealthy, pods=users.get((node, name), {}))
+        for (node, name), (healthy, unhealthy) in sorted({**dict.fromkeys(users, (0, 0)), **counts}.items())
+    )

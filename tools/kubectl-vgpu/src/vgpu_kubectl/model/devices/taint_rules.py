@@ -1,0 +1,50 @@
+"""Applies DeviceTaintRules to the GPUs of the views. Their taints are not in the ResourceSlices. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+
+from vgpu_kube.scheduling.devices import DeviceId, selects_device
+from vgpu_kube.scheduling.nodes import untolerated
+from vgpu_kubectl.model.cluster import Cluster, Gpu, Object
+from vgpu_kubectl.model.objects import dynamic_mig
+from vgpu_state import driver
+
+KIND = "DeviceTaintRule"
+
+
+def with_taint_rules(cluster: Cluster, rules: Iterable[Object] | None) -> Cluster:
+    """Taints each GPU whose shares or all of whose MIG devices the rules exclude, or the whole GPU if it has neither.
+
+    `rules` is None if they are unknown.
+    """
+    by_pool: defaultdict[str | None, list[Object]] = defaultdict(list)
+    for rule in rules or ():
+        if untolerated([rule["spec"]["taint"]], ()):
+            by_pool[_selector(rule).get("pool")].append(rule)
+    if not by_pool:
+        return cluster
+    return replace(cluster, gpus=tuple(_tainted(gpu, by_pool[None] + by_pool[gpu.node]) for gpu in cluster.gpus))
+
+
+def _tainted(gpu: Gpu, rules: Sequence[Object]) -> Gpu:
+    def names(device: str) -> set[str]:
+        device_id = DeviceId(driver.NAME, gpu.node, device)
+        return {rule["metadata"]["name"] for rule in rules if selects_device(rule["spec"].get("deviceSelector"), device_id)}
+
+    kind = "gpu" if gpu.is_whole_only else "vgpu"
+    found = names("" if gpu.is_mig else f"{kind}-{gpu.number}")  # only a rule without a device selects ""
+    devices = {_selector(rule).get("device", "") for rule in rules}
+    of_migs = [some for one in devices if one.startswith(f"gpu-{gpu.number}-mig-") and (some := names(one))]
+    if gpu.dynamic_mig and not found:
+        tainted = {one: [f"{KIND} {name}" for name in names(one)] for one in devices if one.startswith(f"gpu-{gpu.number}-mig-")}
+        return replace(gpu, dynamic_mig=dynamic_mig.with_taints(gpu.dynamic_mig, tainted))
+    if 0 < gpu.mig_devices <= len(of_migs):
+        found.update(*of_migs)
+    return replace(gpu, taints=(*gpu.taints, *(f"{KIND} {name}" for name in sorted(found)))) if found else gpu
+
+
+def _selector(rule: Object) -> Object:
+    return rule["spec"].get("deviceSelector") or {}

@@ -1,0 +1,143 @@
+"""What Kubernetes itself says of a pod: its containers' states, its Events, and what these words mean on our nodes. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from datetime import datetime, timedelta
+
+from vgpu_kube.extension import REASON_SHRINK_PENDING
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.objects.conditions import changed_at, find_condition, is_true
+from vgpu_kubectl.model.pod_parts import claim_names
+
+_MOST = 3
+_TO_SECONDS = len("2026-01-01T00:00:00")
+_UNREGISTERED = "dra-plugin is not registered with kubelet on this node"
+_STEPS = ("PodScheduled", "PodReadyToStartContainers")
+_BEFORE_SANDBOX = ("FailedMount", "FailedPrepareDynamicResources", "VgpuPrepareRefused", "FailedCreatePodSandBox")
+# What does not say by itself what to do. docs/operate/troubleshooting.md has more about each.
+_MEANINGS = {
+    "created-without-nri": "nri-plugin was unavailable when the container was created; kubelet will retry",
+    "unresolvable CDI devices": "the container runtime does not read CDI files; enable CDI in its configuration",
+    "failed to find plugin manager.nvidia.com": _UNREGISTERED,
+    "DRA driver manager.nvidia.com is not registered": _UNREGISTERED,
+    "timed out trying to allocate devices": (
+        "the scheduler's search has too many combinations, which also delays other pods; put the request for the largest MIG "
+        "profile first, request fewer devices, or add a constraint with matchAttribute manager.nvidia.com/parentUUID"
+    ),
+    'allocations.manager.nvidia.com" denied': (
+        "it waits for the GPU budget of its namespace, and the scheduler retries by itself; `kubectl vgpu top` shows the budget"
+    ),
+}
+_AT_ONCE = timedelta(seconds=1)  # the resolution of a container's timestamps
+_NORMAL = ("ContainerCreating", "PodInitializing")
+
+
+def container_troubles(pod: Object) -> Iterator[str]:
+    """A sentence for each container that waits for a reason, or has exited with an error and not recovered."""
+    status = pod.get("status") or {}
+    for one in [*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())]:
+        waiting = (one.get("state") or {}).get("waiting") or {}
+        earlier = None if one.get("ready") else (one.get("lastState") or {}).get("terminated")
+        ended = (one.get("state") or {}).get("terminated") or earlier or {}
+        if waiting.get("reason") and waiting["reason"] not in _NORMAL:
+            yield f"container {one['name']} is waiting: {waiting['reason']}: {waiting.get('message', '')}".removesuffix(": ")
+        if ended.get("exitCode"):
+            hint = "; if that was at its first CUDA call, see its log or registry's log" if ended["exitCode"] == 1 else ""
+            yield f"container {one['name']} exited with code {ended['exitCode']}{hint}"
+
+
+def current_events(pod: Object, events: Iterable[Object]) -> Iterator[Object]:
+    """Omits the Events of an earlier pod with the same name, and those of steps that the pod has passed."""
+    uid, passed, since = pod["metadata"].get("uid"), _passed_reasons(pod), _last_progress(pod)
+    latest = (scheduling_condition(pod) or {}).get("message")
+    for event in events:
+        about = event["involvedObject"]
+        is_of_another = about.get("kind") == "Pod" and about.get("uid", uid) != uid
+        if not is_of_another and event.get("reason") not in passed and not is_before(event, since):
+            # The scheduler counts a later failure in the first one's Event, whatever its message.
+            yield {**event, "message": latest} if latest and event.get("reason") == "FailedScheduling" else event
+
+
+def start_refusals(pod: Object, events: Iterable[Object]) -> list[str]:
+    """Why dra-plugin rejected a container's start. On CRI-O nothing else tells: the container only exits with 1."""
+    return latest_warnings(one for one in current_events(pod, events) if one.get("reason") == "VgpuStartRefused")
+
+
+def latest_warnings(events: Iterable[Object]) -> list[str]:
+    """The newest warnings of each reason, the newest first."""
+    newest: dict[str, Object] = {}
+    for event in sorted((one for one in events if one.get("type") == "Warning"), key=last_seen):
+        newest[str(event.get("reason"))] = event
+    last = sorted(newest.values(), key=last_seen, reverse=True)[:_MOST]
+    return [f"{event.get('reason')}: {(event.get('message') or '').strip()}" for event in last]
+
+
+def explain_release(claim: str, events: Iterable[Object]) -> list[str]:
+    """Why a deleted companion still holds its claim ("namespace/name"), if the target pod's `events` show a pending shrink."""
+    shrinks = (one for one in events if one.get("reason") == REASON_SHRINK_PENDING)
+    pending = [one for one in shrinks if one.get("message", "").startswith(f"claim {claim} ")]
+    if not pending:
+        return []
+    return [
+        "it stays Terminating until that container's usage fits without this share; free GPU memory there",
+        *(f"Kubernetes reports: {warning}" for warning in latest_warnings(pending)),
+    ]
+
+
+def scheduling_condition(pod: Object) -> Object | None:
+    """The condition PodScheduled, if a scheduler has set it. SchedulingGated comes from the API server, and outlasts the gate."""
+    found = find_condition(pod, "PodScheduled")
+    return found if found and found.get("reason") != "SchedulingGated" else None
+
+
+def meanings(sentences: Iterable[str]) -> list[str]:
+    """What known words in these sentences mean, each once."""
+    said = "\n".join(sentences)
+    return list(dict.fromkeys(meaning for words, meaning in _MEANINGS.items() if words in said))
+
+
+def since_registration(events: Iterable[Object], ready_since: str) -> Iterator[Object]:
+    """Omits kubelet's complaints about an unregistered driver from before dra-plugin became ready."""
+    return (one for one in events if not (_UNREGISTERED in meanings([one.get("message", "")]) and is_before(one, ready_since)))
+
+
+def is_before(event: Object, moment: str) -> bool:
+    """Whether the Event was last seen in an earlier second. Some timestamps have a fraction, and others have none."""
+    return bool(last_seen(event)) and last_seen(event)[:_TO_SECONDS] < moment[:_TO_SECONDS]
+
+
+def last_seen(event: Mapping[str, object]) -> str:
+    series = event.get("series") or {}
+    seen = series.get("lastObservedTime") if isinstance(series, dict) else None
+    return str(seen or event.get("lastTimestamp") or event.get("eventTime") or "")
+
+
+def _passed_reasons(pod: Object) -> set[str]:
+    """The reasons of Events that cannot be what holds the pod back."""
+    found = {REASON_SHRINK_PENDING}
+    if all(claim_names(pod).values()):
+        found.add("FailedResourceClaimCreation")
+    if pod["spec"].get("nodeName"):
+        found.add("FailedScheduling")
+    return found | set(_BEFORE_SANDBOX if is_true(pod, "PodReadyToStartContainers") else ())
+
+
+def _last_progress(pod: Object) -> str:
+    """What holds the pod back has happened since then. Of the containers that are not ready, the earliest start counts."""
+    reached = [changed_at(pod, step) for step in _STEPS if is_true(pod, step)]
+    statuses = (pod.get("status") or {}).get("containerStatuses") or ()
+    started = min((_last_start(one) for one in statuses if not one.get("ready")), default="")
+    return max(pod["metadata"].get("creationTimestamp") or "", started, *reached)
+
+
+def _last_start(container: Object) -> str:
+    states = (*(container.get("state") or {}).values(), *(container.get("lastState") or {}).values())
+    return max((one.get("startedAt") or "" for one in states if not _failed_at_once(one)), default="")
+
+
+def _failed_at_once(state: Object) -> bool:
+    """Whether the state may be that of a container which its start hook has stopped. Such a start is no progress."""
+    if state.get("exitCode") != 1 or not (state.get("startedAt") and state.get("finishedAt")):
+        return False
+    return datetime.fromisoformat(state["finishedAt"]) - datetime.fromisoformat(state["startedAt"]) <= _AT_ONCE

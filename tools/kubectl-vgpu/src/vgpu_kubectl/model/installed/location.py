@@ -1,0 +1,85 @@
+"""Finds the namespace in which the driver is installed, with whatever permissions the user has."""
+
+from __future__ import annotations
+
+import os
+from argparse import ArgumentTypeError
+from contextlib import suppress
+from urllib.parse import urlencode
+
+from vgpu_kubectl.model.installed.workloads import SELECTOR, is_ours
+from vgpu_kubectl.model.objects.names import parse_namespace
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import ApiFailed, Forbidden, NotFound
+from vgpu_kubectl.transport.text import Object
+
+DEFAULT_NAMESPACE = "vgpu-manager"
+VARIABLE = "KUBECTL_VGPU_NAMESPACE"
+_BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
+
+
+def find_installation(api: Api) -> str:
+    """The driver's namespace. If the driver runs nowhere, the namespace in which it is expected.
+
+    Any tenant can copy our labels. So namespaces that only an administrator can choose take precedence over a search.
+
+    Raises:
+        Forbidden: the driver is in no namespace that the user can see, but may be in another.
+        ApiFailed: several namespaces match, or the variable is invalid.
+    """
+    if named := os.environ.get(VARIABLE):
+        return _validated(named)
+    expected = list(dict.fromkeys([*_bound_namespaces(api), DEFAULT_NAMESPACE]))
+    if confirmed := next((namespace for namespace in expected if _is_seen_in(api, namespace)), None):
+        return confirmed
+    try:
+        found = _search(api)
+    except Forbidden as denial:
+        if _is_seen_in(api, api.namespace):
+            return api.namespace
+        raise Forbidden(f"cannot find the namespace of vgpu-manager ({denial}); if you know it, set {VARIABLE}") from denial
+    if len(found) > 1:
+        raise ApiFailed(f"several namespaces have vgpu-manager workloads ({', '.join(found)}); set {VARIABLE} to one of them")
+    return (found or expected)[0]
+
+
+def _validated(namespace: str) -> str:
+    try:
+        return parse_namespace(namespace)
+    except ArgumentTypeError as error:
+        raise ApiFailed(f"{VARIABLE}: {error}") from error
+
+
+def _bound_namespaces(api: Api) -> list[str]:
+    """The namespace of dra-plugin's service account, or else of device-plugin's."""
+    for name in ("vgpu-manager", "vgpu-device-plugin-pools"):
+        with suppress(Forbidden, NotFound):
+            return [one["namespace"] for one in api.get(f"{_BINDINGS}/{name}").get("subjects") or () if one.get("namespace")]
+    return []
+
+
+def _is_seen_in(api: Api, namespace: str) -> bool:
+    with suppress(Forbidden):
+        return any(map(is_ours, _read_workloads(api, f"/namespaces/{namespace}").get("items") or ()))
+    return False
+
+
+def _search(api: Api) -> list[str]:
+    """The namespaces with our workloads. One that fills a page is left out of the next request, so that it hides no other."""
+    found, seen = set[str](), set[str]()
+    while True:
+        page = _read_workloads(api, "", fieldSelector=",".join(f"metadata.namespace!={one}" for one in sorted(seen)))
+        workloads = page.get("items") or ()
+        found |= {one["metadata"]["namespace"] for one in workloads if is_ours(one)}
+        seen |= {one["metadata"]["namespace"] for one in workloads}
+        if not workloads or not page.get("metadata", {}).get("continue"):
+            return sorted(found)
+
+
+def _read_workloads(api: Api, scope: str, **selectors: str) -> Object:
+    """The first page of those with our label. DaemonSets are preferred: they are few, and exist even without pods."""
+    query = urlencode({"labelSelector": SELECTOR, "limit": 500, **selectors})
+    try:
+        return api.get(f"/apis/apps/v1{scope}/daemonsets?{query}")
+    except (Forbidden, NotFound):
+        return api.get(f"/api/v1{scope}/pods?{query}")

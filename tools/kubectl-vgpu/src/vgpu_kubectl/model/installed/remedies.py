@@ -1,0 +1,77 @@
+"""Adapts advice to the way in which this cluster was installed.
+
+Messages give both forms of a remedy, because a service cannot know which one applies. A Helm release gets a `helm upgrade`
+command. The output of `helm template`, as Argo CD applies it, has the chart's label but no release, and gets only the value.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from urllib.parse import urlencode
+
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.installed.location import find_installation
+from vgpu_kubectl.model.installed.workloads import REINSTALL, SELECTOR, is_ours, services_of
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import ApiFailed
+
+_CHANGE = re.compile(r"\b(add|remove) components/([\w-]+) \(Helm: ([\w.-]+=\w+)\)")
+_RELEASE = "meta.helm.sh/release-name"
+_DAEMON_SETS = {"monitor": "vgpu-monitor", "library-set": "vgpu-library", "gpu-setup": "vgpu-gpu-setup", "mps": "vgpu-mps"}
+# The Helm chart has these rules in terms of components.
+_REQUIRED_SERVICE = {"gpu-hotplug": "nri-plugin", "old-names": "webhook"}
+_CONFLICTING_SERVICE = {"extended-resource": "device-plugin"}
+
+
+def tailor(api: Api, texts: Sequence[str]) -> list[str]:
+    """The texts with this cluster's remedies. They are unchanged if the user cannot see the installation."""
+    if any(REINSTALL in one or _CHANGE.search(one) for one in texts):
+        with suppress(ApiFailed):
+            root, query = f"/apis/apps/v1/namespaces/{find_installation(api)}", urlencode({"labelSelector": SELECTOR})
+            listed = (one for kind in ("daemonsets", "deployments") for one in api.get(f"{root}/{kind}?{query}")["items"] or ())
+            if workloads := list(filter(is_ours, listed)):
+                return [_tailored(one, workloads) for one in texts]
+    return list(texts)
+
+
+def _tailored(text: str, workloads: Sequence[Object]) -> str:
+    if release := _helm_release(workloads):
+        text = text.replace(REINSTALL, f"run `helm upgrade {release} --reset-then-reuse-values`")
+    elif _is_from_chart(workloads):
+        text = text.replace(REINSTALL, "apply the manifests of the release again")
+    return _CHANGE.sub(lambda change: _remedy(change, workloads), text)
+
+
+def _remedy(change: re.Match[str], workloads: Sequence[Object]) -> str:
+    verb, component, value = change.groups()
+    if verb == "add" and (obstacle := _obstacle(component, workloads)):
+        return obstacle
+    if release := _helm_release(workloads):
+        return f"run `helm upgrade {release} --reset-then-reuse-values --set {value}`"
+    return f"set the Helm value {value}" if _is_from_chart(workloads) else change[0]
+
+
+def _obstacle(component: str, workloads: Sequence[Object]) -> str:
+    """What to do instead if the component is installed already, or cannot be added."""
+    services = {name for one in workloads for name in services_of(one)}
+    for metadata in (one["metadata"] for one in workloads if one["metadata"]["name"] == _DAEMON_SETS.get(component)):
+        return f"check the node's pod of {metadata['name']} (`kubectl get pods -n {metadata['namespace']} -o wide`)"
+    if (required := _REQUIRED_SERVICE.get(component)) and required not in services:
+        return f"install {required} and then components/{component}, which requires it"
+    if (conflicting := _CONFLICTING_SERVICE.get(component)) in services:
+        return f"replace {conflicting} with components/{component}"
+    return ""
+
+
+def _is_from_chart(workloads: Iterable[Object]) -> bool:
+    return any((one["metadata"].get("labels") or {}).get("helm.sh/chart", "").startswith("vgpu-") for one in workloads)
+
+
+def _helm_release(workloads: Iterable[Object]) -> str:
+    """The arguments that name the release, or none without Helm. Helm does not record where the chart came from."""
+    for metadata in (one["metadata"] for one in workloads):
+        if release := (metadata.get("annotations") or {}).get(_RELEASE):
+            return f"{release} CHART -n {metadata['namespace']}"
+    return ""

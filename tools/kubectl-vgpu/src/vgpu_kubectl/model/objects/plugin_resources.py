@@ -1,0 +1,55 @@
+"""The extended resources of device-plugin: what nodes advertise and pods request. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from typing import NamedTuple
+
+from vgpu_kube.scheduling.resources import pod_requests
+from vgpu_kubectl.model.amounts import quantity
+from vgpu_kubectl.transport.text import Object
+
+NAME = re.compile(r"nvidia\.com/(gpu|gpu\.shared|mig-[\w.+-]+)")
+"""Whole GPUs or their replicas, renamed replicas, and the profiles of the MIG strategy `mixed`."""
+
+
+class Advertised(NamedTuple):
+    """The devices of one resource on a node."""
+
+    healthy: int
+    unhealthy: int
+
+
+def advertised(node: Object) -> dict[str, Advertised]:
+    """The Node's GPU resources. kubelet counts an unhealthy device in the capacity, but not as allocatable."""
+    status = node.get("status") or {}
+    healthy, capacity = _counts(status.get("allocatable")), _counts(status.get("capacity"))
+    return {name: Advertised(healthy[name], total - healthy[name]) for name, total in (capacity | healthy).items()}
+
+
+def requested(pod: Object) -> dict[str, int]:
+    """The pod's requests by resource, as the scheduler counts them."""
+    return {name: int(count) for name, count in pod_requests(pod).items() if NAME.fullmatch(name)}
+
+
+def held(pod: Object) -> dict[str, int]:
+    """What the pod holds of a device plugin now. Requests that the scheduler has converted to a claim do not count."""
+    if not pod["spec"].get("nodeName") or (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed"):
+        return {}
+    claimed = {one["resourceName"] for one in implicit_claim(pod).get("requestMappings") or ()}
+    return {name: count for name, count in requested(pod).items() if name not in claimed}
+
+
+def implicit_claim(pod: Object) -> Object:
+    """The reference to the claim that the scheduler has created for the pod's extended resources. Empty if there is none."""
+    return (pod.get("status") or {}).get("extendedResourceClaimStatus") or {}
+
+
+def limits(container: Object) -> Counter[str]:
+    """One container's requests by resource."""
+    return _counts((container.get("resources") or {}).get("limits"))
+
+
+def _counts(resources: Object | None) -> Counter[str]:
+    return +Counter({name: quantity(value) for name, value in (resources or {}).items() if NAME.fullmatch(name)})

@@ -1,0 +1,127 @@
+"""The cluster's device classes, and the requests of a claim in their terms. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+
+from vgpu_kube.cel.matching import class_selector
+from vgpu_kube.requests.asked import Asked, Kind, read_requests, selectors_of
+from vgpu_kube.requests.hardware import DeviceModel
+from vgpu_kube.requests.kinds import classify
+from vgpu_kube.requests.topology import as_written
+from vgpu_kube.scheduling.claims import Claim, read_claim
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.documents import CLASSIC, asked_classic
+from vgpu_state import driver
+
+_IMPLICIT_RESOURCE = "deviceclass.resource.kubernetes.io/"
+_INSTALLED = {
+    "vgpu-manager": Kind.SHARE,
+    "gpu-manager": Kind.WHOLE,
+    "mig-manager": Kind.MIG,
+    driver.HOTPLUG_CLASS: Kind.HOTPLUG,
+    driver.ADMIN_CLASS: Kind.ADMIN,
+}
+_TYPE = re.compile(r"\.type\s*==\s*['\"](vgpu|gpu|mig)['\"]")
+# No device has two types, and these selectors need no CEL library.
+_NONE_OF_OURS = (class_selector(Kind.SHARE), class_selector(Kind.WHOLE))
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class _Kinds(Mapping[str, Kind]):
+    """The kind of each class. It is computed on access, so that the commands do not load the CEL library for it."""
+
+    selectors: Mapping[str, tuple[str, ...]]
+
+    def __getitem__(self, name: str) -> Kind:
+        if (kind := classify(self.selectors[name], (), frozenset())) is not Kind.UNKNOWN:
+            return kind
+        text = " ".join(self.selectors[name])  # The CEL library may be missing.
+        found = _TYPE.search(text)
+        return Kind(found[1]) if found and driver.NAME in text else Kind.OTHER
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self.selectors)
+
+    def __len__(self) -> int:
+        return len(self.selectors)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Classes:
+    """The selectors by class, and the class by extended resource. `is_complete` is False if the user cannot list classes.
+
+    `kinds` is deprecated. It is derived from `selectors`, and overrides them if given, also through `dataclasses.replace`.
+    """
+
+    selectors: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    extended: Mapping[str, str]
+    is_complete: bool = True
+    kinds: Mapping[str, Kind] = field(default_factory=lambda: _Kinds({}), compare=False, repr=False)
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.kinds, _Kinds):
+            special = {Kind.OTHER: _NONE_OF_OURS, Kind.UNKNOWN: ()}
+            selectors = {name: special.get(kind, (class_selector(kind),)) for name, kind in self.kinds.items()}
+            object.__setattr__(self, "selectors", selectors)
+        elif self.kinds:
+            object.__setattr__(self, "selectors", self.kinds.selectors)
+        else:
+            object.__setattr__(self, "kinds", _Kinds(self.selectors))
+
+
+OURS = Classes(selectors={name: (class_selector(kind),) for name, kind in _INSTALLED.items()}, extended={}, is_complete=False)
+
+
+def read_classes(documents: Iterable[Object]) -> Classes:
+    """The listed classes, or those that we install if there are none."""
+    classes = read_listed_classes(documents)
+    return classes if classes.selectors else OURS
+
+
+def read_listed_classes(documents: Iterable[Object]) -> Classes:
+    """Of several classes with one extended resource, the scheduler uses the newest, and then the first by name."""
+    selectors, extended = {}, {}
+    by_name = sorted(documents, key=lambda one: one["metadata"]["name"], reverse=True)
+    for one in sorted(by_name, key=lambda one: one["metadata"].get("creationTimestamp", "")):
+        name, spec = one["metadata"]["name"], one.get("spec") or {}
+        selectors[name] = selectors_of(spec)
+        extended[_IMPLICIT_RESOURCE + name] = name
+        if spec.get("extendedResourceName"):
+            extended[spec["extendedResourceName"]] = name
+    return Classes(selectors=selectors, extended=extended)
+
+
+def parse_requests(
+    claim: Object, classes: Classes = OURS, devices: frozenset[DeviceModel] = frozenset()
+) -> tuple[tuple[Asked, ...], ...]:
+    """The requests of a ResourceClaim, each with its alternatives. `devices` help to classify unusual selectors.
+
+    The alternatives that components/packing has added count as the original request.
+    """
+    return read_requests(
+        as_written(claim["spec"]),
+        lambda one: classify(classes.selectors.get(one.get("deviceClassName", ""), ()), selectors_of(one), devices),
+    )
+
+
+def parse_claim(claim: Object, classes: Classes) -> Claim:
+    """The same for the allocator."""
+    return read_claim(as_written(claim["spec"]), parse_requests(claim, classes), classes.selectors)
+
+
+def extended_claim(resource: str, count: int, classes: Classes) -> Claim:
+    """The claim that the scheduler creates for an extended resource that a device class serves."""
+    request = {"name": resource, "exactly": {"deviceClassName": classes.extended[resource], "count": count}}
+    return parse_claim({"spec": {"devices": {"requests": [request]}}}, classes)
+
+
+def extended_requests(pod: Object, classes: Classes) -> tuple[tuple[Asked, ...], ...]:
+    """Deprecated: use `extended_claim`. The pod's request for `nvidia.com/gpu`, if a device class serves that resource."""
+    count, device_class = asked_classic(pod), classes.extended.get(CLASSIC)
+    if not count or device_class is None:
+        return ()
+    kind = classes.kinds[device_class]
+    return ((Asked(request=CLASSIC, device_class=device_class, kind=kind, count=count, is_distinct=True),),)

@@ -1,0 +1,178 @@
+"""Asks our pods on the nodes what is used, and what is wrong: by the API server's pod proxy, with the user's own rights."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from urllib.parse import urlencode
+
+from vgpu_kubectl.model.amounts import shown_duration
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.installed.location import DEFAULT_NAMESPACE, VARIABLE, find_installation
+from vgpu_kubectl.model.installed.remedies import tailor
+from vgpu_kubectl.model.installed.workloads import is_ours
+from vgpu_kubectl.model.objects import claim_usage
+from vgpu_kubectl.model.objects.conditions import is_true
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import ApiFailed, Forbidden
+from vgpu_kubectl.transport.text import parse_object
+from vgpu_state import usage
+from vgpu_state.jsonshape import ShapeError
+from vgpu_state.usage import NodeUse
+
+NAMESPACE = DEFAULT_NAMESPACE
+PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
+"""Deprecated: use `pods_on` and `pod_path`, which also work in another namespace."""
+_MONITORS = "app.kubernetes.io/name=vgpu-manager,app.kubernetes.io/component=monitor"
+_TOGETHER_S = 1.0
+_MOST_NAMED = 5
+_ABSENT = "no monitor runs there; add components/monitor (Helm: components.monitor=true)"
+_FORBIDDEN = (
+    "querying the monitors requires permission to list pods and to get pods/proxy in the namespace of vgpu-manager; "
+    f"if you have both, set {VARIABLE} to that namespace"
+)
+_NOT_PUBLISHED = (
+    "no claim has recent usage in its status. It appears there about 15 s after a container starts, if the node has a monitor. "
+    "Pods of the device plugin have no claim, and "
+)
+_LATE = "the request to the monitor timed out"
+WITHOUT_MONITOR = (_ABSENT, _FORBIDDEN)
+"""The reasons of `read_use` that are no fault of a monitor."""
+
+
+def read_uses(api: Api, nodes: Iterable[str], *, namespace: str = "") -> tuple[list[NodeUse], list[str]]:
+    """The usage on these nodes, and notes on what is unknown or not current. The monitors get about a second to respond.
+
+    If a node's monitor cannot be queried, its usage comes from the status of the claims that the user may list, or of those in
+    `namespace`. It then has no `gpus`, may lack any container, and its parts have `age_s`.
+    """
+    asked = list(dict.fromkeys(nodes))
+    answers = _ask_monitors(api, asked) if asked else {}
+    failed = [node for node, answer in answers.items() if isinstance(answer, str) and answer != _ABSENT]
+    published = _read_claims(api, failed, namespace) if failed else {}
+    uses = [use for node, answer in answers.items() if isinstance(use := published.get(node, answer), NodeUse)]
+    return uses, tailor(api, [*_fault_notes(answers, published), *_age_notes(published.values())])
+
+
+def pods_on(api: Api, node: str, labels: str = "", *, namespace: str = "") -> list[Object]:
+    """Our pods on a node that have not ended. `namespace` is the installation's, if the caller has already found it.
+
+    Raises:
+        Forbidden: the user may not see them.
+    """
+    query = urlencode({"labelSelector": labels, "fieldSelector": f"spec.nodeName={node}"})
+    pods: list[Object] = api.get(f"/api/v1/namespaces/{namespace or find_installation(api)}/pods?{query}")["items"]
+    return [pod for pod in pods if is_there(pod) and is_ours(pod)]
+
+
+def pod_path(pod: Object) -> str:
+    return f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{pod['metadata']['name']}"
+
+
+def http_endpoints(pod: Object) -> Iterator[tuple[str, str]]:
+    """Each running container that serves probes and metrics, with its path through the pod proxy."""
+    status = pod.get("status") or {}
+    states = {one["name"]: one.get("state") or {} for one in status.get("containerStatuses") or ()}
+    for container in pod["spec"]["containers"]:
+        is_running = "running" in states.get(container["name"], ()) if states else status.get("phase") == "Running"
+        for port in container.get("ports") or ():
+            if is_running and (port.get("name") or "").startswith("http"):
+                yield container["name"], f"{pod_path(pod)}:{port['containerPort']}/proxy"
+
+
+def is_there(pod: Object) -> bool:
+    """Whether the pod has not ended."""
+    return (pod.get("status") or {}).get("phase") not in ("Succeeded", "Failed")
+
+
+def is_ready(pod: Object) -> bool:
+    """Whether all containers of the pod are ready."""
+    return is_true(pod, "Ready")
+
+
+def read_faults(api: Api, pods: Iterable[Object]) -> dict[str, str]:
+    """By "pod/container", what `/readyz` of our containers says is wrong. Those that are well, or late, are left out."""
+    paths = {f"{pod['metadata']['name']}/{name}": f"{path}/readyz" for pod in pods for name, path in http_endpoints(pod)}
+    said = api.at_once(lambda name: _fault(api, paths[name]), paths, within_s=2 * _TOGETHER_S)
+    return {name: fault for name, fault in said.items() if fault is not None}
+
+
+def read_use(api: Api, node: str, *, timeout_s: float = _TOGETHER_S, namespace: str = "") -> NodeUse | str:
+    """What is used on a node, or why that is not known."""
+    try:
+        monitors = pods_on(api, node, _MONITORS, namespace=namespace)
+        if not monitors:
+            return _ABSENT
+        paths = [path for pod in monitors for name, path in http_endpoints(pod) if name == "monitor"]
+        if not paths:
+            return "the monitor is not running; see `kubectl vgpu doctor`"
+        use = usage.decode_usage(api.read(paths[-1] + usage.PATH, timeout_s=timeout_s))
+    except Forbidden:
+        return _FORBIDDEN
+    except ApiFailed as failure:
+        return f"the monitor is not responding: {failure}"
+    except ShapeError as fault:
+        return f"the monitor has an incompatible version: {fault}"
+    return use if use.node == node else "the monitor reports a different node"
+
+
+def _ask_monitors(api: Api, nodes: Sequence[str]) -> dict[str, NodeUse | str]:
+    try:
+        namespace = find_installation(api)
+    except ApiFailed as failure:
+        return dict.fromkeys(nodes, _FORBIDDEN if isinstance(failure, Forbidden) else str(failure))
+    found = api.at_once(partial(read_use, api, timeout_s=_TOGETHER_S, namespace=namespace), nodes, within_s=_TOGETHER_S)
+    return {node: found.get(node, _LATE) for node in nodes}
+
+
+def _read_claims(api: Api, nodes: Collection[str], namespace: str) -> dict[str, NodeUse]:
+    try:
+        if namespace:
+            found = claim_usage.read_published(api.list_all("resourceclaims", namespace=namespace))
+        else:
+            found = [one for page in api.read_everywhere("resourceclaims", claim_usage.published_in).result() for one in page]
+    except ApiFailed:  # the notes have the monitor's failure
+        return {}
+    wanted = set(nodes)
+    return claim_usage.node_uses((one for one in found if one.node in wanted), now_s=time.time())
+
+
+def _fault_notes(answers: Mapping[str, NodeUse | str], published: Collection[str]) -> list[str]:
+    """A lack of permissions is not worth a note where the claims have the usage."""
+    nodes_by_fault: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
+    for node, answer in answers.items():
+        for fault in answer.unknown if isinstance(answer, NodeUse) else (answer,):
+            if node not in published:
+                nodes_by_fault["unknown", _NOT_PUBLISHED + fault if fault == _FORBIDDEN else fault].append(node)
+            elif fault != _FORBIDDEN:
+                nodes_by_fault["not current", fault].append(node)
+    return [f"GPU usage{_where(nodes, len(answers))} is {state}: {fault}." for (state, fault), nodes in nodes_by_fault.items()]
+
+
+def _age_notes(published: Iterable[NodeUse]) -> list[str]:
+    ages_s = [part.age_s or 0 for use in published for one in (*use.containers, *use.exited) for part in one.parts]
+    if not ages_s:
+        return []
+    return [f"Usage is from the claims' status and up to {shown_duration(max(ages_s))} old. Nodes update it when it changes."]
+
+
+def _where(nodes: Sequence[str], asked: int) -> str:
+    more = f" and {len(nodes) - _MOST_NAMED} more nodes" if len(nodes) > _MOST_NAMED else ""
+    return "" if len(nodes) == asked and asked > 1 else f" on {', '.join(nodes[:_MOST_NAMED])}{more}"
+
+
+def _fault(api: Api, path: str) -> str | None:
+    try:
+        status, body = api.ask(path, timeout_s=_TOGETHER_S)
+    except ApiFailed as failure:
+        return str(failure)
+    if status == 200:
+        return None
+    text = body.decode(errors="replace").strip()
+    try:
+        message = parse_object(body).get("message")
+    except ApiFailed:
+        return text
+    return message if isinstance(message, str) else text

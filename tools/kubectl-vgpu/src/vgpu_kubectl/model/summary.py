@@ -1,0 +1,97 @@
+"""Which GPUs are the fullest, and what several GPUs have together. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+
+from vgpu_kubectl.model.cluster import WHOLE_PERCENT, Gpu
+from vgpu_kubectl.model.use import total
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Group:
+    """Several GPUs, such as those of a node. Percent are of the compute of all of them."""
+
+    name: str
+    gpus: tuple[Gpu, ...]
+
+    @property
+    def models(self) -> str:
+        """Such as "8 × H100 80GB HBM3"."""
+        counts = Counter(gpu.model.removeprefix("NVIDIA ") for gpu in self.gpus)
+        return ", ".join(f"{count} × {model or 'GPU'}" for model, count in counts.most_common())
+
+    @property
+    def memory_bytes(self) -> int:
+        return sum(gpu.memory_bytes for gpu in self.gpus)
+
+    @property
+    def physical_memory_bytes(self) -> int:
+        return sum(gpu.physical_memory_bytes for gpu in self.gpus)
+
+    @property
+    def given_bytes(self) -> int:
+        return sum(gpu.given_bytes for gpu in self.gpus)
+
+    @property
+    def memory_used_bytes(self) -> int | None:
+        return total(gpu.memory_used_bytes for gpu in self.gpus)
+
+    @property
+    def cores_percent(self) -> int:
+        return sum(gpu.cores_percent for gpu in self.gpus) // len(self.gpus)
+
+    @property
+    def given_percent(self) -> int:
+        return sum(gpu.given_percent for gpu in self.gpus) // len(self.gpus)
+
+    @property
+    def compute_used_percent(self) -> int | None:
+        used = total(gpu.compute_used_percent for gpu in self.gpus)
+        return None if used is None else used // len(self.gpus)
+
+    @property
+    def largest_free_bytes(self) -> int:
+        """The largest part that one pod could get."""
+        return max((gpu.available_bytes for gpu in self.gpus if not gpu.is_mig), default=0)
+
+
+def by_node(gpus: Iterable[Gpu]) -> list[Group]:
+    """The GPUs of each node."""
+    return _grouped(gpus, lambda gpu: gpu.node)
+
+
+def by_model(gpus: Iterable[Gpu]) -> list[Group]:
+    """The GPUs of each model."""
+    return _grouped(gpus, lambda gpu: gpu.model.removeprefix("NVIDIA "))
+
+
+def fullness(amounts: Gpu | Group) -> tuple[float, float]:
+    """A key for sorting: the higher, the fuller. What is really used counts first, then what is given away."""
+    physical = amounts.physical_memory_bytes or amounts.memory_bytes
+    used = _part(amounts.memory_used_bytes or 0, physical), (amounts.compute_used_percent or 0) / 100
+    given = _part(amounts.given_bytes, amounts.memory_bytes), amounts.given_percent / amounts.cores_percent
+    return max(used), max(given)
+
+
+def is_memory_oversubscribed(gpu: Gpu) -> bool:
+    """Whether more memory is allocatable or allocated than the GPU has. MIG devices cannot be oversubscribed."""
+    return not gpu.is_mig and 0 < gpu.physical_memory_bytes < max(gpu.memory_bytes, gpu.given_bytes)
+
+
+def is_compute_oversubscribed(gpu: Gpu) -> bool:
+    """The same for compute."""
+    return not gpu.is_mig and max(gpu.cores_percent, gpu.given_percent) > WHOLE_PERCENT
+
+
+def _grouped(gpus: Iterable[Gpu], name: Callable[[Gpu], str]) -> list[Group]:
+    found: defaultdict[str, list[Gpu]] = defaultdict(list)
+    for gpu in gpus:
+        found[name(gpu)].append(gpu)
+    return [Group(name=name, gpus=tuple(some)) for name, some in found.items()]
+
+
+def _part(amount: int, whole: int) -> float:
+    return amount / whole if whole else 0.0

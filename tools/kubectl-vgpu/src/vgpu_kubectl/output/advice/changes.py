@@ -1,0 +1,154 @@
+"""The command or manifest change that gives a container another size for good, or stops it. Pure."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
+from vgpu_kube.pods.short_form import CORES, MEMORY, read_record, written_limits
+from vgpu_kubectl.model.amounts import format_quantity
+from vgpu_kubectl.model.cluster import Object
+from vgpu_state import driver
+
+_CONVERTED = f"{driver.NAME}/old-names"
+_LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+# `kubectl set resources` also accepts other kinds, but their running pods keep the old size.
+_ROLLING = ("Deployment", "StatefulSet", "DaemonSet")
+_SCALABLE = ("Deployment", "StatefulSet", "ReplicaSet", "ReplicationController")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Controller:
+    """The topmost controller of a pod. `document` is None for a custom kind, or if the user cannot read it."""
+
+    kind: str
+    name: str
+    document: Object | None = None
+
+    def __str__(self) -> str:
+        return f"{self.kind.lower()}/{self.name}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LastingChange:
+    """`controller` is "" for a bare pod. `edit` is a clause that names the change. `command` makes it, or is "" if none can."""
+
+    controller: str
+    edit: str
+    command: str = ""
+
+
+def plan_change(
+    pod: Object, controller: Controller | None, container: str, *, memory_bytes: int | None, cores_percent: int | None
+) -> LastingChange:
+    """The amounts are totals per GPU. None leaves one unchanged."""
+    amounts = {MEMORY: memory_bytes and format_quantity(memory_bytes), CORES: cores_percent}
+    wanted = {name: str(amount) for name, amount in amounts.items() if amount}
+    written = _container(_written_spec(pod, controller), container)
+    limits = _resources(written, "limits") if written else _recorded_limits(pod, container)
+    if MEMORY in limits:
+        edit = f"set {_pairs(wanted)} in the limits of container {container}"
+    elif legacy := sorted(LEGACY_RESOURCES.intersection(limits)):
+        mib = [f"{memory_bytes >> 20} MiB"] if memory_bytes else []
+        size = " and ".join([*mib, *([f"{cores_percent} cores"] if cores_percent else [])])
+        edit = f"request {size} with the legacy resources of container {container} ({', '.join(legacy)})"
+    else:
+        capacities = _pairs({name.partition("/")[2]: amount for name, amount in wanted.items()})
+        edit = f"use a copy of {' or '.join(_claim_sources(pod, container)) or 'its claim'} with {capacities}"
+    edit = f"{edit}, and recreate pod {pod['metadata']['name']}" if controller is None else f"in {controller}, {edit}"
+    command = _command(pod, controller, written, wanted) if MEMORY in _resources(written, "limits") else ""
+    return LastingChange(controller=str(controller or ""), edit=edit, command=command)
+
+
+def plan_stop(pod: Object, controller: Controller | None) -> LastingChange:
+    """The change that releases the shares of the pod, and of the other replicas of its controller."""
+    namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
+    if controller is None:
+        return LastingChange(controller="", edit=f"delete pod {name}", command=_kubectl("delete", f"pod/{name}", "-n", namespace))
+    is_scalable = controller.kind in _SCALABLE and controller.document is not None
+    command = _kubectl("scale", str(controller), "-n", namespace, "--replicas=0") if is_scalable else ""
+    return LastingChange(controller=str(controller), edit=f"stop {controller}", command=command)
+
+
+def with_flags(command: str, flags: Sequence[str]) -> str:
+    """The command for the cluster that the user has selected with these kubectl flags. It may be a pipeline."""
+    return " | ".join(f"{one} {shlex.join(flags)}" for one in command.split(" | ")) if command and flags else command
+
+
+def _command(pod: Object, controller: Controller | None, written: Object, wanted: dict[str, str]) -> str:
+    flags = ["-c", written["name"], f"--limits={_assignments(wanted)}"]
+    if requests := {name: amount for name, amount in wanted.items() if name in _resources(written, "requests")}:
+        flags.append(f"--requests={_assignments(requests)}")  # Kubernetes requires both to be equal
+    namespace = ("-n", pod["metadata"]["namespace"])
+    if controller is None:
+        return " | ".join(
+            (
+                _kubectl("apply", "view-last-applied", f"pod/{pod['metadata']['name']}", *namespace),
+                _kubectl("set", "resources", "--local", "-f", "-", "-o", "yaml", *flags),
+                _kubectl("replace", "--force", "--save-config", *namespace, "-f", "-"),
+            )
+        )
+    strategy = ((controller.document or {})["spec"].get("updateStrategy") or {}).get("type")
+    is_rolling = controller.kind in _ROLLING and strategy != "OnDelete"
+    return _kubectl("set", "resources", str(controller), *namespace, *flags) if is_rolling or controller.kind == "CronJob" else ""
+
+
+def _written_spec(pod: Object, controller: Controller | None) -> Object:
+    """The pod's spec as its author wrote it, before the webhook's conversion. Empty if that is not known."""
+    if controller is None:
+        applied = _annotation(pod, _LAST_APPLIED)
+        # The annotation can be a copy from another object, which the command would replace.
+        is_own = applied.get("kind") == "Pod" and _field(applied, "metadata").get("name") == pod["metadata"]["name"]
+        return _field(applied, "spec") if is_own else {}
+    spec = _field(controller.document or {}, "spec")
+    return _field(_field(_field(_field(spec, "jobTemplate"), "spec") or spec, "template"), "spec")
+
+
+def _container(spec: Object, name: str) -> Object:
+    listed = (one for kind in ("containers", "initContainers") if isinstance(spec.get(kind), list) for one in spec[kind])
+    return next((one for one in listed if isinstance(one, dict) and one.get("name") == name), {})
+
+
+def _resources(container: Object, kind: str) -> Object:
+    return _field(_field(container, "resources"), kind)
+
+
+def _recorded_limits(pod: Object, container: str) -> Object:
+    return dict(written_limits(pod).get(container) or read_record(pod, _CONVERTED).get(container) or {})
+
+
+def _claim_sources(pod: Object, container: str) -> Iterator[str]:
+    used = {one["name"] for one in _field(_container(pod["spec"], container), "resources").get("claims") or ()}
+    for entry in pod["spec"].get("resourceClaims") or ():
+        if entry["name"] in used:
+            template = entry.get("resourceClaimTemplateName")
+            yield f"ResourceClaimTemplate {template}" if template else f"ResourceClaim {entry.get('resourceClaimName')}"
+
+
+def _annotation(pod: Object, key: str) -> Object:
+    """The JSON object in an annotation. The pod's owner can write anything there."""
+    try:
+        found = json.loads(_field(pod["metadata"], "annotations").get(key, ""))
+    except (ValueError, RecursionError):
+        return {}
+    return found if isinstance(found, dict) else {}
+
+
+def _field(document: Object, name: str) -> Object:
+    found = document.get(name)
+    return found if isinstance(found, dict) else {}
+
+
+def _pairs(amounts: dict[str, str]) -> str:
+    return " and ".join(f"`{name}: {amount}`" for name, amount in amounts.items())
+
+
+def _assignments(amounts: dict[str, str]) -> str:
+    return ",".join(f"{name}={amount}" for name, amount in amounts.items())
+
+
+def _kubectl(*words: str) -> str:
+    return shlex.join(("kubectl", *words))

@@ -1,0 +1,35 @@
+"""The size that fits a measured usage, and when a share counts as idle. Pure."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from vgpu_kubectl.model.cluster import WHOLE_PERCENT
+
+IDLE_S = 3600
+HEADROOM_PERCENT = 20
+_MEMORY_STEP_BYTES = 1 << 30
+_CORES_STEP_PERCENT = 5
+
+
+class _Observed(Protocol):
+    @property
+    def idle_s(self) -> int | None: ...
+
+
+def is_idle(part: _Observed, *, after_s: float = IDLE_S) -> bool:
+    return part.idle_s is not None and part.idle_s >= after_s
+
+
+def fitting_memory_bytes(used_bytes: int) -> int:
+    """The usage with headroom, in whole GiB."""
+    return _with_headroom(used_bytes, _MEMORY_STEP_BYTES)
+
+
+def fitting_cores_percent(used_percent: int) -> int:
+    """The utilization with headroom, in steps of 5, and at most the whole GPU."""
+    return min(_with_headroom(used_percent, _CORES_STEP_PERCENT), WHOLE_PERCENT)
+
+
+def _with_headroom(used: int, step: int) -> int:
+    return max(-(-used * (100 + HEADROOM_PERCENT) // (100 * step)), 1) * step

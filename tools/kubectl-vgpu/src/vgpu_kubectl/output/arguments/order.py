@@ -1,0 +1,30 @@
+"""Rewrites a command line in kubectl's free order to the order that argparse requires. Pure."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Sequence
+
+from vgpu_kubectl.output.arguments.references import NODE, POD
+
+
+def normalize(words: Sequence[str], parser: argparse.ArgumentParser) -> list[str]:
+    """The command first, and `pod NAME` as `pod/NAME`. `parser` has its subparsers in the default `commands`."""
+    found, operands = list(words), operand_positions(words, parser)
+    if len(operands) == 3 and found[operands[1]].lower() in (*POD, *NODE):
+        found[operands[1]] += f"/{found.pop(operands[2])}"
+    if operands:
+        found.insert(0, found.pop(operands[0]))
+    return found
+
+
+def operand_positions(words: Sequence[str], parser: argparse.ArgumentParser) -> list[int]:
+    """The positions of the words that are neither flags nor their values."""
+    actions = [action for command in parser.get_default("commands").values() for action in command._actions]  # noqa: SLF001
+    with_value = {flag for action in actions if action.nargs != 0 for flag in action.option_strings}
+
+    def takes_value(word: str) -> bool:
+        return word in with_value or (len(word) > len("--") and any(flag.startswith(word) for flag in with_value))
+
+    pairs = zip(["", *words], words, strict=False)
+    return [at for at, (before, word) in enumerate(pairs) if not word.startswith("-") and not takes_value(before)]

@@ -1,0 +1,275 @@
+"""The answers as tables for people. Bars are made of letters, so that they are readable without colours."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+
+from rich.console import Console, ConsoleOptions
+from rich.console import Group as Stacked
+from rich.segment import Segment
+from rich.table import Table
+
+from vgpu_kubectl.model.amounts import UNKNOWN, shown_gib, shown_percent, shown_replicas
+from vgpu_kubectl.model.cluster import WHOLE_PERCENT, ClassicNode, Gpu, Holder
+from vgpu_kubectl.model.documents import is_whole_gpu
+from vgpu_kubectl.model.objects import dynamic_mig
+from vgpu_kubectl.model.source import BudgetUse
+from vgpu_kubectl.model.summary import Group, is_compute_oversubscribed, is_memory_oversubscribed
+
+_BAR = 6  # so that a table fits into 80 columns
+_USED, _GIVEN, _FREE, _UNAVAILABLE = "█", "▒", "·", "×"
+_AMOUNTS = ("MEMORY", "USED", "ALLOC", "TOTAL", "COMPUTE", "USED", "ALLOC")
+_NUMBERS = ("USED", "PEAK", "ALLOC", "TOTAL", "BUDGET", "GPUS", "LARGEST FREE SHARE")
+_MAY_WRAP = ("PODS", "POD", "CLAIM", "SOURCE", "FINDING", "NODES", "MIG INSTANCES", "STILL FITS")
+_MOST_PODS = 4
+_ROOM_FOR_MODELS = 110
+_MOST_ROWS = 200
+_NO_LIMIT = "-"
+_OVERSUBSCRIBED = "*"
+
+LEGEND = f"{_USED} used  {_GIVEN} allocated but unused  {_FREE} free"
+NODE_LEGEND = LEGEND.replace("free", "unallocated")  # a node cannot tell whether a GPU is drained
+
+
+@dataclass(frozen=True, slots=True)
+class GpuTable:
+    """GPUs: how much of each is used and given away, and to whom. A narrow terminal has no room for the models.
+
+    In this and the other tables, `namespace` limits the pods that are named. The totals include all pods.
+    """
+
+    gpus: Sequence[Gpu]
+    namespace: str = ""
+
+    def __rich_console__(self, _: Console, options: ConsoleOptions) -> Iterator[Table | Segment]:
+        with_models = options.max_width >= _ROOM_FOR_MODELS
+        headers = ["NODE", "GPU", *(["MODEL"] if with_models else []), *_AMOUNTS, "PODS"]
+        rows = [_gpu_row(gpu, self.namespace, with_models=with_models) for gpu in self.gpus]
+        if len(rows) > _MOST_ROWS:
+            yield Segment(_aligned(headers, rows))
+            return
+        table = new_table(*headers)
+        for row in rows:
+            table.add_row(*row)
+        yield table
+
+
+def legend(gpus: Iterable[Gpu], symbols: str = LEGEND) -> str:
+    """Explains the bars and marks of these GPUs."""
+    shown = list(gpus)
+    bars = f"{symbols}  {_UNAVAILABLE} unallocated but unavailable" if any(_unavailable(shown)) else symbols
+    return "\n".join([bars, *_footnotes(shown)])
+
+
+def dynamic_mig_tables(gpus: Iterable[Gpu]) -> list[Table]:
+    """A row for each GPU that creates MIG instances on demand. No table if there is none."""
+    table = new_table("NODE", "GPU", "MIG INSTANCES", "FREE SLICES", "STILL FITS")
+    for gpu in sorted(gpus, key=lambda one: (one.node, one.number)):
+        if gpu.dynamic_mig:
+            table.add_row(gpu.node, str(gpu.number), *dynamic_mig.shown(gpu.dynamic_mig, is_schedulable=not gpu.taints))
+    return [table] if table.rows else []
+
+
+def node_table(nodes: Sequence[Group]) -> Table:
+    """The same of whole nodes."""
+    table = new_table("NODE", *_AMOUNTS, "GPUS")
+    for node in nodes:
+        table.add_row(node.name, *_amounts(node), node.models)
+    return table
+
+
+def model_table(models: Sequence[Group]) -> Table:
+    """The same of all GPUs of a model. What is used is left out, because only some nodes were asked."""
+    table = new_table("MODEL", "GPUS", "MEMORY", "ALLOC", "COMPUTE", "ALLOC", "LARGEST FREE SHARE")
+    for model in models:
+        given, whole, percent = model.given_bytes, model.memory_bytes, model.given_percent  # each is a sum over all GPUs
+        lost_memory, lost_compute = _unavailable(model.gpus)
+        memory_mark, compute_mark = _marks(model.gpus)
+        memory = _bar(0, given, whole, lost_memory), memory_mark + _part(given, whole)
+        compute = _bar(0, percent, model.cores_percent, lost_compute), compute_mark + shown_percent(percent)
+        largest = memory_mark + shown_gib(model.largest_free_bytes)
+        table.add_row(model.name or UNKNOWN, str(len(model.gpus)), *memory, *compute, largest)
+    return table
+
+
+def classic_table(nodes: Sequence[ClassicNode], namespace: str = "") -> Stacked:
+    """A table of nodes for each device plugin resource."""
+    tables = {name: new_table("NODE", f"{name} ALLOCATED", "PODS") for name in sorted({node.resource for node in nodes})}
+    for node in nodes:
+        taken, count = sum(node.pods.values()), node.count + node.unhealthy
+        bar = _bar(0, taken, count, 1 - node.free / (count - taken) if count > taken else 0)
+        allocated = f"{bar} {taken} of {count or UNKNOWN}" + (f", {node.unhealthy} unhealthy" if node.unhealthy else "")
+        tables[node.resource].add_row(node.node, allocated, _pod_names(sorted(node.pods), namespace))
+    return Stacked(*tables.values())
+
+
+def budget_table(uses: Sequence[BudgetUse]) -> Table:
+    """What namespaces have of their budgets. A resource without a limit has only what is given."""
+    table = new_table("NAMESPACE", "MEMORY", "ALLOC", "BUDGET", "COMPUTE", "ALLOC", "BUDGET")
+    for use in uses:
+        budget, taken = use.budget, use.taken
+        memory = _bar(0, taken.memory_bytes, budget.memory_bytes or 0), shown_gib(taken.memory_bytes)
+        compute = _bar(0, taken.cores_percent, budget.cores_percent or 0), shown_percent(taken.cores_percent)
+        table.add_row(
+            budget.namespace,
+            *(*memory, _NO_LIMIT if budget.memory_bytes is None else shown_gib(budget.memory_bytes)),
+            *(*compute, _NO_LIMIT if budget.cores_percent is None else shown_percent(budget.cores_percent)),
+        )
+    return table
+
+
+def holder_table(gpus: Sequence[Gpu], namespace: str = "") -> Table:
+    """Who has something of these GPUs: who uses the most comes first. On a hidden GPU, a bar spans the allocation."""
+    table = new_table("NODE", "GPU", "POD", "MEMORY", "USED", "PEAK", "ALLOC", "COMPUTE", "USED", "ALLOC", "CLAIM")
+    table.caption = "\n".join(_footnotes(gpu for gpu in gpus if any(namespace in ("", one.namespace) for one in gpu.holders)))
+    table.caption_justify, table.caption_style = "left", "none"
+    for gpu in gpus:
+        memory_mark, compute_mark = _marks([gpu])
+        for holder in _by_use(one for one in gpu.holders if namespace in ("", one.namespace)):
+            memory_bytes, cores_percent = (0, 0) if holder.has_admin_access else (holder.memory_bytes, holder.cores_percent)
+            memory = (
+                _bar(holder.memory_used_bytes, memory_bytes, gpu.memory_bytes or holder.memory_bytes),
+                shown_gib(holder.memory_used_bytes).removesuffix(" GiB"),
+                shown_gib(holder.memory_peak_bytes).removesuffix(" GiB"),
+                _without_amount(holder) or memory_mark + _memory_of(holder),
+            )
+            compute = (
+                _bar(holder.compute_used_percent, cores_percent, (holder if gpu.is_hidden else gpu).cores_percent),
+                shown_percent(holder.compute_used_percent),
+                _without_amount(holder) or compute_mark + shown_percent(holder.cores_percent or None),
+            )
+            table.add_row(gpu.node, str(gpu.number), _few(holder.names), *memory, *compute, _claim_of(holder))
+    return table
+
+
+def new_table(*headers: str) -> Table:
+    """An empty table that looks as those of kubectl."""
+    table = Table(box=None, padding=(0, 2, 0, 0), pad_edge=False)
+    for header in headers:
+        table.add_column(header, overflow="fold", no_wrap=header not in _MAY_WRAP)
+        if header in _NUMBERS:
+            table.columns[-1].justify = "right"
+    return table
+
+
+def _without_amount(holder: Holder) -> str:
+    return "admin" if holder.has_admin_access else "shared" if holder.replicas else ""
+
+
+def _memory_of(holder: Holder) -> str:
+    return "all" if not holder.memory_bytes and is_whole_gpu(holder.device) else shown_gib(holder.memory_bytes or None)
+
+
+def _claim_of(holder: Holder) -> str:
+    if holder.resource:
+        return f"{holder.resource} ({shown_replicas(holder.replicas)})" if holder.replicas else holder.resource
+    if holder.extensions:
+        return f"{holder.claim} ({'attached' if holder.claim in holder.extensions else 'resized'})"
+    return f"{holder.claim} (admin)" if holder.has_admin_access else holder.claim
+
+
+def _gpu_row(gpu: Gpu, namespace: str, *, with_models: bool) -> list[str]:
+    model = [gpu.model.removeprefix("NVIDIA ") or UNKNOWN] if with_models else []
+    return [gpu.node, str(gpu.number), *model, *_amounts(gpu), _pods_of(gpu, namespace)]
+
+
+def _aligned(headers: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    """A long table as text. rich takes a millisecond for each row, because it fits each cell into the terminal."""
+    widths = [max(map(len, column)) for column in zip(headers, *rows, strict=True)]
+    forms = [f"{{:{'>' if header in _NUMBERS else '<'}{width}}}" for header, width in zip(headers, widths, strict=True)]
+    line = "  ".join(forms)
+    return "".join(f"{line.format(*row).rstrip()}\n" for row in [headers, *rows])
+
+
+def _amounts(of: Gpu | Group) -> tuple[str, ...]:
+    memory, used = shown_gib(of.memory_bytes or None), shown_gib(of.memory_used_bytes)
+    gpus = of.gpus if isinstance(of, Group) else (of,)
+    holders = [one for gpu in gpus for one in gpu.holders if not one.has_admin_access]
+    lost_memory, lost_compute = _unavailable(gpus)
+    memory_mark, compute_mark = _marks(gpus)
+    given = shown_gib(of.given_bytes if all(one.memory_bytes for one in holders) else None).removesuffix(" GiB")
+    return (
+        _bar(of.memory_used_bytes, of.given_bytes, of.memory_bytes, lost_memory),
+        used.removesuffix(" GiB"),
+        *((memory_mark + given, memory) if of.given_bytes > of.memory_bytes else (given, memory_mark + memory)),
+        _bar(of.compute_used_percent, of.given_percent, of.cores_percent, lost_compute),
+        shown_percent(of.compute_used_percent),
+        compute_mark + shown_percent(of.given_percent if all(one.cores_percent for one in holders) else None),
+    )
+
+
+def _marks(gpus: Sequence[Gpu]) -> tuple[str, str]:
+    """The prefixes for amounts of memory and compute. As prefixes, they keep the digits of a column aligned."""
+    memory, compute = any(map(is_memory_oversubscribed, gpus)), any(map(is_compute_oversubscribed, gpus))
+    return _OVERSUBSCRIBED if memory else "", _OVERSUBSCRIBED if compute else ""
+
+
+def _footnotes(gpus: Iterable[Gpu]) -> list[str]:
+    """One line for each way in which these GPUs are oversubscribed."""
+    found = set()
+    for gpu in gpus:
+        if is_memory_oversubscribed(gpu):
+            is_scaled = gpu.memory_bytes > gpu.physical_memory_bytes
+            amount = f"{shown_gib(gpu.memory_bytes)} allocatable" if is_scaled else f"{shown_gib(gpu.given_bytes)} allocated"
+            found.add(f"a GPU with {shown_gib(gpu.physical_memory_bytes)} has {amount}")
+        if gpu.cores_percent > WHOLE_PERCENT:
+            found.add(f"a GPU has {shown_percent(gpu.cores_percent)} compute allocatable")
+        elif is_compute_oversubscribed(gpu):
+            found.add(f"a GPU has more than {shown_percent(WHOLE_PERCENT)} compute allocated")
+    return [f"{_OVERSUBSCRIBED} oversubscribed: {one}" for one in sorted(found)]
+
+
+def _unavailable(gpus: Iterable[Gpu]) -> tuple[float, float]:
+    """The fractions of the unallocated memory and compute that no pod can get."""
+    shown = [gpu for gpu in gpus if not gpu.is_hidden]
+    memory, compute = sum(gpu.free_bytes for gpu in shown), sum(gpu.free_percent for gpu in shown)
+    lost_compute = compute - sum(gpu.available_percent for gpu in shown)
+    return sum(map(_unavailable_bytes, shown)) / (memory or 1), lost_compute / (compute or 1)
+
+
+def _unavailable_bytes(gpu: Gpu) -> int:
+    """Small MIG profiles add up to a little less than the largest one. That is ignored while it would not show in the bar."""
+    lost = gpu.free_bytes - gpu.available_bytes
+    return 0 if gpu.has_room and 2 * _BAR * lost < gpu.memory_bytes else lost
+
+
+def _bar(used: int | None, given: int, whole: int, unavailable: float = 0) -> str:
+    """What is used, then what is given away and not used. A little is not nothing. `unavailable` is a fraction of the rest."""
+    if not whole:
+        return ""
+    filled = _letters(used or 0, whole)
+    taken = min(max(_letters(given, whole), filled + (given > (used or 0))), _BAR)
+    lost = round((_BAR - taken) * unavailable)
+    return _USED * filled + _GIVEN * (taken - filled) + _UNAVAILABLE * lost + _FREE * (_BAR - taken - lost)
+
+
+def _letters(part: int, whole: int) -> int:
+    return min(max(round(_BAR * part / whole), 1), _BAR) if part else 0
+
+
+def _part(amount: int, whole: int) -> str:
+    return f"{100 * amount // whole} %" if whole else UNKNOWN
+
+
+def _pods_of(gpu: Gpu, namespace: str) -> str:
+    holders = sorted(_by_use(gpu.holders), key=lambda one: one.has_admin_access)
+    names = _pod_names([f"{name} (admin)" if one.has_admin_access else name for one in holders for name in one.names], namespace)
+    return f"{names} unschedulable: {', '.join(gpu.taints)}".strip() if gpu.taints else names
+
+
+def _pod_names(names: Sequence[str], namespace: str) -> str:
+    others = {name for name in names if namespace not in ("", name.partition("/")[0])}
+    shown = _few(name for name in names if name not in others)
+    return f"{shown} ({len(others)} in other namespaces)".strip() if others else shown
+
+
+def _by_use(holders: Iterable[Holder]) -> list[Holder]:
+    return sorted(holders, key=lambda one: (one.memory_used_bytes or 0, one.memory_bytes, one.cores_percent), reverse=True)
+
+
+def _few(names: Iterable[str]) -> str:
+    """The first names, and how many more there are."""
+    found = list(dict.fromkeys(names))
+    more = f" and {len(found) - _MOST_PODS} more" if len(found) > _MOST_PODS else ""
+    return ", ".join(found[:_MOST_PODS]) + more

@@ -1,0 +1,260 @@
+"""Calls the API server with the user's own rights: several things at once, and long lists in pages."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor, wait
+from contextlib import closing, contextmanager
+from copy import copy
+from functools import cached_property
+from typing import TypeVar
+from urllib.parse import urlencode
+
+from vgpu_kubectl.transport.errors import Expired, Forbidden, NotFound
+from vgpu_kubectl.transport.http import HttpClient, ProxyRoute, Route, response_error
+from vgpu_kubectl.transport.http import UnixConnection as UnixConnection
+from vgpu_kubectl.transport.in_cluster import InCluster, is_in_pod
+from vgpu_kubectl.transport.pages import Page, Readers
+from vgpu_kubectl.transport.proxy import find_namespace, run_proxy
+from vgpu_kubectl.transport.text import Object, parse_items, parse_object, parse_whole_items
+
+_Answer = TypeVar("_Answer")
+
+_DRA = "/apis/resource.k8s.io"
+_OF_DRA = ("deviceclasses", "resourceclaims", "resourceclaimtemplates", "resourceslices")
+_OF_THE_CLUSTER = ("deviceclasses", "namespaces", "nodes", "resourceslices")
+_ROOTS = {"deployments": "/apis/apps/v1", "jobs": "/apis/batch/v1"}
+_REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
+_PAGE = 500
+_LONG_PAGE = 2000  # for those of which little is kept. The way to the API server may be long, and pages come one after the other
+_MOST_BYTES = _PAGE * (3 << 19)  # etcd takes objects of 1.5 MiB
+_MOST_BYTES_OF_POD = 8 << 20
+_PATIENCE_S = 30.0
+_AT_ONCE = 32
+
+
+@contextmanager
+def open_api(flags: Sequence[str] = (), *, namespace: str = "", program: str = "kubectl") -> Iterator[Api]:
+    """The API server as kubectl with these flags sees it, such as `--context=staging`. `namespace` is the context's if empty.
+
+    Raises:
+        ApiFailed: kubectl does not start.
+    """
+    with ThreadPoolExecutor(_AT_ONCE) as threads:
+        try:
+            with _open_route(flags, program) as (route, default_namespace):
+                api = Api(route, threads, lambda: namespace or default_namespace())
+                api.kubectl_flags = tuple(flags)
+                with closing(api):
+                    yield api
+        finally:
+            threads.shutdown(wait=False, cancel_futures=True)  # the proxy is gone, so requests under way end at once
+
+
+@contextmanager
+def _open_route(flags: Sequence[str], program: str) -> Iterator[tuple[Route, Callable[[], str]]]:
+    """A pod without kubectl uses its service account, unless the user has selected a cluster."""
+    if is_in_pod() and not (flags or os.environ.get("KUBECONFIG") or shutil.which(program)):
+        pod = InCluster()
+        yield pod, pod.namespace
+    else:
+        with run_proxy(flags, program=program) as path:
+            yield ProxyRoute(path), lambda: find_namespace(flags, program=program)
+
+
+class Api:
+    """What the user may see. Threads may share it. Every call raises ApiFailed if the API server is away or refuses.
+
+    A resource is named as in a path, such as "pods". `hidden` has those of which the user may not see all.
+    """
+
+    def __init__(self, socket_path: str | Route, threads: ThreadPoolExecutor, find_namespace: Callable[[], str]) -> None:
+        self.hidden: set[str] = set()
+        self.kubectl_flags: tuple[str, ...] = ()  # They select the cluster, so suggested commands repeat them.
+        self._http = HttpClient(ProxyRoute(socket_path) if isinstance(socket_path, str) else socket_path)
+        self._threads = threads
+        self._find_namespace = find_namespace
+        self._readers = Readers()
+        self._parse = parse_items
+        self._cached: dict[str, dict[tuple[str, str], Future[Page]]] = {}  # by resource, then namespace and query
+        self._dra = threads.submit(self._dra_version)
+
+    def in_full(self) -> Api:
+        """The same, but objects in lists have all their fields, also those that no command shows."""
+        full = copy(self)
+        full._parse = parse_whole_items  # noqa: SLF001
+        return full
+
+    def with_cache(self, resource: str) -> Api:
+        """The same, but it requests each page of this resource once. Pages are kept as they came, so long ones are compressed."""
+        caching = copy(self)
+        caching._cached = {**self._cached, resource: {}}  # noqa: SLF001
+        return caching
+
+    def close(self) -> None:
+        """Ends the processes that read long lists, and the waits of throttled requests."""
+        self._http.closed.set()
+        self._readers.close()
+
+    @cached_property
+    def namespace(self) -> str:
+        """The user's namespace."""
+        return self._find_namespace()
+
+    def ask(self, path: str, *, timeout_s: float = _PATIENCE_S, most_bytes: int = _MOST_BYTES_OF_POD) -> tuple[int, bytes]:
+        """The status and body of what a pod answers to a GET, or its log. `path` is that of the API server's proxy to the pod.
+
+        Anything may come from there. Of a long answer only `most_bytes` are read, and then it raises ApiFailed.
+        """
+        status, page = self._http.request(path, timeout_s, most_bytes)
+        return status, page.text
+
+    def read(self, path: str, *, timeout_s: float = _PATIENCE_S) -> bytes:
+        """The same, if it is no refusal.
+
+        Raises:
+            Forbidden: the user may not see it.
+            NotFound: it does not exist.
+        """
+        status, text = self.ask(path, timeout_s=timeout_s)
+        if status != 200:
+            raise response_error(status, text)
+        return text
+
+    def get(self, path: str) -> Object:
+        """The object at a path.
+
+        Raises:
+            Forbidden: the user may not see it.
+            NotFound: it does not exist.
+        """
+        return parse_object(self._read_page(path).text)
+
+    def get_mine(self, resource: str, name: str) -> Object:
+        """An object of the user's namespace."""
+        return self.get(f"{self._path(resource, self.namespace)}/{name}")
+
+    def create_mine(self, resource: str, document: Object) -> Object:
+        """Creates an object in the user's namespace, and returns it as stored. The path implies its apiVersion."""
+        return parse_object(self._read_page(self._path(resource, self.namespace), "POST", document).text)
+
+    def validate_mine(self, resource: str, document: Object) -> None:
+        """Returns if the API server would create the object in the user's namespace."""
+        self._read_page(f"{self._path(resource, self.namespace)}?dryRun=All", "POST", document)
+
+    def patch_mine(self, resource: str, name: str, patch: Object) -> None:
+        """Applies a JSON merge patch to an object of the user's namespace."""
+        self._read_page(f"{self._path(resource, self.namespace)}/{name}", "PATCH", patch)
+
+    def delete_mine(self, resource: str, name: str, *, propagation: str = "Foreground") -> None:
+        """Starts to delete an object of the user's namespace. By default it remains visible until its pods are gone."""
+        self._read_page(f"{self._path(resource, self.namespace)}/{name}", "DELETE", {"propagationPolicy": propagation})
+
+    def is_allowed(self, verb: str, resource: str, name: str = "") -> bool:
+        """Whether the user may do this in their namespace, to a core or DRA resource."""
+        group = "resource.k8s.io" if resource in _OF_DRA else ""
+        action = {"namespace": self.namespace, "verb": verb, "group": group, "resource": resource, "name": name}
+        review = self._read_page(_REVIEWS, "POST", {"spec": {"resourceAttributes": action}})
+        return bool(parse_object(review.text)["status"]["allowed"])
+
+    def list_all(self, resource: str, *, namespace: str = "", **selectors: str) -> Iterator[Object]:
+        """The objects of a namespace, or of all.
+
+        Raises:
+            Forbidden: the user may not see them.
+        """
+        return self._objects(self._begin(resource, namespace, selectors))
+
+    def list_mine(self, resource: str, **selectors: str) -> Iterator[Object]:
+        """The objects of the user's namespace. None if they may not see them.
+
+        A selector is the API's, such as fieldSelector="spec.nodeName=node-a".
+        """
+        return self._objects(self._visible_mine(resource, self._begin(resource, self.namespace, selectors)))
+
+    def at_once(self, ask: Callable[[str], _Answer], names: Iterable[str], *, within_s: float) -> dict[str, _Answer]:
+        """The answers about these names that come in time. The questions are asked together. `ask` uses `read` and `get` only."""
+        futures = {name: self._threads.submit(ask, name) for name in names}
+        done, late = wait(futures.values(), timeout=within_s)
+        for future in late:
+            future.cancel()
+        return {name: future.result() for name, future in futures.items() if future in done}
+
+    def list_everywhere(self, resource: str, **selectors: str) -> Iterator[Object]:
+        """The objects of all namespaces, or of the user's if they may see no others. None of a kind that the cluster lacks.
+
+        The first page is asked for at once, and each other page while the one before is used. So lists that are begun together
+        are read together, and a long list takes little memory.
+        """
+        return self._objects(self._visible(resource, selectors, self._begin(resource, "", selectors)))
+
+    def read_everywhere(self, resource: str, read: Callable[[bytes], _Answer]) -> Future[list[_Answer]]:
+        """What `read` will have made of the text of each page of the same objects. `read` must be a function of a module.
+
+        For a large cluster this is faster than `list_everywhere`, because it uses all processors.
+        """
+        longer = {"limit": str(_LONG_PAGE)}
+        pages = self._visible(resource, longer, self._begin(resource, "", longer))
+        return self._threads.submit(lambda: list(self._readers.read(read, pages)))
+
+    def _objects(self, pages: Iterator[Page]) -> Iterator[Object]:
+        for page in pages:
+            yield from self._parse(page.text)
+
+    def _visible(self, resource: str, selectors: Mapping[str, str], everywhere: Iterator[Page]) -> Iterator[Page]:
+        try:
+            yield from everywhere
+        except NotFound:
+            return
+        except Forbidden:
+            self.hidden.add(resource)
+            if resource not in _OF_THE_CLUSTER:
+                yield from self._visible_mine(resource, self._begin(resource, self.namespace, selectors))
+
+    def _visible_mine(self, resource: str, mine: Iterator[Page]) -> Iterator[Page]:
+        try:
+            yield from mine
+        except Forbidden:
+            self.hidden.add(resource)
+
+    def _begin(self, resource: str, namespace: str, selectors: Mapping[str, str]) -> Iterator[Page]:
+        """The pages of a list. The first one is asked for at once."""
+
+        def request(token: str) -> Future[Page]:
+            query = urlencode({"limit": _PAGE, **selectors, **({"continue": token} if token else {})})
+            pages = self._cached.get(resource, {})
+            if (namespace, query) not in pages:
+                pages[namespace, query] = self._threads.submit(
+                    lambda: self._read_page(f"{self._path(resource, namespace)}?{query}")
+                )
+            return pages[namespace, query]
+
+        return self._pages(request, request(""))
+
+    def _pages(self, request: Callable[[str], Future[Page]], begun: Future[Page]) -> Iterator[Page]:
+        page: Future[Page] | None = begun
+        while page is not None:
+            try:
+                found = page.result()
+            except Expired as expired:
+                page = request(expired.token)
+                continue
+            token = found.next_token
+            page = request(token) if token else None
+            yield found
+
+    def _read_page(self, path: str, method: str = "GET", sent: Object | None = None) -> Page:
+        status, page = self._http.request(path, _PATIENCE_S, _MOST_BYTES, method, sent)
+        if status not in (200, 201, 202):
+            raise response_error(status, page.text)
+        return page
+
+    def _path(self, resource: str, namespace: str) -> str:
+        root = f"{_DRA}/{self._dra.result()}" if resource in _OF_DRA else _ROOTS.get(resource, "/api/v1")
+        return f"{root}/namespaces/{namespace}/{resource}" if namespace else f"{root}/{resource}"
+
+    def _dra_version(self) -> str:
+        """The version of the API for claims that this cluster prefers, such as "v1"."""
+        return str(self.get(_DRA)["preferredVersion"]["version"])

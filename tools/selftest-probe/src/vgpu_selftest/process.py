@@ -1,0 +1,62 @@
+"""A child process for CUDA calls. The enforcement library exits on a fatal error, and a call can hang in the driver."""
+
+from __future__ import annotations
+
+import ctypes
+import multiprocessing
+from collections.abc import Callable
+from contextlib import suppress
+from multiprocessing.connection import Connection
+from typing import Generic, TypeVar
+
+from vgpu_selftest.libcuda import CudaFailed
+
+_Request = TypeVar("_Request")
+_Result = TypeVar("_Result")
+_PR_SET_DUMPABLE = 4
+_EXIT_S = 10  # a process that hangs in the driver may not exit even on SIGKILL
+
+
+class CudaProcess(Generic[_Request, _Result]):
+    """Starts a process that calls `handle` for each request. The parent must not have loaded CUDA, which cannot be forked."""
+
+    def __init__(self, handle: Callable[[_Request], _Result]) -> None:
+        processes = multiprocessing.get_context("fork")
+        self._pipe, theirs = processes.Pipe()
+        self._process = processes.Process(target=_serve, args=(handle, theirs, self._pipe))
+        self._process.start()
+        theirs.close()
+
+    def run(self, request: _Request, timeout_s: float | None = None) -> _Result:
+        """Raises CudaFailed if `handle` does, or if the process exits or times out."""
+        try:
+            self._pipe.send(request)
+            if not self._pipe.poll(timeout_s):
+                raise CudaFailed(f"the CUDA process stopped responding for {timeout_s} s")
+            result: _Result | CudaFailed = self._pipe.recv()
+        except (EOFError, ConnectionError) as error:
+            self._process.join()
+            code = self._process.exitcode or 0
+            raise CudaFailed(f"the CUDA process exited {f'on signal {-code}' if code < 0 else f'with code {code}'}") from error
+        if isinstance(result, CudaFailed):
+            raise result
+        return result
+
+    def stop(self) -> None:
+        self._process.kill()
+        self._process.join(_EXIT_S)
+        self._pipe.close()
+
+
+def _serve(handle: Callable[[_Request], object], pipe: Connection, parents_end: Connection) -> None:
+    parents_end.close()
+    # The image's Python is execute-only, which closes /proc/<pid> to other processes. The enforcement library reads it to
+    # recognize the processes of its container, as it can for any normal workload.
+    ctypes.CDLL(None).prctl(_PR_SET_DUMPABLE, ctypes.c_ulong(1))
+    with suppress(EOFError, ConnectionError):
+        while True:
+            request = pipe.recv()
+            try:
+                pipe.send(handle(request))
+            except CudaFailed as failure:
+                pipe.send(failure)

@@ -1,0 +1,111 @@
+"""Launch rates under the compute limit, and the cost of the enforcement library's hooks.
+
+The control is the same process with the library bypassed. It briefly uses the whole GPU.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+
+from vgpu_selftest import abi
+from vgpu_selftest.libcuda import Libcuda, OpenDevice
+from vgpu_selftest.trials.launching import LoadedKernel, start_throttle
+from vgpu_state.files.selftest_trials import GRAPH_COUNT, LaunchResult, Lookup, OverheadResult
+
+_Launch = Callable[[], None]
+_BLOCKS_PER_MULTIPROCESSOR = 8
+_KERNEL_NS = 1_000_000
+_FIRST_ROUNDS = 10_000
+_LAUNCHES_PER_WAIT = 50
+_BATCHES, _LAUNCHES_PER_BATCH, _PAIRS_PER_BATCH = 10, 1000, 100
+_PAIR_BYTES = 2 << 20
+
+
+def measure_launches(result: LaunchResult, *, window_ms: int) -> LaunchResult:
+    """Completes a result that names a launch function."""
+    gpu, driver = OpenDevice(Lookup.PROC_ADDRESS), Libcuda(Lookup.BYPASS)
+    kernel = LoadedKernel(gpu, blocks=_BLOCKS_PER_MULTIPROCESSOR * gpu.attribute(abi.CU_DEVICE_ATTRIBUTE_MULTIPROCESSOR_COUNT))
+    timer = _Timer(gpu)
+    kernel_ns = _calibrate(kernel, timer, kernel.launcher(driver))
+    launcher = _launcher(result.function, gpu, kernel)
+    before_ns = timer.mean_ns(launcher(driver), window_ms / 5)
+    timer.mean_ns(launcher(gpu), window_ms)  # the library's controller needs this long to settle
+    limited_ns = timer.mean_ns(launcher(gpu), window_ms)
+    after_ns = timer.mean_ns(launcher(driver), window_ms / 5)
+    return replace(result, kernel_ns=kernel_ns, before_ns=before_ns, limited_ns=limited_ns, after_ns=after_ns)
+
+
+def measure_overhead(result: OverheadResult) -> OverheadResult:
+    """Completes a result that names a lookup. The times include Python's, which is the same for each lookup."""
+    gpu = OpenDevice(Lookup(result.lookup))
+    start_throttle(gpu)
+
+    def plain_pair() -> None:
+        gpu.call("cuMemFree_v2", gpu.get("cuMemAlloc_v2", _PAIR_BYTES))
+
+    def async_pair() -> None:
+        gpu.call("cuMemFreeAsync", gpu.get("cuMemAllocAsync", _PAIR_BYTES, gpu.stream), gpu.stream)
+
+    has_pools = gpu.attribute(abi.CU_DEVICE_ATTRIBUTE_MEMORY_POOLS_SUPPORTED)
+    return replace(
+        result,
+        launch_ns=_host_ns(gpu, LoadedKernel(gpu, blocks=1).launcher(gpu), _LAUNCHES_PER_BATCH),
+        plain_ns=_host_ns(gpu, plain_pair, _PAIRS_PER_BATCH),
+        async_ns=_host_ns(gpu, async_pair, _PAIRS_PER_BATCH) if has_pools else 0,
+    )
+
+
+class _Timer:
+    """Measures with events, on the GPU's clock. The time between two events includes the time in which the stream was idle."""
+
+    def __init__(self, gpu: OpenDevice) -> None:
+        self._gpu = gpu
+        self._start, self._end = gpu.get("cuEventCreate", 0), gpu.get("cuEventCreate", 0)
+
+    def mean_ns(self, launch: _Launch, duration_ms: float, batch: int = _LAUNCHES_PER_WAIT) -> int:
+        """The time per launch, over at least one batch and at least this long."""
+        gpu, launches = self._gpu, 0
+        gpu.call("cuEventRecord", self._start, gpu.stream)
+        while True:
+            for _ in range(batch):
+                launch()
+            launches += batch
+            gpu.call("cuEventRecord", self._end, gpu.stream)
+            gpu.call("cuEventSynchronize", self._end)
+            if (elapsed_ms := gpu.get("cuEventElapsedTime", self._start, self._end)) >= duration_ms:
+                return max(int(elapsed_ms * 1e6 / launches), 1)
+
+
+def _calibrate(kernel: LoadedKernel, timer: _Timer, launch: _Launch) -> int:
+    """Sets the rounds for about 1 ms, and returns the kernel's duration. The fastest launch has not waited for a neighbor."""
+
+    def duration_ns() -> int:
+        return min(timer.mean_ns(launch, 0, batch=1) for _ in range(10))
+
+    kernel.rounds.value = _FIRST_ROUNDS
+    for _ in range(3):
+        kernel.rounds.value = max(int(kernel.rounds.value * min(_KERNEL_NS / duration_ns(), 50)), 1)
+    return duration_ns()
+
+
+def _launcher(function: str, gpu: OpenDevice, kernel: LoadedKernel) -> Callable[[Libcuda], _Launch]:
+    if function == "cuGraphLaunch":
+        graph = gpu.capture(kernel.launcher(gpu))
+        *_, last = (gpu.get("cuGraphInstantiateWithFlags", graph, 0) for _ in range(GRAPH_COUNT))
+        return lambda library: partial(library.call, function, last, gpu.stream)
+    return kernel.extended_launcher if function == "cuLaunchKernelEx" else kernel.launcher
+
+
+def _host_ns(gpu: OpenDevice, call: Callable[[], None], count: int) -> int:
+    """The time per call in the fastest batch. The others may have been throttled."""
+    durations_ns = []
+    for _ in range(_BATCHES):
+        began_ns = time.perf_counter_ns()
+        for _ in range(count):
+            call()
+        durations_ns.append(time.perf_counter_ns() - began_ns)
+        gpu.synchronize()
+    return min(durations_ns) // count

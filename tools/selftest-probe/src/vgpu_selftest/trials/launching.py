@@ -1,0 +1,50 @@
+"""The self-test's kernel on a GPU, and the functions that launch it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from ctypes import addressof, byref, c_uint, c_uint64, c_void_p, sizeof
+
+from vgpu_selftest import abi, kernel
+from vgpu_selftest.libcuda import CudaFailed, Libcuda, OpenDevice
+from vgpu_state.files.selftest_trials import Lookup
+
+_THREADS = 128
+
+
+class LoadedKernel:
+    """A launch uses the current value of `rounds`, and a graph keeps the value that it was captured with."""
+
+    def __init__(self, gpu: OpenDevice, *, blocks: int) -> None:
+        self.rounds = c_uint(1)
+        self._gpu, self._blocks = gpu, blocks
+        module = gpu.get("cuModuleLoadData", kernel.PTX.encode())
+        self._function = gpu.get("cuModuleGetFunction", module, kernel.NAME.encode())
+        self._result = c_uint64(gpu.get("cuMemAlloc_v2", sizeof(c_uint)))
+        # Only addresses, so each launcher must keep this object alive.
+        self._parameters = (c_void_p * 2)(addressof(self._result), addressof(self.rounds))
+
+    def launcher(self, library: Libcuda) -> Callable[[], None]:
+        shape = (self._blocks, 1, 1, _THREADS, 1, 1)
+        return lambda: library.call("cuLaunchKernel", self._function, *shape, 0, self._gpu.stream, self._parameters, None)
+
+    def extended_launcher(self, library: Libcuda) -> Callable[[], None]:
+        config = abi.CUlaunchConfig(self._blocks, 1, 1, _THREADS, 1, 1, hStream=self._gpu.stream)
+        return lambda: library.call("cuLaunchKernelEx", byref(config), self._function, self._parameters, None)
+
+    def read_result(self) -> int:
+        value = c_uint()
+        self._gpu.synchronize()
+        self._gpu.call("cuMemcpyDtoH_v2", byref(value), self._result, sizeof(value))
+        return value.value
+
+
+def start_throttle(gpu: OpenDevice) -> None:
+    """Runs one tiny kernel with the library bypassed.
+
+    Upstream's library blocks launches until NVML has a utilization sample, which a process may not get without a kernel.
+    """
+    with suppress(CudaFailed):  # the trial itself may still work
+        LoadedKernel(gpu, blocks=1).launcher(Libcuda(Lookup.BYPASS))()
+        gpu.synchronize()

@@ -1,0 +1,67 @@
+"""Which trials a plan has, and in which order. Each process has exited before the next one starts."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+from vgpu_selftest.libcuda import CudaFailed
+from vgpu_selftest.process import CudaProcess
+from vgpu_selftest.trials import cgroup, compute, device, memory
+from vgpu_state.files.selftest_trials import (
+    BYPASSED_ROUTES,
+    LAUNCH_FUNCTIONS,
+    AllocationRoute,
+    DeviceResult,
+    LaunchResult,
+    Lookup,
+    OverheadResult,
+    RouteResult,
+    TrialPlan,
+    TrialResult,
+)
+
+_Result = TypeVar("_Result", RouteResult, DeviceResult, LaunchResult, OverheadResult)
+
+
+def run_trials(plan: TrialPlan, limit_bytes: int, cgroup_dir: Path | None) -> Iterator[TrialResult]:
+    if not plan.is_share:
+        yield _isolated(partial(device.measure, plan=plan), DeviceResult(), plan.timeout_s)
+        return
+    own = cgroup_dir or cgroup.find_own()
+
+    def try_route(route: AllocationRoute, lookup: Lookup, within_bytes: int) -> RouteResult:
+        measure = partial(memory.measure, limit_bytes=within_bytes, cgroup_dir=own)
+        return _isolated(measure, RouteResult(route=route, lookup=lookup), plan.timeout_s)
+
+    for route in AllocationRoute:
+        for lookup in (Lookup.DLSYM, Lookup.PROC_ADDRESS):
+            yield (result := try_route(route, lookup, limit_bytes))
+            if result.error and (route, lookup) == (AllocationRoute.PLAIN, Lookup.DLSYM):
+                return  # CUDA does not work at all, and each further trial could take its whole timeout
+    yield (kernel := cgroup.read_limit(own))
+    if kernel.limit_bytes:
+        yield from (try_route(route, Lookup.BYPASS, kernel.limit_bytes) for route in BYPASSED_ROUTES)
+    if plan.window_ms:
+        yield from _compute_trials(plan)
+
+
+def _compute_trials(plan: TrialPlan) -> Iterator[TrialResult]:
+    for lookup in (Lookup.BYPASS, Lookup.PROC_ADDRESS):
+        yield _isolated(compute.measure_overhead, OverheadResult(lookup=lookup), plan.timeout_s)
+    for function in LAUNCH_FUNCTIONS:
+        measure = partial(compute.measure_launches, window_ms=plan.window_ms)
+        yield _isolated(measure, LaunchResult(function=function), plan.timeout_s + plan.launch_trial_s)
+
+
+def _isolated(measure: Callable[[_Result], _Result], empty: _Result, timeout_s: int) -> _Result:
+    process = CudaProcess(measure)
+    try:
+        return process.run(empty, timeout_s)
+    except CudaFailed as failure:
+        return replace(empty, error=str(failure))
+    finally:
+        process.stop()

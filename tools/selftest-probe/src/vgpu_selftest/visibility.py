@@ -1,0 +1,55 @@
+"""Which GPUs a container can reach: through their device nodes, CUDA and NVML. The counts initialize the driver's libraries."""
+
+from __future__ import annotations
+
+import os
+from ctypes import CDLL, byref, c_uint, c_void_p
+from pathlib import Path
+
+from vgpu_selftest import cuda
+from vgpu_state.files.selftest_log import ProbeStep, StepResult
+
+
+def count_nodes(dev_dir: Path) -> tuple[int, int]:
+    """How many GPU device nodes this process may open, and how many it may not."""
+    allowed = [_may_open(node) for node in dev_dir.glob("nvidia[0-9]*")]
+    return allowed.count(True), allowed.count(False)
+
+
+def count_gpus(step: ProbeStep) -> StepResult:
+    """The GPUs that CUDA and NVML list. The first error ends the count."""
+    try:
+        cuda_gpus = cuda.count_devices()
+    except cuda.CudaFailed as failure:
+        return StepResult(step=step, error=str(failure))
+    try:
+        return StepResult(step=step, cuda_gpus=cuda_gpus, nvml_gpus=_count_nvml_devices())
+    except (OSError, AttributeError, _NvmlFailed) as failure:
+        return StepResult(step=step, cuda_gpus=cuda_gpus, error=str(failure))
+
+
+class _NvmlFailed(Exception):
+    """Raised when an NVML call returns an error."""
+
+
+def _may_open(node: Path) -> bool:
+    try:
+        os.close(os.open(node, os.O_RDWR))
+    except OSError as error:
+        return not isinstance(error, PermissionError)  # any other error comes from the driver, after the permission check
+    return True
+
+
+def _count_nvml_devices() -> int:
+    """Source: nvml.h. The count can include GPUs whose handle is denied, which breaks programs that enumerate them."""
+    library, count = CDLL("libnvidia-ml.so.1"), c_uint()
+
+    def call(function: str, *arguments: object) -> None:
+        if code := library[function](*arguments):
+            raise _NvmlFailed(f"{function} returned error {code}")
+
+    call("nvmlInit_v2")
+    call("nvmlDeviceGetCount_v2", byref(count))
+    for index in range(count.value):
+        call("nvmlDeviceGetHandleByIndex_v2", c_uint(index), byref(c_void_p()))
+    return count.value
