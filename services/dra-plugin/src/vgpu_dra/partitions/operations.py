@@ -53,7 +53,7 @@ class Partitions:
     def ensure(self, facts: ContainerFacts, *, session: int, needs_start_hook: bool = False) -> Assigned:
         """Gives the container its partition. A repeated call for the same runtime id has the same answer and writes nothing.
 
-        A container that `needs_start_hook` cannot run before `approve_start`.
+        A container that `needs_start_hook` cannot run before `record_start` approves it.
 
         Raises:
             VgpuError: the container is refused. The message names it, what was found and what is allowed.
@@ -99,8 +99,12 @@ class Partitions:
                 start_hook=start_hook.path_in_container(facts.runtime_id) if needs_start_hook else "",
             )
 
-    def record_start(self, runtime_id: RuntimeId, pid: int, final_spec: start_check.FinalSpec | None = None) -> Binding:
+    def record_start(
+        self, runtime_id: RuntimeId, pid: int, final_spec: start_check.FinalSpec | None = None, *, approves: bool = False
+    ) -> Binding:
         """Records that the container has started: its cgroup and its first PIDs. Returns the binding.
+
+        With `approves`, the container may then pass its start hook, if it has one.
 
         Raises:
             PermissionRefused: the container has no partition, or the process is not in the container.
@@ -128,13 +132,9 @@ class Partitions:
                     self._holders.write(uid, held.name, replace(reference, cgroup=cgroup))
             started = replace(binding, cgroup=cgroup)
             self._holders.write_started(held.uid, held.name, started, pid)
+            if approves:
+                self._files.live.approve_start(held.uid, held.name, runtime_id)
             return started
-
-    def approve_start(self, runtime_id: RuntimeId) -> None:
-        """Lets the container pass its start hook, if it has one. Call it after `record_start` with the final spec."""
-        with self._ledger.claims_held(self._bound(runtime_id).claims):
-            held = self._bound(runtime_id)
-            self._files.live.approve_start(held.uid, held.name, runtime_id)
 
     def record_pids(
         self, uid: ClaimUid, name: PartitionName, runtime_id: RuntimeId, *, gpu_users: frozenset[int] = frozenset()

@@ -111,9 +111,8 @@ class PartitionsService:
             started = wire.replayed(request.container)
             if self._state.pod_of(started.runtime_id) is None and started.facts is not None:
                 self._synchronization.adopt(started.facts, wire.session(request.session))
-        binding = self._state.record_start(ids.parse_runtime_id(request.runtime_id), request.pid, wire.final_spec(request))
-        self._state.approve_start(binding.runtime_id)
-        return binding
+        runtime_id = ids.parse_runtime_id(request.runtime_id)
+        return self._state.record_start(runtime_id, request.pid, wire.final_spec(request), approves=True)
 
     async def release(self, request: partitions.ReleasePartitionRequest) -> partitions.ReleasePartitionResponse:
         stages = {
