@@ -126,6 +126,11 @@ class NodeRules(ContainerRules):
     has_dynamic_mig: bool = False  # whether Prepare creates MIG instances for new claims
 
 
+def describe_shares_fault(reason: str | None) -> str | None:
+    """The message for a node that offers no shares for `reason`. None without a reason."""
+    return f"GPU shares are unavailable: {reason}" if reason else None
+
+
 def parse_ratio(text: str) -> int:
     """The percent that --device-cores-ratio or --device-memory-ratio gives.
 

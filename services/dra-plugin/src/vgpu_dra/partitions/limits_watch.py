@@ -9,6 +9,7 @@ import structlog
 
 from vgpu_daemon.faults import Fault
 from vgpu_daemon.workers import Workers
+from vgpu_dra.rules import describe_shares_fault
 from vgpu_state.errors import NotReady, VgpuError
 
 _log = structlog.get_logger()
@@ -28,7 +29,7 @@ class LimitsWatch:
     @property
     def fault(self) -> str | None:
         """Why this node offers no shares of GPUs, for a person to repair. None while it does."""
-        return f"GPU shares are unavailable: {self._fault.reason}" if self._fault.reason else None
+        return describe_shares_fault(self._fault.reason)
 
     async def serve(self, *, every_s: float) -> None:
         """Looks every `every_s` seconds, and more often during a fault, until cancelled."""

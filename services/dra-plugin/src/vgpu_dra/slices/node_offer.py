@@ -15,7 +15,7 @@ import structlog
 from vgpu_daemon.faults import Fault
 from vgpu_dra.metrics import Metrics
 from vgpu_dra.preconditions.runtime import Runtime
-from vgpu_dra.rules import MigRules, OfferRules
+from vgpu_dra.rules import MigRules, OfferRules, describe_shares_fault
 from vgpu_dra.slices.policy import devices, dynamic_mig, other_stacks
 from vgpu_dra.slices.policy.devices import Offer
 from vgpu_dra.slices.policy.features import Features
@@ -75,8 +75,7 @@ class NodeOffer:
     def limits_fault(self) -> str | None:
         """Why the node offers no shares, for a person to repair. None while it does."""
         # The Node names the runtime before nri-plugin does, so the first slices already have the taint.
-        of_runtime = self._runtime.fault
-        return self._view.limits_fault() or (of_runtime and f"GPU shares are unavailable: {of_runtime}")
+        return self._view.limits_fault() or describe_shares_fault(self._runtime.fault)
 
     def devices(self, features: Features, node: NodeObject, of_others: Sequence[Document]) -> Offer:
         """The devices for an API server with these features.
