@@ -6,7 +6,6 @@ what no client can forge: it is in this container's cgroup, and its environment 
 
 from __future__ import annotations
 
-import errno
 import os
 import select
 import signal
@@ -62,8 +61,8 @@ class DaemonProcesses:
         with suppress(ProcessLookupError):
             try:
                 pidfd = os.pidfd_open(pid)
-            except OSError as exc:
-                if exc.errno == errno.ENOSYS and self.includes(pid):  # before Linux 5.3
+            except OSError:  # before Linux 5.3, or under a seccomp profile that predates it
+                if self.includes(pid):
                     os.kill(pid, signal.SIGKILL)
                 return None
             opened.callback(os.close, pidfd)
