@@ -16,7 +16,7 @@ from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
 from vgpu_testkit.cluster.second_webhook import SEEN, Behaviour, second_webhook
-from vgpu_testkit.cluster.vgpu.pods import TEMPLATES, claim_spec, request
+from vgpu_testkit.cluster.vgpu.pods import TEMPLATES, claim_spec, delete_pods_and_templates, request
 from vgpu_testkit.cluster.vgpu.webhook import webhook
 from vgpu_testkit.messages import Mentions
 
@@ -50,9 +50,7 @@ def converting(running_cluster: Cluster) -> Iterator[None]:
 @pytest.fixture(autouse=True)
 def clean_namespace(cluster: Cluster) -> Iterator[None]:
     yield
-    for collection in (PODS, TEMPLATES):
-        for one in cluster.api.get(collection)["items"]:
-            cluster.api.delete(f"{collection}/{one['metadata']['name']}", grace_s=0)
+    delete_pods_and_templates(cluster)
 
 
 def kubectl(cluster: Cluster, *arguments: str, document: Object | None = None) -> str:

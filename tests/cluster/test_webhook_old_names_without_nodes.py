@@ -14,7 +14,7 @@ from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
-from vgpu_testkit.cluster.vgpu.pods import CLAIMS, TEMPLATES, claim_spec, request
+from vgpu_testkit.cluster.vgpu.pods import CLAIMS, TEMPLATES, claim_spec, delete_pods_and_templates, request
 from vgpu_testkit.cluster.vgpu.webhook import webhook
 
 _CLASSES = Path(__file__).parents[2] / "deploy/kustomize/base/deviceclasses.yaml"
@@ -34,9 +34,7 @@ def _template(cluster: Cluster, name: str, *, day: str) -> None:
 def clean_namespace(cluster: Cluster) -> Iterator[None]:
     """Takes away what a test leaves."""
     yield
-    for collection in (PODS, TEMPLATES):
-        for one in cluster.api.get(collection)["items"]:
-            cluster.api.delete(f"{collection}/{one['metadata']['name']}", grace_s=0)
+    delete_pods_and_templates(cluster)
 
 
 @pytest.fixture

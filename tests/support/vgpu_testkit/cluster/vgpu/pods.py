@@ -17,6 +17,7 @@ import yaml
 
 from vgpu_simulator.cluster import cgroups
 from vgpu_simulator.cluster.api import ApiError, Object
+from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.containerd.cri import Cri
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS, container_ids, delete_pods
@@ -296,3 +297,10 @@ def _runs(found: Object) -> bool:
     status = found["status"]
     containers = status.get("containerStatuses") or []
     return status.get("phase") == "Running" and all("running" in one["state"] for one in containers)
+
+
+def delete_pods_and_templates(cluster: Cluster) -> None:
+    """Deletes them without a grace period."""
+    for collection in (PODS, TEMPLATES):
+        for one in cluster.api.get(collection)["items"]:
+            cluster.api.delete(f"{collection}/{one['metadata']['name']}", grace_s=0)
