@@ -66,11 +66,11 @@ export VGPU_IN_TEST_VM=1 PYTEST_DISABLE_PLUGIN_AUTOLOAD=1
 pytest() { .venv/bin/python -m pytest -p pytest_asyncio.plugin -p pytest_timeout -p no:cacheprovider -v -m vm $tests "\$@"; }
 export -f pytest
 ${command[*]@Q}
-echo \$? >/job/status
-sync
+echo \$? >/dev/ttyS1
 SCRIPT
 }
 
+# The exit code of the tests arrives on the second serial port, because SELinux does not let the guest create files in /job.
 boot() {
   local khz
   khz=$(awk -v slowdown="$slowdown" '/^cpu MHz/ { printf "%.0f", $4 * 1000 * slowdown; exit }' /proc/cpuinfo)
@@ -80,7 +80,8 @@ boot() {
     mount --bind -o ro "$1" "$0/repository"; mount --bind "$2" "$0/job"; mount --bind "$3" "$0/mnt"; mount -t proc proc "$0/proc"
     shift 3; exec chroot "$0" "$@"' "$root" "$repository" "$job" "$cache" \
     env TMPDIR=/var/tmp timeout --foreground 1h \
-    qemu-system-x86_64 -accel tcg -cpu Nehalem -smp 1 -m 4096 -nodefaults -nic none -display none -serial stdio -no-reboot \
+    qemu-system-x86_64 -accel tcg -cpu Nehalem -smp 1 -m 4096 -nodefaults -nic none -display none -no-reboot \
+    -serial stdio -serial file:/job/status \
     -kernel "/mnt/$kernel/bzImage" -append "${options[*]}" -drive file=/mnt/disk.img,format=raw,if=virtio,snapshot=on \
     -virtfs local,path=/repository,mount_tag=repository,security_model=none,readonly=on,multidevs=remap \
     -virtfs local,path=/job,mount_tag=job,security_model=none
@@ -109,4 +110,4 @@ cp "$cache/$kernel"/{test_gpu.ko,allocate} "$job"
 write_script "$@" >"$job/script"
 boot
 [ -s "$job/status" ] || fail "the guest stopped before the tests finished; its console is above"
-exit "$(cat "$job/status")"
+exit "$(tr -d '\r' <"$job/status")"
