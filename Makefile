@@ -60,13 +60,13 @@ browser:  ## Chromium with its driver, for the next target (root, Debian 12)
 	bash -euc '. tests/support/packages.sh; require_debian; install_packages chromium chromium-driver fonts-dejavu-core'
 
 test-browser: $(READY)  ## the tests of the page of `kubectl vgpu ui` in a real browser (after `make browser`)
-	$(BIN)/python -m pytest -m browser tests/browser
+	$(BIN)/python -m pytest -n 2 --dist loadfile -m browser tests/browser
 
 nvidia:  ## NVIDIA's container toolkit, headers, driver files, ptxas and clients into a cache folder outside the tree (root, Debian 12, Go)
 	bash tests/nvidia/install.sh
 
 test-nvidia: $(READY) native  ## the tests against NVIDIA's real files and clients (root, after `make nvidia`)
-	$(BIN)/python -m pytest -m nvidia tests/nvidia
+	$(BIN)/python -m pytest -n 2 --dist loadfile -m nvidia tests/nvidia
 
 containerd:  ## containerd 1.7 and 2.x into a cache folder outside the tree (root, Debian 12)
 	bash tests/containerd/install.sh
@@ -219,8 +219,9 @@ helm:  ## Helm 3 and 4 into a cache folder, unless they are on PATH
 chart:  ## copies the admission rules, alerts and dashboards from deploy/kustomize into the Helm chart
 	$(PYTHON) deploy/helm/generate.py deploy/helm/vgpu
 
+# With these settings, kustomize and Helm need about a third less CPU time.
 render: $(READY)  ## renders base, overlays and the Helm chart (after `make kustomize helm`)
-	$(BIN)/python -m pytest -n 2 -m render tests/architecture
+	GOGC=400 GOMAXPROCS=1 $(BIN)/python -m pytest -n 2 --dist worksteal -m render tests/architecture
 
 PROMETHEUS := build/prometheus
 prometheus:  ## Debian's Prometheus into build/prometheus, without starting or configuring it (root, Debian 12)
@@ -228,7 +229,7 @@ prometheus:  ## Debian's Prometheus into build/prometheus, without starting or c
 	  unpack_packages "$$VERSION_CODENAME" "$(abspath $(PROMETHEUS))" prometheus; $(PROMETHEUS)/usr/bin/prometheus --version | head -n 1'
 
 test-prometheus: $(READY) native  ## alerts, rules and dashboards in a real Prometheus (after `make prometheus`)
-	$(BIN)/python -m pytest -m prometheus tests/prometheus
+	$(BIN)/python -m pytest -n 2 --dist loadfile -m prometheus tests/prometheus
 
 published: $(READY)  ## our interface definitions against the published ones (needs Go)
 	bash tests/contract/fetch_published.sh

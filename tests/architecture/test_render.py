@@ -29,7 +29,7 @@ Objects = dict[str, dict[str, Any]]  # by kind, and some by their name too; noth
 def render(directory: Path) -> Objects:
     outcome = subprocess.run([KUSTOMIZE.parent / "render.sh", directory], capture_output=True, text=True, check=False)
     assert outcome.returncode == 0, outcome.stderr
-    documents = list(yaml.safe_load_all(outcome.stdout))
+    documents = list(yaml.load_all(outcome.stdout, yaml.CSafeLoader))
     objects = {_key(d): d for d in documents}
     assert len(objects) == len(documents)
     return objects
@@ -125,7 +125,7 @@ def test_device_plugin_is_added_beside_dra_plugin_which_leaves_it_the_gpus(overl
         text=True,
         check=True,
     )
-    daemons = {d["metadata"]["name"]: d for d in yaml.safe_load_all(outcome.stdout) if d["kind"] == "DaemonSet"}
+    daemons = {d["metadata"]["name"]: d for d in yaml.load_all(outcome.stdout, yaml.CSafeLoader) if d["kind"] == "DaemonSet"}
 
     assert sorted(daemons) == ["vgpu-device-plugin", "vgpu-manager", "vgpu-monitor"]
     assert daemons["vgpu-device-plugin"] == device_plugin["DaemonSet"]
@@ -201,7 +201,7 @@ def test_mps_adds_its_daemons_and_lets_the_plugin_reach_them(overlay: Path, base
     outcome = subprocess.run([KUSTOMIZE.parent / "render.sh", overlay], capture_output=True, text=True, check=True)
     pods = {
         d["metadata"]["name"]: d["spec"]["template"]["spec"]
-        for d in yaml.safe_load_all(outcome.stdout)
+        for d in yaml.load_all(outcome.stdout, yaml.CSafeLoader)
         if d["kind"] == "DaemonSet"
     }
 
@@ -220,7 +220,7 @@ def test_the_network_policy_holds_for_every_port_with_metrics(overlay: Path) -> 
     outcome = subprocess.run(
         [KUSTOMIZE.parent / "render.sh", _write(overlay, components=components)], capture_output=True, text=True, check=True
     )
-    objects = list(yaml.safe_load_all(outcome.stdout))
+    objects = list(yaml.load_all(outcome.stdout, yaml.CSafeLoader))
     pods = [d["spec"]["template"] for d in objects if d["kind"] in ("DaemonSet", "Deployment")]
     (policy,) = [d["spec"] for d in objects if d["kind"] == "NetworkPolicy"]
 

@@ -38,7 +38,7 @@ def _render(overlay: Path, components: Iterable[str], *, on: str = "overlays/pro
     assert outcome.returncode == 0, outcome.stderr
     assert "$patch" not in outcome.stdout
     assert "vgpu-node-paths" not in outcome.stdout
-    objects = list(yaml.safe_load_all(outcome.stdout))
+    objects = list(yaml.load_all(outcome.stdout, yaml.CSafeLoader))
     for pod in _pods(objects).values():
         containers = (*pod.get("initContainers", ()), *pod["containers"])
         assert {m["name"] for c in containers for m in c.get("volumeMounts", ())} == {v["name"] for v in pod["volumes"]}
