@@ -245,3 +245,11 @@ def test_short_form_is_explained_by_its_limits(has_claim: bool) -> None:
         "container train has manager.nvidia.com/memory: 20Gi (manager.nvidia.com/cores defaults to 10); to request less, change "
         "its limits and recreate the pod"
     )
+
+
+def test_text_of_the_user_is_not_rewritten() -> None:
+    wanted = claim_for(share(20, 10))
+    selector = f'{ATTRIBUTES}.productName == "request container x"'
+    wanted["spec"]["devices"]["requests"][0]["exactly"]["selectors"] = [{"cel": {"expression": selector}}]
+
+    assert judge_pending(pod_for("new", wanted), [wanted], snapshot_of(SLICES)).reasons == [Mentions("request container x")]

@@ -51,6 +51,12 @@ class Asked:
     is_distinct: bool = False
     has_admin_access: bool = False
     is_allocated: bool = False  # it has its devices, but their size is not known
+    container: str | None = None  # the container whose short form it serves, if the reader knows the pod
+
+    @property
+    def who(self) -> str:
+        """How a message names the request. The author of the short form has never seen the request's name."""
+        return f"request {self.request}" if self.container is None else f"container {self.container}"
 
     @property
     def memory_bytes(self) -> int | None:

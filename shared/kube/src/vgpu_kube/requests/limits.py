@@ -33,7 +33,7 @@ class Most:
 
 def explain_never(asked: Asked, most: Most) -> Iterator[str]:
     """A sentence for each number that is too large for any GPU or node."""
-    who = f"request {asked.request}"
+    who = asked.who
     if asked.memory_bytes and not most.memory_bytes:
         yield f"{who} specifies memory, but no GPU reports a memory size, as with unified memory ({most.place}); remove `memory`"
     elif (asked.memory_bytes or 0) > most.memory_bytes:
@@ -50,8 +50,7 @@ def explain_cores(asked: Asked, most_percent: int = WHOLE_PERCENT) -> Iterator[s
     """A sentence if the request asks for more than all of the compute."""
     if (asked.cores_percent or 0) > most_percent:
         yield (
-            f"request {asked.request} needs {asked.cores_percent} cores; cores are a percentage of one GPU, and the maximum is "
-            f"{most_percent}"
+            f"{asked.who} needs {asked.cores_percent} cores; cores are a percentage of one GPU, and the maximum is {most_percent}"
         )
 
 
@@ -65,7 +64,7 @@ def explain_class(asked: Asked, known: Collection[str]) -> Iterator[str]:
             others = "; add components/driver-memory-limits (Helm: components.driver-memory-limits=true)"
         elif ours := _NVIDIA_CLASSES.get(asked.device_class):
             others = f"; use {ours}, or add components/nvidia-device-classes (Helm: components.nvidia-device-classes=true)"
-        yield f"request {asked.request} names the device class {asked.device_class}, which does not exist{others}"
+        yield f"{asked.who} names the device class {asked.device_class}, which does not exist{others}"
 
 
 def explain_capacities(asked: Asked) -> Iterator[str]:
@@ -73,4 +72,4 @@ def explain_capacities(asked: Asked) -> Iterator[str]:
     for name in asked.unknown if asked.kind is Kind.SHARE else ():
         meant = get_close_matches(name, CAPACITIES, n=1, cutoff=0.5)
         hint = f"; did you mean `{meant[0]}`?" if meant else ""
-        yield f"request {asked.request} specifies `{name}`, which a GPU does not have; it has `cores` and `memory`{hint}"
+        yield f"{asked.who} specifies `{name}`, which a GPU does not have; it has `cores` and `memory`{hint}"

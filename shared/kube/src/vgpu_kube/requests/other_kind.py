@@ -22,7 +22,7 @@ def explain_other_kind(asked: Asked) -> str:
     """The message for a request for a share or a whole GPU that only GPUs of the other kind could serve."""
     wish, published, device_class = _WORDS[asked.kind]
     return (
-        f"request {asked.request} needs {wish}, but the GPUs that could serve it are published only as {published}; use the "
+        f"{asked.who} needs {wish}, but the GPUs that could serve it are published only as {published}; use the "
         f"device class {device_class}, or change deviceKind: docs/operate/node-pools.md"
     )
 

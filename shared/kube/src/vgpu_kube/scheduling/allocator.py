@@ -215,7 +215,7 @@ class _Search:
             if value is None or (any(equal) if constraint.is_distinct else not all(equal)):
                 if not choice.request.asked.count:
                     raise Undecided(
-                        f"request {choice.request.asked.request} has allocationMode All, and a device of {choice.device.node} "
+                        f"{choice.request.asked.who} has allocationMode All, and a device of {choice.device.node} "
                         f"violates the constraint on {constraint.attribute}; the scheduler treats that as an error"
                     )
                 return False

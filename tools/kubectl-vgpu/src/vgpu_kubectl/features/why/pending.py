@@ -50,10 +50,8 @@ def judge_pending(pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> 
     if (verdict.fits is not False or verdict.fits_without) and (leak := _explain_leak(placement, pod, claims)):
         verdict = replace(verdict, reasons=[*verdict.reasons, leak], fits=False if verdict.fits_without else None)
     starting = _explain_starting(placement, pod) if verdict.fits is False else ()
-    # `Placement` names the requests of the short form "container NAME".
-    reasons = [one.replace("request container ", "container ") for one in verdict.reasons]
     limits = resources.explain_short_form(pod) if verdict.fits is False or not has_claims else ()
-    return replace(verdict, reasons=[*_explain_held_back(pod, claims), *reasons, *starting, *limits])
+    return replace(verdict, reasons=[*_explain_held_back(pod, claims), *verdict.reasons, *starting, *limits])
 
 
 def placed_meanwhile(pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> str | None:

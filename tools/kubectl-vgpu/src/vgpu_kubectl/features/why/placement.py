@@ -35,7 +35,7 @@ class Placement:
         self.pod, self.snapshot = read_pod(pod), snapshot
         classes = snapshot.classes
         named = zip(claims, _short_form_owners(pod, claims), strict=True)
-        self.claims = [_named_after(owner, parse_claim(one, classes)) for one, owner in named if not allocation_of(one)]
+        self.claims = [_with_container(owner, parse_claim(one, classes)) for one, owner in named if not allocation_of(one)]
         self.resources = {name: int(count) for name, count in self.pod.requests.items() if "/" in name}
         self.extended = {name: extended_claim(name, n, classes) for name, n in self.resources.items() if name in classes.extended}
         self.requests = [one for claim in (*self.claims, *self.extended.values()) for request in claim for one in request]
@@ -162,8 +162,7 @@ def _short_form_owners(pod: Object, claims: Sequence[Object]) -> Iterator[str | 
     return (owners.get(entries.get(name, "") if name else next(in_order, "")) for name in names)
 
 
-def _named_after(container: str | None, claim: Claim) -> Claim:
-    """The author of the short form has never seen the names of its requests."""
+def _with_container(container: str | None, claim: Claim) -> Claim:
     if container is None:
         return claim
-    return [[replace(one, asked=replace(one.asked, request=f"container {container}")) for one in request] for request in claim]
+    return [[replace(one, asked=replace(one.asked, container=container)) for one in request] for request in claim]

@@ -44,7 +44,8 @@ def explain_placement(placement: Placement) -> list[str]:
     if unserved or len(requests) < 2 or any(placement.allocate(node) is not None for node in nodes):
         found = [message for request in unserved for one in request for message in _explain(one, placement)]
         return list(dict.fromkeys(found))
-    wishes = "; ".join(f"{request[0].asked.request}: {_wish(request[0].asked)}" for request in requests)
+    preferred = (request[0].asked for request in requests)
+    wishes = "; ".join(f"{one.request if one.container is None else one.who}: {_wish(one)}" for one in preferred)
     return [
         f"each request fits alone, but no node has room for all of them at once{_under(placement.requests)} ({wishes}); "
         "request less, or split them across pods"
@@ -98,7 +99,7 @@ def explain_selectors(asked: Asked, devices: Sequence[PoolDevice]) -> list[str]:
         for name, value in attributes.items():
             values[name if domain == driver.NAME else f"{domain}/{name}"].add(shown_value(value))
     return [
-        f"request {asked.request}: {message}"
+        f"{asked.who}: {message}"
         for selector in (asked.selectors if ours else ())
         for message in explain_selector(selector, values, largest_bytes=max(map(_memory_bytes, ours)))
     ]
@@ -157,13 +158,13 @@ def _explain_dynamic_mig(request: Request, of_class: Sequence[PoolDevice], place
     if usable and asked.count == 1 and not any(placement.fits_alone(replace(request, constraints=()), one) for one in matching):
         return [dynamic_mig.explain_slices(asked, usable)]
     never = _explain_never(asked, matching, placement, "")
-    return never or [f"request {asked.request} needs {_wish(asked)}{_shortage(request, matching, placement)}"]
+    return never or [f"{asked.who} needs {_wish(asked)}{_shortage(request, matching, placement)}"]
 
 
 def _explain_devices(
     request: Request, of_class: Sequence[PoolDevice], everywhere: Sequence[PoolDevice], placement: Placement
 ) -> list[str]:
-    asked, who = request.asked, f"request {request.asked.request}"
+    asked, who = request.asked, request.asked.who
     anywhere = request.select(of_class)
     if not anywhere and _matches_other_kind(asked, everywhere, placement.snapshot.classes):
         # Without device taints, a node that cannot enforce limits also publishes only whole GPUs.
@@ -195,7 +196,7 @@ def _matches_other_kind(asked: Asked, devices: Sequence[PoolDevice], classes: Cl
 
 
 def _explain_unpublished(asked: Asked, devices: Sequence[PoolDevice]) -> str:
-    who = f"request {asked.request}"
+    who = asked.who
     whole = [one for one in devices if one.id.driver == driver.NAME and one.known.attribute("type") == Kind.WHOLE]
     if asked.kind is Kind.SHARE and whole and not any(map(_memory_bytes, whole)):
         return (
@@ -208,7 +209,7 @@ def _explain_unpublished(asked: Asked, devices: Sequence[PoolDevice]) -> str:
 
 def _explain_never(asked: Asked, matching: _ByNode, placement: Placement, scope: str) -> list[str]:
     if asked.count > MAX_DEVICES:
-        return [f"request {asked.request} needs {asked.count} devices, but a claim can have at most {MAX_DEVICES}"]
+        return [f"{asked.who} needs {asked.count} devices, but a claim can have at most {MAX_DEVICES}"]
     if asked.kind not in (Kind.SHARE, Kind.WHOLE):
         return []
     devices = [one for some in matching.values() for one in some]

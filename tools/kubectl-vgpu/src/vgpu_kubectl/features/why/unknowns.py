@@ -22,7 +22,7 @@ def explain_hidden(placement: Placement) -> Iterator[str]:
     snapshot = placement.snapshot
     for asked in (one.asked for one in placement.requests if one.asked.device_class not in snapshot.classes.selectors):
         yield (
-            f"request {asked.request} names the device class {asked.device_class}, which you lack permission to read; the usual "
+            f"{asked.who} names the device class {asked.device_class}, which you lack permission to read; the usual "
             f"ones are {', '.join(sorted(snapshot.classes.selectors))}"
         )
     needs = {
@@ -38,7 +38,7 @@ def explain_hidden(placement: Placement) -> Iterator[str]:
 
 def explain_unevaluated(request: Request, placement: Placement) -> list[str]:
     """Messages if it is not known which devices the request can get."""
-    who = f"request {request.asked.request}"
+    who = request.asked.who
     if request.unsupported:
         return [f"cannot evaluate {who}: this version does not support {', '.join(request.unsupported)}"]
     unbound = [node for node in placement.snapshot.nodes if not node.name]

@@ -19,7 +19,7 @@ def explain_unpublished(asked: Asked, placement: Placement) -> list[str]:
         return []
     names = [one.name for one in placement.eligible]
     where = f"is not published on {listed(names)}" if names else "no node publishes"
-    return [f"request {asked.request} needs the device {driver.ADMIN_DEVICE}, which {where}; {_ENABLE}"]
+    return [f"{asked.who} needs the device {driver.ADMIN_DEVICE}, which {where}; {_ENABLE}"]
 
 
 def explain_busy(placement: Placement) -> Iterator[str]:
@@ -34,7 +34,7 @@ def explain_busy(placement: Placement) -> Iterator[str]:
         if busy:
             without = [] if any(map(_has_admin, busy)) else [node.name for node in busy]
             yield (
-                f"request {request.asked.request} has adminAccess, but the scheduler does not allocate it a GPU that is in use; "
+                f"{request.asked.who} has adminAccess, but the scheduler does not allocate it a GPU that is in use; "
                 f"use the device class {driver.ADMIN_CLASS}, which gives access to all GPUs of a node"
                 + (f"; its device is not published on {listed(without)}, so {_ENABLE}" if without else "")
             )

@@ -54,7 +54,7 @@ def explain_profile(asked: Asked, devices: Sequence[PoolDevice]) -> Iterator[str
         for domain, name, wanted in syntax.required_values(matching.tree_of(selector)):
             if (domain, name) == (driver.NAME, "profile") and sizes.keys().isdisjoint(wanted):
                 yield (
-                    f"request {asked.request} needs the MIG profile {' or '.join(map(str, wanted))}, which no node publishes; "
+                    f"{asked.who} needs the MIG profile {' or '.join(map(str, wanted))}, which no node publishes; "
                     f"the published profiles are {_shown_sizes(sizes)}"
                 )
 
@@ -65,7 +65,7 @@ def explain_size(asked: Asked, devices: Sequence[PoolDevice]) -> str | None:
     if (asked.memory_bytes or 0) <= size:
         return None
     return (
-        f"request {asked.request} needs a MIG device with {shown_gib(asked.memory_bytes or 0)}, but the largest profile that it "
+        f"{asked.who} needs a MIG device with {shown_gib(asked.memory_bytes or 0)}, but the largest profile that it "
         f"can get is {profile} with {shown_gib(size)}; profiles have less memory than their names say"
     )
 
@@ -74,7 +74,7 @@ def explain_all(asked: Asked, placements: Sequence[PoolDevice]) -> str | None:
     """A message if the request is for all of these placements, which can never exist together."""
     if asked.count or not any(one.overlaps(other) for one, other in combinations(placements, 2)):
         return None
-    return f"request {asked.request} has allocationMode All, but the matching MIG placements overlap; request a count instead"
+    return f"{asked.who} has allocationMode All, but the matching MIG placements overlap; request a count instead"
 
 
 def explain_slices(asked: Asked, usable: Sequence[tuple[Node, PoolDevice]]) -> str:
@@ -87,7 +87,7 @@ def explain_slices(asked: Asked, usable: Sequence[tuple[Node, PoolDevice]]) -> s
     profile = next(iter(_sizes(wanted[gpu.place])))
     ranges = sorted({_slices(one) for one in wanted[gpu.place] if _profile(one) == profile}, key=lambda one: one.start)
     size = f" with {shown_gib(asked.memory_bytes)}" if asked.memory_bytes else ""
-    who, count = f"request {asked.request} needs a MIG device{size} ({profile})", len(ranges[0])
+    who, count = f"{asked.who} needs a MIG device{size} ({profile})", len(ranges[0])
     if not gpu.free:
         return f"{who}, but no GPU that could serve it has a free memory slice"
     if len(gpu.free) < count:
