@@ -17,15 +17,15 @@ _MOST_MEANT_BYTES = 1 << 40  # more than any GPU has
 _UNITS = (("Mi", 1 << 20), ("Gi", 1 << 30))
 
 
-def check_memory(asked: Decimal, *, who: str) -> None:
+def check_memory(asked: Decimal, *, who: str, field: str = "memory") -> None:
     """Returns when a share may have so many bytes, as far as the least share is concerned.
 
     Raises:
-        MalformedInput: it is too little. The message begins with `who`.
+        MalformedInput: it is too little. The message begins with `who`, and calls the amount `field`.
     """
     if asked < LEAST_MEMORY_BYTES:
         raise MalformedInput(
-            f"{who}: memory is {shown_bytes(asked)}, but the minimum for a GPU share is "
+            f"{who}: {field} is {shown_bytes(asked)}, but the minimum for a GPU share is "
             f"{shown_bytes(LEAST_MEMORY_BYTES)}{_did_you_mean(_with_unit(asked))}"
         )
 

@@ -172,8 +172,5 @@ def _memory_bytes(limits: JsonObject, who: str) -> int:
     amount = limits.exact_quantity(MEMORY)
     if amount > MOST_MEMORY_MIB * _MIB:
         raise MalformedInput(f"{who}: {MEMORY} is {limits.doc[MEMORY]}, which no GPU has; expected an amount such as 8Gi")
-    try:
-        share_size.check_memory(amount, who=who)
-    except MalformedInput as exc:
-        raise MalformedInput(str(exc).replace(": memory is ", f": {MEMORY} is ", 1)) from exc
+    share_size.check_memory(amount, who=who, field=MEMORY)
     return limits.quantity(MEMORY)
