@@ -68,3 +68,16 @@ def test_a_second_run_lists_the_slices_again(terminal: Terminal, requested: list
         doctor(Namespace(node=""), api)
 
     assert requested.count(SLICES) == 2
+
+
+def test_nodes_are_listed_once(terminal: Terminal, requested: list[str]) -> None:
+    """The checks of the pods' coverage, of slices without a node, and of the autoscaler all need them."""
+    terminal.objects["pods"][0]["spec"] |= {"nodeName": "node-b", "nodeSelector": {"pool": "gpu", "zone": "a"}}
+    labels = {"node-b": {}, "node-c": {"pool": "gpu", "zone": "a", "rack": "1"}, "node-d": {"pool": "gpu", "zone": "b"}}
+    terminal.objects["nodes"] = [{"metadata": {"name": name, "labels": one}} for name, one in labels.items()]
+
+    said = [one["said"] for one in json_output(terminal, doctor, node="")["findings"]]
+
+    assert "these GPU nodes have no vgpu-manager pod, so GPU pods cannot start there: node-c" in said
+    assert "these nodes do not exist, but their ResourceSlices still publish GPUs: node-a" in said
+    assert requested.count("/api/v1/nodes") == 1

@@ -45,7 +45,7 @@ _MAX_PODS = 5000  # in some clusters, a second scheduler has all pods
 
 def doctor(options: argparse.Namespace, api: Api) -> Answer:
     """The findings, those that are wrong last, so that they are seen. `is_good` is False if one is wrong."""
-    api = api.with_cache("resourceslices")  # several checks need them
+    api = api.with_cache("resourceslices").with_cache("nodes")  # several checks need them
     installation = None
     with suppress(Forbidden):
         installation = read_installation(api, options.node)

@@ -70,6 +70,12 @@ def node_selectors(installation: Installation) -> list[str]:
     return sorted({shown_selector({LABEL: one[LABEL]} if LABEL in one else one) for one in selectors if _selects_gpu_nodes(one)})
 
 
+def is_selected(node: Object, selectors: Iterable[str]) -> bool:
+    """Whether the node matches one of the `node_selectors`, which have only terms of the form key=value."""
+    terms = {f"{key}={value}" for key, value in (node["metadata"].get("labels") or {}).items()}
+    return any(terms.issuperset(one.split(",")) for one in selectors)
+
+
 def is_in_rollout(pod: Object, ready: Iterable[Object], *, now: datetime) -> bool:
     """Whether this unready pod is starting or terminating normally, while a ready pod does its job."""
     metadata = pod["metadata"]

@@ -37,7 +37,8 @@ def examine_coverage(api: Api, installation: Installation, only: str) -> Iterato
     services = node_checks.services_by_node(pod for pod in installation.pods if "deletionTimestamp" not in pod["metadata"])
     selectors = workload_checks.node_selectors(installation)
     by_name = {"fieldSelector": f"metadata.name={only}"} if only else {}
-    expected = {node["metadata"]["name"] for one in selectors for node in api.list_all("nodes", labelSelector=one, **by_name)}
+    nodes = api.list_all("nodes", **by_name) if selectors else ()  # no labelSelector, so that other checks reuse the list
+    expected = {node["metadata"]["name"] for node in nodes if workload_checks.is_selected(node, selectors)}
     expected |= {node for node, names in services.items() if node and names & PLUGINS}
     if only:
         yield from workload_checks.check_node(installation, api.get(f"/api/v1/nodes/{only}"))
