@@ -2,10 +2,27 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
+from dataclasses import dataclass
 
 FIRST_S = 1.0
 LONGEST_S = 30.0
+
+
+@dataclass(slots=True, kw_only=True)
+class TokenBucket:
+    """Allows `burst` attempts at once, then one every `interval_s`. `now_s` is the time of a monotonic clock."""
+
+    burst: int
+    interval_s: float
+    full_at_s: float = -math.inf
+
+    def allows(self, now_s: float) -> bool:
+        return self.full_at_s - now_s <= (self.burst - 1) * self.interval_s
+
+    def take(self, now_s: float) -> None:
+        self.full_at_s = max(self.full_at_s, now_s) + self.interval_s
 
 
 def delays_s(*, first_s: float = FIRST_S, longest_s: float = LONGEST_S) -> Iterator[float]:

@@ -42,6 +42,11 @@ def whole(doc: Mapping[str, Any], field: str) -> int:
     return value
 
 
+def whole_or_none(doc: Mapping[str, Any], field: str) -> int | None:
+    """None if the field is null or missing."""
+    return None if doc.get(field) is None else whole(doc, field)
+
+
 def flag(doc: Mapping[str, Any], field: str) -> bool:
     return _typed(doc, field, bool, "true or false")
 

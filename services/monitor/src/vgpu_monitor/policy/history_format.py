@@ -49,27 +49,24 @@ def decode_history(raw: bytes) -> Records:
 def _record(doc: Mapping[str, Any]) -> tuple[Key, Record]:
     part = usage.decode_part(jsonshape.mapping(doc, "part"))
     namespace, pod, pod_uid, container = (jsonshape.text(doc, field) for field in ("namespace", "pod", "pod_uid", "container"))
-    record = Record(part=part, history=_history(jsonshape.mapping(doc, "history")), exited_ms=_known(doc, "exited_ms"))
+    history, exited_ms = _history(jsonshape.mapping(doc, "history")), jsonshape.whole_or_none(doc, "exited_ms")
+    record = Record(part=part, history=history, exited_ms=exited_ms)
     return Key(namespace, pod, pod_uid, container, part.gpu_uuid, part.device), record
 
 
 def _history(doc: Mapping[str, Any]) -> PartHistory:
     spans = jsonshape.mappings(doc, "last_minute")
     return PartHistory(
-        memory_limit_bytes=_known(doc, "memory_limit_bytes"),
-        compute_limit_percent=_known(doc, "compute_limit_percent"),
+        memory_limit_bytes=jsonshape.whole_or_none(doc, "memory_limit_bytes"),
+        compute_limit_percent=jsonshape.whole_or_none(doc, "compute_limit_percent"),
         observed_ms=jsonshape.whole(doc, "observed_ms"),
-        memory_peak_bytes=_known(doc, "memory_peak_bytes"),
-        compute_peak_percent=_known(doc, "compute_peak_percent"),
+        memory_peak_bytes=jsonshape.whole_or_none(doc, "memory_peak_bytes"),
+        compute_peak_percent=jsonshape.whole_or_none(doc, "compute_peak_percent"),
         last_minute=tuple((jsonshape.whole(span, "ms"), jsonshape.whole(span, "percent")) for span in spans),
-        idle_ms=_known(doc, "idle_ms"),
+        idle_ms=jsonshape.whole_or_none(doc, "idle_ms"),
         has_processes=jsonshape.flag(doc, "has_processes"),
         is_compute_hidden=jsonshape.flag(doc, "is_compute_hidden"),
         at_limit_ms=jsonshape.whole(doc, "at_limit_ms"),
         at_memory_limit_ms=jsonshape.whole(doc, "at_memory_limit_ms"),
         at_compute_limit_ms=jsonshape.whole(doc, "at_compute_limit_ms"),
     )
-
-
-def _known(doc: Mapping[str, Any], field: str) -> int | None:
-    return None if doc.get(field) is None else jsonshape.whole(doc, field)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import math
 import time
 
 import structlog
 
+from vgpu_daemon.backoff import TokenBucket
 from vgpu_state.errors import VgpuError
 
 _log = structlog.get_logger()
@@ -26,15 +26,13 @@ class WriteLimit:
 
     def __init__(self, resource: str, *, burst: int, interval_s: float) -> None:
         self._resource = resource
-        self._burst = burst
-        self._interval_s = interval_s
-        self._full_at_s = -math.inf
+        self._rate = TokenBucket(burst=burst, interval_s=interval_s)
         self._has_deferred = False
 
     @property
     def conflict(self) -> str:
         """A description while there is a conflict, otherwise ""."""
-        return f"{_REVERTED} of {self._resource}" if self._has_deferred and time.monotonic() < self._full_at_s else ""
+        return f"{_REVERTED} of {self._resource}" if self._has_deferred and time.monotonic() < self._rate.full_at_s else ""
 
     def check(self) -> None:
         """Returns if an update is allowed now.
@@ -42,15 +40,15 @@ class WriteLimit:
         Raises:
             WriteDeferred: it is not.
         """
-        if self._full_at_s - time.monotonic() <= (self._burst - 1) * self._interval_s:
+        if self._rate.allows(time.monotonic()):
             return
         if not self._has_deferred:
             self._has_deferred = True
-            reason = f"it now updates once in {self._interval_s:g} s; see docs/dev/handover.md#webhook-replicas for the causes"
-            _log.warning(_REVERTED, resource=self._resource, reason=reason)
+            hint = "see docs/dev/handover.md#webhook-replicas for the causes"
+            _log.warning(_REVERTED, resource=self._resource, reason=f"it now updates once in {self._rate.interval_s:g} s; {hint}")
         raise WriteDeferred(self.conflict)
 
     def note_write(self) -> None:
         """Counts an update that the API server has stored."""
         self._has_deferred = bool(self.conflict)
-        self._full_at_s = max(self._full_at_s, time.monotonic()) + self._interval_s
+        self._rate.take(time.monotonic())

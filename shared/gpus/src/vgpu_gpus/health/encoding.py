@@ -55,7 +55,7 @@ def decode_health(raw: bytes) -> NodeHealth:
         migs = jsonshape.mapping({"migs": {}, **doc}, "migs")
         return NodeHealth(
             boot_id=jsonshape.text(doc, "boot_id"),
-            driver_load=_whole_or_none({"driver_load": None, **doc}, "driver_load"),
+            driver_load=jsonshape.whole_or_none(doc, "driver_load"),
             gpus={ids.parse_gpu_uuid(uuid): _decode_device(jsonshape.mapping(gpus, uuid)) for uuid in gpus},
             migs={ids.parse_mig_uuid(uuid): _decode_device(jsonshape.mapping(migs, uuid)) for uuid in migs},
         )
@@ -81,18 +81,18 @@ def _encode_device(device: DeviceHealth) -> dict[str, Any]:
 def _decode_device(stored: Mapping[str, Any]) -> DeviceHealth:
     doc = {"needs_reset": False, "excused_action": NO_RECOVERY, "recoveries": 0, **stored}
     return DeviceHealth(
-        critical_xid=_whole_or_none(doc, "critical_xid"),
-        benign_xid=_whole_or_none(doc, "benign_xid"),
+        critical_xid=_required_whole_or_none(doc, "critical_xid"),
+        benign_xid=_required_whole_or_none(doc, "benign_xid"),
         needs_reset=jsonshape.flag(doc, "needs_reset"),
         has_ecc_error=jsonshape.flag(doc, "has_ecc_error"),
         recovery_action=jsonshape.whole(doc, "recovery_action"),
         excused_action=jsonshape.whole(doc, "excused_action"),
         is_lost=jsonshape.flag(doc, "is_lost"),
         is_unmonitored=jsonshape.flag(doc, "is_unmonitored"),
-        uncorrected_errors=_whole_or_none(doc, "uncorrected_errors"),
+        uncorrected_errors=_required_whole_or_none(doc, "uncorrected_errors"),
         recoveries=jsonshape.whole(doc, "recoveries"),
     )
 
 
-def _whole_or_none(doc: Mapping[str, Any], field: str) -> int | None:
+def _required_whole_or_none(doc: Mapping[str, Any], field: str) -> int | None:
     return None if doc.get(field, 0) is None else jsonshape.whole(doc, field)

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
+from vgpu_daemon.backoff import TokenBucket, delays_s
 from vgpu_dra.usage.policy.changes import Key, Readings, has_deviation, has_event, key_of
 from vgpu_state.ids import ClaimUid
 from vgpu_state.objects.claim_usage import HEARTBEAT_S, ClaimReading
@@ -26,27 +27,12 @@ _LONGEST_RETRY_S = 600.0
 
 
 @dataclass(slots=True, kw_only=True)
-class _RateLimit:
-    """A token bucket: `burst` writes at once, and then one every `every_s` seconds."""
-
-    burst: int
-    every_s: float
-    full_at_s: float = -math.inf
-
-    def allows(self, now_s: float) -> bool:
-        return self.full_at_s - now_s <= (self.burst - 1) * self.every_s
-
-    def take(self, now_s: float) -> None:
-        self.full_at_s = max(self.full_at_s, now_s) + self.every_s
-
-
-@dataclass(slots=True, kw_only=True)
 class _Backoff:
-    delay_s: float = _FIRST_RETRY_S
+    delays: Iterator[float] = field(default_factory=lambda: delays_s(first_s=_FIRST_RETRY_S, longest_s=_LONGEST_RETRY_S))
     until_s: float = -math.inf
 
     def fail(self, now_s: float) -> None:
-        self.until_s, self.delay_s = now_s + self.delay_s, min(2 * self.delay_s, _LONGEST_RETRY_S)
+        self.until_s = now_s + next(self.delays)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -63,7 +49,7 @@ class _Claim:
     hold_s: float = _FIRST_HOLD_S
     matched_at_s: float = -math.inf
     deviated_at_s: float = -math.inf
-    rate: _RateLimit = field(default_factory=lambda: _RateLimit(burst=8, every_s=60.0))
+    rate: TokenBucket = field(default_factory=lambda: TokenBucket(burst=8, interval_s=60.0))
 
     def observe(self, readings: Iterable[ClaimReading], now_s: float) -> None:
         by_key = {key_of(one): one for one in sorted(readings, key=lambda one: not one.has_exited)}  # a running one wins
@@ -99,7 +85,7 @@ class Pacer:
 
     def __init__(self) -> None:
         self._claims: dict[ClaimUid, _Claim] = {}
-        self._rate = _RateLimit(burst=30, every_s=5.0)
+        self._rate = TokenBucket(burst=30, interval_s=5.0)
         self._tried_at_s = -math.inf
         self._outage = _Backoff()
         self._denials = _Backoff()
