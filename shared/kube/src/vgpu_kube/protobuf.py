@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from vgpu_state.varint import decode_varint, encode_varint
+
 CONTENT_TYPE = "application/vnd.kubernetes.protobuf"
 MAGIC = b"k8s\0"
 
@@ -51,18 +53,18 @@ def with_values(message: bytes, number: int, contents: Iterable[bytes]) -> bytes
 
 
 def encode_field(number: int, content: bytes) -> bytes:
-    return _encode_varint(number << 3 | _DELIMITED) + _encode_varint(len(content)) + content
+    return encode_varint(number << 3 | _DELIMITED) + encode_varint(len(content)) + content
 
 
 def _fields(message: bytes) -> Iterator[tuple[int, bytes, bytes]]:
     """The number, content and complete encoding of each field."""
     start = 0
     while start < len(message):
-        key, position = _decode_varint(message, start)
+        key, position = decode_varint(message, start)
         if key & 7 == _VARINT:
-            _, end = _decode_varint(message, position)
+            _, end = decode_varint(message, position)
         elif key & 7 == _DELIMITED:
-            length, position = _decode_varint(message, position)
+            length, position = decode_varint(message, position)
             end = position + length
         elif key & 7 in _FIXED_BYTES:
             end = position + _FIXED_BYTES[key & 7]
@@ -72,17 +74,3 @@ def _fields(message: bytes) -> Iterator[tuple[int, bytes, bytes]]:
             raise ValueError("a field is truncated")
         yield key >> 3, message[position:end], message[start:end]
         start = end
-
-
-def _decode_varint(message: bytes, start: int) -> tuple[int, int]:
-    """The number, and the position after it."""
-    number = 0
-    for index, byte in enumerate(message[start : start + 10]):
-        number |= (byte & 0x7F) << 7 * index
-        if byte < 0x80:
-            return number, start + index + 1
-    raise ValueError("a number is truncated")
-
-
-def _encode_varint(number: int) -> bytes:
-    return bytes([number]) if number < 0x80 else bytes([number & 0x7F | 0x80]) + _encode_varint(number >> 7)

@@ -12,6 +12,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Literal
 
+from vgpu_state.varint import decode_varint
+
 _INDEX = "_[_]"
 
 
@@ -114,16 +116,9 @@ def _fields(data: bytes) -> defaultdict[int, list[Any]]:
     found: defaultdict[int, list[Any]] = defaultdict(list)
     offset = 0
     while offset < len(data):
-        tag, offset = _varint(data, offset)
+        tag, offset = decode_varint(data, offset)
         number, wire_type = divmod(tag, 8)
-        value, offset = (8, offset) if wire_type == 1 else _varint(data, offset)
+        value, offset = (8, offset) if wire_type == 1 else decode_varint(data, offset)
         found[number].append(data[offset : offset + value] if wire_type else value)
         offset += value if wire_type else 0
     return found
-
-
-def _varint(data: bytes, offset: int) -> tuple[int, int]:
-    value = shift = 0
-    while data[offset] & 0x80:
-        value, shift, offset = value | (data[offset] & 0x7F) << shift, shift + 7, offset + 1
-    return value | data[offset] << shift, offset + 1

@@ -13,9 +13,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from vgpu_nri.protocol.errors import ProtocolViolation
+from vgpu_state.varint import decode_varint, encode_varint
 
 _VARINT, _FIXED64, _BYTES, _FIXED32 = 0, 1, 2, 5
-_MAX_VARINT_BYTES = 10
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,18 +44,18 @@ class Response:
 def encode_request(request: Request) -> bytes:
     parts = [_text(1, request.service), _text(2, request.method), _bytes(3, request.payload)]
     if request.timeout_ns:
-        parts.append(b"\x20" + _varint(request.timeout_ns))
+        parts.append(b"\x20" + encode_varint(request.timeout_ns))
     for key, value in request.metadata:
         entry = _text(1, key) + _text(2, value)
-        parts.append(b"\x2a" + _varint(len(entry)) + entry)
+        parts.append(b"\x2a" + encode_varint(len(entry)) + entry)
     return b"".join(parts)
 
 
 def encode_response(response: Response) -> bytes:
     if not response.code:
         return _bytes(2, response.payload)
-    status = b"\x08" + _varint(response.code) + _text(2, response.message)
-    return b"\x0a" + _varint(len(status)) + status
+    status = b"\x08" + encode_varint(response.code) + _text(2, response.message)
+    return b"\x0a" + encode_varint(len(status)) + status
 
 
 def decode_request(data: bytes) -> Request:
@@ -141,12 +141,11 @@ def _fields(data: bytes, *, message: str) -> Iterator[tuple[int, _Value]]:
 
 
 def _read_varint(data: bytes, position: int, message: str) -> tuple[int, int]:
-    value = 0
-    for index, byte in enumerate(data[position : position + _MAX_VARINT_BYTES]):
-        value |= (byte & 0x7F) << (7 * index)
-        if byte < 0x80:
-            return value & 0xFFFF_FFFF_FFFF_FFFF, position + index + 1
-    raise ProtocolViolation(f"{message} has an unterminated varint at offset {position}")
+    try:
+        value, end = decode_varint(data, position)
+    except ValueError as exc:
+        raise ProtocolViolation(f"{message} has an unterminated varint at offset {position}") from exc
+    return value & 0xFFFF_FFFF_FFFF_FFFF, end
 
 
 def _as_bytes(value: _Value, field: str) -> bytes:
@@ -169,18 +168,8 @@ def _as_signed(value: _Value, field: str, *, bits: int) -> int:
     return low - (1 << bits) if low >> (bits - 1) else low
 
 
-def _varint(value: int) -> bytes:
-    rest = value & 0xFFFF_FFFF_FFFF_FFFF
-    out = bytearray()
-    while rest >= 0x80:
-        out.append(rest & 0x7F | 0x80)
-        rest >>= 7
-    out.append(rest)
-    return bytes(out)
-
-
 def _bytes(number: int, value: bytes) -> bytes:
-    return bytes((number << 3 | _BYTES,)) + _varint(len(value)) + value if value else b""
+    return bytes((number << 3 | _BYTES,)) + encode_varint(len(value)) + value if value else b""
 
 
 def _text(number: int, value: str) -> bytes:
