@@ -23,6 +23,8 @@ ADMIN_DEVICE: Final = "admin"
 ADMIN_CLASS: Final = "gpu-admin"
 # The devices that stand for no particular GPU, and occupy none.
 NOT_GPUS: Final = (HOTPLUG_DEVICE, ADMIN_DEVICE)
+OPT_OUT_LABEL: Final = f"{NAME}/webhook"  # the webhook skips a namespace where it is "off"
+OLD_NAMES_MARK: Final = f"{NAME}/old-names"  # the label and annotation of a pod converted from legacy resource names
 # The taint of a device whose kind the node's pool no longer has. The device stays published for the claims that hold it.
 RETIRED_KIND_TAINT: Final = f"{NAME}/retired-kind"
 # The taint of all devices of a node whose state or CDI directory is full or read-only. Its value is the name of the errno.

@@ -30,7 +30,6 @@ _log = structlog.get_logger()
 
 _POLL_S = 5.0  # a template is recreated when two polls in a row have missed it
 _POLLS_PER_ATTEMPT = 12
-_OPT_OUT = f"{driver.NAME}/webhook"
 
 
 class _Waiting(NamedTuple):
@@ -77,7 +76,7 @@ class MissingTemplates:
     def _is_converting(self, namespace: str) -> bool:
         """Anybody can label a pod as converted. In a namespace that has opted out, no quota or budget would check its claim."""
         found = self._cluster.namespaces.get("", namespace)
-        return found is not None and found["metadata"].get("labels", {}).get(_OPT_OUT) != "off"
+        return found is not None and found["metadata"].get("labels", {}).get(driver.OPT_OUT_LABEL) != "off"
 
     async def _recreate(self, namespace: str, name: str, *, pod: str) -> None:
         about = {"namespace": namespace, "pod": pod, "resource": f"resourceclaimtemplates/{name}"}

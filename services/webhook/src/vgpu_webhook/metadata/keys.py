@@ -27,7 +27,7 @@ _POLICIES = {
 }
 _PLACES = {
     **_POLICIES,
-    **dict.fromkeys((TRUSTED, MEMORY_LABEL, CORES_LABEL, f"{driver.NAME}/webhook"), "a label of the namespace"),
+    **dict.fromkeys((TRUSTED, MEMORY_LABEL, CORES_LABEL, driver.OPT_OUT_LABEL), "a label of the namespace"),
     **dict.fromkeys((f"{driver.NAME}/vgpu", f"{driver.NAME}/dra-plugin.config"), "a label of the node"),
     **dict.fromkeys(sorted(short_form.NAMES.all), "a resource in resources.limits of a container"),
 }

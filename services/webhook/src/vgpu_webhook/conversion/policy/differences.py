@@ -54,7 +54,7 @@ def explain_opt_outs(labels: Mapping[str, str]) -> Iterator[str]:
     """Warnings for the labels of a pod or namespace that bypassed the legacy webhooks."""
     for label, value in _OPT_OUTS.items():
         if labels.get(label) == value:
-            yield f"the label {label}={value} does not prevent the conversion; label the namespace {driver.NAME}/webhook=off"
+            yield f"the label {label}={value} does not prevent the conversion; label the namespace {driver.OPT_OUT_LABEL}=off"
 
 
 def explain_limit_range(limit_range: Document, removed: Collection[str]) -> Iterator[str]:

@@ -55,7 +55,7 @@ class Settings:
     default_cores_percent: int = 0
     default_count: int = 1
     split_count: int = 10
-    mark: str = f"{driver.NAME}/old-names"
+    mark: str = driver.OLD_NAMES_MARK
 
     @property
     def resources(self) -> frozenset[str]:

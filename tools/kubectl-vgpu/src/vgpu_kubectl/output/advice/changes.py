@@ -13,7 +13,6 @@ from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.cluster import Object
 from vgpu_state import driver
 
-_CONVERTED = f"{driver.NAME}/old-names"
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 # `kubectl set resources` also accepts other kinds, but their running pods keep the old size.
 _ROLLING = ("Deployment", "StatefulSet", "DaemonSet")
@@ -117,7 +116,7 @@ def _resources(container: Object, kind: str) -> Object:
 
 
 def _recorded_limits(pod: Object, container: str) -> Object:
-    return dict(written_limits(pod).get(container) or read_record(pod, _CONVERTED).get(container) or {})
+    return dict(written_limits(pod).get(container) or read_record(pod, driver.OLD_NAMES_MARK).get(container) or {})
 
 
 def _claim_sources(pod: Object, container: str) -> Iterator[str]:
