@@ -106,7 +106,7 @@ class PreparedClaims:
             if allocation.target is not None:
                 record = self.extensions.plan(record, allocation.target, held, now)
             elif record is not existing and record.state is not claims.ClaimState.PREPARED and record.vgpus:
-                hotplug.check_lazy(record, assignment)
+                hotplug.check_nri_requirement(record, assignment)
                 record = assigners.assigner_for(assignment).at_prepare(record, assignment, mint=mint_register_uuid)
                 pod_check.check_pods(assignment.pods, rules=rules)
                 inventory.check_tells_memory()

@@ -22,6 +22,7 @@ from vgpu_kube.connection import KubeApi
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.errors import ApiConflict, ApiRefused
 from vgpu_kube.pools.label_watch import watch_node
+from vgpu_kube.scheduling.nodes import has_startup_taint
 from vgpu_state.driver import STARTUP_TAINT
 from vgpu_state.errors import VgpuError
 from vgpu_state.ids import NodeName
@@ -38,15 +39,12 @@ _FORBIDDEN = 403
 class _Node:
     version: str
     taints: tuple[Document, ...]
+    is_tainted: bool
     facts: NodeObject
 
     @property
     def other_taints(self) -> list[Document]:
         return [taint for taint in self.taints if taint["key"] != STARTUP_TAINT]
-
-    @property
-    def is_tainted(self) -> bool:
-        return len(self.other_taints) < len(self.taints)
 
 
 class StartupTaint:
@@ -167,5 +165,6 @@ def _parse(node: JsonObject) -> _Node:
     return _Node(
         version=node.inner("metadata").text("resourceVersion"),
         taints=tuple({**taint.doc, "key": taint.text("key")} for taint in taints),
+        is_tainted=has_startup_taint(node.doc),
         facts=parse_node(node),
     )

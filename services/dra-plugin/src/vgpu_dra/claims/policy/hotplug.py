@@ -27,7 +27,7 @@ def attachable_gpus(allocation: Allocation, inventory: Inventory, owners: Owners
     return tuple(gpu.uuid for gpu in ours if gpu.has_slot and gpu.memory_bytes and not gpu.is_mig)
 
 
-def check_lazy(record: ClaimRecord, assignment: Assignment) -> None:
+def check_nri_requirement(record: ClaimRecord, assignment: Assignment) -> None:
     """Raises PreconditionFailed if a claim that needs NRI would be eager.
 
     Only NRI can mount gates. And without the library, nothing else keeps a second pod off an eager partition.
@@ -37,3 +37,7 @@ def check_lazy(record: ClaimRecord, assignment: Assignment) -> None:
         raise PreconditionFailed(
             f"claim {record.claim} requests {feature}, which requires NRI; the pod starts when nri-plugin is available"
         )
+
+
+check_lazy = check_nri_requirement
+"""Deprecated: use `check_nri_requirement`."""
