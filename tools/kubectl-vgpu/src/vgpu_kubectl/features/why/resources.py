@@ -15,7 +15,7 @@ from vgpu_state import driver
 
 NVIDIA = "nvidia.com/"
 _HAMI_ANNOTATIONS = ("hami.io/", "nvidia.com/use-gpu", "nvidia.com/nouse-gpu", "nvidia.com/numa-bind", "nvidia.com/vgpu-mode")
-_NOT_CONVERTED = f"the pod is older than the component, or its namespace has the label {driver.NAME}/webhook=off"
+_NOT_CONVERTED = f"the pod is older than the component, or its namespace has the label {driver.OPT_OUT_LABEL}=off"
 _CLAIM = "use a claim of the device class gpu-manager"
 _EXTENDED = "to serve it from the GPUs of dra-plugin, add components/extended-resource (Helm: components.extended-resource=true)"
 _LEGACY_ADVICE = {
@@ -69,7 +69,7 @@ def explain_unconverted(placement: Placement) -> Iterator[str]:
     if names := [name for name in unserved(placement) if name in short_form.NAMES.all]:
         yield (
             f"its limits {', '.join(names)} were not converted to a claim: the pod is older than the webhook, or its namespace "
-            f"is kube-system, that of the webhook, or has the label {driver.NAME}/webhook=off; if the webhook is missing, add "
+            f"is kube-system, that of the webhook, or has the label {driver.OPT_OUT_LABEL}=off; if the webhook is missing, add "
             "components/webhook (Helm: components.webhook=true); then recreate the pod"
         )
 
