@@ -17,7 +17,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, assert_never
 
 from vgpu_state import driver, ids, jsonshape
 from vgpu_state.claims import (
@@ -26,18 +26,25 @@ from vgpu_state.claims import (
     ClaimRef,
     ClaimState,
     ComputePolicy,
+    Consumed,
     ContainerKind,
+    DeviceKind,
     EagerAssignment,
     EagerContainer,
     EagerPartition,
     EagerReason,
     Enforcement,
+    Grant,
     PodRef,
+    PreparedGpu,
+    PreparedHotplug,
+    PreparedMig,
+    PreparedResult,
+    PreparedVgpu,
 )
 from vgpu_state.container_abi import CompatibilityMode
 from vgpu_state.errors import VgpuError
 from vgpu_state.objects.extensions import Extension, ExtensionState, Target
-from vgpu_state.objects.results_format import decode_result, encode_result
 from vgpu_state.objects.sharing import ClaimSharing, decode_sharing, encode_sharing
 
 READER = 6
@@ -47,6 +54,7 @@ _EVERY_ASSIGNMENT = 3
 _RESIZING = 4
 _DRIVER_LIMITS = 5
 _DEVICE_SETUP = 6
+_HOTPLUG = "hotplug"
 MAX_BYTES = 1 << 20  # far more than a record needs: a claim has at most 32 results of some 600 bytes
 
 
@@ -61,7 +69,7 @@ def encode_record(record: ClaimRecord) -> bytes:
         "boot_id": record.boot_id,
         "state": record.state.value,
         "mode": record.mode.value,
-        "results": [encode_result(r) for r in record.results],
+        "results": [_encode_result(r) for r in record.results],
     }
     if record.policy is not ComputePolicy.FIXED:
         payload["compute_policy"] = record.policy.value
@@ -125,7 +133,7 @@ def _decode(raw: bytes) -> ClaimRecord:
         extension=_decode_extension(payload) if "extension" in payload else None,
         enforcement=Enforcement(jsonshape.text(payload, "enforcement")) if "enforcement" in payload else Enforcement.LIBRARY,
         is_stale="stale" in payload and jsonshape.flag(payload, "stale"),
-        results=tuple(decode_result(r) for r in jsonshape.mappings(payload, "results")),
+        results=tuple(_decode_result(r) for r in jsonshape.mappings(payload, "results")),
         sharing=decode_sharing(jsonshape.mapping(payload, "sharing")) if "sharing" in payload else ClaimSharing(),
     )
 
@@ -156,6 +164,68 @@ def _decode_compatibility(payload: Mapping[str, Any]) -> CompatibilityMode:
     if "compatibility_mode" not in payload:
         return CompatibilityMode.CLIENT
     return CompatibilityMode(jsonshape.whole(payload, "compatibility_mode"))
+
+
+def _encode_result(result: PreparedResult) -> dict[str, Any]:
+    doc = {
+        "request": result.request,
+        "pool": result.pool,
+        "device": result.device,
+        "share_id": result.share_id,
+        "gpu_uuid": result.gpu_uuid,
+        "cdi_device": result.cdi_device,
+    }
+    match result:
+        case PreparedHotplug(gpus=gpus, grant=grant):
+            return doc | {"kind": _HOTPLUG, "gpus": list(gpus), "grant": {"key": grant.key, "nonce": grant.nonce}}
+        case PreparedVgpu(consumed=consumed, grant=grant):
+            return doc | {
+                "consumed": {"cores": consumed.cores_percent, "memory_bytes": consumed.memory_bytes},
+                "grant": {"key": grant.key, "nonce": grant.nonce},
+            }
+        case PreparedGpu(has_admin_access=has_admin_access):
+            return doc | {"kind": DeviceKind.GPU.value, "admin_access": has_admin_access}
+        case PreparedMig(mig_uuid=mig_uuid, is_dynamic=is_dynamic):
+            return doc | {"kind": DeviceKind.MIG.value, "mig_uuid": mig_uuid} | ({"dynamic": True} if is_dynamic else {})
+        case never:
+            assert_never(never)
+
+
+def _decode_result(doc: Mapping[str, Any]) -> PreparedResult:
+    common: dict[str, Any] = {
+        "request": ids.parse_request_name(jsonshape.text(doc, "request")),
+        "pool": ids.parse_pool_name(jsonshape.text(doc, "pool")),
+        "device": ids.parse_device_name(jsonshape.text(doc, "device")),
+        "share_id": ids.parse_share_id(jsonshape.text(doc, "share_id")),
+        "cdi_device": jsonshape.text(doc, "cdi_device"),
+    }
+    if doc.get("kind") == _HOTPLUG:
+        return PreparedHotplug(
+            **common, gpus=tuple(map(ids.parse_gpu_uuid, jsonshape.texts(doc, "gpus"))), grant=_decode_grant(doc)
+        )
+    common["gpu_uuid"] = ids.parse_gpu_uuid(jsonshape.text(doc, "gpu_uuid"))
+    # The first form has no field `kind`, because all its results are shares.
+    match DeviceKind(jsonshape.text(doc, "kind")) if "kind" in doc else DeviceKind.VGPU:
+        case DeviceKind.VGPU:
+            return PreparedVgpu(**common, consumed=_decode_consumed(doc), grant=_decode_grant(doc))
+        case DeviceKind.GPU:
+            return PreparedGpu(**common, has_admin_access=jsonshape.flag(doc, "admin_access"))
+        case DeviceKind.MIG:
+            is_dynamic, uuid = "dynamic" in doc and jsonshape.flag(doc, "dynamic"), jsonshape.text(doc, "mig_uuid")
+            mig_uuid = ids.MigUuid("") if is_dynamic and not uuid else ids.parse_mig_uuid(uuid)
+            return PreparedMig(**common, mig_uuid=mig_uuid, is_dynamic=is_dynamic)
+        case never:
+            assert_never(never)
+
+
+def _decode_consumed(doc: Mapping[str, Any]) -> Consumed:
+    consumed = jsonshape.mapping(doc, "consumed")
+    return Consumed(cores_percent=jsonshape.whole(consumed, "cores"), memory_bytes=jsonshape.whole(consumed, "memory_bytes"))
+
+
+def _decode_grant(doc: Mapping[str, Any]) -> Grant:
+    grant = jsonshape.mapping(doc, "grant")
+    return Grant(key=ids.parse_grant_key(jsonshape.text(grant, "key")), nonce=ids.parse_nonce(jsonshape.text(grant, "nonce")))
 
 
 def _encode_pod(pod: PodRef) -> dict[str, Any]:
