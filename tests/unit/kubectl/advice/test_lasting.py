@@ -55,13 +55,17 @@ def test_short_form_in_a_workload_is_changed_with_set_resources(terminal, kinds)
     )
 
 
-@pytest.mark.parametrize(
-    ("kind", "spec"), [("Job", {}), ("ReplicaSet", {}), ("StatefulSet", {"updateStrategy": {"type": "OnDelete"}})]
-)
+@pytest.mark.parametrize(("kind", "spec"), [("ReplicaSet", {}), ("StatefulSet", {"updateStrategy": {"type": "OnDelete"}})])
 def test_workload_that_would_keep_its_pods_gets_no_command(terminal, kind, spec):
     found = change(terminal, owned(terminal, kind, **spec))
 
     assert (found.edit, found.command) == (f"in {kind.lower()}/web, {SET}", "")
+
+
+def test_job_is_recreated_because_its_template_is_immutable(terminal):
+    assert change(terminal, owned(terminal, "Job")) == LastingChange(
+        controller="job/web", edit=f"in job/web, {SET}, and recreate the Job"
+    )
 
 
 def test_requests_are_changed_with_their_limits(terminal):

@@ -57,9 +57,8 @@ def plan_change(
     else:
         capacities = _pairs({name.partition("/")[2]: amount for name, amount in wanted.items()})
         edit = f"use a copy of {' or '.join(_claim_sources(pod, container)) or 'its claim'} with {capacities}"
-    edit = f"{edit}, and recreate pod {pod['metadata']['name']}" if controller is None else f"in {controller}, {edit}"
     command = _command(pod, controller, written, wanted) if MEMORY in _resources(written, "limits") else ""
-    return LastingChange(controller=str(controller or ""), edit=edit, command=command)
+    return LastingChange(controller=str(controller or ""), edit=_placed(edit, pod, controller), command=command)
 
 
 def plan_stop(pod: Object, controller: Controller | None) -> LastingChange:
@@ -75,6 +74,13 @@ def plan_stop(pod: Object, controller: Controller | None) -> LastingChange:
 def with_flags(command: str, flags: Sequence[str]) -> str:
     """The command for the cluster that the user has selected with these kubectl flags. It may be a pipeline."""
     return " | ".join(f"{one} {shlex.join(flags)}" for one in command.split(" | ")) if command and flags else command
+
+
+def _placed(edit: str, pod: Object, controller: Controller | None) -> str:
+    """The edit with the object that it applies to. The resources of a pod and the template of a Job are immutable."""
+    if controller is None:
+        return f"{edit}, and recreate pod {pod['metadata']['name']}"
+    return f"in {controller}, {edit}{', and recreate the Job' if controller.kind == 'Job' else ''}"
 
 
 def _command(pod: Object, controller: Controller | None, written: Object, wanted: dict[str, str]) -> str:
