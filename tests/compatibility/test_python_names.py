@@ -46,7 +46,7 @@ def test_each_kind_of_break_is_reported_but_additions_are_not(tmp_path: Path) ->
     (tmp_path / "sample.py").write_text(_TODAY)
     (tmp_path / "list.txt").write_text(
         "absent\n"
-        "sample extended(a,b=,*,c) strict(x,/,*,b) Value(*,size) Service()\n"
+        "sample extended(a,b=,*,c) strict(x,/,*,b) Value(*,size,_cache=) Service()\n"
         "sample LIMIT swapped(a,b) strict(a,b) strict(a,*,b=) strict(x,*,b) strict(a,*,b,**rest) Value()\n"
         "sample:Value size total() count total\n"
         "sample:Service port async:serve(a) serve(a) __aenter__()\n"

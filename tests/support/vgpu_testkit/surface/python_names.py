@@ -100,11 +100,15 @@ def _entry(owner: object, name: str) -> str:
     # The text of a signature shows defaults by `repr`.
     plain = [
         one.replace(annotation=one.empty, default=one.empty if one.default is one.empty else ...)
-        for one in signature.parameters.values()
-        if not (one.name.startswith("_") and one.default is not one.empty)
+        for one in _public_parameters(signature)
     ]
     parameters = str(Signature(plain)).replace("Ellipsis", "").replace(" ", "")
     return f"{'async:' if inspect.iscoroutinefunction(getattr(owner, name)) else ''}{name}{parameters}"
+
+
+def _public_parameters(signature: Signature) -> list[Parameter]:
+    """Without the optional ones that start with an underscore, such as the private fields of a dataclass."""
+    return [one for one in signature.parameters.values() if not one.name.startswith("_") or one.default is one.empty]
 
 
 def _signature(owner: object, name: str) -> Signature | None:
@@ -138,7 +142,7 @@ def _fault(owner: object, entry: str, members: set[str]) -> str | None:
 
 def _check_calls(released: Signature, today: Signature) -> None:
     """Binds all arguments and only the required ones, each by position and by keyword. Raises TypeError."""
-    every = list(released.parameters.values())
+    every = _public_parameters(released)
     required = [one for one in every if one.default is one.empty and one.kind not in (one.VAR_POSITIONAL, one.VAR_KEYWORD)]
     by_position = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD, Parameter.VAR_POSITIONAL)
     for given in (every, required):
