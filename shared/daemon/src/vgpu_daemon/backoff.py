@@ -19,7 +19,11 @@ class TokenBucket:
     full_at_s: float = -math.inf
 
     def allows(self, now_s: float) -> bool:
-        return self.full_at_s - now_s <= (self.burst - 1) * self.interval_s
+        return self.wait_s(now_s) == 0
+
+    def wait_s(self, now_s: float) -> float:
+        """Seconds until the next attempt is allowed."""
+        return max(0.0, self.full_at_s - now_s - (self.burst - 1) * self.interval_s)
 
     def take(self, now_s: float) -> None:
         self.full_at_s = max(self.full_at_s, now_s) + self.interval_s

@@ -6,6 +6,7 @@ import hashlib
 from dataclasses import dataclass, field
 from datetime import datetime
 
+from vgpu_daemon.backoff import TokenBucket
 from vgpu_dra.events import documents
 from vgpu_dra.events.documents import CreateEvent, Occurrence, RaiseCount, Tally
 from vgpu_state.ids import NodeName
@@ -48,8 +49,7 @@ class Journal:
     dropped_full: int = 0
     dropped_late: int = 0
     _entries: dict[Occurrence, _Entry] = field(default_factory=dict)
-    _tokens: float = float(BURST)
-    _refilled_s: float = 0.0
+    _rate: TokenBucket = field(default_factory=lambda: TokenBucket(burst=BURST, interval_s=1 / REFILL_PER_S))
 
     def note(self, occurrence: Occurrence, *, now_s: float, now: datetime) -> None:
         """Notes that something has happened once more. If too many Events wait already, it is dropped and counted."""
@@ -78,14 +78,12 @@ class Journal:
         dues = [due for entry in self._entries.values() if (due := entry.due_s()) is not None]
         if not dues:
             return None
-        self._refill(now_s)
-        for_a_token = max(0.0, 1 - self._tokens) / REFILL_PER_S
-        return max(0.0, min(dues) - now_s, for_a_token)
+        return max(min(dues) - now_s, self._rate.wait_s(now_s))
 
     def take(self, now_s: float) -> tuple[Occurrence, CreateEvent | RaiseCount]:
         """The Event that has waited longest. Call it when `next_in_s` is 0, then report the result: `written`, `gone`, `drop`."""
         entry = min((e for e in self._entries.values() if e.due_s() is not None), key=lambda e: e.due_s() or 0.0)
-        self._tokens -= 1
+        self._rate.take(now_s)
         tally = Tally(count=entry.count, first=_timestamp(entry.first), last=_timestamp(entry.last))
         if entry.written_s is None:
             return entry.occurrence, documents.create(entry.occurrence, tally, name=entry.name, reporter=self.reporter)
@@ -128,10 +126,6 @@ class Journal:
             return False
         del self._entries[min(settled, key=lambda one: one[0])[1]]
         return True
-
-    def _refill(self, now_s: float) -> None:
-        self._tokens = min(float(BURST), self._tokens + (now_s - self._refilled_s) * REFILL_PER_S)
-        self._refilled_s = now_s
 
 
 def _name(occurrence: Occurrence, now_s: float) -> str:
