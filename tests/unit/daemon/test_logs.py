@@ -40,6 +40,16 @@ def test_the_lines_of_one_container_end_with_a_note_and_those_of_others_go_on(ke
     assert [line.get("note") for line in log.written[58:61]] == [None, NOTE, None]
 
 
+def test_tracebacks_have_a_limit_of_their_own() -> None:
+    log = Log()
+
+    for has_traceback in (False, True):
+        for _ in range(100):
+            log.line(tenant="loop", exc_info=has_traceback)
+
+    assert [line["exc_info"] for line in log.written] == [False] * 60 + [True] * 60
+
+
 def test_a_container_is_heard_again_after_a_minute() -> None:
     log = Log()
     for _ in range(61):

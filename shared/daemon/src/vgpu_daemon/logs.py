@@ -24,12 +24,15 @@ _MINUTE_S = 60.0
 
 
 class LineShare:
-    """A structlog processor that drops the lines of a container after its sixtieth line in a minute, and says so in that line."""
+    """A structlog processor that drops the lines of a container after its sixtieth line in a minute, and says so in that line.
+
+    Tracebacks are counted separately, so that routine lines cannot hide a bug.
+    """
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
         self._since_s = clock()
-        self._written: Counter[str] = Counter()
+        self._written: Counter[tuple[str, bool]] = Counter()
 
     def __call__(self, logger: object, method: str, event: EventDict) -> EventDict:
         """The event. Raises DropEvent for one that is not written."""
@@ -40,10 +43,11 @@ class LineShare:
         if self._clock() - self._since_s > _MINUTE_S:
             self._since_s = self._clock()
             self._written.clear()
-        self._written[who] += 1
-        if self._written[who] > _LINES:
+        key = (who, bool(event.get("exc_info")))
+        self._written[key] += 1
+        if self._written[key] > _LINES:
             raise structlog.DropEvent
-        if self._written[who] == _LINES:
+        if self._written[key] == _LINES:
             event["note"] = "further lines about this container are suppressed for up to a minute"
         return event
 
