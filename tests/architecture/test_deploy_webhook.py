@@ -1,0 +1,77 @@
+"""The webhook's manifests: its privileges, and when the API server calls it."""
+
+from pathlib import Path
+
+import yaml
+
+from vgpu_webhook.certificates import shared
+from vgpu_webhook.entries import entries
+
+ROOT = Path(__file__).parents[2]
+WEBHOOK = ROOT / "deploy/kustomize/components/webhook"
+
+
+def _documents(path):
+    return list(yaml.safe_load_all(path.read_text()))
+
+
+def test_the_webhook_is_a_user_that_nobody_else_is_without_any_privilege() -> None:
+    pod = _documents(WEBHOOK / "deployment.yaml")[0]["spec"]["template"]["spec"]
+    (container,) = pod["containers"]
+
+    assert (pod["securityContext"]["runAsUser"], pod["securityContext"]["runAsNonRoot"]) == (61872, True)
+    assert "USER 61872:61872" in (ROOT / "Dockerfile").read_text().partition("AS webhook")[2]
+    assert container["securityContext"] == {
+        "readOnlyRootFilesystem": True,
+        "allowPrivilegeEscalation": False,
+        "capabilities": {"drop": ["ALL"]},
+    }
+    assert [volume for volume in pod["volumes"] if "emptyDir" not in volume] == []
+
+
+def test_the_webhook_may_write_only_its_own_objects_and_what_has_the_api_server_ask_it() -> None:
+    rules = [rule for document in _documents(WEBHOOK / "rbac.yaml") for rule in document.get("rules", [])]
+
+    assert [rule for rule in rules if not {"get", "list", "watch"}.issuperset(rule["verbs"])] == [
+        {
+            "apiGroups": ["admissionregistration.k8s.io"],
+            "resources": ["validatingwebhookconfigurations", "mutatingwebhookconfigurations"],
+            "resourceNames": [entries.CONFIGURATION],
+            "verbs": ["list", "watch", "update"],
+        },
+        {
+            "apiGroups": ["admissionregistration.k8s.io"],
+            "resources": ["mutatingwebhookconfigurations"],
+            "resourceNames": ["vgpu-manager-packing"],
+            "verbs": ["list", "watch", "update"],
+        },
+        {"apiGroups": [""], "resources": ["secrets"], "resourceNames": [shared.NAME], "verbs": ["list", "watch", "update"]},
+        {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["get", "create", "update"]},
+    ]
+
+
+def test_packing_fails_open_and_follows_the_conversion_of_legacy_names() -> None:
+    (packing,) = _documents(WEBHOOK.parent / "packing/admission.yaml")
+    legacy, *_ = _documents(WEBHOOK.parent / "old-names/admission.yaml")
+    short_form = _documents(WEBHOOK / "short-form.yaml")[0]
+
+    assert legacy["metadata"]["name"] < short_form["metadata"]["name"] < packing["metadata"]["name"]
+    for entry in packing["webhooks"]:
+        assert (entry["failurePolicy"], entry["timeoutSeconds"], entry["sideEffects"]) == ("Ignore", 3, "None")
+        assert entry["namespaceSelector"] == legacy["webhooks"][0]["namespaceSelector"]
+        assert entry["clientConfig"] == legacy["webhooks"][0]["clientConfig"]
+
+
+def test_the_api_server_asks_the_webhook_by_its_service_and_never_about_the_system() -> None:
+    configurations = _documents(WEBHOOK / "admission.yaml")
+
+    assert {document["metadata"]["name"] for document in configurations} == {entries.CONFIGURATION}
+    for entry in [entry for document in configurations for entry in document["webhooks"]]:
+        service = entry["clientConfig"]["service"]
+        # Without a path: the webhook writes one that nobody else knows, and `kubectl apply` leaves it alone.
+        assert service == {"namespace": "vgpu-manager", "name": shared.NAME}
+        assert entry["namespaceSelector"]["matchExpressions"][:2] == [
+            {"key": "kubernetes.io/metadata.name", "operator": "NotIn", "values": ["kube-system", "vgpu-manager"]},
+            {"key": "manager.nvidia.com/webhook", "operator": "NotIn", "values": ["off"]},
+        ]
+        assert entry["timeoutSeconds"] == 5
