@@ -113,7 +113,6 @@ def test_pod_keeps_its_scheduling_and_records_its_limits() -> None:
         ({"memory": "8Gi", "core": 30}, f"did you mean {CORES}?"),
         ({"gpu": 1}, f"did you mean {COUNT}?"),
         ({"x": 1}, f"expected {MEMORY}, {CORES} or {COUNT}"),
-        ({"memory": "8Gi", "more": {"nvidia.com/gpu": "1"}}, f"has both {MEMORY} and nvidia.com/gpu; remove nvidia.com/gpu"),
         ({"memory": "8Gi", "more": {"nvidia.com/gpucores": "30"}}, "remove nvidia.com/gpucores"),
     ],
 )

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 
 from vgpu_kube.documents import Document, JsonObject
 from vgpu_kube.pods.legacy_names import Names
@@ -18,6 +19,10 @@ CORES = f"{driver.NAME}/cores"
 COUNT = f"{driver.NAME}/count"
 NAMES = Names(stack="true", count=COUNT, cores=CORES, memory=MEMORY)
 """`stack` is the value of the label `MARK`."""
+
+GPU = "nvidia.com/gpu"
+"""Beside `MEMORY`, the same as `COUNT`. Other tools recognize a GPU workload by it. It is also the usual taint of GPU nodes."""
+NAMES_WITH_GPU = replace(NAMES, others=(GPU,))
 
 MARK = f"{driver.NAME}/short-form"
 """On a converted pod: a label, and an annotation with the limits that each container had."""
@@ -36,6 +41,11 @@ def written_limits(pod: Document) -> Mapping[str, Document]:
 def is_share(limits: Document) -> bool:
     """Whether a container with these limits gets a share."""
     return "0" not in (limits.get(MEMORY, "0"), limits.get(COUNT))
+
+
+def has_gpu_as_count(limits: Document) -> bool:
+    """Whether `GPU` in these limits counts shares, and not whole GPUs. An amount of 0 is the same as none."""
+    return "0" not in (str(limits.get(MEMORY, 0)), str(limits.get(GPU, 0)))
 
 
 def read_record(pod: Document, mark: str) -> Mapping[str, Document]:

@@ -24,7 +24,7 @@ Defaults = frozenset[tuple[str, str]]
 def read_defaults(limit_ranges: Iterable[Document], settings: Settings) -> Defaults:
     """The defaults for the resources that `settings` converts."""
     rules = (rule for one in limit_ranges for rule in JsonObject(doc=one).inner("spec").entries("limits"))
-    return frozenset(item for rule in rules for item in rule.inner("default").doc.items() if item[0] in settings.resources)
+    return frozenset(item for rule in rules for item in rule.inner("default").doc.items() if item[0] in settings.removable)
 
 
 def without_defaults(resized: Document, stored: Document, defaults: Defaults) -> Document:

@@ -71,7 +71,7 @@ def explain_loss(pod: Document, settings: Settings) -> Iterator[str]:
 def _records(pod: JsonObject, settings: Settings) -> Mapping[str, Document]:
     """The pod's owner can write the annotation, so it supplies no other resources."""
     return {
-        container: {name: amount for name, amount in limits.items() if name in settings.resources}
+        container: {name: amount for name, amount in limits.items() if name in settings.removable}
         for container, limits in pod_edits.recorded_limits(pod, settings.mark).items()
     }
 

@@ -77,7 +77,9 @@ def plan_changes(pod: Document, namespace: str, given: Circumstances) -> Changes
         return None
     claims = plan_claims(users, gpu_bytes=max(given.gpu_memories, default=MOST_MEMORY_MIB << 20))
     templates = [_template(claim, placement, namespace, given) for claim in claims]
+    removed = frozenset(name for container, names in asking for name in filter(limits_of(container).has, names.all))
     spec = _with_claims(pod_edits.spec_without_old_names(root, settings), claims, templates)
+    spec = pod_edits.with_gpu_toleration(spec, removed if claims else ())
     remarks = [*placement.remarks, *_of_pod(root, spec, new, users, settings), *_of_converted(asking, converted)]
     limits = {container.text("name"): limits_of(container).doc for container, _ in asking}
     for claim in claims:
@@ -98,7 +100,7 @@ def plan_changes(pod: Document, namespace: str, given: Circumstances) -> Changes
             {"op": "replace", "path": "/spec", "value": spec},
         ),
         remarks=tuple(dict.fromkeys(remarks)),
-        removed=frozenset(name for container, names in asking for name in filter(limits_of(container).has, names.all)),
+        removed=removed,
         owners={
             template["metadata"]["name"]: (claim.owner.name, limits[claim.owner.name])
             for claim, template in zip(claims, templates, strict=True)
@@ -167,6 +169,7 @@ def _of_pod(pod: JsonObject, converted: Document, asking: _Asking, users: Sequen
     written = pod.inner("spec").doc
     if settings.is_short_form:
         yield from chain.from_iterable(short_form.explain_zero(container) for container, _ in asking)
+        yield from short_form.explain_whole_gpus(converted) if users else ()
         yield from short_form.explain_annotations(pod.inner("metadata"), users)
         yield from differences.of_node_name(written, converted)
     else:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
 from vgpu_kube.documents import JsonObject
@@ -52,17 +52,25 @@ def kind_of(container: JsonObject) -> ContainerKind:
 
 
 def find_asking(pod: JsonObject, settings: Settings = DEFAULTS) -> list[tuple[JsonObject, Names]]:
-    """The containers that ask for GPUs by old names, init containers first."""
+    """The containers that request GPUs by the names that `settings` converts, init containers first."""
     annotations, containers = pod.inner("metadata").inner("annotations").doc, containers_of(pod)
     has_scheduler = pod.inner("spec").text_or_none("schedulerName") in (HAMI_SCHEDULER, settings.scheduler)
     is_for_hami = has_scheduler or means_hami(containers, annotations, settings)
     # The conversion removes the other signs of HAMi, and a LimitRange may then add the count again.
     were_hami = {name for name, limits in recorded_limits(pod, settings.mark).items() if settings.hami.count in limits}
-    return [
-        (one, names)
-        for one in containers
-        if (names := names_in(one, is_for_hami=is_for_hami or one.text("name") in were_hami, settings=settings))
-    ]
+    converted = converted_limits(pod, short_form.MARK)
+
+    def names_of(container: JsonObject) -> Names | None:
+        who, limits = container.text("name"), limits_of(container).doc
+        recorded_memory = {name: one for name, one in converted.get(who, {}).items() if name == short_form.MEMORY}
+        if short_form.has_gpu_as_count({**limits, **recorded_memory}):
+            if settings.is_short_form:
+                return short_form.NAMES_WITH_GPU
+            if settings.resources & limits.keys() == {short_form.GPU}:
+                return None
+        return names_in(container, is_for_hami=is_for_hami or who in were_hami, settings=settings)
+
+    return [(one, names) for one in containers if (names := names_of(one))]
 
 
 def has_legacy_scheduler(pod: JsonObject, settings: Settings) -> bool:
@@ -112,6 +120,20 @@ def spec_without_old_names(pod: JsonObject, settings: Settings = DEFAULTS) -> di
     }
 
 
+def with_gpu_toleration(spec: Document, names: Collection[str]) -> Document:
+    """The spec with a toleration of the GPU taint, if it has ExtendedResourceToleration's for one of these resources.
+
+    That admission plugin runs before webhooks. Without it, a pod with `nvidia.com/gpu` would not tolerate the taint either.
+
+    Source: kubernetes plugin/pkg/admission/extendedresourcetoleration/admission.go.
+    """
+    tolerations = spec.get("tolerations") or []
+    wanted = {"key": short_form.GPU, "operator": "Exists", "effect": "NoSchedule"}
+    if wanted in tolerations or not any({**wanted, "key": name} in tolerations for name in names):
+        return spec
+    return {**spec, "tolerations": [*tolerations, wanted]}
+
+
 def plan_repetition(pod: Document, before: Document, settings: Settings = DEFAULTS) -> tuple[Document, ...]:
     """The patch for a pod that was changed, and whose manifest is applied once more: the legacy names are back.
 
@@ -144,14 +166,15 @@ def _with_plugin_changes(spec: Document, pod: JsonObject, stored: JsonObject, se
 
     def with_zeros(container: Document) -> Document:
         limits, resources = before.get(container["name"], {}), container.get("resources") or {}
-        zeros = {name: "0" for name in settings.resources if limits.get(name) == "0"}
+        zeros = {name: "0" for name in settings.removable if limits.get(name) == "0"}
         amounts = {kind: {**zeros, **(resources.get(kind) or {})} for kind in ("limits", "requests") if zeros}
         return {**container, "resources": {**resources, **amounts}}
 
     changed = map_containers(spec, with_zeros)
     if labels := dict(pod.inner("spec").inner("nodeSelector").doc.items() & (old.get("nodeSelector") or {}).items()):
         changed["nodeSelector"] = {**spec["nodeSelector"], **labels}
-    names, tolerations = {name for limits in recorded.values() for name in limits}, spec.get("tolerations") or []
+    names = {short_form.GPU, *(name for limits in recorded.values() for name in limits)}
+    tolerations = spec.get("tolerations") or []
     if lost := [one for one in old.get("tolerations") or () if one.get("key") in names and one not in tolerations]:
         changed["tolerations"] = [*tolerations, *lost]
     return changed
@@ -199,6 +222,6 @@ def _without(container: Document, names: Names | None) -> Document:
         resources[kind] = {
             name: amount
             for name, amount in (resources.get(kind) or {}).items()
-            if name not in names.all or (names is short_form.NAMES and amount == "0")
+            if name not in names.all or (names.stack == short_form.NAMES.stack and amount == "0")
         }
     return {**container, "resources": resources}

@@ -62,6 +62,11 @@ class Settings:
         return short_form.NAMES.all if self.is_short_form else self.hami.all | self.vgpu_manager.all
 
     @property
+    def removable(self) -> frozenset[str]:
+        """What the conversion may remove from a container. Quotas on the additional name do not count the short form."""
+        return self.resources | {short_form.GPU} if self.is_short_form else self.resources
+
+    @property
     def is_short_form(self) -> bool:
         return self.mark == short_form.MARK
 

@@ -9,18 +9,19 @@ from difflib import get_close_matches
 from vgpu_kube import share_size
 from vgpu_kube.compute_policy import POLICY_ANNOTATION, read_policy
 from vgpu_kube.documents import JsonObject
-from vgpu_kube.pods.short_form import CORES, COUNT, DEFAULT_CORES_PERCENT, MARK, MEMORY, NAMES
+from vgpu_kube.pods.legacy_names import HAMI, LEGACY_RESOURCES, VGPU_MANAGER
+from vgpu_kube.pods.short_form import CORES, COUNT, DEFAULT_CORES_PERCENT, GPU, MARK, MEMORY, NAMES, has_gpu_as_count
 from vgpu_kube.requests.asked import Kind
 from vgpu_kube.requests.hardware import DeviceModel
 from vgpu_state import container_abi, driver
-from vgpu_state.claims import ComputePolicy
+from vgpu_state.claims import ComputePolicy, ContainerKind
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Document
 from vgpu_webhook.conversion.policy import pod_edits
 from vgpu_webhook.conversion.policy.asks import WHOLE_PERCENT, Ask, limits_of
 from vgpu_webhook.conversion.policy.init_claims import User
 from vgpu_webhook.conversion.policy.placement import CHOOSING, Placement, of_policy
-from vgpu_webhook.conversion.policy.settings import DEFAULTS, MOST_MEMORY_MIB, Settings
+from vgpu_webhook.conversion.policy.settings import MOST_MEMORY_MIB, Settings
 
 SETTINGS = Settings(mark=MARK, split_count=WHOLE_PERCENT // DEFAULT_CORES_PERCENT)
 """The settings of a site's legacy stack do not apply to the short form."""
@@ -28,7 +29,12 @@ SETTINGS = Settings(mark=MARK, split_count=WHOLE_PERCENT // DEFAULT_CORES_PERCEN
 _MIB = 1 << 20
 _RANGES = {
     CORES: (WHOLE_PERCENT, "the percentage of a GPU's compute; omit it to use idle compute"),
-    COUNT: (container_abi.MAX_DEVICES, "the number of GPUs"),
+    **dict.fromkeys((COUNT, GPU), (container_abi.MAX_DEVICES, "the number of GPUs")),
+}
+_REPLACEMENTS = {
+    **dict.fromkeys((HAMI.memory, HAMI.memory_percent, VGPU_MANAGER.memory), MEMORY),
+    **dict.fromkeys((HAMI.cores, VGPU_MANAGER.cores), CORES),
+    VGPU_MANAGER.count: COUNT,
 }
 _SYNONYMS = {"mem": MEMORY, "core": CORES, "compute": CORES, "gpu": COUNT, "num": COUNT}  # the first match counts
 
@@ -41,7 +47,7 @@ def check_pod(pod: JsonObject, served: Collection[str]) -> None:
     """
     for name in _ours(pod.inner("spec"), served):
         raise MalformedInput(f"spec.resources has {name}, but a share belongs to one container; move it to that container")
-    converted = pod_edits.recorded_limits(pod)
+    legacy, converted = pod_edits.recorded_limits(pod), pod_edits.converted_limits(pod, MARK)
     for container in pod_edits.containers_of(pod):
         who, limits = f"container {container.text('name')}", limits_of(container)
         for name in _ours(container, served):
@@ -49,10 +55,10 @@ def check_pod(pod: JsonObject, served: Collection[str]) -> None:
                 raise MalformedInput(f"{who}: the resource {name} does not exist; {_advice_for_unknown(name)}")
             if not limits.has(name):
                 raise MalformedInput(f"{who}: {name} is only in resources.requests; move it to resources.limits")
-        others = [*converted.get(container.text("name"), ()), *filter(limits.has, sorted(DEFAULTS.resources))]
-        others = [name for name in others if str(limits.doc.get(name)) != "0"]
-        if others and (ours := next((name for name in (MEMORY, CORES, COUNT) if limits.doc.get(name, "0") != "0"), None)):
-            raise MalformedInput(f"{who} has both {ours} and {others[0]}; remove {others[0]}, and for several GPUs set {COUNT}")
+        removed = legacy.get(container.text("name"), {})
+        _check_legacy_names(limits.doc, removed, who)
+        if not converted.get(container.text("name")):  # otherwise its amounts are defaults, which are ignored
+            _check_gpu({**removed, **limits.doc}, who)
 
 
 def read_ask(container: JsonObject) -> Ask | None:
@@ -70,15 +76,17 @@ def read_ask(container: JsonObject) -> Ask | None:
         return None
     if not limits.has(MEMORY):
         raise MalformedInput(
-            f"{who} sets {' and '.join(filter(limits.has, _RANGES))} but not {MEMORY}; add it, such as 8Gi, or for a whole GPU "
-            "use a claim of the device class gpu-manager"
+            f"{who} sets {' and '.join(filter(limits.has, (CORES, COUNT)))} but not {MEMORY}; add it, such as 8Gi, or for a "
+            "whole GPU use a claim of the device class gpu-manager"
         )
     # The API server validates this only after the conversion has removed the names.
-    for name in sorted(filter(requests.has, NAMES.all)):
+    for name in filter(requests.has, (MEMORY, CORES, COUNT, GPU)):
+        if not limits.has(name):
+            raise MalformedInput(f"{who}: {name} is only in resources.requests; move it to resources.limits")
         if requests.exact_quantity(name) != limits.exact_quantity(name):
             raise MalformedInput(f"{who}: the request for {name} differs from its limit; set only the limit")
     return Ask(
-        count=_whole_number(limits, COUNT, who) or 1,
+        count=_count(limits, who),
         cores_percent=_whole_number(limits, CORES, who),
         memory_bytes=-(-_memory_bytes(limits, who) // _MIB) * _MIB,
         memory_percent=None,
@@ -100,6 +108,16 @@ def explain_zero(container: JsonObject) -> Iterator[str]:
             yield f"container {container.text('name')} gets no GPU, because {zero} is 0"
 
 
+def explain_whole_gpus(converted: Document) -> Iterator[str]:
+    """A warning for each init container that keeps `GPU`. It would have reused the whole GPU of an app container."""
+    for container in pod_edits.containers_of(JsonObject(doc={"spec": converted})):
+        if pod_edits.kind_of(container) is ContainerKind.INIT and limits_of(container).doc.get(GPU, "0") != "0":
+            yield (
+                f"init container {container.text('name')} has {GPU}, so the pod holds whole GPUs beside its share; to reuse the "
+                f"share, add {MEMORY} to that container"
+            )
+
+
 def explain_annotations(metadata: JsonObject, users: Sequence[User]) -> Iterator[str]:
     """Warnings for the annotations that these containers ignore."""
     for key, value in metadata.inner("annotations").doc.items() if users else ():
@@ -117,14 +135,14 @@ def explain_change(pod: Document, before: Document) -> Iterator[str]:
     for who, limits in pod_edits.added_limits(JsonObject(doc=pod), JsonObject(doc=before), SETTINGS).items():
         for name, amount in limits.items():
             if amount != (old := recorded.get(who, {}).get(name, "unset")):
-                can_resize = name in recorded.get(who, {}) and name != COUNT
+                can_resize = name in recorded.get(who, {}) and name in (MEMORY, CORES)
                 resize = f", or run `kubectl vgpu resize {pod['metadata']['name']}`" if can_resize else ""
                 yield f"container {who}: {name} cannot change from {old} to {amount} in an existing pod; recreate the pod{resize}"
 
 
 def explain_rejection(reason: str, container: str, written: Mapping[str, object]) -> str:
     """Why the API server has rejected the template of a container, in terms of the limits that the container has."""
-    amounts = ", ".join(f"{name}: {written[name]}" for name in (MEMORY, CORES, COUNT) if name in written)
+    amounts = ", ".join(f"{name}: {written[name]}" for name in (MEMORY, CORES, COUNT, GPU) if name in written)
     reason = re.sub(rf'.*webhook "[\w.-]+\.{re.escape(driver.NAME)}" denied the request: ', "", reason)
     reason = re.sub(r"\brequest vgpu(-\d+)?\b", "it", reason).replace("this claim alone", "it alone")
     return f"container {container} ({amounts}): {reason}"
@@ -157,6 +175,34 @@ def _advice_for_unknown(name: str) -> str:
     close = [known[one] for one in get_close_matches(word, known, n=1, cutoff=0.75)]
     meant = next(iter([*close, *(one for part, one in _SYNONYMS.items() if part in word)]), None)
     return f"did you mean {meant}?" if meant else f"expected {MEMORY}, {CORES} or {COUNT}"
+
+
+def _check_legacy_names(limits: Document, removed: Collection[str], who: str) -> None:
+    """`removed` has the names that the other conversion has already taken from the container."""
+    others = {*removed, *(name for name in LEGACY_RESOURCES if limits.get(name, "0") != "0")} - {GPU}
+    if others and (ours := _first_with_amount(limits)):
+        other = min(others)
+        instead = f", and use {_REPLACEMENTS[other]}" if _REPLACEMENTS.get(other, ours) != ours else ""
+        raise MalformedInput(f"{who} has both {ours} and {other}; remove {other}{instead}")
+
+
+def _check_gpu(limits: Document, who: str) -> None:
+    if has_gpu_as_count(limits) and limits.get(COUNT, limits[GPU]) != limits[GPU]:
+        raise MalformedInput(
+            f"{who}: {GPU} is {limits[GPU]}, but {COUNT} is {limits[COUNT]}; both are the number of GPUs, so remove one"
+        )
+    if limits.get(GPU, "0") != "0" and (ours := _first_with_amount(limits)) in (CORES, COUNT):
+        raise MalformedInput(
+            f"{who} has {ours} and {GPU}; for a share set {MEMORY}, such as 8Gi, or for whole GPUs remove {ours}"
+        )
+
+
+def _first_with_amount(limits: Document) -> str | None:
+    return next((name for name in (MEMORY, CORES, COUNT) if limits.get(name, "0") != "0"), None)
+
+
+def _count(limits: JsonObject, who: str) -> int:
+    return _whole_number(limits, GPU if has_gpu_as_count(limits.doc) else COUNT, who) or 1
 
 
 def _whole_number(limits: JsonObject, name: str, who: str) -> int | None:
