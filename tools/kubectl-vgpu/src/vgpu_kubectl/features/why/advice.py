@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import cache
 from itertools import chain, islice
 
 from vgpu_kubectl.features.why.placement import NOBODY, Names, Placement, allocations_on
@@ -16,7 +18,7 @@ _MAX_NODES = 20  # that are compared, of those on which deleting pods helps
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Advice:
-    """The pod fits at `place` without `holders`. `cause` names a rollout or a termination, if that is what it waits for."""
+    """The pod fits at `place` without `holders`. `cause` names a rollout, a termination or more important pods."""
 
     place: str
     holders: tuple[str, ...]
@@ -24,14 +26,14 @@ class Advice:
 
 
 def plan_advice(placement: Placement) -> Advice | None:
-    """Prefers pods that are terminating, then the pod's predecessors, then the fewest pods. None if no deletion helps."""
+    """Prefers pods that are terminating, then the pod's predecessors, then the least important pods. None if no deletion helps."""
     pod = placement.pod
     if found := _fewest(placement, lambda node: [_each(one for one in node.pods if one.is_terminating)]):
         return _advice(placement, *found, f"it waits for terminating pods to release their GPUs: {listed(sorted(found[1]))}")
     if found := _fewest(placement, lambda node: [_each(one for one in node.pods if _precedes(one, pod))]):
         return _advice(placement, *found, _explain_rollout(placement, found[1]))
-    found = _fewest(placement, lambda node: _gpu_holders(placement, node))
-    return _advice(placement, *found, "") if found else None
+    found = _least_important(placement)
+    return _advice(placement, *found, _explain_importance(pod, *found)) if found else None
 
 
 def explain_holders(placement: Placement) -> Iterator[str]:
@@ -68,6 +70,29 @@ def _gpu_holders(placement: Placement, node: Node) -> list[list[Names]]:
     return [*placement.holders_by_device(node), *(_each(one for one in node.pods if name in one.requests) for name in lacking)]
 
 
+def _least_important(placement: Placement) -> tuple[Node, Names] | None:
+    """Like preemption, keeps the highest priority among the pods as low as possible, and then their number."""
+    holders = cache(lambda node: _gpu_holders(placement, node))
+    priorities = {one.name: one.priority for node in placement.eligible for one in node.pods if one.priority}
+    levels = sorted({0, *priorities.values()})
+
+    @cache
+    def up_to(level: int) -> tuple[Node, Names] | None:
+        def is_candidate(names: Names) -> bool:
+            return all(priorities.get(name, 0) <= level for name in names)
+
+        return _fewest(placement, lambda node: [list(filter(is_candidate, group)) for group in holders(node)])
+
+    return up_to(levels[bisect_left(levels[:-1], True, key=lambda level: up_to(level) is not None)])
+
+
+def _explain_importance(pod: Pod, node: Node, gone: Names) -> str:
+    higher = sorted(f"{one.name} ({one.priority})" for one in node.pods if one.name in gone and one.priority > pod.priority)
+    if not higher:
+        return ""
+    return f"that includes more important pods than this one, whose priority is {pod.priority}: {listed(higher)}"
+
+
 def _fewest(placement: Placement, candidates: Callable[[Node], list[list[Names]]]) -> tuple[Node, Names] | None:
     ways = ((node, gone) for node in placement.eligible if (gone := _fewest_on(placement, node, candidates(node))))
     return min(islice(ways, _MAX_NODES), key=lambda way: len(way[1]), default=None)
@@ -92,8 +117,9 @@ def _ways(placement: Placement, node: Node, starts: Sequence[Sequence[Names]]) -
 
 
 def _minimal(placement: Placement, node: Node, holders: Sequence[Names]) -> Names:
-    gone = NOBODY.union(*holders)
-    for name in chain(*map(sorted, holders)):
+    """The most important pods are the first to be spared."""
+    gone, priorities = NOBODY.union(*holders), {one.name: one.priority for one in node.pods}
+    for name in sorted(chain(*map(sorted, holders)), key=lambda name: -priorities.get(name, 0)):
         if placement.fits(node, gone - {name}):
             gone -= {name}
     return gone
