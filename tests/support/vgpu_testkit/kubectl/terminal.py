@@ -73,7 +73,10 @@ EVENT = {
 
 # As the console scripts do, which a virtual environment has only after it was made anew.
 _PROGRAM = "import sys; del sys.argv[0]; from vgpu_kubectl.app import main; main()"
-_PRELOAD = ("vgpu_kubectl.app", *(f"vgpu_kubectl.commands.{name}" for name in ("bundle", "describe", "top", "who", "why")))
+_PRELOAD = (
+    "vgpu_kubectl.app",
+    *(f"vgpu_kubectl.commands.{name}" for name in ("bundle", "describe", "dispatch", "top", "who", "why")),
+)
 
 
 class Terminal:
@@ -105,10 +108,12 @@ class Terminal:
         """Runs `kubectl vgpu` with these arguments, or under another of its names. `more` goes to the stand-in for kubectl."""
         return forked.run(_PROGRAM, program, *arguments, preload=_PRELOAD, environment=self._prepare(more))
 
-    def start(self, *arguments: str, program: str = "kubectl-vgpu", **more: Any) -> subprocess.Popen[str]:
+    def start(
+        self, *arguments: str, program: str = "kubectl-vgpu", stderr: int = subprocess.PIPE, **more: Any
+    ) -> subprocess.Popen[str]:
         """The same in a new interpreter, while it runs."""
         command = [sys.executable, "-c", _PROGRAM, program, *arguments]
-        return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=self._prepare(more))
+        return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=stderr, text=True, env=self._prepare(more))
 
     def _prepare(self, more: dict[str, Any]) -> dict[str, str]:
         """Writes the documents for the stand-in, and returns the environment that finds it."""

@@ -7,9 +7,8 @@ from collections.abc import Callable
 
 from vgpu_kubectl.features.report.policy import arguments as report_arguments
 from vgpu_kubectl.features.resize.policy import arguments as resize_arguments
-from vgpu_kubectl.features.selftest.policy import arguments, kinds
-from vgpu_kubectl.model.objects.names import parse_namespace
-from vgpu_kubectl.model.services import NAMESPACE
+from vgpu_kubectl.features.selftest.policy import arguments
+from vgpu_kubectl.model.objects.names import DEFAULT_NAMESPACE, parse_namespace
 from vgpu_kubectl.output.arguments import references
 from vgpu_kubectl.output.arguments.durations import parse_duration_s
 from vgpu_kubectl.output.arguments.flags import kubectl_flags as kubectl_flags
@@ -159,9 +158,9 @@ def _add_selftest(commands: _Commands, cluster: argparse.ArgumentParser) -> None
     add = added.add_argument
     add("node", nargs="?", type=references.parse_node, help="the node to test; otherwise the scheduler chooses one")
     meaning = "where the pod runs (default: the installation's namespace, usually %(default)s)"
-    add("-n", "--namespace", type=parse_namespace, action=_ExplicitNamespace, default=NAMESPACE, help=meaning)
+    add("-n", "--namespace", type=parse_namespace, action=_ExplicitNamespace, default=DEFAULT_NAMESPACE, help=meaning)
     meaning = "share, memory-only, gpu, mig, or a resource such as nvidia.com/gpu (default: the first of these that is available)"
-    add("--kind", type=kinds.parse_kind, help=meaning)
+    add("--kind", type=_parse_kind, help=meaning)
     meaning = (
         "also measure a share's compute limit and the library's overhead; takes two minutes, and briefly loads the whole GPU"
     )
@@ -169,6 +168,12 @@ def _add_selftest(commands: _Commands, cluster: argparse.ArgumentParser) -> None
     add("--memory", type=arguments.parse_memory_bytes, default="2Gi", help="the size of the share (default: %(default)s)")
     add("--timeout", type=arguments.parse_timeout_s, default="60s", help="how long to wait for the pod (default: %(default)s)")
     _add_output(added)
+
+
+def _parse_kind(text: str) -> object:
+    from vgpu_kubectl.features.selftest.policy import kinds  # it imports the model of the cluster, which `--help` must not load
+
+    return kinds.parse_kind(text)
 
 
 def _add_recommend(commands: _Commands) -> None:

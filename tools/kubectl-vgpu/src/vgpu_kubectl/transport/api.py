@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor, wait
-from contextlib import closing, contextmanager
+from concurrent.futures import Future, ThreadPoolExecutor, as_completed
+from contextlib import closing, contextmanager, suppress
 from copy import copy
 from functools import cached_property
 from typing import TypeVar
@@ -68,11 +68,13 @@ class Api:
     """What the user may see. Threads may share it. Every call raises ApiFailed if the API server is away or refuses.
 
     A resource is named as in a path, such as "pods". `hidden` has those of which the user may not see all.
+    `show_progress` gets a line of text during long reads, and an empty one after each.
     """
 
     def __init__(self, socket_path: str | Route, threads: ThreadPoolExecutor, find_namespace: Callable[[], str]) -> None:
         self.hidden: set[str] = set()
         self.kubectl_flags: tuple[str, ...] = ()  # They select the cluster, so suggested commands repeat them.
+        self.show_progress: Callable[[str], None] = lambda _: None
         self._http = HttpClient(ProxyRoute(socket_path) if isinstance(socket_path, str) else socket_path)
         self._threads = threads
         self._find_namespace = find_namespace
@@ -177,8 +179,16 @@ class Api:
     def at_once(self, ask: Callable[[str], _Answer], names: Iterable[str], *, within_s: float) -> dict[str, _Answer]:
         """The answers about these names that come in time. The questions are asked together. `ask` uses `read` and `get` only."""
         futures = {name: self._threads.submit(ask, name) for name in names}
-        done, late = wait(futures.values(), timeout=within_s)
-        for future in late:
+        done = set()
+        show = self.show_progress if len(futures) > _AT_ONCE else lambda _: None
+        try:
+            with suppress(TimeoutError):
+                for future in as_completed(futures.values(), timeout=within_s):
+                    done.add(future)
+                    show(f"Querying nodes: {len(done):,} of {len(futures):,} ...")
+        finally:
+            show("")
+        for future in futures.values():
             future.cancel()
         return {name: future.result() for name, future in futures.items() if future in done}
 
@@ -231,7 +241,19 @@ class Api:
                 )
             return pages[namespace, query]
 
-        return self._pages(request, request(""))
+        return self._with_progress(resource, self._pages(request, request("")))
+
+    def _with_progress(self, resource: str, pages: Iterator[Page]) -> Iterator[Page]:
+        is_shown = False
+        try:
+            for number, page in enumerate(pages, 1):
+                if page.next_token:
+                    is_shown, left = True, page.remaining
+                    self.show_progress(f"Reading {resource}: {f'{left:,} more' if left else f'page {number + 1}'} ...")
+                yield page
+        finally:
+            if is_shown:
+                self.show_progress("")
 
     def _pages(self, request: Callable[[str], Future[Page]], begun: Future[Page]) -> Iterator[Page]:
         page: Future[Page] | None = begun

@@ -28,6 +28,7 @@ _GZIP = 31
 _MIB = 1 << 20
 _HEAD = 4096  # the metadata of a list come first, and are shorter
 _TOKEN = re.compile(rb'"continue":("[^"]*")')
+_REMAINING = re.compile(rb'"remainingItemCount":(\d+)')
 
 
 class Page(NamedTuple):
@@ -57,6 +58,12 @@ class Page(NamedTuple):
             return str((parse_object(self.text).get("metadata") or {}).get("continue") or "")
         found = _TOKEN.search(head)
         return str(json.loads(found[1])) if found else ""
+
+    @property
+    def remaining(self) -> int | None:
+        """How many objects follow this page. The API server does not count them for a list with a selector."""
+        found = _REMAINING.search(self._begin(_HEAD).partition(b'"items":')[0])
+        return int(found[1]) if found else None
 
     def _begin(self, size_bytes: int) -> bytes:
         """The first bytes of the text."""

@@ -8,12 +8,12 @@ from contextlib import suppress
 from urllib.parse import urlencode
 
 from vgpu_kubectl.model.installed.workloads import SELECTOR, is_ours
+from vgpu_kubectl.model.objects.names import DEFAULT_NAMESPACE as DEFAULT_NAMESPACE
 from vgpu_kubectl.model.objects.names import parse_namespace
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed, Forbidden, NotFound
 from vgpu_kubectl.transport.text import Object
 
-DEFAULT_NAMESPACE = "vgpu-manager"
 VARIABLE = "KUBECTL_VGPU_NAMESPACE"
 _BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
 

@@ -8,6 +8,8 @@ from argparse import ArgumentTypeError
 from vgpu_state.errors import MalformedInput
 from vgpu_state.ids import parse_node_name
 
+DEFAULT_NAMESPACE = "vgpu-manager"
+
 
 def parse_node(text: str) -> str:
     try:

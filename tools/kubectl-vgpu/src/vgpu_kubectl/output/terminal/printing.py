@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
 
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 
 _WIDE = 250
+_PROGRESS_COLUMNS = 50
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")  # all but tab and line feed
 
 
@@ -26,6 +28,18 @@ def tell(sentence: str) -> None:
     sys.stderr.write(f"{printable(sentence)}\n")
 
 
+def show_progress(text: str) -> None:
+    """Replaces the progress line on stderr, if that is a terminal. An empty text erases it."""
+    if sys.stderr.isatty():
+        sys.stderr.write(f"{text:<{_PROGRESS_COLUMNS}}\r")
+        sys.stderr.flush()
+
+
+def print_all(console: Console, renderables: Iterable[RenderableType]) -> None:
+    """Prints one below the other, without trailing spaces."""
+    console.print(*map(_Trimmed, renderables), soft_wrap=not console.is_terminal)
+
+
 class Printer(Console):
     """rich's console for stdout, which prints all text as it is, but for control characters."""
 
@@ -37,3 +51,18 @@ class Printer(Console):
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterator[Segment]:
         for segment in super().render(renderable, options):
             yield segment if segment.control else segment._replace(text=printable(segment.text))
+
+
+@dataclass(frozen=True, slots=True)
+class _Trimmed:
+    """The same lines without trailing spaces. rich pads each row of a table to the longest."""
+
+    renderable: RenderableType
+
+    def __rich_console__(self, console: Console, options: ConsoleOptions) -> Iterator[Segment]:
+        for line in Segment.split_lines(console.render(self.renderable, options)):
+            while line and not line[-1].text.rstrip():
+                line.pop()
+            yield from line[:-1]
+            yield from (last._replace(text=last.text.rstrip()) for last in line[-1:])
+            yield Segment.line()

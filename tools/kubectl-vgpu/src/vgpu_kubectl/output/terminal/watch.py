@@ -11,6 +11,7 @@ from rich.console import Console, Group, RenderableType
 from rich.live import Live
 
 from vgpu_kubectl.output.terminal.answer import Answer
+from vgpu_kubectl.output.terminal.printing import print_all
 from vgpu_kubectl.transport.errors import ApiFailed
 
 _REST_S = 2.0
@@ -33,7 +34,7 @@ def watch(ask: Callable[[], Answer], console: Console) -> NoReturn:
             except ApiFailed as failure:
                 fault = [f"{failure}. The data below may be stale."]
             if live is None:
-                console.print(*fault, *shown, sep="\n", soft_wrap=True)
+                print_all(console, [*fault, *shown])
             else:
                 live.update(Group(*fault, *shown), refresh=True)
             time.sleep(max(_REST_S, _REST_FACTOR * (time.monotonic() - began)))

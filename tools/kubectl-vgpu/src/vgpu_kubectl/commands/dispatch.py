@@ -1,0 +1,75 @@
+"""Runs a parsed command on the cluster or on this node, and prints its answer. Each function returns the exit code."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from importlib import import_module
+
+from vgpu_kubectl.commands.parser import OF_A_NODE_TOO
+from vgpu_kubectl.commands.source import ApiSource
+from vgpu_kubectl.model.source import Source
+from vgpu_kubectl.output.arguments.flags import kubectl_flags
+from vgpu_kubectl.output.arguments.pod_lookup import find_pod
+from vgpu_kubectl.output.arguments.selection import namespace_filter
+from vgpu_kubectl.output.terminal.answer import Answer
+from vgpu_kubectl.output.terminal.printing import Printer, print_all, show_progress
+from vgpu_kubectl.output.terminal.watch import watch
+from vgpu_kubectl.transport.api import Api, open_api
+from vgpu_kubectl.transport.errors import ApiFailed
+from vgpu_kubectl.transport.pages import collect_less_garbage
+
+
+def run_plugin(options: argparse.Namespace) -> int:
+    """A command of `kubectl vgpu`."""
+    collect_less_garbage()
+    if options.command == "report":  # it needs no cluster if Prometheus has a URL
+        return _print(import_module(options.module).report(options), options)
+    return _run_version(options) if options.command == "version" else _run_on_cluster(options)
+
+
+def run_on_node(options: argparse.Namespace) -> int:
+    """A command of `vgpuctl`."""
+    from vgpu_kubectl.features.node.source import NodeSource
+
+    namespace = namespace_filter(options)
+    return _answer(options, NodeSource(manager_dir=options.manager_dir, run_dir=options.run_dir, namespace=namespace))
+
+
+def _run_version(options: argparse.Namespace) -> int:
+    """Like kubectl, prints the client's version even if the cluster is unreachable."""
+    from vgpu_kubectl.features.installation.version import client_version
+
+    if options.client:
+        return _print(client_version(), options)
+    try:
+        return _run_on_cluster(options)
+    except ApiFailed:
+        _print(client_version(), options)
+        raise
+
+
+def _run_on_cluster(options: argparse.Namespace) -> int:
+    namespace = options.namespace if getattr(options, "is_namespace_explicit", True) else ""
+    with open_api(kubectl_flags(options), namespace=namespace or "") as api:
+        if not options.watch and options.command != "ui":  # these refresh until Ctrl-C
+            api.show_progress = show_progress
+        if options.command in ("why", "describe"):
+            api.namespace, options.pod = find_pod(options, api)
+        return _answer(options, ApiSource(api) if options.command in OF_A_NODE_TOO else api)
+
+
+def _answer(options: argparse.Namespace, asked: Api | Source) -> int:
+    """Runs the command, which is the function of its name in `options.module`. Its users wait, so no other is imported."""
+    run = getattr(import_module(options.module), options.command)
+    if options.watch:
+        watch(lambda: run(options, asked), Printer())
+    return _print(run(options, asked), options)
+
+
+def _print(answer: Answer, options: argparse.Namespace) -> int:
+    if options.output:
+        sys.stdout.write(answer.encode(options.output))
+    else:
+        print_all(Printer(), answer.shown)
+    return 0 if answer.is_good else 1
