@@ -152,6 +152,20 @@ _MONTH = Node(
     interval_s=1800,
     runs=[_share("month/p", (30 * _DAY, 61 * _DAY)), _share("week/p", (40 * _DAY + 30, 47 * _DAY + 30))],
 )
+# Day 7: shares whose memory fraction is larger than their compute fraction.
+_DOMINANT = [
+    Node(
+        name="a",
+        during=[_on_day(7, 0, 120)],
+        runs=[
+            _share("blocker/p", _on_day(7, 0, 120), gib=79, cores=10),
+            _share("turning/p", _on_day(7, 0, 60), gpu=1, gib=60, cores=10),
+            _share("turning/p", _on_day(7, 60, 120), gpu=1, gib=8, cores=50),
+            _share("oversubscribed/p", _on_day(7, 0, 120), gpu=2, gib=160, cores=10),
+        ],
+    ),
+    Node(name="unified", during=[_on_day(7, 0, 120)], gpu_gib=0, runs=[_share("unified/p", _on_day(7, 0, 120))]),
+]
 _LIMIT = "vgpu_container_memory_limit_bytes"
 # A share and then the whole GPU, without vgpu_gpu_memory_given_bytes.
 _UNGIVEN = [
@@ -174,7 +188,9 @@ _OTHERS = [
 @pytest.fixture(scope="module")
 def blocks(tmp_path_factory: pytest.TempPathFactory) -> Path:
     root = tmp_path_factory.mktemp("history")
-    history.store(root, [*_KINDS, *_INTERVALS, *_GAPS, _LABELS, _MONTH, Node(name="a", during=[_on_day(6, 0, 60)])], _OTHERS)
+    history.store(
+        root, [*_KINDS, *_INTERVALS, *_GAPS, _LABELS, *_DOMINANT, _MONTH, Node(name="a", during=[_on_day(6, 0, 60)])], _OTHERS
+    )
     return root
 
 
@@ -244,6 +260,23 @@ def test_hours_agree_with_the_history(kinds: Any, namespace: str, hours: tuple[f
     assert _rows(kinds)[namespace] == _near(*hours)
 
 
+def test_dominant_hours_follow_the_larger_fraction_at_each_time(terminal: Terminal, url: str) -> None:
+    rows = _report(terminal, url, _on_day(7, 0, 120))["rows"]
+
+    assert {row["name"]: [row["gpu_hours_allocated"], row["gpu_hours_dominant"]] for row in rows} == {
+        "blocker": _near(0.2, 1.975),
+        "turning": _near(0.6, 1.25),
+        "oversubscribed": _near(0.2, 2),
+        "unified": _near(0.5, None),
+    }
+
+
+def test_dominant_hours_of_the_other_kinds_are_their_allocated_hours(kinds: Any) -> None:
+    rows = [row for row in kinds["rows"] if row["gpu_hours_dominant"] != pytest.approx(row["gpu_hours_allocated"])]
+
+    assert {row["name"]: [row["gpu_hours_dominant"]] for row in rows} == {"on-demand": _near(1.28)}  # 3g.40gb has half the memory
+
+
 def test_total_is_marked_where_a_row_is_unknown(kinds: Any) -> None:
     assert [kinds["total"][name] for name in _AMOUNTS] == _near(25.175, 6.05, 1336, 168.5)
     assert kinds["total"]["incomplete"] == ["gpu_hours_used", "gib_hours_allocated"]
@@ -293,9 +326,9 @@ def test_gaps_are_stated_and_not_counted(terminal: Terminal, url: str) -> None:
     assert [line.rstrip() for line in terminal.type(*_arguments(url, _on_day(2, 0, 600))).stdout.splitlines()] == [
         "GPU-hours and GiB-hours from 2024-01-03 00:00 to 2024-01-03 10:00 UTC",
         "",
-        "NAMESPACE  GPU-H ALLOC  GPU-H USED  GIB-H ALLOC  GIB-H USED",
-        "gaps              1.75       0.60+        56.00      12.00+",
-        "TOTAL             1.75       0.60+        56.00      12.00+",
+        "NAMESPACE  GPU-H ALLOC  GPU-H USED  GIB-H ALLOC  GIB-H USED  GPU-H DOMINANT",
+        "gaps              1.75       0.60+        56.00      12.00+            1.75",
+        "TOTAL             1.75       0.60+        56.00      12.00+            1.75",
         "? unknown  + at least: some containers lack this value, such as the utilization of a MIG device",
         "",
         "Gaps affect 4.50 hours. What is missing there is not counted:",
@@ -328,6 +361,7 @@ def test_csv_is_one_table_that_has_the_gaps(terminal: Terminal, url: str) -> Non
             "until": "2024-01-03T10:00:00Z",
             "gap_hours": "4.5",
             "notes": Mentions("retention", "05:00 to 2024-01-03 05:30, a: the monitor was down"),
+            "gpu_hours_dominant": "1.75",
         }
     ]
     assert done.stderr == Mentions("Gaps affect 4.50 hours")
@@ -336,7 +370,7 @@ def test_csv_is_one_table_that_has_the_gaps(terminal: Terminal, url: str) -> Non
 def test_unknown_is_not_shown_as_zero(terminal: Terminal, url: str) -> None:
     arguments = [*_arguments(url, (0, 60)), "-n", "mig"]
 
-    assert terminal.type(*arguments).stdout.splitlines()[3].split() == ["mig", "0.14", "?", "10.00", "2.00"]
+    assert terminal.type(*arguments).stdout.splitlines()[3].split() == ["mig", "0.14", "?", "10.00", "2.00", "0.14"]
     assert terminal.type(*arguments, "-o", "csv").stdout.splitlines()[1].startswith('"mig",0.14,"",10.0,2.0,"gpu_hours_used",')
 
 

@@ -15,6 +15,7 @@ from vgpu_testkit.kubectl.terminal import Terminal
 from vgpu_testkit.messages import Mentions
 
 _TOKEN = "KUBECTL_VGPU_PROMETHEUS_TOKEN"
+_HEADERS = "KUBECTL_VGPU_PROMETHEUS_HEADERS"
 _EMPTY = {"status": "success", "data": {"resultType": "vector", "result": []}}
 _PROXY = "/api/v1/namespaces/monitoring/services/prometheus-operated:9090/proxy"
 
@@ -27,6 +28,7 @@ class _Server(HTTPServer):
         self.host = f"127.0.0.1:{self.server_port}"
         self.response: tuple[int, Any] = (200, _EMPTY)
         self.seen: set[tuple[str, str | None]] = set()
+        self.last_headers: dict[str, str] = {}
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -34,6 +36,7 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         self.server.seen.add((self.path.partition("?")[0], self.headers["Authorization"]))
+        self.server.last_headers = {name.lower(): value for name, value in self.headers.items()}
         status, body = self.server.response
         self.send_response(status)
         self.send_header("Location", "/login")
@@ -86,6 +89,37 @@ def test_token_does_not_follow_a_redirect(terminal: Terminal, server: _Server, m
     assert server.seen == {("/api/v1/query", "Bearer s3cret")}
 
 
+def test_headers_are_sent_and_only_the_tenant_is_printed(
+    terminal: Terminal, server: _Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv(_HEADERS, "X-Scope-OrgID: lab|ml\n\nX-Api-Key:s3cret:1 \n")
+    server.response = 400, {"status": "error", "error": "key s3cret:1 is not for lab|ml"}
+
+    assert _error(terminal, "--prometheus", f"http://{server.host}") == Mentions("key *** is not for lab|ml")
+    assert (server.last_headers["x-scope-orgid"], server.last_headers["x-api-key"]) == ("lab|ml", "s3cret:1")
+
+
+@pytest.mark.parametrize(
+    ("headers", "words"),
+    [
+        ("X-Scope-OrgID=s3cret", f"line 1 of {_HEADERS}"),
+        ("A: b\nX Key: s3cret", "line 2"),
+        ("X-Key: s3cret\u20ac", "NAME: VALUE"),
+        ("X-Key: s3cret\nx-key: other", "repeats the header x-key"),
+        ("authorization: s3cret", "repeats the header authorization"),
+    ],
+)
+def test_invalid_header_is_not_sent_or_repeated(
+    terminal: Terminal, server: _Server, monkeypatch: pytest.MonkeyPatch, headers: str, words: str
+) -> None:
+    monkeypatch.setenv(_HEADERS, headers)
+    monkeypatch.setenv(_TOKEN, "token")
+
+    error = _error(terminal, "--prometheus", f"http://{server.host}")
+
+    assert (error, "s3cret" in error, server.seen) == (Mentions(words), False, set())
+
+
 @pytest.mark.parametrize(
     ("address", "token", "words"),
     [
@@ -113,6 +147,8 @@ def test_invalid_address_or_token_is_not_repeated(
     ("status", "body", "words"),
     [
         (401, "Unauthorized", f"denied access (HTTP 401); set {_TOKEN}"),
+        (401, "no org id", f'set {_HEADERS} to "X-Scope-OrgID: TENANT"'),
+        (422, {"status": "error", "error": "cannot select more than -search.maxSamplesPerQuery=100 samples"}, "raise that limit"),
         (200, "<html>", "does not serve Prometheus's API"),
         (200, {"status": "success"}, "does not serve Prometheus's API"),
         (503, "Service Unavailable", "unavailable (HTTP 503)"),

@@ -6,7 +6,7 @@ import os
 import re
 import ssl
 from base64 import b64encode
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from urllib.parse import quote, unquote, urlsplit
 
@@ -18,7 +18,11 @@ from vgpu_kubectl.transport.http import response_error
 
 ADDRESS_VARIABLE = "KUBECTL_VGPU_PROMETHEUS"
 TOKEN_VARIABLE = "KUBECTL_VGPU_PROMETHEUS_TOKEN"
+HEADERS_VARIABLE = "KUBECTL_VGPU_PROMETHEUS_HEADERS"
 
+_HEADER = re.compile(r"([\w-]+): *([!-~][ -~]*)", re.ASCII)
+_TENANT_HEADER = "x-scope-orgid"
+_TENANT_ADVICE = f'for a multi-tenant store such as Mimir, set {HEADERS_VARIABLE} to "X-Scope-OrgID: TENANT"'
 _FORMS = "pass --prometheus with a URL, or with a Service as NAMESPACE/NAME:PORT"
 _SERVICE = re.compile(r"([a-z0-9-]+)/((?:https:)?[a-z0-9-]+:[a-z0-9-]+)((?:/[\w~-][\w.~-]*)*)/?", re.ASCII)
 _PATIENCE_S = TIMEOUT_S + 10
@@ -30,7 +34,7 @@ def open_prometheus(address: str, kubectl_flags: Sequence[str]) -> Iterator[Prom
     """Raises ApiFailed. No message has the address as it was typed, because that may contain a password."""
     address = address or os.environ.get(ADDRESS_VARIABLE, "")
     if address.lower().startswith(("http://", "https://")):
-        yield _at_url(address, os.environ.get(TOKEN_VARIABLE, "").strip())
+        yield _at_url(address, os.environ.get(TOKEN_VARIABLE, "").strip(), os.environ.get(HEADERS_VARIABLE, ""))
     elif address and not _SERVICE.fullmatch(address):
         raise ApiFailed(f"invalid address of Prometheus; {_FORMS}, such as http://localhost:9090 or monitoring/prometheus:9090")
     else:
@@ -40,14 +44,15 @@ def open_prometheus(address: str, kubectl_flags: Sequence[str]) -> Iterator[Prom
             yield server
 
 
-def _at_url(address: str, token: str) -> Prometheus:
+def _at_url(address: str, token: str, header_lines: str) -> Prometheus:
     url, credentials = _parse_url(address)
     if token and credentials:
         raise ApiFailed(f"the URL has a user name, and {TOKEN_VARIABLE} is set; remove one of them")
     if not re.fullmatch(r"[!-~]*", token):
         raise ApiFailed(f"{TOKEN_VARIABLE} contains a space or an invalid character; set it to the token alone")
     basic = b64encode(credentials.encode()).decode()
-    headers = {"Authorization": f"Bearer {token}" if token else f"Basic {basic}"} if token or basic else {}
+    login = {"authorization": f"Bearer {token}" if token else f"Basic {basic}"} if token or basic else {}
+    headers = _with_headers(login, header_lines)
 
     def get(path: str) -> tuple[int, bytes]:
         try:
@@ -57,8 +62,26 @@ def _at_url(address: str, token: str) -> Prometheus:
         except OSError as exc:
             raise ApiFailed(f"cannot reach Prometheus at {url}: {exc.strerror or exc}; check the address") from exc
 
-    advice = "check the credentials" if headers else f"set {TOKEN_VARIABLE}, or put USER:PASSWORD@ into the URL"
-    return Prometheus(get, name=url, login_advice=advice, secrets=(token, basic, credentials.partition(":")[2]))
+    advice = (
+        "check the credentials" if "authorization" in headers else f"set {TOKEN_VARIABLE}, or put USER:PASSWORD@ into the URL"
+    )
+    advice += "; check the tenant in X-Scope-OrgID" if _TENANT_HEADER in headers else f"; {_TENANT_ADVICE}"
+    others = (value for name, value in headers.items() if name not in (*login, _TENANT_HEADER))
+    return Prometheus(get, name=url, login_advice=advice, secrets=(token, basic, credentials.partition(":")[2], *others))
+
+
+def _with_headers(known: Mapping[str, str], lines: str) -> dict[str, str]:
+    """The known headers and those of the lines, by their names in lower case. An error omits the values, which may be secret."""
+    headers = dict(known)
+    for number, line in enumerate(map(str.strip, lines.split("\n")), start=1):
+        if not line:
+            continue
+        if not (match := _HEADER.fullmatch(line)):
+            raise ApiFailed(f"line {number} of {HEADERS_VARIABLE} is invalid; write one header per line, as NAME: VALUE in ASCII")
+        if (name := match[1].lower()) in headers:
+            raise ApiFailed(f"line {number} of {HEADERS_VARIABLE} repeats the header {name}; set it only once")
+        headers[name] = match[2]
+    return headers
 
 
 def _parse_url(address: str) -> tuple[str, str]:
@@ -107,5 +130,7 @@ def _at_service(api: Api, address: str) -> Prometheus:
         advice = "ask for `get` on services/proxy there, or pass --prometheus with a URL" if status == 403 else _FORMS
         raise ApiFailed(f"cannot reach Prometheus at {address}: {failure}; {advice}")
 
-    advice = f"the API server forwards no credentials, so pass --prometheus with a URL, and set {TOKEN_VARIABLE}"
+    advice = (
+        f"the API server forwards no credentials, so pass --prometheus with a URL, and set {TOKEN_VARIABLE}; {_TENANT_ADVICE}"
+    )
     return Prometheus(get, name=address, login_advice=advice)

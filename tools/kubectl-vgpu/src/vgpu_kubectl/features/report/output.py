@@ -6,6 +6,7 @@ import csv
 import io
 import re
 from collections.abc import Iterator
+from dataclasses import asdict
 
 from rich.console import RenderableType
 
@@ -17,7 +18,9 @@ from vgpu_kubectl.model.amounts import UNKNOWN
 from vgpu_kubectl.output import tables
 from vgpu_kubectl.output.terminal.printing import printable
 
-_HEADERS = ("GPU-H ALLOC", "GPU-H USED", "GIB-H ALLOC", "GIB-H USED")
+_HEADERS = ("GPU-H ALLOC", "GPU-H USED", "GIB-H ALLOC", "GIB-H USED", "GPU-H DOMINANT")
+# A new column goes last, because spreadsheets refer to columns by position.
+_CSV_COLUMNS = ("name", *AMOUNTS[:4], "incomplete", "since", "until", "gap_hours", "notes", *AMOUNTS[4:])
 _MOST_GAPS = 10
 _MOST_NODES = 3
 # A spreadsheet reads these as a formula, a number, a truth value or a date.
@@ -62,11 +65,12 @@ def encode_csv(report: Report) -> str:
     """One line per row. Each has the period and the remarks, so that they survive sorting and filtering."""
     text = io.StringIO()
     writer = csv.writer(text, quoting=csv.QUOTE_NONNUMERIC, lineterminator="\n")
-    writer.writerow(["name", *AMOUNTS, "incomplete", "since", "until", "gap_hours", "notes"])
+    writer.writerow(_CSV_COLUMNS)
     notes = " ".join(_line(one.strip()) + ("" if one.endswith((".", ":")) else ".") for one in remarks(report))
-    common = [report.since, report.until, report.gap_hours, _without_separators(notes)]
+    common = {"since": report.since, "until": report.until, "gap_hours": report.gap_hours, "notes": _without_separators(notes)}
     for row in report.rows:
-        writer.writerow([_as_text(row.name), *(getattr(row, name) for name in AMOUNTS), " ".join(row.incomplete), *common])
+        cells = asdict(row) | {"name": _as_text(row.name), "incomplete": " ".join(row.incomplete)} | common
+        writer.writerow([cells[name] for name in _CSV_COLUMNS])
     return text.getvalue()
 
 

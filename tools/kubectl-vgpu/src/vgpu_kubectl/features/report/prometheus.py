@@ -14,7 +14,8 @@ TIMEOUT_S = 120
 
 Labels = Mapping[str, str]
 
-_LIMIT = re.compile(r"too many samples|exceeded|timed out|err-mimir-max", re.IGNORECASE)
+# The wording of Prometheus, Thanos, Mimir and VictoriaMetrics.
+_LIMIT = re.compile(r"too many samples|exceeded|timed out|err-mimir-max|cannot select more than", re.IGNORECASE)
 _MOST_QUOTED = 300
 
 

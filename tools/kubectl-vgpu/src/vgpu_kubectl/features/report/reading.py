@@ -40,7 +40,8 @@ def read_pieces(server: Prometheus, period: Span, label: str) -> Iterator[Piece]
             most_s = span.length_s // 2
             if most_s < _SHORTEST_PIECE_S:
                 raise ApiFailed(
-                    f"{error}, even for {span.length_s // 60} minutes; raise Prometheus's query.max-samples or query.timeout"
+                    f"{error}, even for {span.length_s // 60} minutes; "
+                    "raise that limit, which in Prometheus is query.max-samples or query.timeout"
                 ) from error
         else:
             yield piece

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from vgpu_kubectl.features.report.policy.spans import HOUR_S
 
-AMOUNTS = ("gpu_hours_allocated", "gpu_hours_used", "gib_hours_allocated", "gib_hours_used")
+AMOUNTS = ("gpu_hours_allocated", "gpu_hours_used", "gib_hours_allocated", "gib_hours_used", "gpu_hours_dominant")
 
 _GIB = 1 << 30
 _TOLERANCE = 0.005  # a new container's usage is unknown for one poll
@@ -32,7 +32,8 @@ class Reading:
     """Limits and usage are integrals over time, in byte-seconds and percent-seconds. None: there was no sample.
 
     `owned_s` is the holder's part of the time of a whole GPU or MIG device, which it divides with simultaneous holders.
-    `admin_s` is its time with admin access.
+    `admin_s` is its time with admin access. `memory_excess_s` is the integral of how far its fraction of the GPU's memory
+    exceeds its fraction of the compute.
     """
 
     held_s: float = 0
@@ -40,6 +41,7 @@ class Reading:
     admin_s: float = 0
     memory_limit: float | None = None
     compute_limit: float | None = None
+    memory_excess_s: float = 0
     memory_used: float = 0
     compute_used: float = 0
     memory_known_s: float = 0
@@ -71,6 +73,7 @@ class Row:
     gpu_hours_used: float | None
     gib_hours_allocated: float | None
     gib_hours_used: float | None
+    gpu_hours_dominant: float | None
     incomplete: tuple[str, ...]
 
 
@@ -113,6 +116,7 @@ def _charge(holder: Holder, reading: Reading, size_bytes: float) -> Charge:
         "gpu_hours_used": Amount(reading.compute_used / 100 / HOUR_S, reading.compute_known_s, reading.held_s),
         "gib_hours_allocated": allocated(None if byte_s is None else byte_s / _GIB),
         "gib_hours_used": Amount(reading.memory_used / _GIB / HOUR_S, reading.memory_known_s, reading.held_s),
+        "gpu_hours_dominant": allocated(_dominant_s(reading, gpu_s, size_bytes)),
     }
 
 
@@ -124,11 +128,22 @@ def _allocation(holder: Holder, reading: Reading, size_bytes: float) -> tuple[fl
         if reading.owned_s is None or "mig-" in holder.device.lower():
             return None, None
         return reading.owned_s, reading.owned_s * size_bytes if size_bytes else None
-    part = reading.owned_s / reading.held_s if reading.owned_s and reading.held_s else 1
+    part = _owned_part(reading)
     byte_s = reading.memory_limit * part
     if reading.compute_limit is not None:
         return reading.compute_limit / 100 * part, byte_s
     return min(byte_s / size_bytes, reading.held_s) if size_bytes else None, byte_s
+
+
+def _dominant_s(reading: Reading, gpu_s: float | None, size_bytes: float) -> float | None:
+    """GPU-seconds by the larger of the memory and compute fractions. Oversubscribed memory counts as one GPU at most."""
+    if gpu_s is None or reading.admin_s or reading.memory_limit is None or reading.compute_limit is None:
+        return gpu_s
+    return min(gpu_s + reading.memory_excess_s * _owned_part(reading), reading.held_s) if size_bytes else None
+
+
+def _owned_part(reading: Reading) -> float:
+    return reading.owned_s / reading.held_s if reading.owned_s and reading.held_s else 1
 
 
 def _within_allocation(
@@ -151,7 +166,7 @@ def _within_allocation(
 
 
 def _scaled(charge: Charge, factor: float) -> Charge:
-    return {name: replace(one, hours=one.hours * factor) if name.endswith("allocated") else one for name, one in charge.items()}
+    return {name: one if name.endswith("used") else replace(one, hours=one.hours * factor) for name, one in charge.items()}
 
 
 def _gib_hours(charges: Iterable[Charge]) -> float:

@@ -50,12 +50,14 @@ class Windows:
         """The expressions per container and device, by their field in `Reading`. `pods` is a matcher that limits the pods."""
         sharers = f"clamp_min(sum by ({_DEVICE}) ({self._mean(self._presence(_EXCLUSIVE))}), 1)"
         exclusive = self._mean(self._presence(", ".join(filter(None, (_EXCLUSIVE, pods)))))
+        memory, compute = (self._mean(self._of_holders("sum", metric, pods)) for metric in (_MEMORY_LIMIT, _COMPUTE_LIMIT))
         return {
             "held_s": self._mean(self._presence(pods)),
             "owned_s": f"{exclusive} / on ({_DEVICE}) group_left () {sharers}",
             "admin_s": self._mean(self._of_holders("count", "vgpu_container_admin_access", pods)),
-            "memory_limit": self._mean(self._of_holders("sum", _MEMORY_LIMIT, pods)),
-            "compute_limit": self._mean(self._of_holders("sum", _COMPUTE_LIMIT, pods)),
+            "memory_limit": memory,
+            "compute_limit": compute,
+            "memory_excess_s": f"({memory}) / on (uuid) group_left () ({self._sizes()} > 0) - {compute} / 100 > 0",
             "memory_used": self._mean(self._of_holders("sum", _MEMORY_USED, pods)),
             "compute_used": self._mean(self._of_holders("sum", _COMPUTE_USED, pods)),
             "memory_known_s": self._mean(self._of_holders("count", _MEMORY_USED, pods)),
@@ -66,8 +68,7 @@ class Windows:
         """The memory that is allocated on each GPU. While the monitor does not know it, what containers hold stands in."""
         given = f"avg by (uuid) ({self._over('avg', 'vgpu_gpu_memory_given_bytes')})"
         limits = f"sum by (uuid) ({self._mean(self._of_holders('sum', _MEMORY_LIMIT, ''))})"
-        size = f"max by (uuid) ({self._over('max', 'vgpu_gpu_memory_bytes')})"
-        return f"{given} or {limits} or {size} * max by (uuid) ({self._mean(self._presence(_EXCLUSIVE))})"
+        return f"{given} or {limits} or {self._sizes()} * max by (uuid) ({self._mean(self._presence(_EXCLUSIVE))})"
 
     def monitors(self) -> str:
         return f"count by (node) ({self._over('count', self.heartbeat)})"
@@ -100,6 +101,9 @@ class Windows:
 
     def _presence(self, matchers: str) -> str:
         return f"({' or '.join(self._of_holders('count', metric, matchers) for metric in _PRESENCE)})"
+
+    def _sizes(self) -> str:
+        return f"max by (uuid) ({self._over('max', 'vgpu_gpu_memory_bytes')})"
 
     def _scrapes(self) -> str:
         series = _HOLDER if self.heartbeat == _MEMORY_LIMIT else f"{_NODE}, source, uuid"
