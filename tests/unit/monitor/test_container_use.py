@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+import pytest
+
 from vgpu_gpus.use import GpuNow, MigNow, ProcessUse
 from vgpu_kube.kubelet.device_lists import ContainerDevices
 from vgpu_monitor.policy.container_use import containers_in_use
@@ -277,3 +279,46 @@ def test_whole_gpu_with_admin_access_is_marked() -> None:
     (train,) = containers(claim, listed=(listed("gpu-2"),))
 
     assert [part.has_admin_access for part in train.parts] == [True]
+
+
+def percents_under_mps(*processes: ProcessUse, gpu_percent: int | None, replicas: int) -> list[int | None]:
+    """Process 1 is in the first container, process 2 in the second, and any other in none."""
+    gpu = on_gpu(2, *processes)
+    gpu = replace(gpu, use=replace(gpu.use, compute_used_percent=gpu_percent), is_exclusive=True)
+    first = listed(plugin=f"{gpu_uuid(2)}::0")
+    found = containers(
+        gpus=GpuFacts(gpus=(gpu,), container_by_pid={1: RUNTIME_ID, 2: OTHER_ID}),
+        listed=(first, replace(first, container="worker"))[:replicas],
+        names={RUNTIME_ID: TRAIN, OTHER_ID: replace(TRAIN, container="worker")},
+    )
+    return [one.parts[0].compute_used_percent for one in found]
+
+
+def test_utilization_of_mps_clients_that_share_a_gpu_is_unknown() -> None:
+    clients, server = (process(1, percent=0), process(2, percent=0)), process(9, percent=90)
+
+    assert percents_under_mps(*clients, server, gpu_percent=90, replicas=2) == [None, None]
+    assert percents_under_mps(clients[0], server, gpu_percent=90, replicas=2) == [None, 0]
+
+
+@pytest.mark.parametrize(
+    ("server", "gpu", "expected"), [(90, 70, 90), (3, 0, 3), (0, 90, 90), (None, 90, 90), (0, 0, 0), (0, None, None)]
+)
+def test_only_mps_client_of_a_gpu_has_its_utilization(server: int | None, gpu: int | None, expected: int | None) -> None:
+    assert percents_under_mps(process(1, percent=0), process(9, percent=server), gpu_percent=gpu, replicas=1) == [expected]
+
+
+def test_process_with_its_own_samples_on_an_exclusive_gpu_is_no_mps_client() -> None:
+    assert percents_under_mps(process(1, percent=40), gpu_percent=55, replicas=2) == [40, 0]
+
+
+def test_utilization_of_an_mps_claim_that_two_pods_share_is_unknown() -> None:
+    gpu = replace(on_gpu(int(WHOLE.device.removeprefix("gpu-")), process(1, percent=0)), is_exclusive=True)
+    found = containers(
+        ClaimFacts(record=replace(RECORD, results=(WHOLE,)), bindings=()),
+        gpus=GpuFacts(gpus=(gpu,), container_by_pid={1: RUNTIME_ID}),
+        listed=(listed(WHOLE.device), replace(listed(WHOLE.device), pod="two-workers-1")),
+        names={RUNTIME_ID: TRAIN},
+    )
+
+    assert [(part.memory_used_bytes, part.compute_used_percent) for part in found[0].parts] == [(GIB, None)]

@@ -92,16 +92,35 @@ def test_container_without_a_process_is_idle() -> None:
     assert (part.observed_s, part.idle_s, part.memory_peak_bytes, part.compute_peak_percent) == (60, 60, 0, 0)
 
 
-@pytest.mark.parametrize("unknown", [UNKNOWN, {"compute_used_percent": None}], ids=["nvml", "utilization"])
-def test_unknown_usage_neither_counts_nor_erases(unknown: dict[str, None]) -> None:
+def test_unknown_usage_neither_counts_nor_erases() -> None:
     node = Node(memory_used_bytes=600)
     node.run(60, compute_used_percent=20)
     node.run(100)
 
-    node.run(600, **unknown)
+    during = node.run(600, **UNKNOWN)
     part = node.run(5)
 
+    assert during.idle_s is None
     assert (part.observed_s, part.idle_s, part.memory_peak_bytes, part.compute_peak_percent) == (165, 105, 600, 20)
+
+
+def test_memory_is_observed_without_utilization() -> None:
+    part = Node(compute_used_percent=None).run(3600, memory_used_bytes=700, compute_used_percent=None)
+
+    assert (part.observed_s, part.memory_peak_bytes, part.idle_s, part.compute_peak_percent) == (3600, 700, None, None)
+
+
+@pytest.mark.parametrize(("unknown_s", "idle_s", "peak"), [(5, 845, 20), (100, 5, 20), (105, 5, None)])
+def test_only_a_brief_gap_in_utilization_keeps_idle_time_and_peak(unknown_s: int, idle_s: int, peak: int | None) -> None:
+    node = Node()
+    node.run(60, compute_used_percent=20)
+    node.run(840)
+
+    during = node.run(unknown_s, compute_used_percent=None)
+    after = node.run(5)
+
+    assert (during.idle_s, during.compute_peak_percent) == (None, None)
+    assert (after.idle_s, after.compute_peak_percent) == (idle_s, peak)
 
 
 def test_usage_that_was_never_known_has_no_history() -> None:
@@ -117,7 +136,7 @@ def test_process_on_a_mig_device_ends_the_idle_time_and_has_no_compute_peak() ->
     during = node.run(600, memory_used_bytes=700, compute_used_percent=None)
     after = node.run(10, **NO_PROCESS)
 
-    assert (during.observed_s, during.idle_s, during.memory_peak_bytes, during.compute_peak_percent) == (100, None, 700, None)
+    assert (during.observed_s, during.idle_s, during.memory_peak_bytes, during.compute_peak_percent) == (700, None, 700, None)
     assert (after.idle_s, after.compute_peak_percent) == (10, None)
 
 

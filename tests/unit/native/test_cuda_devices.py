@@ -92,6 +92,23 @@ def test_mps_client_has_the_daemons_limits_or_a_lower_one(t4, mps, own_limit, fr
     assert seen == described(T4, [free, 15000], 20, mps=1)
 
 
+def test_nvml_has_no_sample_of_a_busy_mps_client(t4, mps):
+    scenario = """
+        import os
+        nvml, gpu, rates = ctypes.CDLL("libnvidia-ml.so.1"), ctypes.c_void_p(), (ctypes.c_uint * 2)()
+        nvml.nvmlInit_v2(), nvml.nvmlDeviceGetHandleByIndex_v2(0, byref(gpu))
+        start()
+        spin = Spin(2**32 - 1)
+        for _ in range(100):
+            spin.launch()
+        while nvml.nvmlDeviceGetUtilizationRates(gpu, rates) == 0 and rates[0] == 0:
+            os.sched_yield()
+        rates[0], nvml.nvmlDeviceGetProcessUtilization(gpu, None, byref(ctypes.c_uint(0)), c_uint64(0))
+    """
+
+    assert run_cuda(t4, scenario, **mps) == [100, 6]
+
+
 def test_process_without_an_mps_daemon_runs_without_mps(t4, short_dir):
     assert run_cuda(t4, "start(); get('cuDeviceGetAttribute', 133, 0)", CUDA_MPS_PIPE_DIRECTORY=str(short_dir)) == 0
 

@@ -33,7 +33,8 @@ class MigNow:
 class GpuNow:
     """One GPU with its MIG devices, and with the processes that use it. `processes` is None where NVML does not tell them.
 
-    `departed` has the processes that computed since the last poll and no longer use the GPU.
+    `departed` has the processes that computed since the last poll and no longer use the GPU. `is_exclusive`: its compute
+    mode is EXCLUSIVE_PROCESS, which MPS sets.
     """
 
     use: GpuUse
@@ -41,3 +42,4 @@ class GpuNow:
     migs: tuple[MigNow, ...] = ()
     pci_bus_id: str | None = None  # in the kernel's spelling
     departed: tuple[ProcessUse, ...] = ()
+    is_exclusive: bool = False

@@ -65,11 +65,12 @@ class PartUse:
     `is_compute_limit_soft`: the compute policy is balance, so usage may exceed the limit, and never counts as time at it.
     `has_admin_access`: the claim has admin access to the device, and takes none of it from others.
 
-    The history covers the `observed_s` seconds in which the monitor knew the container's usage, across restarts of either.
-    `memory_peak_bytes` includes virtual memory. `compute_peak_percent` is the highest mean of one minute. `idle_s` is the
-    observed time since the container last computed. `at_memory_limit_s` and `at_compute_limit_s` count each limit as `at_limit_s`
-    counts both. When a limit grows, these two and `observed_s` restart at 0; the peaks and `idle_s` stay. `age_s` is the age of
-    values that were read from a claim's status, and None for those of a monitor.
+    The history covers the `observed_s` seconds in which the monitor knew the container's memory usage, across restarts of either.
+    `memory_peak_bytes` includes virtual memory. `compute_peak_percent` is the highest mean of one minute, and None if utilization
+    is unknown, or was for more than a tenth of `observed_s`. `idle_s` is the observed time since the container last computed, and
+    None while utilization is unknown. `at_memory_limit_s` and `at_compute_limit_s` count each limit as `at_limit_s` counts both.
+    When a limit grows, these two and `observed_s` restart at 0; the peaks and `idle_s` stay. `age_s` is the age of values that
+    were read from a claim's status, and None for those of a monitor.
     """
 
     gpu_uuid: str

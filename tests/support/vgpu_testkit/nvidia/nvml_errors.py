@@ -42,6 +42,7 @@ _NO_EVENTS = "-events.gpu0 -events.gpu1 -events.gpu2 events.xids=[]"
 _NO_PAIRS = "-topology.0-1 -topology.0-2"
 _NO_RESERVE = "inventory.gpu0.reserved_bytes=None"
 _NO_MPS = "-mps_start -mps_stop"
+_NO_SAMPLES = {"NOT_FOUND": "usage.gpu0.process.compute_percent=0 loads.gpu0=None", _LOST: "-usage.gpu0 -loads.gpu0"}
 
 CALLS = {
     # The session and the driver
@@ -104,8 +105,14 @@ CALLS = {
     ),
     "nvmlDeviceGetProcessUtilization": Row(
         "usage.gpu0.process.compute_percent=None -loads.gpu0",
-        {"NOT_FOUND": "usage.gpu0.process.compute_percent=0 loads.gpu0=None", _LOST: "-usage.gpu0 -loads.gpu0"},
+        {"NOT_SUPPORTED FUNCTION_NOT_FOUND DEPRECATED": "", **_NO_SAMPLES},
         also="INSUFFICIENT_SIZE",
+    ),
+    "nvmlDeviceGetProcessesUtilizationInfo": Row(
+        "usage.gpu0.process.compute_percent=None -loads.gpu0",
+        _NO_SAMPLES,
+        also="INSUFFICIENT_SIZE ARGUMENT_VERSION_MISMATCH",
+        without="nvmlDeviceGetProcessUtilization",
     ),
     # MIG
     "nvmlDeviceGetGpuInstanceProfileInfo": Row(
@@ -139,7 +146,9 @@ CALLS = {
         {"NOT_FOUND GPU_IS_LOST": f"{_NO_PAIRS} -mps_start mps_stop=skipped"},
         also="INSUFFICIENT_POWER IRQ_ISSUE",
     ),
-    "nvmlDeviceGetComputeMode": Row("", {"UNINITIALIZED": _NO_MPS, "GPU_IS_LOST": "-mps_start mps_stop=skipped"}),
+    "nvmlDeviceGetComputeMode": Row(
+        "", {"UNINITIALIZED": f"{_NO_MPS} -usage.gpu0", "GPU_IS_LOST": "-mps_start mps_stop=skipped -usage.gpu0"}
+    ),
     "nvmlDeviceSetComputeMode": Row(_NO_MPS, {"GPU_IS_LOST": "-mps_start mps_stop=skipped"}),
     # Events
     "nvmlEventSetCreate": Row(

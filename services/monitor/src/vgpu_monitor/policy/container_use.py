@@ -10,6 +10,7 @@ from vgpu_gpus.use import ProcessUse
 from vgpu_monitor.policy.driver_limits import with_reading
 from vgpu_monitor.policy.facts import ClaimFacts, Facts, GpuFacts
 from vgpu_monitor.policy.holdings import Holder, Holding, holdings
+from vgpu_monitor.policy.mps_clients import with_mps_utilization
 from vgpu_state.files.vgpu_config import Slot
 from vgpu_state.ids import RuntimeId
 from vgpu_state.usage import ContainerUse, PartUse
@@ -25,7 +26,7 @@ def containers_in_use(facts: Facts) -> tuple[ContainerUse, ...]:
         by_holder.setdefault(holding.holder, []).append(holding)
     enforced = _enforced(facts.claims or ())
     found = [_container(holder, held, facts, enforced) for holder, held in by_holder.items()]
-    return tuple(sorted(found, key=lambda one: (one.namespace, one.pod, one.container)))
+    return tuple(sorted(with_mps_utilization(found, facts.gpus), key=lambda one: (one.namespace, one.pod, one.container)))
 
 
 def _enforced(claims: Iterable[ClaimFacts]) -> _Enforced:

@@ -58,9 +58,9 @@ def record_samples(records: Records, containers: Iterable[ContainerUse], *, pass
 
 
 def with_histories(containers: Iterable[ContainerUse], records: Records) -> tuple[ContainerUse, ...]:
-    """The containers of the last `record_samples`, with their history."""
+    """The containers of the last `record_samples`, with their history. One whose utilization is unknown is not idle."""
     return tuple(
-        replace(container, parts=tuple(with_history(part, records[_key(container, part)].history) for part in container.parts))
+        replace(container, parts=tuple(_running(part, records[_key(container, part)].history) for part in container.parts))
         for container in containers
     )
 
@@ -79,6 +79,10 @@ def list_exited(records: Records) -> tuple[ContainerUse, ...]:
 
 def _key(container: ContainerUse, part: PartUse) -> Key:
     return Key(container.namespace, container.pod, container.pod_uid, container.container, part.gpu_uuid, part.device)
+
+
+def _running(part: PartUse, history: PartHistory) -> PartUse:
+    return with_history(part, replace(history, idle_ms=None) if part.compute_used_percent is None else history)
 
 
 def _sampled(record: Record | None, part: PartUse, passed_ms: int) -> Record:

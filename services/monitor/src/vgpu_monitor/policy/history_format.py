@@ -60,6 +60,7 @@ def _history(doc: Mapping[str, Any]) -> PartHistory:
         memory_limit_bytes=jsonshape.whole_or_none(doc, "memory_limit_bytes"),
         compute_limit_percent=jsonshape.whole_or_none(doc, "compute_limit_percent"),
         observed_ms=jsonshape.whole(doc, "observed_ms"),
+        unmeasured_ms=jsonshape.whole_or_none(doc, "unmeasured_ms") or 0,  # absent before 0.3.0
         memory_peak_bytes=jsonshape.whole_or_none(doc, "memory_peak_bytes"),
         compute_peak_percent=jsonshape.whole_or_none(doc, "compute_peak_percent"),
         last_minute=tuple((jsonshape.whole(span, "ms"), jsonshape.whole(span, "percent")) for span in spans),

@@ -8,6 +8,7 @@ from vgpu_state.usage import PartUse
 
 MINUTE_MS = 60_000
 _NEAR_PERCENT = 95
+_MAX_UNMEASURED_PERCENT = 10
 
 Span = tuple[int, int]  # milliseconds, and the compute percent during them
 
@@ -18,11 +19,13 @@ class PartHistory:
 
     The limits are the last known ones. `last_minute` has the latest samples of compute, oldest first. `compute_peak_percent`
     covers only complete minutes. `is_compute_hidden`: NVML reported no utilization for the container's latest processes.
+    `unmeasured_ms` is the part of `observed_ms` in which only the memory usage was known.
     """
 
     memory_limit_bytes: int | None = None
     compute_limit_percent: int | None = None
     observed_ms: int = 0
+    unmeasured_ms: int = 0
     memory_peak_bytes: int | None = None
     compute_peak_percent: int | None = None
     last_minute: tuple[Span, ...] = ()
@@ -35,14 +38,15 @@ class PartHistory:
 
 
 def with_sample(history: PartHistory, part: PartUse, passed_ms: int) -> PartHistory:
-    """The history after `passed_ms` with the usage of `part`. Unknown usage adds no time."""
+    """The history after `passed_ms` with the usage of `part`. Time counts as observed if the memory usage is known."""
     history = _with_processes(_with_limits(history, part), part)
     if part.compute_used_percent is not None:
         history = _with_compute(history, part.compute_used_percent, passed_ms)
     memory, at_memory, at_compute = _memory_bytes(part), is_at_memory_limit(part), is_at_compute_limit(part)
     return replace(
         history,
-        observed_ms=history.observed_ms + passed_ms * (memory is not None and part.compute_used_percent is not None),
+        observed_ms=history.observed_ms + passed_ms * (memory is not None),
+        unmeasured_ms=history.unmeasured_ms + passed_ms * (memory is not None and part.compute_used_percent is None),
         memory_peak_bytes=_highest(history.memory_peak_bytes, memory),
         at_limit_ms=history.at_limit_ms + passed_ms * (at_memory or at_compute),
         at_memory_limit_ms=history.at_memory_limit_ms + passed_ms * at_memory,
@@ -51,12 +55,11 @@ def with_sample(history: PartHistory, part: PartUse, passed_ms: int) -> PartHist
 
 
 def with_history(part: PartUse, history: PartHistory) -> PartUse:
-    compute_peak = _mean(history.last_minute) if history.compute_peak_percent is None else history.compute_peak_percent
     return replace(
         part,
         observed_s=history.observed_ms // 1000,
         memory_peak_bytes=history.memory_peak_bytes,
-        compute_peak_percent=None if history.is_compute_hidden else compute_peak,
+        compute_peak_percent=_compute_peak(history),
         idle_s=None if history.idle_ms is None else history.idle_ms // 1000,
         at_limit_s=history.at_limit_ms // 1000,
         at_memory_limit_s=history.at_memory_limit_ms // 1000,
@@ -73,6 +76,13 @@ def is_at_compute_limit(part: PartUse) -> bool:
     return not part.is_compute_limit_soft and _is_near(part.compute_used_percent, part.compute_limit_percent)
 
 
+def _compute_peak(history: PartHistory) -> int | None:
+    """None unless it covers nearly all of the observed time, which readers take as the evidence for it."""
+    if history.is_compute_hidden or history.unmeasured_ms * 100 > history.observed_ms * _MAX_UNMEASURED_PERCENT:
+        return None
+    return _mean(history.last_minute) if history.compute_peak_percent is None else history.compute_peak_percent
+
+
 def _with_limits(history: PartHistory, part: PartUse) -> PartHistory:
     """A larger limit starts a new observation, because the old limit may have held the usage down. Peaks and idle time stay."""
     memory = part.memory_limit_bytes or history.memory_limit_bytes
@@ -80,18 +90,18 @@ def _with_limits(history: PartHistory, part: PartUse) -> PartHistory:
     if (memory, compute) == (history.memory_limit_bytes, history.compute_limit_percent):
         return history
     if _has_grown(history.memory_limit_bytes, memory) or _has_grown(history.compute_limit_percent, compute):
-        history = replace(history, observed_ms=0, at_memory_limit_ms=0, at_compute_limit_ms=0)
+        history = replace(history, observed_ms=0, unmeasured_ms=0, at_memory_limit_ms=0, at_compute_limit_ms=0)
     return replace(history, memory_limit_bytes=memory, compute_limit_percent=compute)
 
 
 def _with_processes(history: PartHistory, part: PartUse) -> PartHistory:
-    """A new process whose utilization is unknown, as on a MIG device, ends the idle time. One failed query does not."""
+    """A process whose utilization is unknown, as with MIG or MPS, ends the idle time. One failed query does not."""
     if part.processes is None:
         return history
     if part.processes == 0:
         return replace(history, has_processes=False)
     is_hidden = part.compute_used_percent is None
-    idle_ms = None if is_hidden and not history.has_processes else history.idle_ms
+    idle_ms = None if is_hidden and (history.is_compute_hidden or not history.has_processes) else history.idle_ms
     return replace(history, has_processes=True, is_compute_hidden=is_hidden, idle_ms=idle_ms)
 
 

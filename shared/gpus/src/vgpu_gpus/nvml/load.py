@@ -13,6 +13,7 @@ import pynvml
 
 from vgpu_gpus.nvml import mig
 from vgpu_gpus.nvml.library import NvmlLibrary
+from vgpu_gpus.nvml.samples import read_samples
 from vgpu_state.errors import NotReady
 from vgpu_state.files.sm_util import Load, Process
 
@@ -59,13 +60,8 @@ def _read(gpu: Any, index: int, since_us: int) -> GpuLoad:  # Any: pynvml's opaq
 
 
 def _loads(gpu: Any, since_us: int) -> tuple[Load, ...] | None:
-    try:
-        samples = pynvml.nvmlDeviceGetProcessUtilization(gpu, since_us)
-    except pynvml.NVMLError as exc:
-        if exc.value == pynvml.NVML_ERROR_NOT_FOUND:
-            return None
-        raise
-    return tuple((one.pid, one.timeStamp, one.smUtil, one.memUtil, one.encUtil, one.decUtil) for one in samples)
+    samples = read_samples(gpu, since_us)
+    return tuple((one.pid, one.timeStamp, one.smUtil, one.memUtil, one.encUtil, one.decUtil) for one in samples) or None
 
 
 def _processes(ask: Callable[[Any], Any], gpu: Any) -> tuple[Process, ...]:

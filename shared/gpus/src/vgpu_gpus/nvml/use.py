@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
@@ -13,6 +13,7 @@ import pynvml
 
 from vgpu_gpus.nvml import health, mig, pci
 from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, known, text
+from vgpu_gpus.nvml.samples import read_samples
 from vgpu_gpus.setup.file import StatusFile
 from vgpu_gpus.use import GpuNow, MigNow, ProcessUse
 from vgpu_state.errors import NotReady
@@ -137,6 +138,7 @@ def _read(gpu: Any, index: int, since_us: int) -> GpuNow:  # Any: pynvml's opaqu
         processes=processes,
         departed=departed,
         pci_bus_id=known(lambda: pci.bus_id(text(pynvml.nvmlDeviceGetPciInfo(gpu).busId))),
+        is_exclusive=known(lambda: pynvml.nvmlDeviceGetComputeMode(gpu)) == pynvml.NVML_COMPUTEMODE_EXCLUSIVE_PROCESS,
     )
 
 
@@ -172,26 +174,18 @@ def read_processes(gpu: Any, since_us: int) -> tuple[tuple[ProcessUse, ...] | No
         ProcessUse(pid=pid, memory_bytes=memory, compute_percent=None if loads is None else loads.get(pid, 0))
         for pid, memory in memory_by_pid.items()
     )
-    departed = {pid: percent for pid, percent in (loads or {}).items() if percent and pid not in memory_by_pid}
+    departed = {pid: percent for pid, percent in (loads or {}).items() if pid not in memory_by_pid}
     return running, tuple(ProcessUse(pid=pid, memory_bytes=0, compute_percent=percent) for pid, percent in departed.items())
 
 
 def _loads(gpu: Any, since_us: int) -> Mapping[int, int] | None:
     """The percent of compute by PID, without idle processes. None where NVML does not tell it, as in MIG mode."""
-    samples = known(lambda: _samples(gpu, since_us))
+    samples = known(lambda: read_samples(gpu, since_us))
     return None if samples is None else {sample.pid: _percent(sample) for sample in samples}
 
 
-def _samples(gpu: Any, since_us: int) -> Sequence[Any]:
-    try:
-        return pynvml.nvmlDeviceGetProcessUtilization(gpu, since_us)  # type: ignore[no-any-return]
-    except pynvml.NVMLError as exc:
-        if exc.value == pynvml.NVML_ERROR_NOT_FOUND:
-            return ()  # every process was idle
-        raise
-
-
 def _percent(sample: Any) -> int:
+    """At least 1: NVML lists only processes that were active, and reports a brief activity as 0 %."""
     # The driver now and then answers numbers that are no percentage. They count as 0, as the enforcement library has it.
     sm, encoder, decoder = (value if value <= 100 else 0 for value in (sample.smUtil, sample.encUtil, sample.decUtil))
-    return min(100, sm + (encoder + decoder) * _CODEC_PERCENT // 100)
+    return max(1, min(100, sm + (encoder + decoder) * _CODEC_PERCENT // 100))

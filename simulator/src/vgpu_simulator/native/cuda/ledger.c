@@ -18,7 +18,7 @@
 #include <unistd.h>
 
 /* An offset has the minor, 8 bits for the MIG device, 24 random bits for the process (PIDs repeat across namespaces), and room for
- * 4 TiB. With UTILIZATION_ROWS added to the minor, the length is a percentage instead. */
+ * 4 TiB. With UTILIZATION_ROWS added to the minor, the length is a percentage instead, and the 8 bits are 1 for an MPS client. */
 enum { PROCESS_SHIFT = 22, PLACE_SHIFT = 46, GPU_SHIFT = 54, UTILIZATION_ROWS = 256 };
 
 static pthread_once_t once = PTHREAD_ONCE_INIT;
@@ -83,9 +83,9 @@ bool ledger_is_used(uint64_t minor, const struct mig_device *mig)
     return fcntl(file, F_OFD_GETLK, &found) == 0 && found.l_type != F_UNLCK;
 }
 
-void ledger_set_utilization(uint64_t minor, unsigned percent)
+void ledger_set_utilization(uint64_t minor, bool is_mps_client, unsigned percent)
 {
-    set_entry(UTILIZATION_ROWS + minor, 0, percent);
+    set_entry(UTILIZATION_ROWS + minor, is_mps_client, percent);
 }
 
 static void add_memory(struct gpu *gpu, const struct flock *entry)
@@ -104,6 +104,9 @@ static void add_utilization(struct gpu *gpu, const struct flock *entry)
     gpu->gpu_percent += (uint64_t)entry->l_len;
     if (gpu->gpu_percent > 100)
         gpu->gpu_percent = 100;
+    /* NVML attributes the work of MPS clients to their server, which the mock does not list. Source: the MPS guide, "Limitations". */
+    if (entry->l_start >> PLACE_SHIFT & 1)
+        return;
     for (unsigned i = 0; i < gpu->process_count; i++)
         if (gpu->loads[i].pid == (unsigned)entry->l_pid)
             gpu->loads[i].sm_percent = (unsigned)entry->l_len;

@@ -14,7 +14,7 @@ bool ledger_hold(uint64_t minor, const struct mig_device *mig, uint64_t mib);
 bool ledger_is_used(uint64_t minor, const struct mig_device *mig);
 
 /* Records the percentage of recent time in which this process ran kernels on the GPU with this minor. */
-void ledger_set_utilization(uint64_t minor, unsigned percent);
+void ledger_set_utilization(uint64_t minor, bool is_mps_client, unsigned percent);
 
 /* Adds the memory and utilization of all CUDA processes to `gpu`, and lists those that the caller's PID namespace contains. */
 void ledger_add_to(struct gpu *gpu);

@@ -21,7 +21,7 @@ static void sample(void)
     for (CUdevice i = 0; (device = device_at(i)) != NULL; i++) {
         uint64_t done = device->queued_ns - (device->busy_until_ns > now ? device->busy_until_ns - now : 0);
         uint64_t percent = (done - done_ns[i]) * 100 / (now - sampled_ns);
-        ledger_set_utilization(device->gpu->minor, (unsigned)percent ?: device->busy_until_ns + SECOND_NS > now);
+        ledger_set_utilization(device->gpu->minor, device->is_mps_client, (unsigned)percent ?: device->busy_until_ns + SECOND_NS > now);
         done_ns[i] = done;
     }
     sampled_ns = now;

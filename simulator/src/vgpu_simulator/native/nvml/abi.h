@@ -20,6 +20,7 @@ typedef enum {
     NVML_ERROR_DRIVER_NOT_LOADED = 9,
     NVML_ERROR_TIMEOUT = 10,
     NVML_ERROR_LIBRARY_NOT_FOUND = 12,
+    NVML_ERROR_FUNCTION_NOT_FOUND = 13,
     NVML_ERROR_GPU_IS_LOST = 15,
     NVML_ERROR_LIB_RM_VERSION_MISMATCH = 18,
     NVML_ERROR_IN_USE = 19,
@@ -77,6 +78,20 @@ typedef struct {
     unsigned sm_percent, memory_percent, encoder_percent, decoder_percent;
 } nvmlProcessUtilizationSample_t;
 _Static_assert(sizeof(nvmlProcessUtilizationSample_t) == 32, "layout of nvmlProcessUtilizationSample_t");
+
+typedef struct {
+    unsigned long long timestamp_us;
+    unsigned pid, sm_percent, memory_percent, encoder_percent, decoder_percent, jpeg_percent, ofa_percent;
+} nvmlProcessUtilizationInfo_v1_t;
+_Static_assert(sizeof(nvmlProcessUtilizationInfo_v1_t) == 40, "layout of nvmlProcessUtilizationInfo_v1_t");
+
+typedef struct {
+    unsigned version, count;
+    unsigned long long last_seen_us;
+    nvmlProcessUtilizationInfo_v1_t *samples;
+} nvmlProcessesUtilizationInfo_t;
+#define NVML_PROCESSES_UTILIZATION_V1 0x01000018u
+_Static_assert((sizeof(nvmlProcessesUtilizationInfo_t) | 1u << 24) == NVML_PROCESSES_UTILIZATION_V1, "layout of its version 1");
 
 typedef struct {
     nvmlDevice_t device;

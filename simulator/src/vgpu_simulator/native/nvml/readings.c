@@ -1,4 +1,4 @@
-/* What a GPU is doing: memory, load, processes, errors. */
+/* What a GPU is doing: memory, processes, errors. */
 #include "gate.h"
 
 #include "../cuda/cgroup.h"
@@ -7,7 +7,6 @@
 #include "state_mig.h"
 
 #include <string.h>
-#include <time.h>
 
 /* Memory and processes are told of a GPU and of a MIG device. */
 static nvmlReturn_t gate_either(const char *function, nvmlDevice_t device, const void *result, struct gpu *gpu, struct mig_device *mig)
@@ -100,86 +99,6 @@ EXPORT nvmlReturn_t nvmlDeviceGetBAR1MemoryInfo(nvmlDevice_t device, nvmlBAR1Mem
         return NVML_ERROR_NOT_SUPPORTED;
     unsigned long long total = memory_of(&gpu, &mig).total;
     *memory = (nvmlBAR1Memory_t){.total = total, .free = total};
-    return NVML_SUCCESS;
-}
-
-/* NVML tells no load of a GPU in MIG mode, neither its own nor that of its processes. */
-static nvmlReturn_t gate_load(const char *function, nvmlDevice_t device, const void *result, struct gpu *gpu)
-{
-    nvmlReturn_t status = gate_device(function, device, result, gpu);
-    if (status == NVML_SUCCESS)
-        ledger_add_to(gpu);
-    return status == NVML_SUCCESS && gpu->has_mig && gpu->mig_mode == 1 ? NVML_ERROR_NOT_SUPPORTED : status;
-}
-
-EXPORT nvmlReturn_t nvmlDeviceGetUtilizationRates(nvmlDevice_t device, nvmlUtilization_t *utilization)
-{
-    struct gpu gpu;
-    nvmlReturn_t status = gate_load(__func__, device, utilization, &gpu);
-    if (status == NVML_SUCCESS)
-        *utilization = (nvmlUtilization_t){(unsigned)gpu.gpu_percent, (unsigned)gpu.memory_percent};
-    return status;
-}
-
-enum codec { ENCODER, DECODER };
-enum { SAMPLING_PERIOD_US = 200000 };
-
-/* A codec's utilization is the sum of its processes'. */
-static nvmlReturn_t codec_load(const char *function, nvmlDevice_t device, enum codec codec, unsigned *percent, unsigned *period_us)
-{
-    struct gpu gpu;
-    nvmlReturn_t status = gate_load(function, device, period_us == NULL ? NULL : percent, &gpu);
-    if (status != NVML_SUCCESS)
-        return status;
-    unsigned sum = 0;
-    for (unsigned i = 0; i < gpu.process_count; i++)
-        sum += codec == ENCODER ? gpu.loads[i].encoder_percent : gpu.loads[i].decoder_percent;
-    *percent = sum < 100 ? sum : 100;
-    *period_us = SAMPLING_PERIOD_US;
-    return NVML_SUCCESS;
-}
-
-EXPORT nvmlReturn_t nvmlDeviceGetEncoderUtilization(nvmlDevice_t device, unsigned *percent, unsigned *period_us)
-{
-    return codec_load(__func__, device, ENCODER, percent, period_us);
-}
-
-EXPORT nvmlReturn_t nvmlDeviceGetDecoderUtilization(nvmlDevice_t device, unsigned *percent, unsigned *period_us)
-{
-    return codec_load(__func__, device, DECODER, percent, period_us);
-}
-
-static unsigned long long now_us(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    return (unsigned long long)now.tv_sec * 1000000 + (unsigned long long)now.tv_nsec / 1000;
-}
-
-/* As NVML does it: one sample for each process that was not idle since `last_seen_us`, and NOT_FOUND if there is none. The mock's
- * processes are busy all the time, until a moment ago. */
-EXPORT nvmlReturn_t nvmlDeviceGetProcessUtilization(nvmlDevice_t device, nvmlProcessUtilizationSample_t *samples, unsigned *count,
-                                                    unsigned long long last_seen_us)
-{
-    struct gpu gpu;
-    nvmlReturn_t status = gate_load(__func__, device, count, &gpu);
-    if (status != NVML_SUCCESS)
-        return status;
-    unsigned found = 0;
-    unsigned long long sampled_us = now_us() - 1000;
-    for (unsigned i = 0; i < gpu.process_count && last_seen_us < sampled_us; i++) {
-        nvmlProcessUtilizationSample_t load = gpu.loads[i];
-        load.timestamp_us = sampled_us;
-        if (load.sm_percent + load.encoder_percent + load.decoder_percent > 0)
-            gpu.loads[found++] = load;
-    }
-    if (found == 0)
-        return NVML_ERROR_NOT_FOUND;
-    unsigned room = samples == NULL ? 0 : *count;
-    *count = found;
-    if (room < found)
-        return NVML_ERROR_INSUFFICIENT_SIZE;
-    memcpy(samples, gpu.loads, found * sizeof *samples);
     return NVML_SUCCESS;
 }
 

@@ -8,7 +8,7 @@
 #include <string.h>
 
 struct raw_process {
-    uint64_t pid, used_mib, sm_percent, encoder_percent, decoder_percent, gpu_instance, compute_instance;
+    uint64_t pid, used_mib, sm_percent, memory_percent, encoder_percent, decoder_percent, gpu_instance, compute_instance;
 };
 
 static bool read_process(const struct json *node, struct gpu *gpu, struct problem *why)
@@ -18,6 +18,7 @@ static bool read_process(const struct json *node, struct gpu *gpu, struct proble
         {"pid", UINT, true, AT(pid), 0},
         {"used_mib", UINT, true, AT(used_mib), 0},
         {"sm_percent", UINT, false, AT(sm_percent), 0},           /* 0 */
+        {"memory_percent", UINT, false, AT(memory_percent), 0},   /* 0 */
         {"encoder_percent", UINT, false, AT(encoder_percent), 0}, /* 0 */
         {"decoder_percent", UINT, false, AT(decoder_percent), 0}, /* 0 */
         {"gpu_instance", UINT, false, AT(gpu_instance), 0},       /* on the GPU as a whole */
@@ -35,6 +36,7 @@ static bool read_process(const struct json *node, struct gpu *gpu, struct proble
     gpu->loads[gpu->process_count++] = (nvmlProcessUtilizationSample_t){
         .pid = (unsigned)raw.pid,
         .sm_percent = (unsigned)raw.sm_percent,
+        .memory_percent = (unsigned)raw.memory_percent,
         .encoder_percent = (unsigned)raw.encoder_percent,
         .decoder_percent = (unsigned)raw.decoder_percent,
     };

@@ -1,0 +1,34 @@
+"""Reads NVML's utilization samples of processes, with whichever call the GPU supports."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import pynvml
+
+_REPLACED = frozenset({pynvml.NVML_ERROR_NOT_SUPPORTED, pynvml.NVML_ERROR_FUNCTION_NOT_FOUND, pynvml.NVML_ERROR_DEPRECATED})
+
+
+def read_samples(gpu: Any, since_us: int) -> Sequence[Any]:  # Any: pynvml's opaque pointer, and its two kinds of samples
+    """A sample for each process that was active since that time.
+
+    Raises:
+        NVMLError: neither call is supported, as in MIG mode, or the call failed.
+    """
+    try:
+        return _query(gpu, since_us)
+    except pynvml.NVMLError as exc:
+        if exc.value == pynvml.NVML_ERROR_NOT_FOUND:
+            return ()  # every process was idle
+        raise
+
+
+def _query(gpu: Any, since_us: int) -> Sequence[Any]:
+    try:
+        return list(pynvml.nvmlDeviceGetProcessUtilization(gpu, since_us))
+    except pynvml.NVMLError as exc:
+        if exc.value not in _REPLACED:
+            raise
+    # This call exists from driver 550, and the RTX PRO 6000 supports no other. Source: HAMi issue 2015.
+    return list(pynvml.nvmlDeviceGetProcessesUtilizationInfo(gpu, since_us))
