@@ -13,6 +13,7 @@ from typing import Any
 
 from vgpu_kube.documents import Document as Document
 from vgpu_kube.documents import JsonObject, MalformedDocument
+from vgpu_kube.pods.short_form import is_generated_name
 
 _API_VERSION = "admission.k8s.io/v1"
 _FORBIDDEN = 403
@@ -94,6 +95,11 @@ def encode_answer(uid: str, answer: Answer) -> bytes:
 def is_from_control_plane(review: Review) -> bool:
     """Whether one of Kubernetes' own controllers sent the request. Unlike an owner reference, a tenant cannot forge that."""
     return review.user in _CONTROL_PLANE or review.user.startswith(_CONTROLLER_ACCOUNTS)
+
+
+def is_generated_template(review: Review) -> bool:
+    """Whether the conversion of a pod creates the object. The pod's author reads the errors, and has written no claim."""
+    return review.resource == "resourceclaimtemplates" and is_generated_name(review.object["metadata"].get("name") or "")
 
 
 def _listed(sentences: Sequence[str]) -> str:

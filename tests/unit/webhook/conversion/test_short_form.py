@@ -16,6 +16,7 @@ from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.legacy import patched, pod
 from vgpu_testkit.webhook.objects import creation, metadata, update
 from vgpu_testkit.webhook.slices import Object, gpu, slice_of
+from vgpu_webhook.claims.judge import ClaimJudge
 from vgpu_webhook.conversion.judge import OldNames, ShortForm
 from vgpu_webhook.conversion.policy.pod_changes import Changes, Circumstances, plan_changes
 from vgpu_webhook.conversion.policy.recreation import plan_template, rescheduled
@@ -211,11 +212,16 @@ def test_restored_pod_gets_its_template_and_is_scheduled_again() -> None:
     assert ("nodeName" in restored["spec"], restored["metadata"]["annotations"][f"{MARK}-node"]) == (False, "node-a")
 
 
-def test_rejection_of_the_template_names_the_limits() -> None:
-    reason = 'admission webhook "claims.manager.nvidia.com" denied the request: request vgpu needs 100.0 GiB of one GPU'
+async def test_rejection_of_the_template_names_the_limits_and_no_request(bench: Bench) -> None:
+    await bench.start_view()
+    await bench.put("resourceslices", slice_of("node-a", gpu(0)))
+    (template,) = changes(pod(box(memory="100Gi"))).templates
 
-    assert explain_rejection(reason, "main", {"cpu": "1", MEMORY: "100Gi"}) == (
-        f"container main ({MEMORY}: 100Gi): it needs 100.0 GiB of one GPU"
+    (error,) = (await ClaimJudge(bench.view, larger_gpus_may_come=False)(creation("resourceclaimtemplates", template))).refusals
+    reason = f'admission webhook "claims.manager.nvidia.com" denied the request: {error}'
+
+    assert explain_rejection(reason, "main", {"cpu": "1", MEMORY: "100Gi", "nvidia.com/gpu": "1"}) == Mentions(
+        f"container main ({MEMORY}: 100Gi, nvidia.com/gpu: 1): it needs 100.0 GiB of one GPU"
     )
 
 

@@ -19,6 +19,7 @@ from vgpu_webhook.conversion.policy.recreation import plan_template
 from vgpu_webhook.conversion.policy.settings import DEFAULTS, parse_settings
 from vgpu_webhook.conversion.policy.short_form import SETTINGS, explain_change
 from vgpu_webhook.conversion.quota.policy.charges import Accounting
+from vgpu_webhook.pods.policy.used_claims import gpus_beside_claims
 
 MEMORY, CORES, COUNT = (f"manager.nvidia.com/{name}" for name in ("memory", "cores", "count"))
 GPU = "nvidia.com/gpu"
@@ -111,6 +112,12 @@ def test_other_containers_keep_their_whole_gpus() -> None:
 
     assert (once["spec"]["containers"][1:], changes(document).remarks) == ([whole, opted_out], ())
     assert lost_claims.repaired(once, SETTINGS, frozenset()) == once
+
+
+def test_count_in_a_workload_is_no_whole_gpu_beside_its_claims() -> None:
+    document = pod(box(TWO), box({GPU: "1"}, "whole"), box(TWO | {f"{GPU}.shared": "1"}, "replica"))
+
+    assert gpus_beside_claims(document) == {"whole": GPU, "replica": f"{GPU}.shared"}
 
 
 def test_init_container_reuses_the_share_or_gets_a_warning_about_its_whole_gpu() -> None:

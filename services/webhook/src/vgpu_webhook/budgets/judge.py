@@ -18,7 +18,7 @@ from vgpu_kube.budgets import Amount, GpuBudget, is_allocated, owning_pod, parse
 from vgpu_kube.connection import Document, KubeApi
 from vgpu_kube.errors import ApiAway, ApiNotFound, ApiRefused
 from vgpu_state.errors import MalformedInput, NotReady
-from vgpu_webhook.admission import Answer, Review, is_from_control_plane
+from vgpu_webhook.admission import Answer, Review, is_from_control_plane, is_generated_template
 from vgpu_webhook.budgets.policy.demands import ObservedClaim, Write, judge_writes
 from vgpu_webhook.budgets.policy.room import Verdict, open_reservations
 from vgpu_webhook.budgets.policy.sentences import explain_failure, explain_refusal, for_extension
@@ -100,7 +100,8 @@ class BudgetJudge:
         if amount == Amount():
             return ()
         budget = parse_budget(await self._api.request("GET", f"/api/v1/namespaces/{review.namespace}"))
-        return explain_refusal(amount, budget, {}) if budget else ()
+        subject = "it" if is_generated_template(review) else "this claim"
+        return explain_refusal(amount, budget, {}, subject=subject) if budget else ()
 
     async def _judge_claim(self, review: Review) -> tuple[str, ...]:
         verdict = Verdict()

@@ -15,7 +15,7 @@ from vgpu_state.errors import MalformedInput
 
 def explain_amounts(asked: Asked) -> Iterator[str]:
     """A sentence for each fault of what a request without admin access specifies."""
-    who = f"request {asked.request}"
+    who = asked.who
     if asked.kind is Kind.WHOLE:
         for name in (*asked.unknown, *(("cores",) if asked.cores is not None else ())):
             yield f"{who}: a whole GPU has no capacity {name}; for a part of a GPU use the device class vgpu-manager"

@@ -12,7 +12,7 @@ from vgpu_kube.requests.asked import Asked, selectors_of
 from vgpu_kube.requests.limits import explain_class
 from vgpu_kube.requests.other_kind import explain_other_kind
 from vgpu_kube.requests.topology import as_written
-from vgpu_webhook.admission import Answer, Judge, Review
+from vgpu_webhook.admission import Answer, Judge, Review, is_generated_template
 from vgpu_webhook.claims.admin_access import explain_blocked
 from vgpu_webhook.claims.amounts import explain_amounts
 from vgpu_webhook.claims.configuration import explain_configuration, explain_other_drivers
@@ -47,6 +47,8 @@ class ClaimJudge:
         if review.resource == "resourceclaimtemplates":
             spec = replace(spec.inner("spec"), doc=self._cluster.claim_spec(spec.inner("spec").doc))
         requests = self._cluster.read_requests(spec.doc)
+        if is_generated_template(review):
+            requests = tuple(tuple(replace(one, subject="it") for one in alternatives) for alternatives in requests)
         wrong, waiting = explain_configuration(spec.inner("devices"), requests), list[str]()
         wrong += [*explain_extension(spec.doc, requests), *explain_hotplug(requests)]
         defects, devices = self._cluster.scheduler.defects or (), self._cluster.hardware.devices

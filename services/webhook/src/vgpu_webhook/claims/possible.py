@@ -33,7 +33,7 @@ def explain_impossible(asked: Asked, class_selectors: tuple[str, ...], hardware:
     pinned = hardware.pinned(selectors)
     fitting = [(name, [one for one in devices if one in pinned and one.may_match(selectors)]) for name, devices in offered]
     if not any(devices for _, devices in fitting):
-        return [f"request {asked.request}: no GPU of this cluster matches its selectors and those of its device class"]
+        return [f"{asked.who}: no GPU of this cluster matches its selectors and those of its device class"]
     return list(explain_never(asked, _most(fitting, is_narrowed=fitting != offered))) or list(_explain_count(asked, fitting))
 
 
@@ -60,7 +60,7 @@ def _explain_selectors(asked: Asked, nodes: _Nodes, own: Attributes) -> Iterator
     largest_bytes = max(device.memory_bytes for device in devices)
     for selector in asked.selectors:
         for sentence in explain_selector(selector, {**attributes, **own}, largest_bytes=largest_bytes):
-            yield f"request {asked.request}: {sentence}"
+            yield f"{asked.who}: {sentence}"
 
 
 def _explain_count(asked: Asked, nodes: _Nodes) -> Iterator[str]:
@@ -68,7 +68,7 @@ def _explain_count(asked: Asked, nodes: _Nodes) -> Iterator[str]:
     room = max(sum(_shares(asked, device) for device in devices) for _, devices in nodes)
     if asked.kind is Kind.SHARE and asked.count > room:
         wish = f"{asked.count} times {asked.words} on one node"
-        yield f"request {asked.request} needs {wish}, but no node has room for more than {room}"
+        yield f"{asked.who} needs {wish}, but no node has room for more than {room}"
 
 
 def _shares(asked: Asked, device: DeviceModel) -> int:

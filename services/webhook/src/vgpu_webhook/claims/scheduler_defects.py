@@ -24,7 +24,7 @@ def explain_crash(requests: _Requests, defects: Collection[SchedulerDefect], dev
     for asked in chain(*requests):
         if asked.kind is Kind.SHARE and asked.count != 1 and (has_gate or asked.memory or asked.cores):
             yield (
-                f"request {asked.request} is for several shares, which crashes the scheduler of Kubernetes 1.34; use one request "
+                f"{asked.who} is for several shares, which crashes the scheduler of Kubernetes 1.34; use one request "
                 f"per share, or upgrade Kubernetes: {PAGE}"
             )
 
@@ -48,6 +48,6 @@ def explain_constraints(
             for asked in (one for one in chain(*bound) if one.kind is Kind.SHARE and one.count > 1):
                 if asked.count > 2 or sum(map(bool, bound)) > 1:
                     yield (
-                        f"request {asked.request}: before Kubernetes 1.36, distinctAttribute can still put two shares on one "
+                        f"{asked.who}: before Kubernetes 1.36, distinctAttribute can still put two shares on one "
                         f"GPU; use one request per share: {PAGE}"
                     )

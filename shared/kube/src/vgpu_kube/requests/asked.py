@@ -52,11 +52,12 @@ class Asked:
     has_admin_access: bool = False
     is_allocated: bool = False  # it has its devices, but their size is not known
     container: str | None = None  # the container whose short form it serves, if the reader knows the pod
+    subject: str = ""  # replaces `who`, if the message follows another that names the container
 
     @property
     def who(self) -> str:
         """How a message names the request. The author of the short form has never seen the request's name."""
-        return f"request {self.request}" if self.container is None else f"container {self.container}"
+        return self.subject or (f"request {self.request}" if self.container is None else f"container {self.container}")
 
     @property
     def memory_bytes(self) -> int | None:

@@ -14,23 +14,28 @@ from vgpu_kube.share_size import LEAST_MEMORY_BYTES
 
 _GIB = 1 << 30
 _MOST_NAMED = 3
-_AT_MOST = "request at most"
 _OF_EXTENSION = (
     "this claim is an extension, so these amounts are added to the container's size; "
     "`kubectl vgpu resize --dry-run=server` names the total that fits"
 )
 
 
-def explain_refusal(asked: Amount, budget: GpuBudget, taken: Mapping[str, Amount], *, claims: int = 1) -> tuple[str, ...]:
+def explain_refusal(
+    asked: Amount, budget: GpuBudget, taken: Mapping[str, Amount], *, claims: int = 1, subject: str = "this claim"
+) -> tuple[str, ...]:
     """A sentence for the memory, for the compute, or for both. `taken` has what other claims have, by their names.
 
-    `asked` is the sum of so many `claims` of one pod.
+    `asked` is the sum of so many `claims` of one pod. `subject` names a single claim that exceeds the budget by itself.
     """
+    several = f"the {claims} claims of this pod"
+    who = (
+        (f"{subject} alone requests", "this one requests") if claims == 1 else (f"{several} alone request", f"{several} request")
+    )
     memory = {name: amount.memory_bytes for name, amount in taken.items()}
     cores = {name: amount.cores_percent for name, amount in taken.items()}
     found = chain(
-        _explain(_MEMORY, asked.memory_bytes, budget.memory_bytes, memory, claims),
-        _explain(_COMPUTE, asked.cores_percent, budget.cores_percent, cores, claims),
+        _explain(_MEMORY, asked.memory_bytes, budget.memory_bytes, memory, who),
+        _explain(_COMPUTE, asked.cores_percent, budget.cores_percent, cores, who),
     )
     return tuple(f"namespace {budget.namespace} {one}" for one in found)
 
@@ -41,7 +46,7 @@ def explain_failure(namespace: str, cause: Exception) -> str:
 
 def for_extension(refusals: tuple[str, ...]) -> tuple[str, ...]:
     """Keeps the user from passing the amount of the advice to `kubectl vgpu resize`, which would shrink the container."""
-    return (*refusals, _OF_EXTENSION) if any(_AT_MOST in one for one in refusals) else refusals
+    return (*refusals, _OF_EXTENSION)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,18 +67,16 @@ _MEMORY = _Resource(name="GPU memory", least=LEAST_MEMORY_BYTES, shown=_shown_gi
 _COMPUTE = _Resource(name="GPU compute", least=1, shown="{} %".format)
 
 
-def _explain(resource: _Resource, asked: int, most: int | None, taken: Mapping[str, int], claims: int) -> Iterator[str]:
+def _explain(resource: _Resource, asked: int, most: int | None, taken: Mapping[str, int], who: tuple[str, str]) -> Iterator[str]:
     """What follows the namespace's name in the sentence, if the claim has no room."""
-    used, shown = sum(taken.values()), resource.shown
+    used, shown, (alone, among_others) = sum(taken.values()), resource.shown, who
     if most is None or used + asked <= most:
         return
-    advice = [f"{_AT_MOST} {shown(most - used)}"] if most - used >= resource.least else []
+    advice = [f"request at most {shown(most - used)}"] if most - used >= resource.least else []
     if asked > most:
-        who = "this claim alone requests" if claims == 1 else f"the {claims} claims of this pod alone request"
-        story = f", and {who} {shown(asked)}"
+        story = f", and {alone} {shown(asked)}"
     else:
-        who = "this one requests" if claims == 1 else f"the {claims} claims of this pod request"
-        story = f"; its claims have {shown(used)} ({_largest(taken, shown)}), and {who} {shown(asked)}"
+        story = f"; its claims have {shown(used)} ({_largest(taken, shown)}), and {among_others} {shown(asked)}"
         advice.insert(0, "delete one")
     yield f"is limited to {shown(most)} of {resource.name}{story}{'; ' if advice else ''}{', or '.join(advice)}"
 

@@ -141,10 +141,9 @@ def explain_change(pod: Document, before: Document) -> Iterator[str]:
 
 
 def explain_rejection(reason: str, container: str, written: Mapping[str, object]) -> str:
-    """Why the API server has rejected the template of a container, in terms of the limits that the container has."""
+    """Why the API server has rejected the template of a container, with its limits, and without the API server's prefix."""
     amounts = ", ".join(f"{name}: {written[name]}" for name in (MEMORY, CORES, COUNT, GPU) if name in written)
     reason = re.sub(rf'.*webhook "[\w.-]+\.{re.escape(driver.NAME)}" denied the request: ', "", reason)
-    reason = re.sub(r"\brequest vgpu(-\d+)?\b", "it", reason).replace("this claim alone", "it alone")
     return f"container {container} ({amounts}): {reason}"
 
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.pods.claims import ConsumerPod, consumers
+from vgpu_kube.pods.short_form import GPU, has_gpu_as_count
 from vgpu_kube.requests.asked import Asked, Kind, common_kind
 from vgpu_state import driver, ids
 from vgpu_state.claims import PodRef
@@ -90,8 +91,9 @@ def gpus_beside_claims(pod: Document) -> Mapping[ContainerName, str]:
     return {
         ContainerName(container["name"]): resource
         for container in (*spec["containers"], *(spec.get("initContainers") or ()))
-        for resource, count in ((container.get("resources") or {}).get("limits") or {}).items()
-        if _PLUGIN_GPU.match(resource) and str(count) != "0"
+        if (limits := (container.get("resources") or {}).get("limits"))
+        for resource, count in limits.items()
+        if _PLUGIN_GPU.match(resource) and str(count) != "0" and not (resource == GPU and has_gpu_as_count(limits))
     }
 
 
