@@ -70,7 +70,7 @@ class PartUse:
     is unknown, or was for more than a tenth of `observed_s`. `idle_s` is the observed time since the container last computed, and
     None while utilization is unknown. `at_memory_limit_s` and `at_compute_limit_s` count each limit as `at_limit_s` counts both.
     When a limit grows, these two and `observed_s` restart at 0; the peaks and `idle_s` stay. `age_s` is the age of values that
-    were read from a claim's status, and None for those of a monitor.
+    were read from a claim's status, and None for those of a monitor. Only such values have `gpu_memory_bytes`, the GPU's total.
     """
 
     gpu_uuid: str
@@ -100,6 +100,7 @@ class PartUse:
     age_s: int | None = None
     is_compute_limit_soft: bool = False
     has_admin_access: bool = False
+    gpu_memory_bytes: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -218,6 +219,7 @@ def decode_part(doc: Mapping[str, Any]) -> PartUse:
         age_s=jsonshape.whole_or_none(doc, "age_s"),
         is_compute_limit_soft="is_compute_limit_soft" in doc and jsonshape.flag(doc, "is_compute_limit_soft"),
         has_admin_access="has_admin_access" in doc and jsonshape.flag(doc, "has_admin_access"),
+        gpu_memory_bytes=jsonshape.whole_or_none(doc, "gpu_memory_bytes"),
     )
 
 

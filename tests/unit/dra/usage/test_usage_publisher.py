@@ -20,7 +20,7 @@ from vgpu_dra.usage.publisher import UsagePublisher
 from vgpu_kube.connection import KubeApi
 from vgpu_state.claims import ClaimRecord, ClaimRef, ClaimState, PreparedGpu, PreparedHotplug
 from vgpu_state.ids import ClaimUid, DeviceName, GpuUuid, NodeName, ShareId
-from vgpu_state.usage import ContainerUse, NodeUse, PartUse, encode_usage
+from vgpu_state.usage import ContainerUse, GpuUse, NodeUse, PartUse, encode_usage
 from vgpu_testkit.api.idle_node import claim_document, serving_monitor
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.values import CLAIM, TRAINER
@@ -87,6 +87,15 @@ async def test_usage_goes_to_the_share_and_later_writes_take_one_request(node: N
     assert (entry["driver"], entry["device"], entry["shareID"]) == ("manager.nvidia.com", TRAINER.device, TRAINER.share_id)
     assert node.published("memory_peak_bytes") == [2 << 30]
     assert node.requests == [("get claim", 200), ("update claim status", 200), ("update claim status", 200)]
+
+
+async def test_tenant_gets_the_size_of_the_gpu(node: Node, virtual_time: VirtualTime) -> None:
+    gpu = GpuUse(index=0, number=0, uuid=TRAINER.gpu_uuid, model="T4", memory_bytes=15 << 30)
+    node.document = encode_usage(NodeUse(node="node-a", gpus=(gpu,), containers=(CONTAINER,)))
+
+    await virtual_time.advance(4)
+
+    assert node.published("gpu_memory_bytes") == [15 << 30]
 
 
 async def test_entry_that_another_driver_wrote_meanwhile_survives(node: Node, virtual_time: VirtualTime) -> None:
