@@ -42,16 +42,19 @@ WITHOUT_MONITOR = (_ABSENT, _FORBIDDEN)
 """The reasons of `read_use` that are no fault of a monitor."""
 
 
-def read_uses(api: Api, nodes: Iterable[str], *, namespace: str = "") -> tuple[list[NodeUse], list[str]]:
+def read_uses(
+    api: Api, nodes: Iterable[str], *, namespace: str = "", claims: Iterable[Object] | None = None
+) -> tuple[list[NodeUse], list[str]]:
     """The usage on these nodes, and notes on what is unknown or not current. The monitors get about a second to respond.
 
     If a node's monitor cannot be queried, its usage comes from the status of the claims that the user may list, or of those in
-    `namespace`. It then has no `gpus`, may lack any container, and its parts have `age_s`.
+    `namespace`. It then has no `gpus`, may lack any container, and its parts have `age_s`. A caller that has listed those claims
+    passes them as `claims`.
     """
     asked = list(dict.fromkeys(nodes))
     answers = _ask_monitors(api, asked) if asked else {}
     failed = [node for node, answer in answers.items() if isinstance(answer, str) and answer != _ABSENT]
-    published = _read_claims(api, failed, namespace) if failed else {}
+    published = _read_claims(api, failed, namespace, claims) if failed else {}
     uses = [use for node, answer in answers.items() if isinstance(use := published.get(node, answer), NodeUse)]
     return uses, tailor(api, [*_fault_notes(answers, published), *_age_notes(published.values())])
 
@@ -127,9 +130,11 @@ def _ask_monitors(api: Api, nodes: Sequence[str]) -> dict[str, NodeUse | str]:
     return {node: found.get(node, _LATE) for node in nodes}
 
 
-def _read_claims(api: Api, nodes: Collection[str], namespace: str) -> dict[str, NodeUse]:
+def _read_claims(api: Api, nodes: Collection[str], namespace: str, listed: Iterable[Object] | None) -> dict[str, NodeUse]:
     try:
-        if namespace:
+        if listed is not None:
+            found = claim_usage.read_published(listed)
+        elif namespace:
             found = claim_usage.read_published(api.list_all("resourceclaims", namespace=namespace))
         else:
             found = [one for page in api.read_everywhere("resourceclaims", claim_usage.published_in).result() for one in page]

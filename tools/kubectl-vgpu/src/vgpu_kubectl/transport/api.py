@@ -25,7 +25,10 @@ _Answer = TypeVar("_Answer")
 _DRA = "/apis/resource.k8s.io"
 _OF_DRA = ("deviceclasses", "resourceclaims", "resourceclaimtemplates", "resourceslices")
 _OF_THE_CLUSTER = ("deviceclasses", "namespaces", "nodes", "resourceslices")
-_ROOTS = {"deployments": "/apis/apps/v1", "jobs": "/apis/batch/v1"}
+_ROOTS = {
+    **dict.fromkeys(("daemonsets", "deployments", "replicasets", "statefulsets"), "/apis/apps/v1"),
+    **dict.fromkeys(("cronjobs", "jobs"), "/apis/batch/v1"),
+}
 _REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 _PAGE = 500
 _LONG_PAGE = 2000  # for those of which little is kept. The way to the API server may be long, and pages come one after the other
