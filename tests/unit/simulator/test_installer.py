@@ -14,6 +14,7 @@ import pytest
 
 from vgpu_simulator.installer import driver_root
 from vgpu_simulator.installer.gpus import InstallFailed, read_state
+from vgpu_simulator.node.gpu_models import read_model
 from vgpu_testkit.node.mig_driver import PRIVILEGED
 
 SETTINGS = {"NODE_NAME": "node-a", "GPU_MODEL": "h100", "GPU_COUNT": "2", "MIG_GPU_COUNT": "0"}
@@ -48,6 +49,9 @@ def names_by_nvml(root: Path) -> list[str]:
         ("h100", "16", "16", ["Simulated H100 80GB HBM3"] * 16),
         ("A100", "5", "1", ["Simulated A100-SXM4-40GB"] * 5),
         ("t4", "1", "0", ["Simulated T4"]),
+        ("t4-16gb", "1", "0", ["Simulated T4"]),
+        ("B200", "2", "1", ["Simulated B200"] * 2),
+        ("rtx-pro-6000", "2", "2", ["Simulated RTX PRO 6000 Blackwell Server Edition"] * 2),
     ],
 )
 def test_nvml_follows_the_settings(tmp_path: Path, native: Path, model: str, count: str, mig: str, names: list[str]) -> None:
@@ -57,6 +61,29 @@ def test_nvml_follows_the_settings(tmp_path: Path, native: Path, model: str, cou
 
     assert names_by_nvml(tmp_path) == names
     assert len(list(tmp_path.glob("dev/nvidia[0-9]*"))) == len(names)
+    assert len(list(tmp_path.glob("usr/lib64/libcuda.so.*.*"))) == 1
+
+
+@pytest.mark.parametrize(
+    ("model", "devices"),
+    [
+        *((model, [(19, 0, 7), (9, 4, 2)]) for model in ("a100", "h100", "a100-40gb", "h100-80gb", "h200", "b200")),
+        ("rtx-pro-6000", [(14, 0, 3), (5, 6, 2)]),
+    ],
+)
+def test_static_layout_has_a_small_and_a_large_device(model: str, devices: list[tuple[int, int, int]]) -> None:
+    gpus = read_state(SETTINGS | {"GPU_MODEL": model, "MIG_GPU_COUNT": "1"})["gpus"]
+
+    assert [(one["profile_id"], one["start"], one["gpu_instance"]) for one in gpus[1]["mig_devices"]] == devices
+
+
+def test_model_file_that_was_recorded_in_mig_mode_follows_the_settings(tmp_path: Path) -> None:
+    model = read_model("h200")
+    (tmp_path / "My.json").write_text(json.dumps(model | {"gpu": model["gpu"] | {"name": "X1", "mig_mode": 1}}))
+
+    gpus = read_state(SETTINGS | {"GPU_MODEL": f"{tmp_path}/My.json", "MIG_GPU_COUNT": "1"})["gpus"]
+
+    assert [(gpu["name"], gpu["mig_mode"]) for gpu in gpus] == [("Simulated X1", 0), ("Simulated X1", 1)]
 
 
 def test_uuids_differ_between_gpus_and_nodes() -> None:
@@ -135,7 +162,11 @@ def test_placeholders_for_device_nodes_are_an_error(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("changed", "message"),
     [
-        ({"GPU_MODEL": "h200"}, "GPU_MODEL is 'h200'; set it to one of a100, h100, t4"),
+        (
+            {"GPU_MODEL": "v100"},
+            "GPU_MODEL: unknown GPU model 'v100'; use one of a100-40gb, b200, h100-80gb, h200, l40s, rtx-pro-6000, t4-16gb, "
+            "or the path of a model file",
+        ),
         *(({"GPU_COUNT": bad}, f"GPU_COUNT is '{bad}'; set it to an integer from 1 to 16") for bad in ("", "0", "17", "2.5")),
         ({"MIG_GPU_COUNT": "3"}, "MIG_GPU_COUNT is '3'; set it to an integer from 0 to 2"),
         ({"GPU_MODEL": "t4", "MIG_GPU_COUNT": "1"}, "MIG_GPU_COUNT is 1, but the model t4 does not support MIG; set it to 0"),

@@ -60,6 +60,8 @@ def ensure_driver(root: Path, state: State, *, native: Path) -> None:
         library = (root / _STATE).with_name(f"{name}.{state['driver_version']}")
         _ensure_file(library, (native / f"{name}.1").read_bytes())
         _ensure_link(library.with_name(f"{name}.1"), library.name)
+        for other in set(libraries.glob(f"{name}.*.*")) - {library}:  # another model had another driver version
+            other.unlink()
 
 
 def check_device_nodes(root: Path) -> None:

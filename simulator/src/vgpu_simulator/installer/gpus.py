@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import json
-import uuid
-from collections.abc import Mapping
+import re
+from collections.abc import Mapping, Sequence
 from typing import Any
 
-from vgpu_simulator.node import mig
+from vgpu_simulator.node import gpu_models, mig
 from vgpu_simulator.node.folders import FIXTURES
+from vgpu_simulator.node.gpu_models import Model
 
 State = dict[str, Any]
 
+# Model names from before the recorded models. These GPUs have no reserved memory.
 _FIXTURE_OF = {"a100": "a100x4", "h100": "h100x8", "t4": "t4x1"}
 _MAX_GPUS = 16  # the slots of the enforcement library's limits file
-# The profile ID and first memory slice of each device: a 1g and a 3g, or none.
-_MIG_LAYOUTS = {"static": ((19, 0), (9, 4)), "empty": ()}
+_MIG_LAYOUTS = ("static", "empty")
 
 
 class InstallFailed(Exception):
@@ -28,26 +29,42 @@ def read_state(environment: Mapping[str, str]) -> State:
     Raises:
         InstallFailed: a variable is missing or invalid.
     """
-    node, model = environment.get("NODE_NAME", ""), environment.get("GPU_MODEL", "")
+    node, choice = environment.get("NODE_NAME", ""), environment.get("GPU_MODEL", "").strip()
     if not node:
         raise InstallFailed("NODE_NAME is empty; set it to the pod's spec.nodeName")
-    fixture = _FIXTURE_OF.get(model.strip().lower())
-    if fixture is None:
-        raise InstallFailed(f"GPU_MODEL is {model!r}; set it to one of {', '.join(_FIXTURE_OF)}")
-    state: State = json.loads((FIXTURES / f"{fixture}.json").read_text())
+    model = _as_simulated(_read_model(choice))
+    profiles = model.get("mig_profiles", ())
     count = _parse_count(environment, "GPU_COUNT", range(1, _MAX_GPUS + 1))
     mig_count = _parse_count(environment, "MIG_GPU_COUNT", range(count + 1))
-    if mig_count and "mig_profiles" not in state:
-        raise InstallFailed(f"MIG_GPU_COUNT is {mig_count}, but the model {model} does not support MIG; set it to 0")
-    layout = _MIG_LAYOUTS.get(environment.get("MIG_LAYOUT", "static").strip().lower())
-    if layout is None:
+    if mig_count and not profiles:
+        raise InstallFailed(f"MIG_GPU_COUNT is {mig_count}, but the model {choice} does not support MIG; set it to 0")
+    layout = environment.get("MIG_LAYOUT", "static").strip().lower()
+    if layout not in _MIG_LAYOUTS:
         raise InstallFailed(f"MIG_LAYOUT is {environment['MIG_LAYOUT']!r}; set it to one of {', '.join(_MIG_LAYOUTS)}")
-    links = {} if fixture == _FIXTURE_OF["t4"] else {"nvlinks": ["switch"]}  # the other models are on an NVSwitch board
-    gpus = [_gpu(state["gpus"][0] | links, node, index) for index in range(count)]
-    for gpu in gpus[count - mig_count :]:
-        devices = [mig.device(gpu["uuid"], profile_id=profile, start=start) for profile, start in layout]
+    state = gpu_models.make_state(model, count=count, node=node)
+    for gpu in state["gpus"][count - mig_count :]:
+        places = _static_layout(profiles) if layout == "static" else []
+        devices = [mig.device(gpu["uuid"], profile_id=profile, start=start, profiles=profiles) for profile, start in places]
         gpu.update(mig_mode=1, mig_devices=devices)
-    return state | {"gpus": gpus}
+    return state
+
+
+def _read_model(choice: str) -> Model:
+    if fixture := _FIXTURE_OF.get(choice.lower()):
+        state: State = json.loads((FIXTURES / f"{fixture}.json").read_text())
+        links = {} if fixture == _FIXTURE_OF["t4"] else {"nvlinks": ["switch"]}  # the others are on an NVSwitch board
+        return state | {"gpu": state["gpus"][0] | links}
+    try:
+        return gpu_models.read_model(choice)
+    except gpu_models.InvalidModel as exc:
+        raise InstallFailed(f"GPU_MODEL: {exc}") from exc
+
+
+def _as_simulated(model: Model) -> Model:
+    """The model with MIG mode off, and "Simulated" for its brand, so that every tool shows it. The self-test looks for it."""
+    gpu = model["gpu"]
+    name = re.sub(r"\A((NVIDIA|Tesla|Simulated) )?", "Simulated ", gpu["name"], count=1)
+    return model | {"gpu": gpu | {"name": name, "mig_mode": gpu.get("mig_mode") and 0}}
 
 
 def _parse_count(environment: Mapping[str, str], name: str, allowed: range) -> int:
@@ -57,14 +74,11 @@ def _parse_count(environment: Mapping[str, str], name: str, allowed: range) -> i
     return int(text)
 
 
-def _gpu(template: State, node: str, index: int) -> State:
-    # In place of the brand, so that every tool that shows the model also shows this. The self-test looks for the word.
-    name = f"Simulated {template['name'].partition(' ')[2]}"
-    identity = uuid.uuid5(uuid.NAMESPACE_DNS, f"{index}.{name}.{node}")
-    return template | {
-        "uuid": f"GPU-{identity}",
-        "name": name,
-        "minor": index,
-        "pci_bus_id": f"00000000:{0x1B + index:02X}:00.0",
-        "serial": f"{identity.int % 10**13:013}",
-    }
+def _static_layout(profiles: Sequence[Mapping[str, Any]]) -> list[tuple[int, int]]:
+    """The profile ID and first memory slice of the smallest device, and of the largest that fits after it."""
+    ranked = sorted(profiles, key=lambda one: one["profile"])  # NVML numbers the profiles without a suffix first
+    small = min(ranked, key=lambda one: one["size"])
+    start = min(small["starts"])
+    after = [one for one in ranked if max(one["starts"]) >= start + small["size"]]
+    large = max(after, key=lambda one: one["size"], default=None)
+    return [(small["id"], start), *([(large["id"], max(large["starts"]))] if large else [])]

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from vgpu_simulator.node import mig
+from vgpu_simulator.node import gpu_models, mig
 
 FIXTURES = Path(__file__).parent / "fixtures"
 
@@ -58,7 +58,8 @@ class Node:
         The mock refuses what the hardware does: an unknown profile, a slice that is taken. No placement: a GPU that nobody has
         partitioned yet. The files of the driver's capabilities follow.
         """
-        devices = [mig.device(gpu_uuid, profile_id=profile, start=start) for profile, start in placements]
+        profiles = json.loads(self.nvml_state.read_text()).get("mig_profiles", ())
+        devices = [mig.device(gpu_uuid, profile_id=profile, start=start, profiles=profiles) for profile, start in placements]
 
         def split(state: dict[str, Any]) -> None:
             gpu = next(g for g in state["gpus"] if g["uuid"] == gpu_uuid)
@@ -149,9 +150,15 @@ class Node:
 def build_node(root: Path, *, fixture: str = "h100x8", native: Path) -> Node:
     """A node with the GPUs of a fixture (such as `h100x8`) under `root`; `native` is what `make native` builds.
 
+    `fixture` may also be the name or path of a GPU model, of which the node gets two GPUs. See `gpu_models`.
+
     Device nodes are character devices where the process may make some, else empty files.
+
+    Raises:
+        InvalidModel: `fixture` is neither a fixture nor a model.
     """
-    state = json.loads((FIXTURES / f"{fixture}.json").read_text())
+    file = {one.stem: one for one in FIXTURES.glob("*.json")}.get(fixture)
+    state = json.loads(file.read_text()) if file else gpu_models.make_state(gpu_models.read_model(fixture), count=2)
     driver_root = root / "driver"
     libraries = driver_root / "usr/lib/x86_64-linux-gnu"
     node = Node(

@@ -11,7 +11,7 @@ from __future__ import annotations
 import os
 import shutil
 import stat
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -48,14 +48,14 @@ Block devices:
 
 _CONFIG, _MONITOR = 1, 2
 _INSTANCES, _COMPUTE_INSTANCES = 15, 8  # of one GPU, and of one GPU instance, that the table of minors has room for
-# The GPU instance that the driver makes of the first placement of a profile; the next placements follow it.
-_FIRST_INSTANCE = {0: 0, 5: 1, 9: 1, 14: 3, 15: 3, 19: 7, 20: 7}
-_STARTS = {0: (0,), 5: (0,), 9: (0, 4), 14: (0, 2, 4), 15: (0, 2, 4, 6), 19: tuple(range(7)), 20: tuple(range(7))}
+_USUAL_SIZES = {0: 8, 5: 4, 9: 4, 14: 2, 15: 2, 19: 1, 20: 1}  # the memory slices of an A100's or H100's profiles, by ID
 
 
-def device(gpu_uuid: str, *, profile_id: int, start: int) -> dict[str, Any]:
-    """A MIG device of the state file that fills its GPU instance."""
-    instance = _FIRST_INSTANCE[profile_id] + _STARTS[profile_id].index(start)
+def device(gpu_uuid: str, *, profile_id: int, start: int, profiles: Sequence[Mapping[str, Any]] = ()) -> dict[str, Any]:
+    """A MIG device of the state file that fills its GPU instance. `profiles` are the board's; by default, an H100's."""
+    sizes = {one["id"]: one["size"] for one in profiles} or _USUAL_SIZES
+    # As in native/nvml/gpu_instances.c, an ID is the position in a binary tree of the memory.
+    instance = max(sizes.values()) // sizes[profile_id] - 1 + start // sizes[profile_id]
     uuid = f"MIG-{gpu_uuid.removeprefix('GPU-')[:-12]}{profile_id:04}{start:04}{gpu_uuid[-4:]}"
     return {"uuid": uuid, "profile_id": profile_id, "start": start, "gpu_instance": instance, "compute_instance": 0}
 

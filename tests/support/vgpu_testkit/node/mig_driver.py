@@ -85,7 +85,7 @@ class MigDriver:
         return [file.read_text() for file in state.parent.glob(f"{state.name}.compute-mode.*")].count("3\n")
 
     def create(self, gpu: str, profile_id: int, start: int, *, has_compute_instance: bool = True) -> Instance:
-        """Adds an instance beside the others, as `nvidia-smi mig -cgi` does. Only for the profiles of A100 and H100.
+        """Adds an instance beside the others, as `nvidia-smi mig -cgi` does.
 
         Raises:
             AssertionError: the GPU is not in MIG mode, or a memory slice is taken.
@@ -97,7 +97,8 @@ class MigDriver:
             for other in _entries(one):
                 assert end <= other["start"] or other["start"] + _size(state, other["profile_id"]) <= start, f"overlaps {other}"
             now_us = time.time_ns() // 1000
-            entry = mig.device(gpu, profile_id=profile_id, start=start) | {"created_us": now_us, "compute_created_us": now_us}
+            entry = mig.device(gpu, profile_id=profile_id, start=start, profiles=state["mig_profiles"])
+            entry |= {"created_us": now_us, "compute_created_us": now_us}
             entry["uuid"] = f"{entry['uuid'][:-12]}{one.get('mig_epoch', 0) % 100:02}{entry['uuid'][-10:]}"
             if not has_compute_instance:
                 del entry["uuid"]

@@ -49,18 +49,21 @@ static const struct mig_profile *whole_gpu(const struct state *state)
     return largest;
 }
 
-/* Besides its memory slices, an instance takes one of its profile's count. All profiles with +me compete for the OFA engine. */
+/* Besides its memory slices, an instance takes one of its profile's count. All profiles with +me compete for the OFA engine,
+ * and one with +me.all takes every decoder. Source: NVIDIA's MIG User Guide, "Supported MIG Profiles". */
 static bool has_room(const struct state *state, const struct gpu *gpu, const struct mig_profile *profile, uint64_t start)
 {
     const struct mig_device *existing[MAX_GPU_INSTANCES];
-    uint64_t of_profile = 1, ofa_engines = profile->ofa_engines;
+    uint64_t of_profile = 1, ofa_engines = profile->ofa_engines, decoders = profile->decoders;
     for (unsigned i = 0, count = list_gpu_instances(gpu, existing); i < count; i++) {
         if (existing[i]->start < start + profile->size && start < existing[i]->start + existing[i]->profile.size)
             return false;
         of_profile += existing[i]->profile_id == profile->id;
         ofa_engines += existing[i]->profile.ofa_engines;
+        decoders += existing[i]->profile.decoders;
     }
-    return of_profile <= profile->instances && ofa_engines <= whole_gpu(state)->ofa_engines;
+    const struct mig_profile *whole = whole_gpu(state);
+    return of_profile <= profile->instances && ofa_engines <= whole->ofa_engines && decoders <= whole->decoders;
 }
 
 struct creation {
@@ -76,7 +79,7 @@ static nvmlReturn_t add_instance(const struct state *state, struct gpu *gpu, voi
     unsigned start = call->placement.start;
     if (!in_mig_mode(gpu))
         return NVML_ERROR_NOT_SUPPORTED;
-    if (profile == NULL || call->placement.size != profile->size || start >= 8 || (profile->starts >> start & 1) == 0)
+    if (profile == NULL || call->placement.size != profile->size || start >= MAX_MEMORY_SLICES || (profile->starts >> start & 1) == 0)
         return NVML_ERROR_INVALID_ARGUMENT;
     if (!has_room(state, gpu, profile, start))
         return NVML_ERROR_INSUFFICIENT_RESOURCES;

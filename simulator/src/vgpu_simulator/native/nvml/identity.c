@@ -65,7 +65,7 @@ EXPORT nvmlReturn_t nvmlDeviceGetName(nvmlDevice_t device, char *name, unsigned 
     char compute[16] = "", text[2 * TEXT_SIZE];
     if (mig.compute_slices != mig.profile.slices)
         snprintf(compute, sizeof compute, "%uc.", (unsigned)mig.compute_slices);
-    unsigned gb = (unsigned)((gpu.memory_mib + 1023) / 1024 * mig.profile.size / mig.profile.board_size);
+    unsigned gb = profile_gb(&gpu, &mig.profile);
     snprintf(text, sizeof text, "%s MIG %s%ug.%ugb%s", gpu.name, compute, (unsigned)mig.profile.slices, gb, profile_suffix(&mig.profile));
     return put_text(text, name, length);
 }

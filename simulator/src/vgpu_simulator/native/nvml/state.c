@@ -137,6 +137,19 @@ static bool read_fault(const struct json *node, struct fault *fault, struct prob
     return true;
 }
 
+/* After the faults, which take precedence. */
+static bool read_unsupported(const struct json *root, struct state *state, struct problem *why)
+{
+    for (const struct json *item = elements(root, "unsupported", why); item != NULL; item = item->next) {
+        if (state->fault_count == MAX_FAULTS || item->kind != JSON_STRING || strlen(item->string) >= TEXT_SIZE)
+            return complain(why, "unsupported", "too many, or no function name");
+        struct fault *fault = &state->faults[state->fault_count++];
+        strcpy(fault->function, item->string);
+        fault->error = NVML_ERROR_NOT_SUPPORTED;
+    }
+    return why->text[0] == '\0';
+}
+
 static bool read_event(const struct json *node, struct event *event, struct problem *why)
 {
     static const struct field fields[] = {
@@ -177,7 +190,7 @@ static bool read_lists(const struct json *root, struct state *state, struct prob
         if (!read_event(item, &state->events[state->event_count++], why))
             return false;
     }
-    return why->text[0] == '\0';
+    return read_unsupported(root, state, why);
 }
 
 bool state_parse(const char *text, size_t length, struct state *state, char *why, size_t why_size)
@@ -189,7 +202,7 @@ bool state_parse(const char *text, size_t length, struct state *state, char *why
         {"hides_mig", UINT, false, offsetof(struct state, hides_mig), 0},
         {0},
     };
-    static const char *const elsewhere[] = {"gpus", "mig_profiles", "faults", "events", NULL};
+    static const char *const elsewhere[] = {"gpus", "mig_profiles", "unsupported", "faults", "events", NULL};
     struct problem problem = {why, why_size};
     memset(state, 0, sizeof *state);
     why[0] = '\0';

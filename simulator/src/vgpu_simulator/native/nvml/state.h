@@ -3,6 +3,7 @@
  * {"driver_version": "550.90.07", "nvml_version": "12.550.90.07", "cuda_driver_version": 12040,
  *  "gpus":   [{"uuid", "name", "minor", "memory_mib", "pci_bus_id", "compute_capability": [9, 0], "architecture": 9, ...}],
  *  "mig_profiles": [{"profile": 0, "id": 19, "slices": 1, "size": 1, "instances": 7, "starts": [0, 1], "memory_mib", ...}],
+ *  "unsupported": ["nvmlDeviceGetProcessUtilization"], the functions that answer NOT_SUPPORTED on this board,
  *  "faults": [{"function": "nvmlDeviceGetCount_v2" or "*", "gpu": uuid of it or of a MIG device, or absent, "error": 15}],
  *  "events": [{"id": 1, "gpu": uuid, "type": 8, "data": 79}]}
  *

@@ -26,9 +26,9 @@ static bool read_profile(const struct json *node, struct mig_profile *profile, s
         return false;
     for (const struct json *item = elements(node, "starts", why); item != NULL; item = item->next) {
         uint64_t start;
-        if (!json_as_uint(item, &start) || start + profile->size > 8)
+        if (!json_as_uint(item, &start) || start >= MAX_MEMORY_SLICES || start + profile->size > MAX_MEMORY_SLICES)
             return complain(why, "starts", "not a memory slice");
-        profile->starts |= 1u << start;
+        profile->starts |= 1ull << start;
     }
     if (profile->profile >= NVML_GPU_INSTANCE_PROFILE_COUNT)
         return complain(why, "profile", "no such GPU instance profile");

@@ -93,7 +93,6 @@ bool view_read(struct view *view)
 
 void view_profile(const struct gpu *gpu, const struct mig_device *device, char *name, size_t size)
 {
-    uint64_t gpu_gib = (gpu->memory_mib + 1023) / 1024;
-    snprintf(name, size, "%llug.%llugb%s", (unsigned long long)device->profile.slices,
-             (unsigned long long)(device->profile.size * gpu_gib / device->profile.board_size), profile_suffix(&device->profile));
+    const struct mig_profile *profile = &device->profile;
+    snprintf(name, size, "%ug.%ugb%s", (unsigned)profile->slices, profile_gb(gpu, profile), profile_suffix(profile));
 }
