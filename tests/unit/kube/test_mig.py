@@ -15,6 +15,10 @@ from vgpu_kube.mig import compute_percent
         ("1c.3g.40gb", "NVIDIA H100 80GB HBM3", 14),
         ("7g.80gb", "NVIDIA H100 80GB HBM3", 100),
         ("2g.12gb", "NVIDIA A30", 50),
+        ("1g.24gb+me.all", "NVIDIA RTX PRO 6000 Blackwell Server Edition", 25),
+        ("2g.48gb-me", "NVIDIA RTX PRO 6000 Blackwell Server Edition", 50),
+        ("1g.24gb+gfx", "NVIDIA RTX PRO 5000 Blackwell", 50),
+        ("2g.32gb", "NVIDIA RTX PRO 4500 Blackwell Server Edition", 100),
         ("", "", 100),
     ],
 )

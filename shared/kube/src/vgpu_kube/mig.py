@@ -9,18 +9,16 @@ from typing import Any
 
 _COMPUTE = re.compile(r"(\d+)[cg]\.", re.ASCII)
 _NAME = re.compile(r"gpu-\d+-mig-\d+-(\d{1,2})-(\d{1,2})\Z", re.ASCII)
-_SLICES = 7
-_WITH_FOUR = ("A30", "RTX PRO")
+# Source: NVIDIA Multi-Instance GPU User Guide (r610), "Supported GPUs", the maximum number of instances.
+_COMPUTE_SLICES_BY_MODEL = {"A30": 4, "RTX PRO 6000": 4, "RTX PRO 5000": 2, "RTX PRO 4500": 2}
+_USUAL_COMPUTE_SLICES = 7
 
 
-def compute_percent(profile: str, model: str) -> int:
-    """The part that a profile such as "1g.10gb" or "1c.3g.40gb" has. 100 if the name has another form.
-
-    Source: NVIDIA Multi-Instance GPU User Guide, "Supported MIG Profiles".
-    """
+def compute_percent(profile: str, model: str, *, if_unknown: int = 100) -> int:
+    """The part of the GPU's compute that a profile such as "1g.10gb" or "1c.3g.40gb" has. `if_unknown` for any other name."""
     found = _COMPUTE.match(profile)
-    slices = 4 if any(name in model for name in _WITH_FOUR) else _SLICES
-    return min(100 * int(found[1]) // slices, 100) if found else 100
+    slices = next((count for name, count in _COMPUTE_SLICES_BY_MODEL.items() if name in model), _USUAL_COMPUTE_SLICES)
+    return min(100 * int(found[1]) // slices, 100) if found else if_unknown
 
 
 def is_placement(attributes: Mapping[str, Any]) -> bool:
