@@ -1,16 +1,21 @@
-"""The stand-in API server accepts and refuses the same ResourceSlices as a real one."""
+"""A real API server accepts the ResourceSlices of every GPU model, and the stand-in accepts and refuses the same slices."""
 
 from __future__ import annotations
 
 import copy
+import json
 from collections.abc import Callable
 from http import HTTPStatus
 from typing import Any
 
+from vgpu_dra.slices.policy.features import Features
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.node import gpu_models
 from vgpu_testkit.api import slice_rules
 from vgpu_testkit.cluster.vgpu.services import SLICES
+from vgpu_testkit.dynamic_mig import nodes_by_mode
+from vgpu_testkit.kubectl.scheduling import published
 
 _POOL = {"name": "elsewhere", "generation": 1, "resourceSliceCount": 1}
 _COST = {"counterSet": "gpu-0-counter-set", "counters": {"memory-slice-0": {"value": "1"}}}
@@ -105,6 +110,19 @@ def test_the_stand_in_refuses_what_a_real_api_server_refuses(cluster: Cluster) -
 
     assert real == list(_ILLEGAL)
     assert stand_in == list(_ILLEGAL)
+
+
+def test_a_real_api_server_accepts_every_gpu_model_in_every_mode(cluster: Cluster) -> None:
+    cases = {
+        json.dumps(one): f"{model}, {mode}"  # many modes have slices in common
+        for model in gpu_models.NAMES
+        for mode, (gpus, rules) in nodes_by_mode(model).items()
+        for features in (Features(has_counters=has, has_taints=True, has_informing_taints=True) for has in (True, False))
+        for one in published("elsewhere", *gpus, rules=rules, features=features, uid="0")
+    }
+
+    assert [case for document, case in cases.items() if _is_refused(cluster, json.loads(document))] == []
+    assert any("gpu-10-mig-0-0-12" in document for document in cases)
 
 
 def _is_refused(cluster: Cluster, document: Object) -> bool:

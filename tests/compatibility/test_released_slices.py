@@ -1,4 +1,4 @@
-"""A node that does not opt in to dynamic MIG or the admin device publishes the ResourceSlices that the last release does.
+"""A node whose GPUs have at most eight memory slices publishes the ResourceSlices that the last release does.
 
 The release's own code computes its side, from the same inventories, options and pool configurations.
 """
@@ -16,7 +16,7 @@ from typing import Any
 
 from vgpu_testkit.compatibility import commits, release
 from vgpu_testkit.dra.values import h100
-from vgpu_testkit.dynamic_mig import dynamic_gpu, with_instance
+from vgpu_testkit.dynamic_mig import dynamic_gpu, plain_gpu, static_gpus, with_instance
 
 # Runs under both versions. Each ignores the fields of the inventory that it does not know.
 _PUBLISH = """
@@ -41,9 +41,11 @@ def gpu(values):
     })
 
 given, found = json.load(sys.stdin), []
-node = inventory.Inventory(gpus=tuple(map(gpu, given["gpus"])), driver_version="550.90.07", cuda_version=(12, 4))
+versions = {"driver_version": "550.90.07", "cuda_version": (12, 4)}
+nodes = {name: inventory.Inventory(gpus=tuple(map(gpu, gpus)), **versions) for name, gpus in given["nodes"].items()}
 xid = (Taint(key="manager.nvidia.com/xid", value="109", effect=TaintEffect.NO_SCHEDULE),)
-for argv, configuration, features, tainted in given["cases"]:
+for name, argv, configuration, features, tainted in given["cases"]:
+    node = nodes[name]
     rules = parse_configuration(configuration.encode(), flags=config.parse_config(argv, {}).offer)
     offer = devices.offer(node, rules=rules, features=make(Features, features), taints=dict.fromkeys(tainted, xid), used=())
     found.append(pool.contents(offer.gpus, offer.counter_sets))
@@ -52,26 +54,35 @@ json.dump({"source": devices.__file__, "slices": found}, sys.stdout)
 _PARTITIONED = with_instance(with_instance(dynamic_gpu(2), "1g.10gb+me", 2), "3g.40gb", 4)
 _WITHOUT_GPU_SETUP = replace(with_instance(dynamic_gpu(4), "7g.80gb", 0), mig_placements=(), blocked_slices=frozenset())
 _GPUS = (h100(0), h100(1), _PARTITIONED, dynamic_gpu(3), _WITHOUT_GPU_SETUP)
-_CASES = list(
-    product(
+_BOARDS = ("t4-16gb", "l40s", "a30x1", "a100-40gb", "h100-80gb", "h200", "b200")
+_NODES = {
+    "mixed": _GPUS,
+    **{one: (plain_gpu(0, one), dynamic_gpu(1, one), *static_gpus(one, first_index=2)) for one in _BOARDS},
+    "rtx-pro-6000 without MIG": (plain_gpu(0, "rtx-pro-6000"),),
+}
+_FEATURES = [
+    {"has_counters": one, "has_taints": other, "has_informing_taints": other} for one, other in product([True, False], repeat=2)
+]
+_CASES = [
+    *product(
+        ["mixed"],
         [[], ["--feature-gates=GPUHotplug=true"], ["--gpus=1,2"]],
         ["", "deviceKind: vgpu\ndeviceMemoryRatio: 150", "deviceKind: gpu"],
-        [
-            {"has_counters": one, "has_taints": other, "has_informing_taints": other}
-            for one, other in product([True, False], repeat=2)
-        ],
+        _FEATURES,
         [[], [_GPUS[0].uuid, _PARTITIONED.mig_devices[0].uuid]],
-    )
-)
+    ),
+    *product(_NODES, [[]], ["", "mig: instances"], _FEATURES[::2], [[]]),
+]
 
 
 def _published(*sources: Path) -> Any:
-    given = json.dumps({"gpus": [asdict(gpu) for gpu in _GPUS], "cases": _CASES}, default=sorted)
+    nodes = {name: [asdict(gpu) for gpu in gpus] for name, gpus in _NODES.items()}
+    given = json.dumps({"nodes": nodes, "cases": _CASES}, default=sorted)
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(map(str, sources))}
     return json.loads(subprocess.check_output([sys.executable, "-c", _PUBLISH], input=given, text=True, env=environment))
 
 
-def test_a_node_that_does_not_opt_in_publishes_the_slices_of_the_last_release(tmp_path: Path) -> None:
+def test_a_node_publishes_the_slices_of_the_last_release(tmp_path: Path) -> None:
     commits.unpack(release.COMMIT, tmp_path, "services/dra-plugin", "shared")
 
     released, today = _published(*tmp_path.glob("*/*/src")), _published()

@@ -71,6 +71,24 @@ def test_each_cause_has_its_message(wanted: Object, facts: tuple[str, ...], with
     assert (found.fits, found.reasons, len(found.fits_without)) == (False, [Mentions(*facts), STILL_FITS], without)
 
 
+def test_twelve_memory_slices_are_allocated_and_explained() -> None:
+    slices = dynamic_node("node-a", "rtx-pro-6000", gpus=1)
+    held = [claim("left", "left", device="gpu-0-mig-14-3-3"), claim("right", "right", device="gpu-0-mig-14-9-3")]
+
+    assert [on(slices, [], profile("1g.24gb", count=count)).fits for count in (4, 5)] == [True, False]
+    assert on(slices, held, profile("2g.48gb")).reasons == [
+        Mentions("has 0-2, 6-8 free, and 2g.48gb needs 0-5 or 6-11"),
+        "one MIG device of these profiles would fit: 1g.24gb (23.6 GiB)",
+    ]
+
+
+@pytest.mark.parametrize(("name", "has_room"), [("1g.24gb+gfx", True), ("1g.24gb-me", True), ("1g.24gb+me.all", False)])
+def test_static_instance_with_a_suffix_fits_beside_placements(name: str, has_room: bool) -> None:
+    slices = published("node-a", with_instance(dynamic_gpu(0, "rtx-pro-6000"), name, 9), rules=pool_rules())
+
+    assert [on(slices, [], profile(one)).fits for one in (name, "2g.48gb", "4g.96gb")] == [True, has_room, False]
+
+
 def test_a_full_gpu_suggests_no_profile() -> None:
     found = on(ONE, [claim("all", "all", device="gpu-0-mig-0-0-8")], memory("1Gi"))
 

@@ -7,16 +7,22 @@ media engines of the `+me` profiles: only one instance of a GPU can have those.
 from __future__ import annotations
 
 from vgpu_dra.slices.policy.slice_documents import Document
+from vgpu_dra.slices.policy.slice_limits import MAX_COUNTERS
 from vgpu_gpus.inventory import Gpu
 
-# MIG cuts a GPU's memory into at most this many slices; on a GPU with fewer, the others are never used. One number for
-# all GPUs keeps the counter sets, and so the pool's generation, as they are when a GPU gets other MIG devices.
+# Every GPU has counters for these memory slices, even if it has fewer. That keeps the counter sets, and so the pool's
+# generation, as they are when a GPU gets other MIG devices. Only a few boards have more, such as the RTX PRO 6000 with 12.
 ALL_SLICES = range(8)
 
 
+def slices_of(gpu: Gpu) -> range:
+    """The memory slices that the GPU's devices can occupy."""
+    return range(max((ALL_SLICES.stop, *(one.slices.stop for one in (*gpu.mig_placements, *gpu.mig_devices)))))
+
+
 def counter_set(gpu: Gpu, *, has_media: bool) -> Document:
-    """What the GPU has to give."""
-    return {"name": _name(gpu), "counters": _counters(ALL_SLICES, has_media=has_media)}
+    """What the GPU has to give. Memory slices beyond Kubernetes' limit get no counter, so their devices are withheld."""
+    return {"name": _name(gpu), "counters": _counters(slices_of(gpu)[: MAX_COUNTERS - has_media], has_media=has_media)}
 
 
 def price(gpu: Gpu, slices: range, *, has_media: bool = False) -> Document:

@@ -14,6 +14,7 @@ import re
 
 from vgpu_dra.rules import Ratios
 from vgpu_dra.slices.policy.slice_documents import Document
+from vgpu_dra.slices.policy.slice_limits import MAX_ENTRIES
 from vgpu_gpus.inventory import Gpu, Inventory, MigDevice
 from vgpu_gpus.setup.placements import MigPlacement
 from vgpu_kube.share_size import LEAST_MEMORY_BYTES
@@ -83,7 +84,8 @@ def mig(device: MigPlacement, gpu: Gpu, inventory: Inventory) -> Document:
     """A MIG device or placement, for one claim alone.
 
     A placement has an empty `uuid`: without the attribute, a selector on it would abort the allocation. It has no memorySlice
-    capacities, which would enlarge each of a node's many placements and repeat its counters.
+    capacities, which would enlarge each of a node's many placements and repeat its counters. Nor does a device that would
+    exceed Kubernetes' limit with them, such as one with all 12 memory slices of an RTX PRO 6000.
     """
     uuid, slices = (device.uuid, device.slices) if isinstance(device, MigDevice) else ("", ())
     counts = {
@@ -93,22 +95,21 @@ def mig(device: MigPlacement, gpu: Gpu, inventory: Inventory) -> Document:
         "encoders": device.encoders,
         "jpegEngines": device.jpeg_engines,
         "ofaEngines": device.ofa_engines,
-        **{f"memorySlice{i}": 1 for i in slices},
     }
-    return {
-        "name": str(gpu.mig_device(device)),
-        "attributes": {
-            "type": {"string": "mig"},
-            **_attributes(gpu, inventory),
-            "uuid": {"string": uuid.lower()},
-            "parentUUID": {"string": gpu.uuid.lower()},
-            "profile": {"string": device.profile},
-        },
-        "capacity": {
-            "memory": {"value": _mebibytes(device.memory_bytes)},
-            **{name: {"value": str(count)} for name, count in counts.items()},
-        },
+    attributes = {
+        "type": {"string": "mig"},
+        **_attributes(gpu, inventory),
+        "uuid": {"string": uuid.lower()},
+        "parentUUID": {"string": gpu.uuid.lower()},
+        "profile": {"string": device.profile},
     }
+    capacity = {
+        "memory": {"value": _mebibytes(device.memory_bytes)},
+        **{name: {"value": str(count)} for name, count in counts.items()},
+    }
+    if len(attributes) + len(capacity) + len(slices) <= MAX_ENTRIES:
+        capacity |= {f"memorySlice{i}": {"value": "1"} for i in slices}
+    return {"name": str(gpu.mig_device(device)), "attributes": attributes, "capacity": capacity}
 
 
 def semver(version: str) -> str | None:

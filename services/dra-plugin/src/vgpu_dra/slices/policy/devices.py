@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from vgpu_dra.rules import OfferRules
-from vgpu_dra.slices.policy import counters, device_documents, dynamic_mig, kinds
+from vgpu_dra.slices.policy import counters, device_documents, dynamic_mig, kinds, slice_limits
 from vgpu_dra.slices.policy.features import Features
 from vgpu_dra.slices.policy.kinds import Forms
 from vgpu_dra.slices.policy.slice_documents import Document
@@ -109,7 +109,7 @@ def offer(
         lacks_limits=lacks_limits,
         has_plugin_gpus=any(rules.owners.owner_of(gpu) is Owner.DEVICE_PLUGIN for gpu in inventory.gpus),
     )
-    return _with_mig_slices(offered, dynamic, inventory, features)
+    return _within_limits(_with_mig_slices(offered, dynamic, inventory, features))
 
 
 def _dynamic_gpus(inventory: Inventory, rules: OfferRules, features: Features, taints: Taints, used: _Names) -> _MigSlices:
@@ -132,6 +132,19 @@ def _with_mig_slices(offered: Offer, dynamic: _MigSlices, inventory: Inventory, 
     retired = frozenset(entry.name for entries in dynamic.values() for entry in entries if entry.is_retired)
     placements = dynamic_mig.placement_names([{"devices": group} for group in groups])
     return replace(offered, gpus=(*offered.gpus, *reversed(groups)), placements=placements - retired, retired_placements=retired)
+
+
+def _within_limits(offered: Offer) -> Offer:
+    valid = slice_limits.validate_devices(offered.gpus, offered.counter_sets)
+    names = {device["name"] for group in valid.gpus for device in group}
+    return replace(
+        offered,
+        gpus=valid.gpus,
+        counter_sets=valid.counter_sets,
+        withheld=(*offered.withheld, *valid.withheld),
+        placements=offered.placements & names,
+        retired_placements=offered.retired_placements & names,
+    )
 
 
 def _admin_devices(taints: Taints, features: Features) -> tuple[Document, ...]:
@@ -173,7 +186,7 @@ def _devices(gpu: Gpu, inventory: Inventory, *, rules: OfferRules, forms: Forms)
         return
     if forms.withheld:
         yield forms.withheld
-    price = _price(gpu, counters.ALL_SLICES, forms)
+    price = _price(gpu, counters.slices_of(gpu), forms)
     for kind in forms.kinds:
         if kind is DeviceKind.GPU:
             yield {**device_documents.whole(gpu, inventory), **price}

@@ -28,6 +28,7 @@ MIG_MANAGER_LABEL = "nvidia.com/mig.config"
 _LAYOUTS_WITHOUT_INSTANCES = ("", "all-enabled", "all-disabled")
 _RETIRED = Taint(key=driver.MIG_RETIRED_TAINT, value="", effect=TaintEffect.NO_SCHEDULE)
 _BLOCKED = Taint(key=driver.MIG_BLOCKED_TAINT, value="", effect=TaintEffect.NO_SCHEDULE)
+_ALL_MEDIA_SUFFIX = "+me.all"
 _PAGE = "docs/operate/mig.md"
 
 
@@ -133,9 +134,19 @@ def placement_names(specs: Sequence[Document]) -> frozenset[DeviceName]:
 
 def _placement_entry(gpu: Gpu, placement: MigPlacement, rules: MigRules, taints: Taints) -> Entry:
     is_retired = not rules.offers(placement.profile)
-    blocked = () if gpu.blocked_slices.isdisjoint(placement.slices) else (_BLOCKED,)
+    blocked = (_BLOCKED,) if _is_blocked(gpu, placement) else ()
     found = (*_health(gpu, placement, taints), *blocked, *((_RETIRED,) if is_retired else ()))
     return Entry(name=gpu.mig_device(placement), shape=placement, taints=found, is_retired=is_retired)
+
+
+def _is_blocked(gpu: Gpu, placement: MigPlacement) -> bool:
+    """An instance with +me.all also has the media engines of the memory slices that are still free.
+
+    Source: NVIDIA Multi-Instance GPU User Guide, "Supported MIG Profiles".
+    """
+    needs_engines = any((placement.decoders, placement.encoders, placement.jpeg_engines, placement.ofa_engines))
+    lacks_engines = needs_engines and any(mig.profile.endswith(_ALL_MEDIA_SUFFIX) for mig in gpu.mig_devices)
+    return lacks_engines or not gpu.blocked_slices.isdisjoint(placement.slices)
 
 
 def _health(gpu: Gpu, shape: MigPlacement, taints: Taints) -> tuple[Taint, ...]:
