@@ -1,10 +1,11 @@
 """The change that outlasts a pod. tests/cluster runs the commands with the real kubectl."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
-from vgpu_kubectl.output.advice.changes import LastingChange, plan_stop
+from vgpu_kubectl.output.advice.changes import LastingChange, plan_share, plan_stop
 from vgpu_kubectl.output.advice.lasting import find_controller, find_lasting_change
 from vgpu_testkit.kubectl.in_process import opened_api
 from vgpu_testkit.kubectl.resizing import notebook
@@ -50,7 +51,7 @@ def change(terminal, pod, **amounts):
 def test_short_form_in_a_workload_is_changed_with_set_resources(terminal, kinds):
     top = f"{kinds[-1].lower()}/web"
 
-    assert change(terminal, owned(terminal, *kinds)) == LastingChange(
+    assert replace(change(terminal, owned(terminal, *kinds)), first=None) == LastingChange(
         controller=top, edit=f"in {top}, {SET}", command=f"kubectl set resources {top} {LIMITS}"
     )
 
@@ -60,6 +61,43 @@ def test_workload_that_would_keep_its_pods_gets_no_command(terminal, kind, spec)
     found = change(terminal, owned(terminal, kind, **spec))
 
     assert (found.edit, found.command) == (f"in {kind.lower()}/web, {SET}", "")
+
+
+def test_rollout_that_keeps_the_old_pod_gets_another_strategy_first(terminal):
+    assert change(terminal, owned(terminal, "ReplicaSet", "Deployment")).first.edit == (
+        "the rollout of deployment/web needs room for an old and a new pod, so if the GPUs are full, set maxSurge: 0 and "
+        "maxUnavailable: 1 in spec.strategy.rollingUpdate"
+    )
+    assert change(terminal, owned(terminal, "StatefulSet")).first is None
+
+
+def test_share_with_nvidia_com_gpu_as_its_count_keeps_that_line(terminal):
+    both = {"limits": {"nvidia.com/gpu": "1", **SHORT["limits"]}, "requests": {"nvidia.com/gpu": "1"}}
+
+    assert change(terminal, owned(terminal, "StatefulSet", resources=both)).command == (
+        f"kubectl set resources statefulset/web {LIMITS}"
+    )
+
+
+@pytest.mark.parametrize(
+    ("resources", "edit", "command"),
+    [
+        ({"limits": {"nvidia.com/gpu": "1"}}, "add {} to", f"kubectl set resources statefulset/web {LIMITS}"),
+        ({"claims": [{"name": "gpu"}]}, "replace the use of ResourceClaim small by {} in", ""),
+        (
+            {"limits": {"deviceclass.resource.kubernetes.io/gpu-manager": "1"}},
+            "replace deviceclass.resource.kubernetes.io/gpu-manager by {} in",
+            "",
+        ),
+    ],
+)
+def test_whole_gpu_becomes_a_share(terminal, resources, edit, command):
+    pod = owned(terminal, "StatefulSet", resources=resources)
+    with opened_api(terminal) as api:
+        found = plan_share(pod, find_controller(api, pod), "main", memory_bytes=4 * GIB, cores_percent=None)
+
+    line = edit.format("`manager.nvidia.com/memory: 4Gi`")
+    assert (found.edit, found.command) == (f"in statefulset/web, {line} the limits of container main", command)
 
 
 def test_job_is_recreated_because_its_template_is_immutable(terminal):

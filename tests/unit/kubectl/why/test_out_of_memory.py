@@ -17,6 +17,7 @@ from vgpu_testkit.kubectl.in_process import json_output
 from vgpu_testkit.kubectl.program import proxied
 from vgpu_testkit.kubectl.resizing import UID, extension_of_notebook, notebook
 from vgpu_testkit.kubectl.terminal import USE
+from vgpu_testkit.messages import Mentions
 
 MIB, GIB = 1 << 20, 1 << 30
 PYTORCH = (
@@ -127,6 +128,15 @@ def test_controller_gets_the_lasting_change_too(terminal):
         RESIZE,
         "for the pod's replacements: in raycluster/r, use a copy of ResourceClaim small with `memory: 11Gi`",
     ]
+
+
+def test_deployment_gets_the_strategy_that_needs_no_room_for_both_pods(terminal):
+    pod = notebook()
+    owner = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "uid": "web", "controller": True}
+    pod["metadata"]["ownerReferences"] = [owner]
+    terminal.objects["deployments"] = [{"metadata": {"namespace": "default", "name": "web", "uid": "web"}, "spec": {}}]
+
+    assert reasons(terminal, pod=pod)[3] == Mentions("before that", "if the GPUs are full", "kubectl patch deployment/web")
 
 
 def test_failed_pod_without_its_claim_gets_its_size_from_the_monitor(terminal):

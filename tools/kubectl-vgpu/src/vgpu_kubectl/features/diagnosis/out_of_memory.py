@@ -1,4 +1,7 @@
-"""Explains a container whose log ends with CUDA's out-of-memory error: its share, its peak, and a size that fits."""
+"""Explains a container whose log ends with CUDA's out-of-memory error: its share, its peak, and a size that fits.
+
+`why` and `recommend` both take the error and the size from here.
+"""
 
 from __future__ import annotations
 
@@ -43,11 +46,10 @@ class _Share:
 
 def explain_out_of_memory(api: Api, pod: Object) -> Iterator[str]:
     """Messages for each container with a claim. Nothing if its log has no such error, or the user cannot read it."""
-    spec, status = pod["spec"], pod.get("status") or {}
-    states = {one["name"]: one for kind in ("initContainerStatuses", "containerStatuses") for one in status.get(kind) or ()}
+    spec = pod["spec"]
     for container in [*(spec.get("initContainers") or ()), *spec["containers"]]:
         name = container["name"]
-        if (container.get("resources") or {}).get("claims") and (error := _find_error(api, pod, states.get(name, {}))):
+        if (container.get("resources") or {}).get("claims") and (error := _find_error(api, pod, name)):
             denied = f" when it requested {shown_gib(error.denied_bytes)}" if error.denied_bytes else ""
             happened = f"container {name} ran out of GPU memory: {error.source} failed{denied}"
             share = _find_share(api, pod, container)
@@ -59,13 +61,50 @@ def explain_out_of_memory(api: Api, pod: Object) -> Iterator[str]:
                 yield from _remedies(api, pod, name, error, share)
 
 
-def _find_error(api: Api, pod: Object, status: Object) -> OutOfMemory | None:
-    for query in _log_queries(status, now=datetime.now(UTC)):
-        path = f"{pod_path(pod)}/log?{urlencode({'container': status['name'], **query})}"
-        with suppress(ApiFailed):
+def read_error(api: Api, pod: Object, container: str) -> OutOfMemory | None:
+    """The error at the end of the container's log, or of its previous one after a crash. It takes at most two requests.
+
+    Raises:
+        ApiFailed: no error was found, and a log could not be read.
+    """
+    failure = None
+    for query in _log_queries(container_status(pod, container), now=datetime.now(UTC)):
+        path = f"{pod_path(pod)}/log?{urlencode({'container': container, **query})}"
+        try:
             if error := find_out_of_memory(api.read(path, timeout_s=_LOG_TIMEOUT_S).decode(errors="replace")):
                 return error
+        except ApiFailed as exc:
+            failure = exc
+    if failure:
+        raise failure
     return None
+
+
+def plan_memory_bytes(error: OutOfMemory, *, limit_bytes: int, gpu_bytes: int | None) -> int:
+    """The size of a share that fits the denied allocation. It is the current limit if a larger share would not help."""
+    needed = error.needed_bytes(limit_bytes)
+    if _has_room(error, limit_bytes) or (gpu_bytes and (needed or limit_bytes + 1) > gpu_bytes):
+        return limit_bytes
+    size = sizes.fitting_memory_bytes(needed or limit_bytes * 3 // 2)
+    return min(size, gpu_bytes >> 20 << 20) if gpu_bytes else size
+
+
+def container_status(pod: Object, container: str) -> Object:
+    """Empty if the container has none yet."""
+    status = pod.get("status") or {}
+    found = (one for kind in ("initContainerStatuses", "containerStatuses") for one in status.get(kind) or ())
+    return next((one for one in found if one["name"] == container), {})
+
+
+def _find_error(api: Api, pod: Object, container: str) -> OutOfMemory | None:
+    with suppress(ApiFailed):
+        return read_error(api, pod, container)
+    return None
+
+
+def _has_room(error: OutOfMemory, limit_bytes: int) -> bool:
+    needed = error.needed_bytes(limit_bytes)
+    return needed is not None and needed <= limit_bytes
 
 
 def _log_queries(status: Object, *, now: datetime) -> Iterator[dict[str, object]]:
@@ -91,8 +130,7 @@ def _find_share(api: Api, pod: Object, container: Object) -> _Share | None:
     parts = [part for one in found for part in one.parts]
     if limits := _limits(target, parts) or ([] if parts else list(_requested(api, pod, container))):
         peaks = [part.memory_peak_bytes for part in parts if part.memory_peak_bytes is not None]
-        held = {part.gpu_uuid for part in parts}
-        gpu_bytes = max((gpu.memory_bytes for use in uses for gpu in use.gpus if gpu.uuid in held), default=None)
+        gpu_bytes = max(filter(None, (sizes.gpu_bytes_of(part, use.gpus) for use in uses for part in parts)), default=None)
         return _Share(limit_bytes=max(limits), peak_bytes=max(peaks, default=None), gpu_bytes=gpu_bytes, target=target)
     return None
 
@@ -118,25 +156,26 @@ def _requested(api: Api, pod: Object, container: Object) -> Iterator[int]:
 
 
 def _remedies(api: Api, pod: Object, container: str, error: OutOfMemory, share: _Share) -> Iterator[str]:
-    needed = error.needed_bytes(share.limit_bytes)
-    if needed is not None and needed <= share.limit_bytes:
+    if _has_room(error, share.limit_bytes):
         yield (
             "the share has room for that allocation: restart the program if the share has grown since; otherwise the GPU is "
             "oversubscribed, or the program limits itself: docs/use/right-size.md#cuda-out-of-memory"
         )
         return
-    if share.gpu_bytes and (needed or share.limit_bytes + 1) > share.gpu_bytes:
+    size = plan_memory_bytes(error, limit_bytes=share.limit_bytes, gpu_bytes=share.gpu_bytes)
+    if size <= share.limit_bytes:
         yield f"its GPU has only {shown_gib(share.gpu_bytes)}, so it needs a larger GPU or must use less memory"
         return
-    size = sizes.fitting_memory_bytes(needed or share.limit_bytes * 3 // 2)
-    size = min(size, share.gpu_bytes >> 20 << 20) if share.gpu_bytes else size
-    fits = f"{format_quantity(size)} fits that allocation" if needed else f"the log has no amount; try {format_quantity(size)}"
+    amount = format_quantity(size)
+    fits = f"the log has no amount; try {amount}" if error.denied_bytes is None else f"{amount} fits that allocation"
     commands = [with_flags(one, api.kubectl_flags) for one in _resize_commands(share.target, size) if one]
     lasting = find_lasting_change(api, pod, container, memory_bytes=size)
     edit = f"{lasting.edit}: `{lasting.command}`" if lasting.command else lasting.edit
     yield f"{fits}; run {' and '.join(f'`{one}`' for one in commands)}" if commands else f"{fits}; {edit}"
     if commands and lasting.controller:
         yield f"for the pod's replacements: {edit}"
+    if lasting.first:
+        yield f"before that: {lasting.first.edit}: `{lasting.first.command}`"
 
 
 def _resize_commands(target: Target | None, memory_bytes: int) -> Iterator[str]:

@@ -52,4 +52,5 @@ def _find(api: Api, target: Target, wanted: Wanted) -> LastingChange:
 
 
 def _instruction(change: LastingChange) -> str:
-    return f"{change.edit}:\n  {change.command}" if change.command else change.edit
+    text = f"{change.edit}:\n  {change.command}" if change.command else change.edit
+    return f"{text}\nBefore that: {_instruction(change.first)}" if change.first else text

@@ -8,12 +8,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
-from vgpu_kube.pods.short_form import CORES, MEMORY, read_record, written_limits
+from vgpu_kube.pods.short_form import CORES, GPU, MEMORY, read_record, written_limits
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.cluster import Object
 from vgpu_state import driver
 
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+_IMPLICIT_RESOURCE = "deviceclass.resource.kubernetes.io/"
 # `kubectl set resources` also accepts other kinds, but their running pods keep the old size.
 _ROLLING = ("Deployment", "StatefulSet", "DaemonSet")
 _SCALABLE = ("Deployment", "StatefulSet", "ReplicaSet", "ReplicationController")
@@ -33,19 +34,22 @@ class Controller:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LastingChange:
-    """`controller` is "" for a bare pod. `edit` is a clause that names the change. `command` makes it, or is "" if none can."""
+    """`controller` is "" for a bare pod. `edit` is a clause that names the change. `command` makes it, or is "" if none can.
+
+    `first` is a change without which the rollout of this one may stall.
+    """
 
     controller: str
     edit: str
     command: str = ""
+    first: LastingChange | None = None
 
 
 def plan_change(
     pod: Object, controller: Controller | None, container: str, *, memory_bytes: int | None, cores_percent: int | None
 ) -> LastingChange:
     """The amounts are totals per GPU. None leaves one unchanged."""
-    amounts = {MEMORY: memory_bytes and format_quantity(memory_bytes), CORES: cores_percent}
-    wanted = {name: str(amount) for name, amount in amounts.items() if amount}
+    wanted = _short_form(memory_bytes, cores_percent)
     written = _container(_written_spec(pod, controller), container)
     limits = _resources(written, "limits") if written else _recorded_limits(pod, container)
     if MEMORY in limits:
@@ -61,8 +65,29 @@ def plan_change(
     return LastingChange(controller=str(controller or ""), edit=_placed(edit, pod, controller), command=command)
 
 
+def plan_share(
+    pod: Object, controller: Controller | None, container: str, *, memory_bytes: int, cores_percent: int | None
+) -> LastingChange:
+    """The change that gives a container a share instead of its only, whole GPU.
+
+    A claim gets no command, because its selectors and configuration would be lost unseen.
+    """
+    wanted = _short_form(memory_bytes, cores_percent)
+    written = _container(_written_spec(pod, controller), container)
+    limits = _resources(written or _container(pod["spec"], container), "limits") or _recorded_limits(pod, container)
+    if others := sorted(name for name in limits if name.startswith(_IMPLICIT_RESOURCE) or name in LEGACY_RESOURCES):
+        edit, is_settable = f"replace {', '.join(others)} by {_pairs(wanted)} in the limits of container {container}", False
+    elif GPU in limits or MEMORY in limits:
+        edit, is_settable = f"add {_pairs(wanted)} to the limits of container {container}", bool(written)
+    else:
+        claim = " or ".join(_claim_sources(pod, container)) or "its claim"
+        edit, is_settable = f"replace the use of {claim} by {_pairs(wanted)} in the limits of container {container}", False
+    command = _command(pod, controller, written, wanted) if is_settable else ""
+    return LastingChange(controller=str(controller or ""), edit=_placed(edit, pod, controller), command=command)
+
+
 def plan_stop(pod: Object, controller: Controller | None) -> LastingChange:
-    """The change that releases the shares of the pod, and of the other replicas of its controller."""
+    """The change that releases the GPUs of the pod, and of the other replicas of its controller."""
     namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
     if controller is None:
         return LastingChange(controller="", edit=f"delete pod {name}", command=_kubectl("delete", f"pod/{name}", "-n", namespace))
@@ -74,6 +99,11 @@ def plan_stop(pod: Object, controller: Controller | None) -> LastingChange:
 def with_flags(command: str, flags: Sequence[str]) -> str:
     """The command for the cluster that the user has selected with these kubectl flags. It may be a pipeline."""
     return " | ".join(f"{one} {shlex.join(flags)}" for one in command.split(" | ")) if command and flags else command
+
+
+def _short_form(memory_bytes: int | None, cores_percent: int | None) -> dict[str, str]:
+    amounts = {MEMORY: memory_bytes and format_quantity(memory_bytes), CORES: cores_percent}
+    return {name: str(amount) for name, amount in amounts.items() if amount}
 
 
 def _placed(edit: str, pod: Object, controller: Controller | None) -> str:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
+from typing import NamedTuple
 from urllib.parse import quote
 
 from vgpu_kubectl.model.cluster import Object
 from vgpu_kubectl.output.advice.changes import Controller, LastingChange, plan_change, with_flags
+from vgpu_kubectl.output.advice.rollout import plan_precaution
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
 
@@ -16,27 +20,42 @@ _ROOTS = {
     **{("batch/v1", kind): "/apis/batch/v1" for kind in ("CronJob", "Job")},
 }
 _MOST_LEVELS = 3  # such as ReplicaSet, Deployment and an operator's resource. Owner references can form a cycle.
+_MOST_SINGLE_READS = 5  # of one kind. A list also has the controllers of all other pods, and old ReplicaSets.
+
+
+class _Owner(NamedTuple):
+    version: str
+    kind: str
+    namespace: str
+    name: str
+    uid: str | None
 
 
 def find_lasting_change(
     api: Api, pod: Object, container: str, *, memory_bytes: int | None = None, cores_percent: int | None = None
 ) -> LastingChange:
     """The amounts are totals per GPU. None leaves one unchanged."""
-    change = plan_change(pod, find_controller(api, pod), container, memory_bytes=memory_bytes, cores_percent=cores_percent)
-    return replace(change, command=with_flags(change.command, api.kubectl_flags))
+    controller = find_controller(api, pod)
+    change = plan_change(pod, controller, container, memory_bytes=memory_bytes, cores_percent=cores_percent)
+    first = plan_precaution(controller)
+    return replace(_for_cluster(change, api), first=first and _for_cluster(first, api))
 
 
 def find_controller(api: Api, pod: Object) -> Controller | None:
     """The topmost controller that the user can identify. None for a bare pod."""
-    found, owned = None, pod
+    return find_controllers(api, [pod])[0]
+
+
+def find_controllers(api: Api, pods: Sequence[Object]) -> list[Controller | None]:
+    """The same for each pod. If the user may list the controllers, the requests do not grow with their number."""
+    found: list[Controller | None] = [None] * len(pods)
+    owned = dict(enumerate(pods))
     for _ in range(_MOST_LEVELS):
-        if (owner := owner_of(owned)) is None:
-            break
-        document = _read(api, pod["metadata"]["namespace"], owner)
-        found = Controller(kind=owner["kind"], name=owner["name"], document=document)
-        if document is None:
-            break
-        owned = document
+        owners = {at: owner for at, one in owned.items() if (owner := _owner(one))}
+        documents = _read_all(api, set(owners.values()))
+        for at, owner in owners.items():
+            found[at] = Controller(kind=owner.kind, name=owner.name, document=documents.get(owner))
+        owned = {at: documents[owner] for at, owner in owners.items() if owner in documents}
     return found
 
 
@@ -45,12 +64,35 @@ def owner_of(document: Object) -> Object | None:
     return next((one for one in document["metadata"].get("ownerReferences") or () if one.get("controller")), None)
 
 
-def _read(api: Api, namespace: str, owner: Object) -> Object | None:
-    root = _ROOTS.get((owner.get("apiVersion", ""), owner["kind"]))
-    if root is None:
+def _for_cluster(change: LastingChange, api: Api) -> LastingChange:
+    return replace(change, command=with_flags(change.command, api.kubectl_flags))
+
+
+def _owner(document: Object) -> _Owner | None:
+    if (found := owner_of(document)) is None:
         return None
-    try:
-        found = api.get(f"{root}/namespaces/{namespace}/{owner['kind'].lower()}s/{quote(owner['name'], safe='')}")
-    except (Forbidden, NotFound):
-        return None
-    return found if found["metadata"].get("uid") == owner.get("uid") else None
+    return _Owner(found.get("apiVersion", ""), found["kind"], document["metadata"]["namespace"], found["name"], found.get("uid"))
+
+
+def _read_all(api: Api, owners: Collection[_Owner]) -> dict[_Owner, Object]:
+    """Without custom kinds, and without those that are forbidden, deleted, or replaced by another of the same name."""
+    found = {}
+    for version, kind in _ROOTS.keys() & {(one.version, one.kind) for one in owners}:
+        wanted = {one for one in owners if (one.version, one.kind) == (version, kind)}
+        for document in _read_kind(api, _ROOTS[version, kind], f"{kind.lower()}s", wanted):
+            metadata = document["metadata"]
+            if (owner := _Owner(version, kind, metadata["namespace"], metadata["name"], metadata.get("uid"))) in wanted:
+                found[owner] = document
+    return found
+
+
+def _read_kind(api: Api, root: str, resource: str, owners: Collection[_Owner]) -> Iterator[Object]:
+    """At least these owners, as far as the user can read them."""
+    if len(owners) > _MOST_SINGLE_READS:
+        namespace, *others = {one.namespace for one in owners}
+        with suppress(Forbidden):
+            yield from api.in_full().list_all(resource, namespace="" if others else namespace)
+            return
+    for owner in owners:
+        with suppress(Forbidden, NotFound):
+            yield api.get(f"{root}/namespaces/{owner.namespace}/{resource}/{quote(owner.name, safe='')}")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shlex
+from dataclasses import replace
 
 from vgpu_kubectl.model.cluster import Object
 from vgpu_kubectl.output.advice.changes import Controller, LastingChange
@@ -36,6 +37,14 @@ def plan_strategy(controller: Controller | None, *, is_one_pod_enough: bool = Tr
     patch = json.dumps({"spec": {field: changed}}, separators=(",", ":"))
     command = shlex.join(("kubectl", "patch", str(controller), "-n", document["metadata"]["namespace"], "-p", patch))
     return LastingChange(controller=str(controller), edit=edit, command=command)
+
+
+def plan_precaution(controller: Controller | None, *, is_budget_full: bool = False) -> LastingChange | None:
+    """The same before a rollout has begun, with an edit that gives the reason."""
+    if (change := plan_strategy(controller)) is None:
+        return None
+    reason = "and the namespace's GPU budget does not have it, so" if is_budget_full else "so if the GPUs are full,"
+    return replace(change, edit=f"the rollout of {controller} needs room for an old and a new pod, {reason} {change.edit}")
 
 
 def _keeps_old_pods(kind: str, rolling: Object, replicas: int) -> bool:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Protocol
 
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
+from vgpu_state.usage import GpuUse, PartUse
 
 IDLE_S = 3600
 HEADROOM_PERCENT = 20
@@ -29,6 +31,11 @@ def fitting_memory_bytes(used_bytes: int) -> int:
 def fitting_cores_percent(used_percent: int) -> int:
     """The utilization with headroom, in steps of 5, and at most the whole GPU."""
     return min(_with_headroom(used_percent, _CORES_STEP_PERCENT), WHOLE_PERCENT)
+
+
+def gpu_bytes_of(part: PartUse, gpus: Iterable[GpuUse]) -> int | None:
+    """The total memory of the part's GPU, from its monitor or its claim's status. None if it is unknown or unified."""
+    return next((gpu.memory_bytes for gpu in gpus if gpu.uuid == part.gpu_uuid), part.gpu_memory_bytes) or None
 
 
 def _with_headroom(used: int, step: int) -> int:
