@@ -42,7 +42,8 @@ _LINKED = "topology/nvlink-group.yaml"
 
 
 def test_every_example_is_tried() -> None:
-    tried = [*_GIVEN, *_WHOLE, _LINKED, "fill_share.py"]  # test_helm.py runs the program
+    elsewhere = ("fill_share.py", "short-form/pod.yaml")  # test_helm.py and test_short_form.py
+    tried = [*_GIVEN, *_WHOLE, _LINKED, *elsewhere]
 
     assert sorted(str(path.relative_to(_EXAMPLES)) for path in _EXAMPLES.rglob("*.*")) == sorted(tried)
 

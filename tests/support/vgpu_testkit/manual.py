@@ -28,6 +28,7 @@ NOT_RUN = {
     "make demo": ".ci/run runs it",
     "make test": ".ci/run runs it",
     "make playground": "test_playground.py runs it",
+    "kubectl apply -f examples/short-form/pod.yaml": "test_short_form.py runs it",
     "make release REGISTRY=registry.example.com/gpu": "tests/images runs it with a registry on loopback",
     f"helm install vgpu oci://{REGISTRY}gpu/vgpu --namespace vgpu-manager --create-namespace --wait": _HELM,
     f"helm upgrade vgpu oci://{REGISTRY}gpu/vgpu --namespace vgpu-manager --reset-then-reuse-values --wait": _HELM,
