@@ -234,11 +234,12 @@ def test_components_take_their_settings() -> None:
     assert {"name": "VGPU_LIBRARY_VERSION", "value": "v2"} in installer["env"]
 
 
-def test_simulated_gpus_take_their_settings() -> None:
-    gpus = {"model": "a100", "count": 2, "migCount": 1, "migLayout": "empty"}
+@pytest.mark.parametrize("model", ["a100", "/models/l4.json"])
+def test_simulated_gpus_take_their_settings(model: str) -> None:
+    gpus = {"model": model, "count": 2, "migCount": 1, "migLayout": "empty"}
     objects = template(enabled("simulated-gpus") | {"simulatedGpus": gpus})
 
-    assert _env(objects, "driver").items() >= {("GPU_MODEL", "a100"), ("GPU_COUNT", "2"), ("MIG_GPU_COUNT", "1")}
+    assert _env(objects, "driver").items() >= {("GPU_MODEL", model), ("GPU_COUNT", "2"), ("MIG_GPU_COUNT", "1")}
     assert _env(objects, "driver")["MIG_LAYOUT"] == "empty"
 
 

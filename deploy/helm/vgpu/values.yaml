@@ -177,11 +177,12 @@ reservedNvidiaRuntime:
   # Other namespaces that may use the runtime class, such as gpu-operator.
   exemptNamespaces: []
 simulatedGpus:
-  model: h100  # h100, a100 or t4
+  # t4-16gb, l40s, a100-40gb, h100-80gb, h200, b200, rtx-pro-6000, or /models/KEY. See docs/use/simulated-gpus.md.
+  model: h100-80gb
   count: 8
   # How many of them are in MIG mode.
   migCount: 0
-  # static: each of those has a 1g and a 3g device. empty: they have no instances, for dynamic MIG.
+  # static: each of those has a small and a large device. empty: they have no instances, for dynamic MIG.
   migLayout: static
 
 # `helm test`. See docs/use/selftest.md.

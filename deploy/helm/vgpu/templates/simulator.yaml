@@ -57,7 +57,7 @@ spec:
           image: {{ include "vgpu.image" (list . "vgpu-simulator") | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           env:
-            - {name: GPU_MODEL, value: {{ .Values.simulatedGpus.model }}}
+            - {name: GPU_MODEL, value: {{ quote .Values.simulatedGpus.model }}}
             - {name: GPU_COUNT, value: {{ quote .Values.simulatedGpus.count }}}
             - {name: MIG_GPU_COUNT, value: {{ quote .Values.simulatedGpus.migCount }}}
             - {name: MIG_LAYOUT, value: {{ .Values.simulatedGpus.migLayout | default "static" }}}
@@ -77,6 +77,7 @@ spec:
           volumeMounts:
             - {name: simulator, mountPath: /driver-root}
             - {name: manager, mountPath: /etc/vgpu-manager, readOnly: true}
+            - {name: models, mountPath: /models, readOnly: true}
         - name: install
           image: {{ include "vgpu.image" (list . "vgpu-dra-plugin") | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
@@ -114,4 +115,5 @@ spec:
         - {name: simulator, hostPath: {path: /var/lib/vgpu-simulator, type: DirectoryOrCreate}}
         - {name: manager, hostPath: {path: {{ include "vgpu.managerDir" . }}, type: DirectoryOrCreate}}
         - {name: no-claims, emptyDir: {}}
+        - {name: models, configMap: {name: vgpu-simulator-models, optional: true}}
 {{- end }}

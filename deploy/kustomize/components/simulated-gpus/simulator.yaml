@@ -38,11 +38,12 @@ spec:
           image: vgpu-simulator:0.3.0
           imagePullPolicy: IfNotPresent
           env:
-            - {name: GPU_MODEL, value: h100}
+            # A model's name, or /models/KEY for a key of the ConfigMap vgpu-simulator-models.
+            - {name: GPU_MODEL, value: h100-80gb}
             - {name: GPU_COUNT, value: "8"}
             # How many of them are in MIG mode.
             - {name: MIG_GPU_COUNT, value: "0"}
-            # static: each of those has a 1g and a 3g device. empty: they have no instances, for dynamic MIG.
+            # static: each of those has a small and a large device. empty: they have no instances, for dynamic MIG.
             - {name: MIG_LAYOUT, value: static}
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
@@ -60,6 +61,7 @@ spec:
           volumeMounts:
             - {name: simulator, mountPath: /driver-root}
             - {name: manager, mountPath: /etc/vgpu-manager, readOnly: true}
+            - {name: models, mountPath: /models, readOnly: true}
         - name: install
           image: vgpu-dra-plugin:0.3.0
           imagePullPolicy: IfNotPresent
@@ -105,3 +107,5 @@ spec:
           hostPath: {path: /etc/vgpu-manager, type: DirectoryOrCreate}
         - name: no-claims
           emptyDir: {}
+        - name: models
+          configMap: {name: vgpu-simulator-models, optional: true}

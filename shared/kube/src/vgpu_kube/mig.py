@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any
 
+ALL_MEDIA_SUFFIX = "+me.all"  # of a profile that takes every media engine of its GPU
+
 _COMPUTE = re.compile(r"(\d+)[cg]\.", re.ASCII)
 _NAME = re.compile(r"gpu-\d+-mig-\d+-(\d{1,2})-(\d{1,2})\Z", re.ASCII)
 # Source: NVIDIA Multi-Instance GPU User Guide (r610), "Supported GPUs", the maximum number of instances.

@@ -254,9 +254,9 @@ class DraBench:
         return trees.picture(*self.roots)
 
 
-def make_bench(root: Path, *, native: Path, options: Mapping[str, str] | None = None) -> DraBench:
-    """A node of eight GPUs below `root`, a short path since sockets are made there. `options` are VGPU_* variables."""
-    node = build_node(root, native=native)
+def make_bench(root: Path, *, native: Path, options: Mapping[str, str] | None = None, fixture: str = "h100x8") -> DraBench:
+    """A node below `root`, a short path since sockets are made there. `options` are VGPU_* variables."""
+    node = build_node(root, fixture=fixture, native=native)
     host = FakeHost(root / "host")
     (host.proc_root / "driver").symlink_to(node.proc_root / "driver")  # what the NVIDIA driver shows is in the same /proc
     claims = root / "claims"

@@ -87,6 +87,7 @@ def test_static_instance_with_a_suffix_fits_beside_placements(name: str, has_roo
     slices = published("node-a", with_instance(dynamic_gpu(0, "rtx-pro-6000"), name, 9), rules=pool_rules())
 
     assert [on(slices, [], profile(one)).fits for one in (name, "2g.48gb", "4g.96gb")] == [True, has_room, False]
+    assert (Mentions("all media engines", "node-a, GPU 0") in on(slices, [], profile("4g.96gb")).reasons) == (not has_room)
 
 
 def test_a_full_gpu_suggests_no_profile() -> None:

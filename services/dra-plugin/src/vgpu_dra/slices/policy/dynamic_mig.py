@@ -18,7 +18,7 @@ from vgpu_gpus.inventory import CHOOSE_AGAIN, Gpu, Inventory, MigDevice
 from vgpu_gpus.owners import Owner
 from vgpu_gpus.setup.placements import MigPlacement
 from vgpu_kube.allocation import Allocation
-from vgpu_kube.mig import is_placement
+from vgpu_kube.mig import ALL_MEDIA_SUFFIX, is_placement
 from vgpu_state import driver
 from vgpu_state.errors import PreconditionFailed
 from vgpu_state.ids import DeviceName, shown
@@ -28,7 +28,6 @@ MIG_MANAGER_LABEL = "nvidia.com/mig.config"
 _LAYOUTS_WITHOUT_INSTANCES = ("", "all-enabled", "all-disabled")
 _RETIRED = Taint(key=driver.MIG_RETIRED_TAINT, value="", effect=TaintEffect.NO_SCHEDULE)
 _BLOCKED = Taint(key=driver.MIG_BLOCKED_TAINT, value="", effect=TaintEffect.NO_SCHEDULE)
-_ALL_MEDIA_SUFFIX = "+me.all"
 _PAGE = "docs/operate/mig.md"
 
 
@@ -145,7 +144,7 @@ def _is_blocked(gpu: Gpu, placement: MigPlacement) -> bool:
     Source: NVIDIA Multi-Instance GPU User Guide, "Supported MIG Profiles".
     """
     needs_engines = any((placement.decoders, placement.encoders, placement.jpeg_engines, placement.ofa_engines))
-    lacks_engines = needs_engines and any(mig.profile.endswith(_ALL_MEDIA_SUFFIX) for mig in gpu.mig_devices)
+    lacks_engines = needs_engines and any(mig.profile.endswith(ALL_MEDIA_SUFFIX) for mig in gpu.mig_devices)
     return lacks_engines or not gpu.blocked_slices.isdisjoint(placement.slices)
 
 

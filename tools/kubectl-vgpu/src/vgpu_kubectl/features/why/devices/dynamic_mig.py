@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from itertools import combinations
 
 from vgpu_kube.cel import matching, syntax
-from vgpu_kube.mig import memory_slices
+from vgpu_kube.mig import ALL_MEDIA_SUFFIX, memory_slices
 from vgpu_kube.quantity import shown_gib
 from vgpu_kube.requests.asked import Asked, Kind, Object
 from vgpu_kube.scheduling.allocator import Usage
@@ -114,6 +114,7 @@ def explain_room(placement: Placement) -> Iterator[str]:
     ]
     yield from _explain_taints(wanted)
     yield from _explain_static(nodes, {_slices(one) for _, one in wanted})
+    yield from _explain_all_media(nodes)
     places = {shown_place(one) for request in requests for node in nodes for one in request.select(node.devices)}
     if sizes := _sizes(one for node in nodes for one in _available(node) if not places or shown_place(one) in places):
         yield f"one MIG device of these profiles would fit: {_shown_sizes(sizes)}"
@@ -141,6 +142,12 @@ def _explain_static(nodes: Iterable[Node], ranges: Collection[range]) -> Iterato
             f"instances that vgpu-manager did not create block the placements that overlap them ({listed(found, '; ')}); "
             f"only an administrator can destroy them: {PAGE}"
         )
+
+
+def _explain_all_media(nodes: Iterable[Node]) -> Iterator[str]:
+    gpus = (gpu for node in nodes for gpu in _gpus(node))
+    if places := [gpu.place for gpu in gpus if any(_profile(one).endswith(ALL_MEDIA_SUFFIX) for one in gpu.instances)]:
+        yield f"an instance with {ALL_MEDIA_SUFFIX} has all media engines, and so blocks every placement: {listed(places, '; ')}"
 
 
 def _available(node: Node) -> Iterator[PoolDevice]:
