@@ -29,6 +29,15 @@ def test_correct_library_has_no_findings() -> None:
     assert find_defects(stand_in.library()) == LibraryFindings()
 
 
+@pytest.mark.parametrize("path", ['"/proc/self/cgroup"', '(snprintf(own, sizeof own, "/proc/%u/cgroup", pid), own)'])
+def test_library_cannot_see_the_cgroup_of_dra_plugin(path: str) -> None:
+    """This library counts nothing if it finds the kernel's file, whose size is 0. So the test also works in the root cgroup."""
+    rule = "if (mode & MODE_CGROUP_V2)"
+    library = stand_in.edited(rule, f"struct stat file; if (stat({path}, &file) != 0 || file.st_size == 0) return false; {rule}")
+
+    assert find_defects(library) == LibraryFindings()
+
+
 @pytest.mark.parametrize("name", without_compute(defects.ALL))
 def test_each_defect_is_found_and_no_other(name: str) -> None:
     assert find_defects(stand_in.with_defects(name)) == LibraryFindings(defects=(name, *CONSEQUENCES.get(name, ())))

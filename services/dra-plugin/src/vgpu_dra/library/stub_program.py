@@ -35,10 +35,12 @@ class StubProgram:
 
     def load(self) -> None:
         cgroup = os.memfd_create("cgroup")
-        os.write(cgroup, b"0::/\n")  # how the library recognizes the container's processes in NVML's list
-        own = (b"/etc/vgpu-manager/.host_proc/%d/cgroup" % os.getpid(), probe_child.path_of(cgroup))
+        # The library recognizes its container's processes by their cgroup, which it compares with "/" or with its own.
+        os.write(cgroup, b"0::/\n")
+        folders = ("/proc/self", f"/proc/{os.getpid()}", f"/etc/vgpu-manager/.host_proc/{os.getpid()}")
+        own = [(f"{folder}/cgroup".encode(), probe_child.path_of(cgroup)) for folder in folders]
         session = (f"{SESSION_DIR}/config/vgpu.config".encode(), self.oversubscribed)
-        view = probe_child.container_view(self._path, self.limits, self.driver._handle, own, session)
+        view = probe_child.container_view(self._path, self.limits, self.driver._handle, *own, session)
         library = probe_child.load(view, head=self._head, needed=self._path)
         self.dlsym = ctypes.CFUNCTYPE(ctypes.c_void_p, ctypes.c_void_p, ctypes.c_char_p)(("dlsym", library))
 

@@ -38,12 +38,13 @@ static bool find_line(const char *path, const char *text, char line[LINE_BYTES])
     return found;
 }
 
+/* Builds up to August 2026 compare a v2 cgroup with "/" instead. Source of the later rule: library/include/cgroup_match.h. */
 static bool is_in_own_cgroup(int mode, unsigned pid)
 {
     char path[sizeof MANAGER_DIR + 64], own[LINE_BYTES], line[LINE_BYTES];
     snprintf(path, sizeof path, "%s/.host_proc/%u/cgroup", MANAGER_DIR, pid);
     if (mode & MODE_CGROUP_V2)
-        return find_line(path, "0::/\n", line);
+        return find_line("/proc/self/cgroup", "0::", own) && find_line(path, own, line);
     return (mode & MODE_CGROUP_V1) && find_line("/proc/self/cgroup", ":memory:", own) && find_line(path, own, line);
 }
 
