@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -26,3 +27,14 @@ def container(tmp_path: Path, native: Path, probe_manager_dir: Path) -> ProbeCon
     node = build_node(tmp_path / "node", fixture="t4x1", native=native)
     node.update_nvml(lambda state: state["gpus"][0].update(reserved_mib=360))
     return ProbeContainer(node=node, manager_dir=probe_manager_dir, native=native)
+
+
+@pytest.fixture
+def mps(container: ProbeContainer, short_dir: Path, native: Path) -> Iterator[dict[str, str]]:
+    """The environment of a client of a running MPS daemon."""
+    pipes = {"CUDA_MPS_PIPE_DIRECTORY": str(short_dir)}
+    control, env = native / "nvidia-cuda-mps-control", {**pipes, "CUDA_MPS_LOG_DIRECTORY": str(short_dir), "PATH": str(native)}
+    env["LD_LIBRARY_PATH"] = str(container.node.nvml_library.parent)
+    subprocess.run([control, "-d"], env=env, check=True)
+    yield pipes
+    subprocess.run([control], input=b"quit\n", env=env, check=True)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import subprocess
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -290,15 +289,13 @@ def test_a_mig_device_has_only_its_own_memory(tmp_path: Path, native: Path) -> N
         ("0=15000M", "fail mps: 7552 MiB was allowed, expected at most 3750 MiB"),
     ],
 )
-def test_an_mps_replica_is_limited(container: ProbeContainer, short_dir: Path, native: Path, limit: str, line: str) -> None:
-    pipes = {"CUDA_MPS_PIPE_DIRECTORY": str(short_dir)}
-    control, env = native / "nvidia-cuda-mps-control", {**pipes, "CUDA_MPS_LOG_DIRECTORY": str(short_dir), "PATH": str(native)}
-    env["LD_LIBRARY_PATH"] = str(container.node.nvml_library.parent)
-    subprocess.run([control, "-d"], env=env, check=True)
-    try:
-        log = container.run(_DEVICE, **pipes, CUDA_MPS_PINNED_DEVICE_MEM_LIMIT=limit)
-    finally:
-        subprocess.run([control], input=b"quit\n", env=env, check=True)
+@pytest.mark.parametrize("cuda_version", [12040, 12020], ids=["driver-550", "driver-535"])
+def test_an_mps_replica_is_limited(
+    container: ProbeContainer, mps: dict[str, str], limit: str, line: str, cuda_version: int
+) -> None:
+    container.node.update_nvml(lambda state: state.update(cuda_driver_version=cuda_version))
+
+    log = container.run(_DEVICE, **mps, CUDA_MPS_PINNED_DEVICE_MEM_LIMIT=limit)
 
     node = {"metadata": {"labels": {"nvidia.com/gpu.replicas": "4"}}}
     assert _lines(judge_device(log, "nvidia.com/gpu", device=None, node=node))[-1] == line

@@ -98,7 +98,10 @@ class CgroupResult:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeviceResult:
-    """A GPU or MIG device that is not a share. `uuid` has only hex digits. `largest_bytes` is measured for MIG and MPS."""
+    """A GPU or MIG device that is not a share. `uuid` has only hex digits. `largest_bytes` is measured for MIG and MPS.
+
+    `is_mps_client` is also true if the container has an MPS pipe, and the driver is too old to tell.
+    """
 
     error: str = ""
     gpu: str = ""

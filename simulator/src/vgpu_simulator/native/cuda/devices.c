@@ -149,6 +149,8 @@ EXPORT CUresult cuDeviceGetPCIBusId(char *text, int size, CUdevice ordinal)
 EXPORT CUresult cuDeviceGetAttribute(int *value, CUdevice_attribute attribute, CUdevice ordinal)
 {
     ENTER_DEVICE(ordinal, value != NULL && attribute > 0 && (int)attribute <= LAST_ATTRIBUTE);
+    /* cuda.h 12.2, of driver 535, skips this number. */
+    REQUIRE_VALUE(attribute != CU_DEVICE_ATTRIBUTE_MPS_ENABLED || driver_state()->cuda_driver_version >= 12030);
     const struct device *device = &devices[ordinal];
     const uint64_t values[LAST_ATTRIBUTE + 1] = {
         [CU_DEVICE_ATTRIBUTE_MAX_THREADS_PER_BLOCK] = 1024,

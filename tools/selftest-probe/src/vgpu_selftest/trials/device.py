@@ -29,11 +29,18 @@ def measure(result: DeviceResult, *, plan: TrialPlan) -> DeviceResult:
         kernel_error=_run_kernel(gpu),
     )
     if "CUDA_MPS_PIPE_DIRECTORY" in os.environ:
-        is_client = bool(gpu.attribute(abi.CU_DEVICE_ATTRIBUTE_MPS_ENABLED))
+        is_client = _may_be_mps_client(gpu)
         # A GPU has at least two replicas. A larger allocation would show nothing more, and take more from the neighbors.
         largest_bytes = _largest_allocation_bytes(gpu, result.total_bytes // 2) if is_client else 0
         return replace(result, has_mps_pipe=True, is_mps_client=is_client, largest_bytes=largest_bytes)
     return replace(result, largest_bytes=_largest_allocation_bytes(gpu, result.total_bytes)) if plan.is_mig else result
+
+
+def _may_be_mps_client(gpu: OpenDevice) -> bool:
+    try:
+        return bool(gpu.attribute(abi.CU_DEVICE_ATTRIBUTE_MPS_ENABLED))
+    except CudaFailed:  # The attribute is invalid before CUDA 12.3, as on driver 535. Then only the memory limit can tell.
+        return True
 
 
 def _run_kernel(gpu: OpenDevice) -> str:
