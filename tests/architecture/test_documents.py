@@ -223,6 +223,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
     foreign |= {
         "docs/dev/code-map.md": {"--reuse-values"},
         "docs/dev/testing.md": {"--shell"},
+        "docs/use/simulated-gpus.md": {"--from-file"},  # of kubectl create configmap
         "docs/operate/usage-reports.md": {"--metric-labels-allowlist"},  # of kube-state-metrics
         "CHANGELOG.md": {"--force-conflicts", "--server-side"},
         "docs/migrate/from-vgpu-manager.md": {"--cdi-root", "--nvidia-driver-root", "--container-driver-root", "--http-endpoint"},
