@@ -223,7 +223,6 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
     foreign |= {
         "docs/dev/code-map.md": {"--reuse-values"},
         "docs/dev/testing.md": {"--shell"},
-        "docs/use/simulated-gpus.md": {"--from-file"},  # of kubectl create configmap
         "docs/operate/usage-reports.md": {"--metric-labels-allowlist"},  # of kube-state-metrics
         "CHANGELOG.md": {"--force-conflicts", "--server-side"},
         "docs/migrate/from-vgpu-manager.md": {"--cdi-root", "--nvidia-driver-root", "--container-driver-root", "--http-endpoint"},
@@ -239,7 +238,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         "docs/use/doctor.md": {"--reset-then-reuse-values", "--set"},
         "docs/use/kubectl-vgpu.md": {"--version"},  # of the program, not of a command
         "docs/use/recipes.md": {"--gpu-memory-utilization"},  # of vLLM
-        "docs/use/simulated-gpus.md": {"--for"},
+        "docs/use/simulated-gpus.md": {"--for", "--from-file"},
     }.get(name, set())
     if name == "docs/reference/performance.md":
         known |= {flag for one in (ROOT / "benchmarks").rglob("*.py") for flag in re.findall(r"--[a-z-]+", one.read_text())}
