@@ -86,14 +86,15 @@ def test_each_command_that_the_playground_names_works(playground: tuple[subproce
     assert "MiB /   8192MiB" in printed["kubectl exec notebook -- nvidia-smi"]
     assert printed["kubectl get pods -n vgpu-manager"].count("4/4") == 2
     assert "default/notebook" in printed["kubectl vgpu top"]
-    assert re.sub("node-[ab]", "NODE", printed["kubectl vgpu selftest"]).splitlines() == [
+    report = re.sub(r"reports [1-9]\d* %", "reports N %", re.sub("node-[ab]", "NODE", printed["kubectl vgpu selftest"]))
+    assert report.splitlines() == [
         "PASS  pod                 runs on NODE with a 2048 MiB share",
         "PASS  cuda                created a context on Simulated H100 80GB HBM3; no real GPU or enforcement library is tested",
         "PASS  memory-shown        CUDA reports 2048 MiB total, 1748 MiB free",
         "PASS  below-limit         allocated 256 MiB",
         "PASS  above-limit         with 256 MiB allocated, another 1794 MiB was rejected",
         "PASS  second-process      with 320 MiB in two processes, another 1492 MiB was rejected",
-        "PASS  monitor             reports 920 MiB of 2048 MiB in 2 processes",
+        "PASS  monitor             reports 922 MiB of 2048 MiB in 2 processes",
         "PASS  memory-counted      the context takes 300 MiB; free memory fell by 256 MiB after allocating 256 MiB",
         "PASS  share-usable        allocated 1680 MiB at once, with 1748 MiB free",
         "PASS  route-plain         allocated 1680 MiB; 128 MiB + 1680 MiB was rejected",
@@ -107,6 +108,7 @@ def test_each_command_that_the_playground_names_works(playground: tuple[subproce
         "PASS  route-array         allocated 1680 MiB; 128 MiB + 1680 MiB was rejected",
         "PASS  route-array-2d      allocated 1680 MiB; 128 MiB + 1680 MiB was rejected",
         "PASS  route-graph         allocated 1680 MiB; 128 MiB + 1680 MiB was rejected",
+        "PASS  utilization         the monitor reports N % while the pod runs short kernels",
         "PASS  cleanup             the Job, its pod and its claim are deleted",
     ]
     assert _selftest_objects() == ""
@@ -138,7 +140,10 @@ def test_selftest_tests_a_whole_gpu_and_a_mig_device() -> None:
             json.loads, threads.map(_type, [f"kubectl vgpu selftest --kind {one} -o json" for one in ("gpu", "mig")])
         )
 
-    assert [one["name"] for one in whole["checks"] if one["result"] == "pass"] == ["pod", "cuda", "device", "kernel", "cleanup"]
+    assert [(one["name"], one["result"]) for one in whole["checks"]] == [
+        *((name, "pass") for name in ("pod", "cuda", "device", "kernel", "utilization")),
+        *(("mps", "skip"), ("time-slice", "skip"), ("cleanup", "pass")),
+    ]
     assert [one["name"] for one in mig["checks"] if one["result"] == "pass"][2:] == ["device", "kernel", "above-limit", "cleanup"]
     assert re.search(r"which is the allocated gpu-\d-mig-", mig["checks"][2]["message"])
 

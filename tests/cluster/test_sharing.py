@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from pathlib import Path
 
@@ -9,6 +10,7 @@ import pytest
 
 from vgpu_simulator.cluster.api import ApiError
 from vgpu_simulator.polling import wait_until
+from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SLEEP, Box, Namespace, claim_spec, pod, request
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.node.mig_driver import MigDriver
@@ -54,6 +56,16 @@ def test_settings_hold_while_the_pod_runs_and_are_undone_with_it(vgpu: VgpuClust
     namespace.delete(name, grace_s=1)
 
     wait_until(lambda: _changes(vgpu) == ([], 0), "the GPUs have their defaults")
+
+
+def test_selftest_checks_both_strategies_and_restores_the_gpu(vgpu: VgpuCluster, namespace: Namespace) -> None:
+    del namespace
+
+    report = json.loads(kubectl_vgpu(vgpu.cluster, "selftest", "--kind", "gpu", "-n", "default", "-o", "json"))
+
+    names = ["pod", "cuda", "device", "kernel", "utilization", "mps", "mps-utilization", "time-slice", "cleanup"]
+    assert [(one["name"], one["result"]) for one in report["checks"]] == [(name, "pass") for name in names]
+    assert _changes(vgpu) == ([], 0)
 
 
 def test_example_of_the_manual_runs(namespace: Namespace, tmp_path: Path) -> None:

@@ -260,6 +260,7 @@ def test_self_test_creates_only_unprivileged_pods(cluster: Cluster) -> None:
     assert "may not change pods" in denial(account, "PATCH", f"{_CORE}/pods/{name}-x", {"metadata": {"labels": {"a": "b"}}})
     assert "start with vgpu-selftest-" in denial(account, "DELETE", f"{_JOBS}/other")
     claims = [extension, *(kinds.adapt_claim(claim, kinds.Scope(kind=kind)) for kind in kinds.CLASSES)]
+    claims += [kinds.adapt_claim(claim, kinds.Scope(kind="gpu", strategy=one)) for one in ("mps", "time-slice")]
     assert {create_job({}), create_pod({}), *map(create_claim, claims)} == {""}
 
 

@@ -7,6 +7,8 @@ import os
 import signal
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -53,6 +55,12 @@ class ProbeContainer:
 
     def run(self, plan: TrialPlan | None, *, until: str = '"step": "end"', **environment: str) -> str:
         """The log, up to the first line with this text."""
+        with self.running(plan, until=until, **environment) as log:
+            return log
+
+    @contextmanager
+    def running(self, plan: TrialPlan | None, *, until: str = '"step": "end"', **environment: str) -> Iterator[str]:
+        """As `run`, and the probe continues until the block ends."""
         command = [sys.executable, "-m", "vgpu_dra.selftest", str(LIMIT_BYTES), f"--cgroup={self.cgroup}"]
         env = {**os.environ, "LD_LIBRARY_PATH": str(self.node.nvml_library.parent), "VGPU_MOCK_CGROUP_DIR": str(self.cgroup)}
         env |= environment | ({PLAN_VARIABLE: encode_plan(plan)} if plan else {})
@@ -64,6 +72,6 @@ class ProbeContainer:
                 log = ""
                 while until not in log and (line := probe.stdout.readline()):
                     log += line
-                return log
+                yield log
             finally:
                 os.killpg(probe.pid, signal.SIGKILL)

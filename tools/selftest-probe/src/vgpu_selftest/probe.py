@@ -25,7 +25,7 @@ _POLL_S = 0.1
 
 
 def main() -> None:
-    """Runs the requested trials and the basic steps, then holds the memory for the monitor's reading until SIGTERM."""
+    """Runs the requested trials and the basic steps, then holds memory and computes for the monitor until SIGTERM."""
     parser = argparse.ArgumentParser(prog=f"python -m {PROBE_MODULE}", description="The probe of `kubectl vgpu selftest`.")
     parser.add_argument("limit_bytes", type=int, help="the memory of this container's share")
     parser.add_argument("--attach", type=Path, metavar="DEV_DIR", help="first wait until a GPU in this directory is attached")
@@ -40,9 +40,11 @@ def main() -> None:
         _wait_for_attach(options.attach)
     for result in run_trials(plan, options.limit_bytes, options.cgroup) if plan else ():
         _write(encode_trial(result))
+    first, second = CudaWorker(), CudaWorker()
     if plan is None or plan.is_share:
-        first, second = CudaWorker(), CudaWorker()
         _run_steps(first, second, options.limit_bytes)
+    if plan and not plan.is_mig:
+        _report(first.run(ProbeStep.BUSY))
     _report(StepResult(step=ProbeStep.END))
     while True:
         signal.pause()

@@ -7,6 +7,7 @@ from functools import cache, partial
 
 from vgpu_selftest.cuda import CudaContext, CudaFailed
 from vgpu_selftest.process import CudaProcess
+from vgpu_selftest.trials.launching import keep_busy
 from vgpu_selftest.visibility import count_gpus
 from vgpu_state.files.selftest_log import ProbeStep, StepResult
 
@@ -30,6 +31,9 @@ class CudaWorker:
 
 def _run_step(context: Callable[[], CudaContext], request: tuple[ProbeStep, int]) -> StepResult:
     step, requested_bytes = request
+    if step is ProbeStep.BUSY:
+        keep_busy()
+        return StepResult(step=step)
     is_count = step in (ProbeStep.BEFORE_ATTACH, ProbeStep.AFTER_ATTACH)
     return count_gpus(step) if is_count else _measure(context(), step, requested_bytes)
 

@@ -69,8 +69,9 @@ spec:
       reason: Forbidden
     - expression: >-
         variables.devices.all(devices, devices.?requests.orValue([]).all(r, !r.?exactly.?adminAccess.orValue(false)) &&
-        devices.?config.orValue([]).all(c, c.?opaque.?parameters.?pod.orValue('').startsWith('vgpu-selftest-')))
-      message: the self-test's claims may not have admin access, or any configuration but an Extension of its own pod
+        devices.?config.orValue([]).all(c, c.?opaque.?parameters.?kind.orValue('') == 'GpuConfig' ||
+        c.?opaque.?parameters.?pod.orValue('').startsWith('vgpu-selftest-')))
+      message: the self-test's claims may not have admin access, or any configuration but a GpuConfig or an Extension of its own pod
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -25,6 +25,7 @@ class ProbeStep(StrEnum):
     SECOND_START = "second-start"
     SECOND_BELOW = "second-below"
     SECOND_ABOVE = "second-above"
+    BUSY = "busy"  # starts a light load, which lasts until the probe exits
     END = "end"
 
 

@@ -53,6 +53,7 @@ class TrialPlan:
     is_mig: bool = False
     timeout_s: int = 20
     window_ms: int = 0
+    reads_time_slice: bool = False
 
     @property
     def launch_trial_s(self) -> int:
@@ -138,7 +139,15 @@ class OverheadResult:
     async_ns: int = 0
 
 
-TrialResult = RouteResult | CgroupResult | DeviceResult | LaunchResult | OverheadResult
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TimeSliceResult:
+    """The time slice of the container's GPU, as nvidia-smi names it."""
+
+    error: str = ""
+    interval: str = ""
+
+
+TrialResult = RouteResult | CgroupResult | DeviceResult | LaunchResult | OverheadResult | TimeSliceResult
 _T = TypeVar("_T", bound=TrialResult | TrialPlan)
 _NAMES = {
     RouteResult: "route",
@@ -146,6 +155,7 @@ _NAMES = {
     DeviceResult: "device",
     LaunchResult: "launch",
     OverheadResult: "overhead",
+    TimeSliceResult: "time-slice",
 }
 _READERS = {"str": jsonshape.text, "int": jsonshape.whole, "bool": jsonshape.flag}
 

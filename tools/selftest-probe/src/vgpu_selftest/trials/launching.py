@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import threading
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from ctypes import addressof, byref, c_uint, c_uint64, c_void_p, sizeof
@@ -11,6 +13,7 @@ from vgpu_selftest.libcuda import CudaFailed, Libcuda, OpenDevice
 from vgpu_state.files.selftest_trials import Lookup
 
 _THREADS = 128
+_BUSY_ROUNDS, _BUSY_PAUSE_S = 2_000_000, 0.1  # a few milliseconds of work, ten times a second
 
 
 class LoadedKernel:
@@ -48,3 +51,25 @@ def start_throttle(gpu: OpenDevice) -> None:
     with suppress(CudaFailed):  # the trial itself may still work
         LoadedKernel(gpu, blocks=1).launcher(Libcuda(Lookup.BYPASS))()
         gpu.synchronize()
+
+
+def keep_busy() -> None:
+    """Runs a short kernel now, and then repeatedly in a thread, so that NVML has samples of this process.
+
+    It bypasses the library, which may block the launches of a share with the least compute for a long time.
+    """
+    gpu = OpenDevice(Lookup.BYPASS)
+    busy = LoadedKernel(gpu, blocks=1)
+    busy.rounds.value = _BUSY_ROUNDS
+    launch = busy.launcher(gpu)
+
+    def repeat() -> None:
+        OpenDevice(Lookup.BYPASS)  # each thread has its own current context
+        while True:
+            time.sleep(_BUSY_PAUSE_S)
+            launch()
+            gpu.synchronize()
+
+    launch()
+    gpu.synchronize()
+    threading.Thread(target=repeat, daemon=True).start()

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from vgpu_selftest.libcuda import CudaFailed
 from vgpu_selftest.process import CudaProcess
-from vgpu_selftest.trials import cgroup, compute, device, memory
+from vgpu_selftest.trials import cgroup, compute, device, memory, time_slice
 from vgpu_state.files.selftest_trials import (
     BYPASSED_ROUTES,
     LAUNCH_FUNCTIONS,
@@ -28,9 +28,16 @@ _Result = TypeVar("_Result", RouteResult, DeviceResult, LaunchResult, OverheadRe
 
 
 def run_trials(plan: TrialPlan, limit_bytes: int, cgroup_dir: Path | None) -> Iterator[TrialResult]:
-    if not plan.is_share:
-        yield _isolated(partial(device.measure, plan=plan), DeviceResult(), plan.timeout_s)
-        return
+    return _share_trials(plan, limit_bytes, cgroup_dir) if plan.is_share else _device_trials(plan)
+
+
+def _device_trials(plan: TrialPlan) -> Iterator[TrialResult]:
+    yield _isolated(partial(device.measure, plan=plan), DeviceResult(), plan.timeout_s)
+    if plan.reads_time_slice:
+        yield time_slice.read_time_slice(plan.timeout_s)
+
+
+def _share_trials(plan: TrialPlan, limit_bytes: int, cgroup_dir: Path | None) -> Iterator[TrialResult]:
     own = cgroup_dir or cgroup.find_own()
 
     def try_route(route: AllocationRoute, lookup: Lookup, within_bytes: int) -> RouteResult:

@@ -14,6 +14,7 @@ from vgpu_kubectl.features.selftest.job import ProbeJob
 from vgpu_kubectl.features.selftest.policy import kinds
 from vgpu_kubectl.features.selftest.policy.check import Check, with_skipped
 from vgpu_kubectl.features.selftest.run import Run
+from vgpu_kubectl.features.selftest.sharing import COMPONENTS, SharingRun
 from vgpu_kubectl.model.installed.location import find_installation
 from vgpu_kubectl.output.terminal.answer import Answer
 from vgpu_kubectl.output.terminal.printing import tell
@@ -32,29 +33,38 @@ def selftest(options: argparse.Namespace, api: Api) -> Answer:
     scope = kinds.Scope(kind=getattr(options, "kind", None) or "", has_compute=getattr(options, "compute", False))
     if sys.stderr.isatty():
         tell(f"Testing in namespace {api.namespace}{', which takes about two minutes' if scope.has_compute else ''}...")
-    job = ProbeJob(api)
-    run = Run(api, job, node=options.node, limit_bytes=options.memory, timeout_s=options.timeout, scope=scope)
-    checks = _run_and_delete(run, job)
+    run = Run(api, ProbeJob(api), node=options.node, limit_bytes=options.memory, timeout_s=options.timeout, scope=scope)
+    checks = _run_and_delete(run)
     if checks[-1].result == "pass":
         checks += run.checks_after_cleanup()
-    if run.scope.kind == kinds.SHARE and _has_passed([check for check in checks if check.name != "monitor"]):
-        job = ProbeJob(api)
-        attach = AttachRun(api, job, node=run.node, limit_bytes=options.memory, timeout_s=options.timeout)
-        checks += [check for check in _run_and_delete(attach, job) if (check.name, check.result) != ("cleanup", "pass")]
+    if _has_passed([check for check in checks if check.name not in ("monitor", "utilization")]):
+        for further in _further_runs(run):
+            checks += [check for check in _run_and_delete(further) if (check.name, check.result) != ("cleanup", "pass")]
     checks = _in_order(checks, run.scope)
     has_passed = _has_passed(checks)
     document = {"node": run.node, "kind": run.scope.kind or None, "passed": has_passed, "checks": [asdict(one) for one in checks]}
     return Answer(document=document, shown=list(_lines(checks)), is_good=has_passed)
 
 
-def _run_and_delete(run: Run, job: ProbeJob) -> list[Check]:
+def _further_runs(run: Run) -> Iterator[Run]:
+    """The tests of the features that build on this kind, on the same node."""
+    api, node, limit_bytes, timeout_s = run.api, run.node, run.limit_bytes, run.timeout_s
+    if run.scope.kind == kinds.SHARE:
+        yield AttachRun(api, ProbeJob(api), node=node, limit_bytes=limit_bytes, timeout_s=timeout_s)
+    elif run.scope.kind == kinds.GPU:
+        for strategy in COMPONENTS:
+            scope = kinds.Scope(kind=kinds.GPU, strategy=strategy)
+            yield SharingRun(api, ProbeJob(api), node=node, limit_bytes=limit_bytes, timeout_s=timeout_s, scope=scope)
+
+
+def _run_and_delete(run: Run) -> list[Check]:
     try:
         checks = list(run.checks())
     except BaseException:
-        if (cleanup := job.delete()).remedy:
+        if (cleanup := run.job.delete()).remedy:
             tell(f"cleanup failed: {cleanup.message}; {cleanup.remedy}")
         raise
-    return [*checks, job.delete()]
+    return [*checks, run.job.delete()]
 
 
 def _has_passed(checks: Sequence[Check]) -> bool:

@@ -62,6 +62,10 @@ def read_installed(api: Api, node: str, scope: kinds.Scope) -> Object:
     raise NotRunning(failed("pod", f"no vgpu-manager pod runs on {node or 'any node'}", remedy))
 
 
+def has_service(api: Api, node: str, service: str) -> bool:
+    return bool(_running(service, _read_pods(api, node)))
+
+
 def _choose_resource(api: Api, node: Object | None) -> str:
     """What device-plugin advertises, where dra-plugin is not seen to publish anything."""
     name = node["metadata"]["name"] if node else ""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from functools import partial
 
 from vgpu_kubectl.features.diagnosis.pod import diagnose
 from vgpu_kubectl.features.doctor.node_checks import LABEL
@@ -12,7 +13,7 @@ from vgpu_kubectl.features.selftest import offers
 from vgpu_kubectl.features.selftest.job import ProbeJob, poll
 from vgpu_kubectl.features.selftest.policy import kinds, manifests, monitor_check, pod_check
 from vgpu_kubectl.features.selftest.policy.check import Check, failed, passed, skipped
-from vgpu_kubectl.features.selftest.policy.verdicts import instance
+from vgpu_kubectl.features.selftest.policy.verdicts import instance, utilization
 from vgpu_kubectl.features.selftest.policy.verdicts.device import judge_device
 from vgpu_kubectl.features.selftest.policy.verdicts.share import judge_share
 from vgpu_kubectl.model import services
@@ -62,23 +63,28 @@ class Run:
         kind = offers.choose_kind(self.api, node, self.scope.kind)
         is_dynamic = kind == kinds.MIG and kinds.has_placements(self.read_slices())
         self.scope = scope = replace(self.scope, kind=kind, is_dynamic=is_dynamic)
-        plan = kinds.plan_trials(scope, self.timeout_s)
-        trials_s = self.timeout_s + kinds.compute_duration_s(plan)
-        lifetime_s = self.timeout_s * 3 // 2 + trials_s + _MONITOR_TIMEOUT_S
-        spec = kinds.adapt_pod(*self.plan_pod(node), scope, plan)
-        self.job.create(spec, limit_bytes=self.limit_bytes, lifetime_s=lifetime_s, scope=scope)
-        pod, log = self.wait_for_probe(trials_s=trials_s)
+        pod, log = self.start_probe(node)
         yield passed("pod", f"runs on {self.node} with {kinds.describe(scope.kind, self.limit_bytes)}")
         if scope.is_share:
-            yield from judge_share(log, scope, self.limit_bytes, self._read_allocated())
+            checks = list(judge_share(log, scope, self.limit_bytes, self._read_allocated()))
         else:
-            yield from judge_device(log, scope.kind, device=self._read_allocated(), node=self.read_node())
+            checks = list(judge_device(log, scope.kind, device=self._read_allocated(), node=self.read_node()))
+        yield from checks
         if scope.has_compute and not scope.measures_compute:
             yield skipped("compute", "only the kind `share` has a compute limit")
-        if scope.is_share and ProbeStep.SECOND_ABOVE in decode_results(log):
-            yield self._wait_for_monitor(pod, log)
+        if any((check.name, check.result) == ("cuda", "pass") for check in checks):
+            yield from self._check_usage(pod, log)
         if scope.is_dynamic:
             yield self._wait_for_instance(pod)
+
+    def start_probe(self, node: Object | None) -> tuple[Object, str]:
+        """Creates the Job for `scope`, and returns what `wait_for_probe` does."""
+        plan = kinds.plan_trials(self.scope, self.timeout_s)
+        trials_s = self.timeout_s + kinds.compute_duration_s(plan)
+        lifetime_s = self.timeout_s * 3 // 2 + trials_s + _MONITOR_TIMEOUT_S
+        spec = kinds.adapt_pod(*self.plan_pod(node), self.scope, plan)
+        self.job.create(spec, limit_bytes=self.limit_bytes, lifetime_s=lifetime_s, scope=self.scope)
+        return self.wait_for_probe(trials_s=trials_s)
 
     def checks_after_cleanup(self) -> Iterator[Check]:
         """Whether the dynamic instance is gone. Only a monitor that has seen it can tell."""
@@ -170,6 +176,21 @@ class Run:
 
     def read_slices(self) -> Iterator[Object]:
         return self.api.list_everywhere("resourceslices", **on_node(self.node or ""))
+
+    def _check_usage(self, pod: Object, log: str) -> Iterator[Check]:
+        """A share's utilization is checked only if the monitor sees its memory."""
+        if self.scope.is_share:
+            if ProbeStep.SECOND_ABOVE not in decode_results(log):
+                return
+            yield (memory := self._wait_for_monitor(pod, log))
+            if memory.result != "pass":
+                return
+        if self.scope.kind != kinds.MIG:
+            yield self.wait_for_utilization(pod, log)
+
+    def wait_for_utilization(self, pod: Object, log: str) -> Check:
+        judge = partial(utilization.judge_utilization, pod_uid=pod["metadata"]["uid"])
+        return utilization.judge_load(log) or self._poll_monitor(utilization.NAME, judge)
 
     def _wait_for_monitor(self, pod: Object, log: str) -> Check:
         uid = pod["metadata"]["uid"]

@@ -6,6 +6,7 @@ from argparse import ArgumentTypeError
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
+from vgpu_kube import device_config
 from vgpu_kube.mig import is_placement
 from vgpu_kubectl.features.selftest.policy.check import mib
 from vgpu_kubectl.model.cluster import Object
@@ -18,6 +19,13 @@ SHARE, MEMORY_ONLY, GPU, MIG = "share", "memory-only", "gpu", "mig"
 # In the order of preference. Any other kind is an extended resource.
 CLASSES = {SHARE: "vgpu-manager", MEMORY_ONLY: driver.MEMORY_ONLY_CLASS, GPU: "gpu-manager", MIG: "mig-manager"}
 COMPUTE_PERCENT = 30
+MPS, TIME_SLICE = "mps", "time-slice"  # the strategies of a claim for a whole GPU, by the names of their checks
+MPS_LIMIT_BYTES = 2 << 30
+INTERVAL = "Long"
+_SHARING = {
+    MPS: {"strategy": "MPS", "mpsConfig": {"defaultPinnedDeviceMemoryLimit": f"{MPS_LIMIT_BYTES >> 20}Mi"}},
+    TIME_SLICE: {"strategy": "TimeSlicing", "timeSlicingConfig": {"interval": INTERVAL}},
+}
 _KINDS_BY_TYPE = {"vgpu": SHARE, "gpu": GPU, "mig": MIG}
 _WINDOW_MS = 10_000
 _PLACEMENT = f"device.attributes['{driver.NAME}'].uuid == ''"  # a GPU publishes its smallest profile first
@@ -25,11 +33,15 @@ _PLACEMENT = f"device.attributes['{driver.NAME}'].uuid == ''"  # a GPU publishes
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scope:
-    """What to test. `kind` is empty until the user or the run has chosen one. `is_dynamic`: the MIG device is a placement."""
+    """What to test. `kind` is empty until the user or the run has chosen one. `is_dynamic`: the MIG device is a placement.
+
+    `strategy` is MPS or TIME_SLICE if the claim configures one.
+    """
 
     kind: str = ""
     has_compute: bool = False
     is_dynamic: bool = False
+    strategy: str = ""
 
     @property
     def is_share(self) -> bool:
@@ -96,7 +108,13 @@ def attribute(device: Object | None, name: str) -> str | int | bool | None:
 def plan_trials(scope: Scope, timeout_s: int) -> TrialPlan:
     """A process gets a part of the timeout, so that the others can still report if it hangs."""
     window_ms = _WINDOW_MS if scope.measures_compute else 0
-    return TrialPlan(is_share=scope.is_share, is_mig=scope.kind == MIG, timeout_s=max(timeout_s // 2, 1), window_ms=window_ms)
+    return TrialPlan(
+        is_share=scope.is_share,
+        is_mig=scope.kind == MIG,
+        timeout_s=max(timeout_s // 2, 1),
+        window_ms=window_ms,
+        reads_time_slice=scope.strategy == TIME_SLICE,
+    )
 
 
 def compute_duration_s(plan: TrialPlan) -> int:
@@ -127,7 +145,11 @@ def adapt_claim(claim: Object, scope: Scope) -> Object:
     if scope.measures_compute:
         exactly |= {"capacity": {"requests": request["exactly"]["capacity"]["requests"] | {"cores": str(COMPUTE_PERCENT)}}}
         metadata = metadata | {"annotations": {"nvidia.com/vgpu-compute-policy": "fixed"}}
-    return claim | {"metadata": metadata, "spec": {"devices": {"requests": [request | {"exactly": exactly}]}}}
+    devices = {"requests": [request | {"exactly": exactly}]}
+    if scope.strategy:
+        parameters = {"apiVersion": device_config.API_VERSION, "kind": "GpuConfig", "sharing": _SHARING[scope.strategy]}
+        devices["config"] = [{"opaque": {"driver": driver.NAME, "parameters": parameters}}]
+    return claim | {"metadata": metadata, "spec": {"devices": devices}}
 
 
 def _devices(slices: Iterable[Object]) -> Iterator[tuple[str, Object]]:

@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from vgpu_kube.mig import is_placement
 from vgpu_kubectl.features.selftest.policy import kinds
-from vgpu_kubectl.features.selftest.policy.check import Check, failed, mib, passed
+from vgpu_kubectl.features.selftest.policy.check import Check, failed, mib, passed, skipped
 from vgpu_kubectl.features.selftest.policy.verdicts import remedies
 from vgpu_kubectl.model.amounts import quantity
 from vgpu_kubectl.model.cluster import Object
 from vgpu_state.files.selftest_log import ProbeStep, decode_results
-from vgpu_state.files.selftest_trials import DeviceResult, decode_trials
+from vgpu_state.files.selftest_trials import DeviceResult, TimeSliceResult, decode_trials
 
 _LEAST_REPLICAS = 2
 _RESERVE_PERCENT = 10  # CUDA reports less than the capacity, because the driver reserves some memory
 _WRONG_DEVICE = "the container does not have the device that it was allocated; see docs/operate/security.md#gpus-without-a-claim"
+_MPS_BY_CLAIM = "check the logs of the node's vgpu-mps pod and dra-plugin: docs/use/sharing.md"
+_TIME_SLICE = "check the log of the node's vgpu-gpu-setup pod, and that nothing else sets time slices: docs/use/sharing.md"
 
 
 def judge_device(log: str, kind: str, *, device: Object | None, node: Object | None) -> Iterator[Check]:
@@ -39,6 +42,30 @@ def judge_device(log: str, kind: str, *, device: Object | None, node: Object | N
             yield _judge_mps(result, _replicas(kind, node))
         elif kind == kinds.MIG:
             yield _judge_size("above-limit", result, result.total_bytes, _WRONG_DEVICE)
+
+
+def judge_strategy(log: str, strategy: str) -> Check:
+    """Whether the claim's MPS or time slice is in effect, and CUDA works with it."""
+    for check in judge_device(log, kinds.GPU, device=None, node=None):
+        if check.result == "fail" and check.name != "mps":  # that check is for replicas
+            return replace(check, name=strategy)
+    if strategy == kinds.TIME_SLICE:
+        return _judge_time_slice(log)
+    result = decode_trials(log, DeviceResult)[0]
+    if not result.is_mps_client:
+        return failed(kinds.MPS, "the claim configures MPS, but CUDA does not use it", _MPS_BY_CLAIM)
+    return _judge_size(kinds.MPS, result, kinds.MPS_LIMIT_BYTES, _MPS_BY_CLAIM)
+
+
+def _judge_time_slice(log: str) -> Check:
+    result = next(iter(decode_trials(log, TimeSliceResult)), None)
+    if result is None:
+        return skipped(kinds.TIME_SLICE, "the image is too old to read it", remedies.UPGRADE)
+    if result.error:
+        return skipped(kinds.TIME_SLICE, f"the node accepted the claim, but the pod cannot read the time slice: {result.error}")
+    if result.interval != kinds.INTERVAL:
+        return failed(kinds.TIME_SLICE, f"nvidia-smi reports {result.interval}, expected {kinds.INTERVAL}", _TIME_SLICE)
+    return passed(kinds.TIME_SLICE, f"nvidia-smi reports {result.interval}, as the claim requests")
 
 
 def _judge_identity(result: DeviceResult, device: Object | None) -> Check:

@@ -1,0 +1,40 @@
+"""Evaluates whether the monitor sees the probe's light load."""
+
+from __future__ import annotations
+
+from vgpu_kubectl.features.selftest.policy import monitor_check
+from vgpu_kubectl.features.selftest.policy.check import Check, failed, passed, skipped
+from vgpu_kubectl.features.selftest.policy.verdicts import remedies
+from vgpu_state.files.selftest_log import ProbeStep, decode_results
+from vgpu_state.usage import NodeUse
+
+NAME = "utilization"
+_PAGE = "docs/operate/monitoring.md#usage-history"
+_UNKNOWN = f"idle time and advice on compute are unavailable for this GPU; memory usage is not affected: {_PAGE}"
+_WRONG = (
+    f"busy pods on this GPU count as idle, so ignore advice to shrink or delete them; compare with `nvidia-smi pmon`: {_PAGE}"
+)
+
+
+def judge_load(log: str) -> Check | None:
+    """The check if the probe runs no kernels. None if it does, so that the monitor's reading decides."""
+    results = decode_results(log)
+    if ProbeStep.BUSY not in results and ProbeStep.END in results:
+        return skipped(NAME, "the image is too old to test it", remedies.UPGRADE)
+    error = results[ProbeStep.BUSY].error if ProbeStep.BUSY in results else remedies.NO_RESULT
+    return remedies.judge_error(NAME, remedies.explained(error, log)) if error else None
+
+
+def judge_utilization(usage: NodeUse, pod_uid: str) -> Check:
+    part = next((part for one in usage.containers if one.pod_uid == pod_uid for part in one.parts), None)
+    if part is None or not part.processes:
+        return failed(NAME, "; ".join(["the monitor reports no process of the pod", *usage.unknown]), monitor_check.REMEDY)
+    if part.compute_used_percent:
+        return passed(NAME, f"the monitor reports {part.compute_used_percent} % while the pod runs short kernels")
+    if part.compute_used_percent == 0:
+        return failed(NAME, "the monitor reports 0 % while the pod runs kernels", _WRONG)
+    if part.device.startswith("MIG-"):
+        return skipped(NAME, "NVML reports none for MIG devices")
+    if part.replicas:
+        return skipped(NAME, "unknown for this replica, as for MPS clients that share a GPU")
+    return Check(name=NAME, result="warn", message="NVML reports none for the pod's processes", remedy=_UNKNOWN)
