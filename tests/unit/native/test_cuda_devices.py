@@ -39,6 +39,15 @@ def test_whole_gpu(t4):
     assert run_cuda(t4, DESCRIBE.format(free=14744)) == described(T4, [14744, 15000], 40)
 
 
+@pytest.mark.parametrize(("model", "total_mib", "multiprocessors"), [("b200", 182631, 148), ("rtx-pro-6000", 97250, 188)])
+def test_gpu_model_has_its_memory_without_the_reserve(tmp_path, native, model, total_mib, multiprocessors):
+    node = build_node(tmp_path / "node", fixture=model, native=native)
+
+    found = run_cuda(node, 'start()\n[memory()[1], get("cuDeviceGetAttribute", 16, 0)]')
+
+    assert found == [total_mib, multiprocessors]
+
+
 def test_cuda_visible_devices_selects_by_ordinal_or_uuid(a100):
     counts = [
         run_cuda(a100, "error(start) or get('cuDeviceGetCount')", CUDA_VISIBLE_DEVICES=value)

@@ -11,12 +11,12 @@ enum { LAST_ATTRIBUTE = 161 };
 static struct device devices[MAX_GPUS];
 static int device_count;
 
-/* Those of the T4, A100, A10 and L4. Any other GPU has the H100's. */
+/* Those of the T4, A100, A10, L4, B200 and RTX PRO 6000. Any other GPU has the H100's. */
 static void set_multiprocessors(struct device *device)
 {
     static const struct {
         unsigned capability, count, threads;
-    } boards[] = {{75, 40, 1024}, {80, 108, 2048}, {86, 72, 1536}, {89, 58, 1536}, {0, 132, 2048}};
+    } boards[] = {{75, 40, 1024}, {80, 108, 2048}, {86, 72, 1536}, {89, 58, 1536}, {100, 148, 2048}, {120, 188, 1536}, {0, 132, 2048}};
     unsigned i = 0;
     while (boards[i].capability != 0 && boards[i].capability != device->gpu->cc_major * 10 + device->gpu->cc_minor)
         i++;
