@@ -17,6 +17,7 @@
 #
 #   LIBRARY_IMAGE    another image than the one in components/library-set
 #   LIBRARY_DIGEST   its digest, sha256:...; the tag is not resolved then, and a failed copy is only a warning
+#   LIBRARY_VERIFY   false: do not verify upstream's signature, although cosign is installed
 #   OVERLAYS         the overlays to render; all by default
 set -euo pipefail
 folder=$1 prefix=$2 tag=$3 plugin=$(realpath "$4") version=${5:-} copy_to=${6:-}
@@ -55,6 +56,30 @@ pinned_library() {
     fail "cannot resolve the digest of $image: pass LIBRARY_DIGEST=sha256:..., or LIBRARY_IMAGE with a copy in a reachable registry"
   [[ $digest =~ ^sha256:[0-9a-f]{64}$ ]] || fail "${digest@Q} is not a valid digest: set LIBRARY_DIGEST to sha256: and 64 hex digits"
   echo "$image@$digest"
+}
+
+# Upstream signs the digest of each index without a key. Source: vgpu-manager, .github/workflows/image.yaml at commit 2c57ba1.
+verify_library() { # NAME@DIGEST
+  local name=${1%@*} repository=${default_library%:*} reason=
+  local identity='^https://github\.com/coldzerofear/vgpu-manager/\.github/workflows/image\.yaml@refs/(heads/main|tags/v.+)$'
+  if [ "${LIBRARY_VERIFY:-}" = false ]; then
+    reason="LIBRARY_VERIFY is false"
+  elif [ -n "${LIBRARY_VERIFY:-}" ]; then
+    fail "LIBRARY_VERIFY is ${LIBRARY_VERIFY@Q}: unset it, or use false"
+  elif [ "${name%:*}" != "$repository" ]; then
+    reason="LIBRARY_IMAGE is not upstream's image"
+  elif ! command -v cosign >/dev/null; then
+    reason="cosign is not installed"
+  fi
+  if [ -n "$reason" ]; then
+    echo "release.sh: the library's signature is not verified: $reason" >&2
+    return
+  fi
+  cosign verify --certificate-identity-regexp "$identity" --certificate-oidc-issuer https://token.actions.githubusercontent.com \
+    "$repository@${1#*@}" >/dev/null ||
+    fail "cannot verify upstream's signature of $repository@${1#*@}: check that cosign has version 3 or newer and can reach" \
+      "ghcr.io and Sigstore. For a build that you trust, such as one from before upstream began to sign, set LIBRARY_VERIFY=false"
+  echo "verified upstream's signature of $repository@${1#*@}"
 }
 
 has_image() { # NAME@DIGEST
@@ -119,6 +144,7 @@ trap 'rm -rf "$work"' EXIT
 [ -z "$(ls -A "$folder" 2>/dev/null)" ] || [ -f "$folder/SHA256SUMS" ] ||
   fail "$folder has files that are no release: choose an empty folder"
 original=$(pinned_library)
+verify_library "$original"
 library=$original
 if [ -n "$copy_to" ] && ! library=$(copy_library "$original"); then
   [ -n "${LIBRARY_DIGEST:-}" ] || exit 1

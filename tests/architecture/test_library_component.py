@@ -119,7 +119,7 @@ def release(folder: Path, env: dict[str, str], prefix: str = "example.com/", *mo
     for name, script in {"docker": docker, "syft": "true"}.items():
         (folder / name).write_text(f"#!/bin/bash\n{script}\n")
         (folder / name).chmod(0o755)
-    env = {**os.environ, "PATH": f"{folder}:{os.environ['PATH']}", "OVERLAYS": "production", **env}
+    env = {**os.environ, "PATH": f"{folder}:{os.environ['PATH']}", "OVERLAYS": "production", "LIBRARY_VERIFY": "false", **env}
     command = ["bash", f"{DEPLOY}/release.sh", f"{folder}/dist", prefix, "7", f"{folder}/syft", *more]
     return subprocess.run(command, env=env, capture_output=True, text=True, check=False)
 
