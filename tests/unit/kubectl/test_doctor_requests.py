@@ -1,4 +1,4 @@
-"""`kubectl vgpu doctor` reads the long lists of a cluster once."""
+"""`kubectl vgpu doctor` reads nothing twice."""
 
 from __future__ import annotations
 
@@ -8,10 +8,11 @@ from urllib.parse import urlsplit
 import pytest
 
 from vgpu_kubectl.commands.doctor import doctor
+from vgpu_kubectl.features.installation.reading import list_pods, read_installation
 from vgpu_testkit.kubectl.api_server import ApiServer
 from vgpu_testkit.kubectl.documents import our_pod
 from vgpu_testkit.kubectl.in_process import json_output, opened_api
-from vgpu_testkit.kubectl.terminal import Terminal
+from vgpu_testkit.kubectl.terminal import NOTEBOOK, Terminal
 
 SLICES, PODS = "/apis/resource.k8s.io/v1/resourceslices", "/api/v1/pods"
 POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
@@ -51,6 +52,27 @@ def test_slices_and_pods_are_listed_once(terminal: Terminal, requested: list[str
     json_output(terminal, doctor, node=node)
 
     assert (requested.count(SLICES), requested.count(PODS)) == expected
+
+
+@pytest.mark.parametrize("node", ["", "node-a"])
+def test_no_path_is_requested_twice(terminal: Terminal, requested: list[str], node: str) -> None:
+    terminal.objects["nodes"][0]["metadata"]["labels"] = {"manager.nvidia.com/vgpu": "true"}
+
+    json_output(terminal, doctor, node=node)
+
+    assert "/apis/apps/v1/namespaces/vgpu-manager/daemonsets" in requested
+    assert sorted({path for path in requested if requested.count(path) > 1}) == []
+    assert ("/api/v1/nodes" in requested) == (not node)
+
+
+@pytest.mark.usefixtures("requested")
+def test_the_list_of_all_pods_omits_those_of_the_installation(terminal: Terminal) -> None:
+    terminal.objects["pods"].append(NOTEBOOK)
+    with opened_api(terminal) as api:
+        installation = read_installation(api)
+        terminal.objects["pods"][0] = our_pod("later", node="node-a", port=9401)
+
+        assert [pod["metadata"]["name"] for pod in list_pods(api, installation)] == ["dra-plugin", "notebook"]
 
 
 def test_each_page_of_the_slices_is_read_once(terminal: Terminal, requested: list[str]) -> None:

@@ -3,7 +3,7 @@
 A document says what it has: "objects" by resource, "answers" by path for anything else, and "hidden", the resources that the user
 sees only in the namespace "default". A resource without a list is forbidden. With "expires", a list has changed when its second
 page is asked for. With "busy", so many requests are refused first. An answer with "gzip" has this body in base64. It is sent as
-compressed, whatever it is.
+compressed, whatever it is. "unwatchable" has the resources that the user may list but not watch.
 """
 
 from __future__ import annotations
@@ -11,8 +11,11 @@ from __future__ import annotations
 import base64
 import gzip
 import json
+from collections.abc import Iterator
+from contextlib import suppress
 from http.server import BaseHTTPRequestHandler
 from socketserver import BaseServer
+from threading import Condition
 from typing import Any
 from urllib.parse import SplitResult, parse_qs, urlsplit
 
@@ -25,6 +28,7 @@ _SELECTABLE = {
     "resourceslices": ("spec.nodeName", "spec.driver"),
 }
 _GZIP_FROM = 128 * 1024
+_FIRST_VERSION = 100
 _ALL = 1 << 62
 
 
@@ -43,6 +47,63 @@ class ApiServer:
     def __init__(self, known: Object) -> None:
         self._known = known
         self._refusals = known.get("busy", 0)
+        self._changed = Condition()
+        self._history: list[tuple[str, Object | None, Object | None]] = []  # the resource, and the object before and after
+        self._oldest = _FIRST_VERSION
+        self._drops = 0
+
+    def change(self, resource: str, before: Object | None, after: Object | None) -> None:
+        """Creates, replaces or deletes an object."""
+        with self._changed:
+            kept = [one for one in self.objects(resource) if one is not before]
+            self._known["objects"][resource] = [*kept, after] if after else kept
+            self._history.append((resource, before, after))
+            self._changed.notify_all()
+
+    def drop_watches(self, *changes: tuple[str, Object | None, Object | None], compacts: bool = False) -> None:
+        """Cuts off each watch in the middle of a line. The changes happen before a client can reconnect."""
+        with self._changed:
+            self._drops += 1
+            for one in changes:
+                self.change(*one)
+            self._oldest = self._version if compacts else self._oldest
+            self._changed.notify_all()
+
+    def watch(self, path: str) -> Iterator[bytes]:
+        """The lines of a watch. Source: k8s.io/apiserver, storage/cacher: a version that is too old is an event, after 200."""
+        url = urlsplit(path)
+        query = {key: values[0] for key, values in parse_qs(url.query).items()}
+        *_, scope, namespace, resource = url.path.split("/")
+        namespace = namespace if scope == "namespaces" else ""
+        if resource in self._known.get("unwatchable", ()) or not self._may_see(resource, namespace):
+            raise Refused(403, "Forbidden", f'{resource} is forbidden: User "jane" cannot watch resource "{resource}"')
+        if namespace:
+            query["fieldSelector"] = f"{query.get('fieldSelector', '')},metadata.namespace={namespace}"
+        return self._events(resource, query, self._drops)
+
+    @property
+    def _version(self) -> int:
+        return _FIRST_VERSION + len(self._history)
+
+    def _events(self, resource: str, query: dict[str, str], drops: int) -> Iterator[bytes]:
+        version = int(query["resourceVersion"])
+        if version < self._oldest:
+            status = Refused(410, "Expired", f"too old resource version: {version} ({self._oldest})").status
+            yield _encode({"type": "ERROR", "object": status}) + b"\n"
+            return
+        while True:
+            with self._changed:
+                self._changed.wait_for(lambda seen=version: seen < self._version or drops != self._drops)
+                if drops != self._drops:
+                    break
+            kind, *objects = self._history[version - _FIRST_VERSION]
+            version += 1
+            before, after = (one if one and kind == resource and _selected([one], kind, query) else None for one in objects)
+            one = after or before or {"metadata": {}}
+            event = "MODIFIED" if before and after else "ADDED" if after else "DELETED" if before else "BOOKMARK"
+            sent = {"kind": "Any", "apiVersion": "v1", **one, "metadata": {**one["metadata"], "resourceVersion": str(version)}}
+            yield _encode({"type": event, "object": sent}) + b"\n"
+        yield b'{"type":"ADD'
 
     def objects(self, resource: str) -> list[Object]:
         """All objects of a resource, as they are."""
@@ -114,7 +175,7 @@ class ApiServer:
             raise Refused(410, "Expired", "The provided continue parameter is too old", **{"continue": renewed})
         objects = _selected(objects, resource, query)
         begin, end = token["begin"], token["begin"] + (int(query.get("limit", 0)) or _ALL)
-        metadata: Object = {"resourceVersion": "100"}
+        metadata: Object = {"resourceVersion": str(self._version)}
         if end < len(objects):
             metadata |= {"continue": _encode_token(end), "remainingItemCount": len(objects) - end}
         items = [{key: value for key, value in one.items() if key not in ("kind", "apiVersion")} for one in objects[begin:end]]
@@ -132,6 +193,12 @@ class ApiHandler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         if self._host and self.headers["Host"] != self._host:
             code, body, is_compressed = 403, b"Forbidden", False
+        elif "watch=true" in self.path:
+            try:
+                self._stream(self.api.watch(self.path))
+                return
+            except Refused as refused:
+                code, body, is_compressed = refused.code, _encode(refused.status), False
         elif "gzip" in self.headers.get("Accept-Encoding", ""):
             code, body, is_compressed = self.api.compressed(self.path)
         else:
@@ -144,6 +211,13 @@ class ApiHandler(BaseHTTPRequestHandler):
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
+
+    def _stream(self, lines: Iterator[bytes]) -> None:
+        self.send_response(200)
+        self.end_headers()
+        with suppress(ConnectionError):
+            for line in lines:
+                self.wfile.write(line)
 
     def log_message(self, format: str, *args: object) -> None:
         """Says nothing."""

@@ -23,7 +23,7 @@ from vgpu_kubectl.features.doctor.lost_claims import LostClaims
 from vgpu_kubectl.features.doctor.restore_checks import Leftovers
 from vgpu_kubectl.features.installation import enforcement, nodes
 from vgpu_kubectl.features.installation.autoscaler import examine_autoscaling
-from vgpu_kubectl.features.installation.reading import ADMISSION, RBAC, find, items, read_installation
+from vgpu_kubectl.features.installation.reading import ADMISSION, RBAC, find, items, list_pods, read_installation
 from vgpu_kubectl.features.installation.webhook import examine_webhook
 from vgpu_kubectl.features.why.snapshot import full_name
 from vgpu_kubectl.features.why.unknowns import DEFAULT_SCHEDULER, scheduler_of
@@ -45,7 +45,8 @@ _MAX_PODS = 5000  # in some clusters, a second scheduler has all pods
 
 def doctor(options: argparse.Namespace, api: Api) -> Answer:
     """The findings, those that are wrong last, so that they are seen. `is_good` is False if one is wrong."""
-    api = api.with_cache("resourceslices").with_cache("nodes")  # several checks need them
+    # Several checks need these. Pods are left out, because `LostClaims` confirms a finding with a later list.
+    api = api.with_cache("resourceslices", "nodes", "daemonsets", "deployments")
     installation = None
     with suppress(Forbidden):
         installation = read_installation(api, options.node)
@@ -148,7 +149,7 @@ def _examine_claims(api: Api, version: str, installation: Installation | None) -
     now, services = datetime.now(UTC), node_checks.services_by_node(installation.pods if installation else ())
     served = {node for node, names in services.items() if "dra-plugin" in names} if installation else None
     lost = LostClaims()
-    pods = lost.note_pods(_note_second_schedulers(api.list_everywhere("pods"), of_second_schedulers))
+    pods = lost.note_pods(_note_second_schedulers(list_pods(api, installation), of_second_schedulers))
     allocations = Allocations(pods, api.list_everywhere("resourceslices"), served, now=now)
     leftovers = Leftovers(now)
 

@@ -22,6 +22,7 @@ def ui(options: argparse.Namespace, api: Api) -> NoReturn:
     Raises:
         ApiFailed: the port is taken.
     """
+    api = api.with_watches()
     try:
         server = PageServer(Latest(Reading(api, find_budgets=ApiSource(api).budgets_of).read), port=options.port)
     except OSError as exc:

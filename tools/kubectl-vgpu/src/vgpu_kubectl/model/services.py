@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from urllib.parse import urlencode
 
@@ -104,8 +104,12 @@ def read_faults(api: Api, pods: Iterable[Object]) -> dict[str, str]:
 
 def read_use(api: Api, node: str, *, timeout_s: float = _TOGETHER_S, namespace: str = "") -> NodeUse | str:
     """What is used on a node, or why that is not known."""
+    return _query_monitor(api, partial(pods_on, api, labels=_MONITORS, namespace=namespace), node, timeout_s=timeout_s)
+
+
+def _query_monitor(api: Api, monitors_on: Callable[[str], list[Object]], node: str, *, timeout_s: float) -> NodeUse | str:
     try:
-        monitors = pods_on(api, node, _MONITORS, namespace=namespace)
+        monitors = monitors_on(node)
         if not monitors:
             return _ABSENT
         paths = [path for pod in monitors for name, path in http_endpoints(pod) if name == "monitor"]
@@ -123,11 +127,21 @@ def read_use(api: Api, node: str, *, timeout_s: float = _TOGETHER_S, namespace: 
 
 def _ask_monitors(api: Api, nodes: Sequence[str]) -> dict[str, NodeUse | str]:
     try:
-        namespace = find_installation(api)
+        monitors_on = _find_monitors(api, find_installation(api))
     except ApiFailed as failure:
         return dict.fromkeys(nodes, _FORBIDDEN if isinstance(failure, Forbidden) else str(failure))
-    found = api.at_once(partial(read_use, api, timeout_s=_TOGETHER_S, namespace=namespace), nodes, within_s=_TOGETHER_S)
+    found = api.at_once(partial(_query_monitor, api, monitors_on, timeout_s=_TOGETHER_S), nodes, within_s=_TOGETHER_S)
     return {node: found.get(node, _LATE) for node in nodes}
+
+
+def _find_monitors(api: Api, namespace: str) -> Callable[[str], list[Object]]:
+    """The monitor pods by node. A command that runs once needs only a few, so it does not list all."""
+    if not api.is_watching:
+        return partial(pods_on, api, labels=_MONITORS, namespace=namespace)
+    found: defaultdict[str, list[Object]] = defaultdict(list)
+    for pod in filter(is_ours, filter(is_there, api.list_all("pods", namespace=namespace, labelSelector=_MONITORS))):
+        found[pod["spec"].get("nodeName", "")].append(pod)
+    return lambda node: found.get(node, [])
 
 
 def _read_claims(api: Api, nodes: Collection[str], namespace: str, listed: Iterable[Object] | None) -> dict[str, NodeUse]:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import shutil
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, as_completed
 from contextlib import closing, contextmanager, suppress
@@ -19,6 +21,7 @@ from vgpu_kubectl.transport.in_cluster import InCluster, is_in_pod
 from vgpu_kubectl.transport.pages import Page, Readers
 from vgpu_kubectl.transport.proxy import find_namespace, run_proxy
 from vgpu_kubectl.transport.text import Object, parse_items, parse_object, parse_whole_items
+from vgpu_kubectl.transport.watches import Watches
 
 _Answer = TypeVar("_Answer")
 
@@ -35,6 +38,7 @@ _LONG_PAGE = 2000  # for those of which little is kept. The way to the API serve
 _MOST_BYTES = _PAGE * (3 << 19)  # etcd takes objects of 1.5 MiB
 _MOST_BYTES_OF_POD = 8 << 20
 _PATIENCE_S = 30.0
+_WATCH_S = 60  # A connection that was lost silently is noticed only after its watch should have ended.
 _AT_ONCE = 32
 
 
@@ -84,6 +88,8 @@ class Api:
         self._readers = Readers()
         self._parse = parse_items
         self._cached: dict[str, dict[tuple[str, str], Future[Page]]] = {}  # by resource, then namespace and query
+        self._got: dict[str, Page | Forbidden | NotFound] | None = None  # by path
+        self._watches: Watches | None = None
         self._dra = threads.submit(self._dra_version)
 
     def in_full(self) -> Api:
@@ -92,11 +98,30 @@ class Api:
         full._parse = parse_whole_items  # noqa: SLF001
         return full
 
-    def with_cache(self, resource: str) -> Api:
-        """The same, but it requests each page of this resource once. Pages are kept as they came, so long ones are compressed."""
+    def with_cache(self, *resources: str) -> Api:
+        """The same, but it requests each path of `get`, and each page of these resources, once. Long pages stay compressed."""
         caching = copy(self)
-        caching._cached = {**self._cached, resource: {}}  # noqa: SLF001
+        caching._cached = {**{resource: {} for resource in resources}, **self._cached}  # noqa: SLF001
+        caching._got = {} if self._got is None else self._got  # noqa: SLF001
         return caching
+
+    def with_watches(self, clock: Callable[[], float] = time.monotonic) -> Api:
+        """The same, but it lists once and then watches. Call `start_refresh` before each round of reads, from one thread."""
+        watching = self.with_cache()
+        watching._watches = Watches(clock)  # noqa: SLF001
+        return watching
+
+    @property
+    def is_watching(self) -> bool:
+        """Whether a repeated list is free."""
+        return self._watches is not None
+
+    def start_refresh(self) -> None:
+        """Forgets what no watch keeps current, so that it is read again."""
+        if self._watches and self._got is not None:
+            self._watches.discard_unwatched()
+            self._got.clear()
+            gc.collect()  # A kept error is in a cycle with its frames, and these hold the whole last refresh.
 
     def close(self) -> None:
         """Ends the processes that read long lists, and the waits of throttled requests."""
@@ -135,7 +160,15 @@ class Api:
             Forbidden: the user may not see it.
             NotFound: it does not exist.
         """
-        return parse_object(self._read_page(path).text)
+        got = {} if self._got is None else self._got
+        if (found := got.get(path)) is None:
+            try:
+                found = got[path] = self._read_page(path)
+            except (Forbidden, NotFound) as failure:
+                found = got[path] = failure
+        if isinstance(found, Exception):
+            raise found
+        return parse_object(found.text)
 
     def get_mine(self, resource: str, name: str) -> Object:
         """An object of the user's namespace."""
@@ -233,8 +266,19 @@ class Api:
             self.hidden.add(resource)
 
     def _begin(self, resource: str, namespace: str, selectors: Mapping[str, str]) -> Iterator[Page]:
-        """The pages of a list. The first one is asked for at once."""
+        """The pages of a list. The first one is requested at once."""
+        if self._watches is None:
+            return self._list(resource, namespace, selectors)
+        query = urlencode({name: value for name, value in selectors.items() if name != "limit"})
 
+        def watch(version: str) -> Iterator[bytes]:
+            options = {"watch": "true", "allowWatchBookmarks": "true", "resourceVersion": version, "timeoutSeconds": _WATCH_S}
+            path = f"{self._path(resource, namespace)}?{urlencode(options)}&{query}"
+            return self._http.stream(path, _WATCH_S + _PATIENCE_S, _MOST_BYTES_OF_POD)
+
+        return self._watches.pages((resource, namespace, query), lambda: self._list(resource, namespace, selectors), watch)
+
+    def _list(self, resource: str, namespace: str, selectors: Mapping[str, str]) -> Iterator[Page]:
         def request(token: str) -> Future[Page]:
             query = urlencode({"limit": _PAGE, **selectors, **({"continue": token} if token else {})})
             pages = self._cached.get(resource, {})

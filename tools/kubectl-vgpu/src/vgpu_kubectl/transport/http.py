@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 import re
 import socket
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from http.client import HTTPConnection, HTTPException, IncompleteRead
 from threading import Event
@@ -80,6 +81,25 @@ class HttpClient:
             if delay_s is None or retries == MAX_RETRIES or waited_s + delay_s >= timeout_s or self.closed.wait(delay_s):
                 return status, page
             retries, waited_s = retries + 1, waited_s + delay_s
+
+    def stream(self, path: str, timeout_s: float, most_bytes: int) -> Iterator[bytes]:
+        """The lines of a watch, until it ends, is cut off, or is silent for `timeout_s`. `most_bytes` limits each line.
+
+        Raises:
+            ApiFailed: the watch does not start.
+        """
+        with closing(self.route.connect(timeout_s)) as connection:
+            try:
+                connection.request("GET", path, headers=self.route.headers())
+                answer = connection.getresponse()
+            except (OSError, HTTPException) as exc:
+                raise ApiFailed(f"cannot reach the API server: {exc}") from exc
+            with answer:
+                if answer.status != 200 or self.closed.is_set():
+                    raise response_error(answer.status, b"")
+                with suppress(OSError, HTTPException):
+                    while (line := answer.readline(most_bytes)).endswith(b"\n"):
+                        yield line
 
     def _send(
         self, path: str, timeout_s: float, most_bytes: int, method: str, sent: Object | None

@@ -36,8 +36,8 @@ def examine_coverage(api: Api, installation: Installation, only: str) -> Iterato
     """Whether the nodes that should run a plugin have its pod."""
     services = node_checks.services_by_node(pod for pod in installation.pods if "deletionTimestamp" not in pod["metadata"])
     selectors = workload_checks.node_selectors(installation)
-    by_name = {"fieldSelector": f"metadata.name={only}"} if only else {}
-    nodes = api.list_all("nodes", **by_name) if selectors else ()  # no labelSelector, so that other checks reuse the list
+    # The list has no labelSelector, so that other checks reuse it.
+    nodes = [api.get(f"/api/v1/nodes/{only}")] if only else api.list_all("nodes") if selectors else ()
     expected = {node["metadata"]["name"] for node in nodes if workload_checks.is_selected(node, selectors)}
     expected |= {node for node, names in services.items() if node and names & PLUGINS}
     if only:

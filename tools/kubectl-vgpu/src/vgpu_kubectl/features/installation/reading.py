@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import suppress
+from itertools import chain
 
 from vgpu_kubectl.model.cluster import Object
 from vgpu_kubectl.model.installed.location import find_installation
@@ -22,16 +24,27 @@ def read_installation(api: Api, node: str = "") -> Installation:
         Forbidden: the user cannot list its pods.
     """
     namespace = find_installation(api)
-    pods = api.list_all("pods", namespace=namespace, **on_node(node))
+    pods = tuple(api.list_all("pods", namespace=namespace, **on_node(node)))
     daemon_sets = None
     with suppress(Forbidden):
         daemon_sets = read_controllers(api, namespace, "daemonsets")
-    return Installation(namespace=namespace, pods=tuple(filter(is_there, filter(is_ours, pods))), daemon_sets=daemon_sets)
+    ours = tuple(filter(is_there, filter(is_ours, pods)))
+    return Installation(namespace=namespace, pods=ours, daemon_sets=daemon_sets, namespace_pods=None if node else pods)
+
+
+def list_pods(api: Api, installation: Installation | None) -> Iterator[Object]:
+    """All pods that the user can see. Those that `read_installation` has read are not requested again."""
+    if installation is None or installation.namespace_pods is None:
+        return api.list_everywhere("pods")
+    others = api.list_everywhere("pods", fieldSelector=f"metadata.namespace!={installation.namespace}")
+    return chain(installation.namespace_pods, others)
 
 
 def read_controllers(api: Api, namespace: str, resource: str) -> tuple[Object, ...]:
     """Our "daemonsets" or "deployments"."""
-    return tuple(filter(is_ours, items(api, f"/apis/apps/v1/namespaces/{namespace}/{resource}")))
+    with suppress(NotFound):
+        return tuple(filter(is_ours, api.list_all(resource, namespace=namespace)))
+    return ()
 
 
 def on_node(node: str) -> dict[str, str]:

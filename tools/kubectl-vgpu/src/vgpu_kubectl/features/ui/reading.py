@@ -21,7 +21,7 @@ _NO_RIGHTS = "You cannot view the GPUs of this cluster. Ask its administrator fo
 
 
 class Reading:
-    """Reads the cluster again for each refresh. Only usage is kept between refreshes."""
+    """Builds the document anew for each refresh. With `Api.with_watches`, the lists come from memory."""
 
     def __init__(
         self,
@@ -41,6 +41,7 @@ class Reading:
             ApiFailed: the API server does not answer.
         """
         api = self._api
+        api.start_refresh()
         slices, claims, nodes = (api.list_everywhere(kind) for kind in ("resourceslices", "resourceclaims", "nodes"))
         pods = api.in_full().list_everywhere("pods", fieldSelector="status.phase=Pending")
         events = api.list_everywhere("events", fieldSelector="type=Warning,involvedObject.kind=Pod")

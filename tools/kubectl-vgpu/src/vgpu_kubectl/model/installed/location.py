@@ -7,7 +7,7 @@ from argparse import ArgumentTypeError
 from contextlib import suppress
 from urllib.parse import urlencode
 
-from vgpu_kubectl.model.installed.workloads import SELECTOR, is_ours
+from vgpu_kubectl.model.installed.workloads import SELECTOR, is_ours, matches_selector
 from vgpu_kubectl.model.objects.names import DEFAULT_NAMESPACE as DEFAULT_NAMESPACE
 from vgpu_kubectl.model.objects.names import parse_namespace
 from vgpu_kubectl.transport.api import Api
@@ -59,8 +59,10 @@ def _bound_namespaces(api: Api) -> list[str]:
 
 
 def _is_seen_in(api: Api, namespace: str) -> bool:
+    with suppress(Forbidden, NotFound):  # without a selector, so that other readers can share the list
+        return any(matches_selector(one) and is_ours(one) for one in api.list_all("daemonsets", namespace=namespace))
     with suppress(Forbidden):
-        return any(map(is_ours, _read_workloads(api, f"/namespaces/{namespace}").get("items") or ()))
+        return any(map(is_ours, api.list_all("pods", namespace=namespace, labelSelector=SELECTOR)))
     return False
 
 
@@ -68,7 +70,7 @@ def _search(api: Api) -> list[str]:
     """The namespaces with our workloads. One that fills a page is left out of the next request, so that it hides no other."""
     found, seen = set[str](), set[str]()
     while True:
-        page = _read_workloads(api, "", fieldSelector=",".join(f"metadata.namespace!={one}" for one in sorted(seen)))
+        page = _read_workloads(api, fieldSelector=",".join(f"metadata.namespace!={one}" for one in sorted(seen)))
         workloads = page.get("items") or ()
         found |= {one["metadata"]["namespace"] for one in workloads if is_ours(one)}
         seen |= {one["metadata"]["namespace"] for one in workloads}
@@ -76,10 +78,10 @@ def _search(api: Api) -> list[str]:
             return sorted(found)
 
 
-def _read_workloads(api: Api, scope: str, **selectors: str) -> Object:
+def _read_workloads(api: Api, **selectors: str) -> Object:
     """The first page of those with our label. DaemonSets are preferred: they are few, and exist even without pods."""
     query = urlencode({"labelSelector": SELECTOR, "limit": 500, **selectors})
     try:
-        return api.get(f"/apis/apps/v1{scope}/daemonsets?{query}")
+        return api.get(f"/apis/apps/v1/daemonsets?{query}")
     except (Forbidden, NotFound):
-        return api.get(f"/api/v1{scope}/pods?{query}")
+        return api.get(f"/api/v1/pods?{query}")

@@ -9,11 +9,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from urllib.parse import urlencode
 
 from vgpu_kubectl.model.cluster import Object
 from vgpu_kubectl.model.installed.location import find_installation
-from vgpu_kubectl.model.installed.workloads import REINSTALL, SELECTOR, is_ours, services_of
+from vgpu_kubectl.model.installed.workloads import REINSTALL, is_ours, matches_selector, services_of
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed
 
@@ -29,9 +28,9 @@ def tailor(api: Api, texts: Sequence[str]) -> list[str]:
     """The texts with this cluster's remedies. They are unchanged if the user cannot see the installation."""
     if any(REINSTALL in one or _CHANGE.search(one) for one in texts):
         with suppress(ApiFailed):
-            root, query = f"/apis/apps/v1/namespaces/{find_installation(api)}", urlencode({"labelSelector": SELECTOR})
-            listed = (one for kind in ("daemonsets", "deployments") for one in api.get(f"{root}/{kind}?{query}")["items"] or ())
-            if workloads := list(filter(is_ours, listed)):
+            namespace = find_installation(api)
+            listed = (one for kind in ("daemonsets", "deployments") for one in api.list_all(kind, namespace=namespace))
+            if workloads := [one for one in listed if matches_selector(one) and is_ours(one)]:
                 return [_tailored(one, workloads) for one in texts]
     return list(texts)
 

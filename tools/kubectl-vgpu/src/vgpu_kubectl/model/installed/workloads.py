@@ -14,11 +14,15 @@ _NAMES = ("vgpu-manager", "vgpu-device-plugin", "vgpu-library", "vgpu-mps", "vgp
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Installation:
-    """Our pods that have not terminated, and our DaemonSets. Those are None if the user cannot list them."""
+    """Our pods that have not terminated, and our DaemonSets. Those are None if the user cannot list them.
+
+    `namespace_pods` has all pods of the namespace, if they were read.
+    """
 
     namespace: str
     pods: tuple[Object, ...]
     daemon_sets: tuple[Object, ...] | None
+    namespace_pods: tuple[Object, ...] | None = None
 
     @property
     def services(self) -> set[str]:
@@ -31,6 +35,12 @@ def is_ours(workload: Object) -> bool:
     pod = _pod_of(workload)
     name = (pod["metadata"].get("labels") or {}).get("app.kubernetes.io/name")
     return name in _NAMES and pod["spec"].get("restartPolicy", "Always") == "Always"
+
+
+def matches_selector(workload: Object) -> bool:
+    """Whether the object itself has the label `SELECTOR`."""
+    key, _, value = SELECTOR.partition("=")
+    return bool((workload["metadata"].get("labels") or {}).get(key) == value)
 
 
 def services_of(workload: Object) -> set[str]:

@@ -1,0 +1,227 @@
+"""`kubectl vgpu ui` lists once and then watches, whatever happens to the connection."""
+
+from __future__ import annotations
+
+import gc
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from functools import partial
+from pathlib import Path
+from socketserver import ThreadingUnixStreamServer
+from tempfile import TemporaryDirectory
+from urllib.parse import urlsplit
+
+import pytest
+
+from vgpu_kubectl.commands.source import ApiSource
+from vgpu_kubectl.features.ui.document import Document
+from vgpu_kubectl.features.ui.reading import Reading
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import ApiFailed
+from vgpu_kubectl.transport.pages import Page
+from vgpu_kubectl.transport.watches import WatchedList
+from vgpu_simulator.polling import wait_until
+from vgpu_testkit.kubectl.api_server import ApiHandler, ApiServer, Object
+from vgpu_testkit.kubectl.documents import claim, our_pod
+from vgpu_testkit.kubectl.terminal import PENDING, Terminal
+
+CLAIMS = "/apis/resource.k8s.io/v1/resourceclaims"
+NEW = claim("new", "newcomer", device="vgpu-3", gib=4, cores=10)
+BUDGET = {"metadata": {"name": "default", "labels": {"manager.nvidia.com/gpu-memory-budget": "400Gi"}}}
+DAEMON_SET = {
+    "metadata": {"namespace": "vgpu-manager", "name": "vgpu-monitor", "labels": {"app.kubernetes.io/part-of": "vgpu-manager"}},
+    "spec": {"template": our_pod("monitor", node="node-a", port=9405)},
+}
+
+
+class Recording(ApiServer):
+    def __init__(self, known: Object) -> None:
+        super().__init__(known)
+        self.read: list[str] = []
+        self.watched: list[str] = []
+
+    def answer(self, path: str) -> tuple[int, bytes]:
+        self.read.append(path)
+        return super().answer(path)
+
+    def watch(self, path: str) -> Iterator[bytes]:
+        try:
+            return super().watch(path)
+        finally:
+            self.watched.append(path)
+
+
+class Server(ThreadingUnixStreamServer):
+    daemon_threads = True
+    request_queue_size = 128
+
+
+class Bench:
+    """The page's reader, and an API server that can go away."""
+
+    def __init__(self, known: Object, socket: Path, api: Api) -> None:
+        self.known, self.server, self.socket = known, Recording(known), socket
+        self.now_s = 0.0
+        self.api = api.with_watches(lambda: self.now_s)
+        self._reading = Reading(self.api, find_budgets=ApiSource(self.api).budgets_of)
+
+    def load(self) -> Document:
+        """The first refresh. It returns when each list has requested its watch."""
+        page = self.refresh()
+        wait_until(lambda: len(self.server.watched) >= watch_threads(), "the watches have started")
+        return page
+
+    def refresh(self) -> Document:
+        return self._reading.read(())
+
+    def wait_for_pods(self, *names: str) -> None:
+        def shown() -> list[str]:
+            return sorted(name for part in self.refresh()["nodes"][0]["gpus"][0]["parts"] for name in part["names"])
+
+        wait_until(lambda: shown() == [f"default/{name}" for name in names], f"the page shows {names}")
+
+    def lists(self, path: str) -> int:
+        return [urlsplit(one).path for one in self.server.read].count(path)
+
+    def drop(self, *changes: tuple[str, Object | None, Object | None], compacts: bool = False) -> None:
+        self.now_s += 5
+        self.server.drop_watches(*changes, compacts=compacts)
+
+
+def watch_threads() -> int:
+    return sum(one.name == "watch" for one in threading.enumerate())
+
+
+@contextmanager
+def served(terminal: Terminal, **more: object) -> Iterator[Bench]:
+    known = {
+        "objects": terminal.objects | {"namespaces": [BUDGET], "daemonsets": [DAEMON_SET]},
+        "answers": terminal.answers,
+        **more,
+    }
+    with TemporaryDirectory() as folder, ThreadPoolExecutor(33) as threads:
+        socket = Path(folder, "api")
+        with Server(str(socket), partial(ApiHandler, api=ApiServer(known))) as server:
+            threads.submit(server.serve_forever, 0.002)
+            api = Api(str(socket), threads, lambda: "default")
+            bench = Bench(known, socket, api)
+            server.RequestHandlerClass = partial(ApiHandler, api=bench.server)
+            try:
+                with closing(api):
+                    yield bench
+            finally:
+                wait_until(lambda: bench.server.drop_watches() or not watch_threads(), "the watches have ended")
+                server.shutdown()
+
+
+@pytest.fixture
+def bench(terminal: Terminal) -> Iterator[Bench]:
+    with served(terminal) as found:
+        yield found
+
+
+def test_a_refresh_shows_the_same_and_lists_nothing(bench: Bench) -> None:
+    first = bench.load()
+    assert sorted({one for one in bench.server.read if bench.server.read.count(one) > 1}) == []
+    bench.server.read.clear()
+
+    assert bench.refresh() == first
+    assert (first["waiting"][0]["pod"], first["budgets"][0]["charged_mib"]) == ("default/trainer", 212992)
+    assert [one for one in bench.server.read if "?" in one] == []
+
+
+def test_changes_arrive_without_a_list(bench: Bench) -> None:
+    bench.load()
+
+    bench.server.change("resourceclaims", None, NEW)
+    bench.wait_for_pods("newcomer", "notebook")
+    bench.server.change("resourceclaims", NEW, renamed := claim("new", "other", device="vgpu-3", gib=4, cores=10))
+    bench.wait_for_pods("notebook", "other")
+    bench.server.change("resourceclaims", renamed, None)
+    bench.wait_for_pods("notebook")
+    bench.server.change("pods", PENDING, {**PENDING, "status": {"phase": "Running"}})
+    wait_until(lambda: bench.refresh()["waiting"] == [], "the pod has left the selector of pending pods")
+
+    assert bench.lists(CLAIMS) == 1
+
+
+@pytest.mark.parametrize(("compacts", "lists"), [(False, 1), (True, 2)], ids=["resumed", "410-gone"])
+def test_changes_during_a_dropped_connection_are_not_lost(bench: Bench, compacts: bool, lists: int) -> None:
+    bench.load()
+    small = bench.server.objects("resourceclaims")[0]
+
+    bench.drop(("resourceclaims", small, None), ("resourceclaims", None, NEW), compacts=compacts)
+
+    bench.wait_for_pods("newcomer")
+    assert bench.lists(CLAIMS) == lists
+
+
+def test_an_api_server_that_goes_away_is_reported_and_watched_again_when_it_returns(bench: Bench) -> None:
+    bench.load()
+    away = bench.socket.rename(bench.socket.with_name("away"))
+    bench.drop(("resourceclaims", None, NEW))
+    wait_until(lambda: not watch_threads(), "the watches have failed")
+    with pytest.raises(ApiFailed, match="cannot reach the API server"):
+        bench.refresh()
+
+    away.rename(bench.socket)
+    bench.wait_for_pods("newcomer", "notebook")
+    bench.server.change("resourceclaims", NEW, None)
+    bench.wait_for_pods("notebook")
+
+    assert bench.lists(CLAIMS) == 2
+
+
+def test_a_user_who_may_not_watch_lists_once_per_refresh(terminal: Terminal) -> None:
+    with served(terminal, unwatchable=[*terminal.objects, "namespaces", "daemonsets"]) as bench:
+        bench.refresh()
+        wait_until(lambda: not watch_threads(), "the watches were denied")
+        bench.server.change("resourceclaims", None, NEW)
+
+        page = bench.refresh()
+
+    assert (len(page["nodes"][0]["gpus"][0]["parts"]), page["notes"], bench.lists(CLAIMS)) == (2, [], 2)
+
+
+def test_a_tenant_watches_their_namespace(terminal: Terminal) -> None:
+    with served(terminal, hidden=["resourceclaims", "pods", "events"]) as bench:
+        bench.load()
+        bench.server.change("resourceclaims", None, NEW)
+        bench.wait_for_pods("newcomer", "notebook")
+
+    assert bench.lists("/apis/resource.k8s.io/v1/namespaces/default/resourceclaims") == 1
+
+
+def test_watches_end_while_no_page_is_open(bench: Bench) -> None:
+    bench.load()
+    bench.now_s += 600
+
+    bench.drop(("resourceclaims", None, NEW))
+
+    wait_until(lambda: not watch_threads(), "the watches have ended")
+    bench.wait_for_pods("newcomer", "notebook")
+
+
+def test_lists_that_were_replaced_are_freed(bench: Bench) -> None:
+    counts = []
+    for _ in range(3):
+        bench.server.watched.clear()
+        bench.load()
+        counts.append(sum(type(one) is WatchedList for one in gc.get_objects()))
+        bench.drop(("resourceclaims", None, NEW), ("resourceclaims", NEW, None), compacts=True)
+        wait_until(lambda: not watch_threads(), "the watches have expired")
+
+    assert counts[1] == counts[2] <= counts[0]
+
+
+@pytest.mark.parametrize("lines", [[], [b"<html>\n"], [b'{"items":[]}\n'], [b'{"type":"ADDED","object":null}\n']])
+def test_a_watch_that_ends_at_once_or_has_no_events_is_not_repeated(lines: list[bytes]) -> None:
+    versions: list[str] = []
+    page = Page(b'{"metadata":{"resourceVersion":"7"},"items":[]}', is_compressed=False, most_bytes=100)
+    watched = WatchedList(iter([page]), lambda version: versions.append(version) or lines, lambda: 0)
+
+    assert list(watched.pages()) == []
+    wait_until(lambda: not watched.is_watched, "the watch has ended")
+    assert versions == ["7"]
