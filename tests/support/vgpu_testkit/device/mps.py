@@ -104,12 +104,15 @@ class MpsNode:
 
 
 class MpsPod:
-    """The process of the vgpu-mps pod, with a short poll. Its mounts are in a namespace that outlives it, as the host's does.
+    """The process of the vgpu-mps pod, with a short poll and backoff. Its mounts are in a namespace that outlives it, as the host's does.
 
     `inside` is the node with the MPS root as that namespace shows it.
     """
 
-    _PROGRAM = "from vgpu_device.mps import app, supervisor; supervisor.LOOK_S = 0.03; app.main()"
+    _PROGRAM = (
+        "from vgpu_mps import app, supervisor; supervisor.LOOK_S = 0.03; "
+        "supervisor.delays_s.__kwdefaults__['first_s'] = 0.05; app.main()"
+    )
 
     def __init__(self, node: Node, root: Path) -> None:
         root.mkdir(exist_ok=True)
