@@ -26,7 +26,8 @@ def json_output(terminal: Terminal, command: Callable[[Namespace, Api], Answer],
 
 @contextmanager
 def opened_api(terminal: Terminal) -> Iterator[Api]:
-    handler = partial(ApiHandler, api=ApiServer({"objects": terminal.objects, "answers": terminal.answers}))
+    known = {"objects": terminal.objects, "answers": terminal.answers, "hidden": terminal.hidden}
+    handler = partial(ApiHandler, api=ApiServer(known))
     with TemporaryDirectory() as folder, _Server(f"{folder}/api", handler) as server, ThreadPoolExecutor(1) as serving:
         serving.submit(server.serve_forever, 0.002)
         try:

@@ -80,10 +80,14 @@ _PRELOAD = (
 
 
 class Terminal:
-    """`objects` has the documents of the cluster by resource, `answers` what else is answered by path."""
+    """`objects` has the documents of the cluster by resource, `answers` what else is answered by path.
+
+    The user sees the resources in `hidden` only in the namespace `default`.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
+        self.hidden: list[str] = []
         self.objects: dict[str, Any] = {
             "resourceslices": [slice_of("node-a", share_device(3))],
             "resourceclaims": [
@@ -117,6 +121,6 @@ class Terminal:
 
     def _prepare(self, more: dict[str, Any]) -> dict[str, str]:
         """Writes the documents for the stand-in, and returns the environment that finds it."""
-        known = {"objects": self.objects, "answers": self.answers, **more}
+        known = {"objects": self.objects, "answers": self.answers, "hidden": self.hidden, **more}
         (self._folder / stand_in.DOCUMENTS).write_text(json.dumps(known))
         return {**os.environ, "PATH": f"{self._folder}:{os.environ['PATH']}"}

@@ -63,7 +63,7 @@ def test_scheduling_gate_and_missing_objects_are_named(terminal: Terminal) -> No
 
     found = reasons(terminal, resourceClaims=claims, schedulingGates=[{"name": "quota"}])
 
-    assert found == [Mentions("gate quota"), Mentions("ResourceClaimTemplate template"), Mentions("ResourceClaim typo")]
+    assert found == [Mentions("ResourceClaimTemplate template"), Mentions("ResourceClaim typo"), Mentions("gate quota")]
 
 
 def test_generated_template_is_not_the_users_to_create(terminal: Terminal) -> None:
@@ -126,7 +126,10 @@ def test_selector_that_matches_no_gpu_is_explained(terminal: Terminal) -> None:
 def test_device_plugin_request_is_explained_by_the_pods_that_hold_the_gpus(terminal: Terminal) -> None:
     terminal.objects |= {"nodes": [classic_node("node-c", 1)], "pods": [classic_pod("holder", 1, node="node-c")]}
 
-    assert reasons(terminal, classic_pod("new", 1)) == [Mentions("0 of 1", "node-c", "default/holder")]
+    assert reasons(terminal, classic_pod("new", 1)) == [
+        Mentions("0 of 1", "node-c", "default/holder"),
+        Mentions("manager.nvidia.com/memory: 8Gi", "recreate pod new"),
+    ]
 
 
 def test_extended_resource_is_explained_by_its_device_class(terminal: Terminal) -> None:

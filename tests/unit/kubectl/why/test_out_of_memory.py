@@ -5,6 +5,7 @@ The log lines have the formats of the frameworks' sources and of reports in thei
 
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from itertools import takewhile
 
 import pytest
 
@@ -111,12 +112,23 @@ def reasons(terminal, status=RUNNING, log=PYTORCH, *, phase="Running", has_histo
     use = replace(USE, containers=seen) if "running" in status["state"] else replace(USE, containers=(), exited=seen)
     terminal.answers[proxied("monitor", 9405, "usage")] = encode_usage(use).decode()
     found = json_output(terminal, why, pod="notebook")["reasons"]
-    return found[next((at for at, one in enumerate(found) if "out of GPU memory" in one), len(found)) :]
+    return list(takewhile(lambda one: not one.startswith(("it is ", "container main is ", "container main exited")), found))
 
 
 @pytest.mark.parametrize("status", [RUNNING, CRASHED, LOOPING])
 def test_share_peak_and_the_resize_are_named(terminal, status):
     assert reasons(terminal, status) == [SHARE, RESIZE]
+
+
+def test_crash_loop_has_its_cause_first_and_no_other_guess(terminal):
+    reasons(terminal, LOOPING)
+
+    assert json_output(terminal, why, pod="notebook")["reasons"] == [
+        SHARE,
+        RESIZE,
+        "container main is waiting: CrashLoopBackOff",
+        "container main exited with code 1",
+    ]
 
 
 def test_controller_gets_the_lasting_change_too(terminal):

@@ -20,6 +20,7 @@ from vgpu_testkit.kubectl.scheduling import (
     share,
     snapshot_of,
     verdict,
+    with_mig,
 )
 from vgpu_testkit.messages import Mentions
 
@@ -130,7 +131,35 @@ def test_other_scheduler_is_named(reasons: list[str], is_absent: bool) -> None:
     ],
 )
 def test_resource_that_nothing_serves_names_the_fix(resource: str, nodes: list[Object], fact: str) -> None:
-    assert verdict(snapshot_of(SLICES, nodes=nodes), limits={resource: "1"}).reasons == [Mentions(resource, fact)]
+    cluster = snapshot_of(SLICES, nodes=nodes, converts_short_form=False)
+
+    assert verdict(cluster, limits={resource: "1"}).reasons == [Mentions(resource, fact)]
+
+
+@pytest.mark.parametrize(
+    ("held", "count", "more"),
+    [
+        ([], "2", ["if a share of 8Gi is enough, add `manager.nvidia.com/memory: 8Gi` to the limits of container main"]),
+        (HELD, "1", [Mentions("manager.nvidia.com/memory: 2Gi")]),
+        ([], "3", []),
+    ],
+)
+def test_plain_gpu_pod_is_offered_a_share_that_fits(held: list[Object], count: str, more: list[str]) -> None:
+    found = verdict(snapshot_of(SLICES, held, converts_short_form=True), limits={"nvidia.com/gpu": count})
+
+    assert found.reasons == [Mentions("no node has any", "deviceclass.resource.kubernetes.io/gpu-manager"), *more]
+
+
+@pytest.mark.parametrize(
+    ("served", "fact"),
+    [("example.com/mig", "add components/extended-resource"), ("nvidia.com/mig-1g.10gb", "correct the profile")],
+)
+def test_mig_name_without_a_class_needs_the_component_or_another_profile(served: str, fact: str) -> None:
+    classes = read_classes([device_class("one", "mig", extendedResourceName=served)])
+
+    found = verdict(snapshot_of(published("node-a", with_mig(0)), classes=classes), limits={"nvidia.com/mig-1g.11gb": "1"})
+
+    assert found.reasons == [Mentions("nvidia.com/mig-1g.11gb", fact)]
 
 
 @pytest.mark.parametrize("resource", ["nvidia.com/gpu", SHARED, "nvidia.com/mig-1g.10gb", "nvidia.com/mig-1g.10gb.shared"])

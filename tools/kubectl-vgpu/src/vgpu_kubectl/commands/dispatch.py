@@ -10,7 +10,7 @@ from vgpu_kubectl.commands.parser import OF_A_NODE_TOO
 from vgpu_kubectl.commands.source import ApiSource
 from vgpu_kubectl.model.source import Source
 from vgpu_kubectl.output.arguments.flags import kubectl_flags
-from vgpu_kubectl.output.arguments.pod_lookup import find_pod
+from vgpu_kubectl.output.arguments.pod_lookup import find_pod, find_pod_or_workload
 from vgpu_kubectl.output.arguments.selection import namespace_filter
 from vgpu_kubectl.output.terminal.answer import Answer
 from vgpu_kubectl.output.terminal.printing import Printer, print_all, show_progress
@@ -55,7 +55,7 @@ def _run_on_cluster(options: argparse.Namespace) -> int:
         if not options.watch and options.command != "ui":  # these refresh until Ctrl-C
             api.show_progress = show_progress
         if options.command in ("why", "describe"):
-            api.namespace, options.pod = find_pod(options, api)
+            api.namespace, options.pod = (find_pod_or_workload if options.command == "why" else find_pod)(options, api)
         return _answer(options, ApiSource(api) if options.command in OF_A_NODE_TOO else api)
 
 
@@ -71,5 +71,5 @@ def _print(answer: Answer, options: argparse.Namespace) -> int:
     if options.output:
         sys.stdout.write(answer.encode(options.output))
     else:
-        print_all(Printer(), answer.shown)
+        print_all(Printer(), answer.shown, soft_wrap=answer.is_prose)
     return 0 if answer.is_good else 1

@@ -40,7 +40,7 @@ def cluster_parser() -> argparse.ArgumentParser:
     _add_top(commands)
     _add_who(commands)
     reason = commands.add("why", "why a pod is pending or fails to start, and what to change", "why trainer-0")
-    reason.add_argument("pod", type=references.parse_pod, help=_POD)
+    reason.add_argument("pod", type=references.parse_pod_or_workload, help=f"{_POD}, or a workload such as deployment/NAME")
     _add_output(reason)
     _add_describe(commands, references.parse_pod)
     _add_recommend(commands)

@@ -30,11 +30,15 @@ _MEANINGS = {
     ),
 }
 _AT_ONCE = timedelta(seconds=1)  # the resolution of a container's timestamps
+_REGISTRATION = "; if that was at its first CUDA call, see its log or registry's log"
 _NORMAL = ("ContainerCreating", "PodInitializing")
 
 
-def container_troubles(pod: Object) -> Iterator[str]:
-    """A sentence for each container that waits for a reason, or has exited with an error and not recovered."""
+def container_troubles(pod: Object, *, guess: str = _REGISTRATION) -> Iterator[str]:
+    """A sentence for each container that waits for a reason, or has exited with an error and not recovered.
+
+    `guess` follows the exit code 1. A caller that knows the cause passes "".
+    """
     status = pod.get("status") or {}
     for one in [*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())]:
         waiting = (one.get("state") or {}).get("waiting") or {}
@@ -43,8 +47,7 @@ def container_troubles(pod: Object) -> Iterator[str]:
         if waiting.get("reason") and waiting["reason"] not in _NORMAL:
             yield f"container {one['name']} is waiting: {waiting['reason']}: {waiting.get('message', '')}".removesuffix(": ")
         if ended.get("exitCode"):
-            hint = "; if that was at its first CUDA call, see its log or registry's log" if ended["exitCode"] == 1 else ""
-            yield f"container {one['name']} exited with code {ended['exitCode']}{hint}"
+            yield f"container {one['name']} exited with code {ended['exitCode']}{guess if ended['exitCode'] == 1 else ''}"
 
 
 def current_events(pod: Object, events: Iterable[Object]) -> Iterator[Object]:

@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from vgpu_kube.extension import target_of_claim
 from vgpu_kube.pods.short_form import generated_templates
 from vgpu_kube.scheduling.claims import allocation_of
+from vgpu_kubectl.features.diagnosis.limits import explain_rejected_claims, find_view
 from vgpu_kubectl.features.diagnosis.out_of_memory import explain_out_of_memory
 from vgpu_kubectl.features.installation import driver as installation_driver
 from vgpu_kubectl.features.why.bound import termination
@@ -47,7 +48,17 @@ class Diagnosis:
 
 def diagnose(api: Api, name: str) -> Diagnosis:
     """For a pod of the user's namespace."""
-    pod = api.get_mine("pods", name)
+    api = reading_once(api)
+    return diagnose_pod(api, api.get_mine("pods", name))
+
+
+def reading_once(api: Api) -> Api:
+    """The same API with a cache for what several explanations need."""
+    return api.with_cache("pods").with_cache("resourceclaims").with_cache("resourceslices").with_cache("deviceclasses")
+
+
+def diagnose_pod(api: Api, pod: Object) -> Diagnosis:
+    """The same for a pod that has been read."""
     node, phase = pod["spec"].get("nodeName"), (pod.get("status") or {}).get("phase")
     claims, missing = _read_claims(pod, api)
     verdict = None
@@ -55,13 +66,11 @@ def diagnose(api: Api, name: str) -> Diagnosis:
         reasons = _terminating(pod, claims, api)
     elif usability.is_finished(pod):
         reasons = [f"it is not pending: it has terminated ({phase})", *(_refused_starts(pod, api) if phase == "Failed" else ())]
-        reasons += explain_out_of_memory(api, pod)
+        reasons = [*explain_out_of_memory(api, pod), *reasons]
     elif node:
-        reasons = _bypassed_scheduler(pod, claims) or [*_on_node(pod, claims, api), *explain_out_of_memory(api, pod)]
+        reasons = _bypassed_scheduler(pod, claims) or _with_node(pod, claims, api)
     else:
-        snapshot = find_snapshot(api)
-        verdict = judge_pending(pod, claims, snapshot)
-        reasons = [*_missing_driver(claims, snapshot, api), *_not_scheduled(pod, verdict, missing, api)]
+        verdict, reasons = _not_scheduled(pod, claims, missing, api)
     return Diagnosis(phase=phase, node=node, verdict=verdict, reasons=tailor(api, [*_as_companion(claims), *reasons]))
 
 
@@ -96,9 +105,16 @@ def _pending_shrinks(claims: Sequence[Object], api: Api, now: datetime) -> Itera
             )
 
 
-def _on_node(pod: Object, claims: Sequence[Object], api: Api) -> list[str]:
+def _with_node(pod: Object, claims: Sequence[Object], api: Api) -> list[str]:
+    """A lack of GPU memory comes first, because it explains the exit and the restarts."""
+    causes = list(explain_out_of_memory(api, pod))
+    troubles = list(container_troubles(pod, guess="") if causes else container_troubles(pod))
+    return [*causes, *_on_node(pod, claims, troubles, api)]
+
+
+def _on_node(pod: Object, claims: Sequence[Object], troubles: Sequence[str], api: Api) -> list[str]:
     """Why a pod that has a node does not run there, or cannot use its GPUs."""
-    node, troubles = pod["spec"]["nodeName"], list(container_troubles(pod))
+    node = pod["spec"]["nodeName"]
     # A claim that the user cannot read may be ours.
     needs_driver = any(map(allocation_results, claims)) or len(claims) < len(claim_names(pod))
     driver = installation_driver.read_driver(api, node) if needs_driver else installation_driver.Driver()
@@ -137,12 +153,16 @@ def _bypassed_scheduler(pod: Object, claims: Sequence[Object]) -> list[str]:
     ]
 
 
-def _not_scheduled(pod: Object, verdict: Verdict, missing: Sequence[str], api: Api) -> list[str]:
+def _not_scheduled(pod: Object, claims: Sequence[Object], missing: Sequence[str], api: Api) -> tuple[Verdict, list[str]]:
     """Events expire, but the pod's condition keeps the scheduler's message."""
     condition, events = scheduling_condition(pod) or {}, _events_of(pod["metadata"]["name"], api)
     told = latest_warnings(current_events(pod, events)) or ([condition["message"]] if condition.get("message") else [])
-    found = [*verdict.reasons, *missing, *meanings(told), *(f"Kubernetes reports: {one}" for one in told)]
-    return found or ["nothing is known to block it; if it stays Pending, check that kube-scheduler is running"]
+    snapshot, view = find_snapshot(api), find_view(api, pod)
+    verdict = judge_pending(pod, claims, snapshot, view)
+    limited = explain_rejected_claims(api, pod, claims, "\n".join(told), view)
+    found = [*_missing_driver(claims, snapshot, api), *missing, *limited, *verdict.reasons]
+    found += [*(() if limited else meanings(told)), *(f"Kubernetes reports: {one}" for one in told)]
+    return verdict, found or ["nothing is known to block it; if it stays Pending, check that kube-scheduler is running"]
 
 
 def _read_claims(pod: Object, api: Api) -> tuple[list[Object], list[str]]:

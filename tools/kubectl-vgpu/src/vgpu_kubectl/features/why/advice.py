@@ -8,9 +8,11 @@ from dataclasses import dataclass
 from functools import cache
 from itertools import chain, islice
 
+from vgpu_kubectl.features.why.namespace.rollouts import explain_rollout
+from vgpu_kubectl.features.why.namespace.view import NamespaceView
 from vgpu_kubectl.features.why.placement import NOBODY, Names, Placement, allocations_on
 from vgpu_kubectl.features.why.shares import listed, shown_place
-from vgpu_kubectl.features.why.snapshot import Node, Pod
+from vgpu_kubectl.features.why.snapshot import Node, Pod, precedes
 from vgpu_kubectl.model.cluster import Object
 
 _MAX_NODES = 20  # that are compared, of those on which deleting pods helps
@@ -25,13 +27,13 @@ class Advice:
     cause: str = ""
 
 
-def plan_advice(placement: Placement) -> Advice | None:
-    """Prefers pods that are terminating, then the pod's predecessors, then the least important pods. None if no deletion helps."""
+def plan_advice(placement: Placement, view: NamespaceView | None = None) -> Advice | None:
+    """Prefers terminating pods, then the pod's predecessors, then the least important pods. None if no deletion helps."""
     pod = placement.pod
     if found := _fewest(placement, lambda node: [_each(one for one in node.pods if one.is_terminating)]):
         return _advice(placement, *found, f"it waits for terminating pods to release their GPUs: {listed(sorted(found[1]))}")
-    if found := _fewest(placement, lambda node: [_each(one for one in node.pods if _precedes(one, pod))]):
-        return _advice(placement, *found, _explain_rollout(placement, found[1]))
+    if found := _fewest(placement, lambda node: [_each(one for one in node.pods if precedes(one, pod))]):
+        return _advice(placement, *found, _explain_rollout(placement, found[1], view))
     found = _least_important(placement)
     return _advice(placement, *found, _explain_importance(pod, *found)) if found else None
 
@@ -41,7 +43,7 @@ def explain_holders(placement: Placement) -> Iterator[str]:
     holders = NOBODY.union(*(names for node in placement.eligible for names in chain(*_gpu_holders(placement, node))))
     if holders:
         yield f"the matching GPUs are allocated to {listed(sorted(holders))}"
-    if old := [one.name for node in placement.eligible for one in node.pods if _precedes(one, placement.pod)]:
+    if old := [one.name for node in placement.eligible for one in node.pods if precedes(one, placement.pod)]:
         yield f"the rolling update of {placement.pod.workload} started it before stopping its predecessor {old[0]} (maxSurge)"
 
 
@@ -55,10 +57,6 @@ def explain_priority(placement: Placement, pod: Object) -> Iterator[str]:
                 "preemption for DRA devices (KEP-5690); Kueue can preempt them: docs/operate/queues.md"
             )
             return
-
-
-def _precedes(old: Pod, new: Pod) -> bool:
-    return bool(new.workload) and old.workload == new.workload and old.revision != new.revision and old.created <= new.created
 
 
 def _each(pods: Iterator[Pod]) -> list[Names]:
@@ -130,17 +128,8 @@ def _advice(placement: Placement, node: Node, gone: Names, cause: str) -> Advice
     return Advice(place=f"{places.pop()}," if len(places) == 1 else node.name, holders=tuple(sorted(gone)), cause=cause)
 
 
-def _explain_rollout(placement: Placement, gone: Names) -> str:
+def _explain_rollout(placement: Placement, gone: Names, view: NamespaceView | None) -> str:
     """With `maxSurge: 0` a Deployment stops one old pod of its own choice, so that helps only if any one is enough."""
-    pod = placement.pod
-    old = [(node, one.name) for node in placement.snapshot.nodes for one in node.pods if _precedes(one, pod)]
-    if pod.workload.startswith("DaemonSet "):
-        change = "set maxSurge: 0 and maxUnavailable: 1 in spec.updateStrategy.rollingUpdate"
-    elif all(node not in placement.excluded and placement.fits(node, frozenset((name,))) for node, name in old):
-        change = "set maxSurge: 0 and maxUnavailable: 1 in spec.strategy.rollingUpdate"
-    else:
-        change = "use the strategy Recreate, because with maxSurge: 0 one stopped pod may not free enough"
-    return (
-        f"the rolling update of {pod.workload} has no room for the new pod beside its predecessor {listed(sorted(gone))}; "
-        f"{change}"
-    )
+    old = [(node, one.name) for node in placement.snapshot.nodes for one in node.pods if precedes(one, placement.pod)]
+    is_enough = all(node not in placement.excluded and placement.fits(node, frozenset((name,))) for node, name in old)
+    return explain_rollout(placement.document, list(gone), view, lacks="room", is_one_pod_enough=is_enough)

@@ -63,6 +63,13 @@ def sum_charges(
     return tuple(BudgetUse(budget=one, taken=taken[one.namespace], note=notes.get(one.namespace, "")) for one in ordered)
 
 
+def exact_charges(claims: Iterable[Object], classes: Classes) -> list[Amount] | None:
+    """What each claim takes. None if one depends on the size of a GPU."""
+    known = _Known((), classes, ())
+    amounts = [claim_amount(one, known) for one in claims]
+    return None if known.doubt else amounts
+
+
 def sum_budgets(
     budgets: Iterable[GpuBudget], claims: Iterable[Object], gpus: Sequence[Gpu], classes: Classes
 ) -> tuple[BudgetUse, ...]:

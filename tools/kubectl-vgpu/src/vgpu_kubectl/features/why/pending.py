@@ -16,8 +16,10 @@ from vgpu_kube.scheduling.defects import LEAK_REMEDY, PAGE, leaks_at
 from vgpu_kube.scheduling.nodes import STARTING, obstacle
 from vgpu_kubectl.features.why import advice, resources, shares, unknowns
 from vgpu_kubectl.features.why.devices import admin, dynamic_mig
+from vgpu_kubectl.features.why.namespace import remedies, scheduler_message, taints
+from vgpu_kubectl.features.why.namespace.view import NamespaceView
 from vgpu_kubectl.features.why.placement import Placement
-from vgpu_kubectl.features.why.snapshot import Snapshot, full_name
+from vgpu_kubectl.features.why.snapshot import Node, Snapshot, full_name
 from vgpu_kubectl.model.cluster import Object
 from vgpu_kubectl.model.events import scheduling_condition
 from vgpu_kubectl.model.pod_parts import claim_names
@@ -34,24 +36,25 @@ class Verdict:
     fits_without: tuple[str, ...] = ()
 
 
-def judge_pending(pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> Verdict:
-    """`claims` are those of the pod that exist, and the specs of templates whose claims do not exist yet."""
+def judge_pending(pod: Object, claims: Sequence[Object], snapshot: Snapshot, view: NamespaceView | None = None) -> Verdict:
+    """`claims` are those of the pod that exist, and the specs of templates whose claims do not exist yet.
+
+    With a `view`, remedies end with their commands.
+    """
     if node := placed_meanwhile(pod, claims, snapshot):
         return Verdict(reasons=[f"the scheduler has just found room on {node}"], fits=True)
     claims = [one if (one.get("metadata") or {}).get("name") else _as_admitted(one, snapshot) for one in claims]
     placement = Placement(pod, claims, snapshot)
-    unchecked = unknowns.unchecked_rules(placement, pod)
     live = {one["metadata"].get("name") for one in claims if one.get("metadata") and "deletionTimestamp" not in one["metadata"]}
     has_claims = all(name and name in live for name in claim_names(pod).values())
     try:
-        verdict = _judge_requests(placement, pod) or _judge_room(placement, pod, unchecked, can_advise=has_claims)
+        verdict = _judge_requests(placement, claims, view) or _judge_room(placement, view, can_advise=has_claims)
     except Undecided as reason:
         verdict = Verdict(reasons=[f"cannot predict the scheduler: {reason}"])
     if (verdict.fits is not False or verdict.fits_without) and (leak := _explain_leak(placement, pod, claims)):
         verdict = replace(verdict, reasons=[*verdict.reasons, leak], fits=False if verdict.fits_without else None)
     starting = _explain_starting(placement, pod) if verdict.fits is False else ()
-    limits = resources.explain_short_form(pod) if verdict.fits is False or not has_claims else ()
-    return replace(verdict, reasons=[*_explain_held_back(pod, claims), *verdict.reasons, *starting, *limits])
+    return replace(verdict, reasons=[*_explain_held_back(pod, claims), *verdict.reasons, *starting])
 
 
 def placed_meanwhile(pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> str | None:
@@ -110,7 +113,7 @@ def _explain_starting(placement: Placement, pod: Object) -> Iterator[str]:
 def _explain_leak(placement: Placement, pod: Object, claims: Sequence[Object]) -> str | None:
     """Why the scheduler of 1.36.2 can reject a pod that fits: it overlooks a GPU that it has already tried for the pod."""
     rejection = (scheduling_condition(pod) or {}).get("message")
-    if not placement.snapshot.leaks_counters or (rejection and "cannot allocate all claims" not in rejection):
+    if not placement.snapshot.leaks_counters or (rejection and scheduler_message.NO_ROOM not in rejection):
         return None
     if not any(one.counters for node in placement.eligible for one in node.devices):
         return None
@@ -125,8 +128,9 @@ def _explain_leak(placement: Placement, pod: Object, claims: Sequence[Object]) -
     return f"{cause} can make the scheduler of Kubernetes 1.36.2 overlook free GPUs; {LEAK_REMEDY}, or {remedy}: {PAGE}"
 
 
-def _judge_requests(placement: Placement, pod: Object) -> Verdict | None:
+def _judge_requests(placement: Placement, claims: Sequence[Object], view: NamespaceView | None) -> Verdict | None:
     """The verdict, if it does not depend on free capacity."""
+    pod = placement.document
     classes, scheduler = placement.snapshot.classes, unknowns.scheduler_of(pod)
     if not claim_names(pod) and not placement.resources:
         return Verdict()
@@ -136,24 +140,41 @@ def _judge_requests(placement: Placement, pod: Object) -> Verdict | None:
     if found := [*missing, *resources.explain_unconverted(placement), *resources.explain_legacy_names(placement, pod)]:
         return Verdict(reasons=found, fits=False)
     if found := list(unknowns.explain_hidden(placement)):
-        return Verdict(reasons=found)
+        return Verdict(reasons=[*_explain_unseen(placement, claims, view), *found])
     if found := list(resources.explain_unserved(placement)):
-        return Verdict(reasons=found, fits=False)
+        return Verdict(reasons=[*found, *resources.explain_share(placement, view)], fits=False)
     if found := [text for one in placement.requests for text in unknowns.explain_unevaluated(one, placement)]:
         return Verdict(reasons=found)
     return None if placement.nodes or placement.requests else Verdict()
 
 
-def _judge_room(placement: Placement, pod: Object, unchecked: Sequence[str], *, can_advise: bool) -> Verdict:
+def _explain_unseen(placement: Placement, claims: Sequence[Object], view: NamespaceView | None) -> list[str]:
+    """The causes that a user can know who sees only the pod's namespace."""
+    pod = placement.document
+    if impossible := list(unknowns.explain_impossible(placement)):
+        return impossible
+    smaller = _explain_smaller(placement, view) if scheduler_message.lacks_gpus(pod) else ()
+    return [*scheduler_message.explain_rejection(pod, claims, view), *smaller]
+
+
+def _explain_smaller(placement: Placement, view: NamespaceView | None) -> list[str]:
+    """How the pod can request less, if GPUs are short."""
+    return [*resources.explain_short_form(placement.document), *resources.explain_share(placement, view)]
+
+
+def _judge_room(placement: Placement, view: NamespaceView | None, *, can_advise: bool) -> Verdict:
+    pod = placement.document
+    unchecked = unknowns.unchecked_rules(placement, pod)
     unknown = f"cannot evaluate {' or '.join(unchecked)}"
     placement.check_constraints()
     if any(map(placement.fits, placement.eligible)):
         return Verdict(reasons=[f"found no shortage of GPUs, but {unknown}"]) if unchecked else Verdict(fits=can_advise or None)
     if placement.excluded and not placement.eligible:
         named = shares.listed([f"{node.name}: {why}" for node, why in placement.excluded.items()], "; ")
-        return Verdict(reasons=[f"it cannot be scheduled to any GPU node ({named})"], fits=False)
+        remedy = _tolerate(placement, _with_room(placement), view) or _tolerate(placement, list(placement.excluded), view)
+        return Verdict(reasons=[f"it cannot be scheduled to any GPU node ({named}){remedy}"], fits=False)
     reasons, holders = _explain_shortage(placement), tuple[str, ...]()
-    if can_advise and (found := advice.plan_advice(placement)):
+    if can_advise and (found := advice.plan_advice(placement, view)):
         if unchecked:
             reasons += [*advice.explain_holders(placement), f"{unknown}, so it is unknown whether freeing a GPU would help"]
         else:
@@ -164,7 +185,8 @@ def _judge_room(placement: Placement, pod: Object, unchecked: Sequence[str], *, 
     if holders and placement.requests and "devicetaintrules" in placement.snapshot.hidden:
         reasons.append("this assumes that no DeviceTaintRule applies; you lack permission to list them")
     reasons += [*admin.explain_busy(placement), *dynamic_mig.explain_room(placement)]
-    reasons += [*shares.explain_unavailable(placement), *shares.explain_disks(placement), *_explain_excluded(placement)]
+    reasons += [*shares.explain_unavailable(placement), *shares.explain_disks(placement), *_explain_excluded(placement, view)]
+    reasons += () if any(map(placement.has_gpus, placement.eligible)) else _explain_smaller(placement, view)
     return Verdict(reasons=reasons, fits=False, fits_without=holders)
 
 
@@ -179,9 +201,22 @@ def _explain_shortage(placement: Placement) -> list[str]:
     return [*found, f"some nodes also have too little of other resources ({named})"] if named else found
 
 
-def _explain_excluded(placement: Placement) -> Iterator[str]:
+def _explain_excluded(placement: Placement, view: NamespaceView | None) -> Iterator[str]:
     """Room on other nodes is of no use to a companion."""
+    if not placement.is_companion and (nodes := _with_room(placement)):
+        named = shares.listed([f"{node.name}: {placement.excluded[node]}" for node in nodes], "; ")
+        yield f"other nodes have room, but it cannot be scheduled there ({named}){_tolerate(placement, nodes, view)}"
+
+
+def _with_room(placement: Placement) -> list[Node]:
+    """The excluded nodes on which the pod would fit."""
     with suppress(Undecided):
-        named = [f"{node.name}: {why}" for node, why in placement.excluded.items() if placement.fits(node)]
-        if named and not placement.is_companion:
-            yield f"other nodes have room, but it cannot be scheduled there ({shares.listed(named, '; ')})"
+        return [node for node in placement.excluded if placement.fits(node)]
+    return []
+
+
+def _tolerate(placement: Placement, nodes: Sequence[Node], view: NamespaceView | None) -> str:
+    """The rest of a message about excluded nodes, if tolerations would let the pod use one of them."""
+    usable = (node.document for node in nodes if node not in placement.closed)
+    missing = taints.plan_tolerations(placement.document, usable)
+    return f"; {remedies.tolerate(placement.document, missing, view)}" if missing else ""

@@ -28,11 +28,12 @@ class Placement:
     """An unscheduled pod in a cluster. `gone` are holders that count as deleted.
 
     `nodes` are those that could serve it. `excluded` says why it cannot use some of them, and `eligible` are the others.
+    `closed` are those that its claims exclude, whatever it tolerates. `document` is the pod's object.
     `needed` are the holders on which the pod depends: users of its own claims, and a companion's target.
     """
 
     def __init__(self, pod: Object, claims: Sequence[Object], snapshot: Snapshot) -> None:
-        self.pod, self.snapshot = read_pod(pod), snapshot
+        self.document, self.pod, self.snapshot = pod, read_pod(pod), snapshot
         classes = snapshot.classes
         named = zip(claims, _short_form_owners(pod, claims), strict=True)
         self.claims = [_with_container(owner, parse_claim(one, classes)) for one, owner in named if not allocation_of(one)]
@@ -47,7 +48,8 @@ class Placement:
             for one in snapshot.nodes
             if one.name and ((has_devices and one.devices) or any(map(one.allocatable.get, self.resources)))
         ]
-        reasons = {one: obstacle(pod, one.document) or next(self._claim_obstacles(claims, one), None) for one in self.nodes}
+        self.closed = {one: reason for one in self.nodes if (reason := next(self._claim_obstacles(claims, one), None))}
+        reasons = {one: obstacle(pod, one.document) or self.closed.get(one) for one in self.nodes}
         self.excluded = {one: reason for one, reason in reasons.items() if reason}
         self.eligible = [one for one in self.nodes if one not in self.excluded]
 

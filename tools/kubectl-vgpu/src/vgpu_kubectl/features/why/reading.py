@@ -13,7 +13,7 @@ from vgpu_kubectl.model.requests import OURS, Classes, read_listed_classes
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
 
-_MUTATOR = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/vgpu-manager"
+_MUTATORS = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations"
 
 
 def find_snapshot(api: Api) -> Snapshot:
@@ -28,7 +28,8 @@ def find_snapshot(api: Api) -> Snapshot:
         hidden=frozenset((*api.hidden, *(("devicetaintrules",) if rules is None else ()))),
         repeats_devices=_minor_release(version) < DISTINCT_DEVICES_SINCE,
         leaks_counters=parse_release(str(version.get("gitVersion"))) == LEAKING_RELEASE,
-        converts_legacy_names=_converts_legacy_names(api),
+        converts_legacy_names=_has_webhook(api, "vgpu-manager", "old-names."),
+        converts_short_form=_has_webhook(api, "vgpu-manager-limits", "short-form."),
     )
 
 
@@ -62,9 +63,9 @@ def _minor_release(version: Object) -> tuple[int, int]:
     return DISTINCT_DEVICES_SINCE
 
 
-def _converts_legacy_names(api: Api) -> bool | None:
+def _has_webhook(api: Api, configuration: str, prefix: str) -> bool | None:
     try:
-        return any(one["name"].startswith("old-names.") for one in api.get(_MUTATOR).get("webhooks") or ())
+        return any(one["name"].startswith(prefix) for one in api.get(f"{_MUTATORS}/{configuration}").get("webhooks") or ())
     except NotFound:
         return False
     except Forbidden:

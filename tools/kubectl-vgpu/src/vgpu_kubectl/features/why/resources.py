@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 
 from vgpu_kube.pods import short_form
 from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
+from vgpu_kube.scheduling.allocator import Undecided
+from vgpu_kubectl.features.why.namespace import remedies
+from vgpu_kubectl.features.why.namespace.view import NamespaceView
 from vgpu_kubectl.features.why.placement import Placement, free_amount
 from vgpu_kubectl.features.why.shares import listed
 from vgpu_kubectl.features.why.snapshot import Snapshot
@@ -16,7 +20,8 @@ from vgpu_state import driver
 NVIDIA = "nvidia.com/"
 _HAMI_ANNOTATIONS = ("hami.io/", "nvidia.com/use-gpu", "nvidia.com/nouse-gpu", "nvidia.com/numa-bind", "nvidia.com/vgpu-mode")
 _NOT_CONVERTED = f"the pod is older than the component, or its namespace has the label {driver.OPT_OUT_LABEL}=off"
-_CLAIM = "use a claim of the device class gpu-manager"
+_SHARES = "vgpu-manager"
+_EXAMPLES_GIB = (8, 4, 2, 1)
 _EXTENDED = "to serve it from the GPUs of dra-plugin, add components/extended-resource (Helm: components.extended-resource=true)"
 _LEGACY_ADVICE = {
     False: "add components/old-names (Helm: components.old-names=true), and recreate the pod",
@@ -79,11 +84,45 @@ def explain_short_form(pod: Object) -> Iterator[str]:
     is_controlled = any(one.get("controller") for one in pod["metadata"].get("ownerReferences") or ())
     change = "in the pod template of its workload" if is_controlled else "and recreate the pod"
     for container, limits in short_form.written_limits(pod).items():
-        names = (short_form.MEMORY, short_form.CORES, short_form.COUNT)
+        names = (short_form.MEMORY, short_form.CORES, short_form.COUNT, short_form.GPU)
         amounts = ", ".join(f"{name}: {limits[name]}" for name in names if name in limits)
         if short_form.CORES not in limits:
             amounts += f" ({short_form.CORES} defaults to {short_form.DEFAULT_CORES_PERCENT})"
         yield f"container {container} has {amounts}; to request less, change its limits {change}"
+
+
+def explain_share(placement: Placement, view: NamespaceView | None) -> Iterator[str]:
+    """For a pod that gets no whole GPU by `nvidia.com/gpu`: the line that gives it a share, unless none would fit either."""
+    pod, snapshot = placement.document, placement.snapshot
+    users = [one["name"] for one in pod["spec"]["containers"] if CLASSIC in ((one.get("resources") or {}).get("limits") or {})]
+    if list(placement.resources) != [CLASSIC] or placement.claims or len(users) != 1 or snapshot.converts_short_form is False:
+        return
+    is_hidden = "resourceslices" in snapshot.hidden
+    if gib := next((one for one in _EXAMPLES_GIB if is_hidden or _share_fits(placement, one)), None):
+        condition = "if the cluster has shares and one" if is_hidden else "if a share"
+        yield f"{condition} of {gib}Gi is enough, {remedies.share(pod, users[0], view, memory_bytes=gib << 30)}"
+
+
+def _share_fits(placement: Placement, gib: int) -> bool:
+    """Whether the GPUs of any node have room for the converted pod. Other obstacles get their own message afterwards."""
+    if _SHARES not in placement.snapshot.classes.selectors:
+        return False
+    capacity = {"requests": {"memory": f"{gib}Gi", "cores": str(short_form.DEFAULT_CORES_PERCENT)}}
+    exactly = {"deviceClassName": _SHARES, "count": placement.resources[CLASSIC], "capacity": capacity}
+    claim = {"spec": {"devices": {"requests": [{"name": "gpu", "exactly": exactly}]}}}
+    converted = Placement({"metadata": {}, "spec": {"containers": []}}, [claim], placement.snapshot)
+    with suppress(Undecided):
+        return any(converted.allocate(node) is not None for node in converted.nodes)
+    return False
+
+
+def _without_component(device_class: str, snapshot: Snapshot) -> str:
+    """Extended resources need Kubernetes 1.36, which is also the first release that does not repeat devices."""
+    if snapshot.repeats_devices:
+        return f"use a claim of the device class {device_class}"
+    if device_class == "mig-manager":  # its implicit resource name would give any profile
+        return f"use a claim of the device class {device_class}, or {_EXTENDED}"
+    return f"for whole GPUs, request deviceclass.resource.kubernetes.io/{device_class} instead, or {_EXTENDED}"
 
 
 def _hint(name: str, snapshot: Snapshot) -> str:
@@ -97,11 +136,11 @@ def _hint(name: str, snapshot: Snapshot) -> str:
     types = {one.known.attribute(f"{driver.NAME}/type") for node in snapshot.nodes for one in node.devices}
     hints = [f"nodes advertise {listed(others)}"] if others else []
     if name == CLASSIC and "gpu" in types:
-        # The component needs Kubernetes 1.36, which is also the first release that does not repeat devices.
-        is_possible = not snapshot.repeats_devices
-        hints.append(f"{_CLAIM}, or {_EXTENDED}" if is_possible else _CLAIM)
+        hints.append(_without_component("gpu-manager", snapshot))
     elif name.startswith(f"{NVIDIA}mig-") and "mig" in types:
-        hints.append("dra-plugin's MIG devices need a claim of the device class mig-manager")
+        is_installed = any(one.startswith(f"{NVIDIA}mig-") for one in snapshot.classes.extended)
+        unknown = "no DeviceClass has this name; correct the profile, or add a class: docs/use/mig.md#request-a-device"
+        hints.append(unknown if is_installed else _without_component("mig-manager", snapshot))
     elif name != CLASSIC and not name.startswith((f"{CLASSIC}.", f"{NVIDIA}mig-")):
         how = (
             "the settings of components/old-names can name"

@@ -52,7 +52,7 @@ class Node:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Snapshot:
-    """`hidden` has the resources that the user cannot list. `converts_legacy_names` is None if that is unknown."""
+    """`hidden` has the resources that the user cannot list. Each `converts_` field is None if that is unknown."""
 
     nodes: Sequence[Node]
     classes: Classes
@@ -60,6 +60,7 @@ class Snapshot:
     repeats_devices: bool = False
     converts_legacy_names: bool | None = None
     leaks_counters: bool = False
+    converts_short_form: bool | None = None
 
 
 def read_nodes(
@@ -108,6 +109,11 @@ def read_pod(document: Object) -> Pod:
         revision=revision,
         anti_affinity=required_terms(spec, "podAntiAffinity"),
     )
+
+
+def precedes(old: Pod, new: Pod) -> bool:
+    """Whether `new` replaces `old` in a rolling update."""
+    return bool(new.workload) and old.workload == new.workload and old.revision != new.revision and old.created <= new.created
 
 
 def required_terms(spec: Object, affinity: str) -> Sequence[Object]:

@@ -18,7 +18,7 @@ DEFAULT_SCHEDULER = "default-scheduler"
 
 
 def explain_hidden(placement: Placement) -> Iterator[str]:
-    """Messages if the user cannot see the GPUs or classes in question, with what is wrong on any cluster."""
+    """Messages if the user cannot see the GPUs or classes in question."""
     snapshot = placement.snapshot
     for asked in (one.asked for one in placement.requests if one.asked.device_class not in snapshot.classes.selectors):
         yield (
@@ -31,9 +31,13 @@ def explain_hidden(placement: Placement) -> Iterator[str]:
         "DeviceClasses": unserved(placement),
     }
     if hidden := [kind for kind, is_needed in needs.items() if is_needed and kind.lower() in snapshot.hidden]:
-        for one in placement.requests:
-            yield from (*explain_capacities(one.asked), *explain_cores(one.asked))
         yield f"free capacity is unknown, because you lack permission to list {', '.join(hidden)}"
+
+
+def explain_impossible(placement: Placement) -> Iterator[str]:
+    """What is wrong with the requests on any cluster."""
+    for one in placement.requests:
+        yield from (*explain_capacities(one.asked), *explain_cores(one.asked))
 
 
 def explain_unevaluated(request: Request, placement: Placement) -> list[str]:

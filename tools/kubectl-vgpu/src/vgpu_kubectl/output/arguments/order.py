@@ -5,13 +5,13 @@ from __future__ import annotations
 import argparse
 from collections.abc import Sequence
 
-from vgpu_kubectl.output.arguments.references import NODE, POD
+from vgpu_kubectl.output.arguments.references import NODE, POD, workload_kind
 
 
 def normalize(words: Sequence[str], parser: argparse.ArgumentParser) -> list[str]:
     """The command first, and `pod NAME` as `pod/NAME`. `parser` has its subparsers in the default `commands`."""
     found, operands = list(words), operand_positions(words, parser)
-    if len(operands) == 3 and found[operands[1]].lower() in (*POD, *NODE):
+    if len(operands) == 3 and _is_kind(found[operands[1]], command=found[operands[0]]):
         found[operands[1]] += f"/{found.pop(operands[2])}"
     if operands:
         found.insert(0, found.pop(operands[0]))
@@ -28,3 +28,7 @@ def operand_positions(words: Sequence[str], parser: argparse.ArgumentParser) -> 
 
     pairs = zip(["", *words], words, strict=False)
     return [at for at, (before, word) in enumerate(pairs) if not word.startswith("-") and not takes_value(before)]
+
+
+def _is_kind(word: str, *, command: str) -> bool:
+    return word.lower() in (*POD, *NODE) or (command == "why" and bool(workload_kind(word)))

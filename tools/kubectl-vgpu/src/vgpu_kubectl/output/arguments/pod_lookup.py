@@ -1,11 +1,13 @@
-"""Finds the namespace of the pod that a command names."""
+"""Finds the namespace of the pod or workload that a command names."""
 
 from __future__ import annotations
 
 import argparse
+from contextlib import suppress
 
+from vgpu_kubectl.output.arguments.references import may_be_namespace, workload_kind
 from vgpu_kubectl.transport.api import Api
-from vgpu_kubectl.transport.errors import ApiFailed, NotFound
+from vgpu_kubectl.transport.errors import ApiFailed, Forbidden, NotFound
 
 
 def find_pod(options: argparse.Namespace, api: Api) -> tuple[str, str]:
@@ -19,9 +21,27 @@ def find_pod(options: argparse.Namespace, api: Api) -> tuple[str, str]:
         raise ApiFailed(f"pod {options.pod} is not in namespace {options.namespace}; omit -n")
     if namespace or not options.all_namespaces:
         return namespace or api.namespace, name
-    found = sorted(pod["metadata"]["namespace"] for pod in api.list_everywhere("pods", fieldSelector=f"metadata.name={name}"))
+    return _search(api, "pod", name), name
+
+
+def find_pod_or_workload(options: argparse.Namespace, api: Api) -> tuple[str, str]:
+    """As `find_pod`. The name of a workload begins with its kind, as in Deployment/web."""
+    prefix, _, name = options.pod.rpartition("/")
+    kind = workload_kind(prefix)
+    if not kind:
+        return find_pod(options, api)
+    if may_be_namespace(prefix) and options.namespace in (None, "", prefix):
+        with suppress(Forbidden, NotFound):
+            api.get(f"/api/v1/namespaces/{prefix}/pods/{name}")
+            return prefix, name
+    return _search(api, kind.lower(), name) if options.all_namespaces else api.namespace, f"{kind}/{name}"
+
+
+def _search(api: Api, kind: str, name: str) -> str:
+    """The namespace that has such an object."""
+    found = sorted(one["metadata"]["namespace"] for one in api.list_everywhere(f"{kind}s", fieldSelector=f"metadata.name={name}"))
     if not found:
-        raise NotFound(f"no pod {name} is visible to you in any namespace")
+        raise NotFound(f"no {kind} {name} is visible to you in any namespace")
     if len(found) > 1:
-        raise ApiFailed(f"several namespaces have a pod {name}; use -n with one of: {', '.join(found)}")
-    return found[0], name
+        raise ApiFailed(f"several namespaces have a {kind} {name}; use -n with one of: {', '.join(found)}")
+    return str(found[0])

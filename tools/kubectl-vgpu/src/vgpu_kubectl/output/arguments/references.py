@@ -1,4 +1,4 @@
-"""Parses references to pods and nodes in the forms that kubectl accepts. Pure."""
+"""Parses references to pods, workloads and nodes in the forms that kubectl accepts. Pure."""
 
 from __future__ import annotations
 
@@ -11,6 +11,29 @@ from vgpu_state.errors import MalformedInput
 POD = ("pod", "pods", "po")
 NODE = ("node", "nodes", "no")
 _CONTROLLERS = ("deployment", "deploy", "statefulset", "sts", "daemonset", "ds", "replicaset", "rs", "job", "cronjob")
+
+_SHORT_NAMES = {
+    "Deployment": "deploy",
+    "StatefulSet": "sts",
+    "DaemonSet": "ds",
+    "ReplicaSet": "rs",
+    "ReplicationController": "rc",
+    "Job": "job",
+    "CronJob": "cj",
+}
+_KINDS = {word: kind for kind, short in _SHORT_NAMES.items() for word in (kind.lower(), f"{kind.lower()}s", short)}
+_GROUPS = ("", "apps", "v1.apps", "batch", "v1.batch")
+
+
+def workload_kind(word: str) -> str:
+    """The kind for kubectl's forms such as deploy, jobs or statefulset.apps. Empty for any other word."""
+    name, _, group = word.lower().partition(".")
+    return _KINDS.get(name, "") if group in _GROUPS else ""
+
+
+def may_be_namespace(word: str) -> bool:
+    """Whether WORD/NAME can name a pod, although the word is also a workload's kind. Namespaces such as `jobs` are common."""
+    return word in _KINDS and word not in _CONTROLLERS
 
 
 def without_kind(text: str, kinds: tuple[str, ...]) -> str:
@@ -26,6 +49,22 @@ def parse_node(text: str) -> str:
         ArgumentTypeError: the name is invalid.
     """
     return text and names.parse_node(without_kind(text, NODE))
+
+
+def parse_pod_or_workload(text: str) -> str:
+    """As `parse_pod`, but KIND/NAME of a workload is returned unchanged.
+
+    Raises:
+        ArgumentTypeError: the name is invalid, or refers to another kind.
+    """
+    prefix, slash, name = text.partition("/")
+    if not (slash and workload_kind(prefix)):
+        return parse_pod(text)
+    try:
+        ids.parse_pod_name(name)
+    except MalformedInput as error:
+        raise ArgumentTypeError(f"{name!r} is not a valid name of a {workload_kind(prefix)}; use -n for a namespace") from error
+    return text
 
 
 def parse_pod(text: str) -> str:

@@ -23,11 +23,15 @@ _Dumper.add_implicit_resolver(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answer:
-    """`shown` is printed one below the other. `is_good` False: the program ends with 1."""
+    """`shown` is printed one below the other. `is_good` False: the program ends with 1.
+
+    If it `is_prose`, the terminal wraps its lines, so that a command in one can be copied.
+    """
 
     document: Any
     shown: Sequence[RenderableType]
     is_good: bool = True
+    is_prose: bool = False
 
     def encode(self, form: str) -> str:
         """The document as "json" or "yaml"."""

@@ -35,9 +35,9 @@ def show_progress(text: str) -> None:
         sys.stderr.flush()
 
 
-def print_all(console: Console, renderables: Iterable[RenderableType]) -> None:
+def print_all(console: Console, renderables: Iterable[RenderableType], *, soft_wrap: bool = False) -> None:
     """Prints one below the other, without trailing spaces."""
-    console.print(*map(_Trimmed, renderables), soft_wrap=not console.is_terminal)
+    console.print(*map(_Trimmed, renderables), soft_wrap=soft_wrap or not console.is_terminal)
 
 
 class Printer(Console):

@@ -1,0 +1,173 @@
+"""`why` for a tenant whose pod or claim a GPU budget or a ResourceQuota rejects."""
+
+from __future__ import annotations
+
+import pytest
+
+from vgpu_testkit.kubectl.documents import Object, waiting_claim
+from vgpu_testkit.kubectl.tenant import MEMORY, Tenant
+from vgpu_testkit.messages import Mentions
+
+DENIED = 'admission webhook "memory-budget.manager.nvidia.com" denied the request: namespace default is limited to 110 GiB'
+STRATEGY = (
+    "set maxSurge: 0 and maxUnavailable: 1 in spec.strategy.rollingUpdate: `kubectl patch deployment/web -n default -p "
+    """'{"spec":{"strategy":{"rollingUpdate":{"maxSurge":0,"maxUnavailable":1}}}}'`"""
+)
+RETRY = Mentions("to retry at once", "kubectl annotate pod/new")
+DEVICES = "vgpu-manager.deviceclass.resource.k8s.io/devices"
+
+
+def rollout(tenant: Tenant, *old_gib: int, new_gib: int) -> Object:
+    """The new ReplicaSet of the Deployment `web`. Beside its old pods, `other` has 46Gi."""
+    web = tenant.workload("Deployment", "web", new_gib, replicas=len(old_gib))
+    old = tenant.revision(web, 1, old_gib[0])
+    for number, gib in enumerate(old_gib):
+        tenant.running(f"old-{number}", gib, old)
+    tenant.running("other", 46)
+    return tenant.revision(web, 2, new_gib)
+
+
+def quota(tenant: Tenant, key: str, *, used: str, hard: str) -> str:
+    """The message with which it rejects."""
+    tenant.add("ResourceQuota", "gpus", spec={"hard": {key: hard}}, status={"used": {key: used}})
+    return f"is forbidden: exceeded quota: gpus, requested: {key}=…, used: {key}={used}, limited: {key}={hard}"
+
+
+def test_budget_that_the_predecessor_holds_comes_first_with_the_strategy(tenant: Tenant) -> None:
+    tenant.set_budget(memory="110Gi")
+    tenant.warn(tenant.unclaimed("new", 25, rollout(tenant, 60, new_gib=25)), "FailedResourceClaimCreation", DENIED)
+
+    assert tenant.why("new") == [
+        "it waits for the GPU budget of its namespace: it requests 25Gi of GPU memory, and 106Gi of 110Gi are in use "
+        "(old-0 60Gi, other 46Gi)",
+        "the rolling update of Deployment default/web has no quota for the new pod beside its predecessor default/old-0; "
+        f"{STRATEGY}",
+        "Kubernetes retries with a backoff of up to 17 minutes; to retry at once: "
+        "`kubectl annotate pod/new -n default --overwrite try=7`",
+        Mentions("free capacity is unknown"),
+        f"Kubernetes reports: FailedResourceClaimCreation: {DENIED}",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("old_gib", "new_gib", "remedy"),
+    [
+        ((30, 30), 34, Mentions("maxSurge: 0 and")),
+        ((30, 30), 35, Mentions("default/old-0, default/old-1", "Recreate", "kubectl patch")),
+        (
+            (30, 30),
+            65,
+            Mentions("smaller share", f"kubectl set resources deployment/web -n default -c main --limits={MEMORY}=4Gi"),
+        ),
+    ],
+)
+def test_old_pods_are_stopped_only_if_that_frees_enough(
+    tenant: Tenant, old_gib: tuple[int, ...], new_gib: int, remedy: str
+) -> None:
+    tenant.set_budget(memory="110Gi")
+    tenant.unclaimed("new", new_gib, rollout(tenant, *old_gib, new_gib=new_gib))
+
+    assert tenant.why("new")[1] == remedy
+
+
+@pytest.mark.parametrize(
+    ("budget", "cause", "remedy"),
+    [
+        ({"memory": "47616Mi"}, "46Gi of 47616Mi", f"if a smaller share is enough, set `{MEMORY}: 512Mi`"),
+        ({"memory": "46Gi"}, "46Gi of 46Gi", "stop or shrink other pods, or ask an administrator to raise the limit"),
+        ({"memory": "4Gi"}, "8Gi of GPU memory, and the limit is 4Gi", "ask an administrator"),
+        ({"cores": "15"}, "10 cores, and 10 of 15", "if a smaller share is enough, set `manager.nvidia.com/cores: 5`"),
+        ({"memory": "50Gi", "cores": "10"}, "(other 46Gi); it requests 10 cores", "stop or shrink"),
+    ],
+)
+def test_smaller_share_is_advised_only_if_one_fits(tenant: Tenant, budget: dict[str, str], cause: str, remedy: str) -> None:
+    tenant.set_budget(**budget)
+    tenant.running("other", 46)
+    tenant.unclaimed("new", 8)
+
+    found = tenant.why("new")
+
+    assert (cause in found[0], found[1][: len(remedy)]) == (True, remedy)
+
+
+def test_pending_pod_of_a_stateful_set_is_deleted_after_the_change(tenant: Tenant) -> None:
+    tenant.set_budget(memory="50Gi")
+    tenant.running("other", 46)
+    tenant.unclaimed("db-0", 8, tenant.workload("StatefulSet", "db", 8))
+
+    assert tenant.why("db-0")[1] == Mentions("set resources statefulset/db", "4Gi && kubectl delete pod/db-0 -n default")
+
+
+def test_budget_is_followed_until_it_has_room_again(tenant: Tenant) -> None:
+    tenant.set_budget(memory="50Gi")
+    other = tenant.running("other", 46)
+    tenant.warn(tenant.unclaimed("new", 8), "FailedResourceClaimCreation", DENIED)
+    other["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+    assert tenant.why("new")[1:3] == ["it will fit once these pods have terminated: other", RETRY]
+
+    tenant.objects["resourceclaims"].clear()
+    assert tenant.why("new")[:2] == ["the GPU budget of its namespace rejected it, but has room for it now", RETRY]
+
+    del tenant.objects["resourceclaims"]
+    assert tenant.why("new")[:2] == [Mentions("it waits for the GPU budget", "details"), RETRY]
+
+
+def test_budget_with_room_is_no_cause(tenant: Tenant) -> None:
+    tenant.set_budget(memory="54Gi")
+    tenant.running("other", 46)
+    tenant.unclaimed("new", 8)
+
+    assert tenant.why("new") == [Mentions("free capacity is unknown")]
+
+
+def test_budget_is_named_without_amounts_if_they_depend_on_hidden_gpus(tenant: Tenant) -> None:
+    tenant.set_budget(memory="110Gi")
+    tenant.add("ResourceClaim", "whole", spec=waiting_claim(device_class="gpu-manager")["spec"])
+    tenant.warn(tenant.unclaimed("new", 25, rollout(tenant, 60, new_gib=25)), "FailedResourceClaimCreation", DENIED)
+
+    found = tenant.why("new")
+
+    assert (found[0], found[1].endswith(STRATEGY)) == (Mentions("it waits for the GPU budget", "details"), True)
+
+
+def test_quota_on_devices_rejects_the_claim(tenant: Tenant) -> None:
+    pod = tenant.unclaimed("new", 25, rollout(tenant, 60, new_gib=25))
+    tenant.warn(pod, "FailedResourceClaimCreation", quota(tenant, DEVICES, used="2", hard="2"))
+
+    assert tenant.why("new")[:3] == [
+        f"it waits for the ResourceQuota gpus: it requests 1 of {DEVICES}, and 2 of 2 are in use (old-0 1, other 1)",
+        Mentions("default/old-0", "kubectl patch deployment/web"),
+        RETRY,
+    ]
+
+
+@pytest.mark.parametrize(
+    ("key", "used", "hard", "cause"),
+    [
+        (f"requests.{MEMORY}", "106Gi", "110Gi", "25Gi of GPU memory, and 106Gi of 110Gi"),
+        (f"limits.{MEMORY}", "106Gi", "110Gi", "25Gi of GPU memory, and 106Gi of 110Gi"),
+        ("count/pods", "2", "2", "1 of pods, and 2 of 2"),
+        ("requests.cpu", "2", "2", "details"),
+    ],
+)
+def test_quota_rejects_the_pod_of_a_rollout(tenant: Tenant, key: str, used: str, hard: str, cause: str) -> None:
+    tenant.warn(rollout(tenant, 60, new_gib=25), "FailedCreate", quota(tenant, key, used=used, hard=hard))
+
+    assert tenant.why("Deployment/web") == [
+        Mentions("it waits for the ResourceQuota gpus", cause),
+        Mentions("default/old-0", "kubectl patch deployment/web"),
+        Mentions("kubectl annotate replicaset/web-2"),
+        Mentions("Kubernetes reports: FailedCreate", "exceeded quota"),
+    ]
+
+
+def test_gpu_count_beside_the_memory_multiplies_it_and_is_not_counted_itself(tenant: Tenant) -> None:
+    job = tenant.workload("Job", "train", 8)
+    job["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"]["nvidia.com/gpu"] = "2"
+    tenant.warn(job, "FailedCreate", quota(tenant, f"requests.{MEMORY}", used="0", hard="10Gi"))
+    tenant.objects["resourcequotas"][0]["spec"]["hard"]["requests.nvidia.com/gpu"] = "0"
+
+    assert tenant.why("Job/train")[:2] == [
+        "it waits for the ResourceQuota gpus: it requests 16Gi of GPU memory, and the limit is 10Gi",
+        Mentions("in job/train", f"{MEMORY}: 5Gi", "recreate the Job"),
+    ]

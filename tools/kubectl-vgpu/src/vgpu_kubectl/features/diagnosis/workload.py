@@ -1,0 +1,60 @@
+"""Explains a workload: why its controller cannot create a pod, or else the pod that is furthest from running."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from vgpu_kubectl.features.diagnosis.limits import explain_quota, find_view
+from vgpu_kubectl.features.diagnosis.pod import Diagnosis, diagnose_pod, reading_once
+from vgpu_kubectl.features.why import workloads
+from vgpu_kubectl.features.why.namespace import limits, remedies
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.events import latest_warnings
+from vgpu_kubectl.model.installed.remedies import tailor
+from vgpu_kubectl.output.advice.lasting import owner_of
+from vgpu_kubectl.transport.api import Api
+
+# These create their pods through objects of another kind.
+_CHILDREN = {"Deployment": "ReplicaSet", "CronJob": "Job"}
+
+
+def diagnose_workload(api: Api, kind: str, name: str) -> tuple[str | None, Diagnosis]:
+    """The name of the pod that is explained, which is None if the trouble is that there is none, and the diagnosis."""
+    api = reading_once(api)
+    workload, child = api.get_mine(_resource(kind), name), _CHILDREN.get(kind)
+    creators = _owned(api, child, [workload]) if child else [workload]
+    pods = _owned(api, "Pod", creators)
+    rejected = _explain_rejection(api, child or kind, workloads.newest(creators), pods) if creators else []
+    if pods and not rejected:
+        pod = workloads.most_troubled(pods)
+        return pod["metadata"]["name"], diagnose_pod(api, pod)
+    reasons = rejected or [workloads.explain_no_pods(workload, creators)]
+    return None, Diagnosis(phase=None, node=None, verdict=None, reasons=tailor(api, reasons))
+
+
+def _owned(api: Api, kind: str, owners: Sequence[Object]) -> list[Object]:
+    uids = {one["metadata"]["uid"] for one in owners}
+    listed = api.in_full().list_all(_resource(kind), namespace=api.namespace)
+    return [one for one in listed if (owner_of(one) or {}).get("uid") in uids]
+
+
+def _explain_rejection(api: Api, kind: str, creator: Object, pods: Sequence[Object]) -> list[str]:
+    """Nothing unless the creator lacks a pod, and has failed to create one since its last success."""
+    metadata = creator["metadata"]
+    own = [one for one in pods if (owner_of(one) or {}).get("uid") == metadata["uid"]]
+    if not workloads.lacks_pods(kind, creator, own):
+        return []
+    events = api.list_mine("events", fieldSelector=f"involvedObject.kind={kind},involvedObject.name={metadata['name']}")
+    told = latest_warnings(workloads.creation_failures(creator, own, events)) or workloads.replica_failure(creator)
+    if not told:
+        return []
+    pod = workloads.next_pod(kind, creator)
+    view = find_view(api, pod)
+    if not (quota := limits.denying_quota(told[0])):
+        return [f"the API server rejects its pods: {told[0]}", remedies.retry(kind, creator, view)]
+    found = explain_quota(api, quota, pod, [], view, wanted=limits.pod_usage(pod))
+    return [*found, remedies.retry(kind, creator, view), f"Kubernetes reports: {told[0]}"]
+
+
+def _resource(kind: str) -> str:
+    return f"{kind.lower()}s"

@@ -1,0 +1,167 @@
+"""Explains a pod that the GPU budget or a ResourceQuota of its namespace holds back, and what would let it start. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from vgpu_kube.budgets import GpuBudget, owning_pod
+from vgpu_kube.documents import Document
+from vgpu_kube.pods import short_form
+from vgpu_kube.scheduling.resources import pod_requests
+from vgpu_kube.share_size import LEAST_MEMORY_BYTES
+from vgpu_kubectl.features.why.budgets import charged_claims, exact_charges
+from vgpu_kubectl.features.why.devices.words import listed
+from vgpu_kubectl.features.why.namespace import remedies, rollouts
+from vgpu_kubectl.features.why.namespace.view import NamespaceView, gpu_requests
+from vgpu_kubectl.features.why.snapshot import full_name
+from vgpu_kubectl.model.amounts import format_quantity, quantity
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.documents import CLASSIC
+from vgpu_kubectl.model.requests import Classes
+from vgpu_kubectl.model.usability import is_finished
+
+BUDGET = "the GPU budget of its namespace"
+# The API server's words. Source: Kubernetes, apiserver/pkg/admission/plugin: resourcequota and webhook/errors.
+_QUOTA_DENIAL = re.compile(r"exceeded quota: ([a-z0-9][a-z0-9.-]*)")
+_BUDGET_DENIAL = re.compile(r'-budget\.(?:allocations\.)?manager\.nvidia\.com" denied')
+_GIB, _MIB = 1 << 30, 1 << 20
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Excess:
+    """A limit that a pod would exceed. `resource` is a name in a pod's limits, or a quota's key. `holders` are pods or claims."""
+
+    resource: str
+    requested: int
+    used: int
+    limit: int
+    holders: Mapping[str, int]
+
+    def fits_without(self, *names: str) -> bool:
+        return self.used - sum(self.holders.get(name, 0) for name in names) + self.requested <= self.limit
+
+
+def denying_quota(message: str) -> str:
+    """The name of the ResourceQuota in a rejection, or ""."""
+    found = _QUOTA_DENIAL.search(message)
+    return found[1] if found else ""
+
+
+def is_budget_denial(message: str) -> bool:
+    return _BUDGET_DENIAL.search(message) is not None
+
+
+def exceeded_budget(budget: GpuBudget, claims: Sequence[Object], classes: Classes, view: NamespaceView) -> list[Excess] | None:
+    """What a pod with these claims would exceed. None if that depends on the sizes of the GPUs."""
+    own = {(one.get("metadata") or {}).get("name") for one in claims}
+    waiting = (one for one in view.pods() if not one["spec"].get("nodeName") and not is_finished(one))
+    others = [one for one in charged_claims(view.claims(), lambda: waiting) if one["metadata"]["name"] not in own]
+    wanted, taken = exact_charges(claims, classes), exact_charges(others, classes)
+    if wanted is None or taken is None:
+        return None
+    found = []
+    for resource, field in ((short_form.MEMORY, "memory_bytes"), (short_form.CORES, "cores_percent")):
+        holders = Counter[str]()
+        for claim, amount in zip(others, taken, strict=True):
+            holders[(owning_pod(claim) or claim["metadata"])["name"]] += getattr(amount, field)
+        requested, limit = sum(getattr(one, field) for one in wanted), getattr(budget, field)
+        if requested and limit is not None:
+            found.append(Excess(resource=resource, requested=requested, used=holders.total(), limit=limit, holders=+holders))
+    return [one for one in found if not one.fits_without()]
+
+
+def exceeded_quota(quota: Object, wanted: Mapping[str, int], view: NamespaceView) -> list[Excess]:
+    """The limits of the quota that `wanted` would exceed. It comes from `pod_usage` or `claim_usage`."""
+    status, found = quota.get("status") or {}, []
+    live = (one for one in view.pods() if not is_finished(one))
+    usage = {one["metadata"]["name"]: pod_usage(one) + claim_usage(view.claims_of(one)) for one in live}
+    for key, limit in (quota["spec"].get("hard") or {}).items():
+        resource = key.removeprefix("requests.").removeprefix("count/")
+        if key.removeprefix("limits.") in short_form.NAMES.all:
+            resource = key.removeprefix("limits.")
+        holders = {name: amounts[resource] for name, amounts in usage.items() if amounts[resource]}
+        used = quantity((status.get("used") or {}).get(key, 0))
+        if requested := wanted.get(resource):
+            found.append(Excess(resource=resource, requested=requested, used=used, limit=quantity(limit), holders=holders))
+    return [one for one in found if not one.fits_without()]
+
+
+def pod_usage(pod: Object) -> Counter[str]:
+    """What a pod or its template counts against quotas on pods and GPUs. The short form counts its total over all GPUs."""
+    usage = Counter({name: int(n) for name, n in pod_requests(pod).items() if "/" in name and name not in short_form.NAMES.all})
+    for limits in _short_forms(pod).values():
+        count = _count(limits)
+        if not short_form.written_limits(pod):  # the conversion will remove it
+            usage[CLASSIC] -= quantity(str(limits.get(CLASSIC, 0)))
+        usage[short_form.COUNT] += count
+        usage[short_form.MEMORY] += count * quantity(str(limits[short_form.MEMORY]))
+        usage[short_form.CORES] += count * quantity(str(limits.get(short_form.CORES, short_form.DEFAULT_CORES_PERCENT)))
+    return usage + Counter(pods=1)
+
+
+def claim_usage(claims: Sequence[Object]) -> Counter[str]:
+    """Source: Kubernetes, pkg/quota/v1/evaluator/core/resource_claims.go."""
+    usage = Counter({"resourceclaims.resource.k8s.io": len(claims)})
+    for asked in gpu_requests(claims):
+        usage[f"{asked.device_class}.deviceclass.resource.k8s.io/devices"] += asked.count
+    return usage
+
+
+def explain_excess(limit: str, found: Sequence[Excess], pod: Object, claims: Sequence[Object], view: NamespaceView) -> list[str]:
+    """The cause, and then the simplest remedy. `limit` names the budget or the quota."""
+    cause = f"it waits for {limit}: {'; '.join(map(_amounts, found))}"
+    leaving = [one["metadata"]["name"] for one in view.pods() if "deletionTimestamp" in one["metadata"]]
+    if all(one.fits_without(*leaving) for one in found):
+        return [cause, f"it will fit once these pods have terminated: {listed(sorted(leaving))}"]
+    old = {one["metadata"]["name"]: full_name(one) for one in view.predecessors(pod)}
+    old = {name: shown for name, shown in old.items() if any(name in one.holders for one in found)}
+    if all(one.fits_without(*old) for one in found):
+        is_enough = all(one.fits_without(name) for one in found for name in old)
+        return [cause, rollouts.explain_rollout(pod, list(old.values()), view, lacks="quota", is_one_pod_enough=is_enough)]
+    is_possible = all(one.requested <= one.limit for one in found)
+    general = f"{'stop or shrink other pods, or ' * is_possible}ask an administrator to raise the limit"
+    return [cause, "; otherwise ".join([*_shrink(found, pod, claims, view), general])]
+
+
+def _amounts(excess: Excess) -> str:
+    def shown(amount: int) -> str:
+        return format_quantity(amount) if excess.resource == short_form.MEMORY else str(amount)
+
+    names = {short_form.MEMORY: "of GPU memory", short_form.CORES: "cores"}
+    wanted = f"it requests {shown(excess.requested)} {names.get(excess.resource, f'of {excess.resource}')}"
+    if excess.requested > excess.limit:
+        return f"{wanted}, and the limit is {shown(excess.limit)}"
+    largest = sorted(excess.holders.items(), key=lambda pair: (-pair[1], pair[0]))
+    who = f" ({listed([f'{name} {shown(amount)}' for name, amount in largest])})" if largest else ""
+    return f"{wanted}, and {shown(excess.used)} of {shown(excess.limit)} are in use{who}"
+
+
+def _shrink(found: Sequence[Excess], pod: Object, claims: Sequence[Object], view: NamespaceView) -> Iterator[str]:
+    """The largest share that fits, if the pod has a single request for shares."""
+    counts = [one.count for one in gpu_requests(claims)] or list(map(_count, _short_forms(pod).values()))
+    users = [one["name"] for one in pod["spec"]["containers"] if (one.get("resources") or {}).get("claims")]
+    users = users or list(_short_forms(pod))
+    if len(counts) != 1 or len(users) != 1 or not counts[0]:
+        return
+    least = {short_form.MEMORY: LEAST_MEMORY_BYTES, short_form.CORES: 1}
+    free: dict[str, int] = {}
+    for one in found:
+        free[one.resource] = min((one.limit - one.used) // counts[0], free.get(one.resource, one.limit))
+    if all(resource in least and amount >= least[resource] for resource, amount in free.items()):
+        memory = free.get(short_form.MEMORY, 0)
+        memory -= memory % (_GIB if memory >= _GIB else _MIB)
+        change = remedies.resize(pod, users[0], view, memory_bytes=memory or None, cores_percent=free.get(short_form.CORES))
+        yield f"if a smaller share is enough, {change}"
+
+
+def _short_forms(pod: Object) -> Mapping[str, Document]:
+    """The limits by container. A template has not been converted."""
+    limits = {one["name"]: (one.get("resources") or {}).get("limits") or {} for one in pod["spec"]["containers"]}
+    return short_form.written_limits(pod) or {name: one for name, one in limits.items() if short_form.is_share(one)}
+
+
+def _count(limits: Document) -> int:
+    return quantity(str(limits.get(short_form.COUNT, 0))) or quantity(str(limits.get(CLASSIC, 0))) or 1

@@ -1,0 +1,103 @@
+"""The changes that let a pending pod start. Each is a clause, which ends with its command if there is one. Pure.
+
+Without a `NamespaceView`, as on the web page, the pod's controller is unknown and there is no command.
+"""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Sequence
+
+from vgpu_kube.pods import short_form
+from vgpu_kubectl.features.why.namespace.view import NamespaceView
+from vgpu_kubectl.features.why.snapshot import read_pod
+from vgpu_kubectl.model.amounts import format_quantity
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.output.advice.changes import Controller, LastingChange, plan_change, plan_share, with_flags
+from vgpu_kubectl.output.advice.rollout import plan_strategy
+
+# A change of their template replaces a pending pod. A StatefulSet waits for that pod, so it must be deleted.
+_REPLACING = ("Deployment", "DaemonSet", "StatefulSet")
+
+
+def tolerate(pod: Object, tolerations: Sequence[Object], view: NamespaceView | None) -> str:
+    """Tolerations can be added to an existing pod, so there is a command even if its template cannot change."""
+    shown = " and ".join(f"{{{', '.join(f'{key}: {_scalar(value)}' for key, value in one.items())}}}" for one in tolerations)
+    edit = f"add the toleration{'s' if tolerations[1:] else ''} {shown}"
+    if view is None:
+        return edit
+    controller = view.controller
+    if controller and controller.document and controller.kind in _REPLACING:
+        patch = _toleration_patch(controller.document["spec"]["template"]["spec"], "/spec/template/spec", tolerations)
+        return _clause(f"{edit} to {controller}", view, _kubectl(pod, "patch", str(controller), *patch), *_unblocking(pod, view))
+    command = _kubectl(pod, "patch", f"pod/{pod['metadata']['name']}", *_toleration_patch(pod["spec"], "/spec", tolerations))
+    return _clause(f"{edit} to {f'the manifest of {controller}, and to ' if controller else ''}the pod", view, command)
+
+
+def stop_predecessors(pod: Object, view: NamespaceView | None, *, is_one_pod_enough: bool) -> str:
+    """The strategy that stops old pods first. Empty if the pod's workload already has it."""
+    if view and view.controller and view.controller.document:
+        change = plan_strategy(view.controller, is_one_pod_enough=is_one_pod_enough)
+        return _clause(change.edit, view, change.command) if change else ""
+    # The new pod exists beside the old one, so the unknown strategy is taken to surge.
+    kind, _, name = read_pod(pod).workload.partition(" ")
+    surging = {"metadata": pod["metadata"], "spec": {"updateStrategy": {"rollingUpdate": {"maxSurge": 1}}}}
+    change = plan_strategy(Controller(kind=kind, name=name, document=surging), is_one_pod_enough=is_one_pod_enough)
+    return change.edit if change else ""
+
+
+def resize(pod: Object, container: str, view: NamespaceView, *, memory_bytes: int | None, cores_percent: int | None) -> str:
+    """None leaves an amount unchanged."""
+    change = plan_change(pod, view.controller, container, memory_bytes=memory_bytes, cores_percent=cores_percent)
+    return _replace_pod(pod, change, view)
+
+
+def share(pod: Object, container: str, view: NamespaceView | None, *, memory_bytes: int) -> str:
+    """Turns the container's `nvidia.com/gpu` into shares."""
+    if view is None:
+        return f"add `{short_form.MEMORY}: {format_quantity(memory_bytes)}` to the limits of container {container}"
+    return _replace_pod(pod, plan_share(pod, view.controller, container, memory_bytes=memory_bytes, cores_percent=None), view)
+
+
+def retry(kind: str, document: Object, view: NamespaceView) -> str:
+    """Any update of an object ends its controller's backoff. The resourceVersion makes the annotation differ each time."""
+    metadata = document["metadata"]
+    annotation = f"try={metadata.get('resourceVersion', 'again')}"
+    command = _kubectl(document, "annotate", f"{kind.lower()}/{metadata['name']}", "--overwrite", annotation)
+    return _clause("Kubernetes retries with a backoff of up to 17 minutes; to retry at once", view, command)
+
+
+def _toleration_patch(spec: Object, path: str, tolerations: Sequence[Object]) -> tuple[str, ...]:
+    """Other kinds of patch replace the whole list."""
+    operations: list[Object] = [{"op": "add", "path": f"{path}/tolerations/-", "value": one} for one in tolerations]
+    if not spec.get("tolerations"):
+        operations = [{"op": "add", "path": f"{path}/tolerations", "value": list(tolerations)}]
+    return "--type=json", "-p", json.dumps(operations, separators=(",", ":"))
+
+
+def _replace_pod(pod: Object, change: LastingChange, view: NamespaceView) -> str:
+    return _clause(change.edit, view, change.command, *_unblocking(pod, view)) if change.command else change.edit
+
+
+def _unblocking(pod: Object, view: NamespaceView) -> list[str]:
+    """The deletion of a pending pod that its controller does not replace by itself. One that was rejected has no UID."""
+    if not (view.controller and view.controller.document and pod["metadata"].get("uid")):
+        return []
+    is_on_delete = (view.controller.document["spec"].get("updateStrategy") or {}).get("type") == "OnDelete"
+    is_kept = is_on_delete or view.controller.kind == "StatefulSet"
+    return [_kubectl(pod, "delete", f"pod/{pod['metadata']['name']}")] if is_kept else []
+
+
+def _clause(edit: str, view: NamespaceView, *commands: str) -> str:
+    return f"{edit}: `{' && '.join(with_flags(one, view.flags) for one in commands)}`"
+
+
+def _kubectl(document: Object, verb: str, target: str, *words: str) -> str:
+    return shlex.join(("kubectl", verb, target, "-n", document["metadata"]["namespace"], *words))
+
+
+def _scalar(value: str) -> str:
+    """In YAML, a value such as true or 1 is a string only in quotes."""
+    is_plain = value[:1].isalpha() and value.lower() not in ("true", "false", "yes", "no", "on", "off", "y", "n", "null")
+    return value if is_plain else json.dumps(value)

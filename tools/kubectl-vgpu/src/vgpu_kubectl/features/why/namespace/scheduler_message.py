@@ -1,0 +1,128 @@
+"""What the scheduler's message means for a pod whose owner can see neither the nodes nor their GPUs. Pure.
+
+Source: Kubernetes, pkg/scheduler/framework: FitError, and the plugins DynamicResources, NodeResourcesFit and TaintToleration.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+
+from vgpu_kube.requests.asked import Asked, Kind
+from vgpu_kube.scheduling.nodes import untolerated
+from vgpu_kube.scheduling.resources import pod_requests
+from vgpu_kubectl.features.why.devices.words import listed
+from vgpu_kubectl.features.why.namespace import remedies, rollouts, taints
+from vgpu_kubectl.features.why.namespace.view import NamespaceView, gpu_requests
+from vgpu_kubectl.model.amounts import format_quantity
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.documents import CLASSIC
+from vgpu_kubectl.model.events import scheduling_condition
+from vgpu_kubectl.model.pod_parts import allocation_results
+from vgpu_kubectl.model.usability import is_finished
+
+NO_ROOM = "cannot allocate all claims"
+_NODES = re.compile(r"0/(\d+) nodes are available")
+# Since Kubernetes 1.35 the message does not name the taint.
+_TAINTED = re.compile(r"(\d+) node\(s\) had untolerated taint(?: \{([^:}]+): ([^}]*)\})?")
+_INSUFFICIENT = re.compile(r"Insufficient ([\w./-]*\w)")
+
+
+def lacks_gpus(pod: Object) -> bool:
+    """Whether the scheduler has rejected a node for its GPUs. It also rejects a node without any in this way."""
+    return NO_ROOM in _message(pod) or any("/" in name for name in _INSUFFICIENT.findall(_message(pod)))
+
+
+def explain_rejection(pod: Object, claims: Sequence[Object], view: NamespaceView | None) -> list[str]:
+    """The likeliest cause first. Nothing if the scheduler has not tried the pod, or has other reasons."""
+    message = _message(pod)
+    tainted = sum(int(one[0]) for one in _TAINTED.findall(message))
+    if tainted and (nodes := _NODES.search(message)) and int(nodes[1]) == tainted:
+        return [f"every node has a taint that it does not tolerate; {_advise_on_all_taints(pod, view)}"]
+    neighbors = _gpu_neighbors(view) if tainted and view else []
+    missing = _missing_tolerations(pod, neighbors) if tainted else []
+    if missing and neighbors and not any(_tolerates_as(pod, one) for one in neighbors):
+        return [
+            f"it lacks a toleration that the running GPU pods of its namespace have; {remedies.tolerate(pod, missing, view)}",
+            *_explain_shortage(pod, claims, view, " on the other nodes"),
+        ]
+    if missing and not neighbors:
+        return [
+            *_explain_shortage(pod, claims, view, " on the nodes whose taints it tolerates"),
+            f"it does not tolerate the taints of {tainted} node{'s' * (tainted > 1)}; if that is where the GPUs are, "
+            f"{remedies.tolerate(pod, missing, view)}",
+        ]
+    return list(_explain_shortage(pod, claims, view, ""))
+
+
+def _message(pod: Object) -> str:
+    """Without the part about preemption, which counts the nodes again."""
+    return str((scheduling_condition(pod) or {}).get("message") or "").partition("preemption:")[0]
+
+
+def _advise_on_all_taints(pod: Object, view: NamespaceView | None) -> str:
+    missing = _missing_tolerations(pod, _gpu_neighbors(view) if view else ())
+    if not missing:
+        return "ask an administrator for the taints of the GPU nodes"
+    return f"for the likely taint of the GPU nodes, {remedies.tolerate(pod, missing, view)}"
+
+
+def _gpu_neighbors(view: NamespaceView) -> list[Object]:
+    """The pods of the namespace that have GPUs. They show which tolerations are enough."""
+    holders = {
+        name.get("name") for one in view.claims() if allocation_results(one) for name in one["status"].get("reservedFor") or ()
+    }
+    scheduled = (one for one in view.pods() if one["spec"].get("nodeName") and not is_finished(one))
+    return [one for one in scheduled if one["metadata"]["name"] in holders or CLASSIC in pod_requests(one)]
+
+
+def _missing_tolerations(pod: Object, neighbors: Sequence[Object]) -> list[Object]:
+    """By the taints that the scheduler names, or else by a neighbor's tolerations, or else by convention."""
+    if named := [(key, value) for _, key, value in _TAINTED.findall(_message(pod)) if key]:
+        known = [taints.toleration_for({"key": key, "value": value}) for key, value in named if taints.is_for_workloads(key)]
+        return sorted(known, key=lambda one: one["key"] != CLASSIC)[:1]
+    usual = [taints.toleration_for(one) for one in untolerated([taints.USUAL_TAINT], pod["spec"].get("tolerations") or ())]
+    return min(filter(None, (_lacking(pod, one) for one in neighbors)), key=len, default=usual)
+
+
+def _tolerates_as(pod: Object, neighbor: Object) -> bool:
+    return not _lacking(pod, neighbor)
+
+
+def _lacking(pod: Object, neighbor: Object) -> list[Object]:
+    """The neighbor's tolerations for taints that would exclude the pod. One without a key tolerates all, and names no taint."""
+    own = pod["spec"].get("tolerations") or ()
+    theirs = (one for one in neighbor["spec"].get("tolerations") or () if one.get("key") and taints.is_for_workloads(one["key"]))
+    return [
+        taints.toleration_for(one) for one in theirs if untolerated([{**one, "effect": one.get("effect") or "NoSchedule"}], own)
+    ]
+
+
+def _explain_shortage(pod: Object, claims: Sequence[Object], view: NamespaceView | None, where: str) -> Iterator[str]:
+    if lacks_gpus(pod):
+        if view and (rollout := rollouts.explain_by_requests(pod, claims, view, lacks="room")):
+            yield rollout
+        yield f"{_no_room(pod, claims)}{where}"
+    if others := [name for name in _INSUFFICIENT.findall(_message(pod)) if "/" not in name]:
+        yield f"some nodes have too little {listed(others)} for it"
+
+
+def _no_room(pod: Object, claims: Sequence[Object]) -> str:
+    requests = list(gpu_requests([one for one in claims if not allocation_results(one)]))
+    resources = [f"{amount} {name}" for name, amount in pod_requests(pod).items() if "/" in name]
+    if not resources and [(one.kind, one.count) for one in requests] == [(Kind.SHARE, 1)]:
+        return f"no {'matching ' * bool(requests[0].selectors)}GPU has room for {_share(requests[0])}"
+    return f"no node has room for {' plus '.join([*map(_devices, requests), *resources]) or 'its claims'}"
+
+
+def _devices(asked: Asked) -> str:
+    count, plural = asked.count or "all", "s" * (asked.count != 1)
+    if asked.kind is Kind.SHARE:
+        return f"{count} share{plural} of {_share(asked)}"
+    names = {Kind.WHOLE: f"whole GPU{plural}", Kind.MIG: f"MIG device{plural}"}
+    return f"{count} {names.get(asked.kind, f'device{plural} of class {asked.device_class}')}"
+
+
+def _share(asked: Asked) -> str:
+    memory = "all memory" if asked.memory_bytes is None else format_quantity(asked.memory_bytes)
+    return f"{memory} and {'all' if asked.cores_percent is None else asked.cores_percent} cores"

@@ -1,0 +1,46 @@
+"""Which tolerations a pod lacks to use a GPU node. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from vgpu_kube.documents import Document
+from vgpu_kube.scheduling.nodes import obstacle, untolerated
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.documents import CLASSIC
+from vgpu_state import driver
+
+USUAL_TAINT: Object = {"key": CLASSIC, "effect": "NoSchedule"}
+# These mark a node that is unhealthy, new, leaving or part of the control plane, so they are not for workloads to tolerate.
+_SYSTEM_PREFIXES = (
+    "node.kubernetes.io/",
+    "node-role.kubernetes.io/control-plane",
+    "node-role.kubernetes.io/master",
+    "node.cloudprovider.kubernetes.io/",
+    "node.cilium.io/",
+    "karpenter.sh/",
+    "CriticalAddonsOnly",
+    "ToBeDeletedByClusterAutoscaler",
+    driver.STARTUP_TAINT,
+)
+
+
+def is_for_workloads(key: str) -> bool:
+    return not key.startswith(_SYSTEM_PREFIXES)
+
+
+def plan_tolerations(pod: Object, nodes: Iterable[Object]) -> list[Object]:
+    """The fewest tolerations that let the pod use one of these nodes. Empty if taints are not all that excludes it."""
+    own, ways = pod["spec"].get("tolerations") or [], []
+    for node in nodes:
+        taints = untolerated((node.get("spec") or {}).get("taints") or (), own)
+        added = [toleration_for(one) for one in taints if is_for_workloads(one["key"])]
+        if added and not obstacle({"spec": {**pod["spec"], "tolerations": [*own, *added]}}, node):
+            ways.append(added)
+    return min(ways, key=lambda way: (len(way), way[0]["key"] != CLASSIC), default=[])
+
+
+def toleration_for(taint: Document) -> Object:
+    """The value of the usual taint differs among clouds. That of another one may name the team that owns the node."""
+    matching = {"value": taint["value"]} if taint.get("value") and taint["key"] != CLASSIC else {"operator": "Exists"}
+    return {"key": taint["key"], **matching, **({"effect": taint["effect"]} if taint.get("effect") else {})}

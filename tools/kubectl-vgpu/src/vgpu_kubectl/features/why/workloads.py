@@ -1,0 +1,103 @@
+"""Which pod of a workload needs an explanation, and whether its controller is short of pods. Pure.
+
+A creator is the object that creates the pods: the workload itself, a Deployment's ReplicaSet, or a CronJob's Job.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from vgpu_kubectl.model.amounts import quantity
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.events import is_before
+from vgpu_kubectl.model.objects.conditions import find_condition, is_true
+from vgpu_kubectl.model.usability import is_finished
+
+_REVISION = "deployment.kubernetes.io/revision"
+_QUEUE = "kueue.x-k8s.io/queue-name"
+_API_VERSIONS = {"Job": "batch/v1", "ReplicationController": "v1"}
+_FUTURE = "9999"
+
+
+def newest(creators: Sequence[Object]) -> Object:
+    """A rollback reuses an old ReplicaSet, and gives it the highest revision."""
+    return max(creators, key=lambda one: (quantity((one["metadata"].get("annotations") or {}).get(_REVISION, 0)), _created(one)))
+
+
+def most_troubled(pods: Sequence[Object]) -> Object:
+    """A pod without a node, or else one that is not ready, terminating, running or finished. Of equals, the newest."""
+
+    def rank(pod: Object) -> int:
+        if "deletionTimestamp" in pod["metadata"]:
+            return 2
+        if is_finished(pod):
+            return 0
+        return 4 if not pod["spec"].get("nodeName") else 1 if is_true(pod, "Ready") else 3
+
+    return max(pods, key=lambda pod: (rank(pod), _created(pod)))
+
+
+def lacks_pods(kind: str, creator: Object, pods: Sequence[Object]) -> bool:
+    spec, status = creator["spec"], creator.get("status") or {}
+    wanted = status.get("desiredNumberScheduled", 0) if kind == "DaemonSet" else spec.get("replicas", 1)
+    if kind == "Job":
+        wanted = spec.get("parallelism", 1)
+        wanted = min(wanted, spec.get("completions", wanted) - status.get("succeeded", 0))
+        wanted = 0 if spec.get("suspend") or _ending(creator) else wanted
+    return bool(sum(not is_finished(one) and "deletionTimestamp" not in one["metadata"] for one in pods) < wanted)
+
+
+def creation_failures(creator: Object, pods: Sequence[Object], events: Iterable[Object]) -> Iterator[Object]:
+    """The creator's failures since it last created a pod."""
+    since, uid = max(map(_created, pods), default=""), creator["metadata"]["uid"]
+    own = (one for one in events if one["involvedObject"].get("uid") == uid)
+    return (one for one in own if one.get("reason") == "FailedCreate" and not is_before(one, since))
+
+
+def replica_failure(creator: Object) -> list[str]:
+    """Events expire, but a ReplicaSet keeps its first failure in a condition."""
+    found = find_condition(creator, "ReplicaFailure")
+    return [f"FailedCreate: {found.get('message')}"] if found.get("reason") == "FailedCreate" else []
+
+
+def next_pod(kind: str, creator: Object) -> Object:
+    """The pod that the creator tries to create, without a UID. Only that of a ReplicaSet is known to have predecessors."""
+    template, metadata = creator["spec"]["template"], creator["metadata"]
+    owner = {"apiVersion": _API_VERSIONS.get(kind, "apps/v1"), "kind": kind, "name": metadata["name"], "uid": metadata["uid"]}
+    own = {
+        "namespace": metadata["namespace"],
+        "name": metadata["name"],
+        "labels": (template.get("metadata") or {}).get("labels"),
+        "ownerReferences": [{**owner, "controller": True}],
+        "creationTimestamp": _FUTURE if kind == "ReplicaSet" else "",
+    }
+    return {"metadata": own, "spec": template["spec"]}
+
+
+def explain_no_pods(workload: Object, creators: Sequence[Object]) -> str:
+    """For a workload whose controller reports no failure."""
+    spec, metadata = workload["spec"], workload["metadata"]
+    if spec.get("suspend") and (queue := (metadata.get("labels") or {}).get(_QUEUE)) and "jobTemplate" not in spec:
+        return (
+            f"it waits for Kueue in the queue {queue}; `kubectl describe workloads -n {metadata['namespace']}` shows the "
+            "reason: docs/operate/queues.md"
+        )
+    causes = {
+        "it is suspended (spec.suspend)": spec.get("suspend"),
+        "it is scaled to 0": spec.get("replicas") == 0,
+        "it is paused (spec.paused)": spec.get("paused"),
+        f"it has ended ({_ending(workload)})": _ending(workload),
+        "no node matches its selectors and tolerations": (workload.get("status") or {}).get("desiredNumberScheduled") == 0,
+        "none of its Jobs has one": "jobTemplate" in spec and creators,
+        "it has no Job at the moment": "jobTemplate" in spec,
+    }
+    cause = next((text for text, applies in causes.items() if applies), "")
+    return f"it has no pods, because {cause}" if cause else "it has no pods yet; if that lasts, check kube-controller-manager"
+
+
+def _ending(job: Object) -> str:
+    return next((name for name in ("Complete", "Failed") if is_true(job, name)), "")
+
+
+def _created(document: Object) -> str:
+    return document["metadata"].get("creationTimestamp") or ""
