@@ -96,13 +96,13 @@ def test_the_table_has_an_outcome_for_each_documented_error() -> None:
     assert [(function, error) for function, row in CALLS.items() for error in documented[function] - set(row.outcomes)] == []
 
 
-@pytest.mark.parametrize("branch", ["535", "550"])
-def test_the_real_library_exports_each_call(branch: str) -> None:
+@pytest.mark.parametrize(("branch", "newer"), [("535", {"nvmlDeviceGetProcessesUtilizationInfo"}), ("550", set())])
+def test_the_real_library_exports_each_call(branch: str, newer: set[str]) -> None:
     library = next(file for file in parts.driver_dir(branch).rglob(f"libnvidia-ml.so.{branch}.*") if not file.is_symlink())
 
     exported = subprocess.check_output(["nm", "--dynamic", "--defined-only", library], text=True).split()
 
-    assert set(CALLS) - set(exported) == set()
+    assert set(CALLS) - set(exported) == newer
 
 
 def test_the_mock_has_the_struct_sizes_and_constants_of_the_header() -> None:
