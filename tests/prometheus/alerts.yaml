@@ -402,3 +402,45 @@ tests:
               summary: Container c of pod ml/notebook holds a share of GPU 1 on node a, and has not computed for 1d 0h 4m 0s.
               runbook: docs/operate/alerts.md#vgpushareidle
       - {alertname: VgpuShareIdle, eval_time: 30m}
+
+  - interval: 1m
+    input_series:
+      # Reaches a day after 10 minutes, misses two scrapes, and computes after 30 minutes. A monitoring agent has admin access.
+      - {series: 'vgpu_container_at_limit_seconds_total{node="a", namespace="ml", container="c", gpu="0", pod="claimed", device="gpu-0"}', values: "0x40"}
+      - {series: 'vgpu_container_idle_seconds{node="a", namespace="ml", container="c", gpu="0", pod="claimed", device="gpu-0"}', values: "85800+60x14 stale _ 86820+60x12 0x10"}
+      - {series: 'vgpu_container_at_limit_seconds_total{node="a", namespace="ml", container="c", gpu="0", pod="agent", device="gpu-0"}', values: "0x40"}
+      - {series: 'vgpu_container_idle_seconds{node="a", namespace="ml", container="c", gpu="0", pod="agent", device="gpu-0"}', values: "0x40"}
+      - {series: 'vgpu_container_admin_access{node="a", namespace="ml", container="c", gpu="0", pod="agent", device="gpu-0"}', values: "1x40"}
+      # Reaches a day after 10 minutes. Its utilization is unknown after 20 minutes.
+      - {series: 'vgpu_container_at_limit_seconds_total{node="a", namespace="ml", container="c", gpu="1", pod="classic", device="GPU-1a"}', values: "0x40"}
+      - {series: 'vgpu_container_idle_seconds{node="a", namespace="ml", container="c", gpu="1", pod="classic", device="GPU-1a"}', values: "85800+60x19 stale"}
+      # Replicas beside a busy one, and beside one whose utilization is unknown.
+      - {series: 'vgpu_container_at_limit_seconds_total{node="a", namespace="ml", container="c", gpu="2", pod="beside-busy", device="GPU-2a"}', values: "0x40"}
+      - {series: 'vgpu_container_idle_seconds{node="a", namespace="ml", container="c", gpu="2", pod="beside-busy", device="GPU-2a"}', values: "90000+60x40"}
+      - {series: 'vgpu_container_at_limit_seconds_total{node="a", namespace="ml", container="c", gpu="2", pod="busy", device="GPU-2a"}', values: "0x40"}
+      - {series: 'vgpu_container_idle_seconds{node="a", namespace="ml", container="c", gpu="2", pod="busy", device="GPU-2a"}', values: "0x40"}
+      - {series: 'vgpu_container_at_limit_seconds_total{node="a", namespace="ml", container="c", gpu="3", pod="beside-mps", device="GPU-3a"}', values: "0x40"}
+      - {series: 'vgpu_container_idle_seconds{node="a", namespace="ml", container="c", gpu="3", pod="beside-mps", device="GPU-3a"}', values: "90000+60x40"}
+      - {series: 'vgpu_container_at_limit_seconds_total{node="a", namespace="ml", container="c", gpu="3", pod="mps", device="GPU-3a"}', values: "0x40"}
+      # None of these holds a whole GPU.
+      - {series: 'vgpu_container_at_limit_seconds_total{node="a", namespace="ml", container="c", gpu="4", pod="share", device="vgpu-4"}', values: "0x40"}
+      - {series: 'vgpu_container_idle_seconds{node="a", namespace="ml", container="c", gpu="4", pod="share", device="vgpu-4"}', values: "90000+60x40"}
+      - {series: 'vgpu_container_at_limit_seconds_total{node="a", namespace="ml", container="c", gpu="5", pod="mig", device="gpu-5-mig-19-0-1"}', values: "0x40"}
+      - {series: 'vgpu_container_idle_seconds{node="a", namespace="ml", container="c", gpu="5", pod="mig", device="gpu-5-mig-19-0-1"}', values: "90000+60x40"}
+      - {series: 'vgpu_container_at_limit_seconds_total{node="a", namespace="ml", container="c", gpu="6", pod="admin", device="gpu-6"}', values: "0x40"}
+      - {series: 'vgpu_container_idle_seconds{node="a", namespace="ml", container="c", gpu="6", pod="admin", device="gpu-6"}', values: "90000+60x40"}
+      - {series: 'vgpu_container_admin_access{node="a", namespace="ml", container="c", gpu="6", pod="admin", device="gpu-6"}', values: "1x40"}
+    alert_rule_test:
+      - {alertname: VgpuWholeGpuIdle, eval_time: 9m}
+      - alertname: VgpuWholeGpuIdle
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: info, node: a, namespace: ml, pod: claimed, container: c, gpu: "0"}
+            exp_annotations:
+              summary: Container c of pod ml/claimed holds all of GPU 0 on node a, and has not computed for 1d 0h 4m 0s.
+              runbook: docs/operate/alerts.md#vgpuwholegpuidle
+          - exp_labels: {severity: info, node: a, namespace: ml, pod: classic, container: c, gpu: "1"}
+            exp_annotations:
+              summary: Container c of pod ml/classic holds all of GPU 1 on node a, and has not computed for 1d 0h 6m 0s.
+              runbook: docs/operate/alerts.md#vgpuwholegpuidle
+      - {alertname: VgpuWholeGpuIdle, eval_time: 30m}

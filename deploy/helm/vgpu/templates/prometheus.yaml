@@ -253,4 +253,23 @@ spec:
               Container {{`{{ $labels.container }}`}} of pod {{`{{ $labels.namespace }}`}}/{{`{{ $labels.pod }}`}} holds a share of GPU
               {{`{{ $labels.gpu }}`}} on node {{`{{ $labels.node }}`}}, and has not computed for {{`{{ $value | humanizeDuration }}`}}.
             runbook: docs/operate/alerts.md#vgpushareidle
+        # A whole GPU is named gpu-N in a claim, and by its UUID by a device plugin. Several containers can use it, so the alert
+        # waits for the last of them. One whose utilization is unknown has no idle time, and counts as busy.
+        - alert: VgpuWholeGpuIdle
+          expr: >-
+            max by (node, namespace, pod, container, gpu) (
+              last_over_time(vgpu_container_idle_seconds{device=~"gpu-[0-9]+|GPU-.+"}[10m]) >= 86400
+              unless last_over_time(vgpu_container_admin_access[10m])
+            )
+            unless on (node, gpu) (
+              last_over_time(vgpu_container_at_limit_seconds_total{device=~"gpu-[0-9]+|GPU-.+"}[10m])
+              unless last_over_time(vgpu_container_idle_seconds[10m]) >= 86400
+              unless last_over_time(vgpu_container_admin_access[10m])
+            )
+          labels: {severity: info}
+          annotations:
+            summary: >-
+              Container {{`{{ $labels.container }}`}} of pod {{`{{ $labels.namespace }}`}}/{{`{{ $labels.pod }}`}} holds all of GPU
+              {{`{{ $labels.gpu }}`}} on node {{`{{ $labels.node }}`}}, and has not computed for {{`{{ $value | humanizeDuration }}`}}.
+            runbook: docs/operate/alerts.md#vgpuwholegpuidle
 {{- end }}
