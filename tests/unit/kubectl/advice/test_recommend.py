@@ -1,76 +1,20 @@
 """`kubectl vgpu recommend`, from the API server's objects and the monitor's history to its output."""
 
 import json
-from dataclasses import replace
+import time
+from argparse import Namespace
 
 import pytest
 
-from vgpu_state.usage import ContainerUse, PartUse, encode_usage
-from vgpu_testkit.kubectl.documents import claim, our_pod
-from vgpu_testkit.kubectl.program import proxied
-from vgpu_testkit.kubectl.resizing import UID, extension_of_notebook, notebook
-from vgpu_testkit.kubectl.terminal import USE
+from vgpu_kubectl.features.recommend.command import recommend
+from vgpu_state.objects.claim_usage import ClaimReading, encode_data
+from vgpu_testkit.kubectl.api_server import ApiServer
+from vgpu_testkit.kubectl.in_process import opened_api
+from vgpu_testkit.kubectl.recommending import DAY, OUT_OF_MEMORY, Shares
+from vgpu_testkit.messages import Mentions
 
-MIB, GIB, DAY = 1 << 20, 1 << 30, 86400
 BALANCE = {"manager.nvidia.com/vgpu-compute-policy": "balance"}
-OWNER = {"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "web", "uid": "web", "controller": True}
 SET = "kubectl set resources statefulset/web -n default -c main --limits=manager.nvidia.com/memory="
-
-
-class Shares:
-    """Running pods with a share of GPU 3, which has 80 GiB."""
-
-    def __init__(self, terminal):
-        self.terminal, self._uses = terminal, []
-        container = {"name": "main", "resources": {"limits": {"manager.nvidia.com/memory": "40Gi"}}}
-        web = {"metadata": {"namespace": "default", "name": "web", "uid": "web"}}
-        web["spec"] = {"template": {"spec": {"containers": [container]}}}
-        terminal.objects |= {"pods": [our_pod("monitor", node="node-a", port=9405)], "resourceclaims": [], "statefulsets": [web]}
-
-    def add(self, name="notebook", *, gib=40, cores=30, peak_gib=3.0, namespace="default", annotations=None, **history):
-        pod, own = notebook(), claim(name, name, device="vgpu-3", gib=gib, cores=cores)
-        pod["metadata"] |= {"namespace": namespace, "name": name, "uid": UID if name == "notebook" else name}
-        pod["metadata"]["ownerReferences"] = [OWNER] if name.startswith("web-") else []
-        pod["spec"]["resourceClaims"][0]["resourceClaimName"] = name
-        own["metadata"] |= {"namespace": namespace, "annotations": annotations or {}}
-        self.terminal.objects["pods"].append(pod)
-        self.terminal.objects["resourceclaims"].append(own)
-        if peak_gib is not None:
-            history = {"observed_s": DAY, "compute_peak_percent": 25, "idle_s": 0, **history}
-            part = PartUse(gpu_uuid="GPU-0003", device="vgpu-3", memory_peak_bytes=int(peak_gib * GIB), **history)
-            uid = pod["metadata"]["uid"]
-            self._uses.append(ContainerUse(namespace=namespace, pod=name, pod_uid=uid, container="main", parts=(part,)))
-
-    def extend(self, gib):
-        extension, companion = extension_of_notebook("more", gib=gib, cores=1)
-        self.terminal.objects["resourceclaims"].append(extension)
-        self.terminal.objects["pods"].append(companion)
-
-    def type(self, *arguments, **more):
-        self.terminal.answers[proxied("monitor", 9405, "usage")] = encode_usage(
-            replace(USE, containers=tuple(self._uses))
-        ).decode()
-        return self.terminal.type("recommend", *arguments, **more)
-
-    def lines(self, *arguments):
-        done = self.type(*arguments)
-        assert (done.returncode, done.stderr) == (0, "")
-        return [line.rstrip() for line in done.stdout.splitlines()]
-
-    def found(self, *arguments):
-        return json.loads(self.type("-o", "json", *arguments).stdout)["recommendations"]
-
-    def advice(self, *arguments):
-        """By pod: the findings, the suggested GiB and cores, and the commands."""
-        return {
-            one["pod"]: (
-                ", ".join(one["findings"]),
-                one["suggested"]["memory_bytes"] / GIB,
-                one["suggested"]["cores_percent"],
-                [action["command"] or action["change"] for action in one["actions"]],
-            )
-            for one in self.found(*arguments)
-        }
 
 
 @pytest.fixture
@@ -104,8 +48,7 @@ def test_output_has_the_request_the_peak_the_size_what_it_frees_and_the_change(s
         "  Without a restart: resize it to 10Gi.",
         "    kubectl vgpu resize tight -n default --memory 10Gi",
         "",
-        "Advice for 4 of 5 shares frees 80Gi, 30 %.",
-        "Peaks exclude refused allocations. If a program runs out of memory, use `kubectl vgpu why`.",
+        "Advice for 4 of 5 shares frees 80Gi, 30 %: 0.7 GPUs.",
         "TensorFlow fills any share by default, so it always looks tight: docs/use/right-size.md.",
     ]
 
@@ -121,7 +64,6 @@ def test_output_has_the_request_the_peak_the_size_what_it_frees_and_the_change(s
         {"gib": 8, "peak_gib": 6, "compute_peak_percent": 30, "at_compute_limit_s": DAY // 4 - 1},
         {"gib": 8, "peak_gib": 6, "cores": 100, "compute_peak_percent": 100, "at_compute_limit_s": DAY},
         {"gib": 8, "peak_gib": 6, "compute_peak_percent": 1, "annotations": BALANCE},
-        {"gib": 8, "peak_gib": 6, "compute_peak_percent": None, "idle_s": None},
     ],
 )
 def test_share_that_fits_gets_no_advice(shares, history):
@@ -227,7 +169,7 @@ def test_workload_is_stopped_only_if_all_replicas_are_idle(shares, idle_s, comma
 def test_other_namespaces_need_the_flag(shares):
     shares.add("other", namespace="research")
 
-    assert shares.lines() == ["No running pod has a GPU share in namespace default; -A shows all namespaces."]
+    assert shares.lines() == ["No running pod has a GPU in namespace default; -A shows all namespaces."]
     assert shares.lines("-A")[1].startswith("research/other  memory too large")
 
 
@@ -258,5 +200,142 @@ def test_idle_replica_beside_a_busy_one_frees_nothing(shares):
     lines = shares.lines()
 
     assert lines[2] == "web-1     idle              8Gi, 30 %   6.0 GiB, 25 %  1d    8Gi, 30 %  -"
-    assert "Advice for 2 of 3 shares frees 36Gi." in lines
+    assert "Advice for 2 of 3 shares frees 36Gi: 0.2 GPUs." in lines
     assert shares.found()[1]["frees"] == {"memory_bytes": 0, "cores_percent": 0}
+
+
+@pytest.mark.parametrize("history", [{"compute_peak_percent": None, "idle_s": None}, {"compute_peak_percent": 1, "idle_s": DAY}])
+def test_share_with_unknown_utilization_gets_only_its_memory_sized(shares, history):
+    """The second history is what a monitor of 0.2.0 keeps from the time before."""
+    shares.add("web-0", compute_used_percent=None, **history)
+
+    assert shares.advice() == {"web-0": ("memory too large", 4, 30, [f"{SET}4Gi"])}
+    assert shares.lines()[-1] == "No advice on compute, because utilization is not measured, as with MIG or MPS: 1 share."
+
+
+def test_tenant_sees_the_age_of_the_observed_time(shares):
+    for name, observed_s in (("new", 25), ("old", DAY)):
+        _, own = shares.add(name, observed_s=observed_s)
+        reading = ClaimReading(pod=name, pod_uid=name, container="main", part=shares.uses[-1].parts[0])
+        data = json.loads(encode_data([reading], time_s=time.time() - 7 * 60))
+        own["status"]["devices"] = [{"driver": "manager.nvidia.com", "pool": "node-a", "device": "vgpu-3", "data": data}]
+
+    printed = shares.type(hidden=["pods"]).stdout
+
+    assert printed == Mentions("old: observed for 1d, as of 7m ago", "frees 36Gi.", "1 share (25s at most, as of 7m ago)")
+
+
+@pytest.mark.parametrize("peak_gib", [3, 7.9])
+def test_share_that_runs_out_of_memory_gets_the_size_that_why_suggests(shares, peak_gib):
+    pod, _ = shares.add(gib=8, peak_gib=peak_gib, log=OUT_OF_MEMORY, compute_peak_percent=1)
+    command = "kubectl vgpu resize notebook -n default --memory 11Gi"
+
+    assert shares.advice() == {"notebook": ("memory too tight", 11, 30, [command])}
+    assert "notebook: observed for 1d; its log ends with an out-of-memory error" in shares.lines()
+    assert command in shares.terminal.type("why", pod["metadata"]["name"]).stdout
+
+
+def test_share_that_had_room_for_the_denied_allocation_keeps_its_size(shares):
+    shares.add(log=OUT_OF_MEMORY)
+
+    assert shares.advice() == {}
+
+
+def test_new_replica_that_runs_out_of_memory_keeps_the_size_of_all(shares):
+    shares.add("web-0", gib=8)
+    shares.add("web-1", gib=8, observed_s=60, log=OUT_OF_MEMORY)
+
+    assert shares.advice() == {}
+
+
+def test_log_that_cannot_be_read_is_named(shares):
+    shares.add(log={"kind": "Status", "code": 403, "reason": "Forbidden", "message": 'cannot get resource "pods/log"'})
+
+    lines = shares.lines()
+
+    assert lines[3] == "notebook: observed for 1d; its log was not read"
+    assert lines[-1] == Mentions("at most 20 logs", "`kubectl vgpu why POD` before you shrink")
+
+
+def test_logs_of_restarted_containers_and_of_each_workload_are_read_first(shares):
+    for number in range(25):
+        pod, _ = shares.add(f"web-{number}")
+    pod["status"]["containerStatuses"][0]["restartCount"] = 1
+    shares.add("small", gib=8)
+
+    unread = {one["pod"] for one in shares.found() if one["is_out_of_memory"] is None}
+
+    assert unread == {"web-18", "web-19", "web-20", "web-21", "web-22", "web-23"}
+
+
+def _budget(shares, memory):
+    labels = {"manager.nvidia.com/gpu-memory-budget": memory} if memory else {}
+    shares.terminal.objects["namespaces"] = [{"metadata": {"name": "default", "labels": labels}}]
+
+
+@pytest.mark.parametrize(
+    ("budget", "reason", "flags"),
+    [
+        (None, "so if the GPUs are full,", ()),
+        ("131Gi", "so if the GPUs are full,", ()),
+        ("130Gi", "and the namespace's GPU budget does not have it, so", ()),
+        ("130Gi", "and the namespace's GPU budget does not have it, so", ("-A",)),
+    ],
+)
+def test_deployment_that_keeps_its_old_pod_gets_another_strategy_first(shares, budget, reason, flags):
+    _budget(shares, budget)
+    shares.add("api", gib=60, peak_gib=20.5, owner=shares.deployment("api"))
+    shares.add("other", gib=46, peak_gib=40)
+
+    lines = shares.lines(*flags)
+
+    assert " ".join(lines[4:]) == Mentions(
+        f"Before a restart: the rollout of deployment/api needs room for an old and a new pod, {reason} set maxSurge: 0",
+        "kubectl patch deployment/api -n default -p",
+        "kubectl set resources deployment/api -n default -c main --limits=manager.nvidia.com/memory=25Gi",
+        "With maxSurge: 0, a replica stops before its successor is ready.",
+    )
+
+
+def test_deployment_that_stops_an_old_pod_first_keeps_its_strategy(shares):
+    shares.add("api", owner=shares.deployment("api", replicas=4))
+
+    assert [action["effect"] for action in shares.found()[0]["actions"]] == ["restart"]
+
+
+def test_growth_beyond_the_budget_does_not_stop_the_old_pod(shares):
+    _budget(shares, "46Gi")
+    shares.add("api", peak_gib=39, owner=shares.deployment("api"))
+
+    assert shares.advice()["api"][3][1:] == [
+        "ask for a larger GPU budget, because the namespace's has no room for deployment/api at this size",
+        "kubectl set resources deployment/api -n default -c main --limits=manager.nvidia.com/memory=47Gi",
+    ]
+
+
+def _requests(shares, monkeypatch, deployments, *, forbidden=()):
+    """The paths that `recommend -A` requests, and the controllers that get advice. `forbidden` cannot be listed."""
+    paths, answer = [], ApiServer.answer
+    for number in range(deployments):
+        shares.add(f"api{number}", owner=shares.deployment(f"api{number}"))
+    shares.publish()
+    denial = {"kind": "Status", "code": 403, "reason": "Forbidden", "message": "cannot list"}
+    shares.terminal.answers |= {f"/apis/apps/v1/namespaces/default/{one}": denial for one in forbidden}
+    monkeypatch.setattr(ApiServer, "answer", lambda api, path: paths.append(path.partition("?")[0]) or answer(api, path))
+    with opened_api(shares.terminal) as api:
+        found = recommend(Namespace(all_namespaces=True, min_observation=3600), api).document["recommendations"]
+    return paths, {one["controller"] for one in found if one["actions"][-1]["command"]}
+
+
+@pytest.mark.parametrize("deployments", [20, 200])
+def test_requests_do_not_grow_with_the_workloads(shares, monkeypatch, deployments):
+    paths, controllers = _requests(shares, monkeypatch, deployments)
+
+    assert (len(paths), sum(one.endswith("/log") for one in paths), len(controllers)) == (34, 20, deployments)
+
+
+@pytest.mark.parametrize(("deployments", "forbidden", "reads"), [(2, (), 4), (6, ("deployments", "replicasets"), 12)])
+def test_few_controllers_and_those_that_cannot_be_listed_are_read_singly(shares, monkeypatch, deployments, forbidden, reads):
+    paths, controllers = _requests(shares, monkeypatch, deployments, forbidden=forbidden)
+
+    assert (sum("sets/api" in one or "deployments/api" in one for one in paths), len(controllers)) == (reads, deployments)

@@ -1,1 +1,1 @@
-"""`kubectl vgpu recommend`: shares that are too large, too tight or idle."""
+"""`kubectl vgpu recommend`: shares and whole GPUs that are too large, too tight or idle."""

@@ -1,4 +1,4 @@
-"""`kubectl vgpu recommend`: prints each share that is too large, too tight or idle, and how to change it."""
+"""`kubectl vgpu recommend`: prints each share or GPU that is too large, too tight or idle, and how to change it."""
 
 from __future__ import annotations
 
@@ -10,36 +10,41 @@ from dataclasses import asdict, replace
 from rich.console import RenderableType
 from rich.text import Text
 
+from vgpu_kubectl.features.recommend.allocations import Kind, Observed
 from vgpu_kubectl.features.recommend.findings import Finding
-from vgpu_kubectl.features.recommend.plan import Action, Effect, Observed, Recommendation, is_only_stop, plan_workload
+from vgpu_kubectl.features.recommend.logs import with_logs
+from vgpu_kubectl.features.recommend.notes import caveats, explain_inconclusive, shown_age, shown_count
+from vgpu_kubectl.features.recommend.plan import Action, Effect, Recommendation, is_only_stop, plan_workload
 from vgpu_kubectl.features.recommend.reading import read_workloads
-from vgpu_kubectl.features.resize.policy.size import ZERO, Size, memory_quantity
+from vgpu_kubectl.features.resize.policy.size import GIB, ZERO, Size, memory_quantity
 from vgpu_kubectl.model.amounts import shown_duration, shown_gib, shown_percent
 from vgpu_kubectl.output.advice.changes import with_flags
 from vgpu_kubectl.output.tables import new_table
 from vgpu_kubectl.output.terminal.answer import Answer
 from vgpu_kubectl.transport.api import Api
 
-_LEADS = {Effect.RESIZE: "Without a restart", Effect.RESTART: "With a restart", Effect.STOP: "If it is no longer needed"}
-_CAVEATS = {
-    Finding.MEMORY_TOO_LARGE: "Peaks exclude refused allocations. If a program runs out of memory, use `kubectl vgpu why`.",
-    Finding.MEMORY_TOO_TIGHT: "TensorFlow fills any share by default, so it always looks tight: docs/use/right-size.md.",
+_LEADS = {
+    Effect.RESIZE: "Without a restart",
+    Effect.PREPARE: "Before a restart",
+    Effect.RESTART: "With a restart",
+    Effect.STOP: "If it is no longer needed",
 }
+_DEVICES = {Kind.GPU: "whole GPU", Kind.MIG: "MIG device", Kind.REPLICA: "shared device"}
 
 
 def recommend(options: argparse.Namespace, api: Api) -> Answer:
     """The recommendations, those that free the most memory first."""
     namespace = "" if options.all_namespaces else api.namespace
     workloads, notes = read_workloads(api, namespace, min_observed_s=options.min_observation)
-    planned = (one for workload in workloads for one in plan_workload(workload.shares, workload.controller))
+    workloads = with_logs(api, workloads)
+    planned = (one for workload in workloads for one in plan_workload(workload))
     found = sorted((_for_cluster(one, api) for one in planned), key=lambda one: (-one.frees.memory_bytes, one.namespace, one.pod))
-    shares = [one for workload in workloads for one in workload.shares]
-    notes = [*_inconclusive(shares, options.min_observation), *notes]
-    notes += (caveat for finding, caveat in _CAVEATS.items() if any(finding in one.findings for one in found))
-    names = _names(found, shares, with_namespaces=not namespace)
+    held = [one for workload in workloads for one in workload.allocations]
+    notes = [*explain_inconclusive(held, options.min_observation), *notes, *caveats(found, held)]
+    names = _names(found, held, with_namespaces=not namespace)
     shown: list[RenderableType] = [_table(found, names), *_advice(found, names), ""] if found else []
     document = {"recommendations": [asdict(one) for one in found], "notes": notes}
-    return Answer(document=document, shown=[*shown, _summary(found, shares, namespace), *notes])
+    return Answer(document=document, shown=[*shown, _summary(found, held, namespace), *notes])
 
 
 def _for_cluster(found: Recommendation, api: Api) -> Recommendation:
@@ -47,9 +52,9 @@ def _for_cluster(found: Recommendation, api: Api) -> Recommendation:
     return replace(found, actions=tuple(actions))
 
 
-def _names(found: Sequence[Recommendation], shares: Sequence[Observed], *, with_namespaces: bool) -> list[str]:
-    """The container and the GPU are named only for a pod with several shares."""
-    counts = Counter((one.target.pod["metadata"]["namespace"], one.target.name) for one in shares)
+def _names(found: Sequence[Recommendation], held: Sequence[Observed], *, with_namespaces: bool) -> list[str]:
+    """The container and the GPU are named only for a pod with several allocations."""
+    counts = Counter((one.target.pod["metadata"]["namespace"], one.target.name) for one in held)
     return [
         (f"{one.namespace}/{one.pod}" if with_namespaces else one.pod)
         + (f" ({one.container}, GPU {one.gpu})" if counts[one.namespace, one.pod] > 1 else "")
@@ -63,8 +68,18 @@ def _table(found: Sequence[Recommendation], names: Sequence[str]) -> RenderableT
         peak = f"{shown_gib(one.memory_peak_bytes)}, {shown_percent(one.compute_peak_percent)}"
         idle = shown_duration(one.idle_s) if one.idle_s != 0 else "-"
         suggested = "stop" if is_only_stop(one.findings, one.actions) else _size(one.suggested)
-        table.add_row(name, ", ".join(one.findings), _size(one.request), peak, idle, suggested, _size(one.frees))
+        request = _DEVICES.get(one.kind) or _size(one.request)
+        if one.suggested == one.request and one.kind in _DEVICES and not one.actions:
+            suggested = "-"
+        table.add_row(name, _findings(one), request, peak, idle, suggested, _size(_rounded(one.frees)))
     return table
+
+
+def _findings(one: Recommendation) -> str:
+    """A whole GPU is too large only in both respects, which makes a long column."""
+    if one.kind is Kind.GPU and one.suggested != one.request:
+        return "idle, too large" if Finding.IDLE in one.findings else "too large"
+    return ", ".join(one.findings)
 
 
 def _advice(found: Sequence[Recommendation], names: Sequence[str]) -> Iterator[RenderableType]:
@@ -76,7 +91,7 @@ def _advice(found: Sequence[Recommendation], names: Sequence[str]) -> Iterator[R
         if new or not one.actions:
             yield from ("", f"{name}: {_history(one)}")
         if not one.actions and Finding.IDLE in one.findings:
-            yield f"  Other shares of {one.controller or 'the pod'} are in use. It may need fewer replicas or GPUs."
+            yield f"  Other GPUs or shares of {one.controller or 'the pod'} are in use. It may need fewer replicas or GPUs."
         for action in new:
             yield f"  {_LEADS[action.effect]}: {action.change}."
             if action.command:  # A line break would make a copied command fail.
@@ -86,34 +101,32 @@ def _advice(found: Sequence[Recommendation], names: Sequence[str]) -> Iterator[R
 def _history(one: Recommendation) -> str:
     times = {"memory": one.at_memory_limit_s, "compute": one.at_compute_limit_s}
     at_limits = (f", {shown_duration(seconds)} at its {kind} limit" for kind, seconds in times.items() if seconds)
-    return f"observed for {shown_duration(one.observed_s)}{''.join(at_limits)}"
+    is_unchecked = one.is_out_of_memory is None and Finding.MEMORY_TOO_LARGE in one.findings
+    log = (
+        "; its log ends with an out-of-memory error" if one.is_out_of_memory else "; its log was not read" if is_unchecked else ""
+    )
+    return f"observed for {shown_duration(one.observed_s)}{''.join(at_limits)}{shown_age(one.age_s)}{log}"
 
 
-def _summary(found: Sequence[Recommendation], shares: Sequence[Observed], namespace: str) -> str:
-    if not shares:
-        return f"No running pod has a GPU share{f' in namespace {namespace}; -A shows all namespaces' if namespace else ''}."
+def _summary(found: Sequence[Recommendation], held: Sequence[Observed], namespace: str) -> str:
+    if not held:
+        return f"No running pod has a GPU{f' in namespace {namespace}; -A shows all namespaces' if namespace else ''}."
     if not found:
-        return "Nothing to change." if all(one.need.is_conclusive for one in shares) else "No advice."
+        return "Nothing to change." if all(one.need.is_conclusive for one in held) else "No advice."
     frees = sum((one.frees for one in found), ZERO)
-    return f"Advice for {len(found)} of {_shares(len(shares))}{'' if frees == ZERO else f' frees {_size(frees)}'}."
+    if frees == ZERO:
+        return f"Advice for {len(found)} of {shown_count(held)}."
+    gpus = sum(one.frees_gpus or 0 for one in found)
+    bound = "at least " if any(one.frees_gpus is None and one.frees != ZERO for one in found) else ""
+    in_gpus = f": {bound}{gpus:.1f} GPUs" if round(gpus, 1) else ""
+    return f"Advice for {len(found)} of {shown_count(held)} frees {_size(_rounded(frees))}{in_gpus}."
 
 
-def _inconclusive(shares: Sequence[Observed], min_observed_s: float) -> Iterator[str]:
-    uses = [one.use for one in shares if not one.need.is_conclusive]
-    short = [use.observed_s for use in uses if use and use.memory_peak_bytes is not None]
-    if short:
-        yield (
-            f"Observed too briefly for a size: {_shares(len(short))} ({shown_duration(max(short))} at most). "
-            f"--min-observation is {shown_duration(min_observed_s)}."
-        )
-    if len(uses) > len(short):
-        yield f"Without usage history: {_shares(len(uses) - len(short))}."
+def _rounded(size: Size) -> Size:
+    """Down to whole GiB. A GPU's memory is no round number."""
+    return Size(size.memory_bytes // GIB * GIB or size.memory_bytes, size.cores_percent)
 
 
 def _size(size: Size) -> str:
     amounts = [memory_quantity(size.memory_bytes)] if size.memory_bytes else []
     return ", ".join([*amounts, shown_percent(size.cores_percent)] if size.cores_percent else amounts) or "-"
-
-
-def _shares(count: int) -> str:
-    return "1 share" if count == 1 else f"{count} shares"

@@ -1,10 +1,11 @@
-"""Compares one share with its usage history. Pure."""
+"""Compares one share or device with its usage history. Pure."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
+from vgpu_kube.pods.short_form import DEFAULT_CORES_PERCENT
 from vgpu_kubectl.features.resize.policy.size import GIB, Size
 from vgpu_kubectl.features.resize.policy.target import Share
 from vgpu_kubectl.output.advice import sizes
@@ -42,7 +43,29 @@ def assess(share: Share, use: PartUse | None, *, min_observed_s: float, gpu_byte
     size = Size(memory_bytes, _cores_percent(share, use))
     if use.observed_s < min_observed_s:  # A new replica must not prevent advice for the others, unless it needs its share.
         size = Size(min(memory_bytes, share.limit.memory_bytes), min(size.cores_percent, share.limit.cores_percent))
-    return Need(size=size, is_conclusive=use.observed_s >= min_observed_s, is_idle=sizes.is_idle(use, after_s=min_observed_s))
+    return Need(size=size, is_conclusive=use.observed_s >= min_observed_s, is_idle=_is_idle(use, min_observed_s))
+
+
+def assess_whole_gpu(limit: Size, use: PartUse | None, *, min_observed_s: float) -> Need:
+    """A share is suggested only if it saves both memory and compute: other pods need some of each to use the rest.
+
+    A share without `cores` reserves a few and may use idle compute, which is enough if the peak is within that reservation.
+    """
+    need = assess_idleness(limit, use, min_observed_s=min_observed_s)
+    if use is None or not use.memory_peak_bytes or (peak := _compute_peak(use)) is None:
+        return need
+    cores = DEFAULT_CORES_PERCENT if peak <= DEFAULT_CORES_PERCENT else sizes.fitting_cores_percent(peak)
+    size = Size(sizes.fitting_memory_bytes(use.memory_peak_bytes), cores)
+    saves_memory = _is_saving(limit.memory_bytes, size.memory_bytes, _LEAST_SAVING.memory_bytes)
+    saves_compute = _is_saving(limit.cores_percent, size.cores_percent, _LEAST_SAVING.cores_percent)
+    return replace(need, size=size) if saves_memory and saves_compute else need
+
+
+def assess_idleness(limit: Size, use: PartUse | None, *, min_observed_s: float) -> Need:
+    """For a device that keeps its size."""
+    if use is None or use.memory_peak_bytes is None:
+        return Need(size=limit, is_conclusive=False)
+    return Need(size=limit, is_conclusive=use.observed_s >= min_observed_s, is_idle=_is_idle(use, min_observed_s))
 
 
 def findings_of(limit: Size, suggested: Size, *, is_idle: bool) -> tuple[Finding, ...]:
@@ -56,6 +79,15 @@ def findings_of(limit: Size, suggested: Size, *, is_idle: bool) -> tuple[Finding
     return tuple(finding for finding, is_true in holds.items() if is_true)
 
 
+def _is_idle(use: PartUse, after_s: float) -> bool:
+    """A monitor of 0.2.0 keeps the idle time and the peak of a container whose utilization has become unknown."""
+    return use.compute_used_percent is not None and sizes.is_idle(use, after_s=after_s)
+
+
+def _compute_peak(use: PartUse) -> int | None:
+    return None if use.compute_used_percent is None else use.compute_peak_percent
+
+
 def _memory_bytes(limit: int, peak: int, gpu_bytes: int | None) -> int:
     fitting = sizes.fitting_memory_bytes(peak)
     if peak * 100 >= limit * _TIGHT_PERCENT:
@@ -65,7 +97,7 @@ def _memory_bytes(limit: int, peak: int, gpu_bytes: int | None) -> int:
 
 
 def _cores_percent(share: Share, use: PartUse) -> int:
-    limit, peak = share.limit.cores_percent, use.compute_peak_percent
+    limit, peak = share.limit.cores_percent, _compute_peak(use)
     if share.policy is not ComputePolicy.FIXED or not peak:
         return limit
     if use.at_compute_limit_s and use.at_compute_limit_s * 100 >= use.observed_s * _THROTTLED_PERCENT:

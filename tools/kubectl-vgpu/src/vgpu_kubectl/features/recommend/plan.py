@@ -1,36 +1,41 @@
-"""Turns the needs of a workload's shares into recommendations. Pure."""
+"""Turns the needs of a workload's shares and devices into recommendations. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 
-from vgpu_kubectl.features.recommend.findings import Finding, Need, findings_of
+from vgpu_kube.budgets import Amount
+from vgpu_kube.pods.short_form import DEFAULT_CORES_PERCENT
+from vgpu_kubectl.features.recommend.allocations import Kind, Observed
+from vgpu_kubectl.features.recommend.findings import Finding, findings_of
 from vgpu_kubectl.features.resize.policy.size import MINIMUM, ZERO, Size, memory_quantity
-from vgpu_kubectl.features.resize.policy.target import Share, Target
 from vgpu_kubectl.features.resize.suggestion import resize_command
+from vgpu_kubectl.model.cluster import WHOLE_PERCENT
+from vgpu_kubectl.model.source import BudgetUse
 from vgpu_kubectl.output.advice import changes
-from vgpu_kubectl.output.advice.changes import Controller
+from vgpu_kubectl.output.advice.changes import Controller, LastingChange
+from vgpu_kubectl.output.advice.rollout import plan_precaution
 from vgpu_state.usage import PartUse
 
 
 class Effect(StrEnum):
-    """What an action does to the pod."""
+    """What an action does to the pod. `PREPARE` does nothing to it, but makes room for the restart that follows."""
 
     RESIZE = "resize"
+    PREPARE = "prepare"
     RESTART = "restart"
     STOP = "stop"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Observed:
-    """One share of a running container."""
+class Workload:
+    """What one controller's pods hold, or one bare pod. `budget` is that of the namespace, with the least that is taken of it."""
 
-    target: Target
-    share: Share
-    use: PartUse | None
-    need: Need
+    controller: Controller | None
+    budget: BudgetUse | None = None
+    allocations: list[Observed] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,7 +49,11 @@ class Action:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Recommendation:
-    """`frees` is what the suggested size releases. If the only action is to stop an idle share, it is all of the share."""
+    """`frees` is what the suggested size releases. If the only action is to stop an idle share, it is all of the share.
+
+    `frees_gpus` counts a size as the larger of its fractions of the GPU's memory and compute, and is None if that is unknown.
+    `is_out_of_memory` is None unless the container's log was read. `age_s` is the age of usage from a claim's status.
+    """
 
     namespace: str
     pod: str
@@ -62,29 +71,57 @@ class Recommendation:
     suggested: Size
     frees: Size
     actions: tuple[Action, ...]
+    kind: Kind
+    frees_gpus: float | None
+    is_out_of_memory: bool | None
+    age_s: int | None
 
 
-def plan_workload(shares: Sequence[Observed], controller: Controller | None) -> Iterator[Recommendation]:
-    """`shares` are all shares of one controller's pods, or of one bare pod."""
-    is_all_idle = all(one.need.is_idle for one in shares)
-    largest: dict[str, Size] = {}
-    for one in shares:
-        if one.share.own != ZERO:
-            largest[one.target.container] = _larger(largest.get(one.target.container, ZERO), _without_minimums(one))
-    for one in shares:
+def plan_workload(workload: Workload) -> Iterator[Recommendation]:
+    """One manifest sizes all replicas and all GPUs of a container, so the largest need decides."""
+    is_all_idle = all(one.need.is_idle for one in workload.allocations)
+    largest, instead_of_gpu = _largest_needs(workload.allocations), _shares_instead_of_gpus(workload.allocations)
+    for one in workload.allocations:
         if one.use is None or not (one.need.is_conclusive or one.need.is_idle):
             continue
-        # One manifest sizes all replicas and all GPUs of a container, so the largest need decides.
-        for_all = largest[one.target.container] if one.share.own != ZERO else one.need.size
-        suggested = _suggested(one, for_all) if one.need.is_conclusive else one.share.limit
-        actions = [*_sizing(one, suggested, for_all, controller), *([_stop(one, controller)] if is_all_idle else [])]
+        suggested = one.share.limit
+        actions: list[Action] = []
+        if one.need.is_conclusive and one.target.shares:
+            for_all = largest[one.target.container] if one.share.own != ZERO else one.need.size
+            suggested = _suggested(one, for_all)
+            actions += _sizing(one, suggested, for_all, workload)
+        elif one.need.is_conclusive and (share := instead_of_gpu.get(one.target.container)):
+            suggested = share
+            actions += _sharing(one, share, workload)
+        actions += [_stop(one, workload.controller)] if is_all_idle else []
         if findings := findings_of(one.share.limit, suggested, is_idle=one.need.is_idle):
-            yield _recommendation(one, one.use, findings, suggested, (str(controller or ""), tuple(actions)))
+            yield _recommendation(one, one.use, findings, suggested, (str(workload.controller or ""), tuple(actions)))
 
 
 def is_only_stop(findings: tuple[Finding, ...], actions: Sequence[Action]) -> bool:
     """Whether the only advice is to stop an idle share. An idle replica beside a busy one has no action."""
     return findings == (Finding.IDLE,) and bool(actions)
+
+
+def _largest_needs(allocations: Sequence[Observed]) -> dict[str, Size]:
+    """By container, for the shares that the manifest sizes."""
+    largest: dict[str, Size] = {}
+    for one in allocations:
+        if one.target.shares and one.share.own != ZERO:
+            largest[one.target.container] = _larger(largest.get(one.target.container, ZERO), _without_minimums(one))
+    return largest
+
+
+def _shares_instead_of_gpus(allocations: Sequence[Observed]) -> dict[str, Size]:
+    """By container, the share that is enough for all its replicas, and smaller than each one's GPU."""
+    devices = [one for one in allocations if not one.target.shares]
+    largest: dict[str, Size] = {}
+    for one in devices:
+        largest[one.target.container] = _larger(largest.get(one.target.container, ZERO), one.need.size)
+    for one in devices:
+        if one.need.size == one.share.limit or not largest.get(one.target.container, ZERO).fits_in(one.share.limit):
+            largest.pop(one.target.container, None)
+    return largest
 
 
 def _without_minimums(one: Observed) -> Size:
@@ -101,8 +138,8 @@ def _suggested(one: Observed, for_all: Size) -> Size:
     return _larger(need, Size(min(for_all.memory_bytes, own.memory_bytes), min(for_all.cores_percent, own.cores_percent)))
 
 
-def _sizing(one: Observed, suggested: Size, for_all: Size, controller: Controller | None) -> Iterator[Action]:
-    target, own = one.target, one.share.limit_with([])
+def _sizing(one: Observed, suggested: Size, for_all: Size, workload: Workload) -> Iterator[Action]:
+    target, own, controller = one.target, one.share.limit_with([]), workload.controller
     if suggested == one.share.limit:
         return
     live = _larger(suggested, own)
@@ -117,7 +154,34 @@ def _sizing(one: Observed, suggested: Size, for_all: Size, controller: Controlle
             memory_bytes=None if for_all.memory_bytes == own.memory_bytes else for_all.memory_bytes,
             cores_percent=None if for_all.cores_percent == own.cores_percent else for_all.cores_percent,
         )
-        yield Action(effect=Effect.RESTART, change=lasting.edit, command=lasting.command)
+        yield from _restart(one, lasting, for_all, workload)
+
+
+def _sharing(one: Observed, share: Size, workload: Workload) -> Iterator[Action]:
+    cores = None if share.cores_percent == DEFAULT_CORES_PERCENT else share.cores_percent
+    pod, container = one.target.pod, one.target.container
+    lasting = changes.plan_share(pod, workload.controller, container, memory_bytes=share.memory_bytes, cores_percent=cores)
+    return _restart(one, lasting, share, workload)
+
+
+def _restart(one: Observed, lasting: LastingChange, size: Size, workload: Workload) -> Iterator[Action]:
+    """The change, after whatever the new pod needs in order to start. A device plugin's GPU is not charged to a budget."""
+    count, is_charged = len(one.target.shares) or 1, one.use is not None and not one.use.resource
+    new, old = (_amount(each).times(count) for each in (size, one.share.limit if is_charged else ZERO))
+    if _exceeds(workload.budget, new - old):
+        change = f"ask for a larger GPU budget, because the namespace's has no room for {lasting.controller or one.target.name}"
+        yield Action(effect=Effect.PREPARE, change=f"{change} at this size", command="")
+    elif first := plan_precaution(workload.controller, is_budget_full=_exceeds(workload.budget, new)):
+        yield Action(effect=Effect.PREPARE, change=first.edit, command=first.command)
+    yield Action(effect=Effect.RESTART, change=lasting.edit, command=lasting.command)
+
+
+def _amount(size: Size) -> Amount:
+    return Amount(memory_bytes=size.memory_bytes, cores_percent=size.cores_percent)
+
+
+def _exceeds(use: BudgetUse | None, more: Amount) -> bool:
+    return use is not None and not use.budget.allows(use.taken + more)
 
 
 def _changed(before: Size, after: Size) -> str:
@@ -134,7 +198,7 @@ def _recommendation(
     one: Observed, use: PartUse, findings: tuple[Finding, ...], suggested: Size, advice: tuple[str, tuple[Action, ...]]
 ) -> Recommendation:
     limit, (controller, actions) = one.share.limit, advice
-    saved = Size(max(limit.memory_bytes - suggested.memory_bytes, 0), max(limit.cores_percent - suggested.cores_percent, 0))
+    kept = ZERO if is_only_stop(findings, actions) else suggested
     return Recommendation(
         namespace=one.target.pod["metadata"]["namespace"],
         pod=one.target.name,
@@ -150,9 +214,24 @@ def _recommendation(
         at_memory_limit_s=use.at_memory_limit_s,
         at_compute_limit_s=use.at_compute_limit_s,
         suggested=suggested,
-        frees=limit if is_only_stop(findings, actions) else saved,
+        frees=Size(max(limit.memory_bytes - kept.memory_bytes, 0), max(limit.cores_percent - kept.cores_percent, 0)),
         actions=actions,
+        kind=one.kind,
+        frees_gpus=_freed_gpus(one, kept),
+        is_out_of_memory=one.has_run_out,
+        age_s=use.age_s,
     )
+
+
+def _freed_gpus(one: Observed, kept: Size) -> float | None:
+    if one.kind is Kind.GPU and kept == ZERO:
+        return 1.0
+    if one.kind is Kind.REPLICA or not one.gpu_bytes:
+        return None
+    before, after = (
+        min(max(size.memory_bytes / one.gpu_bytes, size.cores_percent / WHOLE_PERCENT), 1) for size in (one.share.limit, kept)
+    )
+    return round(max(before - after, 0.0), 2)
 
 
 def _larger(one: Size, other: Size) -> Size:

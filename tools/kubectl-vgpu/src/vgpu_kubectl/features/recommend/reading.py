@@ -1,82 +1,114 @@
-"""Reads the running shares with their usage, grouped by the workload whose manifest sizes them."""
+"""Reads what running containers hold of GPUs, with their usage, grouped by the workload whose manifest sizes them."""
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import replace
 
-from vgpu_kube.extension import target_of_claim
-from vgpu_kubectl.features.recommend.findings import assess
-from vgpu_kubectl.features.recommend.plan import Observed
-from vgpu_kubectl.features.resize.policy.target import Target, containers_of, read_target
-from vgpu_kubectl.model.cluster import Object
-from vgpu_kubectl.model.pod_parts import claim_names
+from vgpu_kube.budgets import is_allocated
+from vgpu_kube.pods.short_form import written_limits
+from vgpu_kubectl.features.doctor.webhook_checks import SHORT_FORM_CONFIGURATION
+from vgpu_kubectl.features.installation.reading import ADMISSION, find
+from vgpu_kubectl.features.recommend.allocations import Holding, Kind, Observed, find_holdings, observe
+from vgpu_kubectl.features.recommend.plan import Workload
+from vgpu_kubectl.features.why.budgets import parse_budgets, sum_charges
+from vgpu_kubectl.model.cluster import Gpu, Object
+from vgpu_kubectl.model.documents import slices_in
+from vgpu_kubectl.model.objects import plugin_resources
+from vgpu_kubectl.model.requests import OURS
 from vgpu_kubectl.model.services import read_uses
-from vgpu_kubectl.output.advice.changes import Controller
-from vgpu_kubectl.output.advice.lasting import find_controller, owner_of
+from vgpu_kubectl.model.source import BudgetUse
+from vgpu_kubectl.output.advice.lasting import find_controllers
 from vgpu_kubectl.transport.api import Api
-from vgpu_kubectl.transport.errors import Rejected
-from vgpu_state.usage import NodeUse
+from vgpu_kubectl.transport.errors import Forbidden, NotFound
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Workload:
-    controller: Controller | None
-    shares: list[Observed]
+_WITHOUT_CLAIM = "Pods of the device plugin have no claim, so only the node's monitor has their usage."
+_NO_SHARES = "Whole GPUs get no size where no node publishes a share that is large enough."
+_NO_SHORT_FORM = (
+    "Whole GPUs get no size, because the short form needs the webhook; add components/webhook (Helm: components.webhook=true)."
+)
+_UNCHECKED = "You lack permission to check that this cluster serves the short form. Try it with one pod first."
 
 
 def read_workloads(api: Api, namespace: str, *, min_observed_s: float) -> tuple[list[Workload], list[str]]:
-    """The workloads of a namespace, or with "" of all, and notes on unknown usage.
+    """The workloads of a namespace, or with "" of all, and notes on what is unknown.
 
     Raises:
         Forbidden: the user cannot list the pods or the claims.
     """
     full = api.in_full()
-    pods, claims = full.list_all("pods", namespace=namespace), full.list_all("resourceclaims", namespace=namespace)
-    targets = list(_targets([pod for pod in pods if claim_names(pod)], claims))
-    uses, notes = read_uses(api, sorted({one.node for one in targets}), namespace=namespace)
+    pods, claims = full.list_all("pods", namespace=namespace), list(full.list_all("resourceclaims", namespace=namespace))
+    holdings = list(find_holdings(pods, claims))
+    uses, notes = read_uses(api, sorted({one.pod["spec"]["nodeName"] for one in holdings}), namespace=namespace, claims=claims)
     by_node = {use.node: use for use in uses}
-    controllers: dict[tuple[str, str], Controller | None] = {}
+    observed = [list(observe(one, by_node.get(one.pod["spec"]["nodeName"]), min_observed_s=min_observed_s)) for one in holdings]
+    everything = [one for of_pod in observed for one in of_pod]
+    budgets = {one.budget.namespace: one for one in _read_budgets(api, namespace, claims, everything)} if holdings else {}
     found: dict[tuple[str, str], Workload] = {}
-    for target in targets:
-        metadata = target.pod["metadata"]
-        owner = metadata["namespace"], (owner_of(target.pod) or metadata).get("uid", "")
-        if owner not in controllers:
-            controllers[owner] = find_controller(api, target.pod)
-        controller = controllers[owner]
-        key = metadata["namespace"], str(controller or target.name)
-        workload = found.setdefault(key, Workload(controller=controller, shares=[]))
-        workload.shares.extend(_observed(target, by_node.get(target.node), min_observed_s))
-    return list(found.values()), notes
+    for holding, of_pod, controller in zip(holdings, observed, find_controllers(api, [one.pod for one in holdings]), strict=True):
+        within, name = holding.pod["metadata"]["namespace"], str(controller or holding.pod["metadata"]["name"])
+        found.setdefault((within, name), Workload(controller=controller, budget=budgets.get(within))).allocations.extend(of_pod)
+    with_monitor = {use.node for use in uses if use.gpus}
+    if any(plugin_resources.held(one.pod) and one.pod["spec"]["nodeName"] in by_node.keys() - with_monitor for one in holdings):
+        notes.append(_WITHOUT_CLAIM)
+    workloads, share_notes = _within_published_shares(api, list(found.values()), holdings)
+    return workloads, [*notes, *share_notes]
 
 
-def _targets(pods: Sequence[Object], claims: Iterable[Object]) -> Iterator[Target]:
-    """The running containers that have shares. Each pod is read with its own objects alone, so that the time stays linear."""
-    by_name: dict[tuple[str, str | None], Object] = {}
-    extensions: defaultdict[tuple[str, str], list[Object]] = defaultdict(list)
-    for claim in claims:
-        namespace = claim["metadata"]["namespace"]
-        by_name[namespace, claim["metadata"]["name"]] = claim
-        if extended := target_of_claim(claim):
-            extensions[namespace, extended.pod.name].append(claim)
-    holders = {(pod["metadata"]["namespace"], name): pod for pod in pods for name in claim_names(pod).values()}
-    for pod in pods:
-        namespace = pod["metadata"]["namespace"]
-        own = [by_name[namespace, name] for name in claim_names(pod).values() if (namespace, name) in by_name]
-        added = extensions[namespace, pod["metadata"]["name"]]
-        companions = [holders[key] for one in added if (key := (namespace, one["metadata"]["name"])) in holders]
-        for container in containers_of(pod):
-            with suppress(Rejected):  # It is not running, is a companion, or has no share.
-                yield read_target(pod, container, claims=[*own, *added], pods=companions)
+def _read_budgets(api: Api, namespace: str, claims: Iterable[Object], observed: Iterable[Observed]) -> Sequence[BudgetUse]:
+    """Each with the least that is taken of it: pending claims and devices of an unknown size count as nothing."""
+    budgets = {}
+    with suppress(Forbidden, NotFound):
+        namespaces = [api.get(f"/api/v1/namespaces/{namespace}")] if namespace else api.list_all("namespaces")
+        budgets = {one.namespace: one for one in parse_budgets(namespaces)}
+    gpus = [
+        Gpu(node=one.target.node, number=one.share.gpu, uuid=one.use.gpu_uuid, model="", memory_bytes=one.gpu_bytes)
+        for one in observed
+        if one.use and one.gpu_bytes
+    ]
+    charged = (one for one in claims if one["metadata"]["namespace"] in budgets and is_allocated(one))
+    return sum_charges(budgets.values(), charged, gpus, OURS, ())
 
 
-def _observed(target: Target, node: NodeUse | None, min_observed_s: float) -> Iterator[Observed]:
-    identity = target.pod["metadata"]["uid"], target.container
-    parts = [part for one in (node.containers if node else ()) if (one.pod_uid, one.container) == identity for part in one.parts]
-    for share in target.shares:
-        use = next((part for part in parts if part.device == f"vgpu-{share.gpu}"), None)
-        gpu_bytes = next((gpu.memory_bytes for gpu in (node.gpus if node else ()) if gpu.number == share.gpu), None)
-        need = assess(share, use, min_observed_s=min_observed_s, gpu_bytes=gpu_bytes)
-        yield Observed(target=target, share=share, use=use, need=need)
+def _within_published_shares(
+    api: Api, workloads: list[Workload], holdings: Iterable[Holding]
+) -> tuple[list[Workload], list[str]]:
+    """Whole GPUs keep their size where the suggested share could not be allocated. The notes say why."""
+    wanted = [one.need.size.memory_bytes for workload in workloads for one in workload.allocations if _could_be_share(one)]
+    if not wanted:
+        return workloads, []
+    has_short_form = any(written_limits(one.pod) for one in holdings) or _has_short_form(api)
+    if has_short_form is False:
+        return _within(workloads, 0), [_NO_SHORT_FORM]
+    notes = [] if has_short_form else [_UNCHECKED]
+    largest = _read_largest_share(api)
+    if largest is None or max(wanted) <= largest:
+        return workloads, notes
+    return _within(workloads, largest), [_NO_SHARES, *(notes if min(wanted) <= largest else ())]
+
+
+def _could_be_share(one: Observed) -> bool:
+    return one.kind is Kind.GPU and one.need.size != one.share.limit
+
+
+def _has_short_form(api: Api) -> bool | None:
+    """None if the user cannot know."""
+    with suppress(Forbidden):
+        return find(api, f"{ADMISSION}/mutatingwebhookconfigurations/{SHORT_FORM_CONFIGURATION}") is not None
+    return None
+
+
+def _read_largest_share(api: Api) -> int | None:
+    """The bytes of the largest share that a node publishes. None if the user cannot know."""
+    pages = api.read_everywhere("resourceslices", slices_in).result()
+    sizes = (gpu.memory_bytes for page in pages for gpu in page.values() if not gpu.is_whole_only and not gpu.mig_bytes)
+    return None if "resourceslices" in api.hidden else max(sizes, default=0)
+
+
+def _within(workloads: Iterable[Workload], largest_bytes: int) -> list[Workload]:
+    def limited(one: Observed) -> Observed:
+        is_too_large = _could_be_share(one) and one.need.size.memory_bytes > largest_bytes
+        return replace(one, need=replace(one.need, size=one.share.limit)) if is_too_large else one
+
+    return [replace(one, allocations=list(map(limited, one.allocations))) for one in workloads]

@@ -1,0 +1,166 @@
+"""Finds what each running container holds of a GPU, and assesses it by its usage. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from enum import StrEnum
+
+from vgpu_kube.extension import target_of_claim
+from vgpu_kubectl.features.recommend.findings import Need, assess, assess_idleness, assess_whole_gpu
+from vgpu_kubectl.features.resize.policy.size import ZERO, Size
+from vgpu_kubectl.features.resize.policy.target import Share, Target, containers_of, pod_state, read_target
+from vgpu_kubectl.model import pod_parts
+from vgpu_kubectl.model.cluster import WHOLE_PERCENT, Object
+from vgpu_kubectl.model.documents import gpu_number
+from vgpu_kubectl.model.objects import plugin_resources
+from vgpu_kubectl.model.pod_parts import Part, claim_names
+from vgpu_kubectl.output.advice.sizes import gpu_bytes_of
+from vgpu_kubectl.transport.errors import Rejected
+from vgpu_state.usage import NodeUse, PartUse
+
+
+class Kind(StrEnum):
+    """What a container holds. A replica is a whole GPU or MIG device that other containers can use too."""
+
+    SHARE = "share"
+    GPU = "gpu"
+    MIG = "mig"
+    REPLICA = "replica"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Holding:
+    """A running pod. `targets` are its containers with only shares. `parts` are the devices of its other containers' claims.
+
+    `shared_claims` are the names of its claims that other pods use too.
+    """
+
+    pod: Object
+    targets: tuple[Target, ...]
+    parts: tuple[Part, ...]
+    shared_claims: frozenset[str]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Observed:
+    """What a running container holds of one GPU. A whole GPU is a `share` of all its memory and compute.
+
+    `has_run_out`: the container's log ends with an out-of-memory error. None unless the log was read.
+    """
+
+    target: Target
+    share: Share
+    use: PartUse | None
+    need: Need
+    kind: Kind = Kind.SHARE
+    gpu_bytes: int | None = None
+    has_run_out: bool | None = None
+
+    @property
+    def container_key(self) -> tuple[str, str, str]:
+        return self.target.pod["metadata"]["namespace"], self.target.name, self.target.container
+
+
+def find_holdings(pods: Iterable[Object], claims: Iterable[Object]) -> Iterator[Holding]:
+    """The running pods with GPUs. Each pod is read with its own objects alone, so that the time stays linear."""
+    pods = [pod for pod in pods if claim_names(pod) or plugin_resources.requested(pod) or plugin_resources.implicit_claim(pod)]
+    by_name: defaultdict[str, dict[str | None, Object]] = defaultdict(dict)
+    extensions: defaultdict[tuple[str, str], list[Object]] = defaultdict(list)
+    for claim in claims:
+        namespace = claim["metadata"]["namespace"]
+        by_name[namespace][claim["metadata"]["name"]] = claim
+        if extended := target_of_claim(claim):
+            extensions[namespace, extended.pod.name].append(claim)
+    holders = {(pod["metadata"]["namespace"], name): pod for pod in pods for name in claim_names(pod).values()}
+    for pod in (one for one in pods if pod_state(one) == "Running"):
+        namespace = pod["metadata"]["namespace"]
+        added = extensions[namespace, pod["metadata"]["name"]]
+        companions = [holders[key] for one in added if (key := (namespace, one["metadata"]["name"])) in holders]
+        holding = _holding(pod, by_name[namespace], added, companions)
+        if holding.targets or holding.parts or plugin_resources.held(pod):
+            yield holding
+
+
+def observe(holding: Holding, node: NodeUse | None, *, min_observed_s: float) -> Iterator[Observed]:
+    """`node` is the usage of the pod's node, if known."""
+    metadata, node = holding.pod["metadata"], node or NodeUse(node="", gpus=(), containers=())
+    node = replace(node, containers=tuple(one for one in node.containers if one.pod_uid == metadata["uid"]), exited=())
+    for target in holding.targets:
+        uses = {part.device: part for one in node.containers if one.container == target.container for part in one.parts}
+        for share in target.shares:
+            use = uses.get(f"vgpu-{share.gpu}")
+            gpu_bytes = gpu_bytes_of(use, node.gpus) if use else None
+            need = assess(share, use, min_observed_s=min_observed_s, gpu_bytes=gpu_bytes)
+            yield Observed(target=target, share=share, use=use, need=need, gpu_bytes=gpu_bytes)
+    yield from _observe_devices(holding, node, min_observed_s)
+
+
+def _holding(pod: Object, claims: Mapping[str | None, Object], added: Sequence[Object], companions: Sequence[Object]) -> Holding:
+    own = {entry: claims[name] for entry, name in claim_names(pod).items() if name in claims}
+    targets = {}
+    for container in containers_of(pod):
+        with suppress(Rejected):  # It is a companion, or has no share, or has other devices too.
+            targets[container] = read_target(pod, container, claims=[*own.values(), *added], pods=companions)
+    implicit = claims.get(plugin_resources.implicit_claim(pod).get("resourceClaimName"), {})
+    parts = [*pod_parts.parts_of(pod, own), *pod_parts.implicit_parts(pod, implicit)]
+    admin = {(one["metadata"]["name"], result["device"]) for one in own.values() for result in _admin_results(one)}
+    shared = (one for one in own.values() if len((one.get("status") or {}).get("reservedFor") or ()) > 1)
+    return Holding(
+        pod=pod,
+        targets=tuple(targets.values()),
+        parts=tuple(one for one in parts if one.container not in targets and (one.claims[0], one.device) not in admin),
+        shared_claims=frozenset(one["metadata"]["name"] for one in shared),
+    )
+
+
+def _admin_results(claim: Object) -> Iterator[Object]:
+    return (result for result in pod_parts.allocation_results(claim) if result.get("adminAccess"))
+
+
+def _observe_devices(holding: Holding, node: NodeUse, min_observed_s: float) -> Iterator[Observed]:
+    """The devices of the containers that have not only shares. Only a container's single, whole GPU can get a size."""
+    pod, metadata = holding.pod, holding.pod["metadata"]
+    claimed = {(one.container, one.device) for one in holding.parts}
+    known = pod_parts.with_use(holding.parts, node, pod=f"{metadata['namespace']}/{metadata['name']}")
+    parts = [one for one in known if not one.claims or (one.container, one.device) in claimed]
+    parts += list(pod_parts.unreported_parts(pod, parts))
+    devices = Counter(one.container for one in parts) + Counter(one.container for one in holding.targets)
+    is_init_on_gpu = not devices.keys() <= containers_of(pod).keys()  # It would keep the whole GPU, and its usage is unknown.
+    parts = [one for one in parts if one.container in containers_of(pod)]
+    users = Counter(one.device for one in parts if one.device)
+    for part in parts:
+        kind = _kind(part, is_shared=users[part.device] > 1 or not holding.shared_claims.isdisjoint(part.claims))
+        gpu_bytes = gpu_bytes_of(part.use, node.gpus) if part.use else None
+        share = Share(gpu=_number(part, node), own=_size(part, kind, gpu_bytes))
+        has_only_a_gpu = kind is Kind.GPU and devices[part.container] == 1 and not is_init_on_gpu
+        assessing = assess_whole_gpu if has_only_a_gpu else assess_idleness
+        need = assessing(share.limit, part.use, min_observed_s=min_observed_s)
+        target = Target(pod=pod, container=part.container)
+        yield Observed(target=target, share=share, use=part.use, need=need, kind=kind, gpu_bytes=gpu_bytes)
+
+
+def _kind(part: Part, *, is_shared: bool) -> Kind:
+    if part.device.startswith("vgpu-"):
+        return Kind.SHARE
+    if is_shared or (part.use and part.use.replicas):
+        return Kind.REPLICA
+    return Kind.MIG if "mig-" in f"{part.device} {part.resource}".lower() else Kind.GPU
+
+
+def _size(part: Part, kind: Kind, gpu_bytes: int | None) -> Size:
+    """What the container keeps from others. An unknown amount is 0."""
+    if kind is Kind.GPU:
+        return Size(gpu_bytes or 0, WHOLE_PERCENT)
+    if kind is Kind.REPLICA or part.use is None:
+        return ZERO
+    return Size(part.use.memory_limit_bytes or 0, part.use.compute_limit_percent or 0)
+
+
+def _number(part: Part, node: NodeUse) -> int:
+    """A device plugin's devices are named by their UUIDs. -1 if the monitor does not know the GPU."""
+    if (number := gpu_number(part.device)) is not None:
+        return number
+    return next((gpu.number for gpu in node.gpus if part.use and gpu.uuid == part.use.gpu_uuid), -1)

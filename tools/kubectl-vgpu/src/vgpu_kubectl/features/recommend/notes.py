@@ -1,0 +1,62 @@
+"""The notes below the recommendations: what got no advice, and the risks of the advice. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from vgpu_kubectl.features.recommend.allocations import Kind, Observed
+from vgpu_kubectl.features.recommend.findings import Finding
+from vgpu_kubectl.features.recommend.plan import Effect, Recommendation
+from vgpu_kubectl.model.amounts import shown_duration
+
+MOST_LOGS = 20
+"""The number of containers whose logs one run reads. Each read is a request to a kubelet."""
+_CURRENT_S = 60
+_FULL_PERCENT = 75  # JAX takes this much of a GPU at startup, and vLLM and TensorFlow more.
+
+
+def explain_inconclusive(held: Sequence[Observed], min_observed_s: float) -> Iterator[str]:
+    unknown = [one for one in held if one.use is None or one.use.memory_peak_bytes is None]
+    known = [(one, one.use) for one in held if one.use and one.use.memory_peak_bytes is not None]
+    if short := [(one, use) for one, use in known if not one.need.is_conclusive]:
+        longest = max((use for _, use in short), key=lambda use: use.observed_s)
+        yield (
+            f"Observed too briefly for a size: {shown_count([one for one, _ in short])} ({shown_duration(longest.observed_s)} at "
+            f"most{shown_age(longest.age_s)}). --min-observation is {shown_duration(min_observed_s)}."
+        )
+    if unknown:
+        yield f"Without usage history: {shown_count(unknown)}."
+    if unmeasured := [one for one, use in known if None in (use.compute_used_percent, use.compute_peak_percent)]:
+        yield f"No advice on compute, because utilization is not measured, as with MIG or MPS: {shown_count(unmeasured)}."
+
+
+def caveats(found: Sequence[Recommendation], held: Sequence[Observed]) -> Iterator[str]:
+    shrinking = [one for one in found if Finding.MEMORY_TOO_LARGE in one.findings]
+    if any(one.is_out_of_memory is None for one in shrinking):
+        yield (
+            f"Peaks exclude denied allocations, and at most {MOST_LOGS} logs are read. Where one was not, run "
+            "`kubectl vgpu why POD` before you shrink."
+        )
+    if any(Finding.MEMORY_TOO_TIGHT in one.findings and not one.is_out_of_memory for one in found):
+        yield "TensorFlow fills any share by default, so it always looks tight: docs/use/right-size.md."
+    if any(action.effect is Effect.PREPARE and action.command for one in found for action in one.actions):
+        yield "With maxSurge: 0, a replica stops before its successor is ready."
+    if any(one.kind is Kind.GPU for one in shrinking):
+        yield "Unlike a whole GPU, a share has approximate compute limits and weaker isolation: docs/use/limits.md."
+    if any(map(_is_full_gpu, held)):
+        yield "vLLM, JAX and TensorFlow fill a whole GPU at startup, so it never looks too large: docs/use/right-size.md."
+
+
+def shown_count(held: Sequence[Observed]) -> str:
+    noun = "share" if all(one.kind is Kind.SHARE for one in held) else "allocation"
+    return f"1 {noun}" if len(held) == 1 else f"{len(held)} {noun}s"
+
+
+def shown_age(age_s: int | None) -> str:
+    """A steady claim's status is rarely rewritten, so its times lag behind."""
+    return f", as of {shown_duration(age_s)} ago" if age_s is not None and age_s >= _CURRENT_S else ""
+
+
+def _is_full_gpu(one: Observed) -> bool:
+    peak = one.use.memory_peak_bytes if one.use else None
+    return one.kind is Kind.GPU and bool(peak and one.gpu_bytes and peak * 100 >= one.gpu_bytes * _FULL_PERCENT)
