@@ -13,7 +13,7 @@ STRATEGY = (
     "set maxSurge: 0 and maxUnavailable: 1 in spec.strategy.rollingUpdate: `kubectl patch deployment/web -n default -p "
     """'{"spec":{"strategy":{"rollingUpdate":{"maxSurge":0,"maxUnavailable":1}}}}'`"""
 )
-RETRY = Mentions("to retry at once", "kubectl annotate pod/new")
+RETRY = Mentions("to retry as soon as the cause is gone", "kubectl annotate pod/new")
 DEVICES = "vgpu-manager.deviceclass.resource.k8s.io/devices"
 
 
@@ -42,7 +42,7 @@ def test_budget_that_the_predecessor_holds_comes_first_with_the_strategy(tenant:
         "(old-0 60Gi, other 46Gi)",
         "the rolling update of Deployment default/web has no quota for the new pod beside its predecessor default/old-0; "
         f"{STRATEGY}",
-        "Kubernetes retries with a backoff of up to 17 minutes; to retry at once: "
+        "Kubernetes retries with a backoff of up to 17 minutes; to retry as soon as the cause is gone: "
         "`kubectl annotate pod/new -n default --overwrite try=7`",
         Mentions("free capacity is unknown"),
         f"Kubernetes reports: FailedResourceClaimCreation: {DENIED}",

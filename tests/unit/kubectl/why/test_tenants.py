@@ -107,6 +107,7 @@ def test_each_command_selects_the_users_cluster(tenant: Tenant) -> None:
         (MIXED, [], None, [f"{FULL} on the nodes whose taints it tolerates", Mentions("taints of 2 nodes", TOLERATION)]),
         (MIXED, [USUAL], None, [FULL, LESS]),
         (MIXED, [], [], [FULL, LESS]),
+        (MIXED, [], [{"operator": "Exists"}], [Mentions(FULL), Mentions(TOLERATION)]),
         (MIXED, [], [{"key": "sku", "value": "1"}], [Mentions("running GPU pods", '{key: sku, value: "1"}'), Mentions(FULL)]),
         (TAINTED, [USUAL], None, [Mentions("every node", "ask an administrator"), UNKNOWN]),
         (NAMED % "cannot allocate all claims", [], None, [FULL, LESS]),

@@ -119,3 +119,11 @@ def test_workload_without_pods_says_why(tenant: Tenant, kind: str, fields: Objec
     tenant.add(kind, "x", **fields)
 
     assert tenant.why(f"{kind}/x") == [Mentions(fact)]
+
+
+def test_suspended_job_of_a_cron_job_goes_before_the_pods_of_earlier_runs(tenant: Tenant) -> None:
+    cron_job = tenant.add("CronJob", "nightly", spec={"jobTemplate": {}})
+    tenant.running("done", 8, tenant.workload("Job", "nightly-1", 8, cron_job))["status"] = {"phase": "Succeeded"}
+    tenant.workload("Job", "nightly-2", 8, cron_job, suspend=True)["metadata"]["creationTimestamp"] = "2026-01-01T00:00:00Z"
+
+    assert tenant.why("CronJob/nightly") == [Mentions("suspended")]

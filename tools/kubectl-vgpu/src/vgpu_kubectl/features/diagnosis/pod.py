@@ -54,7 +54,7 @@ def diagnose(api: Api, name: str) -> Diagnosis:
 
 def reading_once(api: Api) -> Api:
     """The same API with a cache for what several explanations need."""
-    return api.with_cache("pods").with_cache("resourceclaims").with_cache("resourceslices").with_cache("deviceclasses")
+    return api.with_cache("pods", "resourceclaims", "resourceslices", "deviceclasses", "daemonsets", "deployments", "events")
 
 
 def diagnose_pod(api: Api, pod: Object) -> Diagnosis:

@@ -11,6 +11,7 @@ from vgpu_kubectl.features.why.namespace import limits, remedies
 from vgpu_kubectl.model.cluster import Object
 from vgpu_kubectl.model.events import latest_warnings
 from vgpu_kubectl.model.installed.remedies import tailor
+from vgpu_kubectl.model.usability import is_finished
 from vgpu_kubectl.output.advice.lasting import owner_of
 from vgpu_kubectl.transport.api import Api
 
@@ -24,7 +25,10 @@ def diagnose_workload(api: Api, kind: str, name: str) -> tuple[str | None, Diagn
     workload, child = api.get_mine(_resource(kind), name), _CHILDREN.get(kind)
     creators = _owned(api, child, [workload]) if child else [workload]
     pods = _owned(api, "Pod", creators)
-    rejected = _explain_rejection(api, child or kind, workloads.newest(creators), pods) if creators else []
+    current = workloads.newest(creators) if creators else workload
+    if current["spec"].get("suspend") and all(map(is_finished, pods)):  # earlier runs do not explain this one
+        workload, pods = current, []
+    rejected = _explain_rejection(api, child or kind, current, pods) if creators else []
     if pods and not rejected:
         pod = workloads.most_troubled(pods)
         return pod["metadata"]["name"], diagnose_pod(api, pod)

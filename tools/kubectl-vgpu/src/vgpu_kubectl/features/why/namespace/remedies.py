@@ -65,7 +65,7 @@ def retry(kind: str, document: Object, view: NamespaceView) -> str:
     metadata = document["metadata"]
     annotation = f"try={metadata.get('resourceVersion', 'again')}"
     command = _kubectl(document, "annotate", f"{kind.lower()}/{metadata['name']}", "--overwrite", annotation)
-    return _clause("Kubernetes retries with a backoff of up to 17 minutes; to retry at once", view, command)
+    return _clause("Kubernetes retries with a backoff of up to 17 minutes; to retry as soon as the cause is gone", view, command)
 
 
 def _toleration_patch(spec: Object, path: str, tolerations: Sequence[Object]) -> tuple[str, ...]:

@@ -23,7 +23,7 @@ from vgpu_kubectl.model.usability import is_finished
 
 NO_ROOM = "cannot allocate all claims"
 _NODES = re.compile(r"0/(\d+) nodes are available")
-# Since Kubernetes 1.35 the message does not name the taint.
+# Only older releases name the taint.
 _TAINTED = re.compile(r"(\d+) node\(s\) had untolerated taint(?: \{([^:}]+): ([^}]*)\})?")
 _INSUFFICIENT = re.compile(r"Insufficient ([\w./-]*\w)")
 
@@ -68,12 +68,13 @@ def _advise_on_all_taints(pod: Object, view: NamespaceView | None) -> str:
 
 
 def _gpu_neighbors(view: NamespaceView) -> list[Object]:
-    """The pods of the namespace that have GPUs. They show which tolerations are enough."""
+    """The pods of the namespace that have GPUs. They show which tolerations are enough, unless they tolerate every taint."""
     holders = {
         name.get("name") for one in view.claims() if allocation_results(one) for name in one["status"].get("reservedFor") or ()
     }
     scheduled = (one for one in view.pods() if one["spec"].get("nodeName") and not is_finished(one))
-    return [one for one in scheduled if one["metadata"]["name"] in holders or CLASSIC in pod_requests(one)]
+    found = (one for one in scheduled if one["metadata"]["name"] in holders or CLASSIC in pod_requests(one))
+    return [one for one in found if all(toleration.get("key") for toleration in one["spec"].get("tolerations") or ())]
 
 
 def _missing_tolerations(pod: Object, neighbors: Sequence[Object]) -> list[Object]:
@@ -90,9 +91,9 @@ def _tolerates_as(pod: Object, neighbor: Object) -> bool:
 
 
 def _lacking(pod: Object, neighbor: Object) -> list[Object]:
-    """The neighbor's tolerations for taints that would exclude the pod. One without a key tolerates all, and names no taint."""
+    """The neighbor's tolerations for taints that would exclude the pod."""
     own = pod["spec"].get("tolerations") or ()
-    theirs = (one for one in neighbor["spec"].get("tolerations") or () if one.get("key") and taints.is_for_workloads(one["key"]))
+    theirs = (one for one in neighbor["spec"].get("tolerations") or () if taints.is_for_workloads(one["key"]))
     return [
         taints.toleration_for(one) for one in theirs if untolerated([{**one, "effect": one.get("effect") or "NoSchedule"}], own)
     ]

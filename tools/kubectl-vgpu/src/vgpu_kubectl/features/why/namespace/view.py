@@ -40,7 +40,8 @@ class NamespaceView:
         """Whether `old` certainly has all the GPUs that the pod requests with its `claims` and extended resources."""
         held, wanted, resources = list(gpu_requests(self.claims_of(old))), list(gpu_requests(claims)), pod_requests(old)
         has_resources = all(amount <= resources.get(name, 0) for name, amount in pod_requests(pod).items() if "/" in name)
-        return has_resources and len(held) >= len(wanted) and all(map(_covers, held, wanted))
+        is_placed_alike = all(old["spec"].get(one) == pod["spec"].get(one) for one in ("nodeSelector", "affinity"))
+        return is_placed_alike and has_resources and len(held) >= len(wanted) and all(map(_covers, held, wanted))
 
 
 def gpu_requests(claims: Sequence[Object]) -> Iterator[Asked]:
