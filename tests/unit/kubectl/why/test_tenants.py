@@ -160,6 +160,9 @@ def test_no_toleration_is_offered_that_is_unsafe_or_not_enough(tenant: Tenant, k
 def test_taint_is_no_reason_to_request_less(tenant: Tenant) -> None:
     assert as_operator(tenant, [taint("a")], [taint("a")]) == [Mentions("does not tolerate its taint a")]
 
+    tenant.objects |= {"nodes": [], "resourceslices": [slice_of("node-0", share_device(0, taints=(taint("xid"),)))]}
+    assert tenant.why("new") == [Mentions("no GPU that could serve it is schedulable"), Mentions("xid")]
+
 
 @pytest.mark.parametrize("message", [NO_ROOM, "0/1 nodes are available: 1 Insufficient nvidia.com/gpu."])
 def test_plain_gpu_pod_gets_the_command_for_a_share(tenant: Tenant, message: str) -> None:

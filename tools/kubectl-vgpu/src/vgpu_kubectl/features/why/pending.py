@@ -13,7 +13,7 @@ from vgpu_kube.requests.topology import preferring_request
 from vgpu_kube.scheduling.allocator import Undecided
 from vgpu_kube.scheduling.claims import allocation_of
 from vgpu_kube.scheduling.defects import LEAK_REMEDY, PAGE, leaks_at
-from vgpu_kube.scheduling.nodes import STARTING, obstacle
+from vgpu_kube.scheduling.nodes import STARTING, obstacle, untolerated
 from vgpu_kubectl.features.why import advice, resources, shares, unknowns
 from vgpu_kubectl.features.why.devices import admin, dynamic_mig
 from vgpu_kubectl.features.why.namespace import remedies, scheduler_message, taints
@@ -186,8 +186,17 @@ def _judge_room(placement: Placement, view: NamespaceView | None, *, can_advise:
         reasons.append("this assumes that no DeviceTaintRule applies; you lack permission to list them")
     reasons += [*admin.explain_busy(placement), *dynamic_mig.explain_room(placement)]
     reasons += [*shares.explain_unavailable(placement), *shares.explain_disks(placement), *_explain_excluded(placement, view)]
-    reasons += () if any(map(placement.has_gpus, placement.eligible)) else _explain_smaller(placement, view)
+    reasons += _explain_smaller(placement, view) if _is_short_of_gpus(placement) else ()
     return Verdict(reasons=reasons, fits=False, fits_without=holders)
+
+
+def _is_short_of_gpus(placement: Placement) -> bool:
+    """False if the pod lacks something else, or if all GPUs that match its claims are tainted."""
+    pairs = (
+        (request, one) for request in placement.requests for node in placement.eligible for one in request.select(node.devices)
+    )
+    is_usable = not placement.claims or any(not untolerated(one.taints, request.tolerations) for request, one in pairs)
+    return is_usable and not any(map(placement.has_gpus, placement.eligible))
 
 
 def _explain_shortage(placement: Placement) -> list[str]:
