@@ -20,6 +20,7 @@ return [...document.querySelectorAll('.bar:not(.compute) .label, .names .name')]
   return name.checkVisibility({ visibilityProperty: true }) && inner.right <= outer.right + 1 && inner.bottom <= outer.bottom;
 }).map((name) => name.textContent).sort();
 """
+COLOURS = "return [...document.querySelectorAll(arguments[0])].map((one) => getComputedStyle(one).backgroundColor)"
 STRIPED = """
 return [...document.querySelectorAll('main *')]
   .filter((one) => !one.hidden && getComputedStyle(one).backgroundImage !== 'none')
@@ -81,11 +82,37 @@ def test_only_what_is_unavailable_has_stripes(page: Page) -> None:
     assert page.run(STRIPED) == ["unavailable to new pods", "0", "1", "2", "2"]
 
 
+def test_pods_have_the_colour_of_their_namespace(page: Page) -> None:
+    claims = [claim(name, name, device=f"vgpu-{gpu}", gib=8) for name, gpu in (("a", 0), ("b", 0), ("c", 1), ("d", 1))]
+    claims[3]["metadata"]["namespace"] = "other"
+    page.change(read_cluster([slice_of("node-a", share_device(0), share_device(1))], claims))
+    page.open()
+
+    a, b, c, d = page.run(COLOURS, ".memory .part")
+    assert a == b == c != d
+    assert page.run(COLOURS, "#namespaces .sample") == [a, d]
+
+
+def test_pending_pods_follow_the_gpus_with_one_line_each(page: Page) -> None:
+    waiting = [{"pod": f"team/pod-{number}", "reasons": ["no room " * 60, "a second reason"]} for number in range(2)]
+    page.change(read_cluster([slice_of(f"node-{number}", share_device(0)) for number in range(40)], []), waiting=waiting)
+    page.open()
+    assert page.texts("#to-waiting") == ["2 pods are waiting"]
+
+    page.all("#to-waiting")[0].click()
+
+    page.wait(lambda: page.run("return document.querySelector('#waiting').getBoundingClientRect().bottom < innerHeight"))
+    assert page.all("#waiting")[0].rect["y"] > page.all("#nodes")[0].rect["y"]
+    assert [line.size["height"] for line in page.all("#waiting > ul > li")] == [20, 20]
+    page.all("#waiting li summary")[1].click()
+    assert page.texts("#waiting li li")[1:] == ["a second reason"]
+
+
 def test_nothing_is_free_on_a_gpu_without_free_compute_or_memory(page: Page) -> None:
     page.change(exhausted())
     page.open()
 
     assert page.texts(".memory .rest") == ["no compute left", "unschedulable", "64 GiB\nfree"]
-    assert page.texts(".compute .rest") == ["", "", "84 %"]
+    assert page.texts(".compute .rest") == ["", "", "84 %\nfree"]
     assert page.texts(".node p")[0] == "64 GiB free · 4 × H100 80GB HBM3"
-    assert page.texts("[data-only=free]") == ["Free 1"]
+    assert page.texts("[data-only=free]") == ["Has room 1"]

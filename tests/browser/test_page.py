@@ -141,7 +141,8 @@ def test_a_name_that_is_html_is_only_text(page: Page) -> None:
     ActionChains(page.browser).move_to_element(page.all(".part")[0]).perform()
 
     assert page.texts("#details strong") == [f"default/{HOSTILE}"]
-    assert page.texts("#waiting li li") == [HOSTILE]
+    page.all("#waiting li summary")[0].click()
+    assert page.texts("#waiting li strong, #waiting li li") == [HOSTILE, HOSTILE]
     assert page.run("return [document.images.length, document.title]") == [0, "kubectl vgpu"]
 
 
@@ -225,7 +226,8 @@ def test_a_phone_needs_no_sideways_scrolling(page: Page) -> None:
     long = "a-pod-with-a-name-" + "of-many-letters-" * 14
     page.change(read_cluster(SLICES, [claim(long, long, device="vgpu-0", gib=60)]), waiting=[{"pod": long, "reasons": [long]}])
     page.open()
-    page.all("#waiting summary")[0].click()
+    page.all("#waiting li summary")[0].click()
+    page.run("arguments[0].scrollIntoView({block: 'center'})", page.all(".part")[0])
     page.all(".part")[0].click()
 
     assert page.run("return document.documentElement.scrollWidth") == 360

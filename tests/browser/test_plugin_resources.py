@@ -28,7 +28,7 @@ def test_each_resource_has_a_row_that_search_and_filters_find(page: Page) -> Non
     page.change(Cluster(gpus=(), classic=(SHARED, MIG)))
     page.open()
 
-    assert page.texts("h1, #filters button") == ["11 devices on 1 node", "Free 8", "Unhealthy 1"]
+    assert page.texts("h1, #filters button") == ["11 devices on 1 node", "Has room 8", "Unhealthy 1"]
     assert page.texts(".counted .rest") == ["2 of 4\nfree", "6 of 6\nfree"]
     assert page.texts(".trouble") == ["nvidia.com/mig-1g.10gb: 1 unhealthy"]
     for query, resource in (("&q=shared", "nvidia.com/gpu.shared"), ("&only=unhealthy", "nvidia.com/mig-1g.10gb")):
@@ -39,7 +39,7 @@ def test_each_resource_has_a_row_that_search_and_filters_find(page: Page) -> Non
 def test_time_sliced_gpu_is_counted_once_and_has_free_replicas(page: Page) -> None:
     show_monitored(page, GPU, REPLICA)
 
-    assert page.texts("h1, [data-only=free]") == ["1 GPU on 1 node", "Free 2"]
+    assert page.texts("h1, [data-only=free]") == ["1 GPU on 1 node", "Has room 2"]
     assert page.texts("#totals dl > :last-child dd") == ["100 %", "80 of 80 GiB", "100 %", "1 of 1 GPU"]
     assert page.texts(".node p") == ["2 devices free · 1 × H100"]
     assert page.texts(".memory .amount") == ["80 GiB shared", "80 GiB shared"]

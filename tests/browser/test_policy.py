@@ -15,9 +15,12 @@ LAYOUTS = {
     "more is used than given": ("bars.share(50, 40)", 100),
     "nobody knows what is used": ("bars.share(undefined, 40)", None),
     "a node's picture": ("bars.columns([50, 0])", "M0 20v-10h3v10zM4 20v-1h3v1z"),
-    "a pod looks the same at every start": ("tones.tones(['default/notebook'])", ["tone-3"]),
-    "neighbours look different": ("new Set(tones.tones(['a', 'a', 'a'])).size", 3),
-    "more neighbours than looks": ("tones.tones(Array(40).fill('a')).filter((one, at, all) => one !== all[at - 1]).length", 40),
+    "eight namespaces look different": ("new Set(tones.tones([...'abcdefgh']).values()).size", 8),
+    "more namespaces than colours": ("tones.tones([...'abcdefghijkl']).size", 12),
+    "their order does not matter": (
+        "String([...tones.tones([...'hgfedcba'])]) === String([...tones.tones([...'abcdefgh'])])",
+        True,
+    ),
 }
 AMOUNTS = {
     "GiB": ("amounts.memory(81559)", "79.6 GiB"),

@@ -3,10 +3,10 @@ import { fillBar } from './bar.js';
 import { explain } from './details.js';
 import { element, write } from './elements.js';
 import { followNames, makeNames } from './names.js';
+import { toneOf } from './palette.js';
 import { count, duration, memory, memoryOf, percent } from './policy/amounts.js';
 import { share } from './policy/bars.js';
 import { isUnhealthy } from './policy/search.js';
-import { tones } from './policy/tones.js';
 import { isKnown, occupied } from './policy/usage.js';
 import { fillChart, makeChart } from './usage/chart.js';
 
@@ -26,17 +26,16 @@ export function fillGpu(row, { gpu, lit }) {
   const [number, memoryBar, memoryUsed, computeBar, computeUsed] = row.children;
   row.classList.toggle('unhealthy', isUnhealthy(gpu));
   row.classList.toggle('closed', !gpu.has_room);
-  write(number, String(gpu.number));
+  write(number, isMig(gpu) ? `${gpu.number} MIG` : String(gpu.number));
   explain(number, `GPU ${gpu.number}`, factsOfGpu(gpu), () => chartsOf(gpu));
   write(memoryUsed, isKnown(gpu.memory_used_mib) ? memory(gpu.memory_used_mib) : '?');
   write(computeUsed, isKnown(gpu.compute_used_percent) ? percent(gpu.compute_used_percent) : '?');
   markPhysical(memoryBar, gpu.is_memory_oversubscribed, share(gpu.physical_mib, Math.max(gpu.memory_mib, gpu.given_mib)));
   markPhysical(computeBar, gpu.is_compute_oversubscribed, share(100, Math.max(gpu.compute_percent, gpu.given_percent)));
 
-  const looks = tones(gpu.parts.map((part) => part.names[0]));
-  const pieces = gpu.parts.map((part, index) => ({
+  const pieces = gpu.parts.map((part) => ({
     key: `${part.names[0]} ${part.claim} ${part.device}`,
-    look: [looks[index], part.idle_s && 'idle', lit && !lit.has(part) && 'dim'].filter(Boolean).join(' '),
+    look: [toneOf(part.names[0]), part.idle_s && 'idle', lit && !lit.has(part) && 'dim'].filter(Boolean).join(' '),
     title: part.names.join(', '),
     facts: [...factsOfPart(part), ['MIG profile', gpu.dynamic_mig?.profiles[part.device]]],
   }));
@@ -55,7 +54,11 @@ export function fillGpu(row, { gpu, lit }) {
     size: occupied(part, 'compute_percent'),
     use: share(part.compute_used_percent, part.compute_percent),
     label: part.admin ? '' : part.sharers ? 'shared' : known(part.compute_percent, percent),
-  })), { whole: gpu.compute_percent, rest: gpu.has_room ? [percent(gpu.available_percent)] : [], tag: 'span' });
+  })), { whole: gpu.compute_percent, rest: gpu.has_room ? freeCompute(gpu) : [], tag: 'span' });
+}
+
+export function isMig(gpu) {
+  return Boolean(gpu.mig_devices || gpu.dynamic_mig);
 }
 
 /** Such as "119 GiB on 79.6 GiB of physical memory". Empty for a GPU that is not oversubscribed. */
@@ -74,12 +77,11 @@ export function makeCounted() {
 /** One resource of a device plugin: how many of its devices each pod has. */
 export function fillCounted(row, { counted }) {
   const pods = Object.entries(counted.pods);
-  const looks = tones(pods.map(([name]) => name));
   const [title, bar] = row.children;
   write(title, counted.name);
   row.classList.toggle('closed', !counted.free);
-  fillBar(bar, pods.map(([name, number], index) => ({
-    key: name, size: number, look: looks[index], label: name.split('/').pop(), amount: String(number),
+  fillBar(bar, pods.map(([name, number]) => ({
+    key: name, size: number, look: toneOf(name), label: name.split('/').pop(), amount: String(number),
     title: name, facts: [['Allocated', `${number} × ${counted.name}`]],
   })), { whole: counted.count, rest: [`${counted.free} of ${counted.count}`, 'free'] });
   followNames(bar);
@@ -99,6 +101,10 @@ function chartsOf({ trend }) {
 
 function freeMemory(gpu) {
   return gpu.memory_mib ? [memory(gpu.available_mib), gpu.is_memory_oversubscribed ? 'allocatable' : 'free'] : ['free'];
+}
+
+function freeCompute(gpu) {
+  return [percent(gpu.available_percent), gpu.is_compute_oversubscribed ? 'allocatable' : 'free'];
 }
 
 function whyUnavailable(gpu) {

@@ -5,6 +5,7 @@ import { followPointer } from './details.js';
 import { arrange, element, write } from './elements.js';
 import { drawMap, followMap } from './map.js';
 import { drawNodes, nodesNear } from './nodes.js';
+import { assignTones } from './palette.js';
 import { count } from './policy/amounts.js';
 import { total, unlisted } from './policy/bars.js';
 import { countFree, find, findNamespaces, findWaiting, formatAddress, isUnhealthy, parseAddress } from './policy/search.js';
@@ -34,7 +35,7 @@ function draw() {
   drawFilters(isTenant);
   drawNotes(at('notes'), cluster.notes);
   drawOverview(isSearch);
-  drawWaiting(at('waiting'), asked.only ? [] : findWaiting(cluster.waiting, asked.text));
+  drawWaiting(at('waiting'), at('to-waiting'), asked.only ? [] : findWaiting(cluster.waiting, asked.text));
   drawToolbar(view, isTenant);
   drawMap(at('map'), isSearch ? [] : nodes);
   drawNodes(at('nodes'), nodes);
@@ -113,7 +114,7 @@ function tell(state, sentence) {
 }
 
 at('search').value = asked.text;
-for (const id of ['namespaces', 'idle', 'waiting']) at(id).open = innerWidth > 600; // on a phone the GPUs come first
+for (const id of ['namespaces', 'idle']) at(id).open = innerWidth > 600; // on a phone the GPUs come first
 at('search').addEventListener('input', ({ target }) => ask({ text: target.value }));
 at('filters').addEventListener('click', ({ target }) => {
   const only = target.closest('button')?.dataset.only;
@@ -141,6 +142,7 @@ follow({
   changed: (next) => {
     cluster = next;
     all = summarize(next);
+    assignTones(all.namespaces.map(({ name }) => name));
     draw();
   },
   reached: () => tell(cluster.problem ? 'stale' : 'live', cluster.problem ?? 'live'),

@@ -1,7 +1,7 @@
 // The nodes, each with its GPUs. Every node has its place and its heading; only those near the window have their bars.
 import { keepOneStop } from './arrows.js';
 import { arrange, element, write } from './elements.js';
-import { fillCounted, fillGpu, makeCounted, makeGpu, oversubscriptionOf } from './gpu.js';
+import { fillCounted, fillGpu, isMig, makeCounted, makeGpu, oversubscriptionOf } from './gpu.js';
 import { count, memory } from './policy/amounts.js';
 import { total } from './policy/bars.js';
 import { countFree, isUnhealthy } from './policy/search.js';
@@ -49,6 +49,7 @@ function fillNode(section, found) {
   write(section.querySelector('.ratio'), oversubscription(found.node));
   for (const caption of section.querySelectorAll('.caption')) caption.hidden = !found.gpus.length;
   section.classList.toggle('measured', found.node.gpus.some((gpu) => 'memory_used_mib' in gpu || 'compute_used_percent' in gpu));
+  section.classList.toggle('with-mig', found.node.gpus.some(isMig));
   section.style.setProperty('--rows', found.gpus.length + found.resources.length);
   if (near.has(section)) fillList(section);
 }

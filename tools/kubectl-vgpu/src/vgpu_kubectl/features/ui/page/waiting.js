@@ -1,27 +1,35 @@
-// The pods that wait for a GPU, and why.
+// The pods that wait for a GPU: one line each, which unfolds to all reasons.
 import { arrange, element, write } from './elements.js';
 import { count } from './policy/amounts.js';
 
 const FIRST = 5;
 let all = false;
 
-export function drawWaiting(box, waiting) {
+/** `link` leads to the box, which can be below a thousand nodes. */
+export function drawWaiting(box, link, waiting) {
   const [title, list, more] = box.children;
-  box.hidden = !waiting.length;
-  write(title, `${count(waiting.length, 'pod')} ${waiting.length === 1 ? 'is waiting' : 'are waiting'}`);
-  arrange(list, all ? waiting : waiting.slice(0, FIRST), {
-    key: ({ pod }) => pod,
-    make: ({ pod }) => element('li', {}, element('strong', {}, pod), element('ul')),
-    fill: (item, { reasons }) => arrange(item.lastElementChild, reasons, {
-      key: (reason) => reason,
-      make: (reason) => element('li', {}, reason),
-      fill: () => {},
-    }),
-  });
+  box.hidden = link.hidden = !waiting.length;
+  for (const one of [title, link]) write(one, `${count(waiting.length, 'pod')} ${waiting.length === 1 ? 'is' : 'are'} waiting`);
+  arrange(list, all ? waiting : waiting.slice(0, FIRST), { key: ({ pod }) => pod, make: makePod, fill: fillPod });
   more.hidden = waiting.length <= FIRST;
   write(more, all ? 'Show fewer' : `Show all ${waiting.length.toLocaleString('en')}`);
   more.onclick = () => {
     all = !all;
-    drawWaiting(box, waiting);
+    drawWaiting(box, link, waiting);
   };
+  link.onclick = () => {
+    box.open = true;
+    title.focus({ preventScroll: true });
+    box.scrollIntoView();
+  };
+}
+
+function makePod({ pod }) {
+  const line = element('summary', {}, element('strong', {}, pod), ' ', element('span'));
+  return element('li', {}, element('details', {}, line, element('ul')));
+}
+
+function fillPod(item, { reasons }) {
+  write(item.querySelector('span'), reasons[0] ?? '');
+  arrange(item.querySelector('ul'), reasons, { key: (reason) => reason, make: (reason) => element('li', {}, reason), fill: () => {} });
 }

@@ -1,18 +1,18 @@
-// Which colour a pod has. Pure. A pod looks the same on every GPU, in every tab and after every start, unless a
-// neighbour on the GPU looks the same.
+// Which colour a namespace has. Pure. It is the same in every tab and after every start, unless another namespace has taken it.
 
 const COLOURS = 8;
 
-/** The CSS classes of the pods of one GPU by their names. A colour repeats only after all others. */
-export function tones(names) {
-  const chosen = [];
-  for (const name of names) {
-    const taken = chosen.slice(1 - COLOURS);
+/** The CSS class of each namespace. A colour repeats only after all others. */
+export function tones(namespaces) {
+  const chosen = new Map();
+  const taken = new Set();
+  for (const name of [...new Set(namespaces)].sort()) {
     let tone = hash(name) % COLOURS;
-    while (taken.includes(tone)) tone = (tone + 1) % COLOURS;
-    chosen.push(tone);
+    while (taken.has(tone) && taken.size < COLOURS) tone = (tone + 1) % COLOURS;
+    taken.add(tone);
+    chosen.set(name, `tone-${tone}`);
   }
-  return chosen.map((tone) => `tone-${tone}`);
+  return chosen;
 }
 
 // FNV-1a with the last step of MurmurHash3, since names often differ in the last letter only.

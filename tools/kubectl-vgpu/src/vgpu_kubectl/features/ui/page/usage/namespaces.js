@@ -1,5 +1,6 @@
 // The table of namespaces: usage, allocation and budget.
 import { arrange, element, write } from '../elements.js';
+import { toneOf } from '../palette.js';
 import { count, memory, memoryOf, percent } from '../policy/amounts.js';
 import { isKnown } from '../policy/usage.js';
 import { cell, limited, UNKNOWN } from './rows.js';
@@ -16,11 +17,12 @@ export function drawNamespaces(panel, namespaces) {
 
 function makeRow({ name }) {
   const show = element('button', { type: 'button', 'data-namespace': name, title: 'Show its pods' }, name);
-  return element('tr', {}, element('th', { scope: 'row' }, show), ...LABELS.map((label) => cell(label)));
+  return element('tr', {}, element('th', { scope: 'row' }, element('i'), show), ...LABELS.map((label) => cell(label)));
 }
 
-function fillRow(row, { memory: ofMemory, compute, budget = {} }) {
-  const [, ...cells] = row.children;
+function fillRow(row, { name, memory: ofMemory, compute, budget = {} }) {
+  const [{ firstChild: sample }, ...cells] = row.children;
+  sample.className = `sample given ${toneOf(name)}`;
   write(cells[0], used(ofMemory, memory));
   write(cells[1], allocated(ofMemory, memory));
   fillBudget(cells[2], budget.charged_mib, budget.memory_mib, memoryOf);

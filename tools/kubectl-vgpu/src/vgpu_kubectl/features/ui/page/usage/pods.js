@@ -1,6 +1,7 @@
 // The table of pods: a row for each share, with its usage and peak beside its allocation.
 import { fillUsage } from '../bar.js';
 import { arrange, element, write } from '../elements.js';
+import { toneOf } from '../palette.js';
 import { duration, memory, percent } from '../policy/amounts.js';
 import { share } from '../policy/bars.js';
 import { isKnown } from '../policy/usage.js';
@@ -16,7 +17,7 @@ export function drawPods(panel, shares) {
 }
 
 function makeRow() {
-  const meter = element('i', { class: 'sample given tone-0' }, element('i', { class: 'used' }), element('i', { class: 'peak' }));
+  const meter = element('i', {}, element('i', { class: 'used' }), element('i', { class: 'peak' }));
   return element('tr', {},
     element('th', { scope: 'row' }, element('span'), ' ', element('small', { class: 'tag' })),
     element('td', { class: 'place' }),
@@ -31,6 +32,7 @@ function fillRow(row, { part, place }) {
   write(tag, part.idle_s ? `idle for ${duration(part.idle_s)}` : '');
   write(gpu, part.device?.includes('-mig-') ? `${place} (MIG)` : place);
   meter.hidden = !part.memory_mib || !isKnown(part.memory_used_mib);
+  meter.className = `sample given ${toneOf(part.names[0])}`;
   meter.classList.toggle('idle', Boolean(part.idle_s));
   fillUsage(meter, share(part.memory_used_mib, part.memory_mib), share(part.memory_peak_mib, part.memory_mib));
   [
