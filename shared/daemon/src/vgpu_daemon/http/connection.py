@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Container
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from http import HTTPStatus
 from typing import Protocol, cast
 
@@ -19,9 +19,10 @@ _MAX_UNREAD_BYTES = 64 * 1024
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answer:
-    """What a client gets."""
+    """What a client gets. One that accepts gzip gets `gzipped` instead of `body`, if there is one."""
 
     body: bytes
+    gzipped: bytes | None = None
     status: HTTPStatus = HTTPStatus.OK
     content_type: str = "text/plain; charset=utf-8"
     headers: tuple[tuple[str, str], ...] = ()
@@ -105,6 +106,8 @@ class HttpConnection(asyncio.Protocol):
         self._waiting = None
         self._do_next(self.abort, in_s=self._silent_s)
         answer = self._host.answer(request.method.decode(), request.target.decode())
+        if answer.gzipped and _accepts_gzip(request):
+            answer = replace(answer, body=answer.gzipped, headers=(*answer.headers, ("Content-Encoding", "gzip")))
         headers = [("Content-Type", answer.content_type), ("Content-Length", str(len(answer.body))), *answer.headers]
         head = h11.Response(status_code=answer.status, reason=answer.status.phrase, headers=headers)
         body = [] if request.method == b"HEAD" else [h11.Data(data=answer.body)]
@@ -128,3 +131,8 @@ class HttpConnection(asyncio.Protocol):
     def _drop_next_step(self) -> None:
         if self._next_step is not None:
             self._next_step.cancel()
+
+
+def _accepts_gzip(request: h11.Request) -> bool:
+    values = (value for name, value in request.headers if name == b"accept-encoding")
+    return any(one.strip() == b"gzip" for value in values for one in value.split(b","))

@@ -16,6 +16,7 @@ import errno
 import json
 import os
 import time
+import zlib
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from http import HTTPStatus
@@ -41,6 +42,8 @@ Document = Callable[[], bytes]  # as JSON
 
 _RETRY_S = 1.0
 _KEPT_S = 1.0
+_GZIP = 31
+_JSON = "application/json; charset=utf-8"
 
 
 class DebugSocket:
@@ -153,11 +156,17 @@ def _kept(page: Page) -> Page:
 
 
 def _json(debug: Debug) -> Page:
-    return _document(lambda: json.dumps(debug()).encode())
+    return lambda: Answer(body=json.dumps(debug()).encode(), content_type=_JSON)
 
 
 def _document(show: Document) -> Page:
-    return lambda: Answer(body=show(), content_type="application/json; charset=utf-8")
+    """Also compressed, because `kubectl vgpu ui` polls many nodes, and the API server's proxy compresses nothing."""
+
+    def page() -> Answer:
+        body = show()
+        return Answer(body=body, gzipped=zlib.compress(body, 1, _GZIP), content_type=_JSON)
+
+    return page
 
 
 async def _listen_tcp(server: HttpServer, address: str, running: AsyncExitStack) -> None:
