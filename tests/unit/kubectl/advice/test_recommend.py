@@ -293,7 +293,6 @@ def test_deployment_that_keeps_its_old_pod_gets_another_strategy_first(shares, b
         f"Before a restart: the rollout of deployment/api needs room for an old and a new pod, {reason} set maxSurge: 0",
         "kubectl patch deployment/api -n default -p",
         "kubectl set resources deployment/api -n default -c main --limits=manager.nvidia.com/memory=25Gi",
-        "With maxSurge: 0, a replica stops before its successor is ready.",
     )
 
 

@@ -177,9 +177,10 @@ def _parse_kind(text: str) -> object:
 
 
 def _add_recommend(commands: _Commands) -> None:
-    added = commands.add("recommend", "shares that are too large, too tight or idle, and how to change them", "recommend -A")
+    meaning = "shares and GPUs that are too large, too tight or idle, and how to change them"
+    added = commands.add("recommend", meaning, "recommend -A")
     added.set_defaults(module="vgpu_kubectl.features.recommend.command")
-    meaning = "how long a share must have been observed, or idle, to get advice (default: %(default)s)"
+    meaning = "how long a share or GPU must have been observed, or idle, to get advice (default: %(default)s)"
     added.add_argument("--min-observation", type=parse_duration_s, default="1h", metavar="DURATION", help=meaning)
     _add_output(added)
 

@@ -28,7 +28,7 @@ from vgpu_kubectl.model.pod_parts import (
 )
 from vgpu_kubectl.model.pod_parts import with_use as parts_with_use
 from vgpu_kubectl.model.requests import OURS, Classes, read_listed_classes
-from vgpu_kubectl.model.services import read_uses
+from vgpu_kubectl.model.services import WITHOUT_CLAIM, read_uses
 from vgpu_kubectl.model.source import BudgetUse
 from vgpu_kubectl.model.source import Description as Description
 from vgpu_kubectl.model.source import Source as Source
@@ -36,8 +36,6 @@ from vgpu_kubectl.model.use import with_use
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
 from vgpu_state.usage import NodeUse
-
-_WITHOUT_CLAIM = "Pods of the device plugin have no claim, so only the node's monitor has their usage."
 
 
 class ApiSource:
@@ -56,7 +54,7 @@ class ApiSource:
     def add_use(self, cluster: Cluster, nodes: Iterable[str]) -> tuple[Cluster, list[str]]:
         uses, notes = read_uses(self._api, nodes)
         if not _read_from_claims(uses).isdisjoint(row.node for row in cluster.classic if row.pods):
-            notes.append(_WITHOUT_CLAIM)
+            notes.append(WITHOUT_CLAIM)
         if "resourceclaims" in self._api.hidden and any(gpu.holders for gpu in cluster.gpus):
             notes.append(f"Only namespace {self._api.namespace} is shown. Other namespaces may use the same GPUs.")
         elif self._api.hidden:
@@ -88,7 +86,7 @@ class ApiSource:
         nodes = [node] if node and (parts or has_plugin_devices) else []
         uses, notes = read_uses(self._api, nodes, namespace=self._api.namespace)
         if has_plugin_devices and _read_from_claims(uses):
-            notes = [*(notes if parts else ()), _WITHOUT_CLAIM]
+            notes = [*(notes if parts else ()), WITHOUT_CLAIM]
         for use in uses:
             parts = list(parts_with_use(parts, use, pod=full_name))
         parts += list(unreported_parts(document, parts))

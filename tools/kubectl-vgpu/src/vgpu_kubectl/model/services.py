@@ -38,6 +38,7 @@ _NOT_PUBLISHED = (
     "Pods of the device plugin have no claim, and "
 )
 _LATE = "the request to the monitor timed out"
+WITHOUT_CLAIM = "Pods of the device plugin have no claim, so only the node's monitor has their usage."
 WITHOUT_MONITOR = (_ABSENT, _FORBIDDEN)
 """The reasons of `read_use` that are no fault of a monitor."""
 

@@ -91,7 +91,7 @@ def _advice(found: Sequence[Recommendation], names: Sequence[str]) -> Iterator[R
         if new or not one.actions:
             yield from ("", f"{name}: {_history(one)}")
         if not one.actions and Finding.IDLE in one.findings:
-            yield f"  Other GPUs or shares of {one.controller or 'the pod'} are in use. It may need fewer replicas or GPUs."
+            yield f"  Other GPUs or shares of {one.controller or 'the pod'} are not known to be idle. It may need fewer replicas or GPUs."
         for action in new:
             yield f"  {_LEADS[action.effect]}: {action.change}."
             if action.command:  # A line break would make a copied command fail.
@@ -101,11 +101,13 @@ def _advice(found: Sequence[Recommendation], names: Sequence[str]) -> Iterator[R
 def _history(one: Recommendation) -> str:
     times = {"memory": one.at_memory_limit_s, "compute": one.at_compute_limit_s}
     at_limits = (f", {shown_duration(seconds)} at its {kind} limit" for kind, seconds in times.items() if seconds)
-    is_unchecked = one.is_out_of_memory is None and Finding.MEMORY_TOO_LARGE in one.findings
-    log = (
-        "; its log ends with an out-of-memory error" if one.is_out_of_memory else "; its log was not read" if is_unchecked else ""
-    )
-    return f"observed for {shown_duration(one.observed_s)}{''.join(at_limits)}{shown_age(one.age_s)}{log}"
+    return f"observed for {shown_duration(one.observed_s)}{''.join(at_limits)}{shown_age(one.age_s)}{_log(one)}"
+
+
+def _log(one: Recommendation) -> str:
+    if one.is_out_of_memory:
+        return "; its log ends with an out-of-memory error"
+    return "; its log was not read" if one.is_out_of_memory is None and Finding.MEMORY_TOO_LARGE in one.findings else ""
 
 
 def _summary(found: Sequence[Recommendation], held: Sequence[Observed], namespace: str) -> str:

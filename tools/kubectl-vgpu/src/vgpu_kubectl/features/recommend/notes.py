@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from vgpu_kubectl.features.recommend.allocations import Kind, Observed
 from vgpu_kubectl.features.recommend.findings import Finding
-from vgpu_kubectl.features.recommend.plan import Effect, Recommendation
+from vgpu_kubectl.features.recommend.plan import Recommendation
 from vgpu_kubectl.model.amounts import shown_duration
 
 MOST_LOGS = 20
@@ -39,8 +39,6 @@ def caveats(found: Sequence[Recommendation], held: Sequence[Observed]) -> Iterat
         )
     if any(Finding.MEMORY_TOO_TIGHT in one.findings and not one.is_out_of_memory for one in found):
         yield "TensorFlow fills any share by default, so it always looks tight: docs/use/right-size.md."
-    if any(action.effect is Effect.PREPARE and action.command for one in found for action in one.actions):
-        yield "With maxSurge: 0, a replica stops before its successor is ready."
     if any(one.kind is Kind.GPU for one in shrinking):
         yield "Unlike a whole GPU, a share has approximate compute limits and weaker isolation: docs/use/limits.md."
     if any(map(_is_full_gpu, held)):

@@ -17,13 +17,12 @@ from vgpu_kubectl.model.cluster import Gpu, Object
 from vgpu_kubectl.model.documents import slices_in
 from vgpu_kubectl.model.objects import plugin_resources
 from vgpu_kubectl.model.requests import OURS
-from vgpu_kubectl.model.services import read_uses
+from vgpu_kubectl.model.services import WITHOUT_CLAIM, read_uses
 from vgpu_kubectl.model.source import BudgetUse
 from vgpu_kubectl.output.advice.lasting import find_controllers
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
 
-_WITHOUT_CLAIM = "Pods of the device plugin have no claim, so only the node's monitor has their usage."
 _NO_SHARES = "Whole GPUs get no size where no node publishes a share that is large enough."
 _NO_SHORT_FORM = (
     "Whole GPUs get no size, because the short form needs the webhook; add components/webhook (Helm: components.webhook=true)."
@@ -51,7 +50,7 @@ def read_workloads(api: Api, namespace: str, *, min_observed_s: float) -> tuple[
         found.setdefault((within, name), Workload(controller=controller, budget=budgets.get(within))).allocations.extend(of_pod)
     with_monitor = {use.node for use in uses if use.gpus}
     if any(plugin_resources.held(one.pod) and one.pod["spec"]["nodeName"] in by_node.keys() - with_monitor for one in holdings):
-        notes.append(_WITHOUT_CLAIM)
+        notes.append(WITHOUT_CLAIM)
     workloads, share_notes = _within_published_shares(api, list(found.values()), holdings)
     return workloads, [*notes, *share_notes]
 

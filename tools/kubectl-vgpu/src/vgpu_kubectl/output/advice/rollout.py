@@ -40,11 +40,12 @@ def plan_strategy(controller: Controller | None, *, is_one_pod_enough: bool = Tr
 
 
 def plan_precaution(controller: Controller | None, *, is_budget_full: bool = False) -> LastingChange | None:
-    """The same before a rollout has begun, with an edit that gives the reason."""
+    """The same before a rollout has begun, with an edit that gives the reason and the price."""
     if (change := plan_strategy(controller)) is None:
         return None
     reason = "and the namespace's GPU budget does not have it, so" if is_budget_full else "so if the GPUs are full,"
-    return replace(change, edit=f"the rollout of {controller} needs room for an old and a new pod, {reason} {change.edit}")
+    edit = f"the rollout of {controller} needs room for an old and a new pod, {reason} {change.edit}"
+    return replace(change, edit=f"{edit}; a replica then stops before its successor is ready")
 
 
 def _keeps_old_pods(kind: str, rolling: Object, replicas: int) -> bool:
