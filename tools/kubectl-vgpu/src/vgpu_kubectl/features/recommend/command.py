@@ -91,7 +91,7 @@ def _advice(found: Sequence[Recommendation], names: Sequence[str]) -> Iterator[R
         if new or not one.actions:
             yield from ("", f"{name}: {_history(one)}")
         if not one.actions and Finding.IDLE in one.findings:
-            yield f"  Other GPUs or shares of {one.controller or 'the pod'} are not known to be idle. It may need fewer replicas or GPUs."
+            yield f"  Other GPUs or shares of {one.controller or 'the pod'} may be in use. It may need fewer replicas or GPUs."
         for action in new:
             yield f"  {_LEADS[action.effect]}: {action.change}."
             if action.command:  # A line break would make a copied command fail.
