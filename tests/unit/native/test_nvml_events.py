@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from pathlib import Path
+
+import pytest
 
 from vgpu_simulator.node.folders import Node
+from vgpu_testkit.node.mig_driver import MigDriver
+from vgpu_testkit.node.nvml_calls import NvmlCalls
 from vgpu_testkit.node.nvml_scenario import Program
 
 Start = Callable[[Node, str], Program]
@@ -40,6 +45,41 @@ def test_an_event_is_heard_once_when_its_gpu_and_type_are_registered(start: Star
     node.heal()
     node.inject_event(GPU0, 2, 0)
     assert [program.hear(), program.hear()] == [[0, 2, 0, 4294967295, 4294967295], 10]
+
+
+@pytest.mark.parametrize(("privileged", "expected"), [("1", [13, 31, 43, 45]), ("0", [13, 43, 45])])
+def test_only_a_privileged_process_gets_the_events_of_a_gpu_with_an_instance(
+    start: Start, node: Node, privileged: str, expected: list[int]
+) -> None:
+    node.partition_gpu(GPU0)
+    setting = f"    import os; os.environ['VGPU_MOCK_PRIVILEGED'] = '{privileged}'"
+    program = start(node, setting + LISTENER + "    while True: tell(listen(60000)[2])\n")
+    node.inject_event(GPU0, 8, 13)
+    heard = [program.hear()]
+
+    MigDriver(node).create(GPU0, 19, 0)
+    node.inject_event(GPU0, 8, 31)
+    node.inject_event(GPU1, 8, 43)
+    while heard[-1] != 43:
+        heard.append(program.hear())
+    MigDriver(node).destroy(GPU0, 0)
+    node.inject_event(GPU0, 8, 45)
+
+    assert [*heard, program.hear()] == expected
+
+
+def test_each_call_is_counted_once(start: Start, node: Node, tmp_path: Path) -> None:
+    calls = NvmlCalls(tmp_path / "calls")
+    scenario = "    listen(150); n.nvmlDeviceGetCount(); n.nvmlDeviceGetCount(); tell(0)\n"
+    start(node, f"    import os; os.environ.update({calls.environment})" + LISTENER + scenario).hear()
+
+    assert calls.names() == [
+        "nvmlInitWithFlags",
+        "nvmlEventSetCreate",
+        *["nvmlDeviceGetHandleByIndex_v2", "nvmlDeviceRegisterEvents"] * 2,
+        "nvmlEventSetWait_v2",
+        *["nvmlDeviceGetCount_v2"] * 2,
+    ]
 
 
 def test_an_event_set_hears_events_in_the_order_of_their_ids(start: Start, node: Node) -> None:

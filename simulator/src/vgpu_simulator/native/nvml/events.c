@@ -2,9 +2,12 @@
  *
  * An event of the file reaches each set that registered its GPU and type once: when its id is above the last one that set
  * took. A process that begins to listen after an event was written still gets it, so that a test need not know when that was
- * (the real driver drops what nobody listens to). What the process has heard, no later set of it hears again.
+ * (the real driver drops what nobody listens to). What the process has heard, no later set of it hears again. An event that the
+ * process may not receive is dropped without an error; see privileges.h.
  */
+#include "calls.h"
 #include "gate.h"
+#include "privileges.h"
 #include "source.h"
 
 #include <libgen.h>
@@ -166,6 +169,18 @@ static const struct event *next_event(const struct state *state, nvmlEventSet_t 
     return next;
 }
 
+static const struct event *next_permitted_event(const struct state *state, nvmlEventSet_t set)
+{
+    for (const struct event *event; (event = next_event(state, set)) != NULL;) {
+        set->last_id = event->id;
+        last_heard_id = event->id > last_heard_id ? event->id : last_heard_id;
+        const struct gpu *gpu = gpu_with_uuid(state, event->gpu);
+        if (gpu == NULL || may_receive(gpu, event))
+            return event;
+    }
+    return NULL;
+}
+
 /* A wait ends with GPU_IS_LOST when a registered GPU is gone, but only after the events that tell of it. */
 static nvmlReturn_t take_event(const struct state *state, void *context)
 {
@@ -175,10 +190,8 @@ static nvmlReturn_t take_event(const struct state *state, void *context)
         return NVML_ERROR_INVALID_ARGUMENT;
     if (call->set->is_undefined)
         return NVML_ERROR_UNKNOWN;
-    const struct event *event = next_event(state, call->set);
+    const struct event *event = next_permitted_event(state, call->set);
     if (event != NULL) {
-        call->set->last_id = event->id;
-        last_heard_id = event->id > last_heard_id ? event->id : last_heard_id;
         call->data = (nvmlEventData_t){NULL, event->type, event->data, (unsigned)event->gpu_instance,
                                        (unsigned)event->compute_instance};
         strcpy(call->uuid, event->gpu);
@@ -223,6 +236,7 @@ static void wait_for_change(int watch, unsigned timeout_ms)
 EXPORT nvmlReturn_t nvmlEventSetWait_v2(nvmlEventSet_t set, nvmlEventData_t *data, unsigned timeout_ms)
 {
     struct wait_call call = {.set = set};
+    calls_enter(__func__);
     uint64_t deadline = now_ns() + (uint64_t)timeout_ms * 1000000;
     nvmlReturn_t status;
     int watch = timeout_ms == 0 ? -1 : watch_source();

@@ -1,5 +1,6 @@
 #include "gate.h"
 
+#include "calls.h"
 #include "privileges.h"
 #include "source.h"
 #include "state_mig.h"
@@ -77,7 +78,7 @@ unsigned gpu_count(const struct state *state)
     return state->gpu_count < counted ? state->gpu_count : counted;
 }
 
-static const struct gpu *gpu_with_uuid(const struct state *state, const char *uuid)
+const struct gpu *gpu_with_uuid(const struct state *state, const char *uuid)
 {
     for (unsigned i = 0; i < state->gpu_count; i++)
         if (strcmp(state->gpus[i].uuid, uuid) == 0)
@@ -227,6 +228,10 @@ static nvmlReturn_t judge(const struct pass *pass, bool *hangs)
 
 static nvmlReturn_t go_through(const struct pass *pass)
 {
+    if (pass->selector != NULL)
+        calls_enter(pass->function);
+    else
+        calls_enter_or_continue(pass->function);
     for (;;) {
         bool hangs = false;
         pthread_mutex_lock(&lock);

@@ -46,6 +46,9 @@ nvmlReturn_t gate_locked(const char *function, nvmlReturn_t (*use)(const struct 
 /* Within gate_locked: how many GPUs this session counts. */
 unsigned gpu_count(const struct state *state);
 
+/* NULL if the state has no such GPU. */
+const struct gpu *gpu_with_uuid(const struct state *state, const char *uuid);
+
 /* Copies text to a caller's buffer, or says that it does not fit. */
 nvmlReturn_t put_text(const char *text, char *buffer, unsigned size);
 

@@ -42,3 +42,13 @@ bool may_see_device(const struct gpu *gpu, const struct mig_device *device)
 {
     return may_monitor() || (container_has_mounted_library() && container_may_use_mig(gpu, device));
 }
+
+bool may_receive(const struct gpu *gpu, const struct event *event)
+{
+    if (gpu->mig_device_count + gpu->empty_instance_count == 0 || may_monitor())
+        return true;
+    for (const struct mig_device *device = gpu->mig_devices; device < gpu->mig_devices + gpu->mig_device_count; device++)
+        if ((event->gpu_instance == NVML_NO_INSTANCE || event->gpu_instance == device->gpu_instance) && may_see_device(gpu, device))
+            return true;
+    return false;
+}

@@ -26,4 +26,8 @@ bool may_find_instances(void);
 
 bool may_see_device(const struct gpu *gpu, const struct mig_device *device);
 
+/* While a GPU has an instance, its events go to processes with mig/monitor. A process that uses an instance gets the events of that
+ * instance and those of none. Source: open-gpu-kernel-modules, gpu_rmapi.c, _gpuFilterSubDeviceEventInfo. */
+bool may_receive(const struct gpu *gpu, const struct event *event);
+
 #endif

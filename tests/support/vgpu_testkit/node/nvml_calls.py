@@ -1,0 +1,23 @@
+"""Counts and delays the NVML calls of a process. See native/nvml/calls.h."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+
+class NvmlCalls:
+    """The calls of the processes that have `environment`."""
+
+    def __init__(self, log: Path) -> None:
+        self._log = log
+        self.environment = {"VGPU_MOCK_NVML_CALLS": str(log)}
+
+    def names(self) -> list[str]:
+        """The C names of the calls so far, in their order."""
+        return self._log.read_text().split("\n")[:-1] if self._log.exists() else []
+
+    def delay(self, delay_ms: int) -> None:
+        """Makes each later call take this long."""
+        staged = self._log.with_suffix(".part")
+        staged.write_text(str(delay_ms))
+        staged.rename(f"{self._log}.delay")
