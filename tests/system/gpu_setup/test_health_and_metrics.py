@@ -28,7 +28,7 @@ UP = 'vgpu_monitor_source_up{source="gpu_setup"}'
 
 @pytest.fixture
 async def running(bench: DraBench, setup: Daemon) -> DraBench:
-    """dra-plugin has registered for events, and would lose them if it registered again."""
+    """Both services have registered for events, and would lose them if they registered again."""
     bench.dra.environment |= gpu_setup.peer_environment(bench.node)
     setup.start()
     await setup.ready()
@@ -37,7 +37,7 @@ async def running(bench: DraBench, setup: Daemon) -> DraBench:
     bench.node.inject_event(other, XID_EVENT, HARMLESS_XID)
 
     async def is_listening() -> bool:
-        return bool((await bench.dra.debug("health"))["gpus"][other]["message"])
+        return bool(gpu_setup.event_log(bench.node).gpus and (await bench.dra.debug("health"))["gpus"][other]["message"])
 
     await polling.until(is_listening)
     bench.node.fail("nvmlEventSetCreate", pynvml.NVML_ERROR_UNKNOWN)
@@ -62,7 +62,7 @@ async def health_after_xid(bench: DraBench, device: MigDevice) -> Any:
 
     async def is_heard() -> bool:
         health = await bench.dra.debug("health")
-        return bool(health["migs"] or health["gpus"][GPU]["taints"])
+        return "xid=" in str([health["migs"], health["gpus"][GPU]["taints"]])
 
     await polling.until(is_heard)
     return await bench.dra.debug("health")

@@ -7,11 +7,9 @@ import errno
 import stat
 import subprocess
 import sys
-from collections.abc import Callable
 from itertools import count
 from pathlib import Path
 
-import pynvml
 import pytest
 
 from vgpu_daemon import run
@@ -20,37 +18,23 @@ from vgpu_dra.claims.hardware.gpu_setup_client import SetupClient
 from vgpu_gpus.setup.file import StatusFile
 from vgpu_gpus.setup.status import GpuStatus
 from vgpu_simulator.node.daemons import Daemon
-from vgpu_state.errors import MalformedInput, NotReady, PreconditionFailed, VgpuError
+from vgpu_state.errors import MalformedInput, NotReady, PreconditionFailed
 from vgpu_state.ids import ClaimUid, GpuUuid
 from vgpu_testkit import gpu_setup
 from vgpu_testkit.dra.bench import DraBench
 from vgpu_testkit.faults.crash_control import CrashControl
+from vgpu_testkit.gpu_setup import outcome, restart
 from vgpu_testkit.node.mig_driver import UNPRIVILEGED, MigDriver
-from vgpu_testkit.nvidia.nvml_errors import SETUP_CALLS
 
 GPU, OTHER_GPU, WHOLE_GPU = (GpuUuid(f"GPU-5e5a3bb1-7d0c-4d58-9c1a-{index:012}") for index in range(3))
 A, B = (ClaimUid(f"3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e1{index}") for index in range(2))
 ONE_G, ONE_G_20GB, TWO_G, THREE_G = 19, 15, 14, 9
 
 
-def restart(setup: Daemon, *, path: str = "/readyz") -> None:
-    setup.kill()
-    setup.start()
-    asyncio.run(setup.ready(path=path))
-
-
 def published(bench: DraBench) -> GpuStatus:
     found = StatusFile(gpu_setup.directory(bench.node), proc_root=bench.host.proc_root).gpu(GPU)
     assert found is not None
     return found
-
-
-def outcome(call: Callable[[], object]) -> str:
-    try:
-        call()
-    except VgpuError as exc:
-        return "NotReady" if isinstance(exc, NotReady) else type(exc).__name__
-    return ""
 
 
 def test_an_instance_exists_from_ensure_until_release(
@@ -277,30 +261,6 @@ def test_an_instance_that_cannot_be_marked_is_destroyed_at_once(
         client.ensure_instance(A, GPU, profile_id=TWO_G, start=2)
 
     assert (driver.instances(), client.claims()) == ([], frozenset())
-
-
-@pytest.mark.parametrize("function", SETUP_CALLS)
-def test_an_nvml_error_has_the_outcome_in_the_table_and_leaves_nothing_behind(
-    setup: Daemon, client: SetupClient, driver: MigDriver, idle_bench: DraBench, function: str
-) -> None:
-    restart(setup)
-    theirs = driver.create(GPU, ONE_G, 0)
-    found = {}
-
-    for error in SETUP_CALLS[function].outcomes:
-        client.ensure_instance(B, GPU, profile_id=ONE_G, start=6)
-        idle_bench.node.fail(function, getattr(pynvml, f"NVML_ERROR_{error}"))
-        results = {
-            "ensure": outcome(lambda: client.ensure_instance(A, GPU, profile_id=TWO_G, start=2)),
-            "release": outcome(lambda: client.release(B)),
-        }
-        found[error] = {f"{call}={result}" for call, result in results.items() if result}
-        idle_bench.node.heal()
-        client.release(A)
-        client.release(B)
-        assert (driver.instances(), client.claims()) == ([theirs], frozenset()), error
-
-    assert found == SETUP_CALLS[function].outcomes
 
 
 def test_a_driver_upgrade_is_not_blocked_and_needs_no_restart(

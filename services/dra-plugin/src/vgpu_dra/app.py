@@ -45,7 +45,7 @@ from vgpu_dra.preconditions import label_watch
 from vgpu_dra.slices.node_offer import NodeOffer, NodeView
 from vgpu_dra.wiring import node_state, startup
 from vgpu_dra.wiring.control_plane import ControlPlane
-from vgpu_dra.wiring.gpus import gpu_watch
+from vgpu_dra.wiring.gpus import gpu_watch, setup_file
 from vgpu_dra.wiring.health import health_check
 from vgpu_dra.wiring.peers import PeerServices
 from vgpu_gpus.health.taints import Taints
@@ -281,6 +281,7 @@ class App:
         self._metrics.show_gates(self._settings.gates.states())
         dev_root, health, gpus, plane = self._settings.paths.dev_root, self._health, self._gpus, self._control_plane
         self._metrics.watch_gpus(dev_root, quiet_s=lambda: health.quiet_s, unreadable=lambda: len(gpus.unreadable))
+        self._metrics.watch_gpu_setup(setup_file(self._settings))
         self._metrics.watch_taints(self._taints)
         self._metrics.watch_limits(lambda: self._limits.fault if plane is None else plane.limits_fault)
         self._metrics.watch_library(self._library)

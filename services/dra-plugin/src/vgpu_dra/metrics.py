@@ -15,6 +15,7 @@ from vgpu_dra.tree.ledger import Ledger
 from vgpu_gpus.driver_files import unlinked_nodes
 from vgpu_gpus.health import taints
 from vgpu_gpus.health.taints import TaintEffect, Taints
+from vgpu_gpus.setup.file import StatusFile
 from vgpu_state import driver
 from vgpu_state.claims import EagerReason
 
@@ -124,6 +125,14 @@ class Metrics:
             "vgpu_dra_unlinked_device_nodes",
             "Driver device nodes without a symlink in /dev/char",
             lambda: len(unlinked_nodes(dev_root)),
+        )
+
+    def watch_gpu_setup(self, file: StatusFile | None) -> None:
+        """Adds a gauge for gpu-setup, which has no port of its own."""
+        self.gauge(
+            "vgpu_dra_gpu_setup_poll_seconds",
+            "Duration of gpu-setup's last poll of the GPUs; 0 if gpu-setup has reported none",
+            lambda: 0 if file is None else file.poll_s(),
         )
 
     def watch_limits(self, fault: Callable[[], str | None]) -> None:

@@ -23,11 +23,14 @@ from vgpu_daemon.http.endpoint import Endpoint
 from vgpu_daemon.kernel import procfs
 from vgpu_daemon.workers import Workers
 from vgpu_gpu_setup import probe
+from vgpu_gpu_setup.events import EventPublisher
 from vgpu_gpu_setup.journal import SetupJournal
 from vgpu_gpu_setup.operations import Operations, Roots
 from vgpu_gpu_setup.publisher import Publisher
 from vgpu_gpu_setup.service import SetupService
+from vgpu_gpus.nvml import pci
 from vgpu_gpus.setup import SOCKET
+from vgpu_gpus.setup.file import StatusFile
 from vgpu_state import durable
 from vgpu_state.errors import StorageFailed
 
@@ -76,7 +79,10 @@ class SetupApp:
             boot_id = procfs.boot_id(settings.roots.proc)
         self._journal = SetupJournal(settings.directory, boot_id=boot_id)
         self._publisher = Publisher(settings.directory, boot_id=boot_id)
-        self._operations = Operations(settings.roots, self._journal, self._publisher)
+        self._file = StatusFile(settings.directory, proc_root=settings.roots.proc)
+        driver_load = partial(pci.driver_load, sys_root=settings.roots.sys)
+        self._events = EventPublisher(settings.directory, self._file, boot_id=boot_id, driver_load=driver_load)
+        self._operations = Operations(settings.roots, self._journal, self._publisher, self._events)
         self._poller = ThreadPoolExecutor(1, thread_name_prefix="nvml")
         self._has_polled = asyncio.Event()
         self._fault = Fault()
@@ -104,10 +110,12 @@ class SetupApp:
                 return
             debug_socket.take_name()
             self._journal.load()
-            self._publisher.load(proc_root=self._settings.roots.proc)
+            self._publisher.load(self._file)
+            self._events.load()
             async with run.beside({"poll": self._poll()}):
                 await self._has_polled.wait()  # so that the file never has only the GPU of the first call
                 await self._serve_calls(stop)
+            self._events.stop()
 
     async def _serve_calls(self, stop: asyncio.Event) -> None:
         service = SetupService(self._operations, Workers())

@@ -61,8 +61,8 @@ class GpuInstances:
 
     def survey(self) -> Survey:
         """Reads the GPU, and removes the entries whose instance is gone."""
-        status = self._gpu.read_status(now_ms=int(boottime_s() * 1000))
-        instances: dict[GpuInstance, InstanceEntry | None] = dict.fromkeys(self._gpu.read_instances() if status else ())
+        status, listed = self._gpu.read(now_ms=int(boottime_s() * 1000))
+        instances: dict[GpuInstance, InstanceEntry | None] = dict.fromkeys(listed)
         entries = self._journal.instances(self._gpu.uuid)
         marked = self._gpu.marked(instances) if entries else []
         by_placement = {(one.profile_id, one.start): one for one in instances}

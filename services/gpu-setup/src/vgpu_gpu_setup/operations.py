@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -11,6 +12,7 @@ from pathlib import Path
 
 import structlog
 
+from vgpu_gpu_setup.events import EventPublisher, Listener
 from vgpu_gpu_setup.instances import GpuInstances
 from vgpu_gpu_setup.journal import InstanceEntry, SetupJournal
 from vgpu_gpu_setup.publisher import Publisher
@@ -18,7 +20,8 @@ from vgpu_gpu_setup.time_slices import TimeSlices
 from vgpu_gpus.inventory import MigDevice
 from vgpu_gpus.nvml import pci
 from vgpu_gpus.nvml.library import NvmlLibrary
-from vgpu_gpus.setup.gpu import GpuGone, Sessions
+from vgpu_gpus.setup.gpu import GpuGone
+from vgpu_gpus.setup.sessions import Sessions
 from vgpu_gpus.setup.status import GpuStatus
 from vgpu_state import durable
 from vgpu_state.errors import NotReady, VgpuError
@@ -27,6 +30,7 @@ from vgpu_state.ids import ClaimUid, GpuUuid
 _log = structlog.get_logger()
 
 _LOCK_S = 10.0  # then the caller has given up, and must not occupy a thread behind a GPU that hangs
+_WRITE_S = 1.0  # between the writes of a slow poll, whose first readings would otherwise expire before they are published
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,11 +45,14 @@ class Roots:
 class Operations:
     """Thread-safe. The operations raise what `SetupClient` documents, and StorageFailed."""
 
-    def __init__(self, roots: Roots, journal: SetupJournal, publisher: Publisher) -> None:
+    def __init__(self, roots: Roots, journal: SetupJournal, publisher: Publisher, events: EventPublisher) -> None:
         self._roots = roots
         self._journal = journal
         self._publisher = publisher
-        self._sessions = Sessions(NvmlLibrary(roots.driver), proc_root=roots.proc)
+        self._events = events
+        library = NvmlLibrary(roots.driver)
+        self._sessions = Sessions(library, proc_root=roots.proc, sys_root=roots.sys)
+        self._listener = Listener(library, events)
         self._time_slices = TimeSlices(journal, roots.driver)
         self._locks: dict[GpuUuid, threading.Lock] = defaultdict(threading.Lock)
 
@@ -94,24 +101,41 @@ class Operations:
         Raises:
             StorageFailed: the journal or the status file cannot be written.
         """
+        began_s = time.monotonic()
         reached: list[GpuUuid] = []
         try:
             with self._sessions.opened():
                 reached, failures = self._sessions.gpus()
-                failures += [failure for gpu in reached if (failure := self._poll(gpu))]
+                self._listener.follow(frozenset(reached))
+                failures += self._poll_each(reached)
         except NotReady as exc:
             failures = [str(exc)]
+        finally:
+            self._sessions.tidy()
         for gpu in {entry.gpu for entry in self._journal.entries()}.difference(reached):
             self._time_slices.note_unreachable(gpu)
         self._journal.flush()
-        self._publisher.polled(fault="; ".join(failures))
+        self._publisher.polled(fault="; ".join(failures), duration_s=time.monotonic() - began_s)
+
+    def _poll_each(self, gpus: list[GpuUuid]) -> list[str]:
+        """Returns the failures."""
+        failures = []
+        written_s = time.monotonic()
+        for gpu in gpus:
+            if failure := self._poll(gpu):
+                failures.append(failure)
+            if time.monotonic() - written_s >= _WRITE_S:
+                with durable.unless_full():  # the poll's last write reports it
+                    self._publisher.flush()
+                written_s = time.monotonic()
+        return failures
 
     def _poll(self, gpu: GpuUuid) -> str:
         """Returns why it failed, or "". An instance that cannot be destroyed is reported in the GPU's entry instead."""
         if not self._locks[gpu].acquire(blocking=False):
             return ""  # an operation is running, and publishes the GPU itself
         try:
-            self._publisher.note(gpu, self._instances(gpu).clean()[0].published())
+            self._note(gpu, self._instances(gpu).clean()[0].published())
             self._time_slices.reconcile(gpu, driver_load=self._driver_load())
         except VgpuError as exc:
             self._time_slices.note_unreachable(gpu)
@@ -136,8 +160,12 @@ class Operations:
             raise failures[claim]
 
     def _publish(self, gpu: GpuUuid, status: GpuStatus | None) -> None:
-        self._publisher.note(gpu, status)
+        self._note(gpu, status)
         self._publisher.flush()
+
+    def _note(self, gpu: GpuUuid, status: GpuStatus | None) -> None:
+        self._publisher.note(gpu, status)
+        self._events.note_mode(gpu, is_mig=status is not None)
 
     def _instances(self, gpu: GpuUuid) -> GpuInstances:
         return GpuInstances(self._sessions.gpu(gpu), self._journal)

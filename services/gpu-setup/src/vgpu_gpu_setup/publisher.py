@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import threading
 from pathlib import Path
 
@@ -21,12 +22,13 @@ class Publisher:
         self._boot_id = boot_id
         self._lock = threading.Lock()
         self._gpus: dict[GpuUuid, GpuStatus] = {}
+        self._poll_ms = 0
         self.fault = ""
 
-    def load(self, *, proc_root: Path) -> None:
+    def load(self, file: StatusFile) -> None:
         """Continues the file of an earlier process, so that a GPU that cannot be read now keeps its devices."""
         durable.make_directory((self._directory / PATH).parent, mode=0o755)
-        before = StatusFile(self._directory, proc_root=proc_root).last()
+        before = file.last()
         self._gpus = {gpu.uuid: gpu for gpu in (before.gpus if before else ())}
 
     def note(self, gpu: GpuUuid, status: GpuStatus | None) -> None:
@@ -37,8 +39,8 @@ class Publisher:
             else:
                 self._gpus[gpu] = status
 
-    def polled(self, *, fault: str) -> None:
-        self.fault = fault
+    def polled(self, *, fault: str, duration_s: float) -> None:
+        self.fault, self._poll_ms = fault, math.ceil(duration_s * 1000)
         self.flush()
 
     def flush(self) -> None:
@@ -48,5 +50,6 @@ class Publisher:
                 written_ms=int(boottime_s() * 1000),
                 gpus=tuple(self._gpus.values()),
                 fault=self.fault,
+                poll_ms=self._poll_ms,
             )
             durable.replace_file_unsynced(self._directory / PATH, encoding.encode(status), mode=0o644)

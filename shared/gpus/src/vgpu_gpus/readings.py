@@ -33,7 +33,7 @@ class Look:
 
     `users` are the PIDs of the processes that use a GPU, in the PID namespace of this process. `shortfall` says why GPUs may be
     missing, and is empty when NVML counts all. `driver_load` differs after each load of the kernel driver. None where the kernel
-    does not tell it.
+    does not tell it. `restricted` are the GPUs in MIG mode for which this process lacks the capability mig/monitor.
     """
 
     inventory: Inventory
@@ -41,6 +41,7 @@ class Look:
     users: frozenset[int] = frozenset()
     shortfall: str = ""
     driver_load: int | None = None
+    restricted: frozenset[GpuUuid] = frozenset()
 
 
 class EventKind(Enum):

@@ -28,6 +28,7 @@ PREPARE_RETRIES = ("vgpu_dra.kubelet.retries:_FIRST_S", "vgpu_dra.kubelet.retrie
 POD_RESOURCES_DEADLINE = "vgpu_dra.partitions.pod_resources_client:PodResourcesClient.__init__.answer_s"
 NRI_LEASE = "vgpu_dra.peers.nri_lease:LEASE_S"
 NRI_HOOK = "vgpu_nri.hook_rules:LONGEST_HOOK_S"
+RELAYED_EVENTS_DEADLINE = "vgpu_gpus.setup.file:_DEAF_S"
 MONITOR_SOURCE_DEADLINE = "vgpu_monitor.sources.source:PATIENCE_S"
 PID_REFRESH = "vgpu_registry.reread:PERIOD_S"
 
@@ -35,6 +36,7 @@ _DEADLINES = (
     FIRST_INVENTORY,
     NVML_DEADLINE,
     NVML_EVENTS_DEADLINE,
+    RELAYED_EVENTS_DEADLINE,
     TOPOLOGY_DEADLINE,
     POD_RESOURCES_DEADLINE,
     NRI_LEASE,
@@ -66,6 +68,7 @@ _INTERVALS = (
     "vgpu_dra.pools.node_pool:_RETRY_S",
     "vgpu_dra.slices.publisher:SlicePublisher.__init__.pace.retry_s",
     "vgpu_dra.slices.publisher:SlicePublisher.__init__.pace.settle_s",
+    "vgpu_gpus.health.monitor:_RELAY_S",
     "vgpu_gpus.nvml.events:_PAUSE_S",
     "vgpu_kube.pools.configuration:PoolConfiguration.serve.poll_s",
 )

@@ -29,8 +29,7 @@ def gpu_watch(
         health.gpus_changed()
         on_change()
 
-    directory = settings.gpu_setup_dir
-    file = None if directory is None else StatusFile(directory, proc_root=settings.proc_root)
+    file = setup_file(settings)
     reader = NvmlReader(nvml, proc_root=settings.proc_root, setup=file)
     if file is None:
         return Gpus(lambda: mark(reader.look()), on_change=gpus_changed, watcher=health)
@@ -39,3 +38,8 @@ def gpu_watch(
     gpus = GpusWithSetup(lambda: mark(reader.look()), on_change=gpus_changed, watcher=health)
     gpus.follow(file, on_instances=on_change)
     return gpus
+
+
+def setup_file(settings: Config) -> StatusFile | None:
+    """A reader of gpu-setup's files. None on a node without gpu-setup."""
+    return None if settings.gpu_setup_dir is None else StatusFile(settings.gpu_setup_dir, proc_root=settings.proc_root)

@@ -13,3 +13,8 @@ def boottime_s() -> float:
 def boottime_ns() -> int:
     """Nanoseconds since boot, sleep included."""
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+
+
+def boottime_us() -> int:
+    """Microseconds since boot, sleep included."""
+    return boottime_ns() // 1000

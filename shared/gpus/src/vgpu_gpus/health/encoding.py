@@ -2,10 +2,11 @@
 
 Shape: a JSON object {schema, boot_id, driver_load, gpus: {uuid: device}, migs: {uuid: device}}, where a device is {critical_xid,
 benign_xid, needs_reset, has_ecc_error, recovery_action, excused_action, is_lost, is_unmonitored, uncorrected_errors, recoveries}.
-A value that is not known is null. Counts of looks are not stored: each process counts its own.
+A value that is not known is null. Counts of looks are not stored: each process counts its own. With gpu-setup, the
+object also has counted_until_us.
 
-Earlier versions wrote and read neither driver_load, migs, needs_reset, excused_action nor recoveries. They ignore them, and here
-each has a default.
+Earlier versions wrote and read neither driver_load, migs, needs_reset, excused_action nor recoveries, nor counted_until_us. They
+ignore them, and here each has a default.
 """
 
 from __future__ import annotations
@@ -36,6 +37,8 @@ def encode_health(node: NodeHealth) -> bytes:
         "gpus": {uuid: _encode_device(gpu) for uuid, gpu in node.gpus.items()},
         "migs": {uuid: _encode_device(mig) for uuid, mig in node.migs.items()},
     }
+    if node.counted_until_us is not None:
+        doc["counted_until_us"] = node.counted_until_us
     return json.dumps(doc, indent=2, sort_keys=True).encode()
 
 
@@ -56,6 +59,7 @@ def decode_health(raw: bytes) -> NodeHealth:
         return NodeHealth(
             boot_id=jsonshape.text(doc, "boot_id"),
             driver_load=jsonshape.whole_or_none(doc, "driver_load"),
+            counted_until_us=jsonshape.whole_or_none(doc, "counted_until_us"),
             gpus={ids.parse_gpu_uuid(uuid): _decode_device(jsonshape.mapping(gpus, uuid)) for uuid in gpus},
             migs={ids.parse_mig_uuid(uuid): _decode_device(jsonshape.mapping(migs, uuid)) for uuid in migs},
         )

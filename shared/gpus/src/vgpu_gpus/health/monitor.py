@@ -14,10 +14,12 @@ from typing import Any, Protocol
 
 import structlog
 
+from vgpu_daemon import run
 from vgpu_daemon.faults import Fault
 from vgpu_daemon.workers import Workers
 from vgpu_gpus.health import diagnosis, encoding, values
 from vgpu_gpus.health.file import HealthFile
+from vgpu_gpus.health.relay import Relay
 from vgpu_gpus.health.taints import Taints
 from vgpu_gpus.health.values import Condition, DeviceHealth, NodeHealth, State
 from vgpu_gpus.nvml.events import Ear, EventListener
@@ -35,6 +37,7 @@ _SAVE_S = 0.5
 DEAF_S = 15.0
 # kubelet takes a device for unknown after the same time without a report.
 UNKNOWN_S = 30.0
+_RELAY_S = 0.5
 _WEDGED = f"NVML has not responded for more than {UNKNOWN_S:g} s"
 
 
@@ -68,6 +71,7 @@ class HealthMonitor:
         self._node = self._told = NodeHealth(boot_id="", gpus={})
         self._migs: Mapping[GpuUuid, Mapping[int, MigUuid]] = {}  # by GPU instance
         self._setup: StatusFile | None = None
+        self._relay = Relay(self._node, now_us=0)
         self._saved = b""
         self._unsaved = Fault()
         self._is_due = asyncio.Event()
@@ -90,6 +94,7 @@ class HealthMonitor:
             _log.error("saved GPU health state is unusable", reason=str(exc))
         self._saved = b"" if stored is None else encoding.encode_health(stored)
         self._node = self._told = diagnosis.begin(stored, boot_id=boot_id)
+        self._relay = Relay(self._node, now_us=self._now_us())
         if self._last_look is not None:
             self.looked(self._last_look)
 
@@ -133,11 +138,12 @@ class HealthMonitor:
         self._beat_at = self._looked_at = self._clock()
         self._listener = listen(MonitorEar(self, asyncio.get_running_loop()))
         self._listener.start()
-        while True:
-            await self._is_due.wait()
-            self._is_due.clear()
-            await self._save(workers)
-            self._tell(on_change)
+        async with run.beside({} if self._setup is None else {"events of gpu-setup": self._follow_events(self._setup)}):
+            while True:
+                await self._is_due.wait()
+                self._is_due.clear()
+                await self._save(workers)
+                self._tell(on_change)
 
     def gpus_changed(self) -> None:
         """Has the listener ask for the events of all GPUs again: GPUs were added, lost or found again."""
@@ -150,6 +156,7 @@ class HealthMonitor:
         if self._setup is not None:  # an instance that was created during the poll keeps its errors
             look = replace(look, inventory=self._setup.amend(look.inventory))
         self._last_look = look
+        self._relay.looked(look)
         self._looked_at = self._clock()
         self._counters.looked()
         found = {gpu.uuid: {mig.gpu_instance: mig.uuid for mig in gpu.mig_devices} for gpu in look.inventory.gpus}
@@ -169,20 +176,11 @@ class HealthMonitor:
     # `MonitorEar` calls these four. All but `beat` run on the event loop.
 
     def heard(self, event: Event) -> None:
-        node, counted = self._node, event.kind.value
-        if event.kind is EventKind.XID:
-            rated = self._rules.judge(event.code)
-            counted = rated.value
-            mig = None if event.gpu_instance is None else self._known_migs().get(event.gpu, {}).get(event.gpu_instance)
-            node = diagnosis.heard_xid(node, event.gpu, event.code, rated=rated, mig=mig)
-        elif event.kind is EventKind.UNCORRECTED_ECC and self._rules.looks_beyond_xids:
-            node = diagnosis.heard_uncorrectable(node, event.gpu)
-        self._counters.heard(counted)
-        if event.kind is not EventKind.CORRECTED_ECC:
-            _log.warning("GPU error", gpu=event.gpu, gpu_instance=event.gpu_instance, kind=counted, xid=event.code or None)
-        self._become(node)
-        if counted in (EventKind.UNCORRECTED_ECC.value, XidClass.MEMORY.value):
-            self._look_soon()  # a look decides whether it counts
+        if self._setup is None:
+            self._count(event)
+        elif self._relay.take_own(event, now_us=self._now_us()):
+            self._node = self._relay.after_own(self._node, event, now_us=self._now_us())
+            self._count(event)
 
     def listening(self, monitored: frozenset[GpuUuid], unmonitored: frozenset[GpuUuid]) -> None:
         self._listening = (monitored, unmonitored)
@@ -201,8 +199,40 @@ class HealthMonitor:
         return {"quiet_s": round(self.quiet_s, 1), "gpus": self._show(self._told.gpus), "migs": self._show(self._told.migs)}
 
     def follow(self, setup: StatusFile) -> None:
-        """Takes the MIG devices from gpu-setup, because an instance can have an error before a poll has seen it."""
+        """Takes events from gpu-setup, and the MIG devices too, because one can have an error before a poll has seen it."""
         self._setup = setup
+
+    async def _follow_events(self, setup: StatusFile) -> None:
+        self._become(replace(self._node, counted_until_us=self._node.counted_until_us or 0))
+        while True:
+            before = self._node
+            if log := setup.events():
+                for event, logged in self._relay.take_relayed(log, driver_load=self._node.driver_load):
+                    self._count(event, logged.mig)
+                self._node = self._relay.after_relayed(self._node, log)
+            if (node := self._with_ears(self._node)) != before:
+                self._become(node)
+            await asyncio.sleep(_RELAY_S)
+
+    def _count(self, event: Event, mig: MigUuid | None = None) -> None:
+        node, counted = self._node, event.kind.value
+        if event.kind is EventKind.XID:
+            rated = self._rules.judge(event.code)
+            counted = rated.value
+            if mig is None and event.gpu_instance is not None:
+                mig = self._known_migs().get(event.gpu, {}).get(event.gpu_instance)
+            node = diagnosis.heard_xid(node, event.gpu, event.code, rated=rated, mig=mig)
+        elif event.kind is EventKind.UNCORRECTED_ECC and self._rules.looks_beyond_xids:
+            node = diagnosis.heard_uncorrectable(node, event.gpu)
+        self._counters.heard(counted)
+        if event.kind is not EventKind.CORRECTED_ECC:
+            _log.warning("GPU error", gpu=event.gpu, gpu_instance=event.gpu_instance, kind=counted, xid=event.code or None)
+        self._become(node)
+        if counted in (EventKind.UNCORRECTED_ECC.value, XidClass.MEMORY.value):
+            self._look_soon()  # a look decides whether it counts
+
+    def _now_us(self) -> int:
+        return int(self._clock() * 1e6)
 
     def _known_migs(self) -> Mapping[GpuUuid, Mapping[int, MigUuid]]:
         return self._migs if self._setup is None else self._setup.uuids()
@@ -227,9 +257,10 @@ class HealthMonitor:
         monitored, unmonitored = self._listening
         if not self._rules.looks_at_anything:
             return diagnosis.listening(node, monitored | unmonitored, ())  # no event counts, so none is missed
-        if self._clock() - self._beat_at > DEAF_S:
-            return diagnosis.listening(node, (), monitored | unmonitored)
-        return diagnosis.listening(node, monitored, unmonitored)
+        heard = frozenset() if self._clock() - self._beat_at > DEAF_S else monitored
+        if self._setup is not None:
+            heard = (heard - self._relay.restricted) | (self._setup.listening() & (monitored | unmonitored))
+        return diagnosis.listening(node, heard, (monitored | unmonitored) - heard)
 
     def _become(self, node: NodeHealth) -> None:
         self._node = node

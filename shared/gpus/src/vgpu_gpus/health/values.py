@@ -128,13 +128,15 @@ class DeviceHealth:
 class NodeHealth:
     """The health of every GPU that was seen since this boot, and of each MIG device that reported an error of its own.
 
-    `driver_load` differs after each load of the kernel driver. None where it is not known.
+    `driver_load` differs after each load of the kernel driver. None where it is not known. gpu-setup's events up to
+    `counted_until_us` after boot have been counted. None on a node without gpu-setup, and before 0.3.0.
     """
 
     boot_id: str
     gpus: Mapping[GpuUuid, DeviceHealth]
     migs: Mapping[MigUuid, DeviceHealth] = field(default_factory=dict)
     driver_load: int | None = None
+    counted_until_us: int | None = None
 
     @property
     def devices(self) -> dict[GpuUuid | MigUuid, DeviceHealth]:

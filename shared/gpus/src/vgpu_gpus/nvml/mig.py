@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Mapping
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -39,6 +40,18 @@ _NO_PROFILE = frozenset(
 )
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MigListing:
+    """`devices` and `left_out` as from `read_mig_devices`.
+
+    `cores_percent` has each device's part of the GPU's compute, also for those that are left out because they share an instance.
+    """
+
+    devices: tuple[MigDevice, ...]
+    left_out: tuple[str, ...]
+    cores_percent: Mapping[MigDevice, int]
+
+
 def is_partitioned(handle: Any) -> bool | None:  # Any: pynvml's opaque pointer
     """Whether MIG mode is on now. None for a GPU without that mode. A mode that starts with the next reset does not count yet.
 
@@ -60,11 +73,12 @@ def read_mig_devices(handle: Any, *, gpu_memory_bytes: int, instances: Path) -> 
     if not gpu_memory_bytes:  # profile names are computed from it
         return (), (f"MIG devices: NVML does not report the GPU's memory; {_ADVICE}",)
     try:
-        return _read_all(handle, gpu_memory_bytes=gpu_memory_bytes, instances=instances)
+        found = list_mig_devices(handle, kinds=_profiles_by_id(handle), gpu_memory_bytes=gpu_memory_bytes, instances=instances)
     except pynvml.NVMLError as exc:
         if is_unavailable(exc):
             return (), (f"MIG devices: {exc}; {_ADVICE}",)
         raise
+    return found.devices, found.left_out
 
 
 def profile_name(*, compute_slices: int, slices: int, memory_mib: int, gpu_memory_bytes: int, kind: int | None) -> str:
@@ -78,14 +92,20 @@ def profile_name(*, compute_slices: int, slices: int, memory_mib: int, gpu_memor
     return f"{compute}{slices}g.{gigabytes}gb{_SUFFIXES.get(kind, '')}"
 
 
-def _read_all(handle: Any, *, gpu_memory_bytes: int, instances: Path) -> tuple[tuple[MigDevice, ...], tuple[str, ...]]:
-    kinds = _profiles_by_id(handle)
-    found: list[MigDevice] = []
+def list_mig_devices(handle: Any, *, kinds: Mapping[int, int], gpu_memory_bytes: int, instances: Path) -> MigListing:
+    """The MIG devices, for a caller that has read the profiles. `kinds` has NVML's number of each, by the board's number.
+
+    Raises:
+        NVMLError: the GPU is lost, or does not report how many devices it can have.
+    """
+    found: dict[MigDevice, int] = {}
     left_out: list[str] = []
-    for index in range(pynvml.nvmlDeviceGetMaxMigDeviceCount(handle)):
+    slices = pynvml.nvmlDeviceGetMaxMigDeviceCount(handle)  # a GPU can have as many devices as it has slices of compute
+    for index in range(slices):
         try:
             device = pynvml.nvmlDeviceGetMigDeviceHandleByIndex(handle, index)
-            found.append(_read(handle, device, index=index, kinds=kinds, gpu_memory_bytes=gpu_memory_bytes))
+            mig, compute_slices = _read(handle, device, index=index, kinds=kinds, gpu_memory_bytes=gpu_memory_bytes)
+            found[mig] = 100 * compute_slices // slices
         except pynvml.NVMLError as exc:
             if is_lost(exc):
                 raise
@@ -105,7 +125,7 @@ def _read_all(handle: Any, *, gpu_memory_bytes: int, instances: Path) -> tuple[t
         if count > 1
     ]
     alone = [mig for mig in found if sharers[mig.gpu_instance] == 1]
-    return tuple(sorted(alone, key=lambda mig: mig.start)), tuple(left_out)
+    return MigListing(devices=tuple(sorted(alone, key=lambda mig: mig.start)), left_out=tuple(left_out), cores_percent=found)
 
 
 def _count(instances: Path) -> int:
@@ -127,11 +147,12 @@ def _profiles_by_id(handle: Any) -> dict[int, int]:
     return found
 
 
-def _read(handle: Any, device: Any, *, index: int, kinds: Mapping[int, int], gpu_memory_bytes: int) -> MigDevice:
+def _read(handle: Any, device: Any, *, index: int, kinds: Mapping[int, int], gpu_memory_bytes: int) -> tuple[MigDevice, int]:
+    """The device, and its slices of compute."""
     instance = pynvml.nvmlDeviceGetGpuInstanceId(device)
     place = pynvml.nvmlGpuInstanceGetInfo(pynvml.nvmlDeviceGetGpuInstanceById(handle, instance))
     has = pynvml.nvmlDeviceGetAttributes_v2(device)
-    return MigDevice(
+    mig = MigDevice(
         uuid=ids.parse_mig_uuid(text(pynvml.nvmlDeviceGetUUID(device))),
         index=index,
         gpu_instance=instance,
@@ -154,3 +175,4 @@ def _read(handle: Any, device: Any, *, index: int, kinds: Mapping[int, int], gpu
         jpeg_engines=has.sharedJpegCount,
         ofa_engines=has.sharedOfaCount,
     )
+    return mig, has.computeInstanceSliceCount

@@ -119,6 +119,7 @@ class NvmlReader:
         readings: dict[ids.GpuUuid, Reading] = {}
         unreadable: list[str] = []
         users: set[int] = set()
+        restricted: set[ids.GpuUuid] = set()
         count = pynvml.nvmlDeviceGetCount()
         for index in range(count):
             try:
@@ -126,6 +127,8 @@ class NvmlReader:
                 gpu, left_out = self._read_gpu(handle, index)
                 reading = health.read(handle)
                 users |= health.read_users(handle)
+                if gpu.is_mig and not gpu.memory_bytes:  # the driver requires the same capability for the memory and for events
+                    restricted.add(gpu.uuid)
                 if gpu.is_mig and self._setup is not None:
                     if entry := self._setup.gpu(gpu.uuid):
                         gpu, left_out, reading = entry.applied_to(gpu), entry.left_out, entry.completed(reading)
@@ -151,6 +154,7 @@ class NvmlReader:
             ),
             readings=readings,
             users=frozenset(users),
+            restricted=frozenset(restricted),
             shortfall=shortfall,
             driver_load=pci.driver_load(sys_root=self._sys_root),
         )

@@ -1,4 +1,4 @@
-"""Reads gpu-setup's status file for dra-plugin and the monitor.
+"""Reads gpu-setup's files for dra-plugin and the monitor.
 
 A file that is old, gone or corrupt never removes a device: instances outlive gpu-setup, and their pods keep running. Only the
 readings expire, and `fault` reports why.
@@ -13,12 +13,14 @@ from pathlib import Path
 
 from vgpu_daemon.kernel import boottime, procfs
 from vgpu_gpus.inventory import Inventory
-from vgpu_gpus.setup import encoding
+from vgpu_gpus.setup import encoding, events
+from vgpu_gpus.setup.events import EventLog
 from vgpu_gpus.setup.status import PATH, GpuStatus, Status
 from vgpu_state.ids import GpuUuid, MigUuid
 from vgpu_state.jsonshape import ShapeError
 
 _OLD_S = 30.0  # six polls, which is more than a restart of gpu-setup takes
+_DEAF_S = 15.0  # three heartbeats of its listener
 ADVICE = "check the pod vgpu-gpu-setup on this node"
 
 
@@ -27,6 +29,8 @@ class StatusFile:
 
     def __init__(self, directory: Path, *, proc_root: Path, clock: Callable[[], float] = boottime.boottime_s) -> None:
         self._path = directory / PATH
+        self._events_path = directory / events.PATH
+        self._events: tuple[tuple[int, ...], EventLog | None] = ((), None)
         self._proc_root = proc_root
         self._clock = clock
         self._lock = threading.Lock()
@@ -70,6 +74,27 @@ class StatusFile:
         self.last()
         return self._uuids
 
+    def events(self) -> EventLog | None:
+        """The events since this boot. None if their file is missing, as with gpu-setup before 0.3.0, or unusable."""
+        with self._lock:
+            try:
+                if (version := _version(self._events_path)) != self._events[0]:
+                    log = encoding.decode(EventLog, self._events_path.read_bytes())
+                    self._events = (version, log if log.boot_id == procfs.boot_id(self._proc_root) else None)
+            except (OSError, ShapeError):
+                self._events = ((), None)
+            return self._events[1]
+
+    def listening(self) -> frozenset[GpuUuid]:
+        """The GPUs whose events gpu-setup receives now."""
+        log = self.events()
+        return frozenset() if log is None or self._clock() - log.listened_us / 1e6 > _DEAF_S else log.gpus
+
+    def poll_s(self) -> float:
+        """How long gpu-setup's last poll took. 0 if that is unknown."""
+        status = self.last()
+        return 0.0 if status is None else status.poll_ms / 1000
+
     def _gpus(self) -> tuple[GpuStatus, ...]:
         status = self.last()
         return () if status is None else status.gpus
@@ -78,8 +103,7 @@ class StatusFile:
         return self._clock() - time_ms / 1000 > _OLD_S
 
     def _read(self) -> None:
-        found = self._path.stat()
-        version = (found.st_ino, found.st_mtime_ns, found.st_size)
+        version = _version(self._path)
         if version == self._version:
             return
         status = encoding.decode(Status, self._path.read_bytes())
@@ -88,3 +112,8 @@ class StatusFile:
         now = {gpu.uuid: {mig.gpu_instance: mig.uuid for mig in gpu.devices} for gpu in status.gpus}
         self._uuids = {gpu: {**self._uuids.get(gpu, {}), **migs} for gpu, migs in now.items()}
         self._version, self._status, self._unreadable = version, status, ""
+
+
+def _version(path: Path) -> tuple[int, ...]:
+    found = path.stat()
+    return found.st_ino, found.st_mtime_ns, found.st_size

@@ -7,8 +7,8 @@ Source: nvml.h, Multi Instance GPU Management.
 from __future__ import annotations
 
 import ctypes
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
@@ -36,9 +36,22 @@ class GpuInstance:
         return frozenset(range(self.start, self.start + self.size))
 
 
-def read_placements(gpu: Any, *, gpu_memory_bytes: int) -> tuple[MigPlacement, ...]:
-    """Every profile at every start."""
-    return tuple(
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Profiles:
+    """What a GPU can be divided into. It does not change while MIG mode lasts. Source: nvml.h.
+
+    `placements` has every profile at every start. By the board's ID of a profile, `kinds` has NVML's number, and `compute_ids`
+    the compute instance profiles. Those can only be read from an instance, so `read_instances` adds them.
+    """
+
+    placements: tuple[MigPlacement, ...]
+    kinds: Mapping[int, int]
+    compute_ids: dict[int, list[int]] = field(default_factory=dict)
+
+
+def read_profiles(gpu: Any, *, gpu_memory_bytes: int) -> Profiles:
+    profiles = _gpu_profiles(gpu)
+    placements = tuple(
         MigPlacement(
             profile=mig.profile_name(
                 compute_slices=profile.sliceCount,
@@ -58,18 +71,21 @@ def read_placements(gpu: Any, *, gpu_memory_bytes: int) -> tuple[MigPlacement, .
             jpeg_engines=profile.jpegCount,
             ofa_engines=profile.ofaCount,
         )
-        for kind, profile in _gpu_profiles(gpu).items()
+        for kind, profile in profiles.items()
         for place in _places(gpu, profile.id)
     )
+    return Profiles(placements=placements, kinds={profile.id: kind for kind, profile in profiles.items()})
 
 
-def read_instances(gpu: Any) -> tuple[GpuInstance, ...]:
+def read_instances(gpu: Any, profiles: Profiles) -> tuple[GpuInstance, ...]:
     """All GPU instances. The list is complete, or the call fails."""
-    return tuple(
-        _describe(handle, compute_instances=len(_compute_instances(handle)))
-        for profile in _gpu_profiles(gpu).values()
-        for handle in _listed(partial(pynvml.nvmlDeviceGetGpuInstances, gpu, profile.id), pynvml.c_nvmlGpuInstance_t)
-    )
+    found = []
+    for profile_id in profiles.kinds:
+        for handle in _listed(partial(pynvml.nvmlDeviceGetGpuInstances, gpu, profile_id), pynvml.c_nvmlGpuInstance_t):
+            if profile_id not in profiles.compute_ids:
+                profiles.compute_ids[profile_id] = _compute_ids(handle)
+            found.append(_describe(handle, compute_instances=len(_compute_instances(handle, profiles.compute_ids[profile_id]))))
+    return tuple(found)
 
 
 def create_gpu_instance(gpu: Any, placement: MigPlacement) -> Any:
@@ -87,7 +103,7 @@ def create_compute_instance(handle: Any) -> None:
 def destroy(gpu: Any, instance_id: int) -> None:
     """Destroys the GPU instance after its compute instances."""
     handle = pynvml.nvmlDeviceGetGpuInstanceById(gpu, instance_id)
-    for compute_instance in _compute_instances(handle):
+    for compute_instance in _compute_instances(handle, _compute_ids(handle)):
         pynvml.nvmlComputeInstanceDestroy(compute_instance)
     pynvml.nvmlGpuInstanceDestroy(handle)
 
@@ -108,12 +124,16 @@ def _places(gpu: Any, profile_id: int) -> list[Any]:
         return []
 
 
-def _compute_instances(handle: Any) -> list[Any]:
+def _compute_instances(handle: Any, profile_ids: Iterable[int]) -> list[Any]:
     return [
         one
-        for profile in _compute_profiles(handle).values()
-        for one in _listed(partial(pynvml.nvmlGpuInstanceGetComputeInstances, handle, profile.id), pynvml.c_nvmlComputeInstance_t)
+        for profile_id in profile_ids
+        for one in _listed(partial(pynvml.nvmlGpuInstanceGetComputeInstances, handle, profile_id), pynvml.c_nvmlComputeInstance_t)
     ]
+
+
+def _compute_ids(handle: Any) -> list[int]:
+    return [profile.id for profile in _compute_profiles(handle).values()]
 
 
 def _gpu_profiles(gpu: Any) -> dict[int, Any]:

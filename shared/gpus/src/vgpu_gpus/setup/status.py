@@ -73,9 +73,13 @@ class GpuStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Status:
-    """`fault` is why the last poll failed, or empty. A GPU that could not be read keeps its earlier entry."""
+    """`fault` is why the last poll failed, or empty. A GPU that could not be read keeps its earlier entry.
+
+    `poll_ms` is how long the last poll took, and 0 until one has ended.
+    """
 
     boot_id: str
     written_ms: int
     gpus: tuple[GpuStatus, ...] = ()
     fault: str = ""
+    poll_ms: int = 0

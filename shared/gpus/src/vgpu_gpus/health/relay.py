@@ -1,0 +1,91 @@
+"""Merges the events that gpu-setup relays with those that this process receives itself, so that each counts once. No I/O.
+
+Both processes receive an event of a GPU in MIG mode if this one is privileged, or if the GPU has no instance at that moment. NVML
+gives events no ID, so two equal events, one from each side at about the same time, are one. The first to arrive counts.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import replace
+
+from vgpu_gpus.health.values import NodeHealth
+from vgpu_gpus.readings import Event, EventKind, Look
+from vgpu_gpus.setup.events import EventLog, LoggedEvent
+from vgpu_state.ids import GpuUuid
+
+# A listener that lags by more than this is reported as not listening.
+_SAME_US = 15_000_000
+# gpu-setup's copy of an event may have a slightly later time than ours.
+_SKEW_US = 500_000
+_MOST_UNPAIRED = 1024
+
+_Unpaired = deque[tuple[int, Event]]
+
+
+class Relay:
+    """`stored` is the health with which this process started at `now_us`. Times are microseconds since boot."""
+
+    def __init__(self, stored: NodeHealth, *, now_us: int) -> None:
+        self._started_us = now_us
+        self._read_us = stored.counted_until_us or 0
+        self._resumed = frozenset(() if stored.counted_until_us is None else stored.gpus)
+        self._own: _Unpaired = deque(maxlen=_MOST_UNPAIRED)
+        self._relayed: _Unpaired = deque(maxlen=_MOST_UNPAIRED)
+        self._mig: frozenset[GpuUuid] = frozenset()
+        self.restricted: frozenset[GpuUuid] = frozenset()
+
+    def looked(self, look: Look) -> None:
+        """Notes which GPUs are in MIG mode, and of which the driver withholds events from this process."""
+        self._mig = frozenset(gpu.uuid for gpu in look.inventory.gpus if gpu.is_mig)
+        self.restricted = look.restricted
+
+    def take_own(self, event: Event, *, now_us: int) -> bool:
+        """Whether an event that this process received counts."""
+        return _is_first(event, now_us, mine=self._own, theirs=self._relayed)
+
+    def take_relayed(self, log: EventLog, *, driver_load: int | None) -> list[tuple[Event, LoggedEvent]]:
+        """The events of the log that count, and that no earlier call returned."""
+        unread = [one for one in log.events if one.time_us > self._read_us]
+        self._read_us = max([self._read_us, *(one.time_us for one in unread)])
+        return [
+            (event, one)
+            for one in unread
+            if (event := one.event)
+            and self._is_current(one, log, driver_load)
+            and _is_first(event, one.time_us, mine=self._relayed, theirs=self._own)
+        ]
+
+    def after_own(self, node: NodeHealth, event: Event, *, now_us: int) -> NodeHealth:
+        """The health with a note for the next process, which must not count gpu-setup's copy of the event."""
+        has_copy = event.gpu in self._mig - self.restricted and event.kind is not EventKind.CORRECTED_ECC
+        return _counted_until(node, now_us + _SKEW_US) if has_copy else node
+
+    def after_relayed(self, node: NodeHealth, log: EventLog) -> NodeHealth:
+        """The health with a note that the log has been read. Corrected errors may be frequent, so they cost no write."""
+        return _counted_until(
+            node, max((one.time_us for one in log.events if one.kind != EventKind.CORRECTED_ECC.value), default=0)
+        )
+
+    def _is_current(self, one: LoggedEvent, log: EventLog, driver_load: int | None) -> bool:
+        if one.time_us >= self._started_us:
+            return True
+        is_reloaded = None not in (one.driver_load, driver_load) and one.driver_load != driver_load
+        if is_reloaded or one.kind == EventKind.CORRECTED_ECC.value:
+            return False
+        # Without saved health, the GPU may have been reset since. That is impossible while one gpu-setup has kept it open.
+        return one.gpu in self._resumed or (one.gpu in self.restricted & log.gpus and one.time_us >= log.started_us)
+
+
+def _is_first(event: Event, time_us: int, *, mine: _Unpaired, theirs: _Unpaired) -> bool:
+    """Removes the other side's copy of the event, or notes the event for a copy that may follow."""
+    copy = next((one for one in theirs if one[1] == event and abs(one[0] - time_us) <= _SAME_US), None)
+    if copy is None:
+        mine.append((time_us, event))
+    else:
+        theirs.remove(copy)
+    return copy is None
+
+
+def _counted_until(node: NodeHealth, time_us: int) -> NodeHealth:
+    return replace(node, counted_until_us=max(node.counted_until_us or 0, time_us))

@@ -1,0 +1,130 @@
+"""gpu-setup's NVML session, and the handles of the GPUs in it. It stays open, because events arrive only in an open session."""
+
+from __future__ import annotations
+
+import threading
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+import pynvml
+
+from vgpu_gpus.nvml import pci
+from vgpu_gpus.nvml.library import NvmlLibrary, known, text
+from vgpu_gpus.nvml.search import Search
+from vgpu_gpus.setup.gpu import GpuGone, ManagedGpu, translated
+from vgpu_gpus.setup.layout import LayoutReader
+from vgpu_state import ids
+from vgpu_state.errors import NotReady, VgpuError
+from vgpu_state.ids import GpuUuid
+
+_POLLS_PER_SEARCH = 6  # while a GPU is missing
+
+
+class Sessions:
+    """Thread-safe, but only the poll calls `gpus` and `tidy`. A session ends only while no block of `opened` runs."""
+
+    def __init__(self, library: NvmlLibrary, *, proc_root: Path, sys_root: Path) -> None:
+        self._library = library
+        self._proc_root = proc_root
+        self._sys_root = sys_root
+        self._lock = threading.Lock()
+        self._users = 0
+        self._session = 0
+        self._gpus: dict[GpuUuid, ManagedGpu] = {}
+        self._layouts: defaultdict[GpuUuid, LayoutReader] = defaultdict(LayoutReader)
+        self._search = Search()
+        self._most_gpus = 0
+        self._incomplete_polls = 0
+        self._is_useless = False
+
+    @contextmanager
+    def opened(self) -> Iterator[None]:
+        """NVML is open within the block. Blocks may nest, and overlap between threads.
+
+        Raises:
+            NotReady: NVML cannot be initialized.
+        """
+        with self._lock:
+            if not self._users and self._open():  # the driver may be another one
+                self._layouts.clear()
+            self._users += 1
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._users -= 1
+
+    def gpus(self) -> tuple[list[GpuUuid], list[str]]:
+        """The GPUs, and a message for each that does not respond. NVML must be open."""
+        self._is_useless = True
+        found, failures = self._enumerate()
+        self._is_useless = not found
+        self._search_if_missing(len(found), has_failures=bool(failures))
+        return found, failures
+
+    def gpu(self, uuid: GpuUuid) -> ManagedGpu:
+        """The GPU, valid while NVML stays open."""
+        if gpu := self._gpus.get(uuid):
+            return gpu
+        with translated(f"cannot find GPU {uuid}"):
+            try:
+                return self._manage(uuid, pynvml.nvmlDeviceGetHandleByUUID(uuid))  # this lookup can take seconds
+            except pynvml.NVMLError_NotFound as exc:
+                raise GpuGone(f"NVML does not find GPU {uuid}") from exc
+
+    def tidy(self) -> None:
+        """Ends a session that reaches no GPU. Replaces one that has opened others' instances, or lacks a GPU that is back."""
+        with self._lock:
+            if self._users:
+                return
+            if self._is_useless:
+                self._library.close()
+            elif self._search.has_found() or any(layout.needs_new_session for layout in self._layouts.values()):
+                self._library.close()
+                for layout in self._layouts.values():
+                    layout.needs_new_session = False
+                with suppress(NotReady):  # the next poll reports it
+                    self._open()
+                    self._enumerate()
+
+    def _open(self) -> bool:
+        """Returns whether the session is a new one."""
+        with translated("cannot initialize NVML"):
+            try:
+                self._library.open()
+            except NotReady as exc:
+                raise GpuGone(str(exc)) from exc
+        with self._library.borrowed() as session:
+            is_new, self._session = session != self._session, session
+        if is_new:
+            self._gpus = {}
+        return is_new
+
+    def _enumerate(self) -> tuple[list[GpuUuid], list[str]]:
+        found, failures = {}, []
+        with translated("cannot count the GPUs"):
+            count = pynvml.nvmlDeviceGetCount()
+        for index in range(count):
+            try:
+                handle = pynvml.nvmlDeviceGetHandleByIndex(index)
+                uuid = ids.parse_gpu_uuid(text(pynvml.nvmlDeviceGetUUID(handle)))
+                found[uuid] = self._manage(uuid, handle)
+            except (pynvml.NVMLError, VgpuError) as exc:
+                failures.append(f"GPU at NVML index {index}: {exc}")
+        self._gpus = found
+        return list(found), failures
+
+    def _manage(self, uuid: GpuUuid, handle: Any) -> ManagedGpu:  # Any: pynvml's opaque pointer
+        return ManagedGpu(uuid, handle, self._layouts[uuid], proc_root=self._proc_root)
+
+    def _search_if_missing(self, found: int, *, has_failures: bool) -> None:
+        self._most_gpus = max(self._most_gpus, found)
+        with translated("cannot count the GPUs"):
+            driven = len(pci.driven_gpus(sys_root=self._sys_root)) - (known(pynvml.nvmlGetExcludedDeviceCount) or 0)
+            is_complete = not has_failures and found >= max(self._most_gpus, driven)
+            self._incomplete_polls = 0 if is_complete else self._incomplete_polls + 1
+            if found and not is_complete and self._incomplete_polls % _POLLS_PER_SEARCH == 0 and self._library.path is not None:
+                self._search.begin(self._library.path)
