@@ -40,6 +40,7 @@ def test_selftest_sees_its_instance_come_and_go(vgpu: VgpuCluster, namespace: Na
     report = kubectl_vgpu(cluster, "selftest", "--kind", "mig", "-n", "default")  # where the webhook validates its claim
 
     assert report == Mentions("PASS device", "PASS above-limit", "PASS monitor reports the instance", "PASS destroyed")
+    assert report == Mentions("PASS xids", "PASS setup-poll")
     assert MigDriver(vgpu.stack.node).instances() == []
 
 

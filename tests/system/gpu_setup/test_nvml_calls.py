@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
+import pynvml
 import pytest
 
 from vgpu_dra.claims.hardware.gpu_setup_client import SetupClient
@@ -163,6 +164,17 @@ def test_a_lost_gpu_is_listened_to_again_when_it_is_back(setup: Daemon, idle_ben
     idle_bench.node.heal()
 
     wait_until(lambda: gpu_setup.event_log(idle_bench.node).gpus == {GPU, OTHER_GPU}, "both are back")
+
+
+@pytest.mark.usefixtures("polls_often")
+def test_a_session_ends_that_only_remembers_the_gpus(setup: Daemon, idle_bench: DraBench, calls: NvmlCalls) -> None:
+    restart(setup)
+
+    idle_bench.node.fail("nvmlDeviceGetMemoryInfo_v2", pynvml.NVML_ERROR_GPU_IS_LOST)
+    wait_until(lambda: SHUTDOWN in calls.names(), "the session has ended")
+    idle_bench.node.heal()
+
+    assert INIT not in next_poll(calls)
 
 
 def test_a_slow_poll_publishes_each_gpu(setup: ForkedDaemon, idle_bench: DraBench, profiles: Profiles) -> None:

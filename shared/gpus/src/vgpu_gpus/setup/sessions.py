@@ -11,7 +11,7 @@ from typing import Any
 
 import pynvml
 
-from vgpu_gpus.nvml import pci
+from vgpu_gpus.nvml import health, pci
 from vgpu_gpus.nvml.library import NvmlLibrary, known, text
 from vgpu_gpus.nvml.search import Search
 from vgpu_gpus.setup.gpu import GpuGone, ManagedGpu, translated
@@ -111,6 +111,7 @@ class Sessions:
             try:
                 handle = pynvml.nvmlDeviceGetHandleByIndex(index)
                 uuid = ids.parse_gpu_uuid(text(pynvml.nvmlDeviceGetUUID(handle)))
+                health.read_memory(handle)  # NVML still knows the UUID of a GPU that is lost
                 found[uuid] = self._manage(uuid, handle)
             except (pynvml.NVMLError, VgpuError) as exc:
                 failures.append(f"GPU at NVML index {index}: {exc}")

@@ -19,7 +19,7 @@ _ALL_NODES_S = 20.0
 
 def read_reports(api: Api, installation: Installation) -> tuple[dict[str, Report], list[Finding]]:
     """The reports by node, and a note about the nodes that have a ready dra-plugin but gave none."""
-    paths = _metrics_paths(installation.pods)
+    paths = metrics_paths(installation.pods)
     forbidden = Event()
 
     def read(node: str) -> Report | None:
@@ -44,7 +44,7 @@ def read_reports(api: Api, installation: Installation) -> tuple[dict[str, Report
     return reports, [unchecked(unread, "dra-plugin's metrics could not be read in time", advice)]
 
 
-def _metrics_paths(pods: Iterable[Object]) -> dict[str, str]:
+def metrics_paths(pods: Iterable[Object]) -> dict[str, str]:
     """One path for each node. During a rolling update the oldest pod is the active one, until it terminates."""
     ready = [pod for pod in pods if is_ready(pod) and "deletionTimestamp" not in pod["metadata"]]
     ready.sort(key=lambda pod: pod["metadata"].get("creationTimestamp") or "", reverse=True)

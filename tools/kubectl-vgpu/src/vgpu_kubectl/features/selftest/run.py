@@ -11,6 +11,7 @@ from vgpu_kubectl.features.doctor.node_checks import LABEL
 from vgpu_kubectl.features.installation.reading import on_node
 from vgpu_kubectl.features.selftest import offers
 from vgpu_kubectl.features.selftest.job import ProbeJob, poll
+from vgpu_kubectl.features.selftest.mig_node import read_mig_checks
 from vgpu_kubectl.features.selftest.policy import kinds, manifests, monitor_check, pod_check
 from vgpu_kubectl.features.selftest.policy.check import Check, failed, passed, skipped
 from vgpu_kubectl.features.selftest.policy.verdicts import instance, utilization
@@ -76,6 +77,8 @@ class Run:
             yield from self._check_usage(pod, log)
         if scope.is_dynamic:
             yield self._wait_for_instance(pod)
+        if scope.kind == kinds.MIG:
+            yield from read_mig_checks(self.api, self.node or "")
 
     def start_probe(self, node: Object | None) -> tuple[Object, str]:
         """Creates the Job for `scope`, and returns what `wait_for_probe` does."""

@@ -1,0 +1,48 @@
+"""Validates what MIG needs on the node, from dra-plugin's metrics: a listener for XIDs, and a fast poll in gpu-setup."""
+
+from __future__ import annotations
+
+import re
+
+from vgpu_kubectl.features.selftest.policy.check import Check, failed, passed, skipped
+from vgpu_state import driver
+
+_XIDS, _POLL = "xids", "setup-poll"
+_SLOW_S = 5.0  # half of the deadline of a call to gpu-setup
+_UNMONITORED = f'vgpu_dra_tainted_gpus{{effect="None",key="{driver.NAME}/unmonitored"}}'
+_HEALTH_GATE = 'vgpu_dra_feature_gate{gate="NVMLDeviceHealthCheck"}'
+_LISTENER = "check that the node's vgpu-gpu-setup pod is ready and has dra-plugin's version: docs/operate/gpu-health.md#mig"
+_SLOW = "Prepare may time out and be retried; check the node for programs that query NVML often: docs/operate/mig.md#slow-nvml"
+
+
+def validate_node(metrics: bytes) -> list[Check]:
+    """`metrics` is in Prometheus' text format."""
+    poll_s = _sample(metrics, "vgpu_dra_gpu_setup_poll_seconds")
+    if poll_s is None:
+        return unchecked("dra-plugin is older than 0.3.0, and receives no XIDs of MIG devices unless it is privileged")
+    return [_validate_xids(metrics), _validate_poll(poll_s)]
+
+
+def unchecked(reason: str) -> list[Check]:
+    return [skipped(name, reason) for name in (_XIDS, _POLL)]
+
+
+def _validate_xids(metrics: bytes) -> Check:
+    if _sample(metrics, _HEALTH_GATE) == 0:
+        remedy = "enable the feature gate NVMLDeviceHealthCheck: docs/operate/gpu-health.md#ignore-errors"
+        return Check(name=_XIDS, result="warn", message="health checks are disabled, so an XID taints no device", remedy=remedy)
+    if count := _sample(metrics, _UNMONITORED):
+        return failed(_XIDS, f"nobody receives the XIDs of {count:g} of the node's GPUs", _LISTENER)
+    return passed(_XIDS, "every GPU of the node has a listener for XIDs")
+
+
+def _validate_poll(poll_s: float) -> Check:
+    if not poll_s:
+        return skipped(_POLL, "the node has no gpu-setup, or it has reported no duration")
+    message = f"gpu-setup's last poll took {poll_s * 1000:.0f} ms"
+    return Check(name=_POLL, result="warn", message=message, remedy=_SLOW) if poll_s > _SLOW_S else passed(_POLL, message)
+
+
+def _sample(metrics: bytes, series: str) -> float | None:
+    found = re.search(rb"^%b (\d{1,9}(?:\.\d+)?)$" % re.escape(series.encode()), metrics, re.MULTILINE)
+    return float(found[1]) if found else None
