@@ -21,6 +21,8 @@ from vgpu_testkit.cluster.vgpu.webhook import converts_short_form
 from vgpu_testkit.containerd import vgpu_node
 
 _ROLES = {"viewer": "view", "editor": "edit"}
+_MEMORY, _BUDGET = "manager.nvidia.com/memory", "manager.nvidia.com/gpu-memory-budget"
+_ONE_GPU = {"nvidia.com/gpu": "1"}
 _ERROR = (
     "torch.OutOfMemoryError: CUDA out of memory. Tried to allocate 6.00 GiB. GPU 0 has a total capacity of 8.00 GiB of which "
     "5.00 GiB is free."
@@ -53,9 +55,9 @@ def shell(vgpu, tmp_path_factory):
     kubectl(cluster, "delete", "rolebinding", *(f"right-size-{user}" for user in _ROLES))
 
 
-def _manifest(kind, name, memory, script=SLEEP):
+def _manifest(kind, name, limits, script=SLEEP):
     container = {"name": "main", "image": vgpu_node.IMAGE, "command": ["/bin/sh", "-c", script]}
-    container["resources"] = {"limits": {"manager.nvidia.com/memory": memory}}
+    container["resources"] = {"limits": limits}
     labels, spec = {"app": name}, {"terminationGracePeriodSeconds": 1, "containers": [container]}
     if kind == "Pod":
         return json.dumps({"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "labels": labels}, "spec": spec})
@@ -73,42 +75,97 @@ def _only_pod(namespace, app):
     return name
 
 
+def _claim_statuses(namespace):
+    """Also of the claims that the scheduler creates for `nvidia.com/gpu`, which a pod's spec does not name."""
+    listed = json.loads(kubectl(namespace.vgpu.cluster, "get", "resourceclaims", "--output=json"))
+    return [one.get("status", {}) for one in listed["items"]]
+
+
 def _use(namespace, name, *, used_mib):
-    (allocated,) = namespace.claim_of(name)["status"]["allocation"]["devices"]["results"]
-    number = int(allocated["device"].removeprefix("vgpu-"))
-    processes = [{"pid": namespace.processes(name)[0], "used_mib": used_mib, "sm_percent": 20}]
+    (status,) = (one for one in _claim_statuses(namespace) if any(user["name"] == name for user in one.get("reservedFor", ())))
+    (allocated,) = status["allocation"]["devices"]["results"]
+    number = int(allocated["device"].rpartition("-")[2])
+    processes = [{"pid": namespace.processes(name)[0], "used_mib": used_mib, "sm_percent": 10}]
     namespace.vgpu.stack.node.update_nvml(lambda state: state["gpus"][number].update(processes=processes))
 
 
-@pytest.mark.parametrize("kind", ["Deployment", "Pod"])
-def test_command_for_an_oversized_pod_lets_a_pending_pod_start(namespace, shell, kind):
+@pytest.fixture
+def one_free_gpu(namespace):
     seven = claim_spec({"name": "gpu", "exactly": {"deviceClassName": "gpu-manager", "count": 7}})
     namespace.run(pod(namespace.template(seven), Box(script=SLEEP)))
+
+
+@pytest.fixture
+def budget(namespace, cluster):
+    kubectl(cluster, "label", "namespace", "default", f"{_BUDGET}=70Gi")
+    yield
+    kubectl(cluster, "label", "namespace", "default", f"{_BUDGET}-")
+
+
+@pytest.fixture
+def extended_resource(cluster):
+    """What components/extended-resource changes."""
+    patch = partial(kubectl, cluster, "patch", "deviceclass", "gpu-manager", "--type=merge", "-p")
+    patch('{"spec": {"extendedResourceName": "nvidia.com/gpu"}}')
+    yield
+    patch('{"spec": {"extendedResourceName": null}}')
+
+
+def _follow_advice(namespace, shell, manifest, *, used_mib):
+    """Runs what `recommend` prints for the workload `large`, until the pod `waiting` runs. Returns that text and the new size."""
     try:
-        shell("editor", "kubectl apply -f -", _manifest(kind, "large", "60Gi"))
-        _use(namespace, _only_pod(namespace, "large"), used_mib=3072)
-        shell("editor", "kubectl apply -f -", _manifest("Pod", "waiting", "40Gi"))
-        namespace.wait_event("waiting", "FailedScheduling")
+        shell("editor", "kubectl apply -f -", manifest)
+        _use(namespace, _only_pod(namespace, "large"), used_mib=used_mib)
+        shell("editor", "kubectl apply -f -", _manifest("Pod", "waiting", {_MEMORY: "40Gi"}))
+        namespace.wait_event("waiting", "Failed")
         recommend = partial(shell, "viewer", "kubectl vgpu recommend --min-observation 3s")
-        wait_until(lambda: "memory too large" in recommend(), "the claim's status has the peak")
+        wait_until(lambda: re.search(rf"too large .* {used_mib / 1024:.1f} GiB", recommend()), "the claim's status has the peak")
 
         printed = recommend()
-        assert re.search(r"memory too large +60Gi, 10 % +3\.0 GiB, \d+ % +\S+ +4Gi, 10 % +56Gi", printed)
-        shell("editor", next(line for line in printed.splitlines() if "kubectl set resources" in line))
+        for command in re.findall(r"^large.*\n((?:  .*\n)+)", printed, re.MULTILINE)[0].splitlines():
+            if command.startswith("    kubectl"):
+                shell("editor", command)
 
         namespace.wait_running("waiting")
-        assert [one.memory_bytes for one in namespace.slices_now(_only_pod(namespace, "large")).values()] == [4 * GIB]
+        return printed, [one.memory_bytes for one in namespace.slices_now(_only_pod(namespace, "large")).values()]
     finally:
         shell("editor", "kubectl delete deployment large --ignore-not-found --cascade=foreground")
+        namespace.vgpu.stack.node.update_nvml(lambda state: [gpu.update(processes=[]) for gpu in state["gpus"]])
+
+
+@pytest.mark.usefixtures("one_free_gpu")
+def test_command_for_an_oversized_pod_lets_a_pending_pod_start(namespace, shell):
+    printed, sizes = _follow_advice(namespace, shell, _manifest("Pod", "large", {**_ONE_GPU, _MEMORY: "60Gi"}), used_mib=3072)
+
+    assert re.search(r"memory too large +60Gi, 10 % +3\.0 GiB, \d+ % +\S+ +4Gi, 10 % +56Gi", printed)
+    assert sizes == [4 * GIB]
+
+
+@pytest.mark.usefixtures("budget")
+def test_commands_shrink_a_deployment_within_a_full_budget(namespace, shell):
+    printed, sizes = _follow_advice(namespace, shell, _manifest("Deployment", "large", {_MEMORY: "60Gi"}), used_mib=20480)
+
+    assert "the namespace's GPU budget does not have it" in printed
+    assert sizes == [24 * GIB]
+
+
+@pytest.mark.usefixtures("one_free_gpu", "extended_resource")
+def test_commands_turn_the_last_whole_gpu_into_a_share(namespace, shell):
+    printed, sizes = _follow_advice(namespace, shell, _manifest("Deployment", "large", _ONE_GPU), used_mib=3072)
+
+    assert "in deployment/large, add `manager.nvidia.com/memory: 4Gi` to the limits" in printed
+    assert sizes == [4 * GIB]
 
 
 def test_command_for_a_pod_that_ran_out_of_memory_grows_its_share(namespace, shell):
-    shell("editor", "kubectl apply -f -", _manifest("Pod", "trainer", "8Gi", f"echo '{_ERROR}' >&2; {SLEEP}"))
+    shell("editor", "kubectl apply -f -", _manifest("Pod", "trainer", {_MEMORY: "8Gi"}, f"echo '{_ERROR}' >&2; {SLEEP}"))
     _use(namespace, _only_pod(namespace, "trainer"), used_mib=3072)
     why = partial(shell, "viewer", "kubectl vgpu why trainer")
     wait_until(lambda: "its share is 8Gi, and its peak usage is 3.0 GiB" in why(), "the claim's status has the peak")
 
     (command,) = re.findall("11Gi fits that allocation; run `(.*)`", why())
+    recommend = partial(shell, "viewer", "kubectl vgpu recommend --min-observation 1s")
+    assert f"    {command}" in recommend().splitlines()
     shell("editor", command)
 
     assert [one.memory_bytes for one in namespace.slices_now("trainer").values()] == [11 * GIB]
