@@ -178,7 +178,7 @@ reservedNvidiaRuntime:
   exemptNamespaces: []
 simulatedGpus:
   # t4-16gb, l40s, a100-40gb, h100-80gb, h200, b200, rtx-pro-6000, or /models/KEY. See docs/use/simulated-gpus.md.
-  model: h100-80gb
+  model: h100  # like h100-80gb, but without reserved memory
   count: 8
   # How many of them are in MIG mode.
   migCount: 0

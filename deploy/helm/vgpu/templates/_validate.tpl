@@ -156,13 +156,12 @@
 {{/*
 (prefix, values): the paths of the values that differ from their defaults, separated by spaces. Templates cannot read values.yaml,
 so its defaults that are not empty are repeated here. A published chart pins librarySet.image by digest, and --reuse-values keeps
-that of an earlier chart, so any pinned image counts as the default. So does h100, the model of earlier charts.
+that of an earlier chart, so any pinned image counts as the default.
 */}}
 {{- define "vgpu.changedValues" }}
   {{- $prefix := first . }}
   {{- $defaults := list "webhook.replicas=2" "devicePlugin.gpus=all" "networkPolicy.monitoringNamespace=monitoring" }}
-  {{- $defaults = concat $defaults (list "simulatedGpus.model=h100-80gb" "simulatedGpus.model=h100") }}
-  {{- $defaults = concat $defaults (list "simulatedGpus.count=8" "simulatedGpus.migCount=0" "simulatedGpus.migLayout=static") }}
+  {{- $defaults = concat $defaults (list "simulatedGpus.model=h100" "simulatedGpus.count=8" "simulatedGpus.migCount=0" "simulatedGpus.migLayout=static") }}
   {{- $defaults = concat $defaults (list "selfTest.memory=2Gi" "selfTest.timeout=120s") }}
   {{- $defaults = append $defaults "librarySet.image=ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest" }}
   {{- range $key, $value := last . }}
