@@ -19,7 +19,7 @@ from vgpu_gpus.setup.placements import MigPlacement
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Layout:
+class MigLayout:
     placements: tuple[MigPlacement, ...]
     instances: tuple[GpuInstance, ...]
     migs: mig.MigListing
@@ -45,9 +45,9 @@ class LayoutReader:
         self.needs_new_session = False
         self._profiles: Profiles | None = None
         self._walked: frozenset[_Directory] | None = None
-        self._layout: Layout | None = None
+        self._layout: MigLayout | None = None
 
-    def read(self, gpu: Any, capabilities: Path, *, gpu_memory_bytes: int) -> Layout:  # Any: pynvml's opaque pointer
+    def read(self, gpu: Any, capabilities: Path, *, gpu_memory_bytes: int) -> MigLayout:  # Any: pynvml's opaque pointer
         """The layout now. `capabilities` is the GPU's directory.
 
         Raises:
@@ -59,7 +59,7 @@ class LayoutReader:
         self._layout = None
         if self._profiles is None or not self._profiles.placements:
             self._profiles = instances.read_profiles(gpu, gpu_memory_bytes=gpu_memory_bytes)
-        layout = Layout(
+        layout = MigLayout(
             placements=self._profiles.placements,
             instances=instances.read_instances(gpu, self._profiles),
             migs=mig.list_mig_devices(gpu, kinds=self._profiles.kinds, gpu_memory_bytes=gpu_memory_bytes, instances=capabilities),
@@ -88,7 +88,7 @@ def _read_directories(capabilities: Path) -> frozenset[_Directory]:
     )
 
 
-def _expected(layout: Layout, capabilities: Path) -> set[Path]:
+def _expected(layout: MigLayout, capabilities: Path) -> set[Path]:
     return {
         capabilities,
         *(capabilities / f"gi{one.id}" for one in layout.instances),
