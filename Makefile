@@ -218,6 +218,7 @@ helm:  ## Helm 3 and 4 into a cache folder, unless they are on PATH
 
 chart:  ## copies the admission rules, alerts and dashboards from deploy/kustomize into the Helm chart
 	$(PYTHON) deploy/helm/generate.py deploy/helm/vgpu
+	$(PYTHON) deploy/mig_classes.py > deploy/kustomize/components/extended-resource/mig-classes.yaml
 
 # With these settings, kustomize and Helm need about a third less CPU time.
 render: $(READY)  ## renders base, overlays and the Helm chart (after `make kustomize helm`)

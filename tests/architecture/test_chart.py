@@ -59,6 +59,8 @@ def test_the_generated_files_are_up_to_date(tmp_path: Path) -> None:
     marked = [path for path in CHART.glob("templates/*.yaml") if "Generated from" in path.read_text()]
     committed = {path.relative_to(CHART): path.read_text() for path in (*marked, *CHART.glob("files/dashboards/*"))}
     assert committed == generated, "run make chart"
+    classes = subprocess.check_output([sys.executable, DEPLOY / "mig_classes.py"], text=True)
+    assert (DEPLOY / "kustomize/components/extended-resource/mig-classes.yaml").read_text() == classes, "run make chart"
 
 
 def test_the_chart_has_no_symbolic_link() -> None:

@@ -234,7 +234,8 @@ def test_a_whole_gpu_is_an_extended_resource_where_the_user_wants_it(overlay: Pa
     objects = render(_write(overlay, components=["../../components/extended-resource"]))
 
     named = {kind: found["spec"].get("extendedResourceName") for kind, found in objects.items() if kind.startswith("DeviceClass")}
-    assert named == {
+    assert named["DeviceClass mig-manager-1g.10gb.me"] == "nvidia.com/mig-1g.10gb.me"
+    assert {kind: name for kind, name in named.items() if "mig-manager-" not in kind} == {
         "DeviceClass vgpu-manager": None,
         "DeviceClass gpu-manager": "nvidia.com/gpu",
         "DeviceClass mig-manager": None,

@@ -18,6 +18,7 @@ from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS, delete_pods
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.device_plugin import GPU, DeviceCluster, device_plugin, gpu_pod
+from vgpu_testkit.cluster.vgpu.mig_classes import mig_classes
 from vgpu_testkit.cluster.vgpu.monitor import usage_with
 
 GPU2 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000002"
@@ -99,7 +100,8 @@ def test_a_mig_device_is_a_resource_of_its_own(devices: DeviceCluster) -> None:
         devices.wait_allocatable(2, MIG_1G)
         devices.wait_allocatable(7)
 
-        log = run(devices, gpu_pod("ls /dev/nvidia-caps", limits={MIG_1G: 1}))
+        with mig_classes(devices.cluster.api):  # they must not take the name from the device plugin
+            log = run(devices, gpu_pod("ls /dev/nvidia-caps", limits={MIG_1G: 1}))
 
         assert uuid.startswith("MIG-")
         assert len(log.split()) == 2  # what opens the GPU instance and the compute instance

@@ -13,6 +13,7 @@ import yaml
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.vgpu.rollout import NAMESPACE, kubectl
 from vgpu_simulator.polling import wait_until
+from vgpu_testkit.cluster.vgpu.mig_classes import mig_classes
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, Namespace, pod
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.messages import Mentions
@@ -28,7 +29,7 @@ def vgpu(with_gpu_setup: VgpuCluster) -> VgpuCluster:
 
 def _memory(amount: str) -> Object:
     """The claim of the manual's example, for this amount."""
-    spec = yaml.safe_load(re.findall(r"```yaml\n(.*?)```", _PAGE.read_text(), re.DOTALL)[0])["spec"]["spec"]
+    spec = yaml.safe_load(re.findall(r"```yaml\n(.*?)```", _PAGE.read_text(), re.DOTALL)[1])["spec"]["spec"]
     spec["devices"]["requests"][0]["exactly"]["capacity"]["requests"]["memory"] = amount
     return spec
 
@@ -70,6 +71,19 @@ def test_each_pod_gets_the_smallest_instance_for_its_memory_until_it_is_deleted(
     wait_until(lambda: {one.uuid for one in driver.instances()} == {seen[1][1], seen[2][1]}, "only its instance is destroyed")
     namespace.clear()
     assert (driver.instances(), vgpu.devices()) == ([], published)
+
+
+def test_nvidias_resource_name_gets_a_new_instance_of_that_profile(vgpu: VgpuCluster, namespace: Namespace) -> None:
+    document = pod({}, Box(script=SLEEP))
+    del document["spec"]["resourceClaims"]
+    document["spec"]["containers"][0]["resources"] = {"limits": {"nvidia.com/mig-2g.10gb": 2}}
+
+    with mig_classes(vgpu.cluster.api):
+        name = namespace.run(document)
+
+    assert [profile for profile, _ in _seen(namespace, name)] == ["2g.10gb", "2g.10gb"]
+    namespace.clear()
+    assert MigDriver(vgpu.stack.node).instances() == []
 
 
 def test_instance_outlives_gpu_setups_pod_and_returns_after_a_reset(vgpu: VgpuCluster, namespace: Namespace) -> None:

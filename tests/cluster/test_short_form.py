@@ -6,6 +6,7 @@ import json
 import subprocess
 from collections.abc import Iterator
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -16,14 +17,18 @@ from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.deployment import UNASKED, kubectl_vgpu
-from vgpu_testkit.cluster.vgpu.pods import STAY, TEMPLATES, Namespace
+from vgpu_testkit.cluster.vgpu.mig_classes import mig_classes
+from vgpu_testkit.cluster.vgpu.pods import CLAIMS, STAY, TEMPLATES, Namespace
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
 from vgpu_testkit.cluster.vgpu.webhook import converts_short_form
 from vgpu_testkit.containerd import vgpu_node
 from vgpu_testkit.containerd.vgpu_node import Slice
 from vgpu_testkit.messages import Mentions
 
-MEMORY = "manager.nvidia.com/memory"
+MEMORY, GPU = "manager.nvidia.com/memory", "nvidia.com/gpu"
+_EXAMPLE = Path(__file__).parents[2] / "examples/short-form/pod.yaml"
+_BUDGET = "manager.nvidia.com/gpu-memory-budget"
+_GPU7 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000007"
 _GATED = {"schedulingGates": [{"name": "test"}]}
 
 
@@ -39,6 +44,10 @@ def converting(vgpu: VgpuCluster) -> Iterator[None]:
 def box(name: str = "main", /, **amounts: object) -> Object:
     limits = {f"manager.nvidia.com/{key}": value for key, value in amounts.items()}
     return {"name": name, "image": vgpu_node.IMAGE, "command": ["/bin/sh", "-c", STAY], "resources": {"limits": limits}}
+
+
+def limited(limits: Object) -> Object:
+    return box() | {"resources": {"limits": limits}}
 
 
 def pod(name: str, *containers: Object, **spec: Any) -> Object:
@@ -75,6 +84,63 @@ def test_pod_runs_with_its_share_and_can_be_applied_again_and_resized(namespace:
     assert [one.memory_bytes for one in namespace.slices_now("short").values()] == [4 * GIB]
 
 
+def test_pods_run_on_a_tainted_node_and_nvidias_name_is_the_count(namespace: Namespace, request: pytest.FixtureRequest) -> None:
+    cluster, document = namespace.vgpu.cluster, pod("pair", limited({GPU: 2, MEMORY: "2Gi"}))
+    kubectl(cluster, "taint", "node", cluster.node_name, f"{GPU}=present:NoSchedule")
+    request.addfinalizer(partial(kubectl, cluster, "taint", "node", cluster.node_name, f"{GPU}-"))
+    tolerant = pod("gated", box(memory="1Gi"), tolerations=[{"key": "site", "operator": "Exists"}], **_GATED)
+
+    namespace.apply(_EXAMPLE)
+    assert apply(namespace, document) == ""
+
+    namespace.wait_running("first", "pair")
+    assert "0MiB /   8192MiB" in namespace.inside("first", "nvidia-smi")
+    assert [one.memory_bytes for one in namespace.slices("pair").values()] == [2 * GIB] * 2
+    assert [apply(namespace, one) for one in (document, tolerant, tolerant)] == ["", "", ""]
+    assert apply(namespace, pod("pair", limited({GPU: 1, MEMORY: "2Gi"}))) == Mentions(f"{GPU} cannot change from 2 to 1")
+
+
+def test_quota_and_budget_count_shares_once_and_no_whole_gpu(namespace: Namespace, request: pytest.FixtureRequest) -> None:
+    cluster, key = namespace.vgpu.cluster, "requests.manager.nvidia.com/count"
+    quota, rule = "/api/v1/namespaces/default/resourcequotas/gpus", {"type": "Container", "default": {GPU: 2}}
+    request.addfinalizer(partial(kubectl, cluster, "delete", "--ignore-not-found", "quota/gpus", "limitrange/gpus"))
+    request.addfinalizer(partial(kubectl, cluster, "label", "namespace", "default", f"{_BUDGET}-"))
+    kubectl(cluster, "create", "quota", "gpus", f"--hard={key}=4,requests.{GPU}=0")
+    kubectl(cluster, "label", "namespace", "default", f"{_BUDGET}=10Gi")
+    cluster.api.create("/api/v1/namespaces/default/limitranges", {"metadata": {"name": "gpus"}, "spec": {"limits": [rule]}})
+    cluster.api.wait_for(quota, lambda found: "used" in found["status"])
+    wait_until(lambda: "exceeded quota" in apply(namespace, pod("p", box()), "--dry-run=server"), "the LimitRange applies")
+
+    namespace.run(pod("first", box(memory="4Gi")))
+
+    assert len(namespace.slices("first")) == 2
+    cluster.api.wait_for(quota, lambda found: found["status"]["used"] == {key: "2", f"requests.{GPU}": "0"})
+    assert apply(namespace, pod("p", limited({GPU: 3, MEMORY: "1Gi"}))) == Mentions(f"requested: {key}=3, used: {key}=2")
+    assert apply(namespace, pod("p", limited({GPU: 2, MEMORY: "6Gi"}))) == Mentions(
+        f"container main ({MEMORY}: 6Gi, {GPU}: 2): namespace default is limited to 10 GiB", "and it alone requests 12 GiB"
+    )
+    namespace.wait_event(namespace.create(pod("second", limited({GPU: 1, MEMORY: "3Gi"}))), "its claims have 8 GiB")
+
+
+def test_mig_name_gets_a_static_instance_within_the_budget(namespace: Namespace, request: pytest.FixtureRequest) -> None:
+    vgpu, container = namespace.vgpu, limited({"nvidia.com/mig-1g.10gb": 1})
+    request.addfinalizer(partial(kubectl, vgpu.cluster, "label", "namespace", "default", f"{_BUDGET}-"))
+    kubectl(vgpu.cluster, "label", "namespace", "default", f"{_BUDGET}=15Gi")
+    vgpu.stack.node.partition_gpu(_GPU7, (9, 0), (19, 4), (19, 5))
+    try:
+        wait_until(lambda: "gpu-7-mig-19-5-1" in [one["name"] for one in vgpu.devices()], "the MIG devices are published")
+        with mig_classes(vgpu.cluster.api):
+            namespace.create(pod("mig", container))
+            wait_until(lambda: "nodeName" in namespace.pod("mig")["spec"], "the pod is scheduled")
+
+            (claim,) = vgpu.cluster.api.get(CLAIMS)["items"]
+            assert [one["device"] for one in claim["status"]["allocation"]["devices"]["results"]] == ["gpu-7-mig-19-4-1"]
+            namespace.wait_event(namespace.create(pod("second", container)), "is limited to 15 GiB")
+    finally:
+        namespace.clear()
+        vgpu.stack.node.unite_gpu(_GPU7)
+
+
 def test_exported_pod_runs_again_without_its_template(namespace: Namespace) -> None:
     cluster = namespace.vgpu.cluster
     namespace.run(pod("old", box(memory="2Gi")))
@@ -97,6 +163,8 @@ def test_mistakes_are_explained_at_apply_time(namespace: Namespace) -> None:
     assert tried(pod("p", privileged)) == Mentions("denied the request", "privileged")
     assert tried(deployment(box(memory=8))) == Mentions("Warning: its pods will be rejected", "did you mean 8Gi?")
     assert tried(pod("p", box(memory="100Gi"))) == Mentions(f"container main ({MEMORY}: 100Gi): it needs 100.0 GiB of one GPU")
+    assert tried(deployment(limited({GPU: 1, MEMORY: "8Gi"}))) == ""
+    assert tried(deployment(limited({GPU: 17, MEMORY: "8Gi"}))) == Mentions("its pods will be rejected", f"{GPU} is 17")
     assert tried(pod("p", box(mem="8Gi"))) == Mentions(f"did you mean {MEMORY}?")
     assert tried(pod("p", box() | {"resources": {"requests": {MEMORY: "8Gi"}}})) == Mentions("move it to resources.limits")
     assert tried(pod("p", box(), resources={"limits": {MEMORY: "8Gi"}})) == Mentions("move it to that container")
@@ -107,6 +175,7 @@ def test_pod_in_an_excluded_namespace_is_rejected_unless_it_needs_no_gpu(namespa
     options, node = ("--dry-run=server", "--namespace=kube-system"), namespace.vgpu.cluster.node_name
 
     assert apply(namespace, pod("p", box(memory="8Gi"), nodeName=node), *options) == Mentions("was not converted", "webhook=off")
+    assert apply(namespace, pod("p", limited({GPU: 1, MEMORY: "8Gi"})), *options) == Mentions("was not converted")
     assert apply(namespace, pod("p", box(memory=0), nodeName=node), *options) == ""
 
 

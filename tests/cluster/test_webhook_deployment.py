@@ -262,8 +262,10 @@ def test_while_it_is_away_system_and_excluded_namespaces_are_not_even_asked_abou
 
     _create(installed, "shop", "unchecked", "?dryRun=All")
     _create_with_limits(installed, {"memory": "1Gi", "manager.nvidia.com/memory": "0"})
-    with pytest.raises(ApiError, match=r"failed calling webhook .*short-form\.manager"):
-        _create_with_limits(installed, {"manager.nvidia.com/memory": "8Gi"})
+    _create_with_limits(installed, {"nvidia.com/gpu": "1"})
+    for count in ({}, {"nvidia.com/gpu": "1"}):
+        with pytest.raises(ApiError, match=r"failed calling webhook .*short-form\.manager"):
+            _create_with_limits(installed, {"manager.nvidia.com/memory": "8Gi", **count})
     with _needed(installed):
         wait_until(lambda: not _is_asked(installed), "the API server misses the webhook")
         for namespace in ("kube-system", rollout.NAMESPACE, "excluded"):

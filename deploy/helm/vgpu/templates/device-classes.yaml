@@ -62,6 +62,24 @@ spec:
   selectors:
     - cel:
         expression: device.driver == 'manager.nvidia.com' && device.attributes['manager.nvidia.com'].type == 'admin'
+{{- if get $enabled "extended-resource" }}
+{{- range regexFindAll `\dg\.\d+gb\S*` (.Files.Get "files/mig-profiles.txt") -1 }}
+---
+apiVersion: resource.k8s.io/v1
+kind: DeviceClass
+metadata:
+  name: mig-manager-{{ replace "+" "." . }}
+  labels:
+    {{- include "vgpu.labels" $ | nindent 4 }}
+spec:
+  extendedResourceName: nvidia.com/mig-{{ replace "+" "." . }}
+  selectors:
+    - cel:
+        expression: device.driver == 'manager.nvidia.com' && device.attributes['manager.nvidia.com'].type == 'mig'
+    - cel:
+        expression: device.attributes['manager.nvidia.com'].profile == '{{ . }}'
+{{- end }}
+{{- end }}
 {{- if get $enabled "driver-memory-limits" }}
 ---
 # A share without the enforcement library.

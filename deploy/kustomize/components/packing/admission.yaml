@@ -36,7 +36,7 @@ webhooks:
           object.spec.?resourceClaims.orValue([]).size() > 0 ||
           (object.spec.?containers.orValue([]) + object.spec.?initContainers.orValue([])).exists(container,
           container.?resources.?limits.orValue({}).exists(name,
-          name == 'nvidia.com/gpu' || name.startsWith('deviceclass.resource.kubernetes.io/')))
+          name == 'nvidia.com/gpu' || name.matches('^nvidia[.]com/mig-') || name.startsWith('deviceclass.resource.kubernetes.io/')))
     rules:
       - apiGroups: [""]
         apiVersions: [v1]

@@ -77,7 +77,7 @@ def _api_server(settings: Settings) -> Component:
             f"--kubelet-client-key={certificates.key('kubelet-client')}",
             "--kubelet-preferred-address-types=InternalIP",
             "--authorization-mode=Node,RBAC",
-            "--enable-admission-plugins=NodeRestriction",
+            "--enable-admission-plugins=NodeRestriction,ExtendedResourceToleration",
             "--service-account-issuer=https://kubernetes.default.svc",
             f"--service-account-signing-key-file={certificates.service_account_key}",
             f"--service-account-key-file={certificates.service_account_public_key}",

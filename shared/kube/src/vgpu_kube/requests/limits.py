@@ -15,6 +15,7 @@ from vgpu_state import driver
 
 WHOLE_PERCENT = 100
 _NVIDIA_CLASSES = {"gpu.nvidia.com": "gpu-manager", "mig.nvidia.com": "mig-manager"}
+_OF_MIG_PROFILE = "mig-manager-"  # components/extended-resource has dozens of such classes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,7 +58,8 @@ def explain_cores(asked: Asked, most_percent: int = WHOLE_PERCENT) -> Iterator[s
 def explain_class(asked: Asked, known: Collection[str]) -> Iterator[str]:
     """A sentence if the cluster does not have the request's device class."""
     if asked.device_class not in known:
-        others = f"; available classes: {', '.join(sorted(known))}" if known else ""
+        listed = sorted(name for name in known if not name.startswith(_OF_MIG_PROFILE))
+        others = f"; available classes: {', '.join(listed)}" if listed else ""
         if asked.device_class == driver.HOTPLUG_CLASS:
             others = "; add components/gpu-hotplug (Helm: components.gpu-hotplug=true)"
         elif asked.device_class == driver.MEMORY_ONLY_CLASS:

@@ -62,12 +62,13 @@ def find_asking(pod: JsonObject, settings: Settings = DEFAULTS) -> list[tuple[Js
 
     def names_of(container: JsonObject) -> Names | None:
         who, limits = container.text("name"), limits_of(container).doc
+        # A converted container has its memory only in the record, and a LimitRange may add nvidia.com/gpu again.
         recorded_memory = {name: one for name, one in converted.get(who, {}).items() if name == short_form.MEMORY}
         if short_form.has_gpu_as_count({**limits, **recorded_memory}):
             if settings.is_short_form:
                 return short_form.NAMES_WITH_GPU
             if settings.resources & limits.keys() == {short_form.GPU}:
-                return None
+                return None  # the short form's count, whatever else suggests HAMi
         return names_in(container, is_for_hami=is_for_hami or who in were_hami, settings=settings)
 
     return [(one, names) for one in containers if (names := names_of(one))]
