@@ -62,7 +62,8 @@ def test_selftest_tests_the_resource_that_device_plugin_advertises(devices: Devi
     report = json.loads(kubectl_vgpu(devices.cluster, "selftest", "-o", "json"))
 
     assert (report["kind"], report["passed"]) == ("nvidia.com/gpu", True)
-    assert [one["name"] for one in report["checks"] if one["result"] == "pass"] == ["pod", "cuda", "device", "kernel", "cleanup"]
+    passed = [one["name"] for one in report["checks"] if one["result"] == "pass"]
+    assert passed == ["pod", "cuda", "device", "kernel", "utilization", "cleanup"]
 
 
 def test_an_init_container_has_the_gpu_of_its_pod(devices: DeviceCluster) -> None:
