@@ -98,16 +98,17 @@ class Api:
         full._parse = parse_whole_items  # noqa: SLF001
         return full
 
-    def with_cache(self, *resources: str) -> Api:
+    def with_cache(self, resource: str, *others: str) -> Api:
         """The same, but it requests each path of `get`, and each page of these resources, once. Long pages stay compressed."""
         caching = copy(self)
-        caching._cached = {**{resource: {} for resource in resources}, **self._cached}  # noqa: SLF001
+        caching._cached = {**{one: {} for one in (resource, *others)}, **self._cached}  # noqa: SLF001
         caching._got = {} if self._got is None else self._got  # noqa: SLF001
         return caching
 
     def with_watches(self, clock: Callable[[], float] = time.monotonic) -> Api:
         """The same, but it lists once and then watches. Call `start_refresh` before each round of reads, from one thread."""
-        watching = self.with_cache()
+        watching = copy(self)
+        watching._got = {}  # noqa: SLF001
         watching._watches = Watches(clock)  # noqa: SLF001
         return watching
 
