@@ -104,7 +104,7 @@ class MpsNode:
 
 
 class MpsPod:
-    """The process of the vgpu-mps pod, with a short poll and backoff. Its mounts are in a namespace that outlives it, as the host's does.
+    """The vgpu-mps pod's process, with short timers. Its mounts are in a namespace that outlives it, as the host's does.
 
     `inside` is the node with the MPS root as that namespace shows it.
     """
