@@ -30,7 +30,7 @@ _OPEN = """
             return exc.value
 """
 _FACTS = f"""{_OPEN}
-    placements = instances.read_placements(handle, gpu_memory_bytes=gpu.memory_bytes) if gpu.is_mig else ()
+    placements = instances.read_profiles(handle, gpu_memory_bytes=gpu.memory_bytes).placements if gpu.is_mig else ()
     facts = [gpu.name, found.driver_version, gpu.traits.architecture, gpu.memory_bytes >> 20, gpu.reserved_bytes >> 20]
     tell([facts, " ".join(dict.fromkeys(one.profile for one in placements)), found.unreadable])
 """
