@@ -170,3 +170,35 @@ def test_command_for_a_pod_that_ran_out_of_memory_grows_its_share(namespace, she
 
     assert [one.memory_bytes for one in namespace.slices_now("trainer").values()] == [11 * GIB]
     assert "the share has room for that allocation" in why()
+
+
+@pytest.fixture
+def taint(namespace, cluster):
+    """Adds the usual taint of GPU nodes when it is called."""
+    yield partial(kubectl, cluster, "taint", "node", cluster.node_name, "nvidia.com/gpu=present:NoSchedule")
+    kubectl(cluster, "patch", "node", cluster.node_name, "--type=merge", "-p", '{"spec": {"taints": null}}')
+
+
+def _follow_why(shell, subject, cause):
+    """Waits until `why` names this cause first, and runs each command that it prints."""
+    why = partial(shell, "viewer", f"kubectl vgpu why {subject}")
+    wait_until(lambda: re.match(rf"(pod .*:\n)?\* {cause}", why()), f"why says: {cause}", timeout_s=60)
+    for command in re.findall("`(kubectl .*?)`", why()):
+        shell("editor", command)
+
+
+@pytest.mark.usefixtures("budget")
+def test_commands_of_why_start_a_rollout_despite_a_full_budget_and_a_taint(namespace, shell, taint):
+    try:
+        shell("editor", "kubectl apply -f -", _manifest("Deployment", "web", {_MEMORY: "60Gi"}))
+        _only_pod(namespace, "web")
+        taint()
+        shell("editor", f"kubectl set resources deployment/web --limits={_MEMORY}=25Gi")
+
+        _follow_why(shell, "deploy/web", "it waits for the GPU budget .* 25Gi of GPU memory, and 60Gi of 70Gi are in use")
+        _follow_why(shell, "deploy/web", "every node has a taint")
+
+        shell("viewer", "kubectl rollout status deployment/web --timeout=60s")
+        assert [one.memory_bytes for one in namespace.slices_now(_only_pod(namespace, "web")).values()] == [25 * GIB]
+    finally:
+        shell("editor", "kubectl delete deployment web --ignore-not-found --cascade=foreground")
