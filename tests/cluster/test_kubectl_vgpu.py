@@ -10,6 +10,9 @@ from typing import Any
 
 import pytest
 
+from vgpu_kubectl.features.ui.reading import Reading
+from vgpu_kubectl.transport.api import open_api
+from vgpu_kubectl.transport.http import HttpClient
 from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
@@ -46,6 +49,25 @@ def test_each_question_has_its_answer_in_one_command(namespace: Namespace, tmp_p
     with tarfile.open(tmp_path / "case.tar.gz") as archive:
         texts = [file.read() for one in archive.getmembers() if (file := archive.extractfile(one))]
     assert [text for text in texts if b"VGPU_GRANT_" in text or b"last-applied" in text] == []
+
+
+def test_the_web_page_follows_a_pod_without_listing_again(namespace: Namespace, monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster, paths, request_once = namespace.vgpu.cluster, [], HttpClient.request
+    monkeypatch.setattr(HttpClient, "request", lambda self, path, *more: paths.append(path) or request_once(self, path, *more))
+    with open_api([f"--kubeconfig={cluster.admin_kubeconfig}"], program=str(cluster.kubectl)) as api:
+        reading = Reading(api.with_watches())
+        reading.read(())
+        user = _asking(namespace, memory="8Gi")
+
+        def parts() -> list[dict[str, Any]]:
+            gpus = [gpu for node in reading.read(())["nodes"] for gpu in node["gpus"]]
+            return [part for gpu in gpus for part in gpu["parts"] if f"default/{user}" in part["names"]]
+
+        wait_until(lambda: bool(parts()), "the page has the pod")
+        kubectl(cluster, "delete", "pod", user, "--grace-period=1")
+        wait_until(lambda: not parts(), "the page has dropped the pod")
+
+    assert len([path for path in paths if "/v1/resourceclaims?" in path]) == 1
 
 
 @pytest.fixture
