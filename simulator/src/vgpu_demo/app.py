@@ -11,6 +11,8 @@ from pathlib import Path
 from vgpu_demo.report import Report
 from vgpu_state import __version__
 
+_HARDWARE_REPORT = "vgpu-hardware.json"
+
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Returns 0 if every check of the demo holds, 1 if one fails, and 2 if the demo cannot start."""
@@ -18,6 +20,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
     chosen = parser.parse_args(arguments)
     if sys.platform != "linux":
         parser.error("the demo requires Linux; run it in a Linux container or virtual machine")
+    if chosen.hardware:
+        return _check_hardware(parser, chosen)
+    if chosen.library:
+        parser.error("--library requires --hardware")
+    chosen.report = chosen.report or Path(os.devnull)
     if chosen.native and not (chosen.native / "libnvidia-ml.so.1").exists():
         parser.error(f"--native: {chosen.native} has no libnvidia-ml.so.1; run `make native`, or omit the option")
     report = Report()
@@ -35,13 +42,32 @@ def main(arguments: Sequence[str] | None = None) -> int:
         report.write(chosen.report)
 
 
+def _check_hardware(parser: argparse.ArgumentParser, chosen: argparse.Namespace) -> int:
+    from vgpu_demo.hardware.command import check_hardware  # imports modules that need Linux
+    from vgpu_demo.hardware.machine import CannotCheck
+
+    try:
+        return check_hardware(library_path=chosen.library, report_path=chosen.report or Path(_HARDWARE_REPORT))
+    except CannotCheck as exc:
+        parser.exit(2, f"{parser.prog}: error: {exc}\n")
+    except KeyboardInterrupt:
+        return 130
+
+
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="vgpu-demo",
         description="Runs pods that share the GPUs of a simulated node. Requires Linux, gcc and make, but no GPU or root.",
         epilog="DEMO_RUNTIME selects the container runtime: stand-in, or containerd (the default for root, if it is installed).",
     )
-    parser.add_argument("--report", type=Path, default=os.devnull, metavar="FILE", help="also write the results as JSON")
-    parser.add_argument("--native", type=Path, metavar="DIR", help="use the output of `make native` instead of compiling")
+    parser.add_argument("--report", type=Path, metavar="FILE", help="also write the results as JSON")
+    gpus = parser.add_mutually_exclusive_group()
+    gpus.add_argument("--native", type=Path, metavar="DIR", help="use the output of `make native` instead of compiling")
+    gpus.add_argument(
+        "--hardware",
+        action="store_true",
+        help=f"instead, check this machine's NVIDIA GPU, and write {_HARDWARE_REPORT}; needs no compiler, cluster or root",
+    )
+    parser.add_argument("--library", type=Path, metavar="FILE", help="with --hardware, also test this libvgpu-control.so")
     parser.add_argument("--version", action="version", version=f"%(prog)s {__version__}")
     return parser

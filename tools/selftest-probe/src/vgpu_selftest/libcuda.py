@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from ctypes import CDLL, CFUNCTYPE, byref, c_char_p, c_int, c_size_t, c_void_p, cast, create_string_buffer
 from functools import cached_property
-from typing import Any
+from typing import Any, ClassVar
 
 from vgpu_selftest import abi
 from vgpu_state.files.selftest_trials import Lookup
@@ -25,6 +25,9 @@ class CudaOutOfMemory(CudaFailed):
 
 class Libcuda:
     """The functions that one lookup returns."""
+
+    # An enforcement library that this process has loaded itself. Unlike a preloaded one, it does not replace Python's dlsym.
+    enforcement_library: ClassVar[CDLL | None] = None
 
     def __init__(self, lookup: Lookup) -> None:
         try:
@@ -58,6 +61,8 @@ class Libcuda:
             raise failure(f"{symbol} returned {(name.value or b'an unknown error').decode()} ({code})")
 
     def _dlsym(self, symbol: str) -> int | None:
+        if self.enforcement_library is not None:
+            return self._dlsym_of(self.enforcement_library, symbol)
         try:
             return cast(self._library[symbol], c_void_p).value
         except AttributeError as error:
@@ -65,7 +70,10 @@ class Libcuda:
 
     def _bypass(self, symbol: str) -> int | None:
         # A search from this handle does not include the preloaded library, which replaces dlsym.
-        dlsym = CFUNCTYPE(c_void_p, c_void_p, c_char_p)(("dlsym", CDLL("libdl.so.2")))
+        return self._dlsym_of(CDLL("libdl.so.2"), symbol)
+
+    def _dlsym_of(self, provider: CDLL, symbol: str) -> int | None:
+        dlsym = CFUNCTYPE(c_void_p, c_void_p, c_char_p)(("dlsym", provider))
         address: int | None = dlsym(self._library._handle, symbol.encode())
         return address
 

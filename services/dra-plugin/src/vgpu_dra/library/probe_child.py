@@ -97,7 +97,6 @@ def container_view(library: bytes, limits: bytes, driver: int, *others: tuple[by
 
     `others` are more files, each as its path in the container and its path here.
     """
-    libc = ctypes.CDLL(None)
     files = {b"/etc/vgpu-manager/driver/libvgpu-control.so": library, b"/etc/vgpu-manager/config/vgpu.config": limits}
     files.update(others)
 
@@ -107,13 +106,20 @@ def container_view(library: bytes, limits: bytes, driver: int, *others: tuple[by
         # The empty path does not exist. With hostPID, the library would read settings from the environment of the node's init.
         return files.get(path, b"" if path.startswith((b"/etc/vgpu-manager", b"/proc/1/")) else path)
 
+    return redirect_paths(translate, stub=driver)
+
+
+def redirect_paths(translate: Callable[[bytes], bytes], *, stub: int | None = None) -> Functions:
+    """Replacements for libc's calls that translate each path. With `stub`, dlopen returns that handle for CUDA and NVML."""
+    libc = ctypes.CDLL(None)
+
     def redirected(name: str) -> Callable[..., int]:
         real = _Call((name, libc))
 
         def call(pointer: int, *others: int) -> int:
             path = ctypes.create_string_buffer(translate(ctypes.string_at(pointer)) if pointer else b"")
-            if name == "dlopen" and os.path.basename(path.value).startswith(_DRIVER_FILES):
-                return driver
+            if stub and name == "dlopen" and os.path.basename(path.value).startswith(_DRIVER_FILES):
+                return stub
             return int(real(ctypes.addressof(path), *others))
 
         return call

@@ -12,7 +12,7 @@ from dataclasses import asdict
 from vgpu_kubectl.features.selftest.attach import AttachRun
 from vgpu_kubectl.features.selftest.job import ProbeJob
 from vgpu_kubectl.features.selftest.policy import kinds
-from vgpu_kubectl.features.selftest.policy.check import Check, with_skipped
+from vgpu_kubectl.features.selftest.policy.check import Check, format_checks, with_skipped
 from vgpu_kubectl.features.selftest.run import Run
 from vgpu_kubectl.features.selftest.sharing import COMPONENTS, SharingRun
 from vgpu_kubectl.model.installed.location import find_installation
@@ -43,7 +43,7 @@ def selftest(options: argparse.Namespace, api: Api) -> Answer:
     checks = _in_order(checks, run.scope)
     has_passed = _has_passed(checks)
     document = {"node": run.node, "kind": run.scope.kind or None, "passed": has_passed, "checks": [asdict(one) for one in checks]}
-    return Answer(document=document, shown=list(_lines(checks)), is_good=has_passed)
+    return Answer(document=document, shown=list(format_checks(checks)), is_good=has_passed)
 
 
 def _further_runs(run: Run) -> Iterator[Run]:
@@ -77,11 +77,3 @@ def _in_order(checks: Sequence[Check], scope: kinds.Scope) -> list[Check]:
         return with_skipped(checks)
     of_kind = ("below-limit", "above-limit", "second-process", "monitor") if scope.is_share else ("device", "kernel")
     return with_skipped(checks, ("pod", "cuda", *of_kind, *(("above-limit", "monitor", "destroyed") if scope.is_dynamic else ())))
-
-
-def _lines(checks: Sequence[Check]) -> Iterator[str]:
-    width = max(len(check.name) for check in checks)
-    for check in checks:
-        yield f"{check.result.upper()}  {check.name:{width}}  {' '.join(check.message.split())}"
-    for remedy in dict.fromkeys(check.remedy for check in checks if check.remedy):
-        yield f"→ {remedy}"

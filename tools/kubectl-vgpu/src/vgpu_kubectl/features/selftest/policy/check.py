@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
@@ -39,6 +39,15 @@ def with_skipped(checks: Iterable[Check], required: Sequence[str] = _NAMES) -> l
     by_name = {check.name: check for check in checks}
     names = dict.fromkeys([*required, *(name for name in by_name if name != "cleanup"), "cleanup"])
     return [by_name.get(name, skipped(name, "not run")) for name in names]
+
+
+def format_checks(checks: Sequence[Check]) -> Iterator[str]:
+    """A line for each check, then one for each remedy."""
+    width = max(len(check.name) for check in checks)
+    for check in checks:
+        yield f"{check.result.upper()}  {check.name:{width}}  {' '.join(check.message.split())}"
+    for remedy in dict.fromkeys(check.remedy for check in checks if check.remedy):
+        yield f"→ {remedy}"
 
 
 def mib(amount_bytes: int) -> str:

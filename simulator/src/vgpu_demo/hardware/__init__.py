@@ -1,0 +1,1 @@
+"""`vgpu-demo --hardware`: checks a real GPU without a cluster. See docs/operate/hardware-check.md."""

@@ -1,0 +1,166 @@
+"""The checks that need no enforcement library: inventory, health, CUDA, utilization and the driver's files."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from vgpu_demo.hardware.machine import Machine
+from vgpu_demo.hardware.probe_process import Probe, run_probe
+from vgpu_gpus.driver.catalog import CUDA_ONLY
+from vgpu_gpus.driver_files import find_node_files, why_cuda_fails
+from vgpu_gpus.health import diagnosis
+from vgpu_gpus.health.values import Condition
+from vgpu_gpus.nvml.events import EventListener
+from vgpu_gpus.nvml.use import UseReader
+from vgpu_gpus.readings import Event
+from vgpu_gpus.use import ProcessUse
+from vgpu_kubectl.features.selftest.policy import kinds
+from vgpu_kubectl.features.selftest.policy.check import Check, failed, mib, passed, skipped
+from vgpu_kubectl.features.selftest.policy.verdicts import device, utilization
+from vgpu_state.errors import NotReady
+from vgpu_state.files.selftest_trials import TrialPlan
+from vgpu_state.ids import GpuUuid
+
+_DRIVER = "check nvidia-smi and the kernel log: docs/operate/driver.md"
+_UNHEALTHY = "dra-plugin would taint this GPU: docs/operate/gpu-health.md"
+_DRIVER_LIBRARY = re.compile(r"lib(cuda|nvidia-).*\.so.*")
+_POLLS, _POLL_S = 20, 0.25  # NVML's sample period is at most 1 s
+
+
+def check_gpu(machine: Machine) -> Iterator[Check]:
+    yield _inventory(machine)
+    yield _health(machine)
+    yield _events(machine)
+    if machine.gpu.is_mig and not machine.gpu.mig_devices:
+        remedy = "create a MIG device with `nvidia-smi mig`, run the check as root, or select a GPU that is not in MIG mode"
+        yield failed("cuda", "the GPU is in MIG mode, and has no MIG device that this user can read", remedy)
+        return
+    with run_probe(machine, ("vgpu_selftest", 0), TrialPlan(is_share=False, timeout_s=60)) as probe:
+        checks = list(device.judge_device(probe.log, kinds.GPU, device=None, node=None))
+        # The self-test's remedies are for a cluster.
+        yield from (failed(one.name, one.message, _DRIVER) if one.result == "fail" else one for one in checks)
+        if all(one.result == "pass" for one in checks):
+            yield from _usage(machine, probe)
+        yield _driver_files(machine, probe.mapped_files())
+
+
+def _inventory(machine: Machine) -> Check:
+    gpu, inventory = machine.gpu, machine.look.inventory
+    facts = [
+        gpu.name or "a GPU without a name",
+        gpu.traits.architecture or "unknown architecture",
+        f"{mib(gpu.allocatable_bytes)} of {mib(gpu.memory_bytes)} allocatable" if gpu.memory_bytes else "no memory size",
+        *([f"MIG mode ({' '.join(one.profile for one in gpu.mig_devices) or 'no devices'})"] if gpu.is_mig else []),
+        f"driver {inventory.driver_version}",
+    ]
+    if inventory.unreadable:
+        return Check(
+            name="inventory", result="warn", message="; ".join([", ".join(facts), *inventory.unreadable]), remedy=_DRIVER
+        )
+    if not gpu.memory_bytes and not gpu.is_mig:
+        remedy = "shares need the GPU's memory size: docs/reference/compatibility.md"
+        return Check(name="inventory", result="warn", message=", ".join(facts), remedy=remedy)
+    return passed("inventory", ", ".join(facts))
+
+
+def _health(machine: Machine) -> Check:
+    health = diagnosis.looked(diagnosis.begin(None, boot_id=""), machine.look).gpus[machine.gpu.uuid]
+    if health.condition is Condition.UNHEALTHY:
+        return failed("health", health.message, _UNHEALTHY)
+    reading = machine.look.readings[machine.gpu.uuid]
+    values = {"recovery action": reading.recovery_action, "uncorrected ECC errors": reading.uncorrected_errors}
+    facts = (f"{name}: {'not reported' if value is None else value}" for name, value in values.items())
+    return passed("health", "; ".join(["healthy", *facts]))
+
+
+class _Ear:
+    """Keeps the result of the listener's registration."""
+
+    def __init__(self) -> None:
+        self.monitored: frozenset[GpuUuid] = frozenset()
+        self.failure = "NVML reports no events for this GPU"
+
+    def listening(self, monitored: frozenset[GpuUuid], unmonitored: frozenset[GpuUuid]) -> None:
+        self.monitored = monitored
+
+    def failed(self, reason: str) -> None:
+        self.monitored, self.failure = frozenset(), reason
+
+    def heard(self, event: Event) -> None:
+        """One wait is too short to expect an event."""
+
+    def beat(self) -> None:
+        """Nothing supervises the one wait."""
+
+
+def _events(machine: Machine) -> Check:
+    if machine.gpu.uuid in machine.look.restricted:
+        return skipped("events", "in MIG mode, only a privileged process receives XIDs")
+    ear = _Ear()
+    EventListener(machine.nvml, ear).listen_once()
+    if machine.gpu.uuid in ear.monitored:
+        return passed("events", "registered for NVML's error events")
+    remedy = "XIDs would go unnoticed, and the GPU would have the taint `unmonitored`: docs/operate/gpu-health.md"
+    return Check(name="events", result="warn", message=ear.failure, remedy=remedy)
+
+
+def _usage(machine: Machine, probe: Probe) -> Iterator[Check]:
+    if error := utilization.judge_load(probe.log):
+        yield failed(error.name, error.message, _DRIVER)
+        return
+    try:
+        found = _wait_for_usage(machine, probe)
+    except NotReady as exc:
+        yield failed("processes", str(exc), _DRIVER)
+        return
+    if found is None or not found.memory_bytes:
+        message = f"NVML does not list the probe's {'memory' if found else 'process'}"
+        remedy = "memory limits and the monitor need that; outside a container, NVML may list it: docs/reference/compatibility.md"
+        yield failed("processes", message, remedy)
+        return
+    pid = "its own PID" if found.pid in probe.pids() else "a PID of another namespace"
+    yield passed("processes", f"NVML lists the probe by {pid}, with {mib(found.memory_bytes)}")
+    yield _utilization(machine, found.compute_percent)
+
+
+def _wait_for_usage(machine: Machine, probe: Probe) -> ProcessUse | None:
+    """NVML may report PIDs of another namespace. Then any process that is new on the GPU counts as the probe."""
+    reader, pids, found = UseReader(machine.nvml), probe.pids(), None
+    for _ in range(_POLLS):
+        probe.read(_POLL_S)
+        gpus = [one for one in reader.look() if one.use.uuid == machine.gpu.uuid]
+        listed = [process for gpu in gpus for part in (gpu, *gpu.migs) for process in part.processes or ()]
+        new = [one for one in listed if one.pid not in machine.look.users]
+        found = max(new, key=lambda one: (one.pid in pids, one.compute_percent or 0), default=None)
+        if found and found.compute_percent != 0:
+            break
+    return found
+
+
+def _utilization(machine: Machine, percent: int | None) -> Check:
+    if percent:
+        return passed(utilization.NAME, f"NVML reports {percent} % for the probe, which runs short kernels")
+    if percent is None and machine.gpu.is_mig:
+        return skipped(utilization.NAME, "NVML reports none for MIG devices")
+    if percent is None:
+        remedy = "compute limits, idle time and advice on compute need it: docs/operate/monitoring.md"
+        return Check(name=utilization.NAME, result="warn", message="NVML reports none for processes", remedy=remedy)
+    return failed(utilization.NAME, "NVML reports 0 % while the probe runs kernels", "compare with `nvidia-smi pmon`")
+
+
+def _driver_files(machine: Machine, mapped: set[Path]) -> Check:
+    """Whether a container would get each driver library that CUDA has loaded."""
+    inventory, remedy = machine.look.inventory, "CUDA may not start in a container: docs/operate/driver.md"
+    if why := why_cuda_fails(inventory.driver_version, machine.paths):
+        return failed("driver-files", why, remedy)
+    files = find_node_files(inventory, machine.paths, CUDA_ONLY)
+    if machine.gpu.uuid not in files.node_by_gpu:
+        return failed("driver-files", f"/dev/nvidia{machine.gpu.minor} does not exist", remedy)
+    mounted = {Path(one.source).name for one in files.libraries}
+    loaded = sorted({file.name for file in mapped if _DRIVER_LIBRARY.fullmatch(file.name)})
+    if missing := [name for name in loaded if name not in mounted]:
+        return failed("driver-files", f"CUDA loaded {', '.join(missing)}, which dra-plugin would not mount", remedy)
+    used = f", including all that CUDA loaded: {', '.join(loaded)}" if loaded else "; which of them CUDA loads is unknown"
+    return passed("driver-files", f"dra-plugin would mount {len(mounted)} files for CUDA{used}")

@@ -1,0 +1,88 @@
+"""The checks of an enforcement library on the GPU: the self-test's trials of a share, and a live resize."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from vgpu_demo.hardware import limited_probe
+from vgpu_demo.hardware.machine import Machine
+from vgpu_demo.hardware.probe_process import run_probe
+from vgpu_dra.library import probe
+from vgpu_kubectl.features.selftest.policy import kinds
+from vgpu_kubectl.features.selftest.policy.check import Check, failed, mib, passed
+from vgpu_kubectl.features.selftest.policy.verdicts import remedies
+from vgpu_kubectl.features.selftest.policy.verdicts.share import judge_share
+from vgpu_state import container_abi
+from vgpu_state.files.selftest_log import OUT_OF_MEMORY, ProbeStep, decode_results
+from vgpu_state.files.vgpu_config import Slot, encode_limits
+
+_SCOPE = kinds.Scope(kind=kinds.SHARE, has_compute=True)
+_PLAN = kinds.plan_trials(_SCOPE, timeout_s=120)
+_FAILED = "retry on an idle GPU; if it fails again, do not use this build of the library: docs/operate/enforcement-library.md"
+_BUSY = "retry on an idle GPU; `nvidia-smi` shows its usage"
+
+
+def check_limits(machine: Machine, library: bytes) -> Iterator[Check]:
+    # The larger limit has room for two contexts of any size.
+    limit_bytes = 2 << 30 if 0 < machine.gpu.memory_bytes < 7 << 30 else 4 << 30
+    for check in judge_share(_run(machine, library, "trials", limit_bytes), _SCOPE, limit_bytes, None):
+        if check.name != "overhead":  # it would include the redirection of paths
+            yield _outside_cluster(check)
+    yield _judge_resize(_run(machine, library, "resize", limit_bytes), limit_bytes)
+
+
+def _run(machine: Machine, library: bytes, mode: str, limit_bytes: int) -> str:
+    """The log. Each run has new ledgers, as a new container does."""
+    with tempfile.TemporaryDirectory(prefix="vgpu-hardware-") as root:
+        files = {
+            container_abi.LIBRARY: library,
+            limited_probe.LIMITS_FILE: _limits_file(machine, limit_bytes),
+            limited_probe.CGROUP_FILE: b"0::/\n",
+            **{f"{folder}/{name}": b"" for folder, names in container_abi.SCRATCH_FILES.items() for name in names},
+        }
+        for path, content in files.items():
+            Path(root + path).parent.mkdir(parents=True, exist_ok=True)
+            Path(root + path).write_bytes(content)
+        with run_probe(machine, (limited_probe.__name__, mode, root, limit_bytes, *machine.look.users), _PLAN) as running:
+            return running.log
+
+
+def _limits_file(machine: Machine, limit_bytes: int) -> bytes:
+    gpu, inventory, cores = machine.gpu, machine.look.inventory, kinds.COMPUTE_PERCENT
+    slot = Slot(
+        uuid=gpu.uuid, memory_bytes=limit_bytes, real_memory_bytes=limit_bytes, cores_percent=cores, ceiling_percent=cores
+    )
+    limits = replace(
+        probe.LIMITS,
+        driver_version=inventory.driver_version,
+        cuda_version=inventory.cuda_version or probe.LIMITS.cuda_version,
+        # Only the cgroup counts: outside a container, the search by PID would also find the machine's other programs.
+        compatibility_mode=container_abi.CompatibilityMode.CGROUP_V2.number(sees_own_pids=False),
+        slots={gpu.index % container_abi.MAX_DEVICES: slot},
+    )
+    return encode_limits(limits)
+
+
+def _outside_cluster(check: Check) -> Check:
+    """Most of the self-test's remedies name kubectl or a service. `cuda` has already run without the library."""
+    remedy = {"fail": _FAILED, "skip": check.remedy and _BUSY}.get(check.result, check.remedy)
+    return replace(check, name="library" if check.name == "cuda" else check.name, remedy=remedy)
+
+
+def _judge_resize(log: str, limit_bytes: int) -> Check:
+    results = [one for line in log.splitlines() if (one := decode_results(line).get(ProbeStep.ABOVE))]
+    sizes = limited_probe.plan_sizes(limit_bytes)
+    if len(results) != len(sizes):
+        return failed("resize", remedies.explained(remedies.NO_RESULT, log), _FAILED)
+    for when, size_bytes, result in zip(("before the resize", "after growing", "after shrinking"), sizes, results, strict=True):
+        if result.error and OUT_OF_MEMORY not in result.error:
+            return failed("resize", f"{when}: {remedies.explained(result.error, log)}", _FAILED)
+        if result.total_bytes != size_bytes:
+            return failed("resize", f"{when}, CUDA reports {mib(result.total_bytes)}, expected {mib(size_bytes)}", _FAILED)
+        if bool(result.error) != (result.requested_bytes > size_bytes):
+            outcome = f"{mib(result.requested_bytes)} was {'rejected' if result.error else 'allowed'}"
+            return failed("resize", f"{when}, {outcome} with a limit of {mib(size_bytes)}", _FAILED)
+    return passed("resize", f"a running process followed its memory limit from {' to '.join(map(mib, sizes))}")

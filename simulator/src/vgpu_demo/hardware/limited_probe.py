@@ -1,0 +1,83 @@
+"""The probe under an enforcement library, without a container. `limit_checks` starts it as a module.
+
+    limited_probe trials|resize ROOT LIMIT_BYTES [OTHER_PID...]
+
+ROOT stands for the container's root directory. The library's paths are redirected there as in dra-plugin's validation, which
+needs no privileges. So the library is loaded, not preloaded.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import resource
+import sys
+from collections.abc import Collection
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from vgpu_dra.library import probe_child
+from vgpu_selftest import probe
+from vgpu_selftest.libcuda import Libcuda
+from vgpu_selftest.worker import CudaWorker
+from vgpu_state import container_abi, durable
+from vgpu_state.files import vgpu_config
+from vgpu_state.files.selftest_log import ProbeStep, StepResult, encode_result
+
+LIMITS_FILE = f"{container_abi.CONFIG_DIR}/vgpu.config"
+CGROUP_FILE = "/cgroup"
+_PROCESS_CGROUP = re.compile(rf"/proc/self/cgroup|(?:/proc|{container_abi.HOST_PROC_DIR})/(\d+)/cgroup")
+
+
+def plan_sizes(limit_bytes: int) -> tuple[int, ...]:
+    """The limits of the resize, in order."""
+    return limit_bytes // 2, limit_bytes, limit_bytes // 2
+
+
+def main(mode: str, root: str, limit_bytes: str, *other_pids: str) -> None:
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    _load_library(root, other_pids)
+    if mode == "resize":
+        _resize(Path(root + LIMITS_FILE), int(limit_bytes))
+    else:
+        sys.argv[1:] = [limit_bytes, f"--cgroup={root}"]  # it has no dmem files
+        probe.main()
+
+
+def _load_library(root: str, other_pids: Collection[str]) -> None:
+    content = Path(root + container_abi.LIBRARY).read_bytes()
+    fd = os.memfd_create("libvgpu-control.so")  # the temporary directory may be mounted with noexec
+    os.write(fd, content)
+    path = probe_child.path_of(fd)
+    view = probe_child.redirect_paths(partial(_translate, root=root, library=path, other_pids=other_pids))
+    Libcuda.enforcement_library = probe_child.load(view, head=content[:64], needed=path)
+
+
+def _translate(raw: bytes, *, root: str, library: bytes, other_pids: Collection[str]) -> bytes:
+    """The empty path does not exist. A process is in the container unless it was on the GPU before, in any PID namespace."""
+    path = os.fsdecode(raw)
+    if path == container_abi.LIBRARY:
+        return library
+    if cgroup := _PROCESS_CGROUP.fullmatch(path):
+        return b"" if cgroup[1] in other_pids else os.fsencode(root + CGROUP_FILE)
+    if path.startswith("/proc/1/"):  # the library would read settings from the environment of init
+        return b""
+    return os.fsencode(root + path) if path.startswith((container_abi.MANAGER_DIR, "/tmp/.")) else raw
+
+
+def _resize(limits: Path, limit_bytes: int) -> None:
+    """One process requests half of the full limit under each size. With its context, that exceeds the smaller size."""
+    worker = CudaWorker()
+    for size_bytes in plan_sizes(limit_bytes):
+        found = limits.read_bytes()
+        ((index, slot),) = vgpu_config.decode_limits(found).slots.items()
+        resized = replace(slot, memory_bytes=size_bytes, real_memory_bytes=size_bytes)
+        durable.write_in_place(limits, vgpu_config.plan_slot_writes(found, index, resized))
+        os.write(1, encode_result(worker.run(ProbeStep.ABOVE, limit_bytes // 2 + (2 << 20))).encode())
+    os.write(1, encode_result(StepResult(step=ProbeStep.END)).encode())
+    worker.stop()
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,78 @@
+"""Runs the self-test's probe on one GPU, in a process group that ends with the check."""
+
+from __future__ import annotations
+
+import os
+import select
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from vgpu_demo.hardware.machine import Machine
+from vgpu_state.container_abi import CONTROL_ENV
+from vgpu_state.files.selftest_log import ProbeStep, decode_results
+from vgpu_state.files.selftest_trials import PLAN_VARIABLE, TrialPlan, encode_plan
+
+_SILENCE_S = 180  # longer than the timeout of any trial
+
+
+class Probe:
+    """A running probe. `log` has its output so far."""
+
+    def __init__(self, process: subprocess.Popen[bytes]) -> None:
+        assert process.stdout
+        self._group, self._output = process.pid, process.stdout
+        self.log = ""
+
+    def read_to_end(self) -> None:
+        """Returns after the last step, or when the probe has exited or hangs. The verdicts report the missing results."""
+        while ProbeStep.END not in decode_results(self.log) and self.read(_SILENCE_S):
+            pass
+
+    def read(self, timeout_s: float) -> bool:
+        """Waits for more output, and returns whether there was any."""
+        is_ready = select.select([self._output], [], [], timeout_s)[0]
+        more = os.read(self._output.fileno(), 1 << 16) if is_ready else b""
+        self.log += more.decode(errors="replace")
+        return bool(more)
+
+    def pids(self) -> set[int]:
+        found = set()
+        for pid in map(int, filter(str.isdecimal, os.listdir("/proc"))):
+            with suppress(OSError):
+                if os.getpgid(pid) == self._group:
+                    found.add(pid)
+        return found
+
+    def mapped_files(self) -> set[Path]:
+        lines: list[str] = []
+        for pid in self.pids():
+            with suppress(OSError):
+                lines += Path(f"/proc/{pid}/maps").read_text(errors="replace").splitlines()
+        return {Path(line[line.index(" /") + 1 :]) for line in lines if " /" in line}
+
+
+@contextmanager
+def run_probe(machine: Machine, arguments: Sequence[object], plan: TrialPlan) -> Iterator[Probe]:
+    """`arguments` are a Python module and its own. The block starts after the last step, while the probe keeps its load."""
+    gpu = machine.gpu
+    env = {name: value for name, value in os.environ.items() if not name.startswith("CUDA_MPS_")} | dict(CONTROL_ENV)
+    env |= {
+        "CUDA_VISIBLE_DEVICES": gpu.mig_devices[0].uuid if gpu.mig_devices else gpu.uuid,
+        "CUDA_CACHE_DISABLE": "1",  # the driver would keep the compiled kernel in ~/.nv
+        "LD_LIBRARY_PATH": ":".join(filter(None, (str(machine.library_dir), os.environ.get("LD_LIBRARY_PATH")))),
+        PLAN_VARIABLE: encode_plan(plan),
+    }
+    command = [sys.executable, "-Pm", *map(str, arguments)]
+    with subprocess.Popen(
+        command, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, process_group=0
+    ) as process:
+        try:
+            probe = Probe(process)
+            probe.read_to_end()
+            yield probe
+        finally:
+            os.killpg(process.pid, signal.SIGKILL)

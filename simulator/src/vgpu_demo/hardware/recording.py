@@ -1,0 +1,126 @@
+"""Records a GPU as a model for the simulator: see `vgpu_simulator.node.gpu_models`. It reads no identifier of the board."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from ctypes import byref, c_uint
+from functools import partial
+from typing import Any
+
+import pynvml
+
+from vgpu_demo.hardware.machine import Machine
+from vgpu_simulator.node.gpu_models import Model
+
+_MAX_PLACEMENTS = 48
+# The calls that the services can do without, and for which a model has no field.
+_OPTIONAL_CALLS: dict[str, tuple[int, ...]] = {
+    "nvmlDeviceGetComputeMode": (),
+    "nvmlDeviceGetComputeRunningProcesses_v3": (),
+    "nvmlDeviceGetGraphicsRunningProcesses_v3": (),
+    "nvmlDeviceGetPowerUsage": (),
+    "nvmlDeviceGetSupportedEventTypes": (),
+    "nvmlDeviceGetTemperature": (pynvml.NVML_TEMPERATURE_GPU,),
+}
+# No board supports these in MIG mode.
+_UTILIZATION_CALLS: dict[str, tuple[int, ...]] = {
+    "nvmlDeviceGetProcessUtilization": (0,),
+    "nvmlDeviceGetProcessesUtilizationInfo": (0,),
+    "nvmlDeviceGetUtilizationRates": (),
+}
+
+
+def record_model(machine: Machine) -> Model:
+    """The model has MIG mode off, as the simulator's own do. NVML lists MIG profiles only while the mode is on."""
+    gpu, inventory = machine.gpu, machine.look.inventory
+    handle = pynvml.nvmlDeviceGetHandleByIndex(gpu.index)
+    major, minor = inventory.cuda_version or (0, 0)
+    calls = _OPTIONAL_CALLS | ({} if gpu.is_mig else _UTILIZATION_CALLS)
+    return {
+        "driver_version": inventory.driver_version,
+        "cuda_driver_version": major * 1000 + minor * 10,
+        "gpu": {**_board(machine, handle), **_readings(machine, handle)},
+        "mig_profiles": list(_mig_profiles(handle)) if gpu.is_mig else [],
+        "unsupported": [name for name, arguments in calls.items() if _is_unsupported(name, handle, *arguments)],
+    }
+
+
+def _board(machine: Machine, handle: Any) -> dict[str, Any]:  # Any: pynvml's opaque pointer
+    gpu, pci = machine.gpu, _answer(pynvml.nvmlDeviceGetPciInfo, handle)
+    links = (_answer(pynvml.nvmlDeviceGetNvLinkRemoteDeviceType, handle, link) for link in range(pynvml.NVML_NVLINK_MAX_LINKS))
+    optional = {
+        "brand": _answer(pynvml.nvmlDeviceGetBrand, handle),
+        "pci_device_id": pci and pci.pciDeviceId,
+        "pci_subsystem_id": pci and pci.pciSubSystemId,
+        "reserved_mib": gpu.reserved_bytes and gpu.reserved_bytes >> 20,
+        "max_mig_devices": _answer(pynvml.nvmlDeviceGetMaxMigDeviceCount, handle) if gpu.is_mig else None,
+        "supported_events": _answer(pynvml.nvmlDeviceGetSupportedEventTypes, handle),
+        "temperature_c": _answer(pynvml.nvmlDeviceGetTemperature, handle, pynvml.NVML_TEMPERATURE_GPU),
+        "power_mw": _answer(pynvml.nvmlDeviceGetPowerUsage, handle),
+        "nvlinks": ["switch"] if pynvml.NVML_NVLINK_DEVICE_TYPE_SWITCH in links else None,
+    }
+    return {
+        "name": gpu.name or "unknown",
+        "memory_mib": gpu.memory_bytes >> 20 or None,
+        "compute_capability": list(gpu.traits.compute_capability or (0, 0)),
+        "architecture": _answer(pynvml.nvmlDeviceGetArchitecture, handle) or pynvml.NVML_DEVICE_ARCH_UNKNOWN,
+        "mig_mode": 0 if gpu.has_mig_mode else None,
+        **{key: value for key, value in optional.items() if value is not None},
+    }
+
+
+def _readings(machine: Machine, handle: Any) -> dict[str, int | None]:
+    """Which health readings exist. The model is healthy, whatever the state of this board."""
+    reading = machine.look.readings[machine.gpu.uuid]
+    found = {
+        "ecc_corrected": reading.uncorrected_errors,
+        "ecc_uncorrected": reading.uncorrected_errors,
+        "recovery_action": reading.recovery_action,
+        "remaps_pending": _answer(pynvml.nvmlDeviceGetRemappedRows, handle),
+        "retirements_pending": _answer(pynvml.nvmlDeviceGetRetiredPagesPendingStatus, handle),
+    }
+    return {key: None if value is None else 0 for key, value in found.items()}
+
+
+def _mig_profiles(handle: Any) -> Iterator[dict[str, Any]]:
+    for kind in range(pynvml.NVML_GPU_INSTANCE_PROFILE_COUNT):
+        info = _answer(partial(pynvml.nvmlDeviceGetGpuInstanceProfileInfo, version=1), handle, kind)
+        places = info and _answer(_placements, handle, info.id)
+        if places:
+            yield {
+                "profile": kind,
+                "id": info.id,
+                "slices": info.sliceCount,
+                "size": places[0].size,
+                "instances": info.instanceCount,
+                "starts": [place.start for place in places],
+                "memory_mib": info.memorySizeMB,
+                "multiprocessors": info.multiprocessorCount,
+                "copy_engines": info.copyEngineCount,
+                "decoders": info.decoderCount,
+                "encoders": info.encoderCount,
+                "jpeg_engines": info.jpegCount,
+                "ofa_engines": info.ofaCount,
+            }
+
+
+def _placements(handle: Any, profile_id: int) -> list[Any]:
+    places, count = (pynvml.c_nvmlGpuInstancePlacement_t * _MAX_PLACEMENTS)(), c_uint(_MAX_PLACEMENTS)
+    pynvml.nvmlDeviceGetGpuInstancePossiblePlacements(handle, profile_id, places, byref(count))
+    return list(places[: count.value])
+
+
+def _is_unsupported(name: str, *arguments: object) -> bool:
+    try:
+        getattr(pynvml, name)(*arguments)
+    except pynvml.NVMLError as exc:
+        return exc.value in (pynvml.NVML_ERROR_NOT_SUPPORTED, pynvml.NVML_ERROR_FUNCTION_NOT_FOUND)
+    return False
+
+
+def _answer(call: Callable[..., Any], *arguments: object) -> Any:
+    """None after any error, so that an odd GPU still gets its report."""
+    try:
+        return call(*arguments)
+    except pynvml.NVMLError:
+        return None
