@@ -224,7 +224,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         "docs/dev/code-map.md": {"--reuse-values"},
         "docs/dev/testing.md": {"--shell"},
         "docs/operate/usage-reports.md": {"--metric-labels-allowlist"},  # of kube-state-metrics
-        "CHANGELOG.md": {"--force-conflicts", "--server-side"},
+        "CHANGELOG.md": {"--force-conflicts", "--hardware", "--server-side"},
         "docs/migrate/from-vgpu-manager.md": {"--cdi-root", "--nvidia-driver-root", "--container-driver-root", "--http-endpoint"},
         "docs/operate/autoscaling.md": {  # of Cluster Autoscaler and Karpenter
             *("--max-node-startup-time", "--scale-down-unready-time", "--scale-down-utilization-threshold"),
@@ -234,6 +234,8 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         "docs/operate/distributions.md": {"--root-dir", "--data-dir", "--kubelet-root-dir"},
         "docs/operate/helm.md": {"--kube-version", "--set", "--skip-tests", "--wait"},
         "docs/operate/upgrade.md": {"--set", "--wait"},
+        "README.md": {"--hardware"},  # of vgpu-demo
+        "docs/operate/hardware-check.md": {"--hardware", "--library", "--report"},
         "docs/quickstart.md": {"--no-deps", "--report"},  # of pip and vgpu-demo
         "docs/use/doctor.md": {"--reset-then-reuse-values", "--set"},
         "docs/use/kubectl-vgpu.md": {"--version"},  # of the program, not of a command

@@ -25,6 +25,14 @@ _PAGES = (
 _HELM = "test_helm.py runs it, with the chart of the checkout"
 # By the command, why it does not run.
 NOT_RUN = {
+    **dict.fromkeys(
+        (
+            "pip install .",
+            "vgpu-demo --hardware                               # the GPU and its driver",
+            "vgpu-demo --hardware --library libvgpu-control.so  # also the limits, in about two minutes",
+        ),
+        "needs no cluster: tests/pip installs, and tests/unit/demo runs the check",
+    ),
     "make demo": ".ci/run runs it",
     "make test": ".ci/run runs it",
     "make playground": "test_playground.py runs it",

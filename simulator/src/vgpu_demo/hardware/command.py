@@ -27,7 +27,7 @@ _NEVER_TESTED = "Kubernetes, CDI, NRI, registration, preloading, MPS, time slice
 _LIMITS = "the allocation routes, the compute limit and resize"
 _UUID = re.compile(r"[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}", re.IGNORECASE)
 # The directories of an absolute path, unless they are the system's. Their names may contain spaces.
-_DIRECTORIES = re.compile(r"(?<![\w./])/(?!dev/|proc/|etc/vgpu-manager/)(?:[^/:;,'\"`]*[^/:;,'\"`\s]/)+")
+_DIRECTORIES = re.compile(r"(?<![\w./])/(?!dev/nvidia|proc/driver/|etc/vgpu-manager/)(?:[^/:;,'\"`]*[^/:;,'\"`\s]/)+")
 
 
 def check_hardware(*, library_path: Path | None, report_path: Path) -> int:

@@ -131,7 +131,8 @@ def _wait_for_usage(machine: Machine, probe: Probe) -> ProcessUse | None:
     for _ in range(_POLLS):
         probe.read(_POLL_S)
         gpus = [one for one in reader.look() if one.use.uuid == machine.gpu.uuid]
-        listed = [process for gpu in gpus for part in (gpu, *gpu.migs) for process in part.processes or ()]
+        lists = [gpu.processes for gpu in gpus] + [mig.processes for gpu in gpus for mig in gpu.migs]
+        listed = [process for processes in lists for process in processes or ()]
         new = [one for one in listed if one.pid not in machine.look.users]
         found = max(new, key=lambda one: (one.pid in pids, one.compute_percent or 0), default=None)
         if found and found.compute_percent != 0:

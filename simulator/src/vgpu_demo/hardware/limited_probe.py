@@ -8,6 +8,7 @@ needs no privileges. So the library is loaded, not preloaded.
 
 from __future__ import annotations
 
+import ctypes
 import os
 import re
 import resource
@@ -27,6 +28,7 @@ from vgpu_state.files.selftest_log import ProbeStep, StepResult, encode_result
 
 LIMITS_FILE = f"{container_abi.CONFIG_DIR}/vgpu.config"
 CGROUP_FILE = "/cgroup"
+_CLOCK_CALLS = ("clock_gettime", "clock_nanosleep")
 _PROCESS_CGROUP = re.compile(rf"/proc/self/cgroup|(?:/proc|{container_abi.HOST_PROC_DIR})/(\d+)/cgroup")
 
 
@@ -51,7 +53,9 @@ def _load_library(root: str, other_pids: Collection[str]) -> None:
     os.write(fd, content)
     path = probe_child.path_of(fd)
     view = probe_child.redirect_paths(partial(_translate, root=root, library=path, other_pids=other_pids))
-    Libcuda.enforcement_library = probe_child.load(view, head=content[:64], needed=path)
+    # The library must use the same clock as the driver, even if a preloaded library replaces it, as the simulator's does.
+    clock = {name: ctypes.cast(ctypes.CDLL(None)[name], ctypes.c_void_p).value or 0 for name in _CLOCK_CALLS}
+    Libcuda.enforcement_library = probe_child.load({**view, **clock}, head=content[:64], needed=path)
 
 
 def _translate(raw: bytes, *, root: str, library: bytes, other_pids: Collection[str]) -> bytes:

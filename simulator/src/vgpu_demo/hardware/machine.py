@@ -59,7 +59,7 @@ def _find_library() -> Path:
         return found
     raise CannotCheck(
         f"no NVIDIA driver: {NVML} is not in the system's library directories or in LD_LIBRARY_PATH; install the driver, "
-        "start the container with `--gpus all`, or select a GPU runtime for the notebook"
+        "give the container a GPU, or select a GPU runtime for the notebook"
     )
 
 

@@ -16,7 +16,7 @@ import resource
 import signal
 import struct
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 Functions = dict[str, Callable[..., int]]
 
@@ -128,9 +128,13 @@ def redirect_paths(translate: Callable[[bytes], bytes], *, stub: int | None = No
 
 
 def load(
-    functions: Functions, *, head: bytes, needed: bytes, signature: Callable[..., ctypes._FuncPointer] = _Call
+    functions: Mapping[str, Callable[..., int] | int],
+    *,
+    head: bytes,
+    needed: bytes,
+    signature: Callable[..., ctypes._FuncPointer] = _Call,
 ) -> ctypes.CDLL:
-    """Loads a shared object that exports `functions`. With RTLD_DEEPBIND, `needed` binds to them instead of libc's."""
+    """Loads a shared object that exports `functions`, which may be addresses. With RTLD_DEEPBIND, `needed` binds to them."""
     callbacks = {name: signature(function) for name, function in functions.items()}
     _callbacks.append(callbacks)
     addresses = {name: ctypes.cast(callback, ctypes.c_void_p).value or 0 for name, callback in callbacks.items()}
