@@ -107,10 +107,10 @@ test-schedulers: $(READY)  ## our slices and claims in the DRA allocators of Kub
 	bash tests/schedulers/build.sh
 	$(BIN)/python -m pytest -n 2 -m schedulers tests/schedulers
 
-kueue:  ## Kueue into a cache folder, from its Go module (needs Go)
+kueue:  ## Kueue and KubeRay into a cache folder, from their Go modules (needs Go)
 	bash tests/kueue/build.sh
 
-test-kueue: $(READY) native kueue  ## the Kueue recipe with a real Kueue on a real cluster (root, after `make containerd nvidia cluster`)
+test-kueue: $(READY) native kueue  ## the Kueue and Ray recipes with the real Kueue and KubeRay on a cluster (root, after `make containerd nvidia cluster`)
 	$(BIN)/python -m pytest -m kueue tests/kueue
 
 kill-table: $(READY)  ## kill -9 of each process, ten rounds of 30 pods each, as a table (root; KILLED=kubelet for one)

@@ -6,6 +6,7 @@ metadata:
 spec:
   rayVersion: 2.61.0
   headGroupSpec:
+    rayStartParams: {}  # if it is omitted, Kueue's webhook makes it null, which is invalid
     template:
       spec:
         containers:
@@ -18,6 +19,7 @@ spec:
       replicas: 2
       minReplicas: 0
       maxReplicas: 4
+      rayStartParams: {}
       template:
         spec:
           containers:

@@ -1,7 +1,8 @@
 #!/bin/bash
-# Builds Kueue from its Go module into a cache folder, with the module's manifests beside it.
+# Builds Kueue and the KubeRay operator from their Go modules into a cache folder, each with its module's manifests.
 #
-# go.mod pins the release. To change it: go get -C tests/kueue sigs.k8s.io/kueue@VERSION && go mod tidy -C tests/kueue
+# go.mod pins Kueue's release. To change it: go get -C tests/kueue sigs.k8s.io/kueue@VERSION && go mod tidy -C tests/kueue
+# kuberay.mod pins KubeRay's, which needs other versions of the same libraries. Add -modfile=kuberay.mod to both commands.
 # Nothing is started. vgpu_testkit/cluster/kueue.py knows the same folder.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -11,9 +12,23 @@ fail() {
   exit 1
 }
 
+# required FILE MODULE: the version that a module file pins.
+required() {
+  awk -v module="$2" '{ sub(/^require /, ""); if ($1 == module && $2 ~ /^v/) { print $2; exit } }' "$here/$1"
+}
+
+# With the flags of tests/cluster/build.sh, Go reuses the packages that the builds have in common.
+build() { # FILE MODULE LDFLAGS
+  CGO_ENABLED=0 GOGC=400 GOMEMLIMIT=3GiB GOFLAGS="-buildvcs=false -mod=readonly" \
+    go build -C "$here" -modfile="$1" -trimpath -gcflags all=-dwarf=false -ldflags "-s -w $3" \
+    -o "$work/" tool >"$log" 2>&1 || fail "go build of $2 failed: $(grep -v '^go: downloading' "$log" | tail -n 1) (see $log)"
+  cp -r --no-preserve=mode "$(go list -C "$here" -modfile="$1" -m -f '{{.Dir}}' "$2")/config" "$work/${2##*/}-config"
+}
+
 command -v go >/dev/null || fail "go is not on PATH; it builds Kueue. Install Go 1.21 or newer (Debian 12's own is too old)"
-version=$(awk '$1 == "sigs.k8s.io/kueue" { print $2; exit }' "$here/go.mod")
-wanted="Kueue $version, $(go env GOVERSION)"
+kueue=sigs.k8s.io/kueue kuberay=github.com/ray-project/kuberay/ray-operator
+version=$(required go.mod "$kueue")
+wanted="Kueue $version, KubeRay $(required kuberay.mod "$kuberay"), $(go env GOVERSION)"
 
 base=${XDG_CACHE_HOME:-${HOME:+$HOME/.cache}}
 cache=${base:-/var/cache}/vgpu-kueue
@@ -22,15 +37,12 @@ exec 9>"$cache/.lock"
 flock 9
 
 if [ "$(cat "$cache/$version/BUILT" 2>/dev/null)" != "$wanted" ]; then
-  echo "building Kueue $version, which takes several minutes"
+  echo "building Kueue $version and KubeRay, which takes several minutes"
   work=$cache/.$version.new log=$cache/build-$version.log
   rm -rf "$work"
   mkdir -p "$work"
-  # With the flags of tests/cluster/build.sh, Go reuses the packages that both builds have in common.
-  export CGO_ENABLED=0 GOGC=400 GOMEMLIMIT=3GiB GOFLAGS="-buildvcs=false -mod=readonly"
-  go build -C "$here" -trimpath -gcflags all=-dwarf=false -ldflags "-s -w -X sigs.k8s.io/kueue/pkg/version.GitVersion=$version" \
-    -o "$work/" tool >"$log" 2>&1 || fail "go build failed: $(grep -v '^go: downloading' "$log" | tail -n 1) (see $log)"
-  cp -r --no-preserve=mode "$(go list -C "$here" -m -f '{{.Dir}}' sigs.k8s.io/kueue)/config" "$work/config"
+  build go.mod "$kueue" "-X $kueue/pkg/version.GitVersion=$version"
+  build kuberay.mod "$kuberay" ""
   echo "$wanted" >"$work/BUILT"
   rm -rf "${cache:?}/$version"
   mv "$work" "$cache/$version"

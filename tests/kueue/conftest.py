@@ -1,4 +1,4 @@
-"""A real cluster with our services, our webhook with packing and legacy names, and Kueue as recipes/kueue configures it."""
+"""A real cluster with our services, our webhook with packing and legacy names, KubeRay, and Kueue as recipes/kueue sets it up."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.containerd import image
 from vgpu_simulator.containerd.daemon import find_containerds
 from vgpu_simulator.polling import wait_until
+from vgpu_testkit.cluster import kuberay
 from vgpu_testkit.cluster.kueue import RECIPE, WORKLOADS, Kueue, install
 from vgpu_testkit.cluster.vgpu.pods import Namespace, opened
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster, installed
@@ -63,6 +64,7 @@ def vgpu(cluster: Cluster, native: Path) -> Iterator[VgpuCluster]:
 
 @pytest.fixture(scope="session")
 def kueue(vgpu: VgpuCluster) -> Kueue:
+    kuberay.install(vgpu.cluster)  # first, so that Kueue finds its CRDs at startup
     running = install(vgpu.cluster, yaml.safe_load((RECIPE / "configuration.yaml").read_text()))
     kubectl(vgpu.cluster, "apply", "-f", str(RECIPE / "queues.yaml"))
     return running
@@ -75,5 +77,5 @@ def namespace(vgpu: VgpuCluster, kueue: Kueue) -> Iterator[Namespace]:
     with opened(vgpu) as found:
         kubectl(cluster, "apply", "-f", str(RECIPE / "templates.yaml"))
         yield found
-        kubectl(cluster, "delete", "jobs", "--all")
+        kubectl(cluster, "delete", "jobs,rayclusters", "--all")
     wait_until(lambda: not cluster.api.get(WORKLOADS)["items"], "the Workloads are gone")

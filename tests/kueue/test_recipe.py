@@ -68,6 +68,21 @@ def test_high_priority_jobs_preempt_on_a_full_node_and_the_others_resume_afterwa
     _wait_jobs(namespace, _LOW)
 
 
+def test_short_form_preempts_only_shares_and_they_resume_afterwards(namespace: Namespace, kueue: Kueue) -> None:
+    kubectl(kueue.cluster, "apply", "-f", str(RECIPE / "low-priority.yaml"))
+    _wait_jobs(namespace, _LOW)
+
+    kubectl(kueue.cluster, "apply", "-f", str(RECIPE / "short-form.yaml"))
+
+    _wait_jobs(namespace, {"low-whole": 4, "short-form": 1})
+    (share,) = kueue.wait_pods("short-form")
+    assert [one.memory_bytes for one in namespace.slices_now(share).values()] == [8 * GIB]
+
+    kubectl(kueue.cluster, "delete", "-f", str(RECIPE / "short-form.yaml"))
+
+    _wait_jobs(namespace, _LOW)
+
+
 def test_job_waits_for_quota_beside_free_gpus_also_after_kueue_restarts(namespace: Namespace, kueue: Kueue) -> None:
     three = namespace.template(claim_spec({"name": "gpu", "exactly": {"deviceClassName": "gpu-manager", "count": 3}}))
     kueue.submit("first", pod(three, Box(script=SLEEP)))

@@ -31,7 +31,7 @@ _FLAVOR = {"apiVersion": "kueue.x-k8s.io/v1beta2", "kind": "ResourceFlavor", "me
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Kueue:
-    """The running controller. A job is a Job or a pod of the default namespace."""
+    """The running controller. A job is a Job, a RayCluster or a pod of the default namespace."""
 
     cluster: Cluster
 
@@ -61,9 +61,13 @@ class Kueue:
 
     def usage(self, job: str) -> dict[str, str]:
         """What Kueue charges for the job, once it is admitted."""
+        (usage,) = self.usage_by_pod_set(job).values()
+        return usage
+
+    def usage_by_pod_set(self, job: str) -> dict[str, dict[str, str]]:
+        """The same for a job with several pod templates."""
         self.wait_condition(job, "Admitted", "is admitted")
-        (assignment,) = self.workload(job)["status"]["admission"]["podSetAssignments"]
-        return dict(assignment["resourceUsage"])
+        return {one["name"]: one["resourceUsage"] for one in self.workload(job)["status"]["admission"]["podSetAssignments"]}
 
     def wait_condition(self, job: str, kind: str, words: str) -> None:
         """Returns when the message of a condition of the job's Workload has these words.
@@ -95,8 +99,8 @@ def install(cluster: Cluster, additions: Object) -> Kueue:
     Raises:
         FileNotFoundError: it is not built.
     """
-    built, folder = _find_build(), cluster.root / "kueue"
-    shutil.copytree(built / "config", folder / "config")
+    built, folder = find_build(), cluster.root / "kueue"
+    shutil.copytree(built / "kueue-config", folder / "config")
     image.write_image(folder / "image.tar", name=_IMAGE, files={"/manager": built / "kueue"})
     cluster.containerd.import_image(folder / "image.tar")
     (folder / "image.tar").unlink()
@@ -113,8 +117,12 @@ def install(cluster: Cluster, additions: Object) -> Kueue:
     return running
 
 
-def _find_build() -> Path:
-    """The folder that tests/kueue/build.sh fills."""
+def find_build() -> Path:
+    """The folder that tests/kueue/build.sh fills.
+
+    Raises:
+        FileNotFoundError: it has not run.
+    """
     (version,) = re.findall(r"sigs\.k8s\.io/kueue (v\S+)", _MODULE_FILE.read_text())
     folder: Path = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "vgpu-kueue", version)
     if not (folder / "BUILT").exists():
