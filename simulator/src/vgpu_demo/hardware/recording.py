@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from ctypes import byref, c_uint
 from functools import partial
 from typing import Any
 
 import pynvml
 
 from vgpu_demo.hardware.machine import Machine
+from vgpu_gpus.setup.instances import read_places
 from vgpu_simulator.node.gpu_models import Model
 
-_MAX_PLACEMENTS = 48
 # The calls that the services can do without, and for which a model has no field.
 _OPTIONAL_CALLS: dict[str, tuple[int, ...]] = {
     "nvmlDeviceGetComputeMode": (),
@@ -85,7 +84,7 @@ def _readings(machine: Machine, handle: Any) -> dict[str, int | None]:
 def _mig_profiles(handle: Any) -> Iterator[dict[str, Any]]:
     for kind in range(pynvml.NVML_GPU_INSTANCE_PROFILE_COUNT):
         info = _answer(partial(pynvml.nvmlDeviceGetGpuInstanceProfileInfo, version=1), handle, kind)
-        places = info and _answer(_placements, handle, info.id)
+        places = info and _answer(read_places, handle, info.id)
         if places:
             yield {
                 "profile": kind,
@@ -102,12 +101,6 @@ def _mig_profiles(handle: Any) -> Iterator[dict[str, Any]]:
                 "jpeg_engines": info.jpegCount,
                 "ofa_engines": info.ofaCount,
             }
-
-
-def _placements(handle: Any, profile_id: int) -> list[Any]:
-    places, count = (pynvml.c_nvmlGpuInstancePlacement_t * _MAX_PLACEMENTS)(), c_uint(_MAX_PLACEMENTS)
-    pynvml.nvmlDeviceGetGpuInstancePossiblePlacements(handle, profile_id, places, byref(count))
-    return list(places[: count.value])
 
 
 def _is_unsupported(name: str, *arguments: object) -> bool:

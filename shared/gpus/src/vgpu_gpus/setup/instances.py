@@ -72,9 +72,18 @@ def read_profiles(gpu: Any, *, gpu_memory_bytes: int) -> Profiles:
             ofa_engines=profile.ofaCount,
         )
         for kind, profile in profiles.items()
-        for place in _places(gpu, profile.id)
+        for place in read_places(gpu, profile.id)
     )
     return Profiles(placements=placements, kinds={profile.id: kind for kind, profile in profiles.items()})
+
+
+def read_places(gpu: Any, profile_id: int) -> list[Any]:
+    """NVML's possible placements of one profile, each with `start` and `size`. Empty if it does not support the profile."""
+    try:
+        ask = partial(pynvml.nvmlDeviceGetGpuInstancePossiblePlacements, gpu, profile_id)
+        return _listed(ask, pynvml.c_nvmlGpuInstancePlacement_t)
+    except pynvml.NVMLError_NotSupported:
+        return []
 
 
 def read_instances(gpu: Any, profiles: Profiles) -> tuple[GpuInstance, ...]:
@@ -114,14 +123,6 @@ def _describe(handle: Any, *, compute_instances: int) -> GpuInstance:
     return GpuInstance(
         id=info.id, profile_id=info.profileId, start=place.start, size=place.size, compute_instances=compute_instances
     )
-
-
-def _places(gpu: Any, profile_id: int) -> list[Any]:
-    try:
-        ask = partial(pynvml.nvmlDeviceGetGpuInstancePossiblePlacements, gpu, profile_id)
-        return _listed(ask, pynvml.c_nvmlGpuInstancePlacement_t)
-    except pynvml.NVMLError_NotSupported:
-        return []
 
 
 def _compute_instances(handle: Any, profile_ids: Iterable[int]) -> list[Any]:
