@@ -21,7 +21,7 @@ _NO_RIGHTS = "You cannot view the GPUs of this cluster. Ask its administrator fo
 
 
 class Reading:
-    """Builds the document anew for each refresh. With `Api.with_watches`, the lists come from memory."""
+    """Rebuilds the document for each refresh. With `Api.with_watches`, the lists come from memory."""
 
     def __init__(
         self,

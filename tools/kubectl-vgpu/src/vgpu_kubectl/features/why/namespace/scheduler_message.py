@@ -41,7 +41,7 @@ def explain_rejection(pod: Object, claims: Sequence[Object], view: NamespaceView
         return [f"every node has a taint that it does not tolerate; {_advise_on_all_taints(pod, view)}"]
     neighbors = _gpu_neighbors(view) if tainted and view else []
     missing = _missing_tolerations(pod, neighbors) if tainted else []
-    if missing and neighbors and not any(_tolerates_as(pod, one) for one in neighbors):
+    if missing and neighbors and all(_lacking(pod, one) for one in neighbors):
         return [
             f"it lacks a toleration that the running GPU pods of its namespace have; {remedies.tolerate(pod, missing, view)}",
             *_explain_shortage(pod, claims, view, " on the other nodes"),
@@ -84,10 +84,6 @@ def _missing_tolerations(pod: Object, neighbors: Sequence[Object]) -> list[Objec
         return sorted(known, key=lambda one: one["key"] != CLASSIC)[:1]
     usual = [taints.toleration_for(one) for one in untolerated([taints.USUAL_TAINT], pod["spec"].get("tolerations") or ())]
     return min(filter(None, (_lacking(pod, one) for one in neighbors)), key=len, default=usual)
-
-
-def _tolerates_as(pod: Object, neighbor: Object) -> bool:
-    return not _lacking(pod, neighbor)
 
 
 def _lacking(pod: Object, neighbor: Object) -> list[Object]:
