@@ -103,14 +103,15 @@ def _measure(api: _Counting, url: str, pid: int, options: argparse.Namespace) ->
 def _cluster(nodes: int) -> Object:
     objects, answers = documents(nodes)["objects"], {}
     full = {f"node-{number}" for number in range(nodes) if number % 5 < 4}
+    notebook: Object = NOTEBOOK
     claims, pods = [waiting_claim(memory="200Gi", cores="10")], [PENDING]
     for original in objects["resourceclaims"]:
         node = original["status"]["allocation"]["devices"]["results"][0]["pool"]
         for share in range(_SHARES_PER_GPU if node in full else 0):
             metadata = {**original["metadata"], "name": f"{original['metadata']['name']}-{share}"}
             claims.append({**original, "metadata": {**metadata, "uid": str(uuid4())}})
-            spec = {**NOTEBOOK["spec"], "nodeName": node}
-            pods.append({**NOTEBOOK, "metadata": {**metadata, "uid": str(uuid4())}, "spec": spec})
+            spec = {**notebook["spec"], "nodeName": node}
+            pods.append({**notebook, "metadata": {**metadata, "uid": str(uuid4())}, "spec": spec})
     for node in (one["metadata"]["name"] for one in objects["nodes"]):
         pods.append(monitor := our_pod("monitor", node=node, port=9405))
         monitor["metadata"]["name"] = f"monitor-{node}"
