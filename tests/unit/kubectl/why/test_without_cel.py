@@ -8,7 +8,7 @@ from pathlib import Path
 
 import yaml
 
-from vgpu_kube.cel.matching import _own_selectors, class_selector
+from vgpu_kube.cel.matching import _own_selector, class_selector
 from vgpu_kube.requests.asked import selectors_of
 
 _PROGRAM = """
@@ -21,6 +21,9 @@ for condition in ("minor == 0", "minor == 5", "minor > 4"):
     found = verdict(cluster, claim_for(share(1, 1, f"{ATTRIBUTES}.{condition}")))
     print(found.fits, *found.fits_without)
 print(*found.reasons)
+from vgpu_kube.cel.matching import evaluate, read_device
+mig = read_device("manager.nvidia.com", {"attributes": {"profile": {"string": "1g.10gb+me"}}})
+print(*(evaluate([f"{ATTRIBUTES}.profile == '{one}'"], mig) for one in ("1g.10gb+me", "1g.10gb")))
 """
 _ROOT = Path(__file__).parents[4]
 
@@ -36,6 +39,7 @@ def test_own_selectors_work_and_others_name_the_library() -> None:
         "None",
         "cannot evaluate the selectors of request r0: the CEL library is not installed; run "
         "`python3 -m pip install cel-expr-python` (see docs/use/why.md#selectors)",
+        "True False",
     ]
 
 
@@ -44,4 +48,4 @@ def test_every_shipped_class_has_a_selector_that_needs_no_library() -> None:
     found = {one for text in texts for document in yaml.safe_load_all(text) for one in selectors_of(document.get("spec", {}))}
 
     assert found >= {class_selector(one) for one in ("vgpu", "gpu", "mig", "hotplug")}
-    assert found <= _own_selectors().keys()
+    assert [one for one in found if _own_selector(one) is None] == []

@@ -5,6 +5,7 @@ The CEL library is loaded on first use, and may be missing. The selectors that t
 
 from __future__ import annotations
 
+import re
 import sys
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
 _MAX_PROGRAMS = 256  # one may take 500 KiB
 _MAX_RESULTS = 1 << 15
 _OURS = f"device.attributes['{driver.NAME}']"
+_PROFILE_SELECTOR = re.compile(rf"{re.escape(_OURS)}\.profile == '([a-z0-9.+-]+)'")
 _NO_LIBRARY = "the CEL library is not installed; run `python3 -m pip install cel-expr-python` (see docs/use/why.md#selectors)"
 
 
@@ -92,9 +94,9 @@ def matches(selectors: Iterable[str], device: CelDevice) -> bool | None:
 
 
 def tree_of(selector: str) -> Expr:
-    """The syntax tree. It is empty for our classes, and for selectors that cannot be evaluated."""
-    own = _own_selectors().get(selector)
-    program = None if own and own[0] != "minor" else _compile(selector)
+    """The syntax tree. It is empty for our classes' device types, and for selectors that cannot be evaluated."""
+    own = _own_selector(selector)
+    program = None if own and own[0] not in ("minor", "profile") else _compile(selector)
     return Expr("other") if program is None or isinstance(program, Unknown) else program.tree
 
 
@@ -116,9 +118,15 @@ def _by_domain(driver_name: str, values: Mapping[str, object]) -> dict[str, dict
     return dict(found)
 
 
+def _own_selector(selector: str) -> tuple[str, str, object] | None:
+    """The attribute, operator and value, if this is a selector that we write."""
+    if own := _fixed_selectors().get(selector):
+        return own
+    return ("profile", "==", found[1]) if (found := _PROFILE_SELECTOR.fullmatch(selector)) else None
+
+
 @cache
-def _own_selectors() -> dict[str, tuple[str, str, object]]:
-    """The attribute, operator and value of each selector that we write."""
+def _fixed_selectors() -> dict[str, tuple[str, str, object]]:
     return {
         **{class_selector(one): ("type", "==", one) for one in ("vgpu", "gpu", "mig", *driver.NOT_GPUS)},
         **{f"{sign}has({_OURS}.{driver.MEMORY_ONLY})": (driver.MEMORY_ONLY, "has", not sign) for sign in ("", "!")},
@@ -137,7 +145,7 @@ def _with_empty_domains(selector: str, device: CelDevice) -> Result:
 
 
 def _evaluate(selector: str, device: CelDevice) -> Result:
-    if (own := _own_selectors().get(selector)) is None:
+    if (own := _own_selector(selector)) is None:
         return _run(selector, device)
     name, operator, wanted = own
     if name == "type" and device.fields["driver"] != driver.NAME:
