@@ -55,10 +55,10 @@ def shell(vgpu, tmp_path_factory):
     kubectl(cluster, "delete", "rolebinding", *(f"right-size-{user}" for user in _ROLES))
 
 
-def _manifest(kind, name, limits, script=SLEEP):
+def _manifest(kind, name, limits, script=SLEEP, **fields):
     container = {"name": "main", "image": vgpu_node.IMAGE, "command": ["/bin/sh", "-c", script]}
     container["resources"] = {"limits": limits}
-    labels, spec = {"app": name}, {"terminationGracePeriodSeconds": 1, "containers": [container]}
+    labels, spec = {"app": name}, {"terminationGracePeriodSeconds": 1, "containers": [container], **fields}
     if kind == "Pod":
         return json.dumps({"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "labels": labels}, "spec": spec})
     spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": spec}}
@@ -174,8 +174,8 @@ def test_command_for_a_pod_that_ran_out_of_memory_grows_its_share(namespace, she
 
 @pytest.fixture
 def taint(namespace, cluster):
-    """Adds the usual taint of GPU nodes when it is called."""
-    yield partial(kubectl, cluster, "taint", "node", cluster.node_name, "nvidia.com/gpu=present:NoSchedule")
+    """Adds a taint when it is called. Not `nvidia.com/gpu`, which converted pods tolerate in this cluster."""
+    yield partial(kubectl, cluster, "taint", "node", cluster.node_name, "dedicated=gpu:NoSchedule")
     kubectl(cluster, "patch", "node", cluster.node_name, "--type=merge", "-p", '{"spec": {"taints": null}}')
 
 
@@ -192,10 +192,14 @@ def test_commands_of_why_start_a_rollout_despite_a_full_budget_and_a_taint(names
     try:
         shell("editor", "kubectl apply -f -", _manifest("Deployment", "web", {_MEMORY: "60Gi"}))
         _only_pod(namespace, "web")
+        # A tenant cannot read the taint, so `why` learns the toleration from another GPU pod of the namespace.
+        toleration = {"key": "dedicated", "value": "gpu", "effect": "NoSchedule"}
+        shell("editor", "kubectl apply -f -", _manifest("Pod", "neighbor", {_MEMORY: "1Gi"}, tolerations=[toleration]))
+        _only_pod(namespace, "neighbor")
         taint()
         shell("editor", f"kubectl set resources deployment/web --limits={_MEMORY}=25Gi")
 
-        _follow_why(shell, "deploy/web", "it waits for the GPU budget .* 25Gi of GPU memory, and 60Gi of 70Gi are in use")
+        _follow_why(shell, "deploy/web", "it waits for the GPU budget .* 25Gi of GPU memory, and 61Gi of 70Gi are in use")
         _follow_why(shell, "deploy/web", "every node has a taint")
 
         shell("viewer", "kubectl rollout status deployment/web --timeout=60s")
