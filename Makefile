@@ -97,13 +97,13 @@ test-vm: $(READY) native containerd crio vm  ## shares on cgroup v2 with systemd
 	bash tests/vm/run.sh
 	VM_LSM=selinux bash tests/vm/run.sh
 
-cluster:  ## a Kubernetes release with etcd and CNI plugins into a cache folder, from source (K8S=1.37|1.36; needs Go)
+cluster:  ## a Kubernetes release with etcd and CNI plugins into a cache folder, from source (K8S=1.37|1.36|1.38; needs Go)
 	bash tests/cluster/build.sh
 
 test-cluster: $(READY) native image-archives crio  ## the tests on a real cluster (root, after `make containerd nvidia cluster`; K8S chooses the release)
 	$(BIN)/python -m pytest -n 4 --dist loadgroup --no-loadscope-reorder -m cluster tests/cluster
 
-test-schedulers: $(READY)  ## our slices and claims in the DRA allocators of Kubernetes 1.34 to 1.37 (needs Go; fast after `make cluster`)
+test-schedulers: $(READY)  ## our slices and claims in the DRA allocators of Kubernetes 1.34 to 1.37 (needs Go; fast after `make cluster`; K8S=1.38 adds that)
 	bash tests/schedulers/build.sh
 	$(BIN)/python -m pytest -n 2 -m schedulers tests/schedulers
 

@@ -16,8 +16,9 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -34,6 +35,9 @@ from vgpu_testkit.cluster.vgpu.services import VgpuCluster, installed
 from vgpu_testkit.host.tmpfs import mounted_tmpfs
 
 _HERE = Path(__file__).parent
+_RELEASE = os.environ.get("K8S") or DEFAULT_RELEASE
+
+collect_ignore = ["test_preemption.py"] if _RELEASE < "1.38" else []
 
 # With `--dist loadgroup`, each of the four processes runs one group in this order, so a module follows the same modules in every
 # run. The groups take about equally long. A module that discards the shared installation follows those that keep it.
@@ -45,7 +49,7 @@ _GROUPS = {
     "claim_protection webhook_neighbours "
     "without_counters packing helm_upgrade",
     "workloads": "vgpu podresources kubectl_vgpu monitor tenant_usage drain devices examples recipes documented_manifests "
-    "short_form right_size requests advice events other_stacks library removal without_nri doctor_outages "
+    "short_form right_size requests double_allocation advice events other_stacks library removal without_nri doctor_outages "
     "extension_admission webhook_claims webhook_old_names helm_platforms helm_openshift",
     "rollouts": "deployment components typed_commands helm gpu_operator webhook_deployment site webhook_pods "
     "nvidia_claims dynamic_mig kubectl_mig sharing",
@@ -108,24 +112,35 @@ def go_runtime() -> Iterator[None]:
         yield
 
 
-def make_cluster(containerd_program: Path, stack: ExitStack) -> Cluster:
+def make_cluster(containerd_program: Path, stack: ExitStack, **feature_gates: bool) -> Cluster:
     """A cluster that was not started, in a folder of its own, which is removed with the stack."""
     # Not pytest's own folder: a socket's path has room for 107 bytes.
     root = Path(tempfile.mkdtemp(prefix="vk"))
     stack.callback(shutil.rmtree, root)
-    return Cluster(root, containerd=containerd_program, release=os.environ.get("K8S") or DEFAULT_RELEASE, kubelet_config=_KUBELET)
+    return Cluster(root, containerd=containerd_program, release=_RELEASE, feature_gates=feature_gates, kubelet_config=_KUBELET)
+
+
+def _start_cluster(runtime: Path, stack: ExitStack, **feature_gates: bool) -> Cluster:
+    cluster = make_cluster(runtime, stack, **feature_gates)
+    stack.enter_context(mounted_tmpfs(cluster.root))
+    stack.callback(cluster.stop)
+    cluster.start()
+    return cluster
+
+
+@pytest.fixture(scope="session")
+def cluster_with(containerd_program: Path) -> Callable[..., Cluster]:
+    """Starts another cluster with the given feature gates. It stops when the given stack closes."""
+    return partial(_start_cluster, containerd_program)
 
 
 @pytest.fixture(scope="session")
 def running_cluster(containerd_program: Path, installations: dict[str, SharedInstallation]) -> Iterator[Cluster]:
     """A cluster that lives as long as the run; tests use `cluster`, which has every component running."""
     with ExitStack() as stack:
-        cluster = make_cluster(containerd_program, stack)
-        stack.enter_context(mounted_tmpfs(cluster.root))
-        stack.callback(cluster.stop)
+        cluster = _start_cluster(containerd_program, stack)
         for installation in installations.values():
             stack.callback(installation.remove)
-        cluster.start()
         yield cluster
 
 
@@ -155,11 +170,7 @@ def crio_cluster() -> Iterator[Cluster]:
     if program is None:
         pytest.fail("CRI-O is not installed: run make crio")
     with ExitStack() as stack:
-        cluster = make_cluster(program, stack)
-        stack.enter_context(mounted_tmpfs(cluster.root))
-        stack.callback(cluster.stop)
-        cluster.start()
-        yield cluster
+        yield _start_cluster(program, stack)
 
 
 @pytest.fixture(scope="session")

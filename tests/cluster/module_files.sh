@@ -1,5 +1,5 @@
 #!/bin/bash
-# Writes the module files that build.sh builds from: module_files.sh 1.36, 1.37, cni, or several of them.
+# Writes the module files that build.sh builds from: module_files.sh 1.36, 1.37, 1.38, cni, or several of them.
 #
 # The oldest line gets the minimum version of README.md, and each other one the newest patch that the module proxy serves.
 # Kubernetes' own module takes its staging modules from folders of its source tree, which a module that requires it cannot;
@@ -11,9 +11,9 @@ here=$(cd "$(dirname "$0")" && pwd)
 default=1.37
 minimum=v1.36.2
 
-# newest MODULE PREFIX: the newest release, no pre-release, whose version starts so.
+# newest MODULE PREFIX: the newest release with that prefix, or a candidate for the first one. Go lists versions in order.
 newest() {
-  go list -m -versions "$1" | tr ' ' '\n' | grep -E "^${2//./\\.}[0-9.]*\$" | sort -V | tail -n 1
+  go list -m -versions "$1" | tr ' ' '\n' | grep -E "^${2//./\\.}([0-9]+|0-rc\.[0-9]+)\$" | tail -n 1
 }
 
 write() { # NAME: go.mod's text on standard input
@@ -66,7 +66,7 @@ require github.com/containernetworking/plugins $(newest github.com/containernetw
 MOD
 }
 
-[ $# -gt 0 ] || { echo "module_files.sh: say which: 1.36, 1.37 or cni" >&2; exit 1; }
+[ $# -gt 0 ] || { echo "module_files.sh: say which: 1.36, 1.37, 1.38 or cni" >&2; exit 1; }
 for one; do
   case $one in
     cni) cni | write cni ;;

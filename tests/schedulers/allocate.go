@@ -48,15 +48,18 @@ func answer(asked question) ([][]resource.DeviceRequestAllocationResult, error) 
 		AdminAccess: true, ConsumableCapacity: true, DeviceTaints: true, PartitionableDevices: true, PrioritizedList: true,
 	}
 	state := structured.AllocatedState{
-		AllocatedDevices:         sets.New[structured.DeviceID](),
-		AllocatedSharedDeviceIDs: sets.New[structured.SharedDeviceID](),
-		AggregatedCapacity:       structured.NewConsumedCapacityCollection(),
+		AllocatedDevices:   sets.New[structured.DeviceID](),
+		AggregatedCapacity: structured.NewConsumedCapacityCollection(),
+	}
+	slices, err := convert(asked.Slices)
+	if err != nil {
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second) // as kube-scheduler does for each node
 	defer cancel()
 	pods := make([][]resource.DeviceRequestAllocationResult, len(asked.Pods))
 	for i, claims := range asked.Pods {
-		allocator, err := structured.NewAllocator(ctx, features, state, asked.Classes, asked.Slices, selectors)
+		allocator, err := structured.NewAllocator(ctx, features, state, asked.Classes, slices, selectors)
 		if err != nil {
 			return nil, err
 		}
@@ -66,15 +69,7 @@ func answer(asked question) ([][]resource.DeviceRequestAllocationResult, error) 
 		}
 		for _, result := range results {
 			pods[i] = append(pods[i], result.Devices.Results...)
-		}
-		for _, device := range pods[i] {
-			id := structured.MakeDeviceID(device.Driver, device.Pool, device.Device)
-			if device.ShareID == nil {
-				state.AllocatedDevices.Insert(id)
-				continue
-			}
-			state.AllocatedSharedDeviceIDs.Insert(structured.MakeSharedDeviceID(id, device.ShareID))
-			state.AggregatedCapacity.Insert(structured.NewDeviceConsumedCapacity(id, device.ConsumedCapacity))
+			record(&state, &result)
 		}
 	}
 	return pods, nil

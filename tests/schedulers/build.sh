@@ -3,24 +3,29 @@
 #
 # A whole scheduler takes minutes to build. So each allocator is compiled against the libraries that `make cluster` has left in
 # Go's cache, which takes seconds. The packages cel and resourceclaim come from that release too.
+# K8S=1.38 adds that release's allocator. It needs its own libraries, and Go 1.27.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 output=$here/../../build/schedulers
 export CGO_ENABLED=0 GOFLAGS="-buildvcs=false -mod=mod"
 
-wanted=$(cat "$here"/{allocate.go,build.sh,releases.sum} "$here/../cluster/go.mod" | sha256sum)
+wanted="${K8S:-} $(cat "$here"/{*.go,build.sh,releases.sum} "$here"/../cluster/*.mod | sha256sum)"
 [ "$(cat "$output/BUILT" 2>/dev/null)" != "$wanted" ] || exit 0
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 rm -rf "$output"
 mkdir -p "$output"
-cp "$here/allocate.go" "$here/../cluster/go.mod" "$work"
+cp "$here"/*.go "$here/../cluster/go.mod" "$work"
 cat "$here/../cluster/go.sum" "$here/releases.sum" >"$work/go.sum"
 cd "$work"
 
 source_of() { # MODULE[@VERSION]: downloads it, verifies it against go.sum, and prints its folder
   go mod download "$1"
   go list -m -f '{{.Dir}}' "$1"
+}
+
+build() { # VERSION API_FILE
+  go build -trimpath -gcflags all=-dwarf=false -ldflags "-s -w" -o "$output/1.${1#v0.}" allocate.go "$2"
 }
 
 module=k8s.io/dynamic-resource-allocation
@@ -38,6 +43,11 @@ while read -r _ version _; do
   esac
   cp "$here/../cluster/go.mod" .
   go mod edit -replace "$module=./allocator"
-  go build -trimpath -gcflags all=-dwarf=false -ldflags "-s -w" -o "$output/1.${version#v0.}" .
+  build "$version" until_1_37.go
 done <"$here/releases.sum"
+if [ "${K8S:-}" = 1.38 ]; then
+  cp "$here/../cluster/1.38.mod" go.mod
+  cp "$here/../cluster/1.38.sum" go.sum
+  build "$(go list -m -f '{{.Replace.Version}}' "$module")" since_1_38.go
+fi
 echo "$wanted" >"$output/BUILT"

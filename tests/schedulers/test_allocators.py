@@ -6,7 +6,6 @@ import json
 import subprocess
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -17,6 +16,7 @@ from vgpu_kube.requests.topology import NUMA_NODE, with_preferences
 from vgpu_kube.scheduling.defects import parse_release
 from vgpu_state.claims import DeviceKind
 from vgpu_state.ids import NodeName
+from vgpu_testkit.allocators import PROGRAMS, VERSIONS
 from vgpu_testkit.dra.values import h100
 from vgpu_testkit.kubectl.documents import CLASSES, Object
 from vgpu_testkit.kubectl.scheduling import claim_for, published, request, share
@@ -33,8 +33,6 @@ from vgpu_webhook.packing.policy.choice import TopologyPolicy
 
 pytestmark = pytest.mark.schedulers
 
-_HERE = Path(__file__).parent
-_VERSIONS = [line.split()[1].replace("v0.", "1.") for line in (_HERE / "releases.sum").read_text().splitlines()]
 _SWITCH, _NO_NVLINK, _PAIRS = (0,) * 8, (None,) * 4, (0, 0, 2, 2, 4, 4, 6, 6)
 _DISTINCT = {"distinctAttribute": "manager.nvidia.com/uuid"}
 
@@ -81,7 +79,7 @@ class _Cluster:
     def allocate(self, *claims: Object) -> list[list[int]]:
         """The numbers of the GPUs that each claim gets, one pod after the other. Raises if the allocator crashes."""
         question = {"node": "node", "slices": self._slices, "classes": CLASSES, "pods": [[one] for one in claims]}
-        program = _HERE.parents[1] / "build/schedulers" / self.version
+        program = PROGRAMS / self.version
         done = subprocess.run([program], input=json.dumps(question), capture_output=True, text=True, check=False)
         if done.returncode:
             raise RuntimeError(done.stderr)
@@ -96,7 +94,7 @@ def _shares(gib: int, count: int = 1, **fields: Any) -> Object:
     return claim_for(share(gib, 10, allocationMode="ExactCount", count=count), **fields)
 
 
-@pytest.fixture(params=_VERSIONS)
+@pytest.fixture(params=VERSIONS)
 async def cluster(request: pytest.FixtureRequest, virtual_time: VirtualTime) -> AsyncIterator[_Cluster]:
     bench = Bench(virtual_time)
     yield _Cluster(bench, request.param)
@@ -104,7 +102,7 @@ async def cluster(request: pytest.FixtureRequest, virtual_time: VirtualTime) -> 
 
 
 def _on(*prefixes: str) -> pytest.MarkDecorator:
-    return pytest.mark.parametrize("cluster", [one for one in _VERSIONS if one.startswith(prefixes)], indirect=True)
+    return pytest.mark.parametrize("cluster", [one for one in VERSIONS if one.startswith(prefixes)], indirect=True)
 
 
 @pytest.mark.parametrize(("groups", "count"), [(_SWITCH, 8), (_NO_NVLINK, 2), (_NO_NVLINK, 4), (_PAIRS, 4), (_PAIRS, 8)])
@@ -114,7 +112,7 @@ async def test_packed_whole_gpus_fit_on_an_empty_node(cluster: _Cluster, groups:
     assert cluster.allocate(await cluster.packed(_whole(count))) == [list(range(count))]
 
 
-@_on("1.35", "1.36", "1.37")
+@_on("1.35", "1.36", "1.37", "1.38")
 @pytest.mark.parametrize(("groups", "count"), [(_SWITCH, 8), (_NO_NVLINK, 4), (_PAIRS, 4)])
 async def test_packed_shares_fit_on_an_empty_node(cluster: _Cluster, groups: Sequence[int | None], count: int) -> None:
     await cluster.start(groups)
@@ -180,7 +178,7 @@ async def test_pool_of_one_device_kind_has_no_counters_to_leak(cluster: _Cluster
     assert (cluster.allocate(_whole(1), claim)[1], await cluster.validated(claim)) == ([4, 5, 6, 7], Answer())
 
 
-@_on("1.35", "1.36", "1.37")
+@_on("1.35", "1.36", "1.37", "1.38")
 @pytest.mark.parametrize("count", [2, 3])
 async def test_distinct_attribute_works_or_gets_a_warning(cluster: _Cluster, count: int) -> None:
     await cluster.start()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import subprocess
-from pathlib import Path
 
 import pytest
 
@@ -12,14 +11,13 @@ from vgpu_dra.slices.policy.features import Features, judge_features, rehearsal
 from vgpu_kube.scheduling.defects import parse_release
 from vgpu_simulator.node import gpu_models
 from vgpu_state.ids import NodeName
+from vgpu_testkit.allocators import PROGRAMS, VERSIONS
 from vgpu_testkit.dynamic_mig import nodes_by_mode
 from vgpu_testkit.kubectl.documents import CLASSES, Object
 from vgpu_testkit.kubectl.scheduling import claim_for, published, request, share
 
 pytestmark = pytest.mark.schedulers
 
-_HERE = Path(__file__).parent
-_VERSIONS = [line.split()[1].replace("v0.", "1.") for line in (_HERE / "releases.sum").read_text().splitlines()]
 # How many MIG devices fit: on one GPU per profile, and of the smallest profile on one GPU.
 _MIG_COUNTS = {"t4-16gb": (0, 0), "l40s": (0, 0), "rtx-pro-6000": (23, 4)}
 _USUAL_MIG_COUNTS = (19, 7)
@@ -43,7 +41,7 @@ def _mig_count(model: str, mode: str, features: Features) -> int:
     return {"static": static, "dynamic": dynamic if features.has_counters else 0}.get(mode, 0)
 
 
-@pytest.mark.parametrize("version", _VERSIONS)
+@pytest.mark.parametrize("version", VERSIONS)
 def test_every_device_that_fits_is_allocated(version: str) -> None:
     release = parse_release(version)
     assert release is not None
@@ -51,7 +49,7 @@ def test_every_device_that_fits_is_allocated(version: str) -> None:
     cases = [(model, mode) for model in gpu_models.NAMES for mode in nodes_by_mode(model)]
     questions = "".join(json.dumps(_question(model, mode, features)) for model, mode in cases)
 
-    answers = subprocess.check_output([_HERE.parents[1] / "build/schedulers" / version], input=questions, text=True)
+    answers = subprocess.check_output([PROGRAMS / version], input=questions, text=True)
 
     for (model, mode), answer in zip(cases, answers.splitlines(), strict=True):
         first, *migs = (results[0]["device"] for results in json.loads(answer) if results)
