@@ -20,7 +20,8 @@ TOO_LARGE = "memory too large, compute too large"
 
 @pytest.fixture
 def shares(terminal):
-    terminal.objects["mutatingwebhookconfigurations"] = [{"metadata": {"name": "vgpu-manager-limits"}}]
+    entries = [{"name": "short-form.manager.nvidia.com"}]
+    terminal.objects["mutatingwebhookconfigurations"] = [{"metadata": {"name": "vgpu-manager-limits"}, "webhooks": entries}]
     return Shares(terminal)
 
 

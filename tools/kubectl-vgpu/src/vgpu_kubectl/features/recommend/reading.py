@@ -8,11 +8,10 @@ from dataclasses import replace
 
 from vgpu_kube.budgets import is_allocated
 from vgpu_kube.pods.short_form import written_limits
-from vgpu_kubectl.features.doctor.webhook_checks import SHORT_FORM_CONFIGURATION
-from vgpu_kubectl.features.installation.reading import ADMISSION, find
 from vgpu_kubectl.features.recommend.allocations import Holding, Kind, Observed, find_holdings, observe
 from vgpu_kubectl.features.recommend.plan import Workload
 from vgpu_kubectl.features.why.budgets import parse_budgets, sum_charges
+from vgpu_kubectl.features.why.reading import converts_short_form
 from vgpu_kubectl.model.cluster import Gpu, Object
 from vgpu_kubectl.model.documents import slices_in
 from vgpu_kubectl.model.objects import plugin_resources
@@ -77,7 +76,7 @@ def _within_published_shares(
     wanted = [one.need.size.memory_bytes for workload in workloads for one in workload.allocations if _could_be_share(one)]
     if not wanted:
         return workloads, []
-    has_short_form = any(written_limits(one.pod) for one in holdings) or _has_short_form(api)
+    has_short_form = any(written_limits(one.pod) for one in holdings) or converts_short_form(api)
     if has_short_form is False:
         return _within(workloads, 0), [_NO_SHORT_FORM]
     notes = [] if has_short_form else [_UNCHECKED]
@@ -89,13 +88,6 @@ def _within_published_shares(
 
 def _could_be_share(one: Observed) -> bool:
     return one.kind is Kind.GPU and one.need.size != one.share.limit
-
-
-def _has_short_form(api: Api) -> bool | None:
-    """None if the user cannot know."""
-    with suppress(Forbidden):
-        return find(api, f"{ADMISSION}/mutatingwebhookconfigurations/{SHORT_FORM_CONFIGURATION}") is not None
-    return None
 
 
 def _read_largest_share(api: Api) -> int | None:

@@ -53,8 +53,8 @@ def explain_priority(placement: Placement, pod: Object) -> Iterator[str]:
         lower = {one.name for one in node.pods if one.priority < placement.pod.priority}
         if lower and not all(map(lower.isdisjoint, chain(*placement.holders_by_device(node)))):
             yield (
-                f"its priority {placement.pod.priority} is higher than that of pods on these GPUs, but Kubernetes has no "
-                "preemption for DRA devices (KEP-5690); Kueue can preempt them: docs/operate/queues.md"
+                f"its priority {placement.pod.priority} is higher than that of pods on these GPUs, but by default Kubernetes "
+                "has no preemption for DRA devices (KEP-5690); Kueue can preempt them: docs/operate/queues.md"
             )
             return
 

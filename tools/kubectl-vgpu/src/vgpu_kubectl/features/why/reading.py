@@ -29,7 +29,7 @@ def find_snapshot(api: Api) -> Snapshot:
         repeats_devices=_minor_release(version) < DISTINCT_DEVICES_SINCE,
         leaks_counters=parse_release(str(version.get("gitVersion"))) == LEAKING_RELEASE,
         converts_legacy_names=_has_webhook(api, "vgpu-manager", "old-names."),
-        converts_short_form=_has_webhook(api, "vgpu-manager-limits", "short-form."),
+        converts_short_form=converts_short_form(api),
     )
 
 
@@ -61,6 +61,11 @@ def _minor_release(version: Object) -> tuple[int, int]:
     with suppress(KeyError, ValueError):
         return int(version["major"]), int(version["minor"].rstrip("+"))
     return DISTINCT_DEVICES_SINCE
+
+
+def converts_short_form(api: Api) -> bool | None:
+    """None if the user cannot know."""
+    return _has_webhook(api, "vgpu-manager-limits", "short-form.")
 
 
 def _has_webhook(api: Api, configuration: str, prefix: str) -> bool | None:
