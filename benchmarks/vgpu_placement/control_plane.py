@@ -94,6 +94,15 @@ class ControlPlane:
         )
         self.api.wait_for("/api/v1/namespaces/default/serviceaccounts/default", bool, timeout_s=120)
 
+    def restart_scheduler(self, settings: Object) -> None:
+        """With these fields of KubeSchedulerConfiguration. Returns when its caches are filled."""
+        file = self.root / "scheduler.json"
+        connection = {"kubeconfig": str(self.kubeconfig("kube-scheduler")), "qps": 500, "burst": 1000}
+        head = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration"}
+        file.write_text(json.dumps({**head, "clientConnection": connection, **settings}))
+        self._processes["kube-scheduler"].kill()
+        self._run(self._client("kube-scheduler", "kube-scheduler", f"--config={file}", path="/readyz"))
+
     def run_module(self, component: Component) -> None:
         """Runs Python with the component's arguments as the cluster's administrator, until the cluster is stopped."""
         arguments = (f"KUBECONFIG={self.kubeconfig('admin')}", sys.executable, *component.arguments)

@@ -22,10 +22,10 @@ REPLICAS = 32
 BURST = 50
 
 _LAST_DEMAND_PERCENT = 110
-_SHARE = Pod(gpu_percent=30, size=Size(cpu_milli=1000, memory_mib=4096))
+SHARE = Pod(gpu_percent=30, size=Size(cpu_milli=1000, memory_mib=4096))
 _SHARES_PER_NODE = 12  # of the 24 that fit
 _WARM_UP_PODS = 5
-_CLAIMS = "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims"
+CLAIMS = "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,30 +75,30 @@ class Scenarios:
 
     def replicas(self, *, nodes: int) -> int:
         """How many nodes the replicas of a Deployment with a 30 % share take."""
-        with self._empty_nodes([_SHARE], nodes, DEFAULT_NODE, documents.DEFAULT_OFFER) as api, scheduling(api) as scheduler:
-            api.create("/apis/apps/v1/namespaces/default/deployments", documents.deployment(_SHARE, replicas=REPLICAS))
+        with self._empty_nodes([SHARE], nodes, DEFAULT_NODE, documents.DEFAULT_OFFER) as api, scheduling(api) as scheduler:
+            api.create("/apis/apps/v1/namespaces/default/deployments", documents.deployment(SHARE, replicas=REPLICAS))
             decided = scheduler.take_decisions(REPLICAS)
         self._check_scheduled(decided)
         return len({pod["spec"]["nodeName"] for pod in decided})
 
     def throughput(self, offer: Offer, *, nodes: int, pods: int) -> Throughput:
         """How fast pods with a 30 % share are scheduled onto half-full nodes, when they are created at once."""
-        with control_plane(self.programs, documents.copies(self._half_full_node(offer), nodes=nodes)) as plane:
-            _check_count(plane.api, _CLAIMS, nodes * _SHARES_PER_NODE)
-            install(plane, [_SHARE], has_packing=self.has_packing)
+        with control_plane(self.programs, documents.copies(self.node_with_shares(offer, _SHARES_PER_NODE), nodes=nodes)) as plane:
+            _check_count(plane.api, CLAIMS, nodes * _SHARES_PER_NODE)
+            install(plane, [SHARE], has_packing=self.has_packing)
             with scheduling(plane.api) as scheduler:
-                scheduler.place(_named("warm-up", [_SHARE] * _WARM_UP_PODS))
+                scheduler.place(_named("warm-up", [SHARE] * _WARM_UP_PODS))
                 began, cpu_before_ms = time.monotonic(), cpu_ms(plane.pid("kube-scheduler"))
-                decided = scheduler.place(_named("pod", [_SHARE] * pods))
+                decided = scheduler.place(_named("pod", [SHARE] * pods))
                 took_s, used_ms = time.monotonic() - began, cpu_ms(plane.pid("kube-scheduler")) - cpu_before_ms
         self._check_scheduled(decided)
         return Throughput(pods_per_s=pods / took_s, scheduler_cpu_ms_per_pod=used_ms / pods)
 
-    def _half_full_node(self, offer: Offer) -> list[Object]:
+    def node_with_shares(self, offer: Offer, shares: int) -> list[Object]:
         """A node with its slices, pods and claims, as the webhook, the controller and the scheduler leave them."""
-        with self._empty_nodes([_SHARE], 1, DEFAULT_NODE, offer) as api, scheduling(api) as scheduler:
-            self._check_scheduled(scheduler.place(_named(documents.node_name(0), [_SHARE] * _SHARES_PER_NODE)))
-            lists = [api.get(path) for path in (NODES, SLICES, PODS, _CLAIMS)]
+        with self._empty_nodes([SHARE], 1, DEFAULT_NODE, offer) as api, scheduling(api) as scheduler:
+            self._check_scheduled(scheduler.place(_named(documents.node_name(0), [SHARE] * shares)))
+            lists = [api.get(path) for path in (NODES, SLICES, PODS, CLAIMS)]
         return [
             {"apiVersion": found["apiVersion"], "kind": found["kind"].removesuffix("List"), **one}
             for found in lists

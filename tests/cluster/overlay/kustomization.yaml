@@ -1,4 +1,5 @@
-# What the tests install: the playground, with the GPUs polled every second.
+# What the tests install: the playground, with the GPUs polled every second. The tests start many pods on one node, and
+# expect prompt usage updates.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -9,7 +10,12 @@ patches:
       kind: DaemonSet
       apiVersion: apps/v1
       metadata: {name: vgpu-manager}
-      spec: {template: {spec: {containers: [{name: dra-plugin, env: [{name: VGPU_GPU_POLL, value: "1"}]}]}}}
+      spec:
+        template:
+          spec:
+            containers:
+              - name: dra-plugin
+                env: [{name: VGPU_GPU_POLL, value: "1"}, {name: VGPU_USAGE_WRITES_PER_MINUTE, value: "600"}]
   - target: {kind: DaemonSet, name: vgpu-monitor}
     patch: |
       kind: DaemonSet

@@ -97,6 +97,8 @@ def test_operators_say_how_often_gpus_are_looked_at_and_which_xids_count() -> No
         ("--device-memory-ratio=1.5", "--device-memory-ratio is '1.5'; expected an integer percentage from 1 to 1000"),
         ("--device-memory-ratio=", "--device-memory-ratio is ''; expected an integer percentage from 1 to 1000"),
         ("--device-kind-without-counters=mig", "--device-kind-without-counters is 'mig'; expected vgpu or gpu"),
+        ("--usage-writes-per-minute=0", "--usage-writes-per-minute is '0'; expected a whole number from 1 to 600"),
+        ("--usage-writes-per-minute=1.5", "--usage-writes-per-minute is '1.5'; expected a whole number from 1 to 600"),
         ("--gpu-poll=0", "--gpu-poll is '0'; expected 0.01 to 600 seconds"),
         ("--gpu-poll=often", "--gpu-poll is 'often'; expected 0.01 to 600 seconds"),
         ("--gpu-poll=nan", "--gpu-poll is 'nan'; expected 0.01 to 600 seconds"),

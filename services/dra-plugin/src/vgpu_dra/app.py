@@ -231,7 +231,9 @@ class App:
             work |= self._state.collectors(plane.claims, self._calls, self._pod_resources)
             work["control plane"] = plane.serve()
             if self._settings.monitor_socket is not None:
-                work["usage"] = plane.publish_usage(self._state.ledger.records, self._settings.monitor_socket)
+                work["usage"] = plane.publish_usage(
+                    self._state.ledger.records, self._settings.monitor_socket, per_minute=self._settings.usage_writes_per_minute
+                )
             if self._settings.removes_startup_taint:
                 work["startup taint"] = plane.remove_startup_taint(
                     lambda: self._peers.services(unready=self._readiness(), limits_fault=plane.limits_fault), self._limits.look

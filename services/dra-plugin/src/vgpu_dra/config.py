@@ -72,6 +72,7 @@ OPTIONS = (
     options.EVICT_FOR_DRIVER_UPGRADE,
     options.REMOVE_STARTUP_TAINT,
     options.PUBLISH_USAGE,
+    options.USAGE_WRITES_PER_MINUTE,
     options.ADMIN_DEVICE,
     options.GPU_SETUP_DIR,
     options.MPS_DIR,
@@ -107,6 +108,7 @@ class Config:
     evicts_for_driver_upgrade: bool = False
     removes_startup_taint: bool = False
     monitor_socket: Path | None = None  # None if usage is not published
+    usage_writes_per_minute: int = int(options.USAGE_WRITES_PER_MINUTE.default)
     gpu_setup_dir: Path | None = None  # None on a node without gpu-setup
     mps_dir: Path | None = None  # None on a node without components/mps
 
@@ -220,6 +222,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         evicts_for_driver_upgrade=options.flag(given, options.EVICT_FOR_DRIVER_UPGRADE),
         removes_startup_taint=options.flag(given, options.REMOVE_STARTUP_TAINT),
         monitor_socket=run_dir / "monitor" / "monitor.sock" if options.flag(given, options.PUBLISH_USAGE) else None,
+        usage_writes_per_minute=options.integer(given, options.USAGE_WRITES_PER_MINUTE, least=1, most=600),
         gpu_setup_dir=options.absolute_path(given, options.GPU_SETUP_DIR) if given["gpu-setup-dir"] else None,
         mps_dir=options.absolute_path(given, options.MPS_DIR) if given["host-mps-dir"] else None,
     )

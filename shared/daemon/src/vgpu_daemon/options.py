@@ -155,6 +155,11 @@ REMOVE_STARTUP_TAINT = Option(
 PUBLISH_USAGE = Option(
     "publish-usage", "true", "`true` or `false`: write each claim's GPU usage from the monitor to its status, for tenants"
 )
+USAGE_WRITES_PER_MINUTE = Option(
+    "usage-writes-per-minute",
+    "7",
+    "the node's cap on usage updates, 1 to 600; above a fifth of it, the node postpones those that can wait",
+)
 ADMIN_DEVICE = Option("admin-device", "false", "`true` or `false`: publish the device `admin`, for monitoring all GPUs of a node")
 GPU_SETUP_DIR = Option("gpu-setup-dir", "", "directory of gpu-setup's socket and MIG status; empty: the node has no gpu-setup")
 LABELS = Option(
@@ -261,6 +266,18 @@ def seconds(given: Mapping[str, str], option: Option) -> float:
     if not _SHORTEST_S <= found <= _LONGEST_S:
         raise BadUsage(f"--{option.name} is {text!r}; expected {_SHORTEST_S:g} to {_LONGEST_S:g} seconds")
     return found
+
+
+def integer(given: Mapping[str, str], option: Option, *, least: int, most: int) -> int:
+    """The option as a whole number.
+
+    Raises:
+        BadUsage: it is not one, or is out of range.
+    """
+    text = given[option.name]
+    if not (text.isascii() and text.isdigit() and len(text) < 10 and least <= int(text) <= most):
+        raise BadUsage(f"--{option.name} is {text!r}; expected a whole number from {least} to {most}")
+    return int(text)
 
 
 def flag(given: Mapping[str, str], option: Option) -> bool:

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from kubernetes_asyncio import client
 
-from vgpu_daemon import run, sockets
+from vgpu_daemon import options, run, sockets
 from vgpu_daemon.grpc.client import PeerSocket
 from vgpu_daemon.http.connection import Answer
 from vgpu_daemon.http.server import HttpServer
@@ -167,7 +167,9 @@ async def _running(root: Path, tree: DraTree, address: str, socket: Path) -> Asy
         offer = NodeOffer(view, OfferRules(), metrics)
         plane = ControlPlane(_NODE, offer, metrics, plugin_devices=devices, pool=pool, api=KubeApi(connect))
         work = state.collectors(plane.claims, Calls(Workers(), metrics, plane.recorder), kubelet)
-        work["usage"] = plane.publish_usage(tree.ledger.records, root / "monitor.sock")
+        work["usage"] = plane.publish_usage(
+            tree.ledger.records, root / "monitor.sock", per_minute=int(options.USAGE_WRITES_PER_MINUTE.default)
+        )
         async with run.beside({**work, "control plane": plane.serve()}):
             yield
 

@@ -37,10 +37,11 @@ def writes(
     *,
     until_s: int,
     claims: int = 1,
+    cap: int = 7,
     is_denied: Callable[[str, int], bool] = lambda *_: False,
 ) -> list[tuple[int, str, ClaimReading]]:
     """Each attempt to write, if the monitor is polled every three seconds."""
-    pacer, found = Pacer(), []
+    pacer, found = Pacer(cap), []
     for now_s in range(0, until_s, 3):
         pacer.observe({ClaimUid(f"{number:03}"): at(now_s) for number in range(claims)}, now_s)
         while planned := pacer.plan_write(now_s):
@@ -111,7 +112,7 @@ def test_24_noisy_pods_write_once_in_two_minutes() -> None:
     def noisy(_: int) -> list[ClaimReading]:
         return reading(compute_used_percent=noise.randint(0, 100), memory_used_bytes=noise.randint(3700, 4096) << 20)
 
-    assert len([one for one in times(noisy, until_s=7800, claims=24) if one >= 600]) == 59
+    assert len([one for one in times(noisy, until_s=7800, claims=24) if one >= 600]) == 58
 
 
 def test_periodic_workload_soon_causes_only_refreshes() -> None:
@@ -123,17 +124,58 @@ def test_periodic_workload_soon_causes_only_refreshes() -> None:
 def test_every_claim_of_a_full_node_is_rewritten_within_an_hour() -> None:
     found = writes(lambda _: reading(), until_s=4200, claims=60)
 
-    assert {uid for time_s, uid, _ in found if 600 < time_s <= 3753} == {f"{number:03}" for number in range(60)}
+    assert {uid for time_s, uid, _ in found if 600 < time_s <= 3861} == {f"{number:03}" for number in range(60)}
 
 
 def test_one_restless_claim_gets_8_writes_and_then_one_a_minute() -> None:
     assert times(lambda now_s: reading(memory_limit_bytes=now_s), until_s=200) == [0, 3, 6, 9, 12, 15, 18, 21, 60, 120, 180]
 
 
-def test_node_gets_30_writes_and_then_12_a_minute_in_turn() -> None:
-    found = writes(lambda now_s: reading(memory_limit_bytes=now_s), until_s=121, claims=54)
+@pytest.mark.parametrize(("cap", "claims"), [(7, 44), (12, 54)])
+def test_node_gets_30_writes_and_then_its_cap_in_turn(cap: int, claims: int) -> None:
+    found = writes(lambda now_s: reading(memory_limit_bytes=now_s), until_s=122, claims=claims, cap=cap)
 
-    assert [uid for _, uid, _ in found] == [f"{number:03}" for number in range(54)]
+    assert [uid for _, uid, _ in found] == [f"{number:03}" for number in range(claims)]
+
+
+def on_busy_node(at: Callable[[int], list[ClaimReading]], *, until_s: int, busy_until_s: int = 9999) -> list[int]:
+    """The writes of a claim that appears after ten minutes, in seconds from then. Another pod starts every ten seconds."""
+    pacer, found = Pacer(7), []
+    for now_s in range(-600, until_s, 3):
+        readings = {ClaimUid(f"other-{now_s // 10}"): reading()} if now_s < busy_until_s else {}
+        pacer.observe(readings | {ClaimUid("ours"): at(now_s) if now_s >= 0 else []}, now_s)
+        while planned := pacer.plan_write(now_s):
+            pacer.note_written(planned[0], now_s)
+            found += [now_s] * (planned[0] == "ours")
+    return found
+
+
+def test_busy_node_writes_a_starting_container_once() -> None:
+    def at(now_s: int) -> list[ClaimReading]:
+        return reading(observed_s=now_s, memory_peak_bytes=min(now_s, 60) * GIB // 10)
+
+    assert on_busy_node(at, until_s=600) == [75]
+
+
+@pytest.mark.parametrize(
+    ("before", "change", "second_s"),
+    [
+        ({}, {"memory_limit_bytes": 12 * GIB}, 30),
+        ({}, {"at_memory_limit_s": 5}, 30),
+        ({}, {"has_exited": True}, 30),
+        ({"idle_s": 5000}, {}, 30),
+        ({}, {"memory_peak_bytes": 5 * GIB}, 900),
+        ({}, {"idle_s": 900}, 3600),
+        ({}, {"memory_used_bytes": GIB}, 3600),
+    ],
+    ids=str,
+)
+def test_busy_node_postpones_only_what_can_wait(before: dict[str, Any], change: dict[str, Any], second_s: int) -> None:
+    assert on_busy_node(lambda now_s: reading(**(change if now_s >= 30 else before)), until_s=3603) == [0, second_s]
+
+
+def test_postponed_change_is_written_after_the_node_calms_down() -> None:
+    assert on_busy_node(lambda now_s: reading(idle_s=900 * (now_s >= 30)), until_s=1200, busy_until_s=300) == [0, 903]
 
 
 def test_nothing_is_written_while_the_monitor_does_not_report_the_container() -> None:

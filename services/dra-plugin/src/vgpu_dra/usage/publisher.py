@@ -35,12 +35,14 @@ _REMEDY = "apply this version's RBAC rules and check your admission policies, or
 class UsagePublisher:
     """`records` is a live view of the node's claims, and `socket` is the monitor's."""
 
-    def __init__(self, api: KubeApi, recorder: Recorder, *, records: Mapping[ClaimUid, ClaimRecord], socket: Path) -> None:
+    def __init__(
+        self, api: KubeApi, recorder: Recorder, *, records: Mapping[ClaimUid, ClaimRecord], socket: Path, writes_per_minute: int
+    ) -> None:
         self._statuses = ClaimStatuses(api)
         self._recorder = recorder
         self._records = records
         self._socket = socket
-        self._pacer = Pacer()
+        self._pacer = Pacer(writes_per_minute)
         self._invalid = Fault()
         self._denial = Fault()
 

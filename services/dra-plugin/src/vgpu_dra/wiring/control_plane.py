@@ -148,9 +148,11 @@ class ControlPlane:
             check_limits=check_limits,
         ).serve()
 
-    async def publish_usage(self, records: Mapping[ClaimUid, ClaimRecord], monitor_socket: Path) -> None:
+    async def publish_usage(self, records: Mapping[ClaimUid, ClaimRecord], monitor_socket: Path, *, per_minute: int) -> None:
         """Writes the usage of these claims to their status, until cancelled. Run it beside `serve`."""
-        await UsagePublisher(self._api, self.recorder, records=records, socket=monitor_socket).serve()
+        await UsagePublisher(
+            self._api, self.recorder, records=records, socket=monitor_socket, writes_per_minute=per_minute
+        ).serve()
 
     async def _tell_faults(self) -> None:
         told: Faults[Reason] = Faults()

@@ -20,6 +20,7 @@ from vgpu_kubectl.features.doctor import (
 from vgpu_kubectl.features.doctor.allocation_checks import Allocations
 from vgpu_kubectl.features.doctor.finding import Finding, Verdict, good, note, wrong
 from vgpu_kubectl.features.doctor.lost_claims import LostClaims
+from vgpu_kubectl.features.doctor.queue_checks import QueueLoad
 from vgpu_kubectl.features.doctor.restore_checks import Leftovers
 from vgpu_kubectl.features.installation import enforcement, nodes
 from vgpu_kubectl.features.installation.autoscaler import examine_autoscaling
@@ -148,8 +149,8 @@ def _examine_claims(api: Api, version: str, installation: Installation | None) -
     of_second_schedulers: list[Object] = []
     now, services = datetime.now(UTC), node_checks.services_by_node(installation.pods if installation else ())
     served = {node for node, names in services.items() if "dra-plugin" in names} if installation else None
-    lost = LostClaims()
-    pods = lost.note_pods(_note_second_schedulers(list_pods(api, installation), of_second_schedulers))
+    lost, queue = LostClaims(), QueueLoad(now.timestamp())
+    pods = lost.note_pods(queue.note_pods(_note_second_schedulers(list_pods(api, installation), of_second_schedulers)))
     allocations = Allocations(pods, api.list_everywhere("resourceslices"), served, now=now)
     leftovers = Leftovers(now)
 
@@ -160,11 +161,13 @@ def _examine_claims(api: Api, version: str, installation: Installation | None) -
                 ours.add(full_name(claim))
                 allocations.add(claim, knows_pods="pods" not in api.hidden)
                 leftovers.add(claim)
+                queue.add(claim)
             yield claim
 
     found = [*cluster_checks.check_claims(read_claims(), now=now), *allocations.findings(), *leftovers.findings()]
     found += _examine_lost_claims(api, lost)
     yield from [one for one in found if one.verdict is not Verdict.GOOD] or found
+    yield from queue.findings(version)
     schedulers = list(scheduler_checks.read_schedulers(api.list_everywhere("deployments")))
     yield from scheduler_checks.check_schedulers(schedulers, scheduler_checks.group_pods(of_second_schedulers, ours), version)
     if "deployments" in api.hidden:

@@ -23,14 +23,23 @@ def key_of(reading: ClaimReading) -> Key:
 
 
 def has_event(published: Readings, current: Readings) -> bool:
-    """Whether a container started or exited, or has another limit, a new peak, or began or ended to idle."""
+    """Whether a container started or exited, has another limit, first reached its memory limit, or is no longer idle."""
     return any(
         (old := published.get(key)) is None
         or old.has_exited != new.has_exited
         or _limits(old.part) != _limits(new.part)
-        or _has_new_history(old.part, new.part)
+        or (new.part.at_memory_limit_s > 0 and old.part.at_memory_limit_s == 0)
+        or (_is_idle(old.part) and not _is_idle(new.part))
         for key, new in current.items()
     )
+
+
+def has_new_peak(published: Readings, current: Readings) -> bool:
+    return any(_has_new_peak(old.part, current[key].part) for key, old in published.items() if key in current)
+
+
+def has_become_idle(published: Readings, current: Readings) -> bool:
+    return any(_is_idle(current[key].part) and not _is_idle(old.part) for key, old in published.items() if key in current)
 
 
 def has_deviation(published: Readings, current: Readings) -> bool:
@@ -45,14 +54,14 @@ def _limits(part: PartUse) -> tuple[object, ...]:
     return *library, part.driver_memory_expected_limit_bytes, part.driver_memory_limit_state
 
 
-def _has_new_history(old: PartUse, new: PartUse) -> bool:
+def _is_idle(part: PartUse) -> bool:
+    return (part.idle_s or 0) >= _IDLE_S
+
+
+def _has_new_peak(old: PartUse, new: PartUse) -> bool:
     peak = old.memory_peak_bytes or 0
-    return (
-        (new.memory_peak_bytes or 0) - peak >= max(_MEMORY_STEP_BYTES, _PEAK_STEP * peak)
-        or (new.compute_peak_percent or 0) - (old.compute_peak_percent or 0) >= _COMPUTE_STEP_PERCENT
-        or (new.at_memory_limit_s > 0 and old.at_memory_limit_s == 0)
-        or ((old.idle_s or 0) >= _IDLE_S) != ((new.idle_s or 0) >= _IDLE_S)
-    )
+    has_more_memory = (new.memory_peak_bytes or 0) - peak >= max(_MEMORY_STEP_BYTES, _PEAK_STEP * peak)
+    return has_more_memory or (new.compute_peak_percent or 0) - (old.compute_peak_percent or 0) >= _COMPUTE_STEP_PERCENT
 
 
 def _has_other_usage(old: PartUse, new: PartUse) -> bool:

@@ -1,6 +1,6 @@
 """Decides which claim's usage to write next. The caller passes the time, in seconds of a monotonic clock.
 
-docs/dev/state.md lists the rules.
+Each write costs the scheduler time, so a busy node postpones those that can wait. docs/dev/state.md lists the rules.
 """
 
 from __future__ import annotations
@@ -11,12 +11,16 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from vgpu_daemon.backoff import TokenBucket, delays_s
-from vgpu_dra.usage.policy.changes import Key, Readings, has_deviation, has_event, key_of
+from vgpu_dra.usage.policy.changes import Key, Readings, has_become_idle, has_deviation, has_event, has_new_peak, key_of
 from vgpu_state.ids import ClaimUid
 from vgpu_state.objects.claim_usage import HEARTBEAT_S, ClaimReading
 
 _FIRST_OBSERVED_S = 3  # the monitor's first sample of a container usually precedes its first allocation
 _FIRST_WAIT_S = 15.0
+_BUSY_FIRST_WAIT_S = 75.0  # most containers have allocated their memory by then, and have a compute peak
+_BURST = 30
+_BUSY_SHARE = 0.2  # of the cap
+_BUSY_MEMORY_S = 600.0
 _MEAN_S = 60.0
 _FIRST_HOLD_S = 60.0
 _LONGEST_HOLD_S = 1800.0
@@ -46,6 +50,8 @@ class _Claim:
     tried_at_s: float = -math.inf
     is_denied: bool = False
     has_event: bool = False
+    has_new_peak: bool = False
+    has_become_idle: bool = False
     hold_s: float = _FIRST_HOLD_S
     matched_at_s: float = -math.inf
     deviated_at_s: float = -math.inf
@@ -56,6 +62,8 @@ class _Claim:
         self.compute = {key: self.compute.get(key, deque()) for key in by_key}
         self.current = {key: _with_mean(one, self.compute[key], now_s) for key, one in by_key.items()}
         self.has_event = has_event(self.published, self.current)
+        self.has_new_peak = has_new_peak(self.published, self.current)
+        self.has_become_idle = has_become_idle(self.published, self.current)
         if has_deviation(self.published, self.current):
             self.deviated_at_s = now_s
         else:
@@ -67,12 +75,14 @@ class _Claim:
     def has_lasting_deviation(self) -> bool:
         return self.deviated_at_s - self.matched_at_s >= self.hold_s
 
-    def is_urgent(self, now_s: float) -> bool:
+    def is_urgent(self, now_s: float, *, is_busy: bool) -> bool:
         if self.tried_at_s == -math.inf:
-            is_settled = any(one.has_exited or one.part.observed_s >= _FIRST_OBSERVED_S for one in self.current.values())
-            return is_settled or now_s - self.first_seen_s >= _FIRST_WAIT_S
-        is_heartbeat = now_s - self.tried_at_s >= HEARTBEAT_S
-        return (self.has_event or self.has_lasting_deviation or is_heartbeat) and self.rate.allows(now_s)
+            observed_s, wait_s = (_BUSY_FIRST_WAIT_S, _BUSY_FIRST_WAIT_S) if is_busy else (_FIRST_OBSERVED_S, _FIRST_WAIT_S)
+            is_settled = any(one.has_exited or one.part.observed_s >= observed_s for one in self.current.values())
+            return is_settled or now_s - self.first_seen_s >= wait_s
+        is_overdue = now_s - self.tried_at_s >= (_REFRESH_S if self.has_new_peak else HEARTBEAT_S)
+        has_change = self.has_new_peak or self.has_become_idle or self.has_lasting_deviation
+        return (self.has_event or is_overdue or (has_change and not is_busy)) and self.rate.allows(now_s)
 
     def is_refreshable(self, now_s: float) -> bool:
         """A young container is refreshed whenever its observed time has doubled, so that advice need not wait."""
@@ -83,9 +93,11 @@ class _Claim:
 class Pacer:
     """The write decisions of one node. Report the outcome of each write that `plan_write` returns before you call it again."""
 
-    def __init__(self) -> None:
+    def __init__(self, writes_per_minute: int) -> None:
         self._claims: dict[ClaimUid, _Claim] = {}
-        self._rate = TokenBucket(burst=30, interval_s=5.0)
+        self._rate = TokenBucket(burst=_BURST, interval_s=60 / writes_per_minute)
+        # The node is busy while this bucket is empty. Writes that cannot wait overdraw it.
+        self._spare = TokenBucket(burst=_BURST, interval_s=60 / (_BUSY_SHARE * writes_per_minute))
         self._tried_at_s = -math.inf
         self._outage = _Backoff()
         self._denials = _Backoff()
@@ -120,7 +132,8 @@ class Pacer:
             self._denials = _Backoff()
         if claim.has_lasting_deviation:
             claim.hold_s = min(2 * claim.hold_s, _LONGEST_HOLD_S)
-        claim.published, claim.has_event, claim.matched_at_s, claim.is_denied = claim.current, False, now_s, False
+        claim.published, claim.matched_at_s = claim.current, now_s
+        claim.has_event = claim.has_new_peak = claim.has_become_idle = claim.is_denied = False
 
     def note_denied(self, uid: ClaimUid, now_s: float) -> None:
         """Denied claims are retried one at a time, with one backoff. A denial in one namespace does not delay other claims."""
@@ -135,13 +148,17 @@ class Pacer:
             return False
         if claim.is_denied:
             return now_s >= self._denials.until_s
-        return claim.is_urgent(now_s) or (now_s - self._tried_at_s >= _QUIET_S and claim.is_refreshable(now_s))
+        is_busy = not self._spare.allows(now_s)
+        is_quiet = not is_busy and now_s - self._tried_at_s >= _QUIET_S
+        return claim.is_urgent(now_s, is_busy=is_busy) or (is_quiet and claim.is_refreshable(now_s))
 
     def _note_response(self, uid: ClaimUid, now_s: float) -> _Claim:
         claim = self._claims[uid]
         claim.tried_at_s = self._tried_at_s = now_s
         claim.rate.take(now_s)
         self._rate.take(now_s)
+        if self._spare.wait_s(now_s) < _BUSY_MEMORY_S:
+            self._spare.take(now_s)
         self._outage = _Backoff()
         return claim
 
