@@ -2,12 +2,19 @@
 
 #include <fcntl.h>
 #include <limits.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
 
-static _Thread_local const char *entered;
+/* Not _Thread_local, which needs glibc's loader: a test opens this library with musl's. */
+static pthread_key_t entered;
+
+__attribute__((constructor)) static void create_key(void)
+{
+    pthread_key_create(&entered, NULL);
+}
 
 static void delay(const char *log)
 {
@@ -35,12 +42,12 @@ static void record(const char *function)
 
 void calls_enter(const char *function)
 {
-    entered = function;
+    pthread_setspecific(entered, function);
     record(function);
 }
 
 void calls_enter_or_continue(const char *function)
 {
-    if (function != entered && function[0] != '\0')
+    if (function != pthread_getspecific(entered) && function[0] != '\0')
         record(function);
 }
