@@ -178,6 +178,15 @@ def test_admin_access_needs_capacity_but_takes_none() -> None:
     assert verdict(snapshot_of(ONE, [user]), claim_for(WHOLE)).fits
 
 
+def test_admin_access_needs_nothing_and_takes_nothing_since_1_38() -> None:
+    busy, idle = (snapshot_of(ONE, claims, charges_admin_access=False) for claims in ([held("a", 79, 100)], []))
+    admin = {**WHOLE, "adminAccess": True}
+
+    assert [verdict(busy, claim_for(one)).fits for one in (share(1, 1, adminAccess=True), admin, WHOLE)] == [True, True, False]
+    assert verdict(idle, claim_for(admin), claim_for(WHOLE, name="second")).fits is True
+    assert verdict(idle, claim_for(admin, WHOLE)).fits is False  # a claim gets a device only once
+
+
 def test_template_for_nvidias_driver_is_read_as_the_webhook_translates_it() -> None:
     cluster = snapshot_of(MIXED, [held("holder", 20, 10, gpu=5)], classes=read_classes([device_class("gpu.nvidia.com", "gpu")]))
     spec = claim_for(request("gpu.nvidia.com", "device.attributes['gpu.nvidia.com'].productName == 'NVIDIA L4'"))["spec"]

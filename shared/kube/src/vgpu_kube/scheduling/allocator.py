@@ -18,6 +18,7 @@ from vgpu_kube.scheduling.packing import Demand, cannot_fit
 
 MAX_DEVICES = 32  # of one claim
 DISTINCT_DEVICES_SINCE = (1, 36)  # older schedulers can allocate a shared device to one request several times
+FREE_ADMIN_ACCESS_SINCE = (1, 38)  # older schedulers charge admin access for capacity and counters
 _MAX_STEPS = 50_000
 _FEW_DEVICES = 2  # for so many, the plain search is fast on any node
 
@@ -70,7 +71,12 @@ class Usage:
 
 
 def allocate(
-    claims: Sequence[Claim], devices: Sequence[PoolDevice], allocations: Iterable[DeviceUse], *, repeats_devices: bool = False
+    claims: Sequence[Claim],
+    devices: Sequence[PoolDevice],
+    allocations: Iterable[DeviceUse],
+    *,
+    repeats_devices: bool = False,
+    charges_admin_access: bool = True,
 ) -> list[PoolDevice] | None:
     """Devices that satisfy all claims at once, or None. A device on which a selector fails counts as not matching.
 
@@ -88,7 +94,7 @@ def allocate(
             return None
     usage = Usage(used)
     for group in _matching_groups(claims, devices) if may_reorder else [devices]:
-        search = _Search(group, usage, stride=0 if repeats_devices else 1)
+        search = _Search(group, usage, stride=0 if repeats_devices else 1, charges_admin_access=charges_admin_access)
         # Without this, the search would try every combination of the requests before one that can never fit.
         if len(requests) > 1 and not all(any(map(search.has_enough, alternatives)) for _, alternatives in requests):
             continue
@@ -135,11 +141,12 @@ def _add_counters(left: dict[tuple[str, str], Decimal], device: PoolDevice, *, s
 class _Search:
     """Backtracking. `stride` is 0 if a request can get the same device again."""
 
-    def __init__(self, devices: Sequence[PoolDevice], usage: Usage, *, stride: int) -> None:
+    def __init__(self, devices: Sequence[PoolDevice], usage: Usage, *, stride: int, charges_admin_access: bool) -> None:
         self.chosen: list[_Choice] = []
         self._devices = [one for one in devices if not one.pool.missing_slices]
         self._usage = usage
         self._stride = stride
+        self._charges_admin_access = charges_admin_access
         self._steps = 0
 
     def has_enough(self, request: Request) -> bool:
@@ -178,32 +185,38 @@ class _Search:
     def _choose(self, request: Request, candidates: _Candidates, count: int, requests: _Requests) -> bool:
         if not count:
             return self.place(requests[1:])
-        stride = self._stride if request.asked.count else 1
+        stride, is_charged = self._stride if request.asked.count else 1, self._is_charged(request)
         for index in range(len(candidates) - (count - 1) * stride):
             device, consumed = candidates[index]
             choice = _Choice(requests[0][0], request, device)
             if self._is_available(choice, consumed) and self._meets_constraints(choice):
                 self.chosen.append(choice)
-                self._usage._take(device, consumed)  # noqa: SLF001
+                if is_charged:
+                    self._usage._take(device, consumed)  # noqa: SLF001
                 if self._choose(request, candidates[index + stride :], count - 1, requests):
                     return True
-                self._usage._release(device)  # noqa: SLF001
+                if is_charged:
+                    self._usage._release(device)  # noqa: SLF001
                 self.chosen.pop()
         return False
 
+    def _is_charged(self, request: Request) -> bool:
+        return self._charges_admin_access or not request.asked.has_admin_access
+
     def _is_available(self, choice: _Choice, consumed: Amounts) -> bool:
-        """Admin access ignores other claims on an exclusive device, but needs capacity and counters like any request."""
+        """Admin access ignores other claims on an exclusive device. If it is charged, it still needs capacity and counters."""
         self._steps += 1
         if self._steps > _MAX_STEPS:
             raise Undecided("its requests have too many combinations of devices")
-        device = choice.device
+        device, is_charged = choice.device, self._is_charged(choice.request)
         if device.is_shared:
-            is_free = all(value <= self._usage.free(device, name) for name, value in consumed.items())
-        elif choice.request.asked.has_admin_access:
-            is_free = not any(one.claim == choice.claim and one.device is device for one in self.chosen)
+            is_free = not is_charged or all(value <= self._usage.free(device, name) for name, value in consumed.items())
+        elif self._usage.consumed[device.id] and not choice.request.asked.has_admin_access:
+            is_free = False
         else:
-            is_free = not self._usage.consumed[device.id]
-        return is_free and not untolerated(device.taints, choice.request.tolerations) and self._usage.has_counters(device)
+            is_free = not any(one.device is device and one.claim == choice.claim for one in self.chosen)
+        is_usable = is_free and not untolerated(device.taints, choice.request.tolerations)
+        return is_usable and (not is_charged or self._usage.has_counters(device))
 
     def _meets_constraints(self, choice: _Choice) -> bool:
         for constraint in choice.request.constraints:

@@ -101,7 +101,8 @@ class Placement:
         return [[names for one, names in held if by_id[one.device].overlaps(device)] for device in limited]
 
     def _allocate(self, claims: Sequence[Claim], node: Node, gone: Names) -> list[PoolDevice] | None:
-        return allocate(claims, node.devices, allocations_on(node, gone), repeats_devices=self.snapshot.repeats_devices)
+        repeats, charges = self.snapshot.repeats_devices, self.snapshot.charges_admin_access
+        return allocate(claims, node.devices, allocations_on(node, gone), repeats_devices=repeats, charges_admin_access=charges)
 
     def _claim_obstacles(self, claims: Sequence[Object], node: Node) -> Iterator[str]:
         for claim in claims:

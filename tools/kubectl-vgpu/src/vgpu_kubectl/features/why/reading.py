@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from vgpu_kube.scheduling.allocator import DISTINCT_DEVICES_SINCE
+from vgpu_kube.scheduling.allocator import DISTINCT_DEVICES_SINCE, FREE_ADMIN_ACCESS_SINCE
 from vgpu_kube.scheduling.defects import LEAKING_RELEASE, parse_release
 from vgpu_kube.scheduling.devices import read_devices
 from vgpu_kubectl.features.why.snapshot import Snapshot, read_nodes
@@ -27,6 +27,7 @@ def find_snapshot(api: Api) -> Snapshot:
         classes=classes,
         hidden=frozenset((*api.hidden, *(("devicetaintrules",) if rules is None else ()))),
         repeats_devices=_minor_release(version) < DISTINCT_DEVICES_SINCE,
+        charges_admin_access=_minor_release(version) < FREE_ADMIN_ACCESS_SINCE,
         leaks_counters=parse_release(str(version.get("gitVersion"))) == LEAKING_RELEASE,
         converts_legacy_names=_has_webhook(api, "vgpu-manager", "old-names."),
         converts_short_form=converts_short_form(api),

@@ -61,6 +61,7 @@ class Snapshot:
     converts_legacy_names: bool | None = None
     leaks_counters: bool = False
     converts_short_form: bool | None = None
+    charges_admin_access: bool = True
 
 
 def read_nodes(

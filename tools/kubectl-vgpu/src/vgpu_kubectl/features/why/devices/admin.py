@@ -25,7 +25,7 @@ def explain_unpublished(asked: Asked, placement: Placement) -> list[str]:
 def explain_busy(placement: Placement) -> Iterator[str]:
     """A message if admin access to whole GPUs waits only because other claims use them.
 
-    Source: kubernetes/kubernetes#140729. The scheduler charges such a request the counters of its devices.
+    Source: kubernetes/kubernetes#140729. Before 1.38, the scheduler charges such a request the counters of its devices.
     """
     for request in (one for one in placement.requests if one.asked.has_admin_access and one.asked.kind is Kind.WHOLE):
         if any(placement.fits_alone(request, node) for node in placement.eligible):
