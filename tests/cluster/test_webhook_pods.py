@@ -248,6 +248,7 @@ def _stored(cluster: Cluster, *pods: Object) -> Iterator[None]:
             cluster.api.delete(f"{PODS}/{pod['metadata']['name']}", grace_s=0)
         wait_until(lambda: not cluster.api.get(PODS)["items"], "the pods are gone")
         cluster.api.delete(f"{CLAIMS}/shared")
+        wait_until(lambda: not cluster.api.exists(f"{CLAIMS}/shared"), "the claim's finalizer is removed")
 
 
 def _sharing(name: str, request: str) -> Object:

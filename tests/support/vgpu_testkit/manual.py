@@ -33,6 +33,9 @@ NOT_RUN = {
         ),
         "needs no cluster: tests/pip installs, and tests/unit/demo runs the check",
     ),
+    "docker buildx imagetools inspect ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest  # the current build, before you test it": (  # noqa: E501
+        "needs upstream's registry"
+    ),
     "make demo": ".ci/run runs it",
     "make test": ".ci/run runs it",
     "make playground": "test_playground.py runs it",
