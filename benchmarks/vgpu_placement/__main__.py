@@ -53,6 +53,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--node-size", type=_parse_count, nargs=2, metavar=("CPUS", "GIB"), help=size)
     add("--large-nodes", type=_parse_count, default=report.LARGE_NODES, help="nodes for throughput (default: %(default)s)")
     add("--pods", type=_parse_count, default=100, help="pods that throughput schedules (default: %(default)s)")
+    add("--hints", action="store_true", help="with packing, also enable node hints, except for throughput")
     add("--release", default=DEFAULT_RELEASE, help="Kubernetes release (default: %(default)s)")
     add("--output", type=Path, default="build/placement", help="directory for results.json and results.md (default: %(default)s)")
     return parser
@@ -93,7 +94,8 @@ def _measure(options: argparse.Namespace, trace: Trace, programs: Programs) -> r
     for name in (one for one in _SCENARIOS if one in options.scenarios):
         for measured, has_packing in ((results.off, False), (results.on, True)):
             print(f"{name}, packing {'on' if has_packing else 'off'} …", file=sys.stderr, flush=True)
-            _run(name, Scenarios(programs=programs, has_packing=has_packing), options, trace, into=measured)
+            scenarios = Scenarios(programs=programs, has_packing=has_packing, has_hints=has_packing and options.hints)
+            _run(name, scenarios, options, trace, into=measured)
         (options.output / "results.json").write_text(json.dumps(asdict(results)))
         (options.output / "results.md").write_text(report.report(results))
     return results

@@ -104,7 +104,9 @@ class ControlPlane:
         self._run(self._client("kube-scheduler", "kube-scheduler", f"--config={file}", path="/readyz"))
 
     def run_module(self, component: Component) -> None:
-        """Runs Python with the component's arguments as the cluster's administrator, until the cluster is stopped."""
+        """Runs Python with the component's arguments as the cluster's administrator. It replaces a process of that name."""
+        if component.name in self._processes:
+            self._processes[component.name].kill()
         arguments = (f"KUBECONFIG={self.kubeconfig('admin')}", sys.executable, *component.arguments)
         self._launch(replace(component, arguments=arguments), Path("/usr/bin/env")).wait_healthy()
 

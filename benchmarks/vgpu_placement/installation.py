@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import yaml
@@ -40,8 +41,8 @@ _COLLECTIONS = {
 }
 
 
-def install(plane: ControlPlane, pods: Sequence[Pod], *, has_packing: bool) -> None:
-    """Returns when these pods can be created: their claim templates exist, and the webhook is ready."""
+def install(plane: ControlPlane, pods: Sequence[Pod], *, has_packing: bool) -> Component:
+    """Returns the webhook when these pods can be created: their claim templates exist, and the webhook is ready."""
     address, probes = f"127.0.0.1:{free_port()}", free_port()
     client = {"url": f"https://{address}", "caBundle": base64.b64encode(plane.certificates.authority.read_bytes()).decode()}
     for file in (*_WITHOUT_PACKING, *[_PACKING] * has_packing):
@@ -55,13 +56,20 @@ def install(plane: ControlPlane, pods: Sequence[Pod], *, has_packing: bool) -> N
         f"--certificate-dir={plane.certificates.folder}",
         f"--http-listen=127.0.0.1:{probes}",
     )
-    plane.run_module(
-        Component(name="webhook", arguments=("-m", "vgpu_webhook", *options), port=probes, scheme="http", path="/readyz")
-    )
+    webhook = Component(name="webhook", arguments=("-m", "vgpu_webhook", *options), port=probes, scheme="http", path="/readyz")
+    plane.run_module(webhook)
     for gpu_percent in sorted({pod.gpu_percent for pod in pods}):
         plane.api.create(_TEMPLATES, documents.claim_template(gpu_percent))
     if has_packing:
         _wait_for_packing(plane, pods[0])
+    return webhook
+
+
+def enable_hints(plane: ControlPlane, webhook: Component) -> None:
+    """Restarts the webhook with node hints. Returns when it has listed the cluster."""
+    plane.run_module(replace(webhook, arguments=(*webhook.arguments, "--node-hints=true")))
+    log = plane.root / "webhook.log"
+    wait_until(lambda: "writes node hints" in log.read_text(), "the webhook writes node hints", timeout_s=300)
 
 
 def is_steered(pod: Object) -> bool:

@@ -11,7 +11,7 @@ from vgpu_benchmark.samples import cpu_ms
 from vgpu_dra.slices.policy.devices import Offer
 from vgpu_placement import documents, figures
 from vgpu_placement.control_plane import control_plane
-from vgpu_placement.installation import PODS, install, is_steered
+from vgpu_placement.installation import PODS, enable_hints, install, is_steered
 from vgpu_placement.scheduling import NODES, SLICES, add_nodes, scheduling
 from vgpu_placement.trace import DEFAULT_NODE, GPUS_PER_NODE, Pod, Size, Trace, draw_arrivals
 from vgpu_simulator.cluster.api import Api, Object
@@ -52,6 +52,7 @@ class Scenarios:
 
     programs: Programs
     has_packing: bool
+    has_hints: bool = False
 
     def replay(self, trace: Trace, *, nodes: int, seed: int, at_once: int) -> Replay:
         """Fills empty nodes with the trace's pods, `at_once` at a time."""
@@ -109,7 +110,9 @@ class Scenarios:
     def _empty_nodes(self, pods: Sequence[Pod], nodes: int, size: Size, offer: Offer) -> Iterator[Api]:
         with control_plane(self.programs) as plane:
             add_nodes(plane.api, nodes, size, offer)
-            install(plane, pods, has_packing=self.has_packing)
+            webhook = install(plane, pods, has_packing=self.has_packing)
+            if self.has_hints:
+                enable_hints(plane, webhook)
             yield plane.api
 
     def _check_scheduled(self, pods: Sequence[Object]) -> None:

@@ -40,6 +40,7 @@ _TEMPLATES = {
         "base", ("admission", "device-plugin-events", "requests", "claims", "extensions", "uninstall"), _BASE_LABELS
     ),
     "mps-uninstall-warning": _Template("components/mps", ("uninstall",)),
+    "node-hints": _Template("components/node-hints", ("rbac",)),
     "nvidia-claims": _Template("components/nvidia-device-classes", ("admission",)),
     "old-dashboards": _Template("components/old-dashboards", ("rules",), _PROMETHEUS_LABELS),
     "old-names": _Template("components/old-names", ("admission", "rbac"), _OLD_NAMES_SETTINGS),

@@ -130,6 +130,7 @@ def test_there_is_one_kustomization_for_each_thing_that_can_be_chosen() -> None:
         "components/monitor-virtual-memory",
         "components/mps",
         "components/network-policy",
+        "components/node-hints",
         "components/nvidia-device-classes",
         "components/old-dashboards",
         "components/old-names",

@@ -109,6 +109,7 @@ def test_a_share_holds_its_limit_beside_every_other_kind_of_pod(installed: Clust
 
     assert _python(cluster, name, ALLOCATE, "13", "11") == REJECTED_THEN_ALLOCATED
     assert f"default/{name}" in kubectl_vgpu(cluster, "top")
+    wait_until(lambda: "writes node hints" in _webhook_logs(cluster), "a replica leads, and has listed pods and nodes")
     assert "PASS  above-limit" in Release(cluster).helm("test", "--logs")
     wait_for_doctor(cluster, "the enforcement library is build", is_good=True)
 
@@ -120,6 +121,10 @@ def test_a_share_holds_its_limit_beside_every_other_kind_of_pod(installed: Clust
     lines = assert_clean_logs(*(f"{NAMESPACE}/*/{service}" for service in SERVICES))
     del lines[f"{NAMESPACE}/*/monitor"]  # it logs only failures
     assert 0 not in lines.values()
+
+
+def _webhook_logs(cluster: Cluster) -> str:
+    return kubectl(cluster, "logs", "-n", NAMESPACE, "--selector=app.kubernetes.io/component=webhook", "--tail=-1")
 
 
 def _deployment() -> Object:

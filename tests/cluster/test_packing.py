@@ -6,15 +6,9 @@ Pods request CPU, so that without packing the scheduler prefers the emptiest nod
 from __future__ import annotations
 
 import json
-import subprocess
-import uuid
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack
-from dataclasses import replace
-from itertools import count
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -22,93 +16,13 @@ from vgpu_kube.requests.topology import with_preferences
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import wait_until
+from vgpu_testkit.cluster.packing import TIMEOUT_S, Site, new_site, node_of
 from vgpu_testkit.cluster.retries import create_retrying
 from vgpu_testkit.cluster.vgpu.webhook import packing_webhook
-from vgpu_testkit.dra.values import h100
-from vgpu_testkit.kubectl.scheduling import claim_for, published, request, share
+from vgpu_testkit.kubectl.scheduling import claim_for, request, share
 
-_DRA = "/apis/resource.k8s.io/v1"
 _CONFIGURATION = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/vgpu-manager-packing"
 _LABEL, _POLICY = "manager.nvidia.com/packing", "manager.nvidia.com/node-policy"
-_NO_KUBELET = [{"key": f"node.kubernetes.io/{key}", "operator": "Exists"} for key in ("not-ready", "unreachable")]
-_TIMEOUT_S = 120
-
-
-class _Site:
-    """The namespace and the nodes of one test. It has a template `share`."""
-
-    def __init__(self, cluster: Cluster, stack: ExitStack) -> None:
-        self.cluster, self.api, self._stack = cluster, cluster.api, stack
-        self.name = f"packing-{uuid.uuid4().hex[:8]}"
-        self.pods = f"/api/v1/namespaces/{self.name}/pods"
-        self.claims = f"{_DRA}/namespaces/{self.name}/resourceclaims"
-        self.has_preferences = cluster.version != "v1.36.2"
-        self._numbers = count()
-        self.create("/api/v1/namespaces", {"metadata": {"name": self.name}})
-        self.add_template("share", share(4, 10))
-        self.api.wait_for(f"/api/v1/namespaces/{self.name}/serviceaccounts/default", bool, timeout_s=_TIMEOUT_S)
-
-    def create(self, path: str, document: Object) -> Object:
-        made = self.api.create(path, document)
-        self._stack.callback(self.api.delete, f"{path}/{made['metadata']['name']}")
-        return made
-
-    def add_template(self, name: str, wanted: Object) -> None:
-        template = {"metadata": {"name": name}, "spec": {"spec": claim_for(wanted)["spec"]}}
-        self.api.create(f"{_DRA}/namespaces/{self.name}/resourceclaimtemplates", template)
-
-    def add_nodes(self, *names: str, groups: Sequence[int | None] = (0,) * 8) -> None:
-        """Nodes with eight GPUs in these NVLink groups, four per NUMA node. Returns when the scheduler knows their GPUs."""
-        gpus = [
-            replace(h100(i), traits=replace(h100(i).traits, numa_node=i // 4), nvlink_group=group)
-            for i, group in enumerate(groups)
-        ]
-        for short in names:
-            name = f"{self.name}-{short}"
-            labels = {"site": self.name, "short": short, "kubernetes.io/hostname": name}
-            node = {"metadata": {"name": name, "labels": labels}, "status": {"capacity": {"pods": "50", "cpu": "64"}}}
-            for one in published(name, *gpus, uid=self.create("/api/v1/nodes", node)["metadata"]["uid"]):
-                self.create(f"{_DRA}/resourceslices", one)
-        for short in names:
-            # The probe has no label, and requests no CPU. It takes a share of GPU 0.
-            self.place(self.pod(policy="none", on=short, containers=[{"name": "main", "image": "none"}]))
-
-    def pod(self, template: str = "share", *, policy: str = "", on: str = "", **spec: Any) -> Object:
-        container = {"name": "main", "image": "none", "resources": {"claims": [{"name": "gpu"}], "requests": {"cpu": "4"}}}
-        return {
-            "metadata": {"name": f"pod-{next(self._numbers)}", "annotations": {_POLICY: policy} if policy else {}},
-            "spec": {
-                "containers": [container],
-                "resourceClaims": [{"name": "gpu", "resourceClaimTemplateName": template}],
-                "nodeSelector": {"site": self.name} | ({"short": on} if on else {}),
-                "tolerations": _NO_KUBELET,
-                "terminationGracePeriodSeconds": 0,
-                **spec,
-            },
-        }
-
-    def place(self, pod: Object) -> str:
-        """Creates the pod, and returns the short name of its node."""
-        path = f"{self.pods}/{create_retrying(self.api, self.pods, pod)['metadata']['name']}"
-        return _node_of(self.api.wait_for(path, lambda found: "nodeName" in found["spec"], timeout_s=_TIMEOUT_S))
-
-    def allocate(self, wanted: Object) -> tuple[set[str], list[str]]:
-        """The request names and the devices that a pod gets from a template with this request."""
-        self.add_template(name := f"template-{next(self._numbers)}", wanted)
-        self.place(pod := self.pod(name))
-        (made,) = self.api.get(f"{self.pods}/{pod['metadata']['name']}")["status"]["resourceClaimStatuses"]
-        results = self.api.get(f"{self.claims}/{made['resourceClaimName']}")["status"]["allocation"]["devices"]["results"]
-        return {one["request"] for one in results}, sorted(one["device"] for one in results)
-
-    def apply(self, folder: Path, documents: Sequence[Object], *flags: str) -> subprocess.CompletedProcess[str]:
-        (manifest := folder / "manifest.json").write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": documents}))
-        kubectl = [str(self.cluster.kubectl), f"--kubeconfig={self.cluster.admin_kubeconfig}", f"--cache-dir={folder}"]
-        command = [*kubectl, "apply", "--validate=false", "-n", self.name, "-f", str(manifest), *flags]
-        return subprocess.run(command, capture_output=True, text=True, check=False)
-
-
-def _node_of(pod: Object) -> str:
-    return str(pod["spec"]["nodeName"].rpartition("-")[2])
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -122,15 +36,12 @@ def shipped_entries(running_cluster: Cluster) -> Iterator[list[Object]]:
 
 
 @pytest.fixture
-def site(cluster: Cluster) -> Iterator[_Site]:
-    with ExitStack() as stack:
-        found = _Site(cluster, stack)
+def site(cluster: Cluster) -> Iterator[Site]:
+    with new_site(cluster) as found:
         yield found
-        cluster.api.delete(f"/apis/apps/v1/namespaces/{found.name}/replicasets")
-        cluster.api.delete(found.pods, grace_s=0)
 
 
-def test_pods_go_where_their_policy_or_their_own_preference_says(site: _Site) -> None:
+def test_pods_go_where_their_policy_or_their_own_preference_says(site: Site) -> None:
     site.add_nodes("a", "b", "c")
     site.place(site.pod(on="b"))
     template = {"metadata": {"labels": {"app": "web"}}, "spec": site.pod()["spec"]}
@@ -144,10 +55,10 @@ def test_pods_go_where_their_policy_or_their_own_preference_says(site: _Site) ->
     web = site.api.wait_for(
         f"{site.pods}?labelSelector=app=web&fieldSelector=spec.nodeName!=",
         lambda found: len(found["items"]) == 4,
-        timeout_s=_TIMEOUT_S,
+        timeout_s=TIMEOUT_S,
     )
 
-    assert Counter(map(_node_of, web["items"])) == {"b": 4}
+    assert Counter(map(node_of, web["items"])) == {"b": 4}
     assert site.place(site.pod(containers=[legacy], resourceClaims=[])) == "b"
     assert site.place(site.pod(affinity={"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [term]}})) == "c"
     assert site.place(site.pod(policy="none")) == "a"
@@ -156,7 +67,7 @@ def test_pods_go_where_their_policy_or_their_own_preference_says(site: _Site) ->
     assert sorted(site.place(site.pod(policy="spread")) for _ in range(2)) == ["a", "c"]
 
 
-def test_several_gpus_come_from_one_numa_node_of_an_nvswitch_board(site: _Site) -> None:
+def test_several_gpus_come_from_one_numa_node_of_an_nvswitch_board(site: Site) -> None:
     site.add_nodes("a")
 
     found = site.allocate(request("gpu-manager", count=4))
@@ -168,7 +79,7 @@ def test_several_gpus_come_from_one_numa_node_of_an_nvswitch_board(site: _Site) 
 
 
 @pytest.mark.parametrize("is_restored", [False, True], ids=["as-written", "restored"])
-def test_all_free_gpus_of_a_node_can_be_allocated(site: _Site, is_restored: bool) -> None:
+def test_all_free_gpus_of_a_node_can_be_allocated(site: Site, is_restored: bool) -> None:
     site.add_nodes("a")
     spec = claim_for(request("gpu-manager", count=7))["spec"]
     site.api.create(site.claims, {"metadata": {"name": "all"}, "spec": with_preferences(spec, "r0") if is_restored else spec})
@@ -176,7 +87,7 @@ def test_all_free_gpus_of_a_node_can_be_allocated(site: _Site, is_restored: bool
     assert site.place(site.pod(resourceClaims=[{"name": "gpu", "resourceClaimName": "all"}])) == "a"
 
 
-def test_bridged_pairs_are_preferred_but_not_required(site: _Site) -> None:
+def test_bridged_pairs_are_preferred_but_not_required(site: Site) -> None:
     site.add_nodes("a", groups=(0, 0, 2, 2, None, None, None, None))
     two = request("gpu-manager", count=2)
 
@@ -190,7 +101,7 @@ def test_bridged_pairs_are_preferred_but_not_required(site: _Site) -> None:
 
 
 @pytest.mark.parametrize("flags", [(), ("--server-side",)], ids=["client-side", "server-side"])
-def test_unchanged_manifest_can_be_applied_again(site: _Site, tmp_path: Path, flags: tuple[str, ...]) -> None:
+def test_unchanged_manifest_can_be_applied_again(site: Site, tmp_path: Path, flags: tuple[str, ...]) -> None:
     def manifest(gpus: int) -> list[Object]:
         spec = {"devices": {"requests": [{"name": "gpu", "exactly": {"deviceClassName": "gpu-manager", "count": gpus}}]}}
         pod = site.pod(affinity=None, resourceClaims=[{"name": "gpu", "resourceClaimName": "direct"}])
@@ -207,11 +118,11 @@ def test_unchanged_manifest_can_be_applied_again(site: _Site, tmp_path: Path, fl
     assert "podAffinity" in site.api.get(f"{site.pods}/bare")["spec"]["affinity"]
 
 
-def test_quota_against_cross_namespace_affinity_admits_a_steered_pod(site: _Site) -> None:
+def test_quota_against_cross_namespace_affinity_admits_a_steered_pod(site: Site) -> None:
     quotas = f"/api/v1/namespaces/{site.name}/resourcequotas"
     scope = {"matchExpressions": [{"scopeName": "CrossNamespacePodAffinity", "operator": "Exists"}]}
     site.api.create(quotas, {"metadata": {"name": "local"}, "spec": {"hard": {"pods": "0"}, "scopeSelector": scope}})
-    site.api.wait_for(f"{quotas}/local", lambda quota: "used" in quota["status"], timeout_s=_TIMEOUT_S)
+    site.api.wait_for(f"{quotas}/local", lambda quota: "used" in quota["status"], timeout_s=TIMEOUT_S)
 
     def is_steered_within_its_namespace() -> bool:
         try:
@@ -223,7 +134,7 @@ def test_quota_against_cross_namespace_affinity_admits_a_steered_pod(site: _Site
     wait_until(is_steered_within_its_namespace, "the pod is admitted")
 
 
-def test_pods_are_scheduled_while_the_webhook_is_unavailable(site: _Site, shipped_entries: list[Object]) -> None:
+def test_pods_are_scheduled_while_the_webhook_is_unavailable(site: Site, shipped_entries: list[Object]) -> None:
     site.add_nodes("a")
     entries = site.api.get(_CONFIGURATION)["webhooks"]
     # The webhook serves HTTP at its port for probes, so each TLS handshake fails.
@@ -241,7 +152,7 @@ def test_pods_are_scheduled_while_the_webhook_is_unavailable(site: _Site, shippe
         wait_until(is_steered, "the API server calls the webhook again")
 
 
-def test_short_form_is_packed_like_a_claim(site: _Site) -> None:
+def test_short_form_is_packed_like_a_claim(site: Site) -> None:
     site.add_nodes("a")
     container = {"name": "main", "image": "none", "resources": {"limits": {"manager.nvidia.com/memory": "4Gi"}}}
     pod = site.pod(containers=[container], resourceClaims=[])

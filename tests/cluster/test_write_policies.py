@@ -36,7 +36,7 @@ _GIB = 1 << 30
 
 @pytest.fixture(scope="module")
 def chart() -> dict[str, Object]:
-    return template(enabled("device-plugin", "gpu-hotplug"), namespace=_NAMESPACE)
+    return template(enabled("device-plugin", "gpu-hotplug", "packing", "node-hints"), namespace=_NAMESPACE)
 
 
 @pytest.fixture(scope="module")
@@ -80,7 +80,7 @@ def test_policies_have_no_type_errors(cluster: Cluster, policies: list[str]) -> 
 
     checked = [cluster.api.wait_for(path, lambda one: "typeChecking" in one.get("status", {})) for path in paths]
 
-    assert [one["status"]["typeChecking"] for one in checked] == [{}] * 7
+    assert [one["status"]["typeChecking"] for one in checked] == [{}] * 8
 
 
 def test_webhook_writes_only_generated_templates(cluster: Cluster, webhook: Api) -> None:
@@ -197,6 +197,22 @@ def test_webhook_writes_only_its_own_leases(cluster: Cluster, webhook: Api) -> N
     _check_denied(create, {"only the Leases of": ["another"]})
     assert "only the Leases of" in denial(webhook, "PUT", f"{_LEASES}/leader", leader)
     assert [create(f"{prefix}-1") for prefix in ("gpu-budget", "legacy-quota", "short-form-quota")] == ["", "", ""]
+    assert create("vgpu-node-hints") == ""
+
+
+def test_webhook_changes_only_the_nominated_node_of_an_unscheduled_pod(cluster: Cluster, webhook: Api) -> None:
+    def patch(case: tuple[str, Object]) -> str:
+        return denial(webhook, "PATCH", f"{_CORE}/pods/{case[0]}/status", case[1])
+
+    spec = {"containers": [{"name": "main", "image": "none"}], "schedulerName": "nobody", "terminationGracePeriodSeconds": 0}
+    cluster.api.create(f"{_CORE}/pods", {"metadata": {"name": "waiting"}, "spec": spec})
+    cluster.api.create(f"{_CORE}/pods", {"metadata": {"name": "bound"}, "spec": {**spec, "nodeName": "absent"}})
+    changes = [{"status": {"phase": "Failed"}}, {"status": {"podIP": "10.0.0.1"}}, {"metadata": {"labels": {"a": "b"}}}]
+
+    _check_denied(patch, {"only status.nominatedNodeName": [*(("waiting", one) for one in changes), ("bound", {})]})
+    assert patch(("waiting", {"status": {"nominatedNodeName": "a"}})) == ""
+    cluster.api.patch(f"{_CORE}/pods/waiting/status", {"status": {"nominatedNodeName": "a"}})
+    assert patch(("waiting", {"status": {"nominatedNodeName": None}})) == ""
 
 
 @pytest.mark.usefixtures("policies")

@@ -68,6 +68,7 @@ components:
   without-nri: false
   without-nvidia-runtime: false
   # Scheduling
+  node-hints: false  # needs packing
   packing: false
   startup-taint: false
   # Platforms

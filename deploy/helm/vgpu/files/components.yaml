@@ -15,6 +15,7 @@
 - {name: nvidia-device-classes, dra: true}
 - {name: old-names, values: oldNamesSettings, dra: true, requires: [webhook]}
 - {name: packing, values: packing, dra: true, requires: [webhook]}
+- {name: node-hints, dra: true, requires: [packing]}
 - {name: startup-taint, dra: true}
 - {name: eager-claims, dra: true}
 - {name: without-nri, dra: true}

@@ -93,6 +93,9 @@ spec:
             {{- with (.Values.packing).topologyPolicy }}
             - {name: VGPU_TOPOLOGY_POLICY, value: {{ . }}}
             {{- end }}
+            {{- if include "vgpu.has" (list . "node-hints") }}
+            - {name: VGPU_NODE_HINTS, value: "true"}
+            {{- end }}
             {{- with include "vgpu.oldNamesSettings" . }}
             - {name: VGPU_OLD_NAMES_SETTINGS, value: {{ quote . }}}
             {{- end }}

@@ -138,8 +138,9 @@ spec:
       expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:vgpu-webhook$')
   validations:
     - expression: >-
-        [object, oldObject].all(lease, lease == null || lease.metadata.name.matches('^(gpu-budget|legacy-quota|short-form-quota)-'))
-      message: the webhook may write only the Leases of GPU budgets and quotas
+        [object, oldObject].all(lease, lease == null ||
+        lease.metadata.name.matches('^((gpu-budget|legacy-quota|short-form-quota)-|vgpu-node-hints$)'))
+      message: the webhook may write only the Leases of GPU budgets, quotas and node hints
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -28,6 +28,7 @@ from vgpu_webhook.certificates.shared import SharedCertificate
 from vgpu_webhook.certificates.upkeep import Certificates
 from vgpu_webhook.claims.judge import ClaimJudge
 from vgpu_webhook.claims.translation import ClaimTranslation
+from vgpu_webhook.cluster.leader import Election
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.config import Config
 from vgpu_webhook.conversion.judge import OldNames, ShortForm
@@ -39,6 +40,7 @@ from vgpu_webhook.entries.entries import Entries
 from vgpu_webhook.metadata.judge import MetadataJudge
 from vgpu_webhook.metrics import Metrics
 from vgpu_webhook.packing.claims import ClaimGrouping
+from vgpu_webhook.packing.hints.service import NodeHints
 from vgpu_webhook.packing.pods import PodSteering
 from vgpu_webhook.pods.found import Finder
 from vgpu_webhook.pods.judge import PodJudge
@@ -137,7 +139,7 @@ class App:
                 "short-form quotas": self._short_status.serve(),
                 "reviews": self._answer(listener),
             }
-            work |= {"packing": self._steering.serve(), "budgets": self._budget_cache.serve()}
+            work |= {"packing": self._steering.serve(), "budgets": self._budget_cache.serve(), **self._node_hints()}
             async with run.beside(work):
                 await stop.wait()
                 await self._server.drain()
@@ -154,6 +156,13 @@ class App:
             return {"certificate": self._certificates.serve(MountedCertificate(folder))}
         own = SharedCertificate(self._api, self._config.namespace, on_change=self._certificates.look_again)
         return {**own.background(), "certificate": self._certificates.serve(own)}
+
+    def _node_hints(self) -> Mapping[str, Coroutine[Any, Any, None]]:
+        if not self._config.has_node_hints:
+            return {}
+        identity = f"{socket.gethostname()}_{self._config.listen}"
+        election = Election(self._api, namespace=self._config.namespace, name="vgpu-node-hints", identity=identity)
+        return {"node hints": NodeHints(self._api, self._cluster, election, self._metrics).serve()}
 
     async def _get_known(self) -> None:
         await self._cluster.wait_known()

@@ -26,6 +26,7 @@ OPTIONS = (
     options.LARGER_GPUS_MAY_COME,
     options.NODE_POLICY,
     options.TOPOLOGY_POLICY,
+    options.NODE_HINTS,
     options.RUNTIME_HANDLERS,
     options.ALLOW_PRIVILEGED,
     options.HTTP_LISTEN,
@@ -60,6 +61,7 @@ class Config:
     old_names: Settings = DEFAULTS
     node_policy: NodePolicy = NodePolicy.BINPACK
     topology_policy: TopologyPolicy = TopologyPolicy.PREFER
+    has_node_hints: bool = False
 
     @property
     def debug_socket(self) -> Path:
@@ -83,6 +85,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         larger_gpus_may_come=options.flag(given, options.LARGER_GPUS_MAY_COME),
         node_policy=NodePolicy(options.choice(given, options.NODE_POLICY, tuple(NodePolicy))),
         topology_policy=TopologyPolicy(options.choice(given, options.TOPOLOGY_POLICY, tuple(TopologyPolicy))),
+        has_node_hints=options.flag(given, options.NODE_HINTS),
         containers=ContainerRules(
             private_paths=_PRIVATE_PATHS,
             runtime_handlers=options.patterns(given, options.RUNTIME_HANDLERS),

@@ -31,6 +31,12 @@ class Metrics:
             "1 while the webhook's cache of the cluster is in sync, otherwise 0",
             registry=self.registry,
         )
+        self.node_hints = Counter(
+            "vgpu_webhook_node_hints",
+            "Node hints that the scheduler has followed or missed",
+            ["result"],
+            registry=self.registry,
+        )
         self.certificate_end = Gauge(
             "vgpu_webhook_certificate_end_seconds",
             "Expiry time of the certificate, in seconds since the Unix epoch",

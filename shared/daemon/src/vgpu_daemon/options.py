@@ -205,6 +205,12 @@ TOPOLOGY_POLICY = Option(
     "`prefer` or `none`: with components/packing, whether a request for several GPUs prefers one NVLink group and NUMA node; a "
     "namespace or claim can override it",
 )
+NODE_HINTS = Option(
+    "node-hints",
+    "false",
+    "`true` or `false`: nominate a node for each waiting `binpack` pod, which saves the scheduler its search; "
+    "components/node-hints sets it and adds the permissions",
+)
 HOST_ROOT = Option("host-root", "", "deprecated and ignored: the host's mounts are read below --proc-root")
 LIBRARY_VERSION = Option(
     "library-version", "", "deprecated and ignored: the enforcement library is always libvgpu-control.so in --manager-dir"

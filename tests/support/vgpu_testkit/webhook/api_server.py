@@ -26,7 +26,7 @@ from vgpu_kube.connection import KubeApi
 Object = dict[str, Any]
 
 _RESOURCES = {
-    "/api/v1": ("limitranges", "namespaces", "pods", "resourcequotas", "secrets"),
+    "/api/v1": ("limitranges", "namespaces", "nodes", "pods", "resourcequotas", "secrets"),
     "/apis/admissionregistration.k8s.io/v1": ("mutatingwebhookconfigurations", "validatingwebhookconfigurations"),
     "/apis/coordination.k8s.io/v1": ("leases",),
     "/apis/node.k8s.io/v1": ("runtimeclasses",),
@@ -34,7 +34,7 @@ _RESOURCES = {
 }
 _PATH = re.compile(r"(/api/v1|/apis/[^/]+/v1)(?:/namespaces/([^/]+))?/([a-z]+)(?:/([^/]+)(?:/status)?)?")
 _MOST_REQUESTS = 500
-_VERBS = {"GET": "get", "POST": "create", "PUT": "update", "DELETE": "delete"}
+_VERBS = {"GET": "get", "POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
 # The webhook's roles have `resourceNames` for these. RBAC then allows a list or watch only with a selector for the name.
 _BY_NAME_ONLY = ("secrets", "mutatingwebhookconfigurations", "validatingwebhookconfigurations")
 
@@ -155,10 +155,11 @@ class ApiServer:
         stored = self._objects[target.resource].get((target.namespace, target.name))
         if stored is None:
             return _failure(404, f'{_qualified(target.resource)} "{target.name}" not found')
-        if verb == "update":
+        if verb in ("update", "patch"):
             if body["metadata"].get("resourceVersion") != stored["metadata"]["resourceVersion"]:
                 return _failure(409, "the object has been modified")
-            stored = self._write(target, body)
+            written = body if verb == "update" else patch_status(stored, body["status"], manager=target.query["fieldManager"])
+            stored = self._write(target, written)
         elif verb == "delete":
             if (body or {}).get("preconditions", {}).get("uid") not in (None, stored["metadata"]["uid"]):
                 return _failure(409, "Precondition failed: the UID differs")
@@ -253,6 +254,18 @@ class _Response:
         return self
 
     async def __aexit__(self, *_: object) -> None: ...
+
+
+def patch_status(stored: Object, changes: Object, *, manager: str) -> Object:
+    """A merge patch of top-level status fields. The manager becomes the owner only of those whose value it changes."""
+    status = stored.get("status", {})
+    changed = {f"f:{name}": value for name, value in changes.items() if status.get(name) != value}
+    owned = {one["manager"]: one["fieldsV1"]["f:status"] for one in stored["metadata"].get("managedFields", ())}
+    owned = {name: {key: {} for key in fields if key not in changed} for name, fields in owned.items()}
+    owned[manager] = owned.get(manager, {}) | {key: {} for key, value in changed.items() if value is not None}
+    entries = [{"manager": name, "subresource": "status", "fieldsV1": {"f:status": fields}} for name, fields in owned.items()]
+    merged = {name: value for name, value in (status | changes).items() if value is not None}
+    return {**stored, "metadata": {**stored["metadata"], "managedFields": entries}, "status": merged}
 
 
 def _qualified(resource: str) -> str:

@@ -38,6 +38,12 @@ def untolerated(taints: Iterable[Object], tolerations: Sequence[Object]) -> list
     return [one for one in taints if one.get("effect") in _KEEPING_AWAY and not any(_tolerates(by, one) for by in tolerations)]
 
 
+def avoids(pod: Object, node: Object) -> bool:
+    """Whether the node has a PreferNoSchedule taint that the pod does not tolerate."""
+    tolerations, taints = pod["spec"].get("tolerations") or (), (node.get("spec") or {}).get("taints") or ()
+    return any(one.get("effect") == "PreferNoSchedule" and not any(_tolerates(by, one) for by in tolerations) for one in taints)
+
+
 def selects_node(selector: Object | None, node: Object) -> bool:
     """Whether a NodeSelector allows the node. None allows all."""
     terms, metadata = (selector or {}).get("nodeSelectorTerms"), node["metadata"]

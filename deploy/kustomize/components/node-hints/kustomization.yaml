@@ -1,0 +1,9 @@
+# The webhook tells the scheduler on which node a waiting GPU pod fits: docs/operate/large-clusters.md.
+# Requires components/packing.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+resources:
+  - rbac.yaml
+patches:
+  - path: deployment.yaml
+    target: {kind: Deployment, name: vgpu-webhook}

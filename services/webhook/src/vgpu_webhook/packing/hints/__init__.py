@@ -1,0 +1,1 @@
+"""components/node-hints: tells the scheduler on which node a waiting GPU pod fits."""

@@ -1,0 +1,1 @@
+"""Which pods get a node hint, and for which node. Pure."""

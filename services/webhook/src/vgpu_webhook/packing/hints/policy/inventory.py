@@ -1,0 +1,119 @@
+"""The nodes with their GPUs, claims and pods, kept up to date by the changes that watches report. It knows no hints. Pure."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from vgpu_kube.requests.asked import Kind
+from vgpu_kube.scheduling.capacity import ZERO, read_amounts
+from vgpu_kube.scheduling.claims import DeviceUse, read_allocations
+from vgpu_kube.scheduling.devices import PoolDevice, read_devices
+from vgpu_state import driver
+from vgpu_webhook.admission import Document
+from vgpu_webhook.packing.hints.policy.pods import Pod
+from vgpu_webhook.packing.hints.policy.rooms import Room
+
+Key = tuple[str, str]
+
+
+class Slice(NamedTuple):
+    """A ResourceSlice without its MIG devices, as JSON text, which takes less memory."""
+
+    node: str
+    text: str
+
+
+@dataclass(slots=True, kw_only=True)
+class _Node:
+    document: Document | None = None
+    slices: dict[Key, str] = field(default_factory=dict)
+    devices: Sequence[PoolDevice] | None = None  # parsed on demand
+    uses: dict[Key, list[DeviceUse]] = field(default_factory=dict)
+    pods: dict[Key, Pod] = field(default_factory=dict)
+
+
+def keep_node(document: Document) -> Document:
+    metadata, spec = document["metadata"], document.get("spec") or {}
+    return {
+        "metadata": {"name": metadata["name"], "labels": metadata.get("labels")},
+        "spec": {"taints": spec.get("taints"), "unschedulable": spec.get("unschedulable")},
+        "allocatable": (document.get("status") or {}).get("allocatable"),
+    }
+
+
+def keep_slice(document: Document) -> Slice:
+    spec = document["spec"]
+    types = ({"string": Kind.SHARE}, {"string": Kind.WHOLE})
+    devices = [one for one in spec.get("devices") or () if (one.get("attributes") or {}).get("type") in types]
+    return Slice(spec.get("nodeName") or "", json.dumps({"spec": {**spec, "devices": devices}}))
+
+
+class Inventory:
+    """`changed` has the names of the nodes whose room may have changed. The caller removes them."""
+
+    def __init__(self) -> None:
+        self._nodes: defaultdict[str, _Node] = defaultdict(_Node)
+        self.changed: set[str] = set()
+
+    def note_node(self, key: Key, _before: Document | None, now: Document | None) -> None:
+        self._change(key[1]).document = now
+
+    def note_slice(self, key: Key, before: Slice | None, now: Slice | None) -> None:
+        for one in filter(None, (before, now)):
+            node = self._change(one.node)
+            node.devices = None
+            node.slices.pop(key, None)
+        if now:
+            self._nodes[now.node].slices[key] = now.text
+
+    def note_claim(self, key: Key, before: Document | None, now: Document | None) -> None:
+        if old := _our_uses(before):
+            self._change(old[0].device.pool).uses.pop(key, None)
+        if new := _our_uses(now):
+            self._change(new[0].device.pool).uses[key] = new
+
+    def note_pod(self, key: Key, before: Pod | None, now: Pod | None) -> None:
+        if before and before.occupied_node:
+            self._change(before.occupied_node).pods.pop(key, None)
+        if now and now.occupied_node:
+            self._change(now.occupied_node).pods[key] = now
+
+    def room(self, name: str) -> Room | None:
+        """None for a node without our GPUs, and for one that the scheduler is freeing for a pod of higher priority."""
+        node = self._nodes.get(name) or _Node()
+        if node.document is None or not node.slices or any(one.waiting and one.waiting.failure for one in node.pods.values()):
+            return None
+        if node.devices is None:
+            node.devices = read_devices(map(json.loads, node.slices.values())).get(name, ())
+        allocatable, pods = read_amounts(node.document["allocatable"]), node.pods.values()
+        return Room(
+            name=name,
+            node=node.document,
+            devices=node.devices,
+            uses=tuple(use for uses in node.uses.values() for use in uses),
+            allocatable=allocatable,
+            free={name: amount - sum(one.requests.get(name, ZERO) for one in pods) for name, amount in allocatable.items()},
+            repels=tuple(selector for one in pods for selector in one.repels),
+        )
+
+    def has_pods_below(self, name: str, priority: int) -> bool:
+        return name in self._nodes and any(one.node and one.priority < priority for one in self._nodes[name].pods.values())
+
+    def release(self, name: str) -> None:
+        """Forgets a node of which nothing remains."""
+        node = self._nodes.get(name)
+        if node and not (node.document or node.slices or node.uses or node.pods):
+            del self._nodes[name]
+
+    def _change(self, name: str) -> _Node:
+        self.changed.add(name)
+        return self._nodes[name]
+
+
+def _our_uses(claim: Document | None) -> list[DeviceUse]:
+    """They are on one node, after which their pool is named."""
+    return [one for one in read_allocations(claim or {}) if one.device.driver == driver.NAME]

@@ -1,0 +1,125 @@
+"""What node hints need to know of a pod, and who has nominated a node for it. Pure.
+
+Source: kubernetes pkg/scheduler/schedule_one.go and framework/preemption/preemption.go
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from decimal import Decimal
+from functools import lru_cache
+
+from vgpu_kube.documents import JsonObject
+from vgpu_kube.pods.claims import claim_names
+from vgpu_kube.scheduling.capacity import Amounts
+from vgpu_kube.scheduling.resources import pod_requests
+from vgpu_state.errors import MalformedInput
+from vgpu_webhook.admission import Document
+from vgpu_webhook.packing.policy.choice import NodePolicy
+from vgpu_webhook.packing.policy.steering import LABEL, own_preferences
+
+FIELD_MANAGER = "vgpu-webhook-node-hints"
+
+_REQUIRED, _PREFERRED = "requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"
+_PREEMPTING = re.compile("preemption: (found a potential placement|not eligible due to a terminating pod)")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Waiting:
+    """An unscheduled pod. `is_hinted`: the webhook has written `nominated`. `failure` is the scheduler's last PodScheduled.
+
+    `claims` is empty if the pod must not get a hint. `placement` is the part of the pod that selects nodes.
+    """
+
+    version: str
+    nominated: str
+    is_hinted: bool
+    failure: Document | None
+    claims: tuple[str, ...]
+    placement: Document
+
+    def is_preempting(self, *, has_victims: bool) -> bool:
+        """Whether the scheduler is freeing the nominated node. If a hint named it already, the field keeps its manager.
+
+        Before 1.37, the message mentions only a preemption that has failed. `has_victims`: pods of lower priority run there.
+        """
+        if self.failure is None or self.failure.get("reason") != "Unschedulable":
+            return False
+        message = self.failure.get("message") or ""
+        return bool(_PREEMPTING.search(message)) if "preemption: " in message else has_victims
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Pod:
+    """`node` is empty while it is `waiting`. `repels` are the label selectors of its pod anti-affinity."""
+
+    uid: str
+    node: str
+    priority: int
+    requests: Amounts
+    repels: tuple[Document, ...]
+    waiting: Waiting | None
+
+    @property
+    def occupied_node(self) -> str:
+        """Where the pod runs, or where somebody else has nominated it."""
+        return self.node or ("" if self.waiting is None or self.waiting.is_hinted else self.waiting.nominated)
+
+
+def read_pod(pod: Document) -> Pod:
+    spec = pod["spec"]
+    try:
+        requests = _shared(tuple(pod_requests(pod).items()))
+    except MalformedInput:  # the API server accepts longer numbers than we do, and no node has that much
+        requests = {}
+    repelling = (spec.get("affinity") or {}).get("podAntiAffinity") or {}
+    terms = (*(repelling.get(_REQUIRED) or ()), *(one["podAffinityTerm"] for one in repelling.get(_PREFERRED) or ()))
+    return Pod(
+        uid=pod["metadata"]["uid"],
+        node=spec.get("nodeName") or "",
+        priority=spec.get("priority") or 0,
+        requests=requests,
+        repels=tuple(one["labelSelector"] for one in terms if "labelSelector" in one),
+        waiting=None if spec.get("nodeName") else _read_waiting(pod, is_readable=bool(requests)),
+    )
+
+
+@lru_cache(maxsize=1024)  # replicas share one dict
+def _shared(requests: tuple[tuple[str, Decimal], ...]) -> Amounts:
+    return dict(requests)
+
+
+def _read_waiting(pod: Document, *, is_readable: bool) -> Waiting:
+    metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
+    conditions = (one for one in status.get("conditions") or () if one["type"] == "PodScheduled")
+    failure = next((one for one in conditions if one.get("reason") != "SchedulingGated"), None)
+    claims = tuple(claim_names(JsonObject(doc=pod)).values())
+    is_eligible = is_readable and failure is None and len(claims) == len(spec.get("resourceClaims") or ()) and _takes_hints(pod)
+    ours = (one for one in metadata.get("managedFields") or () if one.get("manager") == FIELD_MANAGER)
+    selecting = {field: spec.get(field) for field in ("affinity", "nodeSelector", "tolerations")}
+    return Waiting(
+        version=metadata["resourceVersion"],
+        nominated=status.get("nominatedNodeName") or "",
+        is_hinted=any("f:nominatedNodeName" in one.get("fieldsV1", {}).get("f:status", ()) for one in ours),
+        failure=failure,
+        claims=tuple(dict.fromkeys(claims)) if is_eligible else (),
+        placement={"labels": metadata.get("labels") or {}, "spec": selecting} if is_eligible else {},
+    )
+
+
+def _takes_hints(pod: Document) -> bool:
+    """A hint skips scoring, so the pod must have no preference but packing. Nor may it have a rule that we do not evaluate."""
+    metadata, spec = pod["metadata"], pod["spec"]
+    affinity = spec.get("affinity") or {}
+    obstacles = (
+        own_preferences(pod),
+        metadata.get("deletionTimestamp"),
+        any(spec.get(field) for field in ("schedulingGates", "schedulingGroup", "workloadRef")),
+        any((affinity.get(kind) or {}).get(_REQUIRED) for kind in ("podAffinity", "podAntiAffinity")),
+        any(one["whenUnsatisfiable"] == "DoNotSchedule" for one in spec.get("topologySpreadConstraints") or ()),
+        any("persistentVolumeClaim" in one or "ephemeral" in one for one in spec.get("volumes") or ()),
+        any(port.get("hostPort") for one in spec["containers"] for port in one.get("ports") or ()),
+    )
+    is_packed = (metadata.get("labels") or {}).get(LABEL) == NodePolicy.BINPACK.value
+    return is_packed and spec.get("schedulerName") == "default-scheduler" and not any(obstacles)

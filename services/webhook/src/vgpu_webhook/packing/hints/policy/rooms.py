@@ -1,0 +1,144 @@
+"""What is free on a node, and on which node a pod wastes least. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import NamedTuple
+
+from vgpu_kube.requests.asked import Kind
+from vgpu_kube.scheduling.allocator import Undecided, Usage, allocate
+from vgpu_kube.scheduling.capacity import ZERO, Amounts
+from vgpu_kube.scheduling.claims import Claim, DeviceUse, Request
+from vgpu_kube.scheduling.devices import PoolDevice
+from vgpu_kube.scheduling.nodes import avoids, obstacle, selects_labels, untolerated
+from vgpu_webhook.admission import Document
+
+# These bound the time in which the webhook answers no review.
+_MAX_SEARCHES, _MAX_CANDIDATES, _MAX_DEVICES = 64, 32, 2
+
+
+class _Gpu(NamedTuple):
+    """`free` is the fraction of the GPU. `capacity` is what a share can get."""
+
+    free: float
+    capacity: Mapping[str, int]
+
+
+@dataclass(frozen=True, eq=False, kw_only=True)
+class Room:
+    """A node at one moment. `free` is what is left of `allocatable`. `repels` are the anti-affinities of its pods."""
+
+    name: str
+    node: Document
+    devices: Sequence[PoolDevice]
+    uses: tuple[DeviceUse, ...]
+    allocatable: Amounts
+    free: Amounts
+    repels: tuple[Document, ...]
+
+    @cached_property
+    def gpus(self) -> Mapping[object, _Gpu]:
+        """By UUID. A GPU can be published both for shares and whole."""
+        usage, found = Usage(self.uses), dict[object, _Gpu]()
+        for device in sorted(self.devices, key=lambda one: one.is_shared):
+            if device.is_shared:
+                capacity = {name: usage.available(device, name) for name in device.capacities}
+                free = min((capacity[name] / float(one.total) for name, one in device.capacities.items() if one.total), default=0)
+            else:
+                capacity, free = {}, usage.has_counters(device) and not usage.consumed[device.id]
+            found[device.known.attribute("uuid")] = _Gpu(0 if untolerated(device.taints, ()) else float(free), capacity)
+        return found
+
+    @cached_property
+    def free_gpus(self) -> float:
+        return round(sum(one.free for one in self.gpus.values()), 6)
+
+    def admits(self, requests: Amounts, placement: Document) -> bool:
+        """Whether the pod fits apart from its GPUs, and no preference keeps it away."""
+        return (
+            all(amount <= self.free.get(name, ZERO) for name, amount in requests.items())
+            and obstacle(placement, self.node) is None
+            and not avoids(placement, self.node)
+            and not any(selects_labels(one, placement["labels"]) for one in self.repels)
+        )
+
+    def after(self, requests: Amounts, uses: Iterable[DeviceUse] = ()) -> Room:
+        free = {name: amount - requests.get(name, ZERO) for name, amount in self.free.items()}
+        return replace(self, uses=(*self.uses, *uses), free=free)
+
+
+class Demand:
+    """The unallocated claims of a pod. It remembers its result for each node, so equal pods should share one."""
+
+    def __init__(self, claims: Sequence[Claim]) -> None:
+        self._claims = claims
+        self._requests = [request for claim in claims for request, *_ in claim]
+        self._rooms: dict[str, tuple[Room, Room | None]] = {}
+
+    @property
+    def is_supported(self) -> bool:
+        """Whether it has only shares or whole GPUs, and a short search. Alternatives are preferences, which a hint would skip."""
+        counts = [one.asked.count for one in self._requests]
+        is_short = len(counts) == 1 or sum(counts) <= _MAX_DEVICES
+        return (
+            is_short and all(self._claims) and all(len(one) == 1 and _is_plain(one[0]) for claim in self._claims for one in claim)
+        )
+
+    def allocate(self, room: Room) -> list[DeviceUse] | None:
+        """What the scheduler would allocate. None if the claims do not fit, or if that cannot be predicted."""
+        with suppress(Undecided):
+            if (devices := allocate(self._claims, room.devices, room.uses)) is not None:
+                pairs = zip((one for one in self._requests for _ in range(one.asked.count)), devices, strict=True)
+                return [DeviceUse(one.id, (one.is_shared and request.consumption(one)) or {}) for request, one in pairs]
+        return None
+
+    def choose(self, rooms: Iterable[Room], requests: Amounts, placement: Document) -> Room | None:
+        """Of the fullest nodes on which the pod fits, the one where it wastes least. An empty node only if no other fits."""
+        candidates: list[tuple[float, float, int, Room]] = []
+        searches = 0
+        for room in sorted(rooms, key=lambda one: (not one.uses, one.free_gpus, one.name)):
+            if searches == _MAX_SEARCHES or len(candidates) == _MAX_CANDIDATES or (candidates and not room.uses):
+                break
+            known, after = self._rooms.get(room.name, (None, None))
+            if known is not room and not self._may_fit(room):
+                self._rooms[room.name] = known, after = room, None
+            if (known is room and after is None) or not room.admits(requests, placement):
+                continue
+            if known is not room:
+                searches += 1
+                uses = self.allocate(room)
+                self._rooms[room.name] = _, after = room, None if uses is None else room.after({}, uses)
+            if after is not None:
+                candidates.append((_waste(room, after, requests), after.free_gpus, len(candidates), room))
+        return min(candidates)[-1] if candidates else None
+
+    def _may_fit(self, room: Room) -> bool:
+        """A test that takes far less time than a search, and rejects most full nodes."""
+        return all(sum(_may_serve(gpu, one) for gpu in room.gpus.values()) >= one.asked.count for one in self._requests)
+
+
+def _is_plain(request: Request) -> bool:
+    asked = request.asked
+    return asked.kind in (Kind.SHARE, Kind.WHOLE) and asked.count > 0 and not (asked.has_admin_access or request.unsupported)
+
+
+def _may_serve(gpu: _Gpu, request: Request) -> bool:
+    if request.asked.kind is Kind.WHOLE:
+        return gpu.free == 1
+    return bool(gpu.capacity) and all(amount <= gpu.capacity.get(name, 0) for name, amount in request.capacity.items())
+
+
+def _waste(before: Room, after: Room, requests: Amounts) -> float:
+    """In GPUs: what the pod leaves of the GPUs that it uses, and what it adds to those that lack CPU or memory."""
+    left = sum(gpu.free for uuid, gpu in after.gpus.items() if gpu != before.gpus[uuid])
+    return round(left + _stranded(after, requests) - _stranded(before, {}), 6)
+
+
+def _stranded(room: Room, requests: Amounts) -> float:
+    """The free GPUs for which the node no longer has their proportion of its CPU and memory."""
+    names = (name for name in ("cpu", "memory") if room.allocatable.get(name))
+    fraction = min((float((room.free[name] - requests.get(name, ZERO)) / room.allocatable[name]) for name in names), default=1)
+    return max(room.free_gpus - len(room.gpus) * fraction, 0)

@@ -1,0 +1,121 @@
+"""Watches the cluster, and writes the planner's hints to `status.nominatedNodeName`. One replica does so at a time."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from typing import Any
+
+import structlog
+
+from vgpu_daemon import run
+from vgpu_daemon.faults import Fault
+from vgpu_kube.connection import KubeApi
+from vgpu_kube.errors import ApiAway, ApiConflict, ApiNotFound, ApiRefused
+from vgpu_kube.requests.topology import as_written
+from vgpu_kube.scheduling.claims import Claim, read_claim
+from vgpu_state import driver
+from vgpu_webhook.admission import Document
+from vgpu_webhook.cluster.kept import has_extension
+from vgpu_webhook.cluster.leader import Election
+from vgpu_webhook.cluster.view import ClusterView
+from vgpu_webhook.cluster.watched import Key, Watched
+from vgpu_webhook.metrics import Metrics
+from vgpu_webhook.packing.hints.policy.inventory import keep_node, keep_slice
+from vgpu_webhook.packing.hints.policy.planner import Planner, Write
+from vgpu_webhook.packing.hints.policy.pods import FIELD_MANAGER, read_pod
+
+_log = structlog.get_logger()
+
+_WRITERS = 4
+_RETRY_S, _RESTART_S = 1.0, 60.0
+_UNFINISHED = "status.phase!=Succeeded,status.phase!=Failed"
+
+_Listener = Callable[[Key, Any, Any], None]
+
+
+class NodeHints:
+    """Only the leader watches pods and nodes."""
+
+    def __init__(self, api: KubeApi, cluster: ClusterView, election: Election, metrics: Metrics) -> None:
+        self._api, self._cluster, self._election = api, cluster, election
+        self._results = {True: metrics.node_hints.labels("followed"), False: metrics.node_hints.labels("missed")}
+        self._has_news = asyncio.Event()
+        self._fault = Fault()
+
+    async def serve(self) -> None:
+        """Runs until cancelled."""
+        await self._cluster.wait_known()
+        while True:
+            try:
+                await self._election.lead(self._give_hints)
+            except Exception:  # noqa: BLE001 - hints are optional, so a bug in them must not stop the reviews
+                _log.exception("node hints failed, and restart in a minute")
+                await asyncio.sleep(_RESTART_S)
+
+    async def _give_hints(self) -> None:
+        planner = Planner(self._read_claim, on_result=lambda is_followed: self._results[is_followed].inc(), clock=time.monotonic)
+        note_node, note_slice = self._waking(planner.inventory.note_node), self._waking(planner.inventory.note_slice)
+        slices, ours = "/apis/resource.k8s.io/v1/resourceslices", f"spec.driver={driver.NAME}"
+        watches: dict[str, Watched[Any]] = {
+            "hinted pods": Watched(
+                self._api, "/api/v1/pods", read_pod, fields=_UNFINISHED, on_change=self._waking(planner.note_pod)
+            ),
+            "hinted nodes": Watched(self._api, "/api/v1/nodes", keep_node, on_change=note_node),
+            "hinted slices": Watched(self._api, slices, keep_slice, fields=ours, on_change=note_slice),
+        }
+        claims = self._cluster.claims
+        for key, claim in claims.items():
+            planner.note_claim(key, None, claim)
+        claims.listeners.append(note_claim := self._waking(planner.note_claim))
+        try:
+            async with run.beside({name: one.serve() for name, one in watches.items()}):
+                for one in watches.values():
+                    await one.wait_listed()
+                _log.info("this replica writes node hints")
+                async with run.beside({f"hint writer {number}": self._work(planner) for number in range(_WRITERS)}):
+                    await asyncio.Future()
+        finally:
+            claims.listeners.remove(note_claim)
+
+    def _waking(self, note: _Listener) -> _Listener:
+        def listener(key: Key, before: object, now: object) -> None:
+            note(key, before, now)
+            self._has_news.set()
+
+        return listener
+
+    def _read_claim(self, spec: Document) -> Claim:
+        """An extension goes to the node of its target, so it counts as a claim without requests, which gets no hint."""
+        if has_extension(spec):
+            return ()
+        requests = self._cluster.read_requests(spec)
+        classes = {one.device_class for alternatives in requests for one in alternatives}
+        return read_claim(as_written(spec), requests, {name: self._cluster.selectors_of_class(name) or () for name in classes})
+
+    async def _work(self, planner: Planner) -> None:
+        while True:
+            if not planner.has_work:
+                self._has_news.clear()
+                await self._has_news.wait()
+            elif (write := planner.step()) is None:
+                await asyncio.sleep(0)  # reviews are answered between the steps
+            elif not await self._write(write):
+                await asyncio.sleep(_RETRY_S)
+                planner.reconsider(write.pod)
+
+    async def _write(self, write: Write) -> bool:
+        """False if it must be retried. The resourceVersion keeps it from overwriting a newer decision of the scheduler."""
+        path = "/api/v1/namespaces/{}/pods/{}/status".format(*write.pod)
+        body = {"metadata": {"resourceVersion": write.version}, "status": {"nominatedNodeName": write.node or None}}
+        try:
+            await self._api.request("PATCH", path, query={"fieldManager": FIELD_MANAGER}, body=body)
+        except (ApiConflict, ApiNotFound):
+            return True
+        except (ApiAway, ApiRefused) as exc:
+            if self._fault.begins(str(exc.status) if isinstance(exc, ApiRefused) else "unreachable"):
+                _log.warning("a node hint cannot be written", reason=str(exc))
+            return False
+        self._fault.end()
+        return True
