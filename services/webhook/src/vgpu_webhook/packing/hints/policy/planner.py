@@ -20,7 +20,7 @@ from vgpu_webhook.packing.hints.policy.inventory import Inventory, Key
 from vgpu_webhook.packing.hints.policy.pods import Pod, Waiting
 from vgpu_webhook.packing.hints.policy.rooms import Demand, Room
 
-_MAX_DEMANDS = 64
+_MAX_DEMANDS, _DEMANDS_S = 32, 60.0  # a demand grows with each node that it searches
 # One miss is normal: the scheduler was already working on the pod. More suggest a rule that we do not see.
 _MAX_MISSES, _SUSPENSION_S = 2, 60.0
 
@@ -57,6 +57,7 @@ class Planner:
         self._hints: dict[Key, _Hint] = {}
         self._rooms: dict[str, Room] = {}
         self._demands: dict[str, Demand] = {}
+        self._demands_end_s = 0.0
         self._misses: dict[str, list[float]] = {}  # when a node's hints were missed, since the last that was followed
         self._queue: list[tuple[bool, int, int, Key]] = []
         self._queued: set[tuple[bool, Key]] = set()
@@ -77,8 +78,6 @@ class Planner:
             self.reconsider(key)
         if key in self._hints:
             self._follow(key, now if now and before and now.uid == before.uid else None)
-        if not self._waiting:
-            self._demands.clear()
 
     def note_claim(self, key: Key, before: Document | None, now: Document | None) -> None:
         self._claims.pop(key, None)
@@ -193,9 +192,9 @@ class Planner:
         if not names or len(claims) < len(names):
             return None
         text = json.dumps([one["spec"] for one in claims])
+        if len(self._demands) > _MAX_DEMANDS or self._clock() > self._demands_end_s:
+            self._demands, self._demands_end_s = {}, self._clock() + _DEMANDS_S
         if text not in self._demands:
-            if len(self._demands) == _MAX_DEMANDS:
-                self._demands.clear()
             try:
                 self._demands[text] = Demand([self._read_claim(one["spec"]) for one in claims])
             except MalformedInput:

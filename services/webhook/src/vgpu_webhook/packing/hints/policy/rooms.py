@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import NamedTuple
+from weakref import WeakKeyDictionary
 
 from vgpu_kube.requests.asked import Kind
 from vgpu_kube.scheduling.allocator import Undecided, Usage, allocate
@@ -76,7 +77,7 @@ class Demand:
     def __init__(self, claims: Sequence[Claim]) -> None:
         self._claims = claims
         self._requests = [request for claim in claims for request, *_ in claim]
-        self._rooms: dict[str, tuple[Room, Room | None]] = {}
+        self._after: WeakKeyDictionary[Room, Room | None] = WeakKeyDictionary()
 
     @property
     def is_supported(self) -> bool:
@@ -102,16 +103,15 @@ class Demand:
         for room in sorted(rooms, key=lambda one: (not one.uses, one.free_gpus, one.name)):
             if searches == _MAX_SEARCHES or len(candidates) == _MAX_CANDIDATES or (candidates and not room.uses):
                 break
-            known, after = self._rooms.get(room.name, (None, None))
-            if known is not room and not self._may_fit(room):
-                self._rooms[room.name] = known, after = room, None
-            if (known is room and after is None) or not room.admits(requests, placement):
+            if room not in self._after and not self._may_fit(room):
+                self._after[room] = None
+            if self._after.get(room, room) is None or not room.admits(requests, placement):
                 continue
-            if known is not room:
+            if room not in self._after:
                 searches += 1
                 uses = self.allocate(room)
-                self._rooms[room.name] = _, after = room, None if uses is None else room.after({}, uses)
-            if after is not None:
+                self._after[room] = None if uses is None else room.after({}, uses)
+            if after := self._after[room]:
                 candidates.append((_waste(room, after, requests), after.free_gpus, len(candidates), room))
         return min(candidates)[-1] if candidates else None
 
