@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from vgpu_kube.requests.denials import OverBudget, decode_causes
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import kubectl
@@ -102,9 +103,13 @@ def test_a_refusal_says_who_has_the_budget_and_so_does_kubectl_vgpu_top(team: Cl
     for name, memory in (("train", "60Gi"), ("notebook", "20Gi")):
         team.api.create(_CLAIMS, _claim(name, memory))
 
-    with pytest.raises(ApiError, match=r"team-a .*100 GiB.*80 GiB .train 60 GiB, notebook 20 GiB.*40 GiB.*at most 20 GiB"):
+    with pytest.raises(
+        ApiError, match=r"team-a .*100 GiB.*80 GiB .train 60 GiB, notebook 20 GiB.*40 GiB.*at most 20 GiB"
+    ) as denial:
         team.api.create(_CLAIMS, _claim("more", "40Gi"))
 
+    facts = "namespace team-a is limited to 100 GiB of GPU memory; its claims have 80 GiB (train 60 GiB, notebook 20 GiB)"
+    assert decode_causes({"details": denial.value.details}) == (OverBudget(capacity="memory", left=20 << 30, facts=facts),)
     assert "team-a ▒▒▒▒▒· 80.0 GiB 100.0 GiB ▒····· 20 % 400 %" in kubectl_vgpu(team, "top")
     team.api.create(_CLAIMS, _claim("more", "20Gi"))
 

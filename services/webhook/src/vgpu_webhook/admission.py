@@ -14,6 +14,7 @@ from typing import Any
 from vgpu_kube.documents import Document as Document
 from vgpu_kube.documents import JsonObject, MalformedDocument
 from vgpu_kube.pods.short_form import is_generated_name
+from vgpu_kube.requests.denials import encode_causes
 
 _API_VERSION = "admission.k8s.io/v1"
 _FORBIDDEN = 403
@@ -85,6 +86,8 @@ def encode_answer(uid: str, answer: Answer) -> bytes:
     response: dict[str, Any] = {"uid": uid, "allowed": not answer.refusals}
     if answer.refusals:
         response["status"] = {"code": _FORBIDDEN, "reason": "Forbidden", "message": _listed(answer.refusals)}
+        if causes := encode_causes(answer.refusals):
+            response["status"]["details"] = {"causes": causes}
     if answer.warnings:
         response["warnings"] = list(answer.warnings)
     if answer.patch and not answer.refusals:

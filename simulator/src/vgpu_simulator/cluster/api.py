@@ -32,6 +32,7 @@ class ApiError(Exception):
         super().__init__(f"{status}: {said.get('message', answer.strip())}")
         self.status = status
         self.reason: str = said.get("reason", "")
+        self.details: Object = said.get("details", {})
 
 
 class Api:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 from vgpu_kube.budgets import Amount, GpuBudget
 from vgpu_kubectl.model.amounts import quantity
 from vgpu_state.usage import ContainerUse, NodeUse, PartUse, encode_usage
@@ -9,6 +11,7 @@ from vgpu_testkit.kubectl.api_server import Object, Refused
 from vgpu_testkit.kubectl.documents import CLASSES, claim, our_pod, share_device, slice_of
 from vgpu_testkit.kubectl.program import proxied
 from vgpu_testkit.kubectl.resizing import UID, WritableApi, notebook
+from vgpu_webhook.admission import Answer, encode_answer
 from vgpu_webhook.budgets.policy.sentences import explain_refusal
 
 GIB = 1 << 30
@@ -23,6 +26,7 @@ class CrowdedGpu(WritableApi):
         super().__init__({"pods": [notebook()], "resourceclaims": [own], "events": [], "resourceslices": []})
         self.admit, self.on_create = self._admit, self._schedule
         self.budget = GpuBudget(namespace="default")
+        self.has_causes = True  # False for the webhook of 0.2.0, which has only its message
         self.pod_quota = 100
         self.limits: list[int] = []
 
@@ -67,8 +71,11 @@ class CrowdedGpu(WritableApi):
     def _admit(self, new: Object) -> None:
         if new["kind"] == "ResourceClaim":
             if refusals := explain_refusal(_amount(_requested(new)), self.budget, self._allocated("default")):
-                text = refusals[0] if len(refusals) == 1 else "".join(f"\n- {one}" for one in refusals)
-                raise Refused(403, "Forbidden", f'admission webhook "memory-budget" denied the request: {text}')
+                status = json.loads(encode_answer("", Answer(refusals=refusals)))["response"]["status"]
+                text = "in other words" if self.has_causes else status["message"]
+                denial = Refused(403, "Forbidden", f'admission webhook "memory-budget" denied the request: {text}')
+                denial.status |= {"details": status["details"]} if self.has_causes else {}
+                raise denial
         elif (used := self.companions + 1) >= self.pod_quota:
             amounts = f"requested: pods=1, used: pods={used}, limited: pods={self.pod_quota}"
             raise Refused(403, "Forbidden", f'pods "{new["metadata"]["name"]}" is forbidden: exceeded quota: team, {amounts}')

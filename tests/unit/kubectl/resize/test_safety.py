@@ -89,9 +89,10 @@ def _short_form(gpu: CrowdedGpu) -> None:
     gpu.objects("resourceclaims")[0]["metadata"]["annotations"] = {"nvidia.com/vgpu-compute-policy": "balance"}
 
 
-def test_budget_advice_is_a_total(user: User, gpu: CrowdedGpu) -> None:
+@pytest.mark.parametrize("has_causes", [True, False], ids=["causes", "message of 0.2.0"])
+def test_budget_advice_is_a_total(user: User, gpu: CrowdedGpu, has_causes: bool) -> None:
     user.grow(24)
-    gpu.budget = _budget(40)
+    gpu.budget, gpu.has_causes = _budget(40), has_causes
 
     message = re.sub("-vgpu-[0-9a-f]{8}", "-vgpu-1", user.rejected("--memory 44Gi"))
 
@@ -117,9 +118,10 @@ def test_budget_advice_is_a_total(user: User, gpu: CrowdedGpu) -> None:
         (_budget(40), 6, "--memory 44Gi", "--memory 30Gi"),
     ],
 )
-def test_advised_growth_works(user: User, budget: GpuBudget, free_gib: int | None, flags: str, advice: str) -> None:
+@pytest.mark.parametrize("has_causes", [True, False], ids=["causes", "message of 0.2.0"])
+def test_advised_growth_works(user, budget, free_gib, flags, advice, has_causes) -> None:
     user.grow(24)
-    user.gpu.budget = budget
+    user.gpu.budget, user.gpu.has_causes = budget, has_causes
     if free_gib:
         user.gpu.show_capacity()
         user.gpu.leave_free(free_gib * GIB)

@@ -11,6 +11,7 @@ from difflib import get_close_matches
 
 from vgpu_kube.quantity import shown_gib
 from vgpu_kube.requests.asked import CAPACITIES, Asked, Kind
+from vgpu_kube.requests.denials import LargerThanAnyGpu, with_cause
 from vgpu_state import driver
 
 WHOLE_PERCENT = 100
@@ -38,9 +39,10 @@ def explain_never(asked: Asked, most: Most) -> Iterator[str]:
     if asked.memory_bytes and not most.memory_bytes:
         yield f"{who} specifies memory, but no GPU reports a memory size, as with unified memory ({most.place}); remove `memory`"
     elif (asked.memory_bytes or 0) > most.memory_bytes:
-        yield (
+        yield with_cause(
             f"{who} needs {shown_gib(asked.memory_bytes or 0)} of one GPU, but the largest has {shown_gib(most.memory_bytes)} "
-            f"({most.place}); request less"
+            f"({most.place}); request less",
+            LargerThanAnyGpu(),
         )
     yield from explain_cores(asked, most.cores_percent)
     if asked.count > most.gpus_of_a_node and (asked.is_distinct or asked.kind is Kind.WHOLE):
@@ -50,8 +52,10 @@ def explain_never(asked: Asked, most: Most) -> Iterator[str]:
 def explain_cores(asked: Asked, most_percent: int = WHOLE_PERCENT) -> Iterator[str]:
     """A sentence if the request asks for more than all of the compute."""
     if (asked.cores_percent or 0) > most_percent:
-        yield (
-            f"{asked.who} needs {asked.cores_percent} cores; cores are a percentage of one GPU, and the maximum is {most_percent}"
+        yield with_cause(
+            f"{asked.who} needs {asked.cores_percent} cores; cores are a percentage of one GPU, "
+            f"and the maximum is {most_percent}",
+            LargerThanAnyGpu(),
         )
 
 

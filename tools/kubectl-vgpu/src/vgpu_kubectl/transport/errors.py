@@ -1,12 +1,19 @@
 """What `kubectl vgpu` tells its user instead of an answer."""
 
+from collections.abc import Mapping
+from typing import Any
+
 
 class ApiFailed(Exception):
     """Raised when the API server cannot be reached or says no, with its own words."""
 
 
 class Forbidden(ApiFailed):
-    """Raised when the user may not see something."""
+    """Raised when the user may not see something, or admission denies a write. `status` is the API server's response."""
+
+    def __init__(self, *args: object, status: Mapping[str, Any] | None = None) -> None:
+        super().__init__(*args)
+        self.status = status or {}
 
 
 class NotFound(ApiFailed):

@@ -138,7 +138,7 @@ def response_error(status: int, body: bytes) -> ApiFailed:
         case 401:
             return ApiFailed(f"authentication to the API server failed ({message}); log in again")
         case 403:
-            return Forbidden(message)
+            return Forbidden(message, status=said)
         case 404:
             return NotFound(message)
         case 429:

@@ -1,7 +1,4 @@
-"""What somebody is told whose claim has no room in the budget of its namespace: who has how much, and what would fit. Pure.
-
-`vgpu_kubectl.features.resize.policy.obstacles` reads the amounts from these messages, to convert them to totals.
-"""
+"""What somebody is told whose claim has no room in the budget of its namespace: who has how much, and what would fit. Pure."""
 
 from __future__ import annotations
 
@@ -10,6 +7,7 @@ from dataclasses import dataclass
 from itertools import chain
 
 from vgpu_kube.budgets import Amount, GpuBudget
+from vgpu_kube.requests.denials import OverBudget, with_cause
 from vgpu_kube.share_size import LEAST_MEMORY_BYTES
 
 _GIB = 1 << 30
@@ -34,10 +32,10 @@ def explain_refusal(
     memory = {name: amount.memory_bytes for name, amount in taken.items()}
     cores = {name: amount.cores_percent for name, amount in taken.items()}
     found = chain(
-        _explain(_MEMORY, asked.memory_bytes, budget.memory_bytes, memory, who),
-        _explain(_COMPUTE, asked.cores_percent, budget.cores_percent, cores, who),
+        _explain(_MEMORY, asked.memory_bytes, (budget.namespace, budget.memory_bytes), memory, who),
+        _explain(_COMPUTE, asked.cores_percent, (budget.namespace, budget.cores_percent), cores, who),
     )
-    return tuple(f"namespace {budget.namespace} {one}" for one in found)
+    return tuple(found)
 
 
 def explain_failure(namespace: str, cause: Exception) -> str:
@@ -54,6 +52,7 @@ class _Resource:
     """`least` is the smallest part that a claim can ask for."""
 
     name: str
+    capacity: str
     least: int
     shown: Callable[[int], str]
 
@@ -63,22 +62,27 @@ def _shown_gib(amount_bytes: int) -> str:
     return f"{amount_bytes * 10 // _GIB / 10:g} GiB"
 
 
-_MEMORY = _Resource(name="GPU memory", least=LEAST_MEMORY_BYTES, shown=_shown_gib)
-_COMPUTE = _Resource(name="GPU compute", least=1, shown="{} %".format)
+_MEMORY = _Resource(name="GPU memory", capacity="memory", least=LEAST_MEMORY_BYTES, shown=_shown_gib)
+_COMPUTE = _Resource(name="GPU compute", capacity="cores", least=1, shown="{} %".format)
 
 
-def _explain(resource: _Resource, asked: int, most: int | None, taken: Mapping[str, int], who: tuple[str, str]) -> Iterator[str]:
-    """What follows the namespace's name in the sentence, if the claim has no room."""
+def _explain(
+    resource: _Resource, asked: int, budget: tuple[str, int | None], taken: Mapping[str, int], who: tuple[str, str]
+) -> Iterator[str]:
+    """A message if the claim has no room. `budget` is the namespace and its limit."""
+    namespace, most = budget
     used, shown, (alone, among_others) = sum(taken.values()), resource.shown, who
     if most is None or used + asked <= most:
         return
     advice = [f"request at most {shown(most - used)}"] if most - used >= resource.least else []
-    if asked > most:
-        story = f", and {alone} {shown(asked)}"
-    else:
-        story = f"; its claims have {shown(used)} ({_largest(taken, shown)}), and {among_others} {shown(asked)}"
+    facts = f"namespace {namespace} is limited to {shown(most)} of {resource.name}"
+    if asked <= most:
+        facts += f"; its claims have {shown(used)} ({_largest(taken, shown)})"
         advice.insert(0, "delete one")
-    yield f"is limited to {shown(most)} of {resource.name}{story}{'; ' if advice else ''}{', or '.join(advice)}"
+    message = (
+        f"{facts}, and {alone if asked > most else among_others} {shown(asked)}{'; ' if advice else ''}{', or '.join(advice)}"
+    )
+    yield with_cause(message, OverBudget(capacity=resource.capacity, left=most - used, facts=facts))
 
 
 def _largest(taken: Mapping[str, int], shown: Callable[[int], str]) -> str:

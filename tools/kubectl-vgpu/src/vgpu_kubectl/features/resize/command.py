@@ -101,7 +101,7 @@ def _apply(options: argparse.Namespace, api: Api, target: Target, uses: Uses, pl
         except NotAdded as error:
             if plan.add is None:
                 raise
-            obstacles += (read_obstacle(str(error), plan.add.size, no_room=plan.add.no_room),)
+            obstacles += (read_obstacle(error, plan.add.size, no_room=plan.add.no_room),)
             is_gpu_full = str(error) == plan.add.no_room  # the user has seen this attempt, unlike one that admission rejects
             plan = _plan(options, api, target, planner, obstacles)
             if is_gpu_full:
@@ -121,7 +121,7 @@ def _plan(options: argparse.Namespace, api: Api, target: Target, planner: _Plann
         try:
             check_admitted(api, list(_manifests(options, api, target, advised)))
         except NotAdded as rejection:
-            obstacle = read_obstacle(str(rejection), advised.size, no_room=advised.no_room)
+            obstacle = read_obstacle(rejection, advised.size, no_room=advised.no_room)
             if obstacle not in obstacles:
                 return _plan(options, api, target, planner, (*obstacles, obstacle))
         raise

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 
 from vgpu_kube.extension import REASON_RESIZED, REASON_SHRINK_PENDING
+from vgpu_kube.requests.denials import decode_causes
 from vgpu_kubectl.features.resize.interrupts import Interrupts, poll
 from vgpu_kubectl.features.resize.lookup import find
 from vgpu_kubectl.features.resize.policy import manifests, progress
@@ -199,7 +200,7 @@ def _admission() -> Iterator[None]:
     try:
         yield
     except Forbidden as error:
-        raise NotAdded(str(error)) from error
+        raise NotAdded(str(error), causes=decode_causes(error.status)) from error
 
 
 def _undo(api: Api, added: Extension) -> str:

@@ -6,11 +6,12 @@ Those describe one claim. A user thinks in totals, so their advice is dropped he
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 
 from vgpu_kube.quantity import parse_exactly
+from vgpu_kube.requests.denials import Cause, LargerThanAnyGpu, OverBudget
 from vgpu_kubectl.features.resize.policy.size import GIB, MINIMUM, ZERO, Size
 from vgpu_kubectl.transport.errors import Rejected
 
@@ -18,13 +19,11 @@ _ANY = 1 << 60
 UNLIMITED = Size(_ANY, _ANY)
 _OVERDRAWN = Size(-_ANY, -_ANY)
 
-# Source: vgpu_webhook.budgets.policy.sentences, which rounds memory down to 0.1 GiB.
+# The messages of 0.2.0, which round memory down to 0.1 GiB.
 _BUDGET = re.compile(
     r"(?P<facts>namespace \S+ is limited to (?P<most>[\d.]+) (?P<unit>GiB|%) of GPU \w+"
     r"(?:; its claims have (?P<used>[\d.]+) \S+ \(.*?\))?), and this (?:.*request at most (?P<room>[\d.]+))?"
 )
-_ROUNDING_BYTES = GIB // 10
-# Source: vgpu_kube.requests.limits
 _LARGER_THAN_ANY_GPU = re.compile(r"of one GPU, but the largest has|and the maximum is \d")
 # Source: kubernetes, staging/src/k8s.io/apiserver/pkg/admission/plugin/resourcequota/controller.go
 _QUOTA = re.compile(r"exceeded quota: (?P<name>\S+), requested: \S+, used: (?P<used>\S+), limited: (?P<most>\S+)")
@@ -34,6 +33,10 @@ _LIMIT_RANGE = re.compile(r"(usage|ratio) per (Container|Pod) is")
 
 class NotAdded(Rejected):
     """Raised if admission or the scheduler has rejected an extension, and nothing has changed."""
+
+    def __init__(self, message: str, *, causes: Sequence[Cause] = ()) -> None:
+        super().__init__(message)
+        self.causes = causes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,11 +55,13 @@ class Obstacle:
         return not addition.fits_in(self.room) if self.rejected is None else self.rejected.fits_in(addition)
 
 
-def read_obstacle(message: str, addition: Size, *, no_room: str) -> Obstacle:
-    """The obstacle behind the message of a NotAdded. `no_room` is the message for a full GPU."""
-    if budgets := list(_BUDGET.finditer(message)):
+def read_obstacle(rejection: NotAdded, addition: Size, *, no_room: str) -> Obstacle:
+    """`no_room` is the message for a full GPU."""
+    message = str(rejection)
+    causes = rejection.causes or _causes_in(message)
+    if budgets := [one for one in causes if isinstance(one, OverBudget)]:
         return _budget_obstacle(budgets, addition)
-    if message == no_room or _LARGER_THAN_ANY_GPU.search(message):
+    if message == no_room or LargerThanAnyGpu() in causes:
         return Obstacle(cause=no_room, rejected=addition)
     if quota := _QUOTA.search(message):
         return _quota_obstacle(quota)
@@ -76,23 +81,31 @@ def least(sizes: Iterable[Size]) -> Size:
     return Size(min(one.memory_bytes for one in found), min(one.cores_percent for one in found))
 
 
-def _budget_obstacle(found: list[re.Match[str]], addition: Size) -> Obstacle:
-    rooms = {one["unit"]: _budget_room(one) for one in found}
-    facts = "; ".join(one["facts"] for one in found)
+def _causes_in(message: str) -> list[Cause]:
+    """For a webhook before 0.3.0, and for a denial that the scheduler quotes. `left` is never more than the budget has left."""
+    causes: list[Cause] = [LargerThanAnyGpu()] if _LARGER_THAN_ANY_GPU.search(message) else []
+    for found in _BUDGET.finditer(message):
+        capacity, unit, least = ("memory", GIB, MINIMUM.memory_bytes) if found["unit"] == "GiB" else ("cores", 1, 1)
+        left = -_ANY
+        if found["room"]:  # the webhook names it only if the smallest share fits
+            left = max(int(Decimal(found["room"]) * unit), least)
+        elif found["used"]:
+            left = int((Decimal(found["most"]) - Decimal(found["used"])) * unit) - unit // 10
+        causes.append(OverBudget(capacity=capacity, left=left, facts=found["facts"]))
+    return causes
+
+
+def _budget_obstacle(causes: list[OverBudget], addition: Size) -> Obstacle:
+    left = {one.capacity: one.left for one in causes}
+    if left.get("memory", 0) >= MINIMUM.memory_bytes:
+        left["memory"] -= left["memory"] % MINIMUM.memory_bytes
+    facts = "; ".join(one.facts for one in causes)
     return Obstacle(
         cause=f"{facts}; delete a claim, or ask an administrator to raise the budget",
-        rejected=Size(addition.memory_bytes if "GiB" in rooms else 0, addition.cores_percent if "%" in rooms else 0),
-        room=Size(rooms.get("GiB", _ANY), rooms.get("%", _ANY)),
-        spare=Size(rooms.get("GiB", addition.memory_bytes), rooms.get("%", addition.cores_percent)),
+        rejected=Size(addition.memory_bytes if "memory" in left else 0, addition.cores_percent if "cores" in left else 0),
+        room=Size(left.get("memory", _ANY), left.get("cores", _ANY)),
+        spare=Size(left.get("memory", addition.memory_bytes), left.get("cores", addition.cores_percent)),
     )
-
-
-def _budget_room(found: re.Match[str]) -> int:
-    """Never more than the budget has left, in bytes or percent."""
-    unit, step, error = (GIB, MINIMUM.memory_bytes, _ROUNDING_BYTES) if found["unit"] == "GiB" else (1, 1, 0)
-    if found["room"]:  # the webhook names it only if the smallest share fits
-        return max(int(Decimal(found["room"]) * unit) // step, 1) * step
-    return int((Decimal(found["most"]) - Decimal(found["used"])) * unit) - error if found["used"] else -_ANY
 
 
 def _quota_obstacle(found: re.Match[str]) -> Obstacle:
