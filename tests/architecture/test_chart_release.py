@@ -40,6 +40,7 @@ REPLACED = re.compile(
     "/labels/(helm.sh/chart|app.kubernetes.io/version)$"
     "|^/Job/vgpu-label-namespace/metadata/name$"  # it ends in a hash of the Job
     "|/matchConditions/asks-by-old-names/"  # it also matches pods that have lost their claims
+    "|/packing.manager.nvidia.com/matchConditions/has-claims/"  # it also matches MIG resource names
     "|/mps/volumeMounts//driver-root/readOnly"  # the simulated driver keeps the compute mode there
     "|/(mps|gpu-setup)/(readinessProbe/exec/)?command"  # their modules have moved
 )

@@ -11,7 +11,8 @@ ROOT = Path(__file__).parents[2]
 def _tested(name: str) -> set[str]:
     """The versions in the "Tested" rows of the compatibility page that start with this name."""
     page = (ROOT / "docs/reference/compatibility.md").read_text()
-    return {one for cell in re.findall(rf"(?m)^\| {name} ([^|]*)\| Tested ", page) for one in re.findall(r"\d[\d.]*\d", cell)}
+    cells = re.findall(rf"(?m)^\| {name} ([^|]*)\| Tested ", page)
+    return {one for cell in cells for one in re.findall(r"\d[\d.]*\d(?:-rc\.\d+)?", cell)}
 
 
 def _found(pattern: str, files: str) -> set[str]:
@@ -23,7 +24,7 @@ def test_tested_kubernetes_releases_are_built() -> None:
 
 
 def test_minimum_kubernetes_release_is_the_oldest_tested_one_and_stays_pinned() -> None:
-    oldest = {min(_tested("Kubernetes"), key=lambda version: [int(one) for one in version.split(".")])}
+    oldest = {min(_tested("Kubernetes"), key=lambda version: [int(one) for one in re.findall(r"\d+", version)])}
 
     assert _found(r"Minimum versions:\*\* Kubernetes ([\d.]+)", "README.md") == oldest
     assert _found(r"\* Kubernetes ([\d.]+) or newer", "docs/operate/install.md") == oldest

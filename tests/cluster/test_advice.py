@@ -47,7 +47,7 @@ def test_recommended_feature_gates_and_flags_of_kubernetes_exist(cluster: Cluste
     usage = subprocess.run([cluster.kubectl.with_name("kubelet"), "--help"], capture_output=True, text=True, check=True).stdout
 
     assert "DRAConsumableCapacity" in gates
-    assert gates - set(known) == set()
+    assert gates - set(known) == ({"SchedulerPreQueueingHints"} if cluster.version < "v1.37" else set())
     assert [one for one in advice.commands("kubelet") if advice.undocumented_flags(one, usage)] == []
 
 

@@ -22,6 +22,7 @@ _PAGES = (
     "docs/operate/monitoring.md",
 )
 
+_LIBRARY = "ghcr.io/coldzerofear/vgpu-manager-dra-driver"
 _HELM = "test_helm.py runs it, with the chart of the checkout"
 # By the command, why it does not run.
 NOT_RUN = {
@@ -33,8 +34,14 @@ NOT_RUN = {
         ),
         "needs no cluster: tests/pip installs, and tests/unit/demo runs the check",
     ),
-    "docker buildx imagetools inspect ghcr.io/coldzerofear/vgpu-manager-dra-driver:latest  # the current build, before you test it": (  # noqa: E501
-        "needs upstream's registry"
+    **dict.fromkeys(
+        (
+            f"docker buildx imagetools inspect {_LIBRARY}:latest  # the current build, before you test it",
+            "cosign verify --certificate-oidc-issuer https://token.actions.githubusercontent.com    "
+            r"--certificate-identity-regexp '^https://github\.com/coldzerofear/vgpu-manager/\.github/workflows/image\.yaml"
+            f"@refs/(heads/main|tags/v.+)$'    {_LIBRARY}@sha256:...",
+        ),
+        "needs upstream's registry",
     ),
     "make demo": ".ci/run runs it",
     "make test": ".ci/run runs it",

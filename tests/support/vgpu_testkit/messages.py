@@ -5,11 +5,14 @@ from __future__ import annotations
 import re
 from typing import Self
 
+from vgpu_kube.requests.denials import Denial
 
-class Mentions(str):
+
+class Mentions(Denial):
     """Equal to any string that contains the facts in this order, as whole words: `assert text == Mentions("gpu-2", "MIG")`.
 
-    It is a `str` so that it fits into tables and values of expected results.
+    It is a `str` so that it fits into tables and values of expected results. Python prefers the `__eq__` of a subclass, so it
+    also derives from the product's own subclass of `str`.
     """
 
     __slots__ = ("_pattern",)

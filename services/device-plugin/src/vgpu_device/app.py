@@ -108,7 +108,8 @@ class App:
             self._file.load()
             asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, self._file.load)
             await self._gpus.refresh(patience_s=_FIRST_INVENTORY_S)
-            await self._health.load(self._workers, boot_id=procfs.boot_id(settings.proc_root))
+            # The ID is the same in every container, and the --proc-root of a simulated driver may not exist yet.
+            await self._health.load(self._workers, boot_id=procfs.boot_id(Path("/proc")))
             memory.keep_what_lives()
             async with run.beside(self._background()):
                 await stop.wait()

@@ -43,7 +43,7 @@ from vgpu_testkit.dra.tree import DraTree
 from vgpu_testkit.virtual_time import VirtualTime
 
 _NODE = NodeName("node-a")
-_STARTUP_S = 300.0
+_STARTUP_S = 1200.0  # includes the usage updates that the node has postponed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -32,7 +32,6 @@ def make_device_bench(root: Path, *, native: Path, fixture: str = "h100x8") -> D
     """All GPUs of the node are device-plugin's. Containers get them by CDI."""
     node = build_node(root, fixture=fixture, native=native)
     (node.driver_root / "dev").symlink_to(node.dev_root)
-    (node.proc_root / "sys").symlink_to("/proc/sys")  # for the boot id
     for folder in (node.kubelet_dir / "device-plugins", node.manager_dir, node.run_dir, root / "logs"):
         folder.mkdir(parents=True, exist_ok=True)
     plugin = Daemon(

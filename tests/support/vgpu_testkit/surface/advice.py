@@ -23,7 +23,7 @@ from vgpu_testkit.surface import inputs, source
 
 VALUE = "…"
 """Stands for a part of a message that is known only at run time."""
-KUBERNETES_GATE = r"DRA[A-Z]\w+"
+KUBERNETES_GATE = r"(?:DRA|SchedulerPre)[A-Z]\w+"
 
 _KUSTOMIZE, _CHART = source.ROOT / "deploy/kustomize", source.ROOT / "deploy/helm/vgpu"
 _FLAG = r"(?<![\w-])--[a-z][a-z0-9-]*"
