@@ -42,7 +42,8 @@ _SETTINGS: dict[str, Object] = {
     "ignorePreferredTermsOfExistingPods": {"profiles": [{"pluginConfig": [_IGNORE_TERMS]}]},
 }
 _WITHOUT_GPU = {"containers": [{"name": "main", "image": "never-pulled"}]}
-_WRITES_S, _PROBES, _WARM_UP_PODS = 17, 3, 5
+_WRITES_S, _LONGEST_WAIT_S = 17, 30
+_PROBES, _WARM_UP_PODS = 9, 5
 _TARGET_HINTS_RATIO = 0.2
 _TARGET_WAIT_RATIO = 2  # for the second of the default rates
 _NAMES = (f"pod-{number}" for number in count())
@@ -153,9 +154,10 @@ def _measure_queue(plane: ControlPlane, *, pods: int, rates: list[int]) -> None:
         *_, last = clients.map(lambda name: _create(plane, waiting, name), [next(_NAMES) for _ in range(pods)])
     wait_until(lambda: "conditions" in api.get(f"{PODS}/{last}")["status"], "the scheduler has tried all pods", timeout_s=600)
     _wait_s(plane)
-    waits = [statistics.median(_wait_behind_writes_s(plane, claims, rate) for _ in range(_PROBES)) for rate in rates]
-    for rate, wait_s in zip(rates, waits, strict=True):
-        print(f"{pods} Pending pods, {rate} updates a second: a new pod waits {wait_s:.2f} s")
+    waits = []
+    for rate in rates:
+        waits.append(_wait_behind_writes_s(plane, claims, rate))
+        print(f"{pods} Pending pods, {rate} updates a second: a new pod waits {waits[-1]:.2f} s", flush=True)
     if len(waits) > 1:
         print(targets.at_most(f"the wait at {rates[1]} updates ÷ at {rates[0]}", waits[1] / waits[0], target=_TARGET_WAIT_RATIO))
 
@@ -169,7 +171,10 @@ def _wait_behind_writes_s(plane: ControlPlane, claims: list[Object], rate: int) 
 
     with _at_rate(write, rate):
         time.sleep(_WRITES_S if rate else 1)
-        return _wait_s(plane)
+        waits = [_wait_s(plane)]
+        while len(waits) < _PROBES and sum(waits) < _LONGEST_WAIT_S:
+            waits.append(_wait_s(plane))
+        return statistics.median(waits)
 
 
 @contextmanager
@@ -192,10 +197,10 @@ def _at_rate(call: Callable[[int], None], per_s: int) -> Iterator[None]:
 
 
 def _wait_s(plane: ControlPlane) -> float:
-    """From the creation of a pod with a share to its binding."""
+    """From the creation of a pod with a share to its binding. A stalled scheduler may never get to it, so there is a limit."""
     began_s = time.monotonic()
     path = f"{PODS}/{_create(plane, documents.pod_spec(SHARE))}"
-    while "nodeName" not in plane.api.get(path)["spec"]:
+    while "nodeName" not in plane.api.get(path)["spec"] and time.monotonic() < began_s + _LONGEST_WAIT_S:
         time.sleep(0.01)
     return time.monotonic() - began_s
 
