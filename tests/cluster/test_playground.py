@@ -144,7 +144,8 @@ def test_selftest_tests_a_whole_gpu_and_a_mig_device() -> None:
         *((name, "pass") for name in ("pod", "cuda", "device", "kernel", "utilization")),
         *(("mps", "skip"), ("time-slice", "skip"), ("cleanup", "pass")),
     ]
-    assert [one["name"] for one in mig["checks"] if one["result"] == "pass"][2:] == ["device", "kernel", "above-limit", "cleanup"]
+    passed = [one["name"] for one in mig["checks"] if one["result"] == "pass"]
+    assert passed[2:] == ["device", "kernel", "above-limit", "xids", "cleanup"]
     assert re.search(r"which is the allocated gpu-\d-mig-", mig["checks"][2]["message"])
 
 

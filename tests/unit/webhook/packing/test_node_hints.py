@@ -200,12 +200,12 @@ async def test_pod_gets_its_hint_when_its_claim_exists_and_its_gate_is_removed(s
 async def test_room_goes_to_the_higher_priority_first(site):
     await site.run("full", "b", percent=100)
     site.leader.cancel()
-    await site.queue("low", MOST)
-    await site.queue("high", MOST, priority=10)
+    await site.queue("earlier", MOST)
+    await site.queue("urgent", MOST, priority=10)
 
     await site.start()
 
-    assert [await site.hint("low"), await site.hint("high")] == ["", "a"]
+    assert [await site.hint("earlier"), await site.hint("urgent")] == ["", "a"]
 
 
 async def test_hints_move_or_end_when_another_pod_takes_the_room_and_the_lowest_priority_loses(site):
