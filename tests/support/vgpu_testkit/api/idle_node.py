@@ -48,7 +48,7 @@ _STARTUP_S = 1200.0  # includes the usage updates that the node has postponed
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Requests:
-    """Counts by verb: of the first five minutes, and of the idle time after them."""
+    """Counts by verb: of the first 20 minutes, and of the idle time after them."""
 
     startup: Counter[str]
     idle: Counter[str]
