@@ -1,7 +1,8 @@
-"""The API server accepts every manifest in the manual. test_documented_manifests.py runs some of their pods."""
+"""Kubernetes accepts every manifest and scheduler setting in the manual. test_documented_manifests.py runs some of their pods."""
 
 from __future__ import annotations
 
+import subprocess
 from pathlib import Path
 
 import yaml
@@ -31,3 +32,17 @@ def test_every_manifest_of_the_manual_passes_a_server_side_dry_run(cluster: Clus
     assert len(blocks) > 20
     assert 'unknown field "date"' in rejected.pop("misspelt")
     assert rejected == {}
+
+
+def test_kube_scheduler_reads_the_settings_of_the_manual(cluster: Cluster, tmp_path: Path) -> None:
+    ((settings,),) = examples(Kind.SCHEDULER_SETTINGS).values()
+    given, effective = tmp_path / "given.yaml", tmp_path / "effective.yaml"
+    given.write_text(yaml.safe_dump(settings | {"clientConnection": {"kubeconfig": str(cluster.admin_kubeconfig)}}))
+    scheduler = cluster.kubectl.with_name("kube-scheduler")
+
+    subprocess.run([scheduler, f"--config={given}", f"--write-config-to={effective}", "--secure-port=0"], check=True)
+
+    read = yaml.safe_load(effective.read_text())
+    arguments = {plugin["name"]: plugin["args"] for plugin in read["profiles"][0]["pluginConfig"]}
+    assert read["percentageOfNodesToScore"] == 1
+    assert arguments["InterPodAffinity"]["ignorePreferredTermsOfExistingPods"] is True

@@ -24,6 +24,7 @@ class Kind(Enum):
     VALUES = auto()
     KUSTOMIZATION = auto()
     SITE_SETTINGS = auto()
+    SCHEDULER_SETTINGS = auto()
     MANIFESTS = auto()
     OTHER_CHART = auto()
     UNKNOWN = auto()
@@ -58,7 +59,8 @@ def _classify(documents: list[Object]) -> tuple[Kind, list[Object]]:
     if not isinstance(first, dict):
         return Kind.UNKNOWN, documents
     if "apiVersion" in first:
-        return Kind.SITE_SETTINGS if first.get("kind") == "SiteSettings" else Kind.MANIFESTS, documents
+        files = {"SiteSettings": Kind.SITE_SETTINGS, "KubeSchedulerConfiguration": Kind.SCHEDULER_SETTINGS}
+        return files.get(first.get("kind"), Kind.MANIFESTS), documents
     if first.keys() <= _KUSTOMIZATION and not any(isinstance(value, dict) for value in first.values()):
         return Kind.KUSTOMIZATION, documents
     if manifest := _complete_pod(first) or _complete_claim(first):
