@@ -48,6 +48,11 @@ def has_gpu_as_count(limits: Document) -> bool:
     return "0" not in (str(limits.get(MEMORY, 0)), str(limits.get(GPU, 0)))
 
 
+def written_count(limits: Document) -> str:
+    """The number of shares that a container with these limits gets, as a quantity."""
+    return str(limits.get(COUNT) or (limits[GPU] if has_gpu_as_count(limits) else 1))
+
+
 def read_record(pod: Document, mark: str) -> Mapping[str, Document]:
     """The GPU limits that the containers had before a conversion, by container.
 

@@ -6,7 +6,7 @@ import os
 from dataclasses import replace
 
 from vgpu_selftest import abi
-from vgpu_selftest import kernel as selftest_kernel
+from vgpu_selftest.kernel import expected_result
 from vgpu_selftest.libcuda import CudaFailed, OpenDevice
 from vgpu_selftest.trials import routes
 from vgpu_selftest.trials.launching import LoadedKernel
@@ -48,7 +48,7 @@ def _run_kernel(gpu: OpenDevice) -> str:
         kernel = LoadedKernel(gpu, blocks=1)
         kernel.rounds.value = _ROUNDS
         kernel.launcher(gpu)()
-        found, expected = kernel.read_result(), selftest_kernel.expected_result(_ROUNDS)
+        found, expected = kernel.read_result(), expected_result(_ROUNDS)
     except CudaFailed as failure:
         return str(failure)
     return "" if found == expected else f"the kernel computed {found}, expected {expected}"

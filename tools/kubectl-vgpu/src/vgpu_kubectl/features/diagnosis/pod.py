@@ -11,7 +11,7 @@ from vgpu_kube.pods.short_form import generated_templates
 from vgpu_kube.scheduling.claims import allocation_of
 from vgpu_kubectl.features.diagnosis.limits import explain_rejected_claims, find_view
 from vgpu_kubectl.features.diagnosis.out_of_memory import explain_out_of_memory
-from vgpu_kubectl.features.installation import driver as installation_driver
+from vgpu_kubectl.features.installation import driver
 from vgpu_kubectl.features.why.bound import termination
 from vgpu_kubectl.features.why.pending import Verdict, judge_pending
 from vgpu_kubectl.features.why.reading import find_snapshot
@@ -88,10 +88,8 @@ def _terminating(pod: Object, claims: Sequence[Object], api: Api) -> list[str]:
     now, around = datetime.now(UTC), termination.Surroundings()
     if node := pod["spec"].get("nodeName"):
         around = termination.Surroundings(
-            node_fault=installation_driver.read_node_fault(api, node),
-            driver_faults=(*installation_driver.read_driver(api, node).faults, *installation_driver.read_disk_faults(api, node))
-            if claims
-            else (),
+            node_fault=driver.read_node_fault(api, node),
+            driver_faults=(*driver.read_driver(api, node).faults, *driver.read_disk_faults(api, node)) if claims else (),
             shrink=list(_pending_shrinks(claims, api, now)),
         )
     return termination.explain_termination(pod, claims, around, now=now)
@@ -117,14 +115,14 @@ def _on_node(pod: Object, claims: Sequence[Object], troubles: Sequence[str], api
     node = pod["spec"]["nodeName"]
     # A claim that the user cannot read may be ours.
     needs_driver = any(map(allocation_results, claims)) or len(claims) < len(claim_names(pod))
-    driver = installation_driver.read_driver(api, node) if needs_driver else installation_driver.Driver()
-    lost = usability.lost_gpus(installation_driver.read_slices(api, node)) if needs_driver else set()
-    faults = [*usability.explain_unusable(pod, [one for one in claims if allocation_of(one)], lost), *driver.faults]
+    on_node = driver.read_driver(api, node) if needs_driver else driver.Driver()
+    lost = usability.lost_gpus(driver.read_slices(api, node)) if needs_driver else set()
+    faults = [*usability.explain_unusable(pod, [one for one in claims if allocation_of(one)], lost), *on_node.faults]
     if pod["status"].get("phase") == "Running" and not troubles:
         return [f"it is not pending: it is running on {node}", *faults]
     events = current_events(pod, _events_with_claims(pod, claims, api))
-    told = [f"Kubernetes reports: {one}" for one in latest_warnings(since_registration(events, driver.ready_since))]
-    found = [*troubles, *told, *meanings([*troubles, *told]), *faults, *installation_driver.read_helper_faults(api, node, told)]
+    told = [f"Kubernetes reports: {one}" for one in latest_warnings(since_registration(events, on_node.ready_since))]
+    found = [*troubles, *told, *meanings([*troubles, *told]), *faults, *driver.read_helper_faults(api, node, told)]
     return found or [f"it is scheduled to {node}, and nothing is known to block it; it may start any moment"]
 
 
@@ -139,8 +137,8 @@ def _events_with_claims(pod: Object, claims: Sequence[Object], api: Api) -> Iter
 def _missing_driver(claims: Sequence[Object], snapshot: Snapshot, api: Api) -> list[str]:
     requested = {asked.device_class for claim in claims for request in parse_requests(claim) for asked in request}
     is_published = any(one.id.driver == DRIVER for node in snapshot.nodes for one in node.devices)
-    is_missing = not is_published and not requested.isdisjoint(OURS.selectors) and installation_driver.is_uninstalled(api)
-    return [installation_driver.UNINSTALLED] if is_missing else []
+    is_missing = not is_published and not requested.isdisjoint(OURS.selectors) and driver.is_uninstalled(api)
+    return [driver.UNINSTALLED] if is_missing else []
 
 
 def _bypassed_scheduler(pod: Object, claims: Sequence[Object]) -> list[str]:

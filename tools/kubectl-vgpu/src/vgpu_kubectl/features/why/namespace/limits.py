@@ -93,7 +93,7 @@ def pod_usage(pod: Object) -> Counter[str]:
     """What a pod or its template counts against quotas on pods and GPUs. The short form counts its total over all GPUs."""
     usage = Counter({name: int(n) for name, n in pod_requests(pod).items() if "/" in name and name not in short_form.NAMES.all})
     for limits in _short_forms(pod).values():
-        count = _count(limits)
+        count = quantity(short_form.written_count(limits))
         if not short_form.written_limits(pod):  # the conversion will remove it
             usage[CLASSIC] -= quantity(str(limits.get(CLASSIC, 0)))
         usage[short_form.COUNT] += count
@@ -141,7 +141,8 @@ def _amounts(excess: Excess) -> str:
 
 def _shrink(found: Sequence[Excess], pod: Object, claims: Sequence[Object], view: NamespaceView) -> Iterator[str]:
     """The largest share that fits, if the pod has a single request for shares."""
-    counts = [one.count for one in gpu_requests(claims)] or list(map(_count, _short_forms(pod).values()))
+    counts = [one.count for one in gpu_requests(claims)]
+    counts = counts or [quantity(short_form.written_count(one)) for one in _short_forms(pod).values()]
     users = [one["name"] for one in pod["spec"]["containers"] if (one.get("resources") or {}).get("claims")]
     users = users or list(_short_forms(pod))
     if len(counts) != 1 or len(users) != 1 or not counts[0]:
@@ -161,7 +162,3 @@ def _short_forms(pod: Object) -> Mapping[str, Document]:
     """The limits by container. A template has not been converted."""
     limits = {one["name"]: (one.get("resources") or {}).get("limits") or {} for one in pod["spec"]["containers"]}
     return short_form.written_limits(pod) or {name: one for name, one in limits.items() if short_form.is_share(one)}
-
-
-def _count(limits: Document) -> int:
-    return quantity(str(limits.get(short_form.COUNT, 0))) or quantity(str(limits.get(CLASSIC, 0))) or 1
