@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import yaml
 
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.vgpu import rollout
@@ -24,7 +25,6 @@ from vgpu_testkit.containerd.vgpu_node import Slice
 pytestmark = pytest.mark.timeout(300)
 
 _COMPONENTS = Path(__file__).parents[2] / "deploy/kustomize/components"
-_VOLUME_POLICY = _COMPONENTS / "without-nri/admission.yaml"
 _TOGETHER = "cgroup-mode without-nvidia-runtime extended-resource network-policy packing"
 _MONITOR = "monitor-virtual-memory shared-loads"
 _SMALL = claim_spec(request("gpu", memory="8Gi", cores="30"))
@@ -38,19 +38,18 @@ def vgpu(disposable: VgpuCluster) -> VgpuCluster:
 
 @pytest.fixture(scope="module", autouse=True)
 def components(vgpu: VgpuCluster, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Iterator[None]:
-    """The product has these components instead of the previous test's."""
+    """The product has these components instead of the previous test's. Their objects are deleted afterwards."""
     names = request.param.split()
     rollout.install(vgpu.cluster, deployment.overlay(tmp_path_factory.mktemp("components") / "overlay", components=names))
     kubectl(vgpu.cluster, "rollout", "status", "daemonset/vgpu-monitor", "-n", NAMESPACE, "--timeout=120s")
     if "without-nri" in names:
         wait_until(lambda: all("worksWithoutNri" in one["attributes"] for one in _shares(vgpu)), "the slices are updated")
-        yield
-        kubectl(vgpu.cluster, "delete", "-f", str(_VOLUME_POLICY))
     else:
         vgpu.settle()
-        yield
-    if "packing" in names:
-        kubectl(vgpu.cluster, "delete", *(f"--filename={_COMPONENTS}/packing/{one}.yaml" for one in ("admission", "rbac")))
+    yield
+    for folder in (_COMPONENTS / name for name in names):
+        for file in yaml.safe_load((folder / "kustomization.yaml").read_text()).get("resources", ()):
+            kubectl(vgpu.cluster, "delete", f"--filename={folder / file}")
 
 
 def _shares(vgpu: VgpuCluster) -> list[Object]:
