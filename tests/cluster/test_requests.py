@@ -83,7 +83,7 @@ def test_request_that_the_scheduler_has_rounded_up_is_refused_on_the_node(namesp
 
     namespace.wait_event(name, "memory is 8192 bytes")
     (result,) = namespace.claim_of(name)["status"]["allocation"]["devices"]["results"]
-    assert result["consumedCapacity"] == {"cores": "100", "memory": "256Mi"}
+    assert result["consumedCapacity"] == {"cores": "100", "memory": "256Mi", "spread": "0"}
 
 
 @pytest.mark.usefixtures("admin_namespace")

@@ -55,6 +55,11 @@ def _policy(device: Any) -> Any:
     return device["capacity"]["memory"]["requestPolicy"]
 
 
+def _with_values(*values: int, **policy: Any) -> Object:
+    capacity = {"value": "15", "requestPolicy": {"default": "0", "validValues": list(map(str, values)), **policy}}
+    return _with(lambda d: d["capacity"].update(spread=capacity))
+
+
 _LEGAL: dict[str, Object] = {
     "a device with everything": _slice(devices=[_DEVICE]),
     "no device": _slice(),
@@ -68,6 +73,7 @@ _LEGAL: dict[str, Object] = {
     "a taint that tells": _with(lambda d: d["taints"][0].update(effect="None")),
     "a taint without a value": _with(lambda d: d["taints"][0].pop("value")),
     "a share of one size": _with(lambda d: _policy(d).update(default="1Mi", validRange={"min": "1Mi", "max": "1Mi"})),
+    "10 valid values": _with_values(*range(10)),
     "a share on another grid": _with(lambda d: _policy(d)["validRange"].update(min="0", step="2Gi")),
 }
 _ILLEGAL: dict[str, Object] = {
@@ -95,6 +101,12 @@ _ILLEGAL: dict[str, Object] = {
     "an attribute's name": _with(lambda d: d["attributes"].update({"core-ratio": {"int": 1}})),
     "33 attributes and capacities": _with(lambda d: d["attributes"].update({f"a{i}": {"int": i} for i in range(30)})),
     "a policy without sharing": _with(lambda d: d.pop("allowMultipleAllocations")),
+    "11 valid values": _with_values(*range(11)),
+    "valid values out of order": _with_values(0, 2, 1),
+    "a valid value twice": _with_values(0, 1, 1),
+    "a valid value above the capacity": _with_values(0, 16),
+    "a default that is no valid value": _with_values(1, 2),
+    "valid values and a range": _with_values(0, 1, validRange={"min": "0"}),
     "a default off the grid": _with(lambda d: _policy(d).update(default="1025Ki")),
     "a maximum above the value": _with(lambda d: _policy(d)["validRange"].update(max="81Gi")),
     "a default above the maximum": _with(lambda d: _policy(d)["validRange"].update(max="40Gi")),

@@ -28,7 +28,7 @@ def test_pod_of_a_template_reads_what_it_asked_for_and_registers(namespace: Name
     assert (after["pod_uid"], after["pod_name"], after["container_name"]) == (found["metadata"]["uid"], name, "main")
     (result,) = _results(claim)
     assert result["device"] == f"vgpu-{device['index']}"
-    assert result["consumedCapacity"] == {"cores": "30", "memory": "8Gi"}
+    assert result["consumedCapacity"] == {"cores": "30", "memory": "8Gi", "spread": "0"}
     assert len(result["shareID"]) == 36
     (published,) = [one for one in namespace.vgpu.devices() if one["name"] == result["device"]]
     assert published["attributes"]["uuid"]["string"] == device["uuid"].lower()

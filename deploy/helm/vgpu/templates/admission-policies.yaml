@@ -236,9 +236,12 @@ spec:
         variables.wishes.map(all, all.filter(wish, wish.deviceClassName == 'gpu-manager')
         .map(wish, wish.?capacity.?requests.orValue({}).filter(name, name != 'memory'))
         .filter(names, names.size() > 0)).filter(all, all.size() > 0)
+    # The capacity `spread` is only for the alternatives that the webhook adds: docs/operate/placement.md.
     - name: misspelt
       expression: >-
-        variables.shares.map(all, all.map(share, share.filter(name, !(name in ['cores', 'memory'])))
+        variables.wishes.map(all, all.filter(wish, wish.deviceClassName in ['vgpu-manager', 'vgpu-memory-only'])
+        .map(wish, wish.?capacity.?requests.orValue({}).filter(name,
+        !(name in ['cores', 'memory'] || name == 'spread' && wish.?name.orValue('').startsWith('spread-'))))
         .filter(names, names.size() > 0)).filter(all, all.size() > 0)
     - name: memory
       expression: >-

@@ -1,7 +1,7 @@
 {{- /* Generated from deploy/kustomize/components/webhook by `make chart`. Do not edit. */}}
 {{- if include "vgpu.has" (list . "webhook") }}
 # Converts manager.nvidia.com/memory, cores and count in a container's limits to a claim: docs/use/claims.md.
-# The last entry translates claims for NVIDIA's DRA driver.
+# The last two entries translate claims for NVIDIA's DRA driver, and spread shares over a node's GPUs.
 #
 # The API server calls configurations in the order of their names. This one must precede vgpu-manager-packing, which needs the claims.
 apiVersion: admissionregistration.k8s.io/v1
@@ -100,6 +100,32 @@ webhooks:
           selector.?cel.?expression.orValue('').matches('gpu[.]nvidia[.]com|GPU-|MIG-')))) ||
           object.spec.?devices.?constraints.orValue([]).exists(c,
           c.?matchAttribute.orValue(c.?distinctAttribute.orValue('')).startsWith('gpu.nvidia.com/'))
+    rules:
+      - apiGroups: [resource.k8s.io]
+        apiVersions: [v1]
+        resources: [resourceclaims]
+        operations: [CREATE, UPDATE]
+  # Spreads shares over a node's GPUs, if the pod, its namespace or the cluster has opted in: docs/operate/placement.md.
+  - name: spreading.manager.nvidia.com
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    # It only adds a preference. If the webhook is unavailable, the share takes the first GPU that fits.
+    failurePolicy: Ignore
+    timeoutSeconds: 3
+    clientConfig:
+      service: {name: vgpu-webhook, namespace: {{ quote .Release.Namespace }}}
+    namespaceSelector: *not-the-system
+    matchConditions:
+      - name: may-request-shares
+        expression: >-
+          object.spec.?devices.?requests.orValue([]).exists(r, has(r.exactly) &&
+          (r.exactly.deviceClassName in ['vgpu-manager', 'vgpu-memory-only'] || has(r.exactly.capacity)))
+      # A manifest that is applied again has the original request. The spec is immutable, so the webhook restores the stored one.
+      - name: may-spread-or-has-new-spec
+        expression: >-
+          request.operation == 'CREATE' ? [object.metadata.?annotations.orValue({}), object.metadata.?labels.orValue({})]
+          .exists(keys, 'resource.kubernetes.io/pod-claim-name' in keys || 'manager.nvidia.com/gpu-policy' in keys) :
+          object.spec != oldObject.spec
     rules:
       - apiGroups: [resource.k8s.io]
         apiVersions: [v1]

@@ -87,6 +87,9 @@ spec:
             - {name: VGPU_HTTP_LISTEN, value: "$(POD_IP):9406"}
             - name: VGPU_WEBHOOK_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            {{- with .Values.webhook.gpuPolicy }}
+            - {name: VGPU_GPU_POLICY, value: {{ . }}}
+            {{- end }}
             {{- with (.Values.packing).nodePolicy }}
             - {name: VGPU_NODE_POLICY, value: {{ . }}}
             {{- end }}

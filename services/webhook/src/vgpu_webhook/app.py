@@ -42,6 +42,7 @@ from vgpu_webhook.metrics import Metrics
 from vgpu_webhook.packing.claims import ClaimGrouping
 from vgpu_webhook.packing.hints.service import NodeHints
 from vgpu_webhook.packing.pods import PodSteering
+from vgpu_webhook.packing.shares import ShareSpreading
 from vgpu_webhook.pods.found import Finder
 from vgpu_webhook.pods.judge import PodJudge
 from vgpu_webhook.serving.listener import open_listener
@@ -97,6 +98,7 @@ class App:
         metadata = MetadataJudge(self._cluster, legacy_resources=self._config.old_names.resources, has_packing=has_packing)
         legacy_quota = QuotaJudge(self._api, self._quota_usage, self._quota_status, self._config.namespace)
         short_quota = QuotaJudge(self._api, self._short_usage, self._short_status, self._config.namespace)
+        spreading = ShareSpreading(self._api, self._cluster, self._config.gpu_policy, legacy_domain=self._config.old_names.domain)
         return {
             "claims": claims,
             "nvidia-claims": ClaimTranslation(self._cluster),
@@ -112,6 +114,7 @@ class App:
             "short-form": self._short_form.judge,
             "short-form-workloads": self._short_form.judge_workload,
             "short-form-quota": partial(self._short_form.validate_final, short_quota),
+            "spreading": spreading,
             "packing": self._steering.judge,
             "packing-workloads": self._steering.judge_workload,
             "topology": ClaimGrouping(self._cluster, self._config.topology_policy),

@@ -13,7 +13,7 @@ from vgpu_kube.pods import container_rules
 from vgpu_kube.pods.container_rules import ContainerRules
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.conversion.policy.settings import DEFAULTS, Settings, parse_settings
-from vgpu_webhook.packing.policy.choice import NodePolicy, TopologyPolicy
+from vgpu_webhook.packing.policy.choice import GpuPolicy, NodePolicy, TopologyPolicy
 
 PROG = "vgpu-webhook"
 OPTIONS = (
@@ -26,6 +26,7 @@ OPTIONS = (
     options.LARGER_GPUS_MAY_COME,
     options.NODE_POLICY,
     options.TOPOLOGY_POLICY,
+    options.GPU_POLICY,
     options.NODE_HINTS,
     options.RUNTIME_HANDLERS,
     options.ALLOW_PRIVILEGED,
@@ -61,6 +62,7 @@ class Config:
     old_names: Settings = DEFAULTS
     node_policy: NodePolicy = NodePolicy.BINPACK
     topology_policy: TopologyPolicy = TopologyPolicy.PREFER
+    gpu_policy: GpuPolicy = GpuPolicy.NONE
     has_node_hints: bool = False
 
     @property
@@ -85,6 +87,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         larger_gpus_may_come=options.flag(given, options.LARGER_GPUS_MAY_COME),
         node_policy=NodePolicy(options.choice(given, options.NODE_POLICY, tuple(NodePolicy))),
         topology_policy=TopologyPolicy(options.choice(given, options.TOPOLOGY_POLICY, tuple(TopologyPolicy))),
+        gpu_policy=GpuPolicy(options.choice(given, options.GPU_POLICY, tuple(GpuPolicy))),
         has_node_hints=options.flag(given, options.NODE_HINTS),
         containers=ContainerRules(
             private_paths=_PRIVATE_PATHS,

@@ -205,6 +205,12 @@ TOPOLOGY_POLICY = Option(
     "`prefer` or `none`: with components/packing, whether a request for several GPUs prefers one NVLink group and NUMA node; a "
     "namespace or claim can override it",
 )
+GPU_POLICY = Option(
+    "gpu-policy",
+    "none",
+    "`spread` or `none`: whether shares spread over a node's GPUs, or take the first that fits; a namespace or pod can "
+    "override it",
+)
 NODE_HINTS = Option(
     "node-hints",
     "false",

@@ -161,6 +161,8 @@ def _capacity_refusals(entry: dict[str, Any], *, is_shared: bool) -> list[str]:
             return []
         if not is_shared:
             return ["requestPolicy: needs allowMultipleAllocations"]
+        if "validValues" in policy:
+            return _valid_values_refusals(policy, value)
         default, bounds = _bytes(policy["default"]), policy["validRange"]
         low, high = _bytes(bounds["min"]), _bytes(bounds.get("max", entry["value"]))
         step = _bytes(bounds["step"]) if "step" in bounds else 0
@@ -172,6 +174,18 @@ def _capacity_refusals(entry: dict[str, Any], *, is_shared: bool) -> list[str]:
         "max is not on the grid": step and (high - low) % step != 0,
         "default is not on the grid": step and (default - low) % step != 0,
         "one step above min is more than the value": low + step > value,
+    }
+    return [reason for reason, broken in rules.items() if broken]
+
+
+def _valid_values_refusals(policy: dict[str, Any], value: int) -> list[str]:
+    values = [_bytes(text) for text in policy["validValues"]]
+    rules = {
+        "both validValues and validRange": "validRange" in policy,
+        "more than 10 values": len(values) > 10,
+        "values are not unique and ascending": values != sorted(set(values)),
+        "a value is above the capacity": max(values) > value,
+        "default is not a valid value": _bytes(policy["default"]) not in values,
     }
     return [reason for reason, broken in rules.items() if broken]
 

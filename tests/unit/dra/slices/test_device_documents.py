@@ -16,6 +16,7 @@ from vgpu_testkit.api import slice_rules
 from vgpu_testkit.dra.values import INVENTORY, MIG, h100
 
 NOTHING_SAID = Traits(brand=None, architecture=None, compute_capability=None, pci_bus_id=None, pcie_root=None, numa_node=None)
+SPREAD = {"value": "15", "requestPolicy": {"default": "0", "validValues": ["0", "1", "2", "4", "8"]}}
 ATTRIBUTES = {
     "uuid": {"string": "gpu-5e5a3bb1-7d0c-4d58-9c1a-000000000000"},
     "minor": {"int": 0},
@@ -52,6 +53,7 @@ def test_shares_of_a_gpu_are_one_device_with_the_names_of_upstream() -> None:
                 "value": "81559Mi",
                 "requestPolicy": {"default": "81559Mi", "validRange": {"min": "256Mi", "max": "81559Mi", "step": "1Mi"}},
             },
+            "spread": SPREAD,
         },
     }
 
@@ -112,6 +114,7 @@ def test_an_oversubscribed_gpu_gives_away_more_and_no_share_computes_on_more_tha
             "value": "122338Mi",
             "requestPolicy": {"default": "122338Mi", "validRange": {"min": "256Mi", "max": "122338Mi", "step": "1Mi"}},
         },
+        "spread": SPREAD,
     }
 
 

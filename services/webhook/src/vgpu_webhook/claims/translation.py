@@ -5,7 +5,7 @@ Templates stay as they are. They then equal their manifests, and remain valid af
 
 from __future__ import annotations
 
-from vgpu_kube.requests import topology
+from vgpu_kube.requests import spreading, topology
 from vgpu_webhook.admission import Answer, Document, Review
 from vgpu_webhook.claims.admin_access import can_redirect, redirected, requests_all_gpus
 from vgpu_webhook.cluster.view import ClusterView
@@ -38,4 +38,4 @@ class ClaimTranslation:
         if name := topology.preferring_request(stored):  # components/packing has changed the claim too
             is_same = topology.without_preferences(spec, name) == topology.without_preferences(stored, name)
             return stored if is_same else written
-        return stored if spec == stored else written
+        return stored if spec == spreading.without_levels(stored) else written

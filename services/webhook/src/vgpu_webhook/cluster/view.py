@@ -70,8 +70,8 @@ class ClusterView:
     def read_requests(self, spec: Document) -> tuple[tuple[Asked, ...], ...]:
         """What the spec of a claim asks for: its requests, each with its alternatives, of which it gets one.
 
-        `common_kind` of the alternatives says what a request is. Those that components/packing has added count as the
-        original request.
+        `common_kind` of the alternatives says what a request is. Those that the webhook has added count as the original
+        request.
         """
         return read_kinds(judged_spec(as_written(spec)), lambda name: self.classes.get("", name), self.hardware.devices)
 
@@ -89,6 +89,15 @@ class ClusterView:
         Never apply it to a stored claim. The scheduler reads that as it is, also if it was not translated.
         """
         return translate_claim(written, self.selectors_of_class)
+
+    async def find_claim_spec(self, namespace: str, entry: Document) -> Document | None:
+        """Returns the spec of the claim or template that an entry of a pod's `resourceClaims` names. None if it is missing."""
+        if name := entry.get("resourceClaimName"):
+            claim = await self.claims.find(namespace, name)
+            return claim["spec"] if claim else None
+        name = entry.get("resourceClaimTemplateName")
+        template = await self.templates.find(namespace, name) if name else None
+        return template["spec"]["spec"] if template else None
 
     async def has_class(self, name: str) -> bool:
         """Whether there is such a DeviceClass, as far as anybody knows.

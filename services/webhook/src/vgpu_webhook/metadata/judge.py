@@ -14,7 +14,15 @@ from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.conversion.policy.pod_edits import MARK
 from vgpu_webhook.conversion.policy.settings import DEFAULT_DOMAIN
 from vgpu_webhook.metadata.keys import Holder, explain_keys
-from vgpu_webhook.packing.policy.choice import Choice, NodePolicy, TopologyPolicy, choose_node_policy, choose_topology_policy
+from vgpu_webhook.packing.policy.choice import (
+    Choice,
+    GpuPolicy,
+    NodePolicy,
+    TopologyPolicy,
+    choose_gpu_policy,
+    choose_node_policy,
+    choose_topology_policy,
+)
 
 _MOST_KEYS = 256  # an object has room for thousands, and each is compared with our keys
 
@@ -30,8 +38,9 @@ class MetadataJudge:
     async def __call__(self, review: Review) -> Answer:
         *outer, inner = _layers(review)
         of_inner = self._of_claim(inner) if review.resource.startswith("resourceclaim") else self._of_pod(inner)
+        of_gpu_policy = choose_gpu_policy(inner, {}, {}, GpuPolicy.NONE, legacy_domain=DEFAULT_DOMAIN).warnings
         of_outer = (explain_keys(_keys(one, beside=inner), Holder.OTHER) for one in outer)
-        warnings = dict.fromkeys(chain(of_inner, *of_outer, _of_late_change(review)))
+        warnings = dict.fromkeys(chain(of_inner, of_gpu_policy, *of_outer, _of_late_change(review)))
         return Answer(warnings=tuple(islice(warnings, MOST_FINDINGS)))
 
     def _of_claim(self, claim: Document) -> Iterator[str]:

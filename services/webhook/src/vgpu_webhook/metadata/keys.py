@@ -10,6 +10,7 @@ from enum import Enum, auto
 from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL
 from vgpu_kube.compute_policy import POLICY_ANNOTATION
 from vgpu_kube.pods import short_form
+from vgpu_kube.requests.spreading import GPU_POLICY
 from vgpu_state import driver
 from vgpu_webhook.admission import Document
 from vgpu_webhook.conversion.policy.pod_edits import MARK
@@ -24,6 +25,7 @@ _POLICIES = {
     COMPUTE_POLICY: "an annotation of the ResourceClaim, or under spec.metadata of its template",
     TOPOLOGY_POLICY: "an annotation of the ResourceClaim, or under spec.metadata of its template",
     NODE_POLICY: "an annotation of the pod, or of a workload's pod template",
+    GPU_POLICY: "an annotation of the pod, or of a workload's pod template",
 }
 _PLACES = {
     **_POLICIES,
@@ -62,6 +64,8 @@ def _is_read(key: str, kind: str, holder: Holder) -> bool:
         return kind == "annotation" and holder in (Holder.CLAIM, Holder.LEGACY_POD)
     if key == NODE_POLICY:
         return holder in (Holder.POD, Holder.LEGACY_POD)
+    if key == GPU_POLICY:
+        return holder is not Holder.OTHER
     return key == TOPOLOGY_POLICY and holder is Holder.CLAIM
 
 

@@ -1,1 +1,1 @@
-"""The mutators of components/packing: which node a GPU pod prefers, and which GPUs a claim prefers."""
+"""Mutators for the node and the GPUs that a pod prefers. All but `shares` belong to components/packing."""

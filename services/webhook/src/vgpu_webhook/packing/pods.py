@@ -78,7 +78,7 @@ class PodSteering:
         if self._takes_gpus({"devices": {"requests": self._extended_requests(spec)}}):
             return True
         for entry in islice(spec.get("resourceClaims") or (), _MOST_CLAIMS):
-            claim = await self._claim_spec(namespace, entry)
+            claim = await self._cluster.find_claim_spec(namespace, entry)
             # Helm creates a workload before its ResourceClaimTemplate, so a missing one counts as a request for GPUs.
             if claim is None or self._takes_gpus(claim):
                 return True
@@ -92,14 +92,6 @@ class PodSteering:
         resources = ((one["metadata"]["name"], one["spec"].get("extendedResourceName")) for one in self._cluster.classes)
         classes = (name for name, resource in resources if {resource, _CLASS_RESOURCE + name} & names)
         return [{"name": name, "exactly": {"deviceClassName": name}} for name in classes]
-
-    async def _claim_spec(self, namespace: str, entry: Document) -> Document | None:
-        if name := entry.get("resourceClaimName"):
-            claim = await self._cluster.claims.find(namespace, name)
-            return claim["spec"] if claim else None
-        name = entry.get("resourceClaimTemplateName")
-        template = await self._cluster.templates.find(namespace, name) if name else None
-        return template["spec"]["spec"] if template else None
 
     def _takes_gpus(self, claim_spec: Document) -> bool:
         """An extension belongs to a running pod, which is counted already."""

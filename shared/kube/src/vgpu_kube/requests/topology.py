@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from vgpu_kube.requests.asked import Object
+from vgpu_kube.requests.spreading import without_levels
 from vgpu_state import driver
 
 NVLINK_GROUP = f"{driver.NAME}/nvlinkGroup"
@@ -40,9 +41,12 @@ def preferring_request(spec: Object) -> str | None:
 
 
 def as_written(spec: Object) -> Object:
-    """The claim spec before `with_preferences`. It fits on the same nodes, and messages about it use its author's names."""
+    """Returns the claim spec before `with_preferences` or `spreading.with_levels`.
+
+    It fits on the same nodes, and messages about it use its author's names.
+    """
     name = preferring_request(spec)
-    return spec if name is None else without_preferences(spec, name)
+    return without_levels(spec) if name is None else without_preferences(spec, name)
 
 
 def without_preferences(spec: Object, name: str) -> Object:

@@ -14,8 +14,10 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from vgpu_kube.cel import matching
+from vgpu_kube.requests import spreading
 from vgpu_kube.requests.asked import Object
 from vgpu_kube.scheduling.capacity import Capacity, amount, read_capacity
+from vgpu_state import driver
 
 Counters = Mapping[tuple[str, str], Decimal]
 """Amounts by counter set and counter."""
@@ -78,7 +80,7 @@ def _device(spec: Object, document: Object, pool: Pool, taint_rules: Sequence[Ob
         node=spec.get("nodeName", ""),
         pool=pool,
         is_shared=bool(document.get("allowMultipleAllocations")),
-        capacities=_capacities(json.dumps(document.get("capacity"))),
+        capacities=_capacities(spec["driver"], json.dumps(document.get("capacity"))),
         counters=_counters(json.dumps(document.get("consumesCounters")), "counterSet"),
         taints=(*(document.get("taints") or ()), *ruled),
         known=matching.read_device(spec["driver"], document),
@@ -91,8 +93,10 @@ def selects_device(selector: Object | None, name: DeviceId) -> bool:
 
 
 @lru_cache(maxsize=1024)  # equal devices share these values, which saves most of the memory in a large cluster
-def _capacities(text: str) -> Mapping[str, Capacity]:
-    return {name: read_capacity(one) for name, one in (json.loads(text) or {}).items()}
+def _capacities(driver_name: str, text: str) -> Mapping[str, Capacity]:
+    """Omits the levels for spreading. They decide which GPU a share gets, but never whether it fits."""
+    ignored = spreading.CAPACITY if driver_name == driver.NAME else None
+    return {name: read_capacity(capacity) for name, capacity in (json.loads(text) or {}).items() if name != ignored}
 
 
 @lru_cache(maxsize=1024)

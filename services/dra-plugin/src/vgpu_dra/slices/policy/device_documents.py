@@ -1,9 +1,9 @@
 """A device of a GPU as the API describes it: name, attributes, capacities. Pure.
 
 All of them are the same as upstream's, except for `worksWithoutNri`, `resizable`, `nvlinkGroup`, `driverLimitsMemory`,
-`memoryOnly`, the hotplug and admin devices, MIG placements, the least share, and the memory of shares, which excludes the
-driver's reserve. Upstream also allocates 0 percent of the compute, which the enforcement library takes as "no limit", and 1 MiB
-of memory, in which no program can run.
+`memoryOnly`, `spread`, the hotplug and admin devices, MIG placements, the least share, and the memory of shares, which excludes
+the driver's reserve. Upstream also allocates 0 percent of the compute, which the enforcement library takes as "no limit", and
+1 MiB of memory, in which no program can run.
 
 Source: vgpu-manager pkg/kubeletplugin/{vgpu,deviceinfo}.go.
 """
@@ -17,6 +17,7 @@ from vgpu_dra.slices.policy.slice_documents import Document
 from vgpu_dra.slices.policy.slice_limits import MAX_ENTRIES
 from vgpu_gpus.inventory import Gpu, Inventory, MigDevice
 from vgpu_gpus.setup.placements import MigPlacement
+from vgpu_kube.requests import spreading
 from vgpu_kube.share_size import LEAST_MEMORY_BYTES
 from vgpu_state import driver
 
@@ -28,7 +29,7 @@ _VERSION_FORM = re.compile(r"(\d{1,18})(?:\.(\d{1,18}))?(?:\.(\d{1,18}))?\Z", re
 
 
 def vgpu(gpu: Gpu, inventory: Inventory, *, ratios: Ratios, needs_nri: bool = True, is_resizable: bool = False) -> Document:
-    """The GPU as a device that many claims share. A claim that omits a capacity gets all of it.
+    """The GPU as a device that many claims share. A claim that omits `cores` or `memory` gets all of it.
 
     Only a node that prepares shares without NRI says so. What works with NRI only may fail there.
     """
@@ -49,6 +50,7 @@ def vgpu(gpu: Gpu, inventory: Inventory, *, ratios: Ratios, needs_nri: bool = Tr
         "capacity": {
             "cores": _shared(str(ratios.cores_percent), most=cores, lowest="1", step="1"),
             "memory": _shared(memory, most=memory, lowest=_mebibytes(LEAST_MEMORY_BYTES), step="1Mi"),
+            spreading.CAPACITY: spreading.device_capacity(),
         },
     }
 

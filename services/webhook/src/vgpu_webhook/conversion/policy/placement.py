@@ -41,8 +41,11 @@ _STUCK = "nvidia.com/stuck-grace-period"
 _NODE_POLICIES = ("nvidia.com/node-scheduler-policy", "hami.io/node-scheduler-policy")
 _GPU_POLICY, _TOPOLOGY_AWARE = "hami.io/gpu-scheduler-policy", "topology-aware"
 _NEEDS_PACKING = " has no effect without components/packing; see docs/operate/placement.md"
+_DEVICE_POLICY = "nvidia.com/device-scheduler-policy"
+# `vgpu_webhook.packing` applies these.
+_APPLIED = ((_GPU_POLICY, _TOPOLOGY_AWARE), (_GPU_POLICY, "spread"), (_DEVICE_POLICY, "spread"), (_DEVICE_POLICY, "none"))
 _WITHOUT_COUNTERPART = (
-    "nvidia.com/device-scheduler-policy",
+    _DEVICE_POLICY,
     "nvidia.com/cross-pod-topology",
     _GPU_POLICY,
     "hami.io/device-scoring-weights",
@@ -132,13 +135,19 @@ def _without_packing(said: Mapping[str, str]) -> Iterator[tuple[str, str]]:
         yield _GPU_POLICY, _NEEDS_PACKING
 
 
-def _differences(said: Mapping[str, str]) -> Iterator[tuple[str, str]]:
-    """Each annotation that changes its meaning, with the rest of the warning."""
+def _without_counterpart(said: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     for annotation in filter(said.__contains__, _WITHOUT_COUNTERPART):
         if "mutex" in said[annotation]:
             yield annotation, ": mutex has no equivalent, so the GPU may be in use; request 100 cores for an exclusive GPU"
-        elif (annotation, said[annotation]) != (_GPU_POLICY, _TOPOLOGY_AWARE):
+        elif annotation == _GPU_POLICY and "," in said[annotation]:
+            yield annotation, ": of a list, only spread has an equivalent; see docs/operate/placement.md"
+        elif (annotation, said[annotation]) not in _APPLIED:
             yield annotation, " has no equivalent: the scheduler takes the first GPUs that fit"
+
+
+def _differences(said: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    """Each annotation that changes its meaning, with the rest of the warning."""
+    yield from _without_counterpart(said)
     if said.get(_TOPOLOGY) == "link-strict":
         yield _TOPOLOGY, ": GPUs of one NVLink group or PCIe root are preferred, but not required"
     if _is_mig(said):

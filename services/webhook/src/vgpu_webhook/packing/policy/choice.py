@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Generic, TypeVar
 
+from vgpu_kube.requests.spreading import GPU_POLICY
 from vgpu_state import driver, ids
 from vgpu_webhook.admission import Document
 
@@ -14,6 +15,7 @@ NODE_POLICY = f"{driver.NAME}/node-policy"
 TOPOLOGY_POLICY = f"{driver.NAME}/topology-policy"
 
 _LEGACY_NODE_POLICIES = ("hami.io/node-scheduler-policy", "nvidia.com/node-scheduler-policy")
+_LEGACY_GPU_POLICIES = ("hami.io/gpu-scheduler-policy", "nvidia.com/device-scheduler-policy")
 
 _P = TypeVar("_P", bound=StrEnum)
 
@@ -33,6 +35,13 @@ class TopologyPolicy(StrEnum):
     NONE = "none"
 
 
+class GpuPolicy(StrEnum):
+    """Whether a share prefers the node's GPU with the fewest spreading shares, or takes the first that fits."""
+
+    SPREAD = "spread"
+    NONE = "none"
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Choice(Generic[_P]):
     """`own_source` names the object's annotation or label that set the policy. It is "" if the policy is inherited."""
@@ -45,14 +54,33 @@ class Choice(Generic[_P]):
 def choose_node_policy(pod: Document, namespace: Document, default: NodePolicy, *, legacy_domain: str) -> Choice[NodePolicy]:
     """The policy of a pod. `legacy_domain` is the prefix of vgpu-manager's annotations at this site."""
     legacy = tuple(dict.fromkeys((f"{legacy_domain}/node-scheduler-policy", *_LEGACY_NODE_POLICIES)))
-    own = [*_values(pod, "annotation", (NODE_POLICY,)), *_values(pod, "label", (NODE_POLICY,))]
-    return _choose([*own, *_values(pod, "annotation", legacy)], _of_namespace(namespace, NODE_POLICY), default)
+    return _choose([*_own(pod, NODE_POLICY), *_values(pod, "annotation", legacy)], _of_namespace(namespace, NODE_POLICY), default)
 
 
 def choose_topology_policy(claim: Document, namespace: Document, default: TopologyPolicy) -> Choice[TopologyPolicy]:
     """The policy of a ResourceClaim."""
-    own = [*_values(claim, "annotation", (TOPOLOGY_POLICY,)), *_values(claim, "label", (TOPOLOGY_POLICY,))]
-    return _choose(own, _of_namespace(namespace, TOPOLOGY_POLICY), default)
+    return _choose(_own(claim, TOPOLOGY_POLICY), _of_namespace(namespace, TOPOLOGY_POLICY), default)
+
+
+def choose_gpu_policy(
+    pod: Document, claim: Document, namespace: Document, default: GpuPolicy, *, legacy_domain: str
+) -> Choice[GpuPolicy]:
+    """Returns the policy of a pod's claim. The pod comes first, because many pods can use the claim's template."""
+    keys = tuple(dict.fromkeys((f"{legacy_domain}/device-scheduler-policy", *_LEGACY_GPU_POLICIES)))
+    legacy = [(source, _from_legacy(value)) for source, value in _values(pod, "annotation", keys)]
+    own = [*_own(pod, GPU_POLICY), *legacy, *_own(claim, GPU_POLICY)]
+    return _choose(own, _of_namespace(namespace, GPU_POLICY), default)
+
+
+def _from_legacy(value: str) -> GpuPolicy:
+    """HAMi accepts a list, such as `numa,spread`. Of `binpack` and `spread`, the first decides."""
+    words = (word.strip() for word in value.lower().split(","))
+    first = next((word for word in words if word in ("binpack", "spread")), None)
+    return GpuPolicy.SPREAD if first == "spread" else GpuPolicy.NONE
+
+
+def _own(document: Document, key: str) -> list[tuple[str, str]]:
+    return [*_values(document, "annotation", (key,)), *_values(document, "label", (key,))]
 
 
 def _values(document: Document, kind: str, keys: Sequence[str]) -> Iterator[tuple[str, str]]:

@@ -14,7 +14,7 @@ from vgpu_webhook.admission import Document
 _DISTINCT_GPUS = f"{driver.NAME}/uuid"
 _KNOWN_FIELDS = {"deviceClassName", "selectors", "allocationMode", "count", "tolerations", "capacity", "adminAccess"}
 _MOST_CONSTRAINTS = 30  # the API permits 32
-_MOST_REQUEST_BYTES = 16 << 10  # the request is stored four times
+_MOST_REQUEST_BYTES = 16 << 10  # the request is stored up to five times
 
 
 def plan_grouping(claim: Document, requests: Sequence[Sequence[Asked]]) -> tuple[Document, ...]:
@@ -32,7 +32,7 @@ def plan_grouping(claim: Document, requests: Sequence[Sequence[Asked]]) -> tuple
         return ()
     if not _is_plain(spec, asked.request):
         return ()
-    return (_replacement(topology.with_preferences(spec, asked.request)),)
+    return (spec_replacement(topology.with_preferences(spec, asked.request)),)
 
 
 def plan_regrouping(claim: Document, stored: Document) -> tuple[Document, ...]:
@@ -43,17 +43,27 @@ def plan_regrouping(claim: Document, stored: Document) -> tuple[Document, ...]:
     name = topology.preferring_request(stored["spec"])
     if name is None:
         was_ungrouped = claim["spec"] != stored["spec"] and topology.as_written(claim["spec"]) == stored["spec"]
-        return (_replacement(stored["spec"]),) if was_ungrouped else ()
+        return (spec_replacement(stored["spec"]),) if was_ungrouped else ()
     written = topology.without_preferences(claim["spec"], name)
     is_exact = any(one["name"] == name and "exactly" in one for one in claim["spec"].get("devices", {}).get("requests") or ())
     is_unchanged = is_exact and _is_plain(written, name) and topology.with_preferences(written, name) == stored["spec"]
-    return (_replacement(stored["spec"]),) if is_unchanged else ()
+    return (spec_replacement(stored["spec"]),) if is_unchanged else ()
 
 
 def plan_ungrouping(claim: Document) -> tuple[Document, ...]:
     """The JSON Patch that removes the preferences from a new claim. Empty if it has none."""
     written = topology.as_written(claim["spec"])
-    return () if written == claim["spec"] else (_replacement(written),)
+    return () if written == claim["spec"] else (spec_replacement(written),)
+
+
+def fits_in_alternatives(exactly: Document) -> bool:
+    """Tells whether several alternatives can each repeat all of this request."""
+    return exactly.keys() <= _KNOWN_FIELDS and not exactly.get("adminAccess") and len(json.dumps(exactly)) <= _MOST_REQUEST_BYTES
+
+
+def spec_replacement(spec: Document) -> Document:
+    """Returns the JSON Patch operation that gives a claim this spec."""
+    return {"op": "replace", "path": "/spec", "value": spec}
 
 
 def _is_plain(spec: Document, name: str) -> bool:
@@ -63,13 +73,7 @@ def _is_plain(spec: Document, name: str) -> bool:
         return False
     request = next(one["exactly"] for one in requests if one["name"] == name)
     return (
-        request.keys() <= _KNOWN_FIELDS
-        and not request.get("adminAccess")
-        and len(json.dumps(request)) <= _MOST_REQUEST_BYTES
+        fits_in_alternatives(request)
         and len(constraints) <= _MOST_CONSTRAINTS
         and all(one.get("distinctAttribute") == _DISTINCT_GPUS for one in constraints)
     )
-
-
-def _replacement(spec: Document) -> Document:
-    return {"op": "replace", "path": "/spec", "value": spec}

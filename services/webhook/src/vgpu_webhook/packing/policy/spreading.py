@@ -1,0 +1,54 @@
+"""Decides which requests get the levels of `vgpu_kube.requests.spreading`, and keeps them in an update. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import chain
+
+from vgpu_kube.requests import spreading
+from vgpu_kube.requests.asked import Asked, Kind
+from vgpu_webhook.admission import Document
+from vgpu_webhook.packing.policy.grouping import fits_in_alternatives, spec_replacement
+
+Requests = Sequence[Sequence[Asked]]
+
+MOST_REQUESTS = 2
+"""Of one pod. The scheduler searches all combinations of alternatives, so each request multiplies its work by five."""
+
+
+def plan_spreading(spec: Document, requests: Requests) -> tuple[Document, ...]:
+    """Returns the JSON Patch for a new claim with these requests. Empty if none of them is a plain request for shares."""
+    shares = {asked.request for asked in chain(*requests) if _is_plain_share(asked)}
+    names = [name for name, exactly in _exact_requests(spec).items() if name in shares and fits_in_alternatives(exactly)]
+    return (spec_replacement(spreading.with_levels(spec, names)),) if names else ()
+
+
+def plan_restoration(spec: Document, stored: Document) -> tuple[Document, ...]:
+    """Returns the JSON Patch for an update that has the original requests, because the claim's manifest was applied again.
+
+    Empty if the manifest has changed. The API server then reports that the spec is immutable.
+    """
+    names = _exact_requests(spec).keys() & spreading.spreading_requests(stored)
+    return (spec_replacement(stored),) if names and spreading.with_levels(spec, names) == stored else ()
+
+
+def is_search_safe(requests: Requests, *, has_defects: bool) -> bool:
+    """Tells whether the scheduler still allocates all these requests of a pod, and quickly, if its shares spread.
+
+    A scheduler with defects can lose a GPU when it backtracks, which it never does for a single device. Requests that can get
+    MIG devices are subject to the search limit, which the alternatives could exceed.
+    """
+    counted = [alternatives for alternatives in requests if any(asked.kind is not Kind.HOTPLUG for asked in alternatives)]
+    if len(counted) == 1 and not has_defects:
+        return True
+    is_small = all(asked.count == 1 and asked.kind not in (Kind.MIG, Kind.UNKNOWN) for asked in chain(*counted))
+    return is_small and len(counted) <= (1 if has_defects else MOST_REQUESTS)
+
+
+def _exact_requests(spec: Document) -> dict[str, Document]:
+    requests = (spec.get("devices") or {}).get("requests") or ()
+    return {request["name"]: request["exactly"] for request in requests if request.get("exactly")}
+
+
+def _is_plain_share(asked: Asked) -> bool:
+    return asked.kind is Kind.SHARE and asked.count > 0 and not (asked.has_admin_access or asked.unknown)
