@@ -68,8 +68,8 @@ class Share:
     manager_dir: Path
     native: Path
 
-    def set_limits(self, **changes: int) -> None:
-        """4 GiB and all cores, unless changed."""
+    def set_limits(self, *, mode: int = 0, **changes: int) -> None:
+        """4 GiB and all cores, unless changed. In `mode` 0, all of the GPU's processes count as the container's."""
         uuid = json.loads(self.node.nvml_state.read_text())["gpus"][0]["uuid"]
         slot = {"memory_bytes": 4 << 30, "real_memory_bytes": 4 << 30, "cores_percent": 100, "ceiling_percent": 100} | changes
         limits = Limits(
@@ -79,7 +79,7 @@ class Share:
             container_name="main",
             driver_version="550.90.07",
             cuda_version=(12, 4),
-            compatibility_mode=0,
+            compatibility_mode=mode,
             slots={0: Slot(uuid=uuid, **slot)},
         )
         (self.manager_dir / "config/vgpu.config").write_bytes(encode_limits(limits))

@@ -2,6 +2,8 @@
 
 import pytest
 
+from vgpu_testkit.node.compute_timeline import OWN_PIDS, timeline
+
 # The percentage of time in which kernels of 10 ms run, once the throttle's credit is spent.
 BUSY = """
     start()
@@ -33,7 +35,30 @@ def test_launches_are_throttled_to_the_limit_unless_defective(share, defects, ex
 def test_share_on_an_idle_gpu_reaches_its_ceiling(share, ceiling):
     share.set_limits(cores_percent=30, ceiling_percent=ceiling)
 
-    assert share.run(BUSY) == [ceiling] * 4
+    assert share.run(timeline(share.node, (2, []), (2, [])))[1:] == [ceiling]
+
+
+def test_neighbor_resets_balance_to_its_cores_until_it_stops(share):
+    share.set_limits(mode=OWN_PIDS, cores_percent=10, ceiling_percent=100)
+
+    steps = ((2, []), (2, []), (2, [5]), (1.5, [5]), (2, []), (2, []))
+
+    assert share.run(timeline(share.node, *steps))[1::2] == [100, 10, 100]
+
+
+@pytest.mark.parametrize(("cores", "expected"), [(5, [15, 25]), (10, [20, 30]), (20, [40, 60])])
+def test_balance_climbs_by_a_tenth_of_its_cores_every_three_seconds_beside_a_neighbor(share, cores, expected):
+    share.set_limits(mode=OWN_PIDS, cores_percent=cores, ceiling_percent=100)
+
+    assert share.run(timeline(share.node, (31, [5]), (1.5, [5]), (28.5, [5]), (1.5, [5])))[1::2] == expected
+
+
+def test_balance_stops_climbing_on_a_busy_gpu_and_starts_again_with_each_new_neighbor(share):
+    share.set_limits(mode=OWN_PIDS, cores_percent=10, ceiling_percent=100)
+
+    steps = ((40, [80]), (2, [80]), (1, [80, 1]), (1.5, [80, 1]))
+
+    assert share.run(timeline(share.node, *steps))[1::2] == [15, 10]
 
 
 def test_per_thread_launches_are_throttled(share):

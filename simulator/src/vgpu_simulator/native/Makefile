@@ -19,7 +19,7 @@ READER = vgpu/read_limits.c vgpu/limits_file.c json/json_text.c
 SMI = $(addprefix smi/,main.c view.c table.c query.c) $(addprefix nvml/,state.c state_mig.c fields.c) json/json.c vgpu/limits_file.c
 SMI += smi/compute_policy.c $(addprefix nvml/,capabilities.c privileges.c store.c) json/json_text.c cuda/container.c cuda/ledger.c
 MPS = $(addprefix mps/,control.c daemon.c settings.c)
-CONTROL = $(addprefix vgpu/,control.c defects.c launches.c limits_file.c loader.c managed.c memory.c processes.c share.c)
+CONTROL = $(addprefix vgpu/,balance.c control.c defects.c launches.c limits_file.c loader.c managed.c memory.c processes.c share.c)
 HEADERS = $(wildcard */*.h) Makefile
 
 # Built under another name and renamed: a process that has the old file mapped keeps it, and two builds at once do no harm.

@@ -107,6 +107,8 @@ static void add_utilization(struct gpu *gpu, const struct flock *entry)
     /* NVML attributes the work of MPS clients to their server, which the mock does not list. Source: the MPS guide, "Limitations". */
     if (entry->l_start >> PLACE_SHIFT & 1)
         return;
+    if (entry->l_pid <= 0 && gpu->hidden_count < MAX_PROCESSES)
+        gpu->hidden_percents[gpu->hidden_count++] = entry->l_len < 100 ? (unsigned char)entry->l_len : 100;
     for (unsigned i = 0; i < gpu->process_count; i++)
         if (gpu->loads[i].pid == (unsigned)entry->l_pid)
             gpu->loads[i].sm_percent = (unsigned)entry->l_len;

@@ -85,6 +85,8 @@ struct gpu {
     unsigned process_count;
     nvmlProcessInfo_t processes[MAX_PROCESSES];
     nvmlProcessUtilizationSample_t loads[MAX_PROCESSES]; /* of the same processes */
+    unsigned hidden_count;
+    unsigned char hidden_percents[MAX_PROCESSES]; /* the utilization of CUDA processes in other PID namespaces */
     unsigned ancestor_count, nvlink_count;
     uint64_t ancestors[MAX_GPUS];
     struct nvlink nvlinks[MAX_NVLINKS];

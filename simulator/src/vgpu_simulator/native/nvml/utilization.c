@@ -72,6 +72,10 @@ static nvmlReturn_t keep_samples(struct gpu *gpu, unsigned long long last_seen_u
         if (load.sm_percent + load.memory_percent + load.encoder_percent + load.decoder_percent > 0)
             gpu->loads[found++] = load;
     }
+    /* Unlike the process lists, the samples include other containers. The mock does not know their PIDs.
+     * Source: vgpu-manager library/src/cuda_hook.c, which counts the samples with the open kernel modules for that reason. */
+    for (unsigned i = 0; i < gpu->hidden_count && found < MAX_PROCESSES && last_seen_us < sampled_us; i++)
+        gpu->loads[found++] = (nvmlProcessUtilizationSample_t){.timestamp_us = sampled_us, .sm_percent = gpu->hidden_percents[i]};
     if (found == 0)
         return NVML_ERROR_NOT_FOUND;
     *count = found;

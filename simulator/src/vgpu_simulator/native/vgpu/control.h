@@ -12,6 +12,11 @@
 
 enum driver_library { LIBCUDA, LIBNVML };
 
+/* balance.c */
+
+/* The compute limit that applies now to a slot whose ceiling is above its cores. */
+int balanced_percent(CUdevice device, const struct vgpu_slot *slot);
+
 /* control.c */
 
 /* The container's limits. The first call of a process registers it. Exits if the file is invalid or registration fails. */

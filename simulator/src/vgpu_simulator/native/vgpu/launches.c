@@ -1,7 +1,7 @@
 /* Enforces the compute limit on launches, and the memory limit on the allocation nodes of graphs.
  *
  * The real library steers by NVML's utilization. This one times each launch with events and sleeps in proportion, which is exact
- * at once. Each process has the whole limit, and a limit with a higher ceiling is the ceiling, as on an idle GPU.
+ * at once. Each process has the whole limit. balance.c has the limit of a share with a higher ceiling.
  */
 #include "control.h"
 
@@ -35,7 +35,7 @@ static int allowed_percent(void)
     if (CUDA(cuCtxGetDevice, &device) != CUDA_SUCCESS)
         return 100;
     struct vgpu_slot slot = cuda_slot(device);
-    int percent = !slot.core_limit ? 100 : slot.hard_limit ? slot.hard_core : slot.soft_core;
+    int percent = !slot.core_limit ? 100 : slot.hard_limit ? slot.hard_core : balanced_percent(device, &slot);
     return has_defect("compute-loose") ? percent + (100 - percent) * 6 / 10 : percent;
 }
 
