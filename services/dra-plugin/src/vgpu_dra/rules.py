@@ -110,6 +110,7 @@ class NodeRules(ContainerRules):
 
     Without `has_shares` no claim gets a new share of a GPU. `compute_policies` and `compatibility` hold for new claims only: a
     prepared claim keeps what its record says. `shares_loads`: the monitor writes down who computes on the GPUs.
+    `throttles_without_cores`: the new claim of a container that sets no cores keeps the policy `balance`.
     """
 
     host: Layout
@@ -124,6 +125,7 @@ class NodeRules(ContainerRules):
     host_mps_root: PurePath | None = None  # None on a node without components/mps
     owners: Owners = field(default_factory=Owners)
     has_dynamic_mig: bool = False  # whether Prepare creates MIG instances for new claims
+    throttles_without_cores: bool = False
 
 
 def describe_shares_fault(reason: str | None) -> str | None:

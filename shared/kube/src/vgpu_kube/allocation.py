@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from decimal import Decimal
 from typing import Any
 
-from vgpu_kube.compute_policy import read_policy
+from vgpu_kube.compute_policy import has_omitted_cores, read_policy
 from vgpu_kube.device_config import NVIDIA_CLASSES, DeviceConfig, applies_to, explain_nvidia_configs, read_configs
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.extension import parse_target
@@ -52,7 +52,7 @@ class Allocation:
     """A claim and its allocated devices of this driver, in the claim's order.
 
     `configs` has the entry that overrides all others last. `remarks` are sentences for the claim's author about annotations that
-    were not understood. `target` is set if the claim is an extension.
+    were not understood. `target` is set if the claim is an extension. `has_omitted_cores`: see `compute_policy.CORES_OMITTED`.
     """
 
     claim: ClaimRef
@@ -62,6 +62,7 @@ class Allocation:
     is_being_deleted: bool = False
     remarks: tuple[str, ...] = ()
     target: Target | None = None
+    has_omitted_cores: bool = False
 
 
 def parse_allocation(doc: Mapping[str, Any], *, expected_uid: ClaimUid) -> Allocation:
@@ -100,6 +101,7 @@ def parse_allocation(doc: Mapping[str, Any], *, expected_uid: ClaimUid) -> Alloc
         is_being_deleted=metadata.has("deletionTimestamp"),
         remarks=remarks,
         target=parse_target(devices.entries("config"), namespace=claim.namespace),
+        has_omitted_cores=has_omitted_cores(metadata),
     )
 
 

@@ -1,12 +1,19 @@
-"""The annotation of a claim that says how the compute limits of its shares are applied: fixed, balance or none."""
+"""The annotations of a claim that say how the compute limits of its shares are applied: fixed, balance or none."""
 
 from __future__ import annotations
 
 from vgpu_kube.documents import JsonObject
-from vgpu_state import ids
+from vgpu_state import driver, ids
 from vgpu_state.claims import ComputePolicy
 
 POLICY_ANNOTATION = "/vgpu-compute-policy"  # the end of the annotation's key; each installation chooses its own domain before it
+CORES_OMITTED = f"{driver.NAME}/cores-omitted"
+"""With the value "true": the container set no cores, so the claim's `cores` is only a reservation.
+
+The webhook writes it beside the policy `balance`, which earlier releases of dra-plugin apply instead. The amount and the policy
+cannot tell this: HAMi's `gpucores: 10` converts to the same ones.
+"""
+
 _MAX_REMARKS = 4  # an object has room for thousands of annotations, and each remark is an Event
 
 
@@ -25,3 +32,8 @@ def read_policy(metadata: JsonObject) -> tuple[ComputePolicy, tuple[str, ...]]:
         for key in unknown[:_MAX_REMARKS]
     )
     return ComputePolicy.FIXED if remarks or not known else known[0], remarks
+
+
+def has_omitted_cores(metadata: JsonObject) -> bool:
+    """Whether the claim is marked as that of a container without cores."""
+    return metadata.inner("annotations").doc.get(CORES_OMITTED) == "true"

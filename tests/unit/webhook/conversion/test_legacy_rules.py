@@ -263,8 +263,8 @@ def test_unchanged_meaning_gets_no_warning(document: Object) -> None:
 )
 def test_share_without_cores_warns_that_it_reserves_some(document: Object, settings: str, percents: list[int]) -> None:
     assert [one for one in convert(document, settings).remarks if one.startswith("container")] == [
-        f"container main sets no cores, but a share needs some: it reserves {percent} % of a GPU's compute, and may use idle "
-        "compute; set cores to choose the amount"
+        f"container main sets no cores, but a share needs some: it reserves {percent} % of a GPU's compute, and is not "
+        "throttled; set cores to choose the amount"
         for percent in percents
     ]
 

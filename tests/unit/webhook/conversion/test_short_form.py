@@ -54,7 +54,8 @@ def shares(document: Object) -> list[tuple[Any, ...]]:
     found = []
     for template in changes(document).templates:
         request = template["spec"]["spec"]["devices"]["requests"][0]["exactly"]
-        amounts, (policy,) = request["capacity"]["requests"], template["spec"]["metadata"]["annotations"].values()
+        amounts = request["capacity"]["requests"]
+        policy = template["spec"]["metadata"]["annotations"]["manager.nvidia.com/vgpu-compute-policy"]
         found.append((request["count"], amounts["memory"], amounts["cores"], policy))
     return found
 

@@ -46,7 +46,7 @@ class NodeNow:
 
     `ratios` say how much of each GPU may be given away. `has_shares` is False where the node offers no shares of GPUs.
     `compute_policies` are those that a claim with shares may choose. `compatibility` says how the enforcement library in new
-    containers finds the processes of its container.
+    containers finds the processes of its container. `throttles_without_cores`: see `NodeRules`.
     """
 
     inventory: Inventory
@@ -59,6 +59,7 @@ class NodeNow:
     has_dynamic_mig: bool = False
     hotplug: Owners | None = None  # as in NodeRules
     sharing: SharingSupport = field(default_factory=SharingSupport)
+    throttles_without_cores: bool = False
 
 
 def plan_prepare(
@@ -103,7 +104,7 @@ def plan_prepare(
         claim=allocation.claim,
         boot_id=node.boot_id,
         state=ClaimState.STARTED,
-        policy=ComputePolicy.NONE if enforcement is Enforcement.DRIVER else allocation.policy,
+        policy=ComputePolicy.NONE if enforcement is Enforcement.DRIVER else _applied_policy(allocation, node),
         enforcement=enforcement,
         compatibility=node.compatibility if has_shares else CompatibilityMode.CLIENT,
         results=results,
@@ -201,6 +202,15 @@ def _check_policy(allocation: Allocation, node: NodeNow) -> None:
             f"claim {allocation.claim} has the compute policy {allocation.policy}, but this node allows only "
             f"{', '.join(node.compute_policies)}; change the claim's annotation …{POLICY_ANNOTATION}"
         )
+
+
+def _applied_policy(allocation: Allocation, node: NodeNow) -> ComputePolicy:
+    """The claim's policy, or no limit for a container that set no cores.
+
+    Anyone can write the mark on a claim. So it replaces only `balance`, which the node has allowed and which is no cap either.
+    """
+    is_unthrottled = allocation.has_omitted_cores and not node.throttles_without_cores
+    return ComputePolicy.NONE if is_unthrottled and allocation.policy is ComputePolicy.BALANCE else allocation.policy
 
 
 def _check_shareable(gpu: Gpu, *, where: str) -> None:

@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterator, Sequence
 from datetime import date
 from typing import Any
 
-from vgpu_kube.compute_policy import POLICY_ANNOTATION
+from vgpu_kube.compute_policy import CORES_OMITTED, POLICY_ANNOTATION
 from vgpu_kube.requests.topology import NVLINK_GROUP
 from vgpu_kube.share_size import LEAST_MEMORY_BYTES
 from vgpu_state import driver
@@ -60,9 +60,9 @@ def explain_sizes(ask: Ask, placement: Placement, gpu_memories: Collection[int])
         yield f"a memory percentage can use only the {most} largest GPU sizes of this cluster; specify the amount in MiB"
 
 
-def claim_template(spec: Document, policy: ComputePolicy, *, namespace: str, day: date) -> Document:
-    """The template of claims with this spec and compute policy."""
-    annotations = {f"{driver.NAME}{POLICY_ANNOTATION}": str(policy)}
+def claim_template(spec: Document, policy: ComputePolicy, *, namespace: str, day: date, omits_cores: bool = False) -> Document:
+    """The template of claims with this spec and compute policy. `omits_cores`: their container has set no cores."""
+    annotations = {f"{driver.NAME}{POLICY_ANNOTATION}": str(policy), **({CORES_OMITTED: "true"} if omits_cores else {})}
     content = {"metadata": {"annotations": annotations}, "spec": spec}
     digest = hashlib.sha256(json.dumps([str(day), content], sort_keys=True).encode()).hexdigest()
     return {

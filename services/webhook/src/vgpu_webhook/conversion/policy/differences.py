@@ -12,7 +12,7 @@ from vgpu_kube.documents import JsonObject
 from vgpu_kube.pods.legacy_names import Names
 from vgpu_state import driver
 from vgpu_webhook.admission import Document
-from vgpu_webhook.conversion.policy.asks import HAMI_POLICY, WHOLE_PERCENT, core_policy, limits_of
+from vgpu_webhook.conversion.policy.asks import HAMI_POLICY, WHOLE_PERCENT, ask_of, core_policy, limits_of, read_amounts
 from vgpu_webhook.conversion.policy.node_choice import legacy_labels, required_labels
 from vgpu_webhook.conversion.policy.settings import Settings
 
@@ -90,7 +90,8 @@ def _of_resources(limits: JsonObject, names: Names) -> Iterator[str]:
 
 
 def _of_process(container: JsonObject, names: Names, settings: Settings) -> Iterator[str]:
-    if names == settings.hami and core_policy(container, settings) == "disable":
+    ask = ask_of(read_amounts(limits_of(container), names, settings), names, mib=1, settings=settings)
+    if names == settings.hami and core_policy(container, settings) == "disable" and ask and ask.cores_percent:
         yield f"{HAMI_POLICY}=disable becomes the compute policy balance: the container may use idle compute"
     for variable in container.entries("env"):
         name = variable.text("name")

@@ -66,8 +66,12 @@ def explain_claim(claim: Claim) -> Iterator[str]:
         if guest.ask != claim.ask or guest.policy is not owner.policy:
             yield (
                 f"init container {guest.name} requests {guest.ask.requested_words}, but uses the claim of container "
-                f"{owner.name} and gets {claim.ask.words}, with the compute policy {owner.policy}"
+                f"{owner.name} and gets {claim.ask.words}, with {_compute_limit(owner)}"
             )
+
+
+def _compute_limit(user: User) -> str:
+    return f"the compute policy {user.policy}" if user.ask.cores_percent else "no compute limit"
 
 
 def _is_free_for(init: User, claim: Claim) -> bool:

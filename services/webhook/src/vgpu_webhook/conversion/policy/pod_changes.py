@@ -19,7 +19,7 @@ from vgpu_webhook.conversion.policy.asks import Ask, limits_of, policy_of, read_
 from vgpu_webhook.conversion.policy.claim_templates import claim_template
 from vgpu_webhook.conversion.policy.init_claims import Claim, User, explain_claim, plan_claims
 from vgpu_webhook.conversion.policy.node_choice import pin_record, pinned_by_affinity
-from vgpu_webhook.conversion.policy.placement import Placement, read_placement
+from vgpu_webhook.conversion.policy.placement import Placement, of_policy, read_placement
 from vgpu_webhook.conversion.policy.pod_edits import KINDS
 from vgpu_webhook.conversion.policy.settings import DEFAULTS, MOST_MEMORY_MIB, Settings
 
@@ -81,6 +81,7 @@ def plan_changes(pod: Document, namespace: str, given: Circumstances) -> Changes
     spec = _with_claims(pod_edits.spec_without_old_names(root, settings), claims, templates)
     spec = pod_edits.with_gpu_toleration(spec, removed if claims else ())
     remarks = [*placement.remarks, *_of_pod(root, spec, new, users, settings), *_of_converted(asking, converted)]
+    remarks += of_policy(placement.policy) if any(user.ask.cores_percent for user in users) else ()
     limits = {container.text("name"): limits_of(container).doc for container, _ in asking}
     for claim in claims:
         remarks += (*explain_claim(claim), *(() if settings.is_short_form else _of_cores(claim, placement)))
@@ -131,11 +132,12 @@ def _template(claim: Claim, placement: Placement, namespace: str, given: Circums
         spec = safe_claims.safe_spec(claim.ask, placement, given.gpu_memories, given.scheduler_defects)
     except MalformedInput as exc:
         raise MalformedInput(f"container {claim.owner.name}: {exc}") from exc
-    return claim_template(spec, claim.owner.policy, namespace=namespace, day=given.day)
+    omits_cores = claim.owner.ask.cores_percent is None and not placement.is_mig
+    return claim_template(spec, claim.owner.policy, namespace=namespace, day=given.day, omits_cores=omits_cores)
 
 
 def _policy(ask: Ask, asked: ComputePolicy) -> ComputePolicy:
-    """The compute policy of the claim. Without a limit of its own, a container may use what others leave."""
+    """The compute policy of the claim. Without cores it is `balance`, which dra-plugin replaces with no limit."""
     return ComputePolicy.FIXED if ask.cores_percent and asked is ComputePolicy.FIXED else ComputePolicy.BALANCE
 
 
@@ -192,7 +194,7 @@ def _of_cores(claim: Claim, placement: Placement) -> Iterator[str]:
     if claim.ask.cores_percent is None and not placement.is_mig:
         yield (
             f"container {claim.owner.name} sets no cores, but a share needs some: it reserves {claim.ask.reserved_percent} % of "
-            "a GPU's compute, and may use idle compute; set cores to choose the amount"
+            "a GPU's compute, and is not throttled; set cores to choose the amount"
         )
 
 

@@ -20,7 +20,7 @@ from vgpu_webhook.admission import Document
 from vgpu_webhook.conversion.policy import pod_edits
 from vgpu_webhook.conversion.policy.asks import WHOLE_PERCENT, Ask, limits_of
 from vgpu_webhook.conversion.policy.init_claims import User
-from vgpu_webhook.conversion.policy.placement import CHOOSING, Placement, of_policy
+from vgpu_webhook.conversion.policy.placement import CHOOSING, Placement
 from vgpu_webhook.conversion.policy.settings import MOST_MEMORY_MIB, Settings
 
 SETTINGS = Settings(mark=MARK, split_count=WHOLE_PERCENT // DEFAULT_CORES_PERCENT)
@@ -28,7 +28,7 @@ SETTINGS = Settings(mark=MARK, split_count=WHOLE_PERCENT // DEFAULT_CORES_PERCEN
 
 _MIB = 1 << 20
 _RANGES = {
-    CORES: (WHOLE_PERCENT, "the percentage of a GPU's compute; omit it to use idle compute"),
+    CORES: (WHOLE_PERCENT, "the percentage of a GPU's compute; omit it for no compute limit"),
     **dict.fromkeys((COUNT, GPU), (container_abi.MAX_DEVICES, "the number of GPUs")),
 }
 _REPLACEMENTS = {
@@ -97,7 +97,7 @@ def read_ask(container: JsonObject) -> Ask | None:
 def read_placement(metadata: JsonObject) -> Placement:
     """Of the pod's annotations, only the compute policy applies. `vgpu_webhook.metadata` warns about an invalid one."""
     policy, _ = read_policy(metadata)
-    return Placement(policy=policy, remarks=tuple(of_policy(policy)))
+    return Placement(policy=policy)
 
 
 def explain_zero(container: JsonObject) -> Iterator[str]:
