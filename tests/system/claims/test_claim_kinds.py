@@ -221,6 +221,27 @@ async def test_compute_policy_of_a_claim_reaches_the_containers_limits(
     assert (written.slots[5].cores_percent, written.slots[5].ceiling_percent) == limits
 
 
+@pytest.mark.parametrize(
+    ("environment", "mark", "limits"),
+    [({}, "true", (100, 100)), ({}, "false", (50, 100)), ({"VGPU_THROTTLE_WITHOUT_CORES": "true"}, "true", (50, 100))],
+)
+async def test_container_without_cores_has_no_compute_limit_unless_the_operator_throttles_it(
+    bench: DraBench, environment: dict[str, str], mark: str, limits: tuple[int, int]
+) -> None:
+    annotations = {"manager.nvidia.com/vgpu-compute-policy": "balance", "manager.nvidia.com/cores-omitted": mark}
+    marked = replace(half_a_gpu(), annotations=annotations)
+    marked.write(bench.claims)
+    bench.dra.environment |= environment
+    await bench.start()
+    await bench.prepare(marked)
+    train = Container()
+
+    await bench.ensure(marked, train)
+
+    written = decode_limits((bench.claim_dir(marked) / train.partition / "config/vgpu.config").read_bytes())
+    assert (written.slots[5].cores_percent, written.slots[5].ceiling_percent) == limits
+
+
 async def test_oversold_memory_is_given_as_the_operator_says(bench: DraBench) -> None:
     bench.dra.environment |= {"VGPU_DEVICE_MEMORY_RATIO": "200"}
     first = claim("first", 1, Share(request="r", device="vgpu-5", memory="120Gi"))

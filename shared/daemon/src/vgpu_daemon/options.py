@@ -80,6 +80,12 @@ COMPUTE_POLICIES = Option(
     "fixed,balance",
     "comma-separated compute policies that claims may select: `fixed`, `balance`, `none` (no compute limit)",
 )
+THROTTLE_WITHOUT_CORES = Option(
+    "throttle-without-cores",
+    "false",
+    "`true` or `false`: apply the compute policy `balance` to new shares whose container sets no cores, instead of no compute "
+    "limit",
+)
 NODE_NAME = Option("node-name", "", "name of this node's Node object; empty: the host name")
 POD_UID = Option(
     "pod-uid",

@@ -188,6 +188,7 @@ class PreparedClaims:
             boot_id=self._node.boot_id,
             has_shares=rules.has_shares,
             compute_policies=rules.compute_policies,
+            throttles_without_cores=rules.throttles_without_cores,
             compatibility=rules.compatibility,
             hotplug=rules.hotplug,
             owners=rules.owners,
