@@ -44,6 +44,13 @@ def test_neighbor_is_told_the_amount_and_no_name() -> None:
     assert overruns.parse_neighbor(message) == overrun
 
 
+def test_end_names_the_gpu() -> None:
+    message = overruns.ended_message(GPU)
+
+    assert message == f"No container exceeds its memory limit on GPU {GPU} any more."
+    assert overruns.parse_ended(message) == GPU
+
+
 @pytest.mark.parametrize(
     "text",
     [
@@ -54,7 +61,7 @@ def test_neighbor_is_told_the_amount_and_no_name() -> None:
     ],
 )
 def test_other_text_is_no_overrun(text) -> None:
-    assert (overruns.parse_overrun(text), overruns.parse_neighbor(text)) == (None, None)
+    assert (overruns.parse_overrun(text), overruns.parse_neighbor(text), overruns.parse_ended(text)) == (None, None, None)
 
 
 def test_overrun_starts_above_one_gib_of_excess() -> None:

@@ -47,6 +47,7 @@ from vgpu_dra.wiring import node_state, startup
 from vgpu_dra.wiring.control_plane import ControlPlane
 from vgpu_dra.wiring.gpus import gpu_watch, setup_file
 from vgpu_dra.wiring.health import health_check
+from vgpu_dra.wiring.overruns import overrun_watch
 from vgpu_dra.wiring.peers import PeerServices
 from vgpu_gpus.health.taints import Taints
 from vgpu_gpus.nvml.events import EventListener
@@ -101,6 +102,7 @@ class App:
             on_change=self._offer_changed,
             on_fault=partial(self._recorder.node, Reason.DISK_UNWRITABLE),
         )
+        self._overruns = overrun_watch(settings, state, self._nvml, self._calls)
 
         # For kubelet.
         lookup = ClaimLookup(source, self._peers.mode, ClaimConsumers(pods, self._workers), self._control_plane)
@@ -223,6 +225,7 @@ class App:
             "disk": self._disk.serve(every_s=self._settings.gpu_poll_s, on_recovery=self._finish_recovery),
             "labels": label_watch.serve(self._state.node.labels, self._workers),
             "library": self._library.serve(every_s=self._settings.gpu_poll_s),
+            "overruns": self._overruns.serve(),
             **self._peers.barrier_servers(),
         }
         if self._settings.gates.is_on(Gate.NRI_SUPPORT):  # else nobody misses nri-plugin

@@ -112,6 +112,7 @@ class Config:
     usage_writes_per_minute: int = int(options.USAGE_WRITES_PER_MINUTE.default)
     gpu_setup_dir: Path | None = None  # None on a node without gpu-setup
     mps_dir: Path | None = None  # None on a node without components/mps
+    stops_overruns: bool = False
 
     @property
     def pod_resources_socket(self) -> Path:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from itertools import product
 from pathlib import Path
+from typing import TypeVar
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, Metric
 from prometheus_client.registry import Collector
@@ -18,6 +19,8 @@ from vgpu_gpus.health.taints import TaintEffect, Taints
 from vgpu_gpus.setup.file import StatusFile
 from vgpu_state import driver
 from vgpu_state.claims import EagerReason
+
+_Labels = TypeVar("_Labels", bound=str | tuple[str, ...])
 
 _SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 45)
 
@@ -46,7 +49,8 @@ class Metrics:
         )
         self.events = Counter(
             "vgpu_dra_events",
-            "Incidents that affect users: claim_quarantined, unprepare_forced, vanished_claim_removed, <operation>_refused",
+            "Incidents that affect users: claim_quarantined, unprepare_forced, vanished_claim_removed, overrun_stopped, "
+            "overrun_stop_failed, <operation>_refused",
             ("reason",),
             registry=self.registry,
         )
@@ -163,6 +167,15 @@ class Metrics:
         )
         self.registry.register(_ByLabel(gauge, missing))
 
+    def watch_overruns(self, excess: Callable[[], Mapping[tuple[str, str, str, str], int]]) -> None:
+        gauge = Gauge(
+            "vgpu_dra_memory_overrun_bytes",
+            "GPU memory that a container holds above its limit; 0 for five minutes after the overrun, and absent otherwise",
+            ("namespace", "pod", "container", "uuid"),
+            registry=None,
+        )
+        self.registry.register(_ByLabel(gauge, excess))
+
     def watch_taints(self, of_devices: Callable[[], Taints]) -> None:
         """Adds a gauge that counts the tainted GPUs and MIG devices at each scrape."""
         tainted = Gauge(
@@ -193,16 +206,16 @@ class Metrics:
 
 
 class _ByLabel(Collector):
-    """Exports a gauge with one label. At each scrape it has exactly the samples that `values` returns."""
+    """Exports a gauge with exactly the samples that `values` returns at each scrape. A key is one label, or a tuple of all."""
 
-    def __init__(self, gauge: Gauge, values: Callable[[], Mapping[str, float]]) -> None:
+    def __init__(self, gauge: Gauge, values: Callable[[], Mapping[_Labels, float]]) -> None:
         self._gauge = gauge
         self._values = values
 
     def collect(self) -> Iterable[Metric]:
         self._gauge.clear()
-        for label, value in self._values().items():
-            self._gauge.labels(label).set(value)
+        for labels, value in self._values().items():
+            self._gauge.labels(*(labels if isinstance(labels, tuple) else (labels,))).set(value)
         return self._gauge.collect()
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from vgpu_state.usage import GpuUse
@@ -17,6 +18,14 @@ class ProcessUse:
     pid: int
     memory_bytes: int | None
     compute_percent: int | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GpuMemory:
+    """The used memory of one GPU, and of each process on it. None where NVML does not report a value."""
+
+    used_bytes: int | None
+    bytes_by_pid: Mapping[int, int | None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

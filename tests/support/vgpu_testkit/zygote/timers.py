@@ -31,6 +31,7 @@ NRI_HOOK = "vgpu_nri.hook_rules:LONGEST_HOOK_S"
 RELAYED_EVENTS_DEADLINE = "vgpu_gpus.setup.file:_DEAF_S"
 MONITOR_SOURCE_DEADLINE = "vgpu_monitor.sources.source:PATIENCE_S"
 PID_REFRESH = "vgpu_registry.reread:PERIOD_S"
+OVERRUN_POLL = "vgpu_dra.overruns.watch:POLL_S"
 
 _DEADLINES = (
     FIRST_INVENTORY,
@@ -42,6 +43,7 @@ _DEADLINES = (
     NRI_LEASE,
     NRI_HOOK,
     PID_REFRESH,
+    OVERRUN_POLL,
     MONITOR_SOURCE_DEADLINE,
     "vgpu_device.kubelet.resource_socket:_STREAM_S",
     "vgpu_device.app:_FIRST_INVENTORY_S",

@@ -15,6 +15,7 @@ from vgpu_kube import extension
 from vgpu_kube.pools import selection
 from vgpu_state.claims import ClaimRef, PodRef
 from vgpu_state.ids import NodeName
+from vgpu_state.objects import overruns
 
 COMPONENT = "vgpu-dra-plugin"
 
@@ -49,6 +50,10 @@ class Reason(StrEnum):
     CONFIGURATION_REJECTED = selection.REASON_REJECTED
     RESIZED = extension.REASON_RESIZED
     SHRINK_PENDING = extension.REASON_SHRINK_PENDING
+    MEMORY_OVERRUN = overruns.REASON_OVERRUN
+    NEIGHBOR_OVERRUN = overruns.REASON_NEIGHBOR
+    OVERRUN_STOPPED = overruns.REASON_STOPPED
+    OVERRUN_ENDED = overruns.REASON_ENDED
 
 
 class Severity(StrEnum):

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 import pynvml
 
@@ -15,9 +15,11 @@ from vgpu_gpus.nvml import health, mig, pci
 from vgpu_gpus.nvml.library import NvmlLibrary, ends_session, known, text
 from vgpu_gpus.nvml.samples import read_samples
 from vgpu_gpus.setup.file import StatusFile
-from vgpu_gpus.use import GpuNow, MigNow, ProcessUse
+from vgpu_gpus.use import GpuMemory, GpuNow, MigNow, ProcessUse
 from vgpu_state.errors import NotReady
 from vgpu_state.usage import GpuUse
+
+_T = TypeVar("_T")
 
 _QUERY_TIMEOUT_S = 5.0
 _FIRST_SPAN_US = 5_000_000
@@ -73,7 +75,7 @@ class ProcessQuery:
     def __init__(self, library: NvmlLibrary) -> None:
         self._library = library
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="nvml-processes")
-        self._overdue: Future[tuple[ProcessUse, ...]] | None = None
+        self._overdue: Future[Any] | None = None
 
     def processes(self, uuid: str) -> tuple[ProcessUse, ...]:
         """The processes on the GPU now.
@@ -81,23 +83,36 @@ class ProcessQuery:
         Raises:
             NotReady: NVML failed, timed out, or does not list processes.
         """
+        return self._query(uuid, lambda gpu: read_processes(gpu, 0)[0])
+
+    def memory(self, uuid: str) -> GpuMemory:
+        """Returns the memory usage of the GPU and its processes. Raises as `processes` does."""
+        return self._query(uuid, _read_memory)
+
+    def _query(self, uuid: str, read: Callable[[Any], _T | None]) -> _T:
         if self._overdue is None or self._overdue.done():  # callers do not queue behind a call that hangs
-            query = self._executor.submit(self._read, uuid)
+            query = self._executor.submit(self._read, uuid, read)
             try:
                 return query.result(_QUERY_TIMEOUT_S)
             except TimeoutError:
                 self._overdue = query
         raise NotReady(f"NVML has not responded for more than {_QUERY_TIMEOUT_S:g} s")
 
-    def _read(self, uuid: str) -> tuple[ProcessUse, ...]:
+    def _read(self, uuid: str, read: Callable[[Any], _T | None]) -> _T:
         try:
             with self._library.borrowed():
-                found, _ = read_processes(pynvml.nvmlDeviceGetHandleByUUID(uuid), 0)
+                found = read(pynvml.nvmlDeviceGetHandleByUUID(uuid))
         except pynvml.NVMLError as exc:
             raise NotReady(f"NVML error: {exc}") from exc
         if found is None:
             raise NotReady("NVML does not list the processes on the GPU")
         return found
+
+
+def _read_memory(gpu: Any) -> GpuMemory | None:
+    # The processes first: while one allocates, their sum then stays below the GPU's usage.
+    bytes_by_pid = _memory_by_pid(gpu)
+    return None if bytes_by_pid is None else GpuMemory(used_bytes=health.read_memory(gpu).used_bytes, bytes_by_pid=bytes_by_pid)
 
 
 def _look(since_us: int, setup: StatusFile | None) -> tuple[tuple[GpuNow, ...], list[str]]:
@@ -163,19 +178,24 @@ def _read_mig(gpu: Any, index: int, slices: int) -> MigNow:
 
 def read_processes(gpu: Any, since_us: int) -> tuple[tuple[ProcessUse, ...] | None, tuple[ProcessUse, ...]]:
     """The processes on the GPU, and those that only the utilization samples still show."""
-    compute = known(lambda: pynvml.nvmlDeviceGetComputeRunningProcesses_v3(gpu))
-    graphics = known(lambda: pynvml.nvmlDeviceGetGraphicsRunningProcesses_v3(gpu))
-    if compute is None:  # the graphics processes alone would show busy containers as idle
+    if (memory_by_pid := _memory_by_pid(gpu)) is None:
         return None, ()
     loads = _loads(gpu, since_us)
-    # A process that does both is in both lists, each time with all of its memory.
-    memory_by_pid = {process.pid: process.usedGpuMemory for process in (*(graphics or ()), *compute)}
     running = tuple(
         ProcessUse(pid=pid, memory_bytes=memory, compute_percent=None if loads is None else loads.get(pid, 0))
         for pid, memory in memory_by_pid.items()
     )
     departed = {pid: percent for pid, percent in (loads or {}).items() if pid not in memory_by_pid}
     return running, tuple(ProcessUse(pid=pid, memory_bytes=0, compute_percent=percent) for pid, percent in departed.items())
+
+
+def _memory_by_pid(gpu: Any) -> dict[int, int | None] | None:
+    compute = known(lambda: pynvml.nvmlDeviceGetComputeRunningProcesses_v3(gpu))
+    graphics = known(lambda: pynvml.nvmlDeviceGetGraphicsRunningProcesses_v3(gpu))
+    if compute is None:  # the graphics processes alone would show busy containers as idle
+        return None
+    # A process that does both is in both lists, each time with all of its memory.
+    return {process.pid: process.usedGpuMemory for process in (*(graphics or ()), *compute)}
 
 
 def _loads(gpu: Any, since_us: int) -> Mapping[int, int] | None:

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 REASON_OVERRUN = "VgpuMemoryOverrun"  # on the offender's pod
 REASON_NEIGHBOR = "VgpuNeighborOverrun"  # on the GPU's other pods
 REASON_STOPPED = "VgpuOverrunStopped"  # on the offender's pod, after dra-plugin has killed the container
+REASON_ENDED = "VgpuOverrunEnded"  # on the pods that got one of the first two, when the GPU has no overrun any more
 
 TOLERANCE_BYTES = 1 << 30  # CUDA contexts can take a container this far above its limit
 REPEAT_S = 180.0  # the Events of an overrun are repeated at this interval while it lasts
@@ -24,6 +25,7 @@ _OVERRUN = re.compile(
     re.ASCII,
 )
 _NEIGHBOR = re.compile(r"Other pods use (?P<excess>\d{1,12}) MiB more than their limits on GPU (?P<gpu>[\w-]{1,80})\.", re.ASCII)
+_ENDED = re.compile(r"No container exceeds its memory limit on GPU (?P<gpu>[\w-]{1,80}) any more\.", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,6 +76,11 @@ def neighbor_message(overrun: NeighborOverrun) -> str:
     )
 
 
+def ended_message(gpu_uuid: str) -> str:
+    """Returns the message for REASON_ENDED."""
+    return f"No container exceeds its memory limit on GPU {gpu_uuid} any more."
+
+
 def parse_overrun(message: str) -> Overrun | None:
     """Parses the message of REASON_OVERRUN or REASON_STOPPED. Returns None for any other text."""
     if (found := _OVERRUN.match(message)) is None:
@@ -91,6 +98,11 @@ def parse_neighbor(message: str) -> NeighborOverrun | None:
     if (found := _NEIGHBOR.match(message)) is None:
         return None
     return NeighborOverrun(gpu_uuid=found["gpu"], excess_bytes=int(found["excess"]) << 20)
+
+
+def parse_ended(message: str) -> str | None:
+    """Parses the message of REASON_ENDED, and returns the GPU's UUID. Returns None for any other text."""
+    return None if (found := _ENDED.match(message)) is None else found["gpu"]
 
 
 def _subject(overrun: Overrun) -> str:

@@ -1,0 +1,1 @@
+"""Finds containers that hold more GPU memory than their limits, reports them, and optionally stops them."""

@@ -1,0 +1,44 @@
+"""Kills all processes of one container through its cgroup.
+
+Source: Documentation/admin-guide/cgroup-v2.rst, "cgroup.kill". The kernel sends SIGKILL to every process in the cgroup and below
+it, also to those that fork meanwhile. No PID is involved, so none can be reused.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+
+from vgpu_daemon.kernel import cgroup
+from vgpu_daemon.kernel.procfs import Procfs
+from vgpu_state.claims import Binding
+from vgpu_state.errors import PreconditionFailed
+
+_REMEDIES = {
+    errno.ENOENT: "the node needs cgroup v2 and Linux 5.14 or newer",
+    errno.EROFS: "add components/stop-overruns (Helm: components.stop-overruns=true), which mounts the cgroups writable",
+}
+
+
+def kill_container(procfs: Procfs, binding: Binding) -> bool:
+    """Kills the container. Returns False if it has exited already.
+
+    Raises:
+        PreconditionFailed: the recorded cgroup is not the container's own, or the kernel cannot kill it.
+    """
+    directory = procfs.cgroup_directory(binding.cgroup, binding.runtime_id)
+    if directory is None or not procfs.has_processes(binding.cgroup, binding.runtime_id):
+        return False
+    # A pod's cgroup, or one above it, has the same file.
+    own = cgroup.ContainerCgroup(pod_uid=binding.pod.uid, container_id=binding.runtime_id, path=binding.cgroup)
+    if cgroup.locate_path(binding.cgroup) != own:
+        raise PreconditionFailed(f"the recorded cgroup {binding.cgroup!r} is not that of {binding}")
+    try:
+        with open(os.open(directory / "cgroup.kill", os.O_WRONLY | os.O_NOFOLLOW), "wb", buffering=0) as file:
+            file.write(b"1")
+    except OSError as exc:
+        if not directory.exists():
+            return False
+        remedy = _REMEDIES.get(exc.errno or 0, "see docs/operate/overruns.md")
+        raise PreconditionFailed(f"cannot write {directory}/cgroup.kill: {exc.strerror}; {remedy}") from exc
+    return True

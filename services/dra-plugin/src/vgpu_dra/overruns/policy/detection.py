@@ -1,0 +1,114 @@
+"""Decides from consecutive polls which containers have an overrun, and which may be stopped. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from vgpu_dra.overruns.policy.shares import GpuUsage, ShareUsage
+from vgpu_gpus.inventory import Gpu
+from vgpu_state.claims import Binding
+from vgpu_state.ids import GpuUuid, PodUid, RuntimeId
+from vgpu_state.objects.overruns import Overrun
+
+POLLS_TO_REPORT = 2
+POLLS_TO_STOP = 3
+
+_HEADROOM_PERCENT = 20  # as `kubectl vgpu recommend` adds
+_GIB = 1 << 30
+
+_Key = tuple[GpuUuid, RuntimeId | PodUid]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Offender:
+    """A container with an overrun on this GPU."""
+
+    gpu: Gpu
+    share: ShareUsage
+
+    @property
+    def overrun(self) -> Overrun:
+        return Overrun(
+            container=self.share.container,
+            gpu_uuid=self.gpu.uuid,
+            used_bytes=self.share.used_bytes or 0,
+            limit_bytes=self.share.resident_bytes,
+        )
+
+    @property
+    def request_bytes(self) -> int | None:
+        """Returns the share whose resident part fits the usage with headroom, in whole GiB. None if the GPU is too small."""
+        resident = (self.share.used_bytes or 0) * (100 + _HEADROOM_PERCENT) // 100
+        oversubscription = self.share.share_bytes / max(self.share.resident_bytes, 1)
+        request = -(-int(resident * oversubscription) // _GIB) * _GIB
+        return None if 0 < self.gpu.allocatable_bytes * oversubscription < request else request
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Stop:
+    """An offender that keeps other shares from their memory, and the recorded container to kill."""
+
+    offender: Offender
+    binding: Binding
+
+
+class Detector:
+    """Counts consecutive polls. A count restarts if the usage fits or is unknown, and if the GPU is missing from a poll."""
+
+    def __init__(self) -> None:
+        self._usages: Sequence[GpuUsage] = ()
+        self._above_limit: dict[_Key, int] = {}
+        self._harmful: dict[_Key, int] = {}
+
+    def observe(self, usages: Sequence[GpuUsage]) -> None:
+        """Counts one poll."""
+        self._usages = usages
+        shares = [(usage, share) for usage in usages for share in usage.shares if share.exceeds(share.resident_bytes)]
+        self._above_limit = _counted(self._above_limit, (_key(usage, share) for usage, share in shares))
+        self._harmful = _counted(self._harmful, (_key(usage, share) for usage, share in shares if _is_harmful(usage, share)))
+
+    def offenders(self) -> list[Offender]:
+        """Returns the overruns of the last poll that are confirmed."""
+        return [
+            Offender(gpu=usage.gpu, share=share)
+            for usage in self._usages
+            for share in usage.shares
+            if self._above_limit.get(_key(usage, share), 0) >= POLLS_TO_REPORT
+        ]
+
+    def plan_stops(self) -> list[Stop]:
+        """Returns each GPU's largest offender, if it may be stopped. A smaller one is never stopped in its place."""
+        stops: dict[RuntimeId, Stop] = {}
+        for usage in self._usages:
+            harmful = [share for share in usage.shares if _key(usage, share) in self._harmful]
+            largest = max(harmful, key=lambda share: share.excess_bytes, default=None)
+            if largest is None or self._harmful[_key(usage, largest)] < POLLS_TO_STOP:
+                continue
+            if (binding := largest.binding) is not None and binding.is_started:
+                stops.setdefault(binding.runtime_id, Stop(offender=Offender(gpu=usage.gpu, share=largest), binding=binding))
+        return list(stops.values())
+
+    def note_stop(self, stop: Stop) -> None:
+        """Restarts the counts towards a stop on all GPUs of this container, so that the next decision sees the freed memory."""
+        identity = stop.offender.share.identity
+        gpus = {usage.gpu.uuid for usage in self._usages if any(share.identity == identity for share in usage.shares)}
+        self._harmful = {key: polls for key, polls in self._harmful.items() if key[0] not in gpus}
+
+
+def _is_harmful(usage: GpuUsage, share: ShareUsage) -> bool:
+    """The container exceeds its whole share, and the GPU's overruns do not fit into its unallocated memory.
+
+    Then the GPU has less free memory than the other shares may still allocate. The free memory itself is not compared, because
+    it also falls through processes outside the shares, for which no container should be killed.
+    """
+    excess_bytes = sum(other.excess_bytes for other in usage.shares)
+    return usage.is_certain and share.exceeds(share.share_bytes) and excess_bytes > usage.unallocated_bytes
+
+
+def _key(usage: GpuUsage, share: ShareUsage) -> _Key:
+    return usage.gpu.uuid, share.identity
+
+
+def _counted(before: dict[_Key, int], keys: Iterable[_Key]) -> dict[_Key, int]:
+    return {key: before.get(key, 0) + 1 for key in keys}

@@ -1,0 +1,146 @@
+"""Decides which pods get an Event about an overrun and when, and what the gauge shows. Pure.
+
+Events with different messages are different objects. So a message keeps its amounts while they are about right, and a repeat
+only raises the Event's count.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from vgpu_dra.events import pacing
+from vgpu_dra.events.documents import Reason, Severity
+from vgpu_dra.overruns.policy.detection import POLLS_TO_REPORT, Offender
+from vgpu_dra.overruns.policy.shares import GpuUsage
+from vgpu_state.claims import PodRef
+from vgpu_state.ids import GpuUuid
+from vgpu_state.objects import overruns
+
+# The gauge stays at 0 for this long after an overrun. Otherwise, one that ends between two scrapes would raise no alert.
+REMEMBERED_S = 300.0
+_GROWTH_PERCENT = 20
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Report:
+    """An Event for a pod."""
+
+    pod: PodRef
+    reason: Reason
+    message: str
+    severity: Severity = Severity.WARNING
+
+
+class _Topic(NamedTuple):
+    """What an Event is about. `container` is "" for a neighbor, and where the offender's name is unknown."""
+
+    pod: PodRef
+    gpu_uuid: GpuUuid
+    reason: Reason
+    container: str = ""
+
+
+class _Finding(NamedTuple):
+    excess_bytes: int
+    message: str
+
+
+@dataclass(slots=True, kw_only=True)
+class _State:
+    reported: _Finding
+    reported_s: float
+    seen_s: float
+    excess_bytes: int  # 0 while there is no overrun
+    is_end_reported: bool = False
+
+
+class Reports:
+    """Remembers what was reported. `now_s` is a monotonic time."""
+
+    def __init__(self) -> None:
+        self._states: dict[_Topic, _State] = {}
+        self._recent_polls: list[Sequence[GpuUsage]] = []
+
+    def take_due(self, usages: Sequence[GpuUsage], offenders: Sequence[Offender], *, now_s: float) -> list[Report]:
+        """Notes one poll, and returns the Events to record now, the offenders' first."""
+        # A victim can fail and lose its claim before the overrun is confirmed, so the pods of earlier polls count too.
+        self._recent_polls = [*self._recent_polls[-POLLS_TO_REPORT:], usages]
+        findings = dict((*map(_of_offender, offenders), *self._of_neighbors(offenders)))
+        for topic, state in list(self._states.items()):
+            if now_s - state.seen_s > REMEMBERED_S:
+                del self._states[topic]
+            elif topic not in findings:
+                state.excess_bytes = 0
+        due = [report for topic, finding in findings.items() if (report := self._update(topic, finding, now_s)) is not None]
+        return [*due, *self._take_ends(usages, now_s)]
+
+    def gauge(self) -> dict[tuple[str, str, str, str], int]:
+        """Returns the excess of each current or recent offender, by namespace, pod, container and GPU."""
+        values: Counter[tuple[str, str, str, str]] = Counter()  # a recreated pod can have the name of its predecessor
+        for topic, state in list(self._states.items()):
+            if topic.reason is Reason.MEMORY_OVERRUN:
+                values[topic.pod.namespace, topic.pod.name, topic.container, topic.gpu_uuid] += state.excess_bytes
+        return dict(values)
+
+    def _update(self, topic: _Topic, finding: _Finding, now_s: float) -> Report | None:
+        state = self._states.get(topic)
+        if state is None or _has_grown(state.reported, finding):
+            due = finding
+        elif state.is_end_reported or now_s - state.reported_s >= overruns.REPEAT_S:
+            is_similar = abs(finding.excess_bytes - state.reported.excess_bytes) <= overruns.TOLERANCE_BYTES
+            due = state.reported if is_similar else finding
+        else:
+            state.seen_s, state.excess_bytes = now_s, finding.excess_bytes
+            return None
+        self._states[topic] = _State(reported=due, reported_s=now_s, seen_s=now_s, excess_bytes=finding.excess_bytes)
+        return Report(pod=topic.pod, reason=topic.reason, message=due.message)
+
+    def _take_ends(self, usages: Sequence[GpuUsage], now_s: float) -> list[Report]:
+        """Reports an end only once the pod's warnings can be written again, so that the Event of a return is never held back.
+
+        That also bounds the Events of a container whose usage goes up and down.
+        """
+        unended: defaultdict[tuple[PodRef, GpuUuid], list[_State]] = defaultdict(list)
+        for topic, state in self._states.items():
+            if not state.is_end_reported:
+                unended[topic.pod, topic.gpu_uuid].append(state)
+        ends = []
+        for usage in filter(_is_within_limits, usages if unended else ()):
+            for share in usage.shares:
+                states = unended.pop((share.pod, usage.gpu.uuid), [])
+                if states and all(now_s - state.reported_s >= pacing.COUNT_S for state in states):
+                    for state in states:
+                        state.is_end_reported = True
+                    message = overruns.ended_message(usage.gpu.uuid)
+                    ends.append(Report(pod=share.pod, reason=Reason.OVERRUN_ENDED, message=message, severity=Severity.NORMAL))
+        return ends
+
+    def _of_neighbors(self, offenders: Sequence[Offender]) -> Iterator[tuple[_Topic, _Finding]]:
+        for gpu_uuid in dict.fromkeys(offender.gpu.uuid for offender in offenders):
+            shares = [offender.share for offender in offenders if offender.gpu.uuid == gpu_uuid]
+            for pod in self._recent_pods(gpu_uuid):
+                if excess_bytes := sum(share.excess_bytes for share in shares if share.pod != pod):
+                    message = overruns.neighbor_message(overruns.NeighborOverrun(gpu_uuid=gpu_uuid, excess_bytes=excess_bytes))
+                    yield _Topic(pod, gpu_uuid, Reason.NEIGHBOR_OVERRUN), _Finding(excess_bytes, message)
+
+    def _recent_pods(self, gpu_uuid: GpuUuid) -> Iterable[PodRef]:
+        usages = (usage for poll in self._recent_polls for usage in poll if usage.gpu.uuid == gpu_uuid)
+        return dict.fromkeys(share.pod for usage in usages for share in usage.shares)
+
+
+def _of_offender(offender: Offender) -> tuple[_Topic, _Finding]:
+    share = offender.share
+    message = overruns.overrun_message(offender.overrun, request_bytes=offender.request_bytes)
+    return _Topic(share.pod, offender.gpu.uuid, Reason.MEMORY_OVERRUN, share.container), _Finding(share.excess_bytes, message)
+
+
+def _has_grown(reported: _Finding, current: _Finding) -> bool:
+    step_bytes = max(overruns.TOLERANCE_BYTES, reported.excess_bytes * _GROWTH_PERCENT // 100)
+    return current.excess_bytes > reported.excess_bytes + step_bytes
+
+
+def _is_within_limits(usage: GpuUsage) -> bool:
+    return all(share.used_bytes is not None and not share.exceeds(share.resident_bytes) for share in usage.shares)

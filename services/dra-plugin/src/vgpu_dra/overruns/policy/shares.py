@@ -1,0 +1,210 @@
+"""Computes each container's memory limit on each GPU from the claims' records, and attributes the GPU's processes. Pure.
+
+The limits do not come from the limits files: a shrink lowers those before the container has freed its memory.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from vgpu_daemon.kernel.cgroup import ContainerCgroup
+from vgpu_dra.partitions.policy import eager
+from vgpu_dra.partitions.policy.assigner import Granted
+from vgpu_dra.partitions.policy.limits import slot_on
+from vgpu_dra.rules import Ratios
+from vgpu_gpus.inventory import Gpu
+from vgpu_gpus.use import GpuMemory
+from vgpu_state.claims import Binding, ClaimRecord, ClaimState, PodRef
+from vgpu_state.ids import ClaimUid, GpuUuid, PartitionName, PodUid, RuntimeId
+from vgpu_state.objects import overruns
+from vgpu_state.objects.extensions import ExtensionState, Target
+
+_Bindings = Mapping[tuple[ClaimUid, PartitionName], Binding]
+_Processes = list[int | None]  # the memory of each process; None if NVML omits it
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Sample:
+    """One GPU's memory usage. `containers` has only the processes that are known to run in a container, by PID."""
+
+    gpu: Gpu
+    memory: GpuMemory
+    containers: Mapping[int, ContainerCgroup]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ShareUsage:
+    """A container's shares of one GPU, and its usage there.
+
+    `binding` is None for the containers of an eager claim's pod that have not registered, which count as one. `container` is ""
+    if the name is unknown. `resident_bytes` is the part of `share_bytes` that may be on the GPU; the rest is oversubscribed.
+    `used_bytes` is None if NVML omits the memory of a process.
+    """
+
+    pod: PodRef
+    container: str
+    binding: Binding | None
+    share_bytes: int
+    resident_bytes: int
+    used_bytes: int | None
+
+    @property
+    def identity(self) -> RuntimeId | PodUid:
+        """Identifies the container between polls. A restarted container has another identity."""
+        return self.pod.uid if self.binding is None else self.binding.runtime_id
+
+    @property
+    def excess_bytes(self) -> int:
+        return max((self.used_bytes or 0) - self.resident_bytes, 0)
+
+    def exceeds(self, limit_bytes: int) -> bool:
+        """Returns whether the usage is known to exceed this limit by more than the tolerance."""
+        return self.used_bytes is not None and overruns.is_overrun(used_bytes=self.used_bytes, limit_bytes=limit_bytes)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GpuUsage:
+    """The shares of one GPU, also those of containers that have exited.
+
+    `unallocated_bytes` is the physical memory that belongs to no share. `is_certain`: all limits are known, and NVML's figures
+    are complete and consistent.
+    """
+
+    gpu: Gpu
+    shares: tuple[ShareUsage, ...]
+    unallocated_bytes: int
+    is_certain: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NodeClaims:
+    """A copy of the ledger. A quarantined claim has no record, so its shares are unknown."""
+
+    records: Collection[ClaimRecord]
+    bindings: _Bindings
+    ratios: Ratios
+    has_quarantined: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Partition:
+    pod: PodRef
+    container: str
+    binding: Binding | None
+    granted: Sequence[Granted]
+    is_eager: bool
+
+
+def shared_gpus(records: Iterable[ClaimRecord]) -> set[GpuUuid]:
+    """Returns the GPUs that have a share."""
+    return {share.gpu_uuid for record in records for share in record.vgpus if share.occupies}
+
+
+def measure(samples: Iterable[Sample], claims: NodeClaims) -> list[GpuUsage]:
+    """Returns the usage of each sampled GPU. Processes of containers without a share of that GPU are ignored."""
+    partitions: defaultdict[GpuUuid, list[_Partition]] = defaultdict(list)
+    for partition in (*_lazy_partitions(claims), *_eager_partitions(claims)):
+        for gpu_uuid in {share.gpu_uuid for granted in partition.granted for share in granted.shares}:
+            partitions[gpu_uuid].append(partition)
+    return [
+        GpuUsage(
+            gpu=sample.gpu,
+            shares=tuple(_share_usages(sample, partitions[sample.gpu.uuid], claims.ratios)),
+            unallocated_bytes=_unallocated_bytes(sample.gpu, claims),
+            is_certain=_is_consistent(sample) and not claims.has_quarantined,
+        )
+        for sample in samples
+    ]
+
+
+def _lazy_partitions(claims: NodeClaims) -> Iterator[_Partition]:
+    """Omits a container if one of its claims has no record. An extension counts in every state, until it is unprepared."""
+    by_key = {
+        share.grant.key: Granted(record=record, results=(share,))
+        for record in claims.records
+        if record.eager is None
+        for share in record.vgpus
+    }
+    extensions: defaultdict[Target, list[Granted]] = defaultdict(list)
+    for record in claims.records:
+        if record.extension is not None:
+            extensions[record.extension.target].append(Granted(record=record, results=record.vgpus))
+    for binding in claims.bindings.values():
+        if binding.home is None and all(key in by_key for key in binding.grants):
+            added = extensions.get(Target(pod=binding.pod, container=binding.container), ())
+            granted = (*(by_key[key] for key in binding.grants), *added)
+            yield _Partition(pod=binding.pod, container=binding.container, binding=binding, granted=granted, is_eager=False)
+
+
+def _eager_partitions(claims: NodeClaims) -> Iterator[_Partition]:
+    for record in claims.records:
+        for partition in record.eager_partitions:
+            yield _Partition(
+                pod=eager.assignment_of(record).pod,
+                container=partition.sole_container,
+                binding=claims.bindings.get((record.claim.uid, partition.name)),
+                granted=(Granted(record=record, results=eager.partition_results(record, partition)),),
+                is_eager=True,
+            )
+
+
+def _share_usages(sample: Sample, partitions: Iterable[_Partition], ratios: Ratios) -> Iterator[ShareUsage]:
+    processes: defaultdict[tuple[PodUid, RuntimeId | None], _Processes] = defaultdict(list)
+    for pid, place in sample.containers.items():
+        processes[place.pod_uid, place.container_id].append(sample.memory.bytes_by_pid[pid])
+    # An eager partition's binding can name a container that has exited: its successor is recorded only if it registers.
+    unregistered: defaultdict[PodRef, list[_Partition]] = defaultdict(list)
+    for partition in partitions:
+        binding = partition.binding
+        own = [] if binding is None else processes.pop((binding.pod.uid, binding.runtime_id), [])
+        if binding is not None and (own or not partition.is_eager):
+            share_bytes, resident_bytes = _limits(sample.gpu, partition.granted, ratios)
+            yield ShareUsage(
+                pod=binding.pod,
+                container=binding.container,
+                binding=binding,
+                share_bytes=share_bytes,
+                resident_bytes=resident_bytes,
+                used_bytes=_total(own),
+            )
+        else:
+            unregistered[partition.pod].append(partition)
+    for pod, of_pod in unregistered.items():
+        share_bytes, resident_bytes = _limits(sample.gpu, [granted for part in of_pod for granted in part.granted], ratios)
+        yield ShareUsage(
+            pod=pod,
+            container=of_pod[0].container if len(of_pod) == 1 else "",
+            binding=None,
+            share_bytes=share_bytes,
+            resident_bytes=resident_bytes,
+            used_bytes=_total([used for (pod_uid, _), own in processes.items() if pod_uid == pod.uid for used in own]),
+        )
+
+
+def _limits(gpu: Gpu, granted: Iterable[Granted], ratios: Ratios) -> tuple[int, int]:
+    """Returns the sum of the shares on this GPU, and its resident part."""
+    slot = slot_on(gpu, granted, ratios=ratios)
+    return (0, 0) if slot is None else (slot.memory_bytes, slot.real_memory_bytes)
+
+
+def _unallocated_bytes(gpu: Gpu, claims: NodeClaims) -> int:
+    in_force = (
+        Granted(record=record, results=record.vgpus)
+        for record in claims.records
+        if record.state is ClaimState.PREPARED
+        and not record.is_stale
+        and (record.extension is None or record.extension.state is ExtensionState.ACTIVE)
+    )
+    return max(gpu.allocatable_bytes - _limits(gpu, in_force, claims.ratios)[1], 0)
+
+
+def _is_consistent(sample: Sample) -> bool:
+    """The processes add up to more than the GPU's usage if NVML counts memory that they share, as through CUDA IPC, for each."""
+    total, used = _total(list(sample.memory.bytes_by_pid.values())), sample.memory.used_bytes
+    return sample.gpu.memory_bytes > 0 and total is not None and used is not None and total <= used
+
+
+def _total(processes: _Processes) -> int | None:
+    return None if None in processes else sum(used or 0 for used in processes)

@@ -1,0 +1,47 @@
+"""Reads a GPU's memory usage from NVML, and the container of each of its processes from /proc.
+
+Processes are attributed by cgroup. That needs no help from the enforcement library, and a partition's PID list also has
+namespace-local PIDs, which can collide with host PIDs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+
+from vgpu_daemon.kernel.cgroup import ContainerCgroup
+from vgpu_daemon.kernel.procfs import Procfs
+from vgpu_dra.overruns.policy.shares import Sample
+from vgpu_gpus.inventory import Gpu
+from vgpu_gpus.use import GpuMemory
+from vgpu_state.ids import GpuUuid
+
+
+class Sampler:
+    """Samples one GPU at a time. `read_memory` takes a GPU's UUID, may block for seconds, and raises NotReady."""
+
+    def __init__(self, read_memory: Callable[[str], GpuMemory], procfs: Procfs) -> None:
+        self._read_memory = read_memory
+        self._procfs = procfs
+        self._last: dict[GpuUuid, Mapping[int, ContainerCgroup]] = {}
+
+    def sample(self, gpu: Gpu) -> Sample:
+        """Returns the GPU's usage now.
+
+        A PID can be reused at any time, so a process counts only if it is in the same container before and after NVML's answer.
+        The last sample serves as "before". NVML is queried twice only if that lacks a process.
+
+        Raises:
+            NotReady: NVML failed or timed out.
+        """
+        before = self._last.pop(gpu.uuid, {})
+        memory = self._read_memory(gpu.uuid)
+        after = self._locate(memory.bytes_by_pid)
+        if any(before.get(pid) != place for pid, place in after.items()):
+            before, memory = after, self._read_memory(gpu.uuid)
+            after = self._locate(memory.bytes_by_pid)
+        self._last[gpu.uuid] = after
+        return Sample(gpu=gpu, memory=memory, containers={pid: place for pid, place in after.items() if before.get(pid) == place})
+
+    def _locate(self, pids: Iterable[int]) -> dict[int, ContainerCgroup]:
+        places = {pid: self._procfs.locate(pid) for pid in pids}
+        return {pid: place for pid, place in places.items() if isinstance(place, ContainerCgroup) and place.container_id}

@@ -1,0 +1,143 @@
+"""Polls the GPUs that have shares, reports overruns, and stops offenders if that is enabled."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from functools import partial
+
+import structlog
+
+from vgpu_daemon.faults import Faults
+from vgpu_daemon.workers import Workers
+from vgpu_dra.events.documents import Reason
+from vgpu_dra.events.recorder import Recorder
+from vgpu_dra.metrics import Metrics
+from vgpu_dra.overruns.policy import shares
+from vgpu_dra.overruns.policy.detection import Detector, Offender, Stop
+from vgpu_dra.overruns.policy.reports import Reports
+from vgpu_dra.overruns.policy.shares import GpuUsage, NodeClaims, Sample
+from vgpu_dra.overruns.sampler import Sampler
+from vgpu_dra.partitions.node import Node
+from vgpu_dra.tree.ledger import Ledger
+from vgpu_state.claims import Binding
+from vgpu_state.errors import NotReady, PreconditionFailed
+from vgpu_state.ids import GpuUuid
+from vgpu_state.objects import overruns
+
+_log = structlog.get_logger()
+
+POLL_S = 5.0
+
+
+class OverrunWatch:
+    """Stores nothing: after a restart, the polls are counted anew. `kill` is None on a node that only reports overruns."""
+
+    def __init__(  # noqa: PLR0913 - all are keyword-only
+        self,
+        *,
+        ledger: Ledger,
+        node: Node,
+        sampler: Sampler,
+        recorder: Recorder,
+        metrics: Metrics,
+        kill: Callable[[Binding], bool] | None,
+    ) -> None:
+        self._ledger = ledger
+        self._node = node
+        self._sampler = sampler
+        self._recorder = recorder
+        self._metrics = metrics
+        self._kill = kill
+        self._workers = Workers()  # its own, so that a slow NVML delays no Prepare
+        self._detector = Detector()
+        self._reports = Reports()
+        self._unreadable: Faults[GpuUuid] = Faults()
+        self._logged: dict[tuple[str, str], Offender] = {}
+        metrics.watch_overruns(self._reports.gauge)
+
+    async def serve(self) -> None:
+        """Polls until cancelled."""
+        while True:
+            await asyncio.sleep(POLL_S)
+            await self.poll()
+
+    async def poll(self) -> None:
+        """Polls once."""
+        usages = await self._workers.run(self._measure)
+        self._detector.observe(usages)
+        offenders = self._detector.offenders()
+        self._log_changes(offenders)
+        for report in self._reports.take_due(usages, offenders, now_s=time.monotonic()):
+            self._recorder.pod(report.pod, report.reason, report.message, report.severity)
+        if self._kill is not None:
+            for stop in self._detector.plan_stops():
+                await self._stop(stop, self._kill)
+
+    def _measure(self) -> list[GpuUsage]:
+        samples = self._sample()
+        # After NVML, which can take seconds: a container that was resized meanwhile must have its new limit.
+        claims = NodeClaims(
+            records=list(self._ledger.records.values()),
+            bindings={(uid, name): binding for uid, name, binding in self._ledger.all_bindings()},
+            ratios=self._node.rules.ratios,
+            has_quarantined=bool(self._ledger.quarantined),
+        )
+        return shares.measure(samples, claims)
+
+    def _sample(self) -> list[Sample]:
+        try:
+            inventory = self._node.inventory()
+        except NotReady:
+            return []
+        wanted = shares.shared_gpus(list(self._ledger.records.values())) - inventory.lost
+        samples, faults = [], {}
+        for gpu in (gpu for gpu in inventory.gpus if gpu.uuid in wanted):
+            try:
+                samples.append(sample := self._sampler.sample(gpu))
+            except NotReady as exc:
+                faults[gpu.uuid] = str(exc)
+            else:
+                if None in sample.memory.bytes_by_pid.values():
+                    faults[gpu.uuid] = "NVML does not report the memory usage of every process"
+        for gpu_uuid, reason in self._unreadable.replace(faults).items():
+            _log.warning("GPU memory usage unknown, overruns may be missed", device=gpu_uuid, reason=reason)
+        return samples
+
+    def _log_changes(self, offenders: list[Offender]) -> None:
+        before = self._logged
+        self._logged = {(offender.gpu.uuid, offender.share.identity): offender for offender in offenders}
+        for key in self._logged.keys() - before.keys():
+            offender = self._logged[key]
+            message = overruns.overrun_message(offender.overrun, request_bytes=offender.request_bytes)
+            _log.warning("GPU memory overrun", reason=message, **_log_keys(offender))
+        for key in before.keys() - self._logged.keys():
+            _log.info("GPU memory overrun no longer seen", **_log_keys(before[key]))
+
+    async def _stop(self, stop: Stop, kill: Callable[[Binding], bool]) -> None:
+        offender = stop.offender
+        self._detector.note_stop(stop)
+        try:
+            was_running = await self._workers.run(partial(kill, stop.binding))
+        except PreconditionFailed as exc:
+            self._metrics.events.labels("overrun_stop_failed").inc()
+            _log.error("container with an overrun not stopped", reason=str(exc), **_log_keys(offender))
+            return
+        if was_running:
+            message = overruns.stopped_message(offender.overrun, request_bytes=offender.request_bytes)
+            self._recorder.pod(stop.binding.pod, Reason.OVERRUN_STOPPED, message)
+            self._metrics.events.labels("overrun_stopped").inc()
+            _log.warning("container with an overrun stopped", reason=message, **_log_keys(offender))
+
+
+def _log_keys(offender: Offender) -> dict[str, str | None]:
+    share = offender.share
+    return {
+        "namespace": share.pod.namespace,
+        "pod": share.pod.name,
+        "pod_uid": share.pod.uid,
+        "container": share.container,
+        "container_id": None if share.binding is None else share.binding.runtime_id,
+        "device": offender.gpu.uuid,
+    }

@@ -1,0 +1,73 @@
+"""Which cgroup.kill is written. The cgroups are plain directories; tests/vm has the kernel's."""
+
+from __future__ import annotations
+
+import errno
+import os
+from dataclasses import replace
+
+import pytest
+
+from vgpu_dra.overruns.kill import kill_container
+from vgpu_state.errors import PreconditionFailed
+from vgpu_testkit.dra.values import BINDING, OTHER_ID, OTHER_POD, POD, RUNTIME_ID
+
+POD_CGROUP = f"/kubepods/burstable/pod{POD.uid}"
+STARTED = replace(BINDING, cgroup=f"{POD_CGROUP}/{RUNTIME_ID}")
+
+
+@pytest.fixture
+def killed(node):
+    """Runs the container beside two others, and returns a function that lists the killed cgroups."""
+    node.run_container(RUNTIME_ID, POD, [41])
+    node.run_container(OTHER_ID, POD, [51])
+    node.run_container(OTHER_ID, OTHER_POD, [61])
+    for directory in [path for path in node.cgroups.rglob("*") if path.is_dir()]:
+        (directory / "cgroup.kill").touch()
+    return lambda: [f"/{file.parent.relative_to(node.cgroups)}" for file in node.cgroups.rglob("cgroup.kill") if file.read_text()]
+
+
+@pytest.mark.parametrize("recorded", [STARTED.cgroup, f"/../../pod{POD.uid}/{RUNTIME_ID}"], ids=["absolute", "cgroup namespace"])
+def test_only_the_containers_own_cgroup_is_killed(node, killed, recorded):
+    assert kill_container(node.procfs, replace(BINDING, cgroup=recorded))
+
+    assert killed() == [STARTED.cgroup]
+    assert (node.cgroups / STARTED.cgroup[1:] / "cgroup.kill").read_text() == "1"
+
+
+@pytest.mark.parametrize(
+    "recorded", ["", "/kubepods", POD_CGROUP, f"{POD_CGROUP}/{OTHER_ID}", f"/kubepods/burstable/pod{OTHER_POD.uid}/{OTHER_ID}"]
+)
+def test_any_other_recorded_cgroup_is_rejected(node, killed, recorded):
+    with pytest.raises(PreconditionFailed, match="is not that of container train"):
+        kill_container(node.procfs, replace(BINDING, cgroup=recorded))
+
+    assert killed() == []
+
+
+def test_container_that_has_exited_is_not_killed(node, killed):
+    node.run_container(RUNTIME_ID, POD, [])
+
+    assert not kill_container(node.procfs, STARTED)
+    assert killed() == []
+
+
+def test_node_without_cgroup_kill_is_told_what_it_needs(node):
+    node.run_container(RUNTIME_ID, POD, [41])
+
+    with pytest.raises(PreconditionFailed, match=r"needs cgroup v2 and Linux 5\.14"):
+        kill_container(node.procfs, STARTED)
+
+    assert list(node.cgroups.rglob("cgroup.kill")) == []
+
+
+def test_read_only_mount_names_the_component(node, killed, monkeypatch):
+    def open_read_only(path, flags, *arguments, real=os.open, **options):
+        if flags & os.O_WRONLY:
+            raise OSError(errno.EROFS, "Read-only file system")
+        return real(path, flags, *arguments, **options)
+
+    monkeypatch.setattr(os, "open", open_read_only)
+
+    with pytest.raises(PreconditionFailed, match="Read-only file system; add components/stop-overruns"):
+        kill_container(node.procfs, STARTED)

@@ -1,0 +1,243 @@
+"""Who is told of an overrun, and when. Times are the shipped ones, on a virtual clock."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+from structlog.testing import capture_logs
+
+from vgpu_daemon import run
+from vgpu_dra.rules import Ratios
+from vgpu_simulator.node.manifests import Manifest, Share
+from vgpu_state.objects import overruns
+from vgpu_testkit.dra.overruns import GPU, OverrunNode, new_pod
+from vgpu_testkit.dra.values import GIB, MIB, gpu_uuid
+from vgpu_testkit.messages import Mentions
+
+NAMED = [("greedy", "VgpuMemoryOverrun"), ("victim", "VgpuNeighborOverrun")]
+ENDED = [("greedy", "VgpuOverrunEnded"), ("victim", "VgpuOverrunEnded")]
+
+
+@pytest.fixture
+def scene(node):
+    scene = OverrunNode(node)
+    scene.begin(kill=None)
+    return scene
+
+
+@pytest.fixture
+def greedy(scene):
+    return scene.start("greedy", "8Gi")
+
+
+@pytest.fixture
+def victim(scene, greedy):
+    return scene.start("victim", "64Gi")
+
+
+@pytest.fixture
+async def advance(scene, virtual_time):
+    """Lets time pass. The watch polls at 5 s, 10 s and so on, and the test begins at 0.1 s."""
+    async with run.beside({"overruns": scene.watch.serve()}):
+        await virtual_time.advance(0.1)
+        yield virtual_time.advance
+
+
+async def test_overrun_is_named_within_ten_seconds_and_its_neighbors_get_no_name(scene, greedy, victim, advance):
+    scene.start("elsewhere", "8Gi", gpus=(4,))
+    scene.use(greedy, 24000, 876)
+
+    await advance(5)
+    assert (scene.events.recorded, scene.gauge()) == ([], {})
+    await advance(5)
+
+    assert scene.events.recorded == [
+        ("greedy", "VgpuMemoryOverrun", Mentions("Container main uses 24876 MiB", GPU, "limit of 8192 MiB", "Request 30Gi")),
+        ("victim", "VgpuNeighborOverrun", Mentions("16684 MiB more", GPU)),
+    ]
+    assert "greedy" not in scene.events.recorded[1][2]
+    labels = {"namespace": "team-greedy", "pod": "greedy", "container": "main", "uuid": GPU}
+    assert scene.metrics.registry.get_sample_value("vgpu_dra_memory_overrun_bytes", labels) == 16684 * MIB
+
+
+async def test_end_is_reported_and_a_return_is_named_again(scene, greedy, victim, advance):
+    scene.use(greedy, 24876)
+    await advance(100)
+    assert scene.events.take() == NAMED
+
+    scene.use(greedy, 8000)
+    await advance(5)
+    assert (scene.events.take(), scene.gauge()) == (ENDED, {"greedy": 0})
+
+    scene.use(greedy, 12000)
+    await advance(10)
+    assert "uses 12000 MiB" in scene.events.recorded[0][2]
+    assert (scene.events.take(), scene.gauge()) == (NAMED, {"greedy": 3808})
+
+    scene.end(greedy)
+    await advance(295)
+    assert (scene.events.take(), scene.gauge()) == (ENDED, {"greedy": 0})
+    await advance(10)
+    assert (scene.events.take(), scene.gauge()) == ([], {})
+
+
+async def test_lasting_overrun_repeats_one_message_until_it_has_grown(scene, greedy, advance):
+    for step in range(40):
+        scene.use(greedy, 24000 + step)
+        await advance(10)
+    scene.use(greedy, 30000)
+    await advance(5)
+
+    assert [overruns.parse_overrun(message).used_bytes // MIB for *_, message in scene.events.recorded] == [24000] * 3 + [30000]
+
+
+async def test_usage_that_goes_up_and_down_does_not_flood_the_api_server(scene, greedy, victim, advance):
+    for step in range(40):
+        scene.use(greedy, 24000 + step % 2 * 2000)
+        await advance(10)
+        scene.use(greedy, 100)
+        await advance(5)
+
+    assert Counter(scene.events.take()) == dict.fromkeys(NAMED + ENDED, 8)  # in ten minutes
+
+
+@pytest.mark.parametrize("processes", [None, {100: None}], ids=["NVML fails", "NVML omits the memory"])
+async def test_unknown_usage_is_logged_once_and_is_no_end(scene, greedy, victim, advance, processes):
+    scene.use(greedy, 24876)
+    await advance(100)
+    scene.mib_by_pid[GPU] = processes
+
+    with capture_logs() as logs:
+        await advance(60)
+    scene.use(greedy, 24876)
+    await advance(10)
+
+    assert (scene.events.take(), scene.gauge()) == (NAMED, {"greedy": 16684})
+    assert [line["event"] for line in logs if line["log_level"] == "warning"] == [
+        "GPU memory usage unknown, overruns may be missed"
+    ]
+
+
+async def test_failing_gpu_does_not_hide_an_overrun_on_another(scene, greedy):
+    scene.start("elsewhere", "8Gi", gpus=(4,))
+    scene.mib_by_pid[gpu_uuid(4)] = None
+    scene.use(greedy, 24876)
+
+    await scene.poll(2)
+
+    assert scene.gauge() == {"greedy": 16684}
+
+
+async def test_victim_is_told_although_it_has_failed_and_lost_its_claim(scene, greedy, victim):
+    await scene.poll()
+    scene.use(greedy, 24876)
+    scene.end(victim)
+    scene.tree.claims.unprepare(victim.record.claim.uid)
+
+    await scene.poll(2)
+
+    assert scene.events.take() == NAMED
+
+
+async def test_pod_that_starts_during_an_overrun_is_told_at_the_next_poll(scene, greedy):
+    scene.use(greedy, 24876)
+    await scene.poll(2)
+    scene.start("victim", "64Gi")
+
+    await scene.poll()
+
+    assert scene.events.take() == NAMED
+
+
+async def test_two_offenders_are_each_told_of_the_other(scene, greedy):
+    scene.use(greedy, 8192 + 2000)
+    scene.use(scene.start("second", "8Gi"), 8192 + 3000)
+    scene.start("victim", "8Gi")
+
+    await scene.poll(2)
+
+    told = {pod: overruns.parse_neighbor(message) for pod, reason, message in scene.events.recorded if "Neighbor" in reason}
+    assert {pod: found.excess_bytes // MIB for pod, found in told.items()} == {"greedy": 3000, "second": 2000, "victim": 5000}
+
+
+async def test_restarted_dra_plugin_names_the_overrun_from_its_files(scene, greedy, victim):
+    scene.use(greedy, 24876)
+    await scene.poll(2)
+    scene.events.take()
+
+    scene.tree.restart()
+    scene.begin()
+    await scene.poll(2)
+
+    assert (scene.events.take(), scene.gauge(), scene.stopped) == (NAMED, {"greedy": 16684}, [])
+
+
+async def test_limit_is_per_gpu_and_adds_the_shares_of_several_claims(scene):
+    pod = new_pod("greedy")
+    claims = [
+        Manifest(name=name, namespace=pod.namespace, shares=(Share(request="gpu", device=device, cores="10"),))
+        for name, device in (("a", "vgpu-5"), ("b", "vgpu-5"), ("c", "vgpu-4"))
+    ]
+    greedy = scene.start_container(pod, *map(scene.prepare, claims))
+    scene.use(greedy, 16000)
+    scene.use(greedy, 16000, gpu=gpu_uuid(4))
+
+    await scene.poll(2)
+
+    assert [overruns.parse_overrun(message) for *_, message in scene.events.recorded] == [
+        overruns.Overrun(container="main", gpu_uuid=gpu_uuid(4), used_bytes=16000 * MIB, limit_bytes=8 * GIB)
+    ]
+
+
+@pytest.mark.parametrize(
+    ("memory_percent", "used_mib", "advice"),
+    [(100, 10240, "Request 12Gi"), (200, 10240, "Request 24Gi"), (100, 70000, "Request a whole GPU")],
+)
+async def test_advised_size_keeps_the_usage_on_the_gpu(scene, greedy, memory_percent, used_mib, advice):
+    scene.configure(ratios=Ratios(memory_percent=memory_percent))
+    scene.use(greedy, used_mib)
+
+    await scene.poll(2)
+
+    assert advice in scene.events.recorded[0][2]
+
+
+async def test_eager_container_that_never_registers_is_named(scene):
+    scene.use(scene.start_eager("greedy", "8Gi"), 24876)
+    scene.start_eager("victim", "64Gi")
+
+    await scene.poll(2)
+
+    assert "Container main uses 24876 MiB" in scene.events.recorded[0][2]
+    assert scene.events.take() == NAMED
+
+
+async def test_successor_of_a_registered_eager_container_is_named(scene):
+    first = scene.start_eager("greedy", "8Gi")
+    scene.register(first)
+    scene.tree.end_container(first.runtime_id, first.pod)
+    scene.use(scene.start_unregistered(first.pod, first.record), 24876)
+
+    await scene.poll(2)
+
+    assert scene.gauge() == {"greedy": 16684}
+
+
+async def test_unregistered_containers_of_an_eager_pod_count_together(scene):
+    greedy = scene.start_eager("greedy", "8Gi", containers=("main", "side"))
+    side = scene.start_unregistered(greedy.pod, greedy.record)
+    scene.use(greedy, 8000)
+    scene.use(side, 8000)
+    await scene.poll(2)
+    assert scene.events.recorded == []
+
+    scene.use(side, 12000)
+    await scene.poll(2)
+    scene.register(greedy)
+    await scene.poll(2)
+
+    assert [message.partition(" on GPU")[0] for *_, message in scene.events.recorded] == [
+        "A container uses 20000 MiB",
+        "Container side uses 12000 MiB",
+    ]
