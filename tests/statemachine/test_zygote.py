@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from vgpu_daemon.kernel import syscalls
 from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.zygote.zygote import Start, Zygote, ZygoteProcess
 
@@ -76,7 +77,7 @@ def test_killed_child_is_gone_when_kill_returns(zygote: Zygote, tmp_path: Path) 
 def test_children_end_with_the_zygote(tmp_path: Path) -> None:
     with Zygote(["vgpu_testkit.zygote.sample"]) as zygote:
         child = _start(zygote, "linger", tmp_path / "log")
-        pidfd = os.pidfd_open(child.pid)
+        pidfd = syscalls.pidfd_open(child.pid)
 
     deadline = time.monotonic() + PATIENCE_S
     while _is_alive(pidfd):
@@ -94,7 +95,7 @@ def test_zygote_ends_well_when_nobody_has_asked_how_a_child_ended(tmp_path: Path
 
 def _is_alive(pidfd: int) -> bool:
     try:
-        signal.pidfd_send_signal(pidfd, 0)
+        syscalls.pidfd_send_signal(pidfd, 0)
     except ProcessLookupError:
         return False
     return True

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_daemon.kernel import syscalls
 from vgpu_testkit.host import denied_signals
 
 _AFTER_FORK = "IMPORT_AFTER_FORK = True"
@@ -92,7 +93,7 @@ def test_service_that_is_killed_during_its_shutdown_resumes_it(tmp_path: Path) -
 
 def test_service_ends_with_its_keeper(keeper: subprocess.Popen[str]) -> None:
     service = int(_line(keeper).split()[0])
-    watched = os.pidfd_open(service)
+    watched = syscalls.pidfd_open(service)
     keeper.kill()
     ended, _, _ = select.select([watched], [], [], 30)
     os.close(watched)

@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from vgpu_daemon.kernel import syscalls
 from vgpu_kubectl.transport.api import Api, open_api
 from vgpu_kubectl.transport.errors import ApiFailed, NotFound
 from vgpu_simulator.polling import PATIENCE_S
@@ -88,7 +89,7 @@ def test_kubectl_and_its_socket_end_with_us_even_if_we_are_killed(tmp_path: Path
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, env=environment) as process:
         assert process.stdout
         assert process.stdout.readline() == "mine\n"
-        ends = [os.pidfd_open(one) for one in _running(tmp_path)]
+        ends = [syscalls.pidfd_open(one) for one in _running(tmp_path)]
         assert [folder.stat().st_mode & 0o777 for folder in short_dir.iterdir()] == [0o700]
         process.kill()
 

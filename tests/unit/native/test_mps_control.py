@@ -15,6 +15,8 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_daemon.kernel import syscalls
+
 MISSING = (1, "", "Cannot find MPS control daemon process\n")
 
 
@@ -30,8 +32,8 @@ class Control:
 
     def kill(self) -> None:
         """Kills the daemon, and waits for its end."""
-        daemon = os.pidfd_open(int((self.pipes / "nvidia-cuda-mps-control.pid").read_text()))
-        signal.pidfd_send_signal(daemon, signal.SIGKILL)
+        daemon = syscalls.pidfd_open(int((self.pipes / "nvidia-cuda-mps-control.pid").read_text()))
+        syscalls.pidfd_send_signal(daemon, signal.SIGKILL)
         select.select([daemon], [], [])
         os.close(daemon)
 

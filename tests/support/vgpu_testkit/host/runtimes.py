@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+
+from vgpu_daemon.kernel import syscalls
 
 CONFINED = "system_u:system_r:container_t:s0:c7,c301"
 UNCONFINED = "system_u:system_r:spc_t:s0"
@@ -85,9 +86,9 @@ def permissive_selinux(proc_root: Path, label: str) -> None:
 def enforcing_selinux(proc_root: Path, label: str) -> Iterator[None]:
     """The reader of /proc has this label, and may take no other. Afterwards SELinux is permissive."""
     # A sealed file rejects writes even by root.
-    with open(os.memfd_create("label", os.MFD_ALLOW_SEALING), "wb", buffering=0) as file:
+    with open(syscalls.memfd_create("label"), "wb", buffering=0) as file:
         file.write(f"{label}\0".encode())
-        fcntl.fcntl(file, fcntl.F_ADD_SEALS, fcntl.F_SEAL_WRITE)
+        syscalls.add_seals(file.fileno(), syscalls.F_SEAL_WRITE)
         staged = _staged_attribute(proc_root)
         staged.symlink_to(f"/proc/{os.getpid()}/fd/{file.fileno()}")
         staged.replace(staged.with_name("current"))

@@ -21,6 +21,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
+from vgpu_daemon.kernel import syscalls
 from vgpu_simulator.polling import PATIENCE_S
 from vgpu_testkit.zygote.main import MAX_MESSAGE_BYTES
 
@@ -99,7 +100,7 @@ class ZygoteProcess:
         self._zygote = zygote
         self.pid = pid
         try:
-            self._pidfd: int | None = os.pidfd_open(pid)
+            self._pidfd: int | None = syscalls.pidfd_open(pid)
         except ProcessLookupError:
             self._pidfd = None
 
@@ -111,7 +112,7 @@ class ZygoteProcess:
         """Sends a signal, unless the child has ended."""
         if self._pidfd is not None and self.is_running:
             with suppress(ProcessLookupError):  # it ended, and the zygote reaped it, since the check
-                signal.pidfd_send_signal(self._pidfd, number)
+                syscalls.pidfd_send_signal(self._pidfd, number)
 
     def wait(self, timeout_s: float) -> int:
         """The exit code, negative for a signal.

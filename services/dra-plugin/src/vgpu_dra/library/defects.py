@@ -8,6 +8,8 @@ import sys
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+import vgpu_daemon
+import vgpu_dra
 import vgpu_state
 from vgpu_dra.library import probe
 from vgpu_state.container_abi import CONTROL_ENV
@@ -21,7 +23,8 @@ WORKAROUNDS = {
     "session-path-overrides": "containers get an empty VGPU_CONFIG_SESSION_PATH",
 }
 
-_IMPORT_PATH = f"{Path(__file__).parents[2]}:{Path(vgpu_state.__file__).parents[1]}"  # the checks run without site-packages
+# The checks run without site-packages.
+_IMPORT_PATH = ":".join(str(Path(package.__file__ or "").parents[1]) for package in (vgpu_dra, vgpu_daemon, vgpu_state))
 _OVERSUBSCRIBED = replace(
     probe.LIMITS, slots={index: replace(slot, memory_bytes=2 * slot.memory_bytes) for index, slot in probe.LIMITS.slots.items()}
 )

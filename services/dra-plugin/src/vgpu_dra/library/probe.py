@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import platform
 import re
@@ -13,6 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from vgpu_daemon.kernel import syscalls
 from vgpu_state.container_abi import CONTROL_ENV, CompatibilityMode
 from vgpu_state.files.library import judge_elf, judge_library
 from vgpu_state.files.vgpu_config import Limits, Slot, encode_limits
@@ -20,6 +20,7 @@ from vgpu_state.files.vgpu_config import Limits, Slot, encode_limits
 TIMEOUT_S = 10.0
 
 _CHILD = Path(__file__).with_name("probe_child.py")
+_IMPORT_PATH = str(Path(syscalls.__file__).parents[2])  # the child skips site-packages, and imports only this module of ours
 UUID = "GPU-01234567-89ab-cdef-0123-456789abcdef"
 LIMIT_BYTES = 5000 << 20  # needs more than 32 bits
 _OUT_OF_MEMORY = 2
@@ -54,11 +55,11 @@ def probe_library(library: bytes, *, timeout_s: float = TIMEOUT_S) -> str | None
 
 def _run_child(library: bytes, timeout_s: float) -> subprocess.CompletedProcess[str]:
     # Only what the interpreter may need is inherited: other variables could configure the library.
-    env = dict(CONTROL_ENV, LD_LIBRARY_PATH=os.environ.get("LD_LIBRARY_PATH", ""))
+    env = dict(CONTROL_ENV, LD_LIBRARY_PATH=os.environ.get("LD_LIBRARY_PATH", ""), PYTHONPATH=_IMPORT_PATH)
     with read_only_file(library) as library_fd, read_only_file(encode_limits(LIMITS)) as limits_fd:
         arguments = (_CHILD, timeout_s, library_fd, limits_fd, UUID, LIMIT_BYTES // 2, LIMIT_BYTES + (1 << 20))
         return subprocess.run(
-            [sys.executable, "-ISB", *map(str, arguments)],
+            [sys.executable, "-PSB", *map(str, arguments)],
             env=env,
             pass_fds=(library_fd, limits_fd),
             stdin=subprocess.DEVNULL,
@@ -71,10 +72,10 @@ def _run_child(library: bytes, timeout_s: float) -> subprocess.CompletedProcess[
 
 @contextmanager
 def read_only_file(content: bytes) -> Iterator[int]:
-    with open(os.memfd_create("probe", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING), "wb") as file:
+    with open(syscalls.memfd_create("probe"), "wb") as file:
         file.write(content)
         file.flush()
-        fcntl.fcntl(file, fcntl.F_ADD_SEALS, fcntl.F_SEAL_WRITE | fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW)
+        syscalls.add_seals(file.fileno(), syscalls.F_SEAL_WRITE | syscalls.F_SEAL_SHRINK | syscalls.F_SEAL_GROW)
         yield file.fileno()
 
 

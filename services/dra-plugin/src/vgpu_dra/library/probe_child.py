@@ -18,6 +18,8 @@ import struct
 import sys
 from collections.abc import Callable, Mapping
 
+from vgpu_daemon.kernel import syscalls
+
 Functions = dict[str, Callable[..., int]]
 
 _GPU_BYTES = 80 << 30
@@ -102,7 +104,7 @@ def container_view(library: bytes, limits: bytes, driver: int, *others: tuple[by
 
     def translate(path: bytes) -> bytes:
         if path.startswith(b"/tmp/") and path not in files:  # locks and ledgers
-            files[path] = path_of(os.memfd_create("scratch"))
+            files[path] = path_of(syscalls.memfd_create("scratch"))
         # The empty path does not exist. With hostPID, the library would read settings from the environment of the node's init.
         return files.get(path, b"" if path.startswith((b"/etc/vgpu-manager", b"/proc/1/")) else path)
 
@@ -138,7 +140,7 @@ def load(
     callbacks = {name: signature(function) for name, function in functions.items()}
     _callbacks.append(callbacks)
     addresses = {name: ctypes.cast(callback, ctypes.c_void_p).value or 0 for name, callback in callbacks.items()}
-    fd = os.memfd_create("stub")
+    fd = syscalls.memfd_create("stub")
     os.write(fd, encode_shared_object(addresses, head=head, needed=needed))
     try:
         return ctypes.CDLL(path_of(fd).decode(), os.RTLD_DEEPBIND | os.RTLD_NODELETE)

@@ -7,6 +7,7 @@ import os
 import platform
 import struct
 
+from vgpu_daemon.kernel import syscalls
 from vgpu_dra.library import probe_child
 from vgpu_dra.library.stub_gpu import CUDA_VERSION, Call, StubGpu
 
@@ -34,7 +35,7 @@ class StubProgram:
         self.resolve = self.by_proc_address
 
     def load(self) -> None:
-        cgroup = os.memfd_create("cgroup")
+        cgroup = syscalls.memfd_create("cgroup")
         # The library recognizes its container's processes by their cgroup, which it compares with "/" or with its own.
         os.write(cgroup, b"0::/\n")
         folders = ("/proc/self", f"/proc/{os.getpid()}", f"/etc/vgpu-manager/.host_proc/{os.getpid()}")
@@ -52,7 +53,7 @@ class StubProgram:
         """Whether a plugin that the program loads with RTLD_DEEPBIND prefers its own symbols to the preloaded ones."""
         own_address, offset = 0x1000, 8  # the loader stores the address of getpid in the padding of the ELF header
         relocation = struct.pack("<Q2Iq", offset, _ABSOLUTE_64[platform.machine()], 1, 0)
-        plugin = os.memfd_create("plugin")
+        plugin = syscalls.memfd_create("plugin")
         symbols = {"getpid": own_address}
         os.write(plugin, probe_child.encode_shared_object(symbols, head=self._head, needed=b"libc.so.6", relocations=relocation))
         library = ctypes.CDLL(self._path.decode(), os.RTLD_NOLOAD)  # its dlopen is libc's unless it has its own

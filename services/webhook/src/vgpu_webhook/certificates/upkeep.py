@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import ssl
 from datetime import UTC, datetime
 from typing import Protocol
@@ -11,6 +10,7 @@ from typing import Protocol
 import structlog
 
 from vgpu_daemon.faults import Fault
+from vgpu_daemon.kernel import syscalls
 from vgpu_daemon.waiting import is_set_within
 from vgpu_kube.errors import ApiAway, ApiConflict, ApiRefused
 from vgpu_webhook.certificates.policy.pair import BadCertificate, Pair
@@ -90,7 +90,7 @@ class Certificates:
 
 def _load(context: ssl.SSLContext, pair: Pair) -> None:
     """Python's ssl reads only files. This one is in memory, and nobody else can open it."""
-    with open(os.memfd_create("certificate"), "wb") as file:
+    with open(syscalls.memfd_create("certificate"), "wb") as file:
         file.write(pair.key + b"\n" + pair.certificate)
         file.flush()
         context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")

@@ -6,13 +6,14 @@ it for ever. So the program inherits a timer, and the kernel terminates it.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import signal
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
+
+from vgpu_daemon.kernel import syscalls
 
 _GRACE_S = 1.0
 
@@ -64,10 +65,10 @@ def run_with_timeout(  # noqa: PLR0913 - as subprocess.run, all but the command 
 @contextmanager
 def _bounded_file(size_bytes: int) -> Iterator[int]:
     """A sparse file in memory that cannot grow."""
-    fd = os.memfd_create("output", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
+    fd = syscalls.memfd_create("output")
     try:
         os.ftruncate(fd, size_bytes)
-        fcntl.fcntl(fd, fcntl.F_ADD_SEALS, fcntl.F_SEAL_GROW)
+        syscalls.add_seals(fd, syscalls.F_SEAL_GROW)
         yield fd
     finally:
         os.close(fd)
