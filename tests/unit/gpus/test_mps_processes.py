@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_daemon.kernel import syscalls
 from vgpu_gpus.mps.processes import DaemonProcesses
 
 
@@ -29,7 +30,7 @@ def test_a_daemon_is_killed_by_pid_if_no_pidfd_can_be_opened(tmp_path: Path, mon
         os.write(daemon.stdin.fileno(), b"x")
         assert daemon.stdout.read(1) == b"x"  # its environment is readable from now on
         with monkeypatch.context() as patch:
-            patch.setattr(os, "pidfd_open", fail)
+            patch.setattr(syscalls, "pidfd_open", fail)
             patch.setattr(os, "kill", record)
             DaemonProcesses(tmp_path).kill()
 

@@ -15,6 +15,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from vgpu_daemon.kernel import syscalls
 from vgpu_device.mps.plans import DaemonPlan
 from vgpu_device.settings.values import GPU
 from vgpu_gpus.mps import paths
@@ -43,7 +44,7 @@ class _Scenario:
         self.targets: set[str] = set()
         self._names: dict[int, str] = {}
         os.kill = os.killpg = lambda pid, _: self.targets.add(self._names.get(pid, str(pid)))
-        signal.pidfd_send_signal = self._record_pidfd
+        syscalls.pidfd_send_signal = self._record_pidfd
         self._program = ControlProgram(driver_root, answer_s=PATIENCE_S)
         self._pipes = paths.pipes(root, GPU)
         self.daemon = ControlDaemon(GPU, root=root, program=self._program, library=NvmlLibrary(driver_root))

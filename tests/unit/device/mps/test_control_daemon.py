@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_daemon.kernel import syscalls
 from vgpu_device.mps.plans import DaemonPlan, plan_daemons
 from vgpu_device.settings.values import GPU
 from vgpu_gpus.mps import paths
@@ -191,7 +192,7 @@ def test_a_daemon_that_cannot_be_killed_gets_no_new_pods(mps: MpsNode, monkeypat
     daemon.end_if_silent()
 
     with monkeypatch.context() as patched:
-        patched.setattr(signal, "pidfd_send_signal", deny)
+        patched.setattr(syscalls, "pidfd_send_signal", deny)
         daemon.end_if_silent()
 
     assert (mps.pid(), mps.has_marker()) == (pid, False)

@@ -13,6 +13,8 @@ import time
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
+from vgpu_daemon.kernel import syscalls
+
 ENV_LOGS = "CUDA_MPS_LOG_DIRECTORY"
 
 _EXIT_S, _POLL_S = 2.0, 0.02
@@ -60,13 +62,13 @@ class DaemonProcesses:
         """The pidfd to wait on. The process is identified again after that is open, so a reused PID gets no signal."""
         with suppress(ProcessLookupError):
             try:
-                pidfd = os.pidfd_open(pid)
+                pidfd = syscalls.pidfd_open(pid)
             except OSError:  # before Linux 5.3, or under a seccomp profile that predates it
                 if self.includes(pid):
                     os.kill(pid, signal.SIGKILL)
                 return None
             opened.callback(os.close, pidfd)
             if self.includes(pid):
-                signal.pidfd_send_signal(pidfd, signal.SIGKILL)
+                syscalls.pidfd_send_signal(pidfd, signal.SIGKILL)
                 return pidfd
         return None
