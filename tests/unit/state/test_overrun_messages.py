@@ -1,5 +1,7 @@
 """The messages of the Events about an overrun."""
 
+from datetime import UTC, datetime
+
 import pytest
 
 from vgpu_state.objects import overruns
@@ -44,11 +46,13 @@ def test_neighbor_is_told_the_amount_and_no_name() -> None:
     assert overruns.parse_neighbor(message) == overrun
 
 
-def test_end_names_the_gpu() -> None:
-    message = overruns.ended_message(GPU)
+def test_end_names_the_gpu_and_the_time() -> None:
+    at = datetime(2026, 1, 1, 10, 0, 5, tzinfo=UTC)
 
-    assert message == f"No container exceeds its memory limit on GPU {GPU} any more."
-    assert overruns.parse_ended(message) == GPU
+    message = overruns.ended_message(GPU, at)
+
+    assert message == f"The overrun on GPU {GPU} ended at 2026-01-01T10:00:05Z."
+    assert overruns.parse_ended(message) == overruns.Ended(gpu_uuid=GPU, at=at)
 
 
 @pytest.mark.parametrize(
@@ -56,6 +60,7 @@ def test_end_names_the_gpu() -> None:
     [
         "",
         "Back-off restarting failed container",
+        f"The overrun on GPU {GPU} ended at 2026-13-01T10:00:05Z.",
         f"Container \x1b[2J uses 2 MiB on GPU {GPU}, above its limit of 1 MiB.",
         f"Other pods use {'9' * 5000} MiB more than their limits on GPU {GPU}.",
     ],

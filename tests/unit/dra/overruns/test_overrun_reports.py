@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
 
 import pytest
 from structlog.testing import capture_logs
 
 from vgpu_daemon import run
+from vgpu_dra.overruns import watch
 from vgpu_dra.rules import Ratios
 from vgpu_simulator.node.manifests import Manifest, Share
 from vgpu_state.objects import overruns
@@ -80,6 +83,20 @@ async def test_end_is_reported_and_a_return_is_named_again(scene, greedy, victim
     assert (scene.events.take(), scene.gauge()) == (ENDED, {"greedy": 0})
     await advance(10)
     assert (scene.events.take(), scene.gauge()) == ([], {})
+
+
+async def test_end_of_a_short_overrun_waits_a_minute_and_has_the_true_time(scene, greedy, advance, virtual_time, monkeypatch):
+    began = datetime(2026, 1, 1, 10, tzinfo=UTC)
+    monkeypatch.setattr(watch, "datetime", SimpleNamespace(now=lambda _: began + timedelta(seconds=virtual_time.now_s)))
+    scene.use(greedy, 24876)
+    await advance(10)
+    scene.use(greedy, 100)
+
+    await advance(55)
+    assert scene.events.take() == NAMED[:1]
+    await advance(5)
+
+    assert scene.events.recorded == [("greedy", "VgpuOverrunEnded", Mentions("ended at 2026-01-01T10:00:15Z"))]
 
 
 async def test_lasting_overrun_repeats_one_message_until_it_has_grown(scene, greedy, advance):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
+from datetime import UTC, datetime
 from functools import partial
 
 import structlog
@@ -69,7 +70,7 @@ class OverrunWatch:
         self._detector.observe(usages)
         offenders = self._detector.offenders()
         self._log_changes(offenders)
-        for report in self._reports.take_due(usages, offenders, now_s=time.monotonic()):
+        for report in self._reports.take_due(usages, offenders, now_s=time.monotonic(), now=datetime.now(UTC)):
             self._recorder.pod(report.pod, report.reason, report.message, report.severity)
         if self._kill is not None:
             for stop in self._detector.plan_stops():

@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 import re
 from dataclasses import dataclass
+from datetime import UTC, datetime
 
 REASON_OVERRUN = "VgpuMemoryOverrun"  # on the offender's pod
 REASON_NEIGHBOR = "VgpuNeighborOverrun"  # on the GPU's other pods
@@ -25,7 +26,7 @@ _OVERRUN = re.compile(
     re.ASCII,
 )
 _NEIGHBOR = re.compile(r"Other pods use (?P<excess>\d{1,12}) MiB more than their limits on GPU (?P<gpu>[\w-]{1,80})\.", re.ASCII)
-_ENDED = re.compile(r"No container exceeds its memory limit on GPU (?P<gpu>[\w-]{1,80}) any more\.", re.ASCII)
+_ENDED = re.compile(r"The overrun on GPU (?P<gpu>[\w-]{1,80}) ended at (?P<at>[\dT:-]{19}Z)\.", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,6 +49,14 @@ class NeighborOverrun:
 
     gpu_uuid: str
     excess_bytes: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Ended:
+    """The time of the first poll that found no overrun on the GPU. The Event itself can be a minute later."""
+
+    gpu_uuid: str
+    at: datetime
 
 
 def is_overrun(*, used_bytes: int, limit_bytes: int) -> bool:
@@ -76,9 +85,9 @@ def neighbor_message(overrun: NeighborOverrun) -> str:
     )
 
 
-def ended_message(gpu_uuid: str) -> str:
+def ended_message(gpu_uuid: str, at: datetime) -> str:
     """Returns the message for REASON_ENDED."""
-    return f"No container exceeds its memory limit on GPU {gpu_uuid} any more."
+    return f"The overrun on GPU {gpu_uuid} ended at {at.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}."
 
 
 def parse_overrun(message: str) -> Overrun | None:
@@ -100,9 +109,14 @@ def parse_neighbor(message: str) -> NeighborOverrun | None:
     return NeighborOverrun(gpu_uuid=found["gpu"], excess_bytes=int(found["excess"]) << 20)
 
 
-def parse_ended(message: str) -> str | None:
-    """Parses the message of REASON_ENDED, and returns the GPU's UUID. Returns None for any other text."""
-    return None if (found := _ENDED.match(message)) is None else found["gpu"]
+def parse_ended(message: str) -> Ended | None:
+    """Parses the message of REASON_ENDED. Returns None for any other text."""
+    if (found := _ENDED.match(message)) is None:
+        return None
+    try:
+        return Ended(gpu_uuid=found["gpu"], at=datetime.fromisoformat(found["at"]))
+    except ValueError:
+        return None
 
 
 def _subject(overrun: Overrun) -> str:

@@ -7,8 +7,10 @@ only raises the Event's count.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from datetime import datetime
+from itertools import chain
 from typing import NamedTuple
 
 from vgpu_dra.events import pacing
@@ -58,16 +60,19 @@ class _State:
 
 
 class Reports:
-    """Remembers what was reported. `now_s` is a monotonic time."""
+    """Remembers what was reported. `now_s` is a monotonic time, and `now` is for display only."""
 
     def __init__(self) -> None:
         self._states: dict[_Topic, _State] = {}
         self._recent_polls: list[Sequence[GpuUsage]] = []
+        self._within_limits_since: dict[GpuUuid, datetime] = {}
 
-    def take_due(self, usages: Sequence[GpuUsage], offenders: Sequence[Offender], *, now_s: float) -> list[Report]:
+    def take_due(self, usages: Sequence[GpuUsage], offenders: Sequence[Offender], *, now_s: float, now: datetime) -> list[Report]:
         """Notes one poll, and returns the Events to record now, the offenders' first."""
         # A victim can fail and lose its claim before the overrun is confirmed, so the pods of earlier polls count too.
         self._recent_polls = [*self._recent_polls[-POLLS_TO_REPORT:], usages]
+        within_limits = (usage.gpu.uuid for usage in usages if _is_within_limits(usage))
+        self._within_limits_since = {gpu_uuid: self._within_limits_since.get(gpu_uuid, now) for gpu_uuid in within_limits}
         findings = dict((*map(_of_offender, offenders), *self._of_neighbors(offenders)))
         for topic, state in list(self._states.items()):
             if now_s - state.seen_s > REMEMBERED_S:
@@ -108,27 +113,27 @@ class Reports:
             if not state.is_end_reported:
                 unended[topic.pod, topic.gpu_uuid].append(state)
         ends = []
-        for usage in filter(_is_within_limits, usages if unended else ()):
-            for share in usage.shares:
-                states = unended.pop((share.pod, usage.gpu.uuid), [])
-                if states and all(now_s - state.reported_s >= pacing.COUNT_S for state in states):
-                    for state in states:
-                        state.is_end_reported = True
-                    message = overruns.ended_message(usage.gpu.uuid)
-                    ends.append(Report(pod=share.pod, reason=Reason.OVERRUN_ENDED, message=message, severity=Severity.NORMAL))
+        for (pod, gpu_uuid), states in unended.items():
+            ended_at = self._within_limits_since.get(gpu_uuid)
+            is_due = all(now_s - state.reported_s >= pacing.COUNT_S for state in states)
+            if ended_at is not None and is_due and pod in _pods_on(gpu_uuid, usages):
+                for state in states:
+                    state.is_end_reported = True
+                message = overruns.ended_message(gpu_uuid, ended_at)
+                ends.append(Report(pod=pod, reason=Reason.OVERRUN_ENDED, message=message, severity=Severity.NORMAL))
         return ends
 
     def _of_neighbors(self, offenders: Sequence[Offender]) -> Iterator[tuple[_Topic, _Finding]]:
         for gpu_uuid in dict.fromkeys(offender.gpu.uuid for offender in offenders):
             shares = [offender.share for offender in offenders if offender.gpu.uuid == gpu_uuid]
-            for pod in self._recent_pods(gpu_uuid):
+            for pod in _pods_on(gpu_uuid, chain.from_iterable(self._recent_polls)):
                 if excess_bytes := sum(share.excess_bytes for share in shares if share.pod != pod):
                     message = overruns.neighbor_message(overruns.NeighborOverrun(gpu_uuid=gpu_uuid, excess_bytes=excess_bytes))
                     yield _Topic(pod, gpu_uuid, Reason.NEIGHBOR_OVERRUN), _Finding(excess_bytes, message)
 
-    def _recent_pods(self, gpu_uuid: GpuUuid) -> Iterable[PodRef]:
-        usages = (usage for poll in self._recent_polls for usage in poll if usage.gpu.uuid == gpu_uuid)
-        return dict.fromkeys(share.pod for usage in usages for share in usage.shares)
+
+def _pods_on(gpu_uuid: GpuUuid, usages: Iterable[GpuUsage]) -> Collection[PodRef]:
+    return dict.fromkeys(share.pod for usage in usages if usage.gpu.uuid == gpu_uuid for share in usage.shares)
 
 
 def _of_offender(offender: Offender) -> tuple[_Topic, _Finding]:
