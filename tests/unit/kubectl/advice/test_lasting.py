@@ -43,8 +43,9 @@ def applied(name="notebook", kind="Pod"):
 
 
 def change(terminal, pod, **amounts):
+    """Without its risk, which test_risks.py covers."""
     with opened_api(terminal) as api:
-        return find_lasting_change(api, pod, "main", **(amounts or {"memory_bytes": 4 * GIB}))
+        return replace(find_lasting_change(api, pod, "main", **(amounts or {"memory_bytes": 4 * GIB})), risk="")
 
 
 @pytest.mark.parametrize("kinds", [("ReplicaSet", "Deployment"), ("StatefulSet",), ("DaemonSet",), ("Job", "CronJob")])
@@ -66,7 +67,7 @@ def test_workload_that_would_keep_its_pods_gets_no_command(terminal, kind, spec)
 def test_rollout_that_keeps_the_old_pod_gets_another_strategy_first(terminal):
     assert change(terminal, owned(terminal, "ReplicaSet", "Deployment")).first.edit == (
         "the rollout of deployment/web needs room for an old and a new pod, so if the GPUs are full, set maxSurge: 0 and "
-        "maxUnavailable: 1 in spec.strategy.rollingUpdate; a replica then stops before its successor is ready"
+        "maxUnavailable: 1 in spec.strategy.rollingUpdate"
     )
     assert change(terminal, owned(terminal, "StatefulSet")).first is None
 

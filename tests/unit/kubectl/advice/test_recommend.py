@@ -38,10 +38,13 @@ def test_output_has_the_request_the_peak_the_size_what_it_frees_and_the_change(s
         "",
         "web-0: observed for 1d",
         "  With a restart: in statefulset/web, set `manager.nvidia.com/memory: 4Gi` in the limits of container main.",
+        Mentions("Risk: a running pod stops first"),
         f"    {SET}4Gi",
         "",
         "notebook: observed for 4d",
         "  If it is no longer needed: delete pod notebook.",
+        "  Risk: the pod loses its files outside persistent volumes, and if a pending pod of any namespace takes its GPU, it "
+        "cannot start until a GPU is free again.",
         "    kubectl delete pod/notebook -n default",
         "",
         "tight: observed for 1d, 40m at its memory limit, 1m at its compute limit",
@@ -330,7 +333,7 @@ def _requests(shares, monkeypatch, deployments, *, forbidden=()):
 def test_requests_do_not_grow_with_the_workloads(shares, monkeypatch, deployments):
     paths, controllers = _requests(shares, monkeypatch, deployments)
 
-    assert (len(paths), sum(one.endswith("/log") for one in paths), len(controllers)) == (34, 20, deployments)
+    assert (len(paths), sum(one.endswith("/log") for one in paths), len(controllers)) == (35, 20, deployments)
 
 
 @pytest.mark.parametrize(("deployments", "forbidden", "reads"), [(2, (), 4), (6, ("deployments", "replicasets"), 12)])

@@ -4,6 +4,7 @@ import pytest
 
 from vgpu_kubectl.output.advice.changes import Controller, LastingChange
 from vgpu_kubectl.output.advice.rollout import plan_strategy
+from vgpu_testkit.messages import Mentions
 
 ROLLING = """'{"spec":{"strategy":{"rollingUpdate":{"maxSurge":0,"maxUnavailable":1}}}}'"""
 
@@ -28,6 +29,7 @@ def test_deployment_that_keeps_all_old_pods_gets_the_patch(controller):
         controller="deployment/web",
         edit="set maxSurge: 0 and maxUnavailable: 1 in spec.strategy.rollingUpdate",
         command=f"kubectl patch deployment/web -n lab -p {ROLLING}",
+        risk=Mentions("stops first"),
     )
 
 

@@ -265,9 +265,9 @@ def test_controller_that_would_undo_the_size_is_named(user: User, gpu: CrowdedGp
     grown = capsys.readouterr().err
     user.run("--reset")
 
-    assert grown.endswith(
+    assert grown == Mentions(
         "warning: notebook/lab replaces this pod at its original size; to keep the new one, in notebook/lab, set "
-        "`manager.nvidia.com/memory: 24Gi` in the limits of container main\n"
+        "`manager.nvidia.com/memory: 24Gi` in the limits of container main; risk"
     )
     assert "notebook/lab" not in capsys.readouterr().err
 

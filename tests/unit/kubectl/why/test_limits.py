@@ -9,10 +9,7 @@ from vgpu_testkit.kubectl.tenant import MEMORY, Tenant
 from vgpu_testkit.messages import Mentions
 
 DENIED = 'admission webhook "memory-budget.manager.nvidia.com" denied the request: namespace default is limited to 110 GiB'
-STRATEGY = (
-    "set maxSurge: 0 and maxUnavailable: 1 in spec.strategy.rollingUpdate: `kubectl patch deployment/web -n default -p "
-    """'{"spec":{"strategy":{"rollingUpdate":{"maxSurge":0,"maxUnavailable":1}}}}'`"""
-)
+STRATEGY = Mentions("maxSurge: 0", "risk", "kubectl patch deployment/web")
 RETRY = Mentions("to retry as soon as the cause is gone", "kubectl annotate pod/new")
 DEVICES = "vgpu-manager.deviceclass.resource.k8s.io/devices"
 
@@ -40,8 +37,12 @@ def test_budget_that_the_predecessor_holds_comes_first_with_the_strategy(tenant:
     assert tenant.why("new") == [
         "it waits for the GPU budget of its namespace: it requests 25Gi of GPU memory, and 106Gi of 110Gi are in use "
         "(old-0 60Gi, other 46Gi)",
-        "the rolling update of Deployment default/web has no quota for the new pod beside its predecessor default/old-0; "
-        f"{STRATEGY}",
+        Mentions(
+            "the rolling update of Deployment default/web has no quota for the new pod beside its predecessor default/old-0",
+            "maxSurge: 0",
+            "risk",
+            "kubectl patch deployment/web",
+        ),
         "Kubernetes retries with a backoff of up to 17 minutes; to retry as soon as the cause is gone: "
         "`kubectl annotate pod/new -n default --overwrite try=7`",
         Mentions("free capacity is unknown"),
@@ -127,7 +128,8 @@ def test_budget_is_named_without_amounts_if_they_depend_on_hidden_gpus(tenant: T
 
     found = tenant.why("new")
 
-    assert (found[0], found[1].endswith(STRATEGY)) == (Mentions("it waits for the GPU budget", "details"), True)
+    assert found[:2] == [Mentions("it waits for the GPU budget", "details"), STRATEGY]
+    assert "unknown" not in found[1]
 
 
 def test_quota_on_devices_rejects_the_claim(tenant: Tenant) -> None:

@@ -54,8 +54,10 @@ def test_rolling_update_waits_for_its_predecessor(kind: str, workload: str, fiel
 
     assert judge_pending(of_workload(pod_for("new", WANTED), "2", kind), [WANTED], cluster).reasons == [
         Mentions("GPU 1, without default/old"),
-        f"the rolling update of {workload} default/web has no room for the new pod beside its predecessor default/old; set "
-        f"maxSurge: 0 and maxUnavailable: 1 in spec.{field}.rollingUpdate",
+        Mentions(
+            f"the rolling update of {workload} default/web has no room for the new pod beside its predecessor default/old; set "
+            f"maxSurge: 0 and maxUnavailable: 1 in spec.{field}.rollingUpdate; risk"
+        ),
     ]
 
 

@@ -17,10 +17,15 @@ NAMED = "0/2 nodes are available: 1 node(s) had untolerated taint {node-role.kub
 USUAL = {"key": "nvidia.com/gpu", "operator": "Exists", "effect": "NoSchedule"}
 TOLERATION = "add the toleration {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}"
 VALUE = '{"key":"nvidia.com/gpu","operator":"Exists","effect":"NoSchedule"}'
-FULL, LESS, UNKNOWN = "no GPU has room for 25Gi and 10 cores", Mentions("to request less"), Mentions("free capacity is unknown")
+OR_TAINTED = (
+    ", or the free GPUs are tainted, for example because they are unhealthy or their node's disk is full; an administrator "
+    "can check that with `kubectl vgpu doctor`"
+)
+ROOM = "no GPU has room for 25Gi and 10 cores"
+FULL, LESS, UNKNOWN = ROOM + OR_TAINTED, Mentions("to request less"), Mentions("free capacity is unknown")
 
 
-def test_full_gpus_come_first_with_the_size(tenant: Tenant) -> None:
+def test_full_or_tainted_gpus_come_first_with_the_size(tenant: Tenant) -> None:
     tenant.pending("new", 25, NO_ROOM)
 
     assert tenant.why("new") == [FULL, LESS, UNKNOWN, f"Kubernetes reports: {NO_ROOM}"]
@@ -29,9 +34,9 @@ def test_full_gpus_come_first_with_the_size(tenant: Tenant) -> None:
 @pytest.mark.parametrize(
     ("claim", "words"),
     [
-        (waiting_claim(memory="8Gi", count=2), "no node has room for 2 shares of 8Gi and all cores"),
-        (waiting_claim(device_class="gpu-manager"), "no node has room for 1 whole GPU"),
-        (waiting_claim(device_class="mig-manager", count=3), "no node has room for 3 MIG devices"),
+        (waiting_claim(memory="8Gi", count=2), Mentions("no node has room for 2 shares of 8Gi and all cores")),
+        (waiting_claim(device_class="gpu-manager"), Mentions("no node has room for 1 whole GPU")),
+        (waiting_claim(device_class="mig-manager", count=3), Mentions("no node has room for 3 MIG devices")),
         (waiting_claim(mem="8Gi"), Mentions("did you mean `memory`")),
     ],
 )
@@ -52,7 +57,7 @@ def test_lack_of_cpu_is_not_blamed_on_gpus(tenant: Tenant) -> None:
     ("old_gib", "strategy", "first"),
     [
         (60, {}, Mentions("no room", "predecessor default/old", "kubectl patch deployment/web")),
-        (20, {}, Mentions("predecessor default/old", "kubectl patch", "it is unknown whether")),
+        (20, {}, Mentions("predecessor default/old", "it is unknown whether", "kubectl patch")),
         (60, {"rollingUpdate": {"maxUnavailable": 1}}, FULL),
     ],
 )
@@ -104,11 +109,16 @@ def test_each_command_selects_the_users_cluster(tenant: Tenant) -> None:
 @pytest.mark.parametrize(
     ("message", "own", "neighbor", "expected"),
     [
-        (MIXED, [], None, [f"{FULL} on the nodes whose taints it tolerates", Mentions("taints of 2 nodes", TOLERATION)]),
+        (
+            MIXED,
+            [],
+            None,
+            [Mentions(f"{ROOM} on the nodes whose taints it tolerates"), Mentions("taints of 2 nodes", TOLERATION)],
+        ),
         (MIXED, [USUAL], None, [FULL, LESS]),
         (MIXED, [], [], [FULL, LESS]),
-        (MIXED, [], [{"operator": "Exists"}], [Mentions(FULL), Mentions(TOLERATION)]),
-        (MIXED, [], [{"key": "sku", "value": "1"}], [Mentions("running GPU pods", '{key: sku, value: "1"}'), Mentions(FULL)]),
+        (MIXED, [], [{"operator": "Exists"}], [Mentions(ROOM), Mentions(TOLERATION)]),
+        (MIXED, [], [{"key": "sku", "value": "1"}], [Mentions("running GPU pods", '{key: sku, value: "1"}'), Mentions(ROOM)]),
         (TAINTED, [USUAL], None, [Mentions("every node", "ask an administrator"), UNKNOWN]),
         (NAMED % "cannot allocate all claims", [], None, [FULL, LESS]),
         (NAMED % "node(s) had untolerated taint {sku: gpu}", [], None, [Mentions("{key: sku, value: gpu}"), UNKNOWN]),
@@ -171,6 +181,6 @@ def test_plain_gpu_pod_gets_the_command_for_a_share(tenant: Tenant, message: str
     tenant.add("Pod", "new", tenant.add("DaemonSet", "x", spec={"template": {"spec": spec}}), spec=spec, status=status)
 
     assert tenant.why("new")[:2] == [
-        "no node has room for 1 nvidia.com/gpu",
+        Mentions("no node has room for 1 nvidia.com/gpu"),
         Mentions("if the cluster has shares", "kubectl set resources daemonset/x", "--limits=manager.nvidia.com/memory=8Gi"),
     ]

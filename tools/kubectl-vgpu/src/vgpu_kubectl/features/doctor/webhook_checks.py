@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from vgpu_kubectl.features.doctor.finding import Finding, good, named, note, wrong
 from vgpu_kubectl.model.cluster import Object
 from vgpu_kubectl.model.installed.workloads import REINSTALL
+from vgpu_kubectl.model.managers import find_manager
 from vgpu_state import driver
 
 NAME = "vgpu-webhook"
@@ -168,7 +169,9 @@ def _backend_fault(webhook: Webhook) -> tuple[str, str] | None:
 def _deployment_fault(deployment: Object, namespace: str) -> tuple[str, str] | None:
     where = f"{NAME} -n {namespace}"
     if deployment["spec"].get("replicas") == 0:
-        return "the webhook is scaled to 0", f"kubectl scale deployment/{where} --replicas=2"
+        manager = find_manager(deployment)
+        risk = f"use the number of replicas that {manager} sets, because another is undone or makes its next update fail: "
+        return "the webhook is scaled to 0", f"{risk if manager else ''}kubectl scale deployment/{where} --replicas=2"
     if not (deployment.get("status") or {}).get("readyReplicas"):
         return "no webhook pod is ready", f"see `kubectl describe deployment/{where}`"
     return None

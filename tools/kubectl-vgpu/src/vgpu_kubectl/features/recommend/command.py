@@ -19,6 +19,8 @@ from vgpu_kubectl.features.recommend.reading import read_workloads
 from vgpu_kubectl.features.resize.policy.size import GIB, ZERO, Size, memory_quantity
 from vgpu_kubectl.model.amounts import shown_duration, shown_gib, shown_percent
 from vgpu_kubectl.output.advice.changes import with_flags
+from vgpu_kubectl.output.advice.competitors import Competitors, read_unscheduled
+from vgpu_kubectl.output.advice.risks import name_competitors
 from vgpu_kubectl.output.tables import new_table
 from vgpu_kubectl.output.terminal.answer import Answer
 from vgpu_kubectl.transport.api import Api
@@ -37,8 +39,8 @@ def recommend(options: argparse.Namespace, api: Api) -> Answer:
     namespace = "" if options.all_namespaces else api.namespace
     workloads, notes = read_workloads(api, namespace, min_observed_s=options.min_observation)
     workloads = with_logs(api, workloads)
-    planned = (one for workload in workloads for one in plan_workload(workload))
-    found = sorted((_for_cluster(one, api) for one in planned), key=lambda one: (-one.frees.memory_bytes, one.namespace, one.pod))
+    planned = [one for workload in workloads for one in plan_workload(workload)]
+    found = sorted(_for_cluster(planned, api), key=lambda one: (-one.frees.memory_bytes, one.namespace, one.pod))
     held = [one for workload in workloads for one in workload.allocations]
     notes = [*explain_inconclusive(held, options.min_observation), *notes, *caveats(found, held)]
     names = _names(found, held, with_namespaces=not namespace)
@@ -47,9 +49,17 @@ def recommend(options: argparse.Namespace, api: Api) -> Answer:
     return Answer(document=document, shown=[*shown, _summary(found, held, namespace), *notes])
 
 
-def _for_cluster(found: Recommendation, api: Api) -> Recommendation:
-    actions = (replace(one, command=with_flags(one.command, api.kubectl_flags)) for one in found.actions)
-    return replace(found, actions=tuple(actions))
+def _for_cluster(planned: Sequence[Recommendation], api: Api) -> Iterator[Recommendation]:
+    """Adds the user's kubectl flags to the commands, and the competing pods to the risks."""
+    has_risks = any(action.risk for found in planned for action in found.actions)
+    competitors = Competitors(read_unscheduled(api) if has_risks else ())
+    for found in planned:
+        names = competitors.of(found.namespace, found.controller)
+        actions = (
+            replace(action, command=with_flags(action.command, api.kubectl_flags), risk=name_competitors(action.risk, names))
+            for action in found.actions
+        )
+        yield replace(found, actions=tuple(actions))
 
 
 def _names(found: Sequence[Recommendation], held: Sequence[Observed], *, with_namespaces: bool) -> list[str]:
@@ -94,6 +104,8 @@ def _advice(found: Sequence[Recommendation], names: Sequence[str]) -> Iterator[R
             yield f"  Other GPUs or shares of {one.controller or 'the pod'} may be in use. It may need fewer replicas or GPUs."
         for action in new:
             yield f"  {_LEADS[action.effect]}: {action.change}."
+            if action.risk:
+                yield f"  Risk: {action.risk}."
             if action.command:  # A line break would make a copied command fail.
                 yield Text(f"    {action.command}", no_wrap=True, overflow="ignore")
 

@@ -14,7 +14,7 @@ from vgpu_kubectl.features.resize.policy.size import MINIMUM, ZERO, Size, memory
 from vgpu_kubectl.features.resize.suggestion import resize_command
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT
 from vgpu_kubectl.model.source import BudgetUse
-from vgpu_kubectl.output.advice import changes
+from vgpu_kubectl.output.advice import changes, risks
 from vgpu_kubectl.output.advice.changes import Controller, LastingChange
 from vgpu_kubectl.output.advice.rollout import plan_precaution
 from vgpu_state.usage import PartUse
@@ -40,11 +40,12 @@ class Workload:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Action:
-    """`change` is a clause. `command` makes that change, or is "" if it takes an edit of a manifest."""
+    """`change` is a clause. `command` makes that change, or is "" if it takes an edit of a manifest. `risk` may be ""."""
 
     effect: Effect
     change: str
     command: str
+    risk: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -144,7 +145,8 @@ def _sizing(one: Observed, suggested: Size, for_all: Size, workload: Workload) -
         return
     live = _larger(suggested, own)
     if command := resize_command(target, one.share, live):
-        yield Action(effect=Effect.RESIZE, change=f"resize it to {_changed(one.share.limit, live)}", command=command)
+        risk = "" if one.share.limit.fits_in(live) else risks.SHRINKING
+        yield Action(effect=Effect.RESIZE, change=f"resize it to {_changed(one.share.limit, live)}", command=command, risk=risk)
     is_enough = command and controller is None and live == suggested
     if own != ZERO and for_all != own and not is_enough:
         lasting = changes.plan_change(
@@ -172,8 +174,12 @@ def _restart(one: Observed, lasting: LastingChange, size: Size, workload: Worklo
         change = f"ask for a larger GPU budget, because the namespace's has no room for {lasting.controller or one.target.name}"
         yield Action(effect=Effect.PREPARE, change=f"{change} at this size", command="")
     elif first := plan_precaution(workload.controller, is_budget_full=_exceeds(workload.budget, new)):
-        yield Action(effect=Effect.PREPARE, change=first.edit, command=first.command)
-    yield Action(effect=Effect.RESTART, change=lasting.edit, command=lasting.command)
+        yield _action(Effect.PREPARE, first)
+    yield _action(Effect.RESTART, lasting)
+
+
+def _action(effect: Effect, change: LastingChange) -> Action:
+    return Action(effect=effect, change=change.edit, command=change.command, risk=change.risk)
 
 
 def _amount(size: Size) -> Amount:
@@ -190,8 +196,7 @@ def _changed(before: Size, after: Size) -> str:
 
 
 def _stop(one: Observed, controller: Controller | None) -> Action:
-    stop = changes.plan_stop(one.target.pod, controller)
-    return Action(effect=Effect.STOP, change=stop.edit, command=stop.command)
+    return _action(Effect.STOP, changes.plan_stop(one.target.pod, controller))
 
 
 def _recommendation(

@@ -9,6 +9,7 @@ from vgpu_kubectl.features.resize.policy.plan import Change, Plan
 from vgpu_kubectl.features.resize.policy.size import MINIMUM, ZERO
 from vgpu_kubectl.features.resize.policy.target import Share, Target
 from vgpu_kubectl.features.resize.policy.wanted import Wanted
+from vgpu_kubectl.output.advice import risks
 from vgpu_kubectl.output.advice.changes import LastingChange
 from vgpu_kubectl.output.advice.lasting import find_controller, find_lasting_change, owner_of
 from vgpu_kubectl.transport.api import Api
@@ -52,5 +53,7 @@ def _find(api: Api, target: Target, wanted: Wanted) -> LastingChange:
 
 
 def _instruction(change: LastingChange) -> str:
-    text = f"{change.edit}:\n  {change.command}" if change.command else change.edit
-    return f"{text}\nBefore that: {_instruction(change.first)}" if change.first else text
+    """A command has a line of its own, so that it can be copied."""
+    text = risks.state(change.edit, change.risk, "")
+    text = f"{text}:\n  {change.command}" if change.command else text
+    return f"take two steps. First: {_instruction(change.first)}\nThen: {text}" if change.first else text

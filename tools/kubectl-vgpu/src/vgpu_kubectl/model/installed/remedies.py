@@ -2,6 +2,7 @@
 
 Messages give both forms of a remedy, because a service cannot know which one applies. A Helm release gets a `helm upgrade`
 command. The output of `helm template`, as Argo CD applies it, has the chart's label but no release, and gets only the value.
+So does a release of Flux, which would undo the command.
 """
 
 from __future__ import annotations
@@ -13,11 +14,11 @@ from contextlib import suppress
 from vgpu_kubectl.model.cluster import Object
 from vgpu_kubectl.model.installed.location import find_installation
 from vgpu_kubectl.model.installed.workloads import REINSTALL, is_ours, matches_selector, services_of
+from vgpu_kubectl.model.managers import HELM_RELEASE, find_gitops_tool
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed
 
 _CHANGE = re.compile(r"\b(add|remove) components/([\w-]+) \(Helm: ([\w.-]+=\w+)\)")
-_RELEASE = "meta.helm.sh/release-name"
 _DAEMON_SETS = {"monitor": "vgpu-monitor", "library-set": "vgpu-library", "gpu-setup": "vgpu-gpu-setup", "mps": "vgpu-mps"}
 # The Helm chart has these rules in terms of components.
 _REQUIRED_SERVICE = {"gpu-hotplug": "nri-plugin", "old-names": "webhook"}
@@ -70,7 +71,7 @@ def _is_from_chart(workloads: Iterable[Object]) -> bool:
 
 def _helm_release(workloads: Iterable[Object]) -> str:
     """The arguments that name the release, or none without Helm. Helm does not record where the chart came from."""
-    for metadata in (one["metadata"] for one in workloads):
-        if release := (metadata.get("annotations") or {}).get(_RELEASE):
+    for metadata in (one["metadata"] for one in workloads if not find_gitops_tool(one)):
+        if release := (metadata.get("annotations") or {}).get(HELM_RELEASE):
             return f"{release} CHART -n {metadata['namespace']}"
     return ""

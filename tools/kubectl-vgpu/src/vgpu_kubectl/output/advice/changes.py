@@ -5,12 +5,14 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
 from vgpu_kube.pods.short_form import CORES, GPU, MEMORY, read_record, written_limits
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.usability import is_finished
+from vgpu_kubectl.output.advice import risks, strategies
 from vgpu_state import driver
 
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
@@ -36,13 +38,19 @@ class Controller:
 class LastingChange:
     """`controller` is "" for a bare pod. `edit` is a clause that names the change. `command` makes it, or is "" if none can.
 
-    `first` is a change without which the rollout of this one may stall.
+    `first` is a change without which the rollout of this one may stall. Show `risk` before `command`, as `clause` does.
     """
 
     controller: str
     edit: str
     command: str = ""
     first: LastingChange | None = None
+    risk: str = ""
+
+    @property
+    def clause(self) -> str:
+        """The edit with its risk and its command, without `first`."""
+        return risks.state(self.edit, self.risk, self.command)
 
 
 def plan_change(
@@ -62,7 +70,7 @@ def plan_change(
         capacities = _pairs({name.partition("/")[2]: amount for name, amount in wanted.items()})
         edit = f"use a copy of {' or '.join(_claim_sources(pod, container)) or 'its claim'} with {capacities}"
     command = _command(pod, controller, written, wanted) if MEMORY in _resources(written, "limits") else ""
-    return LastingChange(controller=str(controller or ""), edit=_placed(edit, pod, controller), command=command)
+    return plan_edit(pod, controller, _placed(edit, pod, controller), command)
 
 
 def plan_share(
@@ -83,22 +91,40 @@ def plan_share(
         claim = " or ".join(_claim_sources(pod, container)) or "its claim"
         edit, is_settable = f"replace the use of {claim} by {_pairs(wanted)} in the limits of container {container}", False
     command = _command(pod, controller, written, wanted) if is_settable else ""
-    return LastingChange(controller=str(controller or ""), edit=_placed(edit, pod, controller), command=command)
+    return plan_edit(pod, controller, _placed(edit, pod, controller), command)
 
 
 def plan_stop(pod: Object, controller: Controller | None) -> LastingChange:
     """The change that releases the GPUs of the pod, and of the other replicas of its controller."""
     namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
     if controller is None:
-        return LastingChange(controller="", edit=f"delete pod {name}", command=_kubectl("delete", f"pod/{name}", "-n", namespace))
+        return plan_edit(pod, None, f"delete pod {name}", _kubectl("delete", f"pod/{name}", "-n", namespace))
     is_scalable = controller.kind in _SCALABLE and controller.document is not None
     command = _kubectl("scale", str(controller), "-n", namespace, "--replicas=0") if is_scalable else ""
-    return LastingChange(controller=str(controller), edit=f"stop {controller}", command=command)
+    return replace(plan_edit(pod, controller, f"stop {controller}", command), risk=risks.DELETION)
+
+
+def plan_edit(pod: Object, controller: Controller | None, edit: str, command: str = "") -> LastingChange:
+    """Applies the rules of `risks` to any edit of the controller's pod template, or to one that recreates a bare pod."""
+    edit, command = risks.respect_manager(controller.document if controller else pod, edit, command)
+    return LastingChange(controller=str(controller or ""), edit=edit, command=command, risk=_restart_risk(pod, controller))
 
 
 def with_flags(command: str, flags: Sequence[str]) -> str:
     """The command for the cluster that the user has selected with these kubectl flags. It may be a pipeline."""
     return " | ".join(f"{one} {shlex.join(flags)}" for one in command.split(" | ")) if command and flags else command
+
+
+def _restart_risk(pod: Object, controller: Controller | None) -> str:
+    """Empty if nothing runs, or if it runs until its successor is ready. An unknown controller may stop its pods first."""
+    is_running = bool(pod["spec"].get("nodeName")) and not is_finished(pod)
+    if controller is None:
+        return risks.DELETION if is_running else ""
+    document = controller.document or {}
+    if controller.kind == "CronJob" or (document and strategies.keeps_old_pods(controller.kind, document["spec"])):
+        return ""
+    has_ready_pods = any(_field(document, "status").get(count) for count in ("readyReplicas", "numberReady", "ready"))
+    return risks.OUTAGE if is_running or has_ready_pods or not document else ""
 
 
 def _short_form(memory_bytes: int | None, cores_percent: int | None) -> dict[str, str]:

@@ -10,6 +10,8 @@ from urllib.parse import quote
 
 from vgpu_kubectl.model.cluster import Object
 from vgpu_kubectl.output.advice.changes import Controller, LastingChange, plan_change, with_flags
+from vgpu_kubectl.output.advice.competitors import Competitors, read_unscheduled
+from vgpu_kubectl.output.advice.risks import name_competitors
 from vgpu_kubectl.output.advice.rollout import plan_precaution
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
@@ -37,8 +39,18 @@ def find_lasting_change(
     """The amounts are totals per GPU. None leaves one unchanged."""
     controller = find_controller(api, pod)
     change = plan_change(pod, controller, container, memory_bytes=memory_bytes, cores_percent=cores_percent)
-    first = plan_precaution(controller)
-    return replace(_for_cluster(change, api), first=first and _for_cluster(first, api))
+    return for_cluster(api, pod, replace(change, first=plan_precaution(controller)))
+
+
+def for_cluster(api: Api, pod: Object, change: LastingChange) -> LastingChange:
+    """Adds the user's kubectl flags to the commands of a change, and the competing pods to its risks."""
+    competitors = Competitors(read_unscheduled(api) if change.risk else ())
+    return replace(
+        change,
+        command=with_flags(change.command, api.kubectl_flags),
+        risk=name_competitors(change.risk, competitors.of(pod["metadata"]["namespace"], change.controller)),
+        first=change.first and for_cluster(api, pod, change.first),
+    )
 
 
 def find_controller(api: Api, pod: Object) -> Controller | None:
@@ -62,10 +74,6 @@ def find_controllers(api: Api, pods: Sequence[Object]) -> list[Controller | None
 def owner_of(document: Object) -> Object | None:
     """The reference to the object's controller."""
     return next((one for one in document["metadata"].get("ownerReferences") or () if one.get("controller")), None)
-
-
-def _for_cluster(change: LastingChange, api: Api) -> LastingChange:
-    return replace(change, command=with_flags(change.command, api.kubectl_flags))
 
 
 def _owner(document: Object) -> _Owner | None:

@@ -1,4 +1,4 @@
-"""The changes that let a pending pod start. Each is a clause, which ends with its command if there is one. Pure.
+"""The changes that let a pending pod start. Each is a clause, which ends with its risk and command, if any. Pure.
 
 Without a `NamespaceView`, as on the web page, the pod's controller is unknown and there is no command.
 """
@@ -8,13 +8,15 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Sequence
+from dataclasses import replace
 
 from vgpu_kube.pods import short_form
 from vgpu_kubectl.features.why.namespace.view import NamespaceView
 from vgpu_kubectl.features.why.snapshot import read_pod
 from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.cluster import Object
-from vgpu_kubectl.output.advice.changes import Controller, LastingChange, plan_change, plan_share, with_flags
+from vgpu_kubectl.output.advice import risks
+from vgpu_kubectl.output.advice.changes import Controller, LastingChange, plan_change, plan_edit, plan_share, with_flags
 from vgpu_kubectl.output.advice.rollout import plan_strategy
 
 # A change of their template replaces a pending pod. A StatefulSet waits for that pod, so it must be deleted.
@@ -30,21 +32,25 @@ def tolerate(pod: Object, tolerations: Sequence[Object], view: NamespaceView | N
     controller = view.controller
     if controller and controller.document and controller.kind in _REPLACING:
         patch = _toleration_patch(controller.document["spec"]["template"]["spec"], "/spec/template/spec", tolerations)
-        return _clause(f"{edit} to {controller}", view, _kubectl(pod, "patch", str(controller), *patch), *_unblocking(pod, view))
+        command = _kubectl(pod, "patch", str(controller), *patch)
+        return _replace_pod(pod, plan_edit(pod, controller, f"{edit} to {controller}", command), view)
     command = _kubectl(pod, "patch", f"pod/{pod['metadata']['name']}", *_toleration_patch(pod["spec"], "/spec", tolerations))
-    return _clause(f"{edit} to {f'the manifest of {controller}, and to ' if controller else ''}the pod", view, command)
+    if controller:
+        return risks.state(f"{edit} to the manifest of {controller}, and to the pod", "", with_flags(command, view.flags))
+    return _clause(pod, plan_edit(pod, None, f"{edit} to the pod", command), view)
 
 
 def stop_predecessors(pod: Object, view: NamespaceView | None, *, is_one_pod_enough: bool) -> str:
     """The strategy that stops old pods first. Empty if the pod's workload already has it."""
     if view and view.controller and view.controller.document:
         change = plan_strategy(view.controller, is_one_pod_enough=is_one_pod_enough)
-        return _clause(change.edit, view, change.command) if change else ""
+        return _clause(pod, change, view) if change else ""
     # The new pod exists beside the old one, so the unknown strategy is taken to surge.
     kind, _, name = read_pod(pod).workload.partition(" ")
-    surging = {"metadata": pod["metadata"], "spec": {"updateStrategy": {"rollingUpdate": {"maxSurge": 1}}}}
+    metadata = {"namespace": pod["metadata"]["namespace"]}
+    surging = {"metadata": metadata, "spec": {"updateStrategy": {"rollingUpdate": {"maxSurge": 1}}}}
     change = plan_strategy(Controller(kind=kind, name=name, document=surging), is_one_pod_enough=is_one_pod_enough)
-    return change.edit if change else ""
+    return _clause(pod, replace(change, command=""), view) if change else ""
 
 
 def resize(pod: Object, container: str, view: NamespaceView, *, memory_bytes: int | None, cores_percent: int | None) -> str:
@@ -61,11 +67,15 @@ def share(pod: Object, container: str, view: NamespaceView | None, *, memory_byt
 
 
 def retry(kind: str, document: Object, view: NamespaceView) -> str:
-    """Any update of an object ends its controller's backoff. The resourceVersion makes the annotation differ each time."""
+    """Any update of an object ends its controller's backoff. The resourceVersion makes the annotation differ each time.
+
+    No manager sets that annotation, so it causes no conflict.
+    """
     metadata = document["metadata"]
     annotation = f"try={metadata.get('resourceVersion', 'again')}"
     command = _kubectl(document, "annotate", f"{kind.lower()}/{metadata['name']}", "--overwrite", annotation)
-    return _clause("Kubernetes retries with a backoff of up to 17 minutes; to retry as soon as the cause is gone", view, command)
+    edit = "Kubernetes retries with a backoff of up to 17 minutes; to retry as soon as the cause is gone"
+    return risks.state(edit, "", with_flags(command, view.flags))
 
 
 def _toleration_patch(spec: Object, path: str, tolerations: Sequence[Object]) -> tuple[str, ...]:
@@ -77,7 +87,7 @@ def _toleration_patch(spec: Object, path: str, tolerations: Sequence[Object]) ->
 
 
 def _replace_pod(pod: Object, change: LastingChange, view: NamespaceView) -> str:
-    return _clause(change.edit, view, change.command, *_unblocking(pod, view)) if change.command else change.edit
+    return _clause(pod, change, view, *_unblocking(pod, view))
 
 
 def _unblocking(pod: Object, view: NamespaceView) -> list[str]:
@@ -89,8 +99,13 @@ def _unblocking(pod: Object, view: NamespaceView) -> list[str]:
     return [_kubectl(pod, "delete", f"pod/{pod['metadata']['name']}")] if is_kept else []
 
 
-def _clause(edit: str, view: NamespaceView, *commands: str) -> str:
-    return f"{edit}: `{' && '.join(with_flags(one, view.flags) for one in commands)}`"
+def _clause(pod: Object, change: LastingChange, view: NamespaceView | None, *then: str) -> str:
+    """Runs the commands in `then` after that of the change, if it has one."""
+    if view is None:
+        return change.clause
+    commands = (with_flags(command, view.flags) for command in (change.command, *then)) if change.command else ()
+    risk = change.risk and risks.name_competitors(change.risk, view.competitors(pod))
+    return risks.state(change.edit, risk, " && ".join(commands))
 
 
 def _kubectl(document: Object, verb: str, target: str, *words: str) -> str:

@@ -14,18 +14,19 @@ from vgpu_kubectl.model.cluster import Object
 def explain_rollout(pod: Object, old: Sequence[str], view: NamespaceView | None, *, lacks: str, is_one_pod_enough: bool) -> str:
     """`old` are the predecessors without which the pod would start. `lacks` is a noun, such as "room"."""
     change = remedies.stop_predecessors(pod, view, is_one_pod_enough=is_one_pod_enough)
-    return (
-        f"the rolling update of {read_pod(pod).workload} has no {lacks} for the new pod beside its predecessor "
-        f"{listed(sorted(old))}; {change or 'its strategy already lets it stop old pods first'}"
-    )
+    return f"{_stall(pod, old, lacks)}; {change or 'its strategy already lets it stop old pods first'}"
 
 
 def explain_by_requests(pod: Object, claims: Sequence[Object], view: NamespaceView, *, lacks: str) -> str:
     """The same if the free amount is unknown. Empty unless a predecessor has a node and is kept by the strategy."""
     old = [one for one in view.predecessors(pod) if one["spec"].get("nodeName") and "deletionTimestamp" not in one["metadata"]]
-    if not old or not remedies.stop_predecessors(pod, view, is_one_pod_enough=True):
+    if not old or not (change := remedies.stop_predecessors(pod, view, is_one_pod_enough=True)):
         return ""
-    found = explain_rollout(pod, list(map(full_name, old)), view, lacks=lacks, is_one_pod_enough=True)
-    if all(view.makes_room(one, pod, claims) for one in old):
-        return found
-    return f"{found}; it is unknown whether stopping one old pod frees enough"
+    is_certain = all(view.makes_room(predecessor, pod, claims) for predecessor in old)
+    doubt = "" if is_certain else "it is unknown whether stopping one old pod frees enough; to try it, "
+    return f"{_stall(pod, list(map(full_name, old)), lacks)}; {doubt}{change}"
+
+
+def _stall(pod: Object, old: Sequence[str], lacks: str) -> str:
+    workload = read_pod(pod).workload
+    return f"the rolling update of {workload} has no {lacks} for the new pod beside its predecessor {listed(sorted(old))}"

@@ -26,6 +26,11 @@ _NODES = re.compile(r"0/(\d+) nodes are available")
 # Only older releases name the taint.
 _TAINTED = re.compile(r"(\d+) node\(s\) had untolerated taint(?: \{([^:}]+): ([^}]*)\})?")
 _INSUFFICIENT = re.compile(r"Insufficient ([\w./-]*\w)")
+# The scheduler's message is the same for a full GPU and a tainted one.
+_TAINTED_DEVICES = (
+    "the free GPUs are tainted, for example because they are unhealthy or their node's disk is full; an administrator can check "
+    "that with `kubectl vgpu doctor`"
+)
 
 
 def lacks_gpus(pod: Object) -> bool:
@@ -99,7 +104,7 @@ def _explain_shortage(pod: Object, claims: Sequence[Object], view: NamespaceView
     if lacks_gpus(pod):
         if view and (rollout := rollouts.explain_by_requests(pod, claims, view, lacks="room")):
             yield rollout
-        yield f"{_no_room(pod, claims)}{where}"
+        yield f"{_no_room(pod, claims)}{where}, or {_TAINTED_DEVICES}"
     if others := [name for name in _INSUFFICIENT.findall(_message(pod)) if "/" not in name]:
         yield f"some nodes have too little {listed(others)} for it"
 

@@ -13,19 +13,26 @@ from vgpu_kubectl.model.pod_parts import claim_names
 from vgpu_kubectl.model.requests import parse_requests
 from vgpu_kubectl.model.usability import is_finished
 from vgpu_kubectl.output.advice.changes import Controller
+from vgpu_kubectl.output.advice.competitors import Competitors
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NamespaceView:
     """`controller` is None for a bare pod. Few answers need `pods` and `claims`, so they are read on the first call.
 
-    `flags` are those of kubectl that select the cluster.
+    `flags` are those of kubectl that select the cluster. `unscheduled` are the pods without a node, of all namespaces if the
+    user can list them.
     """
 
     controller: Controller | None
     pods: Callable[[], Sequence[Object]]
     claims: Callable[[], Sequence[Object]]
     flags: Sequence[str] = ()
+    unscheduled: Callable[[], Sequence[Object]] | None = None
+
+    def competitors(self, pod: Object) -> list[str]:
+        """The names of the pending pods that could take a GPU that the pod's workload releases."""
+        return Competitors((self.unscheduled or self.pods)()).of(pod["metadata"]["namespace"], str(self.controller or ""))
 
     def predecessors(self, pod: Object) -> list[Object]:
         """The pods of earlier revisions of the pod's workload."""

@@ -1,0 +1,208 @@
+"""Each printed command beside a competing pod, and on an object that a tool manages. tests/cluster runs them with Helm."""
+
+import json
+
+import pytest
+
+from vgpu_kubectl.features.doctor.webhook_checks import check_deployment
+from vgpu_kubectl.features.resize.lasting import explain_change
+from vgpu_kubectl.features.resize.lookup import find_target
+from vgpu_kubectl.features.resize.policy.wanted import Wanted
+from vgpu_kubectl.model.installed.remedies import tailor
+from vgpu_testkit.kubectl.documents import our_pod
+from vgpu_testkit.kubectl.in_process import opened_api
+from vgpu_testkit.kubectl.recommending import DAY, GIB, Shares
+from vgpu_testkit.kubectl.tenant import MEMORY, NO_ROOM, Tenant
+from vgpu_testkit.messages import Mentions
+
+TAINTED = "0/2 nodes are available: 2 node(s) had untolerated taint(s)."
+HELM = {"annotations": {"meta.helm.sh/release-name": "shop"}, "labels": {"app.kubernetes.io/managed-by": "Helm"}}
+FLUX = {**HELM, "labels": {"helm.toolkit.fluxcd.io/name": "shop", "helm.sh/chart": "vgpu-0.4.0"}}
+ONE_GPU = {"containers": [{"name": "main", "resources": {"limits": {"nvidia.com/gpu": "1"}}}]}
+
+
+@pytest.fixture
+def tenant(terminal):
+    return Tenant(terminal)
+
+
+@pytest.fixture
+def shares(terminal):
+    return Shares(terminal)
+
+
+def written_by(manager, operation, field="f:spec"):
+    return {"managedFields": [{"manager": manager, "operation": operation, "fieldsV1": {field: {}}}]}
+
+
+def add_pending(terminal, name, namespace="team-b", **spec):
+    metadata = {"namespace": namespace, "name": name, "uid": name}
+    terminal.objects["pods"].append({"metadata": metadata, "spec": ONE_GPU | spec, "status": {"phase": "Pending"}})
+
+
+def stall_rollout(tenant):
+    web = tenant.workload("Deployment", "web", 25)
+    tenant.running("old", 60, tenant.revision(web, 1, 60))
+    tenant.pending("new", 25, NO_ROOM, tenant.revision(web, 2, 25))
+    return web
+
+
+def actions(shares):
+    return [(action["risk"], action["command"]) for action in shares.found()[0]["actions"]]
+
+
+def test_rollout_patch_follows_its_risk_and_the_competitors(tenant):
+    stall_rollout(tenant)
+    add_pending(tenant.terminal, "batch", "default")
+    add_pending(tenant.terminal, "hidden")
+    add_pending(tenant.terminal, "no-gpu", "default", containers=[{"name": "main"}])
+
+    assert tenant.why("new")[0].partition("predecessor default/old; ")[2] == (
+        "set maxSurge: 0 and maxUnavailable: 1 in spec.strategy.rollingUpdate; risk: a running pod stops first, and if a "
+        "pending pod of any namespace takes its GPU, that replica is down until a GPU is free again (pending now: "
+        "default/batch); if you accept that: `kubectl patch deployment/web -n default -p "
+        """'{"spec":{"strategy":{"rollingUpdate":{"maxSurge":0,"maxUnavailable":1}}}}'`"""
+    )
+
+
+@pytest.mark.parametrize(
+    ("kind", "spec", "ready", "has_risk"),
+    [
+        ("StatefulSet", {}, 1, True),
+        ("StatefulSet", {}, 0, False),
+        ("Deployment", {"replicas": 2}, 1, False),
+        ("Deployment", {"replicas": 4}, 3, True),
+        ("Deployment", {"replicas": 2, "strategy": {"type": "Recreate"}}, 1, True),
+    ],
+)
+def test_toleration_has_a_risk_if_it_restarts_running_replicas(tenant, kind, spec, ready, has_risk):
+    workload = tenant.workload(kind, "x", 25, **spec)
+    workload["status"] = {"readyReplicas": ready}
+    tenant.pending("new", 25, TAINTED, workload)
+
+    before, _, command = tenant.why("new")[0].partition("`")
+
+    assert ("risk: a running pod stops first" in before, command) == (has_risk, Mentions("kubectl patch"))
+
+
+@pytest.mark.parametrize(
+    ("metadata", "manager"),
+    [
+        (HELM, "the Helm release shop"),
+        (FLUX, "the Flux HelmRelease shop"),
+        ({"labels": {"kustomize.toolkit.fluxcd.io/name": "apps"}}, "the Flux Kustomization apps"),
+        ({"annotations": {"argocd.argoproj.io/tracking-id": "shop:apps/Deployment:default/web"}}, "the Argo CD application shop"),
+        (written_by("argocd-controller", "Update"), "Argo CD"),
+        ({"labels": {"app.kubernetes.io/managed-by": "Helm"}}, "Helm"),
+        (written_by("Terraform", "Apply"), "the field manager Terraform"),
+        ({"ownerReferences": [{"kind": "Model", "name": "llama"}]}, "model/llama"),
+        ({"annotations": {"argocd.argoproj.io/tracking-id": "`kubectl delete ns x`"}}, "the Argo CD application"),
+    ],
+)
+def test_managed_workload_is_changed_at_its_source(tenant, metadata, manager):
+    stall_rollout(tenant)["metadata"] |= metadata
+
+    found = tenant.why("new")[0]
+
+    assert found == Mentions("maxSurge: 0", f"make this change through {manager}, because a direct", "risk")
+    assert "kubectl" not in found
+
+
+@pytest.mark.parametrize(
+    "metadata", [written_by("kubectl-client-side-apply", "Update"), written_by("an-observer", "Apply", "f:status")]
+)
+def test_workload_without_a_manager_gets_its_command(tenant, metadata):
+    stall_rollout(tenant)["metadata"] |= metadata
+
+    assert tenant.why("new")[0] == Mentions("kubectl patch deployment/web")
+
+
+@pytest.mark.parametrize("kind", ["StatefulSet", "Pod"])
+def test_toleration_of_a_managed_object_gets_no_command(tenant, kind):
+    workload = None if kind == "Pod" else tenant.workload(kind, "x", 25)
+    pod = tenant.pending("new", 25, TAINTED, workload)
+    (workload or pod)["metadata"].setdefault("annotations", {}).update(HELM["annotations"])
+
+    found = tenant.why("new")[0]
+
+    assert (found, "kubectl" in found) == (Mentions("add the toleration", "the Helm release shop"), False)
+
+
+def test_pod_of_a_managed_job_is_patched_although_it_inherits_the_label(tenant):
+    job = tenant.workload("Job", "x", 25)
+    job["metadata"] |= HELM
+    tenant.pending("new", 25, TAINTED, job)["metadata"]["labels"] = HELM["labels"]
+
+    assert tenant.why("new")[0] == Mentions("the manifest of job/x", "kubectl patch pod/new")
+
+
+def test_recommend_prints_the_risk_between_the_change_and_its_command(shares):
+    shares.add("web-0")
+    for name in "abcd":
+        add_pending(shares.terminal, name)
+
+    assert " ".join(shares.lines()) == Mentions(
+        "With a restart", "Risk: a running pod stops first", "team-b/a, team-b/b, team-b/c and 1 more", "kubectl set resources"
+    )
+
+
+def test_risk_of_a_surging_deployment_is_in_its_strategy(shares):
+    shares.add("api", owner=shares.deployment("api"))
+
+    assert actions(shares) == [(Mentions("stops first"), Mentions("kubectl patch")), ("", Mentions("kubectl set resources"))]
+
+
+def test_recreating_a_bare_pod_also_loses_its_files(shares):
+    pod, _ = shares.add()
+    spec = {"containers": [{"name": "main", "resources": {"limits": {MEMORY: "40Gi"}}}]}
+    applied = json.dumps({"kind": "Pod", "metadata": {"name": "notebook"}, "spec": spec})
+    pod["metadata"]["annotations"] = {"kubectl.kubernetes.io/last-applied-configuration": applied}
+
+    assert actions(shares) == [(Mentions("files", "pending pod"), Mentions("kubectl replace --force"))]
+
+
+def test_live_resize_has_a_risk_only_if_it_shrinks(shares):
+    shares.add("notebook", gib=8, peak_gib=6)
+    shares.extend(32)
+    shares.add("tight", gib=8, peak_gib=7.9)
+
+    risks = {found["pod"]: found["actions"][0]["risk"] for found in shares.found()}
+
+    assert risks == {"notebook": Mentions("pending pod", "cannot grow back"), "tight": ""}
+
+
+def test_recommend_has_no_command_for_a_helm_release(shares):
+    shares.add("api", owner=shares.deployment("api"), observed_s=4 * DAY, idle_s=3 * DAY)
+    shares.terminal.objects["deployments"][0]["metadata"] |= HELM
+
+    found = [(action["effect"], action["change"], action["command"]) for action in shares.found()[0]["actions"]]
+
+    assert found == [(effect, Mentions("the Helm release shop"), "") for effect in ("prepare", "restart", "stop")]
+
+
+def test_resize_names_the_strategy_and_its_risk_before_the_change(shares):
+    shares.add("api", owner=shares.deployment("api"))
+    add_pending(shares.terminal, "batch")
+
+    with opened_api(shares.terminal) as api:
+        found = explain_change(api, find_target(api, "api", "main"), Wanted(4 * GIB, None))
+
+    assert found == Mentions("maxSurge: 0", "risk", "team-b/batch", "kubectl patch", "kubectl set resources")
+
+
+def test_doctor_warns_before_it_scales_a_managed_webhook():
+    (finding,) = check_deployment({"metadata": HELM, "spec": {"replicas": 0}}, "vgpu-manager")
+
+    assert finding.advice == Mentions("the Helm release shop", "kubectl scale")
+
+
+def test_release_of_flux_gets_no_helm_command(terminal):
+    metadata = {"namespace": "vgpu-manager", "name": "vgpu-manager", **FLUX}
+    metadata["labels"] = {**FLUX["labels"], "app.kubernetes.io/part-of": "vgpu-manager"}
+    template = our_pod("dra-plugin", node="", port=1)
+    terminal.objects |= {"daemonsets": [{"metadata": metadata, "spec": {"template": template}}], "deployments": []}
+
+    with opened_api(terminal) as api:
+        found = tailor(api, ["add components/packing (Helm: components.packing=true)"])
+
+    assert found == ["set the Helm value components.packing=true"]

@@ -1,0 +1,31 @@
+"""Whether a workload's rollout stops a running pod before it starts a new one. Pure."""
+
+from __future__ import annotations
+
+from vgpu_kubectl.model.cluster import Object
+
+SURGING_FIELDS = {"Deployment": "strategy", "DaemonSet": "updateStrategy"}
+_DEFAULT_OF_DEPLOYMENT = "25%"
+
+
+def is_rolling(kind: str, spec: Object) -> bool:
+    """Whether the workload has a rolling update that can surge."""
+    return kind in SURGING_FIELDS and (spec.get(SURGING_FIELDS[kind]) or {}).get("type", "RollingUpdate") == "RollingUpdate"
+
+
+def keeps_old_pods(kind: str, spec: Object) -> bool:
+    """Whether every old pod runs until a new one is ready.
+
+    Source: ResolveFenceposts in Kubernetes' pkg/controller/deployment/util. A surge rounds up, maxUnavailable rounds down.
+    """
+    if not is_rolling(kind, spec):
+        return False
+    rolling, replicas = (spec.get(SURGING_FIELDS[kind]) or {}).get("rollingUpdate") or {}, spec.get("replicas", 1)
+    if kind == "DaemonSet":
+        return _percent_of_a_pod(rolling.get("maxSurge", 0), 1) > 0
+    surge, unavailable = (rolling.get(name, _DEFAULT_OF_DEPLOYMENT) for name in ("maxSurge", "maxUnavailable"))
+    return _percent_of_a_pod(surge, replicas) > 0 and _percent_of_a_pod(unavailable, replicas) < _percent_of_a_pod(1, replicas)
+
+
+def _percent_of_a_pod(amount: int | str, replicas: int) -> int:
+    return int(amount.removesuffix("%")) * replicas if isinstance(amount, str) else amount * 100
