@@ -295,7 +295,8 @@ def test_unprepare_waits_for_a_container_of_which_nobody_told(node: DraTree) -> 
         node.claims.unprepare(CLAIM_UID)
 
     assert str(refusal.value) == (
-        f"claim {CLAIM_UID}: a container of pod research/two-workers-0 is still running; the claim is unprepared after it exits"
+        f"claim {CLAIM_UID}: a container of pod research/two-workers-0 is still running (PID 41); the claim is unprepared after "
+        "it exits"
     )
     node.end_container(RUNTIME_ID, POD)
     assert node.claims.unprepare(CLAIM_UID) is False
@@ -315,10 +316,7 @@ def test_files_of_an_unfinished_prepare_are_deleted_although_the_pod_has_a_proce
 def test_files_of_a_claim_unprepared_by_force_stay_while_the_pod_has_a_process(node: DraTree) -> None:
     prepare(node)
     node.run_container(RUNTIME_ID, POD, [41])
-    with pytest.raises(NotReady):
-        node.claims.unprepare(CLAIM_UID)
-    node.now_s += 61
-    assert node.claims.unprepare(CLAIM_UID) is True
+    node.tree.remove_claim(CLAIM_UID)
 
     node.tree.empty_trash(is_inhabited=node.holders.is_inhabited)
     kept = list(Path(node.agent.trash).rglob("vgpu.config"))

@@ -356,13 +356,14 @@ def test_size_survives_a_power_failure_that_corrupts_the_record_of_the_target(gr
     assert (grown.limits(), grown.marker.exists()) == ({5: (12, 60)}, True)
 
 
-def test_extension_does_not_block_the_forced_unprepare_of_its_target(grown: Scene) -> None:
+def test_extension_does_not_block_the_unprepare_of_its_target(grown: Scene) -> None:
     grown.file.unlink()
     with pytest.raises(NotReady):
         grown.node.claims.unprepare(CLAIM_UID)
-    grown.node.now_s += 60
+    grown.node.end_container(RUNTIME_ID, POD)
 
-    assert grown.node.claims.unprepare(CLAIM_UID)
+    grown.node.claims.unprepare(CLAIM_UID)
+
     assert not grown.marker.exists()
 
 

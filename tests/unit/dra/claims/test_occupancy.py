@@ -41,9 +41,9 @@ from vgpu_testkit.dra.values import BOOT_ID, CLAIM, GIB, INVENTORY, MIB, RECORD,
 from vgpu_testkit.messages import Mentions
 
 NODE = NodeNow(inventory=INVENTORY, ratios=Ratios(), boot_id=BOOT_ID)
-OTHER = ClaimRef(namespace="team-b", name="batch", uid=ClaimUid("11111111-8f0a-4f57-9d0e-6a6d1b2c7e10"))
+OTHER = ClaimRef(namespace="research", name="batch", uid=ClaimUid("11111111-8f0a-4f57-9d0e-6a6d1b2c7e10"))
 WHO = "claim research/two-workers (3f0c1f6e-8f0a-4f57-9d0e-6a6d1b2c7e10)"
-HOLDER = "claim team-b/batch (11111111-8f0a-4f57-9d0e-6a6d1b2c7e10)"
+HOLDER = "claim research/batch (11111111-8f0a-4f57-9d0e-6a6d1b2c7e10)"
 ADMIN = replace(WHOLE, has_admin_access=True)
 
 

@@ -231,24 +231,19 @@ def test_unprepare_of_an_unknown_claim_succeeds(node: DraTree) -> None:
     assert node.files() == []
 
 
-def test_unprepare_waits_a_minute_for_a_running_container(node: DraTree) -> None:
+def test_unprepare_changes_nothing_while_a_container_runs(node: DraTree) -> None:
     prepare(node)
     bind(node)
-    node.run_container(RUNTIME_ID, POD, [41, 42])
+    node.run_container(RUNTIME_ID, POD, range(41, 48))
     before = node.files()
 
-    for now in (1000.0, 1030.0, 1059.9):
-        node.now_s = now
-        with pytest.raises(NotReady) as refusal:
-            node.claims.unprepare(CLAIM_UID)
-        assert str(refusal.value) == Mentions(
-            f"claim {CLAIM_UID}: container train of pod research/two-workers-0", "still running"
-        )
-    assert node.files() == before
+    with pytest.raises(NotReady) as refusal:
+        node.claims.unprepare(CLAIM_UID)
 
-    node.now_s = 1060.0
-    assert node.claims.unprepare(CLAIM_UID)
-    assert node.files() == []
+    assert str(refusal.value) == Mentions(
+        f"claim {CLAIM_UID}: container train of pod research/two-workers-0", "still running (PID 41, 42, 43, 44, 45 and 2 more)"
+    )
+    assert node.files() == before
 
 
 def test_unprepare_goes_on_at_once_when_the_container_has_ended(node: DraTree) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import secrets
 import threading
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from enum import Enum
 
@@ -20,6 +20,7 @@ from vgpu_dra.claims.hardware.devices import DeviceSetup
 from vgpu_dra.claims.policy import hotplug, occupancy, prepare
 from vgpu_dra.claims.policy.prepare import NodeNow
 from vgpu_dra.claims.writer import ClaimWriter
+from vgpu_dra.partitions.claim_users import RunningUser
 from vgpu_dra.partitions.holders import PartitionHolders
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.partitions.policy import assigners, eager, pod_check
@@ -29,13 +30,23 @@ from vgpu_dra.tree.ledger import Ledger
 from vgpu_gpus.inventory import Inventory
 from vgpu_kube.allocation import Allocation
 from vgpu_state import claims
-from vgpu_state.claims import ClaimRecord
+from vgpu_state.claims import ClaimRecord, PodRef
 from vgpu_state.errors import NotReady, PreconditionFailed, Superseded
 from vgpu_state.ids import ClaimUid, Nonce, RegisterUuid
 
 _log = structlog.get_logger()
 
-BUSY_PATIENCE_S = 60.0  # how long Unprepare is refused while a container of the claim still runs
+# How long Unprepare is rejected while the cgroups cannot be read. Without a limit, no GPU pod of such a node could terminate.
+BUSY_PATIENCE_S = 60.0
+
+
+class StillInUse(NotReady):
+    """Raised by Unprepare while a container of the claim runs. `detail` names the reserved devices and the container."""
+
+    def __init__(self, uid: ClaimUid, user: RunningUser, record: ClaimRecord | None) -> None:
+        super().__init__(f"claim {uid}: {user}; the claim is unprepared after it exits")
+        devices = sorted(occupancy.devices_in_use([record] if record else []))
+        self.detail = f"keeps {', '.join(devices) or 'its devices'} reserved: {user}"
 
 
 class Removal(Enum):
@@ -78,20 +89,25 @@ class PreparedClaims:
         eager_files = EagerFiles(ledger=ledger, files=files, node=node, holders=holders)
         self._writer = ClaimWriter(ledger=ledger, files=files, node=node, eager=eager_files, hardware=self.hardware, clock=clock)
         self.extensions = Extensions(ledger=ledger, files=files, node=node, holders=holders)
-        self._busy_since: dict[ClaimUid, float] = {}
+        self._unknown_since: dict[ClaimUid, float] = {}  # when Unprepare first failed to read the cgroups
+        self._lingering: set[ClaimUid] = set()
         self._prepared_at: dict[ClaimUid, float] = {}  # when kubelet's last Prepare of a claim was answered
         self._unprepared_at: dict[ClaimUid, float] = {}
         self._tombstones = threading.Lock()  # guards `_unprepared_at`, which operations on different claims change
         self._deciding = threading.Lock()  # two claims must not get the same last part of a GPU; never held during I/O
 
-    def prepare(self, allocation: Allocation, *, asked_at_s: float, assignment: Assignment = THROUGH_NRI) -> ClaimRecord:
+    def prepare(
+        self, allocation: Allocation, *, asked_at_s: float, assignment: Assignment = THROUGH_NRI, pods: Sequence[PodRef] = ()
+    ) -> ClaimRecord:
         """Prepares the claim: writes its files and returns its record. A repeated call writes nothing.
 
         `asked_at_s` is when kubelet asked. If an Unprepare came after that, while the claim was being looked up, this call fails.
         `assignment` says whether the claim will be lazy or eager. It has no effect on a claim that has a record.
+        `pods` are those that the claim is reserved for.
 
         Raises:
-            VgpuError: the claim is rejected. Nothing of it stays, except after SetupPending or if only a pod's limits failed.
+            VgpuError: the claim is rejected. Nothing of it stays, except after SetupPending, or if only a pod's limits or
+                the pod list could not be written.
         """
         uid = allocation.claim.uid
         with self.extensions.locked(uid, allocation.target) as held, self._node.rules_lock.shared():
@@ -113,7 +129,7 @@ class PreparedClaims:
             self._node.check_enforceable(record)
             if record.state is not claims.ClaimState.PREPARED:
                 inventory.check_reachable(record.results, who=f"claim {allocation.claim}")
-            self._busy_since.pop(uid, None)  # a later Unprepare waits again for the full time
+            self._end_wait(uid)
             content = self._writer.plan(record, inventory)
             if existing is not None and existing.is_stale and record.state is not claims.ClaimState.PREPARED:
                 self._writer.release(uid)
@@ -125,9 +141,19 @@ class PreparedClaims:
                 self._prepared_at[uid] = self._clock()
                 if uid not in self._ledger.records:  # it was undone
                     del self._prepared_at[uid]
+            self._holders.users.note_pods(uid, pods)
             self.extensions.apply(uid)
             self._holders.driver_limits.limit_eager_pod(record)
             return record
+
+    def note_pods(self, uid: ClaimUid, pods: Sequence[PodRef]) -> None:
+        """Records the pods that a prepared claim is reserved for now. Raises as `ClaimUsers.note_pods`."""
+        with self._ledger.claim(uid):
+            self._holders.users.note_pods(uid, pods)
+
+    def is_lingering(self, uid: ClaimUid) -> bool:
+        """Returns whether a running container has made the claim's Unprepare fail."""
+        return uid in self._lingering
 
     def now_s(self) -> float:
         """The time by which calls about a claim are ordered: `asked_at_s` is read from it."""
@@ -157,16 +183,16 @@ class PreparedClaims:
             inventory = self._node.inventory()
             if record.is_stale and not all(map(inventory.has_kept, record.results)):
                 return False  # kubelet's next Prepare makes them for the devices of now
-            has_restored = self._writer.restore(record, inventory)
+            has_restored = self._writer.restore(record, inventory) | self._holders.users.save_pods(uid)
             self.extensions.repair(uid)
             return has_restored
 
     def unprepare(self, uid: ClaimUid) -> bool:
-        """Removes the claim's CDI file and directory. Returns whether a container still runs. An unknown claim is a success.
+        """Removes the claim's CDI file and directory. Returns whether a container may still run. An unknown claim is a success.
 
         Raises:
-            NotReady: a container of the claim still runs. After 60 s of such refusals the claim is removed all the same.
-                Also while its devices cannot be released.
+            StillInUse: a container of the claim still runs. There is no time limit.
+            NotReady: its devices cannot be released, or the cgroups have been unreadable for less than `BUSY_PATIENCE_S`.
             ShrinkPending: the claim is an extension, and its target still uses the share.
             StorageFailed: the disk failed. The claim is unchanged, or only its CDI file is gone.
         """
@@ -219,6 +245,7 @@ class PreparedClaims:
                 others=[other for other in beside if other.claim.uid != uid],
                 blocked={gpu.uuid: minors[gpu.minor] for gpu in now.inventory.gpus if gpu.minor in minors},
                 node=now,
+                lingering=self._lingering,
             )
             self._ledger.note_record(record)
 
@@ -248,7 +275,8 @@ class PreparedClaims:
         for record in self._ledger.extensions_of(uid):
             self.extensions.orphan(record.claim.uid)
         self._writer.remove(uid)
-        self._busy_since.pop(uid, None)
+        self._holders.users.forget(uid)
+        self._end_wait(uid)
         self._prepared_at.pop(uid, None)
         self._remember_unprepared(uid, self._clock())
 
@@ -263,13 +291,23 @@ class PreparedClaims:
                 del self._unprepared_at[old]
 
     def _wait_for_containers(self, uid: ClaimUid) -> bool:
-        """Returns whether a container still runs after the longest wait. Raises NotReady before that."""
-        who = self._holders.who_runs(uid)
-        if who is None:
+        """Returns whether a container may still run although the wait is over. Raises as `unprepare` before that."""
+        user = self._holders.users.find_running(uid)
+        if user is None:
             return False
+        if user.is_certain:
+            self._unknown_since.pop(uid, None)
+            self._lingering.add(uid)
+            raise StillInUse(uid, user, self._ledger.records.get(uid))
         now = self._clock()
-        since = self._busy_since.setdefault(uid, now)
-        if now - since < BUSY_PATIENCE_S:
-            raise NotReady(f"claim {uid}: {who} is still running; the claim is unprepared after it exits")
-        _log.warning("claim unprepared while a container is running", claim_uid=uid, waited_s=round(now - since), reason=who)
+        waited_s = now - self._unknown_since.setdefault(uid, now)
+        if waited_s < BUSY_PATIENCE_S:
+            raise NotReady(f"claim {uid}: {user}; the claim is unprepared after {BUSY_PATIENCE_S:g} s")
+        _log.warning(
+            "claim unprepared while a container may be running", claim_uid=uid, waited_s=round(waited_s), reason=str(user)
+        )
         return True
+
+    def _end_wait(self, uid: ClaimUid) -> None:
+        self._unknown_since.pop(uid, None)
+        self._lingering.discard(uid)

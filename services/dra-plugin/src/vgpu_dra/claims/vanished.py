@@ -41,7 +41,7 @@ class LookPace:
     """How often the API server is asked. 500 claims take about half a minute.
 
     `every_s` seconds pass between two rounds, `gap_s` between two requests. `settle_s` is how long a claim of whole GPUs or MIG
-    devices must have been gone: this process cannot see whether their containers still run, but kubelet sends Unprepare within
+    devices must have been gone: this process may not know all their pods, but kubelet sends Unprepare within
     that time if it knows the claim. `chance` returns a number from 0 to 1, which varies each pause.
     """
 

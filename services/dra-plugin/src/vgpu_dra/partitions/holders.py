@@ -9,6 +9,7 @@ import structlog
 
 from vgpu_daemon.kernel import cgroup
 from vgpu_daemon.kernel.procfs import Procfs
+from vgpu_dra.partitions.claim_users import ClaimUsers
 from vgpu_dra.partitions.driver_limits.cgroups import DriverLimits
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.partitions.policy import assigners, holding, share_edits, start_check
@@ -38,6 +39,7 @@ class PartitionHolders:
         self._procfs = procfs
         self._clock = clock
         self.driver_limits = DriverLimits(ledger=ledger, files=files, node=node, procfs=procfs)
+        self.users = ClaimUsers(ledger=ledger, files=files, procfs=procfs)
 
     def is_live(self, binding: Binding) -> bool:
         """Whether the holder is alive: it has processes, or was created a short time ago and has not started yet."""
@@ -70,16 +72,9 @@ class PartitionHolders:
         return self.still_runs(whose) if isinstance(whose, Binding) else self._procfs.pod_has_processes(whose.uid)
 
     def who_runs(self, uid: ClaimUid) -> str | None:
-        """A container that may still use the claim, in words for a message. None: there is none.
-
-        For an eager claim any process of its pod counts, because its containers may be unknown here.
-        """
-        for binding in self._ledger.bindings(uid).values():
-            if self.still_runs(binding):
-                return str(binding)
-        record = self._ledger.records.get(uid)
-        pod = None if record is None else record.eager_pod
-        return f"a container of pod {pod}" if pod is not None and self._procfs.pod_has_processes(pod.uid) else None
+        """Names a container that may still use the claim, or returns None."""
+        user = self.users.find_running(uid)
+        return None if user is None else user.container
 
     def holders(self, granted: Granted, *, newcomer: ContainerFacts) -> Holders:
         """Who holds the claim's partitions. Earlier attempts of the newcomer do not count as live: it takes over from them."""

@@ -1,7 +1,7 @@
-"""Writes the claims/ tree and the CDI specs. Only this module and its parts `live_files`, `spec_files` and `trash` do.
+"""Writes the claims/ tree and the CDI specs.
 
-Knows the layout of the files and the order of the steps, and decides nothing. What a crash may leave is judged by
-`claims.policy.recovery`.
+Only this module and its parts `live_files`, `pod_lists`, `spec_files` and `trash` do. Knows the layout of the files and the order
+of the steps, and decides nothing. What a crash may leave is judged by `claims.policy.recovery`.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from pathlib import Path, PurePosixPath
 from vgpu_dra.open_sockets import Listener, OpenSockets
 from vgpu_dra.tree import registration_sockets
 from vgpu_dra.tree.live_files import LiveFiles
+from vgpu_dra.tree.pod_lists import PodLists
 from vgpu_dra.tree.registration_sockets import name_of
 from vgpu_dra.tree.spec_content import ClaimSpec
 from vgpu_dra.tree.spec_files import SpecFiles
@@ -27,7 +28,7 @@ from vgpu_state.files import bindings, records
 from vgpu_state.files.pids import pad_pids
 from vgpu_state.ids import ClaimUid, PartitionName
 from vgpu_state.layout import Layout
-from vgpu_state.reader import read_file
+from vgpu_state.reader import ClaimsReader, read_file
 
 # registry runs in our group, as another user. It may list the claims and read who holds a partition, but not the records, which
 # have the grants.
@@ -53,6 +54,8 @@ class ClaimsTree:
         self.sockets = OpenSockets()
         self._trash = Trash(agent.trash)
         self.live = LiveFiles(agent)
+        self.pod_lists = PodLists(agent)
+        self.reader = ClaimsReader(agent)
 
     def make_skeleton(self) -> None:
         """Makes the directories of the tree, and what containers begin with.

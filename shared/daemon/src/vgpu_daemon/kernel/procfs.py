@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import stat
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -128,9 +128,7 @@ class Procfs:
     def pod_has_processes(self, pod_uid: PodUid) -> bool:
         """Whether a pod may still have a process. False only when all its cgroups were read and are empty."""
         is_certain = True
-        for root in self._roots:
-            if not (root / "cgroup.procs").exists():
-                continue
+        for root in self._hierarchies():
             found, is_complete = _find_pods(root, pod_uid)
             is_certain &= is_complete
             if any(_may_have_processes(directory) for directory in found):
@@ -138,6 +136,43 @@ class Procfs:
             if found:
                 return False  # every hierarchy has the same processes
         return not is_certain
+
+    def pod_containers(self, pod_uid: PodUid) -> list[tuple[str, RuntimeId]] | None:
+        """Returns the cgroup path and ID of each container of the pod, its sandbox included. None if the search failed."""
+        has_pod, containers = False, []
+
+        def visit(place: ContainerCgroup, _: Path) -> Step:
+            nonlocal has_pod
+            if place.pod_uid != pod_uid:
+                return Step.SKIP
+            has_pod = True
+            if place.container_id is None:
+                return Step.DESCEND
+            containers.append((place.path, place.container_id))
+            return Step.SKIP
+
+        is_complete = True
+        for root in self._hierarchies():
+            is_complete &= _walk_places(root, visit)
+            if has_pod:
+                return containers  # every hierarchy has the same processes
+        return [] if is_complete else None
+
+    def started_pods(self, *, known: Collection[PodUid] = ()) -> frozenset[PodUid]:
+        """Returns the pods that have a sandbox or container. For a `known` pod its own cgroup is enough, which is faster."""
+        started: set[PodUid] = set()
+
+        def visit(place: ContainerCgroup, _: Path) -> Step:
+            if place.container_id is None and place.pod_uid not in known:
+                return Step.DESCEND
+            started.add(place.pod_uid)
+            return Step.SKIP
+
+        for root in self._hierarchies():
+            _walk_places(root, visit)
+            if started:
+                break
+        return frozenset(started)
 
     def cgroup_directory(self, path: str, container_id: RuntimeId) -> Path | None:
         """The cgroup of a container. `path` as for `cgroup_pids`."""
@@ -149,6 +184,9 @@ class Procfs:
             return known
         own = (found for found in _find_pods(self._roots[0], pod_uid)[0] if ":" not in found.name)  # not a container's
         return self._remember(pod_uid, next(own, None))
+
+    def _hierarchies(self) -> Iterable[Path]:
+        return (root for root in self._roots if (root / "cgroup.procs").exists())
 
     def _remember(self, whose: RuntimeId | PodUid, directory: Path | None) -> Path | None:
         """Finding the directory again would be a walk over all cgroups of the node."""

@@ -12,7 +12,7 @@ Admin access is exempt: it does not occupy the GPU, and is not refused because o
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Container, Iterable, Mapping
 from dataclasses import dataclass
 
 from vgpu_dra.claims.policy.prepare import NodeNow
@@ -23,6 +23,7 @@ from vgpu_state.errors import PreconditionFailed
 from vgpu_state.ids import ClaimUid, DeviceName, GpuUuid
 
 _MOST_NAMED = 5  # holders in a message; an Event has 1024 characters
+_LINGERING = ", whose pod was deleted but is still running"
 _WAYS = {DeviceKind.VGPU: "as shares", DeviceKind.GPU: "as a whole", DeviceKind.MIG: "as MIG devices"}
 
 
@@ -32,22 +33,35 @@ class DeviceInUse(PreconditionFailed):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Held:
-    """A device of a claim, and the claim."""
+    """A device of a claim, and the claim. `is_foreign`: the message goes to another namespace, which must not see its names."""
 
     claim: ClaimRef
     result: PreparedResult
+    is_foreign: bool = False
+    is_lingering: bool = False
 
     def __str__(self) -> str:
         what = str(self.result.device)
         if isinstance(self.result, PreparedVgpu):
             what += f" ({self.result.consumed.cores_percent} cores, {shown_bytes(self.result.consumed.memory_bytes)})"
-        return f"{what} by claim {self.claim} request {self.result.request}"
+        holder = f"claim {self.claim} request {self.result.request}"
+        if self.is_foreign:
+            holder = f"a claim of another namespace ({self.claim.uid})"
+        return f"{what} by {holder}{_LINGERING if self.is_lingering else ''}"
 
 
-def check_free(record: ClaimRecord, *, others: Iterable[ClaimRecord], blocked: Mapping[GpuUuid, ClaimUid], node: NodeNow) -> None:
+def check_free(
+    record: ClaimRecord,
+    *,
+    others: Iterable[ClaimRecord],
+    blocked: Mapping[GpuUuid, ClaimUid],
+    node: NodeNow,
+    lingering: Container[ClaimUid] = (),
+) -> None:
     """Returns if the claim can have all its devices, beside the other claims and beside each other.
 
-    `blocked` are the GPUs of quarantined claims, with the uid of the claim. How these GPUs are used is not known.
+    `blocked` are the GPUs of quarantined claims, with the uid of the claim. How these GPUs are used is not known. `lingering`
+    are the claims that kubelet has released while a container still runs.
 
     Raises:
         DeviceInUse: a GPU is in use. The message names the GPU, and what other claims have of it.
@@ -55,11 +69,17 @@ def check_free(record: ClaimRecord, *, others: Iterable[ClaimRecord], blocked: M
     """
     wanted = {result.gpu_uuid for result in record.results}
     held = [
-        _Held(claim=other.claim, result=result)
+        _Held(
+            claim=other.claim,
+            result=result,
+            is_foreign=other.claim.namespace != record.claim.namespace,
+            is_lingering=other.claim.uid in lingering,
+        )
         for other in others
         for result in other.results
         if result.gpu_uuid in wanted and result.occupies and not (other.is_stale and not node.inventory.has_kept(result))
     ]
+    held.sort(key=lambda holder: not holder.is_lingering)  # a message names only the first holders
     for result in (result for result in record.results if result.occupies):
         asked = _Held(claim=record.claim, result=result)
         _check_blocked(asked, blocked)
