@@ -144,11 +144,13 @@ def test_the_device_plugin_alone_renders_the_same(tmp_path: Path, components: tu
 
 def test_packing_policies_render_the_same(tmp_path: Path) -> None:
     env = [{"name": "VGPU_NODE_POLICY", "value": "spread"}, {"name": "VGPU_TOPOLOGY_POLICY", "value": "none"}]
+    env.append({"name": "VGPU_GPU_POLICY", "value": "spread"})
     pod = {"spec": {"containers": [{"name": "webhook", "env": env}]}}
     patch = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "vgpu-webhook"}, "spec": {"template": pod}}
     patches = [{"patch": json.dumps(patch), "target": {"kind": "Deployment", "name": "vgpu-webhook"}}]
 
-    rendered = template({"packing": {"enabled": True, "nodePolicy": "spread", "topologyPolicy": "none"}})
+    packing = {"enabled": True, "nodePolicy": "spread", "topologyPolicy": "none"}
+    rendered = template({"packing": packing, "webhook": {"gpuPolicy": "spread"}})
 
     assert _comparable(rendered) == _kustomize(tmp_path, ["library-set", "packing"], patches=patches)
 

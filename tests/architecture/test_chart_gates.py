@@ -19,7 +19,7 @@ from vgpu_simulator.installer import gpus
 from vgpu_simulator.node import gpu_models
 from vgpu_state.errors import MalformedInput
 from vgpu_testkit.helm import CHART, MAJORS, HelmFailed, Object, enabled, parse_objects, template
-from vgpu_webhook.config import NodePolicy, TopologyPolicy
+from vgpu_webhook.config import GpuPolicy, NodePolicy, TopologyPolicy
 
 pytestmark = pytest.mark.render
 
@@ -196,5 +196,6 @@ def test_the_other_lists_of_the_schema_are_those_of_the_code() -> None:
     assert set(fallbacks["items"]["enum"]) == set(Fallback)
     assert set(packing["nodePolicy"]["enum"]) == {"", *NodePolicy}
     assert set(packing["topologyPolicy"]["enum"]) == {"", *TopologyPolicy}
+    assert set(SCHEMA["webhook"]["properties"]["gpuPolicy"]["enum"]) == {"", *GpuPolicy}
     assert set(simulated["model"]["anyOf"][0]["enum"]) == {*gpu_models.NAMES, *gpus._FIXTURE_OF}
     assert set(simulated["migLayout"]["enum"]) == set(gpus._MIG_LAYOUTS)

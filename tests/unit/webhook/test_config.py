@@ -28,6 +28,10 @@ def test_packing_policies_default_to_binpack_and_prefer() -> None:
     ]
 
 
+def test_shares_spread_only_on_request() -> None:
+    assert [parse_config([], environ).gpu_policy.value for environ in ({}, {"VGPU_GPU_POLICY": "spread"})] == ["none", "spread"]
+
+
 def test_unknown_node_policy_is_rejected() -> None:
     with pytest.raises(BadUsage, match="--node-policy is 'pack'; expected binpack or spread or none"):
         parse_config(["--node-policy=pack"], {})

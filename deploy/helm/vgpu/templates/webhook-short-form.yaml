@@ -111,7 +111,7 @@ webhooks:
     sideEffects: None
     # It only adds a preference. If the webhook is unavailable, the share takes the first GPU that fits.
     failurePolicy: Ignore
-    timeoutSeconds: 3
+    timeoutSeconds: 5
     clientConfig:
       service: {name: vgpu-webhook, namespace: {{ quote .Release.Namespace }}}
     namespaceSelector: *not-the-system
