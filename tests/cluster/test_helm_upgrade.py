@@ -72,6 +72,7 @@ def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(
     _release_devices(workloads, old_devices)
     new, new_devices = _run_share(workloads), _run_devices(workloads)
     before[new], set_up = _state(workloads, new), _set_up(workloads, new_devices)
+    assert [_request_of(workloads, name) for name in (old, new)] == ["vgpu", "vgpu/spread-1"]
 
     release.helm("rollback", wait)
 
@@ -80,6 +81,7 @@ def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(
     assert _set_up(workloads, new_devices) == set_up
     assert _written_by_webhook(cluster) == written
     _release_devices(workloads, new_devices)
+    assert _request_of(workloads, _run_share(workloads)) == "vgpu"
 
 
 def _written_by_webhook(cluster: Cluster) -> Object:
@@ -89,15 +91,21 @@ def _written_by_webhook(cluster: Cluster) -> Object:
 
 
 def _run_share(workloads: Namespace) -> str:
-    """A pod with the short form."""
+    """A pod with the short form. It spreads, if the release can."""
     wait_until(lambda: converts_short_form(workloads.vgpu.cluster), "the API server calls the webhook", timeout_s=120)
     document = pod({})
+    document["metadata"]["annotations"] = {"manager.nvidia.com/gpu-policy": "spread"}
     del document["spec"]["resourceClaims"]
     limits = {"manager.nvidia.com/memory": "4Gi", "manager.nvidia.com/cores": "20"}
     document["spec"]["containers"][0]["resources"] = {"limits": limits}
     name = workloads.run(document)
     assert list(workloads.slices(name).values()) == LIMITS
     return name
+
+
+def _request_of(workloads: Namespace, name: str) -> str:
+    (result,) = workloads.claim_of(name)["status"]["allocation"]["devices"]["results"]
+    return result["request"]
 
 
 def _run_devices(workloads: Namespace) -> str:

@@ -1,6 +1,6 @@
-"""components/packing with the real API server and scheduler. The nodes are Node objects without a kubelet.
+"""components/packing and the spreading of shares, with the real API server and scheduler.
 
-Pods request CPU, so that without packing the scheduler prefers the emptiest node.
+The nodes are Node objects without a kubelet. Pods request CPU, so that without packing the scheduler prefers the emptiest node.
 """
 
 from __future__ import annotations
@@ -16,12 +16,14 @@ from vgpu_kube.requests.topology import with_preferences
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import wait_until
-from vgpu_testkit.cluster.packing import TIMEOUT_S, Site, new_site, node_of
+from vgpu_testkit.cluster.packing import DRA, TIMEOUT_S, Site, new_site, node_of
 from vgpu_testkit.cluster.retries import create_retrying
 from vgpu_testkit.cluster.vgpu.webhook import packing_webhook
 from vgpu_testkit.kubectl.scheduling import claim_for, request, share
 
 _CONFIGURATION = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/vgpu-manager-packing"
+_LIMITS = _CONFIGURATION.replace("-packing", "-limits")
+_SPREAD = {"manager.nvidia.com/gpu-policy": "spread"}
 _LABEL, _POLICY = "manager.nvidia.com/packing", "manager.nvidia.com/node-policy"
 
 
@@ -30,8 +32,10 @@ def shipped_entries(running_cluster: Cluster) -> Iterator[list[Object]]:
     """The tests make these entries fail closed. Otherwise a timeout on a busy machine would leave a pod unsteered."""
     with packing_webhook(running_cluster, "--webhook-namespace=kube-public", "--larger-gpus-may-come=true"):
         shipped = running_cluster.api.get(_CONFIGURATION)["webhooks"]
-        strict = [{**one, "failurePolicy": "Fail", "timeoutSeconds": 30} for one in shipped]
-        running_cluster.api.patch(_CONFIGURATION, {"webhooks": strict})
+        for path in (_CONFIGURATION, _LIMITS):
+            entries = running_cluster.api.get(path)["webhooks"]
+            strict = [{**entry, "failurePolicy": "Fail", "timeoutSeconds": 30} for entry in entries]
+            running_cluster.api.patch(path, {"webhooks": strict})
         yield shipped
 
 
@@ -159,3 +163,79 @@ def test_short_form_is_packed_like_a_claim(site: Site) -> None:
 
     assert site.place(pod) == "a"
     assert site.api.get(f"{site.pods}/{pod['metadata']['name']}")["metadata"]["labels"][_LABEL] == "binpack"
+
+
+def _short_form(site: Site, annotations: Object, **spec: Object) -> Object:
+    container = {"name": "main", "image": "none", "resources": {"limits": {"manager.nvidia.com/memory": "8Gi"}}}
+    pod = site.pod(policy="none", containers=[container], resourceClaims=[], **spec)
+    pod["metadata"]["annotations"] |= annotations
+    return pod
+
+
+def _allocated(site: Site, pod: Object) -> str:
+    """Schedules the pod, and returns the alternative and the device of its share."""
+    site.place(pod)
+    (result,) = site.results_of(pod["metadata"]["name"])
+    return f"{result['request'].partition('/')[2]} {result['device']}".strip()
+
+
+def test_replicas_that_spread_get_a_gpu_each_and_are_charged_once(site: Site) -> None:
+    quotas, shares = f"/api/v1/namespaces/{site.name}/resourcequotas", "vgpu-manager.deviceclass.resource.k8s.io/devices"
+    site.add_nodes("a", "b", groups=(0, 0))
+    # Both have room for exactly four more shares beside the nodes' probes.
+    site.api.create(quotas, {"metadata": {"name": "shares"}, "spec": {"hard": {shares: "6"}}})
+    site.api.wait_for(f"{quotas}/shares", lambda quota: "used" in quota["status"], timeout_s=TIMEOUT_S)
+    site.api.patch(f"/api/v1/namespaces/{site.name}", {"metadata": {"labels": {"manager.nvidia.com/gpu-memory-budget": "40Gi"}}})
+    pod = _short_form(site, _SPREAD)
+    template = {"metadata": {"labels": {"app": "api"}, "annotations": pod["metadata"]["annotations"]}, "spec": pod["spec"]}
+    replicas = {"replicas": 4, "selector": {"matchLabels": {"app": "api"}}, "template": template}
+
+    create_retrying(
+        site.api, f"/apis/apps/v1/namespaces/{site.name}/replicasets", {"metadata": {"name": "api"}, "spec": replicas}
+    )
+
+    bound = f"{site.pods}?labelSelector=app=api&fieldSelector=spec.nodeName!="
+    pods = site.api.wait_for(bound, lambda found: len(found["items"]) == 4, timeout_s=TIMEOUT_S)["items"]
+    gpus = sorted((node_of(pod), site.results_of(pod["metadata"]["name"])[0]["device"]) for pod in pods)
+    assert gpus == [("a", "vgpu-0"), ("a", "vgpu-1"), ("b", "vgpu-0"), ("b", "vgpu-1")]
+    # Kueue counts a pod by its templates, and never admits one with alternatives.
+    assert "firstAvailable" not in json.dumps(site.api.get(f"{DRA}/namespaces/{site.name}/resourceclaimtemplates"))
+
+
+def test_shares_spread_by_each_setting_until_the_gpus_are_full(site: Site) -> None:
+    site.add_nodes("a", groups=(0, 0))
+    legacy = {"name": "main", "image": "none", "resources": {"limits": {"nvidia.com/gpumem": 1024, "nvidia.com/gpucores": 10}}}
+    of_hami = _short_form(site, {"hami.io/gpu-scheduler-policy": "spread"})
+    of_hami["spec"]["containers"] = [legacy]
+    annotated = [_short_form(site, _SPREAD), of_hami, _short_form(site, {"nvidia.com/device-scheduler-policy": "spread"})]
+
+    found = [_allocated(site, pod) for pod in (*annotated, _short_form(site, {}))]
+    assert found == ["spread-1 vgpu-0", "spread-1 vgpu-1", "spread-2 vgpu-0", "vgpu-0"]
+
+    site.api.patch(f"/api/v1/namespaces/{site.name}", {"metadata": {"labels": _SPREAD}})
+    site.add_template("large", share(4, 20))
+    wait_until(lambda: _would_spread(site), "the webhook knows the namespace's label")
+    found = [_allocated(site, site.pod("large")) for _ in range(7)]
+    assert found[:5] == ["spread-2 vgpu-1", "spread-3 vgpu-0", "spread-3 vgpu-1", "spread-4 vgpu-0", "spread-4 vgpu-1"]
+    assert found[5:] == ["any vgpu-0", "any vgpu-1"]
+
+
+def _would_spread(site: Site) -> bool:
+    """Whether a claim of the node's probe, which has no GPU policy, would now get alternatives."""
+    (probe,) = (claim for claim in site.api.get(site.claims)["items"] if claim["metadata"]["name"].startswith("pod-0-"))
+    metadata = {field: probe["metadata"][field] for field in ("generateName", "annotations", "ownerReferences")}
+    created = site.api.create(f"{site.claims}?dryRun=All", {"metadata": metadata, "spec": probe["spec"]})
+    return "firstAvailable" in created["spec"]["devices"]["requests"][0]
+
+
+def test_claim_that_spreads_can_be_applied_again(site: Site, tmp_path: Path) -> None:
+    def manifest(gib: int) -> list[Object]:
+        metadata = {"name": "direct", "annotations": _SPREAD}
+        spec = {"devices": {"requests": claim_for(share(gib, 10))["spec"]["devices"]["requests"]}}
+        return [{"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim", "metadata": metadata, "spec": spec}]
+
+    first, again, server_side = (site.apply(tmp_path, manifest(8), *flags) for flags in ((), (), ("--server-side",)))
+
+    assert (first.stderr, again.stderr, server_side.stderr) == ("", "", "")
+    assert "field is immutable" in site.apply(tmp_path, manifest(9)).stderr
+    assert ("firstAvailable" in site.api.get(f"{site.claims}/direct")["spec"]["devices"]["requests"][0]) == site.has_preferences

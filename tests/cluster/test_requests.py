@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from vgpu_kube.requests.spreading import with_levels
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.node.manifests import GIB
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
@@ -72,6 +73,8 @@ def test_request_that_nobody_means_is_refused_when_it_is_applied(namespace: Name
     assert _refusal(namespace, _share("gpu-manager", memory="40Gi", cores="30")) == (
         "a whole GPU has no capacity cores; for a part of a GPU use the device class vgpu-manager"
     )
+    assert _refusal(namespace, _share(spread="8")) == "a share of a GPU has no capacity spread; it has cores and memory"
+    assert _refusal(namespace, with_levels(claim_spec(_share(memory="8Gi")), ["gpu"])["devices"]["requests"][0]) is None
     assert _refusal(namespace, _share("gpu-manager", memory="40Gi")) is None
     assert _refusal(namespace, request("gpu", memory="256Mi", cores="1")) is None
     assert _refusal(namespace, _share("other", **_SMALL)) is None

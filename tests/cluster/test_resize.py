@@ -162,6 +162,18 @@ def test_process_grows_and_its_memory_is_released_only_when_usage_fits(namespace
     assert [_cuda(namespace, name, "fill") for name in targets] == [3840] * 3
 
 
+def test_share_that_spreads_grows_on_its_own_gpu(namespace: Namespace, editor: User) -> None:
+    documents = [_pod(namespace, request("gpu", memory="4Gi", cores="20")) for _ in range(2)]
+    for document in documents:
+        document["metadata"]["annotations"] = {"manager.nvidia.com/gpu-policy": "spread"}
+    first, second = map(namespace.run, documents)
+
+    editor.type(f"kubectl vgpu resize {second} --memory 8Gi")
+
+    assert namespace.slices_now(first) == {0: Slice(memory_bytes=4 * GIB, cores_percent=20)}
+    assert namespace.slices_now(second) == {1: Slice(memory_bytes=8 * GIB, cores_percent=20)}
+
+
 def test_rejections_change_nothing(namespace: Namespace, editor: User, tmp_path: Path) -> None:
     (name,) = _notebooks(namespace, 3)
     admin, no_patch = User(editor.cluster, editor.cluster.admin_kubeconfig), _user(editor.cluster, tmp_path, "no-patch")

@@ -70,6 +70,18 @@ def test_job_and_plain_pod_are_each_charged_once(
     assert kueue.workload(kueue.wait_pods("job")[0]) == {}
 
 
+def test_shares_that_spread_are_admitted_and_charged_once(namespace: Namespace, kueue: Kueue) -> None:
+    documents = [_pod({_MEMORY: "8Gi"}) for _ in range(2)]
+    for document in documents:
+        document["metadata"]["annotations"] = {"manager.nvidia.com/gpu-policy": "spread"}
+
+    names = [_queue(namespace, document) for document in documents]
+
+    assert [kueue.usage(name) for name in names] == [{_QUOTA: "8Gi"}] * 2
+    namespace.wait_running(*names)
+    assert sorted(gpu for name in names for gpu in namespace.slices_now(name)) == [0, 1]
+
+
 def test_several_gpus_without_a_count_are_charged_in_a_plain_pod_and_keep_a_job_waiting(
     namespace: Namespace, kueue: Kueue
 ) -> None:

@@ -12,6 +12,7 @@ import pytest
 
 from vgpu_dra.rules import OfferRules
 from vgpu_dra.slices.policy.features import judge_features, rehearsal
+from vgpu_kube.pods.resource_claims import ENTRY_ANNOTATION
 from vgpu_kube.requests.topology import NUMA_NODE, with_preferences
 from vgpu_kube.scheduling.defects import parse_release
 from vgpu_state.claims import DeviceKind
@@ -29,7 +30,8 @@ from vgpu_webhook.admission import Answer
 from vgpu_webhook.claims.judge import ClaimJudge
 from vgpu_webhook.conversion.judge import OldNames
 from vgpu_webhook.packing.claims import ClaimGrouping
-from vgpu_webhook.packing.policy.choice import TopologyPolicy
+from vgpu_webhook.packing.policy.choice import GpuPolicy, TopologyPolicy
+from vgpu_webhook.packing.shares import ShareSpreading
 
 pytestmark = pytest.mark.schedulers
 
@@ -64,6 +66,30 @@ class _Cluster:
         answer = await ClaimGrouping(self._bench.view, TopologyPolicy.PREFER)(creation("resourceclaims", claim))
         return claim | {"spec": answer.patch[0]["value"]} if answer.patch else claim
 
+    async def spread(self, *claims: Object) -> list[Object]:
+        """The claims of one pod that spreads, as the webhook stores them."""
+        server, names = self._bench.server, [f"claim-{number}" for number in range(len(claims))]
+        for name, claim in zip(names, claims, strict=True):
+            server.put(
+                "resourceclaimtemplates", {"metadata": {"namespace": "lab", "name": name}, "spec": {"spec": claim["spec"]}}
+            )
+        entries = [{"name": name, "resourceClaimTemplateName": name} for name in names]
+        stored = server.put("pods", {"metadata": {"namespace": "lab", "name": "web"}, "spec": {"resourceClaims": entries}})
+        await self._bench.settle()
+        owner = {"apiVersion": "v1", "kind": "Pod", "name": "web", "uid": stored["metadata"]["uid"], "controller": True}
+        mutate, found = ShareSpreading(self._bench.api, self._bench.view, GpuPolicy.SPREAD, legacy_domain="nvidia.com"), []
+        for name, claim in zip(names, claims, strict=True):
+            metadata = {"name": name, "ownerReferences": [owner], "annotations": {ENTRY_ANNOTATION: name}}
+            answer = await mutate(creation("resourceclaims", claim | {"metadata": metadata}))
+            found.append({"metadata": metadata, "spec": answer.patch[0]["value"] if answer.patch else claim["spec"]})
+        return found
+
+    def remove_levels(self) -> None:
+        """Leaves the slices as dra-plugin 0.3.0 publishes them."""
+        for document in self._slices:
+            for device in document["spec"].get("devices", ()):
+                device["capacity"].pop("spread", None)
+
     async def validated(self, claim: Object) -> Answer:
         return await ClaimJudge(self._bench.view, larger_gpus_may_come=False)(creation("resourceclaims", claim))
 
@@ -76,9 +102,10 @@ class _Cluster:
         assert await self.validated(claim) == Answer()
         return claim
 
-    def allocate(self, *claims: Object) -> list[list[int]]:
-        """The numbers of the GPUs that each claim gets, one pod after the other. Raises if the allocator crashes."""
-        question = {"node": "node", "slices": self._slices, "classes": CLASSES, "pods": [[one] for one in claims]}
+    def allocate(self, *pods: Object | list[Object]) -> list[list[int]]:
+        """The numbers of the GPUs that each pod gets, in turn. A pod is a claim or a list. Raises if the allocator crashes."""
+        claims = [claims if isinstance(claims, list) else [claims] for claims in pods]
+        question = {"node": "node", "slices": self._slices, "classes": CLASSES, "pods": claims}
         program = PROGRAMS / self.version
         done = subprocess.run([program], input=json.dumps(question), capture_output=True, text=True, check=False)
         if done.returncode:
@@ -140,6 +167,39 @@ async def test_share_gets_the_next_gpu_when_one_is_full(cluster: _Cluster, kind:
     await cluster.start(rules=OfferRules(kind=kind))
 
     assert cluster.allocate(_shares(60), _shares(60), _shares(10)) == [[0], [1], [0]]
+
+
+async def test_shares_that_spread_fill_level_after_level_and_lose_no_capacity(cluster: _Cluster) -> None:
+    await cluster.start(_NO_NVLINK)
+
+    found = cluster.allocate(*[await cluster.spread(_shares(4))] * 41)
+
+    assert found[:16] == [[0], [1], [2], [3]] * 4
+    assert found[16:] == [[0]] * 6 + [[1]] * 6 + [[2]] * 6 + [[3]] * 6 + [[]]
+
+
+async def test_share_that_spreads_fits_on_the_node_of_an_older_dra_plugin(cluster: _Cluster) -> None:
+    await cluster.start(_NO_NVLINK)
+    cluster.remove_levels()
+
+    assert cluster.allocate(*[await cluster.spread(_shares(30))] * 3) == [[0], [0], [1]]
+
+
+@_on("1.35", "1.36", "1.37", "1.38")
+async def test_several_shares_of_a_request_spread_unless_the_scheduler_has_defects(cluster: _Cluster) -> None:
+    await cluster.start(_NO_NVLINK)
+
+    found = cluster.allocate(*[await cluster.spread(_shares(4, 2, constraints=[_DISTINCT]))] * 3)
+
+    assert found == ([[0, 1]] * 3 if cluster.version.startswith(("1.35", "1.36.2")) else [[0, 1], [2, 3], [0, 1]])
+
+
+@_on("1.36.2", "1.36.3", "1.37", "1.38")
+async def test_share_that_spreads_leaves_the_last_idle_gpu_to_the_whole_gpu_of_its_pod(cluster: _Cluster) -> None:
+    await cluster.start((None, None))
+    first, second = await cluster.spread(_shares(4)), await cluster.spread(_shares(4), _whole(1))
+
+    assert cluster.allocate(first, second) == [[0], [0, 1]]
 
 
 @pytest.mark.parametrize("mode", ["", "numa", "link"])

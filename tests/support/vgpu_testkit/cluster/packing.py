@@ -86,9 +86,13 @@ class Site:
         """The request names and the devices that a pod gets from a template with this request."""
         self.add_template(name := f"template-{next(self._numbers)}", wanted)
         self.place(pod := self.pod(name))
-        (made,) = self.api.get(f"{self.pods}/{pod['metadata']['name']}")["status"]["resourceClaimStatuses"]
-        results = self.api.get(f"{self.claims}/{made['resourceClaimName']}")["status"]["allocation"]["devices"]["results"]
+        results = self.results_of(pod["metadata"]["name"])
         return {one["request"] for one in results}, sorted(one["device"] for one in results)
+
+    def results_of(self, pod: str) -> list[Object]:
+        """The allocation results of a scheduled pod's only claim."""
+        (made,) = self.api.get(f"{self.pods}/{pod}")["status"]["resourceClaimStatuses"]
+        return self.api.get(f"{self.claims}/{made['resourceClaimName']}")["status"]["allocation"]["devices"]["results"]
 
     def apply(self, folder: Path, documents: Sequence[Object], *flags: str) -> subprocess.CompletedProcess[str]:
         (manifest := folder / "manifest.json").write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": documents}))
