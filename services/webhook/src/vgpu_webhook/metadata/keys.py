@@ -8,7 +8,7 @@ from difflib import SequenceMatcher
 from enum import Enum, auto
 
 from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL
-from vgpu_kube.compute_policy import POLICY_ANNOTATION
+from vgpu_kube.compute_policy import CORES_OMITTED, POLICY_ANNOTATION
 from vgpu_kube.pods import short_form
 from vgpu_kube.requests.spreading import GPU_POLICY
 from vgpu_state import driver
@@ -33,7 +33,7 @@ _PLACES = {
     **dict.fromkeys((f"{driver.NAME}/vgpu", f"{driver.NAME}/dra-plugin.config"), "a label of the node"),
     **dict.fromkeys(sorted(short_form.NAMES.all), "a resource in resources.limits of a container"),
 }
-_WRITTEN_BY_US = (MARK, short_form.MARK, LABEL)  # prefixes
+_WRITTEN_BY_US = (MARK, short_form.MARK, LABEL, CORES_OMITTED)  # prefixes
 _SIMILAR = 0.8
 _NEARLY_EQUAL = 0.9
 

@@ -91,11 +91,7 @@ def read_placement(metadata: JsonObject, domain: str = DEFAULT_DOMAIN, *, has_pa
         prefers_nvlink=topology in ("link", "link-strict"),
         is_mig=_is_mig(said),
         policy=policy,
-        remarks=(
-            *remarks,
-            *(f"annotation {written.get(name, name)}{text}" for name, text in differences),
-            *of_policy(policy),
-        ),
+        remarks=(*remarks, *(f"annotation {written.get(name, name)}{text}" for name, text in differences)),
     )
 
 
