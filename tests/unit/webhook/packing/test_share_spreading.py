@@ -8,6 +8,7 @@ import pytest
 
 from vgpu_kube.budgets import Amount, claim_amount
 from vgpu_kube.cel.matching import class_selector
+from vgpu_kube.documents import JsonObject
 from vgpu_kube.requests.spreading import with_levels
 from vgpu_testkit.messages import Mentions
 from vgpu_testkit.webhook.bench import Bench
@@ -17,6 +18,7 @@ from vgpu_webhook.admission import Answer
 from vgpu_webhook.budgets.gpus import KnownGpus
 from vgpu_webhook.claims.judge import ClaimJudge
 from vgpu_webhook.claims.translation import ClaimTranslation
+from vgpu_webhook.conversion.policy.placement import read_placement
 from vgpu_webhook.metadata.judge import MetadataJudge
 from vgpu_webhook.packing.claims import ClaimGrouping
 from vgpu_webhook.packing.policy.choice import GpuPolicy, TopologyPolicy
@@ -268,3 +270,16 @@ async def test_author_of_a_workload_is_warned_about_mistakes(bench: Bench, outer
     workload = {"metadata": {"annotations": outer}, "spec": {"template": {"metadata": {"annotations": inner}, "spec": {}}}}
 
     assert (await validate(creation("deployments", workload))).warnings == expected
+
+
+@pytest.mark.parametrize(
+    ("annotations", "expected"),
+    [
+        ({HAMI: "spread"}, ()),
+        ({UPSTREAM: "Spread"}, ()),
+        ({HAMI: "numa,spread"}, (Mentions(HAMI, "only spread"),)),
+        ({UPSTREAM: "binpack"}, (Mentions(UPSTREAM, "no equivalent"),)),
+    ],
+)
+def test_conversion_warns_only_about_legacy_policies_that_are_not_applied(annotations: Object, expected: Any) -> None:
+    assert read_placement(JsonObject(doc={"annotations": annotations})).remarks == expected
