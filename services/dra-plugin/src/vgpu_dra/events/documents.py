@@ -31,6 +31,7 @@ class Reason(StrEnum):
     PARTITION_REFUSED = "VgpuPartitionRefused"
     START_REFUSED = "VgpuStartRefused"
     UNPREPARED_IN_USE = "VgpuClaimUnpreparedInUse"
+    STILL_IN_USE = "VgpuClaimStillInUse"
     CLAIM_QUARANTINED = "VgpuClaimQuarantined"
     VANISHED_CLAIM_REMOVED = "VgpuVanishedClaimRemoved"
     GPU_UNHEALTHY = "VgpuGpuUnhealthy"

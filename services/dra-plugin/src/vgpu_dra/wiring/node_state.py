@@ -15,6 +15,7 @@ from vgpu_dra.claims.api import ApiClaims
 from vgpu_dra.claims.hardware.devices import DeviceSetup
 from vgpu_dra.claims.hardware.gpu_setup_client import SetupClient
 from vgpu_dra.claims.orphans import OrphanedExtensions
+from vgpu_dra.claims.pod_tracker import PodTracker
 from vgpu_dra.claims.policy import occupancy
 from vgpu_dra.claims.prepared import PreparedClaims
 from vgpu_dra.claims.upkeep import Housekeeping
@@ -75,7 +76,16 @@ class NodeState:
             api, self.claims, self.ledger, calls.workers, on_removed=on_removed, recorder=calls.recorder, users=users
         )
         orphaned = OrphanedExtensions(api, self.claims.extensions, self.ledger, calls.workers)
-        return {"vanished claims": vanished.serve(), "orphaned extensions": orphaned.serve()}
+        tracker = PodTracker(
+            source=api,
+            claims=self.claims,
+            users=self.holders.users,
+            ledger=self.ledger,
+            procfs=self.procfs,
+            workers=calls.workers,
+            list_containers=users.list_containers,
+        )
+        return {"vanished claims": vanished.serve(), "orphaned extensions": orphaned.serve(), "claim pods": tracker.serve()}
 
     def devices_in_use(self) -> frozenset[DeviceName]:
         """The devices that claims occupy, by the names under which they were offered."""
