@@ -15,11 +15,11 @@ import pytest
 
 from vgpu_device.mps.daemons import MpsDaemons
 from vgpu_simulator.kubelet.values import KubeletRefusal
-from vgpu_simulator.node.manifests import Manifest, whole
+from vgpu_simulator.node.manifests import Manifest, PodManifest, whole
 from vgpu_simulator.polling import until
 from vgpu_testkit import gpu_setup
 from vgpu_testkit.device.mps import H100, MpsPod, device, shared
-from vgpu_testkit.dra.bench import DraBench, kubelet_claim
+from vgpu_testkit.dra.bench import Container, DraBench, kubelet_claim
 from vgpu_testkit.dra.calls import ConnectionBroke
 from vgpu_testkit.faults.crash_control import CrashControl
 from vgpu_testkit.node.mig_driver import MigDriver
@@ -105,6 +105,20 @@ async def test_prepare_applies_both_strategies_and_unprepare_undoes_them(node: S
     await node.bench.unprepare(CLAIM)
 
     assert node.state() == NOTHING
+
+
+async def test_both_strategies_stay_until_the_container_of_a_deleted_pod_exits(node: SharingNode) -> None:
+    container = Container()
+    replace(CLAIM, reserved_for=(PodManifest(uid=container.pod_uid),)).write(node.bench.claims)
+    await node.bench.start()
+    await node.bench.prepare(CLAIM)
+    node.bench.host.populate(container.cgroup, [container.pid])
+
+    assert "a container of pod research/pod is still running" in await node.unprepare_error(CLAIM)
+    assert node.state() == APPLIED
+
+    node.bench.end(container)
+    assert (await node.unprepare_error(CLAIM), node.state()) == ("", NOTHING)
 
 
 async def test_each_daemon_has_its_own_shared_memory_and_lifetime(node: SharingNode) -> None:

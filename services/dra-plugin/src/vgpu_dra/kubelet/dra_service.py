@@ -23,7 +23,7 @@ from vgpu_dra.claims.hardware.devices import SetupPending
 from vgpu_dra.claims.lookup import ClaimLookup
 from vgpu_dra.claims.policy.extending import ShrinkPending, TargetMissing, TerminatedTarget
 from vgpu_dra.claims.policy.occupancy import DeviceInUse
-from vgpu_dra.claims.prepared import PreparedClaims
+from vgpu_dra.claims.prepared import PreparedClaims, StillInUse
 from vgpu_dra.events.documents import Reason, Severity
 from vgpu_dra.kubelet import retries
 from vgpu_dra.partitions.node import CudaMissing
@@ -94,7 +94,7 @@ class DraNode:
                 late = f"claim {ref}: nri-plugin has no session, and the claim's pods could not be read"
                 assignment = await self._ask(lambda: self._lookup.assignment(doc, allocation), late, by_s=found_by)
             queues = (*queues, *self._claims.hardware.queues_for(ref.uid, allocation))
-            prepare = partial(self._claims.prepare, asked_at_s=asked_at, assignment=assignment)
+            prepare = partial(self._claims.prepare, asked_at_s=asked_at, assignment=assignment, pods=_reserved_pods(doc))
             try:
                 record = await self._take(partial(prepare, allocation), queues)
             except TargetMissing as exc:
@@ -127,7 +127,7 @@ class DraNode:
         if isinstance(refusal, NotReady | Superseded):
             return  # kubelet asks again, and may succeed
         self._calls.recorder.claim(ref, Reason.PREPARE_REFUSED, str(refusal))
-        for pod in _told_pods(doc):
+        for pod in _reserved_pods(doc)[:_MAX_TOLD_PODS]:
             self._calls.recorder.pod(pod, Reason.PREPARE_REFUSED, str(refusal))
 
     async def _ask(self, ask: Callable[[], Awaitable[_T]], late: str, *, by_s: float) -> _T:
@@ -155,14 +155,24 @@ class DraNode:
 
     async def _unprepare(self, ref: ClaimRef, queues: Collection[str]) -> str:
         queues = (*queues, *self._claims.hardware.queues_for(ref.uid))
+        was_lingering = self._claims.is_lingering(ref.uid)
         try:
             is_forced = await self._calls.workers.run(lambda: self._claims.unprepare(ref.uid), queues=queues)
         except ShrinkPending as exc:
             self._calls.recorder.pod(exc.target.pod, Reason.SHRINK_PENDING, str(exc))
             raise
+        except StillInUse as exc:
+            # A force-deleted pod and its claim may be gone from the API server, so `doctor` needs the node's Event.
+            self._calls.recorder.node(Reason.STILL_IN_USE, f"claim {ref} {exc.detail}")
+            self._calls.recorder.claim(ref, Reason.STILL_IN_USE, f"claim {ref} {exc.detail}")
+            raise
+        if was_lingering and not is_forced:
+            self._calls.recorder.node(
+                Reason.STILL_IN_USE, f"claim {ref} is no longer in use, and was unprepared", Severity.NORMAL
+            )
         if is_forced:
             self._calls.metrics.events.labels("unprepare_forced").inc()
-            note = f"claim {ref} was unprepared after a timeout, while one of its containers was still running"
+            note = f"claim {ref} was unprepared after a timeout, although one of its containers may still be running"
             self._calls.recorder.claim(ref, Reason.UNPREPARED_IN_USE, note)
         self._after_removal()
         return ""
@@ -259,8 +269,8 @@ def services(node: DraNode) -> list[DraService]:
     return [DraService(node, dra_v1, version="v1"), DraService(node, dra_v1beta1, version="v1beta1")]
 
 
-def _told_pods(doc: Mapping[str, Any]) -> tuple[PodRef, ...]:
+def _reserved_pods(doc: Mapping[str, Any]) -> tuple[PodRef, ...]:
     try:
-        return reserved_pods(doc)[:_MAX_TOLD_PODS]
+        return reserved_pods(doc)
     except MalformedInput:
-        return ()  # the refusal stands; only its Events on the pods are missing
+        return ()  # only a hand-written manifest can have a malformed list, and it must not change the answer
