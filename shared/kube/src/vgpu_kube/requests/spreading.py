@@ -52,6 +52,12 @@ def without_levels(spec: Object) -> Object:
     return {**spec, "devices": {**spec["devices"], "requests": requests}}
 
 
+def level_of(alternative: Object) -> int | None:
+    """Returns the level, from 1, that an alternative of `with_levels` consumes. None for any other request."""
+    names = list(_LEVELS)
+    return names.index(alternative["name"]) + 1 if alternative.get("name") in names else None
+
+
 def _requests(spec: Object) -> list[Object]:
     return (spec.get("devices") or {}).get("requests") or []
 

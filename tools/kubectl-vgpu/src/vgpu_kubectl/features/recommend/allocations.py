@@ -19,7 +19,7 @@ from vgpu_kubectl.model.objects import plugin_resources
 from vgpu_kubectl.model.pod_parts import Part, claim_names
 from vgpu_kubectl.output.advice.sizes import gpu_bytes_of
 from vgpu_kubectl.transport.errors import Rejected
-from vgpu_state.usage import NodeUse, PartUse
+from vgpu_state.usage import GpuUse, NodeUse, PartUse
 
 
 class Kind(StrEnum):
@@ -49,6 +49,7 @@ class Observed:
     """What a running container holds of one GPU. A whole GPU is a `share` of all its memory and compute.
 
     `has_run_out`: the container's log ends with an out-of-memory error. None unless the log was read.
+    `node_gpus` are all GPUs of a share's node, if the user can read its monitor.
     """
 
     target: Target
@@ -58,6 +59,7 @@ class Observed:
     kind: Kind = Kind.SHARE
     gpu_bytes: int | None = None
     has_run_out: bool | None = None
+    node_gpus: tuple[GpuUse, ...] = ()
 
     @property
     def container_key(self) -> tuple[str, str, str]:
@@ -94,7 +96,7 @@ def observe(holding: Holding, node: NodeUse | None, *, min_observed_s: float) ->
             use = uses.get(f"vgpu-{share.gpu}")
             gpu_bytes = gpu_bytes_of(use, node.gpus) if use else None
             need = assess(share, use, min_observed_s=min_observed_s, gpu_bytes=gpu_bytes)
-            yield Observed(target=target, share=share, use=use, need=need, gpu_bytes=gpu_bytes)
+            yield Observed(target=target, share=share, use=use, need=need, gpu_bytes=gpu_bytes, node_gpus=node.gpus)
     yield from _observe_devices(holding, node, min_observed_s)
 
 
