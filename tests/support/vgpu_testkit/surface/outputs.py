@@ -17,7 +17,10 @@ _DATACLASSES = {
     "kubectl vgpu who": {".gpus[]": "vgpu_kubectl.model.cluster:Gpu", ".classic[]": "vgpu_kubectl.model.cluster:ClassicNode"},
     "kubectl vgpu describe": {".parts[]": "vgpu_kubectl.model.pod_parts:Part"},
     "kubectl vgpu doctor": {".findings[]": "vgpu_kubectl.features.doctor.finding:Finding"},
-    "kubectl vgpu recommend": {".recommendations[]": "vgpu_kubectl.features.recommend.plan:Recommendation"},
+    "kubectl vgpu recommend": {
+        ".recommendations[]": "vgpu_kubectl.features.recommend.plan:Recommendation",
+        ".saturated_gpus[]": "vgpu_kubectl.features.recommend.saturation:SaturatedGpu",
+    },
     "kubectl vgpu report": {"": "vgpu_kubectl.features.report.policy.document:Report"},
     "kubectl vgpu selftest": {".checks[]": "vgpu_kubectl.features.selftest.policy.check:Check"},
     **{

@@ -6,6 +6,7 @@ import argparse
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, replace
+from functools import partial
 
 from rich.console import RenderableType
 from rich.text import Text
@@ -16,10 +17,13 @@ from vgpu_kubectl.features.recommend.logs import with_logs
 from vgpu_kubectl.features.recommend.notes import caveats, explain_inconclusive, shown_age, shown_count
 from vgpu_kubectl.features.recommend.plan import Action, Effect, Recommendation, is_only_stop, plan_workload
 from vgpu_kubectl.features.recommend.reading import read_workloads
+from vgpu_kubectl.features.recommend.saturation import NEEDS_WEBHOOK, SaturatedGpu, describe, find_saturated
 from vgpu_kubectl.features.resize.policy.size import GIB, ZERO, Size, memory_quantity
+from vgpu_kubectl.features.why.reading import converts_short_form
 from vgpu_kubectl.model.amounts import shown_duration, shown_gib, shown_percent
 from vgpu_kubectl.output.advice.changes import with_flags
 from vgpu_kubectl.output.advice.competitors import Competitors, read_unscheduled
+from vgpu_kubectl.output.advice.lasting import for_cluster
 from vgpu_kubectl.output.advice.risks import name_competitors
 from vgpu_kubectl.output.tables import new_table
 from vgpu_kubectl.output.terminal.answer import Answer
@@ -45,8 +49,13 @@ def recommend(options: argparse.Namespace, api: Api) -> Answer:
     notes = [*explain_inconclusive(held, options.min_observation), *notes, *caveats(found, held)]
     names = _names(found, held, with_namespaces=not namespace)
     shown: list[RenderableType] = [_table(found, names), *_advice(found, names), ""] if found else []
-    document = {"recommendations": [asdict(one) for one in found], "notes": notes}
-    return Answer(document=document, shown=[*shown, _summary(found, held, namespace), *notes])
+    saturated = list(find_saturated(workloads, partial(for_cluster, api), min_observed_s=options.min_observation))
+    notes += [NEEDS_WEBHOOK] if saturated and converts_short_form(api) is False else []
+    shown += _saturation(saturated, with_namespaces=not namespace)
+    summary = [_summary(found, held, namespace)] if found or not saturated else []
+    summary += [f"Advice for {len(saturated)} saturated GPU{'s' if saturated[1:] else ''}."] if saturated else []
+    document = {"recommendations": list(map(asdict, found)), "saturated_gpus": list(map(asdict, saturated)), "notes": notes}
+    return Answer(document=document, shown=[*shown, *summary, *notes])
 
 
 def _for_cluster(planned: Sequence[Recommendation], api: Api) -> Iterator[Recommendation]:
@@ -102,12 +111,21 @@ def _advice(found: Sequence[Recommendation], names: Sequence[str]) -> Iterator[R
             yield from ("", f"{name}: {_history(one)}")
         if not one.actions and Finding.IDLE in one.findings:
             yield f"  Other GPUs or shares of {one.controller or 'the pod'} may be in use. It may need fewer replicas or GPUs."
-        for action in new:
-            yield f"  {_LEADS[action.effect]}: {action.change}."
-            if action.risk:
-                yield f"  Risk: {action.risk}."
-            if action.command:  # A line break would make a copied command fail.
-                yield Text(f"    {action.command}", no_wrap=True, overflow="ignore")
+        yield from _actions(new)
+
+
+def _saturation(saturated: Sequence[SaturatedGpu], *, with_namespaces: bool) -> Iterator[RenderableType]:
+    for gpu in saturated:
+        yield from (describe(gpu, with_namespaces=with_namespaces), *_actions(gpu.actions), "")
+
+
+def _actions(actions: Sequence[Action]) -> Iterator[RenderableType]:
+    for action in actions:
+        yield f"  {_LEADS[action.effect]}: {action.change}."
+        if action.risk:
+            yield f"  Risk: {action.risk}."
+        if action.command:  # A line break would make a copied command fail.
+            yield Text(f"    {action.command}", no_wrap=True, overflow="ignore")
 
 
 def _history(one: Recommendation) -> str:
