@@ -85,6 +85,7 @@ components:
   compute-only-shares: false
   network-policy: false
   reserved-nvidia-runtime: false
+  stop-overruns: false  # experimental
   # Monitoring
   grafana: false
   monitor-virtual-memory: false

@@ -166,6 +166,12 @@ USAGE_WRITES_PER_MINUTE = Option(
     "7",
     "the node's cap on usage updates, 1 to 600; above a fifth of it, the node postpones those that can wait",
 )
+STOP_OVERRUNS = Option(
+    "stop-overruns",
+    "false",
+    "`true` or `false`: experimental; kill a container that exceeds its share and keeps other shares from their memory; set it "
+    "with components/stop-overruns",
+)
 ADMIN_DEVICE = Option("admin-device", "false", "`true` or `false`: publish the device `admin`, for monitoring all GPUs of a node")
 GPU_SETUP_DIR = Option("gpu-setup-dir", "", "directory of gpu-setup's socket and MIG status; empty: the node has no gpu-setup")
 LABELS = Option(
