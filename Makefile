@@ -10,8 +10,9 @@ NODES ?= 1
 unexport PYTHONDONTWRITEBYTECODE
 PLOT := build/plot
 SYFT := build/syft
+REQUIRE := @sh tests/check_requirements.sh
 
-.PHONY: help venv native demo test test-faults test-simulator test-pip browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu resize-time packages playground cluster kueue test-kueue placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
+.PHONY: help has-compiler has-git venv native demo demo-native test test-faults test-simulator test-privileged test-restricted test-pip browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu resize-time packages playground cluster kueue test-kueue placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
 
 help:  ## what each target does
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 18
@@ -19,39 +20,57 @@ help:  ## what each target does
 # --no-deps: the lock has all, and older versions of pip refuse it for a package that needs an extra of another one.
 # --no-compile: most of these modules are never imported, and compiling them takes longer than the rest of the installation.
 $(READY): requirements.lock pyproject.toml
-	$(PYTHON) -m venv $(VENV)
+	$(REQUIRE) python "$(PYTHON)"
+	"$(PYTHON)" -m venv $(VENV)
 	$(BIN)/pip install --quiet --disable-pip-version-check --no-compile --require-hashes --no-deps -r requirements.lock
 	$(BIN)/pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .
 	touch $@
 
 venv: $(READY)  ## the virtual environment, from requirements.lock
 
-native:  ## the C parts: mock NVML, device-client, preload library
+has-compiler has-git:
+	$(REQUIRE) $(@:has-%=%)
+
+native: has-compiler  ## the C parts: mock NVML, device-client, preload library
 	$(MAKE) --silent -C simulator/src/vgpu_simulator/native
 
 # The demo needs no development tools. Unless they are installed already, it gets a smaller environment.
 DEMO_VENV ?= $(if $(wildcard $(READY)),$(VENV),build/demo)
 build/demo/.ready: $(addsuffix /requirements.lock,services services/dra-plugin tools/kubectl-vgpu)
-	$(PYTHON) -m venv $(@D)
-	$(@D)/bin/pip install --quiet --disable-pip-version-check --no-compile --require-hashes --no-deps $(^:%=-r %)
-	realpath $(PACKAGES:=/src) > "$$($(@D)/bin/python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')/vgpu.pth"
-	touch $@
+	$(REQUIRE) python "$(PYTHON)"
+	@echo "Installing the demo's Python packages into $(@D)"
+	@"$(PYTHON)" -m venv --clear $(@D)
+	@$(@D)/bin/pip install --quiet --disable-pip-version-check --no-compile --require-hashes --no-deps $(^:%=-r %)
+	@# Relative paths, because Python 3.11 reads this file in the locale's encoding.
+	@cd $(@D)/lib/python3*/site-packages && printf '../../../../../%s/src\n' $(PACKAGES) >vgpu.pth
+	@touch $@
 
-demo: $(DEMO_VENV)/.ready native  ## the main job on a mock 8×H100 node (DEMO_RUNTIME=containerd-1.7|containerd-2|stand-in chooses)
-	$(DEMO_VENV)/bin/python -m vgpu_demo --native build/native --report demo.json
+DEMO_NATIVE := node $(addprefix ../../../../build/native/,read-limits cuda-shell)
+demo-native:
+	@$(MAKE) --silent -C simulator/src/vgpu_simulator/native $(DEMO_NATIVE)
 
-LOCAL_TESTS = $(BIN)/python -m pytest -n 3 --dist worksteal -m "not render and not published"
+demo: has-compiler  ## pods share the GPUs of a simulated node (VERBOSE=1 prints every check; DEMO_RUNTIME=containerd-1.7|containerd-2|stand-in)
+	@$(MAKE) --silent --no-print-directory --jobs=2 $(DEMO_VENV)/.ready demo-native
+	@$(DEMO_VENV)/bin/python -m vgpu_demo --native build/native --report demo.json $(if $(VERBOSE),--verbose)
+
+LOCAL_TESTS = $(BIN)/python -m pytest -n 3 --dist worksteal -m "not render and not published and not privileged"
 FAULT_TESTS := tests/system/faults tests/statemachine
 SIMULATOR_TESTS := $(addprefix tests/unit/,native kubelet runtime simulator demo placement)
-test: $(READY) native  ## the tests that need neither root nor containerd, except those of the next two targets
+test: has-compiler has-git $(READY) native  ## the tests that need no root, user namespaces or containerd, except those of the next two targets
 	$(LOCAL_TESTS) $(addprefix --ignore ,$(FAULT_TESTS) $(SIMULATOR_TESTS)) \
 	  $(addprefix --ignore tests/,browser cluster containerd images kueue nvidia prometheus schedulers vm)
 
-test-faults: $(READY) native  ## crashes, full disks, invalid input and random call sequences
+test-faults: has-compiler $(READY) native  ## crashes, full disks, invalid input and random call sequences
 	$(LOCAL_TESTS) $(FAULT_TESTS)
 
-test-simulator: $(READY) native  ## the tests of the simulator, the demo and the placement benchmark
+test-simulator: has-compiler $(READY) native  ## the tests of the simulator, the demo and the placement benchmark
 	$(LOCAL_TESTS) $(SIMULATOR_TESTS)
+
+test-privileged: has-compiler $(READY) native  ## the unit and system tests that create namespaces or mount file systems (root)
+	$(BIN)/python -m pytest -n 3 --dist worksteal -m privileged $$(grep -rl --include='test_*.py' mark.privileged tests/unit tests/system)
+
+test-restricted:  ## the demo and some unit tests without user namespaces, on conda's Python 3.14 (needs micromamba; ALL=1 runs all of `make test`)
+	bash tests/restricted/run.sh $(if $(ALL),--all)
 
 test-pip:  ## each way to install with pip, and vgpu-demo from there without root
 	bash tests/pip/run.sh $(PYTHON)

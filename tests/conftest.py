@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import os
 import shutil
 import signal
 import subprocess
@@ -16,9 +17,13 @@ import hypothesis
 import pytest
 from hypothesis.internal.conjecture import providers
 
+from vgpu_simulator.scratch import find_scratch_directory
 from vgpu_testkit.virtual_time import VirtualTime
 
 REPOSITORY = Path(__file__).parents[1]
+
+# For the tests, and for the programs that they start.
+os.environ["TMPDIR"] = tempfile.tempdir = str(find_scratch_directory())
 
 # A shell that starts the tests in the background has them ignore Ctrl-C. The programs that they start would ignore it too.
 signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -63,10 +68,13 @@ async def no_task_is_left(request: pytest.FixtureRequest) -> AsyncIterator[None]
 
 
 @pytest.fixture(scope="session")
-def native() -> Path:
+def native(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The directory the Makefile of vgpu_simulator/native builds into, up to date."""
     subprocess.run(["make", "--silent", "-C", str(REPOSITORY / "simulator/src/vgpu_simulator/native")], check=True)
-    return REPOSITORY / "build/native"
+    built = REPOSITORY / "build/native"
+    if " " not in str(built):
+        return built
+    return shutil.copytree(built, tmp_path_factory.mktemp("native"), dirs_exist_ok=True)  # LD_PRELOAD splits at spaces
 
 
 @pytest.fixture

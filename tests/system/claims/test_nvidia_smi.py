@@ -13,6 +13,8 @@ from vgpu_simulator.runtime.processes import Isolation
 from vgpu_simulator.runtime.runtime import StandInRuntime
 from vgpu_testkit.dra.bench import DraBench
 
+pytestmark = pytest.mark.privileged
+
 GPU = "GPU-5e5a3bb1-7d0c-4d58-9c1a-00000000000"
 POD = PodManifest(
     containers=tuple(Consumer(name=request, uses={"gpus": (request,)}) for request in ("share", "all", "part")),
@@ -78,8 +80,7 @@ async def containers(bench: DraBench, short_dir: Path) -> AsyncIterator[Containe
     await bench.start()
     await bench.prepare(CLAIM)
     async with StandInRuntime(short_dir / "rt", cdi_dir=bench.node.cdi_dir, nri_socket=short_dir / "nri/nri.sock") as runtime:
-        if runtime.isolation is not Isolation.NAMESPACES:
-            pytest.skip("this machine allows this user no user namespace: containers see every device node of the host")
+        assert runtime.isolation is Isolation.NAMESPACES, "this test needs user namespaces"
         yield Containers(bench, runtime)
 
 

@@ -14,6 +14,8 @@ from vgpu_simulator.runtime.refusals import RuntimeRefused
 from vgpu_simulator.runtime.runtime import StandInRuntime
 from vgpu_testkit.dra.bench import DraBench
 
+pytestmark = pytest.mark.privileged
+
 GPU_3 = "GPU-5e5a3bb1-7d0c-4d58-9c1a-000000000003"
 INSTANCE = 3 + (3 * 15 + 9) * 9  # the fake driver's minor of GPU instance 9 on GPU 3; its compute instance follows
 CLAIM = Manifest(
@@ -30,8 +32,7 @@ async def runtime(bench: DraBench, short_dir: Path) -> AsyncIterator[StandInRunt
     await bench.prepare(CLAIM)
     made = StandInRuntime(short_dir / "rt", cdi_dir=bench.node.cdi_dir, nri_socket=short_dir / "nri/nri.sock")
     async with made:
-        if made.isolation is not Isolation.NAMESPACES:
-            pytest.skip("this machine allows this user no user namespace: containers see every device node of the host")
+        assert made.isolation is Isolation.NAMESPACES, "this test needs user namespaces"
         yield made
 
 

@@ -24,7 +24,7 @@ from vgpu_testkit.dra.extensions import extension
 from vgpu_testkit.faults import trees
 from vgpu_testkit.faults.small_disk import SmallDisk, small_disk
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root may mount a file system")
+pytestmark = pytest.mark.privileged
 
 CONTAINER = Container()
 PODS = tuple(

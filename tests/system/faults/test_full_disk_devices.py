@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import os
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
@@ -24,7 +23,7 @@ from vgpu_testkit.faults.small_disk import SmallDisk, small_disk
 from vgpu_testkit.mig_bench import MigBench
 from vgpu_testkit.sharing import config, mps, time_slicing
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root may mount a file system")
+pytestmark = pytest.mark.privileged
 
 INSTANCE = "gpu-0-mig-14-0-2"
 DYNAMIC = Manifest(name="dynamic", shares=(whole("gpu", INSTANCE),), uid="11111111-0f8a-4f57-9d0e-6a6d1b2c7e10")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 
 import pytest
@@ -13,7 +12,7 @@ from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.bench import DraBench
 from vgpu_testkit.faults.small_disk import SmallDisk, small_disk
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root may mount a file system")
+pytestmark = pytest.mark.privileged
 
 KEY = "manager.nvidia.com/disk-unwritable"
 GPUS = sorted(f"{kind}-{minor}" for kind in ("gpu", "vgpu") for minor in range(8))

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from vgpu_daemon.kernel.child_process import run_with_timeout
-from vgpu_testkit.host import denied_signals
+from vgpu_testkit.host.denied_calls import PYTHON_WITHOUT_SIGNALS
 
 _PARENT = """
 from vgpu_daemon.kernel.child_process import run_with_timeout
@@ -22,7 +22,7 @@ def test_program_gets_its_input_and_returns_its_output() -> None:
     assert (done.returncode, done.stdout, done.stderr) == (3, "a", "b\n")
 
 
-@pytest.mark.parametrize("python", [(sys.executable,), denied_signals.PYTHON], ids=["signals allowed", "signals denied"])
+@pytest.mark.parametrize("python", [(sys.executable,), PYTHON_WITHOUT_SIGNALS], ids=["signals allowed", "signals denied"])
 def test_program_that_hangs_times_out(python: tuple[str, ...]) -> None:
     parent = subprocess.run([*python, "-c", _PARENT], capture_output=True, text=True, check=False, timeout=60)
 

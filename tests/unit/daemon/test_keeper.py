@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from vgpu_daemon.kernel import syscalls
-from vgpu_testkit.host import denied_signals
+from vgpu_testkit.host.denied_calls import PYTHON_WITHOUT_SIGNALS
 
 _AFTER_FORK = "IMPORT_AFTER_FORK = True"
 _SERVICE = """
@@ -40,7 +40,7 @@ def _write_package(folder: Path, package: str, app: str) -> None:
 
 
 @pytest.fixture(
-    params=[((sys.executable,), ""), (denied_signals.PYTHON, ""), (denied_signals.PYTHON, _AFTER_FORK)],
+    params=[((sys.executable,), ""), (PYTHON_WITHOUT_SIGNALS, ""), (PYTHON_WITHOUT_SIGNALS, _AFTER_FORK)],
     ids=["signals allowed", "signals denied", "signals denied, import after the fork"],
 )
 def keeper(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
@@ -119,7 +119,7 @@ def test_service_hears_ctrl_c_in_a_terminal_once(keeper: subprocess.Popen[str]) 
 def test_service_without_a_signal_handler_is_stopped_where_signals_are_denied(tmp_path: Path) -> None:
     (tmp_path / "kept").mkdir()
     (tmp_path / "kept/app.py").write_text("def main():\n    print('starting', flush=True)\n    input()\n")
-    command = [*denied_signals.PYTHON, "-m", "vgpu_daemon.keeper", "kept"]
+    command = [*PYTHON_WITHOUT_SIGNALS, "-m", "vgpu_daemon.keeper", "kept"]
     with subprocess.Popen(command, cwd=tmp_path, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as keeper:
         _line(keeper)
         keeper.terminate()

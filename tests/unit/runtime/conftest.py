@@ -71,8 +71,7 @@ async def node(make_runtime: Make, timeouts: NriTimeouts) -> AsyncIterator[Stand
 @pytest.fixture
 async def isolated(runtime: StandInRuntime) -> StandInRuntime:
     """A runtime with namespaces."""
-    if runtime.isolation is not Isolation.NAMESPACES:
-        pytest.skip("this machine allows this user no user namespace: only containers with mapped paths can be tested here")
+    assert runtime.isolation is Isolation.NAMESPACES, "this test needs user namespaces"
     return runtime
 
 

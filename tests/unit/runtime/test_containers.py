@@ -23,6 +23,7 @@ def _write_cdi(folder: Path, **edits: Any) -> str:
     return "vendor.test/claim=one"
 
 
+@pytest.mark.privileged
 async def test_container_sees_its_env_mounts_and_devices(isolated: StandInRuntime, folder: Path) -> None:
     (folder / "note").write_text("from the host\n")
     pod = await isolated.run_pod()
@@ -59,6 +60,7 @@ _UTIL_LINUX = {"Operation not permitted": "must be superuser"}
         ("mv /etc/app /etc/other", "Device or resource busy"),
     ],
 )
+@pytest.mark.privileged
 async def test_root_in_the_container_cannot_change_a_read_only_mount(
     isolated: StandInRuntime, folder: Path, attempt: str, reason: str
 ) -> None:
@@ -84,6 +86,7 @@ async def test_root_in_the_container_cannot_change_a_read_only_mount(
     assert await isolated.sh(container, "cat /etc/app/limits") == "limits\n"
 
 
+@pytest.mark.privileged
 async def test_user_of_the_container_is_the_one_asked_for(isolated: StandInRuntime) -> None:
     pod = await isolated.run_pod()
 
@@ -92,6 +95,7 @@ async def test_user_of_the_container_is_the_one_asked_for(isolated: StandInRunti
     assert await isolated.sh(container, "id -u; id -g") == "1000\n2000\n"
 
 
+@pytest.mark.privileged
 async def test_read_only_root_cannot_be_written(isolated: StandInRuntime) -> None:
     container = await isolated.run_container(await isolated.run_pod(), ContainerSpec(readonly_rootfs=True))
 
@@ -100,6 +104,7 @@ async def test_read_only_root_cannot_be_written(isolated: StandInRuntime) -> Non
     assert _is_refusal(result.stderr, "/new", "Read-only file system")
 
 
+@pytest.mark.privileged
 async def test_tmpfs_has_its_options_and_is_fresh_in_each_container(isolated: StandInRuntime, folder: Path) -> None:
     device = _write_cdi(folder, mounts=[{"hostPath": "tmpfs", "containerPath": "/tmp/.lock", "type": "tmpfs", "options": _TMPFS}])
     pod = await isolated.run_pod()
@@ -114,6 +119,7 @@ async def test_tmpfs_has_its_options_and_is_fresh_in_each_container(isolated: St
     assert options.startswith("tmpfs rw,nosuid,nodev,noexec,relatime,size=2048k,nr_inodes=64,mode=777")
 
 
+@pytest.mark.privileged
 async def test_image_link_leads_a_mount_to_where_the_link_points(isolated: StandInRuntime, folder: Path) -> None:
     isolated.images.add("linked", links={"/opt/deep": "../etc/vgpu"}, files={"/opt/program": b"#!/bin/sh\necho works\n"})
     (folder / "evil").mkdir()
@@ -158,6 +164,7 @@ async def test_missing_source_fails_the_start_with_mapped_paths_too(mapped: Stan
     assert (await mapped.status(container)).exit_code == 128
 
 
+@pytest.mark.privileged
 async def test_bind_mount_without_the_option_bind_is_no_device(isolated: StandInRuntime, folder: Path) -> None:
     device = _write_cdi(folder, mounts=[{"hostPath": str(folder), "containerPath": "/etc/app", "options": ["ro"]}])
     container = await isolated.create_container(await isolated.run_pod(), ContainerSpec(cdi_devices=(device,)))
@@ -166,6 +173,7 @@ async def test_bind_mount_without_the_option_bind_is_no_device(isolated: StandIn
         await isolated.start(container)
 
 
+@pytest.mark.privileged
 async def test_mount_point_that_a_read_only_parent_lacks_fails_the_start(isolated: StandInRuntime, folder: Path) -> None:
     (folder / "skeleton").mkdir()
     options = ["ro", "bind"]
@@ -203,6 +211,7 @@ async def test_program_that_is_not_there_fails_the_start(runtime: StandInRuntime
         await runtime.start(container)
 
 
+@pytest.mark.privileged
 async def test_exec_of_a_missing_program_is_refused_and_the_container_lives_on(isolated: StandInRuntime) -> None:
     container = await isolated.run_container(await isolated.run_pod())
 
@@ -212,6 +221,7 @@ async def test_exec_of_a_missing_program_is_refused_and_the_container_lives_on(i
     assert await isolated.sh(container, "echo alive") == "alive\n"
 
 
+@pytest.mark.privileged
 async def test_exec_past_its_time_is_refused_and_killed(isolated: StandInRuntime) -> None:
     container = await isolated.run_container(await isolated.run_pod())
 

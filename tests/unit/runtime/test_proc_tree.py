@@ -80,6 +80,7 @@ async def test_processes_that_the_workload_starts_join_and_leave(either: StandIn
     assert len(_pids(either, container)) == 2
 
 
+@pytest.mark.privileged
 async def test_exec_is_listed_before_it_runs_and_gone_afterwards(isolated: StandInRuntime, folder: Path) -> None:
     # The program itself looks for its entry.
     mounts = (Mount("/host", isolated.proc_root, readonly=True),)
@@ -102,6 +103,7 @@ async def test_all_entries_are_gone_when_the_container_has_stopped(either: Stand
     assert sorted(path.name for path in (either.cgroup_root / "memory").rglob("*")) == ["cgroup.procs"]
 
 
+@pytest.mark.privileged
 async def test_stop_ends_processes_that_left_their_parents(isolated: StandInRuntime, until: Until) -> None:
     container = await isolated.run_container(await _pod(isolated))
     await isolated.sh(container, "(setsid sleep 1000 >/dev/null 2>&1 &)")

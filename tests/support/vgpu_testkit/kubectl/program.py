@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 from socketserver import ThreadingMixIn, UnixStreamServer
 
+from vgpu_testkit.host.scripts import python_header
 from vgpu_testkit.kubectl.api_server import ApiHandler, ApiServer
 
 DOCUMENTS = "documents.json"
@@ -23,7 +24,7 @@ def install(folder: Path) -> None:
     """Makes the program `kubectl` in a folder."""
     program = folder / "kubectl"
     kit = Path(__file__).parents[2]
-    program.write_text(f"#!{sys.executable} -S\nimport sys\nsys.path.insert(0, {str(kit)!r})\n{_START}")
+    program.write_text(f"{python_header('-S')}import sys\nsys.path.insert(0, {str(kit)!r})\n{_START}")
     program.chmod(0o755)
 
 

@@ -14,6 +14,8 @@ from vgpu_device.settings.values import GPU
 from vgpu_simulator.polling import until
 from vgpu_testkit.device.mps import MpsNode, device, shared
 
+pytestmark = pytest.mark.privileged
+
 Start = Callable[[], subprocess.Popen[str]]
 
 

@@ -30,10 +30,12 @@ async def pod(mps):
     pod.power_off()
 
 
+@pytest.mark.privileged
 class TestSignals(mps_clients.Signals):
     pass
 
 
+@pytest.mark.privileged
 class TestFiles(mps_clients.Files):
     pass
 

@@ -1,0 +1,103 @@
+"""`make demo` and `make test` name a missing requirement in their first line."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from vgpu_simulator import scratch
+
+ROOT = Path(__file__).parents[3]
+CONTAINER = "run this in a container or virtual machine with Debian 12, Ubuntu 22.04, RHEL 9 or newer"
+PYTHON = "install one with your package manager, conda or uv, and add PYTHON=/path/to/python to the make command"
+
+
+def packages(debian: str, fedora: str) -> str:
+    return f"run `apt install {debian}` on Debian and Ubuntu, or `dnf install {fedora}` on Fedora and RHEL"
+
+
+def python_after(statement: str) -> str:
+    """A real interpreter that runs the statement before the code of `-c`."""
+    return f'exec "$REAL_PYTHON" -c "import sys; {statement}\n$2"'
+
+
+def first_line(folder: Path, target: str, programs: dict[str, str | None]) -> str:
+    """Runs make in a new checkout. `programs` are replaced by these shell commands, or are missing."""
+    (folder / "bin").mkdir()
+    for name in ("sh", "sed", "uname", "getconf", "gcc", "git", "make"):
+        if name not in programs:
+            (folder / "bin" / name).symlink_to(shutil.which(name))
+    for name, command in programs.items():
+        if command is not None:
+            (folder / "bin" / name).write_text(f"#!/bin/sh\n{command}\n")
+            (folder / "bin" / name).chmod(0o755)
+    for name in ("Makefile", "pyproject.toml", "requirements.lock", "services", "shared", "tests", "tools"):
+        (folder / name).symlink_to(ROOT / name)
+    (folder / "simulator/src/vgpu_simulator/native").mkdir(parents=True)
+    (folder / "simulator/src/vgpu_simulator/native/Makefile").write_text("%:\n\t@:\n")
+    environment = {"PATH": str(folder / "bin"), "REAL_PYTHON": sys.executable, "GIT_CEILING_DIRECTORIES": str(folder.parent)}
+
+    done = subprocess.run(["make", target], cwd=folder, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+
+    assert done.returncode == 2
+    assert not (folder / "build").exists()
+    return done.stdout.decode().splitlines()[0]
+
+
+@pytest.mark.parametrize("target", ["demo", "test"])
+@pytest.mark.parametrize(
+    ("programs", "message"),
+    [
+        ({"uname": "echo Darwin"}, f"Linux is required: {CONTAINER}"),
+        ({"getconf": "echo glibc 2.31"}, f"glibc 2.34 or newer is required (found: glibc 2.31): {CONTAINER}"),
+        ({"getconf": "exit 1"}, f"glibc 2.34 or newer is required (found: none): {CONTAINER}"),
+        ({"gcc": None}, f"gcc is required: {packages('gcc libc6-dev', 'gcc glibc-static')}"),
+        ({"gcc": "echo libc.a"}, f"The static C library is required: {packages('libc6-dev', 'glibc-static')}"),
+        ({}, f"Python 3.11 or newer is required (python3 is not found): {PYTHON}"),
+        ({"python3": "exit 127"}, f"Python 3.11 or newer is required (python3 does not start): {PYTHON}"),
+        (
+            {"python3": python_after("sys.version_info = (3, 10, 12)")},
+            f"Python 3.11 or newer is required (python3 is 3.10): {PYTHON}",
+        ),
+        (
+            {"python3": python_after("sys.version_info = (3, 12, 3); sys.modules['ensurepip'] = None")},
+            f"Python's venv module is required: {packages('python3.12-venv', 'python3.12-libs')}",
+        ),
+    ],
+    ids=["macOS", "old glibc", "musl", "gcc", "static libc", "no Python", "broken Python", "old Python", "venv"],
+)
+def test_missing_requirement_is_the_first_line(tmp_path: Path, target: str, programs: dict, message: str) -> None:
+    subprocess.run(["git", "init", "--quiet", tmp_path], check=True)
+
+    assert first_line(tmp_path, target, programs) == message
+
+
+def test_only_the_tests_need_git(tmp_path: Path) -> None:
+    for folder in ("test", "demo", "archive"):
+        (tmp_path / folder).mkdir()
+
+    assert first_line(tmp_path / "test", "test", {"git": None}) == f"git is required: {packages('git', 'git')}"
+    assert first_line(tmp_path / "archive", "test", {}).startswith("A Git checkout that you own is required")
+    assert first_line(tmp_path / "demo", "demo", {"git": None}).startswith("Python 3.11 or newer is required")
+
+
+@pytest.mark.parametrize("name", ["a-long-name", "a b", "é"])
+def test_unusable_tmpdir_is_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+    usual = scratch.find_scratch_directory()
+    (tmp_path / name).mkdir()
+    monkeypatch.setenv("TMPDIR", str(tmp_path / name))
+    monkeypatch.setattr(scratch, "_FALLBACKS", ("/absent", str(usual)))
+
+    assert scratch.find_scratch_directory() == usual
+
+
+def test_no_usable_temporary_directory_is_an_error_with_advice(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("TMPDIR")
+    monkeypatch.setattr(scratch, "_FALLBACKS", ("/absent",))
+
+    with pytest.raises(scratch.NoScratchDirectory, match="set TMPDIR to one whose path has at most 8 characters"):
+        scratch.find_scratch_directory()
