@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
+
+from vgpu_testkit.host.scripts import python_header
 
 ROOT = Path(__file__).parents[2]
 UPSTREAM = "ghcr.io/coldzerofear/vgpu-manager-dra-driver"
@@ -17,7 +18,7 @@ GITHUB = "https://token.actions.githubusercontent.com"
 SIGNED = {"IDENTITY": f"{WORKFLOW}@refs/heads/main", "ISSUER": GITHUB}
 PROCEEDS = "release.sh: cannot copy "
 # Knows one image, whose signature the environment describes. Source: `cosign verify --help`, and doc/cosign_exit_codes.md.
-COSIGN = f"""#!{sys.executable} -IS
+COSIGN = f"""{python_header("-IS")}
 import argparse, os, re, sys
 parser = argparse.ArgumentParser(allow_abbrev=False)
 parser.add_argument("command", choices=["verify"])

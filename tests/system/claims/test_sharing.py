@@ -26,6 +26,8 @@ from vgpu_testkit.node.mig_driver import MigDriver
 from vgpu_testkit.sharing import config, mps, time_slicing
 from vgpu_testkit.zygote.daemon import ForkedDaemon
 
+pytestmark = pytest.mark.privileged
+
 LIMITS = mps(defaultActiveThreadPercentage=50, defaultPinnedDeviceMemoryLimit="10Gi")
 CLAIM = Manifest(
     name="both",
