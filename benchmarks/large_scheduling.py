@@ -44,7 +44,7 @@ _SETTINGS: dict[str, Object] = {
 _WITHOUT_GPU = {"containers": [{"name": "main", "image": "never-pulled"}]}
 _WRITES_S, _LONGEST_WAIT_S = 17, 30
 _PROBES, _WARM_UP_PODS = 9, 5
-_TARGET_HINTS_RATIO = 0.2
+_TARGET_HINTS_RATIO = 0.1
 _TARGET_WAIT_RATIO = 2  # for the second of the default rates
 _NAMES = (f"pod-{number}" for number in count())
 

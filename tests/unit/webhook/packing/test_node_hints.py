@@ -7,6 +7,7 @@ import asyncio
 import pytest
 from structlog.testing import capture_logs
 
+from vgpu_kube.requests.topology import with_preferences
 from vgpu_testkit.dra.values import h100
 from vgpu_testkit.kubectl.scheduling import ATTRIBUTES, claim_for, published, request, share
 from vgpu_testkit.webhook.api_server import patch_status
@@ -19,6 +20,8 @@ DRIVER = "manager.nvidia.com"
 PREFERRED, REQUIRED = "preferredDuringSchedulingIgnoredDuringExecution", "requiredDuringSchedulingIgnoredDuringExecution"
 TERM = {"labelSelector": {"matchLabels": {f"{DRIVER}/packing": "binpack"}}, "topologyKey": "kubernetes.io/hostname"}
 THIRD, MOST, WHOLE = share(24, 30), share(60, 70), request("gpu-manager")
+VOLUME = {"volumes": [{"name": "model", "persistentVolumeClaim": {"claimName": "model"}}]}
+ON_A, NO_GPU = {"nodeSelector": {"name": "a"}}, {"resourceClaims": []}
 NO_VICTIMS = "0/2 nodes are available. preemption: 0/2 nodes are available: 2 No preemption victims found for incoming pod."
 
 
@@ -152,11 +155,12 @@ async def test_node_of_a_pod_that_repels_this_one_is_avoided(site, rule):
         {"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}},
         {"affinity": {"nodeAffinity": {PREFERRED: [{"weight": 1, "preference": {}}]}}},
         {"affinity": {"podAffinity": {REQUIRED: [TERM]}}},
-        {"topologySpreadConstraints": [{"topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"}]},
         {"schedulerName": "volcano"},
+        {"preemptionPolicy": "Never"},
+        {"initContainers": [{"name": "sidecar", "restartPolicy": "Always", "ports": [{"hostPort": 80}]}]},
         {"schedulingGates": [{"name": "kueue.x-k8s.io/admission"}]},
         {"schedulingGroup": {"podGroupName": "gang"}},
-        {"volumes": [{"name": "model", "persistentVolumeClaim": {"claimName": "model"}}]},
+        VOLUME,
         {"containers": [{"name": "main", "ports": [{"hostPort": 80}]}]},
         {"resourceClaims": [{"name": "gpu", "resourceClaimTemplateName": "not-generated-yet"}]},
         {"resourceClaims": [{"name": "gpu", "resourceClaimName": "missing"}]},
@@ -185,6 +189,118 @@ async def test_unusual_claim_gets_no_hint(site, requests):
     assert [await site.queue("special", *requests), await site.queue("plain", share(1, 1), share(2, 2))] == ["", "a"]
 
 
+async def test_claim_with_the_nvlink_preference_gets_no_hint(site):
+    await site.add_node("c", gpus=2)
+    claim = claim_for(request("gpu-manager", count=2), name="pair")
+    site.server.put("resourceclaims", {**claim, "spec": with_preferences(claim["spec"], "r0")})
+    site.put_pod("pair")
+
+    assert [await site.hint("pair"), await site.queue("as-written", request("gpu-manager", count=2))] == ["", "c"]
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        NO_GPU,
+        VOLUME,
+        {"schedulerName": "second-profile"},
+        {"schedulingGates": [{"name": "queue"}]},
+        {"resourceClaims": [{"name": "gpu", "resourceClaimTemplateName": "not-generated-yet"}]},
+        {"containers": [{"name": "main", "resources": {"requests": {"cpu": "40", "nvidia.com/gpu": "1"}}}], **NO_GPU},
+    ],
+    ids=str,
+)
+async def test_hint_leaves_the_cpu_that_an_older_pod_needs(site, fields):
+    await site.run("running", "a")
+    await site.queue("older", cpus=40, **ON_A, **fields)
+
+    assert await site.queue("younger", cpus=30) == "b"
+
+
+async def test_hints_leave_room_for_all_older_pods_together_also_for_unschedulable_ones(site):
+    for name in ("first", "second"):
+        site.put_pod(name, cpus=20, **ON_A, **NO_GPU)
+    site.report("first", message=NO_VICTIMS)
+
+    assert [await site.queue(name, share(1, 1), cpus=12) for name in ("one", "two", "three")] == ["a", "a", "b"]
+
+
+@pytest.mark.parametrize("fields", [{"cpus": 65}, {"cpus": 40, "nodeSelector": {"name": "elsewhere"}}], ids=str)
+async def test_older_pod_that_can_never_use_the_node_is_ignored(site, fields):
+    await site.queue("older", **fields, **VOLUME)
+
+    assert await site.queue("younger", cpus=30) == "a"
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        {"affinity": {"podAntiAffinity": {REQUIRED: [TERM]}}},
+        {"topologySpreadConstraints": [{"topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"}]},
+    ],
+    ids=str,
+)
+async def test_older_pod_whose_rules_count_other_pods_has_its_nodes_to_itself(site, rule):
+    assert [await site.queue("older", **ON_A, **rule), await site.queue("younger")] == ["", "b"]
+
+
+async def test_pod_that_loses_its_hint_is_protected_from_younger_ones(site):
+    assert [await site.queue("older", cpus=30, **ON_A), await site.queue("younger", cpus=30)] == ["a", "a"]
+
+    await site.run("urgent", "a", cpus=10)
+    site.report("older", message=NO_VICTIMS)
+
+    assert [await site.hint("older"), await site.hint("younger")] == ["", "b"]
+
+
+@pytest.mark.parametrize("fields", [{"cpus": 40, **NO_GPU}, VOLUME], ids=str)
+async def test_younger_pod_moves_a_hint_only_if_no_empty_node_is_left_for_it(site, fields):
+    await site.run("running", "a")
+    assert await site.queue("older", cpus=30) == "a"
+
+    await site.queue("flexible", **fields)
+    assert await site.hint("older") == "a"
+
+    site.server.delete("pods", "flexible", "default")
+    await site.queue("pinned", **ON_A, **fields)
+    assert await site.hint("older") == "b"
+
+
+async def test_queue_that_does_not_fit_has_no_hints_until_it_does(site):
+    assert [await site.queue(name, MOST) for name in ("one", "two", "three")] == ["a", "b", ""]
+    assert [await site.hint("one"), await site.hint("two")] == ["", ""]
+    patches = site.server.requests.count("patch pods")
+
+    await site.bench.time.advance(2)
+    await site.add_node("without-gpus", gpus=0)
+    assert site.server.requests.count("patch pods") == patches
+
+    await site.bench.time.advance(2)
+    site.report("three", message=NO_VICTIMS)
+    assert [await site.hint("one"), await site.hint("two")] == ["a", "b"]
+
+
+async def test_new_leader_knows_the_older_pod_by_its_creation_time(site):
+    site.leader.cancel()
+    await site.queue("a-younger", cpus=30, metadata={"creationTimestamp": "2026-01-01T00:00:01Z"})
+    site.put_pod("z-older", cpus=40, metadata={"creationTimestamp": "2026-01-01T00:00:00Z"}, **ON_A, **NO_GPU)
+    site.report("z-older", message=NO_VICTIMS)
+
+    await site.start()
+
+    assert (await site.hint("a-younger"), site.server.requests.count("patch pods")) == ("b", 1)
+
+
+async def test_hints_end_while_too_many_different_pods_wait(site):
+    for number in range(128):
+        site.put_pod(f"other-{number}", nodeSelector={"name": f"elsewhere-{number}"}, **NO_GPU)
+    assert await site.queue("pod") == "a"
+
+    site.put_pod("one-more", nodeSelector={"name": "elsewhere"}, **NO_GPU)
+
+    assert await site.hint("pod") == ""
+
+
 async def test_pod_gets_its_hint_when_its_claim_exists_and_its_gate_is_removed(site):
     site.put_pod("late", schedulingGates=[{"name": "queue"}])
     site.report("late", message="", reason="SchedulingGated")
@@ -197,25 +313,24 @@ async def test_pod_gets_its_hint_when_its_claim_exists_and_its_gate_is_removed(s
     assert await site.hint("late") == "a"
 
 
-async def test_room_goes_to_the_higher_priority_first(site):
-    await site.run("full", "b", percent=100)
+async def test_higher_priority_is_planned_first(site):
     site.leader.cancel()
     await site.queue("earlier", MOST)
     await site.queue("urgent", MOST, priority=10)
 
     await site.start()
 
-    assert [await site.hint("earlier"), await site.hint("urgent")] == ["", "a"]
+    assert [await site.hint("earlier"), await site.hint("urgent")] == ["b", "a"]
 
 
-async def test_hints_move_or_end_when_another_pod_takes_the_room_and_the_lowest_priority_loses(site):
+async def test_hints_move_or_end_when_another_pod_takes_the_room_and_the_lowest_priority_moves_first(site):
     assert [await site.queue("low"), await site.queue("high", priority=10)] == ["a", "a"]
 
     await site.run("first", "a", percent=60)
     assert [await site.hint("low"), await site.hint("high")] == ["b", "a"]
 
     await site.run("second", "b", percent=90)
-    assert [await site.hint("low"), await site.hint("high")] == ["", "a"]
+    assert [await site.hint("low"), await site.hint("high")] == ["", ""]
 
 
 @pytest.mark.parametrize("resource", ["nodes", "resourceslices"])

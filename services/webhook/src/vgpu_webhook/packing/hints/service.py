@@ -13,7 +13,6 @@ from vgpu_daemon import run
 from vgpu_daemon.faults import Fault
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiAway, ApiConflict, ApiNotFound, ApiRefused
-from vgpu_kube.requests.topology import as_written
 from vgpu_kube.scheduling.claims import Claim, read_claim
 from vgpu_state import driver
 from vgpu_webhook.admission import Document
@@ -87,12 +86,16 @@ class NodeHints:
         return listener
 
     def _read_claim(self, spec: Document) -> Claim:
-        """An extension goes to the node of its target, so it counts as a claim without requests, which gets no hint."""
-        if has_extension(spec):
+        """Returns no requests for a claim that must get no hint.
+
+        An extension goes to the node of its target. The scheduler ranks nodes by alternatives, also by those that we have added.
+        """
+        stored = (spec.get("devices") or {}).get("requests") or ()
+        if has_extension(spec) or any(len(request.get("firstAvailable") or ()) > 1 for request in stored):
             return ()
         requests = self._cluster.read_requests(spec)
         classes = {one.device_class for alternatives in requests for one in alternatives}
-        return read_claim(as_written(spec), requests, {name: self._cluster.selectors_of_class(name) or () for name in classes})
+        return read_claim(spec, requests, {name: self._cluster.selectors_of_class(name) or () for name in classes})
 
     async def _work(self, planner: Planner) -> None:
         while True:

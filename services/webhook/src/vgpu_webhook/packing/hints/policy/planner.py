@@ -1,6 +1,7 @@
 """Decides which hints to write and to withdraw, in short steps. Pure.
 
 A hint counts against its node from the moment it is planned. Whenever that node changes, its hints are validated again.
+A hint is written only when all waiting pods are planned, and it harms none of those without one.
 """
 
 from __future__ import annotations
@@ -18,11 +19,14 @@ from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Document
 from vgpu_webhook.packing.hints.policy.inventory import Inventory, Key
 from vgpu_webhook.packing.hints.policy.pods import Pod, Waiting
-from vgpu_webhook.packing.hints.policy.rooms import Demand, Room
+from vgpu_webhook.packing.hints.policy.rooms import Arrival, Demand, Room
+from vgpu_webhook.packing.hints.policy.unhinted import Unhinted
 
 _MAX_DEMANDS, _DEMANDS_S = 32, 60.0  # a demand grows with each node that it searches
 # One miss is normal: the scheduler was already working on the pod. More suggest a rule that we do not see.
 _MAX_MISSES, _SUSPENSION_S = 2, 60.0
+# Pods that found no node are planned again after a pause. It grows with their number, which bounds the CPU time.
+_RETRY_S, _RETRY_PER_POD_S = 1.0, 0.05
 
 
 class Write(NamedTuple):
@@ -38,6 +42,27 @@ class _Hint:
     node: str
     demand: Demand
     is_stored: bool = False
+
+
+class _Queue:
+    """Withdrawals come first, and then the order is the scheduler's."""
+
+    def __init__(self) -> None:
+        self._heap: list[tuple[bool, int, Arrival, Key]] = []
+        self._queued: set[tuple[bool, Key]] = set()
+
+    def __bool__(self) -> bool:
+        return bool(self._heap)
+
+    def push(self, key: Key, priority: int, arrival: Arrival, *, is_withdrawal: bool) -> None:
+        if (not is_withdrawal, key) not in self._queued:
+            self._queued.add((not is_withdrawal, key))
+            heapq.heappush(self._heap, (not is_withdrawal, -priority, arrival, key))
+
+    def pop(self) -> Key:
+        is_new, _, _, key = heapq.heappop(self._heap)
+        self._queued.remove((is_new, key))
+        return key
 
 
 class Planner:
@@ -59,19 +84,27 @@ class Planner:
         self._demands: dict[str, Demand] = {}
         self._demands_end_s = 0.0
         self._misses: dict[str, list[float]] = {}  # when a node's hints were missed, since the last that was followed
-        self._queue: list[tuple[bool, int, int, Key]] = []
-        self._queued: set[tuple[bool, Key]] = set()
-        self._arrivals = count()
+        self._undecided, self._unwritten = _Queue(), _Queue()
+        self._arrivals: dict[Key, Arrival] = {}
+        self._numbers = count()
+        self._unhinted = Unhinted()
+        self._declined: set[Key] = set()  # the unhinted pods that only lack a node
+        self._retry_at_s = 0.0
+        self._is_checked = True
 
     @property
     def has_work(self) -> bool:
-        return bool(self.inventory.changed or self._queue)
+        return bool(self.inventory.changed or self._undecided or not self._is_checked or self._unwritten or self._is_retry_due())
 
     def note_pod(self, key: Key, before: Pod | None, now: Pod | None) -> None:
         self.inventory.note_pod(key, before, now)
         if self._waiting.pop(key, None) and before and before.waiting:
             self._forget_user(key, before.waiting)
+        if not (now and now.waiting and before and now.uid == before.uid):
+            self._arrivals.pop(key, None)
+            self._forget_unhinted(key)
         if now and now.waiting:
+            self._arrivals.setdefault(key, Arrival(now.waiting.created, next(self._numbers)))
             self._waiting[key] = now, now.waiting
             for claim in now.waiting.claims:
                 self._users[key[0], claim].add(key)
@@ -90,25 +123,76 @@ class Planner:
             self.reconsider(pod)
 
     def reconsider(self, key: Key) -> None:
-        """Queues a pod. Withdrawals come first, and then the order is the scheduler's."""
+        """Queues a pod for a new decision."""
         if key in self._waiting:
             pod, waiting = self._waiting[key]
-            is_new = not (waiting.is_hinted and not waiting.claims)
-            if (is_new, key) not in self._queued:
-                self._queued.add((is_new, key))
-                heapq.heappush(self._queue, (is_new, -pod.priority, next(self._arrivals), key))
+            self._undecided.push(key, pod.priority, self._arrivals[key], is_withdrawal=waiting.is_hinted and not waiting.claims)
 
     def step(self) -> Write | None:
-        """Updates one node, or else decides on one pod. After a conflict, the pod's next change has it decided again."""
+        """Does the most urgent piece of work. After a conflict, the pod's next change has it decided again."""
         if self.inventory.changed:
             self._refresh(self.inventory.changed.pop())
+        elif self._undecided:
+            return self._decide(self._undecided.pop())
+        elif not self._is_checked:
+            self._check_hints()
+        elif self._unwritten:
+            return self._write(self._unwritten.pop())
+        else:
+            self._retry_declined()
+        return None
+
+    def _decide(self, key: Key) -> Write | None:
+        """Returns at once the withdrawal for a pod that can have no hint. Other writes wait for `_check_hints`."""
+        if key not in self._waiting:
             return None
-        is_new, _, _, key = heapq.heappop(self._queue)
-        self._queued.remove((is_new, key))
+        pod, waiting = self._waiting[key]
+        self._is_checked = False
+        if not self._is_the_schedulers(key):
+            self._plan(key)
+        elif waiting.failure is None:
+            self._forget_unhinted(key)
+        else:
+            self._note_unhinted(key, is_declined=False)
+        if not waiting.claims:
+            return self._write(key)
+        self._unwritten.push(key, pod.priority, self._arrivals[key], is_withdrawal=waiting.is_hinted)
+        return None
+
+    def _write(self, key: Key) -> Write | None:
         if key not in self._waiting or self._is_the_schedulers(key):
             return None
-        waiting, node = self._waiting[key][1], self._plan(key)
+        waiting, node = self._waiting[key][1], self._hints[key].node if key in self._hints else ""
         return Write(key, waiting.version, node) if node != waiting.nominated else None
+
+    def _check_hints(self) -> None:
+        """Marks the nodes whose hints now harm a pod without one, so that `_refresh` takes them back."""
+        self._is_checked = True
+        self._unhinted.note_rooms(self._rooms.values())
+        hinted = (room for room in self._rooms.values() if room.last_hinted.number >= 0)
+        self.inventory.changed.update(room.name for room in hinted if not self._unhinted.allows(room))
+
+    def _is_retry_due(self) -> bool:
+        return bool(self._declined) and self._clock() >= self._retry_at_s + _RETRY_PER_POD_S * len(self._declined)
+
+    def _retry_declined(self) -> None:
+        """They are planned together, because each would otherwise have to leave room for all the others."""
+        self._unhinted.reset()
+        for key in list(self._declined):
+            self._forget_unhinted(key)
+            self.reconsider(key)
+
+    def _note_unhinted(self, key: Key, *, is_declined: bool) -> None:
+        pod, waiting = self._waiting[key]
+        has_claims = all((key[0], name) in self._claims for name in waiting.claims)
+        self._unhinted.add(key, pod.requests, waiting, self._arrivals[key], is_queued=waiting.is_queued and has_claims)
+        if not self._declined:
+            self._retry_at_s = self._clock() + _RETRY_S
+        (self._declined.add if is_declined else self._declined.discard)(key)
+
+    def _forget_unhinted(self, key: Key) -> None:
+        self._unhinted.discard(key)
+        self._declined.discard(key)
 
     def _forget_user(self, key: Key, waiting: Waiting) -> None:
         for claim in ((key[0], name) for name in waiting.claims):
@@ -137,8 +221,10 @@ class Planner:
         room = self.inventory.room(name)
         self.inventory.release(name)
         self._rooms.pop(name, None)
+        self._is_checked = False
         hinted = [key for key, hint in self._hints.items() if hint.node == name]
-        for key in sorted(hinted, key=lambda one: (not self._is_binding(one), -self._waiting[one][0].priority)):
+        hinted.sort(key=lambda key: (not self._is_binding(key), -self._waiting[key][0].priority, self._arrivals[key]))
+        for key in hinted:
             if room and (after := self._room_after(room, key)):
                 room = after
             else:
@@ -154,7 +240,8 @@ class Planner:
             return room.after(pod.requests)
         is_valid = waiting.claims and not self._is_suspended(room.name) and room.admits(pod.requests, waiting.placement)
         uses = self._hints[key].demand.allocate(room) if is_valid else None
-        return None if uses is None else room.after(pod.requests, uses)
+        after = None if uses is None else room.with_hint(pod.requests, uses, self._arrivals[key])
+        return after if after and self._unhinted.allows(after) else None
 
     def _is_suspended(self, name: str) -> bool:
         return len(self._misses.get(name, ())) == _MAX_MISSES
@@ -172,18 +259,26 @@ class Planner:
         has_victims = self.inventory.has_pods_below(waiting.nominated, pod.priority)
         return self._is_binding(key) or waiting.is_preempting(has_victims=has_victims)
 
-    def _plan(self, key: Key) -> str:
-        """The node for the pod's hint, or ""."""
-        (pod, waiting), demand = self._waiting[key], self._demand(key)
+    def _plan(self, key: Key) -> None:
+        """Gives the pod a hint, or else counts it among the unhinted."""
+        (pod, waiting), arrival, demand = self._waiting[key], self._arrivals[key], self._demand(key)
         if key in self._hints and demand is None:
             self._drop(key)
         if key not in self._hints and demand is not None:
             self._misses = {name: times for name, times in self._misses.items() if self._clock() < times[-1] + _SUSPENSION_S}
             rooms = (one for one in self._rooms.values() if not self._is_suspended(one.name))
-            if room := demand.choose(rooms, pod.requests, waiting.placement):
+            self._unhinted.discard(key)
+
+            def is_harmless(room: Room) -> bool:
+                return self._unhinted.allows(room.with_hint(pod.requests, (), arrival))
+
+            if room := demand.choose(rooms, pod.requests, waiting.placement, is_harmless):
                 self._hints[key] = _Hint(node=room.name, demand=demand, is_stored=room.name == waiting.nominated)
-                self._rooms[room.name] = room.after(pod.requests, demand.allocate(room) or ())
-        return self._hints[key].node if key in self._hints else ""
+                self._rooms[room.name] = room.with_hint(pod.requests, demand.allocate(room) or (), arrival)
+        if key in self._hints:
+            self._forget_unhinted(key)
+        else:
+            self._note_unhinted(key, is_declined=demand is not None)
 
     def _demand(self, key: Key) -> Demand | None:
         """None if the pod gets no hint. Until all its claims exist, a hint would hold a node's CPU for an unknown time."""

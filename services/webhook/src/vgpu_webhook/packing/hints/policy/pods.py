@@ -30,6 +30,7 @@ class Waiting:
     """An unscheduled pod. `is_hinted`: the webhook has written `nominated`. `failure` is the scheduler's last PodScheduled.
 
     `claims` is empty if the pod must not get a hint. `placement` is the part of the pod that selects nodes.
+    `is_queued`: the default scheduler is about to try it. `counts_pods`: other pods can exclude it from a node with room.
     """
 
     version: str
@@ -38,6 +39,10 @@ class Waiting:
     failure: Document | None
     claims: tuple[str, ...]
     placement: Document
+    created: str = ""
+    is_queued: bool = False
+    has_devices: bool = False
+    counts_pods: bool = False
 
     def is_preempting(self, *, has_victims: bool) -> bool:
         """Whether the scheduler is freeing the nominated node. If a hint named it already, the field keeps its manager.
@@ -81,7 +86,7 @@ def read_pod(pod: Document) -> Pod:
         priority=spec.get("priority") or 0,
         requests=requests,
         repels=tuple(one["labelSelector"] for one in terms if "labelSelector" in one),
-        waiting=None if spec.get("nodeName") else _read_waiting(pod, is_readable=bool(requests)),
+        waiting=None if spec.get("nodeName") else _read_waiting(pod, requests),
     )
 
 
@@ -90,12 +95,15 @@ def _shared(requests: tuple[tuple[str, Decimal], ...]) -> Amounts:
     return dict(requests)
 
 
-def _read_waiting(pod: Document, *, is_readable: bool) -> Waiting:
+def _read_waiting(pod: Document, requests: Amounts) -> Waiting:
     metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
     conditions = (one for one in status.get("conditions") or () if one["type"] == "PodScheduled")
     failure = next((one for one in conditions if one.get("reason") != "SchedulingGated"), None)
     claims = tuple(claim_names(JsonObject(doc=pod)).values())
-    is_eligible = is_readable and failure is None and len(claims) == len(spec.get("resourceClaims") or ()) and _takes_hints(pod)
+    is_held = failure or metadata.get("deletionTimestamp") or spec.get("schedulingGates")
+    has_claims = len(claims) == len(spec.get("resourceClaims") or ())
+    is_queued = not is_held and has_claims and spec.get("schedulerName") == "default-scheduler"
+    is_eligible = bool(requests) and is_queued and _takes_hints(pod)
     ours = (one for one in metadata.get("managedFields") or () if one.get("manager") == FIELD_MANAGER)
     selecting = {field: spec.get(field) for field in ("affinity", "nodeSelector", "tolerations")}
     return Waiting(
@@ -104,22 +112,32 @@ def _read_waiting(pod: Document, *, is_readable: bool) -> Waiting:
         is_hinted=any("f:nominatedNodeName" in one.get("fieldsV1", {}).get("f:status", ()) for one in ours),
         failure=failure,
         claims=tuple(dict.fromkeys(claims)) if is_eligible else (),
-        placement={"labels": metadata.get("labels") or {}, "spec": selecting} if is_eligible else {},
+        placement={"labels": metadata.get("labels") or {}, "spec": selecting},
+        created=metadata.get("creationTimestamp") or "",
+        is_queued=is_queued,
+        has_devices=bool(spec.get("resourceClaims")) or any("/" in name for name in requests),
+        counts_pods=_counts_pods(spec),
     )
+
+
+def _counts_pods(spec: Document) -> bool:
+    is_repelled = ((spec.get("affinity") or {}).get("podAntiAffinity") or {}).get(_REQUIRED)
+    constraints = spec.get("topologySpreadConstraints") or ()
+    return bool(is_repelled) or any(constraint["whenUnsatisfiable"] == "DoNotSchedule" for constraint in constraints)
 
 
 def _takes_hints(pod: Document) -> bool:
     """A hint skips scoring, so the pod must have no preference but packing. Nor may it have a rule that we do not evaluate."""
     metadata, spec = pod["metadata"], pod["spec"]
-    affinity = spec.get("affinity") or {}
+    containers = (*spec["containers"], *(spec.get("initContainers") or ()))
     obstacles = (
         own_preferences(pod),
-        metadata.get("deletionTimestamp"),
-        any(spec.get(field) for field in ("schedulingGates", "schedulingGroup", "workloadRef")),
-        any((affinity.get(kind) or {}).get(_REQUIRED) for kind in ("podAffinity", "podAntiAffinity")),
-        any(one["whenUnsatisfiable"] == "DoNotSchedule" for one in spec.get("topologySpreadConstraints") or ()),
+        spec.get("preemptionPolicy") == "Never",  # Only an attempt to preempt clears a wrong hint without the webhook.
+        any(spec.get(field) for field in ("schedulingGroup", "workloadRef")),
+        ((spec.get("affinity") or {}).get("podAffinity") or {}).get(_REQUIRED),
+        _counts_pods(spec),
         any("persistentVolumeClaim" in one or "ephemeral" in one for one in spec.get("volumes") or ()),
-        any(port.get("hostPort") for one in spec["containers"] for port in one.get("ports") or ()),
+        any(port.get("hostPort") for container in containers for port in container.get("ports") or ()),
     )
     is_packed = (metadata.get("labels") or {}).get(LABEL) == NodePolicy.BINPACK.value
-    return is_packed and spec.get("schedulerName") == "default-scheduler" and not any(obstacles)
+    return is_packed and not any(obstacles)

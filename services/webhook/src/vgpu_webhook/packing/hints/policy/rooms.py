@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
@@ -21,6 +21,13 @@ from vgpu_webhook.admission import Document
 _MAX_SEARCHES, _MAX_CANDIDATES, _MAX_DEVICES = 64, 32, 2
 
 
+class Arrival(NamedTuple):
+    """Orders waiting pods by age. `created` has whole seconds, and `number` is the order in which the watch reported them."""
+
+    created: str = ""
+    number: int = -1
+
+
 class _Gpu(NamedTuple):
     """`free` is the fraction of the GPU. `capacity` is what a share can get."""
 
@@ -30,7 +37,10 @@ class _Gpu(NamedTuple):
 
 @dataclass(frozen=True, eq=False, kw_only=True)
 class Room:
-    """A node at one moment. `free` is what is left of `allocatable`. `repels` are the anti-affinities of its pods."""
+    """A node at one moment. `free` is what is left of `allocatable`. `repels` are the anti-affinities of its pods.
+
+    `uses` and `free` include the node's hints. `last_hinted` is the youngest pod with one.
+    """
 
     name: str
     node: Document
@@ -39,6 +49,7 @@ class Room:
     allocatable: Amounts
     free: Amounts
     repels: tuple[Document, ...]
+    last_hinted: Arrival = field(default_factory=Arrival)
 
     @cached_property
     def gpus(self) -> Mapping[object, _Gpu]:
@@ -57,6 +68,10 @@ class Room:
     def free_gpus(self) -> float:
         return round(sum(one.free for one in self.gpus.values()), 6)
 
+    def has_room(self, requests: Amounts) -> bool:
+        """Whether enough is free of each resource that the node has."""
+        return all(amount <= self.free[name] for name, amount in requests.items() if self.allocatable.get(name))
+
     def admits(self, requests: Amounts, placement: Document) -> bool:
         """Whether the pod fits apart from its GPUs, and no preference keeps it away."""
         return (
@@ -69,6 +84,9 @@ class Room:
     def after(self, requests: Amounts, uses: Iterable[DeviceUse] = ()) -> Room:
         free = {name: amount - requests.get(name, ZERO) for name, amount in self.free.items()}
         return replace(self, uses=(*self.uses, *uses), free=free)
+
+    def with_hint(self, requests: Amounts, uses: Iterable[DeviceUse], arrival: Arrival) -> Room:
+        return replace(self.after(requests, uses), last_hinted=max(self.last_hinted, arrival))
 
 
 class Demand:
@@ -96,8 +114,10 @@ class Demand:
                 return [DeviceUse(one.id, (one.is_shared and request.consumption(one)) or {}) for request, one in pairs]
         return None
 
-    def choose(self, rooms: Iterable[Room], requests: Amounts, placement: Document) -> Room | None:
-        """Of the fullest nodes on which the pod fits, the one where it wastes least. An empty node only if no other fits."""
+    def choose(
+        self, rooms: Iterable[Room], requests: Amounts, placement: Document, is_allowed: Callable[[Room], bool] = lambda _: True
+    ) -> Room | None:
+        """Of the fullest allowed nodes on which the pod fits, the one where it wastes least. An empty node is the last resort."""
         candidates: list[tuple[float, float, int, Room]] = []
         searches = 0
         for room in sorted(rooms, key=lambda one: (not one.uses, one.free_gpus, one.name)):
@@ -105,7 +125,7 @@ class Demand:
                 break
             if room not in self._after and not self._may_fit(room):
                 self._after[room] = None
-            if self._after.get(room, room) is None or not room.admits(requests, placement):
+            if self._after.get(room, room) is None or not room.admits(requests, placement) or not is_allowed(room):
                 continue
             if room not in self._after:
                 searches += 1

@@ -1,0 +1,103 @@
+"""The waiting pods without a hint, and the room that hints must leave for them. Pure.
+
+The scheduler counts a nominated pod against its node while it tries other pods of the same priority, and does not prefer the
+older one. So a hint can block an older pod, or make it preempt. This does not predict where a pod will go: it assumes that it
+needs each node that its selectors, its tolerations and the node's size permit.
+
+Source: addGENominatedPods in kubernetes pkg/scheduler/framework/runtime/framework.go
+"""
+
+from __future__ import annotations
+
+import json
+from bisect import bisect_left, insort
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from itertools import islice
+
+from vgpu_kube.scheduling.capacity import ZERO, Amounts
+from vgpu_kube.scheduling.nodes import obstacle
+from vgpu_webhook.admission import Document
+from vgpu_webhook.packing.hints.policy.inventory import Key
+from vgpu_webhook.packing.hints.policy.pods import Waiting
+from vgpu_webhook.packing.hints.policy.rooms import Arrival, Room
+
+_MAX_GROUPS = 128  # Each hint is checked against each group.
+
+
+@dataclass(slots=True, kw_only=True)
+class _Group:
+    """Pods with the same needs. `is_cramped`: they are in the scheduler's queue, and too few empty nodes are left for them."""
+
+    requests: Amounts
+    waiting: Waiting
+    is_queued: bool
+    is_cramped: bool = False
+    arrivals: list[Arrival] = field(default_factory=list)
+    usable: dict[str, tuple[Document, bool]] = field(default_factory=dict)  # by node name, for that version of the node
+
+    def could_use(self, room: Room) -> bool:
+        """Ignores running pods, because they can exit or be preempted at any time. DRA may serve a resource that it lacks."""
+        known = self.usable.get(room.name)
+        if known is None or known[0] is not room.node:
+            fits = all(amount <= (room.allocatable.get(name) or amount) for name, amount in self.requests.items())
+            known = self.usable[room.name] = room.node, fits and obstacle(self.waiting.placement, room.node) is None
+        return known[1]
+
+
+class Unhinted:
+    """Protects each pod from the hints of younger pods, and from all hints if no empty node is left for it."""
+
+    def __init__(self) -> None:
+        self._groups: dict[str, _Group] = {}
+        self._pods: dict[Key, tuple[str, Arrival]] = {}
+
+    def add(self, key: Key, requests: Amounts, waiting: Waiting, arrival: Arrival, *, is_queued: bool) -> None:
+        """`is_queued`: the scheduler will try the pod without any further event."""
+        needs = json.dumps(
+            [requests, waiting.placement["spec"], waiting.has_devices, waiting.counts_pods, is_queued], default=str
+        )
+        if self._pods.get(key) != (needs, arrival):
+            self.discard(key)
+            group = self._groups.setdefault(needs, _Group(requests=requests, waiting=waiting, is_queued=is_queued))
+            insort(group.arrivals, arrival)
+            self._pods[key] = needs, arrival
+
+    def discard(self, key: Key) -> None:
+        if key in self._pods:
+            needs, arrival = self._pods.pop(key)
+            self._groups[needs].arrivals.remove(arrival)
+            if not self._groups[needs].arrivals:
+                del self._groups[needs]
+
+    def allows(self, room: Room) -> bool:
+        """Whether the hints that `room` includes harm none of these pods."""
+        if len(self._groups) > _MAX_GROUPS:
+            return False
+        left = dict(room.free)
+        for group in self._groups.values():
+            count = len(group.arrivals) if group.is_cramped else bisect_left(group.arrivals, room.last_hinted)
+            if not (count and group.could_use(room)):
+                continue
+            # A nominated pod holds no device, so it competes for one only with a pod that is scheduled after it.
+            if group.waiting.counts_pods or (group.is_cramped and group.waiting.has_devices):
+                return False
+            left = {name: amount - count * group.requests.get(name, ZERO) for name, amount in left.items()}
+        return all(amount >= min(room.free[name], ZERO) for name, amount in left.items())
+
+    def note_rooms(self, rooms: Iterable[Room]) -> None:
+        """Finds the queued pods for which too few empty nodes are left. Until `reset`, this only adds to them.
+
+        Otherwise a hint could move back and forth between the last empty nodes of two pods.
+        """
+        queued = [group for group in self._groups.values() if group.is_queued]
+        if not queued or len(self._groups) > _MAX_GROUPS:
+            return
+        empty, needed = [room for room in rooms if not room.uses], sum(len(group.arrivals) for group in queued)
+        for group in (group for group in queued if not group.is_cramped):
+            spare = (room for room in empty if group.could_use(room) and room.has_room(group.requests))
+            group.is_cramped = len(list(islice(spare, needed))) < needed
+
+    def reset(self) -> None:
+        for group in self._groups.values():
+            group.is_cramped = False
