@@ -32,6 +32,8 @@ _PROGRAMS = (
 )
 # A command ends with its code span, its clause or its line.
 _COMMAND = re.compile(rf"(?<![\w/.-])({_PROGRAMS})(?:'s(?= --))?(?![\w'/.-])((?:(?!, |: |\. | \(| and | or )[^`;\n])*)")
+# The engines whose flags `kubectl vgpu why` recommends. They need a GPU, so no test can ask them for their flags.
+_ENGINES = ("vLLM", "SGLang", "llama.cpp", "trtllm-serve")
 # The programs that can print the messages of a package. Any service can print those of the shared packages.
 _PRINTED_BY = {
     "vgpu_dra.driver_upgrade": "vgpu-(driver-upgrade|dra-plugin)",
@@ -169,9 +171,11 @@ def _command_errors(text: str) -> Iterator[str]:
 
 def _flag_errors(message: Message) -> Iterator[str]:
     printer = next((one for package, one in _PRINTED_BY.items() if message.origin.startswith(package)), "no program")
-    pattern = rf"(?:([\w-]+)'s )?({_FLAG}|(?<=use )-[a-zA-Z]\b)(?![\w{VALUE}-])"
+    pattern = rf"(?:([\w.-]+)'s )?({_FLAG}|(?<=use )-[a-zA-Z]\b)(?![\w{VALUE}-])"
     for owner, flag in re.findall(pattern, _COMMAND.sub("", message.text)):
         program = f"vgpu-{owner}" if owner else printer
+        if owner in _ENGINES:
+            continue
         if program != "helm" and not any(flag in flags for name, flags in _flags().items() if re.match(program, name)):
             yield f"no flag {flag} of {program}"
 

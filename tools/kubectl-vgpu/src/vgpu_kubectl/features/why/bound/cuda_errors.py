@@ -11,6 +11,7 @@ from __future__ import annotations
 import math
 import re
 from dataclasses import dataclass
+from datetime import datetime
 
 _NUMBER = r"[0-9]{1,15}(?:\.[0-9]{1,6})?"
 _AMOUNT = rf"{_NUMBER} ?(?:[KMGT]iB|bytes|B)"
@@ -40,12 +41,20 @@ class OutOfMemory:
     """`source` reported the error. An amount is None if the log lacks it.
 
     `denied_bytes` is the size of the denied allocation. `total_bytes` and `free_bytes` are the memory that the program saw.
+    `used_bytes` is its usage, if only the step that failed shows it. `detail` is a clause that continues "SOURCE failed".
+    `setting` is a clause with the change to an engine's settings that helps. If `is_size_irrelevant`, only that change does.
+    `logged_at` is the time of the error.
     """
 
     source: str
     denied_bytes: int | None = None
     total_bytes: int | None = None
     free_bytes: int | None = None
+    used_bytes: int | None = None
+    detail: str = ""
+    setting: str = ""
+    is_size_irrelevant: bool = False
+    logged_at: datetime | None = None
 
     def needed_bytes(self, limit_bytes: int) -> int | None:
         """The memory with which the denied allocation would have succeeded.
@@ -54,7 +63,7 @@ class OutOfMemory:
         """
         if self.denied_bytes is None:
             return None
-        used_bytes = (self.total_bytes or limit_bytes) - (self.free_bytes or 0)
+        used_bytes = self.used_bytes or (self.total_bytes or limit_bytes) - (self.free_bytes or 0)
         return used_bytes + math.ceil(self.denied_bytes / (_JAX_POOL if self.source == "JAX" else 1))
 
 
