@@ -6,11 +6,12 @@ The log lines have the formats of the frameworks' sources and of reports in thei
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from itertools import takewhile
+from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
 from vgpu_kubectl.commands.why import why
-from vgpu_kubectl.features.diagnosis.out_of_memory import _log_queries
+from vgpu_kubectl.features.diagnosis.out_of_memory import _log_queries, read_error
 from vgpu_kubectl.features.why.bound.cuda_errors import OutOfMemory, find_out_of_memory
 from vgpu_state.usage import encode_usage
 from vgpu_testkit.kubectl.documents import claim, our_pod, waiting_claim
@@ -138,7 +139,7 @@ def test_controller_gets_the_lasting_change_too(terminal):
     assert reasons(terminal, pod=pod) == [
         SHARE,
         RESIZE,
-        "for the pod's replacements: in raycluster/r, use a copy of ResourceClaim small with `memory: 11Gi`",
+        Mentions("for the pod's replacements: in raycluster/r, use a copy of ResourceClaim small with `memory: 11Gi`", "risk"),
     ]
 
 
@@ -148,7 +149,9 @@ def test_deployment_gets_the_strategy_that_needs_no_room_for_both_pods(terminal)
     pod["metadata"]["ownerReferences"] = [owner]
     terminal.objects["deployments"] = [{"metadata": {"namespace": "default", "name": "web", "uid": "web"}, "spec": {}}]
 
-    assert reasons(terminal, pod=pod)[3] == Mentions("before that", "if the GPUs are full", "kubectl patch deployment/web")
+    assert reasons(terminal, pod=pod)[2] == Mentions(
+        "before you change", "if the GPUs are full", "risk", "kubectl patch deployment/web"
+    )
 
 
 def test_failed_pod_without_its_claim_gets_its_size_from_the_monitor(terminal):
@@ -194,6 +197,40 @@ def test_error_without_an_amount_gets_a_size_to_try(terminal):
     assert reasons(terminal, log="RuntimeError: CUDA error: out of memory")[1:] == [
         "the log has no amount; try 15Gi; run `kubectl vgpu resize notebook -n default --memory 15Gi`"
     ]
+
+
+def test_engine_gets_the_size_and_the_setting_that_avoids_it(terminal):
+    assert reasons(terminal, CRASHED, f"{VLLM}, the estimated maximum model length is 14560.") == [
+        "container main ran out of GPU memory: vLLM failed because too little memory is left for the KV cache; its share is 8Gi, "
+        "and its peak usage is 3.0 GiB",
+        "14Gi fits that allocation; run `kubectl vgpu resize notebook -n default --memory 14Gi`",
+        "to keep the share instead: set vLLM's --max-model-len=14560",
+    ]
+
+
+def test_startup_check_of_vllm_gets_a_fraction_and_no_size(terminal):
+    log = "ValueError: Free memory on device cuda:0 (7.1/8.0 GiB) on startup is less than desired GPU memory utilization (0.92,"
+
+    assert reasons(terminal, LOOPING, log) == [
+        Mentions("vLLM failed at startup, because only 7.1 of 8.0 GiB were free; its share is 8Gi"),
+        "set vLLM's --gpu-memory-utilization=0.87",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("error", "source"),
+    [('level=INFO source=sched.go:453 msg="Load failed" error="memory layout cannot be allocated"', "Ollama"), (PYTORCH, None)],
+)
+def test_only_the_error_of_ollama_is_found_behind_the_probes_of_a_running_server(error, source):
+    lines = [error, *['[GIN] 2026/01/05 - 10:00:01 | 200 | 20µs | 10.0.0.1 | GET      "/"'] * 600]
+
+    class Logs:
+        def read(self, path, timeout_s):
+            return "\n".join(lines[-int(parse_qs(urlsplit(path).query)["tailLines"][0]) :]).encode()
+
+    found = read_error(Logs(), {**notebook(), "status": {"containerStatuses": [{"name": "main", **RUNNING}]}}, "main")
+
+    assert (found and found.source) == source
 
 
 def test_whole_gpu_gets_no_size(terminal):

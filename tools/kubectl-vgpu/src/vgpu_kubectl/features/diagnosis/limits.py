@@ -12,6 +12,7 @@ from vgpu_kubectl.features.why.namespace.view import NamespaceView
 from vgpu_kubectl.features.why.reading import find_classes
 from vgpu_kubectl.model.cluster import Object
 from vgpu_kubectl.model.pod_parts import claim_names
+from vgpu_kubectl.output.advice.competitors import read_unscheduled
 from vgpu_kubectl.output.advice.lasting import find_controller
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
@@ -24,6 +25,7 @@ def find_view(api: Api, pod: Object) -> NamespaceView:
         controller=find_controller(api, pod),
         pods=cache(lambda: list(full.list_mine("pods"))),
         claims=cache(lambda: list(full.list_mine("resourceclaims"))),
+        unscheduled=cache(lambda: read_unscheduled(api)),
         flags=api.kubectl_flags,
     )
 

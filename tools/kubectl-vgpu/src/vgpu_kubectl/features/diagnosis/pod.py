@@ -12,7 +12,7 @@ from vgpu_kube.scheduling.claims import allocation_of
 from vgpu_kubectl.features.diagnosis.limits import explain_rejected_claims, find_view
 from vgpu_kubectl.features.diagnosis.out_of_memory import explain_out_of_memory
 from vgpu_kubectl.features.installation import driver
-from vgpu_kubectl.features.why.bound import termination
+from vgpu_kubectl.features.why.bound import overruns, termination
 from vgpu_kubectl.features.why.pending import Verdict, judge_pending
 from vgpu_kubectl.features.why.reading import find_snapshot
 from vgpu_kubectl.features.why.snapshot import Snapshot, full_name
@@ -120,7 +120,10 @@ def _on_node(pod: Object, claims: Sequence[Object], troubles: Sequence[str], api
     faults = [*usability.explain_unusable(pod, [one for one in claims if allocation_of(one)], lost), *on_node.faults]
     if pod["status"].get("phase") == "Running" and not troubles:
         return [f"it is not pending: it is running on {node}", *faults]
-    events = current_events(pod, _events_with_claims(pod, claims, api))
+    # Only `explain_out_of_memory` can tell whether an Event about an overrun still applies.
+    events = current_events(
+        pod, (event for event in _events_with_claims(pod, claims, api) if event.get("reason") not in overruns.REASONS)
+    )
     told = [f"Kubernetes reports: {one}" for one in latest_warnings(since_registration(events, on_node.ready_since))]
     found = [*troubles, *told, *meanings([*troubles, *told]), *faults, *driver.read_helper_faults(api, node, told)]
     return found or [f"it is scheduled to {node}, and nothing is known to block it; it may start any moment"]

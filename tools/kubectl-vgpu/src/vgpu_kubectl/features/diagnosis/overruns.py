@@ -1,0 +1,128 @@
+"""Explains an overrun to the container that caused it, and to those that share its GPU. It names no other pod."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from functools import cached_property
+
+from vgpu_kubectl.features.diagnosis.shares import Share, explain_growth, find_share
+from vgpu_kubectl.features.why.bound.cuda_errors import OutOfMemory
+from vgpu_kubectl.features.why.bound.overruns import PAGE, OverrunHistory, describe_excess, describe_usage, on_gpus
+from vgpu_kubectl.model.amounts import format_quantity, shown_gib
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.output.advice import sizes
+from vgpu_kubectl.transport.api import Api
+from vgpu_state.objects.overruns import NeighborOverrun, Overrun
+
+_ASK = f"ask the cluster's operator, to whom `kubectl vgpu doctor` names them: {PAGE}"
+
+
+@dataclass(frozen=True)  # `cached_property` needs a __dict__
+class Container:
+    """A container with a claim. Its share is read only when a message needs it."""
+
+    api: Api
+    pod: Object
+    spec: Object
+    status: Object
+    history: OverrunHistory
+
+    @property
+    def name(self) -> str:
+        return str(self.spec["name"])
+
+    @property
+    def is_running(self) -> bool:
+        return "running" in (self.status.get("state") or {})
+
+    @property
+    def termination(self) -> Object:
+        """The end of its latest run that has ended. Empty if there is none."""
+        states = (self.status.get("state") or {}, self.status.get("lastState") or {})
+        return next((state["terminated"] for state in states if state.get("terminated")), {})
+
+    @property
+    def finished_at(self) -> datetime | None:
+        finished = self.termination.get("finishedAt")
+        return datetime.fromisoformat(finished) if finished else None
+
+    @property
+    def started_at(self) -> datetime | None:
+        """The start of its latest run."""
+        started = (self.status["state"]["running"] if self.is_running else self.termination).get("startedAt")
+        return datetime.fromisoformat(started) if started else None
+
+    @property
+    def last_ran_at(self) -> datetime | None:
+        return datetime.now(UTC) if self.is_running else self.finished_at
+
+    @cached_property
+    def share(self) -> Share | None:
+        return find_share(self.api, self.pod, self.spec)
+
+    def neighbors_at(self, moment: datetime | None) -> NeighborOverrun | None:
+        found = self.history.of_others(self.name, moment) if moment else []
+        return on_gpus(found, self.share.gpu_uuids if self.share else ()) if found else None
+
+
+def explain_offender(container: Container, error: OutOfMemory | None) -> tuple[list[str], bool]:
+    """Returns messages if the container exceeds its limit or last ended above it, and whether that also explains the error."""
+    name, moment, finished = container.name, container.last_ran_at, container.finished_at
+    own = container.history.own(name, moment, since=container.started_at) if moment else None
+    stop = container.history.stop(name, container.termination)
+    messages = []
+    if stop:
+        messages.append(
+            f"dra-plugin killed container {name} at {container.termination['finishedAt']}: it used {describe_usage(stop)}, "
+            "and other containers could not allocate their shares"
+        )
+    if own and container.is_running:
+        messages.append(f"container {name} uses {describe_usage(own)}, so other containers on its GPU can run out of memory")
+    elif own and not stop:
+        messages.append(f"container {name} used {describe_usage(own)}")
+    elif not stop:
+        return [], False
+    elif error and error.logged_at and finished and error.logged_at.replace(microsecond=0) > finished:
+        return messages, False
+    largest = max(filter(None, (own, stop)), key=lambda overrun: overrun.used_bytes)
+    return [*messages, *_explain_size(container, largest)], True
+
+
+def explain_victim(container: Container, error: OutOfMemory, happened: str) -> list[str]:
+    """Returns messages if other containers exceeded their limits when the error occurred. `happened` describes the error."""
+    neighbors = container.neighbors_at(error.logged_at or container.last_ran_at)
+    share = container.share if neighbors else None
+    if not neighbors or (share and (error.denied_bytes or 0) > share.limit_bytes):  # that fails on an empty GPU too
+        return []
+    cause = f"{happened}; at that time, other containers used {describe_excess(neighbors)}"
+    if container.neighbors_at(datetime.now(UTC)):
+        return [cause, f"a larger share does not help against that; {_ASK}"]
+    return [cause, f"that overrun is no longer reported, so restart the program with the same share; if it recurs, {_ASK}"]
+
+
+def explain_risk(container: Container) -> Iterator[str]:
+    """Yields a message about the neighbors of a container whose log has no known error, or cannot be read."""
+    has_failed = not container.is_running and container.termination.get("exitCode")
+    if (container.is_running or has_failed) and (neighbors := container.neighbors_at(container.last_ran_at)):
+        subject, excess = f"container {container.name}", describe_excess(neighbors)
+        if has_failed:
+            yield f"{subject} may have run out of GPU memory: when it exited, other containers used {excess}; {_ASK}"
+        else:
+            yield f"{subject} can run out of GPU memory below its limit: other containers use {excess}; {_ASK}"
+
+
+def _explain_size(container: Container, overrun: Overrun) -> Iterator[str]:
+    share, size = container.share, sizes.fitting_memory_bytes(overrun.used_bytes)
+    if share is None:
+        yield f"{format_quantity(size)} fits that usage; request it, or reduce the usage: {PAGE}"
+    elif share.limit_bytes >= overrun.used_bytes:
+        yield (
+            f"its share of {format_quantity(share.limit_bytes)} covers that usage, so it has grown since, or the GPU is "
+            f"oversubscribed and only {shown_gib(overrun.limit_bytes)} may be on it: {PAGE}"
+        )
+    else:
+        size = min(size, share.gpu_bytes >> 20 << 20) if share.gpu_bytes else size
+        lead = f"{format_quantity(size)} fits that usage"
+        yield from explain_growth(container.api, container.pod, container.name, share, size, lead=lead)

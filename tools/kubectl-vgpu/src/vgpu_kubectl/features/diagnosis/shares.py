@@ -1,0 +1,92 @@
+"""Finds a container's GPU share for `why`, and the commands that give it another size."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+from vgpu_kube.requests.topology import as_written
+from vgpu_kubectl.features.resize.lookup import find_target
+from vgpu_kubectl.features.resize.policy.size import Size
+from vgpu_kubectl.features.resize.policy.target import Target
+from vgpu_kubectl.features.resize.suggestion import resize_command
+from vgpu_kubectl.model.amounts import quantity
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.services import read_uses
+from vgpu_kubectl.output.advice import sizes
+from vgpu_kubectl.output.advice.changes import with_flags
+from vgpu_kubectl.output.advice.lasting import find_lasting_change
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import ApiFailed
+from vgpu_state.usage import PartUse
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Share:
+    """`limit_bytes` is the current limit, or the last one. `target` is None unless the pod runs. `gpu_uuids` can be empty."""
+
+    limit_bytes: int
+    peak_bytes: int | None
+    gpu_bytes: int | None
+    gpu_uuids: frozenset[str]
+    target: Target | None
+
+
+def find_share(api: Api, pod: Object, container: Object) -> Share | None:
+    """With several GPUs, the largest share. A terminated pod has lost its claim, but the monitor or the template has its size."""
+    target = None
+    with suppress(ApiFailed):
+        target = find_target(api, pod["metadata"]["name"], container["name"])
+    uses, _ = read_uses(api, [pod["spec"]["nodeName"]], namespace=pod["metadata"]["namespace"])
+    identity = pod["metadata"].get("uid"), container["name"]
+    found = (one for use in uses for one in (*use.containers, *use.exited) if (one.pod_uid, one.container) == identity)
+    parts = [part for one in found for part in one.parts]
+    if limits := _limits(target, parts) or ([] if parts else list(_requested(api, pod, container))):
+        peaks = [part.memory_peak_bytes for part in parts if part.memory_peak_bytes is not None]
+        gpu_bytes = max(filter(None, (sizes.gpu_bytes_of(part, use.gpus) for use in uses for part in parts)), default=None)
+        uuids = frozenset(part.gpu_uuid for part in parts if part.gpu_uuid)
+        return Share(
+            limit_bytes=max(limits), peak_bytes=max(peaks, default=None), gpu_bytes=gpu_bytes, gpu_uuids=uuids, target=target
+        )
+    return None
+
+
+def explain_growth(api: Api, pod: Object, container: str, share: Share, size_bytes: int, *, lead: str) -> Iterator[str]:  # noqa: PLR0913
+    """Yields the commands that give the running container this size, and its replacements. `lead` is the first clause."""
+    commands = [with_flags(command, api.kubectl_flags) for command in _resize_commands(share.target, size_bytes) if command]
+    lasting = find_lasting_change(api, pod, container, memory_bytes=size_bytes)
+    if not commands and not lasting.first:
+        yield f"{lead}; {lasting.clause}"
+        return
+    yield f"{lead}; run {' and '.join(f'`{command}`' for command in commands)}" if commands else lead
+    if lasting.first:
+        yield f"before you change {lasting.controller}: {lasting.first.clause}"
+    if lasting.controller:
+        yield f"for the pod's replacements: {lasting.clause}"
+
+
+def _limits(target: Target | None, parts: Sequence[PartUse]) -> list[int]:
+    if target:
+        return [share.limit.memory_bytes for share in target.shares]
+    return [part.memory_limit_bytes for part in parts if part.memory_limit_bytes and part.device.startswith("vgpu-")]
+
+
+def _requested(api: Api, pod: Object, container: Object) -> Iterator[int]:
+    used = {one["name"]: one.get("request") for one in container["resources"]["claims"]}
+    for entry in (one for one in pod["spec"].get("resourceClaims") or () if one["name"] in used):
+        with suppress(ApiFailed):
+            if template := entry.get("resourceClaimTemplateName"):
+                claim = api.get_mine("resourceclaimtemplates", template)["spec"]
+            else:
+                claim = api.get_mine("resourceclaims", entry["resourceClaimName"])
+            for request in (as_written(claim["spec"]).get("devices") or {}).get("requests") or ():
+                memory = (((request.get("exactly") or {}).get("capacity") or {}).get("requests") or {}).get("memory")
+                if memory and used[entry["name"]] in (None, request["name"]):
+                    yield quantity(memory)
+
+
+def _resize_commands(target: Target | None, memory_bytes: int) -> Iterator[str]:
+    for share in target.shares if target else ():
+        if target and share.limit.memory_bytes < memory_bytes:
+            yield resize_command(target, share, Size(memory_bytes, share.limit.cores_percent))

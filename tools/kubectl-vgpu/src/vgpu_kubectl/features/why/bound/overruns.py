@@ -1,0 +1,118 @@
+"""Reads a pod's Events about overruns, and decides which of them describe a given moment. Pure.
+
+An Event outlasts its overrun by an hour. All times come from the pod's node, so only `now` depends on this machine's clock.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from vgpu_kubectl.model.amounts import format_quantity, shown_gib
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.events import last_seen
+from vgpu_state.objects import overruns
+from vgpu_state.objects.overruns import Ended, NeighborOverrun, Overrun
+
+PAGE = "docs/operate/overruns.md"
+REASONS = (overruns.REASON_OVERRUN, overruns.REASON_NEIGHBOR, overruns.REASON_STOPPED, overruns.REASON_ENDED)
+
+_DETECTION = timedelta(seconds=20)  # a victim can fail this long before the first Event
+_PACING = timedelta(seconds=60)  # dra-plugin can delay the update of an Event by this long
+_REPEATED = timedelta(seconds=overruns.REPEAT_S) + _PACING
+_KILLED = 137
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Report:
+    overrun: Overrun | NeighborOverrun
+    first: datetime
+    last: datetime
+    is_stop: bool
+
+
+class OverrunHistory:
+    """The overruns on one pod's GPUs. The Events of an earlier pod with the same name are ignored."""
+
+    def __init__(self, pod: Object, events: Iterable[Object]) -> None:
+        self._reports: list[_Report] = []
+        self._ends: list[Ended] = []
+        uid = pod["metadata"].get("uid")
+        for event in sorted(events, key=last_seen, reverse=True):
+            if event.get("reason") in REASONS and event["involvedObject"].get("uid", uid) == uid and last_seen(event):
+                self._add(event)
+
+    def at(self, moment: datetime) -> list[Overrun | NeighborOverrun]:
+        """Returns the overruns at that moment, each with its newest amounts."""
+        newest: dict[tuple[str, str | None], Overrun | NeighborOverrun] = {}
+        for overrun in (report.overrun for report in self._at(moment)):
+            newest.setdefault((overrun.gpu_uuid, overrun.container if isinstance(overrun, Overrun) else None), overrun)
+        return list(newest.values())
+
+    def own(self, container: str, moment: datetime, *, since: datetime | None) -> Overrun | None:
+        """Returns the container's own overrun at that moment. Events from before `since` belong to an earlier run."""
+        reports = (report for report in self._at(moment) if since is None or report.last >= since)
+        found = (report.overrun for report in reports if isinstance(report.overrun, Overrun))
+        return next((overrun for overrun in found if overrun.container in ("", container)), None)
+
+    def of_others(self, container: str, moment: datetime) -> list[NeighborOverrun]:
+        """Returns the excess of other containers at that moment, by GPU. They can be in the same pod."""
+        excess: Counter[str] = Counter()
+        for overrun in self.at(moment):
+            if isinstance(overrun, NeighborOverrun) or overrun.container not in ("", container):
+                excess[overrun.gpu_uuid] += overrun.excess_bytes
+        return [NeighborOverrun(gpu_uuid=uuid, excess_bytes=amount) for uuid, amount in excess.items()]
+
+    def stop(self, container: str, terminated: Object) -> Overrun | None:
+        """Returns the overrun for which dra-plugin killed the container, if that explains this termination."""
+        if terminated.get("exitCode") != _KILLED or terminated.get("reason") == "OOMKilled" or not terminated.get("finishedAt"):
+            return None
+        finished = datetime.fromisoformat(terminated["finishedAt"])
+        for report in self._reports:
+            is_then = finished - _PACING - _DETECTION <= report.last and report.first <= finished + _DETECTION
+            if report.is_stop and is_then and isinstance(report.overrun, Overrun) and report.overrun.container in ("", container):
+                return report.overrun
+        return None
+
+    def _add(self, event: Object) -> None:
+        reason, message = event["reason"], event.get("message") or ""
+        if ended := overruns.parse_ended(message):
+            self._ends.append(ended)
+        elif overrun := overruns.parse_neighbor(message) or overruns.parse_overrun(message):
+            first, last = map(datetime.fromisoformat, (event.get("firstTimestamp") or last_seen(event), last_seen(event)))
+            self._reports.append(_Report(overrun=overrun, first=first, last=last, is_stop=reason == overruns.REASON_STOPPED))
+
+    def _at(self, moment: datetime) -> Iterator[_Report]:
+        """The newest first. An overrun that comes back with the same amounts continues its earlier Event."""
+        for report in self._reports:
+            reported = report.last if report.last - _DETECTION <= moment else report.first
+            has_ended = any(end.gpu_uuid == report.overrun.gpu_uuid and reported <= end.at < moment for end in self._ends)
+            if not report.is_stop and not has_ended and report.first - _DETECTION <= moment <= report.last + _REPEATED:
+                yield report
+
+
+def on_gpus(found: Iterable[NeighborOverrun], gpu_uuids: Collection[str]) -> NeighborOverrun | None:
+    """Returns the largest excess on these GPUs, or on any if they are unknown."""
+    wanted = {uuid.lower() for uuid in gpu_uuids}
+    matching = (overrun for overrun in found if not wanted or overrun.gpu_uuid.lower() in wanted)
+    return max(matching, key=lambda overrun: overrun.excess_bytes, default=None)
+
+
+def summarize(history: OverrunHistory, now: datetime) -> list[str]:
+    """Returns a sentence for each current overrun on the pod's GPUs."""
+    return [
+        f"Overrun: container {overrun.container or '?'} uses {describe_usage(overrun)}. See {PAGE}"
+        if isinstance(overrun, Overrun)
+        else f"Overrun: other pods use {describe_excess(overrun)}, so this pod can run out of GPU memory. See {PAGE}"
+        for overrun in history.at(now)
+    ]
+
+
+def describe_usage(overrun: Overrun) -> str:
+    return f"{shown_gib(overrun.used_bytes)} of GPU memory, above its limit of {format_quantity(overrun.limit_bytes)}"
+
+
+def describe_excess(overrun: NeighborOverrun) -> str:
+    return f"{shown_gib(overrun.excess_bytes)} more than their limits on its GPU ({overrun.gpu_uuid})"
