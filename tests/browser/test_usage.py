@@ -83,6 +83,21 @@ def test_idle_shares_are_listed_and_filtered(page: Page) -> None:
     ]
 
 
+def test_an_overrun_is_named_and_marked_until_it_ends(page: Page) -> None:
+    offender = replace(NOTEBOOK, pods=(HOSTILE,), memory_used_bytes=24 * GIB, memory_excess_bytes=8 * GIB, idle_s=0)
+    page.change(Cluster(gpus=(replace(BUSY, holders=(offender, TRAINER)),)))
+    page.open()
+
+    assert page.texts("#overruns :is(summary, li)") == ["1 memory overrun", f"ml/{HOSTILE} uses 8 GiB more than its limit on a/0"]
+    assert [told.split("; ")[2] for told in page.told(".memory .part.overrun")] == ["Overrun 8 GiB above its limit"]
+    page.all("[data-view=pods]")[0].click()
+    assert page.texts("#pods .tag") == ["8 GiB above its limit"]
+
+    page.change(Cluster(gpus=(BUSY,)))
+
+    page.wait(lambda: not page.all("#overruns, .overrun"))
+
+
 def test_oversubscribed_memory_is_not_called_free(page: Page) -> None:
     page.change(Cluster(gpus=(replace(EMPTY, memory_bytes=120 * GIB),)))
     page.open()

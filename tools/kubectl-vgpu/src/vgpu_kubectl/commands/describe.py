@@ -12,6 +12,7 @@ from vgpu_kubectl.model.amounts import UNKNOWN, shown_duration, shown_gib, shown
 from vgpu_kubectl.model.documents import gpu_number
 from vgpu_kubectl.model.pod_parts import Amount, Part
 from vgpu_kubectl.model.source import Source
+from vgpu_kubectl.model.use import excess_bytes
 from vgpu_kubectl.output.tables import new_table
 from vgpu_kubectl.output.terminal.answer import Answer
 from vgpu_state import driver
@@ -83,6 +84,8 @@ def _usage_rows(use: PartUse) -> Iterator[_Row]:
     yield "used", shown_gib(use.memory_used_bytes), shown_percent(use.compute_used_percent), f"the GPU driver, via {via}"
     if use.virtual_memory_used_bytes:
         yield "", shown_gib(use.virtual_memory_used_bytes), "", "of this in the node's main memory, not on the GPU"
+    if excess := excess_bytes(use):
+        yield "overrun", shown_gib(excess), "", "above the limit; see `kubectl vgpu why`"
 
 
 def _history_rows(use: PartUse) -> Iterator[_Row]:

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from datetime import UTC, datetime
 from functools import partial
 from itertools import chain
 
 from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL, UNSCHEDULED_PODS
 from vgpu_kube.extension import target_of_claim
+from vgpu_kubectl.features.why.bound.overruns import OverrunHistory, summarize
 from vgpu_kubectl.features.why.budgets import charged_claims, parse_budgets, sum_charges
 from vgpu_kubectl.features.why.reading import find_taint_rules
 from vgpu_kubectl.model.cluster import Cluster, Object, join_parts
@@ -90,7 +92,13 @@ class ApiSource:
         for use in uses:
             parts = list(parts_with_use(parts, use, pod=full_name))
         parts += list(unreported_parts(document, parts))
+        notes += self._overrun_notes(document) if any(part.device.startswith("vgpu-") for part in parts) else []
         return Description(pod=full_name, node=node, parts=tuple(parts), notes=(*notes, *self._extension_notes(claims.values())))
+
+    def _overrun_notes(self, pod: Object) -> list[str]:
+        """Events need no monitor, and also tell of other tenants' overruns."""
+        selector = f"involvedObject.kind=Pod,involvedObject.name={pod['metadata']['name']}"
+        return summarize(OverrunHistory(pod, self._api.list_mine("events", fieldSelector=selector)), datetime.now(UTC))
 
     def _implicit_parts(self, pod: Object) -> Iterator[Part]:
         with suppress(NotFound):

@@ -14,6 +14,7 @@ from vgpu_kubectl.model.source import Source
 from vgpu_kubectl.output import tables
 from vgpu_kubectl.output.arguments.references import NODE, POD
 from vgpu_kubectl.output.arguments.selection import namespace_filter, select
+from vgpu_kubectl.output.overruns import overrun_notes
 from vgpu_kubectl.output.terminal.answer import Answer
 
 _MOST_GPUS = 64
@@ -44,9 +45,9 @@ def top(options: argparse.Namespace, source: Source) -> Answer:
         symbols, notes = tables.NODE_LEGEND, [_DRAINS_UNKNOWN, *notes]
     shown: list[RenderableType] = []
     if gpus and lists_pods:
-        shown.append(tables.holder_table(gpus, namespace))
+        shown += [tables.holder_table(gpus, namespace), *overrun_notes(gpus, namespace)]
     elif gpus:
-        shown += [tables.GpuTable(gpus, namespace), tables.legend(gpus, symbols)]
+        shown += [tables.GpuTable(gpus, namespace), tables.legend(gpus, symbols), *overrun_notes(gpus, namespace)]
         shown += [one for table in tables.dynamic_mig_tables(gpus) for one in ("", table)]
     if cluster.classic:
         shown.append(tables.classic_table(cluster.classic, namespace))
@@ -69,6 +70,7 @@ def _top_nodes(cluster: Cluster, source: Source, of_budgets: Sequence[Renderable
             "",
             tables.node_table(sorted(summary.by_node(asked.gpus), key=summary.fullness, reverse=True)),
             tables.legend(cluster.gpus),
+            *overrun_notes(asked.gpus, namespace),
             f"Of {len(nodes)} nodes, these {len(fullest)} are the most allocated. Usage was queried only on them. `kubectl vgpu "
             f"top --all` shows every GPU, and `kubectl vgpu who {names[0]}` the pods of a node.",
             *([tables.classic_table(cluster.classic[:_MOST_NODES], namespace)] if cluster.classic else []),

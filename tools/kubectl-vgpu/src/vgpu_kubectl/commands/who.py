@@ -10,6 +10,7 @@ from rich.console import RenderableType
 from vgpu_kubectl.model.source import Source
 from vgpu_kubectl.output import tables
 from vgpu_kubectl.output.arguments.selection import namespace_filter, select
+from vgpu_kubectl.output.overruns import overrun_notes
 from vgpu_kubectl.output.terminal.answer import Answer
 
 
@@ -27,6 +28,7 @@ def who(options: argparse.Namespace, source: Source) -> Answer:
     shown: list[RenderableType] = []
     if len(holders) > others:
         shown.append(tables.holder_table(gpus, namespace))
+    shown += overrun_notes(gpus, namespace)
     if others:
         shown.append(f"Allocations outside namespace {namespace}: {others}. Use -A to list them.")
     if gpus and not holders and not any(row.pods for row in classic):

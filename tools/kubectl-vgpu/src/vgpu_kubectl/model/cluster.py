@@ -42,7 +42,8 @@ class Holder:
 
     The amounts include the claims in `extensions`. On an attached GPU, `claim` is the first of these.
     `memory_peak_bytes` is the sum of the containers' peaks, and `idle_s` the time since the last of them computed.
-    `age_s` is the age of usage that was read from the claims' status.
+    `age_s` is the age of usage that was read from the claims' status. `memory_excess_bytes` is 0 unless the containers
+    of a share have an overrun.
     """
 
     namespace: str
@@ -60,6 +61,7 @@ class Holder:
     memory_peak_bytes: int | None = None
     idle_s: int | None = None
     age_s: int | None = None
+    memory_excess_bytes: int = 0
 
     @property
     def claims(self) -> frozenset[tuple[str, str]]:

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
 from vgpu_kubectl.model.cluster import WHOLE_PERCENT, Cluster, Gpu, Holder
+from vgpu_state.objects.overruns import is_overrun
 from vgpu_state.usage import ContainerUse, GpuUse, NodeUse, PartUse
 
 _Parts = dict[tuple[str, str, str], list[tuple[str, PartUse]]]  # each with its pod, by namespace, claim and device
@@ -55,6 +56,14 @@ def total(amounts: Iterable[int | None]) -> int | None:
     """The sum. None if a part of it is not known."""
     found = list(amounts)
     return None if None in found else sum(one or 0 for one in found)
+
+
+def excess_bytes(part: PartUse) -> int:
+    """Returns by how much a share's memory on the GPU exceeds its limit. It is 0 within the tolerance, or if unknown."""
+    if not part.device.startswith("vgpu-") or not part.memory_limit_bytes or part.memory_used_bytes is None:
+        return 0
+    used_bytes = part.memory_used_bytes - (part.virtual_memory_used_bytes or 0)
+    return used_bytes - part.memory_limit_bytes if is_overrun(used_bytes=used_bytes, limit_bytes=part.memory_limit_bytes) else 0
 
 
 def _unadvertised(gpu: Gpu, by_node: dict[str, NodeUse]) -> tuple[str, ...]:
@@ -128,6 +137,7 @@ def _with_parts(holder: Holder, parts: Collection[PartUse]) -> Holder:
         memory_used_bytes=total(part.memory_used_bytes for part in parts),
         compute_used_percent=total(part.compute_used_percent for part in parts),
         memory_peak_bytes=total(part.memory_peak_bytes for part in parts) if parts else None,
+        memory_excess_bytes=sum(map(excess_bytes, parts)),
         idle_s=min(idle) if idle and len(idle) == len(parts) else None,
     )
 
@@ -148,13 +158,14 @@ def _holder(key: tuple[str, str, str], named: Sequence[tuple[str, PartUse]], gpu
     sized = parts if device.startswith("vgpu-") else parts[:1]  # containers on the same MIG device all report its size
     memory = total(part.memory_limit_bytes for part in sized)
     cores = total(part.compute_limit_percent for part in sized)
+    unlimited_percent = 0 if device.startswith("vgpu-") else WHOLE_PERCENT  # only the claim has the cores of an unthrottled share
     holder = Holder(
         namespace=namespace,
         claim="" if claim.startswith("/") else claim,
         pods=tuple(dict.fromkeys(pod for pod, _ in named)),
         device=device,
         memory_bytes=gpu.memory_bytes if memory is None else memory,
-        cores_percent=WHOLE_PERCENT if cores is None else cores,
+        cores_percent=unlimited_percent if cores is None else cores,
         extensions=tuple(name for part in parts for name in part.extensions),
         resource=parts[0].resource,
         replicas=sum(part.replicas for part in parts),

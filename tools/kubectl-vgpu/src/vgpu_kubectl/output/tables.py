@@ -16,6 +16,7 @@ from vgpu_kubectl.model.documents import is_whole_gpu
 from vgpu_kubectl.model.objects import dynamic_mig
 from vgpu_kubectl.model.source import BudgetUse
 from vgpu_kubectl.model.summary import Group, is_compute_oversubscribed, is_memory_oversubscribed
+from vgpu_kubectl.output import overruns
 
 _BAR = 6  # so that a table fits into 80 columns
 _USED, _GIVEN, _FREE, _UNAVAILABLE = "█", "▒", "·", "×"
@@ -130,7 +131,7 @@ def holder_table(gpus: Sequence[Gpu], namespace: str = "") -> Table:
             memory_bytes, cores_percent = (0, 0) if holder.has_admin_access else (holder.memory_bytes, holder.cores_percent)
             memory = (
                 _bar(holder.memory_used_bytes, memory_bytes, gpu.memory_bytes or holder.memory_bytes),
-                shown_gib(holder.memory_used_bytes).removesuffix(" GiB"),
+                _overrun_mark([holder]) + shown_gib(holder.memory_used_bytes).removesuffix(" GiB"),
                 shown_gib(holder.memory_peak_bytes).removesuffix(" GiB"),
                 _without_amount(holder) or memory_mark + _memory_of(holder),
             )
@@ -191,7 +192,7 @@ def _amounts(of: Gpu | Group) -> tuple[str, ...]:
     given = shown_gib(of.given_bytes if all(one.memory_bytes for one in holders) else None).removesuffix(" GiB")
     return (
         _bar(of.memory_used_bytes, of.given_bytes, of.memory_bytes, lost_memory),
-        used.removesuffix(" GiB"),
+        _overrun_mark(holders) + used.removesuffix(" GiB"),
         *((memory_mark + given, memory) if of.given_bytes > of.memory_bytes else (given, memory_mark + memory)),
         _bar(of.compute_used_percent, of.given_percent, of.cores_percent, lost_compute),
         shown_percent(of.compute_used_percent),
@@ -203,6 +204,10 @@ def _marks(gpus: Sequence[Gpu]) -> tuple[str, str]:
     """The prefixes for amounts of memory and compute. As prefixes, they keep the digits of a column aligned."""
     memory, compute = any(map(is_memory_oversubscribed, gpus)), any(map(is_compute_oversubscribed, gpus))
     return _OVERSUBSCRIBED if memory else "", _OVERSUBSCRIBED if compute else ""
+
+
+def _overrun_mark(holders: Iterable[Holder]) -> str:
+    return overruns.MARK if any(holder.memory_excess_bytes for holder in holders) else ""
 
 
 def _footnotes(gpus: Iterable[Gpu]) -> list[str]:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from vgpu_kubectl.features.doctor.finding import Finding, good, named, note, wrong
+from vgpu_kubectl.model.amounts import shown_gib
 from vgpu_state.files import library_defects
 
 _Key = TypeVar("_Key", bound=Hashable)
@@ -17,6 +18,11 @@ _REQUIREMENT = re.compile(rb'^vgpu_dra_driver_limits_missing\{requirement="([\w-
 _BUILD = re.compile(rb'^vgpu_dra_library_info\{sha256="([0-9a-f]{64})"\} 1(?:\.0)?$', re.MULTILINE)
 _DEFECT = re.compile(rb'^vgpu_dra_library_defect\{defect="([\w-]{1,64})"\} 1(?:\.0)?$', re.MULTILINE)
 _MIG_OBSTACLE = re.compile(rb'^vgpu_dra_dynamic_mig_unavailable\{reason="([\w-]{1,64})"\} 1(?:\.0)?$', re.MULTILINE)
+_OVERRUN = re.compile(
+    rb"^vgpu_dra_memory_overrun_bytes\{(.{1,1000})\} ([1-9][0-9]{0,15}(?:\.[0-9]+)?(?:e\+[01][0-9])?)$", re.MULTILINE
+)
+_LABEL = re.compile(r'(\w+)="([\w.-]*)"', re.ASCII)
+_MOST_OVERRUNS = 10
 
 _GAUGES = {
     "VgpuClaimQuarantined": b"vgpu_dra_quarantined_claims",
@@ -38,6 +44,17 @@ _ENABLE = f"add components/driver-memory-limits (Helm: components.driver-memory-
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Offender:
+    """A container that holds more memory on a GPU than its limit."""
+
+    namespace: str
+    pod: str
+    container: str
+    gpu_uuid: str
+    excess_bytes: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Report:
     """What one dra-plugin reports.
 
@@ -51,6 +68,7 @@ class Report:
     defects: frozenset[str]
     solved: frozenset[str] = frozenset()
     mig_obstacle: str = ""
+    offenders: tuple[Offender, ...] = ()
 
 
 def parse_report(metrics: bytes) -> Report:
@@ -63,6 +81,7 @@ def parse_report(metrics: bytes) -> Report:
         defects=frozenset(name.decode() for name in _DEFECT.findall(metrics)),
         solved=frozenset(_solved(metrics)),
         mig_obstacle=obstacle[1].decode() if obstacle else "",
+        offenders=tuple(_offender(labels, value) for labels, value in _OVERRUN.findall(metrics)),
     )
 
 
@@ -71,10 +90,17 @@ def check_enforcement(reports: Mapping[str, Report]) -> Iterator[Finding]:
     yield from _check_kernels(reports)
     yield from _check_builds(reports)
     yield from _check_defects(reports)
+    yield from _check_overruns(reports)
 
 
 def unchecked(nodes: list[str], reason: str, advice: str) -> Finding:
     return note(f"the enforcement library and kernel memory limits were not checked on {named(nodes)}, because {reason}", advice)
+
+
+def _offender(labels: bytes, value: bytes) -> Offender:
+    found = dict(_LABEL.findall(labels.decode(errors="replace")))
+    namespace, pod, container, uuid = (found.get(name) or "?" for name in ("namespace", "pod", "container", "uuid"))
+    return Offender(namespace=namespace, pod=pod, container=container, gpu_uuid=uuid, excess_bytes=int(float(value)))
 
 
 def _solved(metrics: bytes) -> Iterator[str]:
@@ -127,6 +153,25 @@ def _check_defects(reports: Mapping[str, Report]) -> Iterator[Finding]:
             listed = "".join(f"\n- {name}: {library_defects.describe(name)}" for name in sorted(defects))
             advice = f"if you run the affected programs, install a build without these defects: {_LIBRARY_PAGE}"
             yield note(f"the enforcement library on {named(nodes)} has known defects:{listed}", advice)
+
+
+def _check_overruns(reports: Mapping[str, Report]) -> Iterator[Finding]:
+    found = [(node, offender) for node, report in sorted(reports.items()) for offender in report.offenders]
+    found.sort(key=lambda pair: pair[1].excess_bytes, reverse=True)
+    if not found:
+        return
+    listed = "".join(
+        f"\n- container {offender.container} of pod {offender.namespace}/{offender.pod}: "
+        f"{shown_gib(offender.excess_bytes)} too much on {node}, {offender.gpu_uuid}"
+        for node, offender in found[:_MOST_OVERRUNS]
+    )
+    more = f"\n- and {len(found) - _MOST_OVERRUNS} more" if len(found) > _MOST_OVERRUNS else ""
+    largest = found[0][1]
+    advice = (
+        f"resize or stop them; `kubectl vgpu why {largest.pod} -n {largest.namespace}` prints the size that fits: "
+        "docs/operate/overruns.md"
+    )
+    yield wrong(f"containers exceed their GPU memory limit, so other pods on their GPUs can run out:{listed}{more}", advice)
 
 
 def _grouped(reports: Mapping[str, Report], answer: Callable[[Report], _Key]) -> dict[_Key, list[str]]:

@@ -121,6 +121,7 @@ def _part(holder: Holder, sharers: int) -> Document:
             admin=holder.has_admin_access,
             memory_used_mib=_mib(holder.memory_used_bytes),
             compute_used_percent=holder.compute_used_percent,
+            memory_excess_mib=_mib(holder.memory_excess_bytes or None),
             memory_peak_mib=_mib(holder.memory_peak_bytes),
             idle_s=holder.idle_s if is_idle(holder) and not holder.has_admin_access else None,
         ),

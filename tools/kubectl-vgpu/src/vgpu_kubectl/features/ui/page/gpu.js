@@ -35,7 +35,8 @@ export function fillGpu(row, { gpu, lit }) {
 
   const pieces = gpu.parts.map((part) => ({
     key: `${part.names[0]} ${part.claim} ${part.device}`,
-    look: [toneOf(part.names[0]), part.idle_s && 'idle', lit && !lit.has(part) && 'dim'].filter(Boolean).join(' '),
+    look: [toneOf(part.names[0]), part.idle_s && 'idle', part.memory_excess_mib && 'overrun', lit && !lit.has(part) && 'dim']
+      .filter(Boolean).join(' '),
     title: part.names.join(', '),
     facts: [...factsOfPart(part), ['MIG profile', gpu.dynamic_mig?.profiles[part.device]]],
   }));
@@ -115,7 +116,8 @@ function whyUnavailable(gpu) {
 
 function amountOf(part, gpu) {
   const size = gpu.dynamic_mig?.profiles[part.device] ?? (part.memory_mib && memory(part.memory_mib));
-  return [size, part.sharers && 'shared', part.idle_s && 'idle'].filter(Boolean).join(' ');
+  const excess = part.memory_excess_mib && `+ ${memory(part.memory_excess_mib)}`;
+  return [size, excess, part.sharers && 'shared', part.idle_s && 'idle'].filter(Boolean).join(' ');
 }
 
 function shortName({ names }) {
@@ -126,6 +128,7 @@ function shortName({ names }) {
 function factsOfPart(part) {
   return [
     ['Memory', withUse(part.admin ? '' : known(part.memory_mib, memory), part.memory_used_mib, memory)],
+    ['Overrun', part.memory_excess_mib ? `${memory(part.memory_excess_mib)} above its limit` : ''],
     ['Peak memory', isKnown(part.memory_peak_mib) ? memory(part.memory_peak_mib) : ''],
     ['Compute', withUse(part.admin ? '' : known(part.compute_percent, percent), part.compute_used_percent, percent)],
     ['Idle', part.idle_s ? `for ${duration(part.idle_s)}` : ''],

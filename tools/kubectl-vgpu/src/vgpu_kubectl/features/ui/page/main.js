@@ -9,10 +9,11 @@ import { assignTones } from './palette.js';
 import { count } from './policy/amounts.js';
 import { total, unlisted } from './policy/bars.js';
 import { countFree, find, findNamespaces, findWaiting, formatAddress, isUnhealthy, parseAddress } from './policy/search.js';
-import { byUnused, idleOf, isKnown, namespacesOf, sharesOf } from './policy/usage.js';
+import { byUnused, idleOf, isKnown, namespacesOf, overrunsOf, sharesOf } from './policy/usage.js';
 import { drawTotals, sizeOf, sizeOfFound } from './totals.js';
 import { drawIdle } from './usage/idle.js';
 import { drawNamespaces } from './usage/namespaces.js';
+import { drawOverruns } from './usage/overruns.js';
 import { drawPods } from './usage/pods.js';
 import { drawWaiting } from './waiting.js';
 
@@ -48,7 +49,7 @@ function draw() {
 function summarize({ nodes, budgets = [] }) {
   const shares = sharesOf(find(nodes, { text: '', only: '' }));
   const gpus = nodes.flatMap((node) => node.gpus).filter((gpu) => !gpu.is_hidden);
-  return { gpus, shares, idle: idleOf(shares), namespaces: namespacesOf(shares, budgets) };
+  return { gpus, shares, idle: idleOf(shares), overruns: overrunsOf(shares), namespaces: namespacesOf(shares, budgets) };
 }
 
 function isHidden({ gpus, resources }) {
@@ -57,6 +58,7 @@ function isHidden({ gpus, resources }) {
 
 /** During a search, its results come first. */
 function drawOverview(isSearch) {
+  drawOverruns(at('overruns'), isSearch ? [] : all.overruns);
   drawTotals(at('totals'), isSearch ? [] : all.gpus, cluster.trend);
   drawNamespaces(at('namespaces'), asked.only ? [] : findNamespaces(all.namespaces, asked.text));
   drawIdle(at('idle'), isSearch ? [] : all.idle);
@@ -69,6 +71,7 @@ function drawToolbar(view, isTenant) {
     used: all.shares.some(({ part }) => isKnown(part.memory_used_mib)),
     peak: all.shares.some(({ part }) => isKnown(part.memory_peak_mib)),
     idle: all.idle.length > 0,
+    overrun: all.overruns.length > 0,
     oversubscribed: view === 'gpus' && all.gpus.some((gpu) => gpu.is_memory_oversubscribed || gpu.is_compute_oversubscribed),
   };
   at('toolbar').hidden = !cluster.nodes.length;

@@ -47,6 +47,12 @@ export function idleOf(shares) {
   return shares.filter(({ part }) => part.idle_s).sort(compareSizes);
 }
 
+/** The shares that use more memory than their limit, the largest excess first. */
+export function overrunsOf(shares) {
+  return shares.filter(({ part }) => part.memory_excess_mib)
+    .sort((one, other) => other.part.memory_excess_mib - one.part.memory_excess_mib || compareSizes(one, other));
+}
+
 /** How much of its GPU a part takes. Replicas divide their device, and admin access takes nothing. */
 export function occupied(part, amount) {
   return part.admin ? 0 : (part[amount] ?? 0) / (part.sharers ?? 1);

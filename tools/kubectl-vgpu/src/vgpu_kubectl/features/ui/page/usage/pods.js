@@ -29,11 +29,14 @@ function fillRow(row, { part, place }) {
   const [{ children: [name, tag] }, gpu, { firstChild: meter }, ...cells] = row.children;
   const known = (amount, shown) => (isKnown(amount) ? shown(amount) : UNKNOWN);
   write(name, part.names.join(', '));
-  write(tag, part.idle_s ? `idle for ${duration(part.idle_s)}` : '');
+  const idle = part.idle_s ? `idle for ${duration(part.idle_s)}` : '';
+  write(tag, part.memory_excess_mib ? `${memory(part.memory_excess_mib)} above its limit` : idle);
+  tag.classList.toggle('overrun', Boolean(part.memory_excess_mib));
   write(gpu, part.device?.includes('-mig-') ? `${place} (MIG)` : place);
   meter.hidden = !part.memory_mib || !isKnown(part.memory_used_mib);
   meter.className = `sample given ${toneOf(part.names[0])}`;
   meter.classList.toggle('idle', Boolean(part.idle_s));
+  meter.classList.toggle('overrun', Boolean(part.memory_excess_mib));
   fillUsage(meter, share(part.memory_used_mib, part.memory_mib), share(part.memory_peak_mib, part.memory_mib));
   [
     known(part.memory_used_mib, memory),

@@ -1,0 +1,25 @@
+"""The lines below a table that name the shares whose usage exceeds their limit."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from vgpu_kubectl.model.amounts import shown_gib
+from vgpu_kubectl.model.cluster import Gpu, Holder
+
+MARK = "!"
+_MOST = 5
+
+
+def overrun_notes(gpus: Iterable[Gpu], namespace: str = "") -> list[str]:
+    """Returns a line for each of the largest overruns. If `namespace` is set, the pods of other namespaces have no name."""
+    found = [(gpu, holder) for gpu in gpus for holder in gpu.holders if holder.memory_excess_bytes]
+    found.sort(key=lambda pair: pair[1].memory_excess_bytes, reverse=True)
+    lines = [_line(gpu, holder, namespace) for gpu, holder in found[:_MOST]]
+    more = f"{len(found) - _MOST} more shares exceed their limit. " if len(found) > _MOST else ""
+    return [*lines, f"  {more}Other pods there can run out of GPU memory: docs/operate/overruns.md"] if lines else []
+
+
+def _line(gpu: Gpu, holder: Holder, namespace: str) -> str:
+    name = ", ".join(holder.names) if namespace in ("", holder.namespace) else "a pod in another namespace"
+    return f"{MARK} overrun: {name} uses {shown_gib(holder.memory_excess_bytes)} more than its limit on {gpu.node}/{gpu.number}"
