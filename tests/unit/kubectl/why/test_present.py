@@ -138,13 +138,19 @@ def test_shrink_is_pending_only_while_its_event_is_repeated(
 
 
 @pytest.mark.parametrize(
-    ("labels", "command"), [({}, "kubectl label node node-a manager.nvidia.com/vgpu=true"), (LABEL, "kubectl vgpu doctor node-a")]
+    ("labels", "advice"),
+    [
+        ({}, Mentions("two stacks", "kubectl label node node-a manager.nvidia.com/vgpu=true")),
+        (LABEL, Mentions("run `kubectl vgpu doctor node-a`")),
+    ],
 )
-def test_running_pod_is_told_that_its_node_has_no_driver(terminal: Terminal, pod: Object, labels: Object, command: str) -> None:
+def test_running_pod_is_told_that_its_node_has_no_driver(terminal: Terminal, pod: Object, labels: Object, advice: str) -> None:
     terminal.objects["nodes"][0]["metadata"]["labels"] = labels
     terminal.objects["pods"] = [pod]
 
-    assert reasons(terminal)[1:] == [f"no vgpu-manager pod with dra-plugin runs on node-a; run `{command}`"]
+    (found,) = reasons(terminal)[1:]
+
+    assert found.partition("; ") == ("no vgpu-manager pod with dra-plugin runs on node-a", "; ", advice)
 
 
 def test_tenant_learns_of_a_missing_driver_from_the_slices(terminal: Terminal, pod: Object) -> None:

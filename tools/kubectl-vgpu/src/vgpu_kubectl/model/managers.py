@@ -32,7 +32,7 @@ def find_manager(document: Object) -> str:
     candidates = (
         *(f"{_name(owner['kind']).lower()}/{_name(owner['name'])}" for owner in metadata.get("ownerReferences") or ()),
         find_gitops_tool(document),
-        HELM_RELEASE in marks and f"the Helm release {_name(marks[HELM_RELEASE])}",
+        f"the Helm release {_name(marks[HELM_RELEASE])}" if HELM_RELEASE in marks else "",
         _name(marks.get(_MANAGED_BY, "")),
         *(f"the field manager {_name(entry.get('manager', ''))}" for entry in appliers),
     )

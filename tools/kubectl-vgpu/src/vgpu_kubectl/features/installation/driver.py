@@ -12,6 +12,7 @@ from vgpu_kubectl.model.cluster import Object
 from vgpu_kubectl.model.installed.workloads import Installation, services_of
 from vgpu_kubectl.model.objects.conditions import changed_at, find_condition
 from vgpu_kubectl.model.services import is_ready
+from vgpu_kubectl.output.advice.risks import SECOND_STACK
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed, NotFound
 from vgpu_state import driver
@@ -106,8 +107,8 @@ def _explain_absence(api: Api, installation: Installation, node: str) -> str:
     if installation.daemon_sets is not None and daemon_set is None:
         return UNINSTALLED
     labels = _absent_labels(api, daemon_set, node) if daemon_set else ""
-    advice = f"kubectl label node {node} {labels}" if labels else f"kubectl vgpu doctor {node}"
-    return f"no vgpu-manager pod with dra-plugin runs on {node}; run `{advice}`"
+    advice = f"{SECOND_STACK}, run `kubectl label node {node} {labels}`" if labels else f"run `kubectl vgpu doctor {node}`"
+    return f"no vgpu-manager pod with dra-plugin runs on {node}; {advice}"
 
 
 def _absent_labels(api: Api, daemon_set: Object, node: str) -> str:

@@ -15,6 +15,8 @@ _TAKEN = "if a pending pod of any namespace takes"
 OUTAGE = f"a running pod stops first, and {_TAKEN} its GPU, that replica is down until a GPU is free again"
 DELETION = f"the pod loses its files outside persistent volumes, and {_TAKEN} its GPU, it cannot start until a GPU is free again"
 SHRINKING = f"{_TAKEN} the released capacity, the share cannot grow back"
+# It precedes the command that labels a node for vgpu-manager.
+SECOND_STACK = "two stacks would allocate the same GPUs (docs/migrate/coexistence.md), so if no other serves that node"
 _MAX_NAMED = 3
 
 
