@@ -1,7 +1,8 @@
-"""The daemons of claims, with NVIDIA's real nvidia-cuda-mps-control. Without a GPU it starts no server, but it keeps limits."""
+"""The daemons of claims, with NVIDIA's real nvidia-cuda-mps-control. Without a GPU its server exits, but it keeps limits."""
 
 import asyncio
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -10,7 +11,7 @@ from vgpu_gpus.mps import paths
 from vgpu_simulator.node.folders import build_node
 from vgpu_state.errors import PreconditionFailed
 from vgpu_state.objects.sharing import ClaimSharing, DaemonPlan
-from vgpu_testkit.device import mps_clients
+from vgpu_testkit.device import mps_clients, mps_injection
 from vgpu_testkit.device.mps import H100, MpsPod, is_running
 from vgpu_testkit.dra.values import RECORD
 from vgpu_testkit.nvidia import real_driver
@@ -70,6 +71,37 @@ async def test_daemon_whose_lock_a_client_has_deleted_ends_with_its_claim(pod):
 async def test_driver_without_multi_user_mode_rejects_it(pod):
     with pytest.raises(PreconditionFailed, match="has no multi-user mode; remove multiUser from the claim"):
         await set_up(pod, replace(PLAN, is_multi_user=True))
+
+
+class TestLibraryInjection:
+    """libcuda loads the library that /dev/shm/cuda_injection_path_shm names, before it looks for a GPU."""
+
+    @pytest.fixture
+    def inject(self, driver_root, short_dir):
+        return partial(mps_injection.inject, root=short_dir, driver_root=driver_root)
+
+    def test_unconfined_server_loads_a_library_of_the_client(self, inject):
+        result = inject(daemon="plain", through_proc=True)
+
+        assert result["is_named"]
+        assert result["loaded_with"] is not None
+
+    def test_root_client_cannot_name_a_library(self, inject):
+        result = inject(daemon="confined", through_proc=False)
+
+        assert (result["is_named"], result["loaded_with"]) == (False, None)
+        assert "Linux 6.0" not in result["log"]
+
+    def test_server_cannot_reach_files_of_the_client_on_an_old_kernel(self, inject):
+        result = inject(daemon="confined", through_proc=True, has_immutable_files=False)
+
+        assert (result["is_named"], result["loaded_with"]) == (True, None)
+        assert "upgrade to Linux 6.0 or newer, or run MPS clients as non-root" in result["log"]
+
+    def test_server_of_a_root_client_has_only_setuid_and_kill(self, inject):
+        result = inject(daemon="confined", through_proc=False, has_immutable_files=False)
+
+        assert result["loaded_with"] == "00000000000000a0"
 
 
 class TestSignals(mps_clients.Signals):

@@ -131,7 +131,7 @@ async def test_each_daemon_has_its_own_shared_memory_and_lifetime(node: SharingN
 
     (node.pod.inside.root / DAEMON / "shm/mine").touch()
 
-    assert [os.listdir(f"/proc/{pid}/root/dev/shm") for pid in pids] == [["mine"], []]
+    assert ["mine" in os.listdir(f"/proc/{pid}/root/dev/shm") for pid in pids] == [True, False]
     await node.bench.unprepare(CLAIM)
     assert (node.state(), node.pod.inside.pid(other)) == (({}, [4], [other]), pids[1])
 

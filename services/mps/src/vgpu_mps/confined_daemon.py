@@ -1,16 +1,19 @@
-"""A control daemon as the MPS pod runs it: in a mount namespace in which its clients' files cannot redirect it."""
+"""A control daemon as the MPS pod runs it: with few privileges, and so that its clients' files cannot redirect it."""
 
 from __future__ import annotations
 
-from functools import partial
-
-from vgpu_mps import shared_memory
+from vgpu_mps import injection, privileges, shared_memory
 from vgpu_mps.control_daemon import ControlDaemon
 from vgpu_state.objects.sharing import DaemonPlan
 
 
 class ConfinedDaemon(ControlDaemon):
-    """Requires CAP_SYS_ADMIN."""
+    """Requires a privileged container."""
 
     def start(self, plan: DaemonPlan) -> None:
-        shared_memory.run_confined(partial(super().start, plan), pipes=self.pipes, shared=self.shared_memory)
+        def start_restricted() -> None:
+            privileges.restrict_thread(privileges.MULTI_USER if plan.is_multi_user else privileges.SINGLE_USER)
+            ControlDaemon.start(self, plan)
+
+        injection.ensure_blocked(self.shared_memory)
+        shared_memory.run_confined(start_restricted, pipes=self.pipes, shared=self.shared_memory)

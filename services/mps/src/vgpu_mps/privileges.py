@@ -1,0 +1,62 @@
+"""Drops the privileges that a control daemon and its servers do not need.
+
+Capabilities and Landlock domains belong to a thread and the programs that it starts, so the rest of this process keeps its own.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import os
+
+from vgpu_state.errors import NotReady
+
+# include/uapi/linux/capability.h, prctl.h and landlock.h. The system calls have the same numbers on amd64 and arm64.
+_CHOWN, _DAC_OVERRIDE, _FOWNER, _KILL, _SETUID = 0, 1, 3, 5, 7
+_CAPABILITY_VERSION_3 = 0x20080522
+_PR_CAPBSET_DROP, _PR_SET_NO_NEW_PRIVS = 24, 38
+_LANDLOCK_CREATE_RULESET, _LANDLOCK_RESTRICT_SELF = 444, 446
+_LANDLOCK_MAKE_CHAR_OR_BLOCK = 1 << 6 | 1 << 11
+
+SINGLE_USER = frozenset({_SETUID, _KILL})
+"""The daemon starts each server with the UID of its clients, and terminates it."""
+MULTI_USER = SINGLE_USER | {_CHOWN, _DAC_OVERRIDE, _FOWNER}
+"""The one server runs as root, and shares files with clients of other UIDs."""
+
+
+def restrict_thread(capabilities: frozenset[int]) -> None:
+    """Limits this thread to `capabilities`, and denies it access to the files and memory of other processes through /proc.
+
+    The second part needs Landlock, and is omitted on a kernel without it.
+
+    Raises:
+        NotReady: the kernel rejects a step.
+    """
+    libc = ctypes.CDLL(None, use_errno=True)
+    _check(libc.prctl(_PR_SET_NO_NEW_PRIVS, *map(ctypes.c_ulong, (1, 0, 0, 0))), "set no_new_privs")
+    _enter_landlock_domain(libc)
+    for number in set(range(64)) - capabilities:
+        if libc.prctl(_PR_CAPBSET_DROP, ctypes.c_ulong(number)) != 0 and ctypes.get_errno() != errno.EINVAL:
+            _check(-1, "reduce the bounding set")  # EINVAL is a number that this kernel does not define
+    mask = sum(1 << number for number in capabilities)
+    # Effective, permitted and inheritable, for the lower and then the upper 32 capabilities.
+    sets = (ctypes.c_uint32 * 6)(mask, mask, 0, 0, 0, 0)
+    _check(libc.capset((ctypes.c_uint32 * 2)(_CAPABILITY_VERSION_3, 0), sets), "drop capabilities")
+
+
+def _enter_landlock_domain(libc: ctypes.CDLL) -> None:
+    """Enters a new domain. Whatever its rules, it denies /proc/PID/root and /proc/PID/fd of the processes outside it."""
+    denied = ctypes.c_uint64(_LANDLOCK_MAKE_CHAR_OR_BLOCK)
+    ruleset = libc.syscall(_LANDLOCK_CREATE_RULESET, ctypes.byref(denied), ctypes.c_size_t(ctypes.sizeof(denied)), 0)
+    if ruleset < 0 and ctypes.get_errno() in (errno.ENOSYS, errno.EOPNOTSUPP, errno.EPERM):  # EPERM is a seccomp profile's
+        return
+    _check(ruleset, "create a Landlock ruleset")
+    try:
+        _check(libc.syscall(_LANDLOCK_RESTRICT_SELF, ruleset, 0), "enter a Landlock domain")
+    finally:
+        os.close(ruleset)
+
+
+def _check(result: int, action: str) -> None:
+    if result < 0:
+        raise NotReady(f"cannot {action} for the MPS daemon: {os.strerror(ctypes.get_errno())}; the container must be privileged")
