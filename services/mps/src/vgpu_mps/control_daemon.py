@@ -10,6 +10,7 @@ Clients can change the pipe directory. So a process counts as the daemon only if
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path, PurePath
 
@@ -118,10 +119,17 @@ class ControlDaemon:
         remove_file(self._record)
 
     def end_if_silent(self) -> None:
-        """Asks the daemon, and kills it after the third question in a row that it did not answer."""
+        """Checks that the daemon answers, and kills it after the third consecutive failure."""
+        self._check(lambda: self._ask(QUESTION))
+
+    def restore_limits(self, plan: DaemonPlan) -> None:
+        """Sets the planned limits again, because the daemon lets a root client change them. Includes `end_if_silent`."""
+        self._check(lambda: self._limit(plan))
+
+    def _check(self, send: Callable[[], object]) -> None:
         self._cut_logs()
         try:
-            self._ask(QUESTION)
+            send()
         except NotReady as exc:
             _log.warning("MPS daemon not responding", resource=self.resource, reason=str(exc), attempt=self._silent_looks)
         except StorageFailed as exc:

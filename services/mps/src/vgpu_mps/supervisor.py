@@ -140,7 +140,10 @@ class Supervisor:
         self._paces[resource].settle()
         if self._looks % _LOOKS_BETWEEN_QUESTIONS == 0:
             daemon.label()  # a relabel of the host undoes it
-            daemon.end_if_silent()
+            if claim_of(resource) is None:
+                daemon.restore_limits(plan)
+            else:  # a claim's limits are its tenant's own choice
+                daemon.end_if_silent()
 
     def _ensure(self, resource: str, plan: DaemonPlan) -> None:
         for other in recorded_resources(self._root) - {resource}:

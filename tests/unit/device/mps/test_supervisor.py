@@ -197,3 +197,26 @@ def test_daemon_serves_where_no_selinux_label_can_be_set(
     supervisor.look()
 
     assert (paths.marker(mps.root, GPU).exists(), labels.attempts) == (True, attempts)
+
+
+def test_limits_that_a_root_client_has_changed_are_restored(mps: MpsNode, supervisor: Supervisor, daemons: MpsDaemons) -> None:
+    daemons.ensure([shared(device(0))])
+    supervisor.look()
+    with mps.client():
+        (server,) = mps.ask("get_server_list")
+        mps.ask(
+            "set_default_active_thread_percentage 100",
+            "set_default_device_pinned_mem_limit 0 1G",
+            f"set_active_thread_percentage {server} 1",
+            f"set_device_pinned_mem_limit {server} 0 79G",
+        )
+
+        for _ in range(10):
+            supervisor.look()
+
+        assert mps.ask(
+            "get_default_active_thread_percentage",
+            "get_default_device_pinned_mem_limit 0",
+            f"get_active_thread_percentage {server}",
+            f"get_device_pinned_mem_limit {server} 0",
+        ) == ["25.0", "19G", "25.0", "19G"]
