@@ -33,16 +33,12 @@ OPTIONS = {
 COMPONENTS = (
     "cgroup-mode compute-only-shares default-nvidia-runtime eager-claims gds gke-cos gpu-hotplug gpu-labels gpu-operator "
     "grafana k0s microk8s monitor-virtual-memory nvidia-device-classes old-dashboards privileged-device-plugin shared-loads "
-    "simulated-gpus talos without-nri without-nvidia-runtime bottlerocket driver-memory-limits gpu-setup openshift startup-taint"
+    "simulated-gpus talos without-nri without-nvidia-runtime bottlerocket driver-memory-limits gpu-setup openshift startup-taint "
+    "node-hints"
 )
 # What today's chart does differently, whatever the values are.
 REPLACED = re.compile(
-    "/labels/(helm.sh/chart|app.kubernetes.io/version)$"
-    "|^/Job/vgpu-label-namespace/metadata/name$"  # it ends in a hash of the Job
-    "|/matchConditions/asks-by-old-names/"  # it also matches pods that have lost their claims
-    "|/packing.manager.nvidia.com/matchConditions/has-claims/"  # it also matches MIG resource names
-    "|/mps/volumeMounts//driver-root/readOnly"  # the simulated driver keeps the compute mode there
-    "|/(mps|gpu-setup)/(readinessProbe/exec/)?command"  # their modules have moved
+    "/labels/(helm.sh/chart|app.kubernetes.io/version)$|^/Job/vgpu-label-namespace/metadata/name$"  # it ends in a hash of the Job
 )
 # The values to start from, and those whose effect is compared.
 CASES: list[tuple[Object, Object]] = [
@@ -92,6 +88,7 @@ CASES: list[tuple[Object, Object]] = [
     (FULL, {"webhook": {"port": 8443, "certManager": {"enabled": True, "issuerRef": {"kind": "Issuer", "name": "own"}}}}),
     (FULL, {"selfTest": {"kind": "share", "compute": True}}),
     (PLAIN | enabled("gpu-setup"), {"gpuSetup": OPTIONS}),
+    (PLAIN, {"featureGates": {"SharedSMUtilizationWatcher": True}}),
     (PLAIN, {"monitor": {"enabled": False}, "webhook": {"enabled": False}}),
     (PLAIN, {"devicePlugin": {"enabled": True}, "mps": {"enabled": True}}),
 ]
