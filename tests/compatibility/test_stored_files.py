@@ -10,6 +10,7 @@ import pytest
 
 from vgpu_device.mps.plans import DaemonPlan, decode_plans
 from vgpu_dra.pools import policy
+from vgpu_dra.tree import pod_lists
 from vgpu_dra.tree.spec_content import decode_shared_spec
 from vgpu_gpus.health import encoding
 from vgpu_monitor.policy import history, history_format
@@ -19,6 +20,7 @@ from vgpu_nri.runtime import succession
 from vgpu_simulator.node.manifests import GIB, Manifest
 from vgpu_state.container_abi import Mount
 from vgpu_state.files import bindings, records, vgpu_config
+from vgpu_state.layout import Layout
 from vgpu_testkit.compatibility import commits, snapshots
 from vgpu_testkit.compatibility.scenarios import (
     ATTACH,
@@ -58,6 +60,7 @@ def _read(node: Path, claim: Manifest, name: str) -> bytes:
     [
         ("claim.json", records.READER),
         ("binding.json", bindings.READER),
+        ("pods.json", pod_lists._SCHEMA),
         ("health.json", encoding.SCHEMA),
         ("ratios.json", policy.SCHEMA),
         ("device-kinds.json", policy.KINDS_SCHEMA),
@@ -82,6 +85,12 @@ def test_records_and_bindings_are_encoded_again_to_the_same_bytes(stored: Path, 
     assert holders
     assert [records.encode_record(records.decode_record(raw)) for raw in claims] == claims
     assert [bindings.encode_binding(bindings.decode_binding(raw)) for raw in holders] == holders
+
+
+def test_pod_list_1_has_its_pod(stored: Path) -> None:
+    (pod,) = pod_lists.PodLists(Layout(stored / "c7e05a3/etc/vgpu-manager")).read(MIXED.uid)
+
+    assert (pod.namespace, pod.name, pod.uid) == ("research", "two-workers-0", POD_UID)
 
 
 @pytest.mark.parametrize("commit", ["b8e4f12", "d070a8e"])

@@ -44,6 +44,7 @@ NODES = {
     "c30dc43": ([SHARE, MIXED], [TRAIN, SERVE], []),
     "9ef2653": ([SHARE, MIXED], [TRAIN, SERVE], []),
     "f46af77": ([SHARE, SET_UP], [TRAIN], []),
+    "c7e05a3": ([MIXED], [SERVE], []),
 }
 
 
