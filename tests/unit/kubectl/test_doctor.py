@@ -71,6 +71,17 @@ def test_a_service_that_does_not_answer_is_not_taken_for_ready(healthy: Terminal
     assert _findings(healthy, expected=1) == ["wrong: the pod dra-plugin on node-a is not ready: no reason reported; see its log"]
 
 
+@pytest.mark.parametrize("arguments", [(), ("node-a",)])
+def test_an_unreachable_node_is_named_instead_of_its_pods(healthy: Terminal, arguments: tuple[str, ...]) -> None:
+    healthy.objects["nodes"][0]["status"] = {"conditions": [{"type": "Ready", "status": "Unknown"}]}
+    healthy.objects["pods"][0] = our_pod("dra-plugin", node="node-a", port=9401, is_ready=False)
+    healthy.answers[program.proxied("dra-plugin", 9401, "readyz")] = "ok"
+
+    assert _findings(healthy, *arguments, expected=1) == [
+        "wrong: these nodes are unreachable, so the state of their vgpu-manager pods is unknown: node-a"
+    ]
+
+
 def test_what_is_missing_or_left_over_is_found(healthy: Terminal) -> None:
     deleted = claim("gone", "old", device="vgpu-3", gib=1, cores=1)
     deleted["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"

@@ -38,13 +38,13 @@ def pending(name="waiting", *, reason="Unschedulable", message="", claims=({"nam
 @pytest.mark.parametrize(
     ("pod", "pods", "age_s", "version", "warnings"),
     [
-        (pending(), 6000, 59, "v1.37.2", 1),
-        (pending(claims=(), message="8 cannot allocate all claims"), 6000, 59, "v1.36.3", 1),
-        (pending(), 5999, 59, "v1.37.2", 0),
-        (pending(), 6000, 60, "v1.37.2", 0),
-        (pending(), 6000, 59, "v1.38.0", 0),
-        (pending(reason="SchedulingGated"), 6000, 59, "v1.37.2", 0),
-        (pending(claims=(), message="8 Insufficient cpu"), 6000, 59, "v1.37.2", 0),
+        (pending(), 2500, 59, "v1.37.2", 1),
+        (pending(claims=(), message="8 cannot allocate all claims"), 2500, 59, "v1.36.3", 1),
+        (pending(), 2499, 59, "v1.37.2", 0),
+        (pending(), 2500, 60, "v1.37.2", 0),
+        (pending(), 2500, 59, "v1.38.0", 0),
+        (pending(reason="SchedulingGated"), 2500, 59, "v1.37.2", 0),
+        (pending(claims=(), message="8 Insufficient cpu"), 2500, 59, "v1.37.2", 0),
     ],
     ids=["at the limit", "extended resource", "fewer pods", "older updates", "newer scheduler", "gated", "no claims"],
 )
@@ -58,13 +58,13 @@ def test_only_recent_updates_and_pods_that_wait_for_devices_count(pod, pods, age
 
 
 def test_doctor_names_the_figures_and_the_remedies(terminal):
-    terminal.objects["pods"] = [pending(f"waiting-{number}") for number in range(3000)]
-    terminal.objects["resourceclaims"] = [updated(time.time() + 3600, f"claim-{number}") for number in range(2400)]
+    terminal.objects["pods"] = [pending(f"waiting-{number}") for number in range(2500)]
+    terminal.objects["resourceclaims"] = [updated(time.time() + 3600, f"claim-{number}") for number in range(1200)]
 
     (found,) = (one for one in json_output(terminal, doctor, node="")["findings"] if "usage updates" in one["said"])
 
     assert found == {
         "verdict": "note",
-        "said": Mentions("40 usage updates a second", "3000 Pending pods"),
+        "said": Mentions("20 usage updates a second", "2500 Pending pods"),
         "advice": Mentions("SchedulerPreQueueingHints", "Kueue", "--usage-writes-per-minute", "--publish-usage"),
     }

@@ -58,7 +58,7 @@ def claim(name: str, *pods: str, node: str = "node-a", device: str, gib: int | N
         "consumedCapacity": {key: value for key, value in consumed.items() if value},
     }
     return {
-        "metadata": {"namespace": "default", "name": name},
+        "metadata": {"namespace": "default", "name": name, "finalizers": ["resource.kubernetes.io/delete-protection"]},
         "spec": {},
         "status": {
             "allocation": {"devices": {"results": [result]}},

@@ -14,6 +14,7 @@ from vgpu_kubectl.features.doctor import (
     dynamic_mig_checks,
     enforcement_checks,
     node_checks,
+    reservation_checks,
     scheduler_checks,
     workload_checks,
 )
@@ -153,6 +154,7 @@ def _examine_claims(api: Api, version: str, installation: Installation | None) -
     pods = lost.note_pods(queue.note_pods(_note_second_schedulers(list_pods(api, installation), of_second_schedulers)))
     allocations = Allocations(pods, api.list_everywhere("resourceslices"), served, now=now)
     leftovers = Leftovers(now)
+    unprotected: list[str] = []
 
     def read_claims() -> Iterator[Object]:
         for claim in api.in_full().list_everywhere("resourceclaims"):
@@ -162,10 +164,12 @@ def _examine_claims(api: Api, version: str, installation: Installation | None) -
                 allocations.add(claim, knows_pods="pods" not in api.hidden)
                 leftovers.add(claim)
                 queue.add(claim)
+                if reservation_checks.has_lost_finalizer(claim):
+                    unprotected.append(full_name(claim))
             yield claim
 
     found = [*cluster_checks.check_claims(read_claims(), now=now), *allocations.findings(), *leftovers.findings()]
-    found += _examine_lost_claims(api, lost)
+    found += [*reservation_checks.check_finalizers(unprotected), *_examine_lost_claims(api, lost)]
     yield from [one for one in found if one.verdict is not Verdict.GOOD] or found
     yield from queue.findings(version)
     schedulers = list(scheduler_checks.read_schedulers(api.list_everywhere("deployments")))

@@ -21,6 +21,10 @@ _MEANINGS = {
     "unresolvable CDI devices": "the container runtime does not read CDI files; enable CDI in its configuration",
     "failed to find plugin manager.nvidia.com": _UNREGISTERED,
     "DRA driver manager.nvidia.com is not registered": _UNREGISTERED,
+    "whose pod was deleted but is still running": (
+        "the scheduler counts that capacity as free, but the node keeps it reserved until the container has exited; an "
+        "administrator finds its process with `kubectl vgpu doctor`"
+    ),
     "timed out trying to allocate devices": (
         "the scheduler's search has too many combinations, which also delays other pods; put the request for the largest MIG "
         "profile first, request fewer devices, or add a constraint with matchAttribute manager.nvidia.com/parentUUID"

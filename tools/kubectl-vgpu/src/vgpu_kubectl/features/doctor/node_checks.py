@@ -64,6 +64,15 @@ def check_services(
         yield note(f"GPU usage is unknown on {named(unwatched)}", "add components/monitor (Helm: components.monitor=true)")
 
 
+def check_reachability(unreachable: Collection[str]) -> Iterator[Finding]:
+    """Reports the nodes whose kubelet has stopped sending heartbeats."""
+    if unreachable:
+        yield wrong(
+            f"these nodes are unreachable, so the state of their vgpu-manager pods is unknown: {named(sorted(unreachable))}",
+            "restore the machine and its kubelet, or delete the Node to release its pods and claims",
+        )
+
+
 def check_readiness(faults: Mapping[tuple[str, str], str]) -> Iterator[Finding]:
     """What the services that are not ready say, by node and service. The same fault of many nodes is told once."""
     if not faults:

@@ -11,8 +11,8 @@ from vgpu_kubectl.model.cluster import Object
 from vgpu_kubectl.model.events import scheduling_condition
 from vgpu_kubectl.model.objects.claim_usage import read_published
 
-# Updates per second times Pending pods. The scheduler stalls at about twice this: docs/operate/large-clusters.md.
-_WARNING_LOAD = 120_000
+# Updates per second times Pending pods. A slow CPU stalls the scheduler at about twice this: docs/operate/large-clusters.md.
+_WARNING_LOAD = 50_000
 _WINDOW_S = 60
 _UNAFFECTED_SINCE = (1, 38, 0)  # SchedulerPreQueueingHints is enabled by default
 _ADVICE = (

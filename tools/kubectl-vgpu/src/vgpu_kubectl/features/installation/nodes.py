@@ -12,6 +12,7 @@ from vgpu_kubectl.features.doctor import (
     dynamic_mig_checks,
     event_checks,
     node_checks,
+    reservation_checks,
     restore_checks,
     volume_checks,
     workload_checks,
@@ -23,6 +24,7 @@ from vgpu_kubectl.model.cluster import Object, read_cluster
 from vgpu_kubectl.model.devices.taint_rules import with_taint_rules
 from vgpu_kubectl.model.events import container_troubles
 from vgpu_kubectl.model.installed.workloads import PLUGINS, Installation, services_of
+from vgpu_kubectl.model.objects.conditions import find_condition
 from vgpu_kubectl.model.objects.plugin_resources import Advertised, advertised
 from vgpu_kubectl.model.services import http_endpoints, is_ready, read_faults
 from vgpu_kubectl.transport.api import Api
@@ -54,6 +56,9 @@ def examine_pods(api: Api, installation: Installation) -> Iterator[Finding]:
     """Whether our pods are ready, and why not."""
     ready = [pod for pod in installation.pods if is_ready(pod) and "deletionTimestamp" not in pod["metadata"]]
     unready = {pod["metadata"]["name"]: pod for pod in installation.pods if not is_ready(pod)}
+    unreachable = _unreachable(api, {pod["spec"].get("nodeName", "") for pod in unready.values()})
+    yield from node_checks.check_reachability(unreachable)
+    unready = {name: pod for name, pod in unready.items() if pod["spec"].get("nodeName") not in unreachable}
     rolling = [name for name, pod in unready.items() if workload_checks.is_in_rollout(pod, ready, now=datetime.now(UTC))]
     if rolling:
         yield note(f"these pods are starting or terminating beside a ready one: {named(rolling)}")
@@ -92,6 +97,14 @@ def examine_events(api: Api, only: str, *, library_checked: Collection[str] = ()
     )
 
 
+def _unreachable(api: Api, names: Collection[str]) -> set[str]:
+    """Returns those of the nodes that are known to be unreachable."""
+    with suppress(Forbidden):
+        nodes = (node for node in (api.list_all("nodes") if names else ()) if node["metadata"]["name"] in names)
+        return {node["metadata"]["name"] for node in nodes if find_condition(node, "Ready").get("status") == "Unknown"}
+    return set()
+
+
 def _with_selectors(finding: Finding, installation: Installation) -> Finding:
     """A component can add labels that the nodes need, as components/gpu-operator does."""
     plugins = [one for one in installation.daemon_sets or () if services_of(one) & PLUGINS]
@@ -103,22 +116,31 @@ def _with_selectors(finding: Finding, installation: Installation) -> Finding:
 def examine_current_events(
     api: Api, only: str, installation: Installation | None, solved: Mapping[str, Collection[str]]
 ) -> Iterator[Finding]:
-    """The warnings of dra-plugin about nodes that are not known to be over. The startup taint has its own check."""
-    events: Iterable[Object] = [one for one in node_events(api, only) if one["reason"] != autoscaler_checks.KEPT]
+    """The warnings of dra-plugin about nodes that are not known to be over. Two reasons have checks of their own."""
+    warnings = node_events(api, only)
+    if any(event["reason"] == reservation_checks.STILL_IN_USE for event in warnings):
+        with_releases = _list_node_events(api, only, f"reason={reservation_checks.STILL_IN_USE}")
+        yield from reservation_checks.check_still_in_use(with_releases, now=datetime.now(UTC))
+    checked = (autoscaler_checks.KEPT, reservation_checks.STILL_IN_USE)
+    events: Iterable[Object] = [event for event in warnings if event["reason"] not in checked]
     if installation:
         pods = [pod for pod in installation.pods if "dra-plugin" in services_of(pod)]
         events = event_checks.unless_disproved_by_pods(events, pods, solved)
-    return node_checks.tell_events(events)
+    yield from node_checks.tell_events(events)
 
 
 def node_events(api: Api, only: str) -> list[Object]:
-    selector = "involvedObject.kind=Node,type=Warning,reportingComponent=vgpu-dra-plugin"
-    if only:
-        selector += f",involvedObject.name={only}"
-    events = list(api.list_all("events", namespace="default", fieldSelector=selector))
+    events = _list_node_events(api, only, "type=Warning")
     with suppress(Forbidden):
         return list(event_checks.unless_disproved_by_slices(events, list(_slices(api, only) if events else ())))
     return events
+
+
+def _list_node_events(api: Api, only: str, condition: str) -> list[Object]:
+    selector = f"involvedObject.kind=Node,{condition},reportingComponent=vgpu-dra-plugin"
+    if only:
+        selector += f",involvedObject.name={only}"
+    return list(api.list_all("events", namespace="default", fieldSelector=selector))
 
 
 def _slices(api: Api, only: str) -> Iterable[Object]:

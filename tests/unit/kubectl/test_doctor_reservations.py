@@ -1,0 +1,77 @@
+"""`kubectl vgpu doctor` names containers that outlive their pod, and claims without their finalizer."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from vgpu_kubectl.commands.doctor import doctor
+from vgpu_testkit.kubectl.documents import claim
+from vgpu_testkit.kubectl.in_process import json_output
+from vgpu_testkit.messages import Mentions
+
+IN_USE = "keeps gpu-2 reserved: a container of pod research/first is still running (PID 41)"
+RELEASED = "is no longer in use, and was unprepared"
+
+
+def event(name, detail, *, age_s):
+    return {
+        "metadata": {"namespace": "default", "name": f"node-a.{name}.{age_s}"},
+        "involvedObject": {"kind": "Node", "name": "node-a"},
+        "reportingComponent": "vgpu-dra-plugin",
+        "type": "Normal" if detail == RELEASED else "Warning",
+        "reason": "VgpuClaimStillInUse",
+        "message": f"claim research/{name} (uid-{name}) {detail}",
+        "lastTimestamp": (datetime.now(UTC) - timedelta(seconds=age_s)).strftime("%Y-%m-%dT%H:%M:%SZ"),
+    }
+
+
+def findings(terminal, words, *, node=""):
+    return [finding for finding in json_output(terminal, doctor, node=node)["findings"] if words in finding["said"]]
+
+
+@pytest.mark.parametrize("node", ["", "node-a"])
+def test_container_that_outlives_its_pod_is_named(terminal, node):
+    terminal.objects["nodes"] = [{"metadata": {"name": "node-a"}}]
+    terminal.objects["events"] = [event("solver", IN_USE, age_s=60)]
+
+    assert findings(terminal, "research/", node=node) == [
+        {
+            "verdict": "wrong",
+            "said": f"on node-a, claim research/solver (uid-solver) {IN_USE}",
+            "advice": Mentions("grace period", "docs/operate/failure-modes.md#containers-that-outlive-their-pod"),
+        }
+    ]
+
+
+def test_only_claims_that_are_still_reserved_are_named(terminal):
+    terminal.objects["events"] = [
+        event("released", RELEASED, age_s=30),
+        event("released", IN_USE, age_s=60),
+        event("not-repeated", IN_USE, age_s=400),
+        event("again", RELEASED, age_s=90),
+        event("again", IN_USE, age_s=10),
+    ]
+
+    assert [finding["said"] for finding in findings(terminal, "research/")] == [
+        f"on node-a, claim research/again (uid-again) {IN_USE}"
+    ]
+
+
+def test_reserved_claim_without_its_finalizer_is_named(terminal):
+    protected, replaced = (claim(name, "train", device="vgpu-3") for name in ("protected", "replaced"))
+    unreserved, foreign = claim("unreserved", device="vgpu-3"), claim("foreign", "train", device="nic")
+    foreign["status"]["allocation"]["devices"]["results"][0]["driver"] = "nic.example.com"
+    for document in (replaced, unreserved, foreign):
+        document["metadata"]["finalizers"] = ["example.com/other"]
+    terminal.objects["resourceclaims"] = [protected, replaced, unreserved, foreign]
+
+    assert findings(terminal, "finalizer") == [
+        {
+            "verdict": "wrong",
+            "said": "these claims have lost their finalizer, so Kubernetes will not release their GPUs when their pods "
+            "terminate: default/replaced",
+            "advice": Mentions("kubectl patch resourceclaim", '["resource.kubernetes.io/delete-protection"]', "kubectl replace"),
+        }
+    ]

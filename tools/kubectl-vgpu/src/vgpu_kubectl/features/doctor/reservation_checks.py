@@ -1,0 +1,54 @@
+"""Checks for GPUs that Kubernetes counts wrongly: still in use after their claim's release, or never to be released. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import datetime
+
+from vgpu_kubectl.features.doctor.cluster_checks import is_old
+from vgpu_kubectl.features.doctor.finding import Finding, named, wrong
+from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.events import last_seen
+
+STILL_IN_USE = "VgpuClaimStillInUse"
+_FINALIZER = "resource.kubernetes.io/delete-protection"
+_END_THE_PROCESS = (
+    "other pods that are allocated this capacity cannot start; wait for the pod's grace period, or kill the process on the node: "
+    "docs/operate/failure-modes.md#containers-that-outlive-their-pod"
+)
+_RESTORE_THE_FINALIZER = (
+    f"""run `kubectl patch resourceclaim CLAIM -n NAMESPACE -p '{{"metadata":{{"finalizers":["{_FINALIZER}"]}}}}'`; """
+    "`kubectl replace` removes the finalizer, so use `kubectl apply`"
+)
+
+
+def check_still_in_use(events: Iterable[Object], *, now: datetime) -> Iterator[Finding]:
+    """Reports each claim whose newest node Event `STILL_IN_USE` is a recent warning.
+
+    dra-plugin repeats the warning at kubelet's retry, once a minute. A Normal Event follows when the claim is unprepared.
+    """
+    newest = {
+        (event["involvedObject"]["name"], event.get("message", "").partition(")")[0]): event  # "claim NAME (UID) …"
+        for event in sorted(events, key=lambda event: (last_seen(event), event.get("type") == "Normal"))
+    }
+    for (node, _), event in sorted(newest.items()):
+        if event.get("type") == "Warning" and not is_old(last_seen(event) or None, now):
+            yield wrong(f"on {node}, {event.get('message', '').strip()}", _END_THE_PROCESS)
+
+
+def has_lost_finalizer(claim: Object) -> bool:
+    """Returns whether the claim is reserved for a pod, but lacks Kubernetes' finalizer."""
+    return bool((claim.get("status") or {}).get("reservedFor")) and _FINALIZER not in (claim["metadata"].get("finalizers") or ())
+
+
+def check_finalizers(names: Sequence[str]) -> Iterator[Finding]:
+    """Reports the claims that have lost their finalizer.
+
+    Source: Kubernetes, pkg/controller/resourceclaim/controller.go (syncClaim) deallocates only claims that have it.
+    """
+    if names:
+        yield wrong(
+            "these claims have lost their finalizer, so Kubernetes will not release their GPUs when their pods terminate: "
+            f"{named(sorted(names))}",
+            _RESTORE_THE_FINALIZER,
+        )
