@@ -8,6 +8,7 @@ from typing import NamedTuple
 from vgpu_kubectl.features.doctor.finding import Finding, named, wrong
 from vgpu_kubectl.model import usability
 from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.output.advice.risks import DELETION
 
 _PAGE = "docs/operate/security.md#claims-of-running-pods"
 
@@ -63,7 +64,8 @@ class LostClaims:
             yield wrong(
                 "these running pods have lost a ResourceClaim, so the scheduler, budgets and `kubectl vgpu top` do not count its "
                 f"devices: {named(sorted(lost))}",
-                f"delete these pods, because other pods can be allocated the same GPUs and then cannot start; see {_PAGE}",
+                f"delete these pods, because other pods can be allocated the same GPUs and then cannot start; risk: "
+                f"{DELETION}; see {_PAGE}",
             )
 
 

@@ -12,6 +12,7 @@ from vgpu_kubectl.model.documents import NodeResources
 from vgpu_kubectl.model.events import last_seen
 from vgpu_kubectl.model.installed.workloads import PLUGINS, services_of
 from vgpu_kubectl.model.objects.conditions import find_condition
+from vgpu_kubectl.output.advice.risks import SECOND_STACK
 from vgpu_state import driver
 
 LABEL = "manager.nvidia.com/vgpu"
@@ -42,7 +43,8 @@ def unselected(label: str, node: str, *, namespace: str = "vgpu-manager") -> Fin
     """The finding if the DaemonSets select no node, or not the named one. `label` is empty if they select by other means."""
     selector = f"the node selector {label}" if label else "the affinity and tolerations of the DaemonSets"
     said = f"node {node} does not match {selector}" if node else f"no node matches {selector}"
-    advice = f"kubectl label node {node or 'NODE'} {label.partition(' or ')[0].replace(',', ' ')}, for each GPU node"
+    labels = label.partition(" or ")[0].replace(",", " ")
+    advice = f"{SECOND_STACK}: kubectl label node {node or 'NODE'} {labels}, for each GPU node"
     describe = f"see `kubectl describe daemonset -n {namespace}`"
     return wrong(f"{said}, so vgpu-manager serves no GPUs there", advice if label else describe)
 
@@ -69,7 +71,7 @@ def check_reachability(unreachable: Collection[str]) -> Iterator[Finding]:
     if unreachable:
         yield wrong(
             f"these nodes are unreachable, so the state of their vgpu-manager pods is unknown: {named(sorted(unreachable))}",
-            "restore the machine and its kubelet, or delete the Node to release its pods and claims",
+            "restore the machine and its kubelet; if it is gone for good, delete the Node to release its pods and claims",
         )
 
 
