@@ -91,6 +91,7 @@ def _terminating(pod: Object, claims: Sequence[Object], api: Api) -> list[str]:
             node_fault=driver.read_node_fault(api, node),
             driver_faults=(*driver.read_driver(api, node).faults, *driver.read_disk_faults(api, node)) if claims else (),
             shrink=list(_pending_shrinks(claims, api, now)),
+            survivors=termination.explain_survivors(_events_with_claims(pod, claims, api), now=now) if claims else (),
         )
     return termination.explain_termination(pod, claims, around, now=now)
 

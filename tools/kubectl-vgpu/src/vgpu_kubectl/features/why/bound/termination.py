@@ -10,12 +10,13 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from vgpu_kubectl.model.cluster import Object
-from vgpu_kubectl.model.events import last_seen
+from vgpu_kubectl.model.events import last_seen, latest_warnings
 from vgpu_kubectl.model.pod_parts import allocation_results
 from vgpu_kubectl.model.usability import is_finished, running_containers
 
 # While a shrink is pending, kubelet retries, and dra-plugin repeats its Event every minute.
 _REPEATED_WITHIN = timedelta(minutes=5)
+_SURVIVOR_REASONS = ("FailedKillPod", "VgpuClaimStillInUse")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,6 +26,7 @@ class Surroundings:
     node_fault: str = ""
     driver_faults: Sequence[str] = ()
     shrink: Sequence[str] = ()
+    survivors: Sequence[str] = ()  # from `explain_survivors`
 
 
 def explain_termination(pod: Object, claims: Iterable[Object], around: Surroundings, *, now: datetime) -> list[str]:
@@ -37,10 +39,21 @@ def explain_termination(pod: Object, claims: Iterable[Object], around: Surroundi
     return found or ["it is Terminating, and nothing is known to block that"]
 
 
+def explain_survivors(events: Iterable[Object], *, now: datetime) -> list[str]:
+    """Explains recent Events of a pod or its claims about a container that has not exited."""
+    blocking = (event for event in events if event.get("reason") in _SURVIVOR_REASONS and _is_recent(event, now))
+    reported = [f"Kubernetes reports: {warning}" for warning in latest_warnings(blocking)]
+    return ["it stays Terminating, and keeps its GPUs, until a process on its node has exited", *reported] if reported else []
+
+
 def recent_events(claim: Object, events: Iterable[Object], *, now: datetime) -> list[Object]:
     """The Events that name this claim, not an earlier one of the same name, and that are still repeated."""
     named = (one for one in events if claim["metadata"].get("uid", "") in one.get("message", ""))
-    return [one for one in named if not last_seen(one) or now - datetime.fromisoformat(last_seen(one)) < _REPEATED_WITHIN]
+    return [event for event in named if _is_recent(event, now)]
+
+
+def _is_recent(event: Object, now: datetime) -> bool:
+    return not last_seen(event) or now - datetime.fromisoformat(last_seen(event)) < _REPEATED_WITHIN
 
 
 def _explain_kubelet(pod: Object, claims: Iterable[Object], around: Surroundings, now: datetime) -> list[str]:
@@ -50,8 +63,8 @@ def _explain_kubelet(pod: Object, claims: Iterable[Object], around: Surroundings
     held = ", ".join(one["metadata"]["name"] for one in claims if allocation_results(one))
     if held and around.driver_faults:
         return [f"it stays Terminating until dra-plugin unprepares its claim {held}", *around.driver_faults]
-    if around.shrink:
-        return list(around.shrink)
+    if around.shrink or around.survivors:
+        return [*around.shrink, *around.survivors]
     if (running := running_containers(pod)) and now < datetime.fromisoformat(deadline):
         return [f"it is Terminating, and waits for container {', '.join(running)} to exit; its grace period ends at {deadline}"]
     unprepare = f" and dra-plugin to unprepare its claim {held}" if held else ""
