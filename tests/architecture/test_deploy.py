@@ -145,6 +145,7 @@ def test_there_is_one_kustomization_for_each_thing_that_can_be_chosen() -> None:
         "components/simulated-gpus",
         "components/site",
         "components/startup-taint",
+        "components/stop-overruns",
         "components/talos",
         "components/webhook",
         "components/without-nri",

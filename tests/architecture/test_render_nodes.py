@@ -196,6 +196,16 @@ def test_shares_can_be_kept_to_compute(overlay: Path) -> None:
     assert _env(pod)["VGPU_SHARE_DRIVER_CAPABILITIES"] == "compute,utility"
 
 
+@pytest.mark.parametrize("others", [[], ["driver-memory-limits"]])
+def test_stop_overruns_adds_its_flag_and_a_writable_cgroup_mount_but_no_capability(overlay: Path, others: list[str]) -> None:
+    pod = _pods(_render(overlay, ["stop-overruns", *others]))["vgpu-manager"]
+
+    dra = next(container for container in pod["containers"] if container["name"] == "dra-plugin")
+    assert _env(pod)["VGPU_STOP_OVERRUNS"] == "true"
+    assert {"name": "cgroup", "mountPath": "/sys/fs/cgroup"} in dra["volumeMounts"]
+    assert dra["securityContext"]["capabilities"] == {"drop": ["ALL"]}
+
+
 def _quotas(objects: list[Object]) -> dict[str, str]:
     return {one["metadata"]["name"]: one["spec"]["hard"]["pods"] for one in objects if one["kind"] == "ResourceQuota"}
 

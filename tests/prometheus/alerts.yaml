@@ -307,6 +307,39 @@ tests:
                 Container c of pod n/full has used 99 % of its GPU memory for 30 minutes.
               runbook: docs/operate/alerts.md#vgpumemoryfull
 
+  - name: an overrun across a restart of dra-plugin, its end and return, and one that was stopped between two scrapes
+    interval: 1m
+    input_series:
+      - series: 'vgpu_dra_memory_overrun_bytes{node="a", namespace="n", pod="greedy", container="c", uuid="u"}'
+        values: "_x5 2147483648x4 stale 2147483648x3 0x4 stale _x9 2147483648 stale"
+      - series: 'vgpu_dra_memory_overrun_bytes{node="a", namespace="n", pod="stopped", container="c", uuid="u"}'
+        values: "_x40 0x4 stale"
+    alert_rule_test:
+      - {alertname: VgpuMemoryOverrun, eval_time: 4m}
+      - alertname: VgpuMemoryOverrun
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, node: a, namespace: n, pod: greedy, container: c}
+            exp_annotations:
+              summary: Container c of pod n/greedy has exceeded its GPU memory limit on node a. Its excess is now 2GiB.
+              runbook: docs/operate/alerts.md#vgpumemoryoverrun
+      - {alertname: VgpuMemoryOverrun, eval_time: 25m}
+      - alertname: VgpuMemoryOverrun
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, node: a, namespace: n, pod: greedy, container: c}
+            exp_annotations:
+              summary: Container c of pod n/greedy has exceeded its GPU memory limit on node a. Its excess is now 2GiB.
+              runbook: docs/operate/alerts.md#vgpumemoryoverrun
+      - alertname: VgpuMemoryOverrun
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, node: a, namespace: n, pod: stopped, container: c}
+            exp_annotations:
+              summary: Container c of pod n/stopped has exceeded its GPU memory limit on node a. Its excess is now 0B.
+              runbook: docs/operate/alerts.md#vgpumemoryoverrun
+      - {alertname: VgpuMemoryOverrun, eval_time: 50m}
+
   - name: a share, and a whole GPU, that nobody needs
     interval: 10m
     input_series:

@@ -22,6 +22,7 @@
 - {name: cgroup-mode, dra: true}
 - {name: gpu-hotplug, dra: true, conflicts: [without-nri]}
 - {name: driver-memory-limits, dra: true}
+- {name: stop-overruns, dra: true}
 - {name: shared-loads, dra: true, requires: [monitor]}
 - {name: compute-only-shares, dra: true}
 - {name: network-policy, values: networkPolicy}

@@ -128,6 +128,9 @@ spec:
             {{- if get $enabled "startup-taint" }}
             - {name: VGPU_REMOVE_STARTUP_TAINT, value: "true"}
             {{- end }}
+            {{- if get $enabled "stop-overruns" }}
+            - {name: VGPU_STOP_OVERRUNS, value: "true"}
+            {{- end }}
             {{- if get $enabled "compute-only-shares" }}
             - {name: VGPU_SHARE_DRIVER_CAPABILITIES, value: "compute,utility"}
             {{- end }}
@@ -178,7 +181,7 @@ spec:
             {{- end }}
             - {name: api-access, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
             - {name: pool-config, mountPath: /pool-config, readOnly: true}
-            {{- if get $enabled "driver-memory-limits" }}
+            {{- if or (get $enabled "driver-memory-limits") (get $enabled "stop-overruns") }}
             - {name: cgroup, mountPath: /sys/fs/cgroup}
             {{- else }}
             - {name: cgroup, mountPath: /sys/fs/cgroup, readOnly: true, recursiveReadOnly: IfPossible}

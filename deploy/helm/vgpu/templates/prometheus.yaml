@@ -222,6 +222,16 @@ spec:
             summary: >-
               The admission webhook's certificate expires in {{`{{ $value | humanizeDuration }}`}}.
             runbook: docs/operate/alerts.md#vgpuwebhookcertificateends
+        # The series stays at 0 after an overrun, so this also fires for one that ended between two scrapes, as through a stop.
+        # The range bridges a restart of dra-plugin.
+        - alert: VgpuMemoryOverrun
+          expr: max by (node, namespace, pod, container) (last_over_time(vgpu_dra_memory_overrun_bytes[2m]))
+          labels: {severity: warning}
+          annotations:
+            summary: >-
+              Container {{`{{ $labels.container }}`}} of pod {{`{{ $labels.namespace }}`}}/{{`{{ $labels.pod }}`}} has exceeded its GPU memory limit
+              on node {{`{{ $labels.node }}`}}. Its excess is now {{`{{ $value | humanize1024 }}`}}B.
+            runbook: docs/operate/alerts.md#vgpumemoryoverrun
         # The limit is 0 while a detached GPU waits for its processes to exit.
         - alert: VgpuMemoryFull
           expr: 100 * container:vgpu_memory_used:bytes / (container:vgpu_memory_given:bytes > 0) >= 98

@@ -74,6 +74,7 @@ OPTIONS = (
     options.REMOVE_STARTUP_TAINT,
     options.PUBLISH_USAGE,
     options.USAGE_WRITES_PER_MINUTE,
+    options.STOP_OVERRUNS,
     options.ADMIN_DEVICE,
     options.GPU_SETUP_DIR,
     options.MPS_DIR,
@@ -228,6 +229,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         usage_writes_per_minute=options.integer(given, options.USAGE_WRITES_PER_MINUTE, least=1, most=600),
         gpu_setup_dir=options.absolute_path(given, options.GPU_SETUP_DIR) if given["gpu-setup-dir"] else None,
         mps_dir=options.absolute_path(given, options.MPS_DIR) if given["host-mps-dir"] else None,
+        stops_overruns=options.flag(given, options.STOP_OVERRUNS),
     )
     if config.removes_startup_taint and isinstance(config.claims_from, Path):
         raise BadUsage("--remove-startup-taint needs an API server: set --claims-from=api, or set the option to false")

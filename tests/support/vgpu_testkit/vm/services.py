@@ -114,6 +114,13 @@ def with_driver_memory_limits(specs: Mapping[str, ContainerSpec]) -> dict[str, C
     }
 
 
+def with_stop_overruns(specs: Mapping[str, ContainerSpec]) -> dict[str, ContainerSpec]:
+    """`daemonset_containers` with components/stop-overruns."""
+    patch = _patch("stop-overruns/daemonset.yaml")
+    env = {entry["name"]: entry["value"] for entry in patch["env"]}
+    return {**specs, "dra-plugin": replace(_remount(specs["dra-plugin"], patch), env=env)}
+
+
 async def start(cri: Cri, pod: Pod, spec: ContainerSpec) -> Service:
     """Starts one of `daemonset_containers`. It is not ready yet."""
     module, socket = _MODULE_AND_SOCKET[spec.name]
