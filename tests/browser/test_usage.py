@@ -91,11 +91,12 @@ def test_an_overrun_is_named_and_marked_until_it_ends(page: Page) -> None:
     assert page.texts("#overruns :is(summary, li)") == ["1 memory overrun", f"ml/{HOSTILE} uses 8 GiB more than its limit on a/0"]
     assert [told.split("; ")[2] for told in page.told(".memory .part.overrun")] == ["Overrun 8 GiB above its limit"]
     page.all("[data-view=pods]")[0].click()
-    assert page.texts("#pods .tag") == ["8 GiB above its limit"]
+    assert page.texts("#pods .tag") == ["overrun"]
 
     page.change(Cluster(gpus=(BUSY,)))
 
-    page.wait(lambda: not page.all("#overruns, .overrun"))
+    page.wait(lambda: page.run("return document.getElementById('overruns').hidden"))
+    assert page.all(".overrun") == []
 
 
 def test_oversubscribed_memory_is_not_called_free(page: Page) -> None:

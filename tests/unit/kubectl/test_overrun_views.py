@@ -1,4 +1,4 @@
-"""How `top`, `who`, `describe` and `doctor` show a container that holds more GPU memory than its limit."""
+"""How `top`, `who`, `describe`, `doctor` and `recommend` treat a container that holds more GPU memory than its limit."""
 
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -7,18 +7,25 @@ import pytest
 from prometheus_client import CollectorRegistry, Gauge, generate_latest
 
 from vgpu_kubectl.commands.doctor import doctor
-from vgpu_kubectl.model.use import excess_bytes
+from vgpu_kubectl.model.use import excess_bytes, gpus_of
 from vgpu_state.objects import overruns
 from vgpu_state.usage import encode_usage
 from vgpu_testkit.kubectl.documents import dra_metrics, our_pod
 from vgpu_testkit.kubectl.in_process import json_output
 from vgpu_testkit.kubectl.program import proxied
+from vgpu_testkit.kubectl.recommending import Shares
 from vgpu_testkit.kubectl.terminal import EVENT, USE
 from vgpu_testkit.messages import Mentions
 
 GIB = 1 << 30
 PART = USE.containers[0].parts[0]
 NAMED = "! overrun: default/notebook uses 16.0 GiB more than its limit on node-a/3"
+
+
+def warn_of_neighbor(terminal, seen=None):
+    message = overruns.neighbor_message(overruns.NeighborOverrun(gpu_uuid="GPU-0003", excess_bytes=16 * GIB))
+    event = {"involvedObject": {"kind": "Pod", "name": "notebook"}, "reason": overruns.REASON_NEIGHBOR, "message": message}
+    terminal.objects["events"] = [{**EVENT, **event, "lastTimestamp": seen or datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")}]
 
 
 @pytest.fixture
@@ -64,13 +71,29 @@ def test_describe_has_the_excess(overrun):
 
 @pytest.mark.parametrize(("seen", "count"), [(None, 1), ("2020-01-01T00:00:00Z", 0)])
 def test_describe_has_a_current_overrun_of_other_pods(terminal, seen, count):
-    message = overruns.neighbor_message(overruns.NeighborOverrun(gpu_uuid="GPU-0003", excess_bytes=16 * GIB))
-    event = {"involvedObject": {"kind": "Pod", "name": "notebook"}, "reason": overruns.REASON_NEIGHBOR, "message": message}
-    terminal.objects["events"] = [{**EVENT, **event, "lastTimestamp": seen or datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")}]
+    warn_of_neighbor(terminal, seen)
 
     output = terminal.type("describe", "notebook").stdout
 
     assert ("allocated" in output, output.count("Overrun: other pods use 16.0 GiB more than their limits")) == (True, count)
+
+
+def test_recommend_neither_grows_nor_shrinks_a_victim(terminal):
+    shares = Shares(terminal)
+    shares.add(gib=8, log="RuntimeError: CUDA error: out of memory")
+    assert shares.advice()["notebook"][1] == 15
+
+    warn_of_neighbor(terminal)
+
+    assert shares.advice() == {}
+
+
+def test_unthrottled_share_does_not_count_as_the_whole_compute():
+    container = replace(USE.containers[0], parts=(replace(PART, compute_limit_percent=None),))
+
+    (gpu,) = gpus_of(replace(USE, containers=(container, replace(container, namespace="team"))))
+
+    assert (len(gpu.holders), gpu.given_percent) == (2, 0)
 
 
 def test_doctor_names_the_offenders_the_largest_first(terminal):

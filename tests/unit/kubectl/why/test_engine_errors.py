@@ -189,6 +189,10 @@ def test_probes_and_failed_requests_are_no_recovery():
     assert find_error("\n".join([LOAD_FAILED.format("memory layout cannot be allocated"), *requests])).source == "Ollama"
 
 
+def test_tuning_in_another_process_is_no_recovery():
+    assert find_error(f"{TORCH}\n(Worker_TP1) [Autotuner]: Skipping tactic 15, due to failure").source == "PyTorch"
+
+
 def test_allocation_that_no_fraction_leaves_room_for_gets_a_size():
     found = find_error(f"{traceback('vllm', 'execute_model')}\n{TORCH.replace('1.00 GiB', '6.00 GiB')}")
 

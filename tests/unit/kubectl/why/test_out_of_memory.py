@@ -204,7 +204,7 @@ def test_engine_gets_the_size_and_the_setting_that_avoids_it(terminal):
         "container main ran out of GPU memory: vLLM failed because too little memory is left for the KV cache; its share is 8Gi, "
         "and its peak usage is 3.0 GiB",
         "14Gi fits that allocation; run `kubectl vgpu resize notebook -n default --memory 14Gi`",
-        "to keep the share instead: set vLLM's --max-model-len=14560",
+        "or change the engine's settings: set vLLM's --max-model-len=14560",
     ]
 
 

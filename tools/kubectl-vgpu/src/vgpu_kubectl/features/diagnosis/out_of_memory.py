@@ -11,11 +11,10 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from urllib.parse import urlencode
 
-from vgpu_kubectl.features.diagnosis.overruns import Container, explain_offender, explain_risk, explain_victim
+from vgpu_kubectl.features.diagnosis.overruns import Container, explain_offender, explain_risk, explain_victim, read_history
 from vgpu_kubectl.features.diagnosis.shares import Share, explain_growth
 from vgpu_kubectl.features.why.bound.cuda_errors import OutOfMemory
 from vgpu_kubectl.features.why.bound.engine_errors import find_error, may_be_ollama
-from vgpu_kubectl.features.why.bound.overruns import OverrunHistory
 from vgpu_kubectl.model.amounts import format_quantity, shown_gib
 from vgpu_kubectl.model.cluster import Object
 from vgpu_kubectl.model.services import pod_path
@@ -35,7 +34,7 @@ _LOG_TIMEOUT_S = 3.0
 
 def explain_out_of_memory(api: Api, pod: Object) -> Iterator[str]:
     """Yields messages for each container with a claim that has an error in its log, or an overrun on its GPU."""
-    spec, name = pod["spec"], pod["metadata"]["name"]
+    spec = pod["spec"]
     with_claims = [
         container
         for container in (*(spec.get("initContainers") or ()), *spec["containers"])
@@ -43,7 +42,7 @@ def explain_out_of_memory(api: Api, pod: Object) -> Iterator[str]:
     ]
     if not with_claims:
         return
-    history = OverrunHistory(pod, api.list_mine("events", fieldSelector=f"involvedObject.kind=Pod,involvedObject.name={name}"))
+    history = read_history(api, pod)
     for container in with_claims:
         status = container_status(pod, container["name"])
         yield from _explain(Container(api, pod, container, status, history), _find_error(api, pod, container["name"]))
@@ -108,7 +107,7 @@ def _explain_error(container: Container, error: OutOfMemory, happened: str) -> I
         return
     yield from _explain_size(container, error, share)
     if error.setting:
-        yield f"to keep the share instead: {error.setting}"
+        yield f"or change the engine's settings: {error.setting}"
 
 
 def _explain_size(container: Container, error: OutOfMemory, share: Share) -> Iterator[str]:

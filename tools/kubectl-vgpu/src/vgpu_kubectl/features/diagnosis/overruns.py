@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property
@@ -14,6 +15,7 @@ from vgpu_kubectl.model.amounts import format_quantity, shown_gib
 from vgpu_kubectl.model.cluster import Object
 from vgpu_kubectl.output.advice import sizes
 from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import Forbidden, NotFound
 from vgpu_state.objects.overruns import NeighborOverrun, Overrun
 
 _ASK = f"ask the cluster's operator, to whom `kubectl vgpu doctor` names them: {PAGE}"
@@ -67,6 +69,19 @@ class Container:
         return on_gpus(found, self.share.gpu_uuids if self.share else ()) if found else None
 
 
+def read_history(api: Api, pod: Object) -> OverrunHistory:
+    """Returns the overruns on the pod's GPUs. There are none for a user who cannot list its Events."""
+    namespace, selector = pod["metadata"]["namespace"], f"involvedObject.kind=Pod,involvedObject.name={pod['metadata']['name']}"
+    with suppress(Forbidden, NotFound):
+        return OverrunHistory(pod, api.list_all("events", namespace=namespace, fieldSelector=selector))
+    return OverrunHistory(pod, ())
+
+
+def exceeds_share(error: OutOfMemory, limit_bytes: int) -> bool:
+    """Returns whether the allocation would have failed on an empty GPU too, so that no overrun is its cause."""
+    return (error.denied_bytes or 0) > limit_bytes
+
+
 def explain_offender(container: Container, error: OutOfMemory | None) -> tuple[list[str], bool]:
     """Returns messages if the container exceeds its limit or last ended above it, and whether that also explains the error."""
     name, moment, finished = container.name, container.last_ran_at, container.finished_at
@@ -94,7 +109,7 @@ def explain_victim(container: Container, error: OutOfMemory, happened: str) -> l
     """Returns messages if other containers exceeded their limits when the error occurred. `happened` describes the error."""
     neighbors = container.neighbors_at(error.logged_at or container.last_ran_at)
     share = container.share if neighbors else None
-    if not neighbors or (share and (error.denied_bytes or 0) > share.limit_bytes):  # that fails on an empty GPU too
+    if not neighbors or (share and exceeds_share(error, share.limit_bytes)):
         return []
     cause = f"{happened}; at that time, other containers used {describe_excess(neighbors)}"
     if container.neighbors_at(datetime.now(UTC)):

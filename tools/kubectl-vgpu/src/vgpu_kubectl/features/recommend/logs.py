@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from datetime import UTC, datetime
 
 from vgpu_kubectl.features.diagnosis.out_of_memory import container_status, plan_memory_bytes, read_error
+from vgpu_kubectl.features.diagnosis.overruns import exceeds_share, read_history
 from vgpu_kubectl.features.recommend.allocations import Kind, Observed
 from vgpu_kubectl.features.recommend.notes import MOST_LOGS
 from vgpu_kubectl.features.recommend.plan import Workload, plan_workload
@@ -32,8 +34,20 @@ def with_logs(api: Api, workloads: Sequence[Workload]) -> list[Workload]:
             return failure
 
     answers = api.at_once(read, chosen, within_s=_WITHIN_S)
-    errors = {chosen[name].container_key: one for name, one in answers.items() if not isinstance(one, ApiFailed)}
+    errors = {
+        chosen[name].container_key: error and _checked_for_overrun(api, chosen[name], error)
+        for name, error in answers.items()
+        if not isinstance(error, ApiFailed)
+    }
     return [replace(one, allocations=list(_corrected(one.allocations, errors))) for one in workloads]
+
+
+def _checked_for_overrun(api: Api, observed: Observed, error: OutOfMemory) -> OutOfMemory:
+    """The victim of another container's overrun keeps its size: it needs no more, and its peak shows too little."""
+    target, moment = observed.target, error.logged_at or datetime.now(UTC)
+    if exceeds_share(error, observed.share.limit.memory_bytes):
+        return error
+    return replace(error, is_size_irrelevant=True) if read_history(api, target.pod).of_others(target.container, moment) else error
 
 
 def _candidates(workload: Workload) -> Iterator[tuple[tuple[bool, bool, int, int], Observed]]:

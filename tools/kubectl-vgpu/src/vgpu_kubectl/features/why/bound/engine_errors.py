@@ -22,8 +22,9 @@ _LEAST_STEP_PERCENT, _MOST_STEP_PERCENT = 5, 30
 # The engines log some failed allocations and then succeed with less memory.
 _RECOVERED = re.compile(
     r"retrying without pipeline parallelism|server is listening on|llama(?: runner|-server) started in|applying backoff"
-    r'|\| 200 \|.{0,80}POST +"/(?:api/(?:chat|generate|embed)|v1/)|fired up and ready to roll|Skipping tactic|\[Autotuner\]'
+    r'|\| 200 \|.{0,80}POST +"/(?:api/(?:chat|generate|embed)|v1/)|fired up and ready to roll|Skipping tactic'
 )
+_AUTOTUNER = "[Autotuner]"  # FlashInfer and TensorRT-LLM log the errors of the kernels that they try, and go on
 
 _VLLM_STARTUP = re.compile(rf"Free memory on device (?:cuda:[0-9]+ )?\(({_NUMBER})/({_NUMBER}) GiB\) on startup is less than")
 _VLLM_LENGTH = re.compile(r"estimated maximum model length is ([1-9][0-9]{0,8})|stored in KV cache \(([1-9][0-9]{0,8})\)")
@@ -62,6 +63,7 @@ _TENSORRT_FRAME = re.compile(r'File "[^"\n]{0,200}/tensorrt_llm/|\[TensorRT-LLM\
 
 def find_error(log: str) -> OutOfMemory | None:
     """Returns the GPU memory error of an engine or a framework, unless the log shows that the program has recovered."""
+    log = "\n".join(line for line in log.split("\n") if _AUTOTUNER not in line)
     recovery = max((match.end() for match in _RECOVERED.finditer(log)), default=0)
     rest = log[recovery:].partition("\n")[2] if recovery else log
     error = find_out_of_memory(rest)

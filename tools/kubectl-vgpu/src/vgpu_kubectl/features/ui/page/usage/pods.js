@@ -30,7 +30,7 @@ function fillRow(row, { part, place }) {
   const known = (amount, shown) => (isKnown(amount) ? shown(amount) : UNKNOWN);
   write(name, part.names.join(', '));
   const idle = part.idle_s ? `idle for ${duration(part.idle_s)}` : '';
-  write(tag, part.memory_excess_mib ? `${memory(part.memory_excess_mib)} above its limit` : idle);
+  write(tag, part.memory_excess_mib ? 'overrun' : idle);
   tag.classList.toggle('overrun', Boolean(part.memory_excess_mib));
   write(gpu, part.device?.includes('-mig-') ? `${place} (MIG)` : place);
   meter.hidden = !part.memory_mib || !isKnown(part.memory_used_mib);
