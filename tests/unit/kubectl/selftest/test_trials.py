@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+import signal
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,8 @@ from vgpu_kubectl.features.selftest.policy.kinds import Scope
 from vgpu_kubectl.features.selftest.policy.verdicts.device import judge_device
 from vgpu_kubectl.features.selftest.policy.verdicts.routes import Limit, judge_route
 from vgpu_kubectl.features.selftest.policy.verdicts.share import judge_share
+from vgpu_selftest.libcuda import CudaFailed, Libcuda
+from vgpu_selftest.process import CudaProcess
 from vgpu_simulator.node.folders import build_node
 from vgpu_state.files.selftest_trials import RouteResult, TrialPlan, decode_trials
 from vgpu_testkit.kubectl.documents import Object
@@ -177,7 +180,30 @@ def test_a_trial_that_hangs_times_out(container: ProbeContainer) -> None:
     log = container.run(TrialPlan(timeout_s=1), until='"step": "start"')
 
     check = judge_route("route-plain", decode_trials(log, RouteResult), Limit(total_bytes=1, resident_bytes=1))
-    assert (check.result, check.message) == ("fail", "the CUDA process stopped responding for 1 s")
+    assert (check.result, check.message.partition(" (last call: ")[0]) == ("fail", "the CUDA process stopped responding for 1 s")
+
+
+@pytest.mark.parametrize(
+    ("fault", "timeout_s", "message"),
+    [
+        (signal.pause, 0, "the CUDA process stopped responding for 0 s (last call: cuInit)"),
+        (lambda: signal.raise_signal(signal.SIGKILL), None, "the CUDA process exited on signal 9 (last call: cuInit)"),
+    ],
+)
+def test_process_that_hangs_or_crashes_names_its_last_call(
+    fault: Callable[[], None], timeout_s: int | None, message: str
+) -> None:
+    cuda = Libcuda.__new__(Libcuda)  # the test's own process must not load a driver
+    cuda._functions = {"cuDeviceGetCount": lambda: 0, "cuInit": lambda: 0}
+    process = CudaProcess(lambda symbol: cuda.call(symbol) if symbol else fault())
+    process.run("cuDeviceGetCount")
+    process.run("cuInit")
+
+    with pytest.raises(CudaFailed) as failure:
+        process.run("", timeout_s)
+    process.stop()
+
+    assert str(failure.value) == message
 
 
 def test_a_driver_before_cuda_12_is_tested_through_dlsym(container: ProbeContainer) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from ctypes import CDLL, CFUNCTYPE, byref, c_char_p, c_int, c_size_t, c_void_p, cast, create_string_buffer
+from ctypes import CDLL, CFUNCTYPE, Array, byref, c_char, c_char_p, c_int, c_size_t, c_void_p, cast, create_string_buffer
 from functools import cached_property
 from typing import Any, ClassVar
 
@@ -28,6 +28,8 @@ class Libcuda:
 
     # An enforcement library that this process has loaded itself. Unlike a preloaded one, it does not replace Python's dlsym.
     enforcement_library: ClassVar[CDLL | None] = None
+    # The name of the function that was called last. A parent can read it after this process has hung or crashed.
+    last_call: ClassVar[Array[c_char]] = create_string_buffer(64)
 
     def __init__(self, lookup: Lookup) -> None:
         try:
@@ -38,6 +40,7 @@ class Libcuda:
         self._functions: dict[str, Callable[..., int]] = {}
 
     def call(self, symbol: str, *arguments: object) -> None:
+        self.last_call.value = symbol.encode()
         if symbol not in self._functions:
             self._functions[symbol] = _function(symbol, self._find(symbol))
         self._check(symbol, self._functions[symbol](*arguments))

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import ctypes
+import mmap
 import multiprocessing
 from collections.abc import Callable
 from contextlib import suppress
 from multiprocessing.connection import Connection
 from typing import Generic, TypeVar
 
-from vgpu_selftest.libcuda import CudaFailed
+from vgpu_selftest.libcuda import CudaFailed, Libcuda
 
 _Request = TypeVar("_Request")
 _Result = TypeVar("_Result")
@@ -23,7 +24,8 @@ class CudaProcess(Generic[_Request, _Result]):
     def __init__(self, handle: Callable[[_Request], _Result]) -> None:
         processes = multiprocessing.get_context("fork")
         self._pipe, theirs = processes.Pipe()
-        self._process = processes.Process(target=_serve, args=(handle, theirs, self._pipe))
+        self._last_call = type(Libcuda.last_call).from_buffer(mmap.mmap(-1, len(Libcuda.last_call)))  # shared with the child
+        self._process = processes.Process(target=_serve, args=(handle, theirs, self._pipe, self._last_call))
         self._process.start()
         theirs.close()
 
@@ -32,12 +34,13 @@ class CudaProcess(Generic[_Request, _Result]):
         try:
             self._pipe.send(request)
             if not self._pipe.poll(timeout_s):
-                raise CudaFailed(f"the CUDA process stopped responding for {timeout_s} s")
+                raise CudaFailed(f"the CUDA process stopped responding for {timeout_s} s{self._describe_last_call()}")
             result: _Result | CudaFailed = self._pipe.recv()
         except (EOFError, ConnectionError) as error:
             self._process.join()
             code = self._process.exitcode or 0
-            raise CudaFailed(f"the CUDA process exited {f'on signal {-code}' if code < 0 else f'with code {code}'}") from error
+            how = f"on signal {-code}{self._describe_last_call()}" if code < 0 else f"with code {code}"
+            raise CudaFailed(f"the CUDA process exited {how}") from error
         if isinstance(result, CudaFailed):
             raise result
         return result
@@ -47,9 +50,15 @@ class CudaProcess(Generic[_Request, _Result]):
         self._process.join(_EXIT_S)
         self._pipe.close()
 
+    def _describe_last_call(self) -> str:
+        return f" (last call: {self._last_call.value.decode(errors='replace')})" if self._last_call.value else ""
 
-def _serve(handle: Callable[[_Request], object], pipe: Connection, parents_end: Connection) -> None:
+
+def _serve(
+    handle: Callable[[_Request], object], pipe: Connection, parents_end: Connection, last_call: ctypes.Array[ctypes.c_char]
+) -> None:
     parents_end.close()
+    Libcuda.last_call = last_call
     # The image's Python is execute-only, which closes /proc/<pid> to other processes. The enforcement library reads it to
     # recognize the processes of its container, as it can for any normal workload.
     ctypes.CDLL(None).prctl(_PR_SET_DUMPABLE, ctypes.c_ulong(1))
