@@ -3,14 +3,9 @@
 from __future__ import annotations
 
 import hashlib
-import json
 import os
 import socket
-import subprocess
-import sys
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -18,14 +13,10 @@ from vgpu_demo.hardware.command import anonymize
 from vgpu_simulator.node.folders import Node, build_node
 from vgpu_simulator.node.gpu_models import NAMES, read_model
 from vgpu_testkit.node import defects, stand_in
+from vgpu_testkit.node.hardware_check import gpus_of, run, run_with_library
 from vgpu_testkit.node.nvml_scenario import hear_once
 
-_GPU_CHECKS = ("inventory", "health", "events", "cuda", "device", "kernel", "processes", "utilization", "driver-files")
-# Only the probe has virtual time, in which the mock's wait for NVML events would never end.
-_MAIN = """import os, sys, vgpu_demo.app
-os.environ["LD_PRELOAD"] = os.environ.get("PROBE_PRELOAD", "")
-sys.exit(vgpu_demo.app.main())
-"""
+_GPU_CHECKS = "inventory shares health events idle cuda device kernel processes utilization driver-files"
 _INVENTORY = """
     import pathlib
     from vgpu_gpus.nvml.library import NvmlLibrary
@@ -33,42 +24,6 @@ _INVENTORY = """
     look = NvmlReader(NvmlLibrary(pathlib.Path(sys.argv[1]).parents[3])).look()
     tell(repr((look.inventory, look.readings)))
 """
-
-
-@dataclass(frozen=True)
-class Outcome:
-    code: int
-    output: str
-    file: Path
-
-    @property
-    def report(self) -> Any:
-        return json.loads(self.file.read_text())
-
-    @property
-    def not_passed(self) -> dict[str, str]:
-        return {check["name"]: check["result"] for check in self.report["checks"] if check["result"] != "pass"}
-
-    def message(self, name: str) -> str:
-        return next(check["message"] for check in self.report["checks"] if check["name"] == name)
-
-
-def run(node: Node, *arguments: object, gpu: str | None = "1", **environment: str) -> Outcome:
-    """Without a PATH, so without a compiler."""
-    env = {"LD_LIBRARY_PATH": str(node.nvml_library.parent), "PATH": "", "TMPDIR": str(node.run_dir), **environment}
-    env |= {} if gpu is None else {"CUDA_VISIBLE_DEVICES": gpu}
-    command = [sys.executable, "-c", _MAIN, "--hardware", *map(str, arguments)]
-    done = subprocess.run(command, env=env, cwd=node.root, capture_output=True, text=True, check=False)
-    return Outcome(done.returncode, done.stdout + done.stderr, node.root / "vgpu-hardware.json")
-
-
-def run_with_library(node: Node, native: Path, *names: str) -> Outcome:
-    defects.write_library(native, library := node.root / "library.so", *names)
-    return run(node, "--library", library, PROBE_PRELOAD=str(native / "libvirtual_time.so"))
-
-
-def gpus_of(node: Node) -> list[dict[str, Any]]:
-    return list(json.loads(node.nvml_state.read_text())["gpus"])
 
 
 @pytest.fixture
@@ -83,21 +38,23 @@ def test_each_model_passes_and_its_report_loads_as_the_same_gpu(tmp_path: Path, 
     outcome = run(node)
 
     assert outcome.code == 0, outcome.output
-    assert [(one["name"], one["result"]) for one in outcome.report["checks"]] == [(one, "pass") for one in _GPU_CHECKS]
+    assert (outcome.names, outcome.not_passed) == (_GPU_CHECKS.split(), {})
+    assert outcome.last_line == "Passed (11 pass). No limit was tested."
     assert "Not tested: the allocation routes, the compute limit and resize; add --library FILE\n" in outcome.output
     replayed = build_node(tmp_path / "second", fixture=str(outcome.file), native=native)
     assert hear_once(replayed, _INVENTORY) == hear_once(node, _INVENTORY)
     assert outcome.report["model"]["unsupported"] == read_model(name)["unsupported"]
 
 
-def test_correct_library_passes_beside_another_process_and_leaves_no_trace(node: Node, native: Path) -> None:
-    other = {"pid": 4_000_000, "used_mib": 5000, "sm_percent": 0}
+def test_correct_library_passes_beside_an_idle_x_server_and_leaves_no_trace(node: Node, native: Path) -> None:
+    other = {"pid": 4_000_000, "used_mib": 4, "sm_percent": 0}
     node.update_nvml(lambda state: state["gpus"][1].update(processes=[other]))
 
     outcome = run_with_library(node, native)
 
     assert (outcome.code, outcome.not_passed) == (0, {}), outcome.output
     assert sum(one["name"].startswith("route-") for one in outcome.report["checks"]) == 11
+    assert outcome.last_line == "Passed (34 pass). The memory limit held. The compute limit held."
     assert outcome.message("compute") == "cuLaunchKernel ran at 30 % of the unlimited rate with cores: 30"
     assert outcome.message("resize") == "a running process followed its memory limit from 2048 MiB to 4096 MiB to 2048 MiB"
     assert outcome.report["library_digest"] == f"sha256:{hashlib.sha256((node.root / 'library.so').read_bytes()).hexdigest()}"
@@ -110,12 +67,20 @@ def test_correct_library_passes_beside_another_process_and_leaves_no_trace(node:
     assert os.listdir(node.run_dir) == []
 
 
-def test_known_gaps_of_the_library_are_warnings(node: Node, native: Path) -> None:
+def test_all_known_defects_are_warnings_and_the_last_line_names_the_escapes(node: Node, native: Path) -> None:
     outcome = run_with_library(node, native, *defects.UPSTREAM_3D7F66D)
 
     routes = ("host-managed", "pool-reuse", "array", "array-2d", "graph")
     names = (*(f"route-{route}" for route in routes), "compute", "compute-ex", "compute-graph")
-    assert (outcome.code, outcome.not_passed) == (0, dict.fromkeys(names, "warn")), outcome.output
+    over_stub = [name for name in defects.UPSTREAM_3D7F66D if not name.startswith("compute-")]
+    assert (outcome.code, outcome.not_passed) == (0, dict.fromkeys((*names, *over_stub), "warn")), outcome.output
+    assert outcome.report["library_defects"] == sorted(defects.UPSTREAM_3D7F66D)
+    assert outcome.last_line == (
+        "Passed (26 pass, 24 warn). The memory limit does not hold: array-2d-unlimited, context-unlimited, deepbind-bypass, "
+        "graph-unlimited, heap-unlimited, host-managed-unlimited, oversubscription-skips-vmm, sigint-erases-count, "
+        "unlimited-without-process-list. The compute limit does not hold: compute-graphs-after-256, compute-loose, "
+        "deepbind-bypass."
+    )
 
 
 def test_each_defect_fails_its_own_check(node: Node, native: Path) -> None:
@@ -140,6 +105,7 @@ def test_library_that_keeps_its_first_limit_fails_the_resize(node: Node, native:
 
     assert (outcome.code, outcome.not_passed) == (1, {"resize": "fail"}), outcome.output
     assert outcome.message("resize") == "after growing, CUDA reports 2048 MiB, expected 4096 MiB"
+    assert outcome.last_line.endswith("The memory limit does not hold: resize. The compute limit held.")
 
 
 def test_faults_of_the_gpu_and_its_driver_are_reported(node: Node) -> None:
@@ -168,7 +134,7 @@ def test_mig_mode_tests_a_mig_device_and_records_the_profiles(node: Node, native
 
     outcome, rejected = run(node, VGPU_MOCK_PRIVILEGED="1"), run_with_library(node, native)
 
-    assert (outcome.code, outcome.not_passed) == (0, {"utilization": "skip"}), outcome.output
+    assert (outcome.code, outcome.not_passed) == (0, {"shares": "skip", "utilization": "skip"}), outcome.output
     expected = [{**profile, "encoders": 0} for profile in read_model("h100-80gb")["mig_profiles"]]
     assert read_model(str(outcome.file))["mig_profiles"] == sorted(expected, key=lambda profile: profile["profile"])
     assert (rejected.code, "GPU 1 is in MIG mode, which has no shares; omit --library" in rejected.output) == (2, True)
@@ -200,13 +166,42 @@ def test_bad_input_is_an_error_without_a_report(node: Node, arguments: tuple[str
     assert outcome.output.startswith(f"vgpu-demo: error: {error}")
 
 
-def test_driver_that_is_not_loaded_is_an_error(node: Node) -> None:
-    node.unload_driver()
+@pytest.mark.parametrize(
+    ("version", "taint", "code"),
+    [("550.127.05", "OE", 1), ("535.183.01", "OE", 1), ("550.127.05", "POE", 0), ("565.57.01", "OE", 0)],
+)
+def test_driver_that_gets_no_shares_fails(node: Node, version: str, taint: str, code: int) -> None:
+    """The taint P marks the proprietary kernel modules."""
+    (module := node.root / "sys/module/nvidia").mkdir(parents=True)
+    (module / "version").write_text(f"{version}\n")
+    (module / "taint").write_text(f"{taint}\n")
 
     outcome = run(node)
 
-    assert outcome.code == 2
-    assert outcome.output.startswith("vgpu-demo: error: the NVIDIA driver does not work: NVML error: Driver Not Loaded")
+    assert (outcome.code, outcome.not_passed) == (code, {"shares": "fail"} if code else {}), outcome.output
+    assert ("install driver 565.57.01 or newer" in outcome.message("shares")) == bool(code)
+    assert outcome.last_line.endswith("No limit holds: dra-plugin would allocate no shares of this GPU.") == bool(code)
+
+
+def test_gpu_that_gets_no_shares_fails_and_its_limits_are_not_tested(tmp_path: Path, native: Path) -> None:
+    node = build_node(tmp_path, fixture="gb10x1", native=native)
+    defects.write_library(native, library := node.root / "library.so")
+
+    outcome = run(node, "--library", library, gpu=None)
+
+    assert (outcome.code, outcome.not_passed["shares"]) == (1, "fail"), outcome.output
+    assert "NVML reports no memory size, as for unified memory" in outcome.message("shares")
+    assert "the compute limit and resize, because dra-plugin would allocate no shares\n" in outcome.output
+
+
+def test_driver_is_found_through_a_directory_of_links(node: Node) -> None:
+    (links := node.root / "opengl-driver").mkdir()
+    for file in node.nvml_library.parent.glob("*.so*"):
+        (links / file.name).symlink_to(file)
+
+    outcome = run(node, LD_LIBRARY_PATH=str(links))
+
+    assert (outcome.code, outcome.not_passed) == (0, {}), outcome.output
 
 
 @pytest.mark.parametrize(

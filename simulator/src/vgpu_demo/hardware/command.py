@@ -1,77 +1,62 @@
-"""Runs the hardware check, prints its results, and writes the report. Neither has an identifier or a user's path."""
+"""Runs the hardware check. This process never calls the driver, so it always reacts to signals and writes the report."""
 
 from __future__ import annotations
 
-import hashlib
-import json
-import platform
-import re
 import signal
-import sys
-from collections.abc import Sequence
-from dataclasses import asdict, replace
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import structlog
 
-from vgpu_demo.hardware.gpu_checks import check_gpu
-from vgpu_demo.hardware.limit_checks import check_limits
-from vgpu_demo.hardware.machine import CannotCheck, Machine, open_machine
-from vgpu_demo.hardware.recording import record_model
+from vgpu_demo.hardware import sequence
+from vgpu_demo.hardware.defect_checks import check_defects
+from vgpu_demo.hardware.gpu_checks import DRIVER_REMEDY
+from vgpu_demo.hardware.machine import CannotCheck
+from vgpu_demo.hardware.nvml_trace import CallReturned, CallStarted
+from vgpu_demo.hardware.policy import summary
+from vgpu_demo.hardware.policy.summary import Result
+from vgpu_demo.hardware.report import PAGE, HardwareReport, say
+from vgpu_demo.hardware.report import anonymize as anonymize
+from vgpu_demo.hardware.worker_process import DeadlineExceeded, WorkerLost, run_worker
 from vgpu_dra.library.probe import probe_library
-from vgpu_kubectl.features.selftest.policy.check import Check, format_checks
-from vgpu_state import __version__
+from vgpu_kubectl.features.selftest.policy.check import Check, failed, skipped
 
-_PAGE = "docs/operate/hardware-check.md"
-_NEVER_TESTED = "Kubernetes, CDI, NRI, registration, preloading, MPS, time slices, MIG changes, the kernel's memory limit"
-_LIMITS = "the allocation routes, the compute limit and resize"
-_UUID = re.compile(r"[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}", re.IGNORECASE)
-# The directories of an absolute path, unless they are the system's. Their names may contain spaces.
-_DIRECTORIES = re.compile(r"(?<![\w./])/(?!dev/nvidia|proc/driver/|etc/vgpu-manager/)(?:[^/:;,'\"`]*[^/:;,'\"`\s]/)+")
+_EXIT_CODES = {Result.PASSED: 0, Result.FAILED: 1, Result.INCONCLUSIVE: 3}
+_NO_GPU = 2
+_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
-def check_hardware(*, library_path: Path | None, report_path: Path) -> int:
-    """Returns 0 if no check has failed, and 1 otherwise.
+def check_hardware(*, library_path: Path | None, report_path: Path, allow_busy: bool = False) -> int:
+    """Returns 0 if the check passes, 1 if it fails, 2 if no GPU can be read, and 3 if it is inconclusive.
 
     Raises:
-        CannotCheck: the check cannot start, or the report cannot be written.
+        CannotCheck: an option or the selection of the GPU is invalid, or the report cannot be written.
+        KeyboardInterrupt: after SIGINT, SIGTERM or SIGHUP. The report has been written.
     """
-    for number in (signal.SIGTERM, signal.SIGHUP):  # so that the probe does not stay on the GPU
-        if signal.getsignal(number) is not signal.SIG_IGN:
-            signal.signal(number, signal.default_int_handler)
     structlog.configure(logger_factory=structlog.ReturnLoggerFactory())  # the services' log lines have UUIDs
     library = _read_library(library_path) if library_path else None
-    machine = open_machine()
-    if library and machine.gpu.is_mig:
-        raise CannotCheck(f"GPU {machine.gpu.index} is in MIG mode, which has no shares; omit --library, or select another GPU")
-    _write(report_path, "", mode="a")
-    model = record_model(machine)
-    checks, not_tested = _run_checks(machine, library)
-    has_passed = all(check.result != "fail" for check in checks)
-    digest = f"sha256:{hashlib.sha256(library).hexdigest()}" if library else None
-    report = {
-        "version": __version__,
-        "passed": has_passed,
-        "system": _describe_system(machine),
-        "library_digest": digest,
-        "checks": [asdict(check) for check in checks],
-        "not_tested": not_tested,
-        "model": model,
-    }
-    _say(*format_checks(checks), *(f"Not tested: {one}" for one in not_tested), *([f"Library: {digest}"] if digest else []))
-    _write(report_path, json.dumps(report, indent=2) + "\n", mode="w")
-    _say(f"{_summary(checks)} Wrote {report_path}. Please share it: {_PAGE}")
-    return 0 if has_passed else 1
-
-
-def anonymize(message: str) -> str:
-    """Without UUIDs, directories and control characters, which the output of the loader or the library may have."""
-    printable = "".join(character if character.isprintable() else " " for character in message)
-    return _DIRECTORIES.sub(".../", _UUID.sub("...", printable))
+    report = HardwareReport(report_path, library)
+    progress = _Progress(report, has_library=library is not None)
+    with _interruptible():
+        try:
+            _check_gpu(progress, library, allow_busy=allow_busy)
+            for check in check_defects(library) if library else ():
+                report.add(check)
+            _ignore_signals()
+        except KeyboardInterrupt:
+            progress.note_interrupt()
+            report.finish(Result.INTERRUPTED)
+            raise
+        result = summary.decide_result(report.checks)
+        report.finish(result)
+    return _EXIT_CODES[result] if report.gpu else _NO_GPU
 
 
 def _read_library(path: Path) -> bytes:
-    advice = f"{_PAGE} says how to get libvgpu-control.so"
+    advice = f"{PAGE} says how to get libvgpu-control.so"
     try:
         if path.exists() and not path.is_file():
             raise CannotCheck(f"--library: {path} is not a file; {advice}")
@@ -83,48 +68,74 @@ def _read_library(path: Path) -> bytes:
     return library
 
 
-def _run_checks(machine: Machine, library: bytes | None) -> tuple[list[Check], list[str]]:
-    """The checks, and what was not tested."""
-    _say(f"Checking GPU {machine.gpu.index}{', which takes about two minutes' if library else ''}...")
-    checks, not_tested = list(check_gpu(machine)), [_NEVER_TESTED]
-    if machine.gpu.is_mig:
-        not_tested.append(f"{_LIMITS}, because a GPU in MIG mode has no shares")
-    elif library is None:
-        not_tested.append(f"{_LIMITS}; add --library FILE")
-    elif not any((check.name, check.result) == ("kernel", "pass") for check in checks):
-        not_tested.append(f"{_LIMITS}, because CUDA does not work")
-    else:
-        checks += check_limits(machine, library)
-    if len(machine.look.inventory.gpus) > 1:
-        not_tested.append("the machine's other GPUs")
-    return [replace(check, message=anonymize(check.message)) for check in checks], not_tested
+@contextmanager
+def _interruptible() -> Iterator[None]:
+    """The first signal raises KeyboardInterrupt. Later ones are ignored, so that they cannot prevent the report."""
 
+    def interrupt(_number: int, _frame: object) -> None:
+        _ignore_signals()
+        raise KeyboardInterrupt
 
-def _describe_system(machine: Machine) -> dict[str, object]:
-    return {
-        "architecture": platform.machine(),
-        "kernel": re.split(r"[^\d.]", platform.release())[0],  # a custom suffix can name the machine
-        "libc": " ".join(platform.libc_ver()),
-        "python": platform.python_version(),
-        "gpus": len(machine.look.inventory.gpus),
-        "expected_process_view": machine.look.inventory.process_view.value,
-    }
-
-
-def _summary(checks: Sequence[Check]) -> str:
-    results = [check.result for check in checks]
-    counts = ", ".join(f"{results.count(one)} {one}" for one in ("pass", "warn", "fail", "skip") if one in results)
-    return f"{'Failed' if 'fail' in results else 'Passed'} ({counts})."
-
-
-def _write(path: Path, text: str, *, mode: str) -> None:
+    handlers = {number: signal.getsignal(number) for number in _SIGNALS}
+    for number, handler in handlers.items():
+        if handler is not signal.SIG_IGN:  # as under nohup
+            signal.signal(number, interrupt)
     try:
-        with path.open(mode) as file:
-            file.write(text)
-    except OSError as exc:
-        raise CannotCheck(f"--report: cannot write {path}: {exc.strerror}; name another file") from exc
+        yield
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
 
 
-def _say(*lines: str) -> None:
-    sys.stdout.write("".join(f"{line}\n" for line in lines))
-    sys.stdout.flush()
+def _ignore_signals() -> None:
+    for number in _SIGNALS:
+        signal.signal(number, lambda _number, _frame: None)  # with SIG_IGN, Python warns of a signal that is already pending
+
+
+def _check_gpu(progress: _Progress, library: bytes | None, *, allow_busy: bool) -> None:
+    with tempfile.TemporaryDirectory(prefix="vgpu-hardware-", ignore_cleanup_errors=True) as folder:
+        options = sequence.Options(library=library, allow_busy=allow_busy, temporary_dir=folder)
+        with run_worker(partial(sequence.run_checks, options)) as messages:
+            try:
+                for message in messages:
+                    progress.note(message)
+            except WorkerLost as exc:
+                progress.note_loss(exc)
+
+
+class _Progress:
+    """Passes the worker's messages to the report, and remembers which NVML call has not returned."""
+
+    def __init__(self, report: HardwareReport, *, has_library: bool) -> None:
+        self._report, self._has_library = report, has_library
+        self._pending_call: str | None = None
+
+    def note(self, message: object) -> None:
+        match message:
+            case CallStarted():
+                self._pending_call = message.function
+            case CallReturned():
+                self._pending_call = None
+                self._report.nvml_errors |= {message.function: message.error} if message.error else {}
+            case Check():
+                self._report.add(message)
+            case sequence.GpuSelected():
+                self._report.gpu = message
+                say(f"Checking GPU {message.index}{', which takes about two minutes' if self._has_library else ''}...")
+            case sequence.ModelRecorded():
+                self._report.model = message.model
+            case sequence.NotTested():
+                self._report.not_tested.append(message.subject)
+            case sequence.InvalidInput():
+                raise CannotCheck(message.message)
+
+    def note_loss(self, loss: WorkerLost) -> None:
+        subject = "the check" if isinstance(loss, DeadlineExceeded) else self._pending_call or "the driver or the check"
+        self._pending_call = None
+        self._report.add(failed(summary.DRIVER, f"{subject} {loss}", DRIVER_REMEDY))
+        self._report.not_tested.append("the remaining checks on the GPU")
+
+    def note_interrupt(self) -> None:
+        if self._pending_call:
+            self._report.add(skipped(summary.DRIVER, f"interrupted while waiting for {self._pending_call}"))
+        self._report.not_tested.append("the remaining checks, because of the interrupt")

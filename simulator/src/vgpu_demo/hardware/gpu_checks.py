@@ -1,13 +1,19 @@
-"""The checks that need no enforcement library: inventory, health, CUDA, utilization and the driver's files."""
+"""The checks that need no enforcement library: inventory, shares, health, CUDA, utilization and the driver's files."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 from vgpu_demo.hardware.machine import Machine
-from vgpu_demo.hardware.probe_process import Probe, run_probe
+from vgpu_demo.hardware.other_jobs import OtherJobs
+from vgpu_demo.hardware.policy.summary import SHARES
+from vgpu_demo.hardware.probe_process import Probe, start_probe
+from vgpu_dra.rules import OfferRules
+from vgpu_dra.slices.policy import devices
+from vgpu_dra.slices.policy.features import Features
 from vgpu_gpus.driver.catalog import CUDA_ONLY
 from vgpu_gpus.driver_files import find_node_files, why_cuda_fails
 from vgpu_gpus.health import diagnosis
@@ -19,31 +25,52 @@ from vgpu_gpus.use import ProcessUse
 from vgpu_kubectl.features.selftest.policy import kinds
 from vgpu_kubectl.features.selftest.policy.check import Check, failed, mib, passed, skipped
 from vgpu_kubectl.features.selftest.policy.verdicts import device, utilization
-from vgpu_state.errors import NotReady
-from vgpu_state.files.selftest_trials import TrialPlan
+from vgpu_state.errors import NotReady, PreconditionFailed
+from vgpu_state.files.selftest_trials import DeviceResult, TrialPlan, decode_trials
 from vgpu_state.ids import GpuUuid
 
-_DRIVER = "check nvidia-smi and the kernel log: docs/operate/driver.md"
+DRIVER_REMEDY = "check nvidia-smi and the kernel log: docs/operate/driver.md"
+_NO_SHARES = "this machine could serve only whole GPUs: docs/reference/compatibility.md"
 _UNHEALTHY = "dra-plugin would taint this GPU: docs/operate/gpu-health.md"
 _DRIVER_LIBRARY = re.compile(r"lib(cuda|nvidia-).*\.so.*")
+_PLAN = TrialPlan(is_share=False, timeout_s=60)
 _POLLS, _POLL_S = 20, 0.25  # NVML's sample period is at most 1 s
 
 
 def check_gpu(machine: Machine) -> Iterator[Check]:
+    """Deprecated: runs both groups of checks, whether or not another job uses the GPU."""
+    yield from check_without_load(machine)
+    yield from check_under_load(machine, None)
+
+
+def check_without_load(machine: Machine) -> Iterator[Check]:
+    """Runs the checks that only read NVML."""
     yield _inventory(machine)
+    yield _shares(machine)
     yield _health(machine)
     yield _events(machine)
+
+
+def check_under_load(machine: Machine, jobs: OtherJobs | None) -> Iterator[Check]:
+    """Runs the checks that need a CUDA process. `jobs` watches the GPU meanwhile."""
     if machine.gpu.is_mig and not machine.gpu.mig_devices:
         remedy = "create a MIG device with `nvidia-smi mig`, run the check as root, or select a GPU that is not in MIG mode"
         yield failed("cuda", "the GPU is in MIG mode, and has no MIG device that this user can read", remedy)
         return
-    with run_probe(machine, ("vgpu_selftest", 0), TrialPlan(is_share=False, timeout_s=60)) as probe:
+    with start_probe(machine, ("vgpu_selftest", 0), _PLAN) as probe:
+        for _ in probe.follow():
+            if jobs:
+                jobs.poll(probe)
+            if any(result.error or result.kernel_error for result in decode_trials(probe.log, DeviceResult)):
+                break  # after a call that hung, the probe's next step would hang too
         checks = list(device.judge_device(probe.log, kinds.GPU, device=None, node=None))
         # The self-test's remedies are for a cluster.
-        yield from (failed(one.name, one.message, _DRIVER) if one.result == "fail" else one for one in checks)
-        if all(one.result == "pass" for one in checks):
+        yield from (replace(check, remedy=DRIVER_REMEDY) if check.result == "fail" else check for check in checks)
+        if all(check.result == "pass" for check in checks):
             yield from _usage(machine, probe)
         yield _driver_files(machine, probe.mapped_files())
+    if jobs:
+        jobs.check_after_load()
 
 
 def _inventory(machine: Machine) -> Check:
@@ -57,12 +84,24 @@ def _inventory(machine: Machine) -> Check:
     ]
     if inventory.unreadable:
         return Check(
-            name="inventory", result="warn", message="; ".join([", ".join(facts), *inventory.unreadable]), remedy=_DRIVER
+            name="inventory", result="warn", message="; ".join([", ".join(facts), *inventory.unreadable]), remedy=DRIVER_REMEDY
         )
-    if not gpu.memory_bytes and not gpu.is_mig:
-        remedy = "shares need the GPU's memory size: docs/reference/compatibility.md"
-        return Check(name="inventory", result="warn", message=", ".join(facts), remedy=remedy)
     return passed("inventory", ", ".join(facts))
+
+
+def _shares(machine: Machine) -> Check:
+    """Makes dra-plugin's two decisions, with its default settings: whether to publish shares, and whether to prepare them."""
+    if machine.gpu.is_mig:
+        return skipped(SHARES, "a GPU in MIG mode is allocated by its MIG devices")
+    inventory = replace(machine.look.inventory, gpus=(machine.gpu,))
+    features = Features(has_counters=True, has_taints=True, has_informing_taints=True)
+    if withheld := devices.offer(inventory, rules=OfferRules(), features=features, taints={}).withheld:
+        return failed(SHARES, f"dra-plugin would not publish {'; '.join(withheld)}", _NO_SHARES)
+    try:
+        inventory.check_tells_memory()
+    except PreconditionFailed as exc:
+        return failed(SHARES, str(exc), _NO_SHARES)
+    return passed(SHARES, "dra-plugin would allocate shares of this GPU with this driver")
 
 
 def _health(machine: Machine) -> Check:
@@ -75,7 +114,7 @@ def _health(machine: Machine) -> Check:
     return passed("health", "; ".join(["healthy", *facts]))
 
 
-class _Ear:
+class _Registration:
     """Keeps the result of the listener's registration."""
 
     def __init__(self) -> None:
@@ -98,22 +137,22 @@ class _Ear:
 def _events(machine: Machine) -> Check:
     if machine.gpu.uuid in machine.look.restricted:
         return skipped("events", "in MIG mode, only a privileged process receives XIDs")
-    ear = _Ear()
-    EventListener(machine.nvml, ear).listen_once()
-    if machine.gpu.uuid in ear.monitored:
+    registration = _Registration()
+    EventListener(machine.nvml, registration).listen_once()
+    if machine.gpu.uuid in registration.monitored:
         return passed("events", "registered for NVML's error events")
     remedy = "XIDs would go unnoticed, and the GPU would have the taint `unmonitored`: docs/operate/gpu-health.md"
-    return Check(name="events", result="warn", message=ear.failure, remedy=remedy)
+    return Check(name="events", result="warn", message=registration.failure, remedy=remedy)
 
 
 def _usage(machine: Machine, probe: Probe) -> Iterator[Check]:
     if error := utilization.judge_load(probe.log):
-        yield failed(error.name, error.message, _DRIVER)
+        yield failed(error.name, error.message, DRIVER_REMEDY)
         return
     try:
         found = _wait_for_usage(machine, probe)
     except NotReady as exc:
-        yield failed("processes", str(exc), _DRIVER)
+        yield failed("processes", str(exc), DRIVER_REMEDY)
         return
     if found is None or not found.memory_bytes:
         message = f"NVML does not list the probe's {'memory' if found else 'process'}"

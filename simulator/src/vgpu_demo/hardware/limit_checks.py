@@ -3,39 +3,57 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from itertools import islice
 from pathlib import Path
 
 from vgpu_demo.hardware import limited_probe
 from vgpu_demo.hardware.machine import Machine
-from vgpu_demo.hardware.probe_process import run_probe
+from vgpu_demo.hardware.other_jobs import OtherJobs
+from vgpu_demo.hardware.probe_process import start_probe
 from vgpu_dra.library import probe
 from vgpu_kubectl.features.selftest.policy import kinds
 from vgpu_kubectl.features.selftest.policy.check import Check, failed, mib, passed
-from vgpu_kubectl.features.selftest.policy.verdicts import remedies
+from vgpu_kubectl.features.selftest.policy.verdicts import compute, remedies, routes
 from vgpu_kubectl.features.selftest.policy.verdicts.share import judge_share
 from vgpu_state import container_abi
 from vgpu_state.files.selftest_log import OUT_OF_MEMORY, ProbeStep, decode_results
+from vgpu_state.files.selftest_trials import LaunchResult, Lookup, RouteResult, decode_trials
 from vgpu_state.files.vgpu_config import Slot, encode_limits
 
 _SCOPE = kinds.Scope(kind=kinds.SHARE, has_compute=True)
 _PLAN = kinds.plan_trials(_SCOPE, timeout_s=120)
-_FAILED = "retry on an idle GPU; if it fails again, do not use this build of the library: docs/operate/enforcement-library.md"
+_FAILED = "retry; if it fails again, do not use this build of the library: docs/operate/enforcement-library.md"
 _BUSY = "retry on an idle GPU; `nvidia-smi` shows its usage"
 
 
-def check_limits(machine: Machine, library: bytes) -> Iterator[Check]:
+def check_limits(machine: Machine, library: bytes, jobs: OtherJobs | None = None) -> Iterator[Check]:
+    """Yields each check as soon as its trials have finished. `jobs` watches the GPU meanwhile."""
     # The larger limit has room for two contexts of any size.
     limit_bytes = 2 << 30 if 0 < machine.gpu.memory_bytes < 7 << 30 else 4 << 30
-    for check in judge_share(_run(machine, library, "trials", limit_bytes), _SCOPE, limit_bytes, None):
-        if check.name != "overhead":  # it would include the redirection of paths
+    reported = {"overhead"}  # it would include the redirection of paths
+    for check in _judge_trials(_run(machine, library, "trials", limit_bytes, jobs), limit_bytes):
+        if check.name not in reported:
+            reported.add(check.name)
             yield _outside_cluster(check)
-    yield _judge_resize(_run(machine, library, "resize", limit_bytes), limit_bytes)
+    *_, log = _run(machine, library, "resize", limit_bytes, jobs)
+    yield _judge_resize(log, limit_bytes)
 
 
-def _run(machine: Machine, library: bytes, mode: str, limit_bytes: int) -> str:
-    """The log. Each run has new ledgers, as a new container does."""
+def _judge_trials(logs: Iterable[str], limit_bytes: int) -> Iterator[Check]:
+    """Yields the verdicts on the finished trials of each log, and then all verdicts on the last one."""
+    limit, log = routes.Limit(total_bytes=limit_bytes, resident_bytes=limit_bytes), ""
+    for log in logs:
+        results = remedies.read_trials(log, RouteResult)
+        for route in (result.route for result in results if result.lookup == Lookup.PROC_ADDRESS):  # a route's last trial
+            yield routes.judge_route(f"route-{route}", [result for result in results if result.route == route], limit)
+        yield from islice(compute.judge_compute(log), len(decode_trials(log, LaunchResult)))
+    yield from judge_share(log, _SCOPE, limit_bytes, None)
+
+
+def _run(machine: Machine, library: bytes, mode: str, limit_bytes: int, jobs: OtherJobs | None) -> Iterator[str]:
+    """Yields the log whenever it has grown, and at the end. Each run has new ledgers, as a new container does."""
     with tempfile.TemporaryDirectory(prefix="vgpu-hardware-") as root:
         files = {
             container_abi.LIBRARY: library,
@@ -46,8 +64,15 @@ def _run(machine: Machine, library: bytes, mode: str, limit_bytes: int) -> str:
         for path, content in files.items():
             Path(root + path).parent.mkdir(parents=True, exist_ok=True)
             Path(root + path).write_bytes(content)
-        with run_probe(machine, (limited_probe.__name__, mode, root, limit_bytes, *machine.look.users), _PLAN) as running:
-            return running.log
+        with start_probe(machine, (limited_probe.__name__, mode, root, limit_bytes, *machine.look.users), _PLAN) as running:
+            for has_output in running.follow():
+                if jobs:
+                    jobs.poll(running)
+                if has_output:
+                    yield running.log
+    if jobs:
+        jobs.check_after_load()
+    yield running.log
 
 
 def _limits_file(machine: Machine, limit_bytes: int) -> bytes:

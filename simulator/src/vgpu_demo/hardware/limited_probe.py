@@ -18,6 +18,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from vgpu_daemon.kernel import syscalls
 from vgpu_dra.library import probe_child
 from vgpu_selftest import probe
 from vgpu_selftest.libcuda import Libcuda
@@ -49,7 +50,7 @@ def main(mode: str, root: str, limit_bytes: str, *other_pids: str) -> None:
 
 def _load_library(root: str, other_pids: Collection[str]) -> None:
     content = Path(root + container_abi.LIBRARY).read_bytes()
-    fd = os.memfd_create("libvgpu-control.so")  # the temporary directory may be mounted with noexec
+    fd = syscalls.memfd_create("libvgpu-control.so")  # the temporary directory may be mounted with noexec
     os.write(fd, content)
     path = probe_child.path_of(fd)
     view = probe_child.redirect_paths(partial(_translate, root=root, library=path, other_pids=other_pids))

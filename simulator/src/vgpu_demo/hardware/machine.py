@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import platform
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -15,10 +16,20 @@ from vgpu_gpus.readings import Look
 from vgpu_state.errors import NotReady
 
 _ROOTS = (Path("/"), Path("/run/nvidia/driver"))  # the second is the GPU Operator's
+_NVIDIA_SMI = "check that `nvidia-smi` lists a GPU: docs/operate/driver.md"
+_WSL = "WSL is not supported; run the check on a Linux machine: docs/reference/compatibility.md"
 
 
 class CannotCheck(Exception):
     """Raised with a message for the user."""
+
+
+class DriverUnavailable(CannotCheck):
+    """The machine is at fault, not the user's input, so the run still gets a report."""
+
+    def __init__(self, problem: str, remedy: str) -> None:
+        super().__init__(f"{problem}; {remedy}")
+        self.problem, self.remedy = problem, remedy
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,16 +44,22 @@ class Machine:
 
 
 def open_machine() -> Machine:
-    """Raises CannotCheck without a working driver, or unless exactly one GPU is selected."""
+    """Opens the driver and selects the GPU.
+
+    Raises:
+        DriverUnavailable: there is no driver, or it cannot read the GPU.
+        CannotCheck: the user must select exactly one GPU.
+    """
     library = _find_library()
     # The outermost directory that dra-plugin could have as its driver root.
-    root = next(one for one in reversed(library.parents) if (found := find_nvml(one)) and found.samefile(library))
-    dev_root = next((one / "dev" for one in library.parents if (one / "dev/nvidiactl").exists()), Path("/dev"))
+    root = next(parent for parent in reversed(library.parents) if (found := find_nvml(parent)) and found.samefile(library))
     nvml = NvmlLibrary(root)
     try:
-        look = NvmlReader(nvml).look()
+        look = NvmlReader(nvml, sys_root=_find_beside(library, "sys", "module/nvidia")).look()
     except NotReady as exc:
-        raise CannotCheck(f"the NVIDIA driver does not work: {exc}; check that `nvidia-smi` lists a GPU") from exc
+        is_wsl = library.parent.match("usr/lib/wsl/*") or "microsoft" in platform.release().lower()
+        raise DriverUnavailable(f"the NVIDIA driver does not work: {exc}", _WSL if is_wsl else _NVIDIA_SMI) from exc
+    dev_root = _find_beside(library, "dev", "nvidiactl")
     return Machine(
         paths=NodePaths(driver_root=root, host_driver_root=root, dev_root=dev_root, proc_root=Path("/proc")),
         library_dir=library.parent,
@@ -54,13 +71,20 @@ def open_machine() -> Machine:
 
 def _find_library() -> Path:
     """LD_LIBRARY_PATH comes first, as for the loader: hosted notebooks keep the driver in a directory of their own."""
-    listed = [Path(one).absolute() for one in os.environ.get("LD_LIBRARY_PATH", "").split(":") if one]
-    if found := next(filter(None, map(find_nvml, (*listed, *_ROOTS))), None):
+    listed = [Path(entry).absolute() for entry in os.environ.get("LD_LIBRARY_PATH", "").split(":") if entry]
+    # A directory may only link to the driver's files, as on NixOS. `find_nvml` follows no link out of its root.
+    roots = [root for entry in listed for root in (entry, Path(os.path.realpath(entry / NVML)).parent)]
+    if found := next(filter(None, map(find_nvml, (*roots, *_ROOTS))), None):
         return found
-    raise CannotCheck(
-        f"no NVIDIA driver: {NVML} is not in the system's library directories or in LD_LIBRARY_PATH; install the driver, "
-        "give the container a GPU, or select a GPU runtime for the notebook"
+    raise DriverUnavailable(
+        f"no NVIDIA driver: {NVML} is not in the system's library directories or in LD_LIBRARY_PATH",
+        "install the driver, give the container a GPU, or select a GPU runtime for the notebook",
     )
+
+
+def _find_beside(library: Path, name: str, entry: str) -> Path:
+    """The directory /dev or /sys of the innermost root around the library that has the driver's entry in it."""
+    return next((root / name for root in library.parents if os.path.exists(root / name / entry)), Path("/", name))
 
 
 def _select_gpu(inventory: Inventory, selection: str | None) -> Gpu:
@@ -68,6 +92,8 @@ def _select_gpu(inventory: Inventory, selection: str | None) -> Gpu:
     chosen = [gpu for gpu in inventory.gpus if selection is None or any(_is_named(gpu, name) for name in selection.split(","))]
     if len(chosen) == 1:
         return chosen[0]
+    if not chosen and inventory.unreadable:
+        raise DriverUnavailable(f"NVML cannot read the selected GPU: {'; '.join(inventory.unreadable)}", _NVIDIA_SMI)
     listed = ", ".join(f"{gpu.index} ({gpu.name})" for gpu in inventory.gpus)
     count = len(chosen) or "no"
     problem = f"this machine has {count} GPUs" if selection is None else f"CUDA_VISIBLE_DEVICES selects {count} GPUs"

@@ -7,16 +7,19 @@ import select
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from vgpu_demo.hardware.machine import Machine
+from vgpu_demo.hardware.worker_process import list_processes
 from vgpu_state.container_abi import CONTROL_ENV
 from vgpu_state.files.selftest_log import ProbeStep, decode_results
 from vgpu_state.files.selftest_trials import PLAN_VARIABLE, TrialPlan, encode_plan
 
 _SILENCE_S = 180  # longer than the timeout of any trial
+_TICK_S = 0.5
 
 
 class Probe:
@@ -25,23 +28,33 @@ class Probe:
     def __init__(self, process: subprocess.Popen[bytes]) -> None:
         assert process.stdout
         self._group, self._output = process.pid, process.stdout
+        self._has_exited = False
         self.log = ""
 
     def read_to_end(self) -> None:
         """Returns after the last step, or when the probe has exited or hangs. The verdicts report the missing results."""
-        while ProbeStep.END not in decode_results(self.log) and self.read(_SILENCE_S):
+        for _ in self.follow():
             pass
+
+    def follow(self) -> Iterator[bool]:
+        """Reads as far as `read_to_end`. Yields whether there is new output, at least twice a second."""
+        deadline_s = time.monotonic() + _SILENCE_S
+        while ProbeStep.END not in decode_results(self.log) and not self._has_exited and time.monotonic() < deadline_s:
+            if has_output := self.read(_TICK_S):
+                deadline_s = time.monotonic() + _SILENCE_S
+            yield has_output
 
     def read(self, timeout_s: float) -> bool:
         """Waits for more output, and returns whether there was any."""
         is_ready = select.select([self._output], [], [], timeout_s)[0]
         more = os.read(self._output.fileno(), 1 << 16) if is_ready else b""
+        self._has_exited = bool(is_ready) and not more
         self.log += more.decode(errors="replace")
         return bool(more)
 
     def pids(self) -> set[int]:
         found = set()
-        for pid in map(int, filter(str.isdecimal, os.listdir("/proc"))):
+        for pid in list_processes():
             with suppress(OSError):
                 if os.getpgid(pid) == self._group:
                     found.add(pid)
@@ -57,7 +70,15 @@ class Probe:
 
 @contextmanager
 def run_probe(machine: Machine, arguments: Sequence[object], plan: TrialPlan) -> Iterator[Probe]:
-    """`arguments` are a Python module and its own. The block starts after the last step, while the probe keeps its load."""
+    """Like `start_probe`, but the block starts after the last step, while the probe keeps its load."""
+    with start_probe(machine, arguments, plan) as probe:
+        probe.read_to_end()
+        yield probe
+
+
+@contextmanager
+def start_probe(machine: Machine, arguments: Sequence[object], plan: TrialPlan) -> Iterator[Probe]:
+    """Runs the probe until the block ends. `arguments` are a Python module and its own."""
     gpu = machine.gpu
     env = {name: value for name, value in os.environ.items() if not name.startswith("CUDA_MPS_")} | dict(CONTROL_ENV)
     env |= {
@@ -71,8 +92,6 @@ def run_probe(machine: Machine, arguments: Sequence[object], plan: TrialPlan) ->
         command, env=env, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, process_group=0
     ) as process:
         try:
-            probe = Probe(process)
-            probe.read_to_end()
-            yield probe
+            yield Probe(process)
         finally:
             os.killpg(process.pid, signal.SIGKILL)

@@ -1,0 +1,116 @@
+"""Detects other jobs on the GPU. It never compares PIDs, because NVML may report those of another namespace."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from vgpu_demo.hardware.machine import Machine
+from vgpu_demo.hardware.probe_process import Probe
+from vgpu_gpus.nvml.use import UseReader
+from vgpu_gpus.use import ProcessUse
+from vgpu_kubectl.features.selftest.policy.check import mib
+from vgpu_state.errors import NotReady
+
+_JOB_BYTES = 64 << 20  # less than a CUDA context, and more than an idle X server
+_IDLE_BYTES = 256 << 20
+_RESERVE_BYTES = 1 << 30  # if NVML does not report the driver's reserve, it counts that as used
+_IDLE_PERCENT = 10
+# Usage falls some time after a process exits. With ECC, it is also high after the driver starts. Source: nvml.h.
+_SETTLE_POLLS, _SETTLE_POLL_S = 20, 0.25
+_POLL_S = 1.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Usage:
+    """`processes` is their number. NVML in a container may omit those of other containers, but not their memory."""
+
+    processes: int
+    memory_bytes: int
+    compute_percent: int
+
+
+class _UsageUnknown(NotReady):
+    """The GPU works, but does not report its usage."""
+
+
+class OtherJobs:
+    """Calls `on_found` with a description of the first other job that it finds. That function may raise to stop the check.
+
+    The checks before and after the load raise NotReady if NVML cannot read the GPU.
+    """
+
+    def __init__(self, machine: Machine, on_found: Callable[[str], None]) -> None:
+        self._machine, self._on_found = machine, on_found
+        self._reader = UseReader(machine.nvml)
+        self._next_poll_s = 0.0
+        self._had_surplus = False
+        self.has_found = False
+
+    def check_before_load(self) -> None:
+        """A GPU whose usage is unknown counts as busy."""
+        try:
+            if usage := self._wait_until_idle():
+                self._found(f"another job uses the GPU: {usage}")
+        except _UsageUnknown as exc:
+            self._found(f"cannot tell whether another job uses the GPU: {exc}")
+
+    def check_after_load(self) -> None:
+        """Call this when no probe runs."""
+        if not self.has_found and (usage := self._wait_until_idle()):
+            self._found(f"another job started on the GPU during the check: {usage}")
+
+    def poll(self, probe: Probe) -> None:
+        """Finds a job by two consecutive polls in which NVML lists more processes than the probe has workers."""
+        if time.monotonic() < self._next_poll_s:
+            return
+        workers = len(probe.pids()) - 1
+        try:
+            listed = self._read().processes
+        except NotReady:
+            listed = 0  # `check_after_load` reports an error that lasts
+        has_surplus = listed > max(workers, len(probe.pids()) - 1, 0)
+        if has_surplus and self._had_surplus:
+            self._found("another job started on the GPU during the check: NVML lists a process that is not the probe's")
+        self._had_surplus, self._next_poll_s = has_surplus, time.monotonic() + _POLL_S
+
+    def _found(self, description: str) -> None:
+        if not self.has_found:
+            self.has_found = True
+            self._on_found(description)
+
+    def _wait_until_idle(self) -> str | None:
+        """The usage that remains. None as soon as the GPU is idle."""
+        idle_bytes = _IDLE_BYTES + (_RESERVE_BYTES if self._machine.gpu.reserved_bytes is None else 0)
+        for _ in range(_SETTLE_POLLS):
+            usage = self._read()
+            if not usage.processes and usage.memory_bytes <= idle_bytes and usage.compute_percent <= _IDLE_PERCENT:
+                return None
+            time.sleep(_SETTLE_POLL_S)
+        processes = f"{usage.processes} visible {'process' if usage.processes == 1 else 'processes'}"
+        return f"{mib(usage.memory_bytes)}, {usage.compute_percent} % utilization, {processes}"
+
+    def _read(self) -> _Usage:
+        """In MIG mode, only the device that the probe uses counts."""
+        chosen = self._machine.gpu
+        gpu = next((gpu for gpu in self._reader.look() if gpu.use.uuid == chosen.uuid), None)
+        if gpu is None:
+            raise NotReady("NVML cannot read the GPU's usage; nvml_errors in the report has the call")
+        if chosen.mig_devices:
+            processes = next((mig.processes for mig in gpu.migs if mig.uuid == chosen.mig_devices[0].uuid), None)
+            used_bytes = None
+        else:
+            processes, used_bytes = gpu.processes, gpu.use.memory_used_bytes
+        if processes is None and used_bytes is None:
+            raise _UsageUnknown("NVML reports neither its processes nor its used memory")
+        jobs = list(filter(_is_job, processes or ()))
+        return _Usage(
+            processes=len(jobs),
+            memory_bytes=used_bytes or sum(job.memory_bytes or 0 for job in jobs),
+            compute_percent=gpu.use.compute_used_percent or 0,
+        )
+
+
+def _is_job(process: ProcessUse) -> bool:
+    return process.memory_bytes is None or process.memory_bytes >= _JOB_BYTES

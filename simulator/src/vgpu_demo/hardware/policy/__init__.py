@@ -1,0 +1,1 @@
+"""Decisions of the hardware check, without I/O."""

@@ -1,0 +1,123 @@
+"""Collects the results of a run, prints them, and writes the report. Neither output has an identifier or a user's path."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import platform
+import re
+import sys
+from dataclasses import asdict, replace
+from pathlib import Path
+
+from vgpu_demo.hardware.machine import CannotCheck
+from vgpu_demo.hardware.policy import summary
+from vgpu_demo.hardware.policy.summary import Result
+from vgpu_demo.hardware.sequence import GpuSelected
+from vgpu_kubectl.features.selftest.policy.check import Check
+from vgpu_simulator.node.gpu_models import Model
+from vgpu_state import __version__
+
+PAGE = "docs/operate/hardware-check.md"
+_NEVER_TESTED = "Kubernetes, CDI, NRI, registration, preloading, MPS, time slices, MIG changes, the kernel's memory limit"
+_NAME_WIDTH = len("route-host-managed")
+_UUID = re.compile(r"[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}", re.IGNORECASE)
+# The directories of an absolute path, unless they are the system's. Their names may contain spaces.
+_DIRECTORIES = re.compile(r"(?<![\w./])/(?!dev/nvidia|proc/driver/|etc/vgpu-manager/)(?:[^/:;,'\"`]*[^/:;,'\"`\s]/)+")
+
+
+class HardwareReport:
+    """The file is rewritten after each check, so that it also survives SIGKILL. A file that cannot be written raises CannotCheck.
+
+    `nvml_errors` has the last error of each NVML function that has returned one.
+    """
+
+    def __init__(self, path: Path, library: bytes | None) -> None:
+        self._path = path
+        self._digest = f"sha256:{hashlib.sha256(library).hexdigest()}" if library else None
+        self._checks: dict[str, Check] = {}
+        self.gpu: GpuSelected | None = None
+        self.model: Model | None = None
+        self.not_tested = [_NEVER_TESTED]
+        self.nvml_errors: dict[str, str] = {}
+        is_new = not os.path.lexists(path)
+        self._write("", mode="a")
+        self._is_regular = path.is_file()  # a pipe or a terminal gets only the final report
+        if is_new:
+            path.unlink()
+
+    @property
+    def checks(self) -> list[Check]:
+        return summary.discount_disturbed(list(self._checks.values()))
+
+    def add(self, check: Check) -> None:
+        """Prints the check. It replaces an earlier one of the same name."""
+        self._checks[check.name] = check = replace(check, message=" ".join(anonymize(check.message).split()))
+        if self._is_regular:
+            self._save(Result.INTERRUPTED)
+        say(f"{check.result.upper()}  {check.name:{_NAME_WIDTH}}  {check.message}")
+
+    def finish(self, result: Result) -> None:
+        """Prints the remedies and the summary, and writes the final report."""
+        checks = self.checks
+        self._save(result)
+        if discounted := [check.name for check in checks if check != self._checks[check.name]]:
+            say(f"Ignore these results, which the other job may have caused: {', '.join(discounted)}")
+        say(
+            *(f"→ {remedy}" for remedy in dict.fromkeys(check.remedy for check in checks if check.remedy)),
+            *(f"Not tested: {subject}" for subject in self.not_tested),
+            *([f"Library: {self._digest}"] if self._digest else []),
+            f'Wrote {self._path}. Please attach it to an issue, with the form "Hardware report": {PAGE}',
+            summary.format_last_line(result, checks),
+        )
+
+    def _save(self, result: Result) -> None:
+        checks = self.checks
+        document = {
+            "version": __version__,
+            "passed": result is Result.PASSED,
+            "result": result,
+            "summary": summary.format_last_line(result, checks),
+            "system": self._describe_system(),
+            "library_digest": self._digest,
+            "library_defects": summary.list_defects(checks),
+            "checks": [asdict(check) for check in checks],
+            "not_tested": self.not_tested,
+            "nvml_errors": self.nvml_errors,
+            "model": self.model,
+        }
+        self._write(json.dumps(document, indent=2) + "\n", mode="w")
+
+    def _describe_system(self) -> dict[str, object]:
+        return {
+            "architecture": platform.machine(),
+            "kernel": re.split(r"[^\d.]", platform.release())[0],  # a custom suffix can name the machine
+            "libc": " ".join(platform.libc_ver()),
+            "python": platform.python_version(),
+            "gpus": self.gpu.gpu_count if self.gpu else None,
+            "expected_process_view": self.gpu.process_view if self.gpu else None,
+        }
+
+    def _write(self, text: str, *, mode: str) -> None:
+        try:
+            with self._path.open(mode) as file:
+                file.write(text)
+        except OSError as exc:
+            raise CannotCheck(f"--report: cannot write {self._path}: {exc.strerror}; name another file") from exc
+
+
+def anonymize(message: str) -> str:
+    """Removes UUIDs, directories and control characters, which the output of the loader or the library may have."""
+    printable = "".join(character if character.isprintable() else " " for character in message)
+    return _DIRECTORIES.sub(".../", _UUID.sub("...", printable))
+
+
+def say(*lines: str) -> None:
+    """Prints the lines. The report is still needed after the terminal or the pipe has closed, so that is no error."""
+    encoding = sys.stdout.encoding
+    try:
+        sys.stdout.write("".join(f"{line}\n" for line in lines).encode(encoding, errors="replace").decode(encoding))
+        sys.stdout.flush()
+    except OSError:
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python flushes again at exit
