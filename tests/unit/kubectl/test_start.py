@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 import subprocess
 import sys
+import tomllib
 import zipapp
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -83,3 +84,31 @@ def test_concurrent_first_starts_all_run_unpacked(program: Path, tmp_path: Path)
         (source,) = set(threads.map(_help, [program] * 4, [tmp_path] * 4))
 
     assert source.startswith(f"{tmp_path}/.cache/kubectl-vgpu/")
+
+
+# Removes what Python lacks on Windows, according to the "Availability" notes of its manual. The standard library chooses its own
+# code by sys.platform, so the modules that do so are imported first.
+_AS_ON_WINDOWS = """
+import os, runpy, shutil, signal, socket, subprocess, sys, tempfile
+sys.platform = "win32"
+sys.modules.update(dict.fromkeys(["fcntl", "grp", "pty", "pwd", "resource", "termios", "tty"]))
+del os.fork, os.getegid, os.geteuid, os.getuid, os.killpg, os.uname, signal.SIGHUP, signal.SIGKILL, signal.SIGPIPE, socket.AF_UNIX
+"""
+_SCRIPTS = tomllib.loads((_TOOL / "pyproject.toml").read_text())["project"]["scripts"]
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        "runpy.run_path('kubectl-vgpu', run_name='__main__')",
+        "runpy.run_module('vgpu_kubectl', run_name='__main__')",
+        *(f"sys.argv[0] = '{name}.exe'; import pkgutil; pkgutil.resolve_name('{entry}')()" for name, entry in _SCRIPTS.items()),
+    ],
+)
+def test_windows_users_are_told_to_use_wsl(program: Path, tmp_path: Path, start: str) -> None:
+    command = [sys.executable, "-c", _AS_ON_WINDOWS + start, "top"]
+
+    done = subprocess.run(command, cwd=tmp_path, env={"HOME": str(tmp_path)}, capture_output=True, text=True, check=False)
+
+    assert (done.returncode, done.stdout) == (1, "")
+    assert done.stderr == "kubectl vgpu does not run on Windows; install it and kubectl in WSL: docs/use/kubectl-vgpu.md\n"

@@ -18,10 +18,13 @@ from vgpu_kubectl.transport.errors import ApiFailed
 _GOOD, _BAD, _INTERRUPTED = 0, 1, 130
 _NODE_PROGRAM, _NODE_OPTION = "vgpuctl", "--node"
 _COMPLETION_PROGRAM = "kubectl_complete-vgpu"
+_WINDOWS = ("win32", "cygwin", "msys")  # `kubectl proxy` is reached through a Unix socket
 
 
 def main() -> NoReturn:
     """Runs the command that the user typed. No fault ends in a stack trace."""
+    if sys.platform in _WINDOWS:
+        sys.exit("kubectl vgpu does not run on Windows; install it and kubectl in WSL: docs/use/kubectl-vgpu.md")
     sys.stdout.reconfigure(errors="replace")  # type: ignore[union-attr]  # a terminal may lack the letters of the bars
     try:
         code = _run(sys.argv[1:])
