@@ -10,6 +10,7 @@
 #   manifests.tar.gz          an overlay to change, and what it is made from, for `kubectl apply -k`
 #   vgpu-<version>.tgz        the Helm chart
 #   kubectl-vgpu              `kubectl vgpu`, for the PATH of its users
+#   kubectl-vgpu.tar.gz       the same for krew, with its manifest vgpu.yaml
 #   SHA256SUMS
 #
 # The manifests pin the enforcement library's image by digest, because all of upstream's tags move. With REGISTRY, the image is
@@ -19,6 +20,7 @@
 #   LIBRARY_DIGEST   its digest, sha256:...; the tag is not resolved then, and a failed copy is only a warning
 #   LIBRARY_VERIFY   false: do not verify upstream's signature, although cosign is installed
 #   OVERLAYS         the overlays to render; all by default
+#   RELEASE_URL      where the files will be published, for the krew manifest
 set -euo pipefail
 folder=$1 prefix=$2 tag=$3 plugin=$(realpath "$4") version=${5:-} copy_to=${6:-}
 here=$(cd "$(dirname "$0")" && pwd)
@@ -155,6 +157,7 @@ echo "enforcement library: $library"
 rm -rf "$folder"
 mkdir -p "$folder" "$work/manifests"
 touch "$folder/SHA256SUMS"  # so that a retry may replace an unfinished release
+"$here/krew.sh" "$folder" "$plugin" "${version:-$tag}"
 cp -r "$here/kustomize" "$work/manifests/vgpu"
 "$here/set_version.sh" "$tag" "$work/manifests/vgpu"
 # In the component, so that a user's own overlay gets the digest too.

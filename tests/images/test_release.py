@@ -219,9 +219,11 @@ def test_every_file_has_a_checksum_that_holds(release: Path) -> None:
         "install-device-plugin-only.yaml: OK",
         "install-production.yaml: OK",
         "kubectl-vgpu: OK",
+        "kubectl-vgpu.tar.gz: OK",
         "manifests.tar.gz: OK",
         f"vgpu-{__version__}.tgz: OK",
         *(f"vgpu-{name}{kind}: OK" for name in NAMES for kind in (".cdx.json", ".tar.gz")),
+        "vgpu.yaml: OK",
     ]
 
 
