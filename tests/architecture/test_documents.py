@@ -235,10 +235,10 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         "docs/operate/helm.md": {"--kube-version", "--set", "--skip-tests", "--wait"},
         "docs/operate/upgrade.md": {"--set", "--wait"},
         "README.md": {"--hardware"},  # of vgpu-demo
-        "docs/operate/hardware-check.md": {"--hardware", "--library", "--report"},
+        "docs/operate/hardware-check.md": {"--allow-busy", "--hardware", "--library", "--platform", "--report", "--wildcards"},
         "docs/quickstart.md": {"--no-deps", "--report"},  # of pip and vgpu-demo
         "docs/use/doctor.md": {"--reset-then-reuse-values", "--set"},
-        "docs/use/kubectl-vgpu.md": {"--version"},  # of the program, not of a command
+        "docs/use/kubectl-vgpu.md": {"--archive", "--manifest", "--version"},  # of krew, and of the program itself
         "docs/use/recipes.md": {"--gpu-memory-utilization"},  # of vLLM
         "docs/use/simulated-gpus.md": {"--for", "--from-file"},
     }.get(name, set())

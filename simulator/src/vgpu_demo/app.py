@@ -24,6 +24,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return _check_hardware(parser, chosen)
     if chosen.library:
         parser.error("--library requires --hardware")
+    if chosen.allow_busy:
+        parser.error("--allow-busy requires --hardware")
     chosen.report = chosen.report or Path(os.devnull)
     if chosen.native and not (chosen.native / "libnvidia-ml.so.1").exists():
         parser.error(f"--native: {chosen.native} has no libnvidia-ml.so.1; run `make native`, or omit the option")
@@ -47,7 +49,8 @@ def _check_hardware(parser: argparse.ArgumentParser, chosen: argparse.Namespace)
     from vgpu_demo.hardware.machine import CannotCheck
 
     try:
-        return check_hardware(library_path=chosen.library, report_path=chosen.report or Path(_HARDWARE_REPORT))
+        report_path = chosen.report or Path(_HARDWARE_REPORT)
+        return check_hardware(library_path=chosen.library, report_path=report_path, allow_busy=chosen.allow_busy)
     except CannotCheck as exc:
         parser.exit(2, f"{parser.prog}: error: {exc}\n")
     except KeyboardInterrupt:
@@ -69,5 +72,6 @@ def _parser() -> argparse.ArgumentParser:
         help=f"instead, check this machine's NVIDIA GPU, and write {_HARDWARE_REPORT}; needs no compiler, cluster or root",
     )
     parser.add_argument("--library", type=Path, metavar="FILE", help="with --hardware, also test this libvgpu-control.so")
+    parser.add_argument("--allow-busy", action="store_true", help="with --hardware, also load a GPU that another job uses")
     parser.add_argument("--version", action="version", version=f"%(prog)s {__version__}")
     return parser

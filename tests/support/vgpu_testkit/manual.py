@@ -43,6 +43,13 @@ NOT_RUN = {
         ),
         "needs upstream's registry",
     ),
+    **dict.fromkeys(
+        (
+            f"crane export {_LIBRARY}:latest - | tar -xO --wildcards 'installed/*libvgpu-control.so.*' > libvgpu-control.so",
+            "kubectl krew install --manifest=vgpu.yaml --archive=kubectl-vgpu.tar.gz",
+        ),
+        "tests/images/test_clients.py runs it",
+    ),
     "make demo": ".ci/run runs it",
     "make test": ".ci/run runs it",
     "make playground": "test_playground.py runs it",
