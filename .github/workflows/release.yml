@@ -17,5 +17,7 @@ jobs:
         with:
           persist-credentials: false
       - run: docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
-      - run: make release REGISTRY="ghcr.io/${GITHUB_REPOSITORY,,}"
+      - run: >-
+          make release REGISTRY="ghcr.io/${GITHUB_REPOSITORY,,}"
+          RELEASE_URL="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
       - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --generate-notes dist/*
