@@ -20,6 +20,9 @@ GPU_NODE = re.compile(r"/dev/nvidia(\d+)\Z", re.ASCII)
 # Where containers see the driver's libraries. Every loader looks into one of these by itself, so no container needs
 # LD_LIBRARY_PATH: Red Hat's, SUSE's and Arch's into the first, Debian's and Ubuntu's into the second, musl's into the third.
 LIBRARY_DIRS = ("/usr/lib64", f"/usr/lib/{platform.machine()}-linux-gnu", "/usr/lib")
+# Triton, PyTorch's compiler, asks no loader: it looks for the driver in ld.so.cache, which only a hook updates, unless it is told
+# the directory.
+DRIVER_ENV = (("TRITON_LIBCUDA_PATH", LIBRARY_DIRS[0]),)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,9 +86,8 @@ class NodeFiles:
         """The driver's libraries, and what makes programs find them. Without libraries those of the image are left alone."""
         if not self.libraries:
             return Edits()
-        # `void` keeps the legacy NVIDIA hook, where one is installed, from adding every GPU. Triton, PyTorch's compiler, asks no
-        # loader: it looks for the driver in ld.so.cache, which only a hook updates, unless it is told the directory.
-        env = (("NVIDIA_VISIBLE_DEVICES", "void"), ("TRITON_LIBCUDA_PATH", LIBRARY_DIRS[0]))
+        # `void` keeps the legacy NVIDIA hook, where one is installed, from adding every GPU.
+        env = (("NVIDIA_VISIBLE_DEVICES", "void"), *DRIVER_ENV)
         return Edits(mounts=self.libraries, env=env, hooks=self.hooks)
 
 

@@ -18,6 +18,8 @@ DEVICE_CLIENT: Final = f"{REGISTRY_DIR}/device-client"
 HOST_PROC_DIR: Final = f"{MANAGER_DIR}/.host_proc"
 LIBRARY: Final = f"{MANAGER_DIR}/driver/libvgpu-control.so"
 PRELOAD_LIST: Final = "/etc/ld.so.preload"
+NIX_PRELOAD_LIST: Final = "/etc/ld-nix.so.preload"  # Nix's glibc reads this one instead
+LOGIN_PROFILE: Final = "/etc/profile.d/vgpu-manager.sh"
 MAX_DEVICES: Final = 16
 # The files that the library keeps for the processes of a container, by directory: a lock for each GPU, a memory ledger, and a
 # compute ledger with its lock.

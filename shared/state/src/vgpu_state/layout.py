@@ -55,6 +55,11 @@ class Layout:
         return _join(self.root, "skeleton")
 
     @property
+    def login_profile(self) -> PurePosixPath:
+        """The shell script with the variables of a share. It is in the skeleton, so every container with a share can read it."""
+        return _join(self.skeleton, "profile.sh")
+
+    @property
     def scratch(self) -> PurePosixPath:
         """The files with which the scratch directories of a container begin."""
         return _join(self.root, "scratch")

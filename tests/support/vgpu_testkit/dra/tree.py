@@ -183,7 +183,8 @@ class DraTree:
                 lines.append(f"{number} {parent} 0:{number} / {mount.destination.rstrip('/')} rw - tmpfs tmpfs rw")
             else:
                 source = mount.source.replace(str(HOST.root), str(self.agent.root), 1)
-                lines.append(f"{number} {parent} 8:1 {source} {mount.destination} ro - ext4 /dev/sda1 rw")
+                access = "rw" if "rw" in mount.options else "ro"
+                lines.append(f"{number} {parent} 8:1 {source} {mount.destination} {access} - ext4 /dev/sda1 rw")
         return "\n".join(lines) + "\n"
 
     def container_mounts(self, adjustment: Iterable[Mount]) -> list[Mount]:

@@ -13,7 +13,7 @@ from dataclasses import replace
 from vgpu_dra.partitions import start_hook
 from vgpu_dra.partitions.holders import PartitionHolders
 from vgpu_dra.partitions.node import Node
-from vgpu_dra.partitions.policy import assigners, create_check, holding, pid_list, start_check
+from vgpu_dra.partitions.policy import assigners, create_check, holding, optional_mounts, pid_list, start_check
 from vgpu_dra.partitions.policy.assigner import Granted, Placement
 from vgpu_dra.partitions.policy.create_check import ContainerFacts
 from vgpu_dra.partitions.resize import gates
@@ -22,6 +22,7 @@ from vgpu_dra.partitions.values import Assigned
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Held, Ledger
 from vgpu_state.claims import Binding, HolderState, PodRef
+from vgpu_state.container_abi import Mount
 from vgpu_state.errors import PermissionRefused, Superseded
 from vgpu_state.files import pids, vgpu_config
 from vgpu_state.ids import ClaimUid, ContainerName, PartitionName, RuntimeId
@@ -93,7 +94,7 @@ class Partitions:
             return Assigned(
                 claim_uid=placement.claim_uid,
                 partition=placement.name,
-                mounts=placement.adjustment.mounts,
+                mounts=(*placement.adjustment.mounts, *self._optional_mounts(facts, granted)),
                 env=placement.adjustment.env,
                 is_new=isinstance(plan, holding.Make),
                 start_hook=start_hook.path_in_container(facts.runtime_id) if needs_start_hook else "",
@@ -195,6 +196,10 @@ class Partitions:
         if not any(g.record.is_hotplug for g in granted):
             return placement
         return gates.with_gates(placement, gates.gated_gpus(granted, self._node.inventory()), host=host)
+
+    def _optional_mounts(self, facts: ContainerFacts, granted: Sequence[Granted]) -> tuple[Mount, ...]:
+        offered = optional_mounts.mounts_of(granted[0].record, host=self._node.rules.host)
+        return optional_mounts.plan_mounts(offered, existing=facts.mounts, has_profile=self._files.live.has_login_profile())
 
     def _granted(self, facts: ContainerFacts, uid: ClaimUid) -> Granted:
         self._ledger.check_usable(uid, who=f"{facts}: claim {uid}")

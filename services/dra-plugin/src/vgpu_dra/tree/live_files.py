@@ -39,6 +39,10 @@ class LiveFiles:
         durable.make_directory(gate.parent, mode=0o700)
         durable.copy_device_node(device, gate)
 
+    def has_login_profile(self) -> bool:
+        """False if the disk was full when dra-plugin started."""
+        return Path(self._agent.login_profile).exists()
+
     def has_gate(self, uid: ClaimUid, name: PartitionName, minor: int) -> bool:
         return Path(self._agent.gate(uid, name, minor)).exists()
 

@@ -19,6 +19,8 @@ _P = TypeVar("_P", bound=PurePath)
 ROOT = PurePosixPath("/mps")
 """Where our containers and the clients have the host's MPS root, or their part of it, mounted."""
 ENV_PIPES = "CUDA_MPS_PIPE_DIRECTORY"
+DEFAULT_PIPES = PurePosixPath("/tmp/nvidia-mps")
+"""Where a client without that variable looks, as after a login. Source: NVIDIA's MPS guide, "Environment Variables"."""
 SHARED_MEMORY = PurePosixPath("/dev/shm")
 CLAIMS = "dra"
 SUPERVISOR_LOCK = ".supervisor.lock"

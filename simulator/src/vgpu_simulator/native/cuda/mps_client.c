@@ -14,8 +14,8 @@ static int connect_to_daemon(void)
 {
     static int daemon = -1;
     struct sockaddr_un address = {.sun_family = AF_UNIX};
-    const char *directory = getenv("CUDA_MPS_PIPE_DIRECTORY");
-    if (daemon >= 0 || directory == NULL)
+    const char *directory = getenv("CUDA_MPS_PIPE_DIRECTORY") ?: "/tmp/nvidia-mps";
+    if (daemon >= 0)
         return daemon;
     snprintf(address.sun_path, sizeof address.sun_path, "%s/control", directory);
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from vgpu_dra.partitions.policy import optional_mounts
 from vgpu_dra.partitions.policy.assigner import Granted
 from vgpu_dra.partitions.policy.assigners import assigner_of
 from vgpu_dra.rules import NodeRules
@@ -27,8 +28,9 @@ def device_edits(record: ClaimRecord, result: PreparedVgpu, *, rules: NodeRules)
 
 
 def container_mounts(granted: Sequence[Granted], adjustment: Edits, *, rules: NodeRules) -> tuple[Mount, ...]:
-    """All vGPU mounts of a started container. A mount from NRI replaces the one from CDI at the same destination."""
+    """All vGPU mounts of a started container, also the optional ones. A mount from NRI replaces CDI's at the same destination."""
     given = [m for g in granted for result in g.results for m in device_edits(g.record, result, rules=rules).mounts]
+    given += [mount for claim in granted for mount in optional_mounts.mounts_of(claim.record, host=rules.host)]
     return tuple({m.destination: m for m in (*given, *adjustment.mounts)}.values())
 
 

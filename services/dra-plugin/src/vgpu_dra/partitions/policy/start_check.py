@@ -13,7 +13,7 @@ import posixpath
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from vgpu_dra.partitions.policy import create_check
+from vgpu_dra.partitions.policy import create_check, optional_mounts
 from vgpu_dra.partitions.policy.assigner import Granted
 from vgpu_dra.rules import NodeRules
 from vgpu_gpus.inventory import Inventory
@@ -40,7 +40,7 @@ class Expected:
     `content` is a file system's device number and the path in it. None: any file system of type `fs_type`, mounted whole.
     If it `is_installed`, it is a file of the enforcement library, and earlier versions of the file are accepted too. What is
     mounted must be read-only, unless it `is_writable`. If it `is_covered`, the container does not see it: another of our mounts
-    is on top of it.
+    is on top of it. If it `is_optional`, it may be missing, or a symlink in the image may have moved it.
     """
 
     destination: str
@@ -49,6 +49,7 @@ class Expected:
     is_installed: bool = False
     is_writable: bool = False
     is_covered: bool = False
+    is_optional: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -133,15 +134,15 @@ def check_mount_table(
         PreconditionFailed: it does not. The message names the container, the path and what was found there.
     """
     visible = visible_mounts(entries, {e.destination for e in expected})
-    for item in [item for item in expected if not item.is_covered]:
+    for item in [item for item in expected if not (item.is_covered or item.is_optional)]:
         _check_expected(visible.get(item.destination), item, who=who)
-    places = {item.destination for item in expected}
+    places = {item.destination for item in expected if not item.is_optional}
     others = [e for e in entries if e.mount_point not in places or not any(_fits(e, item) for item in expected)]
     private_roots = {device: tuple(root for on, root in private if on == device) for device, _ in private}
     for entry in others:
         if _is_in_ours(entry.mount_point) and visible.get(entry.mount_point) == entry:
             raise PreconditionFailed(f"{who}: unexpected mount at {entry.mount_point}: {_shown(entry)}; remove the volume")
-        if overlaps_any(entry.root, private_roots.get(entry.device, ())):
+        if overlaps_any(entry.root, private_roots.get(entry.device, ())) and not _is_optional(entry, expected):
             raise PreconditionFailed(
                 f"{who}: {_shown(entry)} exposes the node's vGPU, CDI or kubelet plugin files, which no container may access; "
                 "remove the volume"
@@ -202,6 +203,7 @@ def _expected(mount: Mount, content: Content | None) -> Expected:
         content=content,
         is_installed=mount.destination in _INSTALLED,
         is_covered=mount.destination in container_abi.SCRATCH_DIRS,
+        is_optional=mount.destination in optional_mounts.DESTINATIONS,
     )
 
 
@@ -220,6 +222,12 @@ def _fits(seen: MountEntry, item: Expected) -> bool:
         # "//deleted" behind it. An earlier dra-plugin mounted the library with a version behind its name.
         return seen.device == item.content[0] and seen.root.startswith(item.content[1])
     return seen.content == item.content
+
+
+def _is_optional(seen: MountEntry, expected: Sequence[Expected]) -> bool:
+    """Whether it is a read-only mount of an optional file, or of an earlier version of it. Those files hold no secret."""
+    content = seen.device, seen.root.removesuffix("//deleted")
+    return seen.is_read_only and any(item.is_optional and item.content == content for item in expected)
 
 
 def _is_in_ours(path: str) -> bool:

@@ -1,0 +1,34 @@
+"""Mounts that carry a share's library and settings to programs that would miss them: those built with Nix, and logins. Pure.
+
+They are optional, so that they never keep a container from starting. A volume at their place takes precedence, and the start
+check accepts a container without them. Only NRI shows the container's volumes, so eager claims get none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from vgpu_kube.pods.container_rules import clean, overlap
+from vgpu_state import container_abi
+from vgpu_state.claims import ClaimRecord, Enforcement
+from vgpu_state.container_abi import Mount
+from vgpu_state.layout import Layout
+
+DESTINATIONS = (container_abi.NIX_PRELOAD_LIST, container_abi.LOGIN_PROFILE)
+
+
+def mounts_of(record: ClaimRecord, *, host: Layout) -> tuple[Mount, ...]:
+    """All optional mounts that a container with this claim may have."""
+    if record.eager is not None or record.enforcement is Enforcement.DRIVER:
+        return ()
+    return (
+        Mount(destination=container_abi.NIX_PRELOAD_LIST, source=str(host.preload_list)),
+        Mount(destination=container_abi.LOGIN_PROFILE, source=str(host.login_profile)),
+    )
+
+
+def plan_mounts(offered: Iterable[Mount], *, existing: Sequence[Mount], has_profile: bool) -> tuple[Mount, ...]:
+    """Those that the container gets. The runtime could not create a mount point in a read-only volume, such as a ConfigMap."""
+    taken = [clean(mount.destination) for mount in existing if "etc" in mount.destination]
+    available = (mount for mount in offered if has_profile or mount.destination != container_abi.LOGIN_PROFILE)
+    return tuple(mount for mount in available if not any(overlap(mount.destination, place) for place in taken))
