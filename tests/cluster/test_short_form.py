@@ -75,13 +75,13 @@ def test_pod_runs_with_its_share_and_can_be_applied_again_and_resized(namespace:
 
     namespace.wait_running("short")
     assert list(namespace.slices("short", "pair").values()) == [Slice(memory_bytes=500 << 20, cores_percent=30)] * 2
-    assert [one.memory_bytes for one in namespace.slices("short").values()] == [1536 << 20]
+    assert list(namespace.slices("short").values()) == [Slice(memory_bytes=1536 << 20, cores_percent=None)]
     assert apply(namespace, document) == ""
     assert [apply(namespace, pod("gated", box(memory="1Gi"), **_GATED), "--server-side") for _ in range(2)] == ["", ""]
     document["spec"]["containers"][0] = box(memory="4Gi")
     assert apply(namespace, document) == Mentions("cannot change from 1536Mi to 4Gi", "kubectl vgpu resize short")
     kubectl_vgpu(namespace.vgpu.cluster, "resize", "short", "-c", "main", "--memory", "4Gi")
-    assert [one.memory_bytes for one in namespace.slices_now("short").values()] == [4 * GIB]
+    assert list(namespace.slices_now("short").values()) == [Slice(memory_bytes=4 * GIB, cores_percent=None)]
 
 
 def test_pods_run_on_a_tainted_node_and_nvidias_name_is_the_count(namespace: Namespace, request: pytest.FixtureRequest) -> None:

@@ -95,7 +95,7 @@ def test_smaller_init_container_runs_on_the_claim_of_the_app_on_the_named_node(n
 
     name = namespace.run(pod(asking(gpumem=16000), initContainers=[first], nodeName=node))
 
-    assert list(namespace.slices(name).values()) == [Slice(memory_bytes=16000 * _MIB, cores_percent=10)]
+    assert list(namespace.slices(name).values()) == [Slice(memory_bytes=16000 * _MIB, cores_percent=None)]
     assert len(api.get(CLAIMS)["items"]) == 1
 
 
@@ -125,7 +125,7 @@ def test_a_deployment_needs_one_template_and_leaves_no_claims(namespace: Namespa
     names = list(namespace.pods())
 
     namespace.wait_running(*names)
-    assert [list(namespace.slices(one).values()) for one in names] == [[Slice(memory_bytes=GIB, cores_percent=10)]] * 3
+    assert [list(namespace.slices(one).values()) for one in names] == [[Slice(memory_bytes=GIB, cores_percent=None)]] * 3
     assert len(api.get(TEMPLATES)["items"]) == 1
     api.patch(f"{_DEPLOYMENTS}/old", {"spec": {"replicas": 0}})
     wait_until(lambda: not api.get(CLAIMS)["items"], "the claims are gone with their pods", timeout_s=60)
