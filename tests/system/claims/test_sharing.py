@@ -98,7 +98,11 @@ async def test_prepare_applies_both_strategies_and_unprepare_undoes_them(node: S
     }
     assert mps_mounts == {
         "sliced-gpu-1": {},
-        "served-gpu-2": {f"/mps/{DAEMON}/pipe": f"/run/nvidia/mps/{DAEMON}/pipe", "/dev/shm": f"/run/nvidia/mps/{DAEMON}/shm"},
+        "served-gpu-2": {
+            f"/mps/{DAEMON}/pipe": f"/run/nvidia/mps/{DAEMON}/pipe",
+            "/tmp/nvidia-mps": f"/run/nvidia/mps/{DAEMON}/pipe",
+            "/dev/shm": f"/run/nvidia/mps/{DAEMON}/shm",
+        },
         "plain-gpu-3": {},
     }
     assert [mount["options"][0] for mount in edits["served-gpu-2"]["mounts"][-2:]] == ["ro", "rw"]

@@ -42,6 +42,7 @@ def test_skeleton_has_every_mount_point_empty_and_readable(tmp_path: Path) -> No
         "m/skeleton/config": "755",
         "m/skeleton/driver": "755",
         "m/skeleton/driver/libvgpu-control.so": "644",
+        "m/skeleton/profile.sh": "644",
         "m/skeleton/registry": "755",
         "m/skeleton/watcher": "755",
     }

@@ -84,7 +84,10 @@ def mps_edits(record: ClaimRecord, host_root: PurePath) -> dict[GpuUuid, Edits]:
         memory = mps_paths.claim_shared_memory(host_root, daemon)
         mounts = (
             # Clients only connect to the daemon's sockets. With a writable mount, root could replace them.
-            Mount(destination=pipes, source=str(mps_paths.pipes(host_root, daemon)), options=("ro", *_BIND)),
+            *(
+                Mount(destination=destination, source=str(mps_paths.pipes(host_root, daemon)), options=("ro", *_BIND))
+                for destination in (pipes, str(mps_paths.DEFAULT_PIPES))
+            ),
             Mount(destination=str(mps_paths.SHARED_MEMORY), source=str(memory), options=("rw", *_BIND)),
         )
         edits |= dict.fromkeys(plan.gpus, Edits(mounts=mounts, env=((mps_paths.ENV_PIPES, pipes),)))

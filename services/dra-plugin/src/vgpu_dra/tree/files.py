@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
 from vgpu_dra.open_sockets import Listener, OpenSockets
-from vgpu_dra.tree import registration_sockets
+from vgpu_dra.tree import login_profile, registration_sockets
 from vgpu_dra.tree.live_files import LiveFiles
 from vgpu_dra.tree.pod_lists import PodLists
 from vgpu_dra.tree.registration_sockets import name_of
@@ -83,6 +83,7 @@ class ClaimsTree:
         if not library.exists():
             durable.write_new_file(library, b"", mode=0o644)
         self._make_scratch(Path(self._agent.scratch))
+        login_profile.ensure_profile(self._agent)
 
     def _make_scratch(self, templates: Path) -> None:
         durable.make_directory(templates, mode=0o700)  # the users of the node must not write what containers begin with
