@@ -27,7 +27,7 @@ _GROWTH_PERCENT = 20
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Report:
+class PodEvent:
     """An Event for a pod."""
 
     pod: PodRef
@@ -67,7 +67,9 @@ class Reports:
         self._recent_polls: list[Sequence[GpuUsage]] = []
         self._within_limits_since: dict[GpuUuid, datetime] = {}
 
-    def take_due(self, usages: Sequence[GpuUsage], offenders: Sequence[Offender], *, now_s: float, now: datetime) -> list[Report]:
+    def take_due(
+        self, usages: Sequence[GpuUsage], offenders: Sequence[Offender], *, now_s: float, now: datetime
+    ) -> list[PodEvent]:
         """Notes one poll, and returns the Events to record now, the offenders' first."""
         # A victim can fail and lose its claim before the overrun is confirmed, so the pods of earlier polls count too.
         self._recent_polls = [*self._recent_polls[-POLLS_TO_REPORT:], usages]
@@ -90,7 +92,7 @@ class Reports:
                 values[topic.pod.namespace, topic.pod.name, topic.container, topic.gpu_uuid] += state.excess_bytes
         return dict(values)
 
-    def _update(self, topic: _Topic, finding: _Finding, now_s: float) -> Report | None:
+    def _update(self, topic: _Topic, finding: _Finding, now_s: float) -> PodEvent | None:
         state = self._states.get(topic)
         if state is None or _has_grown(state.reported, finding):
             due = finding
@@ -101,9 +103,9 @@ class Reports:
             state.seen_s, state.excess_bytes = now_s, finding.excess_bytes
             return None
         self._states[topic] = _State(reported=due, reported_s=now_s, seen_s=now_s, excess_bytes=finding.excess_bytes)
-        return Report(pod=topic.pod, reason=topic.reason, message=due.message)
+        return PodEvent(pod=topic.pod, reason=topic.reason, message=due.message)
 
-    def _take_ends(self, usages: Sequence[GpuUsage], now_s: float) -> list[Report]:
+    def _take_ends(self, usages: Sequence[GpuUsage], now_s: float) -> list[PodEvent]:
         """Reports an end only once the pod's warnings can be written again, so that the Event of a return is never held back.
 
         That also bounds the Events of a container whose usage goes up and down.
@@ -120,7 +122,7 @@ class Reports:
                 for state in states:
                     state.is_end_reported = True
                 message = overruns.ended_message(gpu_uuid, ended_at)
-                ends.append(Report(pod=pod, reason=Reason.OVERRUN_ENDED, message=message, severity=Severity.NORMAL))
+                ends.append(PodEvent(pod=pod, reason=Reason.OVERRUN_ENDED, message=message, severity=Severity.NORMAL))
         return ends
 
     def _of_neighbors(self, offenders: Sequence[Offender]) -> Iterator[tuple[_Topic, _Finding]]:
