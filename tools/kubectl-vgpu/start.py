@@ -12,7 +12,7 @@ import tempfile
 import zipfile
 
 if sys.platform in ("win32", "cygwin", "msys"):  # as in vgpu_kubectl.app, which an older Python cannot import
-    sys.exit("kubectl vgpu does not run on Windows; install it and kubectl in WSL: docs/use/kubectl-vgpu.md")
+    sys.exit("kubectl vgpu: Windows is not supported; install kubectl and this plugin in WSL: docs/use/kubectl-vgpu.md")
 if sys.version_info < (3, 11):  # noqa: UP036 - this file is for older ones too
     sys.exit(f"kubectl vgpu needs Python 3.11 or newer; python3 on your PATH is {sys.version.split()[0]}")
 

@@ -111,4 +111,7 @@ def test_windows_users_are_told_to_use_wsl(program: Path, tmp_path: Path, start:
     done = subprocess.run(command, cwd=tmp_path, env={"HOME": str(tmp_path)}, capture_output=True, text=True, check=False)
 
     assert (done.returncode, done.stdout) == (1, "")
-    assert done.stderr == "kubectl vgpu does not run on Windows; install it and kubectl in WSL: docs/use/kubectl-vgpu.md\n"
+    assert (
+        done.stderr
+        == "kubectl vgpu: Windows is not supported; install kubectl and this plugin in WSL: docs/use/kubectl-vgpu.md\n"
+    )

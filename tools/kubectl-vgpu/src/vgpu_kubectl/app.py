@@ -24,7 +24,7 @@ _WINDOWS = ("win32", "cygwin", "msys")  # `kubectl proxy` is reached through a U
 def main() -> NoReturn:
     """Runs the command that the user typed. No fault ends in a stack trace."""
     if sys.platform in _WINDOWS:
-        sys.exit("kubectl vgpu does not run on Windows; install it and kubectl in WSL: docs/use/kubectl-vgpu.md")
+        sys.exit("kubectl vgpu: Windows is not supported; install kubectl and this plugin in WSL: docs/use/kubectl-vgpu.md")
     sys.stdout.reconfigure(errors="replace")  # type: ignore[union-attr]  # a terminal may lack the letters of the bars
     try:
         code = _run(sys.argv[1:])
