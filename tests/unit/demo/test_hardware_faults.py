@@ -106,6 +106,14 @@ def test_call_that_kills_the_process_is_named(node: Node) -> None:
     assert (outcome.code, outcome.message("driver")) == (1, "nvmlEventSetCreate terminated the process (Killed)")
 
 
+def test_machine_that_allows_no_more_processes_gets_a_report(node: Node) -> None:
+    (node.root / "sitecustomize.py").write_text("import os\ndef fork(): raise OSError(11, os.strerror(11))\nos.fork = fork")
+
+    outcome = run(node, PYTHONPATH=str(node.root))
+
+    assert (outcome.code, outcome.message("driver")) == (2, "the check cannot start: [Errno 11] Resource temporarily unavailable")
+
+
 def test_worker_that_never_stops_responding_has_a_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
     def chatter(send: worker_process.Send) -> None:
         while True:
@@ -204,13 +212,13 @@ def test_library_is_not_blamed_on_a_busy_gpu(node: Node, native: Path) -> None:
 
 
 def test_job_that_starts_during_the_check_stops_the_load(node: Node, native: Path) -> None:
-    """Without the job, the probe would wait in its trial of managed memory."""
+    """The probe waits in its trial of managed memory. The job is small, so that trial gets as far whenever the job starts."""
     defects.write_library(native, library := node.root / "library.so", "pitch-unlimited")
     node.hang("cuMemAllocManaged")
 
     with start(node, "--library", library) as running:
         running.read_until("FAIL  route-pitch")
-        set_usage(node, processes=[_JOB])
+        set_usage(node, processes=[{**_JOB, "used_mib": 300}])
         outcome = running.finish()
 
     assert (outcome.code, outcome.not_passed) == (3, {"idle": "warn", "route-pitch": "skip", "pitch-unlimited": "warn"})

@@ -93,14 +93,16 @@ def _ignore_signals() -> None:
 
 
 def _check_gpu(progress: _Progress, library: bytes | None, *, allow_busy: bool) -> None:
-    with tempfile.TemporaryDirectory(prefix="vgpu-hardware-", ignore_cleanup_errors=True) as folder:
-        options = sequence.Options(library=library, allow_busy=allow_busy, temporary_dir=folder)
-        with run_worker(partial(sequence.run_checks, options)) as messages:
-            try:
+    try:
+        with tempfile.TemporaryDirectory(prefix="vgpu-hardware-", ignore_cleanup_errors=True) as folder:
+            options = sequence.Options(library=library, allow_busy=allow_busy, temporary_dir=folder)
+            with run_worker(partial(sequence.run_checks, options)) as messages:
                 for message in messages:
                     progress.note(message)
-            except WorkerLost as exc:
-                progress.note_loss(exc)
+    except WorkerLost as exc:
+        progress.note_loss(exc)
+    except OSError as exc:
+        progress.note(failed(summary.DRIVER, f"the check cannot start: {exc}", "check TMPDIR, and the limit on processes"))
 
 
 class _Progress:

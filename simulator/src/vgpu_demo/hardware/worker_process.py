@@ -36,7 +36,12 @@ def run_worker(work: Callable[[Send], None]) -> Iterator[Iterator[object]]:
     ours, theirs = multiprocessing.Pipe()
     # An exception from a signal handler must not arise before either process has entered its `try`.
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
-    if (pid := os.fork()) == 0:
+    try:
+        pid = os.fork()
+    except OSError:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+        raise
+    if pid == 0:
         _serve(work, theirs, parents_end=ours, mask=mask)
     try:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
