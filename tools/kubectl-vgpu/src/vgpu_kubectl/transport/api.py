@@ -18,8 +18,9 @@ from vgpu_kubectl.transport.errors import Expired, Forbidden, NotFound
 from vgpu_kubectl.transport.http import HttpClient, ProxyRoute, Route, response_error
 from vgpu_kubectl.transport.http import UnixConnection as UnixConnection
 from vgpu_kubectl.transport.in_cluster import InCluster, is_in_pod
+from vgpu_kubectl.transport.login import RenewableProxy
 from vgpu_kubectl.transport.pages import Page, Readers
-from vgpu_kubectl.transport.proxy import find_namespace, run_proxy
+from vgpu_kubectl.transport.proxy import find_namespace
 from vgpu_kubectl.transport.text import Object, parse_items, parse_object, parse_whole_items
 from vgpu_kubectl.transport.watches import Watches
 
@@ -67,8 +68,8 @@ def _open_route(flags: Sequence[str], program: str) -> Iterator[tuple[Route, Cal
         pod = InCluster()
         yield pod, pod.namespace
     else:
-        with run_proxy(flags, program=program) as path:
-            yield ProxyRoute(path), lambda: find_namespace(flags, program=program)
+        with closing(RenewableProxy(flags, program)) as proxy:
+            yield proxy, lambda: find_namespace(flags, program=program)
 
 
 class Api:
@@ -107,6 +108,8 @@ class Api:
 
     def with_watches(self, clock: Callable[[], float] = time.monotonic) -> Api:
         """The same, but it lists once and then watches. Call `start_refresh` before each round of reads, from one thread."""
+        if isinstance(self._http.route, RenewableProxy):
+            self._http.route.remember_login()
         watching = copy(self)
         watching._got = {}  # noqa: SLF001
         watching._watches = Watches(clock)  # noqa: SLF001
@@ -118,7 +121,12 @@ class Api:
         return self._watches is not None
 
     def start_refresh(self) -> None:
-        """Forgets what no watch keeps current, so that it is read again."""
+        """Forgets what no watch keeps current, so that it is read again. Uses new credentials if the old ones have failed."""
+        if self._http.unauthorized.is_set() and isinstance(self._http.route, RenewableProxy):
+            self._http.unauthorized.clear()
+            self._http.route.renew()
+        if self._dra.done() and self._dra.exception():
+            self._dra = self._threads.submit(self._dra_version)
         if self._watches and self._got is not None:
             self._watches.discard_unwatched()
             self._got.clear()

@@ -19,6 +19,7 @@ from vgpu_kubectl.transport.text import Object, parse_object
 
 _HEADERS = {"Accept-Encoding": "gzip", "Content-Type": "application/json"}
 _PATCH_HEADERS = _HEADERS | {"Content-Type": "application/merge-patch+json"}
+_UNAUTHORIZED = 401
 _GO_TIMEOUT = re.compile(r"timeout|deadline exceeded", re.IGNORECASE)
 _TIMED_OUT = "the request to the API server timed out"
 _ADVICE = "check your network and `kubectl cluster-info`"
@@ -60,10 +61,11 @@ class ProxyRoute:
 
 @dataclass(frozen=True, slots=True)
 class HttpClient:
-    """Threads may share it. Set `closed` to end their waits for a retry."""
+    """Threads may share it. Set `closed` to end their waits for a retry. It sets `unauthorized` when credentials fail."""
 
     route: Route
     closed: Event = field(default_factory=Event)
+    unauthorized: Event = field(default_factory=Event)
 
     def request(
         self, path: str, timeout_s: float, most_bytes: int, method: str = "GET", sent: Object | None = None
@@ -75,6 +77,10 @@ class HttpClient:
         retries = waited_s = 0
         while True:
             status, header, page = self._send(path, timeout_s, most_bytes, method, sent)
+            if status == _UNAUTHORIZED:  # kubectl has now run its credential plugin again, but does not repeat the request
+                status, header, page = self._send(path, timeout_s, most_bytes, method, sent)
+            if status == _UNAUTHORIZED:
+                self.unauthorized.set()
             if status == TOO_MANY_REQUESTS and header is None:
                 header = "1"  # a gateway may send none, and unlike a service, a command has no retry loop of its own
             delay_s = plan_retry_s(method, status, header=header, body=page.body)

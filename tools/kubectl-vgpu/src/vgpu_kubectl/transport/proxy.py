@@ -37,7 +37,9 @@ def run_proxy(flags: Sequence[str], *, program: str = "kubectl") -> Iterator[str
         raise ApiFailed(f"there is no {program} on your PATH; install it")
     folder = tempfile.mkdtemp(prefix="kubectl-vgpu-")  # mode 0700
     socket = str(Path(folder, "api"))
-    command = ["sh", "-c", _AS_LONG_AS_WE_LIVE, folder, program, "proxy", f"--unix-socket={socket}", *flags]
+    # Without --append-server-path, kubectl ignores a path in the server's address, as Rancher's gateway has one.
+    proxy = [program, "proxy", f"--unix-socket={socket}", "--append-server-path", *flags]
+    command = ["sh", "-c", _AS_LONG_AS_WE_LIVE, folder, *proxy]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as process:
         assert process.stdin
