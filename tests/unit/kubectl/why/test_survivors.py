@@ -1,0 +1,49 @@
+"""`why` explains pods that wait for a process that has not exited."""
+
+from __future__ import annotations
+
+import pytest
+
+from vgpu_kubectl.commands.why import why
+from vgpu_testkit.kubectl.documents import NOTEBOOK_UID, our_pod
+from vgpu_testkit.kubectl.extended import pod_with
+from vgpu_testkit.kubectl.in_process import json_output
+from vgpu_testkit.kubectl.terminal import EVENT
+from vgpu_testkit.messages import Mentions
+
+PAST, FUTURE = "2026-01-01T00:00:00Z", "2999-01-01T00:00:00Z"
+POD, CLAIM = {"kind": "Pod", "name": "notebook"}, {"kind": "ResourceClaim", "name": "small"}
+
+
+@pytest.fixture
+def pod(terminal):
+    found = pod_with("notebook", "small") | {"status": {"phase": "Pending"}}
+    found["metadata"]["uid"] = NOTEBOOK_UID
+    terminal.objects["pods"] = [found, our_pod("dra-plugin", node="node-a", port=9401)]
+    terminal.objects["nodes"] = [{"metadata": {"name": "node-a"}}]
+    return found
+
+
+def reasons(terminal, about, reason, message, *, at=FUTURE):
+    terminal.objects["events"] = [EVENT | {"involvedObject": about, "reason": reason, "message": message, "lastTimestamp": at}]
+    return json_output(terminal, why, pod="notebook")["reasons"]
+
+
+@pytest.mark.parametrize(("about", "reason"), [(POD, "FailedKillPod"), (CLAIM, "VgpuClaimStillInUse")])
+def test_terminating_pod_names_the_process_that_survives(terminal, pod, about, reason):
+    pod["metadata"]["deletionTimestamp"] = PAST
+
+    assert reasons(terminal, about, reason, "PID 41") == [
+        Mentions("stays Terminating", "a process"),
+        f"Kubernetes reports: {reason}: PID 41",
+    ]
+    assert reasons(terminal, about, reason, "PID 41", at=PAST) == [Mentions("waits for kubelet to stop it")]
+
+
+def test_pod_behind_a_deleted_one_learns_whom_to_ask(terminal, pod):
+    message = "gpu-2 by a claim of another namespace (4a1d), whose pod was deleted but is still running"
+
+    assert reasons(terminal, POD, "VgpuPrepareRefused", message) == [
+        f"Kubernetes reports: VgpuPrepareRefused: {message}",
+        Mentions("until the container has exited", "administrator", "kubectl vgpu doctor"),
+    ]
