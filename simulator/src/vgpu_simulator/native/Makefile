@@ -8,7 +8,8 @@ OUT ?= ../../../../build/native
 MANAGER_DIR ?= /etc/vgpu-manager
 
 CC = gcc
-CFLAGS = -std=c11 -O2 -Wall -Wextra -Werror -D_GNU_SOURCE -DMANAGER_DIR='"$(MANAGER_DIR)"'
+# CI sets WERROR=-Werror. A warning of another compiler must not stop a user.
+CFLAGS = -std=c11 -O2 -Wall -Wextra $(WERROR) -D_GNU_SOURCE -DMANAGER_DIR='"$(MANAGER_DIR)"'
 SHARED = -shared -fPIC -fvisibility=hidden -pthread
 
 NVML = $(wildcard nvml/*.c) json/json.c json/json_text.c
@@ -29,6 +30,10 @@ PUBLISH = mv $@.$$$$ $@
 .PHONY: all
 all: $(addprefix $(OUT)/,libnvidia-ml.so.1 libcuda.so.1 libnvidia-ptxjitcompiler.so.1 open-libraries cuda-version device-client \
 	read-limits nvidia-smi nvidia-cuda-mps-control nvidia-cuda-mps-server flood libvgpu-control.so ld.so.preload libcrash_point.so)
+
+# What the demo needs.
+.PHONY: demo
+demo: node $(addprefix $(OUT)/,read-limits cuda-shell libmapped_paths.so)
 
 # What the image vgpu-simulator installs on a node.
 .PHONY: node
@@ -79,6 +84,10 @@ $(OUT)/libvgpu-control.so: $(CONTROL) $(HEADERS) | $(OUT)
 all: $(OUT)/libvgpu-unenforced.so
 $(OUT)/libvgpu-unenforced.so: $(CONTROL) $(HEADERS) | $(OUT)
 	$(BUILD) $(SHARED) -DENFORCE_ONLY_IN_PROBE $(CONTROL) && $(PUBLISH)
+
+all: $(OUT)/libmapped_paths.so
+$(OUT)/libmapped_paths.so: driver/mapped_paths.c $(HEADERS) | $(OUT)
+	$(BUILD) $(SHARED) driver/mapped_paths.c && $(PUBLISH)
 
 all: $(OUT)/libvirtual_time.so
 $(OUT)/libvirtual_time.so: driver/virtual_time.c Makefile | $(OUT)
