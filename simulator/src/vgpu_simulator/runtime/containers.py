@@ -6,7 +6,7 @@ Knows neither NRI nor CRI. `processes` starts its processes, `proc` shows them t
 from __future__ import annotations
 
 import asyncio
-import contextlib
+import errno
 import os
 import shutil
 import signal
@@ -20,9 +20,9 @@ from vgpu_proto import nri
 from vgpu_simulator.oci import documents
 from vgpu_simulator.oci.nri_container import ContainerView
 from vgpu_simulator.pods import ContainerEntry, ContainerSpec, ContainerState, ContainerStatus, ExecResult, Pod
-from vgpu_simulator.runtime import paths, processes
+from vgpu_simulator.runtime import mount_tree, paths, processes
 from vgpu_simulator.runtime.paths import PathMap
-from vgpu_simulator.runtime.proc import CgroupView, ProcTree
+from vgpu_simulator.runtime.proc import SHOWN_PROCESSES, CgroupView, ProcTree
 from vgpu_simulator.runtime.processes import HeldProcess, Isolation, OutputPipe
 
 _NRI_STATES = {
@@ -126,10 +126,11 @@ class Launcher:
         Raises:
             ProcessRefused: a mount or the program cannot be had.
         """
-        mountinfo = None
+        mountinfo, shown = None, Path(f"{container.rootfs}{SHOWN_PROCESSES}")
+        await asyncio.to_thread(shown.mkdir, exist_ok=True)
         if self._isolation is Isolation.PATHS_MAPPED:
             mapped = paths.map_container(container.config, rootfs=container.rootfs, scratch=container.bundle / "scratch")
-            container.paths, mountinfo = mapped.paths, mapped.mountinfo
+            container.paths, mountinfo = _through_tree(container, mapped.paths), mapped.mountinfo
         output = container.output = await OutputPipe.open()
         try:
             held = await processes.hold(self._init_task(container), stdout=output.write_end, stderr=output.write_end)
@@ -138,7 +139,7 @@ class Launcher:
             raise
         output.seal()
         container.pid = held.pid
-        container.cgroup = self._tree.add_cgroup(container.pod.cgroup_of(container.id), mountinfo=mountinfo)
+        container.cgroup = self._tree.add_cgroup(container.pod.cgroup_of(container.id), mountinfo=mountinfo, shown=shown)
         container.cgroup.add(held.pid)
         return held
 
@@ -197,7 +198,8 @@ class Launcher:
         task = processes.task_for(container.config, args=args, do="stay")
         if not task["may_set_groups"]:
             task |= {"uid": os.geteuid(), "gid": os.getegid()}
-        return task | {"cwd": str(container.rootfs)}
+        mock = mount_tree.mock_environment(_tree_of(container.bundle), rootfs=container.rootfs)
+        return task | {"cwd": str(container.rootfs), "env": [*task["env"], *map("=".join, mock.items())]}
 
 
 async def end_all(container: Container) -> None:
@@ -232,10 +234,23 @@ async def keep_log(container: Container, log: Path) -> None:
 def remove_files(bundle: Path) -> None:
     """Removes a container's files."""
     shutil.rmtree(bundle, ignore_errors=True)
+    shutil.rmtree(_tree_of(bundle), ignore_errors=True)
+
+
+def _tree_of(bundle: Path) -> Path:
+    return bundle.parent.with_name("mounts") / bundle.name[:12]
+
+
+def _through_tree(container: Container, mapped: PathMap) -> PathMap:
+    """Builds the container's tree of mounts, and returns the map that leads there."""
+    root = _tree_of(container.bundle)
+    devices = [device["path"] for device in container.config["linux"]["devices"]]
+    mount_tree.build_tree(root, dict(mapped.places) | {SHOWN_PROCESSES: f"{mapped.rootfs}{SHOWN_PROCESSES}"}, devices=devices)
+    return PathMap(rootfs=mapped.rootfs, places=tuple((destination, f"{root}{destination}") for destination, _ in mapped.places))
 
 
 def _nodes_for(container: Container) -> list[dict[str, str]]:
-    """A node on the host for each device: the host's own, else one made here, else an empty file in its place."""
+    """A node on the host for each device: the host's own, else a usable one made here, else an empty file in its place."""
     folder = container.bundle / "nodes"
     folder.mkdir(exist_ok=True)
     nodes = []
@@ -257,10 +272,14 @@ def _host_node(device: Mapping[str, Any]) -> str | None:
 
 def _made_node(path: Path, device: Mapping[str, Any]) -> str:
     kinds = {"c": 0o020000, "b": 0o060000}
-    with contextlib.suppress(PermissionError):
-        if device["type"] in kinds:
+    if device["type"] in kinds:
+        try:
             os.mknod(path, kinds[device["type"]], os.makedev(device["major"], device["minor"]))
             path.chmod(0o666)
-            return str(path)
-    path.touch()
+            os.close(os.open(path, os.O_RDONLY | os.O_NONBLOCK))
+        except OSError as exc:
+            if exc.errno != errno.ENXIO:  # no capability, a file system with nodev, or the device cgroup of a Docker container
+                path.unlink(missing_ok=True)
+    if not path.exists():
+        path.touch()
     return str(path)

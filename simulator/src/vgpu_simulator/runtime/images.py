@@ -5,11 +5,13 @@ Knows what a container's root folder holds. Adds the libraries that a dynamicall
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
 import subprocess
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 
 from vgpu_simulator.containerd.image import BASE_IMAGE
@@ -28,6 +30,7 @@ _HOST_PROGRAMS = (
     "rm",
     "mv",
     "mkdir",
+    "mkfifo",
     "stat",
     "mount",
     "umount",
@@ -87,6 +90,13 @@ class Images:
             target.symlink_to(link_target)
 
 
+@cache
+def needed_libraries(program: Path) -> tuple[str, ...]:
+    """Returns the paths of the loader and the libraries of this machine that a program needs. A static program needs none."""
+    listed = subprocess.run(["ldd", program], check=False, capture_output=True, text=True, env={"PATH": os.defpath}).stdout
+    return tuple(re.findall(r"(/\S+) \(0x", listed))
+
+
 def _place(rootfs: Path, path: str) -> Path:
     target = rootfs / path.lstrip("/")
     target.parent.mkdir(parents=True, exist_ok=True)
@@ -108,9 +118,7 @@ def _install_programs(rootfs: Path, busybox: Path) -> None:
 
 def _install(rootfs: Path, program: Path) -> None:
     shutil.copy(program, rootfs / "bin" / program.name)
-    # For a static program it fails and names no path.
-    needed = subprocess.run(["ldd", program], check=False, capture_output=True, text=True).stdout
-    for library in re.findall(r"(/\S+)", needed):
+    for library in needed_libraries(program):
         target = _place(rootfs, library)
         if not target.exists():
             shutil.copy(library, target)

@@ -14,6 +14,9 @@ from pathlib import Path
 
 from vgpu_simulator.host.fake_host import HostFiles
 
+SHOWN_PROCESSES = "/.shown-processes"
+"""The directory of a container with a file for each PID that the fake /proc shows. device-client waits for its own."""
+
 _LINKED = ("stat", "status", "cmdline", "comm", "environ", "fd", "ns", "root", "exe", "maps", "task")
 
 
@@ -48,8 +51,9 @@ class CgroupView:
     of its own, else by its session; one that left its session at once as well is then not found.
     """
 
-    def __init__(self, tree: ProcTree, cgroup_path: str, mountinfo: str | None) -> None:
+    def __init__(self, tree: ProcTree, cgroup_path: str, mountinfo: str | None, shown: Path | None = None) -> None:
         self._tree = tree
+        self._shown = shown
         self._path = cgroup_path
         self._mountinfo = mountinfo
         self._marks: frozenset[str] = frozenset()
@@ -94,6 +98,11 @@ class CgroupView:
 
     def _write(self) -> None:
         self._tree.populate(self._path, self.pids)
+        if self._shown is not None:
+            for name in set(os.listdir(self._shown)) - set(map(str, self.pids)):
+                (self._shown / name).unlink()
+            for pid in self.pids:
+                (self._shown / str(pid)).touch()
 
 
 class ProcTree(HostFiles):
@@ -107,9 +116,12 @@ class ProcTree(HostFiles):
         (random / "boot_id").symlink_to("/proc/sys/kernel/random/boot_id")
         (self.proc_root / "self").symlink_to("/proc/self")
 
-    def add_cgroup(self, path: str, *, mountinfo: str | None = None) -> CgroupView:
-        """Makes an empty cgroup; `mountinfo` is what its processes' mount table reads, None for the kernel's own."""
-        return CgroupView(self, path, mountinfo)
+    def add_cgroup(self, path: str, *, mountinfo: str | None = None, shown: Path | None = None) -> CgroupView:
+        """Makes an empty cgroup; `mountinfo` is what its processes' mount table reads, None for the kernel's own.
+
+        `shown` is the container's `SHOWN_PROCESSES`.
+        """
+        return CgroupView(self, path, mountinfo, shown)
 
     def show_process(self, pid: int, *, cgroup: str, mountinfo: str | None) -> None:
         """Shows a process of this machine in a cgroup."""

@@ -1,5 +1,7 @@
 #include "wire.h"
 
+#include "../driver/mapped_paths.h"
+
 #include <errno.h>
 #include <poll.h>
 #include <string.h>
@@ -43,6 +45,17 @@ static enum wire_result connect_until(int fd, const struct sockaddr_un *address,
     return WIRE_OK;
 }
 
+/* The kernel shows a new process in /proc at once, and registry relies on that. The stand-in runtime finds it only at its next
+ * poll, and then lists it in this directory. Other containers have no such directory. */
+static void wait_until_shown(int64_t deadline_us)
+{
+    char buffer[PATH_MAX], own[PATH_MAX + 16];
+    const char *directory = mapped_path("/.shown-processes", buffer);
+    snprintf(own, sizeof own, "%s/%d", directory, getpid());
+    while (access(directory, F_OK) == 0 && access(own, F_OK) != 0 && wire_now_us() < deadline_us)
+        nanosleep(&(struct timespec){.tv_nsec = 5000000}, NULL);
+}
+
 enum wire_result wire_connect(const char *path, int64_t deadline_us, int *fd)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
@@ -51,6 +64,7 @@ enum wire_result wire_connect(const char *path, int64_t deadline_us, int *fd)
         return WIRE_FAILED;
     }
     strcpy(address.sun_path, path);
+    wait_until_shown(deadline_us);
     *fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     return *fd < 0 ? WIRE_FAILED : connect_until(*fd, &address, deadline_us);
 }

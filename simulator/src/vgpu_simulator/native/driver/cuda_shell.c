@@ -1,12 +1,14 @@
-/* cuda-shell [DEVICE]: one long-lived CUDA process that reads a command per line, and prints a number of MiB for each.
+/* cuda-shell [DEVICE]: one long-lived CUDA process that reads a command per line, and prints a line for each.
  *
- *   fill    allocates in steps of 256 MiB until CUDA is out of memory; prints what the process has allocated
- *   free    frees everything; prints 0
- *   total   prints the total memory that CUDA reports
+ *   allocate MIB  allocates one block; prints ok or CUDA_ERROR_OUT_OF_MEMORY
+ *   fill          allocates in steps of 256 MiB until CUDA is out of memory; prints the MiB that the process has allocated
+ *   free          frees everything; prints 0
+ *   total         prints the total MiB that CUDA reports
  */
 #include "../cuda/abi.h"
 
 #include <dlfcn.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,7 +20,7 @@ enum { STEP_MIB = 256, MAX_STEPS = 1024 };
 
 static void *cuda;
 static CUdeviceptr blocks[MAX_STEPS];
-static size_t count;
+static size_t count, allocated_mib;
 
 static void check(const char *name, CUresult result)
 {
@@ -28,22 +30,29 @@ static void check(const char *name, CUresult result)
     exit(1);
 }
 
+static bool allocate(size_t mib)
+{
+    CUresult result = count < MAX_STEPS ? CALL(cuMemAlloc_v2, &blocks[count], mib << 20) : CUDA_ERROR_OUT_OF_MEMORY;
+    if (result == CUDA_ERROR_OUT_OF_MEMORY)
+        return false;
+    check("cuMemAlloc_v2", result);
+    count++;
+    allocated_mib += mib;
+    return true;
+}
+
 static size_t fill(void)
 {
-    for (; count < MAX_STEPS; count++) {
-        CUresult result = CALL(cuMemAlloc_v2, &blocks[count], (size_t)STEP_MIB << 20);
-        if (result == CUDA_ERROR_OUT_OF_MEMORY)
-            break;
-        check("cuMemAlloc_v2", result);
-    }
-    return count * STEP_MIB;
+    while (allocate(STEP_MIB))
+        continue;
+    return allocated_mib;
 }
 
 static size_t free_all(void)
 {
     while (count > 0)
         CHECK(cuMemFree_v2, blocks[--count]);
-    return 0;
+    return allocated_mib = 0;
 }
 
 static size_t total(void)
@@ -58,6 +67,7 @@ int main(int argc, char **argv)
     CUdevice device;
     CUcontext context;
     char command[16];
+    size_t mib;
     setlinebuf(stdout);
     if ((cuda = dlopen("libcuda.so.1", RTLD_NOW)) == NULL) {
         puts(dlerror());
@@ -68,14 +78,16 @@ int main(int argc, char **argv)
     CHECK(cuDevicePrimaryCtxRetain, &context, device);
     CHECK(cuCtxSetCurrent, context);
     while (scanf("%15s", command) == 1) {
-        if (strcmp(command, "fill") == 0)
+        if (strcmp(command, "allocate") == 0 && scanf("%zu", &mib) == 1)
+            puts(allocate(mib) ? "ok" : "CUDA_ERROR_OUT_OF_MEMORY");
+        else if (strcmp(command, "fill") == 0)
             printf("%zu\n", fill());
         else if (strcmp(command, "free") == 0)
             printf("%zu\n", free_all());
         else if (strcmp(command, "total") == 0)
             printf("%zu\n", total());
         else
-            printf("unknown command %s: use fill, free or total\n", command);
+            printf("unknown command %s: use allocate, fill, free or total\n", command);
     }
     return 0;
 }

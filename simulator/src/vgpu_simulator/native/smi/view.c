@@ -2,6 +2,7 @@
 #include "view.h"
 
 #include "../cuda/ledger.h"
+#include "../driver/mapped_paths.h"
 #include "../nvml/state_mig.h"
 #include "../vgpu/limits_file.h"
 
@@ -40,9 +41,9 @@ static bool read_node(struct state *node)
 
 static bool has_node(const char *format, unsigned long long minor)
 {
-    char path[64];
+    char path[64], buffer[PATH_MAX];
     snprintf(path, sizeof path, format, minor);
-    return access(path, F_OK) == 0;
+    return access(mapped_path(path, buffer), F_OK) == 0;
 }
 
 static void see_mig_devices(struct seen_gpu *seen)
@@ -67,13 +68,14 @@ static uint64_t read_processes(struct gpu *gpu)
 
 bool view_read(struct view *view)
 {
-    const char *why = NULL;
+    char limits_buffer[PATH_MAX], nvml_buffer[PATH_MAX];
+    const char *why = NULL, *limits_path = mapped_path(LIMITS, limits_buffer);
     const struct vgpu_config *limits = NULL;
     if (!read_node(&view->node))
         return false;
-    if (access(LIMITS, F_OK) == 0 && (limits = limits_map(LIMITS, &why)) == NULL)
+    if (access(limits_path, F_OK) == 0 && (limits = limits_map(limits_path, &why)) == NULL)
         return complain_of(LIMITS, why);
-    ledger_open("/usr/lib64/libnvidia-ml.so.1");
+    ledger_open(mapped_path("/usr/lib64/libnvidia-ml.so.1", nvml_buffer));
     for (unsigned i = 0; i < view->node.gpu_count; i++) {
         struct gpu *gpu = &view->node.gpus[i];
         if (!has_node("/dev/nvidia%llu", gpu->minor))
