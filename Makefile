@@ -45,9 +45,8 @@ build/demo/.ready: $(addsuffix /requirements.lock,services services/dra-plugin t
 	@cd $(@D)/lib/python3*/site-packages && printf '../../../../../%s/src\n' $(PACKAGES) >vgpu.pth
 	@touch $@
 
-DEMO_NATIVE := node $(addprefix ../../../../build/native/,read-limits cuda-shell)
 demo-native:
-	@$(MAKE) --silent -C simulator/src/vgpu_simulator/native $(DEMO_NATIVE)
+	@$(MAKE) --silent -C simulator/src/vgpu_simulator/native demo
 
 demo: has-compiler  ## pods share the GPUs of a simulated node (VERBOSE=1 prints every check; DEMO_RUNTIME=containerd-1.7|containerd-2|stand-in)
 	@$(MAKE) --silent --no-print-directory --jobs=2 $(DEMO_VENV)/.ready demo-native

@@ -8,11 +8,11 @@ cd "$(dirname "$0")/../.."
 
 SAMPLE=(
   tests/unit/daemon/{test_child_process,test_keeper,kernel/test_syscalls}.py
-  tests/unit/demo/test_{app,requirements}.py
+  tests/unit/demo/test_{app,report,requirements}.py
   tests/unit/dra/library/test_library_probe.py
   tests/unit/gpus/test_mps_processes.py
   tests/unit/kubectl/test_api.py
-  tests/unit/runtime/test_{containers,paths}.py
+  tests/unit/runtime/test_{containers,mount_tree}.py
 )
 
 case "$*" in
@@ -44,7 +44,8 @@ restricted() { # docker|ubuntu COMMAND...
 }
 
 demo() { # docker|ubuntu
-  restricted "$1" make demo
+  restricted "$1" make demo | tee "$scratch/demo.log"
+  [ "$(wc -l <"$scratch/demo.log")" -le 55 ] || fail "the demo prints more than 55 lines"
   grep -q '"isolation": "paths mapped"' demo.json || fail "the demo had user namespaces"
 }
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import io
 import os
 import sys
 from collections.abc import Sequence
@@ -26,10 +27,16 @@ def main(arguments: Sequence[str] | None = None) -> int:
         parser.error("--library requires --hardware")
     if chosen.allow_busy:
         parser.error("--allow-busy requires --hardware")
+    return _run_demo(parser, chosen)
+
+
+def _run_demo(parser: argparse.ArgumentParser, chosen: argparse.Namespace) -> int:
     chosen.report = chosen.report or Path(os.devnull)
     if chosen.native and not (chosen.native / "libnvidia-ml.so.1").exists():
         parser.error(f"--native: {chosen.native} has no libnvidia-ml.so.1; run `make native`, or omit the option")
-    report = Report()
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        sys.stdout.reconfigure(errors="replace")  # the locale may lack the characters of the pictures
+    report = Report(is_verbose=chosen.verbose)
     try:
         report.write(chosen.report)
     except OSError as exc:
@@ -64,6 +71,7 @@ def _parser() -> argparse.ArgumentParser:
         epilog="DEMO_RUNTIME selects the container runtime: stand-in, or containerd (the default for root, if it is installed).",
     )
     parser.add_argument("--report", type=Path, metavar="FILE", help="also write the results as JSON")
+    parser.add_argument("--verbose", action="store_true", help="also print the checks of crashes, restarts and cleanup")
     gpus = parser.add_mutually_exclusive_group()
     gpus.add_argument("--native", type=Path, metavar="DIR", help="use the output of `make native` instead of compiling")
     gpus.add_argument(

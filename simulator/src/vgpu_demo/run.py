@@ -6,6 +6,7 @@ import asyncio
 import shutil
 import sys
 import tempfile
+from contextlib import ExitStack
 from pathlib import Path
 
 from grpclib.exceptions import GRPCError
@@ -17,9 +18,10 @@ from vgpu_demo.supervisor import Supervisor
 from vgpu_demo.users import monitor
 from vgpu_simulator.containerd.daemon import ContainerdFailed
 from vgpu_simulator.kubelet.values import CallFailed, KubeletRefusal
-from vgpu_simulator.native_build import BuildFailed, build_native
+from vgpu_simulator.native_build import BuildFailed, build_native, check_build_tools
 from vgpu_simulator.node.daemons import DaemonFailed, StackPaths, make_stack
 from vgpu_simulator.node.folders import build_node
+from vgpu_simulator.scratch import NoScratchDirectory, find_scratch_directory
 
 
 async def tell(report: Report, choice: str, root: Path, native: Path) -> str:
@@ -35,23 +37,22 @@ async def tell(report: Report, choice: str, root: Path, native: Path) -> str:
 
 def run(report: Report, *, runtime: str, native: Path | None) -> int:
     """Returns 0 if every check holds. Otherwise prints what went wrong, and returns 1, or 2 if the demo cannot start."""
-    with tempfile.TemporaryDirectory(prefix="vgpu-native-") as scratch:
+    with ExitStack() as stack:
         try:
-            choice = choose(runtime)
+            choice, parent = choose(runtime), find_scratch_directory()
             if native is None:
-                report.show("compiling the simulated NVIDIA driver")
-                native = build_native(Path(scratch))
-        except (BadChoice, BuildFailed) as exc:
+                check_build_tools()
+                report.show("Compiling the simulated NVIDIA driver")
+                native = build_native(Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="vgpu-native-", dir=parent))))
+        except (BadChoice, BuildFailed, NoScratchDirectory) as exc:
             report.document["result"] = f"failed: {exc}"
             print(f"demo: {exc}", file=sys.stderr)
             return 2
-        return _run_on(choice, report, native)
+        return _run_on(choice, report, native, parent=parent)
 
 
-def _run_on(choice: str, report: Report, native: Path) -> int:
-    # The node's unix sockets are deep inside this directory, and their paths are limited to 107 bytes.
-    parent = tempfile.gettempdir()
-    root = Path(tempfile.mkdtemp(prefix="vgpu-demo-", dir=parent if len(parent) <= len("/var/tmp") else "/tmp"))
+def _run_on(choice: str, report: Report, native: Path, *, parent: Path) -> int:
+    root = Path(tempfile.mkdtemp(prefix="vgpu-demo-", dir=parent))
     try:
         last = asyncio.run(tell(report, choice, root, native))
     except KeyboardInterrupt:
@@ -59,6 +60,7 @@ def _run_on(choice: str, report: Report, native: Path) -> int:
         raise
     except (Mismatch, DaemonFailed, ContainerdFailed, CallFailed, KubeletRefusal, GRPCError, OSError) as exc:
         report.document["result"] = f"failed: {exc}"
+        report.reveal()
         print(
             f"\ndemo failed: {str(exc) or type(exc).__name__}\nthe logs of the processes are in {root}/node/logs", file=sys.stderr
         )

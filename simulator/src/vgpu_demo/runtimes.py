@@ -15,6 +15,8 @@ from vgpu_simulator.containerd.daemon import Containerd, find_containerds
 from vgpu_simulator.node.folders import Node
 from vgpu_simulator.oci import documents
 from vgpu_simulator.pods import ContainerSpec, ExecResult, Pod, PodSpec
+from vgpu_simulator.runtime.images import needed_libraries
+from vgpu_simulator.runtime.mount_tree import PATH_LIBRARY
 from vgpu_simulator.runtime.runtime import StandInRuntime
 
 IMAGE = "localhost/vgpu/demo:1"
@@ -70,14 +72,15 @@ def choose(wanted: str) -> str:
 
 @asynccontextmanager
 async def open_stage(choice: str, root: Path, node: Node, native: Path) -> AsyncIterator[Stage]:
-    """Starts the chosen runtime, and stops it when the context ends. Its image has the program that prints the limits."""
-    programs = {"/bin/read-limits": native / "read-limits"}
+    """Starts the chosen runtime, and stops it when the context ends. Its image has the programs that the demo runs."""
+    programs = {f"/bin/{name}": native / name for name in ("read-limits", "cuda-shell")}
+    programs |= {library: Path(library) for library in needed_libraries(native / "cuda-shell")}
     if choice == STAND_IN:
         nri_socket = root / "runtime" / "nri.sock"
         stand_in = StandInRuntime(
             root / "runtime", cdi_dir=node.cdi_dir, nri_socket=nri_socket, node_lookup=documents.numbers_of_stand_in
         )
-        stand_in.images.add(IMAGE, files=programs)
+        stand_in.images.add(IMAGE, files=programs | {PATH_LIBRARY: native / Path(PATH_LIBRARY).name})
         async with stand_in as runtime:
             yield Stage(
                 runtime=runtime,

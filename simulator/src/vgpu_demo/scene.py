@@ -13,6 +13,7 @@ from vgpu_kube.allocation import Allocation, parse_allocation
 from vgpu_state.ids import ClaimUid
 
 GIB = 1 << 30
+UNLIMITED_PERCENT = 100  # the compute limit of a share that requests no cores
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,9 +76,10 @@ def _container(spec: dict[str, Any], allocation: Allocation) -> DemoContainer:
         if requests is None or result.request in requests:
             gpu = int(result.device.removeprefix("vgpu-"))  # on the demo's node, a GPU's index is the number in its name
             before = slices.get(gpu, Slice(gpu=gpu, memory_bytes=0, cores_percent=0))
+            cores = UNLIMITED_PERCENT if allocation.has_omitted_cores else before.cores_percent + (result.cores_percent or 0)
             slices[gpu] = Slice(
                 gpu=gpu,
                 memory_bytes=before.memory_bytes + (result.memory_bytes or 0),
-                cores_percent=before.cores_percent + (result.cores_percent or 0),
+                cores_percent=cores,
             )
     return DemoContainer(name=spec["name"], requests=requests, slices=tuple(slices[i] for i in sorted(slices)))

@@ -24,6 +24,7 @@ from vgpu_state.ids import RuntimeId
 DRIVER = "manager.nvidia.com"
 _CLIENT = "/etc/vgpu-manager/registry/device-client"
 _SOCKET = "/etc/vgpu-manager/registry/socket.sock"
+_LIMITS = "/etc/vgpu-manager/config/vgpu.config"  # as an argument, a runtime without namespaces can map it
 # A container of the demo runs three processes, like a training script with workers.
 _PROCESSES = 3
 _WORKLOAD = ("/bin/sh", "-c", "sleep 100000 & sleep 100000 & wait")
@@ -51,9 +52,10 @@ class Story:
     supervisor: Supervisor
     kubelet: Kubelet
     running: list[Running] = field(default_factory=list)
+    is_nri_stopped: bool = False
 
     async def prepare(self, pods: Sequence[DemoPod]) -> None:
-        self.report.chapter("kubelet asks dra-plugin to prepare the claims (DRA)")
+        self.report.drill("kubelet asks dra-plugin to prepare the claims (DRA)")
         for pod in pods:
             devices = (await self.kubelet.prepare(DRIVER, [_claim(pod)]))[pod.claim.claim.uid]
             seen = [(d.device_name, d.request_names) for d in devices]
@@ -62,7 +64,7 @@ class Story:
             self.report.fact(f"{pod.claim.claim.name:<14} " + ", ".join(f"{r[0]} on {d}" for d, r in seen))
 
     async def create(self, pods: Sequence[DemoPod]) -> None:
-        self.report.chapter("the runtime creates the containers, and nri-plugin gives each of them its own limits (NRI)")
+        self.report.drill("the runtime creates the containers, and nri-plugin gives each of them its own limits (NRI)")
         for pod in pods:
             sandbox = await self.stage.runtime.run_pod(PodSpec(name=pod.name, namespace=pod.namespace, uid=pod.uid))
             for container in pod.containers:
@@ -71,8 +73,8 @@ class Story:
                 self.report.fact(f"{f'{pod.name}/{container.name}':<20} runs as {container_id[:12]}")
 
     async def inspect(self) -> None:
-        self.report.chapter("a program in each container reads the limits from the mounted file")
-        self.report.show(f"  {'container':<20} {'claim':<14} {'the claim requests':<38} {'the container has':<38} PIDs")
+        self.report.drill("a program in each container reads the limits from the mounted file")
+        self.report.fact(f"{'container':<20} {'claim':<14} {'the claim requests':<38} {'the container has':<38} PIDs")
         for one in self.running:
             await self._register(one)
             found = await self._read_limits(one)
@@ -81,7 +83,7 @@ class Story:
             pids = self._check_pids(one, found)
             who = f"{one.pod.name}/{one.container.name}"
             asked, seen = _shown(one.container.slices), _shown(slices)
-            self.report.show(f"  {who:<20} {one.pod.claim.claim.name:<14} {asked:<38} {seen:<38} {pids}")
+            self.report.fact(f"{who:<20} {one.pod.claim.claim.name:<14} {asked:<38} {seen:<38} {pids}")
             self.report.container(
                 pod=one.pod.name,
                 container=one.container.name,
@@ -93,7 +95,7 @@ class Story:
 
     async def kill_services(self, spare: Claim) -> None:
         for victim, daemon in (("nri-plugin", self.stack.nri), ("registry", self.stack.registry)):
-            self.report.chapter(f"{victim} is killed (SIGKILL)")
+            self.report.drill(f"{victim} is killed (SIGKILL)")
             before = self.supervisor.restarts[victim]
             daemon.kill()
             await self.kubelet.prepare(DRIVER, [spare])
@@ -112,7 +114,7 @@ class Story:
             self.report.fact(f"all {len(bound)} containers still have their limits, and a process in a container can register")
 
     async def restart_in_place(self) -> None:
-        self.report.chapter("a container is restarted: the new one is created before the old one is removed")
+        self.report.drill("a container is restarted: the new one is created before the old one is removed")
         one = self.running[0]
         old = one.id
         await self.stage.runtime.stop(old)
@@ -125,7 +127,7 @@ class Story:
         self.report.fact(f"{old[:12]} → {one.id[:12]}: the new container has the same limits, and its processes are registered")
 
     async def refuse_fraud(self) -> None:
-        self.report.chapter("a container presents a secret (a grant) that it copied from a container of another pod")
+        self.report.drill("a container presents a secret (a grant) that it copied from a container of another pod")
         victim = self.running[0]
         env = (await self.stage.runtime.exec(victim.id, "/bin/env")).stdout.splitlines()
         stolen = dict(e.split("=", 1) for e in env if e.startswith("VGPU_GRANT_"))
@@ -141,19 +143,21 @@ class Story:
         self.report.check_that("the copied grant is rejected", "does not have its device" in reason, seen=reason)
         self.report.fact("rejected: " + reason.rpartition("desc = ")[2])
 
+    def stop_nri(self) -> None:
+        """Kills nri-plugin, unless it is down already. `arrive_without_nri` starts it again."""
+        if not self.is_nri_stopped:
+            self.supervisor.keep_away(self.stack.nri)
+            self.is_nri_stopped = True
+
     async def arrive_without_nri(self, pod: DemoPod) -> None:
         nri = self.stack.nri
-        self.report.chapter("nri-plugin is down, and a new pod arrives")
-        self.supervisor.keep_away(nri)
+        self.stop_nri()
         async with asyncio.timeout(_PATIENCE_S):
             while (await self.stack.dra.debug("state"))["is_nri_alive"]:
                 await asyncio.sleep(0.2)
         await self.kubelet.prepare(DRIVER, [_claim(pod)])
         claim = (await self.stack.dra.debug("claims"))[str(pod.claim.claim.uid)]
         self.report.check("the claim's mode", expected=("eager", "nri_lost"), seen=(claim["mode"], claim.get("eager_reason")))
-        self.report.fact(
-            "dra-plugin waits 5 s for it, then writes the limits itself while it prepares the claim (an eager claim)"
-        )
         sandbox = await self.stage.runtime.run_pod(PodSpec(name=pod.name, namespace=pod.namespace, uid=pod.uid))
         (container,) = pod.containers
         one = Running(pod=pod, container=container, sandbox=sandbox, id=await self._start(pod, container, sandbox, attempt=0))
@@ -162,26 +166,27 @@ class Story:
         one.register_uuid = found["register_uuid"]
         await self._register(one)
         self._check_pids(one, await self._read_limits(one))
-        self.report.fact(f"{pod.name}/{container.name} starts with its limits: {_shown(container.slices)}")
+        self.report.fact(f"a new pod waits 5 s for it, then starts with its limits: {_shown(container.slices)}")
         restarts = self.supervisor.restarts[nri.name]
         self.supervisor.let_return(nri)
+        self.is_nri_stopped = False
         await self._until(lambda: self.supervisor.restarts[nri.name] > restarts, "nri-plugin is restarted")
         await nri.ready()
         await self.connected()
         bound = {row["container_id"] for row in await self.stack.dra.debug("partitions") if row["state"] == "created"}
         self.report.check("containers known", expected={r.id for r in (*self.running, one)}, seen=bound)
-        self.report.fact("nri-plugin is back: it knows this container too, and gives the next containers their limits again")
+        self.report.fact("nri-plugin restarts, and finds every container again")
         await self.stage.runtime.remove_pod(sandbox)
         await self.kubelet.unprepare(DRIVER, [_claim(pod)])
 
-    async def look(self) -> str:
-        """What `vgpuctl top` shows of the node while the containers run."""
-        return await users.top(
-            self.stack.node, {self._alive(one.sandbox, one.id)[0]: one.container.slices for one in self.running}
-        )
+    async def look(self, *, measured: Running | None = None) -> str:
+        """Returns the output of `vgpuctl top`. The usage of all containers but `measured` is simulated."""
+        others = [running for running in self.running if running is not measured]
+        slices_by_pid = {self._alive(running.sandbox, running.id)[0]: running.container.slices for running in others}
+        return await users.top(self.stack.node, slices_by_pid)
 
     async def clean_up(self, pods: Sequence[DemoPod]) -> None:
-        self.report.chapter("the pods are deleted, and kubelet asks dra-plugin to unprepare their claims")
+        self.report.drill("the pods are deleted, and kubelet asks dra-plugin to unprepare their claims")
         for sandbox in {r.sandbox.id: r.sandbox for r in self.running}.values():
             await self.stage.runtime.remove_pod(sandbox)
         for pod in pods:
@@ -218,7 +223,7 @@ class Story:
         self.report.check(f"registration of {one.container.name} ({result.stderr})", expected=0, seen=result.exit_code)
 
     async def _read_limits(self, one: Running) -> dict[str, Any]:
-        result = await self.stage.runtime.exec(one.id, "/bin/read-limits")
+        result = await self.stage.runtime.exec(one.id, "/bin/read-limits", _LIMITS)
         self.report.check(f"read-limits inside {one.container.name} ({result.stderr})", expected=0, seen=result.exit_code)
         found: dict[str, Any] = json.loads(result.stdout)
         return found

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -14,15 +15,15 @@ from vgpu_simulator.node.daemons import Stack, make_monitor
 from vgpu_simulator.node.folders import Node
 
 SOCKET = "monitor/monitor.sock"
+USED = "█"  # in the bars of `vgpuctl top`, and first in their legend
 _MIB = 1 << 20
 _PATIENCE_S = 30.0
-_USED = "█"
 
 
 @contextmanager
 def monitor(stack: Stack) -> Iterator[None]:
     """In the block, the monitor runs on the node."""
-    daemon = make_monitor(stack.node, stack.dra, {"VGPU_NODE_NAME": "demo", "VGPU_USAGE_POLL": "0.1"})
+    daemon = make_monitor(stack.node, stack.dra, {"VGPU_NODE_NAME": "node-a", "VGPU_USAGE_POLL": "0.1"})
     daemon.start()
     try:
         yield
@@ -35,12 +36,13 @@ async def top(node: Node, slices_by_pid: Mapping[int, tuple[Slice, ...]]) -> str
     _use_gpus(node, slices_by_pid)
     command = [sys.executable, "-m", "vgpu_kubectl", "--node", "top"]
     command += [f"--manager-dir={node.manager_dir}", f"--run-dir={node.run_dir}"]
+    environment = {**os.environ, "PYTHONIOENCODING": "utf-8", "COLUMNS": "130"}
     async with asyncio.timeout(_PATIENCE_S):
         while True:
-            process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
+            process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE, env=environment)
             printed, _ = await process.communicate()
             text = printed.decode()
-            if not (node.run_dir / SOCKET).exists() or (_USED in text and UNKNOWN not in text):
+            if not (node.run_dir / SOCKET).exists() or (USED in text and UNKNOWN not in text):
                 return text
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import platform
 import sys
 from pathlib import Path
 
@@ -28,6 +29,16 @@ def test_missing_compiler_is_reported_with_the_packages_to_install(tmp_path, mon
         "`dnf install gcc make glibc-static` on Fedora and RHEL\n"
     )
     assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize(("libc", "found"), [(("glibc", "2.31"), "glibc 2.31"), (("", ""), "none")])
+def test_unsuitable_c_library_is_the_first_line(libc, found, monkeypatch, capsys) -> None:
+    monkeypatch.setattr(platform, "libc_ver", lambda: libc)
+
+    assert main([]) == 2
+    printed = capsys.readouterr()
+    assert printed.out == ""
+    assert printed.err.startswith(f"demo: glibc 2.34 or newer is required (found: {found}): run this in a container")
 
 
 def test_failing_compiler_is_reported_with_its_output(tmp_path, monkeypatch, capsys) -> None:
