@@ -228,14 +228,15 @@ def _would_spread(site: Site) -> bool:
     return "firstAvailable" in created["spec"]["devices"]["requests"][0]
 
 
-def test_claim_that_spreads_can_be_applied_again(site: Site, tmp_path: Path) -> None:
+@pytest.mark.parametrize("flags", [(), ("--server-side",)], ids=["client-side", "server-side"])
+def test_claim_that_spreads_can_be_applied_again(site: Site, tmp_path: Path, flags: tuple[str, ...]) -> None:
     def manifest(gib: int) -> list[Object]:
         metadata = {"name": "direct", "annotations": _SPREAD}
         spec = {"devices": {"requests": claim_for(share(gib, 10))["spec"]["devices"]["requests"]}}
         return [{"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim", "metadata": metadata, "spec": spec}]
 
-    first, again, server_side = (site.apply(tmp_path, manifest(8), *flags) for flags in ((), (), ("--server-side",)))
+    first, second, changed = (site.apply(tmp_path, manifest(gib), *flags) for gib in (8, 8, 9))
 
-    assert (first.stderr, again.stderr, server_side.stderr) == ("", "", "")
-    assert "field is immutable" in site.apply(tmp_path, manifest(9)).stderr
+    assert (first.stderr, second.stderr) == ("", "")
+    assert "field is immutable" in changed.stderr
     assert ("firstAvailable" in site.api.get(f"{site.claims}/direct")["spec"]["devices"]["requests"][0]) == site.has_preferences
