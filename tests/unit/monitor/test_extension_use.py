@@ -110,6 +110,14 @@ def test_vgpuctl_shows_what_is_allocated_with_and_without_the_monitor(state: str
         ]
 
 
+def test_vgpuctl_shows_the_reserved_cores_of_a_share_without_a_compute_limit() -> None:
+    unthrottled = replace(OWN, record=replace(OWN.record, policy=ComputePolicy.NONE))
+
+    cluster = with_holders(gpus_of(usage(unthrottled)), cluster_of(known(unthrottled)))
+
+    assert [(holder.cores_percent, holder.memory_used_bytes) for gpu in cluster.gpus for holder in gpu.holders] == [(50, 3 * GIB)]
+
+
 def test_vgpuctl_describes_the_totals() -> None:
     parts = parts_in(known(extension(5), extension(6), OPT_IN, OWN), pod="research/two-workers-0")
 

@@ -82,6 +82,7 @@ def with_holders(gpus: Iterable[Gpu], known: Cluster) -> Cluster:
     for gpu in gpus:
         admins = {claim for one in claimed.get(gpu.uuid, ()) if one.has_admin_access for claim in one.claims}
         monitored = [replace(one, has_admin_access=one.claims <= admins) for one in gpu.holders]
+        monitored = [_with_reserved_cores(holder, claimed.get(gpu.uuid, ())) for holder in monitored]
         running = _with_extended(monitored, claimed.get(gpu.uuid, ()))
         shown = {claim for holder in running for claim in holder.claims}
         others = [holder for holder in claimed.get(gpu.uuid, ()) if not holder.claims & shown]
@@ -102,6 +103,14 @@ def parts_in(claims: Iterable[KnownClaim], *, pod: str) -> Iterator[Part]:
         if extension and str(extension.target.pod) == pod and extension.state is not ExtensionState.ORPHANED:
             added.append(as_addition(_part(claim, extension.target.container, claim.record.vgpus[0])))
     yield from with_additions(own, added)
+
+
+def _with_reserved_cores(monitored: Holder, recorded: Iterable[Holder]) -> Holder:
+    """Takes the cores of a share without a compute limit from the records: the monitor reports only limits."""
+    if monitored.cores_percent:
+        return monitored
+    own = (holder for holder in recorded if holder.claims & monitored.claims and holder.device == monitored.device)
+    return replace(monitored, cores_percent=sum(holder.cores_percent for holder in own))
 
 
 def _with_extended(monitored: Sequence[Holder], recorded: Iterable[Holder]) -> Sequence[Holder]:
