@@ -39,7 +39,7 @@ def test_mark_does_not_lift_a_fixed_limit() -> None:
     [(ComputePolicy.BALANCE, (ComputePolicy.FIXED,)), (ComputePolicy.NONE, (ComputePolicy.FIXED, ComputePolicy.BALANCE))],
 )
 def test_mark_does_not_admit_a_policy_that_the_node_rejects(policy: ComputePolicy, allowed: tuple[ComputePolicy, ...]) -> None:
-    with pytest.raises(PreconditionFailed, match=f"has the compute policy {policy}, but this node allows only"):
+    with pytest.raises(PreconditionFailed, match=f"has the compute policy {policy}, but this node allows only .*; set cores"):
         plan(replace(MARKED, policy=policy), compute_policies=allowed)
 
 

@@ -198,9 +198,10 @@ def _prepared(
 
 def _check_policy(allocation: Allocation, node: NodeNow) -> None:
     if allocation.policy not in node.compute_policies:
+        remedy = "set cores in the container's limits, or " if allocation.has_omitted_cores else ""
         raise PreconditionFailed(
             f"claim {allocation.claim} has the compute policy {allocation.policy}, but this node allows only "
-            f"{', '.join(node.compute_policies)}; change the claim's annotation …{POLICY_ANNOTATION}"
+            f"{', '.join(node.compute_policies)}; {remedy}change the claim's annotation …{POLICY_ANNOTATION}"
         )
 
 
