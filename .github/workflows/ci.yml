@@ -1,4 +1,4 @@
-# Runs .ci/run, which needs root on Debian 12, Go, and the privileges to start container runtimes.
+# Runs .ci/run, which needs root on Debian 12, Go, micromamba, and the privileges to start container runtimes.
 name: CI
 on:
   push:
@@ -24,5 +24,9 @@ jobs:
         with:
           fetch-depth: 0  # the upgrade tests run earlier releases
           persist-credentials: false
+      - run: apt-get update && apt-get install -y bzip2  # the next step unpacks with it
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run ${{ inputs.full && '--full' || '' }}
