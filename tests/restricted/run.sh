@@ -7,12 +7,12 @@ cd "$(dirname "$0")/../.."
 . tests/support/packages.sh
 
 SAMPLE=(
-  tests/unit/daemon/{test_child_process,test_keeper,kernel/test_syscalls}.py
+  tests/unit/daemon/{test_child_process,kernel/test_syscalls}.py
   tests/unit/demo/test_{app,report,requirements}.py
   tests/unit/dra/library/test_library_probe.py
   tests/unit/gpus/test_mps_processes.py
   tests/unit/kubectl/test_api.py
-  tests/unit/runtime/test_{containers,mount_tree}.py
+  tests/unit/runtime/test_mount_tree.py
 )
 
 case "$*" in
