@@ -45,12 +45,14 @@ async def _measure(seconds: float) -> None:
         requests_before = _verbs(quiet_server), _verbs(server)
         percents = await asyncio.gather(_cpu_percent(without, seconds), _cpu_percent(checked, seconds))
         requests = _verbs(quiet_server) - requests_before[0], _verbs(server) - requests_before[1]
+        pod_events = len(server.events.of("Pod"))
         named_s = await _time_to_event_s(checked, server)
     for name, percent, verbs in zip(("Without the check", "With the check"), percents, requests, strict=True):
         print(f"{name}: {percent:.2f} % of a core; API requests: {dict(verbs)}")
     print(targets.at_most("the added CPU time in percent of a core", percents[1] - percents[0], target=_TARGET_PERCENT))
-    # The check can only write Events. The other requests come from tasks with random pauses, and differ between the nodes.
-    print(targets.at_most("the requests for Events", sum(n for verb, n in requests[1].items() if "event" in verb), target=0))
+    # The check can only write Events on pods. The other requests come from tasks with random pauses, and can differ.
+    print(f"Events on the node, which has no nri-plugin: {[event['reason'] for event in server.events.of('Node')]}")
+    print(targets.at_most("the Events on pods", pod_events, target=0))
     print(targets.at_most("the seconds from an overrun to its Event", named_s, target=15))
 
 
