@@ -9,8 +9,8 @@ from dataclasses import dataclass
 
 from vgpu_kubectl.features.doctor.finding import Finding, good, named, note, wrong
 from vgpu_kubectl.model.cluster import Object
+from vgpu_kubectl.model.installed.managers import find_manager
 from vgpu_kubectl.model.installed.workloads import REINSTALL
-from vgpu_kubectl.model.managers import find_manager
 from vgpu_state import driver
 
 NAME = "vgpu-webhook"

@@ -22,9 +22,9 @@ from vgpu_kubectl.features.resize.policy.size import GIB, ZERO, Size, memory_qua
 from vgpu_kubectl.features.why.reading import converts_short_form
 from vgpu_kubectl.model.amounts import shown_duration, shown_gib, shown_percent
 from vgpu_kubectl.output.advice.changes import with_flags
-from vgpu_kubectl.output.advice.competitors import Competitors, read_unscheduled
+from vgpu_kubectl.output.advice.competitors import read_unscheduled
 from vgpu_kubectl.output.advice.lasting import for_cluster
-from vgpu_kubectl.output.advice.risks import name_competitors
+from vgpu_kubectl.output.advice.risks import Competitors, name_competitors
 from vgpu_kubectl.output.tables import new_table
 from vgpu_kubectl.output.terminal.answer import Answer
 from vgpu_kubectl.transport.api import Api

@@ -13,8 +13,8 @@ from contextlib import suppress
 
 from vgpu_kubectl.model.cluster import Object
 from vgpu_kubectl.model.installed.location import find_installation
+from vgpu_kubectl.model.installed.managers import HELM_RELEASE, find_gitops_tool
 from vgpu_kubectl.model.installed.workloads import REINSTALL, is_ours, matches_selector, services_of
-from vgpu_kubectl.model.managers import HELM_RELEASE, find_gitops_tool
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed
 

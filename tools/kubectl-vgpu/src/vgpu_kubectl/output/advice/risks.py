@@ -6,10 +6,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
+from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kubectl.model.cluster import Object
-from vgpu_kubectl.model.managers import find_manager
+from vgpu_kubectl.model.installed.managers import find_manager
+from vgpu_kubectl.model.usability import is_finished
 
 _TAKEN = "if a pending pod of any namespace takes"
 OUTAGE = f"a running pod stops first, and {_TAKEN} its GPU, that replica is down until a GPU is free again"
@@ -18,6 +20,18 @@ SHRINKING = f"{_TAKEN} the released capacity, the share cannot grow back"
 # It precedes the command that labels a node for vgpu-manager.
 SECOND_STACK = "two stacks would allocate the same GPUs (docs/migrate/coexistence.md), so if no other serves that node"
 _MAX_NAMED = 3
+
+
+class Competitors:
+    """Those of the pods that wait for a GPU. Whether one would fit into the released room is not checked."""
+
+    def __init__(self, pods: Iterable[Object]) -> None:
+        waiting = sorted(filter(_waits_for_gpu, pods), key=_queue_order)
+        self._pods = [(pod["metadata"]["namespace"], pod["metadata"]["name"], _workloads(pod)) for pod in waiting]
+
+    def of(self, namespace: str, workload: str) -> list[str]:
+        """Returns "namespace/name" of each, in the scheduler's order. Omits the pods of `workload`, such as "deployment/web"."""
+        return [f"{within}/{name}" for within, name, owners in self._pods if within != namespace or workload not in owners]
 
 
 def respect_manager(document: Object | None, edit: str, command: str) -> tuple[str, str]:
@@ -40,3 +54,20 @@ def state(edit: str, risk: str, command: str) -> str:
     if risk:
         edit = f"{edit}; risk: {risk}{'; if you accept that' if command else ''}"
     return f"{edit}: `{command}`" if command else edit
+
+
+def _waits_for_gpu(pod: Object) -> bool:
+    if pod["spec"].get("nodeName") or is_finished(pod) or "deletionTimestamp" in pod["metadata"]:
+        return False
+    return bool(pod["spec"].get("resourceClaims")) or any("gpu" in name or "nvidia.com/" in name for name in pod_requests(pod))
+
+
+def _queue_order(pod: Object) -> tuple[int, str]:
+    return -(pod["spec"].get("priority") or 0), pod["metadata"].get("creationTimestamp") or ""
+
+
+def _workloads(pod: Object) -> set[str]:
+    """A Deployment names its ReplicaSets NAME-REVISION, so they need not be read."""
+    revision = (pod["metadata"].get("labels") or {}).get("pod-template-hash")
+    owners = {f"{owner['kind'].lower()}/{owner['name']}" for owner in pod["metadata"].get("ownerReferences") or ()}
+    return owners | {owner.replace("replicaset/", "deployment/").removesuffix(f"-{revision}") for owner in owners}

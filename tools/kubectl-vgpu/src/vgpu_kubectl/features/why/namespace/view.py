@@ -13,7 +13,7 @@ from vgpu_kubectl.model.pod_parts import claim_names
 from vgpu_kubectl.model.requests import parse_requests
 from vgpu_kubectl.model.usability import is_finished
 from vgpu_kubectl.output.advice.changes import Controller
-from vgpu_kubectl.output.advice.competitors import Competitors
+from vgpu_kubectl.output.advice.risks import Competitors
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
