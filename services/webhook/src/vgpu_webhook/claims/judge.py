@@ -8,7 +8,7 @@ from itertools import chain
 
 from vgpu_kube.device_config import NVIDIA_CLASSES
 from vgpu_kube.documents import JsonObject
-from vgpu_kube.requests.asked import Asked, selectors_of
+from vgpu_kube.requests.asked import Asked, Kind, selectors_of
 from vgpu_kube.requests.limits import explain_class
 from vgpu_kube.requests.other_kind import explain_other_kind
 from vgpu_kube.requests.topology import as_written
@@ -22,6 +22,7 @@ from vgpu_webhook.claims.placements import explain_distinct_uuids, validate_plac
 from vgpu_webhook.claims.possible import explain_impossible, needs_other_kind
 from vgpu_webhook.claims.scheduler_defects import explain_constraints, explain_crash
 from vgpu_webhook.cluster.oversized import explain_oversized
+from vgpu_webhook.cluster.unshared import explain_unshared
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.search.guard import explain_search
 
@@ -59,6 +60,7 @@ class ClaimJudge:
         for asked in chain(*requests):
             waiting += explain_own_class(asked, classes)
             waiting += await self._explain_class(asked)
+            waiting += self._explain_unshared(asked)
             wrong += [] if asked.has_admin_access else explain_amounts(asked)
             # Only an alias promises the meaning that NVIDIA's driver gave the claim.
             (wrong if asked.device_class in NVIDIA_CLASSES else waiting).extend(
@@ -85,6 +87,10 @@ class ClaimJudge:
         if await self._cluster.has_class(asked.device_class):
             return []
         return list(explain_class(asked, [one["metadata"]["name"] for one in self._cluster.classes]))
+
+    def _explain_unshared(self, asked: Asked) -> list[str]:
+        is_share = asked.kind is Kind.SHARE and not asked.has_admin_access
+        return list(explain_unshared(self._cluster.hardware.devices)) if is_share else []
 
     def _explain_impossible(self, alternatives: Sequence[Asked]) -> list[str]:
         """Why none of the alternatives can ever be served. Empty if one can, or if the GPUs are not known."""

@@ -14,6 +14,7 @@ from vgpu_kube.pods.short_form import generated_templates
 from vgpu_kube.requests.asked import Kind
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Answer, Document, Judge, Review
+from vgpu_webhook.cluster.unshared import explain_unshared
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.cluster.workloads import as_warnings, pod_of
 from vgpu_webhook.conversion.missing_templates import MissingTemplates
@@ -104,7 +105,8 @@ class OldNames:
         if conflicts := tuple(error for one in ranges for error in explain_limit_range(one, changes.removed)):
             return Answer(refusals=conflicts), None
         await self._ensure_templates(changes, is_dry_run=review.is_dry_run)
-        return Answer(patch=changes.patch, warnings=(*warnings, *changes.remarks, *self._of_cluster(review))), changes
+        unshared = explain_unshared(self._hardware.devices) if changes.templates else ()
+        return Answer(patch=changes.patch, warnings=(*warnings, *changes.remarks, *self._of_cluster(review), *unshared)), changes
 
     def _update(self, pod: Document, stored: Document) -> Answer:
         return Answer(patch=plan_repetition(pod, stored, self._settings))

@@ -1,0 +1,54 @@
+"""Without DRAConsumableCapacity, whoever requests a share is warned that it takes a whole GPU."""
+
+from __future__ import annotations
+
+import pytest
+
+from vgpu_testkit.messages import Mentions
+from vgpu_testkit.webhook.bench import Bench
+from vgpu_testkit.webhook.objects import claim, creation, devices, metadata
+from vgpu_testkit.webhook.slices import Object, gpu, slice_of
+from vgpu_webhook.admission import Answer
+from vgpu_webhook.claims.judge import ClaimJudge
+from vgpu_webhook.conversion.judge import OldNames, ShortForm
+
+WARNING = Mentions("each share takes a whole GPU", "1.36", "DRAConsumableCapacity")
+SHAREABLE = slice_of("node-a", gpu(0))
+UNSHAREABLE = slice_of("node-a", gpu(0))
+del UNSHAREABLE["spec"]["devices"][0]["allowMultipleAllocations"]
+
+
+async def admit(*_: object) -> Answer:
+    return Answer()
+
+
+def pod(limits: Object) -> Object:
+    return {"metadata": metadata("train"), "spec": {"containers": [{"name": "main", "resources": {"limits": limits}}]}}
+
+
+async def test_claim_for_a_share_is_warned_until_the_cluster_is_upgraded(bench: Bench) -> None:
+    bench.server.put("resourceslices", UNSHAREABLE)
+    await bench.start_view()
+    validate = ClaimJudge(bench.view, larger_gpus_may_come=False)
+    share = creation("resourceclaims", claim(gpu=devices()))  # the API server has dropped its capacity
+
+    assert await validate(share) == Answer(warnings=(WARNING,))
+    assert await validate(creation("resourceclaims", claim(gpu=devices("gpu-manager")))) == Answer()
+
+    await bench.put("resourceslices", SHAREABLE)
+
+    assert await validate(share) == Answer()
+
+
+@pytest.mark.parametrize("limits", [{"manager.nvidia.com/memory": "8Gi"}, {"nvidia.com/gpu": "1", "nvidia.com/gpumem": "8000"}])
+async def test_converted_pod_and_its_workload_are_warned(bench: Bench, limits: Object) -> None:
+    bench.server.put("resourceslices", UNSHAREABLE)
+    await bench.start_view()
+    is_legacy = "nvidia.com/gpumem" in limits
+    converter = OldNames(bench.api, bench.view, unit_mib=1) if is_legacy else ShortForm(bench.api, bench.view, admit)
+    deployment = {"kind": "Deployment", "metadata": metadata("train"), "spec": {"template": pod(limits)}}
+
+    answer = await converter.judge(creation("pods", pod(limits)))
+
+    assert (answer.refusals, answer.warnings[-1]) == ((), WARNING)
+    assert WARNING in (await converter.judge_workload(creation("deployments", deployment))).warnings
