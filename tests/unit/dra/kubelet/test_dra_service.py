@@ -179,6 +179,32 @@ class SharedClaim(Source):
         return {**document, "status": {**document["status"], "reservedFor": self._consumers}}
 
 
+class ReservedClaim(Source):
+    """The claim of one pod."""
+
+    async def fetch(self, claim: ClaimRef) -> Mapping[str, Any]:
+        document = dict(await super().fetch(claim))
+        pod = {"resource": "pods", "name": "train", "uid": "00000001-54f1-4c86-9b57-2f1d2b8f4c11"}
+        return {**document, "status": {**document["status"], "reservedFor": [pod]}}
+
+
+@pytest.mark.parametrize(
+    ("share", "warned"),
+    [
+        (Share(request="r", device="vgpu-1", share_id=""), ["train"]),
+        (Share(request="r", device="vgpu-1", share_id=SHARE_ID), []),
+        (Share(request="r", device="gpu-1", share_id=""), []),
+    ],
+)
+async def test_pod_is_warned_if_its_share_is_a_whole_gpu(node: DraTree, share: Share, warned: list[str]) -> None:
+    told = Told()
+
+    answers = await dra_node(node, ReservedClaim(replace(CLAIM, shares=(share,))), told).prepare_all(asked(CLAIM))
+
+    assert isinstance(answers[CLAIM.uid], ClaimRecord)
+    assert told.pods == warned
+
+
 async def test_refusal_is_told_to_the_first_few_pods_of_a_claim_that_many_share(node: DraTree) -> None:
     uids = (f"{i:08x}-54f1-4c86-9b57-2f1d2b8f4c11" for i in range(256))
     claim = SharedClaim(*({"resource": "pods", "name": f"pod-{i}", "uid": uid} for i, uid in enumerate(uids)))

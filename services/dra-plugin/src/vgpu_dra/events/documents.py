@@ -28,6 +28,7 @@ class Reason(StrEnum):
 
     PREPARE_REFUSED = "VgpuPrepareRefused"
     POLICY_UNKNOWN = "VgpuComputePolicyUnknown"
+    WHOLE_GPU_ALLOCATED = "VgpuWholeGpuAllocated"
     PARTITION_REFUSED = "VgpuPartitionRefused"
     START_REFUSED = "VgpuStartRefused"
     UNPREPARED_IN_USE = "VgpuClaimUnpreparedInUse"

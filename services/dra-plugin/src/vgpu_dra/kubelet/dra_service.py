@@ -31,7 +31,7 @@ from vgpu_dra.partitions.policy.assigner import THROUGH_NRI
 from vgpu_dra.peers import wire
 from vgpu_dra.tree import cdi_file
 from vgpu_gpus.watch import GpusUnknown
-from vgpu_kube.allocation import parse_allocation, reserved_pods
+from vgpu_kube.allocation import Allocation, parse_allocation, reserved_pods
 from vgpu_kube.quantity import shown_bytes
 from vgpu_proto import dra_v1, dra_v1beta1
 from vgpu_state import ids
@@ -109,6 +109,7 @@ class DraNode:
             self._tell_refusal(ref, doc, exc)
             raise
         self._tell_extended(record)
+        self._tell_unshared(allocation, record, doc)
         return record
 
     async def _take(self, prepare: Callable[[], ClaimRecord], queues: Collection[str]) -> ClaimRecord:
@@ -122,6 +123,17 @@ class DraNode:
             added = f"{shown_bytes(share.consumed.memory_bytes)}{cores} of GPU {share.gpu_uuid}"
             note = f"claim {record.claim} adds {added} to container {target.container}"
             self._calls.recorder.pod(target.pod, Reason.RESIZED, note, Severity.NORMAL)
+
+    def _tell_unshared(self, allocation: Allocation, record: ClaimRecord, doc: Mapping[str, Any]) -> None:
+        """Warns the pods of a share without a shareID, which the scheduler sets wherever it can share a device."""
+        unshared = {result.device for result in allocation.results if not result.share_id and not result.has_admin_access}
+        if any(share.device in unshared for share in record.vgpus):
+            note = (
+                f"claim {record.claim} has a whole GPU instead of a share, because this cluster cannot share a device; upgrade "
+                "to Kubernetes 1.36, or enable the feature gate DRAConsumableCapacity"
+            )
+            for pod in _reserved_pods(doc)[:_MAX_TOLD_PODS]:
+                self._calls.recorder.pod(pod, Reason.WHOLE_GPU_ALLOCATED, note)
 
     def _tell_refusal(self, ref: ClaimRef, doc: Mapping[str, Any], refusal: VgpuError) -> None:
         if isinstance(refusal, NotReady | Superseded):
