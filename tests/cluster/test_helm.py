@@ -1,29 +1,36 @@
-"""Real Helm installs the chart for a CUDA program and the self-test, then upgrades, rolls back and uninstalls it under a pod."""
+"""Real Helm installs the chart for CUDA programs and the self-test, then upgrades, rolls back and uninstalls it under a pod."""
 
 from __future__ import annotations
 
 import json
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
-from vgpu_simulator.cluster.api import Object
+from vgpu_selftest import kernel
+from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import kubectl
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
 from vgpu_state import __version__
+from vgpu_testkit.cluster.retries import create_retrying
 from vgpu_testkit.cluster.vgpu import releases
-from vgpu_testkit.cluster.vgpu.pods import SCRIPT, Box, Namespace, claim_spec, pod, request, slices_in
+from vgpu_testkit.cluster.vgpu.account import RESOURCES
+from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
+from vgpu_testkit.cluster.vgpu.pods import SCRIPT, Box, Namespace, claim_spec, only, pod, request, slices_in
 from vgpu_testkit.cluster.vgpu.releases import ENFORCE, NAMESPACE, Release
 from vgpu_testkit.containerd.vgpu_node import Slice
 from vgpu_testkit.helm import CHART, HelmFailed, helm
-from vgpu_testkit.kubectl.live import wait_for_doctor, wait_for_why
+from vgpu_testkit.kubectl.live import wait_for_doctor, wait_for_output, wait_for_why
+from vgpu_testkit.node.defects import write_library
 from vgpu_testkit.nvidia import parts
 
 FILL_SHARE = Path(__file__).parents[2] / "examples/fill_share.py"
+SERVER = Path(releases.__file__).with_name("cuda_server.py")
 REGISTRY = "registry.example.com/gpu"
 PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
 LIMITS = {Slice(memory_bytes=4 * GIB, cores_percent=20)}
@@ -61,7 +68,8 @@ def test_a_stricter_pod_security_level_is_reported_and_kept(cluster: Cluster) ->
 def test_cuda_bindings_fills_a_share_by_each_route_and_the_self_test_passes(
     cluster: Cluster, workloads: Namespace, notes: str
 ) -> None:
-    name = workloads.create(_pod_with_cuda_bindings(workloads.template(claim_spec(request("gpu", memory="8Gi", cores="30")))))
+    template = workloads.template(claim_spec(request("gpu", memory="8Gi", cores="30")))
+    name = workloads.create(_with_cuda_bindings(pod(template), FILL_SHARE))
     wait_until(lambda: workloads.pod(name)["status"]["phase"] in ("Succeeded", "Failed"), "the pod has exited", timeout_s=120)
 
     assert cluster.api.log("default", name).splitlines() == [
@@ -76,6 +84,94 @@ def test_cuda_bindings_fills_a_share_by_each_route_and_the_self_test_passes(
     assert _passed(report) >= {"pod", "cuda", "above-limit", "monitor", "cleanup"}
     assert _passed(report) >= {"share-usable", "route-plain", "route-async", "route-vmm"}
     assert "WARN " not in report
+
+
+@pytest.fixture
+def graphs_escape(workloads: Namespace, notes: str, native: Path) -> Iterator[None]:
+    """New containers get a library that does not limit the allocations of CUDA graphs, like upstream's."""
+    library = workloads.vgpu.stack.node.manager_dir / "libvgpu-control.so"
+
+    def install(*defects: str) -> None:
+        write_library(native, library.with_suffix(".new"), *defects)
+        library.with_suffix(".new").replace(library)
+
+    install("graph-unlimited")
+    yield
+    install()
+
+
+@pytest.fixture
+def tenant(cluster: Cluster, workloads: Namespace, tmp_path: Path) -> Iterator[Path]:
+    """The kubeconfig of a user with the role `view` in the namespace `tenant`. Workloads are deleted afterwards."""
+    kubectl(cluster, "create", "namespace", "tenant")
+    kubectl(cluster, "create", "rolebinding", "viewer", "-n", "tenant", "--clusterrole=view", "--user=viewer")
+    document = json.loads(cluster.admin_kubeconfig.read_text())
+    document["users"][0]["user"]["as"] = "viewer"
+    (tmp_path / "viewer").write_text(json.dumps(document))
+    yield tmp_path / "viewer"
+    kubectl(cluster, "delete", "deployment/replica", "--ignore-not-found", "--cascade=foreground")
+    kubectl(cluster, "delete", "pods", "--all", "-n", "tenant")
+    kubectl(cluster, "delete", "namespace", "tenant", "--wait=false")
+    workloads.clear()
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.usefixtures("graphs_escape")
+def test_replicas_spread_unthrottled_and_an_overrun_is_explained_to_its_victim(
+    cluster: Cluster, workloads: Namespace, tenant: Path
+) -> None:
+    def shows(*words: str, command: tuple[str, ...], config: Path | None = None, expected: int = 0) -> str:
+        return wait_for_output(cluster, command, words, config=config, expected=expected)
+
+    def are_all_busy() -> bool:
+        listed = json.loads(kubectl_vgpu(cluster, "top", "-o", "json"))["gpus"]
+        busy = (gpu for gpu in listed if (gpu["compute_used_percent"] or 0) > 50)
+        gpus.update({name: gpu for gpu in busy for holder in gpu["holders"] for name in holder["pods"]})
+        return len(gpus) == 4
+
+    def is_victim_serving() -> bool:
+        with suppress(ApiError):  # it is between two runs
+            return "serving" in cluster.api.log("tenant", "victim").splitlines()
+        return False
+
+    gpus: dict[str, Object] = {}
+    cluster.api.create("/apis/apps/v1/namespaces/default/deployments", _spreading_replicas())
+    wait_until(are_all_busy, "four replicas use far more than the 10 cores of their claims", timeout_s=120)
+    offender, gpu = min(gpus.items())
+    assert len({gpu["number"] for gpu in gpus.values()}) == 4
+    for name in gpus:
+        shows("enforced 8.0 GiB no limit", command=("describe", name))
+
+    workloads.inside(offender, "touch", "/tmp/graphs")
+
+    workloads.wait_event(offender, "VgpuMemoryOverrun")
+    shows(f"! overrun: default/{offender} uses 17.3 GiB more than its limit", command=("top",))
+    shows("overrun 17.3 GiB", "Overrun: container main uses 25.3 GiB", command=("describe", offender))
+    shows(f"container main of pod default/{offender}: 17.3 GiB too much", command=("doctor",), expected=1)
+    shows(
+        "uses 25.3 GiB of GPU memory, above its limit of 8Gi",
+        "--limits=manager.nvidia.com/memory=31Gi",
+        command=("why", offender),
+    )
+
+    # 62 GiB fit into its share, and the share fits beside the offender's.
+    claim = {
+        "metadata": {"name": "large"},
+        "spec": claim_spec(only(request("gpu", memory="64Gi", cores="50"), f"minor == {gpu['number']}")),
+    }
+    cluster.api.create(f"{RESOURCES}/namespaces/tenant/resourceclaims", claim)
+    victim = pod({"resourceClaimName": "large"}, restart="Always") | {"metadata": {"name": "victim"}}
+    create_retrying(cluster.api, "/api/v1/namespaces/tenant/pods", _with_server(victim, gib=62))
+
+    why = ("why", "victim", "-n", "tenant")
+    cause = "ran out of GPU memory: CUDA failed; at that time, other containers used 17.3 GiB more than their limits"
+    told = shows(cause, "a larger share does not help", command=why, config=tenant)
+    assert [word for word in ("replica", "default", "--memory") if word in told] == []
+
+    kubectl(cluster, "delete", "deployment/replica")
+
+    wait_until(is_victim_serving, "the victim gets its memory with the same share")
+    wait_until(lambda: "overrun" not in kubectl_vgpu(cluster, "top"), "top shows no overrun")
 
 
 @pytest.mark.timeout(1200)
@@ -131,14 +227,29 @@ def test_a_running_pod_keeps_its_limit_through_the_life_of_a_release(cluster: Cl
     assert kubectl(cluster, "get", "daemonset/vgpu-monitor", "-n", NAMESPACE, "-o", "name") != ""
 
 
-def _pod_with_cuda_bindings(claim: dict[str, str]) -> Object:
+def _spreading_replicas() -> Object:
+    """Four replicas with the one line of the README."""
+    labels = {"app": "replica"}
+    container = {"name": "main", "resources": {"limits": {"manager.nvidia.com/memory": "8Gi"}}}
+    template = {
+        "metadata": {"labels": labels, "annotations": {"manager.nvidia.com/gpu-policy": "spread"}},
+        "spec": {"terminationGracePeriodSeconds": 0, "containers": [container]},
+    }
+    spec = {"replicas": 4, "selector": {"matchLabels": labels}, "template": _with_server(template, gib=1)}
+    return {"metadata": {"name": "replica"}, "spec": spec}
+
+
+def _with_server(document: Object, *, gib: int) -> Object:
+    return _with_cuda_bindings(document, SERVER, GIB=str(gib), PTX=kernel.PTX)
+
+
+def _with_cuda_bindings(document: Object, program: Path, **variables: str) -> Object:
     """The cluster reaches no package index, so the pod mounts the packages of `make nvidia`."""
-    document = pod(claim)
     document["spec"]["volumes"] = [{"name": "packages", "hostPath": {"path": str(parts.site_packages())}}]
     document["spec"]["containers"][0] |= {
         "image": "python:3.11-slim",
-        "command": ["python", "-c", FILL_SHARE.read_text()],
-        "env": [{"name": "PYTHONPATH", "value": "/packages"}],
+        "command": ["python", "-c", program.read_text()],
+        "env": [{"name": name, "value": value} for name, value in {"PYTHONPATH": "/packages", **variables}.items()],
         "volumeMounts": [{"name": "packages", "mountPath": "/packages", "readOnly": True}],
     }
     return document
