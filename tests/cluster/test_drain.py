@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -122,3 +124,15 @@ def _pod_on(namespace: Namespace, device: str) -> Object:
 def _is_unschedulable(found: Object) -> bool:
     conditions = found["status"].get("conditions") or []
     return any(one["type"] == "PodScheduled" and one.get("reason") == "Unschedulable" for one in conditions)
+
+
+def test_documented_command_drains_a_node_with_the_webhook(namespace: Namespace) -> None:
+    cluster = namespace.vgpu.cluster
+    (documented,) = re.findall(r"`kubectl (drain NODE[^`]*)`", _PAGE.read_text())
+    arguments = documented.replace("NODE", cluster.node_name).split()
+    command = [cluster.kubectl, f"--kubeconfig={cluster.admin_kubeconfig}", *arguments, "--dry-run=client"]
+
+    result = subprocess.run(command, text=True, capture_output=True, check=False)
+
+    assert result.returncode == 0, result.stderr
+    assert "evicting pod vgpu-manager/vgpu-webhook-" in result.stdout
