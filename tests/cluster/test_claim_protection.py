@@ -1,27 +1,35 @@
-"""The role `edit` cannot release a claim under its pod, and Kubernetes still can."""
+"""The role `edit` cannot take a claim or its GPU from under a running pod, and Kubernetes still releases both."""
 
 from __future__ import annotations
 
+import asyncio
+import json
+import shlex
+import subprocess
 from collections.abc import Iterator
 
 import pytest
 
 from vgpu_simulator.cluster.api import Api
 from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.containerd.cri import Cri
 from vgpu_simulator.polling import wait_until
-from vgpu_testkit.cluster.pods import PODS
+from vgpu_testkit.cluster.pods import PODS, container_ids
 from vgpu_testkit.cluster.users import client_of, denial
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
-from vgpu_testkit.cluster.vgpu.pods import CLAIMS, Namespace, claim_spec, pod, request
+from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SLEEP, Box, Namespace, claim_spec, only, pod, request
 from vgpu_testkit.cluster.vgpu.services import VgpuCluster
-from vgpu_testkit.kubectl.live import wait_for_doctor
+from vgpu_testkit.kubectl.live import wait_for_doctor, wait_for_why
 
 _BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
 _ROLES = {"editor": "edit", "namespace-admin": "admin", "second-scheduler": "system:kube-scheduler"}
 _FINALIZER = "resource.kubernetes.io/delete-protection"
 _DENIED = f"must keep the finalizer {_FINALIZER}; delete the pods in its status.reservedFor"
+_LOST = f"has lost the finalizer {_FINALIZER}"
 _REMOVAL = {"metadata": {"finalizers": None}}
 _SPEC = claim_spec(request("gpu", memory="1Gi", cores="10"))
+_WHOLE = {"name": "gpu", "exactly": {"deviceClassName": "gpu-manager"}}
+_SLOW_TO_EXIT = "trap '' TERM; until [ -e /dev/shm/exit ]; do sleep 1; done"
 
 
 @pytest.fixture(scope="module")
@@ -37,6 +45,45 @@ def users(running_cluster: Cluster) -> Iterator[dict[str, Api]]:
     yield {name: client_of(running_cluster, name) for name in _ROLES}
     for name in _ROLES:
         running_cluster.api.delete(f"{_BINDINGS}/{name}")
+
+
+def _kubectl(cluster: Cluster, *arguments: str, stdin: object = None) -> None:
+    command = [cluster.kubectl, f"--kubeconfig={cluster.admin_kubeconfig}", *arguments]
+    result = subprocess.run(command, input=json.dumps(stdin), text=True, capture_output=True, check=False)
+    assert result.returncode == 0, result.stderr
+
+
+def _create_namespace(cluster: Cluster, name: str) -> str:
+    cluster.api.create("/api/v1/namespaces", {"metadata": {"name": name}})
+    cluster.api.wait_for(f"/api/v1/namespaces/{name}/serviceaccounts/default", bool)
+    return f"/api/v1/namespaces/{name}"
+
+
+def _run(cluster: Cluster, namespace: str, claim: str, spec: dict, *, script: str = SLEEP, grace_s: int = 0) -> dict:
+    """Runs a pod on a new claim of the same name."""
+    cluster.api.create(f"{RESOURCES}/namespaces/{namespace}/resourceclaims", {"metadata": {"name": claim}, "spec": spec})
+    document = pod({"resourceClaimName": claim}, Box(script=script)) | {"metadata": {"name": claim}}
+    document["spec"]["terminationGracePeriodSeconds"] = grace_s
+    pods = f"/api/v1/namespaces/{namespace}/pods"
+    cluster.api.create(pods, document)
+    return cluster.api.wait_for(f"{pods}/{claim}", lambda found: found["status"]["phase"] == "Running", timeout_s=90)
+
+
+def _replace_claim(cluster: Cluster, namespace: str, name: str) -> None:
+    """Replaces the claim with its original manifest, as an administrator."""
+    manifest = {"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim", "metadata": {"name": name}, "spec": _SPEC}
+    _kubectl(cluster, "replace", "-n", namespace, "-f", "-", stdin=manifest)
+
+
+def _unprepares(namespace: Namespace, *uids: str) -> list[str]:
+    """Returns the outcomes of the Unprepare calls for these claims, from dra-plugin's log."""
+    entries = namespace.vgpu.stack.dra.entries()
+    return [entry["event"] for entry in entries if entry["event"].startswith("unprepare") and entry.get("claim_uid") in uids]
+
+
+async def _let_exit(cluster: Cluster, container_id: str) -> None:
+    async with Cri(cluster.containerd.socket) as cri:
+        await cri.exec(container_id, "/bin/sh", "-c", ": >/dev/shm/exit")
 
 
 def test_claim_stays_until_its_pod_is_deleted(cluster: Cluster, namespace: Namespace, users: dict[str, Api]) -> None:
@@ -79,18 +126,115 @@ def test_only_our_allocated_claims_are_protected(cluster: Cluster, namespace: Na
     assert [driver for driver, reason in denials.items() if reason] == ["manager.nvidia.com"]
 
 
-def test_namespace_with_a_running_pod_is_deleted(cluster: Cluster, namespace: Namespace) -> None:
+def test_namespace_with_running_pods_is_deleted(cluster: Cluster, namespace: Namespace) -> None:
     del namespace
-    team = "/api/v1/namespaces/leaving"
-    cluster.api.create("/api/v1/namespaces", {"metadata": {"name": "leaving"}})
-    cluster.api.wait_for(f"{team}/serviceaccounts/default", bool)
-    cluster.api.create(f"{RESOURCES}/namespaces/leaving/resourceclaims", {"metadata": {"name": "gpu"}, "spec": _SPEC})
-    name = cluster.api.create(f"{team}/pods", pod({"resourceClaimName": "gpu"}))["metadata"]["name"]
-    cluster.api.wait_for(f"{team}/pods/{name}", lambda one: one["status"]["phase"] == "Running", timeout_s=90)
+    team = _create_namespace(cluster, "leaving")
+    for name in ("protected", "replaced"):
+        _run(cluster, "leaving", name, _SPEC)
+    _replace_claim(cluster, "leaving", "replaced")
 
     cluster.api.delete(team)
 
     wait_until(lambda: not cluster.api.exists(team), "the namespace is deleted", timeout_s=120)
+
+
+def test_replaced_claim_stays_until_its_pod_is_deleted(cluster: Cluster, namespace: Namespace, users: dict[str, Api]) -> None:
+    editor, path = users["editor"], f"{CLAIMS}/replaced"
+    _run(cluster, "default", "replaced", _SPEC)
+
+    _replace_claim(cluster, "default", "replaced")
+
+    assert "finalizers" not in cluster.api.get(path)["metadata"]
+    for user in (editor, users["namespace-admin"], cluster.api):
+        assert _LOST in denial(user, "DELETE", path)
+    assert _LOST in denial(editor, "DELETE", CLAIMS)
+    assert _LOST in denial(editor, "DELETE", path, {"gracePeriodSeconds": 0, "dryRun": ["All"]})
+    wait_for_doctor(cluster, "have lost their finalizer", "default/replaced", is_good=False)
+
+    # A scheduler deletes the claim of an extended resource without its finalizer. The annotation helps no other user.
+    editor.patch(path, {"metadata": {"annotations": {"resource.kubernetes.io/extended-resource-claim": "true"}}})
+    assert denial(users["second-scheduler"], "DELETE", path) == ""
+    assert _LOST in denial(editor, "DELETE", path)
+    assert _LOST in denial(client_of(cluster, "system:serviceaccount:kube-system:generic-garbage-collector"), "DELETE", path)
+
+    owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "absent", "uid": "absent"}
+    editor.patch(path, {"metadata": {"ownerReferences": [owner]}})
+    namespace.delete("replaced")
+
+    wait_until(lambda: not cluster.api.exists(path), "the garbage collector deletes the claim after its pod")
+
+
+def test_restored_finalizer_lets_kubernetes_release_the_gpu(cluster: Cluster, namespace: Namespace) -> None:
+    _run(cluster, "default", "restored", _SPEC)
+    _replace_claim(cluster, "default", "restored")
+    findings = json.loads(wait_for_doctor(cluster, "have lost their finalizer", is_good=False))["findings"]
+    (advice,) = (finding["advice"] for finding in findings if "finalizer" in finding["said"])
+
+    _kubectl(cluster, *shlex.split(advice.split("`")[1].replace("CLAIM", "restored").replace("NAMESPACE", "default"))[1:])
+    namespace.delete("restored")
+
+    cluster.api.wait_for(f"{CLAIMS}/restored", lambda claim: "allocation" not in claim["status"])
+
+
+def test_policy_has_no_type_errors(vgpu: VgpuCluster) -> None:
+    path = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies/vgpu-manager-claim-protection"
+
+    policy = vgpu.cluster.api.wait_for(path, lambda found: "typeChecking" in found.get("status", {}))
+
+    assert policy["status"]["typeChecking"] == {}
+
+
+def test_ordinary_termination_releases_a_gpu_at_the_first_unprepare(cluster: Cluster, namespace: Namespace) -> None:
+    running = _run(cluster, "default", "deleted", claim_spec(_WHOLE), script=_SLOW_TO_EXIT, grace_s=2)
+    completed = _run(cluster, "default", "completed", claim_spec(_WHOLE), script=_SLOW_TO_EXIT)
+    uids = namespace.vgpu.claims()
+
+    namespace.delete(running["metadata"]["name"])
+    asyncio.run(_let_exit(cluster, *container_ids(completed)))
+
+    wait_until(lambda: len(_unprepares(namespace, *uids)) >= 2, "kubelet calls Unprepare")
+    assert _unprepares(namespace, *uids) == ["unprepare", "unprepare"]
+
+
+@pytest.mark.timeout(500)
+def test_gpus_of_force_deleted_pods_stay_reserved_until_they_exit(cluster: Cluster, namespace: Namespace) -> None:
+    dra, team = namespace.vgpu.stack.dra, _create_namespace(cluster, "slow-team")
+    specs = {
+        "share": claim_spec(only(request("gpu", memory="45Gi", cores="10"), "minor == 1")),
+        "whole": claim_spec(only(_WHOLE, "minor == 2")),
+    }
+    slow = [_run(cluster, "slow-team", name, spec, script=_SLOW_TO_EXIT, grace_s=600) for name, spec in specs.items()]
+    uids = [claim["metadata"]["uid"] for claim in cluster.api.get(f"{RESOURCES}/namespaces/slow-team/resourceclaims")["items"]]
+
+    def phases() -> list[str]:
+        return [namespace.pod(name)["status"]["phase"] for name in neighbors]
+
+    def fewest_unprepares() -> int:
+        return min(len(_unprepares(namespace, uid)) for uid in uids)
+
+    try:
+        _kubectl(cluster, "delete", "pod", "-n", "slow-team", *specs, "--wait=false")
+        wait_until(lambda: sum("Stopping" in line for line in cluster.api.events("slow-team")) == 2, "kubelet stops both")
+        _kubectl(cluster, "delete", "pod", "-n", "slow-team", *specs, "--force")
+        dra.kill()
+        dra.start()
+        namespace.vgpu.settle()
+        neighbors = [namespace.create(pod(namespace.template(spec), Box(script=SLEEP))) for spec in specs.values()]
+        wait_until(lambda: fewest_unprepares() >= 2, "kubelet has called Unprepare twice, a minute apart", timeout_s=240)
+
+        assert (set(uids) - set(namespace.vgpu.claims()), phases()) == (set(), ["Pending", "Pending"])
+        wait_for_doctor(cluster, *(f"of pod slow-team/{name} is still running (PID " for name in specs), is_good=False)
+        for name in neighbors:
+            assert "slow-team" not in wait_for_why(cluster, name, "whose pod was deleted but is still running", "doctor")
+        namespace.run(pod(namespace.template(claim_spec(only(request("gpu", memory="30Gi", cores="10"), "minor == 1")))))
+    finally:
+        for container_id in (found for document in slow for found in container_ids(document)):
+            asyncio.run(_let_exit(cluster, container_id))
+        cluster.api.delete(team)
+
+    namespace.wait_running(*neighbors)
+    wait_until(lambda: sum("no longer in use" in line for line in cluster.api.events("default")) >= 2, "both are reported")
+    assert "slow-team" not in wait_for_doctor(cluster, is_good=False)
 
 
 def test_doctor_names_a_pod_whose_claim_an_administrator_released(cluster: Cluster, namespace: Namespace) -> None:
@@ -98,6 +242,6 @@ def test_doctor_names_a_pod_whose_claim_an_administrator_released(cluster: Clust
     name = namespace.run(pod({"resourceClaimName": claim}))
 
     cluster.api.patch(f"{CLAIMS}/{claim}", _REMOVAL)
-    cluster.api.delete(f"{CLAIMS}/{claim}")
+    _kubectl(cluster, "delete", "resourceclaim", claim, "--force")
 
     wait_for_doctor(cluster, "have lost a ResourceClaim", f"default/{name} (claim {claim})", is_good=False)

@@ -24,7 +24,9 @@ def test_second_pod_waits_until_the_first_has_ended(namespace: Namespace, asked:
         if "shareID" in result:
             result["shareID"] = str(uuid.uuid4())
     duplicate = namespace.claim(claim_spec(asked))
-    namespace.vgpu.cluster.api.patch(f"{CLAIMS}/{duplicate['resourceClaimName']}/status", {"status": {"allocation": allocation}})
+    path = f"{CLAIMS}/{duplicate['resourceClaimName']}"
+    namespace.vgpu.cluster.api.patch(path, {"metadata": {"finalizers": ["resource.kubernetes.io/delete-protection"]}})
+    namespace.vgpu.cluster.api.patch(f"{path}/status", {"status": {"allocation": allocation}})
 
     second = namespace.create(pod(duplicate, Box(script=SLEEP)))
 
