@@ -50,6 +50,8 @@ def test_settings_hold_while_the_pod_runs_and_are_undone_with_it(vgpu: VgpuClust
     assert _changes(vgpu) == (["Medium"], 1)
     allocations = [namespace.inside(name, "python3", "-c", _CUDA, container=one).split() for one in "bc"]
     assert allocations == [["2", "0"], ["0", "0"]]  # 2 is CUDA_ERROR_OUT_OF_MEMORY
+    as_after_login = ("env", "-u", "CUDA_MPS_PIPE_DIRECTORY")
+    assert namespace.inside(name, *as_after_login, "python3", "-c", _CUDA, container="b").split() == ["2", "0"]
     namespace.inside(name, "touch", "/dev/shm/from-a", container="a")
     assert ["from-a" in namespace.inside(name, "ls", "/dev/shm", container=one) for one in "bc"] == [True, False]
 
