@@ -7,7 +7,8 @@ kind: Kustomization
 # The default is vgpu-manager. `kubectl delete -k` deletes the namespace, so do not share it.
 #namespace: gpu-system
 resources:
-  # Or the overlay of your platform: docs/operate/distributions.md.
+  # For a new installation, prefer overlays/standard-generic, -eks, -aks, -gke or -gpu-operator. They also serve nvidia.com/gpu,
+  # and include packing. For other platforms, see docs/operate/distributions.md.
   - vgpu/overlays/production
   - site.yaml
 # Each component's kustomization.yaml says what it does and what it needs. If you leave library-set out, install the enforcement library

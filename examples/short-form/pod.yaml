@@ -5,6 +5,7 @@ metadata:
   name: first
 spec:
   terminationGracePeriodSeconds: 1
+  tolerations: [{key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}]
   containers:
     - name: main
       image: docker.io/library/debian:12-slim

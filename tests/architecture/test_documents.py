@@ -234,6 +234,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         "docs/operate/distributions.md": {"--root-dir", "--data-dir", "--kubelet-root-dir"},
         "docs/operate/helm.md": {"--kube-version", "--set", "--skip-tests", "--wait"},
         "docs/operate/large-clusters.md": {"--show-managed-fields", "--subresource"},  # of kubectl
+        "docs/operate/setup.md": {"--reset-then-reuse-values", "--set"},
         "docs/operate/upgrade.md": {"--set", "--wait"},
         "README.md": {"--hardware"},  # of vgpu-demo
         "docs/operate/hardware-check.md": {"--allow-busy", "--hardware", "--library", "--platform", "--report", "--wildcards"},

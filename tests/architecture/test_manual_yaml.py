@@ -27,7 +27,7 @@ SETTINGS = sorted(
 )
 # What the text around a setting tells the reader to set too.
 CONTEXT = {"simulatedGpus.": "components.simulated-gpus=true", "featureGates.DynamicMIG": "components.gpu-setup=true"}
-CONTEXT |= {"components.node-hints": "packing.enabled=true"}
+CONTEXT |= {"components.node-hints": "packing.enabled=true", "prometheus.labels": "components.prometheus=true"}
 
 
 def test_every_yaml_block_is_classified() -> None:

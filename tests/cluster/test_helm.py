@@ -1,11 +1,12 @@
-"""Real Helm installs the chart for CUDA programs and the self-test, then upgrades, rolls back and uninstalls it under a pod."""
+"""Real Helm installs the chart by README's commands, runs CUDA, then upgrades, rolls back and uninstalls under a pod."""
 
 from __future__ import annotations
 
 import json
 import re
+import shlex
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -13,15 +14,17 @@ import pytest
 from vgpu_selftest import kernel
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
-from vgpu_simulator.cluster.vgpu.rollout import kubectl
+from vgpu_simulator.cluster.vgpu.rollout import LABEL, kubectl
 from vgpu_simulator.node.manifests import GIB
 from vgpu_simulator.polling import wait_until
 from vgpu_state import __version__
+from vgpu_testkit import manual
+from vgpu_testkit.cluster.crds import custom_resources
 from vgpu_testkit.cluster.retries import create_retrying
 from vgpu_testkit.cluster.vgpu import releases
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
-from vgpu_testkit.cluster.vgpu.pods import SCRIPT, Box, Namespace, claim_spec, only, pod, request, slices_in
+from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SCRIPT, Box, Namespace, claim_spec, only, pod, request, slices_in
 from vgpu_testkit.cluster.vgpu.releases import ENFORCE, NAMESPACE, Release
 from vgpu_testkit.containerd.vgpu_node import Slice
 from vgpu_testkit.helm import CHART, HelmFailed, helm
@@ -29,7 +32,8 @@ from vgpu_testkit.kubectl.live import wait_for_doctor, wait_for_output, wait_for
 from vgpu_testkit.node.defects import write_library
 from vgpu_testkit.nvidia import parts
 
-FILL_SHARE = Path(__file__).parents[2] / "examples/fill_share.py"
+ROOT = Path(__file__).parents[2]
+FILL_SHARE = ROOT / "examples/fill_share.py"
 SERVER = Path(releases.__file__).with_name("cuda_server.py")
 REGISTRY = "registry.example.com/gpu"
 PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
@@ -37,6 +41,9 @@ LIMITS = {Slice(memory_bytes=4 * GIB, cores_percent=20)}
 VALUES = (f"--set=image.registry={REGISTRY}", releases.SIMULATED_NODE)
 # Enough to unprepare a claim.
 MINIMAL = "--set=components.webhook=false,components.monitor=false,components.library-set=false"
+GPU_TAINT = "nvidia.com/gpu=present:NoSchedule"
+EXISTING = str(Path(__file__).with_name("existing-workloads.yaml"))
+SETUP = "docs/operate/setup.md"
 
 
 @pytest.fixture(scope="module")
@@ -50,9 +57,71 @@ def workloads(running_cluster: Cluster, native: Path) -> Iterator[Namespace]:
 
 
 @pytest.fixture(scope="module")
-def notes(running_cluster: Cluster, workloads: Namespace) -> str:
-    """Installs the chart, and returns what Helm prints. The last test replaces this release."""
-    return Release(running_cluster).helm("install", CHART, "--create-namespace", "--wait", *VALUES)
+def notes(running_cluster: Cluster, workloads: Namespace) -> Iterator[str]:
+    """Follows README on a tainted node with a GPU Deployment and a quota, and returns all that the commands print.
+
+    The last test replaces this release.
+    """
+    cluster = running_cluster
+    (install,) = (step for step in manual.steps_of("README.md") if "helm install" in " ".join(step.commands))
+    kubectl(cluster, "label", "node", cluster.node_name, LABEL.replace("=true", "-"))
+    try:
+        with _tainted(cluster, GPU_TAINT):
+            kubectl(cluster, "apply", "-f", EXISTING)
+            output = "".join(_type(cluster, command) for command in install.commands)
+            workloads.wait_running("first", _plain_pod(workloads))
+        yield output
+    finally:
+        kubectl(cluster, "delete", "--ignore-not-found", "-f", EXISTING)
+
+
+@pytest.mark.usefixtures("workloads")
+def test_an_installation_that_cannot_work_names_what_to_set(cluster: Cluster) -> None:
+    node = cluster.node_name
+    with pytest.raises(HelmFailed, match="the RuntimeClass absent does not exist: on a managed cluster, set platform=eks"):
+        _dry_run(cluster, "runtimeClassName=absent")
+    with _tainted(cluster, GPU_TAINT), _tainted(cluster, "sku=gpu:NoSchedule"):
+        with pytest.raises(HelmFailed, match=f"kubectl label --overwrite node {node} nvidia.com/gpu.deploy.client=true\n"):
+            _dry_run(cluster, "platform=gpu-operator")
+        with pytest.raises(HelmFailed, match=f"node {node}: add {{key: sku, operator: Exists}} to tolerations"):
+            _dry_run(cluster, "platform=aks")
+        assert "cannot work" not in _dry_run(cluster, "platform=aks,preflight=false")
+
+    scaled_to_zero = _dry_run(cluster, "platform=generic,nodeSelector.pool=gpu,runtimeClassName=absent")
+
+    assert "WARNING: no node has the labels pool=gpu" in scaled_to_zero
+    assert "WARNING: the RuntimeClass absent does not exist" in scaled_to_zero
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.usefixtures("notes")
+def test_the_readme_runs_an_existing_deployment_beside_a_share(cluster: Cluster, workloads: Namespace) -> None:
+    plain = workloads.pod(_plain_pod(workloads))
+    claim = cluster.api.get(f"{CLAIMS}/{plain['status']['extendedResourceClaimStatus']['resourceClaimName']}")
+
+    assert [result["device"][:4] for result in claim["status"]["allocation"]["devices"]["results"]] == ["gpu-"]
+    assert "0MiB /   8192MiB" in workloads.inside("first", "nvidia-smi")
+    assert "preferredDuringSchedulingIgnoredDuringExecution" in workloads.pod("first")["spec"]["affinity"]["podAffinity"]
+    wait_for_doctor(cluster, is_good=True)
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.usefixtures("notes")
+def test_the_setup_page_adds_budgets_and_monitoring(cluster: Cluster) -> None:
+    _, budgets, monitoring, _ = manual.steps_of(SETUP)
+    for team in ("team-a", "team-b"):
+        kubectl(cluster, "create", "namespace", team)
+    with custom_resources(cluster, "monitoring.coreos.com", "PodMonitor", "PrometheusRule"):
+        try:
+            for command in (*budgets.commands, *monitoring.commands):
+                _type(cluster, command)
+
+            created = kubectl(cluster, "get", "podmonitors,prometheusrules", "-n", NAMESPACE, "-l", "release", "-o", "name")
+            assert [name.partition(".")[0] for name in created.split()] == ["podmonitor", "prometheusrule"]
+            assert "200Gi" in kubectl(cluster, "get", "namespace", "team-a", "-L", "manager.nvidia.com/gpu-memory-budget")
+            Release(cluster).helm("rollback")
+        finally:
+            kubectl(cluster, "delete", "namespace", "team-a", "team-b")
 
 
 def test_a_stricter_pod_security_level_is_reported_and_kept(cluster: Cluster) -> None:
@@ -80,10 +149,16 @@ def test_cuda_bindings_fills_a_share_by_each_route_and_the_self_test_passes(
         "released all, free 7892 MiB",
     ]
     assert "helm test vgpu --namespace gpu-system --logs" in notes
-    report = Release(cluster).helm("test", "--logs")
-    assert _passed(report) >= {"pod", "cuda", "above-limit", "monitor", "cleanup"}
-    assert _passed(report) >= {"share-usable", "route-plain", "route-async", "route-vmm"}
-    assert "WARN " not in report
+    assert _passed(notes) >= {"pod", "cuda", "above-limit", "monitor", "cleanup"}
+    assert _passed(notes) >= {"share-usable", "route-plain", "route-async", "route-vmm"}
+    assert "WARN " not in notes
+
+
+@pytest.fixture
+def free_gpus(cluster: Cluster, workloads: Namespace, notes: str) -> None:
+    """The release stays, without the workloads of the first installation."""
+    kubectl(cluster, "delete", "--ignore-not-found", "--cascade=foreground", "-f", EXISTING)
+    workloads.clear()
 
 
 @pytest.fixture
@@ -116,7 +191,7 @@ def tenant(cluster: Cluster, workloads: Namespace, tmp_path: Path) -> Iterator[P
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.usefixtures("graphs_escape")
+@pytest.mark.usefixtures("free_gpus", "graphs_escape")
 def test_replicas_spread_unthrottled_and_an_overrun_is_explained_to_its_victim(
     cluster: Cluster, workloads: Namespace, tenant: Path
 ) -> None:
@@ -175,7 +250,7 @@ def test_replicas_spread_unthrottled_and_an_overrun_is_explained_to_its_victim(
 
 
 @pytest.mark.timeout(1200)
-@pytest.mark.usefixtures("notes")
+@pytest.mark.usefixtures("free_gpus")
 def test_a_running_pod_keeps_its_limit_through_the_life_of_a_release(cluster: Cluster, workloads: Namespace) -> None:
     assert cluster.api.get(f"/api/v1/namespaces/{NAMESPACE}")["metadata"]["labels"][ENFORCE] == "privileged"
     name = workloads.run(pod(workloads.template(claim_spec(request("gpu", memory="4Gi", cores="20"))), Box()))
@@ -225,6 +300,39 @@ def test_a_running_pod_keeps_its_limit_through_the_life_of_a_release(cluster: Cl
 
     wait_for_doctor(cluster, "mig-manager, vgpu-manager are installed", is_good=True)
     assert kubectl(cluster, "get", "daemonset/vgpu-monitor", "-n", NAMESPACE, "-o", "name") != ""
+
+
+def _type(cluster: Cluster, command: str) -> str:
+    """Runs a command of the manual with this cluster's node and namespace, and with the checkout's chart as the release."""
+    program, *words = shlex.split(command)
+    own = {"node-a": cluster.node_name, "vgpu-manager": NAMESPACE, f"oci://{REGISTRY}/vgpu": str(CHART)}
+    arguments = [str(ROOT / word) if word.startswith("examples/") else own.get(word, word) for word in words]
+    if program == "helm":
+        return helm(*arguments, *(VALUES if words[0] == "install" else ()), kubeconfig=cluster.admin_kubeconfig)
+    if program == "kubectl":
+        return kubectl(cluster, *arguments)
+    assert command == f"make release REGISTRY={REGISTRY}"  # the node already has the images
+    return ""
+
+
+def _dry_run(cluster: Cluster, values: str) -> str:
+    """The notes of a first installation."""
+    options = ("--dry-run=server", "--take-ownership", f"--namespace={NAMESPACE}", f"--set={values}")
+    return helm("install", "trial", CHART, *options, kubeconfig=cluster.admin_kubeconfig).partition("NOTES:")[2]
+
+
+@contextmanager
+def _tainted(cluster: Cluster, taint: str) -> Iterator[None]:
+    kubectl(cluster, "taint", "node", cluster.node_name, taint)
+    try:
+        yield
+    finally:
+        kubectl(cluster, "taint", "node", cluster.node_name, f"{taint}-")
+
+
+def _plain_pod(workloads: Namespace) -> str:
+    (name,) = (name for name in workloads.pods() if name.startswith("plain-"))
+    return name
 
 
 def _spreading_replicas() -> Object:

@@ -1,5 +1,12 @@
 # See docs/operate/helm.md. The namespace is the release's.
 
+# eks, aks, gke, gpu-operator or generic. Adapts the pods to that platform, serves plain nvidia.com/gpu, and packs nodes.
+# See docs/operate/setup.md. Without it, only the components below are installed.
+platform: ""
+
+# Checks the cluster before the first installation, and fails if the driver cannot work there.
+preflight: true
+
 global:
   # Applies unless you set image.registry. It also replaces the registry of the default librarySet.image.
   imageRegistry: ""
@@ -69,7 +76,7 @@ components:
   without-nvidia-runtime: false
   # Scheduling
   node-hints: false  # needs packing
-  packing: false
+  packing: null  # null means enabled with platform
   startup-taint: false
   # Platforms
   bottlerocket: false
@@ -93,7 +100,7 @@ components:
   prometheus: false
   # Extended resources
   device-plugin: false
-  extended-resource: false
+  extended-resource: null  # null means enabled with platform, unless device-plugin is
   gds: false
   gpu-labels: false
   mps: false
@@ -168,7 +175,7 @@ oldNamesSettings: {}
 # See docs/operate/placement.md.
 packing:
   # The same as components.packing.
-  enabled: false
+  enabled: null
   nodePolicy: ""  # binpack (default), spread or none
   topologyPolicy: ""  # prefer (default) or none
 prometheus:

@@ -1,15 +1,32 @@
 {{/* What differs between platforms. A value overrides the platform's component. */}}
 
+{{/*
+(values, component -> whether it is enabled): enables what `platform` stands for, in place, as the overlays standard-* do. These
+are not the chart's defaults, because an upgrade must not change an installation, and `helm template` cannot recognize one.
+*/}}
+{{- define "vgpu.platform.enable" }}
+  {{- $values := first . }}
+  {{- $enabled := last . }}
+  {{- $components := dict "eks" "default-nvidia-runtime" "aks" "default-nvidia-runtime" "gke" "gke-cos" "gpu-operator" "gpu-operator" }}
+  {{- with get $components $values.platform }}{{ $_ := set $enabled . true }}{{ end }}
+  {{- if not (or (get $enabled "device-plugin") (kindIs "bool" (get $values.components "extended-resource"))) }}
+    {{- $_ := set $enabled "extended-resource" true }}
+  {{- end }}
+  {{- if and $enabled.webhook (not (or (kindIs "bool" $values.components.packing) (kindIs "bool" ($values.packing).enabled))) }}
+    {{- $_ := set $enabled "packing" true }}
+  {{- end }}
+{{- end }}
+
 {{/* The host directory of the driver. Empty if it is in /usr, or comes from the GPU Operator or the simulator. */}}
 {{- define "vgpu.driverRoot" }}
   {{- if .Values.driverRoot }}{{ .Values.driverRoot }}
-  {{- else if get .Values.components "gke-cos" }}/home/kubernetes/bin/nvidia
+  {{- else if include "vgpu.has" (list . "gke-cos") }}/home/kubernetes/bin/nvidia
   {{- end }}
 {{- end }}
 
 {{/* Where the driver is: operator, simulator, directory or usr. */}}
 {{- define "vgpu.driver" }}
-  {{- if get .Values.components "gpu-operator" }}operator
+  {{- if include "vgpu.has" (list . "gpu-operator") }}operator
   {{- else if get .Values.components "simulated-gpus" }}simulator
   {{- else if include "vgpu.driverRoot" . }}directory
   {{- else }}usr
@@ -27,7 +44,7 @@
 {{- define "vgpu.managerDir" }}
   {{- if .Values.managerDir }}{{ .Values.managerDir }}
   {{- else if or .Values.components.talos .Values.components.bottlerocket .Values.components.openshift }}/var/lib/vgpu-manager
-  {{- else if get .Values.components "gke-cos" }}/home/kubernetes/bin/vgpu-manager
+  {{- else if include "vgpu.has" (list . "gke-cos") }}/home/kubernetes/bin/vgpu-manager
   {{- else }}/etc/vgpu-manager
   {{- end }}
 {{- end }}
@@ -36,7 +53,7 @@
 {{- define "vgpu.runtimeClass" }}
   {{- $values := (first .).Values }}
   {{- if kindIs "string" $values.runtimeClassName }}{{ $values.runtimeClassName }}
-  {{- else if not (or (last .) (get $values.components "default-nvidia-runtime") (get $values.components "simulated-gpus")) }}nvidia
+  {{- else if not (or (last .) (include "vgpu.has" (list (first .) "default-nvidia-runtime")) (get $values.components "simulated-gpus")) }}nvidia
   {{- end }}
 {{- end }}
 
@@ -49,7 +66,7 @@ without webhook.port were written for 9443.
   {{- $isGke := or (contains "-gke" .Capabilities.KubeVersion.Version) (.Capabilities.APIVersions.Has "networking.gke.io/v1") }}
   {{- if .Values.webhook.port }}{{ .Values.webhook.port }}
   {{- else if pick .Values.webhook "extraArgs" "extraEnv" | toJson | regexMatch "(?i)webhook.listen" }}9443
-  {{- else if or $isGke (get .Values.components "gke-cos") }}10250
+  {{- else if or $isGke (include "vgpu.has" (list . "gke-cos")) }}10250
   {{- else }}9443
   {{- end }}
 {{- end }}

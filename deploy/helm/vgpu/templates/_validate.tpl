@@ -26,6 +26,7 @@
       {{- fail (printf "simulatedGpus.migCount is %v, but %d of the %s GPUs support MIG: lower it" .migCount $most .model) }}
     {{- end }}
   {{- end }}
+  {{- include "vgpu.preflight" . }}
 {{- end }}
 
 {{- define "vgpu.validate.components" }}
@@ -125,7 +126,7 @@
   {{- end }}
   {{- range .Files.Get "files/components.yaml" | fromYamlArray }}
     {{- if and .values (not (get $enabled .name)) }}
-      {{- $switch := kindIs "bool" (get $.Values .values | default dict).enabled | ternary (print .values ".enabled") (print "components." .name) }}
+      {{- $switch := or (eq .name "packing") (kindIs "bool" (get $.Values .values | default dict).enabled) | ternary (print .values ".enabled") (print "components." .name) }}
       {{- $missing = append $missing (list .values (printf "%s: set %s=true" .name $switch)) }}
     {{- end }}
   {{- end }}

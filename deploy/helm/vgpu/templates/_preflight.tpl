@@ -1,0 +1,137 @@
+{{/*
+Finds what keeps a first installation from working. An upgrade looks up nothing, and `helm template` sees only the version.
+A pool that is scaled to zero has no nodes to check, so it gets warnings only.
+*/}}
+
+{{- define "vgpu.preflight" }}
+  {{- with (include "vgpu.preflight.findings" . | fromJson).errors }}
+    {{- fail (printf "this installation cannot work:\n- %s\nTo install anyway, set preflight=false. See docs/operate/setup.md" (join "\n- " .)) }}
+  {{- end }}
+{{- end }}
+
+{{/*
+JSON: the lists `errors` and `warnings`. Without `platform`, a cluster may be prepared after the installation, so its `obstacles`
+are warnings.
+*/}}
+{{- define "vgpu.preflight.findings" }}
+  {{- $found := dict "errors" list "obstacles" list "warnings" list }}
+  {{- if and .Release.IsInstall (ne (toString .Values.preflight) "false") }}
+    {{- $version := .Capabilities.KubeVersion.Version }}
+    {{- if and .Values.platform (not .Values.devicePluginOnly) (semverCompare "<1.36.2-0" $version) }}
+      {{- $text := printf "Kubernetes %s cannot serve both shares and nvidia.com/gpu through DRA: upgrade to 1.36.2 or newer, or set devicePluginOnly=true (for helm template, pass --kube-version)" $version }}
+      {{- include "vgpu.preflight.add" (list $found "errors" $text) }}
+    {{- end }}
+    {{- if not (include "vgpu.hook.isOffline" .) }}
+      {{- include "vgpu.preflight.cluster" (list . $found) }}
+    {{- end }}
+  {{- end }}
+  {{- $severity := empty .Values.platform | ternary "warnings" "errors" }}
+  {{- range $found.obstacles }}{{ include "vgpu.preflight.add" (list $found $severity .) }}{{ end }}
+  {{- pick $found "errors" "warnings" | toJson }}
+{{- end }}
+
+{{/* (findings, name of a list, text): appends in place. */}}
+{{- define "vgpu.preflight.add" }}
+  {{- $_ := set (first .) (index . 1) (append (get (first .) (index . 1)) (last .)) }}
+{{- end }}
+
+{{/* (context, findings): compares the pod that publishes the GPUs with the cluster. */}}
+{{- define "vgpu.preflight.cluster" }}
+  {{- $ := first . }}
+  {{- $found := last . }}
+  {{- $pod := (include (empty $.Values.devicePluginOnly | ternary "vgpu.node" "vgpu.devicePlugin") $ | fromYaml).spec.template.spec }}
+  {{- $selected := list }}
+  {{- $others := list }}
+  {{- range (lookup "v1" "Node" "" "").items }}
+    {{- if include "vgpu.preflight.missingLabels" (list $pod .) }}{{ $others = append $others . }}
+    {{- else }}{{ $selected = append $selected . }}
+    {{- end }}
+  {{- end }}
+  {{- if $selected }}
+    {{- include "vgpu.preflight.taints" (list $pod $selected $found) }}
+  {{- else }}
+    {{- include "vgpu.preflight.labels" (list $pod $others $found) }}
+  {{- end }}
+  {{- if and $pod.runtimeClassName (not (lookup "node.k8s.io/v1" "RuntimeClass" "" $pod.runtimeClassName)) }}
+    {{- $text := printf "the RuntimeClass %s does not exist: on a managed cluster, set platform=eks, platform=aks or platform=gke; elsewhere, create it, or set runtimeClassName, or components.without-nvidia-runtime=true" $pod.runtimeClassName }}
+    {{- include "vgpu.preflight.add" (list $found (empty $selected | ternary "warnings" "errors") $text) }}
+  {{- end }}
+  {{- if include "vgpu.has" (list $ "extended-resource") }}
+    {{- include "vgpu.preflight.hami" $found }}
+  {{- end }}
+{{- end }}
+
+{{/* (pod, node): the labels of the pod's nodeSelector that the node lacks, each as " KEY=VALUE". */}}
+{{- define "vgpu.preflight.missingLabels" }}
+  {{- $labels := (last .).metadata.labels | default dict }}
+  {{- range $key, $value := (first .).nodeSelector }}
+    {{- if not (and (hasKey $labels $key) (eq (get $labels $key) (toString $value))) }} {{ $key }}={{ $value }}{{ end }}
+  {{- end }}
+{{- end }}
+
+{{/* (pod, nodes, findings): explains that the pod selects none of the nodes. */}}
+{{- define "vgpu.preflight.labels" }}
+  {{- $pod := first . }}
+  {{- $gpuNode := dict }}
+  {{- range index . 1 }}{{ if and (not $gpuNode) (include "vgpu.preflight.hasGpus" .) }}{{ $gpuNode = . }}{{ end }}{{ end }}
+  {{- if $gpuNode }}
+    {{- $name := $gpuNode.metadata.name }}
+    {{- $text := printf "no node has the driver's labels, although %s is a GPU node: set nodeSelector, or run: kubectl label --overwrite node %s%s" $name $name (include "vgpu.preflight.missingLabels" (list $pod $gpuNode)) }}
+    {{- include "vgpu.preflight.add" (list (last .) "obstacles" $text) }}
+  {{- else }}
+    {{- $text := printf "no node has the labels%s, so no GPU is available yet: label your GPU nodes or their node pool, or set nodeSelector" (include "vgpu.preflight.missingLabels" (list $pod (dict "metadata" dict))) }}
+    {{- include "vgpu.preflight.add" (list (last .) "warnings" $text) }}
+  {{- end }}
+{{- end }}
+
+{{/* (node): not empty if it has the usual taint, a device plugin's capacity, or a label of NVIDIA's tools or of a cloud. */}}
+{{- define "vgpu.preflight.hasGpus" }}
+  {{- $labels := .metadata.labels | default dict }}
+  {{- range (.spec).taints }}{{ if eq .key "nvidia.com/gpu" }}true{{ end }}{{ end }}
+  {{- if ne (dig "status" "capacity" "nvidia.com/gpu" "0" . | toString) "0" }}true{{ end }}
+  {{- if eq (get $labels "nvidia.com/gpu.present") "true" }}true{{ end }}
+  {{- range list "cloud.google.com/gke-accelerator" "kubernetes.azure.com/accelerator" "k8s.amazonaws.com/accelerator" }}
+    {{- if hasPrefix "nvidia" (get $labels .) }}true{{ end }}
+  {{- end }}
+{{- end }}
+
+{{/* (pod, selected nodes, findings): reports a taint that keeps the pod from a node. It is an obstacle if no node remains. */}}
+{{- define "vgpu.preflight.taints" }}
+  {{- $pod := first . }}
+  {{- $blocked := list }}
+  {{- range $node := index . 1 }}
+    {{- with include "vgpu.preflight.untolerated" (list $pod $node) }}
+      {{- $blocked = append $blocked (printf "the driver does not tolerate the taints of node %s: add%s to tolerations" $node.metadata.name .) }}
+    {{- end }}
+  {{- end }}
+  {{- if $blocked }}
+    {{- include "vgpu.preflight.add" (list (last .) (eq (len $blocked) (len (index . 1)) | ternary "obstacles" "warnings") (first $blocked)) }}
+  {{- end }}
+{{- end }}
+
+{{/* (pod, node): a toleration for each taint that excludes the pod. Kubernetes removes its own taints, or tolerates them for DaemonSets. */}}
+{{- define "vgpu.preflight.untolerated" }}
+  {{- $pod := first . }}
+  {{- range $taint := ((last .).spec).taints }}
+    {{- $isTolerated := or (eq .effect "PreferNoSchedule") (regexMatch `^node\.(cloudprovider\.)?kubernetes\.io/` .key) }}
+    {{- range $pod.tolerations }}
+      {{- $hasValue := or (eq (.operator | default "") "Exists") (eq (.value | default "") ($taint.value | default "")) }}
+      {{- if and $hasValue (has (.key | default "") (list "" $taint.key)) (has (.effect | default "") (list "" $taint.effect)) }}
+        {{- $isTolerated = true }}
+      {{- end }}
+    {{- end }}
+    {{- if not $isTolerated }} {key: {{ .key }}, operator: Exists}{{ end }}
+  {{- end }}
+{{- end }}
+
+{{/* (findings): HAMi's webhook sends every pod with nvidia.com/gpu to its own scheduler. */}}
+{{- define "vgpu.preflight.hami" }}
+  {{- range $configuration := (lookup "admissionregistration.k8s.io/v1" "MutatingWebhookConfiguration" "" "").items }}
+    {{- range .webhooks }}
+      {{- if eq .name "vgpu.hami.io" }}
+        {{- $text := printf "HAMi's webhook %s also handles nvidia.com/gpu: set components.extended-resource=false until HAMi is removed" $configuration.metadata.name }}
+        {{- include "vgpu.preflight.add" (list $ "obstacles" $text) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
