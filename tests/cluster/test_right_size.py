@@ -19,6 +19,8 @@ from vgpu_testkit.cluster.vgpu.deployment import UNASKED
 from vgpu_testkit.cluster.vgpu.pods import SLEEP, Box, claim_spec, pod
 from vgpu_testkit.cluster.vgpu.webhook import converts_short_form
 from vgpu_testkit.containerd import vgpu_node
+from vgpu_testkit.helm import helm
+from vgpu_testkit.messages import Mentions
 
 _ROLES = {"viewer": "view", "editor": "edit"}
 _MEMORY, _BUDGET = "manager.nvidia.com/memory", "manager.nvidia.com/gpu-memory-budget"
@@ -206,3 +208,29 @@ def test_commands_of_why_start_a_rollout_despite_a_full_budget_and_a_taint(names
         assert [one.memory_bytes for one in namespace.slices_now(_only_pod(namespace, "web")).values()] == [25 * GIB]
     finally:
         shell("editor", "kubectl delete deployment web --ignore-not-found --cascade=foreground")
+
+
+@pytest.mark.usefixtures("one_free_gpu")
+def test_helm_release_gets_no_command_and_its_upgrade_follows_the_advice(namespace, shell, cluster, tmp_path):
+    """Helm 4 applies on the server, so its upgrade would conflict with `kubectl set resources`."""
+    (tmp_path / "templates").mkdir()
+    (tmp_path / "Chart.yaml").write_text("{apiVersion: v2, name: shop, version: 1.0.0}")
+    (tmp_path / "templates/web.yaml").write_text(_manifest("Deployment", "web", {_MEMORY: "{{ .Values.memory }}"}))
+    run_helm = partial(helm, kubeconfig=cluster.admin_kubeconfig)
+    upgrade = partial(run_helm, "upgrade", "--install", "shop", tmp_path, "--set")
+    recommend = partial(shell, "viewer", "kubectl vgpu recommend --min-observation 3s")
+    try:
+        upgrade("memory=60Gi")
+        _use(namespace, _only_pod(namespace, "web"), used_mib=3072)
+        shell("editor", "kubectl apply -f -", _manifest("Pod", "waiting", {_MEMORY: "40Gi"}))
+        wait_until(lambda: re.search(r"too large .* 3\.0 GiB", recommend()), "the claim's status has the peak")
+
+        advice = " ".join(re.findall(r"^web.*\n((?:  .*\n)+)", recommend(), re.MULTILINE)[0].split())
+        upgrade("memory=4Gi")
+
+        assert advice == Mentions("the Helm release shop", "Risk", "pending now: default/waiting", "4Gi", "the Helm release shop")
+        assert "kubectl" not in advice
+        namespace.wait_running("waiting")
+    finally:
+        run_helm("uninstall", "shop", "--cascade=foreground", "--wait")
+        namespace.vgpu.stack.node.update_nvml(lambda state: [gpu.update(processes=[]) for gpu in state["gpus"]])
