@@ -21,7 +21,7 @@ PREFERRED, REQUIRED = "preferredDuringSchedulingIgnoredDuringExecution", "requir
 TERM = {"labelSelector": {"matchLabels": {f"{DRIVER}/packing": "binpack"}}, "topologyKey": "kubernetes.io/hostname"}
 THIRD, MOST, WHOLE = share(24, 30), share(60, 70), request("gpu-manager")
 VOLUME = {"volumes": [{"name": "model", "persistentVolumeClaim": {"claimName": "model"}}]}
-ON_A, NO_GPU = {"nodeSelector": {"name": "a"}}, {"resourceClaims": []}
+ON_A, ON_B, NO_GPU = {"nodeSelector": {"name": "a"}}, {"nodeSelector": {"name": "b"}}, {"resourceClaims": []}
 NO_VICTIMS = "0/2 nodes are available. preemption: 0/2 nodes are available: 2 No preemption victims found for incoming pod."
 
 
@@ -186,16 +186,19 @@ async def test_pod_with_preferences_or_rules_that_are_not_evaluated_gets_no_hint
     ids=["alternatives", "mig", "all", "admin", "other driver", "three requests", "too many digits"],
 )
 async def test_unusual_claim_gets_no_hint(site, requests):
-    assert [await site.queue("special", *requests), await site.queue("plain", share(1, 1), share(2, 2))] == ["", "a"]
+    assert [await site.queue("special", *requests, **ON_B), await site.queue("plain", share(1, 1), share(2, 2))] == ["", "a"]
 
 
 async def test_claim_with_the_nvlink_preference_gets_no_hint(site):
-    await site.add_node("c", gpus=2)
+    """Nor does another pod on its nodes, because that can change the node that the scheduler prefers for it."""
+    for name in "cde":
+        await site.add_node(name, gpus=2)
+    assert await site.queue("as-written", request("gpu-manager", count=2)) == "c"
     claim = claim_for(request("gpu-manager", count=2), name="pair")
     site.server.put("resourceclaims", {**claim, "spec": with_preferences(claim["spec"], "r0")})
     site.put_pod("pair")
 
-    assert [await site.hint("pair"), await site.queue("as-written", request("gpu-manager", count=2))] == ["", "c"]
+    assert [await site.hint("pair"), await site.hint("as-written")] == ["", ""]
 
 
 @pytest.mark.parametrize(

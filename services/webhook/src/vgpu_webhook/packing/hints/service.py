@@ -24,6 +24,7 @@ from vgpu_webhook.metrics import Metrics
 from vgpu_webhook.packing.hints.policy.inventory import keep_node, keep_slice
 from vgpu_webhook.packing.hints.policy.planner import Planner, Write
 from vgpu_webhook.packing.hints.policy.pods import FIELD_MANAGER, read_pod
+from vgpu_webhook.packing.hints.policy.rooms import has_alternatives
 
 _log = structlog.get_logger()
 
@@ -86,12 +87,8 @@ class NodeHints:
         return listener
 
     def _read_claim(self, spec: Document) -> Claim:
-        """Returns no requests for a claim that must get no hint.
-
-        An extension goes to the node of its target. The scheduler ranks nodes by alternatives, also by those that we have added.
-        """
-        stored = (spec.get("devices") or {}).get("requests") or ()
-        if has_extension(spec) or any(len(request.get("firstAvailable") or ()) > 1 for request in stored):
+        """Returns no requests for a claim that must get no hint. An extension goes to the node of its target."""
+        if has_extension(spec) or has_alternatives(spec):
             return ()
         requests = self._cluster.read_requests(spec)
         classes = {one.device_class for alternatives in requests for one in alternatives}

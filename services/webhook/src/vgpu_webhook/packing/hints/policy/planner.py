@@ -19,8 +19,8 @@ from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Document
 from vgpu_webhook.packing.hints.policy.inventory import Inventory, Key
 from vgpu_webhook.packing.hints.policy.pods import Pod, Waiting
-from vgpu_webhook.packing.hints.policy.rooms import Arrival, Demand, Room
-from vgpu_webhook.packing.hints.policy.unhinted import Unhinted
+from vgpu_webhook.packing.hints.policy.rooms import Arrival, Demand, Room, has_alternatives
+from vgpu_webhook.packing.hints.policy.unhinted import State, Unhinted
 
 _MAX_DEMANDS, _DEMANDS_S = 32, 60.0  # a demand grows with each node that it searches
 # One miss is normal: the scheduler was already working on the pod. More suggest a rule that we do not see.
@@ -184,8 +184,14 @@ class Planner:
 
     def _note_unhinted(self, key: Key, *, is_declined: bool) -> None:
         pod, waiting = self._waiting[key]
-        has_claims = all((key[0], name) in self._claims for name in waiting.claims)
-        self._unhinted.add(key, pod.requests, waiting, self._arrivals[key], is_queued=waiting.is_queued and has_claims)
+        claims = {name: self._claims.get((key[0], name)) for name in waiting.all_claims}
+        if not (waiting.is_queued and all(claims[name] for name in waiting.claims)):
+            state = State.HELD
+        elif any(claim is None or has_alternatives(claim["spec"]) for claim in claims.values()):
+            state = State.RANKING
+        else:
+            state = State.QUEUED
+        self._unhinted.add(key, pod.requests, waiting, self._arrivals[key], state)
         if not self._declined:
             self._retry_at_s = self._clock() + _RETRY_S
         (self._declined.add if is_declined else self._declined.discard)(key)

@@ -39,6 +39,7 @@ class Waiting:
     failure: Document | None
     claims: tuple[str, ...]
     placement: Document
+    all_claims: tuple[str, ...] = ()
     created: str = ""
     is_queued: bool = False
     has_devices: bool = False
@@ -113,6 +114,7 @@ def _read_waiting(pod: Document, requests: Amounts) -> Waiting:
         failure=failure,
         claims=tuple(dict.fromkeys(claims)) if is_eligible else (),
         placement={"labels": metadata.get("labels") or {}, "spec": selecting},
+        all_claims=claims,
         created=metadata.get("creationTimestamp") or "",
         is_queued=is_queued,
         has_devices=bool(spec.get("resourceClaims")) or any("/" in name for name in requests),

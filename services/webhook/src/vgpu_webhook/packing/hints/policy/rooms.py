@@ -140,6 +140,11 @@ class Demand:
         return all(sum(_may_serve(gpu, one) for gpu in room.gpus.values()) >= one.asked.count for one in self._requests)
 
 
+def has_alternatives(spec: Document) -> bool:
+    """Whether the scheduler ranks nodes by this claim's alternatives, including those that packing has added."""
+    return any(len(request.get("firstAvailable") or ()) > 1 for request in (spec.get("devices") or {}).get("requests") or ())
+
+
 def _is_plain(request: Request) -> bool:
     asked = request.asked
     return asked.kind in (Kind.SHARE, Kind.WHOLE) and asked.count > 0 and not (asked.has_admin_access or request.unsupported)

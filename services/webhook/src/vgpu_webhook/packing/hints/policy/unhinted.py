@@ -13,6 +13,7 @@ import json
 from bisect import bisect_left, insort
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from itertools import islice
 
 from vgpu_kube.scheduling.capacity import ZERO, Amounts
@@ -25,13 +26,24 @@ from vgpu_webhook.packing.hints.policy.rooms import Arrival, Room
 _MAX_GROUPS = 128  # Each hint is checked against each group.
 
 
+class State(Enum):
+    """The scheduler will try a `QUEUED` pod without any further event, but not a `HELD` one.
+
+    A `RANKING` pod is queued and has alternatives. Any hint on its nodes can change which one it gets.
+    """
+
+    HELD = auto()
+    QUEUED = auto()
+    RANKING = auto()
+
+
 @dataclass(slots=True, kw_only=True)
 class _Group:
-    """Pods with the same needs. `is_cramped`: they are in the scheduler's queue, and too few empty nodes are left for them."""
+    """Pods with the same needs. `is_cramped`: they need protection from the hints of older pods too."""
 
     requests: Amounts
     waiting: Waiting
-    is_queued: bool
+    state: State
     is_cramped: bool = False
     arrivals: list[Arrival] = field(default_factory=list)
     usable: dict[str, tuple[Document, bool]] = field(default_factory=dict)  # by node name, for that version of the node
@@ -52,14 +64,11 @@ class Unhinted:
         self._groups: dict[str, _Group] = {}
         self._pods: dict[Key, tuple[str, Arrival]] = {}
 
-    def add(self, key: Key, requests: Amounts, waiting: Waiting, arrival: Arrival, *, is_queued: bool) -> None:
-        """`is_queued`: the scheduler will try the pod without any further event."""
-        needs = json.dumps(
-            [requests, waiting.placement["spec"], waiting.has_devices, waiting.counts_pods, is_queued], default=str
-        )
+    def add(self, key: Key, requests: Amounts, waiting: Waiting, arrival: Arrival, state: State) -> None:
+        needs = json.dumps([requests, waiting.placement["spec"], waiting.has_devices, waiting.counts_pods, state], default=str)
         if self._pods.get(key) != (needs, arrival):
             self.discard(key)
-            group = self._groups.setdefault(needs, _Group(requests=requests, waiting=waiting, is_queued=is_queued))
+            group = self._groups.setdefault(needs, _Group(requests=requests, waiting=waiting, state=state))
             insort(group.arrivals, arrival)
             self._pods[key] = needs, arrival
 
@@ -90,13 +99,13 @@ class Unhinted:
 
         Otherwise a hint could move back and forth between the last empty nodes of two pods.
         """
-        queued = [group for group in self._groups.values() if group.is_queued]
+        queued = [group for group in self._groups.values() if group.state is not State.HELD]
         if not queued or len(self._groups) > _MAX_GROUPS:
             return
         empty, needed = [room for room in rooms if not room.uses], sum(len(group.arrivals) for group in queued)
         for group in (group for group in queued if not group.is_cramped):
             spare = (room for room in empty if group.could_use(room) and room.has_room(group.requests))
-            group.is_cramped = len(list(islice(spare, needed))) < needed
+            group.is_cramped = group.state is State.RANKING or len(list(islice(spare, needed))) < needed
 
     def reset(self) -> None:
         for group in self._groups.values():
