@@ -1,28 +1,49 @@
-"""Node hints with the real API server and scheduler. A queue forms while the scheduler is stopped."""
+"""Node hints with the real API server and scheduler. A queue forms while the scheduler is stopped.
+
+VGPU_HINT_SEEDS=N compares N random queues with and without hints.
+"""
 
 from __future__ import annotations
 
+import os
+import re
+import signal
+import subprocess
+import sys
 from collections import Counter
+from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.packing import TIMEOUT_S, new_site, node_of
+from vgpu_testkit.cluster.queues import Scenario, Wanted, random_scenario, schedule
 from vgpu_testkit.cluster.retries import create_retrying
 from vgpu_testkit.cluster.vgpu.webhook import packing_webhook
 from vgpu_testkit.kubectl.scheduling import share
 
 _CONFIGURATION = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/vgpu-manager-packing"
+_MANUAL = Path(__file__).parents[2] / "docs/operate/large-clusters.md"
+_SEEDS = range(int(os.environ["VGPU_HINT_SEEDS"])) if "VGPU_HINT_SEEDS" in os.environ else (4, 6)
+_TRIALS = 3
+
+
+@pytest.fixture(scope="module")
+def running_cluster(cluster_with):
+    """With WatchListClient, a scheduler that starts would queue the waiting pods in a random order."""
+    with ExitStack() as stack:
+        yield cluster_with(stack, WatchListClient=False)
 
 
 @pytest.fixture(scope="module", autouse=True)
 def webhook(running_cluster):
     """It fails closed. Otherwise a timeout on a busy machine would leave a pod unsteered, and so without a hint."""
-    with packing_webhook(running_cluster, "--webhook-namespace=kube-public", "--node-hints=true"):
+    with packing_webhook(running_cluster, "--webhook-namespace=kube-public", "--node-hints=true") as process:
         entries = running_cluster.api.get(_CONFIGURATION)["webhooks"]
         strict = [{**one, "failurePolicy": "Fail", "timeoutSeconds": 30} for one in entries]
         running_cluster.api.patch(_CONFIGURATION, {"webhooks": strict})
-        yield
+        yield process
 
 
 @pytest.fixture
@@ -110,3 +131,62 @@ def test_hint_is_withdrawn_when_its_node_is_cordoned_and_the_scheduler_can_then_
     assert _hint(site.api.get(path)) == "b"
     site.api.delete(f"{site.pods}/{victim['metadata']['name']}", grace_s=0)
     assert _wait_bound(site, path) == "b"
+
+
+def test_command_of_the_manual_clears_only_the_hints_that_the_webhook_left(site, webhook):
+    site.add_nodes("a", groups=(0,))
+    site.cluster.kill("kube-scheduler")
+    hinted = _queue(site, site.pod())
+    nominated = f"{site.pods}/{create_retrying(site.api, site.pods, site.pod(policy='none'))['metadata']['name']}"
+    webhook.send_signal(signal.SIGSTOP)
+    try:
+        site.api.patch(f"{nominated}/status", {"status": {"nominatedNodeName": f"{site.name}-a"}})
+        path = f"{site.cluster.kubectl.parent}:{os.environ['PATH']}"
+        environment = {**os.environ, "PATH": path, "KUBECONFIG": str(site.cluster.admin_kubeconfig)}
+        command = re.search(r"^\$ (kubectl get pods.*?)```", _MANUAL.read_text(), re.DOTALL | re.MULTILINE)[1]
+        assert _hint(site.api.get(hinted)) == "a"
+
+        subprocess.run(["bash", "-o", "pipefail", "-c", command], env=environment, check=True)
+
+        assert [_hint(site.api.get(hinted)), _hint(site.api.get(nominated))] == ["", "a"]
+    finally:
+        webhook.send_signal(signal.SIGCONT)
+
+
+def test_hint_neither_blocks_an_older_pod_nor_makes_it_preempt(cluster):
+    on_a = (Wanted(template="share", cpus=8, on="a", priority=-10), Wanted(template="whole", cpus=2, on="a"))
+    running = (*on_a, *[Wanted(template="share", cpus=2, on="b")] * 2)
+    older = (Wanted(template="", cpus=30, on="a"), Wanted(template="", cpus=40, on="b"))
+    younger = (Wanted(template="share", cpus=30), Wanted(template="share", cpus=30))
+    scenario = Scenario(cpus=dict.fromkeys("abcd", 64), running=running, queue=(*older, *younger))
+
+    outcome = schedule(cluster, scenario, has_hints=True)
+
+    assert list(outcome.results.values()) == ["running"] * 8
+    assert outcome.hints == {"queued-02": "c", "queued-03": "c"}
+
+
+def test_pair_gets_the_node_with_nvlink_instead_of_the_fuller_one(cluster):
+    running = [
+        Wanted(template=template, cpus=2, on=on) for template, on in (("whole", "a"), ("share", "a"), *[("share", "b")] * 2)
+    ]
+    scenario = Scenario(cpus=dict.fromkeys("ab", 64), running=tuple(running), queue=(Wanted(template="pair", cpus=1),))
+
+    outcome = schedule(cluster, scenario, has_hints=True)
+
+    assert (outcome.results["queued-00"], outcome.nodes["queued-00"]) == ("nvlink-numa", "b")
+
+
+@pytest.mark.parametrize("seed", _SEEDS)
+def test_no_pod_of_a_random_queue_is_worse_off_with_hints(cluster, seed):
+    """The scheduler breaks ties at random, so a pod counts as harmed if it is worse off in each of several trials."""
+    scenario, harmed = random_scenario(seed), None
+    for _ in range(_TRIALS):
+        hinted, control = (schedule(cluster, scenario, has_hints=has_hints) for has_hints in (True, False))
+        sys.stdout.write(f"{scenario}\nwith hints: {hinted}\nwithout: {control}\n")
+        assert control.hints == {}
+        harmed = hinted.worse_than(control) if harmed is None else harmed & hinted.worse_than(control)
+        if not (harmed and hinted.hints):
+            break
+
+    assert harmed == set() or not hinted.hints
