@@ -102,7 +102,7 @@ def test_the_readme_runs_an_existing_deployment_beside_a_share(cluster: Cluster,
     assert [result["device"][:4] for result in claim["status"]["allocation"]["devices"]["results"]] == ["gpu-"]
     assert "0MiB /   8192MiB" in workloads.inside("first", "nvidia-smi")
     assert "preferredDuringSchedulingIgnoredDuringExecution" in workloads.pod("first")["spec"]["affinity"]["podAffinity"]
-    wait_for_doctor(cluster, is_good=True)
+    assert "experimental" not in wait_for_doctor(cluster, "do not count shares: default/existing-gpus", is_good=True)
 
 
 @pytest.mark.timeout(600)

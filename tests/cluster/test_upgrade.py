@@ -92,7 +92,7 @@ def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(empty_node: Name
     kubectl_vgpu(vgpu.cluster, "resize", new, "--memory", "8Gi", "--cores", "25")
     limits |= {shrinking: {0: SMALL}, new: {0: GROWN}}
     assert {name: namespace.slices_now(name) for name in limits} == limits
-    wait_for_doctor(vgpu.cluster, "the enforcement library is build", "the kernel cannot enforce", is_good=True)
+    wait_for_doctor(vgpu.cluster, "the enforcement library is build", is_good=True)
     before |= {name: _state(namespace, name) for name in (shrinking, new)}
 
     _apply(vgpu, old_overlay, release.VERSION)

@@ -53,7 +53,36 @@ def test_optional_kernel_limits_and_library_defects_do_not_change_the_exit_code(
     metrics = dra_metrics(missing=("driver_615", "feature_gate", "writable_cgroup"), defects=("fatal-sighup",))
     healthy.answers[program.proxied("dra-plugin", 9401, "metrics")] = metrics
 
-    assert _findings(healthy, expected=0) == [Mentions("note:", "driver 615"), Mentions("note:", "SIGHUP", "nohup")]
+    assert _findings(healthy, expected=0) == [Mentions("note:", "SIGHUP", "nohup")]
+    assert _findings(healthy, "node-a", expected=0) == [Mentions("note:", "SIGHUP"), Mentions("note:", "driver 615")]
+
+
+def test_a_gpu_quota_is_named_unless_its_namespace_also_limits_shares(healthy: Terminal) -> None:
+    def quota(namespace: str, name: str, resource: str) -> dict[str, Any]:
+        return {"metadata": {"namespace": namespace, "name": name}, "spec": {"hard": {resource: "1"}}}
+
+    teams = {"open": {}, "budget": {"manager.nvidia.com/gpu-memory-budget": "80Gi"}, "memory": {}, "class": {}}
+    healthy.objects["namespaces"] = [{"metadata": {"name": name, "labels": labels}} for name, labels in teams.items()]
+    healthy.objects["resourcequotas"] = [
+        *(quota(name, "gpus", "requests.nvidia.com/gpu") for name in teams),
+        quota("open", "cpus", "requests.cpu"),
+        quota("memory", "shares", "requests.manager.nvidia.com/memory"),
+        quota("class", "shares", "vgpu-manager.deviceclass.resource.k8s.io/devices"),
+    ]
+
+    assert _findings(healthy, expected=0) == [
+        "note: these ResourceQuotas limit nvidia.com/gpu, but do not count shares: open/gpus"
+    ]
+
+
+def test_a_cluster_that_cannot_share_a_device_is_wrong(healthy: Terminal) -> None:
+    healthy.answers["/version"] = {"gitVersion": "v1.35.4-eks-113cf36"}
+    healthy.objects["resourceslices"] = [slice_of("node-a", device := share_device(0))]
+    assert _findings(healthy, expected=0) == [Mentions("note: Kubernetes is")]
+
+    del device["allowMultipleAllocations"]
+
+    assert Mentions("wrong:", "each share takes a whole GPU") in _findings(healthy, expected=1)
 
 
 def test_a_service_that_is_not_ready_says_why(healthy: Terminal) -> None:

@@ -43,7 +43,7 @@ def findings(terminal: Terminal, about: str, node: str = "") -> list[str]:
 
 
 def test_nodes_with_the_same_answer_about_kernel_limits_are_grouped(terminal: Terminal) -> None:
-    old = dra_metrics(missing=("dmem_controller", "driver_615", "gpu_region", *DISABLED))
+    old = dra_metrics(missing=("dmem_controller", "driver_615", "gpu_region"))
     serve(terminal, a=dra_metrics(), b=old, c=dra_metrics(missing=DISABLED), d=old, e=dra_metrics())
 
     assert findings(terminal, "kernel") == [
@@ -51,6 +51,8 @@ def test_nodes_with_the_same_answer_about_kernel_limits_are_grouped(terminal: Te
         "note: the kernel cannot enforce GPU memory limits on b, d; missing: the cgroup controller dmem (Linux 6.14 or later "
         "with CONFIG_CGROUP_DMEM), NVIDIA driver 615 or later, a GPU in dmem.capacity (open kernel modules, no MIG) → this "
         "feature is optional and experimental: docs/operate/driver-memory-limits.md",
+    ]
+    assert findings(terminal, "kernel", "c") == [
         "note: the kernel could enforce GPU memory limits on c, but this experimental feature is disabled → add "
         "components/driver-memory-limits (Helm: components.driver-memory-limits=true): "
         "docs/operate/driver-memory-limits.md",
@@ -63,7 +65,7 @@ def test_nodes_with_the_same_answer_about_kernel_limits_are_grouped(terminal: Te
         (["writable_cgroup"], [Mentions("wrong:", "DriverMemoryLimits", "read-only", "components/driver-memory-limits")]),
         (["writable_cgroup", "driver_615"], [Mentions("note:", "driver 615"), Mentions("wrong:", "read-only")]),
         (["writable_cgroup", "cgroup_v2"], [Mentions("note:", "missing: cgroup v2")]),
-        (["feature_gate"], [Mentions("note:", "could enforce")]),
+        (["feature_gate"], []),
         (["driver_615"], [Mentions("note:", "cannot enforce", "driver 615")]),
         (["from_a_later_release"], [Mentions("note:", "missing: from_a_later_release")]),
     ],

@@ -80,6 +80,7 @@ def examine_cluster(api: Api, installation: Installation | None = None) -> Itera
         yield from _examine_classes(api, classes)
     if has_dra:
         yield from _if_allowed("admission policies", lambda: _examine_policies(api, installation))
+        yield from _examine_sharing(api, version)
     # After an uninstall, claims can still hold GPUs.
     claims = _examine_claims(api, version, installation)
     yield from (one for one in claims if has_dra or classes is None or one.verdict is Verdict.WRONG)
@@ -105,6 +106,8 @@ def examine_nodes(api: Api, only: str = "", installation: Installation | None = 
             yield from examine_autoscaling(api, installation, only)
         reports, unread = enforcement.read_reports(api, installation)
         yield from (*enforcement_checks.check_enforcement(reports), *unread)
+        if only:
+            yield from enforcement_checks.check_disabled_kernel_limits(reports)
         if "dra-plugin" in installation.services:
             with suppress(Forbidden):  # the check of the GPUs has reported that
                 obstacles = {node: report.mig_obstacle for node, report in reports.items() if report.mig_obstacle}
@@ -128,6 +131,13 @@ def _examine_classes(api: Api, names: set[str]) -> Iterator[Finding]:
         yield from cluster_checks.check_without_hotplug_class(api.list_everywhere("resourceslices"))
     if driver.ADMIN_CLASS not in names:
         yield from cluster_checks.check_without_admin_class(api.list_everywhere("resourceslices"))
+
+
+def _examine_sharing(api: Api, version: str) -> Iterator[Finding]:
+    if (cluster_checks.parse_release(version) or (0, 0, 0)) < cluster_checks.FULL_SUPPORT:
+        yield from cluster_checks.check_sharing(api.in_full().list_everywhere("resourceslices"))
+    if quotas := cluster_checks.find_escaped_quotas(api.in_full().list_everywhere("resourcequotas")):
+        yield from cluster_checks.check_escaped_quotas(quotas, api.list_everywhere("namespaces"))
 
 
 def _examine_policies(api: Api, installation: Installation | None) -> Iterator[Finding]:

@@ -1,10 +1,12 @@
-"""Checks of what the whole cluster shares: its release, device classes, admission policies, and claims that are left over."""
+"""Checks of what the whole cluster shares: its release, device classes, admission policies, quotas, and leftover claims."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable, Iterator
 from datetime import UTC, datetime, timedelta
 
+from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL
 from vgpu_kube.extension import target_of_claim
 from vgpu_kube.scheduling import defects
 from vgpu_kubectl.features.doctor.finding import Finding, good, named, note, wrong
@@ -25,6 +27,8 @@ NO_CLAIM_POLICY = note(
 OLDEST, FULL_SUPPORT = (1, 34, 0), (1, 36, 2)  # docs/reference/compatibility.md
 _PREFIX = "vgpu-manager-"
 _SOON = timedelta(minutes=5)
+_GPU_QUOTA = "requests.nvidia.com/gpu"
+_SHARE_QUOTAS = (f"requests.{driver.NAME}/", f"limits.{driver.NAME}/", "vgpu-manager.deviceclass.resource.k8s.io/devices")
 
 Release = defects.Release
 parse_release = defects.parse_release
@@ -99,6 +103,40 @@ def check_without_extension_policy(slices: Iterable[Object]) -> Iterator[Finding
     )
     if any(driver.RESIZABLE in (device.get("attributes") or {}) for device in devices):
         yield wrong(f"the admission policy {EXTENSION_POLICY} is missing, so users can resize pods they cannot patch", REINSTALL)
+
+
+def find_escaped_quotas(quotas: Iterable[Object]) -> list[tuple[str, str]]:
+    """The namespace and name of each quota on nvidia.com/gpu, unless a quota in that namespace also counts shares."""
+    found, limited = [], set()
+    for quota in quotas:
+        metadata, resources = quota["metadata"], (quota.get("spec") or {}).get("hard") or {}
+        if _GPU_QUOTA in resources:
+            found.append((metadata["namespace"], metadata["name"]))
+        if any(resource.startswith(_SHARE_QUOTAS) for resource in resources):
+            limited.add(metadata["namespace"])
+    return sorted((namespace, name) for namespace, name in found if namespace not in limited)
+
+
+def check_escaped_quotas(quotas: Iterable[tuple[str, str]], namespaces: Iterable[Object]) -> Iterator[Finding]:
+    """Names those quotas whose namespace is known to have no budget."""
+    metadata = (namespace["metadata"] for namespace in namespaces)
+    unlimited = {entry["name"] for entry in metadata if {MEMORY_LABEL, CORES_LABEL}.isdisjoint(entry.get("labels") or ())}
+    if names := [f"{namespace}/{name}" for namespace, name in quotas if namespace in unlimited]:
+        yield note(
+            f"these ResourceQuotas limit nvidia.com/gpu, but do not count shares: {named(names)}",
+            f"give each namespace a budget with the label {MEMORY_LABEL}: docs/operate/budgets.md",
+        )
+
+
+def check_sharing(slices: Iterable[Object]) -> Iterator[Finding]:
+    """Without the feature gate DRAConsumableCapacity, the API server drops `allowMultipleAllocations` from our devices."""
+    ours = (document["spec"] for document in slices if document["spec"].get("driver") == driver.NAME)
+    shares = (device for spec in ours for device in spec.get("devices") or () if re.fullmatch(r"vgpu-\d+", device["name"]))
+    if {bool(device.get("allowMultipleAllocations")) for device in shares} == {False}:
+        yield wrong(
+            "this cluster cannot share a device, so each share takes a whole GPU",
+            "upgrade to Kubernetes 1.36, or enable the feature gate DRAConsumableCapacity: docs/reference/compatibility.md",
+        )
 
 
 def check_claims(claims: Iterable[Object], *, now: datetime) -> Iterator[Finding]:

@@ -93,6 +93,13 @@ def check_enforcement(reports: Mapping[str, Report]) -> Iterator[Finding]:
     yield from _check_overruns(reports)
 
 
+def check_disabled_kernel_limits(reports: Mapping[str, Report]) -> Iterator[Finding]:
+    """What the nodes need for kernel limits where that experimental feature is disabled. `check_enforcement` omits them."""
+    for missing, nodes in _grouped(reports, lambda report: report.missing).items():
+        if missing and _GATE in missing:
+            yield from _check_kernel(missing, named(nodes))
+
+
 def unchecked(nodes: list[str], reason: str, advice: str) -> Finding:
     return note(f"the enforcement library and kernel memory limits were not checked on {named(nodes)}, because {reason}", advice)
 
@@ -116,7 +123,7 @@ def _check_kernels(reports: Mapping[str, Report]) -> Iterator[Finding]:
         if missing is None:
             advice = "upgrade it if it is older than this client (`kubectl vgpu version`), or retry if it is starting"
             yield unchecked(nodes, "dra-plugin does not report them", advice)
-        else:
+        elif _GATE not in missing:
             yield from _check_kernel(missing, named(nodes))
 
 
