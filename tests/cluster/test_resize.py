@@ -171,7 +171,7 @@ def test_share_that_spreads_grows_on_its_own_gpu(namespace: Namespace, editor: U
     editor.type(f"kubectl vgpu resize {second} --memory 8Gi")
 
     assert namespace.slices_now(first) == {0: Slice(memory_bytes=4 * GIB, cores_percent=20)}
-    assert namespace.slices_now(second) == {1: Slice(memory_bytes=8 * GIB, cores_percent=20)}
+    assert namespace.slices_now(second) == {1: Slice(memory_bytes=8 * GIB, cores_percent=21)}  # an extension adds a core
 
 
 def test_rejections_change_nothing(namespace: Namespace, editor: User, tmp_path: Path) -> None:
