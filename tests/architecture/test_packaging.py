@@ -7,6 +7,7 @@ import sys
 import tomllib
 from importlib.metadata import packages_distributions
 from pathlib import Path
+from urllib.parse import unquote
 
 import grimp
 import pytest
@@ -73,7 +74,7 @@ def test_dependency_is_ours_by_path_or_is_locked(project: ProjectMetadata) -> No
 
     for one in requirements(project):
         if one.name in OURS:
-            assert one.url == OURS[one.name].as_uri()
+            assert unquote(one.url) == unquote(OURS[one.name].as_uri())  # hatchling quotes only spaces
         else:
             assert locked[one.name] in one.specifier, one
 
