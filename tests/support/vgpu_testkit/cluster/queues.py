@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
@@ -108,17 +108,19 @@ def _prepare(site: Site, scenario: Scenario) -> None:
     for priority in {wanted.priority for wanted in (*scenario.running, *scenario.queue)} - {0}:
         metadata = {"name": f"{site.name}-{priority + 10}"}
         site.create("/apis/scheduling.k8s.io/v1/priorityclasses", {"metadata": metadata, "value": priority})
+        probe = _pod(site, "probe", Wanted(template="", cpus=1, priority=priority))
+        wait_until(partial(_is_admitted, site.api.create, f"{site.pods}?dryRun=All", probe), "the PriorityClass is known")
     for short, cpus in scenario.cpus.items():
         _add_node(site, short, cpus, {"site": site.name})
     _add_node(site, "z", 8, {"probes": site.name})
     for name, wanted in _TEMPLATES.items():
-        wait_until(partial(_add_template, site, name, wanted), "the webhook knows the new GPUs", timeout_s=TIMEOUT_S)
+        wait_until(partial(_is_admitted, site.add_template, name, wanted), "the webhook knows the GPUs", timeout_s=TIMEOUT_S)
 
 
-def _add_template(site: Site, name: str, wanted: Object) -> bool:
-    """The webhook rejects a request that no node can serve."""
+def _is_admitted(create: Callable[..., object], *arguments: object) -> bool:
+    """Admission reads GPUs and PriorityClasses from caches."""
     try:
-        site.add_template(name, wanted)
+        create(*arguments)
     except ApiError:
         return False
     return True
