@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from vgpu_dra.partitions.policy import optional_mounts
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu import rollout
@@ -134,10 +135,14 @@ def _create(namespace: Namespace, requested: Object, *, gpu: int) -> str:
 
 
 def _restart_containers(namespace: Namespace, *names: str) -> None:
-    """kubelet creates the new containers with the CDI IDs of the first Prepare. They must get the same mounts and nodes."""
+    """kubelet creates the new containers with the CDI IDs of the first Prepare. They must get the same mounts and nodes.
+
+    The optional mounts come through NRI instead, and only from a dra-plugin that has them.
+    """
 
     def given(name: str) -> list[str]:
-        return sorted(namespace.inside(name, "sh", "-c", "ls /dev/nvidia*; cut -d' ' -f5 /proc/1/mountinfo").split())
+        paths = namespace.inside(name, "sh", "-c", "ls /dev/nvidia*; cut -d' ' -f5 /proc/1/mountinfo").split()
+        return sorted(path for path in paths if path not in optional_mounts.DESTINATIONS)
 
     before = {name: given(name) for name in names}
     for name in names:
