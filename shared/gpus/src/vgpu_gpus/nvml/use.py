@@ -91,7 +91,7 @@ class ProcessQuery:
 
     def _query(self, uuid: str, read: Callable[[Any], _T | None]) -> _T:
         if self._overdue is None or self._overdue.done():  # callers do not queue behind a call that hangs
-            query = self._executor.submit(self._read, uuid, read)
+            query: Future[_T] = self._executor.submit(lambda: self._read(uuid, read))
             try:
                 return query.result(_QUERY_TIMEOUT_S)
             except TimeoutError:
