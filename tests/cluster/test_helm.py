@@ -192,6 +192,7 @@ def tenant(cluster: Cluster, workloads: Namespace, tmp_path: Path) -> Iterator[P
 
 @pytest.mark.timeout(600)
 @pytest.mark.usefixtures("free_gpus", "graphs_escape")
+@pytest.mark.expects_traceback("CUDA_ERROR_OUT_OF_MEMORY from cuMemAlloc")  # of the victim
 def test_replicas_spread_unthrottled_and_an_overrun_is_explained_to_its_victim(
     cluster: Cluster, workloads: Namespace, tenant: Path
 ) -> None:
