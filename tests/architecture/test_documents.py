@@ -242,6 +242,11 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         "docs/use/doctor.md": {"--reset-then-reuse-values", "--set"},
         "docs/use/kubectl-vgpu.md": {"--archive", "--manifest", "--version"},  # of krew, and of the program itself
         "docs/use/recipes.md": {"--gpu-memory-utilization"},  # of vLLM
+        "docs/use/why.md": {  # of inference engines; the last two begin TensorRT-LLM's flags, which have underscores
+            *("--gpu-memory-utilization", "--max-model-len", "--max-num-seqs", "--max-num-batched-tokens"),
+            *("--mem-fraction-static", "--max-running-requests", "--cuda-graph-max-bs", "--chunked-prefill-size"),
+            *("--n-gpu-layers", "--ctx-size", "--ubatch-size", "--kv", "--max"),
+        },
         "docs/use/simulated-gpus.md": {"--for", "--from-file"},
     }.get(name, set())
     if name == "docs/reference/performance.md":
