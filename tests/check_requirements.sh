@@ -29,6 +29,8 @@ check_git() {
   has git || missing git git git
   git rev-parse --git-dir >/dev/null 2>&1 ||
     fail "A Git checkout that you own is required, because tests list the tracked files: run \`git clone\` as this user"
+  [ "$(git rev-parse --is-shallow-repository)" = false ] ||
+    fail "The full Git history is required, because tests run the last release: run \`git fetch --unshallow\`"
 }
 
 check_python() { # PROGRAM

@@ -85,6 +85,13 @@ def test_only_the_tests_need_git(tmp_path: Path) -> None:
     assert first_line(tmp_path / "demo", "demo", {"git": None}).startswith("Python 3.11 or newer is required")
 
 
+def test_shallow_clone_is_named(tmp_path: Path) -> None:
+    subprocess.run(["git", "init", "--quiet", tmp_path], check=True)
+    (tmp_path / ".git/shallow").touch()
+
+    assert first_line(tmp_path, "test", {}).endswith("run `git fetch --unshallow`")
+
+
 @pytest.mark.parametrize("name", ["a-long-name", "a b", "é"])
 def test_unusable_tmpdir_is_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str) -> None:
     usual = scratch.find_scratch_directory()
