@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import sys
 from collections.abc import Mapping
 from typing import Any
 
@@ -14,6 +15,7 @@ from vgpu_kube.retry_after import TOO_MANY_REQUESTS
 
 _STATUS_MESSAGE = 3  # the field's number in meta/v1 Status
 _MOST_LEVELS = 100
+_STRING_OR_SCALAR = re.compile(r'"(?:[^"\\]++|\\.)*+"|[^\[\]{}"]++')
 _STRING_OR_BRACKET = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|[\[{\]}]')
 _REACTIONS: Mapping[int, type[ApiRefused]] = {404: ApiNotFound, 409: ApiConflict, 410: ApiExpired}
 
@@ -53,9 +55,19 @@ def _message(body: bytes) -> str:
 def _parsed(text: str) -> Any:
     """The value. A claim may hold lists that are nested thousands of times, which Python cannot read: they become null."""
     try:
-        return json.loads(text)
+        value = json.loads(text)
     except RecursionError:
         return json.loads(_without_depths(text))
+    # Newer Pythons parse more levels than recursive Python code can then process.
+    return json.loads(_without_depths(text)) if sys.version_info >= (3, 12) and _is_too_deep(text) else value
+
+
+def _is_too_deep(text: str) -> bool:
+    """Whether valid JSON has at least `_MOST_LEVELS` levels. Each round removes the innermost one."""
+    brackets = _STRING_OR_SCALAR.sub("", text).replace("{", "[").replace("}", "]")
+    for _ in range(_MOST_LEVELS - 1):
+        brackets = brackets.replace("[]", "")
+    return bool(brackets)
 
 
 def _without_depths(text: str) -> str:
