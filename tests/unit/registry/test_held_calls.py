@@ -67,8 +67,18 @@ async def test_a_container_has_at_most_1024_calls_held_and_another_is_not_touche
     assert str(caught.value) == f"container {CONTAINER.runtime_id} has 1024 calls waiting, which is the limit"
 
 
-async def test_a_process_has_at_most_1024_calls_looked_at(node: RegistryNode, parts: Parts) -> None:
+async def test_a_process_has_at_most_1024_calls_looked_at(
+    node: RegistryNode, parts: Parts, monkeypatch: pytest.MonkeyPatch
+) -> None:
     node.process(ME, CONTAINER.cgroup)
+    # On Python 3.14, a read that finishes at once does not suspend its call.
+    in_thread = parts.processes._in_thread
+
+    async def after_yielding(read):
+        await asyncio.sleep(0)
+        return await in_thread(read)
+
+    monkeypatch.setattr(parts.processes, "_in_thread", after_yielding)
 
     async with asyncio.TaskGroup() as tasks:
         looks = [tasks.create_task(parts.processes.look(ME)) for _ in range(1024)]
