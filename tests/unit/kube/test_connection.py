@@ -322,7 +322,7 @@ print(on_event_loop)
 
 
 def test_the_slow_import_of_the_client_leaves_the_event_loop_free_for_kubelet(tmp_path: Path) -> None:
-    env = {"KUBECONFIG": str(tmp_path / "missing")}
+    env = {"KUBECONFIG": str(tmp_path / "missing"), "HOME": str(tmp_path)}  # the user may have no entry in /etc/passwd
 
     assert subprocess.check_output([sys.executable, "-c", _IMPORTING_THREADS], env=env, text=True) == "{False}\n"
 
