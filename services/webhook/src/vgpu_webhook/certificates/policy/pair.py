@@ -18,6 +18,18 @@ from vgpu_state.errors import VgpuError
 _LASTS = timedelta(days=365)
 _RENEWED_BEFORE_END = timedelta(days=180)
 _CLOCKS_DIFFER = timedelta(hours=1)
+# RFC 5280 requires it of an authority. Strict clients, such as Python 3.13's, reject one without it.
+_SIGNS_CERTIFICATES = x509.KeyUsage(
+    digital_signature=False,
+    content_commitment=False,
+    key_encipherment=False,
+    data_encipherment=False,
+    key_agreement=False,
+    key_cert_sign=True,
+    crl_sign=False,
+    encipher_only=False,
+    decipher_only=False,
+)
 _SUBJECT = "vgpu-webhook"
 
 T = TypeVar("T")
@@ -87,6 +99,7 @@ def make_pair(host: str, now: datetime, *, replaces: bytes = b"") -> Pair:
     authority = (
         _begun(issuer, issuer, authority_key.public_key(), validity)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+        .add_extension(_SIGNS_CERTIFICATES, critical=True)
         .add_extension(of_authority, critical=False)
         .sign(authority_key, hashes.SHA256())
     )
