@@ -1,5 +1,7 @@
 """A node whose GPUs have at most eight memory slices publishes the ResourceSlices that the last release does.
 
+The only addition is the capacity `spread` of share devices, of which a claim consumes nothing by default.
+
 The release's own code computes its side, from the same inventories, options and pool configurations.
 """
 
@@ -90,4 +92,12 @@ def test_a_node_publishes_the_slices_of_the_last_release(tmp_path: Path) -> None
     assert (released["source"].startswith(str(tmp_path)), today["source"].startswith(str(tmp_path))) == (True, False)
     assert [len(one.get("devices", ())) for one in released["slices"][0]] == [0, 2, 2, 2, 0, 1]
     for case, before, now in zip(_CASES, released["slices"], today["slices"], strict=True):
-        assert now == before, case
+        assert now == _with_spread(before), case
+
+
+def _with_spread(slices: Any) -> Any:
+    spread = {"value": "15", "requestPolicy": {"default": "0", "validValues": ["0", "1", "2", "4", "8"]}}
+    for device in (device for published in slices for device in published.get("devices", ())):
+        if device["name"].startswith("vgpu-"):
+            device["capacity"]["spread"] = spread
+    return slices
