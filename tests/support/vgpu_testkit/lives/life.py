@@ -68,7 +68,6 @@ class Life:
 
         if record is None:
             return
-        self.model.busy_since.pop(claim.number, None)
         if before is None:
             self.generation += 1
             self.model.prepared[claim.number] = Prepared(

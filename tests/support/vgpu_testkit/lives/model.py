@@ -8,12 +8,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 
+from vgpu_dra.claims.prepared import StillInUse
 from vgpu_state.errors import NotReady, PermissionRefused, PreconditionFailed, Superseded
 from vgpu_testkit.dra.assigned import EAGER, LAZY
 from vgpu_testkit.lives.cases import Case, CaseClaim, CaseContainer
 from vgpu_testkit.lives.holdings import Attempt, Bound, Place, Prepared, Refusal
 
-GRACE_S, BUSY_S, REMEMBERED_S = 120.0, 60.0, 600.0
+GRACE_S, REMEMBERED_S = 120.0, 600.0
 
 
 @dataclass(kw_only=True)
@@ -26,7 +27,6 @@ class Model:
     attempts: list[Attempt] = field(default_factory=list)
     released_at: dict[str, float] = field(default_factory=dict)
     bound_at: dict[str, float] = field(default_factory=dict)
-    busy_since: dict[int, float] = field(default_factory=dict)
     session: int = 0
     now_s: float = 0.0
 
@@ -194,22 +194,16 @@ class Model:
 
     def unprepared(self, claim: CaseClaim) -> None:
         self.prepared.pop(claim.number, None)
-        self.busy_since.pop(claim.number, None)
         for place in [p for p in self.bound if p[0] == claim.number]:
             self._forget(place)
 
     def unprepare_refusals(self, claim: CaseClaim) -> list[Refusal]:
-        if not self._is_used(claim):
-            return []
-        if self.now_s - self.busy_since.setdefault(claim.number, self.now_s) < BUSY_S:
-            return [Refusal(kind=NotReady, names=(claim.uid,))]
-        return []
+        return [Refusal(kind=StillInUse, names=(claim.uid,))] if self._is_used(claim) else []
 
     def restarted(self) -> None:
         """Notes that dra-plugin was restarted. It knows what is on disk, and has forgotten the released ids."""
         self.session = 0
         self.released_at.clear()
-        self.busy_since.clear()
         self.bound_at = {b.attempt.runtime_id: self.now_s for b in self.bound.values()}
 
     def rebooted(self) -> None:
