@@ -37,8 +37,8 @@ async def test_offender_without_the_library_is_killed_and_its_sidecar_and_neighb
     large = await node.prepare(Share(request="gpu", device=f"vgpu-{GPU}", memory="64Gi", cores="10"), name="victim")
     pod = await services.run_pod(node.cri, "greedy")
     offender = await node.cri.run_container(pod, node.spec(small, image=BASE_IMAGE, command=WITH_A_CHILD))
-    sidecar = await node.cri.run_container(pod, node.spec(None, name="sidecar"))
-    victim = await node.cri.run_container(await services.run_pod(node.cri, "victim"), node.spec(large))
+    sidecar = await node.cri.run_container(pod, node.spec(None, name="sidecar", image=BASE_IMAGE))
+    victim = await node.cri.run_container(await services.run_pod(node.cri, "victim"), node.spec(large, image=BASE_IMAGE))
     first = (await node.cri.status(offender)).pid
     await until(lambda: children_of(first), "the offender has a child")
 
