@@ -40,8 +40,8 @@ def find_share(api: Api, pod: Object, container: Object) -> Share | None:
         target = find_target(api, pod["metadata"]["name"], container["name"])
     uses, _ = read_uses(api, [pod["spec"]["nodeName"]], namespace=pod["metadata"]["namespace"])
     identity = pod["metadata"].get("uid"), container["name"]
-    found = (one for use in uses for one in (*use.containers, *use.exited) if (one.pod_uid, one.container) == identity)
-    parts = [part for one in found for part in one.parts]
+    found = (usage for use in uses for usage in (*use.containers, *use.exited) if (usage.pod_uid, usage.container) == identity)
+    parts = [part for usage in found for part in usage.parts]
     if limits := _limits(target, parts) or ([] if parts else list(_requested(api, pod, container))):
         peaks = [part.memory_peak_bytes for part in parts if part.memory_peak_bytes is not None]
         gpu_bytes = max(filter(None, (sizes.gpu_bytes_of(part, use.gpus) for use in uses for part in parts)), default=None)
@@ -73,8 +73,8 @@ def _limits(target: Target | None, parts: Sequence[PartUse]) -> list[int]:
 
 
 def _requested(api: Api, pod: Object, container: Object) -> Iterator[int]:
-    used = {one["name"]: one.get("request") for one in container["resources"]["claims"]}
-    for entry in (one for one in pod["spec"].get("resourceClaims") or () if one["name"] in used):
+    used = {reference["name"]: reference.get("request") for reference in container["resources"]["claims"]}
+    for entry in (entry for entry in pod["spec"].get("resourceClaims") or () if entry["name"] in used):
         with suppress(ApiFailed):
             if template := entry.get("resourceClaimTemplateName"):
                 claim = api.get_mine("resourceclaimtemplates", template)["spec"]

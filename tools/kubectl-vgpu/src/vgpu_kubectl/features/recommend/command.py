@@ -43,8 +43,8 @@ def recommend(options: argparse.Namespace, api: Api) -> Answer:
     namespace = "" if options.all_namespaces else api.namespace
     workloads, notes = read_workloads(api, namespace, min_observed_s=options.min_observation)
     workloads = with_logs(api, workloads)
-    planned = [one for workload in workloads for one in plan_workload(workload)]
-    found = sorted(_for_cluster(planned, api), key=lambda one: (-one.frees.memory_bytes, one.namespace, one.pod))
+    planned = [advice for workload in workloads for advice in plan_workload(workload)]
+    found = sorted(_for_cluster(planned, api), key=lambda advice: (-advice.frees.memory_bytes, advice.namespace, advice.pod))
     held = [one for workload in workloads for one in workload.allocations]
     notes = [*explain_inconclusive(held, options.min_observation), *notes, *caveats(found, held)]
     names = _names(found, held, with_namespaces=not namespace)

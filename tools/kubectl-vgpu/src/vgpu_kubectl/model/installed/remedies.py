@@ -71,7 +71,7 @@ def _is_from_chart(workloads: Iterable[Object]) -> bool:
 
 def _helm_release(workloads: Iterable[Object]) -> str:
     """The arguments that name the release, or none without Helm. Helm does not record where the chart came from."""
-    for metadata in (one["metadata"] for one in workloads if not find_gitops_tool(one)):
+    for metadata in (workload["metadata"] for workload in workloads if not find_gitops_tool(workload)):
         if release := (metadata.get("annotations") or {}).get(HELM_RELEASE):
             return f"{release} CHART -n {metadata['namespace']}"
     return ""
