@@ -9,9 +9,9 @@ from vgpu_kube.budgets import owning_pod
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiAway, ApiRefused
 from vgpu_kube.pods.resource_claims import ENTRY_ANNOTATION
-from vgpu_kube.requests.asked import Kind
 from vgpu_webhook.admission import Answer, Document, Review
 from vgpu_webhook.cluster.kept import has_extension
+from vgpu_webhook.cluster.unshared import explain_unshared
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.packing.policy.choice import GpuPolicy, choose_gpu_policy
 from vgpu_webhook.packing.policy.spreading import MOST_REQUESTS, Requests, is_search_safe, plan_restoration, plan_spreading
@@ -45,8 +45,7 @@ class ShareSpreading:
 
     def _lacks_consumable_capacity(self) -> bool:
         """The API server would drop the levels then, and a claim gets a whole GPU anyway."""
-        shares = [device for device in self._cluster.hardware.devices if device.kind is Kind.SHARE]
-        return bool(shares) and not any(device.known.fields["allowMultipleAllocations"] for device in shares)
+        return any(explain_unshared(self._cluster.hardware.devices))
 
     def _spreads_alone(self, claim: Document, requests: Requests) -> bool:
         """A claim without a template must opt in itself: its pods are unknown, and its spec would differ from its manifest."""
