@@ -16,7 +16,9 @@ from vgpu_testkit.node import defects
 
 # Only the probe has virtual time, in which the mock's wait for NVML events would never end. When the NVML function WATCHED_CALL
 # starts, the command prints "called", and the deadline EXPIRING becomes 0.
-_MAIN = """import os, sys, vgpu_demo.app
+_MAIN = """import os, signal, sys, vgpu_demo.app
+for number in (signal.SIGINT, signal.SIGHUP):  # the tests may run under nohup, or in the background of a shell
+    signal.signal(number, signal.SIG_DFL)
 from vgpu_demo.hardware import command, nvml_trace, worker_process
 os.environ["LD_PRELOAD"] = os.environ.get("PROBE_PRELOAD", "")
 def note(progress, message, original=command._Progress.note):
