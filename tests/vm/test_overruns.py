@@ -52,4 +52,4 @@ async def test_offender_without_the_library_is_killed_and_its_sidecar_and_neighb
     status = await node.cri.status(offender)
     assert (status.exit_code, status.reason) == (137, "Error")
     assert [(await node.cri.status(other)).state for other in (sidecar, victim)] == [ContainerState.RUNNING] * 2
-    assert 'vgpu_dra_events_total{reason="overrun_stopped"} 1.0' in await node.stack.dra.metrics()
+    assert (await node.stack.dra.metrics())['vgpu_dra_events_total{reason="overrun_stopped"}'] == 1
