@@ -88,7 +88,7 @@ CASES: list[tuple[Object, Object]] = [
     (FULL, {"webhook": {"port": 8443, "certManager": {"enabled": True, "issuerRef": {"kind": "Issuer", "name": "own"}}}}),
     (FULL, {"selfTest": {"kind": "share", "compute": True}}),
     (PLAIN | enabled("gpu-setup"), {"gpuSetup": OPTIONS}),
-    (PLAIN, {"featureGates": {"SharedSMUtilizationWatcher": True}}),
+    (PLAIN | enabled("gpu-setup"), {"featureGates": {"DynamicMIG": True}}),
     (PLAIN, {"monitor": {"enabled": False}, "webhook": {"enabled": False}}),
     (PLAIN, {"devicePlugin": {"enabled": True}, "mps": {"enabled": True}}),
 ]
