@@ -154,6 +154,7 @@ async def test_container_sees_nothing_of_other_claims(node: VgpuNode) -> None:
         "./config/vgpu.config",
         "./driver",
         "./driver/libvgpu-control.so",
+        "./profile.sh",
         "./registry",
         "./registry/device-client",
         "./registry/socket.sock",
