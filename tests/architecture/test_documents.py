@@ -224,7 +224,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         "docs/dev/code-map.md": {"--reuse-values"},
         "docs/dev/testing.md": {"--shell"},
         "docs/operate/usage-reports.md": {"--metric-labels-allowlist"},  # of kube-state-metrics
-        "CHANGELOG.md": {"--force-conflicts", "--hardware", "--server-side"},
+        "CHANGELOG.md": {"--allow-busy", "--force-conflicts", "--hardware", "--server-side", "--verbose"},
         "docs/migrate/from-vgpu-manager.md": {"--cdi-root", "--nvidia-driver-root", "--container-driver-root", "--http-endpoint"},
         "docs/operate/autoscaling.md": {  # of Cluster Autoscaler and Karpenter
             *("--max-node-startup-time", "--scale-down-unready-time", "--scale-down-utilization-threshold"),
