@@ -30,7 +30,7 @@ def _called_gzip(body: bytes) -> dict[str, str]:
         (_called_gzip(gzip.compress(encode_usage(USE))[:-20]), "the response is corrupt: it is truncated"),
         (_called_gzip(gzip.compress(bytes(9 * _MIB))), "the response is larger than 8 MiB"),
         ("x" * (8 * _MIB + 1), "the response is larger than 8 MiB"),
-        (_DEEP, "not JSON: maximum recursion depth exceeded"),
+        (_DEEP, "while decoding a JSON array"),  # the rest depends on the version of Python
         ({"status": 410, "text": '{"metadata": [1], "message": {}}'}, "the API server returned status 410"),
         (encode_usage(replace(USE, node="node-b")).decode(), "the monitor reports a different node"),
     ],

@@ -220,4 +220,4 @@ class DraTree:
 
 
 def _content(path: Path) -> bytes:
-    return path.read_bytes() if path.is_file() else b""
+    return path.read_bytes() if path.is_file() and path.stat().st_size else b""  # only root can open a closed gate

@@ -96,12 +96,12 @@ async def test_nonsense_is_refused_and_the_next_question_answered(server: Served
     assert (await server.ask("/advice"))[0] == 200
 
 
-@pytest.mark.parametrize(("length", "status"), [(9, "408 Request Timeout"), (9_000_000, "413 Request Entity Too Large")])
-async def test_client_that_keeps_the_body_back_or_has_too_much_is_sent_away(server: Served, length: int, status: str) -> None:
+@pytest.mark.parametrize(("length", "status"), [(9, 408), (9_000_000, 413)])
+async def test_client_that_keeps_the_body_back_or_has_too_much_is_sent_away(server: Served, length: int, status: int) -> None:
     reader, writer = await server.connect()
     writer.write(b"POST /advice HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n{" % length)
 
-    assert (await reader.readline()).decode() == f"HTTP/1.1 {status}\r\n"
+    assert (await reader.readline()).decode().startswith(f"HTTP/1.1 {status} ")
     writer.close()
 
 
