@@ -14,6 +14,7 @@ from pathlib import Path
 
 import structlog
 
+from vgpu_daemon.kernel.syscalls import call_libc
 from vgpu_daemon.run import StartFailed
 from vgpu_gpus.mps import paths
 from vgpu_state.durable import storage
@@ -49,14 +50,14 @@ def ensure_tmpfs(directory: Path, *, options: str = "") -> None:
     with storage("mount a tmpfs at", directory):
         directory.mkdir(exist_ok=True)
         if not os.path.ismount(directory):
-            _call("mount", b"tmpfs", os.fsencode(directory), b"tmpfs", ctypes.c_ulong(_TMPFS_FLAGS), options.encode())
+            call_libc("mount", b"tmpfs", os.fsencode(directory), b"tmpfs", ctypes.c_ulong(_TMPFS_FLAGS), options.encode())
 
 
 def unmount(directory: Path) -> None:
     """Raises StorageFailed if it stays mounted."""
     with storage("unmount", directory):
         if os.path.ismount(directory):
-            _call("umount2", os.fsencode(directory), _MNT_DETACH)
+            call_libc("umount2", os.fsencode(directory), _MNT_DETACH)
 
 
 def run_confined(start: Callable[[], None], *, pipes: Path, shared: Path) -> None:
@@ -71,9 +72,9 @@ def run_confined(start: Callable[[], None], *, pipes: Path, shared: Path) -> Non
 
     def in_new_namespace() -> None:
         with storage("create a mount namespace for", pipes):
-            _call("unshare", _CLONE_NEWNS)
+            call_libc("unshare", _CLONE_NEWNS)
             # Otherwise the next mounts would propagate to the host, and hide the shared memory of device-plugin's clients.
-            _call("mount", None, b"/", None, ctypes.c_ulong(_REC | _SLAVE), None)
+            call_libc("mount", None, b"/", None, ctypes.c_ulong(_REC | _SLAVE), None)
             _bind_untrusted(pipes, pipes)
             _bind_untrusted(shared, Path(paths.SHARED_MEMORY))
             if not os.statvfs(pipes).f_flag & _ST_NOSYMFOLLOW:  # an older kernel ignores the flag
@@ -86,20 +87,15 @@ def run_confined(start: Callable[[], None], *, pipes: Path, shared: Path) -> Non
 
 
 def _bind_untrusted(source: Path, target: Path) -> None:
-    _call("mount", os.fsencode(source), os.fsencode(target), None, ctypes.c_ulong(_BIND), None)
+    call_libc("mount", os.fsencode(source), os.fsencode(target), None, ctypes.c_ulong(_BIND), None)
     flags = _REMOUNT | _BIND | _NOSUID | _NODEV | _NOEXEC | _NOSYMFOLLOW
-    _call("mount", None, os.fsencode(target), None, ctypes.c_ulong(flags), None)
-
-
-def _call(function: str, *arguments: object) -> None:
-    if getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments) != 0:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    call_libc("mount", None, os.fsencode(target), None, ctypes.c_ulong(flags), None)
 
 
 def _mount(source: str, target: Path, *, kind: bytes | None, flags: int) -> None:
     try:
         target.mkdir(exist_ok=True)
-        _call("mount", os.fsencode(source), os.fsencode(target), kind, ctypes.c_ulong(flags), None)
+        call_libc("mount", os.fsencode(source), os.fsencode(target), kind, ctypes.c_ulong(flags), None)
     except OSError as exc:
         raise StartFailed(
             f"cannot mount {source} at {target}: {exc.strerror}; the container must be privileged, and have the MPS root "

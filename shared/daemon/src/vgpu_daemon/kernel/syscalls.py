@@ -21,7 +21,7 @@ _PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434  # the same on amd64 and arm64; glibc
 
 def memfd_create(name: str) -> int:
     """Creates an empty file in memory that accepts seals. Its descriptor is closed on exec."""
-    return _call("memfd_create", name.encode(), _MFD_CLOEXEC | _MFD_ALLOW_SEALING)
+    return call_libc("memfd_create", name.encode(), _MFD_CLOEXEC | _MFD_ALLOW_SEALING)
 
 
 def add_seals(fd: int, seals: int) -> None:
@@ -31,15 +31,16 @@ def add_seals(fd: int, seals: int) -> None:
 
 def pidfd_open(pid: int) -> int:
     """Opens a descriptor that refers to the process, even if its PID is reused. It is closed on exec."""
-    return _call("syscall", *map(ctypes.c_long, (_PIDFD_OPEN, pid, 0)))
+    return call_libc("syscall", *map(ctypes.c_long, (_PIDFD_OPEN, pid, 0)))
 
 
 def pidfd_send_signal(pidfd: int, number: int) -> None:
     """Sends a signal to the process of `pidfd_open`."""
-    _call("syscall", *map(ctypes.c_long, (_PIDFD_SEND_SIGNAL, pidfd, number, 0, 0)))
+    call_libc("syscall", *map(ctypes.c_long, (_PIDFD_SEND_SIGNAL, pidfd, number, 0, 0)))
 
 
-def _call(function: str, *arguments: object) -> int:
+def call_libc(function: str, *arguments: object) -> int:
+    """Calls a function of libc that reports failure by a negative result and errno, and raises OSError then."""
     result: int = getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments)
     if result < 0:
         number = ctypes.get_errno()
