@@ -33,7 +33,7 @@ POLL_S = 5.0
 
 
 class OverrunWatch:
-    """Stores nothing: after a restart, the polls are counted anew. `kill` is None on a node that only reports overruns."""
+    """Stores nothing: the counts of polls restart with the process. `kill` is None on a node that only reports overruns."""
 
     def __init__(  # noqa: PLR0913 - all are keyword-only
         self,
