@@ -111,7 +111,7 @@ proto-check: $(READY)  ## fails when the generated messages are stale
 COMPILE := uv pip compile --generate-hashes --no-annotate --no-header --no-emit-index-url --no-emit-find-links \
   --universal --python-version 3.11 --quiet
 # The images get the versions that the tests ran with. A lock of dra-plugin's own has what the other services do not need.
-lock:  ## the lock files anew from pyproject.toml (needs uv)
+lock:  ## regenerates the lock files from pyproject.toml (needs uv)
 	$(COMPILE) --group dev -o requirements.lock
 	$(COMPILE) --group plot -o benchmarks/requirements.lock
 	$(COMPILE) --group release -o deploy/requirements.lock

@@ -13,7 +13,7 @@ ROOT = Path(__file__).parents[2]
 REJECTED = re.compile(
     r"\b(?:(?<!connection )refus(?:e|es|ed|ing|al|als)|judg(?:e|es|ed|ing|ement|ment)|keepers?|a look|ill|in charge"
     r"|(?:is|are) (?:well|away)(?!-)|(?:a|the) spare|(?:gives?|gave|given) away|(?:asks?|asked) again|(?:go|goes) back"
-    r"|kept apart|rights|whoever|somebody|nobody)\b",
+    r"|kept apart|anew|rights|whoever|somebody|nobody)\b",
     re.IGNORECASE,
 )
 _CODE = re.compile(r"`[^`]*`|\"[^\"\n]*\"|\S*[/_]\S*")  # names, quoted text and paths keep their spelling

@@ -168,7 +168,7 @@ spec:
             - {name: debug, mountPath: /run/vgpu-manager/debug}
             - {name: nri, mountPath: /var/run/nri, readOnly: true}
         # The same program again. One of the two serves the container runtime, and the other goes on with its connection when it
-        # ends: after a restart alone, nri-plugin would have to connect anew. Then containerd 2 starts no container on the node
+        # ends: after a restart alone, nri-plugin would have to connect again. Then containerd 2 starts no container on the node
         # until all those have ended that are being stopped.
         - name: nri-plugin-spare
           image: vgpu-nri-plugin:0.4.0

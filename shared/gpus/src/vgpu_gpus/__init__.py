@@ -6,8 +6,6 @@ GPU).
 
 I/O: `watch` keeps the inventory up to date, and `health.monitor` the health of each device. `nvml` and `setup` call the driver's
 library. `driver_files` finds the driver's libraries and device nodes.
-Acting: `watch` keeps the inventory up to date, and `health.monitor` the health of each device. `nvml` is the only package that
-calls the driver's library. `driver_files` finds the driver's libraries and device nodes.
 """
 
 from vgpu_state.renamed import importer

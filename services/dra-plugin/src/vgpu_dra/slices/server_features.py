@@ -33,7 +33,7 @@ class ServerFeatures:
         self._is_stale = False
 
     async def detect(self) -> tuple[Features, bool]:
-        """Returns the features, and whether they were detected anew: at the first call, after `forget`, or after an upgrade."""
+        """Returns the features, and whether this call detected them: at the first call, after `forget`, or after an upgrade."""
         release = self._settled(await self._api.version())
         if self._known is not None and release == self._release and not self._is_stale:
             return self._known, False
