@@ -84,11 +84,6 @@ def read_claim(
     ]
 
 
-def allocation_of(claim: Document) -> Document:
-    """The claim's `status.allocation`. Empty until it is allocated."""
-    return fields.allocation(claim)
-
-
 def read_allocations(claim: Document) -> Iterator[DeviceUse]:
     """Yields the devices that the claim consumes. Admin access consumes nothing."""
     for result in fields.allocation_results(claim):

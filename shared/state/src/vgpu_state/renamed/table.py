@@ -111,6 +111,7 @@ RENAMES: dict[str, str] = {
     "vgpu_kube.pods.shared_partitions": "Refused=PartitionsRejected can_run_at_once=can_run_concurrently "
     "users_at_once=concurrent_users",
     "vgpu_kube.requests.asked": "Asked=RequestedDevices Object=vgpu_kube.documents:Document",
+    "vgpu_kube.scheduling.claims": "allocation_of=vgpu_kube.fields:allocation",
     "vgpu_kube.requests.limits": "Most=RequestCeiling explain_never=explain_too_large",
     "vgpu_kube.requests.selectors": "Document=vgpu_kube.documents:MutableDocument",
     "vgpu_kube.share_size": "LEAST_MEMORY_BYTES=MIN_MEMORY_BYTES",

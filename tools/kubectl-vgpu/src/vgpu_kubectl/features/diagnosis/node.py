@@ -6,8 +6,7 @@ from collections.abc import Iterable, Sequence
 from functools import cached_property
 
 from vgpu_kube.documents import Document
-from vgpu_kube.fields import claim_names
-from vgpu_kube.scheduling.claims import allocation_of
+from vgpu_kube.fields import allocation, claim_names
 from vgpu_kubectl.features.installation import driver
 from vgpu_kubectl.features.why.bound import overruns
 from vgpu_kubectl.features.why.reports import causes_first
@@ -62,7 +61,7 @@ class NodeFaults:
 
     def _explain_gpus(self, pod: Document, claims: Sequence[Document]) -> list[str]:
         lost = usability.lost_gpus(self._slices) if needs_driver(pod, claims) else set()
-        return list(usability.explain_unusable(pod, [claim for claim in claims if allocation_of(claim)], lost))
+        return list(usability.explain_unusable(pod, [claim for claim in claims if allocation(claim)], lost))
 
     def _explain_disk(self, claims: Sequence[Document]) -> list[str]:
         """Explains a read-only disk to a pod with a share: dra-plugin cannot record the PID of a new CUDA process."""

@@ -10,7 +10,6 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.extension import target_of_claim
 from vgpu_kube.fields import claim_names
-from vgpu_kube.scheduling.claims import allocation_of
 from vgpu_kubectl.features.diagnosis.limits import find_view
 from vgpu_kubectl.features.diagnosis.node import NodeFaults
 from vgpu_kubectl.features.diagnosis.obstacles import explain_limits, explain_missing_devices
@@ -96,7 +95,7 @@ def _terminating(pod: Document, claims: Sequence[Document], api: Api) -> list[st
 
 def _pending_shrinks(claims: Sequence[Document], api: Api, now: datetime) -> Iterator[str]:
     for claim in claims:
-        if (target := target_of_claim(claim)) and allocation_of(claim):
+        if (target := target_of_claim(claim)) and fields.allocation(claim):
             yield from explain_release(
                 full_name(claim), termination.recent_events(claim, _events_of(target.pod.name, api), now=now)
             )

@@ -15,7 +15,6 @@ from vgpu_kube.requests.limits import explain_class
 from vgpu_kube.requests.nvidia import translate_claim
 from vgpu_kube.requests.topology import preferring_request
 from vgpu_kube.scheduling.allocator import Undecided
-from vgpu_kube.scheduling.claims import allocation_of
 from vgpu_kube.scheduling.defects import LEAK_REMEDY, PAGE, leaks_at
 from vgpu_kube.scheduling.nodes import STARTING, obstacle, untolerated
 from vgpu_kubectl.features.why import advice, resources, shares, unknowns
@@ -73,7 +72,7 @@ def placed_meanwhile(pod: Document, claims: Sequence[Document], snapshot: Snapsh
 
     The snapshot is newer than the pod and its claims, so the pod could otherwise seem to compete with itself.
     """
-    name, waiting = full_name(pod), {full_name(claim) for claim in claims if not allocation_of(claim)}
+    name, waiting = full_name(pod), {full_name(claim) for claim in claims if not fields.allocation(claim)}
     for node in snapshot.nodes:
         if any(scheduled.name == name for scheduled in node.pods) or any(holding.claim in waiting for holding in node.holdings):
             return node.name
@@ -94,7 +93,7 @@ def explain_unallocated(pod: Document, claims: Sequence[Document]) -> list[str]:
 
     Schedulers also write `spec.nodeName`. Only `managedFields` show whether the pod was created with it: a binding adds no entry.
     """
-    names = [name for claim in claims if (name := fields.mapping(claim, "metadata").get("name")) and not allocation_of(claim)]
+    names = [name for claim in claims if (name := fields.mapping(claim, "metadata").get("name")) and not fields.allocation(claim)]
     if not names:
         return []
     fact, managers = f"its ResourceClaim {names[0]} is not allocated", fields.sequence(pod, "metadata", "managedFields")
@@ -159,7 +158,7 @@ def _explain_leak(placement: Placement, pod: Document, claims: Sequence[Document
         return None
     if not any(device.counters for node in placement.eligible for device in node.devices):
         return None
-    if any(preferring_request(claim["spec"]) for claim in claims if not allocation_of(claim)):
+    if any(preferring_request(claim["spec"]) for claim in claims if not fields.allocation(claim)):
         cause, remedy = "the topology preferences of its claim", "recreate the pod and its claim from their manifests"
     elif any(
         leaks_at(rule.attribute, is_distinct=rule.is_distinct) for request in placement.requests for rule in request.constraints

@@ -14,7 +14,7 @@ from vgpu_kube.pods import short_form
 from vgpu_kube.requests.asked import Kind, RequestedDevices, common_kind
 from vgpu_kube.scheduling.allocator import allocate
 from vgpu_kube.scheduling.capacity import ZERO
-from vgpu_kube.scheduling.claims import Claim, DeviceUse, Request, allocation_of
+from vgpu_kube.scheduling.claims import Claim, DeviceUse, Request
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import obstacle, selects_node
 from vgpu_kubectl.features.why.snapshot import Node, Snapshot, holders_of, read_pod
@@ -39,14 +39,18 @@ class Placement:
         self.document, self.pod, self.snapshot = pod, read_pod(pod), snapshot
         classes = snapshot.classes
         named = zip(claims, _short_form_owners(pod, claims), strict=True)
-        self.claims = [_with_container(owner, parse_claim(claim, classes)) for claim, owner in named if not allocation_of(claim)]
+        self.claims = [
+            _with_container(owner, parse_claim(claim, classes)) for claim, owner in named if not fields.allocation(claim)
+        ]
         self.resources = {name: int(count) for name, count in self.pod.requests.items() if "/" in name}
         self.extended = {name: extended_claim(name, n, classes) for name, n in self.resources.items() if name in classes.extended}
         self.requests = [
             alternative for claim in (*self.claims, *self.extended.values()) for request in claim for alternative in request
         ]
         self.is_companion = any(map(target_of_claim, claims))
-        self.needed = NO_HOLDERS.union(*(holders_of(claim) for claim in claims if allocation_of(claim) or target_of_claim(claim)))
+        self.needed = NO_HOLDERS.union(
+            *(holders_of(claim) for claim in claims if fields.allocation(claim) or target_of_claim(claim))
+        )
         has_devices = bool(claims or self.extended)
         self.nodes = [
             node
@@ -118,7 +122,7 @@ class Placement:
         for claim in claims:
             if others := {result["pool"] for result in allocation_results(claim)} - {node.name}:
                 yield f"its claims are on {', '.join(sorted(others))}"
-            elif not selects_node(allocation_of(claim).get("nodeSelector"), node.document):
+            elif not selects_node(fields.allocation(claim).get("nodeSelector"), node.document):
                 yield f"its claim {claim['metadata']['name']} is allocated on another node"
         kinds = (common_kind(alternative.asked for alternative in request) for claim in self.claims for request in claim)
         if Kind.HOTPLUG in kinds and not any(device.id.device == driver.HOTPLUG_DEVICE for device in node.devices):
