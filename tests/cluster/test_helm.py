@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from vgpu_selftest import kernel
 from vgpu_simulator.cluster.api import ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import LABEL, kubectl
@@ -23,6 +22,7 @@ from vgpu_testkit.cluster.crds import custom_resources
 from vgpu_testkit.cluster.retries import create_retrying
 from vgpu_testkit.cluster.vgpu import releases
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
+from vgpu_testkit.cluster.vgpu.cuda_pods import spreading_replicas, with_cuda_bindings, with_server
 from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, SCRIPT, Box, Namespace, claim_spec, only, pod, request, slices_in
 from vgpu_testkit.cluster.vgpu.releases import ENFORCE, NAMESPACE, Release
@@ -30,11 +30,9 @@ from vgpu_testkit.containerd.vgpu_node import Slice
 from vgpu_testkit.helm import CHART, HelmFailed, helm
 from vgpu_testkit.kubectl.live import wait_for_doctor, wait_for_output, wait_for_why
 from vgpu_testkit.node.defects import write_library
-from vgpu_testkit.nvidia import parts
 
 ROOT = Path(__file__).parents[2]
 FILL_SHARE = ROOT / "examples/fill_share.py"
-SERVER = Path(releases.__file__).with_name("cuda_server.py")
 REGISTRY = "registry.example.com/gpu"
 PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
 LIMITS = {Slice(memory_bytes=4 * GIB, cores_percent=20)}
@@ -139,7 +137,7 @@ def test_cuda_bindings_fills_a_share_by_each_route_and_the_self_test_passes(
     cluster: Cluster, workloads: Namespace, notes: str
 ) -> None:
     template = workloads.template(claim_spec(request("gpu", memory="8Gi", cores="30")))
-    name = workloads.create(_with_cuda_bindings(pod(template), FILL_SHARE))
+    name = workloads.create(with_cuda_bindings(pod(template), FILL_SHARE))
     wait_until(lambda: workloads.pod(name)["status"]["phase"] in ("Succeeded", "Failed"), "the pod has exited", timeout_s=120)
 
     assert cluster.api.log("default", name).splitlines() == [
@@ -229,7 +227,7 @@ def test_replicas_spread_unthrottled_and_an_overrun_is_explained_to_its_victim(
         return False
 
     gpus: dict[str, Object] = {}
-    cluster.api.create("/apis/apps/v1/namespaces/default/deployments", _spreading_replicas())
+    cluster.api.create("/apis/apps/v1/namespaces/default/deployments", spreading_replicas())
     wait_until(are_all_busy, "four replicas use far more than the 10 cores of their claims", timeout_s=120)
     offender, gpu = min(gpus.items())
     assert len({gpu["number"] for gpu in gpus.values()}) == 4
@@ -255,7 +253,7 @@ def test_replicas_spread_unthrottled_and_an_overrun_is_explained_to_its_victim(
     }
     cluster.api.create(f"{RESOURCES}/namespaces/tenant/resourceclaims", claim)
     victim = pod({"resourceClaimName": "large"}, restart="Always") | {"metadata": {"name": "victim"}}
-    create_retrying(cluster.api, "/api/v1/namespaces/tenant/pods", _with_server(victim, gib=62))
+    create_retrying(cluster.api, "/api/v1/namespaces/tenant/pods", with_server(victim, gib=62))
 
     why = ("why", "victim", "-n", "tenant")
     cause = "ran out of GPU memory: CUDA failed; at that time, other containers used 17.3 GiB more than their limits"
@@ -352,34 +350,6 @@ def _tainted(cluster: Cluster, taint: str) -> Iterator[None]:
 def _plain_pod(workloads: Namespace) -> str:
     (name,) = (name for name in workloads.pods() if name.startswith("plain-"))
     return name
-
-
-def _spreading_replicas() -> Object:
-    """Four replicas with the one line of the README."""
-    labels = {"app": "replica"}
-    container = {"name": "main", "resources": {"limits": {"manager.nvidia.com/memory": "8Gi"}}}
-    template = {
-        "metadata": {"labels": labels, "annotations": {"manager.nvidia.com/gpu-policy": "spread"}},
-        "spec": {"terminationGracePeriodSeconds": 0, "containers": [container]},
-    }
-    spec = {"replicas": 4, "selector": {"matchLabels": labels}, "template": _with_server(template, gib=1)}
-    return {"metadata": {"name": "replica"}, "spec": spec}
-
-
-def _with_server(document: Object, *, gib: int) -> Object:
-    return _with_cuda_bindings(document, SERVER, GIB=str(gib), PTX=kernel.PTX)
-
-
-def _with_cuda_bindings(document: Object, program: Path, **variables: str) -> Object:
-    """The cluster reaches no package index, so the pod mounts the packages of `make nvidia`."""
-    document["spec"]["volumes"] = [{"name": "packages", "hostPath": {"path": str(parts.site_packages())}}]
-    document["spec"]["containers"][0] |= {
-        "image": "python:3.11-slim",
-        "command": ["python", "-c", program.read_text()],
-        "env": [{"name": name, "value": value} for name, value in {"PYTHONPATH": "/packages", **variables}.items()],
-        "volumeMounts": [{"name": "packages", "mountPath": "/packages", "readOnly": True}],
-    }
-    return document
 
 
 def _passed(report: str) -> set[str]:
