@@ -1,5 +1,5 @@
 """`vgpu-demo`: shows on a simulated node how claims for GPU shares become limits inside containers."""
 
-from vgpu_state import moved_modules
+from vgpu_state.renamed import importer
 
-moved_modules.install()
+importer.install()

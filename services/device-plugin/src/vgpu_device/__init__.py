@@ -1,5 +1,5 @@
 """Serves kubelet's Device Plugin API: the GPUs that pods request as `nvidia.com/gpu`."""
 
-from vgpu_state import moved_modules
+from vgpu_state.renamed import importer
 
-moved_modules.install()
+importer.install()

@@ -1,5 +1,5 @@
 """Serves kubelet; sole writer of the claims/ tree."""
 
-from vgpu_state import moved_modules
+from vgpu_state.renamed import importer
 
-moved_modules.install()
+importer.install()

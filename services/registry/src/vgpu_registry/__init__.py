@@ -1,5 +1,5 @@
 """Registers the processes that use a vGPU, for the enforcement library inside each container."""
 
-from vgpu_state import moved_modules
+from vgpu_state.renamed import importer
 
-moved_modules.install()
+importer.install()

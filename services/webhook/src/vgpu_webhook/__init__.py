@@ -1,5 +1,5 @@
 """The admission webhook: reports at `kubectl apply` what a node would reject later, and converts GPU resources to claims."""
 
-from vgpu_state import moved_modules
+from vgpu_state.renamed import importer
 
-moved_modules.install()
+importer.install()

@@ -1,5 +1,5 @@
 """Infrastructure that all vGPU services share: startup, options, logging, gRPC, HTTP and kernel interfaces."""
 
-from vgpu_state import moved_modules
+from vgpu_state.renamed import importer
 
-moved_modules.install()
+importer.install()

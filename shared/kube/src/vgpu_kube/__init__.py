@@ -8,6 +8,6 @@ Pods: `pods.claims` (which containers use a claim), `pods.shared_partitions` (wh
 The API server: `connection` sends requests, `reads` gets one object for a Prepare, and `errors` has their exceptions.
 """
 
-from vgpu_state import moved_modules
+from vgpu_state.renamed import importer
 
-moved_modules.install()
+importer.install()

@@ -1,5 +1,5 @@
 """`kubectl vgpu`: shows GPU allocation and usage, and why a pod waits. It needs only the user's kubectl and permissions."""
 
-from vgpu_state import moved_modules
+from vgpu_state.renamed import importer
 
-moved_modules.install()
+importer.install()

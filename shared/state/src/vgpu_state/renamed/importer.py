@@ -7,17 +7,20 @@ from __future__ import annotations
 
 import importlib
 import sys
+from functools import cache
 from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any
 
+from vgpu_state import moved_modules
 from vgpu_state.renamed.table import RENAMES
 
 
 def install() -> None:
-    """Adds the old names to modules that are imported from now on. Importing `vgpu_state` calls this. Idempotent."""
+    """Keeps released names and module paths working in all later imports. Each package calls this. Idempotent."""
     if _FINDER not in sys.meta_path:
         sys.meta_path.insert(0, _FINDER)
+    moved_modules.install()
 
 
 class _RenamedModule(ModuleType):
@@ -25,23 +28,24 @@ class _RenamedModule(ModuleType):
 
     def __setattr__(self, name: str, value: object) -> None:
         super().__setattr__(name, value)
-        if (new := _entries(self).get(name)) and ":" not in new:
+        if (new := _entries(self.__name__).get(name)) and ":" not in new:
             super().__setattr__(new, value)
 
     def __getattr__(self, name: str) -> object:
         """Resolves a name of another module. Importing that module any earlier could close a cycle."""
-        path, _, new = _entries(self).get(name, "").rpartition(":")
+        path, _, new = _entries(self.__name__).get(name, "").rpartition(":")
         if not path:
             raise AttributeError(f"module {self.__name__!r} has no attribute {name!r}", name=name, obj=self)
         return getattr(importlib.import_module(path), new)
 
 
-def _entries(module: ModuleType) -> dict[str, str]:
-    return dict(entry.split("=") for entry in RENAMES.get(module.__name__, "").split())
+@cache
+def _entries(module_name: str) -> dict[str, str]:
+    return dict(entry.split("=") for entry in RENAMES.get(module_name, "").split())
 
 
 def _add_old_names(module: ModuleType) -> None:
-    for old, new in _entries(module).items():
+    for old, new in _entries(module.__name__).items():
         class_name, _, method = old.rpartition(".")
         if class_name:
             _add_old_method(getattr(module, class_name), old=method, new=new)
