@@ -13,7 +13,7 @@ SYFT := build/syft
 REQUIRE := @sh tests/check_requirements.sh
 
 .DEFAULT_GOAL := help
-.PHONY: help has-compiler has-git venv native demo demo-native test test-faults test-simulator test-privileged test-restricted test-pip browser test-browser nvidia test-nvidia vm test-vm docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu resize-time packages playground cluster kueue test-kueue placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
+.PHONY: help has-compiler has-git venv native demo demo-native test test-faults test-simulator test-privileged test-restricted test-pip browser test-browser nvidia test-nvidia vm test-vm guest-crun guest-runc guest-selinux docs surface test-containerd containerd containerd-newest test-containerd-newest crio test-crio test-schedulers test-cluster kill-table update-table pod-start pod-cpu budget-cpu resize-time packages playground cluster kueue test-kueue placement images image-names version plugin release image-archives test-images lint type format proto proto-check kustomize helm chart render prometheus test-prometheus published benchmark lock clean
 
 ##@ Try it
 
@@ -189,8 +189,15 @@ test-cluster: $(READY) native image-archives crio  ## the tests on a real cluste
 test-kueue: $(READY) native kueue  ## the Kueue and Ray recipes with the real Kueue and KubeRay on a cluster (root, after `make containerd nvidia cluster`)
 	$(BIN)/python -m pytest -m kueue tests/kueue
 
-test-vm: $(READY) native containerd crio vm  ## shares on cgroup v2 with systemd in QEMU: with AppArmor, then with SELinux enforcing (root)
-	bash tests/vm/run.sh
+# A guest uses one core, so they run side by side. Each prints its output when it has finished.
+test-vm: $(READY) native containerd crio vm  ## shares on cgroup v2 with systemd in QEMU: with AppArmor, and with SELinux enforcing (root)
+	$(MAKE) --no-print-directory --jobs --output-sync guest-crun guest-runc guest-selinux </dev/null
+
+guest-crun:
+	bash tests/vm/run.sh -k crun
+guest-runc:
+	bash tests/vm/run.sh -k "not crun"
+guest-selinux:
 	VM_LSM=selinux bash tests/vm/run.sh
 
 ##@ Programs that tests need
