@@ -78,8 +78,7 @@ MOVES = {
 
 
 def install() -> None:
-    """Installs the finder of old paths. Packages call `renamed.importer.install`, which includes this."""
-    """Makes the old paths importable. The `__init__` of each package that has some calls this. Idempotent."""
+    """Makes the old paths importable. Packages call `renamed.importer.install`, which calls this. Idempotent."""
     if _FINDER not in sys.meta_path:
         # First, because Python's own finder would load a second copy of a module below a moved package.
         sys.meta_path.insert(0, _FINDER)
