@@ -34,7 +34,7 @@ COMPONENTS = (
     "cgroup-mode compute-only-shares default-nvidia-runtime eager-claims gds gke-cos gpu-hotplug gpu-labels gpu-operator "
     "grafana k0s microk8s monitor-virtual-memory nvidia-device-classes old-dashboards privileged-device-plugin shared-loads "
     "simulated-gpus talos without-nri without-nvidia-runtime bottlerocket driver-memory-limits gpu-setup openshift startup-taint "
-    "node-hints"
+    "node-hints stop-overruns"
 )
 # What today's chart does differently, whatever the values are.
 REPLACED = re.compile(
@@ -91,6 +91,8 @@ CASES: list[tuple[Object, Object]] = [
     (PLAIN | enabled("gpu-setup"), {"featureGates": {"DynamicMIG": True}}),
     (PLAIN, {"monitor": {"enabled": False}, "webhook": {"enabled": False}}),
     (PLAIN, {"devicePlugin": {"enabled": True}, "mps": {"enabled": True}}),
+    *((PLAIN, {"platform": name}) for name in ("eks", "aks", "gke", "gpu-operator", "generic")),
+    (PLAIN, {"webhook": {"gpuPolicy": "spread"}}),
 ]
 
 
@@ -102,7 +104,7 @@ def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def test_the_cases_have_every_released_value(released: Path) -> None:
-    tried = {path for _, values in CASES for path in _paths(values)}
+    tried = {path for _, values in CASES for path in _paths(values)} | {"preflight"}  # it has an effect only on a cluster
 
     assert set(_paths(yaml.safe_load((released / "values.yaml").read_text()))) - tried == set()
 

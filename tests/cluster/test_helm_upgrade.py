@@ -72,7 +72,7 @@ def test_running_pods_lose_nothing_in_an_upgrade_and_a_rollback(
     _release_devices(workloads, old_devices)
     new, new_devices = _run_share(workloads), _run_devices(workloads)
     before[new], set_up = _state(workloads, new), _set_up(workloads, new_devices)
-    assert [_request_of(workloads, name) for name in (old, new)] == ["vgpu", "vgpu/spread-1"]
+    assert [_request_of(workloads, name) for name in (old, new)] == ["vgpu/spread-1", "vgpu/spread-1"]
 
     release.helm("rollback", wait)
 
@@ -91,7 +91,7 @@ def _written_by_webhook(cluster: Cluster) -> Object:
 
 
 def _run_share(workloads: Namespace) -> str:
-    """A pod with the short form. It spreads, if the release can."""
+    """A pod with the short form, which spreads."""
     wait_until(lambda: converts_short_form(workloads.vgpu.cluster), "the API server calls the webhook", timeout_s=120)
     document = pod({})
     document["metadata"]["annotations"] = {"manager.nvidia.com/gpu-policy": "spread"}

@@ -137,14 +137,12 @@ def _create(namespace: Namespace, requested: Object, *, gpu: int) -> str:
 def _restart_containers(namespace: Namespace, *names: str) -> None:
     """kubelet creates the new containers with the CDI IDs of the first Prepare. They must get the same mounts and nodes.
 
-    The optional mounts come through NRI instead, and only from a dra-plugin that has them. Releases up to 0.3.0 mount nothing
-    in /usr/local/nvidia.
+    The optional mounts come through NRI instead, and only from a dra-plugin that has them.
     """
 
     def given(name: str) -> list[str]:
         paths = namespace.inside(name, "sh", "-c", "ls /dev/nvidia*; cut -d' ' -f5 /proc/1/mountinfo").split()
-        common = (path for path in paths if not path.startswith("/usr/local/nvidia/"))
-        return sorted(path for path in common if path not in optional_mounts.DESTINATIONS)
+        return sorted(path for path in paths if path not in optional_mounts.DESTINATIONS)
 
     before = {name: given(name) for name in names}
     for name in names:

@@ -49,7 +49,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: webhook
-          image: vgpu-webhook:0.4.0
+          image: vgpu-webhook:0.5.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_IP

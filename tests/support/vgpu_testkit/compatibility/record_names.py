@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import argparse
-import runpy
+import importlib
 import sys
 import tempfile
 from pathlib import Path
@@ -19,11 +19,11 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         try:
             commits.unpack(commit, Path(folder))
-            versions.record(commit, runpy.run_path(f"{folder}/shared/state/src/vgpu_state/__init__.py")["__version__"])
+            sources = sorted([*Path(folder).glob("*/src"), *Path(folder).glob("*/*/src")])
+            sys.path[:0] = map(str, sources)
+            versions.record(commit, importlib.import_module("vgpu_state").__version__)
         except (commits.CommitUnavailable, versions.VersionReleased) as exc:
             parser.error(str(exc))
-        sources = sorted([*Path(folder).glob("*/src"), *Path(folder).glob("*/*/src")])
-        sys.path[:0] = map(str, sources)
         lines = sorted(line for source in sources for line in python_names.describe(source))
     file = python_names.FOLDER / f"{commit}.txt"
     file.write_text("".join(f"{line}\n" for line in (f"# The public Python names of {commit}. Do not edit.", *lines)))
