@@ -43,3 +43,31 @@ def test_an_allocated_claim_has_results_and_consumers():
 
     assert [fields.consumed_capacity(result) for result in fields.allocation_results(claim)] == [{"memory": "8Gi"}, {}]
     assert fields.reserved_for(claim) == [{"name": "web"}]
+
+
+@pytest.mark.parametrize(("phase", "expected"), [("Succeeded", True), ("Failed", True), ("Running", False), (None, False)])
+def test_a_pod_has_terminated_in_its_two_final_phases(phase, expected):
+    assert fields.has_terminated({"status": {"phase": phase}}) is expected
+
+
+def test_the_controller_is_the_owner_that_is_marked_as_such():
+    owners = [{"kind": "ConfigMap"}, {"kind": "Workload", "controller": False}, {"kind": "Job", "controller": True}]
+
+    assert fields.controller({"metadata": {"ownerReferences": owners}}) == {"kind": "Job", "controller": True}
+    assert fields.controller({"metadata": {"ownerReferences": owners[:2]}}) is None
+    assert fields.controller({"metadata": {"ownerReferences": None}}) is None
+
+
+def test_the_claim_for_extended_resources_counts_like_those_in_the_spec():
+    plain, proxy = {"name": "plain"}, {"name": "proxy"}
+    both = {"name": "both", "resources": {"claims": [{"name": "nic", "request": "port"}, {"name": "pending"}]}}
+    mappings = [{"containerName": name, "requestName": f"for-{name}"} for name in ("plain", "both")]
+    status = {"extendedResourceClaimStatus": {"resourceClaimName": "pod-extended-x7", "requestMappings": mappings}}
+    spec = {"resourceClaims": [{"name": "nic", "resourceClaimName": "shared"}, {"name": "pending"}]}
+    pod = {"spec": spec, "status": status}
+
+    assert [fields.has_claims(document) for document in ({"spec": spec}, {"status": status}, {})] == [True, True, False]
+    assert fields.all_claim_names(pod) == ["shared", "pod-extended-x7"]
+    assert fields.claim_references(pod, plain) == [("pod-extended-x7", "for-plain")]
+    assert fields.claim_references(pod, both) == [("shared", "port"), (None, None), ("pod-extended-x7", "for-both")]
+    assert fields.claim_references(pod, proxy) == []

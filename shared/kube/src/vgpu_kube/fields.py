@@ -33,6 +33,11 @@ def annotations(document: Document) -> dict[str, str]:
     return mapping(document, "metadata", "annotations")
 
 
+def controller(document: Document) -> MutableDocument | None:
+    """Returns the reference to the object's controlling owner."""
+    return next((owner for owner in sequence(document, "metadata", "ownerReferences") if owner.get("controller")), None)
+
+
 def status(document: Document) -> MutableDocument:
     """Returns the status of an object."""
     return document.get("status") or {}
@@ -41,6 +46,14 @@ def status(document: Document) -> MutableDocument:
 def phase(pod: Document) -> str:
     """Returns the pod's phase, or "" if it has none yet."""
     return status(pod).get("phase") or ""
+
+
+def has_terminated(pod: Document) -> bool:
+    """Returns whether all containers of the pod have terminated for good. Its claims stay reserved for it a moment longer.
+
+    Source: Pod.status.phase; kubelet reports these phases only after the last container stopped.
+    """
+    return phase(pod) in ("Succeeded", "Failed")
 
 
 def containers(pod: Document) -> list[MutableDocument]:
@@ -62,10 +75,44 @@ def generated_claim_names(pod: Document) -> dict[str, str | None]:
 
 
 def claim_names(pod: Document) -> dict[str, str | None]:
-    """Returns the claim's name for each entry in the pod's `spec.resourceClaims`, or None if no claim has been generated."""
+    """Returns the claim's name for each entry in the pod's `spec.resourceClaims`, or None if no claim has been generated.
+
+    The claim for extended resources has no entry. `all_claim_names` includes it.
+    """
     generated = generated_claim_names(pod)
     entries = sequence(pod, "spec", "resourceClaims")
     return {entry["name"]: entry.get("resourceClaimName") or generated.get(entry["name"]) for entry in entries}
+
+
+def extended_claim_status(pod: Document) -> MutableDocument:
+    """Returns the reference to the claim that the scheduler has created for the pod's extended resources, such as nvidia.com/gpu.
+
+    It is empty until the pod is about to be bound, and if a device plugin serves the resources.
+    """
+    return mapping(pod, "status", "extendedResourceClaimStatus")
+
+
+def has_claims(pod: Document) -> bool:
+    """Returns whether the pod has a claim: in its spec, even if it is not generated yet, or for its extended resources."""
+    return bool(sequence(pod, "spec", "resourceClaims") or extended_claim_status(pod))
+
+
+def all_claim_names(pod: Document) -> list[str]:
+    """Returns the names of the claims in the pod's spec that have a name yet, and of the one for its extended resources."""
+    return [name for name in (*claim_names(pod).values(), extended_claim_status(pod).get("resourceClaimName")) if name]
+
+
+def claim_references(pod: Document, container: Document) -> list[tuple[str | None, str | None]]:
+    """Returns the claim's name and the request for each claim that the container uses, also through an extended resource.
+
+    The name is None until the claim is generated. The request is None if the container uses the whole claim.
+    """
+    names, extended = claim_names(pod), extended_claim_status(pod)
+    mappings = (entry for entry in extended.get("requestMappings") or () if entry["containerName"] == container["name"])
+    return [
+        *((names.get(entry["name"]), entry.get("request") or None) for entry in sequence(container, "resources", "claims")),
+        *((extended["resourceClaimName"], entry["requestName"]) for entry in mappings),
+    ]
 
 
 def device_requests(claim: Document) -> list[MutableDocument]:
