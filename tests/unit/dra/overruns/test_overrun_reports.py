@@ -67,6 +67,42 @@ async def test_overrun_is_named_within_ten_seconds_and_its_neighbors_get_no_name
     assert scene.metrics.registry.get_sample_value("vgpu_dra_memory_overrun_bytes", labels) == 16684 * MIB
 
 
+@pytest.mark.parametrize(("excess_mib", "expected"), [(7831, NAMED[:1]), (7832, NAMED)])
+async def test_neighbor_is_warned_only_if_the_overrun_exceeds_the_unallocated_memory(scene, greedy, victim, excess_mib, expected):
+    scene.use(greedy, 8192 + excess_mib)
+
+    await scene.poll(2)
+
+    assert ("Other pods on this GPU can run out of memory" in scene.events.recorded[0][2]) == (expected == NAMED)
+    assert (scene.events.take(), scene.gauge()) == (expected, {"greedy": excess_mib})
+
+
+async def test_neighbor_is_warned_of_a_small_overrun_if_the_usage_is_uncertain(scene, greedy, victim):
+    scene.use(greedy, 8192 + 2000)
+    scene.use(victim, None)
+
+    await scene.poll(2)
+
+    assert scene.events.take() == NAMED
+
+
+async def test_neighbors_warning_begins_and_ends_with_the_shortage_while_the_overrun_lasts(scene, greedy, victim, advance):
+    scene.use(greedy, 8192 + 5000)
+    await advance(100)
+    assert scene.events.take() == NAMED[:1]
+
+    third = scene.start("third", "4Gi")
+    await advance(100)
+    assert "can run out of memory" in scene.events.recorded[0][2]
+    assert scene.events.take() == [*NAMED, ("third", "VgpuNeighborOverrun")]
+
+    scene.end(third)
+    scene.tree.claims.unprepare(third.record.claim.uid)
+    await advance(100)
+    assert "can run out of memory" not in scene.events.recorded[-1][2]
+    assert scene.events.take() == [("victim", "VgpuOverrunEnded"), ("greedy", "VgpuMemoryOverrun")]
+
+
 async def test_end_is_reported_and_a_return_is_named_again(scene, greedy, victim, advance):
     scene.use(greedy, 24876)
     await advance(100)
@@ -76,10 +112,10 @@ async def test_end_is_reported_and_a_return_is_named_again(scene, greedy, victim
     await advance(5)
     assert (scene.events.take(), scene.gauge()) == (ENDED, {"greedy": 0})
 
-    scene.use(greedy, 12000)
+    scene.use(greedy, 17000)
     await advance(10)
-    assert "uses 12000 MiB" in scene.events.recorded[0][2]
-    assert (scene.events.take(), scene.gauge()) == (NAMED, {"greedy": 3808})
+    assert "uses 17000 MiB" in scene.events.recorded[0][2]
+    assert (scene.events.take(), scene.gauge()) == (NAMED, {"greedy": 8808})
 
     scene.end(greedy)
     await advance(295)
@@ -105,10 +141,12 @@ async def test_end_of_a_short_overrun_waits_a_minute_and_has_the_true_time(scene
 async def test_end_waits_a_minute_after_the_later_of_a_pods_two_warnings(scene, greedy, advance):
     scene.use(greedy, 24876)
     await advance(40)
-    second = scene.start("second", "8Gi")
-    scene.use(second, 24876)
+    second = scene.start("second", "64Gi")
+    scene.use(second, 70000)
     await advance(10)
-    assert [reason for pod, reason in scene.events.take() if pod == "greedy"] == ["VgpuMemoryOverrun", "VgpuNeighborOverrun"]
+    assert [reason for pod, reason in scene.events.take() if pod == "greedy"] == ["VgpuMemoryOverrun"] * 2 + [
+        "VgpuNeighborOverrun"
+    ]
     for tenant in (greedy, second):
         scene.use(tenant, 100)
 
@@ -152,12 +190,12 @@ async def test_pod_that_has_left_the_gpu_gets_no_event_for_the_end(scene, greedy
 
 
 async def test_neighbor_gets_only_the_excess_on_its_own_gpu(scene, greedy, victim):
-    scene.use(greedy, 8192 + 2000)
+    scene.use(greedy, 8192 + 9000)
     scene.use(scene.start("elsewhere", "8Gi", gpus=(4,)), 8192 + 3000, gpu=gpu_uuid(4))
 
     await scene.poll(2)
 
-    assert scene.events.recorded[2:] == [("victim", "VgpuNeighborOverrun", Mentions("2000 MiB more"))]
+    assert scene.events.recorded[2:] == [("victim", "VgpuNeighborOverrun", Mentions("9000 MiB more"))]
 
 
 async def test_usage_that_goes_up_and_down_does_not_flood_the_api_server(scene, greedy, victim, advance):
@@ -208,20 +246,20 @@ async def test_victim_is_told_although_it_has_failed_and_lost_its_claim(scene, g
     assert scene.events.take() == NAMED
 
 
-async def test_pod_that_starts_during_an_overrun_is_told_at_the_next_poll(scene, greedy):
+async def test_pod_that_starts_during_an_overrun_is_told_at_the_next_poll(scene, greedy, victim):
     scene.use(greedy, 24876)
     await scene.poll(2)
-    scene.start("victim", "64Gi")
+    scene.start("late", "4Gi")
 
     await scene.poll()
 
-    assert scene.events.take() == NAMED
+    assert scene.events.take() == [*NAMED, ("late", "VgpuNeighborOverrun")]
 
 
 async def test_two_offenders_are_each_told_of_the_other(scene, greedy):
     scene.use(greedy, 8192 + 2000)
     scene.use(scene.start("second", "8Gi"), 8192 + 3000)
-    scene.start("victim", "8Gi")
+    scene.start("victim", "60Gi")
 
     await scene.poll(2)
 
@@ -254,7 +292,7 @@ async def test_limit_is_per_gpu_and_adds_the_shares_of_several_claims(scene):
     await scene.poll(2)
 
     assert [overruns.parse_overrun(message) for *_, message in scene.events.recorded] == [
-        overruns.Overrun(container="main", gpu_uuid=gpu_uuid(4), used_bytes=16000 * MIB, limit_bytes=8 * GIB)
+        overruns.Overrun(container="main", gpu_uuid=gpu_uuid(4), used_bytes=16000 * MIB, limit_bytes=8 * GIB, is_harmless=True)
     ]
 
 

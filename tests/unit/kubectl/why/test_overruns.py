@@ -1,6 +1,7 @@
 """`kubectl vgpu why` for a container that exceeds its share, and for its victims. The user has only the role `view`."""
 
 import json
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -145,6 +146,38 @@ def test_allocation_above_the_whole_share_gets_a_size_despite_the_overrun(scene)
     scene.event(NEIGHBOR, 90)
 
     assert scene.why()[1] == Mentions("24Gi fits that allocation")
+
+
+@pytest.mark.parametrize(
+    ("line", "is_victim"),
+    [
+        (f"{ERROR} GPU 0 has a total capacity of 8.00 GiB of which 512.00 MiB is free.", False),
+        (f"{ERROR} GPU 0 has a total capacity of 8.00 GiB of which 5.00 GiB is free.", True),
+        (f"{ERROR} GPU 0 has a total capacity of 79.65 GiB of which 512.00 MiB is free.", True),
+        ("ValueError: No available memory for the cache blocks.", False),
+    ],
+    ids=["full share", "room in the share", "without the library", "computed from the share"],
+)
+def test_overrun_is_not_the_cause_if_the_log_shows_that_the_share_was_full(scene, line, is_victim):
+    scene.logs(line, at=60)
+    scene.event(NEIGHBOR, 90)
+
+    assert scene.why()[0] == (CAUSE if is_victim else OWN_FAULT[0])
+
+
+def test_harmless_overrun_of_another_container_of_the_pod_is_not_the_cause(scene):
+    scene.logs(ERROR, at=60)
+    scene.event(
+        OVERRUN, 90, message=overruns.overrun_message(replace(OWN, container="side", is_harmless=True), request_bytes=None)
+    )
+
+    assert scene.why() == OWN_FAULT
+
+
+def test_harmless_offender_gets_its_size_without_a_warning_about_others(scene):
+    scene.event(OVERRUN, 90, message=overruns.overrun_message(replace(OWN, is_harmless=True), request_bytes=None))
+
+    assert scene.why() == ["container main uses 24.0 GiB of GPU memory, above its limit of 8Gi", SIZE]
 
 
 def test_other_container_of_the_pod_can_be_the_cause(scene):

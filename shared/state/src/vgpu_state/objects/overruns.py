@@ -1,6 +1,6 @@
 """The Events about an overrun: a container that holds more GPU memory than its limit.
 
-dra-plugin writes the messages, and `kubectl vgpu` parses them. The two can have different versions, so a parser reads only a
+dra-plugin writes the messages, and `kubectl vgpu` parses them. The two can have different versions, so a parser needs only a
 message's first sentence, and that sentence must not change. Amounts are rounded down to whole MiB.
 """
 
@@ -15,14 +15,15 @@ HEADROOM_PERCENT = 20
 """The margin that advice adds to a measured usage when it recommends a size."""
 
 REASON_OVERRUN = "VgpuMemoryOverrun"  # on the offender's pod
-REASON_NEIGHBOR = "VgpuNeighborOverrun"  # on the GPU's other pods
+REASON_NEIGHBOR = "VgpuNeighborOverrun"  # on the GPU's other pods, if the overrun takes memory of their shares
 REASON_STOPPED = "VgpuOverrunStopped"  # on the offender's pod, after dra-plugin has killed the container
-REASON_ENDED = "VgpuOverrunEnded"  # on the pods that got one of the first two, when the GPU has no overrun any more
+REASON_ENDED = "VgpuOverrunEnded"  # on the pods that got one of the first two, when that no longer applies
 
 TOLERANCE_BYTES = 1 << 30  # CUDA contexts can take a container this far above its limit
 REPEAT_S = 180.0  # the Events of an overrun are repeated at this interval while it lasts
 
 _PAGE = "docs/operate/overruns.md"
+_HARMLESS = "No other share needs that memory yet."
 _OVERRUN = re.compile(
     r"(?:Container (?P<container>[a-z0-9-]{1,63})|A container) (?:uses|was killed because it used) (?P<used>\d{1,12}) MiB "
     r"on GPU (?P<gpu>[\w-]{1,80}), above its limit of (?P<limit>\d{1,12}) MiB\b",
@@ -34,12 +35,16 @@ _ENDED = re.compile(r"The overrun on GPU (?P<gpu>[\w-]{1,80}) ended at (?P<at>[\
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Overrun:
-    """One container's usage of one GPU. `limit_bytes` excludes oversubscribed memory. `container` is "" if it is unknown."""
+    """One container's usage of one GPU. `limit_bytes` excludes oversubscribed memory. `container` is "" if it is unknown.
+
+    `is_harmless`: the GPU's overruns are known to fit into the memory that belongs to no share.
+    """
 
     container: str
     gpu_uuid: str
     used_bytes: int
     limit_bytes: int
+    is_harmless: bool = False
 
     @property
     def excess_bytes(self) -> int:
@@ -69,7 +74,8 @@ def is_overrun(*, used_bytes: int, limit_bytes: int) -> bool:
 
 def overrun_message(overrun: Overrun, *, request_bytes: int | None) -> str:
     """Returns the message for REASON_OVERRUN. `request_bytes` is the share that would fit, or None if no share would."""
-    return f"{_subject(overrun)} uses {_usage(overrun)}. Other pods on this GPU can run out of memory. {_remedy(request_bytes)}"
+    effect = _HARMLESS if overrun.is_harmless else "Other pods on this GPU can run out of memory."
+    return f"{_subject(overrun)} uses {_usage(overrun)}. {effect} {_remedy(request_bytes)}"
 
 
 def stopped_message(overrun: Overrun, *, request_bytes: int | None) -> str:
@@ -102,6 +108,7 @@ def parse_overrun(message: str) -> Overrun | None:
         gpu_uuid=match["gpu"],
         used_bytes=int(match["used"]) << 20,
         limit_bytes=int(match["limit"]) << 20,
+        is_harmless=_HARMLESS in message,
     )
 
 

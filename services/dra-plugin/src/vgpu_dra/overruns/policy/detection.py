@@ -20,10 +20,11 @@ _Key = tuple[GpuUuid, RuntimeId | PodUid]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Offender:
-    """A container with an overrun on this GPU."""
+    """A container with an overrun on this GPU. `is_harmless`: the other shares can still get all their memory."""
 
     gpu: Gpu
     share: ShareUsage
+    is_harmless: bool = False
 
     @property
     def overrun(self) -> Overrun:
@@ -32,6 +33,7 @@ class Offender:
             gpu_uuid=self.gpu.uuid,
             used_bytes=self.share.used_bytes or 0,
             limit_bytes=self.share.resident_bytes,
+            is_harmless=self.is_harmless,
         )
 
     @property
@@ -72,7 +74,7 @@ class Detector:
     def offenders(self) -> list[Offender]:
         """Returns the overruns of the last poll that are confirmed."""
         return [
-            Offender(gpu=usage.gpu, share=share)
+            Offender(gpu=usage.gpu, share=share, is_harmless=is_excess_covered(usage, usage.unallocated_bytes))
             for usage in self._usages
             for share in usage.shares
             if self._above_limit.get(_key(usage, share), 0) >= POLLS_TO_REPORT
@@ -97,14 +99,18 @@ class Detector:
         self._harmful = {key: polls for key, polls in self._harmful.items() if key[0] not in gpus}
 
 
+def is_excess_covered(usage: GpuUsage, unallocated_bytes: int) -> bool:
+    """Returns whether the GPU's overruns certainly fit into the memory that belongs to no share."""
+    return usage.is_certain and sum(share.excess_bytes for share in usage.shares) <= unallocated_bytes
+
+
 def _is_harmful(usage: GpuUsage, share: ShareUsage) -> bool:
     """Returns whether the container exceeds its whole share, and the GPU's overruns exceed its unallocated memory.
 
     Then the GPU has less free memory than the other shares may still allocate. The free memory itself is not compared, because
     it also falls through processes outside the shares, for which no container should be killed.
     """
-    excess_bytes = sum(neighbor.excess_bytes for neighbor in usage.shares)
-    return usage.is_certain and share.exceeds(share.share_bytes) and excess_bytes > usage.unallocated_bytes
+    return usage.is_certain and share.exceeds(share.share_bytes) and not is_excess_covered(usage, usage.unallocated_bytes)
 
 
 def _key(usage: GpuUsage, share: ShareUsage) -> _Key:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from vgpu_dra.events import pacing
 from vgpu_dra.events.documents import Reason, Severity
-from vgpu_dra.overruns.policy.detection import POLLS_TO_REPORT, Offender
+from vgpu_dra.overruns.policy.detection import POLLS_TO_REPORT, Offender, is_excess_covered
 from vgpu_dra.overruns.policy.shares import GpuUsage
 from vgpu_state.claims import PodRef
 from vgpu_state.ids import GpuUuid
@@ -48,6 +48,7 @@ class _Topic(NamedTuple):
 class _Finding(NamedTuple):
     excess_bytes: int
     message: str
+    is_harmless: bool = False
 
 
 @dataclass(slots=True, kw_only=True)
@@ -66,6 +67,7 @@ class Reports:
         self._states: dict[_Topic, _State] = {}
         self._recent_polls: list[Sequence[GpuUsage]] = []
         self._within_limits_since: dict[GpuUuid, datetime] = {}
+        self._harmless_since: dict[GpuUuid, datetime] = {}
 
     def take_due(
         self, usages: Sequence[GpuUsage], offenders: Sequence[Offender], *, now_s: float, now: datetime
@@ -75,6 +77,8 @@ class Reports:
         self._recent_polls = [*self._recent_polls[-POLLS_TO_REPORT:], usages]
         within_limits = (usage.gpu.uuid for usage in usages if _is_within_limits(usage))
         self._within_limits_since = {gpu_uuid: self._within_limits_since.get(gpu_uuid, now) for gpu_uuid in within_limits}
+        harmless = (usage.gpu.uuid for usage in usages if self._is_harmless(usage))
+        self._harmless_since = {gpu_uuid: self._harmless_since.get(gpu_uuid, now) for gpu_uuid in harmless}
         findings = dict((*map(_of_offender, offenders), *self._of_neighbors(offenders)))
         for topic, state in list(self._states.items()):
             if now_s - state.seen_s > REMEMBERED_S:
@@ -92,13 +96,20 @@ class Reports:
                 values[topic.pod.namespace, topic.pod.name, topic.container, topic.gpu_uuid] += state.excess_bytes
         return dict(values)
 
+    def _is_harmless(self, usage: GpuUsage) -> bool:
+        """Returns whether no overrun takes a share's memory. The share of a victim that has just failed still counts."""
+        if usage.gpu.uuid in self._within_limits_since:
+            return True
+        recent = (earlier for earlier in chain.from_iterable(self._recent_polls) if earlier.gpu.uuid == usage.gpu.uuid)
+        return is_excess_covered(usage, min(earlier.unallocated_bytes for earlier in recent))
+
     def _update(self, topic: _Topic, finding: _Finding, now_s: float) -> PodEvent | None:
         state = self._states.get(topic)
-        if state is None or _has_grown(state.reported, finding):
+        if state is None or _is_worse(state.reported, finding):
             due = finding
         elif state.is_end_reported or now_s - state.reported_s >= overruns.REPEAT_S:
             is_similar = abs(finding.excess_bytes - state.reported.excess_bytes) <= overruns.TOLERANCE_BYTES
-            due = state.reported if is_similar else finding
+            due = state.reported if is_similar and finding.is_harmless == state.reported.is_harmless else finding
         else:
             state.seen_s, state.excess_bytes = now_s, finding.excess_bytes
             return None
@@ -106,7 +117,7 @@ class Reports:
         return PodEvent(pod=topic.pod, reason=topic.reason, message=due.message)
 
     def _take_ends(self, usages: Sequence[GpuUsage], now_s: float) -> list[PodEvent]:
-        """Returns the Events for overruns that have ended.
+        """Returns the Events for overruns that have ended. For a pod that is only a neighbor, one ends when it becomes harmless.
 
         An end is reported only once the pod's warnings can be written again, so that the Event for a recurrence is never delayed.
 
@@ -116,9 +127,10 @@ class Reports:
         for topic, state in self._states.items():
             if not state.is_end_reported:
                 unended[topic.pod, topic.gpu_uuid].append(state)
+        offending = {(topic.pod, topic.gpu_uuid) for topic in self._states if topic.reason is Reason.MEMORY_OVERRUN}
         ends = []
         for (pod, gpu_uuid), states in unended.items():
-            ended_at = self._within_limits_since.get(gpu_uuid)
+            ended_at = (self._within_limits_since if (pod, gpu_uuid) in offending else self._harmless_since).get(gpu_uuid)
             is_due = all(now_s - state.reported_s >= pacing.COUNT_S for state in states)
             if ended_at is not None and is_due and pod in _pods_on(gpu_uuid, usages):
                 for state in states:
@@ -128,7 +140,9 @@ class Reports:
         return ends
 
     def _of_neighbors(self, offenders: Sequence[Offender]) -> Iterator[tuple[_Topic, _Finding]]:
-        for gpu_uuid in dict.fromkeys(offender.gpu.uuid for offender in offenders):
+        for gpu_uuid in dict.fromkeys(
+            offender.gpu.uuid for offender in offenders if offender.gpu.uuid not in self._harmless_since
+        ):
             shares = [offender.share for offender in offenders if offender.gpu.uuid == gpu_uuid]
             for pod in _pods_on(gpu_uuid, chain.from_iterable(self._recent_polls)):
                 if excess_bytes := sum(share.excess_bytes for share in shares if share.pod != pod):
@@ -143,12 +157,13 @@ def _pods_on(gpu_uuid: GpuUuid, usages: Iterable[GpuUsage]) -> Collection[PodRef
 def _of_offender(offender: Offender) -> tuple[_Topic, _Finding]:
     share = offender.share
     message = overruns.overrun_message(offender.overrun, request_bytes=offender.request_bytes)
-    return _Topic(share.pod, offender.gpu.uuid, Reason.MEMORY_OVERRUN, share.container), _Finding(share.excess_bytes, message)
+    topic = _Topic(share.pod, offender.gpu.uuid, Reason.MEMORY_OVERRUN, share.container)
+    return topic, _Finding(share.excess_bytes, message, offender.is_harmless)
 
 
-def _has_grown(reported: _Finding, current: _Finding) -> bool:
+def _is_worse(reported: _Finding, current: _Finding) -> bool:
     step_bytes = max(overruns.TOLERANCE_BYTES, reported.excess_bytes * _GROWTH_PERCENT // 100)
-    return current.excess_bytes > reported.excess_bytes + step_bytes
+    return current.excess_bytes > reported.excess_bytes + step_bytes or (reported.is_harmless and not current.is_harmless)
 
 
 def _is_within_limits(usage: GpuUsage) -> bool:

@@ -20,6 +20,7 @@ from vgpu_state.objects.overruns import NeighborOverrun, Overrun
 from vgpu_state.units import MIB
 
 _ASK = f"ask the cluster's operator, to whom `kubectl vgpu doctor` names them: {PAGE}"
+_ROUNDING_BYTES = 6 * MIB  # PyTorch prints GiB with two decimals
 
 
 @dataclass(frozen=True)  # `cached_property` needs a __dict__
@@ -79,8 +80,12 @@ def read_history(api: Api, pod: Document) -> OverrunHistory:
 
 
 def exceeds_share(error: OutOfMemory, limit_bytes: int) -> bool:
-    """Returns whether the allocation would have failed on an empty GPU too, so that no overrun is its cause."""
-    return (error.denied_bytes or 0) > limit_bytes
+    """Returns whether the allocation would have failed on an empty GPU too, so that no overrun is its cause.
+
+    The free memory that a program sees is the rest of its share, whatever the GPU has. An error with a `detail` follows from it.
+    """
+    sees_share = error.free_bytes is not None and (error.total_bytes or 0) <= limit_bytes + _ROUNDING_BYTES
+    return bool(error.detail) or (error.denied_bytes or 0) > ((error.free_bytes or 0) if sees_share else limit_bytes)
 
 
 def explain_offender(container: Container, error: OutOfMemory | None) -> tuple[list[str], bool]:
@@ -95,7 +100,8 @@ def explain_offender(container: Container, error: OutOfMemory | None) -> tuple[l
             "and other containers could not allocate their shares"
         )
     if own and container.is_running:
-        messages.append(f"container {name} uses {describe_usage(own)}, so other containers on its GPU can run out of memory")
+        effect = "" if own.is_harmless else ", so other containers on its GPU can run out of memory"
+        messages.append(f"container {name} uses {describe_usage(own)}{effect}")
     elif own and not stop:
         messages.append(f"container {name} used {describe_usage(own)}")
     elif not stop:

@@ -58,10 +58,10 @@ class OverrunHistory:
         return next((overrun for overrun in current if overrun.container in ("", container)), None)
 
     def of_others(self, container: str, moment: datetime) -> list[NeighborOverrun]:
-        """Returns the excess of other containers at that moment, by GPU. They can be in the same pod."""
+        """Returns the harmful excess of other containers at that moment, by GPU. They can be in the same pod."""
         excess: Counter[str] = Counter()
         for overrun in self.at(moment):
-            if isinstance(overrun, NeighborOverrun) or overrun.container not in ("", container):
+            if isinstance(overrun, NeighborOverrun) or not (overrun.is_harmless or overrun.container in ("", container)):
                 excess[overrun.gpu_uuid] += overrun.excess_bytes
         return [NeighborOverrun(gpu_uuid=uuid, excess_bytes=amount) for uuid, amount in excess.items()]
 
