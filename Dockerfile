@@ -86,7 +86,7 @@ ENTRYPOINT ["python", "-m", "vgpu_daemon.keeper", "vgpu_registry"]
 
 FROM service AS webhook
 COPY --from=build --chown=65534:65534 /build/packages/webhook /opt/vgpu/
-COPY --from=build --chown=65534:65534 /build/shared/kube/src /build/services/webhook/src /opt/vgpu/
+COPY --from=build --chown=65534:65534 /build/shared/kube/src /build/services/webhook/src /build/services/controller/src /opt/vgpu/
 # A user that nobody else is, because every pod of the cluster can reach its port.
 USER 61872:61872
 ENTRYPOINT ["python", "-m", "vgpu_daemon.keeper", "vgpu_webhook"]

@@ -3,7 +3,7 @@ PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 PACKAGES := shared/proto shared/state shared/daemon shared/gpus shared/kube services/device-plugin services/dra-plugin services/monitor services/nri-plugin \
-	services/gpu-setup services/mps services/registry services/webhook tools/hardware-check tools/kubectl-vgpu tools/selftest-probe simulator
+	services/controller services/gpu-setup services/mps services/registry services/webhook tools/hardware-check tools/kubectl-vgpu tools/selftest-probe simulator
 READY := $(VENV)/.ready
 NODES ?= 1
 # Tests start our programs thousands of times, so Python keeps what it has compiled, whatever the environment says.

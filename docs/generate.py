@@ -15,6 +15,7 @@ _SERVICES = {
     "registry": "vgpu_registry",
     "monitor": "vgpu_monitor",
     "webhook": "vgpu_webhook",
+    "controller": "vgpu_controller",
     "device-plugin": "vgpu_device",
 }
 _PAGE = """\

@@ -32,7 +32,7 @@ print(*sorted(path.name for path in root.glob("vgpu_*")))
         ("monitor", "vgpu_daemon vgpu_gpus vgpu_kube vgpu_monitor vgpu_proto vgpu_state"),
         ("nri-plugin", "vgpu_daemon vgpu_nri vgpu_proto vgpu_state"),
         ("registry", "vgpu_daemon vgpu_proto vgpu_registry vgpu_state"),
-        ("webhook", "vgpu_daemon vgpu_kube vgpu_proto vgpu_state vgpu_webhook"),
+        ("webhook", "vgpu_controller vgpu_daemon vgpu_kube vgpu_proto vgpu_state vgpu_webhook"),
     ],
 )
 def test_an_image_has_its_service_with_everything_that_it_imports_and_no_sibling(

@@ -33,7 +33,8 @@ managerDir: ""  # default: /etc/vgpu-manager
 # For the pods that open GPUs. Default: nvidia, unless a component removes it. "" selects the node's default runtime.
 runtimeClassName: null
 
-# draPlugin, monitor, webhook, devicePlugin, mps, gpuSetup and librarySet each take the next five values too. Their own replace these.
+# draPlugin, monitor, webhook, controller, devicePlugin, mps, gpuSetup and librarySet each take the next five values too. Their own
+# replace these.
 # For the DaemonSets. Replaces {manager.nvidia.com/vgpu: "true"}.
 nodeSelector: {}
 # For the DaemonSets, in addition to the selector.
@@ -112,7 +113,7 @@ components:
 # See docs/reference/feature-gates.md.
 featureGates: {}
 
-# Each of the eight services takes these values. docs/reference/flags.md lists the flags and variables.
+# Each of the nine services takes these values. docs/reference/flags.md lists the flags and variables.
 #
 #   resources: {limits: {memory: 1Gi}}  # merged into the defaults
 #   extraArgs: [--gpu-poll=5]
@@ -163,6 +164,8 @@ mps:
   enabled: null
 # Runs on dra-plugin's nodes, with components.gpu-setup.
 gpuSetup: {}
+# One replica, installed with the components that need it. It has no updateStrategy.
+controller: {}
 
 # Settings of components.
 librarySet:

@@ -14,6 +14,7 @@ resources:
   - deviceclasses.yaml
   - daemonset.yaml
   - scc.yaml
+  - controller.yaml
 labels:
   # Not in selectors, because Kubernetes does not allow changing those later.
   - includeSelectors: false

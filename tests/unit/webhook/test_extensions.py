@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from vgpu_kube.cluster.kept import keep_claim
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.pods.claims import pod_ref
 from vgpu_kube.pods.container_rules import ContainerRules
@@ -17,7 +18,6 @@ from vgpu_testkit.kubectl.extended import HOTPLUG_CLASS, HOTPLUG_DEVICE, extensi
 from vgpu_testkit.webhook.slices import gpu, slice_of
 from vgpu_webhook.claims.configuration import explain_configuration
 from vgpu_webhook.claims.extensions import explain_extension, explain_hotplug
-from vgpu_webhook.cluster.kept import keep_claim
 from vgpu_webhook.pods.policy.hotplug import explain_privileges
 from vgpu_webhook.pods.policy.pod_rules import PodEnvironment, faults_of_pod
 from vgpu_webhook.pods.policy.used_claims import ClaimSource, Requests, use_claims

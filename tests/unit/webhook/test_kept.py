@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from vgpu_kube.cluster.kept import keep_claim, keep_template
 from vgpu_kube.connection import KubeApi
-from vgpu_webhook.cluster.kept import keep_claim, keep_template
 from vgpu_webhook.cluster.view import ClusterView
 
 _CONFIG = [{"opaque": {"driver": "dra.net", "parameters": {"deep": [[[]]]}}}]

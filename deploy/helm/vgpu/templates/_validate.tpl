@@ -130,6 +130,9 @@
       {{- $missing = append $missing (list .values (printf "%s: set %s=true" .name $switch)) }}
     {{- end }}
   {{- end }}
+  {{- if not (include "vgpu.controller.jobs" .) }}
+    {{- $missing = append $missing (list "controller" "a job of the controller: set components.preemption=true") }}
+  {{- end }}
   {{- if get $enabled "without-nri" }}
     {{- $missing = append $missing (list "nriPlugin" "nri-plugin: set components.without-nri=false") }}
   {{- end }}

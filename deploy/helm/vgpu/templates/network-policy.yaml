@@ -27,6 +27,7 @@ spec:
         - {protocol: TCP, port: http-device}
         - {protocol: TCP, port: http-monitor}
         - {protocol: TCP, port: http-webhook}
+        - {protocol: TCP, port: http-controller}
     # The API server's address differs between clusters.
     - ports:
         - {protocol: TCP, port: reviews}

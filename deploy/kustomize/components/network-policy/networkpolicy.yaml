@@ -21,6 +21,7 @@ spec:
         - {protocol: TCP, port: http-device}
         - {protocol: TCP, port: http-monitor}
         - {protocol: TCP, port: http-webhook}
+        - {protocol: TCP, port: http-controller}
     # The API server asks the webhook, from an address that is different in each cluster.
     - ports:
         - {protocol: TCP, port: reviews}

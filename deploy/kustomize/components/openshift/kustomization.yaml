@@ -16,7 +16,7 @@ patches:
   - path: scc.yaml
     target: {kind: SecurityContextConstraints, name: vgpu-(manager|monitor|device-plugin|mps|gpu-setup|simulator)-host}
   # OpenShift assigns a user and an fsGroup from the namespace's range.
-  - target: {kind: Deployment, name: vgpu-webhook}
+  - target: {kind: Deployment, name: vgpu-(webhook|controller)}
     patch: |
       apiVersion: apps/v1
       kind: Deployment

@@ -2,7 +2,7 @@
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
-  - target: {kind: DaemonSet|Deployment, name: vgpu-(manager|monitor|library|device-plugin|mps|gpu-setup|simulator|webhook)}
+  - target: {kind: DaemonSet|Deployment, name: vgpu-(manager|monitor|library|device-plugin|mps|gpu-setup|simulator|webhook|controller)}
     patch: &select |
       - {op: move, from: /metadata/annotations, path: /savedAnnotations}
       - {op: add, path: /metadata/annotations, value: {vgpu-site: ""}}

@@ -22,7 +22,9 @@ patches:
   - target: {group: apps, annotationSelector: "vgpu-site,imagePullSecrets!=unset"}
     patch: "- {op: copy, from: /site/imagePullSecrets, path: /spec/template/spec/imagePullSecrets}"
   # vgpu-library and vgpu-simulator tolerate every taint.
-  - target: {name: vgpu-(manager|monitor|device-plugin|mps|gpu-setup|webhook), annotationSelector: "vgpu-site,tolerations!=unset"}
+  - target:
+      name: vgpu-(manager|monitor|device-plugin|mps|gpu-setup|webhook|controller)
+      annotationSelector: vgpu-site,tolerations!=unset
     patch: "- {op: copy, from: /site/tolerations, path: /spec/template/spec/tolerations}"
   - target: {labelSelector: manager.nvidia.com/startup-taint, annotationSelector: "vgpu-site,tolerations!=unset"}
     patch: |

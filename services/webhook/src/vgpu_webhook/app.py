@@ -16,6 +16,7 @@ import kubernetes_asyncio.config  # noqa: F401
 from vgpu_daemon import logs, memory, run
 from vgpu_daemon.http.endpoint import Endpoint
 from vgpu_kube.budgets import claim_amount
+from vgpu_kube.cluster.leader import Election
 from vgpu_kube.connection import KubeApi, connect
 from vgpu_webhook import config
 from vgpu_webhook.admission import AdmissionHandler
@@ -28,7 +29,6 @@ from vgpu_webhook.certificates.shared import SharedCertificate
 from vgpu_webhook.certificates.upkeep import Certificates
 from vgpu_webhook.claims.translation import ClaimTranslation
 from vgpu_webhook.claims.validator import ClaimValidator
-from vgpu_webhook.cluster.leader import Election
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.config import Config
 from vgpu_webhook.conversion.converter import LegacyConverter, ShortFormConverter

@@ -229,6 +229,7 @@ NODE_HINTS = Option(
     "`true` or `false`: nominate a node for each waiting `binpack` pod, which saves the scheduler its search; "
     "components/node-hints sets it and adds the permissions",
 )
+CONTROLLER_NAMESPACE = Option("controller-namespace", "vgpu-manager", "namespace of the controller and its Lease")
 HOST_ROOT = Option("host-root", "", "deprecated and ignored: the host's mounts are read below --proc-root")
 LIBRARY_VERSION = Option(
     "library-version", "", "deprecated and ignored: the enforcement library is always libvgpu-control.so in --manager-dir"

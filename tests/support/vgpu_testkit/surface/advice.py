@@ -42,6 +42,7 @@ _PRINTED_BY = {
     "vgpu_selftest": "vgpu-dra-plugin",
     "vgpu_dra": "vgpu-dra-plugin",
     "vgpu_mps": "vgpu-(mps|device-plugin)",
+    "vgpu_controller": "vgpu-controller",
     "vgpu_device": "vgpu-device-plugin",
     "vgpu_monitor": "vgpu-monitor",
     "vgpu_nri": "vgpu-nri-plugin",

@@ -17,6 +17,7 @@ from vgpu_state import usage
 from vgpu_testkit.surface import source
 
 SERVICES = {
+    "controller": "vgpu_controller",
     "device-plugin": "vgpu_device",
     "dra-plugin": "vgpu_dra",
     "monitor": "vgpu_monitor",

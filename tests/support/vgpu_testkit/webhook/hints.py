@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 
+from vgpu_kube.cluster.leader import Election
 from vgpu_testkit.dra.values import MIG, h100
 from vgpu_testkit.kubectl.scheduling import claim_for, published, request, share
 from vgpu_testkit.webhook.api_server import patch_status
-from vgpu_webhook.cluster.leader import Election
 from vgpu_webhook.metrics import Metrics
 from vgpu_webhook.packing.hints.service import NodeHints
 

@@ -13,6 +13,7 @@ import pytest
 from cryptography import x509
 from structlog.testing import capture_logs
 
+from vgpu_kube.cluster.watched import WatchCache
 from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.clocks import Clocks
 from vgpu_testkit.webhook.objects import webhook_configuration
@@ -22,7 +23,6 @@ from vgpu_webhook.certificates.mounted import MountedCertificate
 from vgpu_webhook.certificates.policy.pair import KeyPair, make_pair
 from vgpu_webhook.certificates.shared import SharedCertificate
 from vgpu_webhook.certificates.upkeep import Certificates
-from vgpu_webhook.cluster.watched import WatchCache
 from vgpu_webhook.entries.entries import WebhookEntries
 from vgpu_webhook.metrics import Metrics
 

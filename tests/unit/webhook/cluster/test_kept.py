@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 import weakref
 
+from vgpu_kube.cluster.kept import keep_claim
 from vgpu_testkit.kubectl.documents import claim, waiting_claim
 from vgpu_webhook.admission import Document
-from vgpu_webhook.cluster.kept import keep_claim
 
 
 def kept(name: str, *, gib: int = 8, count: int = 1) -> Document:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from vgpu_kube.cluster.watched import WatchCache
 from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.slices import Object
-from vgpu_webhook.cluster.watched import WatchCache
 
 Changes = list[tuple[object, ...]]
 

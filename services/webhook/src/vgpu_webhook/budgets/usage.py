@@ -27,6 +27,8 @@ from vgpu_kube.budgets import (
     read_origin,
     read_unscheduled_pod,
 )
+from vgpu_kube.cluster.kept import BudgetFacts, version_of
+from vgpu_kube.cluster.watched import Key, VersionedWatchCache
 from vgpu_kube.connection import Document, KubeApi
 from vgpu_kube.errors import ApiNotFound
 from vgpu_kube.pods.resource_claims import claims_path
@@ -35,9 +37,7 @@ from vgpu_webhook.budgets.policy.demands import Demands, ObservedClaim
 from vgpu_webhook.budgets.policy.ledger import Ledger, LedgerDemands
 from vgpu_webhook.budgets.policy.room import ChargedClaim
 from vgpu_webhook.budgets.reservations import ReservationLease, VersionFloor
-from vgpu_webhook.cluster.kept import BudgetFacts, version_of
 from vgpu_webhook.cluster.view import ClusterView
-from vgpu_webhook.cluster.watched import Key, VersionedWatchCache
 
 _MOST_LISTED = 200
 

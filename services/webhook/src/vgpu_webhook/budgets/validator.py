@@ -16,6 +16,7 @@ from urllib.parse import quote
 from vgpu_daemon import waiting
 from vgpu_kube import fields
 from vgpu_kube.budgets import Amount, GpuBudget, is_allocated, owning_pod, parse_budget, read_unscheduled_pod
+from vgpu_kube.cluster.kept import has_extension, version_of
 from vgpu_kube.connection import Document, KubeApi
 from vgpu_kube.errors import ApiNotFound, ApiRejected, ApiUnavailable
 from vgpu_state.errors import MalformedInput, NotReady
@@ -26,7 +27,6 @@ from vgpu_webhook.budgets.policy.sentences import explain_failure, explain_over_
 from vgpu_webhook.budgets.reservations import ReservationLease, Reservations, VersionFloor
 from vgpu_webhook.budgets.usage import Usage, UsageCache, list_usage, observe
 from vgpu_webhook.cluster.batches import Batches
-from vgpu_webhook.cluster.kept import has_extension, version_of
 
 ALLOCATION_SUBJECTS = ("memory-budget.allocations", "cores-budget.allocations")
 """The name prefixes of the webhook entries for allocations."""

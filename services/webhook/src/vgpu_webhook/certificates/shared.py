@@ -12,10 +12,10 @@ import structlog
 from cryptography import x509
 
 from vgpu_kube import fields
+from vgpu_kube.cluster.watched import WatchCache
 from vgpu_kube.connection import KubeApi
 from vgpu_webhook.admission import Document
 from vgpu_webhook.certificates.policy.pair import BadCertificate, KeyPair, make_pair, needs_renewal, parse_pair
-from vgpu_webhook.cluster.watched import WatchCache
 from vgpu_webhook.cluster.write_limit import WriteLimit
 
 _log = structlog.get_logger()

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from itertools import chain
 
+from vgpu_kube.cluster.kept import has_extension
 from vgpu_kube.requests.asked import Kind, RequestedDevices
 from vgpu_webhook.admission import Document
-from vgpu_webhook.cluster.kept import has_extension
 
 _Requests = Sequence[Sequence[RequestedDevices]]
 _RULE = "an Extension needs exactly one GPU share"

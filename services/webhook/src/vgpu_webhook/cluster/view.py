@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Coroutine
 from typing import Any
 
+from vgpu_kube.cluster.kept import keep_claim_for_budgets, keep_class, keep_metadata, keep_template, reduced_spec
+from vgpu_kube.cluster.watched import VersionedWatchCache, WatchCache
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiNotFound, ApiRejected, ApiUnavailable
 from vgpu_kube.requests.asked import RequestedDevices, selectors_of
@@ -15,9 +17,7 @@ from vgpu_kube.requests.topology import as_written
 from vgpu_state import driver
 from vgpu_webhook.admission import Document
 from vgpu_webhook.cluster.gone import DeletedUids
-from vgpu_webhook.cluster.kept import keep_claim_for_budgets, keep_class, keep_metadata, keep_template, reduced_spec
 from vgpu_webhook.cluster.scheduler import Scheduler
-from vgpu_webhook.cluster.watched import VersionedWatchCache, WatchCache
 
 _DEVICES = "/apis/resource.k8s.io/v1"
 

@@ -14,6 +14,7 @@ import structlog
 from vgpu_daemon import run
 from vgpu_daemon.faults import Faults
 from vgpu_kube import fields
+from vgpu_kube.cluster.watched import Key, WatchCache
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiRejected, ApiUnavailable
 from vgpu_kube.pods.short_form import generated_templates
@@ -21,7 +22,6 @@ from vgpu_state import driver
 from vgpu_state.errors import MalformedInput
 from vgpu_webhook.admission import Document
 from vgpu_webhook.cluster.view import ClusterView
-from vgpu_webhook.cluster.watched import Key, WatchCache
 from vgpu_webhook.conversion.policy.pod_changes import ConversionContext
 from vgpu_webhook.conversion.policy.pod_edits import MARK
 from vgpu_webhook.conversion.policy.recreation import plan_template

@@ -10,12 +10,12 @@ from datetime import date, timedelta
 
 import structlog
 
+from vgpu_kube.cluster.kept import DAY_LABEL
+from vgpu_kube.cluster.watched import WatchCache
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiConflict, ApiNotFound, ApiRejected, ApiUnavailable
 from vgpu_kube.pods import short_form
 from vgpu_webhook.admission import Document
-from vgpu_webhook.cluster.kept import DAY_LABEL
-from vgpu_webhook.cluster.watched import WatchCache
 from vgpu_webhook.conversion.policy.pod_edits import MARK
 
 _log = structlog.get_logger()

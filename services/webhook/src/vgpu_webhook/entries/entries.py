@@ -15,10 +15,10 @@ import structlog
 
 from vgpu_daemon.faults import Fault
 from vgpu_daemon.waiting import is_set_within
+from vgpu_kube.cluster.watched import Key, WatchCache
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiConflict, ApiRejected, ApiUnavailable
 from vgpu_webhook.admission import Document
-from vgpu_webhook.cluster.watched import Key, WatchCache
 from vgpu_webhook.cluster.write_limit import WriteDeferred, WriteLimit
 from vgpu_webhook.entries.policy.paths import secret_paths, with_secret_paths, without_future_paths
 from vgpu_webhook.entries.policy.trust import with_trust

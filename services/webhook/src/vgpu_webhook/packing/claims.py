@@ -5,9 +5,9 @@ Templates stay as they are, because Kueue reads them and cannot count alternativ
 
 from __future__ import annotations
 
+from vgpu_kube.cluster.kept import has_extension
 from vgpu_kube.scheduling.defects import SchedulerDefect
 from vgpu_webhook.admission import AdmissionResponse, Review
-from vgpu_webhook.cluster.kept import has_extension
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.packing.policy.choice import TopologyPolicy, choose_topology_policy
 from vgpu_webhook.packing.policy.grouping import plan_grouping, plan_regrouping, plan_ungrouping

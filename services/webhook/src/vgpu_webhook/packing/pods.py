@@ -7,12 +7,12 @@ from itertools import islice
 
 from vgpu_daemon import run
 from vgpu_kube import fields
+from vgpu_kube.cluster.kept import has_extension
+from vgpu_kube.cluster.watched import WatchCache
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.requests.asked import Kind, RequestedDevices
 from vgpu_webhook.admission import AdmissionResponse, Document, Review
-from vgpu_webhook.cluster.kept import has_extension
 from vgpu_webhook.cluster.view import ClusterView
-from vgpu_webhook.cluster.watched import WatchCache
 from vgpu_webhook.cluster.workloads import pod_of
 from vgpu_webhook.packing.policy.choice import Choice, NodePolicy, choose_node_policy
 from vgpu_webhook.packing.policy.steering import own_preferences, plan_restoration, plan_steering

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from vgpu_kube import fields
 from vgpu_kube.budgets import owning_pod
+from vgpu_kube.cluster.kept import has_extension
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiRejected, ApiUnavailable
 from vgpu_kube.pods.resource_claims import ENTRY_ANNOTATION
 from vgpu_webhook.admission import AdmissionResponse, Document, Review
-from vgpu_webhook.cluster.kept import has_extension
 from vgpu_webhook.cluster.unshared import explain_unshared
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.packing.policy.choice import GpuPolicy, choose_gpu_policy

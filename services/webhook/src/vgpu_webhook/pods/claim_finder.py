@@ -8,6 +8,7 @@ from itertools import islice
 
 from vgpu_kube import fields
 from vgpu_kube.allocation import reserved_pods
+from vgpu_kube.cluster.kept import DAY_LABEL
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.errors import ApiRejected, ApiUnavailable
@@ -15,7 +16,6 @@ from vgpu_kube.pods.claims import ConsumerPod, claim_names, consumer_pod, has_te
 from vgpu_state import ids
 from vgpu_state.claims import ClaimRef, PodRef
 from vgpu_webhook.admission import Document
-from vgpu_webhook.cluster.kept import DAY_LABEL
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.pods.policy.used_claims import ClaimSource, UsedClaim, use_claims
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import partial
 
+from vgpu_kube.cluster.kept import reduced_spec
 from vgpu_kube.requests.asked import Kind, selectors_of
 from vgpu_kube.requests.kinds import read_kinds
 from vgpu_kube.requests.placements import STATIC_ONLY
 from vgpu_webhook.admission import Document
-from vgpu_webhook.cluster.kept import reduced_spec
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.search.advice import advise, is_admitted
 from vgpu_webhook.search.extended import extended_claim

@@ -249,9 +249,9 @@ RENAMES: dict[str, str] = {
     "vgpu_webhook.cluster.gone": "GoneUids=DeletedUids",
     "vgpu_webhook.cluster.hardware": "Device=vgpu_kube.requests.hardware:DeviceModel "
     "Offer=vgpu_kube.requests.hardware:SliceDevices",
-    "vgpu_webhook.cluster.kept": "judged_spec=reduced_spec",
+    "vgpu_kube.cluster.kept": "judged_spec=reduced_spec",
     "vgpu_webhook.cluster.selectors": "Device=vgpu_kube.cel.matching:CelDevice",
-    "vgpu_webhook.cluster.watched": "Versioned=VersionedWatchCache Watched=WatchCache",
+    "vgpu_kube.cluster.watched": "Versioned=VersionedWatchCache Watched=WatchCache",
     "vgpu_webhook.conversion.converter": "OldNames=LegacyConverter ShortForm=ShortFormConverter",
     "vgpu_webhook.conversion.policy.asks": "Ask=GpuRequest Names=ResourceNames ask_of=request_from_amounts "
     "read_ask=read_legacy_request",

@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterator, Sequence
 from datetime import date
 from typing import Any
 
+from vgpu_kube.cluster.kept import DAY_LABEL
 from vgpu_kube.compute_policy import CORES_OMITTED, POLICY_ANNOTATION
 from vgpu_kube.requests.topology import NVLINK_GROUP
 from vgpu_kube.share_size import MIN_MEMORY_BYTES
@@ -22,7 +23,6 @@ from vgpu_state.errors import MalformedInput
 from vgpu_state.objects import backup
 from vgpu_state.units import MIB
 from vgpu_webhook.admission import Document
-from vgpu_webhook.cluster.kept import DAY_LABEL
 from vgpu_webhook.conversion.policy.asks import GpuRequest
 from vgpu_webhook.conversion.policy.placement import Placement
 

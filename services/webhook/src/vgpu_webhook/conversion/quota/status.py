@@ -19,13 +19,13 @@ from dataclasses import dataclass
 
 import structlog
 
+from vgpu_kube.cluster.watched import Key, WatchCache
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.errors import ApiConflict, ApiNotFound, ApiRejected, ApiUnavailable
 from vgpu_kube.pods.legacy_names import HAMI
 from vgpu_webhook.admission import Document
 from vgpu_webhook.cluster.gone import DeletedUids
-from vgpu_webhook.cluster.watched import Key, WatchCache
 from vgpu_webhook.cluster.write_limit import WriteDeferred, WriteLimit
 from vgpu_webhook.conversion.quota.policy.charges import Charges, amount_in, format_amount
 from vgpu_webhook.conversion.quota.policy.retries import controller_of

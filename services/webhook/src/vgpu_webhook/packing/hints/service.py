@@ -11,15 +11,15 @@ import structlog
 
 from vgpu_daemon import run
 from vgpu_daemon.faults import Fault
+from vgpu_kube.cluster.kept import has_extension
+from vgpu_kube.cluster.leader import Election
+from vgpu_kube.cluster.watched import Key, WatchCache
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiConflict, ApiNotFound, ApiRejected, ApiUnavailable
 from vgpu_kube.scheduling.claims import Claim, read_claim
 from vgpu_state import driver
 from vgpu_webhook.admission import Document
-from vgpu_webhook.cluster.kept import has_extension
-from vgpu_webhook.cluster.leader import Election
 from vgpu_webhook.cluster.view import ClusterView
-from vgpu_webhook.cluster.watched import Key, WatchCache
 from vgpu_webhook.metrics import Metrics
 from vgpu_webhook.packing.hints.policy.inventory import keep_node, keep_slice
 from vgpu_webhook.packing.hints.policy.planner import HintWrite, Planner

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from vgpu_kube import fields
+from vgpu_kube.cluster.kept import has_extension
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.pods.claims import ConsumerPod, consumers
 from vgpu_kube.pods.short_form import GPU, has_gpu_as_count
@@ -15,7 +16,6 @@ from vgpu_state import driver, ids
 from vgpu_state.claims import PodRef
 from vgpu_state.ids import ContainerName, RequestName
 from vgpu_webhook.admission import Document
-from vgpu_webhook.cluster.kept import has_extension
 
 Requests = tuple[tuple[RequestedDevices, ...], ...]
 

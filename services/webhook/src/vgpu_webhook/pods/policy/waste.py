@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from itertools import chain
 
+from vgpu_kube.cluster.kept import has_extension
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.requests.asked import Kind
 from vgpu_state.claims import ContainerKind
 from vgpu_webhook.admission import Document
-from vgpu_webhook.cluster.kept import has_extension
 from vgpu_webhook.cluster.oversized import explain_oversized
 from vgpu_webhook.pods.policy.used_claims import UsedClaim
 

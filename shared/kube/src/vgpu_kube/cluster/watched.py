@@ -15,8 +15,8 @@ from vgpu_daemon import backoff
 from vgpu_daemon.faults import Fault
 from vgpu_daemon.waiting import is_set_within
 from vgpu_kube.connection import KubeApi
+from vgpu_kube.documents import Document
 from vgpu_kube.errors import ApiExpired, ApiRejected, ApiUnavailable
-from vgpu_webhook.admission import Document
 
 _log = structlog.get_logger()
 

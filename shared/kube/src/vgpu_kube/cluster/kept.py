@@ -1,4 +1,4 @@
-"""Reduces the cluster's objects to the fields that the admission handlers read, for the cache. Pure.
+"""Reduces the cluster's objects to the fields that our services read, for the cache. Pure.
 
 Objects can have much more, such as 256 KiB of annotations, or configuration for other drivers. Claims from one template are
 mostly equal, so they share their equal parts. Never modify a cached object.
@@ -15,10 +15,9 @@ from weakref import WeakValueDictionary
 
 from vgpu_kube import device_config, extension, fields
 from vgpu_kube.budgets import ClaimOrigin, is_allocated, read_origin
-from vgpu_kube.documents import JsonObject
+from vgpu_kube.documents import Document, JsonObject
 from vgpu_kube.requests.asked import selectors_of
 from vgpu_state import driver
-from vgpu_webhook.admission import Document
 
 DAY_LABEL = f"{driver.NAME}/old-names-of"
 """On a template for legacy resource names or the short form: the day on which pods were given it."""

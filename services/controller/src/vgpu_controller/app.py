@@ -1,0 +1,84 @@
+"""Assembles the controller: the enabled jobs, which run only in the elected replica, and its probes and metrics."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import sys
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from typing import NoReturn
+
+import structlog
+from prometheus_client import CollectorRegistry
+
+from vgpu_controller import config
+from vgpu_controller.config import Config
+from vgpu_daemon import logs, memory, run
+from vgpu_daemon.http.endpoint import Endpoint
+from vgpu_kube.cluster.leader import Election
+from vgpu_kube.connection import KubeApi, connect
+
+_log = structlog.get_logger()
+
+Job = Callable[[], Awaitable[None]]
+"""Runs until cancelled. It is called again after a failure or a new election, and then starts from the cluster's state."""
+
+_RESTART_S = 10.0
+
+
+class App:
+    """One replica of the controller. Construct it on the event loop."""
+
+    def __init__(self, settings: Config) -> None:
+        self._config = settings
+        self._api = KubeApi(partial(connect, user_agent=config.PROG))
+        self._registry = CollectorRegistry()
+        self._election = Election(self._api, namespace=settings.namespace, name=config.PROG, identity=socket.gethostname())
+        self._jobs = self._enabled_jobs()
+
+    def _enabled_jobs(self) -> Mapping[str, Job]:
+        jobs: dict[str, Job] = {}
+        return jobs
+
+    async def serve(self, stop: asyncio.Event) -> None:
+        """Serves until `stop` is set.
+
+        Raises:
+            StartFailed: an address cannot be used.
+        """
+        endpoint = Endpoint(live=lambda: None, ready=lambda: None, directories=lambda: (), metrics=self._registry, debug={})
+        async with endpoint.serve(tcp=self._config.http_listen, unix=self._config.debug_socket) as debug_socket:
+            debug_socket.take_name()
+            memory.freeze_heap()
+            async with run.background_tasks({"election": self._campaign()}):
+                await stop.wait()
+
+    async def _campaign(self) -> None:
+        while True:
+            await self._election.lead(self._run_jobs)
+
+    async def _run_jobs(self) -> None:
+        _log.info("this replica is active")
+        async with run.background_tasks({name: _keep_running(name, job) for name, job in self._jobs.items()}):
+            await asyncio.Future()
+
+
+async def _keep_running(name: str, job: Job) -> None:
+    while True:
+        try:
+            await job()
+        except Exception:  # noqa: BLE001 - the jobs are independent, so a bug in one must not stop the others
+            _log.exception("a job failed, and restarts", resource=name)
+        await asyncio.sleep(_RESTART_S)
+
+
+def main() -> NoReturn:
+    """Runs the controller until it is stopped."""
+    logs.configure(service="controller")
+
+    async def serve(stop: asyncio.Event) -> None:
+        await App(config.parse_config(sys.argv[1:], os.environ)).serve(stop)
+
+    run.run(serve, prog=config.PROG)
