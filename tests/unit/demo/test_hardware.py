@@ -76,7 +76,7 @@ def test_all_known_defects_are_warnings_and_the_last_line_names_the_escapes(node
     assert (outcome.code, outcome.not_passed) == (0, dict.fromkeys((*names, *over_stub), "warn")), outcome.output
     assert outcome.report["library_defects"] == sorted(defects.UPSTREAM_3D7F66D)
     assert outcome.last_line == (
-        "Passed (26 pass, 24 warn). The memory limit does not hold: array-2d-unlimited, context-unlimited, deepbind-bypass, "
+        "Passed (26 pass, 25 warn). The memory limit does not hold: array-2d-unlimited, context-unlimited, deepbind-bypass, "
         "graph-unlimited, heap-unlimited, host-managed-unlimited, oversubscription-skips-vmm, sigint-erases-count, "
         "unlimited-without-process-list. The compute limit does not hold: compute-graphs-after-256, compute-loose, "
         "deepbind-bypass."

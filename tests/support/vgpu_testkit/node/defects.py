@@ -9,6 +9,7 @@ UPSTREAM_3D7F66D = (
     "array-2d-unlimited",  # cuArray3DCreate with a depth of 0 is never refused
     "array-overcounted",  # an array is checked as 8 times its size
     "async-synchronizes",  # each async allocation waits for its stream
+    "capture-hangs",  # with a compute limit, each launch after the first waits until NVML has had a utilization sample
     "compute-graphs-after-256",  # launches are unlimited for a graph that is instantiated while 256 others exist
     "compute-loose",  # a limit of 30 % allows 72 %
     "context-unlimited",  # cuCtxCreate is never refused

@@ -73,6 +73,14 @@ def test_library_that_fails_in_one_check_is_accepted_and_the_other_checks_run(co
     assert find_defects(library) == LibraryFindings(inconclusive=("pitch-unlimited",))
 
 
+def test_library_that_throttles_a_captured_launch_for_a_few_polls_has_no_defect() -> None:
+    """Upstream's fix still delays the second launch, until the next cycle of the thread that polls NVML."""
+    rule = 'if (slot.core_limit && has_defect("capture-hangs"))'
+    library = stand_in.edited(rule, f"for (int poll = 0; slot.core_limit && poll < 3; poll++) has_sample(slot.uuid); {rule}")
+
+    assert find_defects(library) == LibraryFindings()
+
+
 def test_checks_that_cannot_start_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     library = stand_in.library()
     monkeypatch.setattr("sys.executable", "/missing")

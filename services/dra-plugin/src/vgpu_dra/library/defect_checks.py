@@ -2,8 +2,8 @@
 
     python -m vgpu_dra.library.defect_checks TIMEOUT_S LIBRARY_FD LIMITS_FD OVERSUBSCRIBED_LIMITS_FD GPU_UUID LIMIT_BYTES
 
-The second limits file has twice the memory, of which LIMIT_BYTES are resident. Each check loads the library in a process of its
-own, so that a crash or a hang costs only that check. It prints a line for each: the defect's name and a `Result`.
+The second limits file has twice the memory, of which LIMIT_BYTES are resident, and a compute limit. Each check loads the library
+in its own process, so that a crash or a hang costs only that check. It prints a line for each: the defect's name and a `Result`.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from vgpu_state.units import MIB
 _RTLD_NEXT = -1
 _ATTACH_GLOBAL, _ATTACH_HOST = 1, 2
 _MALLOC_HEAP_SIZE = 2
+_IDLE_POLLS = 8  # upstream's library polls NVML ten times a second, and with its fix a launch waits for one or two polls
 _IGNORED_SIGNALS = (signal.SIGHUP, signal.SIGINT)
 
 
@@ -237,6 +238,23 @@ def _session_path_overrides(program: StubProgram) -> bool:
     return program.create("cuDeviceTotalMem_v2", 0) == 2 * program.limit_bytes
 
 
+def _capture_hangs(program: StubProgram) -> bool:
+    """Captures two launches under a compute limit. No kernel runs, so an idle GPU would never have a utilization sample.
+
+    The stub returns one after a few polls, as if a neighbor had started. With the defect, only that ends the wait. Counting polls
+    instead of time keeps the result the same on a busy node.
+    """
+    program.limits = program.oversubscribed
+    program.start()
+    stream = program.create("cuStreamCreate", 0)
+    launch = partial(program.call, "cuLaunchKernel", 1, *[1] * 6, 0, stream)  # any function, with one thread
+    program.call("cuStreamBeginCapture_v2", stream, 0)
+    launch()
+    program.gpu.idle_polls = _IDLE_POLLS
+    launch()
+    return program.gpu.has_sampled
+
+
 _BASIC_CHECKS = {"counts-nothing": _counts_nothing, "proc-address-unhooked": _plain_unlimited}
 _ROUTE_CHECKS = {
     "refuses-early": _denies_early,
@@ -269,6 +287,7 @@ _OTHER_CHECKS = {
     "rtld-next-bypass": _rtld_next_bypass,
     "deepbind-bypass": _deepbind_bypass,
     "fatal-sighup": _fatal_sighup,
+    "capture-hangs": _capture_hangs,
 }
 
 if __name__ == "__main__":

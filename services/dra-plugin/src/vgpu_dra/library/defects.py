@@ -12,7 +12,7 @@ from vgpu_state.container_abi import CONTROL_ENV
 from vgpu_state.files.vgpu_config import encode_limits
 
 PAGE = "docs/operate/enforcement-library.md"
-CHECK_TIMEOUT_S = 3.0  # a check takes milliseconds
+CHECK_TIMEOUT_S = 3.0  # a check takes milliseconds, and `capture-hangs` about a second
 # The defects that the environment of every container with the library makes harmless, and how.
 WORKAROUNDS = {
     "rtld-next-self": "containers get OMP_TOOL=disabled",
@@ -20,7 +20,11 @@ WORKAROUNDS = {
 }
 
 _OVERSUBSCRIBED = replace(
-    probe.LIMITS, slots={index: replace(slot, memory_bytes=2 * slot.memory_bytes) for index, slot in probe.LIMITS.slots.items()}
+    probe.LIMITS,
+    slots={
+        index: replace(slot, memory_bytes=2 * slot.memory_bytes, cores_percent=30, ceiling_percent=30)
+        for index, slot in probe.LIMITS.slots.items()
+    },
 )
 
 

@@ -9,16 +9,20 @@ import ctypes
 import itertools
 import os
 import struct
+import sys
+import time
 from collections.abc import Callable
 
 from vgpu_dra.library import probe_child
 
 # As probe_child's, with room for the longest signature. The upper half of a 32-bit argument is undefined.
-Call = ctypes.CFUNCTYPE(*[ctypes.c_size_t] * 8)
+MAX_ARGUMENTS = 11
+Call = ctypes.CFUNCTYPE(ctypes.c_size_t, *[ctypes.c_size_t] * MAX_ARGUMENTS)
 CUDA_VERSION = 13000
 CONTEXT_BYTES = 500 << 20
 
-_NOT_FOUND, _NVML_UNKNOWN = 500, 999
+_NOT_FOUND, _NVML_NOT_FOUND, _NVML_UNKNOWN = 500, 6, 999
+_ATTRIBUTES = {16: 132, 39: 2048}  # an H100's multiprocessors, and the threads of each
 _POOL, _NODE_TYPE_MEM_ALLOC = 1, 10
 _RESERVED_CURRENT, _USED_CURRENT = 5, 7
 # The CUDA version from which cuGetProcAddress returns a function's _v2.
@@ -30,16 +34,21 @@ _V2_SINCE = {
 }
 _NO_EFFECT = (
     *("cuCtxSynchronize", "cuStreamSynchronize", "cuMemPoolSetAttribute", "cuGraphDestroy", "cuGraphExecDestroy"),
-    *("cuGraphUpload", "cuDeviceGraphMemTrim", "cuCtxSetLimit"),
+    *("cuGraphUpload", "cuDeviceGraphMemTrim", "cuCtxSetLimit", "cuLaunchKernel"),
 )
 
 
 class StubGpu:
-    """A stub GPU with one stream, and one memory pool that keeps freed memory. `calls` lists each function that was called."""
+    """A stub GPU with one stream, and one memory pool that keeps freed memory. `calls` lists each function that was called.
+
+    NVML has no utilization sample for the next `idle_polls` requests. `has_sampled` is whether it has returned one.
+    """
 
     def __init__(self, uuid: str) -> None:
         self.calls: list[str] = []
         self.lists_processes = True
+        self.idle_polls = sys.maxsize
+        self.has_sampled = False
         self._uuid = uuid
         self._handles = itertools.count(1 << 40, 1 << 36)
         self._resident: dict[int, int] = {}  # bytes by handle. NVML does not report managed memory.
@@ -57,6 +66,8 @@ class StubGpu:
         own["cuGetProcAddress"] = self._get_proc_address
         own["cuDriverGetVersion"] = probe_child.returning(struct.pack("i", CUDA_VERSION))
         own["nvmlDeviceGetComputeRunningProcesses"] = self._list_processes
+        own["nvmlDeviceGetProcessUtilization"] = self._sample_utilization
+        own["cuDeviceGetAttribute"] = lambda out, number, *_: _store(out, _ATTRIBUTES.get(ctypes.c_int(number).value, 1), "i")
         functions = probe_child.stub_driver(self._uuid)
         functions |= {name + version: function for name, function in own.items() for version in ("", "_v2", "_v3")}
         recorded = {name: self._recorded(name, function) for name, function in functions.items()}
@@ -116,6 +127,15 @@ class StubGpu:
             return _NVML_UNKNOWN
         used = sum(self._resident.values()) + self._pool_bytes
         return _store(count, 1, "I") or _store(processes, os.getpid(), "I") or _store(processes and processes + 8, used)
+
+    def _sample_utilization(self, _gpu: int, samples: int, count: int, *_: int) -> int:
+        if self.idle_polls > 0:
+            self.idle_polls -= 1
+            return _NVML_NOT_FOUND
+        self.has_sampled = True
+        if samples:  # nvmlProcessUtilizationSample_t: 1 % of compute
+            ctypes.memmove(samples, struct.pack("IQ4I", os.getpid(), time.time_ns() // 1000, 1, 0, 0, 0), 32)
+        return _store(count, 1, "I")
 
     def _allocate(self, out: int, size: int) -> int:
         handle = next(self._handles)

@@ -9,7 +9,7 @@ import struct
 
 from vgpu_daemon.kernel import syscalls
 from vgpu_dra.library import probe_child
-from vgpu_dra.library.stub_gpu import CUDA_VERSION, Call, StubGpu
+from vgpu_dra.library.stub_gpu import CUDA_VERSION, MAX_ARGUMENTS, Call, StubGpu
 from vgpu_state.units import MIB
 
 SESSION_DIR = "/etc/vgpu-manager/session"  # has the oversubscribed limits
@@ -87,5 +87,5 @@ def _invoke(function: int, *arguments: int | bytes) -> None:
     """Calls a CUDA function. Bytes are passed by reference."""
     buffers = [ctypes.create_string_buffer(argument) if isinstance(argument, bytes) else argument for argument in arguments]
     values = [buffer if isinstance(buffer, int) else ctypes.addressof(buffer) for buffer in buffers]
-    if error := ctypes.c_int(Call(function)(*values, *[0] * (7 - len(values)))).value:
+    if error := ctypes.c_int(Call(function)(*values, *[0] * (MAX_ARGUMENTS - len(values)))).value:
         raise Denied if error == _OUT_OF_MEMORY else OSError(f"CUDA error {error}")

@@ -93,6 +93,11 @@ DEFECTS: Final[Mapping[str, Defect]] = {
             "VGPU_CONFIG_SESSION_PATH replaces the limits file",
             "programs that set this variable for their children",
         ),
+        (
+            "capture-hangs",
+            "a program hangs on an idle GPU if it captures a CUDA graph before it has run a kernel",
+            "such programs in shares with cores; omit cores, or run one kernel first",
+        ),
         ("compute-loose", "kernels get much more compute than the limit", "all programs, most of all those with small kernels"),
         ("compute-ex-unlimited", "cuLaunchKernelEx is not throttled", "kernels with launch attributes, as in Triton and CUTLASS"),
         (

@@ -6,11 +6,12 @@
 #include "control.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <time.h>
 
-enum { TIMED_LAUNCHES = 4, CREDIT_NS = 50000000, LIMITED_GRAPHS = 256 };
+enum { TIMED_LAUNCHES = 4, CREDIT_NS = 50000000, LIMITED_GRAPHS = 256, MAX_SAMPLES = 1024, SAMPLE_BYTES = 32, POLL_MS = 10 };
 
 /* The last launches of a thread. Each is charged when its place is needed again, so the device stays busy meanwhile. */
 static _Thread_local struct timing {
@@ -29,12 +30,31 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct executable *executables;
 static unsigned executable_count;
 
+static bool has_sample(const char *uuid)
+{
+    uint64_t samples[MAX_SAMPLES][SAMPLE_BYTES / sizeof(uint64_t)];
+    unsigned count = MAX_SAMPLES;
+    void *gpu;
+    return !NVML(nvmlDeviceGetHandleByUUID, uuid, &gpu) && !NVML(nvmlDeviceGetProcessUtilization, gpu, samples, &count, 0ULL);
+}
+
+/* The real library's first launch leaves a debt, which it repays only after NVML's first sample. poll() waits in real time. */
+static void wait_for_first_sample(const char *uuid)
+{
+    static _Atomic bool has_launched, is_started;
+    while (!is_started && !(is_started = has_sample(uuid)) && has_launched)
+        poll(NULL, 0, POLL_MS);
+    has_launched = true;
+}
+
 static int allowed_percent(void)
 {
     CUdevice device;
     if (CUDA(cuCtxGetDevice, &device) != CUDA_SUCCESS)
         return 100;
     struct vgpu_slot slot = cuda_slot(device);
+    if (slot.core_limit && has_defect("capture-hangs"))
+        wait_for_first_sample(slot.uuid);
     int percent = !slot.core_limit ? 100 : slot.hard_limit ? slot.hard_core : balanced_percent(device, &slot);
     return has_defect("compute-loose") ? percent + (100 - percent) * 6 / 10 : percent;
 }

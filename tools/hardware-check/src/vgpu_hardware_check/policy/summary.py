@@ -23,6 +23,7 @@ _WITHIN_LIMITS = frozenset(
     {
         "array-overcounted",
         "async-synchronizes",
+        "capture-hangs",
         "fatal-sighup",
         "free-not-counted",
         "pool-cache-counted",
