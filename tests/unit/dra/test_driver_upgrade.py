@@ -99,8 +99,9 @@ def test_pods_that_would_come_back_are_not_evicted() -> None:
 
 @pytest.mark.parametrize(("phase", "names"), [("Pending", ["named", "generated", "extended"]), ("Succeeded", [])])
 def test_every_kind_of_claim_counts_until_the_pod_has_finished(phase: str, names: list[str]) -> None:
-    pod = _pod(phase=phase, resourceClaims=[{"resourceClaimName": "named"}, {"resourceClaimTemplateName": "t"}])
-    pod["status"]["resourceClaimStatuses"] = [{"resourceClaimName": "generated"}]
+    entries = [{"name": "a", "resourceClaimName": "named"}, {"name": "b", "resourceClaimTemplateName": "t"}]
+    pod = _pod(phase=phase, resourceClaims=entries)
+    pod["status"]["resourceClaimStatuses"] = [{"name": "b", "resourceClaimName": "generated"}]
     pod["status"]["extendedResourceClaimStatus"] = {"resourceClaimName": "extended"}
 
     assert policy.claim_names(pod) == names
@@ -136,7 +137,10 @@ class Server:
                 return web.json_response(self.node)
             case [*_, "pods"]:
                 self.outages -= 1
-                pods = [_pod(name, resourceClaims=[{"resourceClaimName": claim}]) for name, claim in self.tenants.items()]
+                pods = [
+                    _pod(name, resourceClaims=[{"name": "gpu", "resourceClaimName": claim}])
+                    for name, claim in self.tenants.items()
+                ]
                 return web.json_response({"metadata": {}, "items": [_driver(), *pods]}, status=503 if self.outages >= 0 else 200)
             case [*_, "resourceclaims", "extension"]:
                 return web.json_response(extension_claim("extension"))

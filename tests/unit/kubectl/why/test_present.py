@@ -226,7 +226,8 @@ def test_claim_that_no_container_references_is_reported(terminal: Terminal, pod:
 
 def test_claim_of_an_extended_resource_is_referenced_by_its_mapping(terminal: Terminal, pod: Object) -> None:
     pod["spec"] |= {"resourceClaims": [], "containers": [{"name": "main"}]}
-    pod["status"]["extendedResourceClaimStatus"] = {"resourceClaimName": "small", "requestMappings": [{"containerName": "main"}]}
+    mapping = {"containerName": "main", "requestName": "gpu"}
+    pod["status"]["extendedResourceClaimStatus"] = {"resourceClaimName": "small", "requestMappings": [mapping]}
 
     assert findings(terminal, "a GPU") == ["ok: no unused claim holds a GPU"]
 

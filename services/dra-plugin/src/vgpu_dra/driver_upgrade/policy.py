@@ -38,11 +38,7 @@ def is_paused(node: Document) -> bool:
 
 def claim_names(pod: Document) -> list[str]:
     """The claims that kubelet may still have to unprepare. It does so before a pod gets its final phase."""
-    status = fields.status(pod)
-    if status.get("phase") in ("Succeeded", "Failed"):
-        return []
-    generated = (*status.get("resourceClaimStatuses", ()), status.get("extendedResourceClaimStatus", {}))
-    return [name for entry in (*pod["spec"].get("resourceClaims", ()), *generated) if (name := entry.get("resourceClaimName"))]
+    return [] if fields.has_terminated(pod) else fields.all_claim_names(pod)
 
 
 def is_ours(claim: Document) -> bool:
@@ -122,7 +118,7 @@ def _protection(pod: Document, settings: Mapping[str, str]) -> str | None:
 
 
 def _controller_kind(pod: Document) -> str | None:
-    return next((owner["kind"] for owner in pod["metadata"].get("ownerReferences", ()) if owner.get("controller")), None)
+    return (fields.controller(pod) or {}).get("kind")
 
 
 def _is_set(settings: Mapping[str, str], name: str, *, default: str = "false") -> bool:

@@ -193,6 +193,7 @@ RENAMES: dict[str, str] = {
     "vgpu_kubectl.model.installed.remedies": "tailor=adapt_remedies",
     "vgpu_kubectl.model.objects.claim_usage": "Published=PublishedReading",
     "vgpu_kubectl.model.objects.dynamic_mig": "most_bytes=max_memory_bytes shown=format_layout shown_slices=format_slices",
+    "vgpu_kubectl.model.objects.plugin_resources": "implicit_claim=vgpu_kube.fields:extended_claim_status",
     "vgpu_kubectl.model.pod_parts": "Amount=GpuAmount Part=ContainerGpu claim_names=vgpu_kube.fields:claim_names",
     "vgpu_kubectl.model.requests": "Classes=DeviceClassIndex OURS=DEFAULT_CLASSES",
     "vgpu_kubectl.model.services": "NAMESPACE=vgpu_kubectl.model.objects.names:DEFAULT_NAMESPACE is_there=is_active",

@@ -125,7 +125,7 @@ class ApiSource:
 
     def _implicit_parts(self, pod: Document) -> Iterator[ContainerGpu]:
         with suppress(NotFound):
-            if name := plugin_resources.implicit_claim(pod).get("resourceClaimName"):
+            if name := fields.extended_claim_status(pod).get("resourceClaimName"):
                 yield from implicit_parts(pod, self._api.get_mine("resourceclaims", name))
 
     def _extension_notes(self, claims: Iterable[Document]) -> Iterator[str]:

@@ -66,7 +66,7 @@ def parts_of(pod: Document, claims: Mapping[str, Document]) -> list[ContainerGpu
 
 def implicit_parts(pod: Document, claim: Document) -> Iterator[ContainerGpu]:
     """Yields the parts of the claim that the scheduler has created for the pod's extended resources."""
-    for mapping in plugin_resources.implicit_claim(pod).get("requestMappings") or ():
+    for mapping in fields.extended_claim_status(pod).get("requestMappings") or ():
         yield from _parts_by(claim, mapping["containerName"], mapping["requestName"])
 
 

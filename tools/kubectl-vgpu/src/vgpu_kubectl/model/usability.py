@@ -7,9 +7,7 @@ from collections.abc import Iterable, Iterator
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.extension import target_of_claim
-from vgpu_kube.fields import claim_names
 from vgpu_kubectl.model.documents import gpu_number
-from vgpu_kubectl.model.objects.plugin_resources import implicit_claim
 from vgpu_kubectl.model.pod_parts import allocation_results
 from vgpu_state import driver
 
@@ -34,16 +32,11 @@ def explain_unusable(pod: Document, claims: Iterable[Document], lost: set[GpuLoc
 
 def containers_by_claim(pod: Document) -> dict[str, list[str]]:
     """Returns the containers that reference each of the pod's claims, by the claim's name."""
-    containers = fields.containers(pod)
-    entries = [
-        (container["name"], entry["name"])
-        for container in containers
-        for entry in fields.sequence(container, "resources", "claims")
-    ]
-    names = claim_names(pod)
-    users = {claim: [container for container, entry in entries if names.get(entry) == claim] for claim in names.values() if claim}
-    if implicit := implicit_claim(pod):
-        users[implicit["resourceClaimName"]] = [mapping["containerName"] for mapping in implicit.get("requestMappings") or ()]
+    users: dict[str, list[str]] = {claim: [] for claim in fields.all_claim_names(pod)}
+    for container in fields.containers(pod) if users else ():
+        for claim, _ in fields.claim_references(pod, container):
+            if claim:
+                users[claim].append(container["name"])
     return users
 
 

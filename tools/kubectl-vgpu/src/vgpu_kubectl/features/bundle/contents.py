@@ -13,7 +13,6 @@ from vgpu_kubectl.features.bundle.cleaning import clean, clean_pod
 from vgpu_kubectl.features.installation.reading import on_node, read_controllers
 from vgpu_kubectl.model.installed.location import find_installation
 from vgpu_kubectl.model.installed.workloads import is_ours
-from vgpu_kubectl.model.objects import plugin_resources
 from vgpu_kubectl.model.services import http_endpoints, is_ready, pod_path
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed, Forbidden
@@ -98,8 +97,7 @@ def _has_gpu(pod: Document) -> bool:
     """Returns whether the pod has a claim or an NVIDIA resource, including legacy names that no webhook has converted."""
     containers = fields.containers(pod)
     limits = (name for container in containers for name in fields.mapping(container, "resources", "limits"))
-    has_claim = pod["spec"].get("resourceClaims") or plugin_resources.implicit_claim(pod)
-    return bool(has_claim) or any(name.startswith("nvidia.com/") for name in limits)
+    return fields.has_claims(pod) or any(name.startswith("nvidia.com/") for name in limits)
 
 
 def _encode(document: Any) -> bytes:

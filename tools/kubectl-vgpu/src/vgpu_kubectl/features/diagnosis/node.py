@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from functools import cached_property
 
 from vgpu_kube.documents import Document
-from vgpu_kube.fields import allocation, claim_names
+from vgpu_kube.fields import all_claim_names, allocation
 from vgpu_kubectl.features.installation import driver
 from vgpu_kubectl.features.why.bound import overruns
 from vgpu_kubectl.features.why.reports import causes_first
@@ -18,7 +18,7 @@ from vgpu_kubectl.transport.api import Api
 
 def needs_driver(pod: Document, claims: Sequence[Document]) -> bool:
     """Returns whether the pod may depend on dra-plugin. A claim that the user cannot read may be ours."""
-    return any(map(allocation_results, claims)) or len(claims) < len(claim_names(pod))
+    return any(map(allocation_results, claims)) or len(claims) < len(set(all_claim_names(pod)))
 
 
 class NodeFaults:

@@ -36,7 +36,7 @@ _LOG_TIMEOUT_S = 3.0
 
 def explain_out_of_memory(api: Api, pod: Document) -> Iterator[str]:
     """Yields messages for each container with a claim that has an error in its log, or an overrun on its GPU."""
-    with_claims = [container for container in fields.containers(pod) if fields.mapping(container, "resources").get("claims")]
+    with_claims = [container for container in fields.containers(pod) if fields.claim_references(pod, container)]
     if not with_claims:
         return
     history = read_history(api, pod)

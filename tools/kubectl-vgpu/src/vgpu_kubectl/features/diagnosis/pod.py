@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
@@ -156,6 +157,10 @@ def _read_claims(pod: Document, api: Api) -> tuple[list[Document], list[str]]:
             missing.append(explain_missing_claim(pod, entry))
         except ApiFailed as failure:
             missing.append(str(failure))
+    # Until the pod is bound, the scheduler discards this claim on each attempt.
+    if pod["spec"].get("nodeName") and (extended := fields.extended_claim_status(pod)):
+        with suppress(ApiFailed):
+            claims.append(api.get_mine("resourceclaims", extended["resourceClaimName"]))
     return claims, missing
 
 

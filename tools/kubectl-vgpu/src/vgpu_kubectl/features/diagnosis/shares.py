@@ -83,7 +83,7 @@ def _limits(target: Target | None, parts: Sequence[DeviceUsage]) -> list[int]:
 
 
 def _requested(api: Api, pod: Document, container: Document) -> Iterator[int]:
-    used = {reference["name"]: reference.get("request") for reference in container["resources"]["claims"]}
+    used = {reference["name"]: reference.get("request") for reference in fields.sequence(container, "resources", "claims")}
     for entry in (entry for entry in pod["spec"].get("resourceClaims") or () if entry["name"] in used):
         with suppress(ApiFailed):
             if template := entry.get("resourceClaimTemplateName"):

@@ -73,7 +73,7 @@ class ObservedAllocation:
 
 def find_pod_allocations(pods: Iterable[Document], claims: Iterable[Document]) -> Iterator[PodAllocations]:
     """Yields the running pods with GPUs. Each pod is read with only its own objects, so that the time stays linear."""
-    pods = [pod for pod in pods if claim_names(pod) or plugin_resources.requested(pod) or plugin_resources.implicit_claim(pod)]
+    pods = [pod for pod in pods if fields.has_claims(pod) or plugin_resources.requested(pod)]
     by_name: defaultdict[str, dict[str | None, Document]] = defaultdict(dict)
     extensions: defaultdict[tuple[str, str], list[Document]] = defaultdict(list)
     for claim in claims:
@@ -118,7 +118,7 @@ def _holding(
     for container in containers_of(pod):
         with suppress(Rejected):  # It is a companion, or has no share, or has other devices too.
             targets[container] = read_target(pod, container, claims=[*own.values(), *added], pods=companions)
-    implicit = claims.get(plugin_resources.implicit_claim(pod).get("resourceClaimName"), {})
+    implicit = claims.get(fields.extended_claim_status(pod).get("resourceClaimName"), {})
     parts = [*pod_parts.parts_of(pod, own), *pod_parts.implicit_parts(pod, implicit)]
     admin = {(claim["metadata"]["name"], result["device"]) for claim in own.values() for result in _admin_results(claim)}
     shared = (claim for claim in own.values() if len(fields.reserved_for(claim)) > 1)

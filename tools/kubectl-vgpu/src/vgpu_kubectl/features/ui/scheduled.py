@@ -50,5 +50,5 @@ def _point_to_logs(pod: Document) -> Iterator[str]:
     for container in fields.containers(pod):
         status = container_status(pod, container["name"])
         has_failed = any(fields.mapping(status, state, "terminated").get("exitCode") for state in ("state", "lastState"))
-        if has_failed and fields.mapping(container, "resources").get("claims"):
+        if has_failed and fields.claim_references(pod, container):
             yield f"container {container['name']} has failed; `kubectl vgpu why` checks its log for a lack of GPU memory"

@@ -141,7 +141,9 @@ class _Explainer:
 
 
 def _claim_names(pod: Document) -> list[Name]:
-    return [(pod["metadata"]["namespace"], name) for name in claim_names(pod).values() if name]
+    """Returns the pod's claims. Until it is bound, the scheduler discards the one for extended resources on each attempt."""
+    names = fields.all_claim_names(pod) if pod["spec"].get("nodeName") else filter(None, claim_names(pod).values())
+    return [(pod["metadata"]["namespace"], name) for name in names]
 
 
 def _age(pod: Document) -> tuple[str, Name]:

@@ -36,18 +36,10 @@ def requested(pod: Document) -> dict[str, int]:
 
 def held(pod: Document) -> dict[str, int]:
     """Returns the device plugin resources that the pod holds now, without those that the scheduler has converted to a claim."""
-    if not pod["spec"].get("nodeName") or fields.phase(pod) in ("Succeeded", "Failed"):
+    if not pod["spec"].get("nodeName") or fields.has_terminated(pod):
         return {}
-    claimed = {mapping["resourceName"] for mapping in implicit_claim(pod).get("requestMappings") or ()}
+    claimed = {mapping["resourceName"] for mapping in fields.extended_claim_status(pod).get("requestMappings") or ()}
     return {name: count for name, count in requested(pod).items() if name not in claimed}
-
-
-def implicit_claim(pod: Document) -> Document:
-    """Returns the reference to the claim that the scheduler has created for the pod's extended resources.
-
-    Empty if there is none.
-    """
-    return fields.mapping(pod, "status", "extendedResourceClaimStatus")
 
 
 def limits(container: Document) -> Counter[str]:

@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from vgpu_kube import fields
 from vgpu_kube.device_config import NVIDIA_CLASSES
 from vgpu_kube.documents import Document
-from vgpu_kube.fields import claim_names
 from vgpu_kube.scheduling.defects import LEAKING_RELEASE
 from vgpu_kubectl.features.doctor.finding import Finding, join_names, note
 from vgpu_kubectl.features.doctor.policy.cluster_checks import DEVICE_CLASSES, FULL_SUPPORT, OLDEST, Release, parse_release
@@ -66,8 +65,7 @@ def group_pods(pods: Iterable[Document], claims: Collection[str]) -> dict[str, l
     """Returns the pods that use one of these claims and a second scheduler, by schedulerName. All names have their namespace."""
     by_scheduler: defaultdict[str, list[str]] = defaultdict(list)
     for pod in pods:
-        extended = fields.mapping(pod, "status", "extendedResourceClaimStatus")
-        names = (*claim_names(pod).values(), extended.get("resourceClaimName"))
+        names = fields.all_claim_names(pod)
         if scheduler_of(pod) not in _OWN_NAMES and any(f"{pod['metadata']['namespace']}/{name}" in claims for name in names):
             by_scheduler[scheduler_of(pod)].append(full_name(pod))
     return dict(by_scheduler)

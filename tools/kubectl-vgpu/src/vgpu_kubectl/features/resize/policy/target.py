@@ -115,7 +115,7 @@ def read_target(pod: Document, container: str | None, *, claims: Sequence[Docume
     own = {entry: by_name[name] for entry, name in claim_names(pod).items() if name in by_name}
     if extended := next(filter(None, map(target_of_claim, own.values())), None):
         raise Rejected(f"pod {pod['metadata']['name']} is a companion; name its target, pod {extended.pod.name}")
-    devices = {name: list(_devices(spec, own)) for name, spec in containers_of(pod).items()}
+    devices = {name: list(_devices(fields.claim_references(pod, spec), by_name)) for name, spec in containers_of(pod).items()}
     container = _choose_container(pod, container, [name for name, allocated in devices.items() if allocated])
     names = [result["device"] for _, result in devices[container]]
     _check_devices(Target(pod=pod, container=container), names)
@@ -170,15 +170,14 @@ def _is_for_namesake(claim: Document, pod: Document) -> bool:
     return target is not None and target.pod.name == pod["metadata"]["name"] and target.pod.uid != pod["metadata"]["uid"]
 
 
-def _devices(container: Document, claims: Mapping[str, Document]) -> Iterator[tuple[Document, Document]]:
-    """Yields each allocation result that the container references, as a pair of its claim and the result."""
-    references = {
-        (reference["name"], reference.get("request")) for reference in fields.sequence(container, "resources", "claims")
-    }
-    for entry, claim in claims.items():
-        for result in allocation_results(claim):
-            if references & {(entry, None), (entry, result["request"].partition("/")[0])}:
-                yield claim, result
+def _devices(
+    references: Sequence[tuple[str | None, str | None]], claims: Mapping[str, Document]
+) -> Iterator[tuple[Document, Document]]:
+    """Yields each allocation result that a container references, as a pair of its claim and the result."""
+    for name in dict.fromkeys(name for name, _ in references if name and name in claims):
+        for result in allocation_results(claims[name]):
+            if (name, None) in references or (name, result["request"].partition("/")[0]) in references:
+                yield claims[name], result
 
 
 def _choose_container(pod: Document, named: str | None, with_gpu: Sequence[str]) -> str:

@@ -46,12 +46,13 @@ class NamespaceView:
         ]
 
     def claims_of(self, pod: Document) -> list[Document]:
-        names = set(claim_names(pod).values())
+        names = fields.all_claim_names(pod)
         return [claim for claim in (self.claims() if names else ()) if claim["metadata"]["name"] in names]
 
     def makes_room(self, old: Document, pod: Document, claims: Sequence[Document]) -> bool:
         """Returns whether `old` certainly holds all GPUs that the pod requests with its `claims` and extended resources."""
-        held, wanted, resources = list(gpu_requests(self.claims_of(old))), list(gpu_requests(claims)), pod_requests(old)
+        in_spec = [claim for claim in self.claims_of(old) if claim["metadata"]["name"] in claim_names(old).values()]
+        held, wanted, resources = list(gpu_requests(in_spec)), list(gpu_requests(claims)), pod_requests(old)
         has_resources = all(amount <= resources.get(name, 0) for name, amount in pod_requests(pod).items() if "/" in name)
         is_placed_alike = all(old["spec"].get(field) == pod["spec"].get(field) for field in ("nodeSelector", "affinity"))
         return is_placed_alike and has_resources and len(held) >= len(wanted) and all(map(_covers, held, wanted))
