@@ -24,7 +24,7 @@ from vgpu_state import driver
 _GPU_DOMAINS = ("nvidia.com/", f"{driver.NAME}/")
 _INSUFFICIENT = re.compile(r"Insufficient ([\w./-]*\w)")
 _RECREATE = f"then recreate the pods, in a namespace without the label {driver.OPT_OUT_LABEL}=off"
-_USE_TEMPLATE = "request the GPUs of such jobs with a ResourceClaimTemplate: docs/use/claims.md#tools-that-read-the-pod-template"
+_USE_TEMPLATE = "request the GPUs of such jobs with a ResourceClaimTemplate: docs/use/recipes.md#tools-that-read-the-pod-template"
 # Source: Kueue, IsExplicitlyRequestingTAS in pkg/workload. The other fields of a topologyRequest request no placement.
 _TOPOLOGY_FIELDS = frozenset(
     [
