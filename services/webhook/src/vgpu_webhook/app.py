@@ -59,7 +59,7 @@ class App:
         self._cluster = ClusterView(self._api)
         self._metrics.is_up_to_date.set_function(lambda: self._cluster.fault is None)
         self._entries = WebhookEntries(self._api)
-        self._certificates = Certificates(self._entries, self._metrics)
+        self._certificates = Certificates(self._entries, self._metrics, now=self._api.now)
         self._old_names = LegacyConverter(
             self._api,
             self._cluster,
@@ -166,7 +166,7 @@ class App:
         """Returns the tasks that keep the certificate valid, whether it is mounted or generated."""
         folder = self._config.certificate_dir
         if folder is not None:
-            return {"certificate": self._certificates.serve(MountedCertificate(folder))}
+            return {"certificate": self._certificates.serve(MountedCertificate(folder, now=self._api.now))}
         own = SharedCertificate(self._api, self._config.namespace, on_change=self._certificates.poll_now)
         return {**own.background(), "certificate": self._certificates.serve(own)}
 

@@ -11,12 +11,10 @@ import asyncio
 import importlib
 import json
 import os
-import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import aclosing, suppress
-from datetime import UTC, datetime, timedelta
-from email.utils import parsedate_to_datetime
-from functools import lru_cache, partial
+from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -30,6 +28,7 @@ from vgpu_kube.errors import ApiResponseTooLarge, ApiUnavailable
 from vgpu_kube.http.proxy import proxy_for
 from vgpu_kube.http.responses import decode_document, response_error
 from vgpu_kube.http.retry_after import MAX_RETRIES, plan_retry_s
+from vgpu_kube.http.server_clock import ServerClock
 
 _log = structlog.get_logger()
 _T = TypeVar("_T")
@@ -92,17 +91,14 @@ class KubeApi:
         self._connect = connect
         self._client: Any = None
         self._connecting = asyncio.Lock()
-        self._date = ("", 0.0)  # the last Date header, and the monotonic time of its arrival
+        self._clock = ServerClock()
 
     def now(self) -> datetime:
         """The API server's time, to about a second, on which clients with different clocks agree.
 
         It is the local time until a successful response has had a valid Date header.
         """
-        text, received_s = self._date
-        if (sent := _parse_date(text)) is None:
-            return datetime.now(UTC)
-        return sent + timedelta(seconds=time.monotonic() - received_s + 0.5)  # the header omits the fraction of the second
+        return self._clock.now()
 
     async def prepare(self) -> None:
         """Creates the client, so that the first request need not wait for it. If this fails, that request reports why."""
@@ -210,7 +206,7 @@ class KubeApi:
             _request_timeout=limit,
         )
         if response.status < 300:
-            self._date = (response.headers.get("Date", ""), time.monotonic())
+            self._clock.note(response.headers.get("Date", ""))
             return response
         what = f"{'watch' if 'watch' in (query or ()) else method} {path}"
         async with response:
@@ -262,12 +258,3 @@ async def _lines(content: aiohttp.StreamReader) -> AsyncGenerator[bytes, None]:
             line = bytearray(begin)
         if len(line) > _MAX_BYTES:
             raise aiohttp.ClientPayloadError(f"an event of more than {_MAX_BYTES} bytes")
-
-
-@lru_cache(maxsize=1)
-def _parse_date(header: str) -> datetime | None:
-    """Parses a Date header, or returns None if it is invalid. Most calls repeat the previous header."""
-    try:
-        return parsedate_to_datetime(header).replace(tzinfo=UTC)
-    except ValueError:
-        return None

@@ -89,6 +89,15 @@ async def test_usage_goes_to_the_share_and_later_writes_take_one_request(node: N
     assert node.requests == [("get claim", 200), ("update claim status", 200), ("update claim status", 200)]
 
 
+async def test_usage_is_dated_by_the_api_servers_clock(node: Node, virtual_time: VirtualTime, monkeypatch) -> None:
+    monkeypatch.setattr("aiohttp.web_response.rfc822_formatted_time", lambda: "Tue, 10 Mar 2026 12:00:00 GMT")
+    await virtual_time.advance(4)
+    node.report_peak(2)
+    await virtual_time.advance(4)
+
+    assert node.claim()["status"]["devices"][0]["data"]["time"] == "2026-03-10T12:00:03Z"
+
+
 async def test_tenant_gets_the_size_of_the_gpu(node: Node, virtual_time: VirtualTime) -> None:
     gpu = PhysicalGpuUsage(index=0, number=0, uuid=TRAINER.gpu_uuid, model="T4", memory_bytes=15 << 30)
     node.document = encode_usage(NodeUsage(node="node-a", gpus=(gpu,), containers=(CONTAINER,)))

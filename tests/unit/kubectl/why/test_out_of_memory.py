@@ -225,6 +225,8 @@ def test_only_the_error_of_ollama_is_found_behind_the_probes_of_a_running_server
     lines = [error, *['[GIN] 2026/01/05 - 10:00:01 | 200 | 20µs | 10.0.0.1 | GET      "/"'] * 600]
 
     class Logs:
+        now = datetime.now
+
         def read(self, path, timeout_s):
             return "\n".join(lines[-int(parse_qs(urlsplit(path).query)["tailLines"][0]) :]).encode()
 

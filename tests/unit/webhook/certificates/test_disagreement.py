@@ -50,12 +50,12 @@ def clocks(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> Clocks:
 
 async def start(bench: Bench, namespace: str = "gpus", folder: Path | None = None) -> Replica:
     entries, metrics = WebhookEntries(bench.api), Metrics()
-    certificates = Certificates(entries, metrics)
+    certificates = Certificates(entries, metrics, now=bench.api.now)
     if folder is None:
         own = SharedCertificate(bench.api, namespace, on_change=certificates.poll_now)
         work = {**own.background(), "certificate": certificates.serve(own)}
     else:
-        work = {"certificate": certificates.serve(MountedCertificate(folder))}
+        work = {"certificate": certificates.serve(MountedCertificate(folder, now=bench.api.now))}
     await bench.start({**entries.background(), **work})
     return Replica(entries, certificates, metrics)
 
@@ -101,11 +101,9 @@ def writes(bench: Bench, resource: str) -> int:
     return bench.server.requests.count(f"update {resource}")
 
 
-@pytest.mark.parametrize(
-    ("days_ahead", "certificates"), [((0, 0.01), 1), ((2, 0), 2), ((0, 200), 2), ((200, 0), 2), ((0, 4000), 2), ((0, -4000), 2)]
-)
+@pytest.mark.parametrize("days_ahead", [(0, 0.01), (2, 2), (200, 0), (0, 4000), (0, -4000)])
 async def test_replicas_with_different_clocks_agree_on_a_certificate_that_the_api_server_accepts(
-    bench: Bench, clocks: Clocks, days_ahead: tuple[float, float], certificates: int
+    bench: Bench, clocks: Clocks, days_ahead: tuple[float, float]
 ) -> None:
     replicas = []
     for days in days_ahead:
@@ -114,11 +112,23 @@ async def test_replicas_with_different_clocks_agree_on_a_certificate_that_the_ap
 
     await bench.time.advance(120)
 
-    assert (writes(bench, "secrets"), bundle(bench).count(b"BEGIN")) == (certificates, certificates)
-    assert len(bench.server.versions(VALIDATING)) == 2 + certificates  # the manifest's, one with paths, and one for each CA
+    assert (writes(bench, "secrets"), bundle(bench).count(b"BEGIN")) == (1, 1)
+    assert len(bench.server.versions(VALIDATING)) == 3  # the manifest's, one with paths, and one with the CA
     stored = x509.load_pem_x509_certificate(secret(bench, "tls.crt"))
     assert stored.not_valid_before_utc < bench.server.now() < stored.not_valid_after_utc
     assert [one.metric("end_seconds") for one in replicas] == [stored.not_valid_after_utc.timestamp()] * 2
+    assert [replica.certificates.fault for replica in replicas] == [None, None]
+
+
+async def test_replica_whose_clock_is_behind_accepts_a_new_mounted_certificate(
+    bench: Bench, clocks: Clocks, tmp_path: Path
+) -> None:
+    with clocks.ahead(days=-2):
+        replica = await start(bench, folder=mount(tmp_path, new_pair()))
+
+    await bench.time.advance(6)
+
+    assert replica.certificates.fault is None
 
 
 async def test_bundle_that_an_earlier_release_has_grown_shrinks_to_the_newest_authorities(bench: Bench) -> None:

@@ -7,13 +7,12 @@ import base64
 import ssl
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta, tzinfo
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
 from vgpu_testkit.webhook.bench import Bench
 from vgpu_testkit.webhook.objects import webhook_configuration
-from vgpu_webhook.certificates import shared, upkeep
 from vgpu_webhook.certificates.policy.pair import make_pair
 from vgpu_webhook.certificates.shared import SharedCertificate
 from vgpu_webhook.certificates.upkeep import Certificates
@@ -26,12 +25,12 @@ SECRET = {"metadata": {"namespace": "gpus", "name": "vgpu-webhook"}}
 
 @dataclass
 class Calendar:
-    """The webhook's date. It starts in the past, because OpenSSL verifies certificates against the real date."""
+    """The API server's date. It starts in the past, because OpenSSL verifies certificates against the real date."""
 
     day: int = 0
     first: datetime = datetime.now(UTC) - timedelta(days=200)
 
-    def now(self, _: tzinfo) -> datetime:
+    def now(self) -> datetime:
         return self.first + timedelta(days=self.day)
 
 
@@ -58,10 +57,9 @@ class Replica:
 
 
 @pytest.fixture(autouse=True)
-def calendar(monkeypatch: pytest.MonkeyPatch) -> Calendar:
+def calendar(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> Calendar:
     found = Calendar()
-    for module in (shared, upkeep):
-        monkeypatch.setattr(module, "datetime", found)
+    monkeypatch.setattr(bench.api, "now", found.now)
     return found
 
 
@@ -73,7 +71,7 @@ def applied(bench: Bench) -> None:
 
 async def start(bench: Bench) -> Replica:
     entries, metrics = WebhookEntries(bench.api), Metrics()
-    certificates = Certificates(entries, metrics)
+    certificates = Certificates(entries, metrics, now=bench.api.now)
     source = SharedCertificate(bench.api, "gpus", on_change=certificates.poll_now)
     await bench.start({**entries.background(), **source.background(), "certificate": certificates.serve(source)})
     return Replica(bench, certificates, metrics)
@@ -156,7 +154,7 @@ async def test_replica_is_not_ready_once_its_certificate_has_expired(bench: Benc
 
 
 async def test_certificate_that_was_restored_from_another_namespace_is_replaced(bench: Bench, calendar: Calendar) -> None:
-    pair = make_pair("vgpu-webhook.old.svc", calendar.now(UTC))
+    pair = make_pair("vgpu-webhook.old.svc", calendar.now())
     files = {"tls.crt": pair.certificate, "tls.key": pair.key, "ca.crt": pair.authority}
     bench.server.put("secrets", SECRET | {"data": {name: base64.b64encode(text).decode() for name, text in files.items()}})
 

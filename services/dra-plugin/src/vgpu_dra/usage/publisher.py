@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Iterable, Mapping
 from concurrent.futures import Executor, ThreadPoolExecutor
 from pathlib import Path
@@ -38,6 +37,7 @@ class UsagePublisher:
     def __init__(
         self, api: KubeApi, recorder: Recorder, *, records: Mapping[ClaimUid, ClaimRecord], socket: Path, writes_per_minute: int
     ) -> None:
+        self._api = api
         self._statuses = ClaimStatuses(api)
         self._recorder = recorder
         self._records = records
@@ -86,7 +86,8 @@ class UsagePublisher:
         while (planned := self._pacer.plan_write(planned_at_s)) is not None:
             uid, readings = planned
             try:
-                await self._statuses.write(records[uid].claim, _data_by_device(readings, records[uid]))
+                data = _data_by_device(readings, records[uid], time_s=self._api.now().timestamp())
+                await self._statuses.write(records[uid].claim, data)
             except ApiUnavailable:
                 self._pacer.note_unreachable(clock())
             except (ApiRejected, PreconditionFailed) as exc:
@@ -104,9 +105,9 @@ class UsagePublisher:
             self._recorder.node(Reason.USAGE_NOT_PUBLISHED, f"tenants cannot see their GPU usage; {_REMEDY}: {error}")
 
 
-def _data_by_device(readings: Iterable[ClaimReading], record: ClaimRecord) -> dict[PreparedResult, bytes]:
+def _data_by_device(readings: Iterable[ClaimReading], record: ClaimRecord, *, time_s: float) -> dict[PreparedResult, bytes]:
     by_result: dict[PreparedResult, list[ClaimReading]] = {}
     for reading in readings:
         if (result := result_of(reading, record)) is not None:
             by_result.setdefault(result, []).append(reading)
-    return {result: encode_data(result_readings, time_s=time.time()) for result, result_readings in by_result.items()}
+    return {result: encode_data(result_readings, time_s=time_s) for result, result_readings in by_result.items()}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -12,7 +13,8 @@ from vgpu_webhook.certificates.policy.pair import BadCertificate, KeyPair, parse
 class MountedCertificate:
     """A folder with `tls.crt` and `tls.key`. If it also has `ca.crt`, that is published as the `caBundle`."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, *, now: Callable[[], datetime] = lambda: datetime.now(UTC)) -> None:
+        self._now = now
         self._folder = folder
 
     async def pair(self) -> KeyPair:
@@ -31,7 +33,7 @@ class MountedCertificate:
                 certificate=certificate,
                 key=key,
                 authority=authority.read_bytes() if authority.exists() else b"",
-                now=datetime.now(UTC),
+                now=self._now(),
             )
         except OSError as exc:
             raise BadCertificate(f"cannot read {exc.filename}: {exc.strerror} (--certificate-dir)") from exc

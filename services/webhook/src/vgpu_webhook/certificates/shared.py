@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import binascii
 from collections.abc import Callable, Coroutine
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Any
 
 import structlog
@@ -55,7 +55,7 @@ class SharedCertificate:
         secret = self._secrets.get(self._namespace, NAME)
         if secret is None:
             raise BadCertificate(f"the Secret {self._namespace}/{NAME} is missing: apply the manifests of the webhook again")
-        now = datetime.now(UTC)
+        now = self._api.now()  # the API server verifies the certificate by its own clock
         stored, host = _stored(secret, now), f"{NAME}.{self._namespace}.svc"
         if stored is not None and not needs_renewal(stored, now) and _is_for(stored, host):
             return stored

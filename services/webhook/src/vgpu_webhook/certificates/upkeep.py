@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Protocol
 
@@ -33,7 +34,10 @@ class CertificateSource(Protocol):
 class Certificates:
     """Maintains the server's TLS `context`. New connections get a new certificate, and open ones continue."""
 
-    def __init__(self, entries: WebhookEntries, metrics: Metrics) -> None:
+    def __init__(
+        self, entries: WebhookEntries, metrics: Metrics, *, now: Callable[[], datetime] = lambda: datetime.now(UTC)
+    ) -> None:
+        self._now = now
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.context.minimum_version = ssl.TLSVersion.TLSv1_2
         self._entries = entries
@@ -48,7 +52,7 @@ class Certificates:
         """Why the API server cannot trust this webhook. A failed renewal is no fault until the certificate expires."""
         if self._current is None:
             return self._fault.reason or "there is no certificate yet"
-        return None if datetime.now(UTC) < self._current.ends_at else f"the certificate has expired: {self._fault.reason}"
+        return None if self._now() < self._current.ends_at else f"the certificate has expired: {self._fault.reason}"
 
     def poll_now(self) -> None:
         """Triggers the next poll now, because the certificate may have changed."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from datetime import UTC, datetime
 
 from vgpu_daemon import run
 from vgpu_kube import fields
@@ -152,7 +151,7 @@ class LegacyConverter:
     def _circumstances(self) -> ConversionContext:
         memories = {device.memory_bytes for device in self._hardware.devices if device.kind is Kind.SHARE}
         return ConversionContext(
-            day=datetime.now(UTC).date(),
+            day=self._api.now().date(),
             gpu_memories=memories,
             unit_mib=self._unit_mib,
             settings=self._settings,

@@ -6,7 +6,6 @@ import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from datetime import UTC, datetime
 from functools import partial
 from itertools import chain
 
@@ -121,7 +120,7 @@ class ApiSource:
     def _overrun_notes(self, pod: Document) -> list[str]:
         """Returns notes on overruns from the pod's Events. Those need no monitor, and also report other tenants' overruns."""
         selector = f"involvedObject.kind=Pod,involvedObject.name={pod['metadata']['name']}"
-        return summarize(OverrunHistory(pod, self._api.list_mine("events", fieldSelector=selector)), datetime.now(UTC))
+        return summarize(OverrunHistory(pod, self._api.list_mine("events", fieldSelector=selector)), self._api.now())
 
     def _implicit_parts(self, pod: Document) -> Iterator[ContainerGpu]:
         with suppress(NotFound):

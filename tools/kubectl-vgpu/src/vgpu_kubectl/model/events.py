@@ -1,4 +1,8 @@
-"""Reads what Kubernetes reports about a pod, in container states and Events, and explains the known messages. Pure."""
+"""Reads what Kubernetes reports about a pod, in container states and Events, and explains the known messages. Pure.
+
+An Event's own times, and those of containers, come from the clock of their reporter. Compare times of two machines only through
+`written_at` or `node_clock_offset`.
+"""
 
 from __future__ import annotations
 
@@ -58,12 +62,13 @@ def container_problems(pod: Document, *, guess: str = _REGISTRATION) -> Iterator
 
 def current_events(pod: Document, events: Iterable[Document]) -> Iterator[Document]:
     """Omits the Events of an earlier pod with the same name, and those of steps that the pod has passed."""
-    uid, passed, since = pod["metadata"].get("uid"), _passed_reasons(pod), _last_progress(pod)
+    events = list(events)
+    uid, passed, since = pod["metadata"].get("uid"), _passed_reasons(pod), _last_progress(pod, node_clock_offset(events))
     latest = (scheduling_condition(pod) or {}).get("message")
     for event in events:
         about = event["involvedObject"]
         is_of_another = about.get("kind") == "Pod" and about.get("uid", uid) != uid
-        if not is_of_another and event.get("reason") not in passed and not is_before(event, since):
+        if not is_of_another and event.get("reason") not in passed and not is_written_before(event, since):
             # The scheduler counts a later failure in the first one's Event, whatever its message.
             yield {**event, "message": latest} if latest and event.get("reason") == "FailedScheduling" else event
 
@@ -129,6 +134,24 @@ def last_seen(event: Mapping[str, object]) -> str:
     return str(seen or event.get("lastTimestamp") or event.get("eventTime") or "")
 
 
+def written_at(event: Document) -> str:
+    """Returns when the Event was last written, by the API server's clock. Without `managedFields`, it is `last_seen`."""
+    writes = (entry.get("time") or "" for entry in fields.sequence(event, "metadata", "managedFields"))
+    return max(writes, default="") or last_seen(event)
+
+
+def is_written_before(event: Document, moment: str) -> bool:
+    """Works like `is_before` for a moment on the API server's clock."""
+    return is_before({"lastTimestamp": written_at(event)}, moment)
+
+
+def node_clock_offset(events: Iterable[Document]) -> timedelta:
+    """Returns how far the clock of a pod's node is ahead of the API server's, from the Event that it wrote with least delay."""
+    of_node = (event for event in events if fields.mapping(event, "source").get("host") and last_seen(event))
+    parse = datetime.fromisoformat
+    return max((parse(last_seen(event)) - parse(written_at(event)) for event in of_node), default=timedelta())
+
+
 def _passed_reasons(pod: Document) -> set[str]:
     """Returns the Event reasons that cannot be what blocks the pod now."""
     reasons = {REASON_SHRINK_PENDING}
@@ -139,12 +162,13 @@ def _passed_reasons(pod: Document) -> set[str]:
     return reasons | set(_BEFORE_SANDBOX if is_true(pod, "PodReadyToStartContainers") else ())
 
 
-def _last_progress(pod: Document) -> str:
-    """Returns the time of the pod's last progress. Of the containers that are not ready, the earliest start counts."""
-    reached = [changed_at(pod, step) for step in _STEPS if is_true(pod, step)]
+def _last_progress(pod: Document, offset: timedelta) -> str:
+    """Returns the API server's time of the pod's last progress. Of the unready containers, the earliest start counts."""
+    scheduled, sandboxed = (changed_at(pod, step) if is_true(pod, step) else "" for step in _STEPS)
     statuses = fields.sequence(pod, "status", "containerStatuses")
     started = min((_last_start(status) for status in statuses if not status.get("ready")), default="")
-    return max(pod["metadata"].get("creationTimestamp") or "", started, *reached)
+    on_node = (datetime.fromisoformat(moment) - offset for moment in (started, sandboxed) if moment)
+    return max(pod["metadata"].get("creationTimestamp") or "", scheduled, *map(datetime.isoformat, on_node))
 
 
 def _last_start(container: Document) -> str:

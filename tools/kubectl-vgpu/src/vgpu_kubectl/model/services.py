@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
@@ -161,7 +160,7 @@ def _read_claims(api: Api, nodes: Collection[str], namespace: str, listed: Itera
     except ApiFailed:  # the notes have the monitor's failure
         return {}
     wanted = set(nodes)
-    return claim_usage.node_uses((entry for entry in published if entry.node in wanted), now_s=time.time())
+    return claim_usage.node_uses((entry for entry in published if entry.node in wanted), now_s=api.now().timestamp())
 
 
 def _fault_notes(answers: Mapping[str, NodeUsage | str], published: Collection[str]) -> list[str]:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, as_completed
 from contextlib import closing, contextmanager, suppress
 from copy import copy
+from datetime import datetime
 from functools import cached_property
 from typing import TypeVar
 from urllib.parse import urlencode
@@ -149,6 +150,10 @@ class Api:
     def namespace(self) -> str:
         """The user's namespace."""
         return self._find_namespace()
+
+    def now(self) -> datetime:
+        """Returns the API server's time, as of its last response. Never compare a cluster's times with this machine's clock."""
+        return self._http.clock.now()
 
     def ask(self, path: str, *, timeout_s: float = _REQUEST_TIMEOUT_S, most_bytes: int = _MAX_POD_BYTES) -> tuple[int, bytes]:
         """Returns the status and body of a GET to a pod. `path` is the pod's log, or a path of the API server's proxy to it.

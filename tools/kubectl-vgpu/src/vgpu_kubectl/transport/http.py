@@ -14,6 +14,7 @@ from typing import Protocol
 
 from vgpu_kube.documents import Document
 from vgpu_kube.http.retry_after import MAX_RETRIES, TOO_MANY_REQUESTS, plan_retry_s
+from vgpu_kube.http.server_clock import ServerClock
 from vgpu_kubectl.transport.errors import ApiFailed, Expired, Forbidden, NotFound
 from vgpu_kubectl.transport.pages import Page
 from vgpu_kubectl.transport.text import parse_object
@@ -70,6 +71,7 @@ class HttpClient:
     route: Route
     closed: Event = field(default_factory=Event)
     unauthorized: Event = field(default_factory=Event)
+    clock: ServerClock = field(default_factory=ServerClock)
 
     def request(
         self, path: str, timeout_s: float, most_bytes: int, method: str = "GET", sent: Document | None = None
@@ -107,6 +109,7 @@ class HttpClient:
             with response:
                 if response.status != 200 or self.closed.is_set():
                     raise response_error(response.status, b"")
+                self.clock.note(response.headers.get("Date", ""))
                 with suppress(OSError, HTTPException):
                     while (line := response.readline(most_bytes)).endswith(b"\n"):
                         yield line
@@ -121,6 +124,8 @@ class HttpClient:
         try:
             connection.request(method, path, encoded, headers)
             response = connection.getresponse()
+            if response.status == 200 and "/proxy/" not in path:  # a pod's response has the date of its node
+                self.clock.note(response.headers.get("Date", ""))
             body = response.read(most_bytes + 1)
             if response.length and len(body) <= most_bytes:
                 raise IncompleteRead(body, response.length)

@@ -31,10 +31,10 @@ def parse_items(text: bytes) -> list[MutableDocument]:
     """Parses the objects of a page, without the fields that no command shows. Those are more than half of the text.
 
     They are cut from the text before parsing. If one is nested unusually deeply, the rest is invalid JSON, and the whole page is
-    parsed instead.
+    parsed instead. Events stay whole, because their `managedFields` have the time by the API server's clock.
     """
     try:
-        return parse_whole_items(_UNREAD.sub(b"", text))
+        return parse_whole_items(text if b'"involvedObject":' in text else _UNREAD.sub(b"", text))
     except ApiFailed:
         return parse_whole_items(text)
 

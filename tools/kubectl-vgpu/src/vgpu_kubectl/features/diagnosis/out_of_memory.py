@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from urllib.parse import urlencode
 
 from vgpu_kube import fields
@@ -41,18 +41,20 @@ def explain_out_of_memory(api: Api, pod: Document) -> Iterator[str]:
         return
     history = read_history(api, pod)
     for container in with_claims:
-        status = container_status(pod, container["name"])
-        yield from _explain(Container(api, pod, container, status, history), _find_error(api, pod, container["name"]))
+        examined = Container(api, pod, container, container_status(pod, container["name"]), history)
+        yield from _explain(examined, _find_error(examined))
 
 
-def read_error(api: Api, pod: Document, container: str) -> OutOfMemory | None:
+def read_error(api: Api, pod: Document, container: str, *, now: datetime | None = None) -> OutOfMemory | None:
     """Returns the error at the end of the container's log, or of its previous log after a crash, in at most three requests.
+
+    `now` is the time on the node's clock. It defaults to the API server's.
 
     Raises:
         ApiFailed: no error was found, and a log could not be read.
     """
     failure = None
-    for query in _log_queries(container_status(pod, container), now=datetime.now(UTC)):
+    for query in _log_queries(container_status(pod, container), now=now or api.now()):
         try:
             if error := _read_log(api, pod, {"container": container, **query}):
                 return error
@@ -146,9 +148,9 @@ def _time_of_error(log: str) -> datetime | None:
     return None
 
 
-def _find_error(api: Api, pod: Document, container: str) -> OutOfMemory | None:
+def _find_error(container: Container) -> OutOfMemory | None:
     with suppress(ApiFailed):
-        return read_error(api, pod, container)
+        return read_error(container.api, container.pod, container.name, now=container.now)
     return None
 
 

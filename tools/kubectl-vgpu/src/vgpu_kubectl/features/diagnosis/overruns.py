@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import datetime
 from functools import cached_property
 
 from vgpu_kube.documents import Document
@@ -59,8 +59,13 @@ class Container:
         return datetime.fromisoformat(started) if started else None
 
     @property
+    def now(self) -> datetime:
+        """The time on its node's clock."""
+        return self.history.on_node_clock(self.api.now())
+
+    @property
     def last_ran_at(self) -> datetime | None:
-        return datetime.now(UTC) if self.is_running else self.finished_at
+        return self.now if self.is_running else self.finished_at
 
     @cached_property
     def share(self) -> ContainerShare | None:
@@ -119,7 +124,7 @@ def explain_victim(container: Container, error: OutOfMemory, happened: str) -> l
     if not neighbors or (share and exceeds_share(error, share.limit_bytes)):
         return []
     cause = f"{happened}; at that time, other containers used {describe_excess(neighbors)}"
-    if container.neighbors_at(datetime.now(UTC)):
+    if container.neighbors_at(container.now):
         return [cause, f"a larger share does not help against that; {_ASK}"]
     return [cause, f"that overrun is no longer reported, so restart the program with the same share; if it recurs, {_ASK}"]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
+from datetime import datetime
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
@@ -83,7 +83,7 @@ def _as_companion(claims: Sequence[Document]) -> Iterator[str]:
 
 
 def _terminating(pod: Document, claims: Sequence[Document], api: Api) -> list[str]:
-    now, around = datetime.now(UTC), termination.NodeObstacles()
+    now, around = api.now(), termination.NodeObstacles()
     if node := pod["spec"].get("nodeName"):
         around = termination.NodeObstacles(
             node_fault=driver.read_node_fault(api, node),

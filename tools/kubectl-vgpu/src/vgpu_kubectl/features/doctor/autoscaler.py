@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
-from datetime import UTC, datetime
 
 from vgpu_kube.documents import Document
 from vgpu_kube.scheduling.nodes import has_startup_taint
@@ -32,7 +31,7 @@ def examine_autoscaling(api: Api, installation: Installation, only: str) -> Iter
     if labelled:
         yield from autoscaler_checks.check_labels(labelled, has_autoscaler=_has_autoscaler(api))
     if tainted:
-        yield from autoscaler_checks.check_startup_taints(tainted, installation, _events(api, only), now=datetime.now(UTC))
+        yield from autoscaler_checks.check_startup_taints(tainted, installation, _events(api, only), now=api.now())
 
 
 def _has_autoscaler(api: Api) -> bool:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from datetime import UTC, datetime
 
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.doctor import enforcement, nodes
@@ -137,7 +136,7 @@ def _examine_claims(api: Api, version: str, installation: Installation | None) -
     """Checks claims, pending requests and second schedulers. It streams claims and pods once, and retains few of them."""
     our_claims: set[str] = set()
     of_second_schedulers: list[Document] = []
-    now, services = datetime.now(UTC), node_checks.services_by_node(installation.pods if installation else ())
+    now, services = api.now(), node_checks.services_by_node(installation.pods if installation else ())
     served = {node for node, names in services.items() if "dra-plugin" in names} if installation else None
     lost, queue, pending = LostClaimFinder(), QueueLoad(now.timestamp()), PendingRequests()
     pods = lost.note_pods(queue.note_pods(_note_second_schedulers(list_pods(api, installation), of_second_schedulers)))

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from datetime import UTC, datetime
 
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.doctor.finding import Finding, Verdict, join_names, note
@@ -60,7 +59,7 @@ def examine_pods(api: Api, installation: Installation) -> Iterator[Finding]:
     unreachable = _unreachable(api, {pod["spec"].get("nodeName", "") for pod in unready.values()})
     yield from node_checks.check_reachability(unreachable)
     unready = {name: pod for name, pod in unready.items() if pod["spec"].get("nodeName") not in unreachable}
-    rolling = [name for name, pod in unready.items() if workload_checks.is_in_rollout(pod, ready, now=datetime.now(UTC))]
+    rolling = [name for name, pod in unready.items() if workload_checks.is_in_rollout(pod, ready, now=api.now())]
     if rolling:
         yield note(f"these pods are starting or terminating beside a ready one: {join_names(rolling)}")
     if installation.pods:
@@ -134,7 +133,7 @@ def examine_current_events(
     warnings = read_node_warnings(api, only)
     if any(event["reason"] == reservation_checks.STILL_IN_USE for event in warnings):
         with_releases = _list_node_events(api, only, f"reason={reservation_checks.STILL_IN_USE}")
-        yield from reservation_checks.check_still_in_use(with_releases, now=datetime.now(UTC))
+        yield from reservation_checks.check_still_in_use(with_releases, now=api.now())
     checked = (autoscaler_checks.TAINT_KEPT_REASON, reservation_checks.STILL_IN_USE)
     events: Iterable[Document] = [event for event in warnings if event["reason"] not in checked]
     if installation:

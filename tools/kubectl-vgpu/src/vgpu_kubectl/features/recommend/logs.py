@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from datetime import UTC, datetime
 
 from vgpu_kube import fields
 from vgpu_kubectl.features.diagnosis.out_of_memory import container_status, plan_memory_bytes, read_error
@@ -28,10 +27,12 @@ def with_logs(api: Api, workloads: Sequence[Workload]) -> list[Workload]:
     """Returns the workloads with corrected needs. It reads the logs of containers that crashed or would get another size."""
     ranked = sorted((candidate for workload in workloads for candidate in _candidates(workload)), key=lambda pair: pair[0])
     chosen = {"/".join(held.container_key): held for _, held in ranked[:MAX_LOGS]}
+    crashed = {name: held.target.pod for name, held in chosen.items() if _has_crashed(held)}
+    node_times = {name: read_history(api, pod).on_node_clock(api.now()) for name, pod in crashed.items()}
 
     def read(name: str) -> OutOfMemory | ApiFailed | None:
         try:
-            return read_error(api, chosen[name].target.pod, chosen[name].target.container)
+            return read_error(api, chosen[name].target.pod, chosen[name].target.container, now=node_times.get(name))
         except ApiFailed as failure:  # The output lists which logs were not read.
             return failure
 
@@ -46,10 +47,11 @@ def with_logs(api: Api, workloads: Sequence[Workload]) -> list[Workload]:
 
 def _checked_for_overrun(api: Api, observed: ObservedAllocation, error: OutOfMemory) -> OutOfMemory:
     """Marks an error that another container's overrun caused. That victim needs no more, and its peak shows too little."""
-    target, moment = observed.target, error.logged_at or datetime.now(UTC)
     if exceeds_share(error, observed.share.limit.memory_bytes):
         return error
-    return replace(error, is_size_irrelevant=True) if read_history(api, target.pod).of_others(target.container, moment) else error
+    history = read_history(api, observed.target.pod)
+    moment = error.logged_at or history.on_node_clock(api.now())
+    return replace(error, is_size_irrelevant=True) if history.of_others(observed.target.container, moment) else error
 
 
 def _candidates(workload: Workload) -> Iterator[tuple[tuple[bool, bool, int, int], ObservedAllocation]]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import sys
-import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass
@@ -37,9 +36,9 @@ class _ReportAnswer(CommandResult):
 
 def report(options: argparse.Namespace) -> CommandResult:
     """Builds the report. Raises ApiFailed if Prometheus cannot be read, or lacks the metrics."""
-    period = plan_period(options.since, options.until, now_s=time.time())
     label = options.by.removeprefix(LABEL_PREFIX) if options.by.startswith(LABEL_PREFIX) else ""
     with open_prometheus(options.prometheus or "", kubectl_flags(options)) as server:
+        period = plan_period(options.since, options.until, now_s=server.now_s())
         pieces = list(_with_progress(read_pieces(server, period, label), period))
     _check_metrics(server, period, pieces, label)
     notes = [*_notes(server, pieces, label, namespace_filter(options))]

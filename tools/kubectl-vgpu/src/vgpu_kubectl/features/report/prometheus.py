@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 from urllib.parse import urlencode
@@ -39,6 +40,10 @@ class Prometheus:
         self._get = get
         self._login_advice = login_advice
         self._secrets = [secret for secret in secrets if secret]
+
+    def now_s(self) -> float:
+        """Returns the Unix time on the clock that dates the samples. A query without a time is evaluated at that time."""
+        return next((float(series["value"][0]) for series in self._result("query", query="vector(1)")), time.time())
 
     def query(self, expression: str, at: int) -> list[tuple[Labels, float]]:
         return [(series["metric"], float(series["value"][1])) for series in self._result("query", query=expression, time=at)]

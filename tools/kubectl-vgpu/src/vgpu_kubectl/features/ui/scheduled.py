@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
@@ -31,7 +31,7 @@ class ScheduledPods:
 
     def _explain_on_node(self, pod: Document, claims: Sequence[Document], events: Sequence[Document]) -> list[str]:
         node, reported = pod["spec"]["nodeName"], explain_reported(pod, events)
-        if not needs_driver(pod, claims) or (not reported and _is_new(pod)):
+        if not needs_driver(pod, claims) or (not reported and _is_new(pod, self._api.now())):
             return reported
         if node not in self._nodes:
             if len(self._nodes) >= _MAX_NODES:
@@ -40,9 +40,9 @@ class ScheduledPods:
         return adapt_remedies(self._api, self._nodes[node].explain_blocked(pod, claims, container_errors(pod), events))
 
 
-def _is_new(pod: Document) -> bool:
+def _is_new(pod: Document, now: datetime) -> bool:
     created = pod["metadata"].get("creationTimestamp")
-    return bool(created) and datetime.now(UTC) - datetime.fromisoformat(created) < _NORMAL_START
+    return bool(created) and now - datetime.fromisoformat(created) < _NORMAL_START
 
 
 def _point_to_logs(pod: Document) -> Iterator[str]:

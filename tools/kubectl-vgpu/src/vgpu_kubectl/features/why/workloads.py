@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.model.amounts import quantity
-from vgpu_kubectl.model.events import is_before
+from vgpu_kubectl.model.events import is_written_before
 from vgpu_kubectl.model.objects.conditions import find_condition, is_true
 from vgpu_kubectl.model.usability import is_finished
 
@@ -55,7 +55,7 @@ def creation_failures(creator: Document, pods: Sequence[Document], events: Itera
     """Yields the creator's FailedCreate Events since it last created a pod."""
     since, uid = max(map(_created, pods), default=""), creator["metadata"]["uid"]
     own = (event for event in events if event["involvedObject"].get("uid") == uid)
-    return (event for event in own if event.get("reason") == "FailedCreate" and not is_before(event, since))
+    return (event for event in own if event.get("reason") == "FailedCreate" and not is_written_before(event, since))
 
 
 def replica_failure(creator: Document) -> list[str]:

@@ -14,7 +14,7 @@ from vgpu_kube.documents import Document
 from vgpu_kube.scheduling.nodes import has_startup_taint, untolerated
 from vgpu_kubectl.features.doctor.finding import Finding, join_names, note, wrong
 from vgpu_kubectl.features.doctor.policy.node_checks import services_by_node
-from vgpu_kubectl.model.events import last_seen
+from vgpu_kubectl.model.events import last_seen, written_at
 from vgpu_kubectl.model.installed.workloads import REINSTALL, Installation, services_of
 from vgpu_state.driver import STARTUP_TAINT
 
@@ -80,7 +80,7 @@ def check_startup_taints(
     current = (
         event
         for event in sorted(events, key=last_seen)
-        if event["reason"] == TAINT_KEPT_REASON and _age(last_seen(event), now) < _CURRENT
+        if event["reason"] == TAINT_KEPT_REASON and _age(written_at(event), now) < _CURRENT
     )
     reported = {event["involvedObject"]["name"]: event.get("message", "").partition(": ")[2] for event in current}
     services, common_fault = services_by_node(installation.pods), _fault_of_installation(installation)

@@ -9,7 +9,7 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.doctor.finding import Finding, join_names, wrong
 from vgpu_kubectl.features.doctor.policy.cluster_checks import is_old
-from vgpu_kubectl.model.events import last_seen
+from vgpu_kubectl.model.events import last_seen, written_at
 
 STILL_IN_USE = "VgpuClaimStillInUse"
 _FINALIZER = "resource.kubernetes.io/delete-protection"
@@ -33,7 +33,7 @@ def check_still_in_use(events: Iterable[Document], *, now: datetime) -> Iterator
         for event in sorted(events, key=lambda event: (last_seen(event), event.get("type") == "Normal"))
     }
     for (node, _), event in sorted(newest.items()):
-        if event.get("type") == "Warning" and not is_old(last_seen(event) or None, now):
+        if event.get("type") == "Warning" and not is_old(written_at(event) or None, now):
             yield wrong(f"on {node}, {event.get('message', '').strip()}", _END_THE_PROCESS)
 
 

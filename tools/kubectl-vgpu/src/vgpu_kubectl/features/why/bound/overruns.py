@@ -1,6 +1,6 @@
 """Reads a pod's Events about overruns, and decides which of them describe a given moment. Pure.
 
-An Event outlasts its overrun by an hour. All times come from the pod's node, so only `now` depends on this machine's clock.
+An Event outlasts its overrun by an hour. A moment is on the clock of the pod's node, like the times of Events and logs.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from datetime import datetime, timedelta
 
 from vgpu_kube.documents import Document
 from vgpu_kubectl.model.amounts import format_gib, format_quantity
-from vgpu_kubectl.model.events import last_seen
+from vgpu_kubectl.model.events import last_seen, node_clock_offset
 from vgpu_state.objects import overruns
 from vgpu_state.objects.overruns import NeighborOverrun, Overrun, OverrunEnded
 
@@ -40,9 +40,15 @@ class OverrunHistory:
         self._reports: list[_Report] = []
         self._ends: list[OverrunEnded] = []
         uid = pod["metadata"].get("uid")
-        for event in sorted(events, key=last_seen, reverse=True):
-            if event.get("reason") in REASONS and event["involvedObject"].get("uid", uid) == uid and last_seen(event):
+        own = [event for event in events if event["involvedObject"].get("uid", uid) == uid]
+        self._offset = node_clock_offset(own)
+        for event in sorted(own, key=last_seen, reverse=True):
+            if event.get("reason") in REASONS and last_seen(event):
                 self._add(event)
+
+    def on_node_clock(self, moment: datetime) -> datetime:
+        """Converts a time of the API server."""
+        return moment + self._offset
 
     def at(self, moment: datetime) -> list[Overrun | NeighborOverrun]:
         """Returns the overruns at that moment, each with its newest amounts."""
@@ -101,12 +107,12 @@ def on_gpus(found: Iterable[NeighborOverrun], gpu_uuids: Collection[str]) -> Nei
 
 
 def summarize(history: OverrunHistory, now: datetime) -> list[str]:
-    """Returns a sentence for each current overrun on the pod's GPUs."""
+    """Returns a sentence for each current overrun on the pod's GPUs. `now` is the API server's time."""
     return [
         f"Overrun: container {overrun.container or '?'} uses {describe_usage(overrun)}. See {PAGE}"
         if isinstance(overrun, Overrun)
         else f"Overrun: other pods use {describe_excess(overrun)}, so this pod can run out of GPU memory. See {PAGE}"
-        for overrun in history.at(now)
+        for overrun in history.at(history.on_node_clock(now))
     ]
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from vgpu_kube.documents import Document
-from vgpu_kubectl.model.events import last_seen, latest_warnings
+from vgpu_kubectl.model.events import latest_warnings, written_at
 from vgpu_kubectl.model.pod_parts import allocation_results
 from vgpu_kubectl.model.usability import is_finished, running_containers
 
@@ -53,7 +53,7 @@ def recent_events(claim: Document, events: Iterable[Document], *, now: datetime)
 
 
 def _is_recent(event: Document, now: datetime) -> bool:
-    return not last_seen(event) or now - datetime.fromisoformat(last_seen(event)) < _REPEATED_WITHIN
+    return not written_at(event) or now - datetime.fromisoformat(written_at(event)) < _REPEATED_WITHIN
 
 
 def _explain_kubelet(pod: Document, claims: Iterable[Document], around: NodeObstacles, now: datetime) -> list[str]:
