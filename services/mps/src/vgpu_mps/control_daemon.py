@@ -80,6 +80,8 @@ class ControlDaemon:
             self.release()
         self.make_directories()
         replace_file_unsynced(self._record, encode_plans({self.resource: plan}), mode=0o644)
+        # This must precede the start. A confined daemon cannot create /dev/nvidia-uvm, and in a pod without NVIDIA's runtime,
+        # only NVML's initialization may have created it. Source: driver 550.
         compute_mode.ensure_exclusive(self._library, plan.gpus)
         if not self._holds_lock():
             self._clear()

@@ -15,6 +15,7 @@ from vgpu_device.mps.plans import DaemonPlan, plan_daemons
 from vgpu_device.settings.values import GPU
 from vgpu_gpus.mps import paths
 from vgpu_gpus.mps.control_program import ControlProgram
+from vgpu_mps.control_daemon import ControlDaemon
 from vgpu_state.errors import NotReady, PreconditionFailed
 from vgpu_testkit.device.mps import H100, MpsNode, device, is_running, shared
 from vgpu_testkit.host.opened import watch_opens
@@ -38,6 +39,22 @@ def test_a_daemon_serves_its_gpus_alone_and_with_limits(mps: MpsNode) -> None:
     assert mps.has_marker()
     with mps.client() as is_served:
         assert is_served
+
+
+def test_nvml_is_initialized_before_the_daemon_starts(mps: MpsNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A confined daemon cannot create /dev/nvidia-uvm, which NVML's initialization does."""
+    monkeypatch.setenv("VGPU_MOCK_NVML_CALLS", str(calls := tmp_path / "calls"))
+    calls.touch()
+    before_start: list[str] = []
+
+    class ObservedDaemon(ControlDaemon):
+        def start(self, plan: DaemonPlan) -> None:
+            before_start.extend(calls.read_text().split())
+            super().start(plan)
+
+    ObservedDaemon(GPU, root=mps.root, program=mps.program, library=mps.library).ensure(plan(0))
+
+    assert "nvmlInitWithFlags" in before_start
 
 
 def test_a_daemon_goes_on_when_its_starter_was_killed(mps: MpsNode) -> None:
