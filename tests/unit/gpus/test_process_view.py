@@ -15,7 +15,13 @@ from vgpu_gpus.process_view import ProcessView, read_view
         ("POE", "580.95.05", ProcessView.HOST_PIDS),  # the closed modules
         ("PO", "550.90.07", ProcessView.HOST_PIDS),
         ("OE", "580.95.05", ProcessView.OWN_PIDS),  # the open modules
-        ("OE", "565.57.01", ProcessView.OWN_PIDS),
+        ("OE", "575.57.08", ProcessView.OWN_PIDS),
+        ("OE", "575.51.03", ProcessView.THREAD_IDS),
+        ("OE", "570.148.08", ProcessView.OWN_PIDS),
+        ("OE", "570.144", ProcessView.THREAD_IDS),
+        ("OE", "570.86.15", ProcessView.THREAD_IDS),
+        ("OE", "565.57.01", ProcessView.THREAD_IDS),
+        ("POE", "570.144", ProcessView.HOST_PIDS),
         ("OE", "560.35.03", ProcessView.NO_MEMORY),
         ("OE", "535.113.01", ProcessView.NO_MEMORY),
         ("OE", "535.104.05", ProcessView.HOST_PIDS),

@@ -41,7 +41,7 @@ from vgpu_dra.partitions.pod_resources_client import PodResourcesClient
 from vgpu_dra.peers import sockets
 from vgpu_dra.peers.handover_service import HandoverService, receiving_sockets
 from vgpu_dra.pools.node_pool import NodePool
-from vgpu_dra.preconditions import label_watch
+from vgpu_dra.preconditions import label_watch, thread_ids
 from vgpu_dra.slices.node_offer import NodeDevices, NodeView
 from vgpu_dra.wiring import node_state, startup
 from vgpu_dra.wiring.control_plane import ControlPlane
@@ -229,6 +229,9 @@ class App:
             "overruns": self._overruns.serve(),
             **self._peers.barrier_servers(),
         }
+        if self._state.node.rules.has_shares:
+            on_warning = partial(self._recorder.node, Reason.THREAD_IDS)
+            tasks["thread IDs"] = thread_ids.warn_of_thread_ids(self._gpus.inventory, on_warning)
         if self._settings.gates.is_on(Gate.NRI_SUPPORT):  # without NRI, nri-plugin's absence is no fault
             tasks["session watch"] = self._peers.session_watch.serve()
         if (plane := self._control_plane) is not None:

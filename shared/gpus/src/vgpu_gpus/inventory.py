@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 
-from vgpu_gpus.process_view import ProcessView
+from vgpu_gpus.process_view import DRIVER_ADVICE, ProcessView
 from vgpu_gpus.setup.placements import MigPlacement
 from vgpu_state import container_abi, driver
 from vgpu_state.claims import DeviceKind, PreparedHotplug, PreparedMig, PreparedResult
@@ -228,6 +228,17 @@ class Inventory:
         """Whether NVML names a container's processes by the PIDs that they have in the container, not by those of the host."""
         return self.process_view is not ProcessView.HOST_PIDS
 
+    @property
+    def thread_ids_warning(self) -> str | None:
+        """A message for the operator if the driver reports thread IDs instead of PIDs."""
+        if self.process_view is not ProcessView.THREAD_IDS:
+            return None
+        return (
+            f"the open kernel modules of GPU driver {self.driver_version} identify a process by the thread that initialized "
+            "CUDA. Once that thread has exited, the process's memory is neither limited nor reported. Shares stay available; "
+            f"{DRIVER_ADVICE}"
+        )
+
     def check_reports_memory(self) -> None:
         """Checks that the driver reports a container's memory usage to it. Without that, no memory limit can be enforced.
 
@@ -237,7 +248,7 @@ class Inventory:
         if self.process_view is ProcessView.NO_MEMORY:
             raise PreconditionFailed(
                 f"the open kernel modules of GPU driver {self.driver_version} do not report memory usage inside a container, so "
-                "memory limits cannot be enforced; install driver 565.57.01 or newer, or the proprietary kernel modules"
+                f"memory limits cannot be enforced; {DRIVER_ADVICE}"
             )
 
     def check_reachable(self, results: Iterable[PreparedResult], *, who: object) -> None:

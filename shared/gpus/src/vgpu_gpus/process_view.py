@@ -2,8 +2,11 @@
 
 It depends on the kernel modules. The closed ones give the PIDs of the host, and so did the open ones before 535.113.01. Since
 then the open ones give the PIDs of the container's own namespace. They report the memory of these processes only since 565.57.01.
+Before 570.148.08 and 575.57.08, they give the ID of the thread that opened the driver, which may have exited.
 
-Source: NVIDIA/open-gpu-kernel-modules, src/nvidia/src/kernel/gpu/gpu_rmapi.c in each release. No closed release has its source.
+Source: NVIDIA/open-gpu-kernel-modules, src/nvidia/src/kernel/gpu/gpu_rmapi.c and `os_get_pid_info` in each release. No closed
+release has its source. Their host PIDs are known for 550 and 555. vgpu-manager's docs/library_cgroup_ownership_boundaries.md says
+that this ends with CUDA 13's drivers. That is unconfirmed, so the hardware check records which PIDs it sees.
 """
 
 from __future__ import annotations
@@ -11,8 +14,14 @@ from __future__ import annotations
 from enum import Enum
 from pathlib import Path
 
+DRIVER_ADVICE = (
+    "install the open kernel modules of driver 570.148.08, 575.57.08, 580 or a later release of these branches, or the "
+    "proprietary ones"
+)
+
 _OWN_PIDS_SINCE = (535, 113)
 _MEMORY_SINCE = (565, 57)
+_THREAD_ID_RANGES = ((_MEMORY_SINCE, (570, 148)), ((575, 0), (575, 57)))  # each without its end
 
 
 class ProcessView(Enum):
@@ -21,6 +30,7 @@ class ProcessView(Enum):
     HOST_PIDS = "host PIDs"
     OWN_PIDS = "PIDs of the container"
     NO_MEMORY = "PIDs of the container, without their memory"
+    THREAD_IDS = "thread IDs of the container"
 
 
 def read_view(sys_root: Path) -> ProcessView:
@@ -34,4 +44,6 @@ def read_view(sys_root: Path) -> ProcessView:
         return ProcessView.OWN_PIDS
     if is_closed or release < _OWN_PIDS_SINCE:
         return ProcessView.HOST_PIDS
+    if any(first <= release < fixed for first, fixed in _THREAD_ID_RANGES):
+        return ProcessView.THREAD_IDS
     return ProcessView.NO_MEMORY if release < _MEMORY_SINCE else ProcessView.OWN_PIDS

@@ -56,5 +56,6 @@ async def test_driver_that_hides_the_memory_of_processes_is_a_fault(node: DraTre
 
     assert watch.fault == (
         "GPU shares are unavailable: the open kernel modules of GPU driver 550.90.07 do not report memory usage inside a "
-        "container, so memory limits cannot be enforced; install driver 565.57.01 or newer, or the proprietary kernel modules"
+        "container, so memory limits cannot be enforced; install the open kernel modules of driver 570.148.08, 575.57.08, 580 or "
+        "a later release of these branches, or the proprietary ones"
     )

@@ -43,6 +43,7 @@ class Reason(StrEnum):
     LIMITS_NOT_KEPT = "VgpuLimitsNotKept"
     DISK_UNWRITABLE = "VgpuDiskUnwritable"
     LIBRARY_DEFECTS = "VgpuLibraryDefects"
+    THREAD_IDS = "VgpuDriverReportsThreadIds"
     DRIVER_UPGRADE_EVICTION = "VgpuEvictedForDriverUpgrade"
     DRIVER_UPGRADE_BLOCKED = "VgpuDriverUpgradeBlocked"
     STARTUP_TAINT_KEPT = "VgpuStartupTaintKept"
