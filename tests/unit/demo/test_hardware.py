@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import re
 import socket
 from pathlib import Path
 
@@ -31,6 +32,13 @@ def node(tmp_path: Path, native: Path) -> Node:
     return build_node(tmp_path, fixture="h100-80gb", native=native)
 
 
+def load_module(node: Node, version: str, taint: str) -> None:
+    """The taint P marks the proprietary kernel modules."""
+    (module := node.root / "sys/module/nvidia").mkdir(parents=True)
+    (module / "version").write_text(f"{version}\n")
+    (module / "taint").write_text(f"{taint}\n")
+
+
 @pytest.mark.parametrize("name", NAMES)
 def test_each_model_passes_and_its_report_loads_as_the_same_gpu(tmp_path: Path, native: Path, name: str) -> None:
     node = build_node(tmp_path / "first", fixture=name, native=native)
@@ -54,8 +62,12 @@ def test_correct_library_passes_beside_an_idle_x_server_and_leaves_no_trace(node
 
     assert (outcome.code, outcome.not_passed) == (0, {}), outcome.output
     assert sum(one["name"].startswith("route-") for one in outcome.report["checks"]) == 11
-    assert outcome.last_line == "Passed (34 pass). The memory limit held. The compute limit held."
+    assert outcome.last_line == "Passed (35 pass). The memory limit held. The compute limit held."
     assert outcome.message("compute") == "cuLaunchKernel ran at 30 % of the unlimited rate with cores: 30"
+    assert re.sub(r"\d+\.\d", "N", outcome.message("overhead")) == (
+        "the library changes the time per call: launch N to N µs, allocate and free N to N µs, async N to N µs, "
+        "cuMemGetInfo N to N µs; all but the launch include this check's redirection of the library's files"
+    )
     assert outcome.message("resize") == "a running process followed its memory limit from 2048 MiB to 4096 MiB to 2048 MiB"
     assert outcome.report["library_digest"] == f"sha256:{hashlib.sha256((node.root / 'library.so').read_bytes()).hexdigest()}"
     private = [
@@ -76,7 +88,7 @@ def test_all_known_defects_are_warnings_and_the_last_line_names_the_escapes(node
     assert (outcome.code, outcome.not_passed) == (0, dict.fromkeys((*names, *over_stub), "warn")), outcome.output
     assert outcome.report["library_defects"] == sorted(defects.UPSTREAM_3D7F66D)
     assert outcome.last_line == (
-        "Passed (26 pass, 25 warn). The memory limit does not hold: array-2d-unlimited, context-unlimited, deepbind-bypass, "
+        "Passed (27 pass, 25 warn). The memory limit does not hold: array-2d-unlimited, context-unlimited, deepbind-bypass, "
         "graph-unlimited, heap-unlimited, host-managed-unlimited, oversubscription-skips-vmm, sigint-erases-count, "
         "unlimited-without-process-list. The compute limit does not hold: compute-graphs-after-256, compute-loose, "
         "deepbind-bypass."
@@ -168,19 +180,55 @@ def test_bad_input_is_an_error_without_a_report(node: Node, arguments: tuple[str
 
 @pytest.mark.parametrize(
     ("version", "taint", "code"),
-    [("550.127.05", "OE", 1), ("535.183.01", "OE", 1), ("550.127.05", "POE", 0), ("565.57.01", "OE", 0)],
+    [("550.127.05", "OE", 1), ("535.183.01", "OE", 1), ("550.127.05", "POE", 0), ("570.148.08", "OE", 0)],
 )
 def test_driver_that_gets_no_shares_fails(node: Node, version: str, taint: str, code: int) -> None:
-    """The taint P marks the proprietary kernel modules."""
-    (module := node.root / "sys/module/nvidia").mkdir(parents=True)
-    (module / "version").write_text(f"{version}\n")
-    (module / "taint").write_text(f"{taint}\n")
+    load_module(node, version, taint)
 
     outcome = run(node)
 
     assert (outcome.code, outcome.not_passed) == (code, {"shares": "fail"} if code else {}), outcome.output
-    assert ("install driver 565.57.01 or newer" in outcome.message("shares")) == bool(code)
+    assert ("570.148.08, 575.57.08, 580" in outcome.message("shares")) == bool(code)
     assert outcome.last_line.endswith("No limit holds: dra-plugin would allocate no shares of this GPU.") == bool(code)
+
+
+def test_driver_that_reports_thread_ids_is_a_warning_and_its_limits_can_be_tested(node: Node) -> None:
+    load_module(node, "570.144", "OE")
+
+    outcome = run(node)
+
+    assert (outcome.code, outcome.not_passed) == (0, {"shares": "warn"}), outcome.output
+    assert "570.148.08, 575.57.08, 580" in outcome.output
+    assert "the compute limit and resize; add --library FILE\n" in outcome.output
+
+
+def test_report_has_the_expected_and_the_observed_pids(node: Node) -> None:
+    load_module(node, "580.95.05", "POE")
+    is_on_host = os.readlink("/proc/self/ns/pid") == "pid:[4026531836]"
+
+    outcome = run(node)
+
+    assert outcome.report["system"]["expected_process_view"] == "host PIDs"
+    assert outcome.report["system"]["pid_namespace"] == ("host" if is_on_host else "container")
+    assert outcome.message("processes").startswith("NVML lists the probe by its own PID")
+
+
+@pytest.mark.parametrize(
+    ("function", "error", "remedy"),
+    [
+        ("cuInit", 802, "nvidia-fabricmanager"),
+        ("cuInit", 803, "reload the driver"),
+        ("cuDevicePrimaryCtxRetain", 46, "--compute-mode=DEFAULT"),
+        ("cuDevicePrimaryCtxRetain", 2, "check nvidia-smi"),  # the self-test's remedy has an option that this command lacks
+    ],
+)
+def test_driver_error_gets_the_remedy_of_the_self_test(node: Node, function: str, error: int, remedy: str) -> None:
+    node.fail(function, error)
+
+    outcome = run(node)
+
+    assert outcome.not_passed == {"cuda": "fail"}
+    assert remedy in next(line for line in outcome.output.splitlines() if line.startswith("→"))
 
 
 def test_gpu_that_gets_no_shares_fails_and_its_limits_are_not_tested(tmp_path: Path, native: Path) -> None:

@@ -24,7 +24,7 @@ from vgpu_hardware_check.policy.summary import SHARES
 from vgpu_hardware_check.probe_process import Probe, start_probe
 from vgpu_kubectl.features.selftest.policy import kinds
 from vgpu_kubectl.features.selftest.policy.check import Check, failed, mib, passed, skipped
-from vgpu_kubectl.features.selftest.policy.verdicts import device, utilization
+from vgpu_kubectl.features.selftest.policy.verdicts import device, remedies, utilization
 from vgpu_state.errors import NotReady, PreconditionFailed
 from vgpu_state.files.selftest_trials import DeviceResult, TrialPlan, decode_trials
 from vgpu_state.ids import GpuUuid
@@ -64,13 +64,17 @@ def check_under_load(machine: Machine, jobs: OtherJobs | None) -> Iterator[Check
             if any(result.error or result.kernel_error for result in decode_trials(probe.log, DeviceResult)):
                 break  # after a call that hung, the probe's next step would hang too
         checks = list(device.validate_device(probe.log, kinds.GPU, device=None, node=None))
-        # The self-test's remedies are for a cluster.
-        yield from (replace(check, remedy=DRIVER_REMEDY) if check.result == "fail" else check for check in checks)
+        yield from map(_outside_cluster, checks)
         if all(check.result == "pass" for check in checks):
             yield from _usage(machine, probe)
         yield _driver_files(machine, probe.mapped_files())
     if jobs:
         jobs.check_after_load()
+
+
+def _outside_cluster(check: Check) -> Check:
+    """Adapts a check of the self-test, most of whose remedies are for a cluster."""
+    return replace(check, remedy=remedies.find_driver_remedy(check.message) or DRIVER_REMEDY) if check.result == "fail" else check
 
 
 def _inventory(machine: Machine) -> Check:
@@ -101,6 +105,9 @@ def _shares(machine: Machine) -> Check:
         inventory.check_reports_memory()
     except PreconditionFailed as exc:
         return failed(SHARES, str(exc), _NO_SHARES)
+    if warning := inventory.thread_ids_warning:
+        remedy = "programs that initialize CUDA on their main thread are not affected: docs/reference/compatibility.md"
+        return Check(name=SHARES, result="warn", message=warning, remedy=remedy)
     return passed(SHARES, "dra-plugin would allocate shares of this GPU with this driver")
 
 
@@ -147,7 +154,7 @@ def _events(machine: Machine) -> Check:
 
 def _usage(machine: Machine, probe: Probe) -> Iterator[Check]:
     if error := utilization.validate_load(probe.log):
-        yield failed(error.name, error.message, DRIVER_REMEDY)
+        yield _outside_cluster(error)
         return
     try:
         usage = _wait_for_usage(machine, probe)

@@ -25,6 +25,7 @@ from vgpu_state.files.vgpu_config import Slot, encode_limits
 _SCOPE = kinds.Scope(kind=kinds.SHARE, has_compute=True)
 _PLAN = kinds.plan_trials(_SCOPE, timeout_s=120)
 _FAILED = "retry; if it fails again, do not use this build of the library: docs/operate/enforcement-library.md"
+_REDIRECTED = "all but the launch include this check's redirection of the library's files"
 _BUSY = "retry on an idle GPU; `nvidia-smi` shows its usage"
 
 
@@ -32,7 +33,7 @@ def check_limits(machine: Machine, library: bytes, jobs: OtherJobs | None = None
     """Yields each check as soon as its trials have finished. `jobs` watches the GPU meanwhile."""
     # The larger limit has room for two contexts of any size.
     limit_bytes = 2 << 30 if 0 < machine.gpu.memory_bytes < 7 << 30 else 4 << 30
-    reported = {"overhead"}  # it would include the redirection of paths
+    reported = set()
     for check in _judge_trials(_run(machine, library, "trials", limit_bytes, jobs), limit_bytes):
         if check.name not in reported:
             reported.add(check.name)
@@ -96,7 +97,10 @@ def _outside_cluster(check: Check) -> Check:
 
     It renames `cuda`, because a check of that name has already run without the library.
     """
-    remedy = {"fail": _FAILED, "skip": check.remedy and _BUSY}.get(check.result, check.remedy)
+    if (check.name, check.result) == ("overhead", "pass"):
+        return replace(check, message=f"{check.message}; {_REDIRECTED}")
+    by_result = {"fail": remedies.find_driver_remedy(check.message) or _FAILED, "skip": check.remedy and _BUSY}
+    remedy = by_result.get(check.result, check.remedy)
     return replace(check, name="library" if check.name == "cuda" else check.name, remedy=remedy)
 
 

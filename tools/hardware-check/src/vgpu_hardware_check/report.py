@@ -21,6 +21,7 @@ from vgpu_state import __version__
 
 PAGE = "docs/operate/hardware-check.md"
 _NEVER_TESTED = "Kubernetes, CDI, NRI, registration, preloading, MPS, time slices, MIG changes, the kernel's memory limit"
+_HOST_PID_NAMESPACE = "pid:[4026531836]"  # PROC_PID_INIT_INO; source: Linux, include/linux/proc_ns.h
 _NAME_WIDTH = len("route-host-managed")
 _UUID = re.compile(r"[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}", re.IGNORECASE)
 # The directories of an absolute path, unless they are the system's. Their names may contain spaces.
@@ -97,6 +98,8 @@ class HardwareReport:
             "python": platform.python_version(),
             "gpus": self.gpu.gpu_count if self.gpu else None,
             "expected_process_view": self.gpu.process_view if self.gpu else None,
+            # Only in a container does the check `processes` show which PIDs the driver reports.
+            "pid_namespace": "host" if os.path.realpath("/proc/self/ns/pid").endswith(_HOST_PID_NAMESPACE) else "container",
         }
 
     def _write(self, text: str, *, mode: str) -> None:

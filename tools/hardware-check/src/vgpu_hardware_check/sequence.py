@@ -111,11 +111,11 @@ def _why_no_limits(machine: Machine, successes: set[str]) -> str | None:
 
 
 def _send_all(checks: Iterable[Check], send: Send) -> set[str]:
-    """Returns the names of the checks that passed."""
+    """Returns the names of the checks that passed, with or without a warning."""
     successes = set()
     for check in checks:
         send(check)
-        if check.result == "pass":
+        if check.result in ("pass", "warn"):
             successes.add(check.name)
     return successes
 

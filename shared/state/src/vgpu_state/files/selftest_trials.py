@@ -133,13 +133,17 @@ class LaunchResult:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OverheadResult:
-    """The host's time for a launch, and for an allocation with its release. `async_ns` is 0 if the GPU has no memory pools."""
+    """The host's time for a launch, for an allocation with its release, and for cuMemGetInfo.
+
+    `async_ns` is 0 if the GPU has no memory pools, and `info_ns` if the probe is older than that field.
+    """
 
     lookup: str
     error: str = ""
     launch_ns: int = 0
     plain_ns: int = 0
     async_ns: int = 0
+    info_ns: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -58,6 +58,7 @@ def measure_overhead(result: OverheadResult) -> OverheadResult:
         launch_ns=_host_ns(gpu, LoadedKernel(gpu, blocks=1).launcher(gpu), _LAUNCHES_PER_BATCH),
         plain_ns=_host_ns(gpu, plain_pair, _PAIRS_PER_BATCH),
         async_ns=_host_ns(gpu, async_pair, _PAIRS_PER_BATCH) if has_pools else 0,
+        info_ns=_host_ns(gpu, gpu.free_and_total_bytes, _PAIRS_PER_BATCH),
     )
 
 
@@ -105,7 +106,7 @@ def _launcher(function: str, gpu: OpenDevice, kernel: LoadedKernel) -> Callable[
     return kernel.extended_launcher if function == "cuLaunchKernelEx" else kernel.launcher
 
 
-def _host_ns(gpu: OpenDevice, call: Callable[[], None], count: int) -> int:
+def _host_ns(gpu: OpenDevice, call: Callable[[], object], count: int) -> int:
     """Returns the time per call in the fastest batch. The others may have been throttled."""
     durations_ns = []
     for _ in range(_BATCHES):

@@ -53,6 +53,7 @@ def _report_overhead(log: str) -> Check:
         ("launch", bare.launch_ns, hooked.launch_ns),
         ("allocate and free", bare.plain_ns, hooked.plain_ns),
         ("async", bare.async_ns, hooked.async_ns),
+        ("cuMemGetInfo", bare.info_ns, hooked.info_ns),
     )
     figures = ", ".join(f"{call} {before / 1000:.1f} to {after / 1000:.1f} µs" for call, before, after in times if before)
     return passed("overhead", f"the library changes the time per call: {figures}")

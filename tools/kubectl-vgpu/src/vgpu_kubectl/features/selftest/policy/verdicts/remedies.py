@@ -37,14 +37,18 @@ _KNOWN_GAPS = (
 _KNOWN_GAP = f"known gaps of the enforcement library do not fail the test; check if your programs are affected: {_LIBRARY_PAGE}"
 _DEFECTIVE = f"the enforcement library is defective; install another build: {_LIBRARY_PAGE}"
 _DRIVER = "check nvidia-smi and the kernel log on the node, and that /dev/nvidia-uvm exists: docs/operate/driver.md"
+# These also hold without a cluster, so the hardware check uses them too.
+_BY_DRIVER_ERROR = {
+    "CUDA_ERROR_NO_DEVICE": "the process cannot open its GPU; check the node's /dev/nvidia* files: docs/operate/driver.md",
+    "CUDA_ERROR_DEVICE_UNAVAILABLE": "shares need the default compute mode; on the node, run nvidia-smi --compute-mode=DEFAULT",
+    "CUDA_ERROR_SYSTEM_NOT_READY": "start the driver's daemons on the node, such as nvidia-fabricmanager on NVSwitch systems",
+    "CUDA_ERROR_SYSTEM_DRIVER_MISMATCH": "libcuda and the kernel module differ in version; reload the driver or reboot the node",
+}
 _BY_ERROR = {
     "cannot load libcuda": "check that dra-plugin's driver root contains the whole driver: docs/operate/driver.md",
     "process exited": f"the enforcement library may have stopped it; check the log of the registry container: {_LIBRARY_PAGE}",
     OUT_OF_MEMORY: "retry with a larger --memory, since CUDA contexts count too; `kubectl vgpu top` shows if the GPU is full",
-    "CUDA_ERROR_NO_DEVICE": "the container cannot open its GPU; check the node's /dev/nvidia* files: docs/operate/driver.md",
-    "CUDA_ERROR_DEVICE_UNAVAILABLE": "shares need the default compute mode; on the node, run nvidia-smi --compute-mode=DEFAULT",
-    "CUDA_ERROR_SYSTEM_NOT_READY": "start the driver's daemons on the node, such as nvidia-fabricmanager on NVSwitch systems",
-    "CUDA_ERROR_SYSTEM_DRIVER_MISMATCH": "libcuda and the kernel module differ in version; reload the driver or reboot the node",
+    **_BY_DRIVER_ERROR,
     "CUDA_ERROR_MPS_": MPS,
     "stopped responding": "check the node's kernel log for Xid errors; if the node is only slow, retry with a longer --timeout",
 }
@@ -61,6 +65,11 @@ def report_defect(name: str, observation: str, defect: str) -> Check:
 
 def report_error(name: str, error: str) -> Check:
     return failed(name, error, next((remedy for words, remedy in _BY_ERROR.items() if words in error), _DRIVER))
+
+
+def find_driver_remedy(error: str) -> str | None:
+    """Returns the remedy for an error of the driver, unless it has none that applies outside a cluster."""
+    return next((remedy for words, remedy in _BY_DRIVER_ERROR.items() if words in error), None)
 
 
 def read_trials(log: str, kind: type[_Trial]) -> list[_Trial]:
