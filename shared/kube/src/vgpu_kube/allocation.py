@@ -10,10 +10,13 @@ from dataclasses import dataclass, replace
 from decimal import Decimal
 from typing import Any
 
+from vgpu_kube import fields
 from vgpu_kube.compute_policy import has_omitted_cores, read_policy
 from vgpu_kube.device_config import NVIDIA_CLASSES, DeviceConfig, applies_to, explain_nvidia_configs, read_configs
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.extension import parse_target
+from vgpu_kube.requests import spreading
+from vgpu_kube.requests.asked import CAPACITIES
 from vgpu_state import driver, ids
 from vgpu_state.claims import ClaimRef, ComputePolicy, DeviceKind, PodRef
 from vgpu_state.errors import MalformedInput, PreconditionFailed
@@ -174,9 +177,11 @@ def _results(devices: JsonObject, claim: ClaimRef, *, asked: Mapping[str, JsonOb
 
 
 def _result(result: JsonObject, asked: Mapping[str, JsonObject]) -> AllocatedResult:
-    consumed, request = result.inner("consumedCapacity"), result.parsed("request", ids.parse_request_name)
+    consumed, request = _capacities(result, "consumedCapacity"), result.parsed("request", ids.parse_request_name)
     written = asked.get(request, JsonObject(doc={}))
-    wanted = written.inner("capacity").inner("requests")
+    wanted = _capacities(written.inner("capacity"), "requests")
+    if result.has("shareID") or consumed.doc:
+        _check_understood(consumed, wanted)
     return AllocatedResult(
         request=request,
         pool=result.parsed("pool", ids.parse_pool_name),
@@ -189,3 +194,21 @@ def _result(result: JsonObject, asked: Mapping[str, JsonObject]) -> AllocatedRes
         asked_memory=wanted.exact_quantity("memory") if wanted.has("memory") else None,
         is_memory_only=written.doc.get("deviceClassName") == driver.MEMORY_ONLY_CLASS,
     )
+
+
+def _capacities(parent: JsonObject, field: str) -> JsonObject:
+    """Returns the quantities in the field by their short names."""
+    written = parent.inner(field)
+    quantities = fields.with_short_names(written.doc)
+    if len(quantities) < len(written.doc):
+        raise parent.error(field, f"has a capacity twice, with and without {fields.CAPACITY_PREFIX}; use a new claim")
+    return replace(written, doc=quantities)
+
+
+def _check_understood(consumed: JsonObject, wanted: JsonObject) -> None:
+    """Checks that an omitted capacity means the whole GPU, and is not in a form that this release cannot read."""
+    unknown = {*consumed.doc, *wanted.doc} - {*CAPACITIES, spreading.CAPACITY}
+    for name in CAPACITIES:
+        if not consumed.has(name) and (unknown or wanted.has(name)):
+            found = ids.shown(min(unknown)) if unknown else "a request for it"
+            raise consumed.error(name, f"is missing, but the claim has {found}; use a new claim, or upgrade vgpu-manager")

@@ -7,6 +7,9 @@ invalid, use `documents.JsonObject`, which checks types.
 from typing import Any
 
 from vgpu_kube.documents import Document, MutableDocument
+from vgpu_state import driver
+
+CAPACITY_PREFIX = f"{driver.NAME}/"
 
 
 def mapping(document: Document, *path: str) -> MutableDocument:
@@ -132,7 +135,17 @@ def allocation_results(claim: Document) -> list[MutableDocument]:
 
 def consumed_capacity(result: Document) -> dict[str, str]:
     """Returns the quantities that an allocation result consumes. They are empty for a device that is not shared."""
-    return result.get("consumedCapacity") or {}
+    return with_short_names(result.get("consumedCapacity") or {})
+
+
+def requested_capacity(request: Document) -> dict[str, str]:
+    """Returns the quantities in a request's `exactly`, or in one of its alternatives."""
+    return with_short_names(mapping(request, "capacity", "requests"))
+
+
+def with_short_names(quantities: Document) -> dict[str, str]:
+    """Removes this driver's prefix from the names of capacities. Since Kubernetes 1.38, both spellings mean the same."""
+    return {name.removeprefix(CAPACITY_PREFIX): quantity for name, quantity in quantities.items()}
 
 
 def reserved_for(claim: Document) -> list[MutableDocument]:

@@ -7,10 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vgpu_kube import share_size
+from vgpu_kube import fields, share_size
 from vgpu_kube.requests.asked import Kind, RequestedDevices
 from vgpu_kube.requests.limits import explain_capacities, explain_cores
+from vgpu_kube.scheduling.defects import Release
 from vgpu_state.errors import MalformedInput
+
+_PREFIXES_SINCE = (1, 38, 0)
 
 
 def explain_amounts(asked: RequestedDevices) -> Iterator[str]:
@@ -28,6 +31,17 @@ def explain_amounts(asked: RequestedDevices) -> Iterator[str]:
         yield from explain_capacities(asked)
         yield from _explain_size(asked, who)
         yield from explain_cores(asked)
+
+
+def explain_prefixes(asked: RequestedDevices, release: Release | None) -> Iterator[str]:
+    """Yields an error for each capacity with the driver's prefix that this release of the scheduler never allocates."""
+    for name in asked.spellings:
+        if (short := name.removeprefix(fields.CAPACITY_PREFIX)) == name:
+            continue
+        if short in asked.spellings:
+            yield f"{asked.who} has the capacity {short} twice; remove `{name}`"
+        elif release is None or release < _PREFIXES_SINCE:
+            yield f"{asked.who}: write `{short}` instead of `{name}`, which needs Kubernetes 1.38"
 
 
 def _explain_size(asked: RequestedDevices, who: str) -> Iterator[str]:

@@ -14,7 +14,7 @@ from vgpu_kube.requests.other_kind import explain_other_kind
 from vgpu_kube.requests.topology import as_written
 from vgpu_webhook.admission import AdmissionHandler, AdmissionResponse, Review, is_generated_template
 from vgpu_webhook.claims.admin_access import explain_blocked
-from vgpu_webhook.claims.amounts import explain_amounts
+from vgpu_webhook.claims.amounts import explain_amounts, explain_prefixes
 from vgpu_webhook.claims.configuration import explain_configuration, explain_other_drivers
 from vgpu_webhook.claims.extensions import explain_extension, explain_hotplug
 from vgpu_webhook.claims.nvidia_driver import explain_nvidia_names, explain_own_class
@@ -62,6 +62,7 @@ class ClaimValidator:
             warnings += await self._explain_class(asked)
             warnings += self._explain_unshared(asked)
             errors += [] if asked.has_admin_access else explain_amounts(asked)
+            errors += explain_prefixes(asked, self._cluster.scheduler.release)
             # Only an alias promises the meaning that NVIDIA's driver gave the claim.
             (errors if asked.device_class in NVIDIA_CLASSES else warnings).extend(
                 explain_nvidia_names(spec.inner("devices"), asked)

@@ -9,7 +9,7 @@ import structlog
 from vgpu_daemon.faults import Fault
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiRejected, ApiUnavailable
-from vgpu_kube.scheduling.defects import PAGE, SchedulerDefect, defects_of, parse_release
+from vgpu_kube.scheduling.defects import PAGE, Release, SchedulerDefect, defects_of, parse_release
 
 _log = structlog.get_logger()
 
@@ -26,6 +26,7 @@ class Scheduler:
         self._fault = Fault()
         self._seen_at_s: dict[SchedulerDefect, float] = {}
         self.defects: frozenset[SchedulerDefect] | None = None
+        self.release: Release | None = None  # the last one that was seen
         self.was_asked = asyncio.Event()
 
     @property
@@ -54,7 +55,7 @@ class Scheduler:
         defects = frozenset(defect for defect, seen_s in self._seen_at_s.items() if now_s - seen_s < _UPGRADE_S)
         if defects and defects != self.defects:
             _log.warning("claims avoid defects of the scheduler", version=version, reason=f"see {PAGE}")
-        self.defects = defects
+        self.defects, self.release = defects, release
 
     def _note_fault(self, reason: str) -> None:
         if self._fault.begins(reason):

@@ -6,7 +6,7 @@ Source: resource.k8s.io/v1, ResourceClaim.spec.devices.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from decimal import ROUND_CEILING, Decimal
 from enum import StrEnum
 
@@ -47,6 +47,7 @@ class RequestedDevices:
     memory: Decimal | None = None
     cores: Decimal | None = None
     unknown: tuple[str, ...] = ()
+    spellings: tuple[str, ...] = field(default=(), compare=False)  # the capacities' names as written
     selectors: tuple[str, ...] = ()
     is_distinct: bool = False
     has_admin_access: bool = False
@@ -113,7 +114,7 @@ def _alternatives(request: Document, kind_of: Callable[[Document], Kind], distin
 
 
 def _asked(alternative: Document, name: str, kind_of: Callable[[Document], Kind], *, is_distinct: bool) -> RequestedDevices:
-    wanted = fields.mapping(alternative, "capacity", "requests")
+    wanted = fields.requested_capacity(alternative)
     if alternative.get("deviceClassName") == driver.MEMORY_ONLY_CLASS:
         wanted = {"cores": driver.MEMORY_ONLY_CORES, **wanted}
     return RequestedDevices(
@@ -124,6 +125,7 @@ def _asked(alternative: Document, name: str, kind_of: Callable[[Document], Kind]
         memory=_amount(wanted, "memory"),
         cores=_amount(wanted, "cores"),
         unknown=tuple(capacity for capacity in wanted if capacity not in CAPACITIES),
+        spellings=tuple(fields.mapping(alternative, "capacity", "requests")),
         selectors=selectors_of(alternative),
         is_distinct=is_distinct,
         has_admin_access=bool(alternative.get("adminAccess")),

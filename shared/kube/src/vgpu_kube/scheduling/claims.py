@@ -73,7 +73,7 @@ def read_claim(
             Request(
                 asked=asked,
                 selectors=(*class_selectors.get(asked.device_class, ()), *asked.selectors),
-                capacity=read_amounts(fields.mapping(written, "capacity", "requests")),
+                capacity=read_amounts(fields.requested_capacity(written)),
                 tolerations=written.get("tolerations") or (),
                 constraints=tuple(_constraints(devices, asked.request)),
                 unsupported=tuple(sorted(written.keys() - _FIELDS)),

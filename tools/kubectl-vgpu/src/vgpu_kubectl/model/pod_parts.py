@@ -148,7 +148,7 @@ def _parts_by(claim: Document, container: str, request: str | None) -> Iterator[
                 claims=(claim["metadata"]["name"],),
                 requests=(result["request"],),
                 asked=asked.get(result["request"]),
-                given=_amount(result.get("consumedCapacity")),
+                given=_amount(fields.consumed_capacity(result)),
             )
 
 
@@ -161,14 +161,13 @@ def _asked_by_request(claim: Document) -> dict[str, GpuAmount]:
     """Returns the amount of each request. An alternative is called `main/sub`."""
     amounts = {}
     for request in fields.device_requests(claim):
-        amounts[request["name"]] = _amount(fields.mapping(request, "exactly", "capacity", "requests"))
+        amounts[request["name"]] = _amount(fields.requested_capacity(fields.mapping(request, "exactly")))
         for alternative in request.get("firstAvailable") or ():
-            amounts[f"{request['name']}/{alternative['name']}"] = _amount(fields.mapping(alternative, "capacity", "requests"))
+            amounts[f"{request['name']}/{alternative['name']}"] = _amount(fields.requested_capacity(alternative))
     return amounts
 
 
-def _amount(capacities: Document | None) -> GpuAmount:
-    values = capacities or {}
+def _amount(values: Document) -> GpuAmount:
     return GpuAmount(
         memory_bytes=quantity(values["memory"]) if "memory" in values else None,
         cores_percent=quantity(values["cores"]) if "cores" in values else None,

@@ -91,7 +91,7 @@ def _requested(api: Api, pod: Document, container: Document) -> Iterator[int]:
             else:
                 claim = api.get_mine("resourceclaims", entry["resourceClaimName"])
             for request in fields.sequence(as_written(claim["spec"]), "devices", "requests"):
-                memory = fields.mapping(request, "exactly", "capacity", "requests").get("memory")
+                memory = fields.requested_capacity(fields.mapping(request, "exactly")).get("memory")
                 if memory and used[entry["name"]] in (None, request["name"]):
                     yield quantity(memory)
 
