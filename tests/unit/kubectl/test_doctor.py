@@ -117,7 +117,7 @@ def test_what_is_missing_or_left_over_is_found(healthy: Terminal) -> None:
     deleted["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
     unused = claim("unused", device="vgpu-3", gib=1, cores=1)
     unused["status"]["allocation"]["allocationTimestamp"] = "2026-01-01T00:00:00Z"
-    taints = ({"key": "manager.nvidia.com/other-gpu-stack", "value": "nvidia.com_gpu", "effect": "NoSchedule"},)
+    taints = ({"key": "manager.nvidia.com/other-gpu-stack", "value": "gpu.nvidia.com", "effect": "NoSchedule"},)
     healthy.answers |= {"/version": {"gitVersion": "v1.35.1"}, POLICIES: {"items": []}}
     healthy.objects["deviceclasses"].pop()
     healthy.objects["nodes"].append({"metadata": {"name": "node-b", "labels": LABEL}})
@@ -134,7 +134,7 @@ def test_what_is_missing_or_left_over_is_found(healthy: Terminal) -> None:
         "wrong: these claims were deleted, and still hold a GPU: default/gone",
         "wrong: these claims hold a GPU, and no pod uses them: default/unused",
         "wrong: these GPU nodes have no vgpu-manager pod, so GPU pods cannot start there: node-b",
-        "wrong: these GPUs are unschedulable (other-gpu-stack nvidia.com_gpu): node-a/3",
+        "wrong: these GPUs are unschedulable (other-gpu-stack gpu.nvidia.com): node-a/3",
     ]
 
 

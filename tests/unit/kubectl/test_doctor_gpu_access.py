@@ -63,8 +63,6 @@ def pending(name: str, limits: Object, message: str = "") -> Object:
         (GPU, "components.extended-resource=true"),
         ("nvidia.com/mig-1g.10gb", "components.extended-resource=true"),
         ("nvidia.com/gpu.shared", "components.device-plugin=true"),
-        ("nvidia.com/gpumem", "components.old-names=true"),
-        (MEMORY, "components.webhook=true"),
         ("nvidia.com/memory", f"the short form has {MEMORY}"),
         ("manager.nvidia.com/gpu", f"the short form has {MEMORY}"),
     ],

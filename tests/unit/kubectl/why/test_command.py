@@ -178,8 +178,8 @@ def test_device_taint_rules_apply(terminal: Terminal, selector: Object | None, f
     ("configurations", "fact"),
     [
         ([], "add components/old-names"),
-        ([{"metadata": {"name": "vgpu-manager"}, "webhooks": [{"name": "old-names.manager.nvidia.com"}]}], "webhook=off"),
-        (None, "components/old-names converts"),
+        ([{"metadata": {"name": "vgpu-manager"}, "webhooks": [{"name": "old-names.manager.nvidia.com"}]}], "is older than"),
+        (None, "or that is not installed"),
     ],
 )
 def test_advice_on_legacy_names_depends_on_the_installation(terminal: Terminal, configurations: Any, fact: str) -> None:

@@ -18,8 +18,8 @@ USUAL = {"key": "nvidia.com/gpu", "operator": "Exists", "effect": "NoSchedule"}
 TOLERATION = "add the toleration {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}"
 VALUE = '{"key":"nvidia.com/gpu","operator":"Exists","effect":"NoSchedule"}'
 OR_TAINTED = (
-    ", or the free GPUs are tainted, for example because they are unhealthy or their node's disk is full; an administrator "
-    "can check that with `kubectl vgpu doctor`"
+    ", or the free GPUs are tainted, for example because they are unhealthy, their node's disk is full or its "
+    "device plugin was removed; an administrator can check that with `kubectl vgpu doctor`"
 )
 ROOM = "no GPU has room for 25Gi and 10 % of the compute"
 FULL, LESS, REPORT = ROOM + OR_TAINTED, Mentions("to request less"), Mentions("Kubernetes reports")

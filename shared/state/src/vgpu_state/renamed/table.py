@@ -178,6 +178,7 @@ RENAMES: dict[str, str] = {
     "vgpu_kubectl.features.why.advice": "Advice=RemovalAdvice plan_advice=plan_removal",
     "vgpu_kubectl.features.why.bound.termination": "Surroundings=NodeObstacles",
     "vgpu_kubectl.features.why.devices.dynamic_mig": "closing_taints=blocking_taints explain_all=explain_allocation_mode_all",
+    "vgpu_kubectl.features.why.devices.words": "listed=vgpu_kubectl.output.lists:listed",
     "vgpu_kubectl.features.why.pending": "judge_pending=evaluate_pending",
     "vgpu_kubectl.features.why.placement": "NOBODY=NO_HOLDERS",
     "vgpu_kubectl.features.why.snapshot": "Holding=AllocatedClaim",

@@ -14,6 +14,7 @@ from vgpu_kube.budgets import CORES_LABEL, MEMORY_LABEL, UNSCHEDULED_PODS
 from vgpu_kube.documents import Document
 from vgpu_kube.extension import target_of_claim
 from vgpu_kube.fields import claim_names
+from vgpu_kubectl.features.advice import removed_plugins
 from vgpu_kubectl.features.why.bound.overruns import OverrunHistory, summarize
 from vgpu_kubectl.features.why.budgets import charged_claims, parse_budgets, sum_charges
 from vgpu_kubectl.features.why.reading import find_taint_rules
@@ -58,6 +59,7 @@ class ApiSource:
 
     def add_use(self, cluster: Cluster, nodes: Iterable[str]) -> tuple[Cluster, list[str]]:
         uses, notes = read_uses(self._api, nodes)
+        notes = [*removed_plugins.notes(cluster, self._api.hidden), *notes]
         if not _read_from_claims(uses).isdisjoint(row.node for row in cluster.classic if row.pods):
             notes.append(WITHOUT_CLAIM)
         if "resourceclaims" in self._api.hidden and any(gpu.holders for gpu in cluster.gpus):

@@ -62,7 +62,8 @@ def _top_nodes(cluster: Cluster, source: GpuSource, of_budgets: Sequence[Rendera
     fullest = sorted(nodes, key=summary.fullness, reverse=True)[:_MAX_NODES]
     names = [node.name for node in fullest]
     shown_gpus = [gpu for node in fullest for gpu in node.gpus]
-    queried, notes = source.add_use(dataclasses.replace(cluster, gpus=tuple(shown_gpus), classic=()), names)
+    stopped = tuple(plugin for plugin in cluster.classic if plugin.node in names and not plugin.count)
+    queried, notes = source.add_use(dataclasses.replace(cluster, gpus=tuple(shown_gpus), classic=stopped), names)
     return CommandResult(
         document=None,
         shown=[

@@ -189,8 +189,8 @@ def read_cluster(
 ) -> Cluster:
     """Builds the cluster from its ResourceSlices, ResourceClaims, Nodes and Pods. It skips malformed and foreign devices.
 
-    `pods` is read only if a node has a device plugin resource, or if there are no nodes. No object is kept after the next one has
-    been read.
+    `pods` is read only if a node or a GPU's taint has a device plugin resource, or if there are no nodes. No object is kept after
+    the next one has been read.
     """
     return build_cluster([read_slices(slices)], [read_claims(claims)], [read_nodes(nodes)], pods)
 
@@ -214,9 +214,10 @@ def build_cluster(
     admins = {node: given.pop((node, number)) for node, number in list(given) if number == ALL_GPUS}
     places = sorted(offered.keys() | given.keys())
     gpus = [_gpu(place, offered.get(place, _HIDDEN), [*given.get(place, ()), *admins.get(place[0], ())]) for place in places]
-    return Cluster(
-        gpus=tuple(gpus), classic=_classic({name: resources for page in nodes for name, resources in page.items()}, pods)
-    )
+    resources = {name: advertised for page in nodes for name, advertised in page.items()}
+    had_plugin = any(plugin_resources.resource_in_taint(taint) for gpu in gpus for taint in gpu.taints)
+    needs_pods = had_plugin or not resources or any(resources.values())
+    return Cluster(gpus=tuple(gpus), classic=_classic(resources, pods if needs_pods else ()))
 
 
 def merge_extensions(holders: Sequence[GpuHolder]) -> tuple[GpuHolder, ...]:
@@ -315,7 +316,7 @@ def _holder(given: AllocatedDevice, device_bytes: int, device_percent: int) -> G
 def _classic(nodes: NodeResources, pods: Iterable[Document]) -> tuple[DevicePluginNode, ...]:
     counts = {(node, name): advertised for node, resources in nodes.items() for name, advertised in resources.items()}
     users: defaultdict[tuple[str, str], dict[str, int]] = defaultdict(dict)
-    for pod in pods if counts or not nodes else ():
+    for pod in pods:
         for name, count in plugin_resources.held(pod).items():
             users[pod["spec"]["nodeName"], name][f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"] = count
     return tuple(

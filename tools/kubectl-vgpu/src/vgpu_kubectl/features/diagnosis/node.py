@@ -3,17 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from functools import cached_property
+from itertools import chain
 
+from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.fields import all_claim_names, allocation
+from vgpu_kubectl.features.advice import removed_plugins
 from vgpu_kubectl.features.installation import driver
+from vgpu_kubectl.features.installation.reading import on_node
 from vgpu_kubectl.features.why.bound import overruns
 from vgpu_kubectl.features.why.reports import causes_first
 from vgpu_kubectl.model import usability
+from vgpu_kubectl.model.cluster import DevicePluginNode, read_cluster
 from vgpu_kubectl.model.events import current_events, latest_warnings, since_registration
+from vgpu_kubectl.model.objects import plugin_resources
 from vgpu_kubectl.model.pod_parts import allocation_results
 from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import ApiFailed
 
 
 def needs_driver(pod: Document, claims: Sequence[Document]) -> bool:
@@ -31,7 +39,9 @@ class NodeFaults:
     def explain_running(self, pod: Document, claims: Sequence[Document]) -> list[str]:
         """Explains a pod that runs without errors, but may be unable to use its GPUs."""
         running = f"it is not pending: it is running on {self._node}"
-        return [*self._explain_disk(claims), running, *self._explain_gpus(pod, claims), *self._driver_of(pod, claims).faults]
+        faults = [*self._explain_gpus(pod, claims), *self._driver_of(pod, claims).faults]
+        removed = [resource for resource in plugin_resources.held(pod) if self._has_lost(resource)]
+        return [*self._explain_disk(claims), running, *faults, *self._explain_removed_plugins(removed)]
 
     def explain_blocked(
         self, pod: Document, claims: Sequence[Document], errors: Sequence[str], events: Iterable[Document]
@@ -42,7 +52,20 @@ class NodeFaults:
         current = current_events(pod, (event for event in events if event.get("reason") not in overruns.REASONS))
         warnings = latest_warnings(since_registration(current, plugin.ready_since))
         faults = [*self._explain_disk(claims), *plugin.faults, *driver.read_helper_faults(self._api, self._node, warnings)]
-        return [*faults, *self._explain_gpus(pod, claims), *causes_first(errors, warnings)]
+        removed = self._explain_removed_plugins(removed_plugins.NO_ENDPOINT.findall("\n".join(errors)))
+        return [*removed, *faults, *self._explain_gpus(pod, claims), *causes_first(errors, warnings)]
+
+    def _has_lost(self, resource: str) -> bool:
+        """Returns whether kubelet has given up on the resource's device plugin. It then leaves a capacity of 0."""
+        with suppress(ApiFailed):
+            return fields.mapping(self._api.get(f"/api/v1/nodes/{self._node}"), "status", "capacity").get(resource) == "0"
+        return False
+
+    def _explain_removed_plugins(self, resources: Sequence[str]) -> list[str]:
+        pods = self._api.list_everywhere("pods", **on_node(self._node)) if resources else ()
+        held = {plugin.resource: plugin for plugin in read_cluster((), (), (), pods).classic}
+        plugins = [held.get(name) or DevicePluginNode(node=self._node, resource=name, count=0) for name in sorted(set(resources))]
+        return list(chain(*removed_plugins.explain(plugins, hidden=self._api.hidden, flags=self._api.kubectl_flags)))
 
     def _driver_of(self, pod: Document, claims: Sequence[Document]) -> driver.DriverState:
         return self._driver if needs_driver(pod, claims) else driver.DriverState()

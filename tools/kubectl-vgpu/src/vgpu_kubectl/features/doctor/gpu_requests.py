@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from urllib.parse import urlencode
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
-from vgpu_kubectl.features.doctor.finding import Finding, note
+from vgpu_kubectl.features.advice import unconverted
+from vgpu_kubectl.features.doctor.finding import Finding, note, wrong
 from vgpu_kubectl.features.doctor.policy import request_checks
 from vgpu_kubectl.features.installation.reading import find
+from vgpu_kubectl.features.why.reading import find_unconverted_cause
+from vgpu_kubectl.output.lists import MAX_LISTED, listed
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed, Forbidden
 
@@ -28,7 +32,10 @@ def examine_pending(api: Api, pending: request_checks.PendingRequests) -> Iterat
         return
     yield from request_checks.check_claims(pending.claims, classes)
     if pending.pods and (advertised := _node_resources(api)) is not None:
-        yield from request_checks.check_pods(pending.pods, advertised, classes, api.list_everywhere("resourceslices"))
+        others = {resource: names for resource, names in pending.pods.items() if not request_checks.converter_of(resource)}
+        yield from request_checks.check_pods(others, advertised, classes, api.list_everywhere("resourceslices"))
+        served = advertised | {fields.mapping(entry, "spec").get("extendedResourceName") for entry in classes}
+        yield from _examine_unconverted(api, pending, pending.pods.keys() - served)
 
 
 def examine_queueing_tools(api: Api) -> Iterator[Finding]:
@@ -41,11 +48,36 @@ def examine_queueing_tools(api: Api) -> Iterator[Finding]:
             yield note(f"the jobs of {tool} were not checked: {failure}")
 
 
+def _examine_unconverted(api: Api, pending: request_checks.PendingRequests, resources: Iterable[str]) -> Iterator[Finding]:
+    """Reports the pods that the webhook should have converted, with one finding for each cause."""
+    converters = {
+        name: converter
+        for resource in sorted(resources)
+        if (converter := request_checks.converter_of(resource))
+        for name in pending.pods[resource]
+    }
+    by_cause: defaultdict[unconverted.Cause, list[str]] = defaultdict(list)
+    for name, converter in sorted(converters.items()):
+        metadata = {"namespace": name.partition("/")[0], "creationTimestamp": pending.created[name]}
+        by_cause[find_unconverted_cause(api, converter, metadata)].append(name)
+    for cause, names in by_cause.items():
+        paths = (f"/api/v1/namespaces/{name.replace('/', '/pods/')}" for name in names[:MAX_LISTED])
+        pods = [pod for path in paths if (pod := _find_if_allowed(api, path))]  # a list omits their owners
+        fact = f"the GPU limits of these Pending pods were not converted to a claim, because {cause.fact.format('each')}"
+        yield wrong(
+            f"{fact}: {listed(names)}", cause.remedy.format(unconverted.recreate("recreate them", pods, api.kubectl_flags))
+        )
+
+
+def _find_if_allowed(api: Api, path: str) -> Document | None:
+    with suppress(Forbidden):
+        return find(api, path)
+    return None
+
+
 def _is_served(api: Api, root: str) -> bool:
     """Uses discovery, because a list is forbidden to most users whether or not its resource exists."""
-    with suppress(Forbidden):
-        return find(api, root) is not None
-    return False
+    return _find_if_allowed(api, root) is not None
 
 
 def _examine_volcano(api: Api) -> Iterator[Finding]:

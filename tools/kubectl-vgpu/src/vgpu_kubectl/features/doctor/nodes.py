@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import starmap
 
+from vgpu_kube import fields
 from vgpu_kube.documents import Document
-from vgpu_kubectl.features.doctor.finding import Finding, Verdict, join_names, note
+from vgpu_kubectl.features.advice import removed_plugins
+from vgpu_kubectl.features.doctor.finding import Finding, Verdict, join_names, note, wrong
 from vgpu_kubectl.features.doctor.policy import (
     autoscaler_checks,
     dynamic_mig_checks,
@@ -16,16 +19,17 @@ from vgpu_kubectl.features.doctor.policy import (
     reservation_checks,
     restore_checks,
     volume_checks,
+    webhook_checks,
     workload_checks,
 )
 from vgpu_kubectl.features.installation.readiness import read_pod_faults
-from vgpu_kubectl.features.installation.reading import on_node
+from vgpu_kubectl.features.installation.reading import on_node, read_installation
 from vgpu_kubectl.features.why.reading import find_taint_rules
-from vgpu_kubectl.model.cluster import read_cluster
+from vgpu_kubectl.model.cluster import DevicePluginNode, Gpu, read_cluster
 from vgpu_kubectl.model.devices.taint_rules import with_taint_rules
 from vgpu_kubectl.model.installed.workloads import PLUGINS, Installation, services_of
 from vgpu_kubectl.model.objects.conditions import find_condition
-from vgpu_kubectl.model.objects.plugin_resources import Advertised, advertised
+from vgpu_kubectl.model.objects.plugin_resources import Advertised, advertised, resource_in_taint
 from vgpu_kubectl.model.services import http_endpoints, is_ready
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed, Forbidden, NotFound
@@ -69,6 +73,8 @@ def examine_pods(api: Api, installation: Installation) -> Iterator[Finding]:
     if unready:
         events = api.list_all("events", namespace=installation.namespace, fieldSelector="reason=FailedMount")
         yield from volume_checks.check_volumes(installation.pods, events)
+    with suppress(Forbidden, NotFound):
+        yield from _examine_drain(api, installation)
 
 
 def examine_gpus(api: Api, installation: Installation, only: str) -> Iterator[Finding]:
@@ -76,7 +82,9 @@ def examine_gpus(api: Api, installation: Installation, only: str) -> Iterator[Fi
     services = node_checks.services_by_node(pod for pod in installation.pods if pod["spec"].get("nodeName"))
     with_dra, with_plugin = ({node for node in services if name in services[node]} for name in ("dra-plugin", "device-plugin"))
     gpus = with_taint_rules(read_cluster(_slices(api, only), ()), find_taint_rules(api)).gpus if with_dra else ()
-    yield from node_checks.check_gpus(gpus, with_dra - with_plugin)
+    stopped = _find_stopped_plugins(api, [gpu for gpu in gpus if gpu.node not in with_plugin], only)
+    yield from node_checks.check_gpus(gpus, with_dra - with_plugin, stopped)
+    yield from starmap(wrong, removed_plugins.explain(stopped, hidden=api.hidden, flags=api.kubectl_flags))
     if without_pod := {gpu.node for gpu in gpus} - with_dra:
         yield from restore_checks.check_missing_nodes(without_pod - {node["metadata"]["name"] for node in api.list_all("nodes")})
     serving = {"dra-plugin": {gpu.node for gpu in gpus}}
@@ -102,6 +110,26 @@ def examine_events(api: Api, only: str, *, library_checked: Collection[str] = ()
     return node_checks.report_events(
         event for event in events if event["reason"] != _DEFECTS or event["involvedObject"]["name"] not in library_checked
     )
+
+
+def _examine_drain(api: Api, installation: Installation) -> Iterator[Finding]:
+    """Checks whether the webhook's last replica keeps a cordoned node from being drained."""
+    if len(hosts := workload_checks.webhook_nodes(installation.pods)) != 1:
+        return
+    if fields.mapping(api.get(f"/api/v1/nodes/{hosts[0]}"), "spec").get("unschedulable"):
+        pods = read_installation(api).pods if installation.namespace_pods is None else installation.pods
+        budget = api.get(f"/apis/policy/v1/namespaces/{installation.namespace}/poddisruptionbudgets/{webhook_checks.NAME}")
+        yield from workload_checks.check_drain(pods, budget)
+
+
+def _find_stopped_plugins(api: Api, gpus: Sequence[Gpu], only: str) -> list[DevicePluginNode]:
+    """Returns the stopped device plugins for which GPUs are tainted. It lists pods only if a taint names a device plugin."""
+    with suppress(Forbidden):
+        if any(resource_in_taint(taint) for gpu in gpus for taint in gpu.taints):
+            nodes = [api.get(f"/api/v1/nodes/{only}")] if only else api.list_all("nodes")
+            cluster = read_cluster(_slices(api, only), (), nodes, api.list_everywhere("pods", **on_node(only)))
+            return removed_plugins.find_stopped(replace(cluster, gpus=tuple(gpus)))
+    return []
 
 
 def _unreachable(api: Api, names: Collection[str]) -> set[str]:

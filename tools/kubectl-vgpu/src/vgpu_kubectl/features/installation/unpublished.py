@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
-from vgpu_kubectl.features.why.devices.words import listed
+from vgpu_kubectl.output.lists import listed
 
 MIG_MODE = "mig-mode"
 _SAMPLE = re.compile(rb'^vgpu_dra_unpublished_gpus\{minor="([0-9]{1,4})",reason="([\w-]{1,64})"\} 1(?:\.0)?$', re.MULTILINE)

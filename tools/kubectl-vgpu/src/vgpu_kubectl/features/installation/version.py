@@ -13,10 +13,10 @@ from rich.console import RenderableType
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
-from vgpu_kubectl.features.why.devices.words import listed
 from vgpu_kubectl.model.installed.location import find_installation
 from vgpu_kubectl.model.installed.workloads import is_ours
 from vgpu_kubectl.model.services import http_endpoints, is_active
+from vgpu_kubectl.output.lists import listed
 from vgpu_kubectl.output.tables import new_table
 from vgpu_kubectl.output.terminal.answer import CommandResult
 from vgpu_kubectl.transport.api import Api

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import cache, partial
 
 from vgpu_kube.documents import Document
+from vgpu_kubectl.features.advice import removed_plugins
 from vgpu_kubectl.features.ui.document import describe_page, in_natural_order
 from vgpu_kubectl.features.ui.obstacles import ObstacleFinder
 from vgpu_kubectl.features.ui.scheduled import ScheduledPods
@@ -68,8 +69,9 @@ class PageReader:
         finder = ObstacleFinder(api, snapshot, claims=of_pending, templates=templates, budgeted=budgeted)
         waiting = finder.with_obstacles(waiting, pending, warnings)
         page = describe_page(with_use(cluster, uses), uses, budgets)
+        stopped = removed_plugins.notes(cluster, api.hidden)
         empty = _NO_PERMISSION if "resourceslices" in api.hidden else _NO_GPUS
-        return {**page, "waiting": waiting, "notes": [*self._permission_notes(), *notes], "empty": empty}
+        return {**page, "waiting": waiting, "notes": [*self._permission_notes(), *stopped, *notes], "empty": empty}
 
     def _permission_notes(self) -> Iterator[str]:
         hidden = self._api.hidden - {"deviceclasses", "resourceclaimtemplates"}

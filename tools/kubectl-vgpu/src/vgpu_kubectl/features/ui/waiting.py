@@ -10,6 +10,8 @@ from functools import cache, cached_property
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.fields import claim_names
+from vgpu_kube.pods import short_form
+from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
 from vgpu_kube.requests.asked import Kind
 from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kubectl.features.why.pending import evaluate_pending, explain_unallocated, placed_meanwhile
@@ -27,6 +29,7 @@ Name = tuple[str, str]
 # One refresh evaluates at most this many different pods, and fewer on a large cluster.
 _MAX_VERDICTS = 100
 _MAX_NODE_VISITS = 2000
+_CONVERTIBLE = short_form.NAMES.all | LEGACY_RESOURCES  # whether they are converted depends on the namespace
 _PLACING = ("nodeSelector", "affinity", "tolerations", "schedulerName", "schedulingGates", "preemptionPolicy")
 
 
@@ -131,6 +134,7 @@ class _Explainer:
                 list(metadata.get("annotations") or ()),
                 self._has_anti_affinity and metadata.get("labels"),
                 len(claim_names(pod)),
+                not _CONVERTIBLE.isdisjoint(pod_requests(pod)) and metadata["namespace"],
                 [claim if claim.get("status") or "deletionTimestamp" in claim["metadata"] else claim["spec"] for claim in claims],
             )
         )

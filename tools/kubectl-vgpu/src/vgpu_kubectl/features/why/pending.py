@@ -19,6 +19,7 @@ from vgpu_kube.scheduling.defects import LEAK_REMEDY, PAGE, leaks_at
 from vgpu_kube.scheduling.nodes import STARTING, obstacle, untolerated
 from vgpu_kubectl.features.why import advice, resources, shares, unknowns
 from vgpu_kubectl.features.why.devices import admin, dynamic_mig
+from vgpu_kubectl.features.why.devices.stopped_plugins import explain_stopped_plugins
 from vgpu_kubectl.features.why.placement import Placement
 from vgpu_kubectl.features.why.snapshot import Node, Snapshot, full_name
 from vgpu_kubectl.features.why.tenant import remedies, scheduler_message, taints
@@ -183,7 +184,8 @@ def _evaluate_requests(placement: Placement, claims: Sequence[Document], view: N
         text for request in placement.requests if classes.is_complete for text in explain_class(request.asked, classes.selectors)
     ]
     missing += resources.explain_misspelled(placement)
-    if reasons := [*missing, *resources.explain_unconverted(placement), *resources.explain_legacy_names(placement, pod)]:
+    missing += resources.explain_unconverted(placement, view)
+    if reasons := [*missing, *resources.explain_legacy_names(placement, pod, view)]:
         return Verdict(reasons=reasons, fits=False)
     if reasons := list(unknowns.explain_hidden(placement)):
         return Verdict(reasons=[*_explain_unseen(placement, claims, view), *reasons])
@@ -228,6 +230,7 @@ def _evaluate_room(placement: Placement, view: NamespaceView | None, *, can_advi
             reasons += [removal.cause] if removal.cause else []
             holders = removal.holders
         reasons += advice.explain_priority(placement, pod)
+    reasons[1:1] = explain_stopped_plugins(placement, view.flags if view else ())  # only three reasons are printed
     reasons += [*admin.explain_busy(placement), *dynamic_mig.explain_room(placement)]
     reasons += [*shares.explain_unavailable(placement), *shares.explain_disks(placement), *_explain_excluded(placement, view)]
     reasons += _explain_smaller(placement, view) if _is_short_of_gpus(placement) else ()

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 
+from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.scheduling.allocator import DISTINCT_DEVICES_SINCE, FREE_ADMIN_ACCESS_SINCE
 from vgpu_kube.scheduling.defects import LEAKING_RELEASE, parse_release
 from vgpu_kube.scheduling.devices import read_devices
+from vgpu_kubectl.features.advice import unconverted
 from vgpu_kubectl.features.why.snapshot import Snapshot, read_nodes
 from vgpu_kubectl.model.requests import DEFAULT_CLASSES, DeviceClassIndex, read_listed_classes
 from vgpu_kubectl.transport.api import Api
@@ -29,8 +32,9 @@ def find_snapshot(api: Api) -> Snapshot:
         repeats_devices=_minor_release(version) < DISTINCT_DEVICES_SINCE,
         charges_admin_access=_minor_release(version) < FREE_ADMIN_ACCESS_SINCE,
         leaks_counters=parse_release(str(version.get("gitVersion"))) == LEAKING_RELEASE,
-        converts_legacy_names=_has_webhook(api, "vgpu-manager", "old-names."),
+        converts_legacy_names=_has_entry(api, unconverted.LEGACY),
         converts_short_form=converts_short_form(api),
+        find_unconverted_cause=partial(find_unconverted_cause, api),
     )
 
 
@@ -69,15 +73,26 @@ def _minor_release(version: Document) -> tuple[int, int]:
 
 def converts_short_form(api: Api) -> bool | None:
     """Returns whether the webhook converts the short form, or None if the user cannot read its configuration."""
-    return _has_webhook(api, "vgpu-manager-limits", "short-form.")
+    return _has_entry(api, unconverted.SHORT_FORM)
 
 
-def _has_webhook(api: Api, configuration: str, prefix: str) -> bool | None:
+def find_unconverted_cause(api: Api, converter: unconverted.Converter, metadata: Document) -> unconverted.Cause:
+    """Returns why the converter has skipped the pod with this metadata, as far as the user can find out."""
+    labels: dict[str, str] = {}
+    with suppress(Forbidden, NotFound):
+        labels = fields.labels(api.get(f"/api/v1/namespaces/{metadata['namespace']}"))
+    return unconverted.find_cause(converter, metadata, _find_configuration(api, converter), labels)
+
+
+def _has_entry(api: Api, converter: unconverted.Converter) -> bool | None:
+    configuration = _find_configuration(api, converter)
+    return None if configuration is None else converter.entry_in(configuration) is not None
+
+
+def _find_configuration(api: Api, converter: unconverted.Converter) -> Document | None:
     try:
-        return any(
-            webhook["name"].startswith(prefix) for webhook in api.get(f"{_MUTATORS}/{configuration}").get("webhooks") or ()
-        )
+        return api.get(f"{_MUTATORS}/{converter.configuration}")
     except NotFound:
-        return False
+        return {}
     except Forbidden:
         return None

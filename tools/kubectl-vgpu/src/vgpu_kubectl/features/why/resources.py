@@ -5,18 +5,20 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 
+from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.pods import short_form
 from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
 from vgpu_kube.pods.resource_names import suggest_resource
 from vgpu_kube.scheduling.allocator import Undecided
 from vgpu_kube.scheduling.resources import pod_requests
+from vgpu_kubectl.features.advice import unconverted
 from vgpu_kubectl.features.why.placement import Placement, free_amount
-from vgpu_kubectl.features.why.shares import listed
 from vgpu_kubectl.features.why.snapshot import Snapshot
 from vgpu_kubectl.features.why.tenant import remedies
 from vgpu_kubectl.features.why.tenant.view import NamespaceView, plain_gpu_containers
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
+from vgpu_kubectl.output.lists import listed
 from vgpu_state import driver
 from vgpu_state.units import GIB
 
@@ -26,18 +28,12 @@ _HAMI_ANNOTATIONS = (
     *("hami.io/node-scheduler-policy", "hami.io/gpu-scheduler-policy", "hami.io/device-scoring-weights"),
     *("nvidia.com/use-gpu", "nvidia.com/nouse-gpu", "nvidia.com/numa-bind", "nvidia.com/vgpu-mode"),
 )
-_NOT_CONVERTED = f"the pod is older than the component, or its namespace has the label {driver.OPT_OUT_LABEL}=off"
 _SHARES = "vgpu-manager"
 _EXAMPLES_GIB = (8, 4, 2, 1)
 _EXTENDED = "to serve it from the GPUs of dra-plugin, add components/extended-resource (Helm: components.extended-resource=true)"
-_LEGACY_ADVICE = {
-    False: "add components/old-names (Helm: components.old-names=true), and recreate the pod",
-    True: f"components/old-names is installed, so {_NOT_CONVERTED}; remove any such label, and recreate the pod",
-    None: "components/old-names converts them when a pod is created; have it enabled for this namespace, and recreate the pod",
-}
 
 
-def explain_legacy_names(placement: Placement, pod: Document) -> Iterator[str]:
+def explain_legacy_names(placement: Placement, pod: Document, view: NamespaceView | None = None) -> Iterator[str]:
     """Yields a message if the pod has resource names of HAMi or vgpu-manager that nothing serves. A converted pod has none."""
     is_for_hami = any(key.startswith(_HAMI_ANNOTATIONS) for key in pod["metadata"].get("annotations") or ())
     is_visible = placement.snapshot.hidden.isdisjoint(("nodes", "deviceclasses"))
@@ -47,8 +43,8 @@ def explain_legacy_names(placement: Placement, pod: Document) -> Iterator[str]:
         if name in LEGACY_RESOURCES or (name == WHOLE_GPU_RESOURCE and is_for_hami and is_visible)
     ]
     if names:
-        advice = _LEGACY_ADVICE[placement.snapshot.converts_legacy_names]
-        yield f"it uses legacy resource names of HAMi or vgpu-manager ({', '.join(names)}) that were not converted; {advice}"
+        cause = _explain_cause(unconverted.LEGACY, placement, view)
+        yield f"it uses legacy resource names of HAMi or vgpu-manager ({', '.join(names)}) that were not converted, {cause}"
 
 
 def explain_misspelled(placement: Placement) -> Iterator[str]:
@@ -101,20 +97,16 @@ def explain_resources(placement: Placement) -> Iterator[str]:
             )
 
 
-def explain_unconverted(placement: Placement) -> Iterator[str]:
+def explain_unconverted(placement: Placement, view: NamespaceView | None = None) -> Iterator[str]:
     """Yields a message if the pod still has resources of the short form. The admission policy, if installed, rejects it."""
     if names := [name for name in unserved(placement) if name in short_form.NAMES.all]:
-        yield (
-            f"its limits {', '.join(names)} were not converted to a claim: the pod is older than the webhook, or its namespace "
-            f"is kube-system, that of the webhook, or has the label {driver.OPT_OUT_LABEL}=off; if the webhook is missing, add "
-            "components/webhook (Helm: components.webhook=true); then recreate the pod"
-        )
+        cause = _explain_cause(unconverted.SHORT_FORM, placement, view)
+        yield f"its limits {', '.join(names)} were not converted to a claim, {cause}"
 
 
 def explain_short_form(pod: Document) -> Iterator[str]:
     """Explains where the amounts of a converted pod come from, and where to change them."""
-    is_controlled = any(owner.get("controller") for owner in pod["metadata"].get("ownerReferences") or ())
-    change = "in the pod template of its workload" if is_controlled else "and recreate the pod"
+    change = "in the pod template of its workload" if fields.controller(pod) else "and recreate the pod"
     for container, limits in short_form.written_limits(pod).items():
         names = (short_form.MEMORY, short_form.CORES, short_form.COUNT, short_form.GPU)
         amounts = ", ".join(f"{name}: {limits[name]}" for name in names if name in limits)
@@ -138,6 +130,12 @@ def explain_share(placement: Placement, view: NamespaceView | None) -> Iterator[
     if gib := next((size for size in _EXAMPLES_GIB if is_hidden or _share_fits(placement, size)), None):
         condition = "if the cluster has shares and one" if is_hidden else "if a share"
         yield f"{condition} of {gib}Gi is enough, {remedies.share(pod, users[0], view, memory_bytes=gib * GIB)}"
+
+
+def _explain_cause(converter: unconverted.Converter, placement: Placement, view: NamespaceView | None) -> str:
+    cause = placement.snapshot.find_unconverted_cause(converter, placement.document["metadata"])
+    recreation = unconverted.recreate("recreate it", [placement.document], view.flags if view else None)
+    return f"because {cause.fact.format('the pod')}; {cause.remedy.format(recreation)}"
 
 
 def _share_fits(placement: Placement, gib: int) -> bool:

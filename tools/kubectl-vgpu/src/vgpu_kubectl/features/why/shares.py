@@ -22,13 +22,13 @@ from vgpu_kube.scheduling.claims import Request
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.nodes import untolerated
 from vgpu_kubectl.features.why.devices import admin, dynamic_mig
-from vgpu_kubectl.features.why.devices.words import listed as listed
 from vgpu_kubectl.features.why.devices.words import shown_place as shown_place
 from vgpu_kubectl.features.why.placement import Placement, allocations_on
 from vgpu_kubectl.features.why.snapshot import Node
 from vgpu_kubectl.model.cluster import Cluster, Gpu
 from vgpu_kubectl.model.documents import format_taint
 from vgpu_kubectl.model.requests import DEFAULT_CLASSES, DeviceClassIndex
+from vgpu_kubectl.output.lists import listed as listed
 from vgpu_state import driver
 
 _ByNode = dict[Node, list[PoolDevice]]

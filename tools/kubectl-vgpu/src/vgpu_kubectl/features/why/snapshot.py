@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
@@ -12,6 +13,7 @@ from vgpu_kube.scheduling.capacity import Amounts, read_amounts
 from vgpu_kube.scheduling.claims import DeviceUse, read_allocations
 from vgpu_kube.scheduling.devices import PoolDevice
 from vgpu_kube.scheduling.resources import pod_requests
+from vgpu_kubectl.features.advice import unconverted
 from vgpu_kubectl.model.requests import DeviceClassIndex
 
 
@@ -36,6 +38,7 @@ class Pod:
     workload: str
     revision: str
     anti_affinity: Sequence[Document]
+    has_extended_claim: bool = False
 
 
 @dataclass(eq=False, slots=True, kw_only=True)
@@ -66,6 +69,9 @@ class Snapshot:
     leaks_counters: bool = False
     converts_short_form: bool | None = None
     charges_admin_access: bool = True
+    find_unconverted_cause: Callable[[unconverted.Converter, Document], unconverted.Cause] = field(
+        default=partial(unconverted.find_cause, configuration=None, labels={}), compare=False
+    )
 
 
 def read_nodes(
@@ -84,7 +90,7 @@ def read_nodes(
             )
     for pod in pods:
         node = pod["spec"].get("nodeName")
-        if node and node in by_name and fields.phase(pod) not in ("Succeeded", "Failed"):
+        if node and node in by_name and not fields.has_terminated(pod):
             by_name[node].pods.append(read_pod(pod))
     return [by_name[name] for name in sorted(by_name)]
 
@@ -115,6 +121,7 @@ def read_pod(document: Document) -> Pod:
         workload=_workload(metadata, revision),
         revision=revision,
         anti_affinity=required_terms(spec, "podAntiAffinity"),
+        has_extended_claim=bool(fields.extended_claim_status(document)),
     )
 
 

@@ -29,6 +29,13 @@ def advertised(node: Document) -> dict[str, Advertised]:
     return {name: Advertised(healthy[name], total - healthy[name]) for name, total in (capacity | healthy).items()}
 
 
+def resource_in_taint(taint: str) -> str:
+    """Returns the device plugin resource that a formatted taint names as another GPU stack, or else ""."""
+    key, _, value = taint.partition(" ")
+    resource = value.replace("_", "/", 1)  # the API allows no slash in the value
+    return resource if key == "other-gpu-stack" and NAME.fullmatch(resource) else ""
+
+
 def requested(pod: Document) -> dict[str, int]:
     """Returns the pod's requests by resource, as the scheduler counts them."""
     return {name: int(count) for name, count in pod_requests(pod).items() if NAME.fullmatch(name)}

@@ -9,12 +9,13 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.advice.risks import SECOND_STACK
 from vgpu_kubectl.features.doctor.finding import Finding, good, join_names, note, wrong
-from vgpu_kubectl.model.cluster import Gpu
+from vgpu_kubectl.model.cluster import DevicePluginNode, Gpu
 from vgpu_kubectl.model.devices import taint_rules
 from vgpu_kubectl.model.documents import NodeResources
 from vgpu_kubectl.model.events import last_seen
 from vgpu_kubectl.model.installed.workloads import PLUGINS, services_of
 from vgpu_kubectl.model.objects.conditions import is_true
+from vgpu_kubectl.model.objects.plugin_resources import resource_in_taint
 from vgpu_state import driver
 
 LABEL = "manager.nvidia.com/vgpu"
@@ -26,7 +27,8 @@ _TAINT_ADVICE = {
     "docs/operate/alerts.md#vgpulimitsnotkept",
     "disk-unwritable": "free space on the node's file system, or make it writable; its Event VgpuDiskUnwritable names the "
     "directory: docs/operate/failure-modes.md#full-or-read-only-disk",
-    "other-gpu-stack": "remove the other GPU stack from the node, or give it other GPUs: docs/migrate/coexistence.md",
+    "other-gpu-stack": "remove the other GPU stack from the node, or give it other GPUs; they return within six "
+    "minutes of a device plugin's removal: docs/migrate/coexistence.md",
     "mig-blocked": "an instance that is not published occupies their memory slices; check gpu-setup's log and "
     "`nvidia-smi mig -lgi`: docs/operate/mig.md",
     taint_rules.KIND: "delete the rule when the maintenance is finished: docs/operate/gpu-health.md#drain-a-gpu",
@@ -114,19 +116,20 @@ def check_resources(nodes: NodeResources, *, published: Collection[str]) -> Iter
         yield good(f"all devices of device-plugin are healthy ({sum(devices.healthy for _, _, devices in rows)})")
 
 
-def check_gpus(gpus: Collection[Gpu], serving: Iterable[str]) -> Iterator[Finding]:
-    """Checks that the nodes in `serving` publish GPUs, and reports the GPUs that are tainted."""
+def check_gpus(gpus: Collection[Gpu], serving: Iterable[str], stopped: Iterable[DevicePluginNode] = ()) -> Iterator[Finding]:
+    """Checks that the nodes in `serving` publish GPUs, and reports tainted GPUs, unless a `stopped` plugin is the cause."""
     silent = sorted(set(serving) - {gpu.node for gpu in gpus})
     if silent:
         advice = "check the dra-plugin log on that node; `kubectl get resourceslices` shows what is published"
         yield wrong(f"dra-plugin publishes no GPU on {join_names(silent)}", advice)
     tainted: defaultdict[str, list[str]] = defaultdict(list)
+    explained = {(plugin.node, plugin.resource) for plugin in stopped}
     for gpu in gpus:
-        for taint in gpu.taints:
+        for taint in (taint for taint in gpu.taints if (gpu.node, resource_in_taint(taint)) not in explained):
             tainted[taint].append(f"{gpu.node}/{gpu.number}")
     for taint, places in sorted(tainted.items()):
         yield wrong(f"these GPUs are unschedulable ({taint}): {join_names(places)}", advice_for(taint))
-    if gpus and not tainted:
+    if gpus and not tainted and not explained:
         yield good(f"all published GPUs are schedulable ({len(gpus)}), and no other GPU stack advertises them")
 
 

@@ -13,6 +13,7 @@ from vgpu_kube.pods import short_form
 from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
 from vgpu_kube.scheduling.capacity import read_amounts
 from vgpu_kube.scheduling.resources import pod_requests
+from vgpu_kubectl.features.advice import unconverted
 from vgpu_kubectl.features.doctor.finding import Finding, join_names, note, wrong
 from vgpu_kubectl.features.why.snapshot import full_name
 from vgpu_kubectl.model.documents import is_whole_gpu
@@ -44,6 +45,7 @@ class PendingRequests:
     def __init__(self) -> None:
         self.pods: defaultdict[str, list[str]] = defaultdict(list)  # by resource
         self.claims: defaultdict[str, list[str]] = defaultdict(list)  # by DeviceClass
+        self.created: dict[str, str] = {}  # by pod
 
     def note_pods(self, pods: Iterable[Document]) -> Iterator[Document]:
         """Records each pod, and yields it for the next reader."""
@@ -51,6 +53,7 @@ class PendingRequests:
             if not pod["spec"].get("nodeName") and fields.phase(pod) == "Pending" and "deletionTimestamp" not in pod["metadata"]:
                 for resource in _required_resources(pod):
                     self.pods[resource].append(full_name(pod))
+                    self.created[full_name(pod)] = pod["metadata"].get("creationTimestamp", "")
             yield pod
 
     def add(self, claim: Document) -> None:
@@ -78,6 +81,13 @@ def check_pods(
         elif served_by[resource] == "gpu-manager" and _lacks_whole_gpus(slices):
             advice = f"for a share, add {short_form.MEMORY} to their limits; or change deviceKind: docs/operate/node-pools.md"
             yield wrong(f"no whole GPU is published, so these pods with {resource} stay Pending: {names}", advice)
+
+
+def converter_of(resource: str) -> unconverted.Converter | None:
+    """Returns what converts the resource to a claim when a pod is created."""
+    if resource in (short_form.MEMORY, short_form.CORES, short_form.COUNT):
+        return unconverted.SHORT_FORM
+    return unconverted.LEGACY if resource in LEGACY_RESOURCES else None
 
 
 def check_claims(claims: Mapping[str, list[str]], classes: Iterable[Document]) -> Iterator[Finding]:
@@ -158,10 +168,8 @@ def _lacks_whole_gpus(slices: Iterable[Document]) -> bool:
 
 
 def _remedy(resource: str, served: Collection[str | None]) -> str:
-    if resource in (short_form.MEMORY, short_form.CORES, short_form.COUNT):
-        return f"if the webhook is missing, add components/webhook (Helm: components.webhook=true); {_RECREATE}"
-    if resource in LEGACY_RESOURCES:
-        return f"to convert legacy names, add components/old-names (Helm: components.old-names=true); {_RECREATE}"
+    if converter := converter_of(resource):
+        return f"if {converter.name} is missing, {converter.remedy}; {_RECREATE}"
     if not plugin_resources.NAME.fullmatch(resource):
         return f"check the name: the short form has {short_form.MEMORY}, {short_form.CORES} and {short_form.COUNT}"
     if resource.endswith(".shared"):

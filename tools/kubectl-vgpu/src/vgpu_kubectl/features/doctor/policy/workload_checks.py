@@ -12,6 +12,7 @@ from vgpu_kubectl.features.doctor.finding import Finding, note, wrong
 from vgpu_kubectl.features.doctor.policy.node_checks import LABEL
 from vgpu_kubectl.model.events import container_problems
 from vgpu_kubectl.model.installed.workloads import PLUGINS, Installation, services_of
+from vgpu_kubectl.model.objects.conditions import find_condition
 
 EFFECTS = {
     "dra-plugin": "pods with GPU claims cannot start",
@@ -58,6 +59,25 @@ def check_node(installation: Installation, node: Document) -> Iterator[Finding]:
             yield wrong(f"the DaemonSet {name} has no pod on {node['metadata']['name']}, so {_effect(daemon_set)} there", advice)
 
 
+def webhook_nodes(pods: Iterable[Document]) -> list[str]:
+    """Returns the node of each webhook pod that has one, and is not terminating."""
+    replicas = (pod for pod in pods if "webhook" in services_of(pod) and "deletionTimestamp" not in pod["metadata"])
+    return [node for pod in replicas if (node := pod["spec"].get("nodeName"))]
+
+
+def check_drain(pods: Iterable[Document], budget: Document) -> Iterator[Finding]:
+    """Reports a PodDisruptionBudget that protects the webhook's only scheduled pod. Call it if that pod's node is cordoned."""
+    metadata, nodes = budget["metadata"], webhook_nodes(pods)
+    if len(nodes) == 1 and not fields.status(budget).get("disruptionsAllowed"):
+        yield wrong(
+            f"a drain of {nodes[0]} cannot finish, because the PodDisruptionBudget {metadata['name']} protects the webhook's "
+            "last pod, and no other node runs a replica",
+            "add or uncordon a node; on a cluster of one node, set the Helm value webhook.replicas=1, or with kustomize run "
+            f"`kubectl delete pdb/{metadata['name']} -n {metadata['namespace']}`; new shares are rejected until the "
+            "webhook is back",
+        )
+
+
 def node_selectors(installation: Installation) -> list[str]:
     """Returns label selectors for the nodes that must run a plugin.
 
@@ -92,6 +112,8 @@ def is_in_rollout(pod: Document, ready: Iterable[Document], *, now: datetime) ->
     if not since or now - datetime.fromisoformat(since) > _STARTUP:
         return False
     if "deletionTimestamp" not in metadata and any(container_problems(pod)):
+        return False
+    if "webhook" in services_of(pod) and find_condition(pod, "PodScheduled").get("reason") == "Unschedulable":
         return False
     peers = [peer for peer in ready if services_of(peer) & services_of(pod)]
     node = pod["spec"].get("nodeName")

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from vgpu_kube.requests.asked import Kind, RequestedDevices
-from vgpu_kubectl.features.why.devices.words import listed
 from vgpu_kubectl.features.why.placement import Placement
 from vgpu_kubectl.features.why.snapshot import Node
+from vgpu_kubectl.output.lists import listed
 from vgpu_state import driver
 
 _ENABLE = "set dra-plugin's --admin-device: docs/reference/device-attributes.md#the-admin-device"

@@ -15,7 +15,6 @@ from vgpu_kube.pods import short_form
 from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kube.share_size import MIN_MEMORY_BYTES
 from vgpu_kubectl.features.why.budgets import ChargeCalculator, charged_claims
-from vgpu_kubectl.features.why.devices.words import listed
 from vgpu_kubectl.features.why.snapshot import full_name
 from vgpu_kubectl.features.why.tenant import denials, remedies, rollouts
 from vgpu_kubectl.features.why.tenant.view import NamespaceView, gpu_requests, plain_gpu_containers
@@ -23,6 +22,7 @@ from vgpu_kubectl.model.amounts import format_quantity, quantity
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
 from vgpu_kubectl.model.requests import DeviceClassIndex
 from vgpu_kubectl.model.usability import is_finished
+from vgpu_kubectl.output.lists import listed
 from vgpu_state.units import GIB, MIB
 
 BUDGET = "the GPU budget of its namespace"

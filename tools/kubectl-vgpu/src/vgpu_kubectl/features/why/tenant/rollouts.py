@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from vgpu_kube.documents import Document
-from vgpu_kubectl.features.why.devices.words import listed
 from vgpu_kubectl.features.why.snapshot import full_name, read_pod
 from vgpu_kubectl.features.why.tenant import remedies
 from vgpu_kubectl.features.why.tenant.view import NamespaceView
+from vgpu_kubectl.output.lists import listed
 
 
 def explain_rollout(pod: Document, old: Sequence[str], view: NamespaceView | None, *, lacks: str, is_one_pod_enough: bool) -> str:

@@ -12,7 +12,6 @@ from vgpu_kube.documents import Document
 from vgpu_kube.requests.asked import Kind, RequestedDevices
 from vgpu_kube.scheduling.nodes import untolerated
 from vgpu_kube.scheduling.resources import pod_requests
-from vgpu_kubectl.features.why.devices.words import listed
 from vgpu_kubectl.features.why.tenant import remedies, rollouts, taints
 from vgpu_kubectl.features.why.tenant.view import NamespaceView, gpu_requests
 from vgpu_kubectl.model.amounts import format_quantity
@@ -20,6 +19,7 @@ from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
 from vgpu_kubectl.model.events import scheduling_condition
 from vgpu_kubectl.model.pod_parts import allocation_results
 from vgpu_kubectl.model.usability import is_finished
+from vgpu_kubectl.output.lists import listed
 
 NO_ROOM = "cannot allocate all claims"
 _NODES = re.compile(r"0/(\d+) nodes are available")
@@ -29,8 +29,8 @@ _INSUFFICIENT = re.compile(r"Insufficient ([\w./-]*\w)")
 _GPU_RESOURCE = re.compile(r"nvidia\.com/|^deviceclass\.resource\.kubernetes\.io/|/.*gpu")
 # The scheduler's message is the same for a full GPU and a tainted one.
 _TAINTED_DEVICES = (
-    "the free GPUs are tainted, for example because they are unhealthy or their node's disk is full; an administrator can check "
-    "that with `kubectl vgpu doctor`"
+    "the free GPUs are tainted, for example because they are unhealthy, their node's disk is full or its "
+    "device plugin was removed; an administrator can check that with `kubectl vgpu doctor`"
 )
 # The scheduler reports "Insufficient" for a node whose device plugin is full, and for one that lacks the resource.
 _UNSERVED = "nothing in the cluster serves that resource; an administrator can check that with `kubectl vgpu doctor`"
