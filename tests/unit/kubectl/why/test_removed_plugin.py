@@ -153,7 +153,7 @@ def test_advice_is_to_wait_while_kubelet_still_reports_the_capacity(cluster):
 def test_old_pod_is_named_before_it_blocks_others(cluster):
     set_amounts(cluster, capacity=8, allocatable=0)
 
-    assert failures(cluster) == [("wrong", Mentions("has stopped on node-a", "team/old", "six minutes"), DELETE)]
+    assert failures(cluster) == [("wrong", Mentions("has stopped on node-a", "six minutes", "team/old"), DELETE)]
 
 
 def test_advice_is_to_wait_after_the_old_pod_is_deleted(cluster):
