@@ -321,7 +321,7 @@ def test_growth_beyond_the_budget_does_not_stop_the_old_pod(shares):
     shares.add("api", peak_gib=39, owner=shares.deployment("api"))
 
     assert shares.advice()["api"][3][1:] == [
-        "ask for a larger GPU budget, because the namespace's has no room for deployment/api at this size",
+        Mentions("ask for a larger GPU budget, because with deployment/api at this size", "at least 87Gi of its 46Gi"),
         "kubectl set resources deployment/api -n default -c main --limits=manager.nvidia.com/memory=47Gi",
     ]
 

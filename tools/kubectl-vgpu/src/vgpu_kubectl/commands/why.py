@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import re
 
 from vgpu_kubectl.features.diagnosis.pod import diagnose
 from vgpu_kubectl.features.diagnosis.workload import diagnose_workload
@@ -10,6 +11,7 @@ from vgpu_kubectl.output.terminal.answer import CommandResult
 from vgpu_kubectl.transport.api import Api
 
 _MAX_BULLETS = 3
+_COMMAND = re.compile(r"(?<=:) `(kubectl [^`]*)`(?:; )?")
 
 
 def why(options: argparse.Namespace, api: Api) -> CommandResult:
@@ -23,7 +25,13 @@ def why(options: argparse.Namespace, api: Api) -> CommandResult:
     if kind:
         document = {"pod": pod, **document}
     heading = [f"pod {pod} of {kind.lower()}/{name}:"] if kind and pod else []
-    shown = [*heading, *(f"* {reason}" for reason in diagnosis.reasons[:_MAX_BULLETS])]
+    shown = [*heading, *(_bullet(reason) for reason in diagnosis.reasons[:_MAX_BULLETS])]
     if details := diagnosis.reasons[_MAX_BULLETS:]:
         shown.append(f"Add -o yaml for {len(details)} more detail{'s' if details[1:] else ''}.")
     return CommandResult(document={**document, "reasons": diagnosis.reasons}, shown=shown, is_prose=True)
+
+
+def _bullet(reason: str) -> str:
+    """Formats a reason. If it has several steps, each command gets a line of its own, so that it can be copied."""
+    lines, commands = _COMMAND.subn(r"\n    \1\n  ", reason)
+    return f"* {lines.rstrip() if commands > 1 else reason}"

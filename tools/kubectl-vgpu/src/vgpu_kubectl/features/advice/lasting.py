@@ -37,7 +37,7 @@ class _Owner(NamedTuple):
 def find_lasting_change(
     api: Api, pod: Document, container: str, *, memory_bytes: int | None = None, cores_percent: int | None = None
 ) -> LastingChange:
-    """Plans the change that resizes the pod's replacements. The amounts are totals per GPU; None leaves one unchanged."""
+    """Deprecated: use `find_change` of `resize.lasting`, which also checks the budget."""
     controller = find_controller(api, pod)
     change = plan_change(pod, controller, container, memory_bytes=memory_bytes, cores_percent=cores_percent)
     return for_cluster(api, pod, replace(change, first=plan_precaution(controller)))

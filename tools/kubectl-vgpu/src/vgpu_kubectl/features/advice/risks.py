@@ -28,7 +28,7 @@ class Competitors:
 
     def __init__(self, pods: Iterable[Document]) -> None:
         waiting = sorted(filter(_waits_for_gpu, pods), key=_queue_order)
-        self._pods = [(pod["metadata"]["namespace"], pod["metadata"]["name"], _workloads(pod)) for pod in waiting]
+        self._pods = [(pod["metadata"]["namespace"], pod["metadata"]["name"], workloads_of(pod)) for pod in waiting]
 
     def of(self, namespace: str, workload: str) -> list[str]:
         """Returns "namespace/name" of each, in the scheduler's order. Omits the pods of `workload`, such as "deployment/web"."""
@@ -67,7 +67,7 @@ def _queue_order(pod: Document) -> tuple[int, str]:
     return -(pod["spec"].get("priority") or 0), pod["metadata"].get("creationTimestamp") or ""
 
 
-def _workloads(pod: Document) -> set[str]:
+def workloads_of(pod: Document) -> set[str]:
     """Returns the pod's owners and their Deployments. A Deployment names its ReplicaSets NAME-REVISION, so none is read."""
     revision = fields.labels(pod).get("pod-template-hash")
     owners = {f"{owner['kind'].lower()}/{owner['name']}" for owner in pod["metadata"].get("ownerReferences") or ()}

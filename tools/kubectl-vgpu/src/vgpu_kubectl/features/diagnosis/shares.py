@@ -11,10 +11,12 @@ from vgpu_kube.documents import Document
 from vgpu_kube.requests.topology import as_written
 from vgpu_kubectl.features.advice import sizes
 from vgpu_kubectl.features.advice.changes import with_flags
-from vgpu_kubectl.features.advice.lasting import find_lasting_change
+from vgpu_kubectl.features.advice.rollout import NEEDS_BUDGET
+from vgpu_kubectl.features.resize.lasting import find_change, read_budget
 from vgpu_kubectl.features.resize.lookup import find_target
-from vgpu_kubectl.features.resize.policy.size import Size
+from vgpu_kubectl.features.resize.policy.size import ZERO, Size
 from vgpu_kubectl.features.resize.policy.target import Target
+from vgpu_kubectl.features.resize.policy.wanted import RequestedTotals
 from vgpu_kubectl.features.resize.suggestion import resize_command
 from vgpu_kubectl.model.amounts import quantity
 from vgpu_kubectl.model.services import read_uses
@@ -64,13 +66,18 @@ def explain_growth(  # noqa: PLR0913
 ) -> Iterator[str]:
     """Yields the commands that give the running container this size, and its replacements. `lead` is the first clause."""
     commands = [with_flags(command, api.kubectl_flags) for command in _resize_commands(share.target, size_bytes) if command]
-    lasting = find_lasting_change(api, pod, container, memory_bytes=size_bytes)
+    held = share.target.shares if share.target else ()
+    written = [part.own for part in held if part.own != ZERO] or [Size(share.limit_bytes, 0)]
+    lasting = find_change(api, pod, container, RequestedTotals(size_bytes, None), written)
     if not commands and not lasting.first:
         yield f"{lead}; {lasting.clause}"
         return
-    yield f"{lead}; run {' and '.join(f'`{command}`' for command in commands)}" if commands else lead
-    if lasting.first:
-        precaution = f"before you change {lasting.controller}: {lasting.first.clause}"
+    use = read_budget(api, pod["metadata"]["namespace"])
+    growth = Size(sum(max(size_bytes - part.limit.memory_bytes, 0) for part in held), 0)
+    condition = NEEDS_BUDGET if use and not use.budget.allows(use.taken + growth.amount) else ""
+    yield f"{lead}; run {' and '.join(f'`{command}`' for command in commands)}{condition}" if commands else lead
+    if lasting.first and (lasting.controller or not commands):
+        precaution = f"before you change {lasting.controller or 'the pod'}: {lasting.first.clause}"
         yield f"{precaution}; then, for the pod's replacements: {lasting.clause}"
     elif lasting.controller:
         yield f"for the pod's replacements: {lasting.clause}"

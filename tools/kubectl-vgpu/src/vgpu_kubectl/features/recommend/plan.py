@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
-from vgpu_kube.budgets import Amount
 from vgpu_kube.pods.short_form import DEFAULT_CORES_PERCENT
 from vgpu_kubectl.features.advice import changes, risks
 from vgpu_kubectl.features.advice.changes import Controller, LastingChange
-from vgpu_kubectl.features.advice.rollout import plan_precaution
+from vgpu_kubectl.features.advice.rollout import NEEDS_BUDGET, plan_room
 from vgpu_kubectl.features.recommend.allocations import Kind, ObservedAllocation
 from vgpu_kubectl.features.recommend.findings import Finding, findings_of
 from vgpu_kubectl.features.resize.policy.size import MINIMUM, ZERO, Size, memory_quantity
@@ -148,7 +147,10 @@ def _sizing(held: ObservedAllocation, suggested: Size, for_all: Size, workload: 
     live = _larger(suggested, own)
     if command := resize_command(target, held.share, live):
         risk = "" if held.share.limit.fits_in(live) else risks.SHRINKING
-        yield Action(effect=Effect.RESIZE, change=f"resize it to {_changed(held.share.limit, live)}", command=command, risk=risk)
+        use = workload.budget
+        is_blocked = not risk and use and not use.budget.allows(use.taken + live.amount - held.share.limit.amount)
+        change = f"resize it to {_changed(held.share.limit, live)}{NEEDS_BUDGET if is_blocked else ''}"
+        yield Action(effect=Effect.RESIZE, change=change, command=command, risk=risk)
     is_enough = command and controller is None and live == suggested
     if own != ZERO and for_all != own and not is_enough:
         lasting = changes.plan_change(
@@ -171,25 +173,17 @@ def _sharing(held: ObservedAllocation, share: Size, workload: Workload) -> Itera
 def _restart(held: ObservedAllocation, lasting: LastingChange, size: Size, workload: Workload) -> Iterator[Action]:
     """Yields the change, after whatever the new pod needs in order to start. A device plugin's GPU is not charged to a budget."""
     count, is_charged = len(held.target.shares) or 1, held.use is not None and not held.use.resource
-    new, old = (_amount(amount).times(count) for amount in (size, held.share.limit if is_charged else ZERO))
-    if _exceeds(workload.budget, new - old):
-        change = f"ask for a larger GPU budget, because the namespace's has no room for {lasting.controller or held.target.name}"
-        yield Action(effect=Effect.PREPARE, change=f"{change} at this size", command="")
-    elif first := plan_precaution(workload.controller, is_budget_full=_exceeds(workload.budget, new)):
+    new, old = (share.amount.times(count) for share in (size, held.share.limit_with([]) if is_charged else ZERO))
+    extensions = sum((extension.size for replica in workload.allocations for extension in replica.share.extensions), ZERO)
+    use = workload.budget and replace(workload.budget, taken=workload.budget.taken - extensions.amount)
+    running = len({replica.target.name for replica in workload.allocations})
+    if first := plan_room(workload.controller, use, old=old, new=new, running=running):
         yield _action(Effect.PREPARE, first)
     yield _action(Effect.RESTART, lasting)
 
 
 def _action(effect: Effect, change: LastingChange) -> Action:
     return Action(effect=effect, change=change.edit, command=change.command, risk=change.risk)
-
-
-def _amount(size: Size) -> Amount:
-    return Amount(memory_bytes=size.memory_bytes, cores_percent=size.cores_percent)
-
-
-def _exceeds(use: BudgetUse | None, more: Amount) -> bool:
-    return use is not None and not use.budget.allows(use.taken + more)
 
 
 def _changed(before: Size, after: Size) -> str:

@@ -2,19 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 
+from vgpu_kube.budgets import is_allocated
+from vgpu_kube.documents import Document
+from vgpu_kube.extension import target_of_claim
 from vgpu_kubectl.features.advice import risks
-from vgpu_kubectl.features.advice.changes import LastingChange
-from vgpu_kubectl.features.advice.lasting import find_controller, find_lasting_change
+from vgpu_kubectl.features.advice.changes import LastingChange, plan_change
+from vgpu_kubectl.features.advice.lasting import find_controller, for_cluster
+from vgpu_kubectl.features.advice.rollout import plan_room
 from vgpu_kubectl.features.resize.policy.plan import Change, Plan
-from vgpu_kubectl.features.resize.policy.size import MINIMUM, ZERO
+from vgpu_kubectl.features.resize.policy.size import MINIMUM, ZERO, Size
 from vgpu_kubectl.features.resize.policy.target import Share, Target
 from vgpu_kubectl.features.resize.policy.wanted import RequestedTotals
+from vgpu_kubectl.features.why.budgets import parse_budgets, sum_charges
 from vgpu_kubectl.model.owners import owner_of
+from vgpu_kubectl.model.requests import DEFAULT_CLASSES
+from vgpu_kubectl.model.source import BudgetUse
 from vgpu_kubectl.transport.api import Api
-from vgpu_kubectl.transport.errors import ApiFailed
+from vgpu_kubectl.transport.errors import ApiFailed, Forbidden, NotFound
 
 
 def explain_change(api: Api, target: Target, wanted: RequestedTotals) -> str:
@@ -39,6 +47,33 @@ def warnings(api: Api, target: Target, plan: Plan) -> Iterator[str]:
                 yield f"{lasting.controller} replaces this pod at its original size; to keep the new one, {_instruction(lasting)}"
 
 
+def find_change(api: Api, pod: Document, container: str, wanted: RequestedTotals, sizes: Sequence[Size]) -> LastingChange:
+    """Plans the change that gives the pod's replacements these totals. `sizes` are the container's shares in its manifest."""
+    controller, memory, cores = find_controller(api, pod), wanted.memory_bytes, wanted.cores_percent
+    old = sum(sizes, ZERO)
+    new = sum((Size(memory or size.memory_bytes, cores or size.cores_percent) for size in sizes), ZERO)
+    use = read_budget(
+        api, pod["metadata"]["namespace"], replaced=controller.name + "-" if controller else pod["metadata"]["name"]
+    )
+    first = plan_room(controller, use, old=old.amount, new=new.amount)
+    change = plan_change(pod, controller, container, memory_bytes=memory, cores_percent=cores)
+    return for_cluster(api, pod, replace(change, first=first))
+
+
+def read_budget(api: Api, namespace: str, *, replaced: str = "") -> BudgetUse | None:
+    """Returns the budget with a lower bound of its usage. It omits the extensions of pods whose names start with `replaced`."""
+
+    def is_charged(claim: Document) -> bool:
+        target = replaced and target_of_claim(claim)
+        return is_allocated(claim) and not (target and target.pod.name.startswith(replaced))
+
+    with suppress(Forbidden, NotFound):
+        for budget in parse_budgets([api.get(f"/api/v1/namespaces/{namespace}")]):
+            claims = filter(is_charged, api.list_all("resourceclaims", namespace=namespace))
+            return sum_charges([budget], claims, (), DEFAULT_CLASSES, ())[0]
+    return None
+
+
 def _to_keep(share: Share, change: Change, extensions: int) -> RequestedTotals:
     """Returns the totals without the minimum that each extension adds. One more core would give a short form a compute limit."""
     after, own = change.after, share.own
@@ -50,9 +85,7 @@ def _to_keep(share: Share, change: Change, extensions: int) -> RequestedTotals:
 
 
 def _find(api: Api, target: Target, wanted: RequestedTotals) -> LastingChange:
-    return find_lasting_change(
-        api, target.pod, target.container, memory_bytes=wanted.memory_bytes, cores_percent=wanted.cores_percent
-    )
+    return find_change(api, target.pod, target.container, wanted, [share.own for share in target.shares if share.own != ZERO])
 
 
 def _instruction(change: LastingChange) -> str:

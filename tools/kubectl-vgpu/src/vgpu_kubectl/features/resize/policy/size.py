@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from vgpu_kube.budgets import Amount
 from vgpu_kube.share_size import MIN_MEMORY_BYTES
 from vgpu_kubectl.model.amounts import format_quantity
 
@@ -20,6 +21,11 @@ class Size:
 
     def __str__(self) -> str:
         return f"{memory_quantity(self.memory_bytes)} and {self.cores_percent} % of the compute"
+
+    @property
+    def amount(self) -> Amount:
+        """Its charge against a budget."""
+        return Amount(memory_bytes=self.memory_bytes, cores_percent=self.cores_percent)
 
     def fits_in(self, other: Size) -> bool:
         return self.memory_bytes <= other.memory_bytes and self.cores_percent <= other.cores_percent

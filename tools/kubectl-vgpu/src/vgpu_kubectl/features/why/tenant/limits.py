@@ -14,6 +14,8 @@ from vgpu_kube.fields import claim_names
 from vgpu_kube.pods import short_form
 from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kube.share_size import MIN_MEMORY_BYTES
+from vgpu_kubectl.features.advice.risks import workloads_of
+from vgpu_kubectl.features.advice.rollout import count_replicas
 from vgpu_kubectl.features.why.budgets import ChargeCalculator, charged_claims
 from vgpu_kubectl.features.why.snapshot import full_name
 from vgpu_kubectl.features.why.tenant import denials, remedies, rollouts
@@ -195,7 +197,7 @@ def _shrink(excesses: Sequence[Excess], pod: Document, claims: Sequence[Document
     least = {short_form.MEMORY: MIN_MEMORY_BYTES, short_form.CORES: 1}
     free: dict[str, int] = {}
     for excess in excesses:
-        free[excess.resource] = min(excess.free // counts[0], free.get(excess.resource, excess.limit))
+        free[excess.resource] = min(_per_replica(excess, pod, view) // counts[0], free.get(excess.resource, excess.limit))
     if all(resource in least and amount >= least[resource] for resource, amount in free.items()):
         memory = free.get(short_form.MEMORY, 0)
         memory -= memory % (GIB if memory >= GIB else MIB)
@@ -213,9 +215,17 @@ def _share_instead(excesses: Sequence[Excess], pod: Document, view: NamespaceVie
         or any(excess.resource != short_form.MEMORY for excess in excesses)
     ):
         return
-    gib = min(excess.free for excess in excesses) // max(int(pod_requests(pod).get(WHOLE_GPU_RESOURCE, 1)), 1) // GIB
+    free = min(_per_replica(excess, pod, view) for excess in excesses)
+    gib = free // max(int(pod_requests(pod).get(WHOLE_GPU_RESOURCE, 1)), 1) // GIB
     if gib > 0:
         yield f"if a share of {gib}Gi is enough, {remedies.share(pod, users[0], view, memory_bytes=gib * GIB)}"
+
+
+def _per_replica(excess: Excess, pod: Document, view: NamespaceView) -> int:
+    """Returns the largest request with which this pod fits now, and all replicas fit once the old ones are gone."""
+    replicas = (replica["metadata"]["name"] for replica in view.pods() if str(view.controller) in workloads_of(replica))
+    available = excess.free + sum(excess.holders.get(name, 0) for name in replicas)
+    return min(excess.free, available // count_replicas(view.controller))
 
 
 def _short_forms(pod: Document) -> Mapping[str, Document]:
