@@ -164,6 +164,16 @@ def test_token_may_remove_that_taint_and_change_nothing_else(token: Path) -> Non
     assert denied == {name: reason for name, (_, reason) in _PATCHES.items()}
 
 
+@pytest.mark.usefixtures("without_library")
+def test_token_may_remove_the_blocking_effect_before_the_preference(vgpu: VgpuCluster, token: Path) -> None:
+    preference = _STARTUP | {"effect": "PreferNoSchedule"}
+    vgpu.cluster.api.patch(_OWN, {"spec": {"taints": [_FIRST, _STARTUP, preference, _LAST]}})
+
+    assert _refusal(token, "PATCH", _OWN, _removal(taints=[_FIRST, preference, _LAST])) == ""
+    assert _refusal(token, "PATCH", _OWN, _removal(taints=[_FIRST, _STARTUP, _LAST])).endswith(_TAINT)
+    assert _refusal(token, "PATCH", _OWN, _removal(taints=[preference, _LAST])).endswith(_TAINT)
+
+
 def test_token_cannot_add_the_taint(token: Path) -> None:
     assert _refusal(token, "PATCH", _OWN, {"spec": {"taints": [_STARTUP]}}).endswith(_TAINT)
 

@@ -15,6 +15,7 @@ from vgpu_testkit.dra.bench import DraBench, make_kubelet
 from vgpu_testkit.nri.companion import NriCompanion
 
 STARTUP = {"key": "startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager", "effect": "NoSchedule"}
+PREFERENCE = STARTUP | {"effect": "PreferNoSchedule"}
 OTHER = {"key": "startup-taint.cluster-autoscaler.kubernetes.io/network", "value": "cilium", "effect": "NoExecute"}
 _MODULE = "vgpu_dra.startup_taint.remover"
 
@@ -166,6 +167,21 @@ async def test_taint_that_is_set_later_is_removed_with_any_value_and_effect(benc
     server.nodes.set_taints(STARTUP | {"value": "true"}, OTHER, STARTUP | {"effect": "NoExecute"})
 
     await server.until(lambda: server.nodes.taints == [OTHER])
+
+
+async def test_preference_is_removed_in_a_second_step_also_after_a_restart(bench: DraBench, server: ApiServer) -> None:
+    server.nodes.set_taints(PREFERENCE, OTHER, STARTUP)
+    bench.dra.timers |= {f"{_MODULE}:_BINDING_S": 600}
+    await bench.start()
+    await until_removed(server)
+    assert server.nodes.taints == [PREFERENCE, OTHER]
+
+    await asyncio.to_thread(bench.dra.stop)
+    bench.dra.timers |= {f"{_MODULE}:_BINDING_S": 0.02}
+    await bench.start()
+
+    await server.until(lambda: server.nodes.taints == [OTHER])
+    assert server.count("patch node") == 2
 
 
 async def test_successor_removes_it_only_once_it_serves(bench: DraBench, server: ApiServer) -> None:

@@ -20,6 +20,11 @@ spec:
       expression: oldObject.spec.?taints.orValue([])
     - name: otherTaints
       expression: variables.oldTaints.filter(taint, taint.key != 'startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager')
+    # dra-plugin removes the effect PreferNoSchedule later than the others.
+    - name: afterFirstStep
+      expression: variables.oldTaints.filter(taint, taint in variables.otherTaints || taint.effect == 'PreferNoSchedule')
+    - name: newTaints
+      expression: object.spec.?taints.orValue([])
   validations:
     - expression: variables.node != ''
       message: the token names no node; dra-plugin needs the token of a pod that runs on a node
@@ -39,7 +44,8 @@ spec:
       message: dra-plugin may change only the taints in the spec of its node
       reason: Forbidden
     - expression: >-
-        size(variables.otherTaints) < size(variables.oldTaints) && object.spec.?taints.orValue([]) == variables.otherTaints
+        size(variables.newTaints) < size(variables.oldTaints) &&
+        (variables.newTaints == variables.otherTaints || variables.newTaints == variables.afterFirstStep)
       message: dra-plugin may only remove the taint startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager
       reason: Forbidden
 ---

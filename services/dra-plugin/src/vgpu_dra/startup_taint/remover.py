@@ -32,6 +32,9 @@ _log = structlog.get_logger()
 _POLL_S = 1.0  # of this process's own state; no request is sent
 _QUIET_S = 30.0  # a normal start needs no warning
 _REPEAT_S = 300.0  # Events expire
+# Karpenter counts on a node's GPUs only until its last startup taint is gone, and launches another node for each GPU pod that is
+# unbound by then. So a taint with the effect PreferNoSchedule stays this much longer.
+_BINDING_S = 30.0
 _FORBIDDEN = 403
 
 
@@ -43,7 +46,14 @@ class _Node:
     facts: NodeObject
 
     @property
-    def other_taints(self) -> list[Document]:
+    def is_blocked(self) -> bool:
+        return any(map(_blocks, self.taints))
+
+    @property
+    def next_taints(self) -> list[Document]:
+        """The taints after the next step of the removal."""
+        if self.is_blocked:
+            return [taint for taint in self.taints if not _blocks(taint)]
         return [taint for taint in self.taints if taint["key"] != STARTUP_TAINT]
 
 
@@ -139,9 +149,14 @@ class StartupTaintRemover:
     async def _remove(self) -> None:
         path = f"/api/v1/nodes/{self._name}"
         node = _parse(JsonObject(doc=await self._api.request("GET", path)))
+        if node.is_tainted and not node.is_blocked:
+            await asyncio.sleep(_BINDING_S)
+            node = _parse(JsonObject(doc=await self._api.request("GET", path)))
+            if node.is_blocked:  # it was set again, so the node must be checked again
+                return
         if node.is_tainted:
             # A patch replaces the whole list. The version makes it fail rather than undo another client's change.
-            patch = {"metadata": {"resourceVersion": node.version}, "spec": {"taints": node.other_taints or None}}
+            patch = {"metadata": {"resourceVersion": node.version}, "spec": {"taints": node.next_taints or None}}
             await self._api.request("PATCH", path, body=patch)
             _log.info("startup taint removed")
             self._recorder.node(Reason.STARTUP_TAINT_REMOVED, f"removed the taint {STARTUP_TAINT}", Severity.NORMAL)
@@ -153,6 +168,10 @@ class StartupTaintRemover:
         if is_late and (reason != last_reason or now_s - last_s >= _REPEAT_S):
             self._reported = (reason, now_s)
             self._recorder.node(Reason.STARTUP_TAINT_KEPT, f"the node keeps its startup taint: {reason}")
+
+
+def _blocks(taint: Document) -> bool:
+    return taint["key"] == STARTUP_TAINT and taint.get("effect") != "PreferNoSchedule"
 
 
 def _pauses() -> Iterator[float]:
