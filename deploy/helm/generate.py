@@ -23,6 +23,9 @@ _DIRECTORIES = {
     "['/etc/vgpu-manager' +": """['{{ include "vgpu.managerDir" . }}' +""",
     "'/var/lib/kubelet'": """'{{ include "vgpu.kubeletDir" . }}'""",
 }
+_NODE_SELECTOR = {
+    '{manager.nvidia.com/vgpu: "true"}': '{{- include "vgpu.nodeSelector" (list . .Values.draPlugin.nodeSelector) | nindent 8 }}'
+}
 _OLD_NAMES_SETTINGS = {"[''.findAll": """['{{ include "vgpu.oldNamesSettings" . }}'.findAll"""}
 
 
@@ -39,6 +42,7 @@ _TEMPLATES = {
     "admission-policies": _Template(
         "base", ("admission", "device-plugin-events", "requests", "claims", "extensions", "uninstall"), _BASE_LABELS
     ),
+    "karpenter": _Template("components/karpenter", ("admission",), _NODE_SELECTOR),
     "mps-uninstall-warning": _Template("components/mps", ("uninstall",)),
     "node-hints": _Template("components/node-hints", ("rbac",)),
     "nvidia-claims": _Template("components/nvidia-device-classes", ("admission",)),

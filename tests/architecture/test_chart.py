@@ -119,7 +119,7 @@ def test_helm_3_and_4_render_the_same(values: Object) -> None:
     [
         ((), SITE),
         ((), {"runtimeClassName": "", "tolerations": []}),
-        (("gke-cos",), SITE),
+        (("karpenter", "gke-cos"), SITE),
         (("talos",), {"kubeletDir": "/data/kubelet"}),
         (("gpu-operator", "k0s", "without-nvidia-runtime"), WITHOUT_DRIVER_ROOT),
         (("startup-taint", "gpu-operator", "openshift"), WITHOUT_DRIVER_ROOT),
@@ -199,7 +199,7 @@ def _kustomize(
     objects = {key: one for key, one in parse_objects(done.stdout).items() if one["kind"] != "Namespace"}
     for key, one in objects.items():
         if key.startswith(
-            ("DeviceClass", "ValidatingAdmissionPolicy", "SecurityContext")
+            ("DeviceClass", "MutatingAdmissionPolicy", "ValidatingAdmissionPolicy", "SecurityContext")
         ):  # kustomize takes these kinds for namespaced
             one["metadata"].pop("namespace", None)
     _remove_unused_accounts(objects)

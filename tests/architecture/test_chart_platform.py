@@ -29,9 +29,9 @@ def test_a_platform_and_its_overlay_have_the_same_components(platform: str) -> N
     base, own = PLATFORMS[platform]
     overlay = _kustomization(OVERLAYS / f"standard-{platform}")
 
-    assert template({"platform": platform}) == template(enabled("extended-resource", "packing", *own))
+    assert template({"platform": platform}) == template(enabled("extended-resource", "karpenter", "packing", *own))
     assert overlay["resources"] == [f"../{base}"]
-    assert overlay["components"] == ["../../components/extended-resource", "../../components/packing"]
+    assert overlay["components"] == [f"../../components/{name}" for name in ("extended-resource", "karpenter", "packing")]
 
 
 @pytest.mark.parametrize(
@@ -50,6 +50,23 @@ def test_only_a_platform_enables_them_and_other_values_win(values: Object, resou
 
     assert objects["DeviceClass/gpu-manager"]["spec"].get("extendedResourceName") == resource
     assert ("MutatingWebhookConfiguration/vgpu-manager-packing" in objects) == has_packing
+
+
+@pytest.mark.parametrize(
+    ("values", "kubernetes", "expected"),
+    [
+        ({}, "1.36.2", {"manager.nvidia.com/vgpu": "true"}),
+        ({"nodeSelector": {"pool": "gpu"}, "components": {"gpu-operator": True}}, "1.37.2", {"pool": "gpu"}),
+        ({"nodeSelector": {"pool": "gpu"}, "draPlugin": {"nodeSelector": {"dra": "yes"}}}, "1.37.2", {"dra": "yes"}),
+        ({"components": {"karpenter": False}}, "1.37.2", None),
+        ({"devicePlugin": {"enabled": True}}, "1.37.2", None),
+        ({"preflight": False}, "1.35.4", None),
+    ],
+)
+def test_a_platform_changes_the_nodeclaims_of_the_drivers_nodes(values: Object, kubernetes: str, expected: Object | None) -> None:
+    policy = template(GENERIC | values, kubernetes=kubernetes).get("MutatingAdmissionPolicy/vgpu-manager-nodeclaims")
+
+    assert (policy and policy["spec"]["matchConstraints"]["objectSelector"]["matchLabels"]) == expected
 
 
 def test_an_old_kubernetes_fails_only_a_first_installation_of_the_dra_driver() -> None:

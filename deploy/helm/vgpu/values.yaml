@@ -76,6 +76,7 @@ components:
   without-nri: false
   without-nvidia-runtime: false
   # Scheduling
+  karpenter: null  # null means enabled with platform and extended-resource
   node-hints: false  # needs packing
   packing: null  # null means enabled with platform
   startup-taint: false

@@ -17,6 +17,7 @@
 - {name: packing, values: packing, dra: true, requires: [webhook]}
 - {name: node-hints, dra: true, requires: [packing]}
 - {name: startup-taint, dra: true}
+- {name: karpenter, dra: true}
 - {name: eager-claims, dra: true}
 - {name: without-nri, dra: true}
 - {name: cgroup-mode, dra: true}

@@ -11,7 +11,7 @@
   {{- end }}
   {{- if .Values.devicePluginOnly }}{{ $_ := set $enabled "device-plugin" true }}{{ end }}
   {{- if (.Values.packing).enabled }}{{ $_ := set $enabled "packing" true }}{{ end }}
-  {{- if .Values.platform }}{{ include "vgpu.platform.enable" (list .Values $enabled) }}{{ end }}
+  {{- if .Values.platform }}{{ include "vgpu.platform.enable" (list . $enabled) }}{{ end }}
   {{- if get $enabled "without-nri" }}{{ $_ := set $enabled "eager-claims" true }}{{ end }}
   {{- if or (get $enabled "gke-cos") $enabled.bottlerocket }}{{ $_ := set $enabled "without-nvidia-runtime" true }}{{ end }}
   {{- toYaml $enabled }}

@@ -6,4 +6,5 @@ resources:
   - ../aks
 components:
   - ../../components/extended-resource
+  - ../../components/karpenter
   - ../../components/packing

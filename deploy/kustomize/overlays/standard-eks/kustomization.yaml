@@ -6,4 +6,5 @@ resources:
   - ../eks
 components:
   - ../../components/extended-resource
+  - ../../components/karpenter
   - ../../components/packing

@@ -6,4 +6,5 @@ resources:
   - ../production
 components:
   - ../../components/extended-resource
+  - ../../components/karpenter
   - ../../components/packing

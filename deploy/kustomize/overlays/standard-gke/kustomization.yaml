@@ -6,4 +6,5 @@ resources:
   - ../gke-cos
 components:
   - ../../components/extended-resource
+  - ../../components/karpenter
   - ../../components/packing

@@ -6,4 +6,5 @@ resources:
   - ../gpu-operator
 components:
   - ../../components/extended-resource
+  - ../../components/karpenter
   - ../../components/packing

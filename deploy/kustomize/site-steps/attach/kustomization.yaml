@@ -8,6 +8,8 @@ patches:
       - {op: add, path: /metadata/annotations, value: {vgpu-site: ""}}
   - target: {kind: ValidatingAdmissionPolicy, name: vgpu-manager-(volumes|nvidia-runtime)}
     patch: *select
+  - target: {kind: MutatingAdmissionPolicy, name: vgpu-manager-nodeclaims}
+    patch: *select
 replacements:
   - source: {kind: ConfigMap, name: vgpu-node-paths, fieldPath: data}
     targets:

@@ -33,6 +33,8 @@ patches:
         value: {key: startup-taint.cluster-autoscaler.kubernetes.io/vgpu-manager, operator: Exists}
   - target: {kind: DaemonSet, annotationSelector: "vgpu-site,nodeSelector!=unset"}
     patch: "- {op: copy, from: /site/nodeSelector, path: /spec/template/spec/nodeSelector}"
+  - target: {kind: MutatingAdmissionPolicy, annotationSelector: "vgpu-site,nodeSelector!=unset"}
+    patch: "- {op: copy, from: /site/nodeSelector, path: /spec/matchConstraints/objectSelector/matchLabels}"
   # The GPU Operator stops our pods by this label.
   - target: {annotationSelector: "vgpu-site,isOperatorClient"}
     patch: '- {op: add, path: /spec/template/spec/nodeSelector/nvidia.com~1gpu.deploy.client, value: "true"}'
