@@ -16,6 +16,7 @@ from vgpu_kube.documents import Document as Document
 from vgpu_kube.pods.resource_claims import ENTRY_ANNOTATION, EXTENDED_RESOURCE_ANNOTATION
 from vgpu_kube.quantity import parse_exactly, parse_quantity
 from vgpu_kube.requests.asked import Kind, RequestedDevices
+from vgpu_kube.scheduling import holds
 from vgpu_state import driver
 from vgpu_state.units import MIB
 
@@ -160,12 +161,14 @@ class Deferrals:
 def read_unscheduled_pod(pod: Document) -> UnscheduledPod:
     """Reads a pending pod. A removed scheduling gate shows only in the generation, so any change of the spec counts as one.
 
+    The tolerations of a preemption do not count. The pod would otherwise lose its part of the budget while its victims terminate.
+
     Source: kubernetes, pkg/registry/core/pod/strategy.go
     """
     metadata, spec, names = pod["metadata"], pod["spec"], fields.claim_names(pod)
     return UnscheduledPod(
         uid=metadata["uid"],
-        was_gated=bool(spec.get("schedulingGates")) or metadata.get("generation", 1) > 1,
+        was_gated=bool(spec.get("schedulingGates")) or metadata.get("generation", 1) > 1 + len(holds.attempts(pod)),
         claims=frozenset(filter(None, names.values())),
         unresolved=frozenset(entry for entry, name in names.items() if not name).difference(fields.generated_claim_names(pod)),
     )

@@ -58,6 +58,7 @@ MOVES = {
     "vgpu_kubectl.features.why.requests": "vgpu_kubectl.model.requests",
     "vgpu_kubectl.features.why.told": "vgpu_kubectl.model.events",
     **{f"vgpu_webhook.cluster.{name}": f"vgpu_kube.cluster.{name}" for name in ("kept", "leader", "watched")},
+    "vgpu_webhook.search.extended": "vgpu_kube.scheduling.extended",
     "vgpu_webhook.old_names": "vgpu_webhook.conversion",
     "vgpu_daemon.grpc.doors": "vgpu_daemon.grpc.acceptor",
     "vgpu_daemon.grpc.apart": "vgpu_daemon.grpc.isolated",

@@ -11,12 +11,12 @@ from vgpu_kube.cluster.kept import has_extension
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.errors import ApiRejected, ApiUnavailable
 from vgpu_kube.pods.resource_claims import ENTRY_ANNOTATION
+from vgpu_kube.scheduling.extended import extended_claim
 from vgpu_webhook.admission import AdmissionResponse, Document, Review
 from vgpu_webhook.cluster.unshared import explain_unshared
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.packing.policy.choice import GpuPolicy, choose_gpu_policy
 from vgpu_webhook.packing.policy.spreading import MOST_REQUESTS, Requests, is_search_safe, plan_restoration, plan_spreading
-from vgpu_webhook.search.extended import extended_claim
 
 _MOST_CLAIMS = MOST_REQUESTS + 1  # with a claim for hotplug; each may take a request to the API server
 

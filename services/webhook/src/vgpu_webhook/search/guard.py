@@ -9,10 +9,10 @@ from vgpu_kube.cluster.kept import reduced_spec
 from vgpu_kube.requests.asked import Kind, selectors_of
 from vgpu_kube.requests.kinds import read_kinds
 from vgpu_kube.requests.placements import STATIC_ONLY
+from vgpu_kube.scheduling.extended import extended_claim
 from vgpu_webhook.admission import Document
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.search.advice import advise, is_admitted
-from vgpu_webhook.search.extended import extended_claim
 from vgpu_webhook.search.steps import Step, candidates, placements, read_steps
 
 _PAGE = "docs/operate/webhook.md#search-limit"

@@ -9,14 +9,15 @@ from __future__ import annotations
 import hashlib
 import json
 import sys
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 from weakref import WeakValueDictionary
 
 from vgpu_kube import device_config, extension, fields
 from vgpu_kube.budgets import ClaimOrigin, is_allocated, read_origin
 from vgpu_kube.documents import Document, JsonObject
-from vgpu_kube.requests.asked import selectors_of
+from vgpu_kube.requests.asked import Kind, selectors_of
 from vgpu_state import driver
 
 DAY_LABEL = f"{driver.NAME}/old-names-of"
@@ -44,12 +45,35 @@ class BudgetFacts:
     is_allocated: bool
 
 
+class Slice(NamedTuple):
+    """A ResourceSlice with only some kinds of devices, as JSON text, which takes less memory."""
+
+    node: str
+    text: str
+
+
 _in_use: WeakValueDictionary[bytes, _Shared] = WeakValueDictionary()
 
 
 def keep_metadata(document: Document) -> Document:
     metadata = document["metadata"]
     return {"metadata": {name: metadata[name] for name in _METADATA if name in metadata}}
+
+
+def keep_node(document: Document) -> Document:
+    metadata, spec = document["metadata"], document.get("spec") or {}
+    return {
+        "metadata": {"name": metadata["name"], "labels": metadata.get("labels")},
+        "spec": {"taints": spec.get("taints"), "unschedulable": spec.get("unschedulable")},
+        "allocatable": fields.status(document).get("allocatable"),
+    }
+
+
+def keep_slice(document: Document, kinds: Sequence[Kind] = (Kind.SHARE, Kind.WHOLE)) -> Slice:
+    spec = document["spec"]
+    types = [{"string": kind} for kind in kinds]
+    devices = [device for device in spec.get("devices") or () if fields.mapping(device, "attributes").get("type") in types]
+    return Slice(spec.get("nodeName") or "", json.dumps({"spec": {**spec, "devices": devices}}))
 
 
 def keep_class(document: Document) -> Document:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from typing import Any
 
 import structlog
@@ -15,13 +16,13 @@ from vgpu_kube.errors import ApiConflict, ApiNotFound, ApiRejected, ApiUnavailab
 
 _log = structlog.get_logger()
 
-_RENEW_S, _DURATION_S = 5.0, 15
+_RENEW_S, _DURATION_S, _DEPOSED_S = 5.0, 15, 60
 
 
 class Election:
     """Elects a leader among replicas, each with its own `identity`.
 
-    The Lease expires when it has not changed for 15 s by the reader's own clock.
+    The Lease expires when it has not changed for its duration, usually 15 s, by the reader's own clock.
     """
 
     def __init__(self, api: KubeApi, *, namespace: str, name: str, identity: str) -> None:
@@ -40,6 +41,14 @@ class Election:
                 await asyncio.sleep(_RENEW_S)
         _log.info("another replica has taken over", resource=f"lease/{self._name}")
 
+    async def depose(self) -> None:
+        """Takes the Lease for a minute, and returns when its holder has had the time to notice."""
+        while True:
+            with suppress(ApiConflict):
+                await self._take(duration_s=_DEPOSED_S, is_forced=True)
+                break
+        await asyncio.sleep(_RENEW_S + 1)
+
     async def _is_leader(self, *, unknown: bool) -> bool:
         """Acquires or renews the Lease, and returns whether that succeeded. Returns `unknown` while the Lease is unavailable."""
         try:
@@ -53,9 +62,9 @@ class Election:
         self._fault.end()
         return is_leader
 
-    async def _take(self) -> bool:
+    async def _take(self, *, duration_s: int = _DURATION_S, is_forced: bool = False) -> bool:
         renewed = self._api.now().strftime("%Y-%m-%dT%H:%M:%S.%fZ")
-        spec = {"holderIdentity": self._identity, "leaseDurationSeconds": _DURATION_S, "renewTime": renewed}
+        spec = {"holderIdentity": self._identity, "leaseDurationSeconds": duration_s, "renewTime": renewed}
         try:
             lease = await self._api.request("GET", f"{self._path}/{self._name}")
         except ApiNotFound:
@@ -64,7 +73,8 @@ class Election:
         version, now_s = lease["metadata"]["resourceVersion"], asyncio.get_running_loop().time()
         if version != self._seen[0]:
             self._seen = (version, now_s)
-        if lease["spec"].get("holderIdentity") != self._identity and now_s < self._seen[1] + _DURATION_S:
+        is_valid = now_s < self._seen[1] + lease["spec"].get("leaseDurationSeconds", _DURATION_S)
+        if lease["spec"].get("holderIdentity") != self._identity and is_valid and not is_forced:
             return False
         await self._api.request("PUT", f"{self._path}/{self._name}", body={**lease, "spec": spec})
         return True

@@ -6,17 +6,31 @@ A hold is a NoSchedule taint with a random value. Its pods have a toleration wit
 from __future__ import annotations
 
 from collections.abc import Collection
+from datetime import datetime
 
 from vgpu_kube import fields
 from vgpu_kube.documents import Document
 
 # With this prefix, Cluster Autoscaler keeps the taint out of its node templates.
 KEY = "status-taint.cluster-autoscaler.kubernetes.io/vgpu-preemption"
+MAX_HOLD_S = 300
+MAX_ATTEMPTS = 3  # of one pod
+PAGE = "docs/operate/preemption.md"
+
+# The reasons of the controller's Events.
+REASON_PREEMPTING = "VgpuPreempting"
+REASON_PREEMPTED = "VgpuPreempted"
+REASON_NOT_PREEMPTING = "VgpuNotPreempting"
 
 
 def hold_taint(node: Document) -> Document | None:
     """Returns the node's hold, or None."""
     return next((taint for taint in fields.sequence(node, "spec", "taints") if taint["key"] == KEY), None)
+
+
+def held_since_s(taint: Document) -> float:
+    """Returns the Unix time at which a hold began. One without a time is not the controller's, and counts as very old."""
+    return datetime.fromisoformat(taint["timeAdded"]).timestamp() if taint.get("timeAdded") else 0.0
 
 
 def attempts(pod: Document) -> tuple[str, ...]:

@@ -268,6 +268,8 @@ RENAMES: dict[str, str] = {
     "vgpu_webhook.entries.entries": "Entries=WebhookEntries WebhookEntries.have_trusted=publish_authority",
     "vgpu_webhook.metadata.validator": "MetadataJudge=MetadataValidator",
     "vgpu_webhook.metadata.keys": "Holder=MetadataOwner",
+    "vgpu_webhook.packing.hints.policy.inventory": "keep_node=vgpu_kube.cluster.kept:keep_node "
+    "keep_slice=vgpu_kube.cluster.kept:keep_slice",
     "vgpu_webhook.packing.hints.policy.planner": "Write=HintWrite",
     "vgpu_webhook.packing.hints.policy.rooms": "Demand=DeviceDemand Room=NodeCapacity",
     "vgpu_webhook.pods.claim_finder": "Finder=ClaimFinder",

@@ -11,7 +11,7 @@ import structlog
 
 from vgpu_daemon import run
 from vgpu_daemon.faults import Fault
-from vgpu_kube.cluster.kept import has_extension
+from vgpu_kube.cluster.kept import has_extension, keep_node, keep_slice
 from vgpu_kube.cluster.leader import Election
 from vgpu_kube.cluster.watched import Key, WatchCache
 from vgpu_kube.connection import KubeApi
@@ -21,7 +21,6 @@ from vgpu_state import driver
 from vgpu_webhook.admission import Document
 from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.metrics import Metrics
-from vgpu_webhook.packing.hints.policy.inventory import keep_node, keep_slice
 from vgpu_webhook.packing.hints.policy.planner import HintWrite, Planner
 from vgpu_webhook.packing.hints.policy.pods import FIELD_MANAGER, read_pod
 from vgpu_webhook.packing.hints.policy.rooms import has_alternatives

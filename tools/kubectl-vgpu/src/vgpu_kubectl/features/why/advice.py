@@ -9,6 +9,7 @@ from functools import cache
 from itertools import chain, islice
 
 from vgpu_kube.documents import Document
+from vgpu_kube.scheduling.victims import spare
 from vgpu_kubectl.features.why.placement import NO_HOLDERS, Names, Placement, allocations_on
 from vgpu_kubectl.features.why.shares import listed, shown_place
 from vgpu_kubectl.features.why.snapshot import Node, Pod, precedes
@@ -127,11 +128,9 @@ def _ways(placement: Placement, node: Node, starts: Sequence[Sequence[Names]]) -
 
 def _minimal(placement: Placement, node: Node, holders: Sequence[Names]) -> Names:
     """Reduces the holders to those that must be deleted. It keeps the most important pods first."""
-    gone, priorities = NO_HOLDERS.union(*holders), {pod.name: pod.priority for pod in node.pods}
-    for name in sorted(chain(*map(sorted, holders)), key=lambda name: -priorities.get(name, 0)):
-        if placement.fits(node, gone - {name}):
-            gone -= {name}
-    return gone
+    priorities = {pod.name: pod.priority for pod in node.pods}
+    names = sorted(chain(*map(sorted, holders)), key=lambda name: -priorities.get(name, 0))
+    return spare(names, lambda gone: placement.fits(node, gone))
 
 
 def _advice(placement: Placement, node: Node, gone: Names, cause: str) -> RemovalAdvice:

@@ -6,10 +6,8 @@ import json
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
 
-from vgpu_kube import fields
-from vgpu_kube.requests.asked import Kind
+from vgpu_kube.cluster.kept import Slice
 from vgpu_kube.scheduling.capacity import ZERO, read_amounts
 from vgpu_kube.scheduling.claims import DeviceUse, read_allocations
 from vgpu_kube.scheduling.devices import PoolDevice, read_devices
@@ -21,13 +19,6 @@ from vgpu_webhook.packing.hints.policy.rooms import NodeCapacity
 Key = tuple[str, str]
 
 
-class Slice(NamedTuple):
-    """A ResourceSlice without its MIG devices, as JSON text, which takes less memory."""
-
-    node: str
-    text: str
-
-
 @dataclass(slots=True, kw_only=True)
 class _Node:
     document: Document | None = None
@@ -35,22 +26,6 @@ class _Node:
     devices: Sequence[PoolDevice] | None = None  # parsed on demand
     uses: dict[Key, list[DeviceUse]] = field(default_factory=dict)
     pods: dict[Key, Pod] = field(default_factory=dict)
-
-
-def keep_node(document: Document) -> Document:
-    metadata, spec = document["metadata"], document.get("spec") or {}
-    return {
-        "metadata": {"name": metadata["name"], "labels": metadata.get("labels")},
-        "spec": {"taints": spec.get("taints"), "unschedulable": spec.get("unschedulable")},
-        "allocatable": fields.status(document).get("allocatable"),
-    }
-
-
-def keep_slice(document: Document) -> Slice:
-    spec = document["spec"]
-    types = ({"string": Kind.SHARE}, {"string": Kind.WHOLE})
-    devices = [device for device in spec.get("devices") or () if fields.mapping(device, "attributes").get("type") in types]
-    return Slice(spec.get("nodeName") or "", json.dumps({"spec": {**spec, "devices": devices}}))
 
 
 class Inventory:

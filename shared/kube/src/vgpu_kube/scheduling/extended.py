@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from vgpu_kube.documents import Document
 from vgpu_kube.scheduling.resources import pod_requests
-from vgpu_webhook.admission import Document
 
 _IMPLICIT = "deviceclass.resource.kubernetes.io/"
 
