@@ -1,8 +1,7 @@
 """A stand-in API server within the test's process. For ResourceSlices it is as strict with a driver as the real one.
 
-It has resourceVersions, uids and generateName; conflicts and preconditions; field selectors; watches with bookmarks, time
-limits and expired versions (410); dry runs. `slice_rules` says which slices it refuses, `slice_gates` which fields it drops. It
-also has the objects of `nodes` and `objects`. It has no authentication.
+`store` has the rules of storage, `slice_rules` says which slices it rejects, and `slice_gates` which fields it drops. It has dry
+runs and the watches' time limits, and also the objects of `nodes` and `objects`. It has no authentication.
 """
 
 from __future__ import annotations
@@ -10,9 +9,6 @@ from __future__ import annotations
 import asyncio
 import copy
 import json
-import random
-import string
-import uuid
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -26,10 +22,10 @@ from vgpu_testkit.api.claim_status import PROTOBUF, ClaimStore
 from vgpu_testkit.api.nodes import NodeStore
 from vgpu_testkit.api.objects import EventStore, Route, pod_store, refusal, too_many_requests
 from vgpu_testkit.api.slice_gates import Gates
+from vgpu_testkit.api.store import Refused, Store, Target, bookmark, parse_target
 
 SLICES = "/apis/resource.k8s.io/v1/resourceslices"
-_NAME_CHARACTERS = "bcdfghjklmnpqrstvwxz2456789"  # those of names.SimpleNameGenerator
-_MAX_PREFIX = 58
+_RESOURCE = "resourceslices"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,17 +48,14 @@ class ApiServer:
         self.events = EventStore()
         self.claims = ClaimStore()
         self.pods = pod_store()
-        self._objects: dict[str, dict[str, Any]] = {}
-        self._history: list[tuple[int, dict[str, Any]]] = []
-        self._version = 100
-        self._oldest = 100
+        self._store = Store(self._wake)
         self._changed = asyncio.Event()
         self._faults: list[tuple[str, int]] = []
 
     @property
     def slices(self) -> list[dict[str, Any]]:
         """All slices, by name, as they are stored."""
-        return [copy.deepcopy(o) for _, o in sorted(self._objects.items())]
+        return copy.deepcopy(self._store.objects(_RESOURCE))
 
     def count(self, *verbs: str) -> int:
         """How many requests of these verbs were answered with success."""
@@ -80,28 +73,27 @@ class ApiServer:
 
     def put(self, document: dict[str, Any]) -> dict[str, Any]:
         """Stores a slice as somebody else would."""
-        return self._store(copy.deepcopy(document), kind="ADDED")
+        return self._store.put(_RESOURCE, slice_rules.as_stored(copy.deepcopy(document)))
 
     def change(self, name: str, mutate: Callable[[dict[str, Any]], None]) -> None:
         """Changes a slice as somebody else would."""
-        changed = copy.deepcopy(self._objects[name])
+        changed = copy.deepcopy(self._store.stored[_RESOURCE]["", name])
         mutate(changed)
-        self._store(changed, kind="MODIFIED")
+        self.put(changed)
 
     def wipe(self) -> None:
         """Deletes all slices, as kubelet does at its start."""
-        for name in list(self._objects):
-            self._remove(name)
+        for key in list(self._store.stored[_RESOURCE]):
+            self._store.remove(_RESOURCE, *key)
 
     def lose_silently(self) -> None:
         """Deletes all slices without an event, as a watch misses one that it should have seen."""
-        self._objects.clear()
+        self._store.stored.clear()
 
     def forget_history(self) -> None:
         """Ends the memory of changes: a watch from an earlier version is answered with 410, and those under way end."""
-        self._oldest = self._version = self._version + 1
-        self._history.clear()
-        self._wake()
+        self._store.record("another resource", None, None)
+        self._store.compact()
 
     def fail_next(self, verb: str, status: int, *, times: int = 1) -> None:
         """Answers the next requests of this verb with an error; 0 closes the connection, and 429 has `Retry-After: 1`."""
@@ -141,7 +133,10 @@ class ApiServer:
         async def serve(request: web.Request) -> web.Response:
             body = await request.read() if request.content_type == PROTOBUF else json.loads(await request.text() or "null")
             named = "rehearse" if request.query.get("dryRun") == "All" else verb
-            response = self._fault(named, request) or answer(request, body)
+            try:
+                response = self._fault(named, request) or answer(request, body)
+            except Refused as refused:
+                response = web.json_response(refused.status, status=refused.code)
             self.requests.append(Request(verb=named, path=request.path, status=response.status))
             return response
 
@@ -163,30 +158,12 @@ class ApiServer:
         return web.json_response({"major": str(major), "minor": str(minor), "gitVersion": f"v{major}.{minor}.{patch}"})
 
     def _create(self, request: web.Request, body: dict[str, Any]) -> web.Response:
-        metadata = body["metadata"]
-        if not metadata.get("name"):
-            suffix = "".join(random.choices(_NAME_CHARACTERS, k=5))
-            metadata["name"] = metadata["generateName"][:_MAX_PREFIX] + suffix
-        if set(metadata["name"]) - set(string.ascii_lowercase + string.digits + "-."):
-            return refusal(422, f"metadata.name: Invalid value: {metadata['name']}")
-        if metadata["name"] in self._objects:
-            return refusal(409, f'resourceslices "{metadata["name"]}" already exists')
-        if metadata.get("resourceVersion"):
-            return refusal(400, "resourceVersion should not be set on objects to be created")
-        return self._written(body, None, is_rehearsal=request.query.get("dryRun") == "All")
+        new = self._store.admit_create(_target_of(request), body)
+        return self._written(new, None, is_rehearsal=request.query.get("dryRun") == "All")
 
     def _update(self, request: web.Request, body: dict[str, Any]) -> web.Response:
-        old = self._objects.get(request.match_info["name"])
-        if old is None:
-            return refusal(404, "not found")
-        then, now = body["metadata"], old["metadata"]
-        if then.get("name") != now["name"]:
-            return refusal(400, "the name of the object does not match the name on the URL")
-        if then.get("uid", now["uid"]) != now["uid"]:
-            return refusal(409, "Precondition failed: UID in precondition differs from UID in object meta")
-        if then.get("resourceVersion") != now["resourceVersion"]:
-            return refusal(409, "the object has been modified; please apply your changes to the latest version and try again")
-        return self._written(body, old)
+        target = _target_of(request)
+        return self._written(self._store.admit_update(target, body), self._store.get(target))
 
     def _written(self, body: dict[str, Any], old: dict[str, Any] | None, *, is_rehearsal: bool = False) -> web.Response:
         kept = self.gates.kept(body, old)
@@ -198,92 +175,54 @@ class ApiServer:
         status = 201 if old is None else 200
         if is_rehearsal:
             return web.json_response(slice_rules.as_stored(kept), status=status)
-        return web.json_response(self._store(kept, kind="ADDED" if old is None else "MODIFIED"), status=status)
+        return web.json_response(self.put(kept), status=status)
 
     def _delete(self, request: web.Request, body: Any) -> web.Response:
-        name = request.match_info["name"]
-        if name not in self._objects:
-            return refusal(404, f'resourceslices "{name}" not found')
-        wanted, metadata = (body or {}).get("preconditions") or {}, self._objects[name]["metadata"]
-        for field in ("uid", "resourceVersion"):
-            if wanted.get(field, metadata[field]) != metadata[field]:
-                return refusal(
-                    409, f"Precondition failed: {field} in precondition: {wanted[field]}, in object: {metadata[field]}"
-                )
-        self._remove(name)
+        self._store.delete(_target_of(request), body)
         return web.json_response({"kind": "Status", "apiVersion": "v1", "status": "Success"})
 
-    async def _list_or_watch(self, request: web.Request) -> web.StreamResponse:
-        verb = "watch" if request.query.get("watch") == "true" else "list"
-        fault = self._fault(verb, request)
-        if fault is not None or verb == "list":
-            response = fault or self._list(request.query.get("fieldSelector", ""))
-            self.requests.append(Request(verb=verb, path=request.path, status=response.status))
-            return response
-        self.requests.append(Request(verb=verb, path=request.path, status=200))
-        return await self._watch(request)
+    def _list(self, request: web.Request, _: Any) -> web.Response:
+        return web.json_response(self._store.page(_target_of(request)))
 
-    def _list(self, selector: str) -> web.Response:
-        items = [{k: v for k, v in o.items() if k not in ("apiVersion", "kind")} for o in self.slices if _selects(selector, o)]
-        metadata = {"resourceVersion": str(self._version)}
-        return web.json_response({"kind": "ResourceSliceList", "apiVersion": "x", "metadata": metadata, "items": items})
+    async def _list_or_watch(self, request: web.Request) -> web.StreamResponse:
+        if request.query.get("watch") != "true":
+            response: web.Response = await self._verb("list", self._list)(request)
+            return response
+        fault = self._fault("watch", request)
+        self.requests.append(Request(verb="watch", path=request.path, status=200 if fault is None else fault.status))
+        return await self._watch(request) if fault is None else fault
 
     async def _watch(self, request: web.Request) -> web.StreamResponse:
-        seen, selector = int(request.query["resourceVersion"]), request.query.get("fieldSelector", "")
+        target, seen = _target_of(request), int(request.query["resourceVersion"])
         response = web.StreamResponse(headers={"Content-Type": "application/json"})
         await response.prepare(request)
         self.watches += 1
         try:
             async with asyncio.timeout(int(request.query["timeoutSeconds"])):
-                while seen >= self._oldest:
-                    changed = self._changed  # that of now: a change while an event is sent sets it
-                    for version, event in [e for e in self._history if e[0] > seen]:
-                        if _selects(selector, event["object"]):
-                            await _send(response, event)
-                        seen = version
-                    await changed.wait()
-            gone = {"kind": "Status", "code": 410, "reason": "Expired", "message": f"too old resource version: {seen}"}
-            await _send(response, {"type": "ERROR", "object": gone})
+                while not (expiry := self._store.expiry(seen)):
+                    if seen >= self._store.version:
+                        await self._changed.wait()
+                        continue
+                    await _send(response, self._store.event(target, seen + 1))
+                    seen += 1
+            await _send(response, expiry)
         except TimeoutError:
-            metadata = {"resourceVersion": str(self._version)}
-            await _send(response, {"type": "BOOKMARK", "object": {"kind": "ResourceSlice", "metadata": metadata}})
+            await _send(response, bookmark(target, seen))
         except ConnectionResetError:
             pass  # the client has exited
         finally:
             self.watches -= 1
         return response
 
-    def _store(self, document: dict[str, Any], *, kind: str) -> dict[str, Any]:
-        document = slice_rules.as_stored(document)
-        metadata = document["metadata"]
-        metadata.setdefault("uid", str(uuid.uuid4()))
-        if document == self._objects.get(metadata["name"]):
-            return document  # a write that changes nothing is none
-        self._version += 1
-        metadata["resourceVersion"] = str(self._version)
-        self._objects[metadata["name"]] = document
-        self._note(kind, document)
-        return document
-
-    def _remove(self, name: str) -> None:
-        self._version += 1
-        document = self._objects.pop(name)
-        document["metadata"]["resourceVersion"] = str(self._version)
-        self._note("DELETED", document)
-
-    def _note(self, kind: str, document: dict[str, Any]) -> None:
-        self._history.append((self._version, {"type": kind, "object": copy.deepcopy(document)}))
-        self._wake()
-
     def _wake(self) -> None:
         self._changed.set()
         self._changed = asyncio.Event()
 
 
-async def _send(response: web.StreamResponse, event: dict[str, Any]) -> None:
-    await response.write(json.dumps(event).encode() + b"\n")
+def _target_of(request: web.Request) -> Target:
+    return parse_target(request.path, request.query)
 
 
-def _selects(selector: str, document: dict[str, Any]) -> bool:
-    wanted = dict(term.split("=", 1) for term in selector.split(",") if term)
-    return all(str(document["spec"].get(field.removeprefix("spec."), "")) == value for field, value in wanted.items())
+async def _send(response: web.StreamResponse, event: dict[str, Any] | None) -> None:
+    if event:
+        await response.write(json.dumps(event).encode() + b"\n")
