@@ -1,17 +1,14 @@
 """An in-memory API server for the webhook's tests. It takes the place of the HTTP client below the real `KubeApi`.
 
-It has resource versions, conflicts, dry runs, selectors, pagination, and watches with bookmarks and expiry. It does not validate
-objects. Use it with the `virtual_time` fixture.
+`vgpu_testkit.api.store` has the rules of storage. This adds dry runs, permissions and faults, and does not validate objects. Use
+it with the `virtual_time` fixture.
 """
 
 from __future__ import annotations
 
 import asyncio
 import json
-import re
 import time
-import uuid
-from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from copy import deepcopy
@@ -22,6 +19,7 @@ from typing import Any, Self
 
 from vgpu_daemon.waiting import is_set_within
 from vgpu_kube.connection import KubeApi
+from vgpu_testkit.api.store import Refused, Store, Target, bookmark, parse_target
 
 Object = dict[str, Any]
 
@@ -32,7 +30,6 @@ _RESOURCES = {
     "/apis/node.k8s.io/v1": ("runtimeclasses",),
     "/apis/resource.k8s.io/v1": ("deviceclasses", "resourceclaims", "resourceclaimtemplates", "resourceslices"),
 }
-_PATH = re.compile(r"(/api/v1|/apis/[^/]+/v1)(?:/namespaces/([^/]+))?/([a-z]+)(?:/([^/]+)(?:/status)?)?")
 _MOST_REQUESTS = 500
 _VERBS = {"GET": "get", "POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
 # The webhook's roles have `resourceNames` for these. RBAC then allows a list or watch only with a selector for the name.
@@ -51,9 +48,7 @@ class ApiServer:
         self.retry_after_s = 1
         self.most_requests = _MOST_REQUESTS
         self.version: str | None = "v1.37.2"  # None: reading it is forbidden
-        self._objects: defaultdict[str, dict[tuple[str, str], Object]] = defaultdict(dict)
-        self._history: list[tuple[str, Object | None, Object]] = []  # the resource version is the length
-        self._oldest_version = 0
+        self._store = Store(self._notify)
         self._are_watches_delayed = False
         self._breaks = 0
         self._changed = asyncio.Event()
@@ -68,7 +63,7 @@ class ApiServer:
 
     def versions(self, resource: str) -> list[Object]:
         """Every version that was stored, the oldest first."""
-        return [event["object"] for kind, _, event in self._history if kind == resource and event["type"] != "DELETED"]
+        return [after for kind, _, after in self._store.history if kind == resource and after]
 
     def client(self) -> KubeApi:
         async def connect() -> ApiServer:
@@ -77,28 +72,21 @@ class ApiServer:
         return KubeApi(connect)
 
     def get(self, resource: str, name: str, namespace: str = "") -> Object:
-        return deepcopy(self._objects[resource][namespace, name])
+        return deepcopy(self._store.stored[resource][namespace, name])
 
     def names(self, resource: str) -> list[str]:
-        return sorted(name for _, name in self._objects[resource])
+        return sorted(name for _, name in self._store.stored[resource])
 
     def put(self, resource: str, document: Object) -> Object:
         """Creates or replaces an object as another client would, and returns it as stored."""
-        stored = deepcopy(document)
-        metadata = stored["metadata"]
-        key = metadata.get("namespace", ""), metadata["name"]
-        old = self._objects[resource].get(key)
-        metadata.setdefault("uid", old["metadata"]["uid"] if old else str(uuid.uuid4()))
-        self._objects[resource][key] = stored
-        self._record(resource, "MODIFIED" if old else "ADDED", stored, before=old)
-        return deepcopy(stored)
+        return self._store.put(resource, document)
 
     def delete(self, resource: str, name: str, namespace: str = "") -> None:
-        self._record(resource, "DELETED", deepcopy(self._objects[resource].pop((namespace, name))))
+        self._store.remove(resource, namespace, name)
 
     def compact(self) -> None:
         """Discards the history. Watches that have not seen all of it fail with 410."""
-        self._oldest_version = len(self._history)
+        self._store.compact()
 
     @contextmanager
     def watches_delayed(self) -> Iterator[None]:
@@ -119,17 +107,19 @@ class ApiServer:
     ) -> _Response:
         """The method of kubernetes-asyncio's ApiClient that `KubeApi` calls."""
         await asyncio.sleep(0)
-        response = self._respond(path, method, query_params, body)
+        try:
+            response = self._respond(path, method, query_params, body)
+        except Refused as refused:
+            response = _Response(refused.code, refused.status)
         response.headers = {**response.headers, "Date": format_datetime(self.now(), usegmt=True)}
         return response
 
     def _respond(self, path: str, method: str, query_params: Iterable[tuple[str, str]], body: Any) -> _Response:
         if path == "/version":
             return _Response(200, {"gitVersion": self.version}) if self.version else _failure(403, "/version is forbidden")
-        found = _PATH.fullmatch(path)
-        if not found or found[3] not in _RESOURCES.get(found[1], ()):
+        target = parse_target(path, dict(query_params))
+        if target.resource not in _RESOURCES.get("/".join(path.split("/")[: 4 if target.group else 3]), ()):
             return _failure(404, "the server could not find the requested resource")
-        target = _Target(namespace=found[2] or "", resource=found[3], name=found[4] or "", query=dict(query_params))
         verb = _VERBS[method]
         if verb == "get" and not target.name:
             verb = "watch" if target.query.get("watch") == "true" else "list"
@@ -143,96 +133,47 @@ class ApiServer:
             return failure
         if verb in ("list", "watch"):
             return self._read_collection(verb, target)
-        return self._create(target, body) if verb == "create" else self._access(verb, target, body)
+        if verb == "create":
+            return _Response(201, self._write(target, self._store.admit_create(target, body)))
+        return _Response(200, self._access(verb, target, body))
 
-    def _create(self, target: _Target, body: Object) -> _Response:
-        name = body["metadata"]["name"]
-        if (target.namespace, name) in self._objects[target.resource]:
-            return _failure(409, f'{target.resource} "{name}" already exists')
-        return _Response(201, self._write(target, body))
+    def _access(self, verb: str, target: Target, body: Object) -> Object:
+        if verb == "delete":
+            return self._store.delete(target, body)
+        stored = self._store.get(target)
+        if verb == "patch":
+            patched = patch_status(stored, body["status"], manager=target.query["fieldManager"])
+            body = {**patched, "metadata": {**patched["metadata"], "resourceVersion": body["metadata"].get("resourceVersion")}}
+        return stored if verb == "get" else self._write(target, self._store.admit_update(target, body))
 
-    def _access(self, verb: str, target: _Target, body: Object) -> _Response:
-        stored = self._objects[target.resource].get((target.namespace, target.name))
-        if stored is None:
-            return _failure(404, f'{_qualified(target.resource)} "{target.name}" not found')
-        if verb in ("update", "patch"):
-            if body["metadata"].get("resourceVersion") != stored["metadata"]["resourceVersion"]:
-                return _failure(409, "the object has been modified")
-            written = body if verb == "update" else patch_status(stored, body["status"], manager=target.query["fieldManager"])
-            stored = self._write(target, written)
-        elif verb == "delete":
-            if (body or {}).get("preconditions", {}).get("uid") not in (None, stored["metadata"]["uid"]):
-                return _failure(409, "Precondition failed: the UID differs")
-            self.delete(target.resource, target.name, target.namespace)
-        return _Response(200, stored)
-
-    def _write(self, target: _Target, body: Object) -> Object:
-        if target.namespace:
-            body = {**body, "metadata": {**body["metadata"], "namespace": target.namespace}}
+    def _write(self, target: Target, body: Object) -> Object:
         return body if target.query.get("dryRun") == "All" else self.put(target.resource, body)
 
-    def _read_collection(self, verb: str, target: _Target) -> _Response:
+    def _read_collection(self, verb: str, target: Target) -> _Response:
         if target.resource in _BY_NAME_ONLY and not target.query.get("fieldSelector", "").startswith("metadata.name="):
             return _failure(403, f"{target.resource} is forbidden")
-        if verb == "watch":
-            return _Response(200, self._watch(target))
-        items = [one for _, one in sorted(self._objects[target.resource].items()) if target.selects(one)]
-        start = int(target.query.get("continue") or 0)
-        end = start + int(target.query.get("limit") or len(items))
-        metadata: Object = {"resourceVersion": str(len(self._history))} | ({"continue": str(end)} if end < len(items) else {})
-        if end < len(items) and not {"fieldSelector", "labelSelector"} & target.query.keys():
-            metadata["remainingItemCount"] = len(items) - end
-        return _Response(200, {"metadata": metadata, "items": items[start:end]})
+        return _Response(200, self._watch(target) if verb == "watch" else self._store.page(target))
 
-    async def _watch(self, target: _Target) -> AsyncIterator[bytes]:
+    async def _watch(self, target: Target) -> AsyncIterator[bytes]:
         loop, seen = asyncio.get_running_loop(), int(target.query["resourceVersion"])
         end_s, breaks = loop.time() + int(target.query["timeoutSeconds"]), self._breaks
         while True:
-            if self._are_watches_delayed or breaks != self._breaks or seen == len(self._history):
+            if self._are_watches_delayed or breaks != self._breaks or seen == self._store.version:
                 if await is_set_within(self._changed, end_s - loop.time()):
                     continue
                 break
-            if seen < self._oldest_version:
-                yield _line({"type": "ERROR", "object": {"kind": "Status", "code": 410, "message": "too old resource version"}})
+            if expiry := self._store.expiry(seen):
+                yield _line(expiry)
                 return
-            resource, before, event = self._history[seen]
             seen += 1
-            if resource == target.resource and (change := target.change(before, event)):
-                yield _line({**event, "type": change})
-        if target.query.get("allowWatchBookmarks") == "true":
-            yield _line({"type": "BOOKMARK", "object": {"metadata": {"resourceVersion": str(seen)}}})
-
-    def _record(self, resource: str, change: str, document: Object, *, before: Object | None = None) -> None:
-        document["metadata"]["resourceVersion"] = str(len(self._history) + 1)
-        self._history.append((resource, before, {"type": change, "object": document}))
-        self._notify()
+            if event := self._store.event(target, seen):
+                yield _line(event)
+        if event := bookmark(target, seen):
+            yield _line(event)
 
     def _notify(self) -> None:
         self._changed.set()
         self._changed = asyncio.Event()
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _Target:
-    namespace: str
-    resource: str
-    name: str
-    query: Mapping[str, str]
-
-    def change(self, before: Object | None, event: Object) -> str:
-        """The type of the event for this watch, or "". An object that stops matching is reported as deleted."""
-        if self.selects(event["object"]):
-            return str(event["type"])
-        return "DELETED" if before is not None and self.selects(before) else ""
-
-    def selects(self, document: Object) -> bool:
-        """Supports field selectors such as `part.field=value` or `!=`, and one label selector that tests for existence."""
-        metadata = document["metadata"]
-        for part, key, negation, value in re.findall(r"(\w+)\.(\w+)(!?)=([^,]*)", self.query.get("fieldSelector", "")):
-            if (document.get(part, {}).get(key, "") == value) == bool(negation):
-                return False
-        label = self.query.get("labelSelector")
-        return self.namespace in ("", metadata.get("namespace")) and (not label or label in metadata.get("labels", {}))
 
 
 @dataclass(slots=True)
@@ -266,12 +207,6 @@ def patch_status(stored: Object, changes: Object, *, manager: str) -> Object:
     entries = [{"manager": name, "subresource": "status", "fieldsV1": {"f:status": fields}} for name, fields in owned.items()]
     merged = {name: value for name, value in (status | changes).items() if value is not None}
     return {**stored, "metadata": {**stored["metadata"], "managedFields": entries}, "status": merged}
-
-
-def _qualified(resource: str) -> str:
-    """The resource with its API group, as in a NotFound message. Source: apimachinery pkg/api/errors/errors.go"""
-    root = next(root for root, resources in _RESOURCES.items() if resource in resources)
-    return resource if root == "/api/v1" else f"{resource}.{root.split('/')[2]}"
 
 
 def _failure(code: int, message: str) -> _Response:
