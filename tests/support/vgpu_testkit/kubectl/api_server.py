@@ -1,4 +1,4 @@
-"""A stand-in for an API server as `kubectl vgpu` reads it. It is as strict as the real one with pages, selectors and rights.
+"""A stand-in for an API server as `kubectl vgpu` reads it. `vgpu_testkit.api.store` has its pages, selectors and watches.
 
 A document says what it has: "objects" by resource, "answers" by path for anything else, and "hidden", the resources that the user
 sees only in the namespace "default". A resource without a list is forbidden. With "expires", a list has changed when its second
@@ -17,28 +17,31 @@ from http.server import BaseHTTPRequestHandler
 from socketserver import BaseServer
 from threading import Condition
 from typing import Any
-from urllib.parse import SplitResult, parse_qs, urlsplit
+from urllib.parse import parse_qsl, urlsplit
+
+from vgpu_testkit.api.store import Refused as Refused
+from vgpu_testkit.api.store import Store, Target, bookmark, parse_target
 
 Object = dict[str, Any]
 
 _VERSIONS = {"resource.k8s.io": "v1"}
-_SELECTABLE = {
-    "pods": ("spec.nodeName", "spec.schedulerName", "status.phase"),
-    "events": ("involvedObject.name", "involvedObject.kind", "reason", "type", "reportingComponent"),
-    "resourceslices": ("spec.nodeName", "spec.driver"),
-}
 _GZIP_FROM = 128 * 1024
-_FIRST_VERSION = 100
-_ALL = 1 << 62
 
 
-class Refused(Exception):
-    """Raised for a request that an API server refuses. Has its Status object."""
+class _ListStore(Store):
+    """A store of the document's own lists, which tests also change in place. Their objects need no version or UID."""
 
-    def __init__(self, code: int, reason: str, message: str, **metadata: str) -> None:
-        super().__init__(message)
-        self.code = code
-        self.status = {"kind": "Status", "code": code, "reason": reason, "message": message, "metadata": metadata}
+    def __init__(self, known: Object) -> None:
+        super().__init__()
+        self._known = known
+
+    def objects(self, resource: str) -> list[Object]:
+        found: list[Object] = self._known["objects"][resource]
+        return found
+
+    def find(self, resource: str, namespace: str, name: str) -> Object | None:
+        named = (document for document in self.objects(resource) if document["metadata"]["name"] == name)
+        return next((document for document in named if namespace in ("", document["metadata"].get("namespace"))), None)
 
 
 class ApiServer:
@@ -48,8 +51,7 @@ class ApiServer:
         self._known = known
         self._refusals = known.get("busy", 0)
         self._changed = Condition()
-        self._history: list[tuple[str, Object | None, Object | None]] = []  # the resource, and the object before and after
-        self._oldest = _FIRST_VERSION
+        self._store = _ListStore(known)
         self._drops = 0
 
     def change(self, resource: str, before: Object | None, after: Object | None) -> None:
@@ -57,7 +59,7 @@ class ApiServer:
         with self._changed:
             kept = [one for one in self.objects(resource) if one is not before]
             self._known["objects"][resource] = [*kept, after] if after else kept
-            self._history.append((resource, before, after))
+            self._store.record(resource, before, after)
             self._changed.notify_all()
 
     def drop_watches(self, *changes: tuple[str, Object | None, Object | None], compacts: bool = False) -> None:
@@ -66,49 +68,35 @@ class ApiServer:
             self._drops += 1
             for one in changes:
                 self.change(*one)
-            self._oldest = self._version if compacts else self._oldest
+            if compacts:
+                self._store.compact()
             self._changed.notify_all()
 
     def watch(self, path: str) -> Iterator[bytes]:
-        """The lines of a watch. Source: k8s.io/apiserver, storage/cacher: a version that is too old is an event, after 200."""
-        url = urlsplit(path)
-        query = {key: values[0] for key, values in parse_qs(url.query).items()}
-        *_, scope, namespace, resource = url.path.split("/")
-        namespace = namespace if scope == "namespaces" else ""
-        if resource in self._known.get("unwatchable", ()) or not self._may_see(resource, namespace):
+        """Returns the lines of a watch."""
+        target = _target_of(path)
+        if (resource := target.resource) in self._known.get("unwatchable", ()) or not self._may_see(resource, target.namespace):
             raise Refused(403, "Forbidden", f'{resource} is forbidden: User "jane" cannot watch resource "{resource}"')
-        if namespace:
-            query["fieldSelector"] = f"{query.get('fieldSelector', '')},metadata.namespace={namespace}"
-        return self._events(resource, query, self._drops)
+        return self._events(target, self._drops)
 
-    @property
-    def _version(self) -> int:
-        return _FIRST_VERSION + len(self._history)
-
-    def _events(self, resource: str, query: dict[str, str], drops: int) -> Iterator[bytes]:
-        version = int(query["resourceVersion"])
-        if version < self._oldest:
-            status = Refused(410, "Expired", f"too old resource version: {version} ({self._oldest})").status
-            yield _encode({"type": "ERROR", "object": status}) + b"\n"
+    def _events(self, target: Target, drops: int) -> Iterator[bytes]:
+        version = int(target.query["resourceVersion"])
+        if expiry := self._store.expiry(version):
+            yield _encode(expiry) + b"\n"
             return
         while True:
             with self._changed:
-                self._changed.wait_for(lambda seen=version: seen < self._version or drops != self._drops)
+                self._changed.wait_for(lambda seen=version: seen < self._store.version or drops != self._drops)
                 if drops != self._drops:
                     break
-            kind, *objects = self._history[version - _FIRST_VERSION]
             version += 1
-            before, after = (one if one and kind == resource and _selected([one], kind, query) else None for one in objects)
-            one = after or before or {"metadata": {}}
-            event = "MODIFIED" if before and after else "ADDED" if after else "DELETED" if before else "BOOKMARK"
-            sent = {"kind": "Any", "apiVersion": "v1", **one, "metadata": {**one["metadata"], "resourceVersion": str(version)}}
-            yield _encode({"type": event, "object": sent}) + b"\n"
+            if event := self._store.event(target, version) or bookmark(target, version):
+                yield _encode({**event, "object": {"kind": "Any", "apiVersion": "v1", **event["object"]}}) + b"\n"
         yield b'{"type":"ADD'
 
     def objects(self, resource: str) -> list[Object]:
         """All objects of a resource, as they are."""
-        found: list[Object] = self._known["objects"][resource]
-        return found
+        return self._store.objects(resource)
 
     def answer(self, path: str) -> tuple[int, bytes]:
         """The status and the body for a GET."""
@@ -118,7 +106,7 @@ class ApiServer:
             if self._refusals:
                 self._refusals -= 1
                 raise Refused(429, "TooManyRequests", "the server has received too many requests; please try again later")
-            return self._given(found, url.path) if found is not None else (200, _encode(self._read(url)))
+            return self._given(found, url.path) if found is not None else (200, _encode(self._read(path)))
         except Refused as refused:
             return refused.code, _encode(refused.status)
 
@@ -141,8 +129,8 @@ class ApiServer:
             return found["status"], found["text"].encode()
         return 200, _encode(found)
 
-    def _read(self, url: SplitResult) -> Object:
-        parts = url.path.strip("/").split("/")
+    def _read(self, path: str) -> Object:
+        parts = urlsplit(path).path.strip("/").split("/")
         if parts[0] not in ("api", "apis"):
             raise Refused(404, "NotFound", "the server could not find the requested resource")
         group, parts = ("", parts[1:]) if parts[0] == "api" else (parts[1], parts[2:])
@@ -150,36 +138,15 @@ class ApiServer:
             return {"kind": "APIGroup", "preferredVersion": {"version": _VERSIONS[group]}}
         if parts[0] != _VERSIONS.get(group, "v1"):
             raise Refused(404, "NotFound", "the server could not find the requested resource")
-        namespace = parts[2] if parts[1] == "namespaces" and len(parts) > 3 else ""
-        resource, *name = parts[3:] if namespace else parts[1:]
-        objects = self._visible(resource, namespace)
-        if name:
-            return _one(objects, resource, name[0])
-        return self._page(objects, resource, {key: values[0] for key, values in parse_qs(url.query).items()})
-
-    def _visible(self, resource: str, namespace: str) -> list[Object]:
-        if not self._may_see(resource, namespace):
-            where = f'in the namespace "{namespace}"' if namespace else "at the cluster scope"
+        target = _target_of(path)
+        if not self._may_see(resource := target.resource, target.namespace):
+            where = f'in the namespace "{target.namespace}"' if target.namespace else "at the cluster scope"
             raise Refused(403, "Forbidden", f'{resource} is forbidden: User "jane" cannot list resource "{resource}" {where}')
-        found: list[Object] = self._known["objects"][resource]
-        return [one for one in found if not namespace or one["metadata"]["namespace"] == namespace]
+        return self._store.get(target) if target.name else self._store.page(target, has_expired=bool(self._known.get("expires")))
 
     def _may_see(self, resource: str, namespace: str) -> bool:
         is_hidden = resource in self._known.get("hidden", ()) and namespace != "default"
         return self._known["objects"].get(resource) is not None and not is_hidden
-
-    def _page(self, objects: list[Object], resource: str, query: dict[str, str]) -> Object:
-        token = _decode_token(query["continue"]) if "continue" in query else {"begin": 0, "is_renewed": True}
-        if self._known.get("expires") and not token["is_renewed"]:
-            renewed = _encode_token(token["begin"], is_renewed=True)
-            raise Refused(410, "Expired", "The provided continue parameter is too old", **{"continue": renewed})
-        objects = _selected(objects, resource, query)
-        begin, end = token["begin"], token["begin"] + (int(query.get("limit", 0)) or _ALL)
-        metadata: Object = {"resourceVersion": str(self._version)}
-        if end < len(objects):
-            metadata |= {"continue": _encode_token(end), "remainingItemCount": len(objects) - end}
-        items = [{key: value for key, value in one.items() if key not in ("kind", "apiVersion")} for one in objects[begin:end]]
-        return {"kind": "List", "apiVersion": "v1", "metadata": metadata, "items": items}
 
 
 class ApiHandler(BaseHTTPRequestHandler):
@@ -223,42 +190,10 @@ class ApiHandler(BaseHTTPRequestHandler):
         """Says nothing."""
 
 
-def _one(objects: list[Object], resource: str, name: str) -> Object:
-    for one in objects:
-        if one["metadata"]["name"] == name:
-            return one
-    raise Refused(404, "NotFound", f'{resource} "{name}" not found')
-
-
-def _selected(objects: list[Object], resource: str, query: dict[str, str]) -> list[Object]:
-    for term in filter(None, query.get("fieldSelector", "").split(",")):
-        left, _, value = term.partition("=")
-        field, is_equal = left.removesuffix("!"), not left.endswith("!")
-        if field not in ("metadata.name", "metadata.namespace", *_SELECTABLE.get(resource, ())):
-            raise Refused(400, "BadRequest", f'field label not supported: "{field}"')
-        objects = [one for one in objects if (_field(one, field) == value) == is_equal]
-    for term in filter(None, query.get("labelSelector", "").split(",")):
-        label, has_value, value = term.partition("=")
-        labelled = [one for one in objects if label in (one["metadata"].get("labels") or {})]
-        objects = [one for one in labelled if not has_value or one["metadata"]["labels"][label] == value]
-    return objects
-
-
-def _field(document: Object, path: str) -> str:
-    found: Any = document
-    for name in path.split("."):
-        found = (found or {}).get(name)
-    return str(found or "")
+def _target_of(path: str) -> Target:
+    url = urlsplit(path)
+    return parse_target(url.path, dict(parse_qsl(url.query)))
 
 
 def _encode(answer: Any) -> bytes:
     return answer.encode() if isinstance(answer, str) else json.dumps(answer, separators=(",", ":")).encode()
-
-
-def _encode_token(begin: int, *, is_renewed: bool = False) -> str:
-    return base64.b64encode(json.dumps({"begin": begin, "is_renewed": is_renewed}).encode()).decode()
-
-
-def _decode_token(token: str) -> dict[str, int]:
-    found: dict[str, int] = json.loads(base64.b64decode(token))
-    return found
