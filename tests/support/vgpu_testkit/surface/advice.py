@@ -33,7 +33,7 @@ _PROGRAMS = (
 # A command ends with its code span, its clause or its line.
 _COMMAND = re.compile(rf"(?<![\w/.-])({_PROGRAMS})(?:'s(?= --))?(?![\w'/.-])((?:(?!, |: |\. | \(| and | or )[^`;\n])*)")
 # The engines whose flags `kubectl vgpu why` recommends. They need a GPU, so no test can ask them for their flags.
-_ENGINES = ("vLLM", "SGLang", "llama.cpp", "trtllm-serve")
+_ENGINES = ("vLLM", "SGLang", "llama.cpp", "trtllm-serve", "trtllm-build")
 # The programs that can print the messages of a package. Any service can print those of the shared packages.
 _PRINTED_BY = {
     "vgpu_dra.driver_upgrade": "vgpu-(driver-upgrade|dra-plugin)",

@@ -22,6 +22,7 @@ LOAD_FAILED = OLLAMA.format("sched", '"Load failed" model=/root/.ollama/models/b
 GIN = '[GIN] 2026/01/05 - 10:00:01 | {} |  1.5s |  10.0.0.7 | {}     "{}"'
 TRT_MALLOC = "[TensorRT-LLM][ERROR] CUDA runtime error in ::cudaMallocAsync(ptr, n, mCudaStream->get()): out of memory (x.h:112)"
 TRT_WARNING = "[TRT] [W] Requested amount of GPU memory (2147483648 bytes) could not be allocated."
+TRITON = "E0118 07:53:59.509842 1067 backend_model.cc:635] ERROR: Failed to create instance:"
 EXECUTOR = (
     "RuntimeError: Executor creation failed due to insufficient GPU memory.\n\nThe following component could not be created: {}"
 )
@@ -120,6 +121,13 @@ def traceback(package, *functions):
             "--max_seq_len",
         ),
         ("ERROR: maxTokensInPagedKvCache must be large enough to process at least 1", "TensorRT-LLM", None, "--max_seq_len"),
+        (f"{TRITON} {TRT_MALLOC}", "TensorRT-LLM", None, "lower kv_cache_free_gpu_mem_fraction in the model's config.pbtxt or"),
+        (
+            f"{TRITON} maxTokensInPagedKvCache must be large enough to process",
+            "TensorRT-LLM",
+            None,
+            "trtllm-build's --max_seq_len",
+        ),
         (f"{traceback('transformers', 'forward')}\n{TORCH}", "PyTorch", 8960 * MIB, ""),
     ],
 )

@@ -88,10 +88,42 @@ def test_error_gives_the_memory_that_a_share_of_8_gib_would_have_needed(line, so
         "Allocator (GPU_0_bfc) ran out of memory trying to allocate 3.37GiB. The caller indicates that this is not a failure",
         "cuda_driver.cc:1578] failed to allocate 7.20GiB (7730941184 bytes) from device: CUDA_ERROR_OUT_OF_MEMORY: out of memory",
         "torch.OutOfMemoryError: HIP out of memory. Tried to allocate 2.00 GiB",
+        "CUDA error: cudaErrorMemoryAllocation in cudaMallocHost(&buffer, size)",
+        "Warning: CUDA out of memory, retrying with a smaller batch",
+        "[gpu-worker-1] MemoryError: Unable to allocate 3.00 GiB for an array",
+        "Reduce the batch size if the GPU runs out of memory",
     ],
 )
 def test_host_memory_and_warnings_are_not_the_error(line):
     assert find_out_of_memory(line) is None
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "torch.OutOfMemoryError: Allocation on device ",
+        "ERROR warmup: text_generation_client: Server error: Allocation on device 0 would exceed allowed memory.",
+        "RuntimeError: CUDA error: CUBLAS_STATUS_ALLOC_FAILED when calling `cublasCreate(handle)`",
+        "CUDA failure 2: out of memory ; GPU=0 ; hostname=web-0 ; expr=cudaMalloc((void**)&p, size);",
+        "RuntimeError: CUDA failed with error out of memory",
+        "Faiss assertion failed; details: Failed to cudaMalloc 4294967296 bytes",
+        "Error (101): Device out of memory",
+        "rmm.rmm.RMMError: RMM_ERROR_OUT_OF_MEMORY",
+        "Out of memory in cuStreamCreate(&cuda_stream_, CU_STREAM_NON_BLOCKING)",
+        "Out of memory error on GPU 0. Cannot allocate 4.000000MB memory on GPU 0",
+    ],
+)
+def test_error_in_a_librarys_own_words_is_recognized(line):
+    assert find_out_of_memory(f"{line}\nShutting down") == OutOfMemory(source="CUDA")
+
+
+@pytest.mark.parametrize(("earlier", "source"), [("Providers: CUDAExecutionProvider", "ONNX Runtime"), ("Loading", None)])
+def test_arena_of_onnx_runtime_counts_only_in_a_log_that_names_cuda(earlier, source):
+    found = find_out_of_memory(
+        f"{earlier}\nBFCArena::AllocateRawInternal Failed to allocate memory for requested buffer of size 64"
+    )
+
+    assert found == (source and OutOfMemory(source=source, denied_bytes=64))
 
 
 def test_last_error_counts():

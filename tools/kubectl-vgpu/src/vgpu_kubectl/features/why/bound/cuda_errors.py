@@ -31,9 +31,22 @@ _VLLM = re.compile(rf"\(({_AMOUNT}) KV cache is needed, which is larger than the
 _WITHOUT_AMOUNT = {
     "vLLM": re.compile(r"No available memory for the cache blocks|larger than the maximum number of tokens that can be stored"),
     "TensorFlow": re.compile(r"ResourceExhaustedError: .{0,300}GPU.{0,100}failed to allocate memory"),
-    # XLA logs "from device" and retries with a smaller pool.
-    "CUDA": re.compile(r"CUDA (?:error: )?out of memory|(?<!from device: )CUDA_ERROR_OUT_OF_MEMORY|cudaErrorMemoryAllocation"),
 }
+_ONNX_ARENA = re.compile(r"BFCArena::.{0,200}Failed to allocate memory for requested buffer of size ([0-9]{1,15})\b")
+
+# Each library wraps CUDA's error in its own words. Such a line names the GPU, a lack of memory, and a failure.
+_OF_ANY_LIBRARY = (
+    re.compile(r"cu(?:da|blas|dnn|fft|sparse|solver|rand|tensor|py|mem)|nccl|rmm|\bgpu\b(?!-)|vram|on device|device (?:out|mem)"),
+    re.compile(
+        r"out.?of.?(?:gpu.|device.)?memory|alloc(?:ation)?.failed|errormemoryallocation|bad_alloc|allocation on device"
+        r"|(?:failed to|unable to|cannot|could not) (?:allocate|cudamalloc)|(?:insufficient|not enough) (?:\w+ ){0,2}memory"
+    ),
+    re.compile(r"error|exception|fail|fatal|panic|abort|what\(\)|cuda out of memory|out of memory in cu"),
+)
+# Host memory, and attempts that the program survives. XLA logs "from device" and retries with a smaller pool.
+_NOT_THE_ERROR = re.compile(
+    r"(?<!local)host(?!name)|cpu|pinned|(?:shared|system) memory|shm|heap|warn|\[w\]|retry|fall(?:ing)?.?back|from device: "
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,8 +83,15 @@ class OutOfMemory:
 def find_out_of_memory(log: str) -> OutOfMemory | None:
     """Returns the last error that has an amount, or else the last without one. Frameworks wrap the former in the latter."""
     lines = log.splitlines()[::-1]
-    named = (source for source, pattern in _WITHOUT_AMOUNT.items() if any(map(pattern.search, lines)))
+    named = [source for source, pattern in _WITHOUT_AMOUNT.items() if any(map(pattern.search, lines))]
+    named += ["CUDA"] if any(_is_any_librarys_error(line.lower()) for line in lines) else []
+    if (sizes := _ONNX_ARENA.findall(log)) and "cuda" in log.lower():  # its arena for host memory has the same message
+        return OutOfMemory(source="ONNX Runtime", denied_bytes=int(sizes[-1]))
     return next(filter(None, map(_with_amount, lines)), None) or next((OutOfMemory(source=source) for source in named), None)
+
+
+def _is_any_librarys_error(line: str) -> bool:
+    return all(pattern.search(line) for pattern in _OF_ANY_LIBRARY) and not _NOT_THE_ERROR.search(line)
 
 
 def _with_amount(line: str) -> OutOfMemory | None:

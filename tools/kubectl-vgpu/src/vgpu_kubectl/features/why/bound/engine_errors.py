@@ -60,6 +60,7 @@ _TENSORRT_FAILED = re.compile(
 _TENSORRT_NO_CACHE = re.compile(r"maxTokensInPagedKvCache (?:\([0-9]+\) )?must be large enough to process")
 _TENSORRT_CACHE_TOO_LARGE = re.compile(r"component could not be created: KV cache")
 _TENSORRT_FRAME = re.compile(r'File "[^"\n]{0,200}/tensorrt_llm/|\[TensorRT-LLM\]\[ERROR\]|\[TRT-LLM\]')
+_TRITON = re.compile(r"tritonserver|TRITONBACKEND_|(?:backend_model|model_lifecycle)\.cc:|creating modelInstanceState")
 
 
 def find_error(log: str) -> OutOfMemory | None:
@@ -157,17 +158,21 @@ def _of_ollama(log: str, error: OutOfMemory | None) -> OutOfMemory | None:
 
 
 def _of_tensorrt(log: str, error: OutOfMemory | None) -> OutOfMemory | None:
-    fraction, source = "trtllm-serve's --kv_cache_free_gpu_memory_fraction", "TensorRT-LLM"
+    fraction, program, source = "trtllm-serve's --kv_cache_free_gpu_memory_fraction", "trtllm-serve", "TensorRT-LLM"
+    if _TRITON.search(log):  # it loads an engine whose limits were set when it was built
+        fraction, program = "kv_cache_free_gpu_mem_fraction in the model's config.pbtxt", "trtllm-build"
     if _TENSORRT_NO_CACHE.search(log):
-        setting = f"lower trtllm-serve's --max_seq_len, or raise {fraction}"
+        setting = f"lower {program}'s --max_seq_len, or raise {fraction}"
         return OutOfMemory(source=source, detail="because too little memory is left for the KV cache", setting=setting)
     amounts = _TENSORRT_AMOUNT.findall(log)
     if not (_TENSORRT_FAILED.search(log) or (amounts and "Cuda Runtime (out of memory)" in log) or error):
         return None
-    failure = error or OutOfMemory(source="TensorRT", denied_bytes=int(amounts[-1]) if amounts else None)
+    failure = error or OutOfMemory(source="TensorRT")
+    if amounts and not failure.denied_bytes:
+        failure = OutOfMemory(source="TensorRT", denied_bytes=int(amounts[-1]))
     if not (_TENSORRT_FRAME.search(log) or "Executor creation failed" in log):
         return failure
-    tokens = "trtllm-serve's --max_num_tokens"
+    tokens = f"{program}'s --max_num_tokens"
     if _TENSORRT_CACHE_TOO_LARGE.search(log):
         return _beside_cache(replace(failure, source=source), fraction, f"lower {tokens}")
     is_before_cache = bool(amounts) or "component could not be created" in log
