@@ -15,6 +15,7 @@ from prometheus_client import CollectorRegistry
 
 from vgpu_controller import config
 from vgpu_controller.config import Config
+from vgpu_controller.placeholders import service as placeholders
 from vgpu_daemon import logs, memory, run
 from vgpu_daemon.http.endpoint import Endpoint
 from vgpu_kube.cluster.leader import Election
@@ -40,6 +41,9 @@ class App:
 
     def _enabled_jobs(self) -> Mapping[str, Job]:
         jobs: dict[str, Job] = {}
+        if self._config.has_placeholders:
+            own = {"namespace": self._config.namespace, "own_pod": socket.gethostname()}
+            jobs["placeholders"] = partial(placeholders.serve, self._api, **own, gpu_bytes=self._config.autoscaled_gpu_bytes)
         return jobs
 
     async def serve(self, stop: asyncio.Event) -> None:

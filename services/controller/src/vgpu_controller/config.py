@@ -3,15 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from vgpu_daemon import options
+from vgpu_daemon.run import BadUsage
+from vgpu_kube.quantity import parse_quantity
+from vgpu_state.errors import MalformedInput
+from vgpu_state.units import GIB
 
 PROG = "vgpu-controller"
 OPTIONS = (
     options.RUN_DIR,
     options.CONTROLLER_NAMESPACE,
+    options.PLACEHOLDERS,
+    options.AUTOSCALED_GPU_MEMORY,
     options.HTTP_LISTEN,
 )
 
@@ -23,6 +30,8 @@ class Config:
     run_dir: Path
     namespace: str
     http_listen: str
+    has_placeholders: bool
+    autoscaled_gpu_bytes: int  # 0 if unknown
 
     @property
     def debug_socket(self) -> Path:
@@ -40,4 +49,15 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         run_dir=options.absolute_path(values, options.RUN_DIR),
         namespace=values[options.CONTROLLER_NAMESPACE.name],
         http_listen=values[options.HTTP_LISTEN.name],
+        has_placeholders=options.flag(values, options.PLACEHOLDERS),
+        autoscaled_gpu_bytes=_gpu_bytes(values[options.AUTOSCALED_GPU_MEMORY.name]),
     )
+
+
+def _gpu_bytes(text: str) -> int:
+    if not text:
+        return 0
+    with suppress(MalformedInput):
+        if (gpu_bytes := parse_quantity(text, field="memory")) >= GIB:
+            return gpu_bytes
+    raise BadUsage(f"--{options.AUTOSCALED_GPU_MEMORY.name} is {text!r}; expected a GPU's memory with its unit, such as 80Gi")

@@ -229,6 +229,17 @@ NODE_HINTS = Option(
     "`true` or `false`: nominate a node for each waiting `binpack` pod, which saves the scheduler its search; "
     "components/node-hints sets it and adds the permissions",
 )
+PLACEHOLDERS = Option(
+    "placeholders",
+    "false",
+    "`true` or `false`: keep placeholder pods for waiting claims, so that an autoscaler adds nodes; set it with "
+    "components/autoscaling",
+)
+AUTOSCALED_GPU_MEMORY = Option(
+    "autoscaled-gpu-memory",
+    "",
+    "memory of the largest GPU that the autoscaler can add, such as `80Gi`; empty: unknown until it has added one",
+)
 CONTROLLER_NAMESPACE = Option("controller-namespace", "vgpu-manager", "namespace of the controller and its Lease")
 HOST_ROOT = Option("host-root", "", "deprecated and ignored: the host's mounts are read below --proc-root")
 LIBRARY_VERSION = Option(

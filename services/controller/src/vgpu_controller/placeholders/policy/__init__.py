@@ -1,0 +1,1 @@
+"""Decides which placeholders should exist. Pure."""

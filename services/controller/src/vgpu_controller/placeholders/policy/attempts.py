@@ -1,0 +1,83 @@
+"""Remembers the new node that a pod did not use, so that it gets no further one. Pure.
+
+The autoscaler may remove that node at any moment, so an attempt is recorded at once. It is withdrawn if the node gets claims.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+
+from vgpu_controller.placeholders.policy.demand import Demand
+from vgpu_kube import fields
+from vgpu_kube.documents import Document
+from vgpu_kube.requests.hardware import DeviceModel
+from vgpu_kube.scheduling.capacity import amount
+from vgpu_state.errors import MalformedInput
+
+RETRY_HOURS = 6
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Attempt:
+    """A node that was added while a pod waited. `is_misfit`: its GPUs can never serve the pod, so the attempt does not expire."""
+
+    node: str
+    since: datetime
+    is_misfit: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NewNode:
+    """A recently added node that admits the pods in question. `is_used`: it has had a claim."""
+
+    document: Document
+    created: datetime
+    devices: Collection[DeviceModel]
+    is_used: bool
+
+
+def plan_attempt(demand: Demand, earlier: Attempt | None, nodes: Iterable[NewNode], now: datetime) -> Attempt | None:
+    """Returns what keeps the pod from getting another node, if anything does."""
+    attempts = []
+    for node in nodes:
+        attempt = _assess(demand, node, now)
+        if earlier and earlier.node == node.document["metadata"]["name"] and node.devices:
+            earlier = attempt and replace(attempt, since=earlier.since)
+        attempts.append(attempt)
+    if earlier and not earlier.is_misfit and now - earlier.since >= timedelta(hours=RETRY_HOURS):
+        earlier = None
+    return max(filter(None, (earlier, *attempts)), key=lambda attempt: attempt.is_misfit, default=None)
+
+
+def encode_attempts(attempts: Mapping[str, Attempt]) -> str:
+    """Returns the attempts as JSON: by the pod's UID, the node, the time and whether it is a misfit."""
+    return json.dumps({uid: [attempt.node, attempt.since.isoformat(), attempt.is_misfit] for uid, attempt in attempts.items()})
+
+
+def decode_attempts(text: str) -> dict[str, Attempt]:
+    """Reads what `encode_attempts` wrote.
+
+    Raises:
+        MalformedInput: the text is anything else.
+    """
+    try:
+        return {
+            uid: Attempt(node=str(node), since=datetime.fromisoformat(since).astimezone(), is_misfit=bool(is_misfit))
+            for uid, (node, since, is_misfit) in json.loads(text).items()
+        }
+    except (ValueError, TypeError, AttributeError) as exc:
+        raise MalformedInput(f"the stored attempts are malformed: {exc}") from exc
+
+
+def _assess(demand: Demand, node: NewNode, now: datetime) -> Attempt | None:
+    pod, allocatable = demand.pod, fields.mapping(node.document, "status", "allocatable")
+    has_room = pod.cpus <= amount(allocatable.get("cpu", 0)) and pod.memory_bytes <= amount(allocatable.get("memory", 0))
+    if node.created < pod.created or not has_room:  # the pod's placeholder has not caused it
+        return None
+    is_misfit = bool(node.devices) and not all(any(map(need.fits, node.devices)) for need in demand.needs)
+    return (
+        Attempt(node=node.document["metadata"]["name"], since=now, is_misfit=is_misfit) if is_misfit or not node.is_used else None
+    )

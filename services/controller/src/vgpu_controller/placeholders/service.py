@@ -1,0 +1,221 @@
+"""Watches the cluster, and creates and deletes the placeholders that the planner wants."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from itertools import islice
+from typing import Any, TypeVar
+
+import structlog
+
+from vgpu_controller.placeholders.policy.attempts import Attempt, decode_attempts, encode_attempts
+from vgpu_controller.placeholders.policy.demand import PendingPod, read_budget, read_pod
+from vgpu_controller.placeholders.policy.planner import Cluster, Plan, Planner, keep_node
+from vgpu_daemon import run
+from vgpu_daemon.faults import Fault, Faults
+from vgpu_kube import fields
+from vgpu_kube.budgets import UNSCHEDULED_PODS
+from vgpu_kube.cluster.kept import keep_claim, keep_class
+from vgpu_kube.cluster.watched import VersionedWatchCache, WatchCache
+from vgpu_kube.connection import KubeApi
+from vgpu_kube.documents import Document
+from vgpu_kube.errors import ApiConflict, ApiNotFound, ApiRejected, ApiUnavailable
+from vgpu_kube.pods.placeholders import PLACEHOLDER
+from vgpu_kube.requests.hardware import Hardware, read_slice
+from vgpu_state import driver
+from vgpu_state.errors import MalformedInput
+
+_log = structlog.get_logger()
+
+_PASS_S, _RETRY_S = 1.0, 10.0
+_BUSY_S, _IDLE_PASSES = 8.0, 10  # this long after the last change, only every tenth pass plans
+_WRITES_PER_PASS = 100  # so that a long series of writes does not follow an outdated plan
+_DISCOVERY, _REPEAT = timedelta(minutes=1), timedelta(minutes=30)  # Events expire after an hour
+_NEVER = datetime.min.replace(tzinfo=UTC)
+_DRA = "/apis/resource.k8s.io/v1"
+_LABELS = {"app.kubernetes.io/name": PLACEHOLDER}
+_UNSCHEDULABLE = {
+    "type": "PodScheduled",
+    "status": "False",
+    "reason": "Unschedulable",
+    "message": "this pod never runs; it makes the autoscaler add a node for waiting GPU claims",
+}
+
+_T = TypeVar("_T")
+_Write = Callable[[], Coroutine[Any, Any, object]]
+
+
+async def serve(api: KubeApi, *, namespace: str, own_pod: str, gpu_bytes: int) -> None:
+    """Keeps the placeholders in `namespace` until cancelled. `own_pod` owns them, so they cannot outlive the controller."""
+    fault = Fault()
+    while True:
+        try:
+            owner = await api.request("GET", f"/api/v1/namespaces/{namespace}/pods/{own_pod}")
+            await _Placeholders(api, owner).serve(gpu_bytes)
+        except (ApiUnavailable, ApiRejected) as exc:
+            if fault.begins(str(exc)):
+                _log.warning("placeholders cannot start", reason=str(exc))
+        await asyncio.sleep(_RETRY_S)
+
+
+class _Placeholders:
+    def __init__(self, api: KubeApi, owner: Document) -> None:
+        self._api, self._owner, self._hardware = api, owner, Hardware()
+        namespace = owner["metadata"]["namespace"]
+        self._path = f"/api/v1/namespaces/{namespace}/pods"
+        self._store = f"/api/v1/namespaces/{namespace}/configmaps/vgpu-placeholders"
+        self._caches: list[WatchCache[Any]] = []
+        self._quiet_passes = 0
+        self._pods = self._watch("/api/v1/pods", read_pod, UNSCHEDULED_PODS)
+        self._nodes = self._watch("/api/v1/nodes", keep_node)
+        self._budgets = self._watch("/api/v1/namespaces", read_budget)
+        self._claims = self._watch(f"{_DRA}/resourceclaims", keep_claim)
+        self._classes = self._watch(f"{_DRA}/deviceclasses", keep_class)
+        self._watch(f"{_DRA}/resourceslices", read_slice, f"spec.driver={driver.NAME}").listeners.append(self._hardware.note)
+        daemon_sets = f"/apis/apps/v1/namespaces/{namespace}/daemonsets"
+        self._selector = self._watch(daemon_sets, _read_selector, "metadata.name=vgpu-manager")
+        self._existing = self._watch(self._path, _read_placeholder, f"spec.schedulerName={PLACEHOLDER}")
+        self._stored: dict[str, Attempt] = {}
+        self._reported: dict[tuple[str, str], datetime] = {}
+        self._karpenter = (False, _NEVER)
+        self._faults = Faults[str]()
+
+    async def serve(self, gpu_bytes: int) -> None:
+        stored = await self._api.request("GET", self._store)
+        try:
+            self._stored = decode_attempts(fields.mapping(stored, "data").get("attempts", "{}"))
+        except MalformedInput as exc:
+            _log.warning("earlier attempts are ignored", path=self._store, reason=str(exc))
+        planner = Planner(self._hardware, self._stored, gpu_bytes=gpu_bytes)
+        async with run.background_tasks({f"placeholders' watch {n}": cache.serve() for n, cache in enumerate(self._caches)}):
+            await self._existing.wait_listed()
+            while True:
+                await asyncio.sleep(_PASS_S)
+                self._quiet_passes += 1
+                if self._quiet_passes * _PASS_S <= _BUSY_S or not self._quiet_passes % _IDLE_PASSES:
+                    await self._pass(planner)
+
+    def _watch(self, path: str, keep: Callable[[Document], _T], selector: str = "") -> VersionedWatchCache[_T]:
+        cache = VersionedWatchCache(self._api, path, keep, fields=selector)
+        cache.listeners.append(self._note_change)
+        self._caches.append(cache)
+        return cache
+
+    def _note_change(self, *_change: object) -> None:
+        self._quiet_passes = 0
+
+    async def _pass(self, planner: Planner) -> None:
+        """Without a current view it wants no placeholders: an outdated one would get one node after another."""
+        selector, plan = next(iter(self._selector), None), Plan()
+        if any(self._pods) and self._api.now() - self._karpenter[1] > _DISCOVERY:
+            await self._try("discovery", self._discover)
+        if selector is not None and not any(cache.fault for cache in self._caches):
+            plan = planner.advance(self._cluster(selector))
+        if planner.attempts != self._stored:
+            await self._try("attempts", partial(self._save, dict(planner.attempts)))
+        for kind, writes in (("placeholders", self._changes(plan)), ("events", self._reports(plan))):
+            results = [await self._try(kind, write) for write in islice(writes, _WRITES_PER_PASS)]
+            if results and not any(results):
+                await asyncio.sleep(_RETRY_S)
+
+    def _cluster(self, selector: dict[str, str]) -> Cluster:
+        return Cluster(
+            pods=[pod for pod in self._pods if pod],
+            nodes=list(self._nodes),
+            claims=self._claims,
+            find_budget=partial(self._budgets.get, ""),
+            find_class=partial(self._classes.get, ""),
+            node_selector=selector,
+            has_karpenter=self._karpenter[0],
+            now=self._api.now(),
+        )
+
+    async def _try(self, kind: str, write: _Write) -> bool:
+        """Returns whether the request succeeded."""
+        try:
+            await write()
+        except (ApiUnavailable, ApiRejected) as exc:
+            if self._faults.begins(kind, str(exc.status) if isinstance(exc, ApiRejected) else "unreachable"):
+                _log.warning("a request for the placeholders failed", resource=kind, reason=str(exc))
+            return False
+        self._faults.end(kind)
+        return True
+
+    async def _discover(self) -> None:
+        is_served = False
+        with suppress(ApiNotFound):
+            is_served = bool(await self._api.request("GET", "/apis/karpenter.sh/v1"))
+        self._karpenter = (is_served, self._api.now())
+
+    async def _save(self, attempts: dict[str, Attempt]) -> None:
+        await self._api.request("PATCH", self._store, body={"data": {"attempts": encode_attempts(attempts)}})
+        self._stored = attempts
+
+    def _changes(self, plan: Plan) -> Iterator[_Write]:
+        """Yields the deletions first, so that the autoscaler never sees both the old and the new plan."""
+        existing = dict(self._existing)
+        for name in sorted(existing.keys() - plan.placeholders.keys()):
+            yield partial(self._delete, name)
+        for name, placeholder in plan.placeholders.items():
+            if name not in existing:
+                yield partial(self._create, name, placeholder)
+            elif not existing[name]:
+                yield partial(self._mark, name)
+
+    async def _delete(self, name: str) -> None:
+        with suppress(ApiNotFound):
+            await self._api.request("DELETE", f"{self._path}/{name}")
+
+    async def _create(self, name: str, placeholder: Document) -> None:
+        owner = {"apiVersion": "v1", "kind": "Pod", **{key: self._owner["metadata"][key] for key in ("name", "uid")}}
+        # It is never pulled. A policy for registries admits the controller's own.
+        container = {"name": "never-runs", "image": self._owner["spec"]["containers"][0]["image"]}
+        spec = {"schedulerName": PLACEHOLDER, "automountServiceAccountToken": False, **placeholder["spec"]}
+        pod = {
+            "metadata": {"name": name, "labels": _LABELS | placeholder["labels"], "ownerReferences": [owner]},
+            "spec": {**spec, "containers": [{**container, "resources": placeholder["resources"]}]},
+        }
+        with suppress(ApiConflict):  # the cache lags
+            await self._api.request("POST", self._path, body=pod)
+            await self._mark(name)
+
+    async def _mark(self, name: str) -> None:
+        """Sets the condition that autoscalers look for. No scheduler does."""
+        with suppress(ApiNotFound):
+            await self._api.request("PATCH", f"{self._path}/{name}/status", body={"status": {"conditions": [_UNSCHEDULABLE]}})
+
+    def _reports(self, plan: Plan) -> Iterator[_Write]:
+        now = self._api.now()
+        self._reported = {key: moment for key, moment in self._reported.items() if now - moment < _REPEAT}
+        for pod, message in plan.denials.items():
+            if (pod.uid, message) not in self._reported:
+                yield partial(self._report, pod, message)
+
+    async def _report(self, pod: PendingPod, message: str) -> None:
+        now = self._reported[pod.uid, message] = self._api.now()  # also if it fails, or that would delay the placeholders
+        event = {
+            "metadata": {"generateName": "vgpu-placeholders-"},
+            "involvedObject": {"apiVersion": "v1", "kind": "Pod", "namespace": pod.namespace, "name": pod.name, "uid": pod.uid},
+            "type": "Warning",
+            "reason": "VgpuNoNodeRequested",
+            "message": message,
+            "source": {"component": "vgpu-controller"},
+            **dict.fromkeys(("firstTimestamp", "lastTimestamp"), now.strftime("%Y-%m-%dT%H:%M:%SZ")),
+        }
+        await self._api.request("POST", f"/api/v1/namespaces/{pod.namespace}/events", body=event)
+        _log.info("a pod gets no node", namespace=pod.namespace, pod=pod.name, reason=message)
+
+
+def _read_selector(daemon_set: Document) -> dict[str, str]:
+    """Returns dra-plugin's nodeSelector, without the label that the GPU Operator sets only after a node has joined."""
+    selector = fields.mapping(daemon_set, "spec", "template", "spec", "nodeSelector")
+    return {name: value for name, value in selector.items() if not name.startswith("nvidia.com/gpu.deploy.")}
+
+
+def _read_placeholder(pod: Document) -> tuple[str, bool]:
+    """Returns its name, and whether it is marked as unschedulable."""
+    return pod["metadata"]["name"], bool(fields.sequence(pod, "status", "conditions"))
