@@ -232,6 +232,33 @@ def test_page_does_not_follow_its_context_to_another_server(gateway: Gateway) ->
         assert problem_of(page).endswith("log in again")
 
 
+def test_fatal_log_line_of_a_credential_plugin_is_shown(gateway: Gateway) -> None:
+    lines = "I0105 10:00:00.000001 7 cred.go:90] starting\nF0105 10:00:00.000002 7 cred.go:145] run gcloud auth login"
+    gateway.write_kubeconfig(plugin_user(f"raise SystemExit({lines!r})", "Never"))
+
+    with run_in_terminal(gateway, "top") as session:
+        output = session.read_until("kubectl vgpu: ")
+
+    assert ("run gcloud auth login" in output, "starting" in output) == (True, False)
+
+
+def test_global_flags_of_kubectl_reach_the_api_server(gateway: Gateway, monkeypatch: pytest.MonkeyPatch) -> None:
+    seen = set()
+
+    def record(handler: _Handler, *_: object) -> None:
+        seen.add((handler.headers["Impersonate-User"], *handler.headers.get_all("Impersonate-Group", ())))
+
+    monkeypatch.setattr(_Handler, "log_request", record)
+    gateway.write_kubeconfig({"token": "expired"}, current="other")
+    flags = ("--as-group=a", "--as-group", "b", "--cluster", "ours", "--token=first", "--request-timeout=9s")
+
+    with run_in_terminal(gateway, "--as", "jane", "top", *flags, "--disable-compression") as session:
+        assert session.process.wait(PATIENCE_S) == 0
+        assert session.read_until(_NO_GPUS) == ""
+
+    assert seen == {("jane", "a", "b")}
+
+
 def test_credential_plugin_prompts_on_the_terminal(gateway: Gateway) -> None:
     gateway.write_kubeconfig(plugin_user(_PROMPTING_PLUGIN, "Always"))
     with run_in_terminal(gateway, "top") as session:

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from vgpu_kubectl.commands.parser import cluster_parser, node_parser
+from vgpu_kubectl.output.arguments.flags import split_global_flags
 from vgpu_kubectl.output.arguments.order import normalize_arguments
 from vgpu_kubectl.transport.errors import ApiFailed
 
@@ -51,7 +52,9 @@ def _run(arguments: list[str]) -> int:
     if is_on_node := _is_on_node(sys.argv):
         options = _parse(node_parser(), [word for word in arguments if word != _NODE_OPTION])
     else:
-        options = _parse(cluster_parser(), arguments)
+        flags, others = split_global_flags(arguments)
+        options = _parse(cluster_parser(), others)
+        options.global_flags = flags
     from vgpu_kubectl.commands import dispatch
 
     return dispatch.run_on_node(options) if is_on_node else dispatch.run_plugin(options)

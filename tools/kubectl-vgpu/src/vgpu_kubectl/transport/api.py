@@ -57,7 +57,7 @@ def open_api(flags: Sequence[str] = (), *, namespace: str = "", program: str = "
         try:
             with _open_route(flags, program) as (route, default_namespace):
                 api = Api(route, threads, lambda: namespace or default_namespace())
-                api.kubectl_flags = tuple(flags)
+                api.kubectl_flags = tuple(flag for flag in flags if not flag.startswith(("--token=", "--password=")))
                 with closing(api):
                     yield api
         finally:
@@ -86,7 +86,7 @@ class Api:
 
     def __init__(self, socket_path: str | Route, threads: ThreadPoolExecutor, find_namespace: Callable[[], str]) -> None:
         self.hidden: set[str] = set()
-        self.kubectl_flags: tuple[str, ...] = ()  # They select the cluster, so suggested commands repeat them.
+        self.kubectl_flags: tuple[str, ...] = ()  # They select the cluster, so suggested commands repeat them, without secrets.
         self.show_progress: Callable[[str], None] = lambda _: None
         self._http = HttpClient(ProxyRoute(socket_path) if isinstance(socket_path, str) else socket_path)
         self._threads = threads

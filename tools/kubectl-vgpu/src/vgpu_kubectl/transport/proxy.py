@@ -23,7 +23,7 @@ from vgpu_kubectl.transport.prompts import LoginState, Terminal, kill_descendant
 # kubectl and removes the directory. Both ignore Ctrl-C, because this program may still need the proxy to clean up.
 # The shell's stdout is this program's terminal, which becomes kubectl's stdin. All output of kubectl goes to stderr.
 _SUPERVISOR = 'trap "" INT HUP; "$@" <&1 >&2 & trap "" TERM; exec >/dev/null 2>&1; cat; kill $!; wait; rm -r "$0"'
-_LOG_LINE = re.compile(rb"[IWEF]\d{4} ")
+_LOG_LINE = re.compile(rb"[IWE]\d{4} ")  # klog's format. A fatal line is shown: GKE's plugin reports its failure in one.
 _SERVING, _ERROR = b"Starting to serve on ", b"error: "
 _STDERR = 2
 _PIPE_BYTES = 1 << 16
