@@ -180,6 +180,18 @@ async def test_resource_in_the_wrong_domain_gets_a_suggestion(judge, kind):
     await check(judge, pods({}, with_limits({"nvidia.com/gpu": "1", "nvidia.com/memory": "8Gi"}, kind)), expected)
 
 
+@pytest.mark.parametrize("resource", ["nvidia.com/gpumem", "nvidia.com/vgpu-number"])
+@pytest.mark.parametrize("is_installed", [False, True])
+@pytest.mark.usefixtures("judge")
+async def test_legacy_resource_names_the_component_unless_it_is_installed(bench, resource, is_installed):
+    judge = MetadataValidator(
+        bench.view, legacy_resources=DEFAULTS.resources, has_packing=lambda: True, has_old_names=lambda: is_installed
+    )
+    expected = Mentions(f"container main: the pod stays Pending unless a node advertises {resource}", "add components/old-names")
+
+    await check(judge, pods({}, with_limits({"nvidia.com/gpu": "1", resource: "1"})), *[expected] * (not is_installed))
+
+
 def test_misspelt_resources_reach_the_webhook_and_usual_ones_do_not():
     (entry,) = (entry for entry in ENTRIES["webhooks"] if entry["name"].startswith("metadata."))
     pattern = re.search(r"name\.matches\('(.*?)'\)", entry["matchConditions"][-1]["expression"])[1]

@@ -100,6 +100,7 @@ class App:
             legacy_resources=self._config.old_names.resources,
             has_packing=has_packing,
             legacy_settings=self._config.old_names,
+            has_old_names=partial(self._entries.has_subject, "old-names"),
         )
         legacy_quota = QuotaValidator(self._api, self._quota_usage, self._quota_status, self._config.namespace)
         short_quota = QuotaValidator(self._api, self._short_usage, self._short_status, self._config.namespace)

@@ -25,6 +25,15 @@ def explain_misspelt(pod: Document, known: Collection[str]) -> Iterator[str]:
             yield f"container {container}: the pod stays Pending unless a node advertises {resource}; did you mean {meant}?"
 
 
+def explain_unconverted(pod: Document, legacy: Collection[str]) -> Iterator[str]:
+    """Yields a warning for each container with a `legacy` resource. It is no error, because the former stack may serve it."""
+    for container, resource in {container: resource for container, resource in _requested(pod) if resource in legacy}.items():
+        yield (
+            f"container {container}: the pod stays Pending unless a node advertises {resource}; to convert legacy resource "
+            "names, add components/old-names (Helm: components.old-names=true)"
+        )
+
+
 def explain_bypassed_scheduler(pod: Document, *, converted: Collection[str], of_classes: Collection[str]) -> Iterator[str]:
     """Yields a warning for each resource that gets no claim, because the new pod bypasses the scheduler.
 

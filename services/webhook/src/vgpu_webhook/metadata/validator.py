@@ -17,7 +17,7 @@ from vgpu_webhook.cluster.view import ClusterView
 from vgpu_webhook.conversion.policy.pod_edits import MARK, find_gpu_containers
 from vgpu_webhook.conversion.policy.settings import DEFAULT_DOMAIN, DEFAULTS, Settings
 from vgpu_webhook.metadata.keys import MetadataOwner, explain_keys
-from vgpu_webhook.metadata.resources import explain_bypassed_scheduler, explain_misspelt
+from vgpu_webhook.metadata.resources import explain_bypassed_scheduler, explain_misspelt, explain_unconverted
 from vgpu_webhook.packing.policy.choice import (
     Choice,
     GpuPolicy,
@@ -41,7 +41,9 @@ class MetadataValidator:
         legacy_resources: Collection[str],
         has_packing: Callable[[], bool],
         legacy_settings: Settings = DEFAULTS,
+        has_old_names: Callable[[], bool] = lambda: True,
     ) -> None:
+        self._has_old_names = has_old_names
         self._legacy_settings = legacy_settings
         self._cluster = cluster
         self._legacy_resources = {*legacy_resources, *short_form.NAMES.all}
@@ -60,6 +62,8 @@ class MetadataValidator:
     def _of_resources(self, review: Review, pod: Document) -> Iterator[str]:
         of_classes = {device_class["spec"]["extendedResourceName"] for device_class in self._cluster.classes}
         yield from explain_misspelt(pod, of_classes | self._legacy_resources)
+        if not self._has_old_names():
+            yield from explain_unconverted(pod, self._legacy_resources - short_form.NAMES.all - of_classes - {short_form.GPU})
         # In an update, the scheduler may have set `nodeName`.
         if review.operation == "CREATE" and not self._will_be_converted(review, pod):
             yield from explain_bypassed_scheduler(pod, converted=self._legacy_resources, of_classes=of_classes)
