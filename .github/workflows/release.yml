@@ -16,6 +16,16 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      # The images get their tag from the version, and nodes keep an image whose tag is published again.
+      - name: Check the tag
+        run: |
+          version=$(sed -n 's/^__version__ = "\(.*\)"$/\1/p' shared/state/src/vgpu_state/__init__.py)
+          if [ "$GITHUB_REF_NAME" != "v$version" ]; then
+            echo "::error::This commit has the version $version. Change the version, or tag it v$version."
+            exit 1
+          fi
+      # With cosign, the release fails unless it can verify the enforcement library.
+      - uses: sigstore/cosign-installer@v4.1.1
       - run: docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
       - run: >-
           make release REGISTRY="ghcr.io/${GITHUB_REPOSITORY,,}"

@@ -1,0 +1,30 @@
+"""The release workflow publishes only the version that its tag names, and can verify the enforcement library."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+
+from vgpu_state import __version__
+
+ROOT = Path(__file__).parents[2]
+STEPS = yaml.safe_load((ROOT / ".github/workflows/release.yml").read_text())["jobs"]["release"]["steps"]
+
+
+@pytest.mark.parametrize(("tag", "is_released"), [(f"v{__version__}", True), (f"v{__version__}-rc.1", False), ("v0.0.1", False)])
+def test_first_command_stops_unless_the_tag_is_the_version(tag, is_released):
+    step = next(step for step in STEPS if "run" in step)
+    assert step.get("name") == "Check the tag"
+
+    command, env = ["bash", "-e", "-c", step["run"]], {"PATH": "/usr/bin:/bin", "GITHUB_REF_NAME": tag}
+    done = subprocess.run(command, cwd=ROOT, env=env, capture_output=True, text=True, check=False)
+
+    assert (done.returncode == 0, f"tag it v{__version__}" in done.stdout) == (is_released, not is_released)
+
+
+def test_cosign_is_installed_before_the_release_is_built():
+    """With cosign, release.sh fails unless it verifies the library. The installer has installed cosign 3 since its version 4."""
+    actions = [step.get("uses", "").partition(".")[0] or step["run"].split()[0] for step in STEPS]
+
+    assert "sigstore/cosign-installer@v4" in actions[: actions.index("make")]
