@@ -81,6 +81,13 @@ def test_library_that_throttles_a_captured_launch_for_a_few_polls_has_no_defect(
     assert find_defects(library) == LibraryFindings()
 
 
+def test_library_that_fails_under_a_compute_limit_loses_only_the_check_that_has_one() -> None:
+    rule = "struct vgpu_slot cuda_slot(CUdevice device)\n{"
+    library = stand_in.edited(rule, f"{rule} if (control_limits()->slots[5].core_limit) __builtin_exit(1);")
+
+    assert find_defects(library) == LibraryFindings(inconclusive=("capture-hangs",))
+
+
 def test_checks_that_cannot_start_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     library = stand_in.library()
     monkeypatch.setattr("sys.executable", "/missing")

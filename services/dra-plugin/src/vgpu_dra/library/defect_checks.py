@@ -1,9 +1,10 @@
 """Checks an enforcement library for known defects, over a stub driver. `defects` starts it as a program.
 
-    python -m vgpu_dra.library.defect_checks TIMEOUT_S LIBRARY_FD LIMITS_FD OVERSUBSCRIBED_LIMITS_FD GPU_UUID LIMIT_BYTES
+    python -m vgpu_dra.library.defect_checks TIMEOUT_S LIBRARY_FD LIMITS_FD OVERSUBSCRIBED_FD GPU_UUID LIMIT_BYTES THROTTLED_FD
 
-The second limits file has twice the memory, of which LIMIT_BYTES are resident, and a compute limit. Each check loads the library
-in its own process, so that a crash or a hang costs only that check. It prints a line for each: the defect's name and a `Result`.
+The second limits file has twice the memory, of which LIMIT_BYTES are resident. The third has a compute limit. Each check loads
+the library in a process of its own, so that a crash or a hang costs only that check. It prints a line for each: the defect's name
+and a `Result`.
 """
 
 from __future__ import annotations
@@ -244,7 +245,7 @@ def _capture_hangs(program: StubProgram) -> bool:
     The stub returns one after a few polls, as if a neighbor had started. With the defect, only that ends the wait. Counting polls
     instead of time keeps the result the same on a busy node.
     """
-    program.limits = program.oversubscribed
+    program.limits = program.throttled
     program.start()
     stream = program.create("cuStreamCreate", 0)
     launch = partial(program.call, "cuLaunchKernel", 1, *[1] * 6, 0, stream)  # any function, with one thread

@@ -19,13 +19,9 @@ WORKAROUNDS = {
     "session-path-overrides": "containers get an empty VGPU_CONFIG_SESSION_PATH",
 }
 
-_OVERSUBSCRIBED = replace(
-    probe.LIMITS,
-    slots={
-        index: replace(slot, memory_bytes=2 * slot.memory_bytes, cores_percent=30, ceiling_percent=30)
-        for index, slot in probe.LIMITS.slots.items()
-    },
-)
+((_INDEX, _SLOT),) = probe.LIMITS.slots.items()
+_OVERSUBSCRIBED = replace(probe.LIMITS, slots={_INDEX: replace(_SLOT, memory_bytes=2 * _SLOT.memory_bytes)})
+_THROTTLED = replace(probe.LIMITS, slots={_INDEX: replace(_SLOT, cores_percent=30, ceiling_percent=30)})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,13 +77,14 @@ def _run_checks(library: bytes, timeout_s: float) -> subprocess.CompletedProcess
         probe.read_only_file(library) as library_fd,
         probe.read_only_file(encode_limits(probe.LIMITS)) as limits_fd,
         probe.read_only_file(encode_limits(_OVERSUBSCRIBED)) as oversubscribed_fd,
+        probe.read_only_file(encode_limits(_THROTTLED)) as throttled_fd,
     ):
         files = (library_fd, limits_fd, oversubscribed_fd)
-        arguments = (timeout_s, *files, probe.UUID, probe.LIMIT_BYTES)
+        arguments = (timeout_s, *files, probe.UUID, probe.LIMIT_BYTES, throttled_fd)
         return subprocess.run(
             [sys.executable, "-PSB", "-m", "vgpu_dra.library.defect_checks", *map(str, arguments)],
             env=env,
-            pass_fds=files,
+            pass_fds=(*files, throttled_fd),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,

@@ -25,10 +25,13 @@ class Denied(Exception):
 class StubProgram:
     """A CUDA program with the library. It is constructed once, and each check's process calls `load` on its copy."""
 
-    def __init__(self, library_fd: str, limits_fd: str, oversubscribed_fd: str, uuid: str, limit_bytes: str) -> None:
+    def __init__(  # noqa: PLR0913 - they are the arguments of the command
+        self, library_fd: str, limits_fd: str, oversubscribed_fd: str, uuid: str, limit_bytes: str, throttled_fd: str = ""
+    ) -> None:
         self.limit_bytes = int(limit_bytes)
         self.part_bytes = self.limit_bytes * 3 // 10 // (2 * MIB) * (2 * MIB)  # three fit, and a fourth does not
         self.limits, self.oversubscribed = probe_child.path_of(int(limits_fd)), probe_child.path_of(int(oversubscribed_fd))
+        self.throttled = probe_child.path_of(int(throttled_fd or limits_fd))
         self._path, self._head = probe_child.path_of(int(library_fd)), os.pread(int(library_fd), 64, 0)
         self.gpu = StubGpu(uuid)
         self.driver = self.gpu.load(self._head)
