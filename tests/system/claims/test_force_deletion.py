@@ -12,6 +12,7 @@ from vgpu_simulator.kubelet.values import KubeletRefusal
 from vgpu_simulator.node.manifests import Manifest, PodManifest, whole
 from vgpu_testkit.api.server import ApiServer
 from vgpu_testkit.dra.bench import Container, DraBench
+from vgpu_testkit.dra.reservations import node_events, tainted
 
 FIRST, SECOND = PodManifest(name="first"), PodManifest(name="second")
 CLAIM = Manifest(name="solver", shares=(whole("gpu", "gpu-2"),), reserved_for=(FIRST,))
@@ -42,6 +43,33 @@ async def test_events_name_the_running_pod_and_then_the_release(bench: DraBench,
         ("Normal", "VgpuClaimStillInUse", f"{claim} is no longer in use, and was unprepared"),
     ]
     assert [event["message"] for event in server.events.of("ResourceClaim")] == [in_use]
+
+
+@pytest.mark.parametrize("remover", ["kubelet", "dra-plugin"])
+async def test_taint_and_warning_end_after_a_restart(bench: DraBench, server: ApiServer, remover: str) -> None:
+    server.claims.put(CLAIM.document())
+    await bench.start()
+    await bench.prepare(CLAIM)
+    set_processes(bench, FIRST, 4_000_000)
+    with pytest.raises(KubeletRefusal, match="is still running"):
+        await bench.unprepare(CLAIM)
+    await server.until(lambda: tainted(server) == ["gpu-2", "vgpu-2"] and bool(server.events.of("Node")))
+
+    bench.dra.kill()
+    set_processes(bench, FIRST)
+    server.wipe()
+    if remover == "kubelet":
+        await bench.start()
+        await server.until(lambda: tainted(server) == ["gpu-2", "vgpu-2"])
+        await bench.unprepare(CLAIM)
+    else:
+        server.claims.stored.clear()
+        bench.dra.timers["vgpu_dra.claims.vanished:VanishedClaims.serve.pace.settle_s"] = 0
+        await bench.start()
+
+    end = ("Normal", f"claim research/solver ({CLAIM.uid}) is no longer in use, and was unprepared")
+    await server.until(lambda: node_events(server, "VgpuClaimStillInUse")[1:] == [end])
+    await server.until(lambda: bool(server.slices) and tainted(server) == [])
 
 
 @pytest.mark.parametrize("name", ["second", "first"], ids=["another name", "recreated"])

@@ -63,6 +63,19 @@ async def test_overrun_is_named_ends_and_is_named_again_after_a_restart(bench, s
     assert killed(bench) == []
 
 
+async def test_overrun_that_ends_during_a_restart_is_reported_as_ended(bench, server):
+    await run_both(bench, server)
+    use(bench, 78000)
+    await server.until(lambda: len(reasons(server)) == 2)
+
+    bench.dra.kill()
+    use(bench, 8000)
+    await bench.start()
+
+    await server.until(lambda: len(reasons(server)) == 4)
+    assert sorted(reasons(server)[2:]) == [(GREEDY.pod_uid, "VgpuOverrunEnded"), (VICTIM.pod_uid, "VgpuOverrunEnded")]
+
+
 async def test_offender_is_stopped_where_that_is_enabled(bench, server):
     bench.dra.environment["VGPU_STOP_OVERRUNS"] = "true"
     await run_both(bench, server)

@@ -489,3 +489,29 @@ async def test_answer_of_dra_plugin_that_cannot_be_read_refuses_the_container(
     answer = await attached.call("CreateContainer", messages.create())
 
     assert answer == Response(code=13, message=f"EnsurePartition {_WHO}: cannot decode dra-plugin's response to EnsurePartition")
+
+
+def _create_with_whole_gpu() -> nri.CreateContainerRequest:
+    request = messages.create(env=())
+    request.container.linux.devices.add(path="/dev/nvidia3", type="c", major=195, minor=3)
+    return request
+
+
+@pytest.mark.parametrize(
+    ("fault", "message"),
+    [(None, ""), (errors.PreconditionFailed("stale"), "CheckAllocation: stale"), (errors.NotReady("no API"), ""), (Bug(), "")],
+)
+async def test_whole_gpu_is_rejected_only_for_a_stale_allocation(
+    attached: PluginConnection, dra: FakePartitions, fault: Exception | None, message: str
+) -> None:
+    dra.faults = {"CheckAllocation": fault} if fault else {}
+
+    answer = await attached.call("CreateContainer", _create_with_whole_gpu())
+
+    (request,) = dra.asked("CheckAllocation")
+    assert (request.container.pod.uid, [device.path for device in request.container.devices]) == (POD_UID, ["/dev/nvidia3"])
+    assert (answer.code != 0, answer.message) == (bool(message), message)
+
+
+async def test_whole_gpu_starts_without_dra_plugin(without_dra: PluginConnection) -> None:
+    assert (await without_dra.call("CreateContainer", _create_with_whole_gpu())).code == 0

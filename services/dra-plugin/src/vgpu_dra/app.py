@@ -93,6 +93,9 @@ class App:
         self._recorder: Recorder = NoRecorder() if self._control_plane is None else self._control_plane.recorder
         self._calls = Calls(self._workers, self._metrics, self._recorder)
         self._peers = PeerServices(settings, state, self._gpus, self._calls, kubelet)
+        plane = self._control_plane
+        self._tracker = None if plane is None else state.pod_tracker(plane.claims, self._calls, self._pod_resources)
+        self._peers.partitions.allocations = self._tracker
         self._library = LibraryWatch(
             Path(settings.agent.library), self._library_digest, on_defects=partial(self._recorder.node, Reason.LIBRARY_DEFECTS)
         )
@@ -186,6 +189,7 @@ class App:
         except StorageFailed as exc:
             raise StartFailed(f"cannot recover the claims tree: {exc}") from exc
         await self._workers.run(self._pool.recover)
+        await self._workers.run(state.claims.reservations.recover)
         await self._workers.run(partial(state.claims.hardware.sharing.withdraw_orphaned_plans, self._settings.offer.owners))
         self._metrics.events.labels("claim_quarantined").inc(len(state.ledger.quarantined))
         startup.report_quarantined(state.ledger, self._recorder)
@@ -227,6 +231,9 @@ class App:
             "labels": label_watch.serve(self._state.node.labels, self._workers),
             "library": self._library.serve(every_s=self._settings.gpu_poll_s),
             "overruns": self._overruns.serve(),
+            "reservations": self._state.claims.reservations.serve(
+                self._recorder, taints=self._taints, on_change=self._offer_changed
+            ),
             **self._peers.barrier_servers(),
         }
         if self._state.node.rules.has_shares:
@@ -235,7 +242,7 @@ class App:
         if self._settings.gates.is_on(Gate.NRI_SUPPORT):  # without NRI, nri-plugin's absence is no fault
             tasks["session watch"] = self._peers.session_watch.serve()
         if (plane := self._control_plane) is not None:
-            tasks |= self._state.collectors(plane.claims, self._calls, self._pod_resources)
+            tasks |= self._state.collectors(plane.claims, self._calls, self._pod_resources, self._tracker)
             tasks["control plane"] = plane.serve()
             if self._settings.monitor_socket is not None:
                 tasks["usage"] = plane.publish_usage(
@@ -251,12 +258,12 @@ class App:
         startup.finish_recovery(self._state.tree, boot_id=self._boot_id)
 
     def _taints(self) -> Taints:
-        """The taints of unhealthy devices, and that of an unwritable disk on every GPU."""
+        """The taints of unhealthy and reserved devices, and that of an unwritable disk on every GPU."""
         taints = dict(self._health.taints())
         if (taint := self._disk.taint) is not None:
             with suppress(NotReady):  # the GPUs are not known yet
                 taints |= {gpu.uuid: (*taints.get(gpu.uuid, ()), taint) for gpu in self._gpus.inventory().gpus}
-        return taints
+        return self._state.claims.reservations.with_taints(taints)
 
     def _library_digest(self) -> str | None:
         """Returns the SHA-256 of the enforcement library.

@@ -76,12 +76,14 @@ class VgpuContainer:
 class HookTarget:
     """The container that a call of the runtime is about. `vgpu` is None when the env has no grant, or the runtime left it out.
 
-    `limit_env` has the variables on which its limits depend, and those of the library's workarounds.
+    `limit_env` has the variables on which its limits depend, and those of the library's workarounds. `with_gpus` is the
+    container if it is being created with NVIDIA's device nodes and without a grant.
     """
 
     runtime_id: str
     vgpu: VgpuContainer | None
     limit_env: tuple[tuple[str, str], ...] = ()
+    with_gpus: VgpuContainer | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -53,6 +53,11 @@ class PartitionsClient:
             start_hook=answer.start_hook,
         )
 
+    async def check_allocation(self, container: VgpuContainer, *, deadline_s: float) -> None:
+        """Raises PreconditionFailed if the container has whole GPUs or MIG devices that its claim is no longer allocated."""
+        request = partitions.CheckAllocationRequest(container=_encode(container))
+        await self._call("CheckAllocation", request, partitions.CheckAllocationResponse, deadline_s=deadline_s)
+
     async def record_start(
         self, container: VgpuContainer, *, unplaced_in: int | None, deadline_s: float, env: Iterable[tuple[str, str]] = ()
     ) -> None:

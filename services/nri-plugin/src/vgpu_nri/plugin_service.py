@@ -1,7 +1,7 @@
 """Answers the calls of the container runtime: NRI's Plugin service.
 
 If a plugin does not answer in time, the runtime creates the container without it, which would mean without limits. Only an error
-reply stops the container, so every fault here becomes an error reply, in time. A call about a container without a vGPU is
+reply stops the container, so every fault here becomes an error reply, in time. A call about a container without a GPU is
 answered at once, without calling dra-plugin.
 """
 
@@ -24,7 +24,7 @@ from vgpu_nri.partitions_client import PartitionsClient
 from vgpu_nri.protocol.session import Session
 from vgpu_nri.protocol.ttrpc.envelope import Request, Response
 from vgpu_nri.telemetry import HookCall, Telemetry
-from vgpu_state.errors import MalformedInput, NotReady, VgpuError
+from vgpu_state.errors import MalformedInput, NotReady, PreconditionFailed, VgpuError
 
 _log = structlog.get_logger()
 
@@ -178,9 +178,25 @@ class PluginService:
     def _create(self, payload: bytes) -> _Done | _Pending:
         self._session.admit_hook()
         subject = wire.decode_create(payload)
+        if subject.with_gpus is not None:
+            work = partial(self._check_allocation, subject.with_gpus)
+            return _Pending(hook="create", call="CheckAllocation", subject=subject, work=work)
         if subject.vgpu is None:
             return _not_ours("create", subject)
         return _Pending(hook="create", call="EnsurePartition", subject=subject, work=partial(self._ensure, subject, subject.vgpu))
+
+    async def _check_allocation(self, container: VgpuContainer, deadline_s: float) -> _Done:
+        """Rejects the container only if dra-plugin does: whole GPUs must start while that is unavailable or older."""
+        reason = ""
+        try:
+            await self._partitions.check_allocation(container, deadline_s=deadline_s)
+        except PreconditionFailed:
+            raise
+        except VgpuError as exc:
+            reason = str(exc)
+        return _Done(
+            hook="create", payload=wire.EMPTY, outcome=telemetry.NOT_OURS, runtime_id=container.runtime_id, reason=reason
+        )
 
     async def _ensure(self, subject: HookTarget, container: VgpuContainer, deadline_s: float) -> _Done:
         self._ledger.expect(container.runtime_id)

@@ -105,7 +105,12 @@ def decode_create(payload: bytes) -> HookTarget:
         PreconditionFailed: the container has a grant, and more mounts or env entries than such a container may have.
     """
     request = _parse(nri.CreateContainerRequest, payload)
-    return _subject(request.container, request.pod)
+    subject = _subject(request.container, request.pod)
+    if subject.vgpu is None and b"/dev/nvidia" in request.container.linux.SerializeToString():
+        container = _container(request.container, request.pod, [], ())
+        if not hook_rules.allows_all_devices(container.device_rules):  # a privileged container has the GPUs of all claims
+            return HookTarget(runtime_id=subject.runtime_id, vgpu=None, with_gpus=container)
+    return subject
 
 
 def decode_start(payload: bytes) -> HookTarget:

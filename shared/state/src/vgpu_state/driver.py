@@ -29,6 +29,8 @@ OLD_NAMES_MARK: Final = f"{NAME}/old-names"  # the label and annotation of a pod
 RETIRED_KIND_TAINT: Final = f"{NAME}/retired-kind"
 # The taint of all devices of a node whose state or CDI directory is full or read-only. Its value is the name of the errno.
 DISK_TAINT: Final = f"{NAME}/disk-unwritable"
+# The taint of a device that the scheduler counts as free, but that the node keeps reserved for an earlier pod.
+STILL_IN_USE_TAINT: Final = f"{NAME}/still-in-use"
 # The taints of a MIG placement that the pool no longer publishes, and of one that overlaps an instance which cannot be removed.
 MIG_RETIRED_TAINT: Final = f"{NAME}/mig-retired"
 MIG_BLOCKED_TAINT: Final = f"{NAME}/mig-blocked"

@@ -56,6 +56,10 @@ class DraCalls:
         )
         return await self._partition_call("EnsurePartition", request, partitions.EnsurePartitionResponse)
 
+    async def check_allocation(self, container: partitions.Container) -> None:
+        request = partitions.CheckAllocationRequest(container=container)
+        await self._partition_call("CheckAllocation", request, partitions.CheckAllocationResponse)
+
     async def record_start(self, runtime_id: str, pid: int) -> None:
         request = partitions.RecordStartRequest(runtime_id=runtime_id, pid=pid)
         await self._partition_call("RecordStart", request, partitions.RecordStartResponse)

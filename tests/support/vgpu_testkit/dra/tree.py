@@ -173,8 +173,8 @@ class DraTree:
         directory.rmdir()
 
     def mount_table(self, mounts: Iterable[Mount]) -> str:
-        """/proc/<pid>/mountinfo of a container with these mounts, later ones on top."""
-        lines = ["10 1 0:9 / / rw - overlay overlay rw"]
+        """/proc/<pid>/mountinfo of a container with the driver and these mounts, later ones on top."""
+        lines = ["10 1 0:9 / / rw - overlay overlay rw", "9 10 8:1 /driver/libcuda.so /usr/lib64/libcuda.so.1 ro - ext4 sda1 rw"]
         number_at = {"/": 10}
         for number, mount in enumerate(mounts, start=11):
             parent = number_at[max((place for place in number_at if mount.destination.startswith(place)), key=len)]

@@ -20,7 +20,7 @@ from vgpu_simulator.polling import PATIENCE_S
 from vgpu_state.errors import VgpuError
 
 _SERVICE = "/vgpu.partitions.v1.Partitions"
-_METHODS = ("EnsurePartition", "RecordStart", "ReleasePartition", "Synchronize", "RenewSession")
+_METHODS = ("EnsurePartition", "CheckAllocation", "RecordStart", "ReleasePartition", "Synchronize", "RenewSession")
 
 
 class FakePartitions:
@@ -92,6 +92,9 @@ class FakePartitions:
             partition=f"{pod.uid}_{request.container.name}",
             start_hook=self.start_hook,
         )
+
+    def _CheckAllocation(self, _: partitions.CheckAllocationRequest) -> partitions.CheckAllocationResponse:  # noqa: N802
+        return partitions.CheckAllocationResponse()
 
     def _RecordStart(self, _: partitions.RecordStartRequest) -> partitions.RecordStartResponse:  # noqa: N802
         return partitions.RecordStartResponse()

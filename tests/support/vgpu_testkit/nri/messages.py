@@ -16,7 +16,8 @@ def pod(sandbox_id: str = "sandbox-0", *, name: str = "train-0") -> nri.PodSandb
 
 
 def container(runtime_id: str = ID, *, env: tuple[str, ...] = (GRANT,), pid: int = 0, state: int = 0) -> nri.Container:
-    """Container `train`; without a grant in `env` it is not ours."""
+    """Container `train`; without a grant in `env` it is not ours, and has no GPU."""
+    has_grant = any(entry.startswith("VGPU_GRANT_") for entry in env)
     return nri.Container(
         id=runtime_id,
         pod_sandbox_id="sandbox-0",
@@ -25,7 +26,7 @@ def container(runtime_id: str = ID, *, env: tuple[str, ...] = (GRANT,), pid: int
         env=["PATH=/bin", *env],
         mounts=[nri.Mount(destination="/data", source="/srv/data", type="bind", options=["rbind", "rw"])],
         linux=nri.LinuxContainer(
-            devices=[nri.LinuxDevice(path="/dev/nvidia0", type="c", major=195, minor=0)],
+            devices=[nri.LinuxDevice(path="/dev/nvidia0", type="c", major=195, minor=0)] if has_grant else [],
             resources=nri.LinuxResources(devices=[nri.LinuxDeviceCgroup(allow=False, access="rwm")]),
             cgroups_path=f"/kubepods/pod{POD_UID}/{runtime_id}",
         ),

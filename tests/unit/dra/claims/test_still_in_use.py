@@ -11,10 +11,11 @@ import pytest
 
 from vgpu_dra.claims.policy.occupancy import DeviceInUse
 from vgpu_dra.partitions.policy.assigner import THROUGH_NRI
+from vgpu_gpus.use import ProcessUsage
 from vgpu_kube.allocation import Allocation
 from vgpu_state import durable
 from vgpu_state.claims import ClaimRef, Consumed, PodRef, PreparedResult
-from vgpu_state.errors import NotReady, StorageFailed
+from vgpu_state.errors import NotReady, PreconditionFailed, StorageFailed
 from vgpu_state.ids import ClaimUid, DeviceName
 from vgpu_testkit.dra.assigned import EAGER, assigned, consumer
 from vgpu_testkit.dra.tree import DraTree, allocated
@@ -107,6 +108,78 @@ def test_container_that_never_exits_blocks_only_its_own_capacity(node: DraTree) 
         prepare(node, NEXT, result, OTHER_POD)
         assert list(node.ledger.records) == [CLAIM_UID, NEXT.uid]
         assert node.claims.unprepare(NEXT.uid) is False
+
+
+def drop_driver(node: DraTree, *pids: int) -> None:
+    for pid in pids:
+        (node.proc / f"{pid}/mountinfo").write_text("10 1 8:1 / / rw - ext4 /dev/sda1 rw\n")
+
+
+@pytest.mark.parametrize("kind", ["eager share", "whole", "mig"])
+def test_container_that_never_had_the_gpu_does_not_hold_it(node: DraTree, kind: str) -> None:
+    """kubelet kills a process that the runtime has lost only after Unprepare."""
+    start(node, kind)
+    node.run_container(OTHER_ID, POD, [51])
+    drop_driver(node, 51)
+    assert "(PID 41, 42)" in rejection(node)
+
+    node.end_container(RUNTIME_ID, POD)
+
+    assert node.claims.unprepare(CLAIM_UID) is False
+
+
+@pytest.mark.parametrize("process", ["exiting", "on the GPU in a chroot"])
+def test_process_that_shows_no_driver_may_still_hold_the_gpu(node: DraTree, process: str) -> None:
+    """A process that blocks in the driver while it exits has no mount table any more."""
+    start(node, "whole")
+    drop_driver(node, 41, 42)
+    if process == "exiting":
+        (node.proc / "42/mountinfo").unlink()
+    else:
+        node.holders.users._gpu_processes = lambda _: [ProcessUsage(pid=42, memory_bytes=GIB, compute_percent=None)]
+
+    assert "(PID 41, 42)" in rejection(node)
+
+
+def reserved(node: DraTree) -> set[str]:
+    return set(node.claims.reservations.with_taints({}))
+
+
+@pytest.mark.parametrize(("kind", "uuid"), [("whole", WHOLE.gpu_uuid), ("mig", SLICE.mig_uuid), ("share", SHARE.gpu_uuid)])
+def test_device_is_tainted_from_the_rejection_to_the_release(node: DraTree, kind: str, uuid: str) -> None:
+    start(node, kind)
+    assert reserved(node) == set()
+
+    rejection(node)
+    assert reserved(node) == {uuid}
+
+    node.end_container(RUNTIME_ID, POD)
+    node.claims.unprepare(CLAIM_UID)
+    assert reserved(node) == set()
+
+
+def test_rest_of_the_only_gpu_stays_schedulable_until_the_reservation_blocks_a_pod(node: DraTree) -> None:
+    start(node, "share")
+    node.inventory = replace(node.inventory, gpus=tuple(gpu for gpu in node.inventory.gpus if gpu.uuid == SHARE.gpu_uuid))
+    rejection(node)
+    assert reserved(node) == set()
+
+    with pytest.raises(DeviceInUse):
+        prepare(node, NEXT, SHARE)
+
+    assert reserved(node) == {SHARE.gpu_uuid}
+
+
+def test_gpu_of_a_quarantined_claim_is_tainted_once_it_blocks_a_pod(node: DraTree) -> None:
+    start(node, "share")
+    Path(node.agent.claim(CLAIM_UID), "claim.json").write_text("{")
+    node.restart()
+    assert reserved(node) == set()
+
+    with pytest.raises(PreconditionFailed, match="quarantined"):
+        prepare(node, NEXT, SHARE)
+
+    assert reserved(node) == {SHARE.gpu_uuid}
 
 
 def test_admin_access_reserves_nothing(node: DraTree) -> None:

@@ -19,7 +19,9 @@ from vgpu_dra.claims.extensions import Extensions
 from vgpu_dra.claims.hardware.devices import DeviceSetup
 from vgpu_dra.claims.policy import hotplug, occupancy, prepare
 from vgpu_dra.claims.policy.prepare import NodeSnapshot
+from vgpu_dra.claims.reservations import Reservations
 from vgpu_dra.claims.writer import ClaimWriter
+from vgpu_dra.events.documents import Reason
 from vgpu_dra.partitions.claim_users import RunningUser
 from vgpu_dra.partitions.holders import PartitionHolders
 from vgpu_dra.partitions.node import Node
@@ -90,7 +92,7 @@ class PreparedClaims:
         self._writer = ClaimWriter(ledger=ledger, files=files, node=node, eager=eager_files, hardware=self.hardware, clock=clock)
         self.extensions = Extensions(ledger=ledger, files=files, node=node, holders=holders)
         self._unknown_since: dict[ClaimUid, float] = {}  # when Unprepare first failed to read the cgroups
-        self._lingering: set[ClaimUid] = set()
+        self.reservations = Reservations(ledger, node, files.reported)
         self._prepared_at: dict[ClaimUid, float] = {}  # when the last Prepare of each claim finished
         self._unprepared_at: dict[ClaimUid, float] = {}
         self._tombstones = threading.Lock()  # guards `_unprepared_at`, which operations on different claims change
@@ -129,7 +131,9 @@ class PreparedClaims:
             self._node.check_enforceable(record)
             if record.state is not claims.ClaimState.PREPARED:
                 inventory.check_reachable(record.results, who=f"claim {allocation.claim}")
-            self._end_wait(uid)
+            self._unknown_since.pop(uid, None)
+            for reason in (Reason.STILL_IN_USE, Reason.STALE_ALLOCATION):
+                self.reservations.end(reason, uid, "was prepared again")
             content = self._writer.plan(record, inventory)
             if existing is not None and existing.is_stale and record.state is not claims.ClaimState.PREPARED:
                 self._writer.release(uid)
@@ -151,9 +155,25 @@ class PreparedClaims:
         with self._ledger.claim(uid):
             self._holders.users.note_pods(uid, pods)
 
+    def note_allocation(self, record: ClaimRecord, pods: Sequence[PodRef], *, is_stale: bool) -> bool:
+        """Records a claim's pods, and whether their allocation differs from `record`. Returns False if that record is outdated.
+
+        Raises as `ClaimUsers.note_pods`.
+        """
+        uid = record.claim.uid
+        with self._ledger.claim(uid):
+            if (current := self._ledger.records.get(uid)) is None or current.results != record.results:
+                return False
+            if is_stale:
+                self.reservations.begin(Reason.STALE_ALLOCATION, uid)
+            else:
+                self.reservations.end(Reason.STALE_ALLOCATION, uid, "has no pod with a stale allocation any more")
+            self._holders.users.note_pods(uid, pods)
+            return True
+
     def is_lingering(self, uid: ClaimUid) -> bool:
         """Returns whether a running container has made the claim's Unprepare fail."""
-        return uid in self._lingering
+        return uid in self.reservations.claims(Reason.STILL_IN_USE)
 
     def now_s(self) -> float:
         """Returns the time on the clock that orders the calls for a claim. Callers read `asked_at_s` from it."""
@@ -241,13 +261,15 @@ class PreparedClaims:
                 others = [other for other_uid, other in list(self._ledger.records.items()) if other_uid != uid]
                 eager.check_sole_claim(record, assignment, others=others)
             on_same_gpus = self._ledger.records_on({result.gpu_uuid for result in record.results})
-            occupancy.check_free(
-                record,
-                others=[other for other in on_same_gpus if other.claim.uid != uid],
-                blocked={gpu.uuid: minors[gpu.minor] for gpu in now.inventory.gpus if gpu.minor in minors},
-                node=now,
-                lingering=self._lingering,
-            )
+            others = [other for other in on_same_gpus if other.claim.uid != uid]
+            blocked = {gpu.uuid: minors[gpu.minor] for gpu in now.inventory.gpus if gpu.minor in minors}
+            lingering = self.reservations.claims(Reason.STILL_IN_USE)
+            try:
+                occupancy.check_free(record, others=others, blocked=blocked, node=now, lingering=lingering)
+            except PreconditionFailed:
+                quarantined = (blocked[result.gpu_uuid] for result in record.results if result.gpu_uuid in blocked)
+                self.reservations.note_blocking([*quarantined, *(other.claim.uid for other in others)])
+                raise
             self._ledger.note_record(record)
 
     def unprepare_vanished(self, uid: ClaimUid, *, asked_at_s: float) -> Removal:
@@ -277,7 +299,8 @@ class PreparedClaims:
             self.extensions.orphan(record.claim.uid)
         self._writer.remove(uid)
         self._holders.users.forget(uid)
-        self._end_wait(uid)
+        self.reservations.forget(uid)
+        self._unknown_since.pop(uid, None)
         self._prepared_at.pop(uid, None)
         self._remember_unprepared(uid, self._clock())
 
@@ -300,7 +323,7 @@ class PreparedClaims:
             return False
         if user.is_certain:
             self._unknown_since.pop(uid, None)
-            self._lingering.add(uid)
+            self.reservations.begin(Reason.STILL_IN_USE, uid)
             raise StillInUse(uid, user, self._ledger.records.get(uid))
         now = self._clock()
         waited_s = now - self._unknown_since.setdefault(uid, now)
@@ -309,8 +332,5 @@ class PreparedClaims:
         _log.warning(
             "claim unprepared while a container may be running", claim_uid=uid, waited_s=round(waited_s), reason=str(user)
         )
+        self.reservations.end(Reason.STILL_IN_USE, uid, "is unprepared, although a container may still be running")
         return True
-
-    def _end_wait(self, uid: ClaimUid) -> None:
-        self._unknown_since.pop(uid, None)
-        self._lingering.discard(uid)

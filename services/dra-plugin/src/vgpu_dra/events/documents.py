@@ -33,6 +33,7 @@ class Reason(StrEnum):
     START_REFUSED = "VgpuStartRefused"
     UNPREPARED_IN_USE = "VgpuClaimUnpreparedInUse"
     STILL_IN_USE = "VgpuClaimStillInUse"
+    STALE_ALLOCATION = "VgpuStaleAllocation"
     CLAIM_QUARANTINED = "VgpuClaimQuarantined"
     VANISHED_CLAIM_REMOVED = "VgpuVanishedClaimRemoved"
     GPU_UNHEALTHY = "VgpuGpuUnhealthy"

@@ -178,7 +178,6 @@ class ClaimCallHandler:
 
     async def _unprepare(self, ref: ClaimRef, queues: Collection[str]) -> str:
         queues = (*queues, *self._claims.hardware.queues_for(ref.uid))
-        was_lingering = self._claims.is_lingering(ref.uid)
         try:
             is_forced = await self._calls.workers.run(lambda: self._claims.unprepare(ref.uid), queues=queues)
         except ShrinkPending as exc:
@@ -189,10 +188,6 @@ class ClaimCallHandler:
             self._calls.recorder.node(Reason.STILL_IN_USE, f"claim {ref} {exc.detail}")
             self._calls.recorder.claim(ref, Reason.STILL_IN_USE, f"claim {ref} {exc.detail}")
             raise
-        if was_lingering and not is_forced:
-            self._calls.recorder.node(
-                Reason.STILL_IN_USE, f"claim {ref} is no longer in use, and was unprepared", Severity.NORMAL
-            )
         if is_forced:
             self._calls.metrics.events.labels("unprepare_forced").inc()
             note = f"claim {ref} was unprepared after a timeout, although one of its containers may still be running"

@@ -22,6 +22,7 @@ from vgpu_dra.overruns.policy.shares import GpuUsage, NodeClaims, Sample
 from vgpu_dra.overruns.sampler import Sampler
 from vgpu_dra.partitions.node import Node
 from vgpu_dra.tree.ledger import Ledger
+from vgpu_dra.tree.reported import ReportedStates
 from vgpu_state.claims import Binding
 from vgpu_state.errors import NotReady, PreconditionFailed
 from vgpu_state.ids import GpuUuid
@@ -44,7 +45,10 @@ class OverrunWatch:
         recorder: Recorder,
         metrics: Metrics,
         kill: Callable[[Binding], bool] | None,
+        stored: ReportedStates | None = None,
     ) -> None:
+        self._stored = stored
+        self._unended: set[str] = set()  # as in `stored`
         self._ledger = ledger
         self._node = node
         self._sampler = sampler
@@ -60,6 +64,9 @@ class OverrunWatch:
 
     async def serve(self) -> None:
         """Polls until cancelled."""
+        if self._stored is not None:
+            self._unended = set(await self._workers.run(partial(self._stored.read, Reason.MEMORY_OVERRUN)))
+            self._reports.resume(self._unended, now_s=time.monotonic())
         while True:
             await asyncio.sleep(POLL_S)
             await self.poll()
@@ -70,11 +77,21 @@ class OverrunWatch:
         self._detector.observe(usages)
         offenders = self._detector.offenders()
         self._log_changes(offenders)
-        for report in self._reports.take_due(usages, offenders, now_s=time.monotonic(), now=datetime.now(UTC)):
+        due = self._reports.take_due(usages, offenders, now_s=time.monotonic(), now=datetime.now(UTC))
+        if self._stored is not None and (unended := self._reports.unended()) != self._unended:
+            await self._workers.run(partial(self._store, self._stored, unended))
+        for report in due:
             self._recorder.pod(report.pod, report.reason, report.message, report.severity)
         if self._kill is not None:
             for stop in self._detector.plan_stops():
                 await self._stop(stop, self._kill)
+
+    def _store(self, stored: ReportedStates, unended: set[str]) -> None:
+        for key in unended - self._unended:
+            stored.add(Reason.MEMORY_OVERRUN, key)
+        for key in self._unended - unended:
+            stored.remove(Reason.MEMORY_OVERRUN, key)
+        self._unended = unended
 
     def _measure(self) -> list[GpuUsage]:
         samples = self._sample()

@@ -1,23 +1,28 @@
 """Finds the containers that still use a claim. The cgroups decide, because Kubernetes forgets a force-deleted pod at once.
 
-A lazy share has a binding for each container. For an eager claim, a whole GPU or a MIG device, the whole pod counts.
+A lazy share has a binding for each container. For an eager claim, a whole GPU or a MIG device, the pod's containers that
+were given a GPU count.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
 from vgpu_daemon.kernel.procfs import Procfs
 from vgpu_dra.tree.files import ClaimsTree
 from vgpu_dra.tree.ledger import Ledger
+from vgpu_gpus.use import ProcessUsage
 from vgpu_state import durable, ids
 from vgpu_state.claims import Binding, ClaimRecord, PodRef, PreparedVgpu
-from vgpu_state.errors import MalformedInput, VgpuError
-from vgpu_state.ids import ClaimUid
+from vgpu_state.errors import MalformedInput, NotReady, VgpuError
+from vgpu_state.ids import ClaimUid, PodUid
 
 _MAX_SHOWN_PIDS = 5  # in a message
+_MAX_MOUNTS_BYTES = 1 << 20
+# A container that is given a GPU has mounts with one of these names.
+_DRIVER_FILES = (b"/libcuda.so", b"/libnvidia-ml.so")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,17 +49,26 @@ def needs_pod_list(record: ClaimRecord) -> bool:
 class ClaimUsers:
     """Tracks which containers and pods use this node's claims. A method that changes state needs the claim's lock."""
 
-    def __init__(self, *, ledger: Ledger, files: ClaimsTree, procfs: Procfs) -> None:
+    def __init__(
+        self,
+        *,
+        ledger: Ledger,
+        files: ClaimsTree,
+        procfs: Procfs,
+        gpu_processes: Callable[[str], Sequence[ProcessUsage]] = lambda _: (),
+    ) -> None:
+        self._gpu_processes = gpu_processes
         self._ledger = ledger
         self._files = files
         self._procfs = procfs
         self._pods: dict[ClaimUid, tuple[PodRef, ...]] = {}
+        self._reserved: dict[ClaimUid, Sequence[PodRef]] = {}  # of all claims, and only in memory
 
     def find_running(self, uid: ClaimUid) -> RunningUser | None:
         """Returns a container that may still use the claim, preferably one that certainly does."""
         uncertain = None
         for candidate in self._candidates(uid):
-            user = self._find_container(candidate) if isinstance(candidate, Binding) else self._find_in_pod(candidate)
+            user = self._find_container(candidate) if isinstance(candidate, Binding) else self._find_in_pod(candidate, uid)
             if user is not None and user.is_certain:
                 return user
             uncertain = uncertain or user
@@ -64,6 +78,11 @@ class ClaimUsers:
         """Returns the pods that may use the claim's whole GPUs and MIG devices."""
         return self._pods.get(uid) or self._files.pod_lists.read(uid)
 
+    def known_pods(self, uid: ClaimUid) -> dict[PodUid, PodRef]:
+        """Returns the pods that the claim was last reserved for, and those that its files name."""
+        users = (user.pod if isinstance(user, Binding) else user for user in self._candidates(uid))
+        return {pod.uid: pod for pod in (*self._reserved.get(uid, ()), *users)}
+
     def note_pods(self, uid: ClaimUid, reserved: Sequence[PodRef]) -> None:
         """Records the pods that the claim is reserved for. Its earlier pods stay in the list while they run.
 
@@ -71,8 +90,12 @@ class ClaimUsers:
             StorageFailed: the disk failed. The list is kept in memory for `save_pods`.
         """
         record = self._ledger.records.get(uid)
-        if reserved and record is not None and needs_pod_list(record):
-            self._pods[uid] = (*reserved, *(pod for pod in self.pods(uid) if pod not in reserved and self._find_in_pod(pod)))
+        if not reserved or record is None:
+            return
+        self._reserved[uid] = reserved
+        if needs_pod_list(record):
+            earlier = (pod for pod in self.pods(uid) if pod not in reserved and self._procfs.pod_has_processes(pod.uid))
+            self._pods[uid] = (*reserved, *earlier)
             self.save_pods(uid)
 
     def save_pods(self, uid: ClaimUid) -> bool:
@@ -87,6 +110,7 @@ class ClaimUsers:
     def forget(self, uid: ClaimUid) -> None:
         """Drops the pod list of a removed claim from memory."""
         self._pods.pop(uid, None)
+        self._reserved.pop(uid, None)
 
     def _candidates(self, uid: ClaimUid) -> Iterator[Binding | PodRef]:
         yield from self._ledger.bindings(uid).values()
@@ -123,12 +147,27 @@ class ClaimUsers:
         # Either the search failed, or the container has exited since the first check.
         return RunningUser(container=str(binding), is_certain=False) if self._procfs.has_processes(*place) else None
 
-    def _find_in_pod(self, pod: PodRef) -> RunningUser | None:
-        """Ignores processes in the pod's own cgroup: kubelet kills those only after Unprepare has succeeded."""
+    def _find_in_pod(self, pod: PodRef, uid: ClaimUid) -> RunningUser | None:
+        """Ignores the pod's own cgroup and containers without a GPU: kubelet kills leftovers only after Unprepare."""
         container = f"a container of pod {pod}"
         places = self._procfs.pod_containers(pod.uid)
         if places is None:
             return RunningUser(container=container, is_certain=False)
-        running = [place for place in places if self._procfs.has_processes(*place)]
-        pids = sorted(pid for place in running for pid in self._procfs.cgroup_pids(*place))
-        return RunningUser(container=container, pids=tuple(pids)) if running else None
+        running = [self._procfs.cgroup_pids(*place) for place in places if self._procfs.has_processes(*place)]
+        users = [pids for pids in running if not pids or any(map(self._may_have_driver, pids))]
+        if running and not users:  # a chroot hides the mounts
+            on_gpus = self._pids_on_gpus(uid)
+            users = [pids for pids in running if on_gpus.intersection(pids)]
+        return RunningUser(container=container, pids=tuple(sorted(pid for pids in users for pid in pids))) if users else None
+
+    def _may_have_driver(self, pid: int) -> bool:
+        """Returns whether the process has the driver's mounts. One that blocks in the driver while it exits has no mounts."""
+        mounts = self._procfs.mountinfo(pid, at_most_bytes=_MAX_MOUNTS_BYTES)
+        return len(mounts) in (0, _MAX_MOUNTS_BYTES) or any(name in mounts for name in _DRIVER_FILES)
+
+    def _pids_on_gpus(self, uid: ClaimUid) -> set[int]:
+        record, pids = self._ledger.records.get(uid), set[int]()
+        for gpu_uuid in {result.gpu_uuid for result in record.results} if record else ():
+            with suppress(NotReady):
+                pids.update(process.pid for process in self._gpu_processes(gpu_uuid))
+        return pids

@@ -39,7 +39,7 @@ class PartitionHolders:
         self._procfs = procfs
         self._clock = clock
         self.driver_limits = DriverLimits(ledger=ledger, files=files, node=node, procfs=procfs)
-        self.users = ClaimUsers(ledger=ledger, files=files, procfs=procfs)
+        self.users = ClaimUsers(ledger=ledger, files=files, procfs=procfs, gpu_processes=node.gpu_processes)
 
     def is_live(self, binding: Binding) -> bool:
         """Whether the holder is alive: it has processes, or was created a short time ago and has not started yet."""

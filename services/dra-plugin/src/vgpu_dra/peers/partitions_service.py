@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
+from typing import Protocol
 
 from grpclib.const import Handler
 
@@ -21,20 +22,28 @@ from vgpu_dra.peers import wire
 from vgpu_dra.peers.nri_lease import NriLease
 from vgpu_dra.peers.session_list import SessionList
 from vgpu_dra.preconditions.runtime import Runtime
+from vgpu_gpus.edits import GPU_NODE
 from vgpu_proto import partitions
 from vgpu_state import ids
 from vgpu_state.claims import Binding, PodRef
 from vgpu_state.errors import MalformedInput, NotReady, Superseded, VgpuError
-from vgpu_state.ids import RuntimeId
+from vgpu_state.ids import ClaimUid, RuntimeId
 
 _SERVICE = "/vgpu.partitions.v1.Partitions/"
 _TRIM_DELAY_S = 0.5
 
 
-class PartitionsService:
-    """Serves EnsurePartition, RecordStart, ReleasePartition, Synchronize and RenewSession.
+class AllocationCheck(Protocol):
+    """Rejects a pod whose claim is prepared with other devices than it is allocated."""
 
-    `on_runtime` gets the container runtime whenever nri-plugin names it.
+    async def check_shares(self, pod: PodRef, uids: Iterable[ClaimUid]) -> None: ...
+    async def check_gpus(self, pod: PodRef, minors: Iterable[int]) -> None: ...
+
+
+class PartitionsService:
+    """Serves EnsurePartition, CheckAllocation, RecordStart, ReleasePartition, Synchronize and RenewSession.
+
+    `on_runtime` gets the container runtime whenever nri-plugin names it. `allocations` is None without an API server.
     """
 
     def __init__(  # noqa: PLR0913 - the callbacks are keyword-only
@@ -56,6 +65,7 @@ class PartitionsService:
         self._on_runtime = on_runtime
         self._runtime = Runtime()
         self._listed = SessionList()
+        self.allocations: AllocationCheck | None = None
 
     async def ensure(self, request: partitions.EnsurePartitionRequest) -> partitions.EnsurePartitionResponse:
         container = request.container
@@ -65,6 +75,8 @@ class PartitionsService:
             facts, session = wire.container_facts(container), wire.session(request.session)
             ensure = partial(self._state.ensure, facts, session=session, needs_start_hook=self._needs_start_hook(request))
             outcome = await self._confirmation.confirm(facts)
+            if self.allocations is not None:
+                await self.allocations.check_shares(facts.pod, create_check.claims_of(facts))
             return outcome, await self._calls.workers.run(ensure, queues=(facts.pod.uid, *create_check.claims_of(facts)))
 
         try:
@@ -78,6 +90,14 @@ class PartitionsService:
         if answer.is_new:
             self._after_removal()  # the partition that this one replaced, if any
         return wire.assigned(answer)
+
+    async def check_allocation(self, request: partitions.CheckAllocationRequest) -> partitions.CheckAllocationResponse:
+        container = request.container
+        if self.allocations is not None:
+            minors = {int(node[1]) for device in container.devices if (node := GPU_NODE.match(device.path))}
+            check = partial(self.allocations.check_gpus, wire.pod_ref(container.pod), minors)
+            await self._calls.run("check_allocation", {"pod_uid": container.pod.uid, "container": container.name}, check)
+        return partitions.CheckAllocationResponse()
 
     def _needs_start_hook(self, request: partitions.EnsurePartitionRequest) -> bool:
         if request.runtime_name:
@@ -170,6 +190,9 @@ class PartitionsService:
         return {
             _SERVICE + "EnsurePartition": unary(
                 self.ensure, partitions.EnsurePartitionRequest, partitions.EnsurePartitionResponse
+            ),
+            _SERVICE + "CheckAllocation": unary(
+                self.check_allocation, partitions.CheckAllocationRequest, partitions.CheckAllocationResponse
             ),
             _SERVICE + "RecordStart": unary(self.record_start, partitions.RecordStartRequest, partitions.RecordStartResponse),
             _SERVICE + "ReleasePartition": unary(

@@ -1,7 +1,7 @@
 """Writes the claims/ tree and the CDI specs.
 
-Only this module and its parts `live_files`, `pod_lists`, `spec_files` and `trash` write them. It knows the layout of the files
-and the order of the steps, and makes no decisions. `claims.policy.recovery` handles what a crash leaves behind.
+Only this module and its parts `live_files`, `pod_lists`, `reported`, `spec_files` and `trash` write them. It knows the layout of
+the files and the order of the steps, and makes no decisions. `claims.policy.recovery` handles what a crash leaves behind.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from vgpu_dra.tree import login_profile, registration_sockets
 from vgpu_dra.tree.live_files import LiveFiles
 from vgpu_dra.tree.pod_lists import PodLists
 from vgpu_dra.tree.registration_sockets import name_of
+from vgpu_dra.tree.reported import ReportedStates
 from vgpu_dra.tree.spec_content import ClaimSpec
 from vgpu_dra.tree.spec_files import SpecFiles
 from vgpu_dra.tree.trash import Trash
@@ -55,6 +56,7 @@ class ClaimsTree:
         self._trash = Trash(agent.trash)
         self.live = LiveFiles(agent)
         self.pod_lists = PodLists(agent)
+        self.reported = ReportedStates(agent.root / "reported")
         self.reader = ClaimsReader(agent)
 
     def make_skeleton(self) -> None:

@@ -71,29 +71,34 @@ class NodeState:
             driver_limits=holders.driver_limits,
         )
 
-    def collectors(self, api: ApiClaims, calls: Calls, kubelet: PeerSocket) -> dict[str, Coroutine[Any, Any, None]]:
-        """The background tasks that release what the API server no longer has, by name. `kubelet` serves PodResources."""
-
-        def on_removed(claim: ClaimRef) -> None:
-            report_removed(claim, calls.recorder, calls.metrics)
-            self.housekeeping.empty_trash_soon()
-
-        users = LocalUsers(
-            list_containers=partial(list_containers, kubelet, deadline_s=_LIST_S), who_runs=self.holders.running_container
-        )
-        vanished = VanishedClaims(
-            api, self.claims, self.ledger, calls.workers, on_removed=on_removed, recorder=calls.recorder, users=users
-        )
-        orphaned = OrphanedExtensions(api, self.claims.extensions, self.ledger, calls.workers)
-        tracker = PodTracker(
+    def pod_tracker(self, api: ApiClaims, calls: Calls, kubelet: PeerSocket) -> PodTracker:
+        """Builds the tracker of the pods that join prepared claims. `kubelet` serves PodResources."""
+        return PodTracker(
             source=api,
             claims=self.claims,
             users=self.holders.users,
             ledger=self.ledger,
             procfs=self.procfs,
             workers=calls.workers,
-            list_containers=users.list_containers,
+            list_containers=partial(list_containers, kubelet, deadline_s=_LIST_S),
+            recorder=calls.recorder,
         )
+
+    def collectors(
+        self, api: ApiClaims, calls: Calls, kubelet: PeerSocket, tracker: PodTracker | None = None
+    ) -> dict[str, Coroutine[Any, Any, None]]:
+        """The background tasks that release what the API server no longer has, by name. `kubelet` serves PodResources."""
+
+        def on_removed(claim: ClaimRef) -> None:
+            report_removed(claim, calls.recorder, calls.metrics)
+            self.housekeeping.empty_trash_soon()
+
+        tracker = tracker or self.pod_tracker(api, calls, kubelet)
+        users = LocalUsers(list_containers=tracker.list_containers, who_runs=self.holders.running_container)
+        vanished = VanishedClaims(
+            api, self.claims, self.ledger, calls.workers, on_removed=on_removed, recorder=calls.recorder, users=users
+        )
+        orphaned = OrphanedExtensions(api, self.claims.extensions, self.ledger, calls.workers)
         return {"vanished claims": vanished.serve(), "orphaned extensions": orphaned.serve(), "claim pods": tracker.serve()}
 
     def devices_in_use(self) -> frozenset[DeviceName]:

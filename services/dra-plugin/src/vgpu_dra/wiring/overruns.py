@@ -23,4 +23,5 @@ def overrun_watch(settings: Config, state: NodeState, nvml: NvmlLibrary, calls: 
         recorder=calls.recorder,
         metrics=calls.metrics,
         kill=partial(kill_container, state.procfs) if settings.stops_overruns else None,
+        stored=state.tree.reported,
     )

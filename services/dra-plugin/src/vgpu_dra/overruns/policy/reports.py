@@ -68,6 +68,16 @@ class Reports:
         self._recent_polls: list[Sequence[GpuUsage]] = []
         self._within_limits_since: dict[GpuUuid, datetime] = {}
         self._harmless_since: dict[GpuUuid, datetime] = {}
+        self._inherited: dict[str, float] = {}  # until when
+
+    def resume(self, unended: Iterable[str], *, now_s: float) -> None:
+        """Takes over the result of `unended` from the previous process."""
+        self._inherited = dict.fromkeys(unended, now_s + REMEMBERED_S)
+
+    def unended(self) -> set[str]:
+        """Returns a key for each pod and GPU with a warning whose end is not reported yet."""
+        own = (_key(topic.pod, topic.gpu_uuid) for topic, state in self._states.items() if not state.is_end_reported)
+        return {*own, *self._inherited}
 
     def take_due(
         self, usages: Sequence[GpuUsage], offenders: Sequence[Offender], *, now_s: float, now: datetime
@@ -86,7 +96,7 @@ class Reports:
             elif topic not in findings:
                 state.excess_bytes = 0
         due = [report for topic, finding in findings.items() if (report := self._update(topic, finding, now_s)) is not None]
-        return [*due, *self._take_ends(usages, now_s)]
+        return [*due, *self._take_ends(usages, now_s), *self._take_inherited_ends(usages, now_s)]
 
     def gauge(self) -> dict[tuple[str, str, str, str], int]:
         """Returns the excess of each current or recent offender, by namespace, pod, container and GPU."""
@@ -135,9 +145,17 @@ class Reports:
             if ended_at is not None and is_due and pod in _pods_on(gpu_uuid, usages):
                 for state in states:
                     state.is_end_reported = True
-                message = overruns.ended_message(gpu_uuid, ended_at)
-                ends.append(PodEvent(pod=pod, reason=Reason.OVERRUN_ENDED, message=message, severity=Severity.NORMAL))
+                ends.append(_ended(pod, gpu_uuid, ended_at))
         return ends
+
+    def _take_inherited_ends(self, usages: Sequence[GpuUsage], now_s: float) -> Iterator[PodEvent]:
+        own = {_key(topic.pod, topic.gpu_uuid) for topic in self._states}
+        self._inherited = {key: until_s for key, until_s in self._inherited.items() if now_s < until_s and key not in own}
+        for usage in usages if self._inherited else ():
+            gpu_uuid, offending = usage.gpu.uuid, {share.pod for share in usage.shares if share.exceeds(share.resident_bytes)}
+            for pod in _pods_on(gpu_uuid, [usage]) if gpu_uuid in self._harmless_since else ():
+                if pod not in offending and self._inherited.pop(_key(pod, gpu_uuid), None) is not None:
+                    yield _ended(pod, gpu_uuid, self._harmless_since[gpu_uuid])
 
     def _of_neighbors(self, offenders: Sequence[Offender]) -> Iterator[tuple[_Topic, _Finding]]:
         for gpu_uuid in dict.fromkeys(
@@ -148,6 +166,15 @@ class Reports:
                 if excess_bytes := sum(share.excess_bytes for share in shares if share.pod != pod):
                     message = overruns.neighbor_message(overruns.NeighborOverrun(gpu_uuid=gpu_uuid, excess_bytes=excess_bytes))
                     yield _Topic(pod, gpu_uuid, Reason.NEIGHBOR_OVERRUN), _Finding(excess_bytes, message)
+
+
+def _key(pod: PodRef, gpu_uuid: GpuUuid) -> str:
+    return f"{pod.uid}_{gpu_uuid}"
+
+
+def _ended(pod: PodRef, gpu_uuid: GpuUuid, ended_at: datetime) -> PodEvent:
+    message = overruns.ended_message(gpu_uuid, ended_at)
+    return PodEvent(pod=pod, reason=Reason.OVERRUN_ENDED, message=message, severity=Severity.NORMAL)
 
 
 def _pods_on(gpu_uuid: GpuUuid, usages: Iterable[GpuUsage]) -> Collection[PodRef]:

@@ -107,6 +107,16 @@ class EnsurePartitionResponse(_message.Message):
     start_hook: str
     def __init__(self, mounts: _Optional[_Iterable[_Union[Mount, _Mapping]]] = ..., env: _Optional[_Iterable[_Union[EnvVar, _Mapping]]] = ..., claim_uid: _Optional[str] = ..., partition: _Optional[str] = ..., start_hook: _Optional[str] = ...) -> None: ...
 
+class CheckAllocationRequest(_message.Message):
+    __slots__ = ("container",)
+    CONTAINER_FIELD_NUMBER: _ClassVar[int]
+    container: Container
+    def __init__(self, container: _Optional[_Union[Container, _Mapping]] = ...) -> None: ...
+
+class CheckAllocationResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class RecordStartRequest(_message.Message):
     __slots__ = ("runtime_id", "pid", "session", "container", "final_spec")
     RUNTIME_ID_FIELD_NUMBER: _ClassVar[int]
