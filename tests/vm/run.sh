@@ -92,16 +92,19 @@ require_debian
   [ -x "$python" ] || fail "parts are missing: run make test-vm"
 [[ $lsm =~ ^(apparmor|selinux)$ ]] || fail "VM_LSM is '$lsm'; expected apparmor or selinux"
 [[ $slowdown =~ ^[1-9][0-9]?$ ]] || fail "VM_SLOWDOWN is '$slowdown'; expected a whole number from 1 to 99"
-exec 9>"$cache/.lock"
-flock --shared 9  # guests may run side by side
 
 inputs=$(python_files; "$python" -VV; "$containerd/containerd" --version; cksum "$crio"/{crio,pinns}; declare -f make_disk)
+# Guests that start together check the disk one at a time, so only the first rebuilds it. Then they run side by side.
+exec 8>"$cache/.disk.lock" 9>"$cache/.lock"
+flock 8
+flock --shared 9
 if [ "$(cat "$cache/disk.inputs" 2>/dev/null)" != "$inputs" ]; then
   flock 9
   make_disk
   echo "$inputs" >"$cache/disk.inputs"
   flock --shared 9
 fi
+exec 8>&-
 "$python" -m compileall -q "$repository"/{shared,services,simulator,tests/support}
 
 job=$(mktemp -d)
