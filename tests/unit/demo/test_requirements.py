@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 import sys
@@ -46,6 +47,22 @@ def first_line(folder: Path, target: str, programs: dict[str, str | None]) -> st
     assert done.returncode == 2
     assert not (folder / "build").exists()
     return done.stdout.decode().splitlines()[0]
+
+
+@pytest.mark.parametrize(("target", "venv"), [("venv", ".venv"), ("build/demo/.ready", "build/demo")])
+def test_outdated_environment_is_replaced_not_updated(tmp_path: Path, target: str, venv: str) -> None:
+    """The new environment has no pip, so make stops before it installs anything."""
+    for name in ("Makefile", "pyproject.toml", "requirements.lock", "services", "tests", "tools"):
+        (tmp_path / name).symlink_to(ROOT / name)
+    python = tmp_path / "python"
+    python.write_text(f'#!/bin/sh\n[ "$2" != venv ] || set -- "$@" --without-pip\nexec "{sys.executable}" "$@"\n')
+    python.chmod(0o755)
+    (tmp_path / venv / "lib/python3.0").mkdir(parents=True)
+
+    subprocess.run(["make", target, f"PYTHON={python}"], cwd=tmp_path, env={"PATH": os.environ["PATH"]}, capture_output=True)
+
+    assert (tmp_path / venv / "pyvenv.cfg").exists()
+    assert not (tmp_path / venv / "lib/python3.0").exists()
 
 
 @pytest.mark.parametrize("target", ["demo", "test"])
