@@ -1,5 +1,3 @@
 """`vgpu-demo`: shows on a simulated node how claims for GPU shares become limits inside containers."""
 
-from vgpu_state.renamed import importer
-
-importer.install()
+import vgpu_state  # noqa: F401 - its import keeps the released names of this package working

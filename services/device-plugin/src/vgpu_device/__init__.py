@@ -1,5 +1,3 @@
 """Serves kubelet's Device Plugin API: the GPUs that pods request as `nvidia.com/gpu`."""
 
-from vgpu_state.renamed import importer
-
-importer.install()
+import vgpu_state  # noqa: F401 - its import keeps the released names of this package working

@@ -1,5 +1,3 @@
 """Serves kubelet; sole writer of the claims/ tree."""
 
-from vgpu_state.renamed import importer
-
-importer.install()
+import vgpu_state  # noqa: F401 - its import keeps the released names of this package working

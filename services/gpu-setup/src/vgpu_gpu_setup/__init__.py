@@ -1,5 +1,3 @@
 """The privileged process that creates MIG instances and sets time slices for dra-plugin."""
 
-from vgpu_state.renamed import importer
-
-importer.install()
+import vgpu_state  # noqa: F401 - its import keeps the released names of this package working

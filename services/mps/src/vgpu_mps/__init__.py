@@ -1,5 +1,3 @@
 """The privileged pod that runs the MPS control daemons, for claims and for device-plugin's resources."""
 
-from vgpu_state.renamed import importer
-
-importer.install()
+import vgpu_state  # noqa: F401 - its import keeps the released names of this package working

@@ -1,5 +1,3 @@
 """Gives each vGPU container its partition while the container runtime creates it."""
 
-from vgpu_state.renamed import importer
-
-importer.install()
+import vgpu_state  # noqa: F401 - its import keeps the released names of this package working

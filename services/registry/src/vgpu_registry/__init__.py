@@ -1,5 +1,3 @@
 """Registers the processes that use a vGPU, for the enforcement library inside each container."""
 
-from vgpu_state.renamed import importer
-
-importer.install()
+import vgpu_state  # noqa: F401 - its import keeps the released names of this package working

@@ -1,5 +1,3 @@
 """The admission webhook: reports at `kubectl apply` what a node would reject later, and converts GPU resources to claims."""
 
-from vgpu_state.renamed import importer
-
-importer.install()
+import vgpu_state  # noqa: F401 - its import keeps the released names of this package working

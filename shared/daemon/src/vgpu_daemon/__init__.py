@@ -1,5 +1,3 @@
 """Infrastructure that all vGPU services share: startup, options, logging, gRPC, HTTP and kernel interfaces."""
 
-from vgpu_state.renamed import importer
-
-importer.install()
+import vgpu_state  # noqa: F401 - its import keeps the released names of this package working

@@ -8,6 +8,4 @@ I/O: `watch` keeps the inventory up to date, and `health.monitor` the health of 
 library. `driver_files` finds the driver's libraries and device nodes.
 """
 
-from vgpu_state.renamed import importer
-
-importer.install()
+import vgpu_state  # noqa: F401 - its import keeps the released names of this package working

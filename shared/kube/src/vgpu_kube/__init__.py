@@ -8,6 +8,4 @@ Pods: `pods.claims` (which containers use a claim), `pods.shared_partitions` (wh
 The API server: `connection` sends requests, `reads` gets one object for a Prepare, and `errors` has their exceptions.
 """
 
-from vgpu_state.renamed import importer
-
-importer.install()
+import vgpu_state  # noqa: F401 - its import keeps the released names of this package working

@@ -80,7 +80,7 @@ MOVES = {
 
 
 def install() -> None:
-    """Makes the old paths importable. Packages call `renamed.importer.install`, which calls this. Idempotent."""
+    """Makes the old paths importable. `renamed.importer.install` calls this. Idempotent."""
     if _FINDER not in sys.meta_path:
         # First, because Python's own finder would load a second copy of a module below a moved package.
         sys.meta_path.insert(0, _FINDER)

@@ -1,5 +1,3 @@
 """`vgpu-demo --hardware`: checks a real GPU without a cluster. See docs/operate/hardware-check.md."""
 
-from vgpu_state.renamed import importer
-
-importer.install()
+import vgpu_state  # noqa: F401 - its import keeps the released names of this package working

@@ -1,5 +1,3 @@
 """`kubectl vgpu`: shows GPU allocation and usage, and why a pod waits. It needs only the user's kubectl and permissions."""
 
-from vgpu_state.renamed import importer
-
-importer.install()
+import vgpu_state  # noqa: F401 - its import keeps the released names of this package working

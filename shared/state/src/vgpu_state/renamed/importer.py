@@ -17,7 +17,7 @@ from vgpu_state.renamed.table import RENAMES
 
 
 def install() -> None:
-    """Keeps released names and module paths working in all later imports. Each package calls this. Idempotent."""
+    """Keeps released names and module paths working in all later imports. Importing `vgpu_state` calls this. Idempotent."""
     if _FINDER not in sys.meta_path:
         sys.meta_path.insert(0, _FINDER)
     moved_modules.install()
