@@ -121,7 +121,7 @@ class NodeRules(ContainerRules):
     compatibility: CompatibilityMode = CompatibilityMode.CLIENT
     share_capabilities: Capabilities = CUDA_ONLY
     hotplug: Owners | None = None  # the owners of the GPUs; None if hotplug is disabled
-    is_memory_only: bool = False  # as in OfferRules; each claim's own class decides how it is prepared
+    is_memory_only: bool = False  # as in PublishRules; each claim's own class decides how it is prepared
     host_mps_root: PurePath | None = None  # None on a node without components/mps
     owners: Owners = field(default_factory=Owners)
     has_dynamic_mig: bool = False  # whether Prepare creates MIG instances for new claims

@@ -178,7 +178,10 @@ class ControlDaemon:
             raise
 
     def label(self) -> None:
-        """Sets the SELinux labels that clients need on the pipes and the shared memory. The GPU rejects a client without MPS."""
+        """Sets the SELinux labels that clients need on the daemon's pipes and shared memory.
+
+        A client that cannot open them bypasses MPS, and the GPU rejects it.
+        """
         if selinux.read_label(self.pipes) is None:
             return
         errors: dict[PurePath, OSError] = {}

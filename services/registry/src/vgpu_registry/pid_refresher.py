@@ -31,7 +31,10 @@ _GROUP = 64
 
 
 class PidRefresher:
-    """The periodic check. `batches` keeps it from recording a container's PIDs at the same time as a registration."""
+    """Periodically has dra-plugin record the current PIDs of each running container.
+
+    `batches` keeps it from doing so at the same time as a registration of that container.
+    """
 
     def __init__(
         self, *, index: Index, processes: Processes, dra: RegistrationsClient, batches: Batches, metrics: Metrics

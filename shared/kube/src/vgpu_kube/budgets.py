@@ -193,10 +193,8 @@ def read_origin(claim: Document) -> ClaimOrigin:
 
 def owning_pod(claim: Document) -> Document | None:
     """The owner reference to the pod that controls the claim."""
-    owners = claim["metadata"].get("ownerReferences") or ()
-    return next(
-        (owner for owner in owners if owner.get("controller") and (owner["apiVersion"], owner["kind"]) == ("v1", "Pod")), None
-    )
+    owner = fields.controller(claim)
+    return owner if owner and (owner["apiVersion"], owner["kind"]) == ("v1", "Pod") else None
 
 
 def is_allocated(claim: Document) -> bool:

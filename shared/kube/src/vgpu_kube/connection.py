@@ -47,7 +47,7 @@ async def connect(
     `user_agent` is this program's name in the API server's audit log and in managedFields.
 
     Raises:
-        ApiAway: there is neither a service account nor a kubeconfig.
+        ApiUnavailable: there is neither a service account nor a kubeconfig.
     """
     await asyncio.to_thread(importlib.import_module, "kubernetes_asyncio.config")
     from kubernetes_asyncio import client, config
@@ -111,9 +111,9 @@ class KubeApi:
         """Sends a request, and returns the document in the response.
 
         Raises:
-            ApiAway: the API server cannot be reached or is overloaded, or there is no configuration to reach it with.
-            ApiTooLong: the response has more than 10 MiB.
-            ApiRefused: the API server rejected the request. A subclass is raised where a caller can react.
+            ApiUnavailable: the API server cannot be reached or is overloaded, or there is no configuration to reach it with.
+            ApiResponseTooLarge: the response has more than 10 MiB.
+            ApiRejected: the API server rejected the request. A subclass is raised where a caller can react.
         """
         return decode_document(await self._exchange(method, path, query=query, body=body), what=f"{method} {path}")
 
@@ -134,7 +134,7 @@ class KubeApi:
 
         Raises:
             ApiExpired: the API server no longer has the list's resourceVersion.
-            ApiAway, ApiRefused: as for `request`.
+            ApiUnavailable, ApiRejected: as for `request`.
         """
         page_size, token = _PAGE, ""
         while True:
@@ -155,8 +155,8 @@ class KubeApi:
 
         Raises:
             ApiExpired: the API server no longer has the changes since the query's resourceVersion.
-            ApiAway: the connection broke, or the API server did not close the watch in time.
-            ApiRefused: the API server rejected the request.
+            ApiUnavailable: the connection broke, or the API server did not close the watch in time.
+            ApiRejected: the API server rejected the request.
         """
         what = f"watch {path}"
         # A server that does not close the watch in time counts as unreachable.

@@ -20,7 +20,7 @@ class ListedDevice:
 
 
 class DeviceList:
-    """The list that every stream of kubelet follows. Use it on the event loop only.
+    """The devices of one resource, which are sent on each of kubelet's ListAndWatch streams. Use it on the event loop only.
 
     `followed` is set while kubelet has a stream open, `deserted` while it has none.
     """

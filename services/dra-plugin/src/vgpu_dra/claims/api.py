@@ -61,8 +61,8 @@ class ApiClaims:
         """Whether the claim is gone: the API server has no claim of that name, or one with another uid.
 
         Raises:
-            ApiAway: the API server is unavailable, or its response is not about this claim.
-            ApiRefused: the API server rejected the request.
+            ApiUnavailable: the API server is unavailable, or its response is not about this claim.
+            ApiRejected: the API server rejected the request.
         """
         try:
             document = await self._api.request("GET", claim_path(claim.namespace, claim.name))

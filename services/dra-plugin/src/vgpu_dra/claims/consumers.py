@@ -11,8 +11,9 @@ from functools import partial
 from typing import Any, Protocol
 
 from vgpu_daemon.workers import Workers
+from vgpu_kube import fields
 from vgpu_kube.allocation import reserved_pods
-from vgpu_kube.pods.claims import ConsumerPod, consumer_pod, has_terminated
+from vgpu_kube.pods.claims import ConsumerPod, consumer_pod
 from vgpu_state.claims import ClaimRef, PodRef
 from vgpu_state.errors import VgpuError
 from vgpu_state.ids import PodUid
@@ -58,7 +59,7 @@ class ClaimConsumers:
                     return  # stop at the first failure: if the API server is unavailable, all of up to 256 requests would fail
                 try:
                     document = await self._source.fetch_pod(pod)
-                    if document is not None and not has_terminated(document):
+                    if document is not None and not fields.has_terminated(document):
                         # This runs on a thread, because parsing a pod with very many containers takes half a second.
                         read = partial(consumer_pod, document, claim)
                         consumer = await self._workers.run(read, queues=(claim.uid, pod.uid))

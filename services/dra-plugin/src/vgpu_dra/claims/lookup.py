@@ -8,17 +8,22 @@ from typing import Any, Protocol
 from vgpu_dra.claims.api import ApiClaims
 from vgpu_dra.claims.consumers import ClaimConsumers
 from vgpu_dra.partitions.policy.assigner import THROUGH_NRI, PrepareMode
-from vgpu_dra.peers.lazy_or_eager import ModeChooser
 from vgpu_gpus import inventory
 from vgpu_kube.allocation import Allocation
 from vgpu_state import driver
-from vgpu_state.claims import ClaimRef, PodRef
+from vgpu_state.claims import ClaimRef, EagerReason, PodRef
 
 
 class ClaimSource(Protocol):
     """Where ResourceClaims come from: the API server, or a directory of manifests. NotReady: a later try may succeed."""
 
     async def fetch(self, claim: ClaimRef) -> Mapping[str, Any]: ...
+
+
+class ModeSource(Protocol):
+    """Chooses how a claim is prepared: None for a lazy claim, or the reason why it is eager."""
+
+    async def choose(self) -> EagerReason | None: ...
 
 
 class GpuCheck(Protocol):
@@ -34,7 +39,7 @@ class ClaimLookup:
     """
 
     def __init__(
-        self, source: ClaimSource, mode: ModeChooser, consumers: ClaimConsumers, gpu_check: GpuCheck | None = None
+        self, source: ClaimSource, mode: ModeSource, consumers: ClaimConsumers, gpu_check: GpuCheck | None = None
     ) -> None:
         self._source = source
         self._mode = mode

@@ -73,8 +73,8 @@ class TenantEvictor:
 
         Raises:
             NotReady: some still do after `timeout_s`. k8s-driver-manager then fails, restarts our pods, and retries.
-            ApiAway: the node cannot be read within 10 s. Longer retries would delay every other kind of termination.
-            ApiRefused: a permission is missing.
+            ApiUnavailable: the node cannot be read within 10 s. Longer retries would delay every other kind of termination.
+            ApiRejected: a permission is missing.
         """
         if not await self._is_upgrading():
             return

@@ -83,7 +83,7 @@ def stub_driver(uuid: str) -> Functions:
 
 
 def returning(*outputs: bytes) -> Callable[..., int]:
-    """A driver call that succeeds, and stores each output where the argument at its position points. b"" marks an input."""
+    """Returns a stub of a driver function that succeeds. It copies each output to the pointer at its position, except b""."""
 
     def call(*pointers: int) -> int:
         for pointer, output in zip(pointers, outputs, strict=False):

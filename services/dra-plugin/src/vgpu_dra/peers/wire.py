@@ -85,7 +85,7 @@ def session(number: int) -> int:
 
 
 def replayed(message: partitions.Container) -> ListedContainer:
-    """Converts one container of a Synchronize call. With malformed grants it counts as drifted, and does not fail the call."""
+    """Converts one container of a Synchronize call. A malformed one has no `facts`, and does not fail the call."""
     try:
         facts = container_facts(message)
     except MalformedInput:

@@ -22,7 +22,7 @@ _SPREAD_PER_CLAIM_S = 0.02
 class ApiAllocations:
     """Reads this node's allocations from the API server.
 
-    A claim is named `namespace/name`. Every method raises ApiAway or ApiRefused, as `KubeApi` does.
+    A claim is named `namespace/name`. Every method raises ApiUnavailable or ApiRejected, as `KubeApi` does.
     """
 
     def __init__(self, api: KubeApi, node: NodeName) -> None:

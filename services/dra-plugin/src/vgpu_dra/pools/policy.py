@@ -22,7 +22,7 @@ BOTH = "both"
 BOTH_KINDS = frozenset({DeviceKind.VGPU, DeviceKind.GPU})
 SELECTION = Selection(label=f"{driver.NAME}/dra-plugin.config", fallbacks=(Fallback.NAMED, Fallback.EMPTY))
 
-# How each key changes the rules that the flags give. Any field of OfferRules can have a key here.
+# How each key changes the rules that the flags give. Any field of PublishRules can have a key here.
 _KEYS: Mapping[str, Callable[[PublishRules, str], PublishRules]] = {
     "deviceCoresRatio": lambda rules, text: replace(rules, ratios=replace(rules.ratios, cores_percent=parse_ratio(text))),
     "deviceMemoryRatio": lambda rules, text: replace(rules, ratios=replace(rules.ratios, memory_percent=parse_ratio(text))),

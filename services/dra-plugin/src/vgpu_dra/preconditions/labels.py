@@ -93,7 +93,11 @@ class TenantLabels:
             self._relabel((*self._common, partition))
 
     def ensure_limits(self, partition: PurePath) -> None:
-        """Labels as `ensure_partition`, and checks that the library can read its limits. Raises as `ensure_library`."""
+        """Sets the SELinux labels of the partition, and checks that a container can read its limits file.
+
+        Raises:
+            PreconditionFailed: it cannot. The message names the file and the remedy.
+        """
         if (own := self.own_context) is not None and self._are_needed():
             relabeling = self._relabel((*self._common, partition))
             limits = partition / layout.CONFIG / layout.LIMITS

@@ -36,7 +36,7 @@ _PATH = "/apis/resource.k8s.io/v1/resourceslices"
 
 
 class ApiSlices:
-    """Lists and watches the slices of one node, and writes ours. Every method raises ApiAway or ApiRefused, as `KubeApi` does."""
+    """Lists and watches the slices of one node, and writes ours. Every method raises as `KubeApi` does."""
 
     def __init__(self, api: KubeApi, node: NodeName) -> None:
         self._api = api

@@ -45,8 +45,8 @@ class ClaimStatuses:
         """Does nothing if the claim is gone, or no longer has these devices.
 
         Raises:
-            ApiAway: the API server is unreachable, or the claim changed during the write.
-            ApiRefused: the API server denied the write.
+            ApiUnavailable: the API server is unreachable, or the claim changed during the write.
+            ApiRejected: the API server denied the write.
             PreconditionFailed: the API server dropped the entries.
         """
         path = claim_path(claim.namespace, claim.name)

@@ -166,7 +166,7 @@ class Ledger:
 
 
 def _evict_oldest(kept: dict[str, Any]) -> list[str]:
-    """Drops the oldest entries above MAX_KEPT, and returns them."""
+    """Drops the oldest entries above MAX_TRACKED, and returns them."""
     dropped = list(kept)[: max(0, len(kept) - MAX_TRACKED)]
     for runtime_id in dropped:
         del kept[runtime_id]

@@ -94,7 +94,7 @@ class RuntimeConnection:
         """The payload of the runtime's answer.
 
         Raises:
-            CallRefused: the runtime answered with an error.
+            CallRejected: the runtime answered with an error.
             NotReady: the connection ended, or the answer is malformed.
         """
         if self._closed.done():

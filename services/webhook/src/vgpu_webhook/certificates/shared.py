@@ -48,7 +48,7 @@ class SharedCertificate:
         Raises:
             BadCertificate: the Secret does not exist.
             ApiConflict: another replica has just written a new pair, which the watch will deliver.
-            ApiAway, ApiRefused: the new pair cannot be written.
+            ApiUnavailable, ApiRejected: the new pair cannot be written.
             WriteDeferred: too many pairs were written recently.
         """
         await self._secrets.wait_listed()

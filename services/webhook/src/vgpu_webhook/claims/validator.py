@@ -115,7 +115,7 @@ class ClaimValidator:
         ]
 
     def _explain_other_kind(self, alternatives: Sequence[RequestedDevices]) -> list[str]:
-        """Warnings if the request waits until a node pool switches its device kind, which takes only a label."""
+        """Returns warnings if the request needs shares where nodes publish only whole GPUs, or the reverse."""
         waiting = [asked for asked in alternatives if self._needs_other_kind(asked)]
         if not waiting or not all(asked in waiting or self._explain_by_gpus(asked) for asked in alternatives):
             return []

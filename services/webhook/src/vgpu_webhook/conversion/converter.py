@@ -164,7 +164,8 @@ class LegacyConverter:
 class ShortFormConverter(LegacyConverter):
     """The same conversion with the settings and the messages of the short form.
 
-    `validate` returns the errors of a converted pod, given the templates that it references.
+    `validate` returns the errors of a converted pod, given the templates that it references. The base class is named after its
+    first use. It stays the base class, because released code may test or extend both through it.
     """
 
     def __init__(

@@ -36,8 +36,8 @@ class TemplateStore:
         """Creates the template unless it exists. In a dry run, the API server only validates it.
 
         Raises:
-            ApiAway: the API server is unavailable.
-            ApiRefused: the API server rejects the template, for example because a policy forbids its claims.
+            ApiUnavailable: the API server is unavailable.
+            ApiRejected: the API server rejects the template, for example because a policy forbids its claims.
         """
         namespace, name = template["metadata"]["namespace"], template["metadata"]["name"]
         if self._known.get(namespace, name) is not None:

@@ -107,7 +107,7 @@ class WebhookEntries:
         """Returns when each entry's `caBundle` has this CA. Later reconciliations keep it there.
 
         Raises:
-            ApiAway, ApiRefused: a configuration cannot be updated.
+            ApiUnavailable, ApiRejected: a configuration cannot be updated.
             WriteDeferred: a configuration that another client keeps reverting has not had this authority yet.
         """
         self._authority = authority

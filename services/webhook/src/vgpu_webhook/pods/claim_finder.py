@@ -12,7 +12,7 @@ from vgpu_kube.cluster.kept import DAY_LABEL
 from vgpu_kube.connection import KubeApi
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.errors import ApiRejected, ApiUnavailable
-from vgpu_kube.pods.claims import ConsumerPod, claim_names, consumer_pod, has_terminated
+from vgpu_kube.pods.claims import ConsumerPod, claim_names, consumer_pod
 from vgpu_state import ids
 from vgpu_state.claims import ClaimRef, PodRef
 from vgpu_webhook.admission import Document
@@ -75,5 +75,5 @@ class ClaimFinder:
         except (ApiUnavailable, ApiRejected):
             return None
         metadata = document["metadata"]
-        is_going = metadata["uid"] != pod.uid or "deletionTimestamp" in metadata or has_terminated(document)
+        is_going = metadata["uid"] != pod.uid or "deletionTimestamp" in metadata or fields.has_terminated(document)
         return None if is_going else document

@@ -63,7 +63,7 @@ def _parsed(text: str) -> Any:
 
 
 def _is_too_deep(text: str) -> bool:
-    """Whether valid JSON has at least `_MAX_DEPTH` levels. Each round removes the innermost one."""
+    """Returns whether valid JSON is nested `_MAX_DEPTH` levels deep, by repeatedly removing its innermost brackets."""
     brackets = _STRING_OR_SCALAR.sub("", text).replace("{", "[").replace("}", "]")
     for _ in range(_MAX_DEPTH - 1):
         brackets = brackets.replace("[]", "")

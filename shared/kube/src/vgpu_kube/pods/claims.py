@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from vgpu_kube import fields
 from vgpu_kube.documents import JsonObject
 from vgpu_kube.pods import volumes
 from vgpu_state import ids
@@ -118,12 +119,8 @@ def claim_names(pod: JsonObject) -> Mapping[str, str]:
 
 
 def has_terminated(doc: Mapping[str, Any]) -> bool:
-    """Whether all containers of the pod have terminated for good. Its claims stay reserved for it a moment longer.
-
-    Source: Pod.status.phase; kubelet reports these phases only after the last container stopped.
-    """
-    status = doc.get("status")
-    return isinstance(status, dict) and status.get("phase") in ("Succeeded", "Failed")
+    """Deprecated: use `vgpu_kube.fields.has_terminated`."""
+    return isinstance(doc.get("status"), dict) and fields.has_terminated(doc)
 
 
 _Mention = tuple[str, RequestName | None]  # the name of a ResourceClaim, and the request, or None for all

@@ -54,7 +54,7 @@ class PartitionsRejected:
 
 
 def component_key(pod_uid: PodUid, component: Component) -> PartitionName:
-    """The name of the component's partition. It depends on the containers and requests, not on their order."""
+    """Returns the name of the partition that these containers share. It depends on them and their requests, not on order."""
     containers = sorted(f"{pod_uid}/{_kind(container)}/{container.name}" for container in component.containers)
     text = f"{','.join(containers)}|{','.join(sorted(component.requests))}"
     return ids.eager_partition_name(hashlib.sha256(text.encode()).hexdigest())

@@ -118,7 +118,7 @@ RENAMES: dict[str, str] = {
     "vgpu_kubectl.commands.parser": "OF_A_NODE_TOO=NODE_COMMANDS kubectl_flags=vgpu_kubectl.output.arguments.flags:kubectl_flags",
     "vgpu_kubectl.commands.source": "Description=vgpu_kubectl.model.source:PodDescription "
     "Source=vgpu_kubectl.model.source:GpuSource",
-    "vgpu_kubectl.features.advice.lasting": "owner_of=vgpu_kubectl.model.owners:owner_of",
+    "vgpu_kubectl.features.advice.lasting": "owner_of=vgpu_kube.fields:controller",
     "vgpu_kubectl.features.diagnosis.pod": "reading_once=with_diagnosis_cache",
     "vgpu_kubectl.features.doctor.finding": "REINSTALL=vgpu_kubectl.model.installed.workloads:REINSTALL named=join_names",
     "vgpu_kubectl.features.doctor.nodes": "node_events=read_node_warnings "
@@ -129,7 +129,8 @@ RENAMES: dict[str, str] = {
     "vgpu_kubectl.features.doctor.policy.event_checks": "unless_disproved_by_pods=drop_resolved_by_pods "
     "unless_disproved_by_slices=drop_resolved_by_slices",
     "vgpu_kubectl.features.doctor.policy.lost_claims": "LostClaims=LostClaimFinder",
-    "vgpu_kubectl.features.doctor.policy.node_checks": ""
+    "vgpu_kubectl.features.doctor.policy.node_checks": "LABEL=vgpu_kubectl.model.installed.workloads:LABEL "
+    "OPEN_PORTS=vgpu_kubectl.model.installed.workloads:OPEN_PORTS "
     "explain_unready=vgpu_kubectl.features.installation.readiness:explain_unready "
     "tell_events=report_events unselected=report_unselected",
     "vgpu_kubectl.features.doctor.policy.restore_checks": "Leftovers=OrphanFinder",
@@ -195,12 +196,13 @@ RENAMES: dict[str, str] = {
     "vgpu_kubectl.model.objects.claim_usage": "Published=PublishedReading",
     "vgpu_kubectl.model.objects.dynamic_mig": "most_bytes=max_memory_bytes shown=format_layout shown_slices=format_slices",
     "vgpu_kubectl.model.objects.plugin_resources": "implicit_claim=vgpu_kube.fields:extended_claim_status",
+    "vgpu_kubectl.model.owners": "owner_of=vgpu_kube.fields:controller",
     "vgpu_kubectl.model.pod_parts": "Amount=GpuAmount Part=ContainerGpu claim_names=vgpu_kube.fields:claim_names",
     "vgpu_kubectl.model.requests": "Classes=DeviceClassIndex OURS=DEFAULT_CLASSES",
     "vgpu_kubectl.model.services": "NAMESPACE=vgpu_kubectl.model.objects.names:DEFAULT_NAMESPACE is_there=is_active",
     "vgpu_kubectl.model.source": "Description=PodDescription Source=GpuSource",
     "vgpu_kubectl.model.summary": "Group=GpuGroup",
-    "vgpu_kubectl.model.usability": "Place=GpuLocation places_of=allocated_gpus",
+    "vgpu_kubectl.model.usability": "Place=GpuLocation is_finished=vgpu_kube.fields:has_terminated places_of=allocated_gpus",
     "vgpu_kubectl.output.arguments.order": "normalize=normalize_arguments",
     "vgpu_kubectl.output.tables": "classic_table=device_plugin_table",
     "vgpu_kubectl.output.terminal.answer": "Answer=CommandResult",

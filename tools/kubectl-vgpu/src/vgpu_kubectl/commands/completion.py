@@ -13,9 +13,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 
 from vgpu_kubectl.commands.parser import cluster_parser
-from vgpu_kubectl.features.doctor.policy.node_checks import LABEL
 from vgpu_kubectl.features.resize.lookup import find_target
 from vgpu_kubectl.features.resize.policy.target import containers_of
+from vgpu_kubectl.model.installed.workloads import LABEL
 from vgpu_kubectl.output.arguments.order import normalize_arguments, operand_positions
 from vgpu_kubectl.transport.api import Api, open_api
 from vgpu_kubectl.transport.errors import ApiFailed

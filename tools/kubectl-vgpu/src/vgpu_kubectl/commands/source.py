@@ -17,10 +17,10 @@ from vgpu_kube.fields import claim_names
 from vgpu_kubectl.features.advice import removed_plugins
 from vgpu_kubectl.features.why.bound.overruns import OverrunHistory, summarize
 from vgpu_kubectl.features.why.budgets import charged_claims, parse_budgets, sum_charges
-from vgpu_kubectl.features.why.reading import find_taint_rules
 from vgpu_kubectl.model.cluster import Cluster, build_cluster
 from vgpu_kubectl.model.devices.taint_rules import with_taint_rules
 from vgpu_kubectl.model.documents import claims_in, nodes_in, slices_in
+from vgpu_kubectl.model.dra_objects import find_taint_rules
 from vgpu_kubectl.model.objects import plugin_resources
 from vgpu_kubectl.model.owners import list_workload_pods
 from vgpu_kubectl.model.pod_parts import (

@@ -75,7 +75,7 @@ class GpuHolder:
         return tuple(f"{self.namespace}/{pod}" for pod in self.pods) or (f"{self.namespace}/{self.claim} (claim)",)
 
 
-# Not frozen, like Holder: a large cluster has 40 000.
+# Not frozen, like `GpuHolder`: a large cluster has 40 000.
 @dataclass(slots=True, kw_only=True)
 class Gpu:
     """One GPU. `number` is the N of /dev/nvidiaN. `taints` are the reasons why it accepts no new pods.

@@ -4,16 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.transport.api import Api
 
 CREATOR_KINDS = {"Deployment": "ReplicaSet", "CronJob": "Job"}
 """The workloads that create their pods through objects of another kind, with that kind."""
-
-
-def owner_of(document: Document) -> Document | None:
-    """Returns the reference to the object's controller."""
-    return next((owner for owner in document["metadata"].get("ownerReferences") or () if owner.get("controller")), None)
 
 
 def resource_of(kind: str) -> str:
@@ -25,7 +21,7 @@ def list_owned(api: Api, kind: str, owners: Sequence[Document]) -> list[Document
     """Returns the objects of a kind in the user's namespace whose controller is one of the owners."""
     uids = {owner["metadata"]["uid"] for owner in owners}
     candidates = api.in_full().list_all(resource_of(kind), namespace=api.namespace)
-    return [candidate for candidate in candidates if (owner_of(candidate) or {}).get("uid") in uids]
+    return [candidate for candidate in candidates if (fields.controller(candidate) or {}).get("uid") in uids]
 
 
 def list_workload_pods(api: Api, kind: str, name: str) -> list[Document]:

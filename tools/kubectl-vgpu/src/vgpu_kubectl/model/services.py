@@ -88,7 +88,7 @@ def http_endpoints(pod: Document) -> Iterator[tuple[str, str]]:
 
 def is_active(pod: Document) -> bool:
     """Returns whether the pod has neither succeeded nor failed."""
-    return fields.phase(pod) not in ("Succeeded", "Failed")
+    return not fields.has_terminated(pod)
 
 
 def is_ready(pod: Document) -> bool:

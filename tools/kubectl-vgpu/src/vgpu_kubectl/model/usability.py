@@ -45,10 +45,6 @@ def running_containers(pod: Document) -> list[str]:
     return [container["name"] for container in statuses if "running" in (container.get("state") or {})]
 
 
-def is_finished(pod: Document) -> bool:
-    return fields.phase(pod) in ("Succeeded", "Failed")
-
-
 def allocated_gpus(claim: Document) -> set[GpuLocation]:
     """Returns the GPUs that are allocated to the claim."""
     results = (result for result in allocation_results(claim) if result["device"] not in driver.NOT_GPUS)

@@ -98,7 +98,7 @@ def _made_at_prepare(record: ClaimRecord) -> frozenset[PartitionName]:
 
 
 def _unusable(bindings: Mapping[PartitionName, Binding | str | None], *, vacant: frozenset[PartitionName]) -> list[str]:
-    """Returns an error for each partition whose holder is unknown. Partitions in `vacant` may have no binding."""
+    """Returns an error for each partition whose binding.json is invalid or missing. Those in `vacant` may lack it."""
     unusable = {
         name: binding
         for name, binding in bindings.items()

@@ -26,7 +26,7 @@ def assigner_of(record: ClaimRecord) -> PartitionAssigner:
 
 
 def assigner_among(pod: PodRef, container: ContainerName, granted: Sequence[GrantedShares]) -> PartitionAssigner:
-    """The assigner of all the claims that one container uses.
+    """Returns the rules, lazy or eager, by which a container gets its partition. All its claims must agree on them.
 
     Raises:
         PreconditionFailed: some of the claims are lazy and some eager, only some are memory-only, or their compatibility

@@ -73,7 +73,10 @@ class Ledger(Deferrals):
 
 
 class LedgerDemands(Demands):
-    """The demands on a settled ledger, valid until it changes. `find` returns the claim of a name."""
+    """A namespace's charged and deferred claims, taken from a `Ledger` after its `settle`. They are valid until it changes.
+
+    `find` returns the claim of a name.
+    """
 
     def __init__(self, ledger: Ledger, find: Callable[[str], ObservedClaim | None]) -> None:
         super().__init__((), ())

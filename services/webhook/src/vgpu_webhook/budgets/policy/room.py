@@ -49,7 +49,10 @@ class Reservation:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
-    """A rejection if it has `refusals`. `is_final` is False if the claim would fit once some reservations prove void."""
+    """Whether a claim fits its budget. It is rejected if there are `refusals`.
+
+    `is_final` is False if it would fit without the reservations of admitted writes, which the API server may not have stored.
+    """
 
     refusals: tuple[str, ...] = ()
     is_final: bool = True

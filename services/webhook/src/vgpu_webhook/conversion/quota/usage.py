@@ -32,7 +32,7 @@ class CountedPod:
 
 
 class QuotaUsage:
-    """Lists quotas and the pods that they count. The methods raise ApiAway or ApiRefused if the objects cannot be listed."""
+    """Lists quotas and the pods that they count. The methods raise ApiUnavailable or ApiRejected if that fails."""
 
     def __init__(self, api: KubeApi, cluster: ClusterView, settings: Settings, *, unit_mib: int) -> None:
         self._api = api

@@ -115,7 +115,7 @@ def _with(document: Document, field: str, value: Document | list[Document]) -> d
 
 
 def _controller_kind(pod: Document) -> str | None:
-    return next((owner["kind"] for owner in pod["metadata"].get("ownerReferences") or () if owner.get("controller")), None)
+    return (fields.controller(pod) or {}).get("kind")
 
 
 def _label_patch(pod: Document, policy: NodePolicy) -> Iterator[Document]:

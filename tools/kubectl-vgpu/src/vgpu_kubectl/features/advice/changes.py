@@ -13,7 +13,6 @@ from vgpu_kube.pods.legacy_names import LEGACY_RESOURCES
 from vgpu_kube.pods.short_form import CORES, GPU, MEMORY, read_record, written_limits
 from vgpu_kubectl.features.advice import risks, strategies
 from vgpu_kubectl.model.amounts import format_quantity
-from vgpu_kubectl.model.usability import is_finished
 from vgpu_state import driver
 
 _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
@@ -123,7 +122,7 @@ def _restart_risk(pod: Document, controller: Controller | None) -> str:
 
     An unknown controller may stop its pods first.
     """
-    is_running = bool(pod["spec"].get("nodeName")) and not is_finished(pod)
+    is_running = bool(pod["spec"].get("nodeName")) and not fields.has_terminated(pod)
     if controller is None:
         return risks.DELETION if is_running else ""
     document = controller.document or {}

@@ -8,12 +8,12 @@ from dataclasses import replace
 from typing import NamedTuple
 from urllib.parse import quote
 
+from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.advice.changes import Controller, LastingChange, plan_change, with_flags
 from vgpu_kubectl.features.advice.competitors import read_unscheduled
 from vgpu_kubectl.features.advice.risks import Competitors, name_competitors
 from vgpu_kubectl.features.advice.rollout import plan_precaution
-from vgpu_kubectl.model.owners import owner_of
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
 
@@ -73,7 +73,7 @@ def find_controllers(api: Api, pods: Sequence[Document]) -> list[Controller | No
 
 
 def _owner(document: Document) -> _Owner | None:
-    if (reference := owner_of(document)) is None:
+    if (reference := fields.controller(document)) is None:
         return None
     return _Owner(
         reference.get("apiVersion", ""),

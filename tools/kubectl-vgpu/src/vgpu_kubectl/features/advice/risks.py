@@ -12,7 +12,6 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.scheduling.resources import pod_requests
 from vgpu_kubectl.model.installed.managers import find_manager
-from vgpu_kubectl.model.usability import is_finished
 
 _TAKEN = "if a pending pod of any namespace takes"
 OUTAGE = f"a running pod stops first, and {_TAKEN} its GPU, that replica is down until a GPU is free again"
@@ -58,7 +57,7 @@ def format_with_risk(edit: str, risk: str, command: str) -> str:
 
 
 def _waits_for_gpu(pod: Document) -> bool:
-    if pod["spec"].get("nodeName") or is_finished(pod) or "deletionTimestamp" in pod["metadata"]:
+    if pod["spec"].get("nodeName") or fields.has_terminated(pod) or "deletionTimestamp" in pod["metadata"]:
         return False
     return bool(pod["spec"].get("resourceClaims")) or any("gpu" in name or "nvidia.com/" in name for name in pod_requests(pod))
 

@@ -14,10 +14,10 @@ from vgpu_kube.fields import claim_names
 from vgpu_kubectl.features.advice.competitors import read_unscheduled
 from vgpu_kubectl.features.advice.lasting import find_controller
 from vgpu_kubectl.features.why.budgets import ChargeCalculator, parse_budgets
-from vgpu_kubectl.features.why.reading import find_classes
 from vgpu_kubectl.features.why.reports import quote
 from vgpu_kubectl.features.why.tenant import limits, remedies, rollouts
 from vgpu_kubectl.features.why.tenant.view import NamespaceView
+from vgpu_kubectl.model.dra_objects import find_classes
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
 

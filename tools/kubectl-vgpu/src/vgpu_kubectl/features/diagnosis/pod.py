@@ -22,7 +22,6 @@ from vgpu_kubectl.features.why.reading import find_snapshot
 from vgpu_kubectl.features.why.reports import container_errors, quote, scheduling_warnings
 from vgpu_kubectl.features.why.snapshot import full_name
 from vgpu_kubectl.features.why.unknowns import without_permission_remark
-from vgpu_kubectl.model import usability
 from vgpu_kubectl.model.events import (
     container_problems,
     explain_known_messages,
@@ -62,7 +61,7 @@ def diagnose_pod(api: Api, pod: Document) -> Diagnosis:
     verdict = None
     if "deletionTimestamp" in pod["metadata"]:
         reasons = _terminating(pod, claims, api)
-    elif usability.is_finished(pod):
+    elif fields.has_terminated(pod):
         reasons = [f"it is not pending: it has terminated ({phase})", *(_rejected_starts(pod, api) if phase == "Failed" else ())]
         reasons = [*explain_out_of_memory(api, pod), *reasons]
     elif node:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.diagnosis.limits import explain_quota, find_view
 from vgpu_kubectl.features.diagnosis.pod import Diagnosis, diagnose_pod, with_diagnosis_cache
@@ -11,8 +12,7 @@ from vgpu_kubectl.features.why import workloads
 from vgpu_kubectl.features.why.tenant import limits, remedies
 from vgpu_kubectl.model.events import latest_warnings
 from vgpu_kubectl.model.installed.remedies import adapt_remedies
-from vgpu_kubectl.model.owners import CREATOR_KINDS, list_owned, owner_of, resource_of
-from vgpu_kubectl.model.usability import is_finished
+from vgpu_kubectl.model.owners import CREATOR_KINDS, list_owned, resource_of
 from vgpu_kubectl.transport.api import Api
 
 
@@ -23,7 +23,7 @@ def diagnose_workload(api: Api, kind: str, name: str) -> tuple[str | None, Diagn
     creators = list_owned(api, child, [workload]) if child else [workload]
     pods = list_owned(api, "Pod", creators)
     current = workloads.newest(creators) if creators else workload
-    if current["spec"].get("suspend") and all(map(is_finished, pods)):  # earlier runs do not explain this one
+    if current["spec"].get("suspend") and all(map(fields.has_terminated, pods)):  # earlier runs do not explain this one
         workload, pods = current, []
     rejected = _explain_rejection(api, child or kind, current, pods) if creators else []
     if pods and not rejected:
@@ -36,7 +36,7 @@ def diagnose_workload(api: Api, kind: str, name: str) -> tuple[str | None, Diagn
 def _explain_rejection(api: Api, kind: str, creator: Document, pods: Sequence[Document]) -> list[str]:
     """Explains a creator that lacks a pod and has failed to create one since its last success. Otherwise returns nothing."""
     metadata = creator["metadata"]
-    own = [pod for pod in pods if (owner_of(pod) or {}).get("uid") == metadata["uid"]]
+    own = [pod for pod in pods if (fields.controller(pod) or {}).get("uid") == metadata["uid"]]
     if not workloads.lacks_pods(kind, creator, own):
         return []
     events = api.list_mine("events", fieldSelector=f"involvedObject.kind={kind},involvedObject.name={metadata['name']}")

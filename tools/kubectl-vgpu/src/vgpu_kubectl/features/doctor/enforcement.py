@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from vgpu_kubectl.features.doctor.finding import Finding
 from vgpu_kubectl.features.doctor.policy.enforcement_checks import NodeReport, parse_report, unchecked
-from vgpu_kubectl.features.doctor.policy.node_checks import OPEN_PORTS
 from vgpu_kubectl.features.installation.metrics import metrics_paths, read_metrics
-from vgpu_kubectl.model.installed.workloads import Installation
+from vgpu_kubectl.model.installed.workloads import OPEN_PORTS, Installation
 from vgpu_kubectl.transport.api import Api
 
 _ALL_NODES_S = 20.0

@@ -24,9 +24,9 @@ from vgpu_kubectl.features.doctor.policy import (
 )
 from vgpu_kubectl.features.installation.readiness import read_pod_faults
 from vgpu_kubectl.features.installation.reading import on_node, read_installation
-from vgpu_kubectl.features.why.reading import find_taint_rules
 from vgpu_kubectl.model.cluster import DevicePluginNode, Gpu, read_cluster
 from vgpu_kubectl.model.devices.taint_rules import with_taint_rules
+from vgpu_kubectl.model.dra_objects import find_taint_rules
 from vgpu_kubectl.model.installed.workloads import PLUGINS, Installation, services_of
 from vgpu_kubectl.model.objects.conditions import find_condition
 from vgpu_kubectl.model.objects.plugin_resources import Advertised, advertised, resource_in_taint

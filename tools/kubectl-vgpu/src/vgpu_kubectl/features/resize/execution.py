@@ -45,7 +45,7 @@ class Execution:
         """Returns when the new limits are in force, and removed capacity is free. `documents` are the manifests of `plan.add`.
 
         Raises:
-            NotAdded: nothing has changed, so another plan can be run.
+            ExtensionRejected: nothing has changed, so another plan can be run.
         """
         self._deadline_s, self._applied = time.monotonic() + self._timeout_s, []
         self._interrupts.check()

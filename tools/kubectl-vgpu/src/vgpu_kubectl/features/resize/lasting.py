@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+from vgpu_kube import fields
 from vgpu_kube.budgets import is_allocated
 from vgpu_kube.documents import Document
 from vgpu_kube.extension import target_of_claim
@@ -18,7 +19,6 @@ from vgpu_kubectl.features.resize.policy.size import MINIMUM, ZERO, Size
 from vgpu_kubectl.features.resize.policy.target import Share, Target
 from vgpu_kubectl.features.resize.policy.wanted import RequestedTotals
 from vgpu_kubectl.features.why.budgets import parse_budgets, sum_charges
-from vgpu_kubectl.model.owners import owner_of
 from vgpu_kubectl.model.requests import DEFAULT_CLASSES
 from vgpu_kubectl.model.source import BudgetUse
 from vgpu_kubectl.transport.api import Api
@@ -31,7 +31,7 @@ def explain_change(api: Api, target: Target, wanted: RequestedTotals) -> str:
 
 def warnings(api: Api, target: Target, plan: Plan) -> Iterator[str]:
     """Yields a warning for each size that the pod's controller would undo."""
-    if owner_of(target.pod) is None:
+    if fields.controller(target.pod) is None:
         return
     shares = {share.gpu: share for share in target.shares}
     with suppress(ApiFailed):  # the change is in force, so the command must not fail

@@ -12,8 +12,8 @@ from vgpu_kube.scheduling.devices import read_devices
 from vgpu_kubectl.features.resize.policy import capacity
 from vgpu_kubectl.features.resize.policy.target import Target, read_target
 from vgpu_kubectl.features.resize.policy.usage import Uses, read_memory_uses
-from vgpu_kubectl.features.why.reading import find_classes, find_taint_rules
 from vgpu_kubectl.model import services
+from vgpu_kubectl.model.dra_objects import find_classes, find_taint_rules
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import NotFound, Rejected
 

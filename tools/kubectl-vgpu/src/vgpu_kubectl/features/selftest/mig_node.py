@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from vgpu_kubectl.features.doctor.policy.node_checks import OPEN_PORTS
 from vgpu_kubectl.features.installation.metrics import metrics_paths
 from vgpu_kubectl.features.selftest.policy.check import Check
 from vgpu_kubectl.features.selftest.policy.verdicts.mig_node import unchecked, validate_node
 from vgpu_kubectl.model import services
+from vgpu_kubectl.model.installed.workloads import OPEN_PORTS
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed, Forbidden
 

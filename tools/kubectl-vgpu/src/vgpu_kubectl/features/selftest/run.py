@@ -8,7 +8,6 @@ from functools import partial
 
 from vgpu_kube.documents import Document
 from vgpu_kubectl.features.diagnosis.pod import diagnose
-from vgpu_kubectl.features.doctor.policy.node_checks import LABEL
 from vgpu_kubectl.features.installation.reading import on_node
 from vgpu_kubectl.features.selftest import offers
 from vgpu_kubectl.features.selftest.job import ProbeJob, poll
@@ -21,6 +20,7 @@ from vgpu_kubectl.features.selftest.policy.verdicts.device import validate_devic
 from vgpu_kubectl.features.selftest.policy.verdicts.share import validate_share
 from vgpu_kubectl.model.cluster import read_cluster
 from vgpu_kubectl.model.documents import gpu_number
+from vgpu_kubectl.model.installed.workloads import LABEL
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import ApiFailed, Forbidden, NotFound
 from vgpu_state.files.selftest_log import ProbeStep, decode_results

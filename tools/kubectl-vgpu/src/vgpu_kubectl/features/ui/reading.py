@@ -14,9 +14,10 @@ from vgpu_kubectl.features.ui.scheduled import ScheduledPods
 from vgpu_kubectl.features.ui.unclaimed import record_names, templates_of_other_drivers, with_unclaimed
 from vgpu_kubectl.features.ui.usage import RecentUsage
 from vgpu_kubectl.features.ui.waiting import Name, explain_pending, record_claims
-from vgpu_kubectl.features.why.reading import find_classes, find_snapshot, find_taint_rules
+from vgpu_kubectl.features.why.reading import find_snapshot
 from vgpu_kubectl.model.cluster import Cluster, read_cluster
 from vgpu_kubectl.model.devices.taint_rules import with_taint_rules
+from vgpu_kubectl.model.dra_objects import find_classes, find_taint_rules
 from vgpu_kubectl.model.source import BudgetUse
 from vgpu_kubectl.model.use import with_use
 from vgpu_kubectl.transport.api import Api

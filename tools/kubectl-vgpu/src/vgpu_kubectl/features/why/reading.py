@@ -12,7 +12,7 @@ from vgpu_kube.scheduling.defects import LEAKING_RELEASE, parse_release
 from vgpu_kube.scheduling.devices import read_devices
 from vgpu_kubectl.features.advice import unconverted
 from vgpu_kubectl.features.why.snapshot import Snapshot, read_nodes
-from vgpu_kubectl.model.requests import DEFAULT_CLASSES, DeviceClassIndex, read_listed_classes
+from vgpu_kubectl.model.dra_objects import find_classes, find_taint_rules
 from vgpu_kubectl.transport.api import Api
 from vgpu_kubectl.transport.errors import Forbidden, NotFound
 
@@ -36,27 +36,6 @@ def find_snapshot(api: Api) -> Snapshot:
         converts_short_form=converts_short_form(api),
         find_unconverted_cause=partial(find_unconverted_cause, api),
     )
-
-
-def find_classes(api: Api) -> DeviceClassIndex:
-    """Returns the cluster's DeviceClasses, or the shipped ones if the user cannot list them."""
-    classes = read_listed_classes(api.list_everywhere("deviceclasses"))
-    return DEFAULT_CLASSES if "deviceclasses" in api.hidden else classes
-
-
-def find_taint_rules(api: Api) -> list[Document] | None:
-    """Returns the DeviceTaintRules, or None if the user cannot list them.
-
-    Before Kubernetes 1.37, their API version differs from that of claims.
-    """
-    for version in ("v1", "v1beta2", "v1alpha3"):
-        try:
-            return list(api.get(f"/apis/resource.k8s.io/{version}/devicetaintrules").get("items") or ())
-        except NotFound:
-            continue
-        except Forbidden:
-            return None
-    return []
 
 
 def _find_version(api: Api) -> Document:

@@ -12,7 +12,6 @@ from vgpu_kube.documents import Document
 from vgpu_kubectl.model.amounts import quantity
 from vgpu_kubectl.model.events import is_written_before
 from vgpu_kubectl.model.objects.conditions import find_condition, is_true
-from vgpu_kubectl.model.usability import is_finished
 
 _REVISION = "deployment.kubernetes.io/revision"
 _QUEUE = "kueue.x-k8s.io/queue-name"
@@ -34,7 +33,7 @@ def most_troubled(pods: Sequence[Document]) -> Document:
     def rank(pod: Document) -> int:
         if "deletionTimestamp" in pod["metadata"]:
             return 2
-        if is_finished(pod):
+        if fields.has_terminated(pod):
             return 0
         return 4 if not pod["spec"].get("nodeName") else 1 if is_true(pod, "Ready") else 3
 
@@ -48,7 +47,7 @@ def lacks_pods(kind: str, creator: Document, pods: Sequence[Document]) -> bool:
         wanted = spec.get("parallelism", 1)
         wanted = min(wanted, spec.get("completions", wanted) - status.get("succeeded", 0))
         wanted = 0 if spec.get("suspend") or _final_condition(creator) else wanted
-    return bool(sum(not is_finished(pod) and "deletionTimestamp" not in pod["metadata"] for pod in pods) < wanted)
+    return bool(sum(not fields.has_terminated(pod) and "deletionTimestamp" not in pod["metadata"] for pod in pods) < wanted)
 
 
 def creation_failures(creator: Document, pods: Sequence[Document], events: Iterable[Document]) -> Iterator[Document]:

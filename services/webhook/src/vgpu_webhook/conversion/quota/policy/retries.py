@@ -12,6 +12,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Collection, Mapping
 
+from vgpu_kube import fields
 from vgpu_webhook.admission import Document
 
 _SLOW_STARTERS = ("DaemonSet", "Job", "ReplicaSet", "ReplicationController")
@@ -19,8 +20,8 @@ _SLOW_STARTERS = ("DaemonSet", "Job", "ReplicaSet", "ReplicationController")
 
 def controller_of(pod: Document) -> str:
     """Returns the UID of the pod's controller, or "" unless it is of a kind that creates pods in such batches."""
-    owners = pod["metadata"].get("ownerReferences") or ()
-    return next((owner["uid"] for owner in owners if owner.get("controller") and owner["kind"] in _SLOW_STARTERS), "")
+    owner = fields.controller(pod)
+    return owner["uid"] if owner and owner["kind"] in _SLOW_STARTERS else ""
 
 
 def plan_attempt(controller: str, new_pods: Collection[str], reserved: Mapping[str, Document]) -> tuple[Document, set[str]]:

@@ -92,7 +92,7 @@ def _cause_in_pod(pod: Document, containers: Collection[str], now: datetime) -> 
         return _Cause.TERMINATING if is_old(metadata["deletionTimestamp"], now) else None
     if not containers:
         return _Cause.UNREFERENCED
-    if usability.is_finished(pod):
+    if fields.has_terminated(pod):
         return _Cause.FINISHED if is_old(changed_at(pod, "Ready") or None, now) else None
     is_idle = set(containers).isdisjoint(usability.running_containers(pod))
     return _Cause.NOT_RUNNING if is_idle and is_old(changed_at(pod, "PodScheduled") or None, now) else None

@@ -18,9 +18,7 @@ from vgpu_kubectl.model.objects.conditions import is_true
 from vgpu_kubectl.model.objects.plugin_resources import resource_in_taint
 from vgpu_state import driver
 
-LABEL = "manager.nvidia.com/vgpu"
 ALL_READY = good("all vgpu-manager services are ready")
-OPEN_PORTS = "allow TCP 9401-9406 from the control plane to the GPU nodes: docs/use/doctor.md#ports"
 _MONITOR = "monitor"
 _TAINT_ADVICE = {
     "limits-not-kept": "the node cannot enforce limits; its Event VgpuLimitsNotKept and dra-plugin's log have the reason: "

@@ -9,9 +9,8 @@ from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.scheduling.nodes import obstacle
 from vgpu_kubectl.features.doctor.finding import Finding, note, wrong
-from vgpu_kubectl.features.doctor.policy.node_checks import LABEL
 from vgpu_kubectl.model.events import container_problems
-from vgpu_kubectl.model.installed.workloads import PLUGINS, Installation, services_of
+from vgpu_kubectl.model.installed.workloads import LABEL, PLUGINS, Installation, services_of
 from vgpu_kubectl.model.objects.conditions import find_condition
 
 EFFECTS = {

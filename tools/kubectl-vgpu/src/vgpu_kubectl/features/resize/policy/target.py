@@ -137,7 +137,7 @@ def pod_state(pod: Document) -> str:
 
 
 def is_live(pod: Document) -> bool:
-    return pod_state(pod) not in ("Terminating", "Succeeded", "Failed")
+    return pod_state(pod) != "Terminating" and not fields.has_terminated(pod)
 
 
 def containers_of(pod: Document) -> dict[str, Document]:

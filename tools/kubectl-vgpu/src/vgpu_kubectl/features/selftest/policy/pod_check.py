@@ -25,7 +25,7 @@ def has_started(pod: Document) -> bool:
 
 
 def has_terminated(pod: Document) -> bool:
-    return "terminated" in _state(pod) or fields.phase(pod) in ("Succeeded", "Failed")
+    return "terminated" in _state(pod) or fields.has_terminated(pod)
 
 
 def remedy_if_blocked(pod: Document) -> str:

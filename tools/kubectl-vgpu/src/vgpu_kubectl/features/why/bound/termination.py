@@ -9,10 +9,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
+from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kubectl.model.events import latest_warnings, written_at
 from vgpu_kubectl.model.pod_parts import allocation_results
-from vgpu_kubectl.model.usability import is_finished, running_containers
+from vgpu_kubectl.model.usability import running_containers
 
 # While a shrink is pending, kubelet retries, and dra-plugin repeats its Event every minute.
 _REPEATED_WITHIN = timedelta(minutes=5)
@@ -32,7 +33,7 @@ class NodeObstacles:
 def explain_termination(pod: Document, claims: Iterable[Document], around: NodeObstacles, *, now: datetime) -> list[str]:
     metadata = pod["metadata"]
     is_forced = metadata.get("deletionGracePeriodSeconds") == 0
-    needs_kubelet = pod["spec"].get("nodeName") and not is_finished(pod) and not is_forced
+    needs_kubelet = pod["spec"].get("nodeName") and not fields.has_terminated(pod) and not is_forced
     reasons = _explain_kubelet(pod, claims, around, now) if needs_kubelet else []
     if finalizers := metadata.get("finalizers"):
         reasons.append(f"it stays Terminating until its finalizers are removed by their controllers: {', '.join(finalizers)}")

@@ -23,7 +23,6 @@ from vgpu_kubectl.features.why.tenant.view import NamespaceView, gpu_requests, p
 from vgpu_kubectl.model.amounts import format_quantity, quantity
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
 from vgpu_kubectl.model.requests import DeviceClassIndex
-from vgpu_kubectl.model.usability import is_finished
 from vgpu_kubectl.output.lists import listed
 from vgpu_state.units import GIB, MIB
 
@@ -76,7 +75,7 @@ def exceeded_budget(
     """Returns the limits that a pod with these claims would exceed, or None if that depends on an unknown size of a GPU."""
     calculator = calculator or ChargeCalculator(classes)
     own = {fields.mapping(claim, "metadata").get("name") for claim in claims}
-    waiting = (pod for pod in view.pods() if not pod["spec"].get("nodeName") and not is_finished(pod))
+    waiting = (pod for pod in view.pods() if not pod["spec"].get("nodeName") and not fields.has_terminated(pod))
     others = [claim for claim in charged_claims(view.claims(), lambda: waiting) if claim["metadata"]["name"] not in own]
     wanted, taken = calculator.exact(claims), calculator.exact(others)
     if wanted is None or taken is None:
@@ -112,7 +111,7 @@ def reported_excesses(denial: str, budget: GpuBudget, view: NamespaceView) -> li
 def exceeded_quota(quota: Document, wanted: Mapping[str, int], view: NamespaceView) -> list[Excess]:
     """Returns the limits of the quota that `wanted` would exceed. `wanted` comes from `pod_usage` or `claim_usage`."""
     status, excesses = quota.get("status") or {}, []
-    live = (pod for pod in view.pods() if not is_finished(pod))
+    live = (pod for pod in view.pods() if not fields.has_terminated(pod))
     usage = {pod["metadata"]["name"]: pod_usage(pod) + claim_usage(view.claims_of(pod)) for pod in live}
     for key, limit in (quota["spec"].get("hard") or {}).items():
         resource = key.removeprefix("requests.").removeprefix("count/")

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
+from vgpu_kube import fields
 from vgpu_kube.documents import Document
 from vgpu_kube.requests.asked import Kind, RequestedDevices
 from vgpu_kube.scheduling.nodes import untolerated
@@ -18,7 +19,6 @@ from vgpu_kubectl.model.amounts import format_quantity
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
 from vgpu_kubectl.model.events import scheduling_condition
 from vgpu_kubectl.model.pod_parts import allocation_results
-from vgpu_kubectl.model.usability import is_finished
 from vgpu_kubectl.output.lists import listed
 
 NO_ROOM = "cannot allocate all claims"
@@ -83,7 +83,7 @@ def _gpu_neighbors(view: NamespaceView) -> list[Document]:
         if allocation_results(claim)
         for name in claim["status"].get("reservedFor") or ()
     }
-    scheduled = (pod for pod in view.pods() if pod["spec"].get("nodeName") and not is_finished(pod))
+    scheduled = (pod for pod in view.pods() if pod["spec"].get("nodeName") and not fields.has_terminated(pod))
     with_gpus = (pod for pod in scheduled if pod["metadata"]["name"] in holders or WHOLE_GPU_RESOURCE in pod_requests(pod))
     return [pod for pod in with_gpus if all(toleration.get("key") for toleration in pod["spec"].get("tolerations") or ())]
 

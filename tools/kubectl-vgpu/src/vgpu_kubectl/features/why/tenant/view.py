@@ -15,7 +15,6 @@ from vgpu_kubectl.features.advice.risks import Competitors
 from vgpu_kubectl.features.why.snapshot import precedes, read_pod
 from vgpu_kubectl.model.documents import WHOLE_GPU_RESOURCE
 from vgpu_kubectl.model.requests import parse_requests
-from vgpu_kubectl.model.usability import is_finished
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,7 +41,7 @@ class NamespaceView:
         return [
             neighbor
             for neighbor in (self.pods() if new.workload else ())
-            if not is_finished(neighbor) and precedes(read_pod(neighbor), new)
+            if not fields.has_terminated(neighbor) and precedes(read_pod(neighbor), new)
         ]
 
     def claims_of(self, pod: Document) -> list[Document]:

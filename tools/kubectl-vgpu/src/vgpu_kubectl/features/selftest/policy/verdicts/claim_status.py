@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import re
 
-from vgpu_kubectl.features.doctor.policy.node_checks import OPEN_PORTS
 from vgpu_kubectl.features.selftest.policy.check import Check, failed, mib, skipped
 from vgpu_kubectl.features.selftest.policy.monitor_check import REMEDY
+from vgpu_kubectl.model.installed.workloads import OPEN_PORTS
 from vgpu_state.usage import DeviceUsage
 
 _UNREACHABLE = "the API server cannot reach the monitor"

@@ -1,0 +1,29 @@
+"""Reads the DeviceClasses and DeviceTaintRules, as far as the user has permission."""
+
+from __future__ import annotations
+
+from vgpu_kube.documents import Document
+from vgpu_kubectl.model.requests import DEFAULT_CLASSES, DeviceClassIndex, read_listed_classes
+from vgpu_kubectl.transport.api import Api
+from vgpu_kubectl.transport.errors import Forbidden, NotFound
+
+
+def find_classes(api: Api) -> DeviceClassIndex:
+    """Returns the cluster's DeviceClasses, or the shipped ones if the user cannot list them."""
+    classes = read_listed_classes(api.list_everywhere("deviceclasses"))
+    return DEFAULT_CLASSES if "deviceclasses" in api.hidden else classes
+
+
+def find_taint_rules(api: Api) -> list[Document] | None:
+    """Returns the DeviceTaintRules, or None if the user cannot list them.
+
+    Before Kubernetes 1.37, their API version differs from that of claims.
+    """
+    for version in ("v1", "v1beta2", "v1alpha3"):
+        try:
+            return list(api.get(f"/apis/resource.k8s.io/{version}/devicetaintrules").get("items") or ())
+        except NotFound:
+            continue
+        except Forbidden:
+            return None
+    return []
