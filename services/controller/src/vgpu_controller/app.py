@@ -16,6 +16,7 @@ from prometheus_client import CollectorRegistry
 from vgpu_controller import config
 from vgpu_controller.config import Config
 from vgpu_controller.placeholders import service as placeholders
+from vgpu_controller.preemption.service import Preemption, release_all
 from vgpu_daemon import logs, memory, run
 from vgpu_daemon.http.endpoint import Endpoint
 from vgpu_kube.cluster.leader import Election
@@ -38,12 +39,15 @@ class App:
         self._registry = CollectorRegistry()
         self._election = Election(self._api, namespace=settings.namespace, name=config.PROG, identity=socket.gethostname())
         self._jobs = self._enabled_jobs()
+        self._is_active = False
 
     def _enabled_jobs(self) -> Mapping[str, Job]:
         jobs: dict[str, Job] = {}
         if self._config.has_placeholders:
             own = {"namespace": self._config.namespace, "own_pod": socket.gethostname()}
             jobs["placeholders"] = partial(placeholders.serve, self._api, **own, gpu_bytes=self._config.autoscaled_gpu_bytes)
+        if self._config.has_preemption:
+            jobs["preemption"] = Preemption(self._api, self._registry).serve
         return jobs
 
     async def serve(self, stop: asyncio.Event) -> None:
@@ -51,6 +55,7 @@ class App:
 
         Raises:
             StartFailed: an address cannot be used.
+            ApiUnavailable, ApiRejected: a node may still be held.
         """
         endpoint = Endpoint(live=lambda: None, ready=lambda: None, directories=lambda: (), metrics=self._registry, debug={})
         async with endpoint.serve(tcp=self._config.http_listen, unix=self._config.debug_socket) as debug_socket:
@@ -58,13 +63,17 @@ class App:
             memory.freeze_heap()
             async with run.background_tasks({"election": self._campaign()}):
                 await stop.wait()
+            if self._is_active and self._config.has_preemption:
+                await release_all(self._api)  # there may be no next replica; if there is, it holds the nodes again
 
     async def _campaign(self) -> None:
         while True:
             await self._election.lead(self._run_jobs)
+            self._is_active = False
 
     async def _run_jobs(self) -> None:
         _log.info("this replica is active")
+        self._is_active = True
         async with run.background_tasks({name: _keep_running(name, job) for name, job in self._jobs.items()}):
             await asyncio.Future()
 

@@ -17,6 +17,7 @@ PROG = "vgpu-controller"
 OPTIONS = (
     options.RUN_DIR,
     options.CONTROLLER_NAMESPACE,
+    options.PREEMPTION,
     options.PLACEHOLDERS,
     options.AUTOSCALED_GPU_MEMORY,
     options.HTTP_LISTEN,
@@ -32,6 +33,7 @@ class Config:
     http_listen: str
     has_placeholders: bool
     autoscaled_gpu_bytes: int  # 0 if unknown
+    has_preemption: bool = False
 
     @property
     def debug_socket(self) -> Path:
@@ -49,6 +51,7 @@ def parse_config(argv: Sequence[str], environ: Mapping[str, str]) -> Config:
         run_dir=options.absolute_path(values, options.RUN_DIR),
         namespace=values[options.CONTROLLER_NAMESPACE.name],
         http_listen=values[options.HTTP_LISTEN.name],
+        has_preemption=options.flag(values, options.PREEMPTION),
         has_placeholders=options.flag(values, options.PLACEHOLDERS),
         autoscaled_gpu_bytes=_gpu_bytes(values[options.AUTOSCALED_GPU_MEMORY.name]),
     )

@@ -229,6 +229,12 @@ NODE_HINTS = Option(
     "`true` or `false`: nominate a node for each waiting `binpack` pod, which saves the scheduler its search; "
     "components/node-hints sets it and adds the permissions",
 )
+PREEMPTION = Option(
+    "preemption",
+    "false",
+    "`true` or `false`: delete GPU pods of lower priority for a pod that waits; components/preemption sets it and adds the "
+    "permissions",
+)
 PLACEHOLDERS = Option(
     "placeholders",
     "false",

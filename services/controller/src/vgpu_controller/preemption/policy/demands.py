@@ -1,0 +1,118 @@
+"""What a waiting pod requests of our devices, and whether its namespace's GPU budget allows that."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from vgpu_controller.preemption.policy.inventory import KINDS, Inventory
+from vgpu_controller.preemption.policy.objects import Pod
+from vgpu_kube import budgets, fields
+from vgpu_kube.documents import Document
+from vgpu_kube.requests import sizes
+from vgpu_kube.requests.asked import Kind, RequestedDevices, selectors_of
+from vgpu_kube.requests.kinds import read_kinds
+from vgpu_kube.requests.topology import as_written
+from vgpu_kube.scheduling.claims import Claim, Request, read_claim
+from vgpu_kube.scheduling.extended import extended_claim
+from vgpu_state.errors import MalformedInput
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Demand:
+    """A waiting pod with its unallocated claims. `specs` has them by name, and the one for `extended` resources by the pod's UID.
+
+    `obstacle` says why no pod can be preempted for it, or is empty.
+    """
+
+    pod: Pod
+    document: Document
+    specs: Mapping[str, Document]
+    claims: Sequence[Claim]
+    extended: frozenset[str]
+    obstacle: str
+
+    @property
+    def shape(self) -> str:
+        """A text that is equal for pods that get the same decision, such as replicas."""
+        pod, message = self.pod, self.document["scheduled"].get("message")
+        facts = (pod.namespace, pod.priority, pod.labels, pod.requests, pod.host_ports, message, self.obstacle)
+        return json.dumps([facts, self.document["spec"], list(self.specs.values())], default=str)
+
+
+def read_demand(pod: Pod, inventory: Inventory) -> Demand | None:
+    """Returns the pod's demand, or None if it does not wait for our GPUs, or one of its claims is missing."""
+    document, stored = pod.document or {}, inventory.claims.of(pod.namespace)
+    names = fields.claim_names(document).values()
+    claims = {name: stored[name] for name in names if name and name in stored}
+    if any(name not in claims for name in names) or any(claim.is_deleted or claim.target for claim in claims.values()):
+        return None
+    specs = {name: as_written(claim.document["spec"]) for name, claim in claims.items() if not claim.is_allocated}
+    classes = inventory.classes.of()
+    served = {device_class["spec"]["extendedResourceName"] for device_class in classes.values()}
+    extended = frozenset(name for name in pod.requests if name in served or name.startswith("deviceclass.resource."))
+    if extended:
+        specs[pod.uid] = extended_claim(document, classes.values())
+    gpus = _KnownGpus(inventory)
+    parsed = [read_claim(spec, gpus.read_requests(spec), gpus.class_selectors) for spec in specs.values()]
+    requests = [request for claim in parsed for alternatives in claim for request in alternatives]
+    if all(request.asked.kind is Kind.OTHER or request.asked.device_class not in classes for request in requests):
+        return None
+    obstacle = next(filter(None, (_obstacle(request, classes) for request in requests)), "")
+    if any(claim.is_allocated for claim in claims.values()):
+        obstacle = "one of its claims is already allocated for another pod"
+    return Demand(pod=pod, document=document, specs=specs, claims=parsed, extended=extended, obstacle=obstacle)
+
+
+def exceeds_budget(demand: Demand, planned: Iterable[Demand], inventory: Inventory) -> bool:
+    """Returns whether the webhook would reject the pod's allocation, after those of the `planned` pods.
+
+    Victims in the same namespace make no difference, because their replacements can take their part of the budget first.
+    """
+    namespace = demand.pod.namespace
+    try:
+        budget = budgets.parse_budget(inventory.namespaces.of().get(namespace, {}))
+    except MalformedInput:
+        return True
+    if budget is None:
+        return False
+    stored = inventory.claims.of(namespace)
+    pods = (pod.document for pod in inventory.waiting.values() if pod.namespace == namespace and pod.document)
+    deferrals = budgets.Deferrals((claim.origin for claim in stored.values()), map(budgets.read_unscheduled_pod, pods))
+    pending = {name for name, claim in stored.items() if not claim.is_allocated and not deferrals.is_deferred(claim.origin)}
+    # Claims that are charged already compete only with allocations.
+    competing = set() if demand.specs.keys() <= pending else pending
+    neighbors = (other for other in (*planned, demand) if other.pod.namespace == namespace)
+    charged = {name: {"spec": spec} for other in neighbors for name, spec in other.specs.items()} | {
+        name: claim.document for name, claim in stored.items() if claim.is_allocated or name in competing
+    }
+    gpus = _KnownGpus(inventory)
+    return not budget.allows(sum((budgets.claim_amount(claim, gpus) for claim in charged.values()), budgets.Amount()))
+
+
+def _obstacle(request: Request, classes: Mapping[str, Document]) -> str:
+    asked = request.asked
+    if asked.device_class not in classes:
+        return f"the DeviceClass {asked.device_class} does not exist"
+    if asked.kind not in (*KINDS, Kind.UNKNOWN) or asked.has_admin_access or request.unsupported:
+        return "only requests for shares and whole GPUs can preempt, and it also has another kind"
+    return ""
+
+
+class _KnownGpus:
+    """The cluster's GPUs, in the interface that `vgpu_kube.budgets` requires."""
+
+    def __init__(self, inventory: Inventory) -> None:
+        self._classes, self._hardware = inventory.classes.of(), inventory.hardware
+        self.class_selectors = {name: selectors_of(device_class["spec"]) for name, device_class in self._classes.items()}
+
+    def read_requests(self, spec: Document) -> Sequence[Sequence[RequestedDevices]]:
+        return read_kinds(as_written(spec), self._classes.get, self._hardware.devices)
+
+    def largest(self, asked: RequestedDevices) -> tuple[budgets.Amount, int]:
+        return sizes.largest_for(asked, (*self.class_selectors.get(asked.device_class, ()), *asked.selectors), self._hardware)
+
+    def size(self, pool: str, device: str) -> budgets.Amount | None:
+        model = self._hardware.device(pool, device)
+        return None if model is None else sizes.size_of(model)

@@ -1,0 +1,1 @@
+"""Clusters for the tests of preemption: one in memory, and a real control plane without kubelet."""

@@ -1,0 +1,154 @@
+"""How long a node is held, and for which pods."""
+
+import pytest
+
+from vgpu_kube.scheduling import holds
+from vgpu_testkit.kubectl.scheduling import share
+from vgpu_testkit.preemption.world import WHOLE, World
+
+
+@pytest.fixture
+def world():
+    """The pod `new` has preempted `old`, which has a grace period of 30 s."""
+    world = World("a")
+    world.run("old", "a", 70)
+    world.wait("new", share(40, 10))
+    assert world.advance() == ["hold a for new", "delete old"]
+    return world
+
+
+def _forged(world):
+    return [{"key": holds.KEY, "value": world.inventory.holds["a"]["value"]}]
+
+
+def test_hold_lasts_until_the_pod_is_bound_also_across_a_restart(world):
+    world.restart()
+    assert world.advance(29) == []
+    world.remove("old")
+    assert world.advance(20) == []
+
+    world.run("new", "a", 40, priority=100)
+
+    assert world.advance() == ["release a"]
+
+
+def test_hold_ends_with_its_pod(world):
+    world.remove("new")
+
+    assert world.advance() == ["release a"]
+
+
+def test_hold_ends_if_the_pod_does_not_take_its_room_whatever_else_terminates(world):
+    world.remove("old")
+    world.run_without_gpu("unrelated", "a", terminationGracePeriodSeconds=3600)
+    world.terminate("unrelated")
+
+    assert world.advance(24) == []
+    assert world.advance(2)[:1] == ["release a"]
+
+
+def test_hold_ends_if_its_victim_is_stuck(world):
+    assert world.advance(48) == []
+    assert world.advance(5) == ["release a", "new: no node that it can use would have room without its pods of lower priority"]
+
+
+def test_hold_ends_after_five_minutes_and_returns_for_the_end_of_a_long_grace_period():
+    world = World("a")
+    world.run("old", "a", terminationGracePeriodSeconds=3600)
+    world.wait("new", WHOLE)
+
+    assert world.advance(299) == ["hold a for new", "delete old"]
+    assert world.advance(1200) == ["release a", "new: it waits for pods that are already terminating"]
+    assert world.advance(2000) == ["new: it waits for pods that are already terminating"]  # the first Event expires
+    assert world.advance(100) == ["hold a for new"]
+
+
+def test_hold_stays_while_a_process_outlives_the_victim(world):
+    world.remove("old")
+    world.publish("a", tainted=[0])
+    assert world.advance(10) == []
+    world.publish("a")
+    assert world.advance(10) == []
+
+    assert list(world.inventory.holds) == ["a"]
+
+
+def test_replacements_that_tolerate_every_taint_are_preempted_at_most_twice(world):
+    for number in range(10):
+        world.remove(*(name for name, pod in list(world.pods.items()) if "deletionTimestamp" in pod["metadata"]))
+        if list(world.pods) == ["new"]:
+            world.run(f"r{number}", "a", 70, tolerations=[{"operator": "Exists"}])
+        world.advance(10)
+
+    assert [entry for entry in world.log if not entry.startswith(("hold", "release"))] == [
+        "delete old",
+        "delete r0",
+        "delete r1",
+        "new: it was not scheduled after 3 attempts; recreate it to retry",
+    ]
+    assert world.inventory.holds == {}
+
+
+def test_pod_that_terminating_pods_make_room_for_takes_no_hold():
+    world = World("a", "b")
+    world.run("low", "a")
+    world.run("leaving", "b", priority=500)
+    world.terminate("leaving")
+    world.wait("new", WHOLE)
+    world.wait("second", WHOLE, priority=50)
+
+    assert world.advance(10) == ["new: it waits for pods that are already terminating", "hold a for second", "delete low"]
+
+
+def test_burst_shares_one_hold_and_preempts_no_more_than_it_needs():
+    world = World("a", gpus=3)
+    for gpu in range(3):
+        world.run(f"p{gpu}", "a", gpu=gpu, priority=gpu)
+    for name in ("n1", "n2", "n3"):
+        world.wait(name, share(35, 10))
+
+    assert world.advance(10) == ["hold a for n1", "hold a for n2", "hold a for n3", "delete p0", "delete p1"]
+
+
+def test_replicas_that_repel_each_other_preempt_on_different_nodes():
+    world = World("a", "b", gpus=2)
+    for node, gpu in (("a", 0), ("a", 1), ("b", 0), ("b", 1)):
+        world.run(f"{node}{gpu}", node, gpu=gpu, priority=gpu + (10 if node == "b" else 0))
+    term = {"topologyKey": "host", "labelSelector": {"matchLabels": {"app": "server"}}}
+    affinity = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
+    for name in ("n1", "n2"):
+        world.wait(name, WHOLE, labels={"app": "server"}, affinity=affinity)
+
+    assert world.advance(10) == ["hold a for n1", "hold b for n2", "delete a0", "delete b0"]
+
+
+def test_pod_of_higher_priority_takes_the_freed_room_and_one_of_lower_priority_does_not(world):
+    world.wait("lower", share(20, 10), priority=50)
+    assert world.advance() == ["lower: it waits for pods that are already terminating"]
+
+    world.wait("higher", share(60, 10), priority=500)
+
+    assert world.advance()[0] == "hold a for higher"
+
+
+@pytest.mark.parametrize("fields", [{"priority": 0}, {"preemptionPolicy": "Never"}, {"nodeSelector": {"host": "b"}}])
+def test_forged_toleration_deletes_no_pod_and_does_not_prolong_the_hold(world, fields):
+    world.wait("forger", share(79, 100), tolerations=_forged(world), **fields)
+    world.remove("old")
+    world.run("small", "a", 5)
+    world.run("new", "a", 40, priority=10 if "nodeSelector" in fields else 100)
+
+    assert [entry for entry in world.advance(4) if not entry.startswith("forger:")] == ["release a"]
+
+
+def test_endless_pods_of_high_priority_leave_the_node_open_half_of_the_time():
+    world, held_s = World("a"), 0
+    for number in range(120):
+        world.remove(*list(world.pods))
+        world.run("bait", "a")
+        world.wait(f"n{number}", WHOLE)
+        for _ in range(30):
+            world.advance()
+            held_s += bool(world.inventory.holds)
+
+    assert 1500 < held_s < 1900
