@@ -116,7 +116,8 @@ async def test_a_gpu_that_a_pod_holds_is_tainted_after_a_failed_check_at_startup
 
     kubelet.fails_with = Status.OK
 
-    await server.until(lambda: tainted(server) == dict.fromkeys(("vgpu-5", "gpu-5"), "nvidia.com_gpu:NoSchedule"))
+    closed = ("vgpu-5", *(f"gpu-{number}" for number in range(8)))
+    await server.until(lambda: tainted(server) == dict.fromkeys(closed, "nvidia.com_gpu:NoSchedule"))
 
 
 async def test_another_dra_driver_has_its_gpus_to_itself_until_it_leaves(idle_bench: DraBench, server: ApiServer) -> None:

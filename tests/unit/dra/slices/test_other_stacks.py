@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import PurePosixPath
 from typing import Any
 
 import pytest
 
+from vgpu_dra.metrics import Metrics
+from vgpu_dra.rules import PublishRules
+from vgpu_dra.slices.node_offer import NodeDevices, NodeView
 from vgpu_dra.slices.policy import other_stacks
+from vgpu_dra.slices.policy.features import Features
 from vgpu_dra.slices.policy.other_stacks import NodeFacts, NodeObject, OtherStack
 from vgpu_gpus.health.taints import Taint, TaintEffect
 from vgpu_gpus.owners import GpuSelection, Owners
@@ -15,7 +20,7 @@ from vgpu_kube.allocation import AllocatedResult, Allocation
 from vgpu_kube.documents import JsonObject
 from vgpu_state.errors import MalformedInput, PreconditionFailed
 from vgpu_state.ids import DeviceName, PoolName, RequestName
-from vgpu_testkit.dra.values import CLAIM, INVENTORY, gpu_uuid
+from vgpu_testkit.dra.values import CLAIM, INVENTORY, MIG_INVENTORY, gpu_uuid
 
 EVERY = Owners()
 ALL = frozenset(gpu_uuid(i) for i in range(8))
@@ -221,3 +226,61 @@ def test_other_gpus_and_admins_are_not_refused() -> None:
     check("vgpu-5")
     check("gpu-2", has_admin_access=True)
     check("vgpu-99")  # Prepare says that there is no such device
+
+
+def published(resource: str, about: NodeObject, *, held: str = gpu_uuid(2), has_taints: bool = True) -> tuple[set[str], str]:
+    """Returns the tainted devices and the fault, while a pod has a device from a device plugin. The last GPU is in MIG mode."""
+    inventory = replace(INVENTORY, gpus=(*INVENTORY.gpus[1:3], next(gpu for gpu in MIG_INVENTORY.gpus if gpu.is_mig)))
+    view = NodeView(inventory=lambda: inventory, taints=dict, used=set, limits_fault=lambda: None, namesake=lambda: None)
+    offer = NodeDevices(view, PublishRules(), Metrics())
+    offer.note_plugin_devices({resource: [held]})
+    features = Features(has_counters=True, has_taints=has_taints, has_informing_taints=True)
+    devices = [device for group in offer.devices(features, about, ()).gpus for device in group]
+    assert {len(device.get("taints", ())) for device in devices} <= {0, 1}
+    return {device["name"] for device in devices if "taints" in device}, offer.fault or ""
+
+
+def test_a_pod_of_a_removed_device_plugin_closes_whole_gpus_but_not_the_shares_of_other_gpus() -> None:
+    assert published("nvidia.com/gpu", ALONE) == (
+        {"gpu-1", "gpu-2", "vgpu-2"},
+        "GPUs that another GPU stack also advertises are unavailable to new claims: a pod still uses it as nvidia.com/gpu; "
+        "delete the pods that have nvidia.com/gpu from the device plugin, because kubelet cannot start other containers with "
+        "that resource beside them (`kubectl vgpu doctor` names them)",
+    )
+
+
+@pytest.mark.parametrize(
+    ("resource", "tainted"),
+    [
+        ("nvidia.com/gpu", {"gpu-1", "gpu-2"}),
+        ("nvidia.com/mig-1g.10gb", {"gpu-3-mig-19-2-1"}),
+        ("nvidia.com/mig-2g.20gb", set()),
+        ("nvidia.com/gpu.shared", set()),
+        ("example.com/nic", set()),
+    ],
+)
+def test_only_the_devices_that_serve_the_held_resource_are_closed(resource: str, tainted: set[str]) -> None:
+    assert published(resource, ALONE, held="a device of another owner")[0] == tainted
+
+
+def test_a_cluster_without_device_taints_gets_none_for_a_held_resource() -> None:
+    assert published("nvidia.com/gpu", ALONE, has_taints=False)[0] == set()
+
+
+def test_a_running_device_plugin_on_its_own_gpus_closes_no_device() -> None:
+    facts = NodeFacts(node=BESIDE_PLUGIN, plugin_devices={"nvidia.com/gpu": [gpu_uuid(0)]})
+    owners = Owners(device_plugins=GpuSelection(names=frozenset({"0"})))
+
+    assert other_stacks.find_stacks(facts, inventory=INVENTORY, owners=owners) == ()
+
+
+def test_the_advice_for_a_stopped_device_plugin_is_to_wait() -> None:
+    document = node(**{"nvidia.com__gpu": "8"}).doc
+    document["status"]["allocatable"] = {"nvidia.com/gpu": "0"}
+    stopped = other_stacks.parse_node(JsonObject(doc=document))
+
+    assert other_stacks.fault(other_stacks.find_stacks(NodeFacts(node=stopped), inventory=INVENTORY, owners=EVERY)) == (
+        "GPUs that another GPU stack also advertises are unavailable to new claims: the device plugin of nvidia.com/gpu has "
+        "stopped; unless it restarts, the GPUs return within six minutes"
+    )
+    assert "within six minutes; delete the pods that have nvidia.com/gpu" in published("nvidia.com/gpu", stopped)[1]

@@ -32,10 +32,11 @@ class Surroundings:
     def __init__(self, tree: DraTree) -> None:
         self.gpus = tree.inventory
         self.capacity, self.slices, self.plugin_devices = {}, [], {}
-        self.node_delay_s, self.failures = 0, {}
+        self.allocatable, self.node_delay_s, self.failures = {}, 0, {}
         view = NodeView(inventory=self._inventory, taints=dict, used=set, limits_fault=lambda: None, namesake=lambda: None)
-        offer = NodeDevices(view, PublishRules(), Metrics())
-        self.check = ControlPlane("node-a", offer, Metrics(), plugin_devices=self._plugin_devices, api=self).check_gpus
+        self.offer = NodeDevices(view, PublishRules(), Metrics())
+        control_plane = ControlPlane("node-a", self.offer, Metrics(), plugin_devices=self._plugin_devices, api=self)
+        self.check, self.stacks = control_plane.check_gpus, control_plane._stacks
 
     async def request(self, _method, path, **_):
         if failure := self.failures.get(path.rpartition("/")[2]):
@@ -45,7 +46,7 @@ class Surroundings:
         responded = asyncio.Event()
         asyncio.get_running_loop().call_later(self.node_delay_s, responded.set)  # on the virtual clock
         await responded.wait()
-        return {"metadata": {"uid": "u"}, "status": {"capacity": self.capacity}}
+        return {"metadata": {"uid": "u"}, "status": {"capacity": self.capacity, "allocatable": self.allocatable}}
 
     def _inventory(self):
         if self.gpus is None:
@@ -136,3 +137,18 @@ async def test_claim_that_takes_no_gpu_needs_no_check(node, result):
     node.failures["node-a"] = ApiUnavailable("503")
 
     await node.check(replace(CLAIM, results=(result,)))
+
+
+@pytest.mark.parametrize(("allocatable", "is_noticed"), [("0", True), ("8", False)])
+async def test_a_stopped_device_plugin_is_polled_every_five_seconds(node, virtual_time, allocatable, is_noticed):
+    node.capacity, node.allocatable = {"nvidia.com/gpu": "8"}, {"nvidia.com/gpu": allocatable}
+    await node.stacks.refresh()
+    polling = asyncio.create_task(node.stacks.serve())
+    node.capacity = {"nvidia.com/gpu": "0"}
+
+    await virtual_time.advance(6)
+    after_6_s = node.offer.fault
+    await virtual_time.advance(60)
+    polling.cancel()
+
+    assert (after_6_s is None, node.offer.fault) == (is_noticed, None)

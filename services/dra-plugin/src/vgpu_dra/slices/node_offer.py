@@ -94,7 +94,8 @@ class NodeDevices:
         rules = replace(configured, keeps_limits=self.limits_fault is None, mig=mig)
 
         def offer_beside(used: Collection[DeviceName]) -> PublishedDevices:
-            return devices.plan_devices(inventory, rules=rules, features=features, taints=taints, used=used)
+            planned = devices.plan_devices(inventory, rules=rules, features=features, taints=taints, used=used)
+            return other_stacks.with_blocked_resources(planned, self._stacks) if features.has_taints else planned
 
         self._offer_beside = offer_beside
         self._offered = offer_beside(self._view.used())

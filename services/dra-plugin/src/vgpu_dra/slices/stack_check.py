@@ -19,6 +19,7 @@ from vgpu_state.errors import NotReady
 _log = structlog.get_logger()
 
 _POLL_S = 60.0
+_STOPPED_POLL_S = 5.0  # the operator waits for kubelet to drop a stopped device plugin, and then uncordons the node
 _READ_TIMEOUT_S = 10.0  # leaves time for a second attempt within one Prepare
 # kubelet's PodResources API is optional, so a node that lacks it must not reject claims for ever.
 _KUBELET_TIMEOUT_S = 60.0
@@ -44,6 +45,7 @@ class StackCheck:
         self._reading = asyncio.Lock()
         self._read_at_s = float("-inf")
         self._failure = ""
+        self._poll_s = _POLL_S
         self._kubelet_silent_since_s: float | None = None
 
     async def check(self, allocation: Allocation) -> None:
@@ -69,7 +71,7 @@ class StackCheck:
         """Polls while a source fails or another stack exists. The publisher notices a new stack within ten minutes."""
         delays_s = backoff.delays_s(longest_s=_POLL_S)
         while True:
-            await asyncio.sleep(next(delays_s) if self._is_incomplete else _POLL_S)
+            await asyncio.sleep(next(delays_s) if self._is_incomplete else self._poll_s)
             if self._is_incomplete or self._offer.fault is not None:
                 await self.refresh()
 
@@ -111,6 +113,7 @@ class StackCheck:
 
     async def _read_node(self) -> None:
         node = await self._api.node()
+        self._poll_s = _STOPPED_POLL_S if node.stopped_resources else _POLL_S
         devices = await self._plugin_devices() if node.had_device_plugin else {}
         if devices is not None:  # otherwise the pods that had a GPU before may still have it
             self._offer.note_plugin_devices(devices)

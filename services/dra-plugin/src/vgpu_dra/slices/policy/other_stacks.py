@@ -6,14 +6,18 @@ plugin, which kubelet reports. A device of another DRA driver has its GPU's UUID
 for that GPU only.
 
 `nvidia.com/gpu` of components/extended-resource does not count: a resource of a DeviceClass is not in the capacity of a Node.
+
+While a pod has a resource from a removed device plugin, kubelet starts no container with that resource, even if DRA has allocated
+it. Source: kubelet's devicemanager/manager.go, GetDeviceRunContainerOptions.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import PurePath
 
+from vgpu_dra.slices.policy.devices import PublishedDevices
 from vgpu_dra.slices.policy.dynamic_mig import MIG_MANAGER_LABEL
 from vgpu_dra.slices.policy.slice_documents import Document
 from vgpu_gpus.health.taints import Taint, TaintEffect, Taints
@@ -35,6 +39,14 @@ _NOT_OURS = {
     Owner.DEVICE_PLUGIN: "this node advertises it as nvidia.com/gpu",
 }
 _ADVICE = "remove that stack from this node, or assign it other GPUs (see docs/migrate/coexistence.md)"
+_WAIT = "unless it restarts, the GPUs return within six minutes"
+_DELETE = (
+    "delete the pods that have {} from the device plugin, because kubelet cannot start other containers with that resource "
+    "beside them (`kubectl vgpu doctor` names them)"
+)
+_MAX_TAINTS = 16  # the API's limit for a device
+# The resources of components/extended-resource.
+_WHOLE_GPU, _MIG_PREFIX = "nvidia.com/gpu", "nvidia.com/mig-"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,6 +55,7 @@ class NodeObject:
 
     With `had_device_plugin`, there was such a plugin, even if it advertises nothing now. Pods may still have its GPUs. `runtime`
     is the `containerRuntimeVersion` that kubelet reports. `mig_layout` is the value of MIG Manager's label.
+    `stopped_resources` are those of `gpu_resources` of which nothing is allocatable, as after their plugin has stopped.
     """
 
     uid: str
@@ -50,15 +63,21 @@ class NodeObject:
     had_device_plugin: bool = False
     runtime: str = ""
     mig_layout: str = ""
+    stopped_resources: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OtherStack:
-    """Another GPU stack that advertises our `gpus`. `name` is its resource or driver, and `sentence` describes the conflict."""
+    """Another GPU stack that advertises our `gpus`. `name` is its resource or driver, and `sentence` describes the conflict.
+
+    With `blocks_resource`, kubelet cannot start a container with the resource `name`, whichever GPU it gets.
+    """
 
     name: str
     sentence: str
     gpus: frozenset[GpuUuid]
+    advice: str = _ADVICE
+    blocks_resource: bool = False
 
 
 def parse_node(document: JsonObject) -> NodeObject:
@@ -72,13 +91,16 @@ def parse_node(document: JsonObject) -> NodeObject:
     """
     labels = document.inner("metadata").inner("labels")
     capacity = document.inner("status").inner("capacity")
+    allocatable = document.inner("status").inner("allocatable")
     known = sorted(name for name in capacity.doc if name.startswith(_RESOURCES))
+    advertised = tuple(name for name in known if capacity.quantity(name) > 0)
     return NodeObject(
         uid=document.inner("metadata").text("uid"),
-        gpu_resources=tuple(name for name in known if capacity.quantity(name) > 0),
+        gpu_resources=advertised,
         had_device_plugin=bool(known),
         runtime=document.inner("status").inner("nodeInfo").text_or_none("containerRuntimeVersion") or "",
         mig_layout=labels.text_or_none(MIG_MANAGER_LABEL) or "",
+        stopped_resources=tuple(name for name in advertised if allocatable.has(name) and allocatable.quantity(name) == 0),
     )
 
 
@@ -101,21 +123,20 @@ def find_stacks(facts: NodeFacts, *, inventory: Inventory, owners: Owners) -> tu
     gpus = [gpu for gpu in inventory.gpus if owners.owner_of(gpu) is Owner.DRA_PLUGIN]
     all_uuids = frozenset(gpu.uuid for gpu in gpus)
     stacks = [
-        OtherStack(name=name, sentence=f"a device plugin advertises {name} on this node", gpus=all_uuids)
-        for name in (() if owners.expects_device_plugin else facts.node.gpu_resources)
+        _device_plugin(name, all_uuids, facts.node) for name in (() if owners.expects_device_plugin else facts.node.gpu_resources)
     ]
     for name, devices in sorted(facts.plugin_devices.items()):
         still_used = frozenset(
             gpu.uuid for gpu in gpus if not _uuids(gpu).isdisjoint(device.partition("::")[0] for device in devices)
         )
-        stacks.append(OtherStack(name=name, sentence=f"a pod still uses it as {name}", gpus=still_used))
+        stacks.append(_holding_pods(name, still_used, facts.node))
     for name, texts in sorted(_texts_by_driver(facts.of_others).items()):
         shared = frozenset(gpu.uuid for gpu in gpus if not texts.isdisjoint((gpu.uuid.lower(), gpu.traits.pci_bus_id)))
         stacks.append(OtherStack(name=name, sentence=f"the DRA driver {name} publishes the same GPUs", gpus=shared))
     if facts.namesake is not None:
         sentence = f"another DRA driver with the name {driver.NAME} serves kubelet at {facts.namesake}"
         stacks.append(OtherStack(name=driver.NAME, sentence=sentence, gpus=all_uuids))
-    return tuple(stack for stack in stacks if stack.gpus)
+    return tuple(stack for stack in stacks if stack.gpus or (stack.blocks_resource and gpus))
 
 
 def fault(stacks: Sequence[OtherStack]) -> str | None:
@@ -123,16 +144,33 @@ def fault(stacks: Sequence[OtherStack]) -> str | None:
     if not stacks:
         return None
     sentences = ", and ".join(stack.sentence for stack in stacks)
-    return f"GPUs that another GPU stack also advertises are unavailable to new claims: {sentences}; {_ADVICE}"
+    advice = "; ".join(dict.fromkeys(stack.advice for stack in stacks))
+    return f"GPUs that another GPU stack also advertises are unavailable to new claims: {sentences}; {advice}"
 
 
 def with_taints(of_health: Taints, stacks: Iterable[OtherStack]) -> Taints:
     """Returns the health taints, plus a NoSchedule taint for each GPU that another stack advertises."""
     tainted = dict(of_health)
     for uuid, name in {uuid: stack.name for stack in stacks for uuid in stack.gpus}.items():
-        taint = Taint(key=TAINT, value=name.replace("/", "_"), effect=TaintEffect.NO_SCHEDULE)  # the API allows no slash
-        tainted[uuid] = (*tainted.get(uuid, ()), taint)
+        tainted[uuid] = (*tainted.get(uuid, ()), _taint(name))
     return tainted
+
+
+def with_blocked_resources(offered: PublishedDevices, stacks: Iterable[OtherStack]) -> PublishedDevices:
+    """Taints the devices that serve a blocked resource, so that the node attracts no pod that kubelet cannot start.
+
+    Shares serve no such resource, and stay available.
+    """
+    blocked = {stack.name for stack in stacks if stack.blocks_resource}
+
+    def tainted(device: Document) -> Document:
+        resource, taints = _resource_of(device), device.get("taints", [])
+        if resource not in blocked or any(taint["effect"] != TaintEffect.NONE for taint in taints):
+            return device
+        blocking = {"key": TAINT, "effect": str(TaintEffect.NO_SCHEDULE), "value": _taint(resource).value}
+        return {**device, "taints": [blocking, *taints][:_MAX_TAINTS]}
+
+    return replace(offered, gpus=tuple(tuple(map(tainted, group)) for group in offered.gpus)) if blocked else offered
 
 
 def check_claim(allocation: Allocation, stacks: Iterable[OtherStack], *, inventory: Inventory, owners: Owners) -> None:
@@ -153,6 +191,32 @@ def check_claim(allocation: Allocation, stacks: Iterable[OtherStack], *, invento
                 f"claim {allocation.claim} request {result.request}: GPU {gpu.uuid} is unavailable to new claims: {why}; "
                 f"{RESCHEDULE_ADVICE}"
             )
+
+
+def _device_plugin(resource: str, gpus: frozenset[GpuUuid], node: NodeObject) -> OtherStack:
+    if resource in node.stopped_resources:
+        return OtherStack(name=resource, sentence=f"the device plugin of {resource} has stopped", gpus=gpus, advice=_WAIT)
+    return OtherStack(name=resource, sentence=f"a device plugin advertises {resource} on this node", gpus=gpus)
+
+
+def _holding_pods(resource: str, gpus: frozenset[GpuUuid], node: NodeObject) -> OtherStack:
+    stack = OtherStack(name=resource, sentence=f"a pod still uses it as {resource}", gpus=gpus)
+    has_plugin = resource in node.gpu_resources and resource not in node.stopped_resources
+    if has_plugin or not (resource == _WHOLE_GPU or resource.startswith(_MIG_PREFIX)):
+        return stack
+    return replace(stack, advice=_DELETE.format(resource), blocks_resource=True)
+
+
+def _taint(name: str) -> Taint:
+    return Taint(key=TAINT, value=name.replace("/", "_"), effect=TaintEffect.NO_SCHEDULE)  # the API allows no slash
+
+
+def _resource_of(device: Document) -> str:
+    """Returns the extended resource through which a pod can get the device, or ""."""
+    attributes = device["attributes"]
+    if attributes["type"]["string"] == "mig":
+        return f"{_MIG_PREFIX}{attributes['profile']['string']}"
+    return _WHOLE_GPU if attributes["type"]["string"] == "gpu" else ""
 
 
 def _uuids(gpu: Gpu) -> set[str]:
