@@ -109,6 +109,7 @@ def test_each_command_that_the_playground_names_works(playground: tuple[subproce
         "PASS  route-array-2d      allocated 1680 MiB; 128 MiB + 1680 MiB was rejected",
         "PASS  route-graph         allocated 1680 MiB; 128 MiB + 1680 MiB was rejected",
         "PASS  utilization         the monitor reports N % while the pod runs short kernels",
+        "PASS  short-form          a pod with manager.nvidia.com/memory is admitted in namespace default",
         "PASS  cleanup             the Job, its pod and its claim are deleted",
     ]
     assert _selftest_objects() == ""
@@ -192,6 +193,7 @@ def test_selftest_needs_only_the_documented_permissions(tmp_path: Path) -> None:
     assert [line.split()[:2] for line in allowed.splitlines() if not line.startswith("PASS")] == [
         ["SKIP", "monitor"],
         ["SKIP", "attach"],
+        ["SKIP", "short-form"],
     ]
 
 

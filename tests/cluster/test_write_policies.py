@@ -11,7 +11,7 @@ from functools import partial
 import pytest
 
 from vgpu_kubectl.features.selftest.policy import attach_manifests, kinds, manifests
-from vgpu_simulator.cluster.api import Api, Object
+from vgpu_simulator.cluster.api import Api, ApiError, Object
 from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.cluster.vgpu.rollout import KubectlFailed, kubectl
 from vgpu_simulator.polling import wait_until
@@ -80,7 +80,7 @@ def test_policies_have_no_type_errors(cluster: Cluster, policies: list[str]) -> 
 
     checked = [cluster.api.wait_for(path, lambda one: "typeChecking" in one.get("status", {})) for path in paths]
 
-    assert [one["status"]["typeChecking"] for one in checked] == [{}] * 8
+    assert [one["status"]["typeChecking"] for one in checked] == [{}] * 9
 
 
 def test_webhook_writes_only_generated_templates(cluster: Cluster, webhook: Api) -> None:
@@ -278,6 +278,23 @@ def test_self_test_creates_only_unprivileged_pods(cluster: Cluster) -> None:
     claims = [extension, *(kinds.adapt_claim(claim, kinds.Scope(kind=kind)) for kind in kinds.CLASSES)]
     claims += [kinds.adapt_claim(claim, kinds.Scope(kind="gpu", strategy=one)) for one in ("mps", "time-slice")]
     assert {create_job({}), create_pod({}), *map(create_claim, claims)} == {""}
+
+
+@pytest.mark.usefixtures("policies")
+def test_self_test_creates_pods_in_other_namespaces_only_as_a_dry_run(cluster: Cluster) -> None:
+    account, path = _account(cluster, "vgpu-test"), "/api/v1/namespaces/default/pods"
+    pod = {"metadata": {"generateName": "vgpu-selftest-"}, "spec": {"containers": [{"name": "main", "image": "none"}]}}
+    pod["spec"]["schedulerName"] = "nobody"
+
+    def is_denied() -> bool:
+        try:
+            cluster.api.delete(f"{path}/{account.create(path, pod)['metadata']['name']}")
+        except ApiError as error:
+            return "may create pods only as a dry run" in str(error)
+        return False
+
+    wait_until(is_denied, "the API server enforces the policy")
+    assert denial(account, "POST", path, pod) == ""
 
 
 @pytest.mark.usefixtures("policies")

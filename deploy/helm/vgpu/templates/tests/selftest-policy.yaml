@@ -84,3 +84,34 @@ spec:
   policyName: vgpu-test
   validationActions: [Deny]
 {{- end }}
+{{- if include "vgpu.selfTest.hasDryRun" . }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: vgpu-test-dry-run
+  labels:
+    {{- include "vgpu.labels" . | nindent 4 }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE]}
+  matchConditions:
+    - name: by-the-self-test
+      expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:vgpu-test'
+  validations:
+    - expression: request.namespace == '{{ .Release.Namespace }}' || request.?dryRun.orValue(false)
+      message: outside its namespace, the self-test may create pods only as a dry run
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: vgpu-test-dry-run
+  labels:
+    {{- include "vgpu.labels" . | nindent 4 }}
+spec:
+  policyName: vgpu-test-dry-run
+  validationActions: [Deny]
+{{- end }}

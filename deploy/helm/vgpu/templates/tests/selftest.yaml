@@ -53,6 +53,11 @@ metadata:
 rules:
   - {apiGroups: [resource.k8s.io], resources: [resourceslices, resourceclaims, deviceclasses], verbs: [list]}
   - {apiGroups: [""], resources: [nodes], verbs: [get, list]}
+  {{- if include "vgpu.selfTest.hasDryRun" . }}
+  # For a dry run of the short form, because the webhook skips this namespace. The policy vgpu-test-dry-run permits nothing else.
+  - {apiGroups: [""], resources: [pods], verbs: [create]}
+  - {apiGroups: [""], resources: [namespaces], resourceNames: [default], verbs: [get]}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -80,6 +85,11 @@ metadata:
     {{- end }}
 spec:
   {{- include "vgpu.selfTest.spec" . | nindent 2 }}
+{{- end }}
+
+{{/* Not empty if there is a webhook to test, and the cluster has admission policies. */}}
+{{- define "vgpu.selfTest.hasDryRun" }}
+  {{- if and .Values.selfTest.enabled (include "vgpu.has" (list . "webhook")) (semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version) }}true{{ end }}
 {{- end }}
 
 {{- define "vgpu.selfTest.spec" -}}

@@ -15,6 +15,7 @@ from vgpu_kubectl.features.selftest.policy import kinds
 from vgpu_kubectl.features.selftest.policy.check import Check, format_checks, with_skipped
 from vgpu_kubectl.features.selftest.run import Run
 from vgpu_kubectl.features.selftest.sharing import COMPONENTS, SharingRun
+from vgpu_kubectl.features.selftest.short_form import validate_short_form
 from vgpu_kubectl.model.installed.location import find_installation
 from vgpu_kubectl.output.terminal.answer import CommandResult
 from vgpu_kubectl.output.terminal.printing import print_stderr
@@ -40,7 +41,7 @@ def selftest(options: argparse.Namespace, api: Api) -> CommandResult:
     if _has_passed([check for check in checks if check.name not in ("monitor", "utilization")]):
         for further in _further_runs(run):
             checks += [check for check in _run_and_delete(further) if (check.name, check.result) != ("cleanup", "pass")]
-    checks = _in_order(checks, run.scope)
+    checks = _in_order([*checks, *_further_checks(run, checks[0])], run.scope)
     has_passed = _has_passed(checks)
     document = {
         "node": run.node,
@@ -60,6 +61,11 @@ def _further_runs(run: Run) -> Iterator[Run]:
         for strategy in COMPONENTS:
             scope = kinds.Scope(kind=kinds.GPU, strategy=strategy)
             yield SharingRun(api, ProbeJob(api), node=node, limit_bytes=limit_bytes, timeout_s=timeout_s, scope=scope)
+
+
+def _further_checks(run: Run, first: Check) -> Iterator[Check]:
+    if run.scope.kind == kinds.SHARE and (first.name, first.result) == ("pod", "pass"):
+        yield from validate_short_form(run)
 
 
 def _run_and_delete(run: Run) -> list[Check]:

@@ -31,7 +31,7 @@ def choose_kind(api: Api, node: Document | None, wanted: str) -> str:
     If none is known, it returns a share, whose failure then names the cause.
 
     Raises:
-        NotRunning: the wanted kind is not published, or there is nothing to test.
+        ProbeNotRunning: the wanted kind is not published, or there is nothing to test.
     """
     if kinds.Scope(kind=wanted).is_resource:
         return wanted
@@ -49,7 +49,7 @@ def read_installed(api: Api, node: str, scope: kinds.Scope) -> Document:
     Unlike the DaemonSet's template, it names the image that the node has now.
 
     Raises:
-        NotRunning: there is no such pod.
+        ProbeNotRunning: there is no such pod.
     """
     pods = _read_pods(api, node)
     device_plugins = _running("device-plugin", pods)
@@ -72,6 +72,14 @@ def has_service(api: Api, node: str, service: str) -> bool:
 
 def is_service_ready(api: Api, node: str, service: str) -> bool:
     return any(map(services.is_ready, _running(service, _read_pods(api, node))))
+
+
+def read_ports(api: Api, service: str, name: str) -> list[str]:
+    """Returns the numbers of the port with this name in the service's pods."""
+    containers = (container for pod in _running(service, _read_pods(api, "")) for container in pod["spec"]["containers"])
+    return sorted(
+        {str(port["containerPort"]) for spec in containers for port in spec.get("ports", ()) if port.get("name") == name}
+    )
 
 
 def _choose_resource(api: Api, node: Document | None) -> str:

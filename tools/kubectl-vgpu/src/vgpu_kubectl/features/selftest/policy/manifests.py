@@ -59,6 +59,14 @@ def plan_job(name: str, pod: Document, *, lifetime_s: int) -> Document:
     }
 
 
+def plan_short_form(name: str, pod: Document, limits: Document) -> Document:
+    """Returns a pod with the spec `pod`, but with these limits instead of its claim."""
+    (container,) = pod["containers"]
+    resources = {"requests": container["resources"]["requests"], "limits": {**container["resources"]["limits"], **limits}}
+    spec = {**pod, "resourceClaims": [], "containers": [{**container, "resources": resources}]}
+    return {"kind": "Pod", "metadata": {"name": name, "labels": _LABELS}, "spec": spec}
+
+
 def plan_claim(job: Document, limit_bytes: int) -> Document:
     """Returns the claim for a created Job. It requests the least compute, because the memory checks launch no kernel."""
     owner = {"apiVersion": "batch/v1", "kind": "Job", "name": job["metadata"]["name"], "uid": job["metadata"]["uid"]}
