@@ -155,7 +155,8 @@ def test_options_are_merged_into_the_manifest() -> None:
     pod, container = _pod(objects, "webhook"), _containers(objects)["webhook"]
     assert container["resources"] == {"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "2Gi"}}
     assert [one for one in container["env"] if one["name"] in ("VGPU_WEBHOOK_NAMESPACE", "TEXT")] == variables
-    assert (pod["volumes"][1:], container["volumeMounts"][1:], pod["nodeSelector"]) == ([volume], [mount], {"pool": "system"})
+    assert (pod["volumes"][1:], container["volumeMounts"][1:]) == ([volume], [mount])
+    assert pod["nodeSelector"] == {"kubernetes.io/os": "linux", "pool": "system"}
 
 
 def test_a_single_webhook_replica_does_not_block_drains() -> None:

@@ -169,7 +169,7 @@ def test_all_pods_tolerate_the_taint_and_node_pods_follow_the_selector(changed: 
     for name, pod in pods.items():
         others = [one for one in pod["tolerations"] if not one.get("key", "").startswith("startup-taint.")]
         assert others in ([{"key": "dedicated", "operator": "Exists"}], [{"operator": "Exists"}]), name
-    assert "nodeSelector" not in pods.pop("vgpu-webhook")
+    assert pods.pop("vgpu-webhook")["nodeSelector"] == {"kubernetes.io/os": "linux"}
     for name, pod in pods.items():
         assert pod["nodeSelector"] == {"example.com/gpu": "true"} | (operator if name in DRIVER_USERS else {}), name
 

@@ -22,6 +22,7 @@ spec:
       serviceAccountName: vgpu-controller
       enableServiceLinks: false
       priorityClassName: system-cluster-critical
+      nodeSelector: {kubernetes.io/os: linux}
       # GPU nodes come and go, so it prefers the others.
       affinity:
         nodeAffinity:

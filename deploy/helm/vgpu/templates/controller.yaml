@@ -63,9 +63,7 @@ spec:
       {{- with include "vgpu.imagePullSecrets" . }}
       {{ . }}
       {{- end }}
-      {{- with $own.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
+      nodeSelector: {{- merge dict ($own.nodeSelector | default dict) (dict "kubernetes.io/os" "linux") | toYaml | nindent 8 }}
       affinity:
         {{- with $own.affinity }}
         {{- toYaml . | nindent 8 }}

@@ -22,6 +22,7 @@ spec:
       serviceAccountName: vgpu-webhook
       enableServiceLinks: false
       priorityClassName: system-cluster-critical
+      nodeSelector: {kubernetes.io/os: linux}
       # It uses no GPU, so it leaves the nodes that have some to others. In a cluster that has no other nodes it may run there.
       affinity:
         nodeAffinity:
