@@ -49,6 +49,7 @@ are warnings.
   {{- end }}
   {{- if $selected }}
     {{- include "vgpu.preflight.taints" (list $pod $selected $found) }}
+    {{- if not (include "vgpu.has" (list $ "device-plugin")) }}{{ include "vgpu.preflight.devicePlugins" (list $selected $found) }}{{ end }}
   {{- else }}
     {{- include "vgpu.preflight.labels" (list $pod $others $found) }}
   {{- end }}
@@ -74,7 +75,12 @@ are warnings.
   {{- $pod := first . }}
   {{- $gpuNode := dict }}
   {{- range index . 1 }}{{ if and (not $gpuNode) (include "vgpu.preflight.hasGpus" .) }}{{ $gpuNode = . }}{{ end }}{{ end }}
-  {{- if $gpuNode }}
+  {{- $served := list }}
+  {{- range index . 1 }}{{ if include "vgpu.preflight.pluginResource" . }}{{ $served = append $served .metadata.name }}{{ end }}{{ end }}
+  {{- if $served }}
+    {{- $text := printf "no node has the labels%s yet, and %s runs a device plugin: add a node pool with these labels, or switch a node in: docs/migrate/node-by-node.md" (include "vgpu.preflight.missingLabels" (list $pod (dict "metadata" dict))) (first $served) }}
+    {{- include "vgpu.preflight.add" (list (last .) "warnings" $text) }}
+  {{- else if $gpuNode }}
     {{- $name := $gpuNode.metadata.name }}
     {{- $text := printf "no node has the driver's labels, although %s is a GPU node: set nodeSelector, or run: kubectl label --overwrite node %s%s" $name $name (include "vgpu.preflight.missingLabels" (list $pod $gpuNode)) }}
     {{- include "vgpu.preflight.add" (list (last .) "obstacles" $text) }}
@@ -84,15 +90,77 @@ are warnings.
   {{- end }}
 {{- end }}
 
-{{/* (node): not empty if it has the usual taint, a device plugin's capacity, or a label of NVIDIA's tools or of a cloud. */}}
+{{/* (node): not empty if it has the usual taint, or a label of NVIDIA's tools or of a cloud. */}}
 {{- define "vgpu.preflight.hasGpus" }}
   {{- $labels := .metadata.labels | default dict }}
   {{- range (.spec).taints }}{{ if eq .key "nvidia.com/gpu" }}true{{ end }}{{ end }}
-  {{- if ne (dig "status" "capacity" "nvidia.com/gpu" "0" . | toString) "0" }}true{{ end }}
   {{- if eq (get $labels "nvidia.com/gpu.present") "true" }}true{{ end }}
   {{- range list "cloud.google.com/gke-accelerator" "kubernetes.azure.com/accelerator" "k8s.amazonaws.com/accelerator" }}
     {{- if hasPrefix "nvidia" (get $labels .) }}true{{ end }}
   {{- end }}
+{{- end }}
+
+{{/* (node): a resource through which a device plugin advertises its GPUs, or nothing. dra-plugin's other_stacks.py has the same names. */}}
+{{- define "vgpu.preflight.pluginResource" }}
+  {{- $resource := "" }}
+  {{- range $name, $count := dig "status" "capacity" dict . }}
+    {{- if and (regexMatch `^(nvidia\.com/(gpu|mig-|vgpu)|volcano\.sh/vgpu-|aliyun\.com/gpu-)` $name) (ne (toString $count) "0") }}
+      {{- $resource = $resource | default $name }}
+    {{- end }}
+  {{- end }}
+  {{- $resource }}
+{{- end }}
+
+{{/* (selected nodes, findings): reports those that have a device plugin. It only warns, because scripts may remove it afterwards. */}}
+{{- define "vgpu.preflight.devicePlugins" }}
+  {{- $running := list }}
+  {{- $stopped := list }}
+  {{- range $node := first . }}
+    {{- with include "vgpu.preflight.pluginResource" $node }}
+      {{- if eq (dig "status" "allocatable" . "" $node | toString) "0" }}{{ $stopped = append $stopped $node.metadata.name }}
+      {{- else }}{{ $running = append $running $node.metadata.name }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+  {{- with $running }}
+    {{- $text := printf "a device plugin advertises the GPUs of %s, so the driver cannot use them: drain each node before you remove that plugin, as in docs/migrate/node-by-node.md" (include "vgpu.preflight.names" .) }}
+    {{- include "vgpu.preflight.add" (list (last $) "warnings" $text) }}
+  {{- end }}
+  {{- with $stopped }}
+    {{- $text := printf "the device plugin on %s has stopped: the GPUs become available within six minutes. Delete the pods that still have GPUs from it: docs/migrate/node-by-node.md" (include "vgpu.preflight.names" .) }}
+    {{- include "vgpu.preflight.add" (list (last $) "warnings" $text) }}
+  {{- end }}
+{{- end }}
+
+{{/*
+A warning about waiting pods with the short form, or nothing. The webhook converts a pod only when it is created. It is not among
+the findings, which are computed twice, because it lists all pods.
+*/}}
+{{- define "vgpu.preflight.olderPods" }}
+  {{- $waiting := list }}
+  {{- $pods := list }}
+  {{- if and .Release.IsInstall (ne (toString .Values.preflight) "false") (include "vgpu.has" (list . "webhook")) }}
+    {{- $pods = (lookup "v1" "Pod" "" "").items }}
+  {{- end }}
+  {{- range $pod := $pods }}
+    {{- if eq (dig "status" "phase" "" $pod) "Pending" }}
+      {{- range concat $pod.spec.containers ($pod.spec.initContainers | default list) }}
+        {{- range $name, $amount := dig "resources" "limits" dict . }}
+          {{- if and (hasPrefix "manager.nvidia.com/" $name) (ne (toString $amount) "0") }}
+            {{- $waiting = append $waiting (printf "%s/%s" $pod.metadata.namespace $pod.metadata.name) }}
+          {{- end }}
+        {{- end }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+  {{- with uniq $waiting }}
+    {{- printf "these pods request a share but are older than the webhook, so they stay Pending: %s. Recreate each: kubectl delete pod NAME --namespace NAMESPACE" (include "vgpu.preflight.names" .) }}
+  {{- end }}
+{{- end }}
+
+{{/* (names): the first five, and the number of the others. */}}
+{{- define "vgpu.preflight.names" }}
+  {{- join ", " (slice . 0 (min 5 (len .))) }}{{ if gt (len .) 5 }} and {{ sub (len .) 5 }} more{{ end }}
 {{- end }}
 
 {{/* (pod, selected nodes, findings): reports a taint that keeps the pod from a node. It is an obstacle if no node remains. */}}
