@@ -119,7 +119,7 @@ pack_image() { # SERVICE
 # Writes the user's overlay on top of one of ours, with the images of this release.
 write_overlay() { # OVERLAY
   local without= name
-  case $1 in device-plugin-only | simulated) without='\|components/library-set$|d' ;; esac
+  case $1 in device-plugin-only | *simulated) without='\|components/library-set$|d' ;; esac
   sed "s|^imageRegistry:.*|${registry:+imageRegistry: $registry}|" "$here/overlay/site.yaml" >"$work/manifests/site.yaml"
   {
     sed -e "s|overlays/production$|overlays/$1|" -e "$without" "$here/overlay/kustomization.yaml"

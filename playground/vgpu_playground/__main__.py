@@ -24,7 +24,7 @@ from vgpu_simulator.polling import NotSettled, wait_until
 _REPOSITORY = Path(__file__).parents[2]
 _NATIVE = _REPOSITORY / "build/native"
 _ENVIRONMENT = _REPOSITORY / "build/playground/env"
-_OVERLAY = "deploy/kustomize/overlays/simulated"
+_OVERLAY = "deploy/kustomize/overlays/standard-simulated"
 
 
 class Playground:

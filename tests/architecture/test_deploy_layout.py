@@ -97,6 +97,7 @@ def test_there_is_one_kustomization_for_each_thing_that_can_be_chosen() -> None:
         "overlays/standard-generic",
         "overlays/standard-gke",
         "overlays/standard-gpu-operator",
+        "overlays/standard-simulated",
         "overlays/talos",
         "quota-name",
         "site-steps/attach",

@@ -1,0 +1,9 @@
+# overlays/simulated that also serves nvidia.com/gpu and packs nodes, as the recommended installation does.
+# See docs/use/simulated-gpus.md.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources:
+  - ../simulated
+components:
+  - ../../components/extended-resource
+  - ../../components/packing
