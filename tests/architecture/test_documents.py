@@ -248,7 +248,7 @@ def test_every_flag_that_a_document_names_is_an_option(name: str) -> None:
         "docs/operate/hardware-check.md": {"--allow-busy", "--hardware", "--library", "--platform", "--report", "--wildcards"},
         "docs/quickstart.md": {"--no-deps", "--report"},  # of pip and vgpu-demo
         "docs/use/doctor.md": {"--reset-then-reuse-values", "--set"},
-        "docs/use/kubectl-vgpu.md": {"--archive", "--manifest", "--version"},  # of krew, and of the program itself
+        "docs/use/kubectl-vgpu.md": {"--archive", "--manifest", "--version", "--as", "--request-timeout"},  # of krew and kubectl
         "docs/use/recipes.md": {"--gpu-memory-utilization"},  # of vLLM
         "docs/use/why.md": {  # of inference engines; the last two begin TensorRT-LLM's flags, which have underscores
             *("--gpu-memory-utilization", "--max-model-len", "--max-num-seqs", "--max-num-batched-tokens"),
