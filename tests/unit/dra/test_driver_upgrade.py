@@ -87,6 +87,12 @@ def test_a_protected_tenant_stops_all_evictions_until_the_setting_allows_them(te
     assert f"set {setting}=true" in blocked.obstacles[0]
 
 
+def test_ordinary_tenant_is_not_evicted_from_an_uncordoned_node() -> None:
+    plan = _plan(_driver(), _pod(), is_cordoned=False)
+
+    assert (plan.evictions, plan.obstacles) == ((), ("evicted pods could return to this node: run `kubectl cordon a`",))
+
+
 def test_pods_that_would_come_back_are_not_evicted() -> None:
     plan = _plan(_driver(), _pod(owner="DaemonSet"), is_cordoned=False)
 

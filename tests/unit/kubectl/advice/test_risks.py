@@ -65,6 +65,15 @@ def test_rollout_patch_follows_its_risk_and_the_competitors(tenant):
     )
 
 
+def test_pending_pod_that_is_being_deleted_does_not_compete(tenant):
+    stall_rollout(tenant)
+    for name in ("batch", "deleted"):
+        add_pending(tenant.terminal, name, "default")
+    tenant.objects["pods"][-1]["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
+
+    assert tenant.why("new")[0] == Mentions("(pending now: default/batch);")
+
+
 @pytest.mark.parametrize(
     ("kind", "spec", "ready", "has_risk"),
     [

@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
+from cryptography import x509
 
 from vgpu_webhook.certificates.policy.pair import BadCertificate, KeyPair, make_pair, needs_renewal, parse_pair
 
@@ -62,6 +63,16 @@ def test_certificate_is_renewed_half_a_year_before_its_end() -> None:
     made = make_pair(_HOST, _NOW)
 
     assert [needs_renewal(made, _NOW + timedelta(days=days)) for days in (0, 184, 186)] == [False, False, True]
+
+
+@pytest.mark.parametrize(("is_ours", "years"), [(True, (2026, 2036)), (False, (2026, 2027))])
+def test_new_certificate_inherits_the_validity_only_of_one_of_ours(is_ours: bool, years: tuple[int, int]) -> None:
+    ten_years = make_pair(_HOST, _NOW.replace(year=2035), replaces=make_pair(_HOST, _NOW).certificate)
+    replaced = ten_years.certificate if is_ours else ten_years.authority  # the authority has another subject
+
+    made = x509.load_pem_x509_certificate(make_pair(_HOST, _NOW, replaces=replaced).certificate)
+
+    assert (made.not_valid_before_utc.year, made.not_valid_after_utc.year) == years
 
 
 def test_parts_that_cannot_be_used_are_refused_with_the_file_and_the_reason() -> None:
