@@ -22,9 +22,11 @@ import yaml
 
 from vgpu_dra.rules import PublishRules
 from vgpu_kubectl.commands.why import why
+from vgpu_kubectl.model.events import node_clock_offset, written_at
 from vgpu_kubectl.transport.api import Api, open_api
 from vgpu_simulator.cluster.api import Object
 from vgpu_simulator.cluster.kubernetes import Cluster
+from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.vgpu import account
 from vgpu_testkit.kubectl.random_workloads import random_mig_pod, random_mig_slices, random_node, random_pod, random_slices
 from vgpu_testkit.kubectl.scheduling import ATTRIBUTES, claim_for, l4, pod_for, published, request, share
@@ -45,7 +47,7 @@ class _Oracle:
     """The nodes and pods of one test."""
 
     def __init__(self, cluster: Cluster, plugin: Api, stack: ExitStack) -> None:
-        self.api, self._plugin, self._stack = cluster.api, plugin, stack
+        self.api, self.plugin, self._stack = cluster.api, plugin, stack
         self._nodes: list[str] = []
         self._retries = count()
 
@@ -69,7 +71,7 @@ class _Oracle:
         }
 
     def why(self, pod: str) -> Object:
-        return dict(why(Namespace(pod=pod), self._plugin).document)
+        return dict(why(Namespace(pod=pod), self.plugin).document)
 
     def compare(self, pod: Object, claims: list[Object]) -> str:
         """Asserts that the scheduler does what `why` predicts, and returns which prediction that was."""
@@ -226,3 +228,17 @@ def test_rolling_update_continues_after_the_advice(oracle: _Oracle) -> None:
     assert said["reasons"][1] == Mentions(f"Deployment {_NAME}/web", old, "maxSurge: 0 and maxUnavailable: 1")
     oracle.api.patch(f"{_APPS}/deployments/web", {"spec": {"strategy": {"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}}}})
     oracle.wait_scheduled(new)
+
+
+def test_api_server_dates_each_write_of_an_event_whose_node_has_a_wrong_clock(oracle: _Oracle) -> None:
+    path, counts = f"/api/v1/namespaces/{_NAME}/events", count(2)
+    about = {"involvedObject": {"kind": "Pod", "namespace": _NAME, "name": "skewed"}, "source": {"host": "node-a"}}
+    event = oracle.create(path, {"metadata": {"name": "skewed"}, "lastTimestamp": "2020-01-01T00:00:00Z", **about})
+
+    def is_dated_after_its_creation() -> bool:
+        oracle.api.patch(f"{path}/skewed", {"count": next(counts)})
+        (listed,) = oracle.plugin.list_mine("events", fieldSelector="metadata.name=skewed")
+        assert (oracle.plugin.now() + node_clock_offset([listed])).year in (2019, 2020)
+        return bool(written_at(listed) > event["metadata"]["creationTimestamp"])
+
+    wait_until(is_dated_after_its_creation, "a repetition has a later time")
