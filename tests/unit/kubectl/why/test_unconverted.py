@@ -64,7 +64,7 @@ def test_pod_is_older_than_the_webhook(cluster):
     ("pod", "facts"),
     [
         ({"resource": LEGACY}, ("older than components/old-names", DELETE)),
-        ({"kind": ""}, ("older than the webhook", "`kubectl get pod/web -n default -o yaml | kubectl replace --force -f -`")),
+        ({"kind": ""}, ("is lost if", "`kubectl get pod/web -n default -o yaml | kubectl replace --force -f -`")),
         ({"kind": "Job"}, ("risk: a Job counts a deleted pod as failed", DELETE)),
         ({"created": AFTER}, ("was created while the webhook skipped its namespace", DELETE)),
     ],

@@ -39,6 +39,8 @@ SHORT_FORM = Converter(
 LEGACY = Converter(
     "components/old-names", "vgpu-manager", "old-names.", "add components/old-names (Helm: components.old-names=true)"
 )
+# By the kind of the pod's controller.
+_RISKS = {"Job": "a Job counts a deleted pod as failed", None: "a pod without a controller is lost if its copy is rejected"}
 
 
 def find_cause(converter: Converter, metadata: Document, configuration: Document | None, labels: Mapping[str, str]) -> Cause:
@@ -63,9 +65,9 @@ def find_cause(converter: Converter, metadata: Document, configuration: Document
 
 def recreate(edit: str, pods: Sequence[Document], flags: Sequence[str] | None) -> str:
     """Returns the edit with the commands that recreate these Pending pods. Without kubectl's `flags`, it has no command."""
-    is_of_job = any((fields.controller(pod) or {}).get("kind") == "Job" for pod in pods)
+    kinds = {(fields.controller(pod) or {}).get("kind") for pod in pods}
     command = "" if flags is None else " && ".join(with_flags(_command(pod), flags) for pod in pods)
-    return risks.format_with_risk(edit, "a Job counts a deleted pod as failed" if is_of_job else "", command)
+    return risks.format_with_risk(edit, ", and ".join(risk for kind, risk in _RISKS.items() if kind in kinds), command)
 
 
 def _command(pod: Document) -> str:
