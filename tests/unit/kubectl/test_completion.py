@@ -22,6 +22,8 @@ from vgpu_testkit.kubectl.terminal import Terminal
         (("report", "--s"), ["--since"]),
         (("why", ""), ["notebook", "trainer"]),
         (("why", "-n", "vgpu-manager", ""), ["monitor"]),
+        (("--as", "jane", "why", "--as-group", "lab", ""), ["notebook", "trainer"]),
+        (("why", "--as", ""), []),
         (("who", "node"), ["node-b"]),
         (("why", "--context=unknown", ""), []),
     ],

@@ -16,6 +16,7 @@ from vgpu_kubectl.commands.parser import cluster_parser
 from vgpu_kubectl.features.resize.lookup import find_target
 from vgpu_kubectl.features.resize.policy.target import containers_of
 from vgpu_kubectl.model.installed.workloads import LABEL
+from vgpu_kubectl.output.arguments.flags import split_global_flags
 from vgpu_kubectl.output.arguments.order import normalize_arguments, operand_positions
 from vgpu_kubectl.transport.api import Api, open_api
 from vgpu_kubectl.transport.errors import ApiFailed
@@ -43,7 +44,9 @@ def complete(words: Sequence[str]) -> list[str]:
 
 def _candidates(before: Sequence[str], begun: str) -> Iterable[str]:
     options = known_options()
-    parser = cluster_parser()
+    parser, (flags, before) = cluster_parser(), split_global_flags(before)
+    if before and not split_global_flags([before[-1], ""])[1]:  # the user is typing such a flag's value
+        return ()
     if not operand_positions(before, parser):
         return options if operand_positions([*before, ""], parser) else ()
     before = normalize_arguments(before, parser)
@@ -55,15 +58,15 @@ def _candidates(before: Sequence[str], begun: str) -> Iterable[str]:
         return ("namespace", "label:") if before[-1] == "--by" else ()
     kind = "pod/" if before[0] in (*_CHANGES, *_OF_PODS) else "node/"
     prefix = kind if begun.startswith(kind) else ""
-    return [prefix + name for name in _names(before)]
+    return [prefix + name for name in _names(before, flags)]
 
 
-def _names(before: Sequence[str]) -> list[str]:
+def _names(before: Sequence[str], global_flags: Sequence[str]) -> list[str]:
     """Returns the pods or nodes of the cluster that the words select, or nothing if that cluster is unreachable."""
     namespace = _value(before, "-n", "--namespace")
     flags = [f"{name}={value}" for name in ("--context", "--kubeconfig") if (value := _value(before, name))]
     try:
-        with open_api(flags, namespace=namespace) as api:
+        with open_api([*flags, *global_flags], namespace=namespace) as api:
             names = _read_for_change(api, before) if before[0] in _CHANGES else _read_names(api, before[0])
             return list(islice(names, _MAX_LISTED))
     except ApiFailed:
