@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import subprocess
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
@@ -14,6 +16,7 @@ from vgpu_simulator.cluster.kubernetes import Cluster
 from vgpu_simulator.polling import wait_until
 from vgpu_testkit.cluster.pods import PODS
 from vgpu_testkit.cluster.vgpu.account import RESOURCES
+from vgpu_testkit.cluster.vgpu.deployment import kubectl_vgpu
 from vgpu_testkit.cluster.vgpu.pods import CLAIMS, TEMPLATES, claim_spec, delete_pods_and_templates, request
 from vgpu_testkit.cluster.vgpu.webhook import webhook
 
@@ -84,6 +87,22 @@ def test_gpus_of_one_numa_node_are_preferred_and_others_do(cluster: Cluster) -> 
     with webhook(cluster):
         assert given(2) == ["vgpu-0", "vgpu-1" if cluster.version == "v1.36.2" else "vgpu-2"]  # 1.36.2 gets no preferences
         assert given(3) == ["vgpu-0", "vgpu-1", "vgpu-2"]
+
+
+@pytest.mark.usefixtures("four_gpus")
+def test_command_of_why_recreates_a_pod_that_is_older_than_the_webhook(cluster: Cluster) -> None:
+    document = _pod("early")
+    document["spec"]["containers"][0]["resources"] = {"limits": {"manager.nvidia.com/memory": "8Gi"}}
+    cluster.api.create(PODS, document)
+    assert "the webhook is not installed" in kubectl_vgpu(cluster, "why", "early")
+
+    with webhook(cluster):
+        reason = json.loads(kubectl_vgpu(cluster, "why", "early", "-o", "json"))["reasons"][0]
+        environment = {"PATH": str(cluster.kubectl.parent), "KUBECONFIG": str(cluster.admin_kubeconfig)}
+        subprocess.run(["/bin/sh", "-c", reason.split("`")[1]], env=environment, check=True)
+
+        assert "the pod is older than the webhook" in reason
+        cluster.api.wait_for(f"{PODS}/early", lambda pod: "nodeName" in pod["spec"] and "resourceClaims" in pod["spec"])
 
 
 def test_templates_go_when_no_pod_needs_them(cluster: Cluster) -> None:
